@@ -1,4 +1,4 @@
-/* See folder.h. */
+/* Reads and writes a backup directory; see folder.h. */
 #include "cluster/backup/folder.h"
 
 #include <dirent.h>
@@ -19,11 +19,11 @@
 
 #define MANIFEST "manifest"
 #define PIECES "pieces"
-#define UNFINISHED "unfinished" /* among the pieces: the file that is being written */
+#define UNFINISHED "unfinished" /* the file being written, in pieces/ */
 #define HEX "0123456789abcdef"
 
-/* All numbers of a name have a fixed width, so that names sort as they do. */
-enum { STEM_LEN = 38, NAME_LEN = STEM_LEN + 25, NAME_SIZE = NAME_LEN + 1, RUN_BYTES = 1 << 20 };
+/* Numbers in a name have a fixed width, so names sort numerically. */
+enum { STEM_LEN = 38, NAME_LEN = STEM_LEN + 25, NAME_SIZE = NAME_LEN + 1, CHUNK_BYTES = 1 << 20 };
 
 struct name {
     char text[NAME_SIZE];
@@ -32,14 +32,14 @@ struct name {
 struct backup_folder {
     char *path; /* owned */
     int fd, pieces_fd;
-    struct name *names; /* owned: the pieces, sorted, as of folder_look */
+    struct name *names; /* owned: the pieces, sorted, as of folder_scan */
     size_t count;
     int new_fd; /* UNFINISHED */
     uint64_t new_bytes;
     uint32_t new_crc;
 };
 
-static int say_errno(const struct backup_folder *f, const char *within, struct buf *why)
+static int report_errno(const struct backup_folder *f, const char *within, struct buf *why)
 {
     int errnum = errno;
 
@@ -76,13 +76,13 @@ static DIR *list_dir(int fd)
     return own < 0 ? NULL : fdopendir(own);
 }
 
-int folder_look(struct backup_folder *f, struct buf *why)
+int folder_scan(struct backup_folder *f, struct buf *why)
 {
     DIR *d = list_dir(f->pieces_fd);
     struct buf all = {0};
 
     if (d == NULL)
-        return say_errno(f, PIECES, why);
+        return report_errno(f, PIECES, why);
     for (struct dirent *e; (e = readdir(d)) != NULL;) {
         if (is_name(e->d_name))
             buf_put(&all, e->d_name, NAME_SIZE);
@@ -138,7 +138,7 @@ bool backup_dir_is_empty(int fd, const char *but)
     return empty;
 }
 
-static int make_ours(struct backup_folder *f, struct buf *why)
+static int init_dir(struct backup_folder *f, struct buf *why)
 {
     if (faccessat(f->fd, PIECES, F_OK, 0) == 0)
         return 0;
@@ -146,8 +146,8 @@ static int make_ours(struct backup_folder *f, struct buf *why)
         buf_printf(why, "%s is neither empty nor a backup", f->path);
         return ERR_NOT_EMPTY;
     }
-    (void)fchmod(f->fd, 0700); /* it may be somebody else's; what is in it is closed all the same */
-    return mkdirat(f->fd, PIECES, 0700) == 0 ? 0 : say_errno(f, PIECES, why);
+    (void)fchmod(f->fd, 0700); /* another user may own it; the contents are private anyway */
+    return mkdirat(f->fd, PIECES, 0700) == 0 ? 0 : report_errno(f, PIECES, why);
 }
 
 static int open_dirs(struct backup_folder *f, bool write, struct buf *why)
@@ -156,26 +156,26 @@ static int open_dirs(struct backup_folder *f, bool write, struct buf *why)
 
     if (write && mkdir(f->path, 0700) != 0 && errno != EEXIST) {
         if (errno != ENOENT)
-            return say_errno(f, "", why);
-        /* It is not made: it may be on a disk that is not mounted. */
+            return report_errno(f, "", why);
+        /* Do not create the parent: it may be on an unmounted disk. */
         buf_printf(why, "the parent directory of %s is missing: create or mount it first", f->path);
         return ERR_NOT_FOUND;
     }
     f->fd = open(f->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (f->fd < 0)
-        return say_errno(f, "", why);
+        return report_errno(f, "", why);
     if (flock(f->fd, (write ? LOCK_EX : LOCK_SH) | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
         buf_printf(why, "%s is in use by another gomsgctl", f->path);
         return ERR_IN_USE;
     }
-    if (write && (err = make_ours(f, why)) != 0)
+    if (write && (err = init_dir(f, why)) != 0)
         return err;
     f->pieces_fd = openat(f->fd, PIECES, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (f->pieces_fd < 0 && errno == ENOENT) {
         buf_printf(why, "%s holds no backup", f->path);
         return ERR_NOT_FOUND;
     }
-    return f->pieces_fd < 0 ? say_errno(f, PIECES, why) : 0;
+    return f->pieces_fd < 0 ? report_errno(f, PIECES, why) : 0;
 }
 
 int folder_open(const char *path, bool write, struct buf *why, struct backup_folder **ret)
@@ -217,7 +217,7 @@ void folder_close(struct backup_folder *f)
 
 /* ---- reading ---- */
 
-/* No link is followed and no pipe waited for: the folder may come from anywhere. */
+/* The directory is untrusted, so this neither follows symlinks nor blocks on FIFOs. */
 static int open_file(int dir_fd, const char *name, uint64_t *ret_bytes)
 {
     int fd = openat(dir_fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -246,12 +246,12 @@ int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret)
         return ERR_NOT_FOUND;
     }
     if (fd < 0)
-        return say_errno(f, MANIFEST, why);
+        return report_errno(f, MANIFEST, why);
     err = size > INT32_MAX ? ERR_CORRUPT : file_pread_all(fd, buf_reserve(&bytes, size), size, 0);
     close(fd);
     if (err == 0)
         err = manifest_decode(slice_of(bytes.data, size), false, ret);
-    if (err == 0 && !manifest_is_whole(ret))
+    if (err == 0 && !manifest_is_complete(ret))
         err = ERR_CORRUPT;
     if (err != 0)
         buf_printf(why, "%s/" MANIFEST ": %s", f->path, err_text(err));
@@ -262,22 +262,22 @@ int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret)
 struct reading {
     const struct backup_log *log;
     const struct backup_piece *piece;
-    folder_run_fn *fn;
+    folder_chunk_fn *fn;
     void *arg;
-    struct buf window; /* what was read and not passed on yet */
+    struct buf window; /* bytes read but not yet passed to `fn` */
     int64_t next;      /* the offset at which the next batch must begin */
     uint32_t crc;
-    int refusal;        /* of `fn`; the rest is still read, since damage may be the reason */
-    const char *defect; /* NULL: an error is not the piece's */
+    int fn_err;         /* reading continues, since corruption may be the cause */
+    const char *defect; /* NULL if the piece did not cause the error */
 };
 
-static int fails(struct reading *r, const char *defect)
+static int corrupt(struct reading *r, const char *defect)
 {
     r->defect = defect;
     return ERR_CORRUPT;
 }
 
-/* How much of the window is whole batches. */
+/* Verifies the complete batches in the window and sets *ret to their length. */
 static int check_batches(struct reading *r, size_t *ret)
 {
     struct batch_header h;
@@ -287,23 +287,23 @@ static int check_batches(struct reading *r, size_t *ret)
     while ((err = batch_header_read(r->window.data + at, r->window.len - at, &h)) == 0 &&
            h.length <= r->window.len - at) {
         if (h.base_offset != r->next || !batch_crc_ok(r->window.data + at, &h))
-            return fails(r, "a batch is corrupt");
+            return corrupt(r, "a batch is corrupt");
         r->next += (int64_t)h.last_offset_delta + 1;
         at += h.length;
     }
     *ret = at;
-    return err == 0 || err == ERR_MORE ? 0 : fails(r, "a batch is corrupt");
+    return err == 0 || err == ERR_MORE ? 0 : corrupt(r, "a batch is corrupt");
 }
 
-static int read_runs(struct reading *r, int fd)
+static int read_chunks(struct reading *r, int fd)
 {
     for (uint64_t pos = 0; pos < r->piece->bytes;) {
-        size_t len = (size_t)MIN_OF(r->piece->bytes - pos, (uint64_t)RUN_BYTES), whole = len;
+        size_t len = (size_t)MIN_OF(r->piece->bytes - pos, (uint64_t)CHUNK_BYTES), whole = len;
         uint8_t *to = buf_reserve(&r->window, len);
         int err = file_pread_all(fd, to, len, pos);
 
         if (err != 0)
-            return fails(r, err_text(err));
+            return corrupt(r, err_text(err));
         r->crc = crc32c(r->crc, to, len);
         buf_advance(&r->window, len);
         pos += len;
@@ -311,16 +311,16 @@ static int read_runs(struct reading *r, int fd)
             err = check_batches(r, &whole);
         if (err != 0)
             return err;
-        if (r->refusal == 0)
-            r->refusal = r->fn(r->arg, slice_of(r->window.data, whole));
+        if (r->fn_err == 0)
+            r->fn_err = r->fn(r->arg, slice_of(r->window.data, whole));
         if (whole != 0)
             buf_consume(&r->window, whole);
     }
     return 0;
 }
 
-/* The caller has had these bytes, but must not fall silent while they are read again. */
-static int still_reading(void *arg, struct slice block)
+/* The caller already has these bytes. Empty chunks let it show activity while they are reread. */
+static int keep_alive(void *arg, struct slice block)
 {
     const struct reading *r = arg;
 
@@ -328,22 +328,23 @@ static int still_reading(void *arg, struct slice block)
     return 0;
 }
 
-/* A checkpoint's sum covers all behind it (queue/checkpoint.c). Producers that cannot be read are rebuilt. */
-bool backup_state_is_sound(int fd, const uint8_t cluster_id[16], const struct backup_log *l,
-                           const struct backup_piece *p, folder_run_fn *fn, void *arg)
+/* A checkpoint's CRC covers everything after it (queue/checkpoint.c). Unreadable producer state is
+ * rebuilt. */
+bool backup_state_is_valid(int fd, const uint8_t cluster_id[16], const struct backup_log *l,
+                           const struct backup_piece *p, folder_chunk_fn *fn, void *arg)
 {
     struct buf all = {0};
     size_t size = (size_t)p->bytes;
-    bool sound;
+    bool valid;
 
     if (l->kind == LOG_MAIN)
         return kv_snapshot_scan(fd, cluster_id, l->partition, p->base, fn, arg) == 0;
     if (l->kind == LOG_TOPIC)
         return true;
-    sound = size > 8 && size <= INT32_MAX && file_pread_all(fd, buf_reserve(&all, size), size, 0) == 0 &&
+    valid = size > 8 && size <= INT32_MAX && file_pread_all(fd, buf_reserve(&all, size), size, 0) == 0 &&
             crc32c(0, all.data + 8, size - 8) == be32_get(all.data + 4);
     buf_fini(&all);
-    return sound;
+    return valid;
 }
 
 static int read_piece(struct reading *r, const struct manifest *m, int fd, uint64_t size)
@@ -352,21 +353,21 @@ static int read_piece(struct reading *r, const struct manifest *m, int fd, uint6
     int err;
 
     r->next = p->base;
-    err = size == p->bytes ? read_runs(r, fd) : fails(r, "its size has changed");
+    err = size == p->bytes ? read_chunks(r, fd) : corrupt(r, "its size has changed");
     if (err == 0 && r->crc != p->crc)
-        err = fails(r, "it fails its checksum");
+        err = corrupt(r, "it fails its checksum");
     if (err == 0)
-        err = r->refusal;
+        err = r->fn_err;
     if (err == 0 && p->role == PIECE_SEGMENT && (r->window.len != 0 || (p->next >= 0 && r->next != p->next)))
-        err = fails(r, "it does not end where it should");
+        err = corrupt(r, "it does not end where it should");
     if (err == 0 && p->role == PIECE_STATE &&
-        !backup_state_is_sound(fd, m->cluster_id, r->log, p, still_reading, r))
-        err = fails(r, "its contents are corrupt");
+        !backup_state_is_valid(fd, m->cluster_id, r->log, p, keep_alive, r))
+        err = corrupt(r, "its contents are corrupt");
     buf_fini(&r->window);
     return err;
 }
 
-static void say_piece(const struct backup_log *l, const struct backup_piece *p, struct buf *why)
+static void describe_piece(const struct backup_log *l, const struct backup_piece *p, struct buf *why)
 {
     static const char *const logs[] = {"keys", "a queue", "a topic"};
 
@@ -375,19 +376,19 @@ static void say_piece(const struct backup_log *l, const struct backup_piece *p, 
 }
 
 int folder_read(struct backup_folder *f, const struct manifest *m, const struct backup_log *l,
-                const struct backup_piece *p, folder_run_fn *fn, void *arg, struct buf *why)
+                const struct backup_piece *p, folder_chunk_fn *fn, void *arg, struct buf *why)
 {
     struct reading r = {.log = l, .piece = p, .fn = fn, .arg = arg};
     struct name name = name_of(l, p);
     uint64_t size = 0;
     int fd = open_file(f->pieces_fd, name.text, &size);
-    int err = fd < 0 ? fails(&r, strerror(errno)) : read_piece(&r, m, fd, size);
+    int err = fd < 0 ? corrupt(&r, strerror(errno)) : read_piece(&r, m, fd, size);
 
     if (fd >= 0)
         close(fd);
     if (r.defect != NULL) {
         buf_printf(why, "%s/" PIECES "/%s (", f->path, name.text);
-        say_piece(l, p, why);
+        describe_piece(l, p, why);
         buf_printf(why, "): %s", r.defect);
     }
     return err;
@@ -400,52 +401,52 @@ int folder_begin(struct backup_folder *f, struct buf *why)
     drop_unfinished(f);
     f->new_bytes = f->new_crc = 0;
     f->new_fd = openat(f->pieces_fd, UNFINISHED, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return f->new_fd < 0 ? say_errno(f, PIECES, why) : 0;
+    return f->new_fd < 0 ? report_errno(f, PIECES, why) : 0;
 }
 
 int folder_write(struct backup_folder *f, struct slice bytes, struct buf *why)
 {
     if (file_pwrite_all(f->new_fd, bytes.data, bytes.len, f->new_bytes) != 0)
-        return say_errno(f, PIECES, why);
+        return report_errno(f, PIECES, why);
     f->new_bytes += bytes.len;
     f->new_crc = crc32c(f->new_crc, bytes.data, bytes.len);
     return 0;
 }
 
-static int name_unfinished(struct backup_folder *f, int dir_fd, const char *name, struct buf *why)
+static int rename_unfinished(struct backup_folder *f, int dir_fd, const char *name, struct buf *why)
 {
     int fd = f->new_fd;
 
     f->new_fd = -1;
     if (close(fd) != 0 || renameat(f->pieces_fd, UNFINISHED, dir_fd, name) != 0)
-        return say_errno(f, PIECES, why);
+        return report_errno(f, PIECES, why);
     return 0;
 }
 
 int folder_end(struct backup_folder *f, const struct manifest *m, const struct backup_log *l,
-               struct backup_piece *p, folder_run_fn *fn, void *arg, struct buf *why)
+               struct backup_piece *p, folder_chunk_fn *fn, void *arg, struct buf *why)
 {
     struct reading r = {.log = l, .piece = p, .fn = fn, .arg = arg};
     struct name name;
     int err;
 
-    if (!p->summed)
+    if (!p->has_crc)
         p->crc = f->new_crc;
     name = name_of(l, p);
     err = read_piece(&r, m, f->new_fd, f->new_bytes);
     if (r.defect != NULL) {
-        say_piece(l, p, why);
+        describe_piece(l, p, why);
         buf_printf(why, " was invalid when received from its node: %s", r.defect);
     }
     if (err != 0)
         return err;
-    /* The last backup may name the file that this one replaces. */
+    /* The previous backup may refer to the file that this one replaces. */
     if (faccessat(f->pieces_fd, name.text, F_OK, 0) == 0 && fdatasync(f->new_fd) != 0)
-        return say_errno(f, PIECES, why);
-    return name_unfinished(f, f->pieces_fd, name.text, why);
+        return report_errno(f, PIECES, why);
+    return rename_unfinished(f, f->pieces_fd, name.text, why);
 }
 
-static void remove_unnamed(struct backup_folder *f, const struct manifest *m)
+static void remove_unlisted(struct backup_folder *f, const struct manifest *m)
 {
     struct name *named = mem_calloc(m->piece_count + 1, sizeof(*named));
 
@@ -456,7 +457,7 @@ static void remove_unnamed(struct backup_folder *f, const struct manifest *m)
     qsort(named, m->piece_count, NAME_SIZE, compare_names);
     for (size_t i = 0; i < f->count; i++) {
         if (bsearch(&f->names[i], named, m->piece_count, NAME_SIZE, compare_names) == NULL)
-            unlinkat(f->pieces_fd, f->names[i].text, 0); /* else the next backup does */
+            unlinkat(f->pieces_fd, f->names[i].text, 0); /* on failure, the next backup retries */
     }
     mem_free(named);
 }
@@ -472,12 +473,12 @@ int folder_commit(struct backup_folder *f, const struct manifest *m, struct buf 
     buf_fini(&bytes);
     /* One sync for all pieces: there may be a hundred thousand. */
     if (err == 0 && (syncfs(f->new_fd) != 0 || fsync(f->new_fd) != 0))
-        err = say_errno(f, "", why);
+        err = report_errno(f, "", why);
     if (err == 0)
-        err = name_unfinished(f, f->fd, MANIFEST, why);
+        err = rename_unfinished(f, f->fd, MANIFEST, why);
     if (err == 0 && fsync(f->fd) != 0)
-        err = say_errno(f, "", why);
+        err = report_errno(f, "", why);
     if (err == 0)
-        remove_unnamed(f, m);
+        remove_unlisted(f, m);
     return err;
 }

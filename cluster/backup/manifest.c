@@ -1,4 +1,4 @@
-/* See manifest.h. */
+/* Encodes and decodes a backup manifest; see manifest.h. */
 #include "cluster/backup/manifest.h"
 
 #include <stdlib.h>
@@ -86,7 +86,7 @@ uint64_t manifest_bytes(const struct manifest *m)
     return bytes;
 }
 
-bool manifest_is_whole(const struct manifest *m)
+bool manifest_is_complete(const struct manifest *m)
 {
     size_t mains = 0;
 
@@ -98,7 +98,7 @@ bool manifest_is_whole(const struct manifest *m)
     return mains == m->partitions;
 }
 
-/* ---- bytes ---- */
+/* ---- encoding ---- */
 
 static void put_log(const struct manifest *m, const struct backup_log *l, bool sources, struct buf *out)
 {
@@ -117,7 +117,7 @@ static void put_log(const struct manifest *m, const struct backup_log *l, bool s
         buf_put_uvarint(out, p->bytes);
         buf_put_be32(out, p->crc);
         if (sources) {
-            buf_put_u8(out, p->summed);
+            buf_put_u8(out, p->has_crc);
             buf_put_uvarint(out, p->file);
         }
     }
@@ -152,22 +152,22 @@ static uint64_t read_below(struct reader *r, uint64_t limit)
 
 static void read_piece(struct reader *r, bool sources, struct manifest *m)
 {
-    struct backup_piece p = {.role = (enum piece_role)read_below(r, PIECE_STATE + 1), .summed = true};
+    struct backup_piece p = {.role = (enum piece_role)read_below(r, PIECE_STATE + 1), .has_crc = true};
 
     p.base = (int64_t)read_below(r, NUMBER_MAX);
     p.next = (int64_t)read_below(r, NUMBER_MAX);
     p.bytes = read_below(r, NUMBER_MAX);
     p.crc = reader_be32(r);
     if (sources) {
-        p.summed = reader_u8(r) != 0;
+        p.has_crc = reader_u8(r) != 0;
         p.file = reader_uvarint(r);
     }
     manifest_add_piece(m, &p);
 }
 
-/* Segments follow each other from the start to the end; a queue's have holes, and a main log's continue its
- * snapshot. */
-static bool hangs_together(const struct manifest *m, const struct backup_log *l)
+/* Segments must be contiguous from start to end, except that a queue may have gaps. A main log must continue
+ * from its snapshot. */
+static bool is_consistent(const struct manifest *m, const struct backup_log *l)
 {
     size_t states = l->count != 0 && m->pieces[l->first].role == PIECE_STATE;
     int64_t at = l->count > states ? m->pieces[l->first + states].base : l->end;
@@ -199,7 +199,7 @@ static void read_log(struct reader *r, bool sources, struct manifest *m)
     manifest_add_log(m, &l);
     for (uint64_t n = reader_uvarint(r); n > 0 && !r->bad; n--)
         read_piece(r, sources, m);
-    r->bad |= !hangs_together(m, &m->logs[m->log_count - 1]);
+    r->bad |= !is_consistent(m, &m->logs[m->log_count - 1]);
 }
 
 int manifest_decode(struct slice in, bool sources, struct manifest *ret)
@@ -231,7 +231,7 @@ int manifest_decode(struct slice in, bool sources, struct manifest *ret)
     return r.bad || reader_left(&r) != 0 ? ERR_CORRUPT : 0;
 }
 
-/* ---- places in a data directory ---- */
+/* ---- paths in a data directory ---- */
 
 uint64_t backup_topic_log_id(uint64_t topic_id, uint32_t index)
 {

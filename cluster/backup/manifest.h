@@ -1,19 +1,19 @@
-/* The manifest of a backup: the topology, and for each log the pieces that hold it. Pure.
+/* Encodes and decodes a backup manifest: the topology, and the pieces (files) of each log. No I/O.
  *
  *    8  "GMBACKUP"
- *    4  version: 1, or 2 with senders (level 6). Every later build reads it; another form is another number
- *    4  the cluster's feature level, which all formats within keep to (rule 10)
+ *    4  version: 1, or 2 with senders (level 6). Later builds read it; a new format gets a new number
+ *    4  the cluster's feature level, which all embedded formats conform to (rule 10)
  *   16  cluster id
- *    8  time of the cut, ms since 1970
+ *    8  time of the backup point, ms since 1970
  *    4  partitions of the cluster
  *       lslice topology (cluster/topology/codec.c)
  *       uvarint n, n x log, by kind and id:
- *           u8 kind; uvarint id, partition, start, end; uvarint k, k x piece, segments in their order:
- *               u8 role; uvarint base, next, bytes; be32 CRC32C; with sources: u8 summed, uvarint file
+ *           u8 kind; uvarint id, partition, start, end; uvarint k, k x piece, segments in order:
+ *               u8 role; uvarint base, next, bytes; be32 CRC32C; with sources: u8 has_crc, uvarint file
  *           version 2: lslice senders (log/trimmed_producers.h)
- *    4  CRC32C of all before
+ *    4  CRC32C of all preceding bytes
  *
- * It has no names: those of files are made from its numbers. */
+ * File names are not stored; they are derived from these numbers. */
 #ifndef GM_CLUSTER_BACKUP_MANIFEST_H
 #define GM_CLUSTER_BACKUP_MANIFEST_H
 
@@ -21,11 +21,12 @@
 
 #define MANIFEST_VERSION 2
 
-/* The numbers are on disk, as those of enum log_kind. */
+/* These values are stored on disk, like those of enum log_kind. */
 enum piece_role {
     PIECE_SEGMENT,
-    /* What the engine keeps beside the log: the snapshot of keys at `base`, a queue's checkpoint, a topic
-     * partition's producers, whose `base` only tells such files apart. One at most, before the segments. */
+    /* Engine state stored next to the log: the keyspace snapshot at `base`, a queue's checkpoint, or a topic
+     * partition's producer state (where `base` only distinguishes files). At most one, before the
+     * segments. */
     PIECE_STATE,
 };
 
@@ -35,7 +36,7 @@ struct backup_piece {
     uint64_t bytes;
     uint32_t crc;
     /* its source, while it is still on a node */
-    bool summed;   /* `crc` is known */
+    bool has_crc;  /* `crc` is known */
     uint64_t file; /* log/pin.h */
 };
 
@@ -44,11 +45,11 @@ struct backup_log {
     uint64_t id; /* as in its identity file */
     uint32_t partition;
     int64_t start, end;
-    size_t first, count; /* its pieces among the manifest's */
+    size_t first, count; /* range in manifest.pieces */
     size_t senders_at, senders_len;
 };
 
-/* Zeros: an empty one. */
+/* A zeroed struct is an empty manifest. */
 struct manifest {
     uint32_t level, partitions;
     uint8_t cluster_id[16];
@@ -60,7 +61,7 @@ struct manifest {
 };
 
 void manifest_fini(struct manifest *m);
-/* The pieces and the senders that are added next are this log's. */
+/* Pieces and senders added after this call belong to this log. */
 void manifest_add_log(struct manifest *m, const struct backup_log *l);
 void manifest_add_senders(struct manifest *m, struct slice senders);
 struct slice manifest_senders(const struct manifest *m, const struct backup_log *l);
@@ -68,17 +69,18 @@ void manifest_add_piece(struct manifest *m, const struct backup_piece *p);
 void manifest_sort(struct manifest *m);
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id);
 uint64_t manifest_bytes(const struct manifest *m); /* of all pieces */
-/* Whether every partition is there, and no log twice. Sorted. */
-bool manifest_is_whole(const struct manifest *m);
+/* Whether every partition is present and no log is duplicated. The manifest must be sorted. */
+bool manifest_is_complete(const struct manifest *m);
 
 void manifest_encode(const struct manifest *m, bool sources, struct buf *out);
-/* ERR_CORRUPT; ERR_LEVEL: of a newer build. *ret is to be finished either way. */
+/* Returns ERR_CORRUPT, or ERR_LEVEL if a newer build wrote it. Call manifest_fini on *ret even after an
+ * error. */
 int manifest_decode(struct slice in, bool sources, struct manifest *ret);
 
 /* A log's id and its directory within a data directory (owned), as the engines make them. */
 uint64_t backup_topic_log_id(uint64_t topic_id, uint32_t index);
 char *backup_log_dir(const struct backup_log *l, struct slice topic);
-/* Where the piece of role PIECE_STATE lies there (owned). */
+/* The path of the PIECE_STATE piece within a data directory (owned). */
 char *backup_state_path(const struct backup_log *l, const char *dir, int64_t base);
 
 #endif

@@ -1,8 +1,8 @@
-/* See restore.h.
+/* Verifies and restores a backup; see restore.h.
  *
- * Logs are written as a follower writes its leader's, so they keep their offsets and epochs and get this
- * build's ledger and the new identity. node.id comes first and raft/ last: a node refuses a directory that
- * has the one without the other. */
+ * Logs are written through the follower append path, so they keep their offsets and epochs and get this
+ * build's log manifest and the new identity. node.id is written first and raft/ last; a node rejects a
+ * directory that has only one of them. */
 #include "cluster/backup/restore.h"
 
 #include <dirent.h>
@@ -31,15 +31,15 @@
 
 enum { TOPIC_NAME_MAX = 249, SEGMENT_SLACK = 1 << 20 };
 
-struct restoring {
+struct restore {
     const struct restore_source *from;
     struct buf *why;
     struct topo_state state;
     struct identity identity;
-    const char *data_dir;    /* NULL: it is only verified */
+    const char *data_dir;    /* NULL: verify only */
     struct log_store *store; /* owned */
     int err;
-    /* the log at hand */
+    /* the current log */
     struct log *log;
     bool purged;
     int state_fd;
@@ -48,42 +48,42 @@ struct restoring {
 
 /* ---- one log ---- */
 
-static int pass_over(void *arg, struct slice bytes)
+static int add_progress(void *arg, struct slice bytes)
 {
-    const struct restoring *r = arg;
+    const struct restore *r = arg;
 
     r->from->progress(r->from->arg, bytes.len);
     return 0;
 }
 
-static int append_run(void *arg, struct slice batches)
+static int append_chunk(void *arg, struct slice batches)
 {
-    struct restoring *r = arg;
+    struct restore *r = arg;
     int64_t end;
 
     if (batches.len == 0)
         return 0;
     r->purged |= batches_were_purged(batches);
-    (void)pass_over(r, batches);
+    (void)add_progress(r, batches);
     return log_append_replica(r->log, batches.data, batches.len, &end);
 }
 
-static int write_run(void *arg, struct slice bytes)
+static int write_chunk(void *arg, struct slice bytes)
 {
-    struct restoring *r = arg;
+    struct restore *r = arg;
 
     r->state_pos += bytes.len;
-    (void)pass_over(r, bytes);
+    (void)add_progress(r, bytes);
     return file_pwrite_all(r->state_fd, bytes.data, bytes.len, r->state_pos - bytes.len);
 }
 
-static int read_piece(struct restoring *r, const struct backup_log *l, const struct backup_piece *p,
-                      folder_run_fn *fn)
+static int read_piece(struct restore *r, const struct backup_log *l, const struct backup_piece *p,
+                      folder_chunk_fn *fn)
 {
     return folder_read(r->from->folder, r->from->manifest, l, p, fn, r, r->why);
 }
 
-static int write_state(struct restoring *r, const struct backup_log *l, const struct backup_piece *p)
+static int write_state(struct restore *r, const struct backup_log *l, const struct backup_piece *p)
 {
     char *within = backup_state_path(l, log_dir(r->log), p->base);
     char *path = mem_printf("%s/%s", r->data_dir, within), *slash = strrchr(path, '/');
@@ -95,7 +95,7 @@ static int write_state(struct restoring *r, const struct backup_log *l, const st
     r->state_pos = 0;
     r->state_fd = err != 0 ? -1 : open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (err == 0)
-        err = r->state_fd < 0 ? err_from_errno(errno) : read_piece(r, l, p, write_run);
+        err = r->state_fd < 0 ? err_from_errno(errno) : read_piece(r, l, p, write_chunk);
     if (err == 0 && l->kind == LOG_MAIN)
         err = kv_snapshot_adopt(r->state_fd, r->identity.cluster_id);
     if (r->state_fd >= 0)
@@ -105,8 +105,8 @@ static int write_state(struct restoring *r, const struct backup_log *l, const st
     return err;
 }
 
-/* The batch goes to `offset`, in the new cluster's first epoch. */
-static int append_own(struct restoring *r, struct batch_builder *b, int64_t offset)
+/* Appends the batch at `offset`, in the new cluster's first epoch. */
+static int append_own(struct restore *r, struct batch_builder *b, int64_t offset)
 {
     struct slice batch = batch_finish(b);
     int64_t end;
@@ -118,9 +118,10 @@ static int append_own(struct restoring *r, struct batch_builder *b, int64_t offs
     return err;
 }
 
-/* A main log says that writes were lost, which aborts open transactions and fences their producers: those
- * have gone on since the backup. So have consumers: a queue says that all of it may have been delivered. */
-static int write_end(struct restoring *r, const struct backup_log *l)
+/* Producers and consumers have continued since the backup. A main log therefore records that writes were
+ * lost, which aborts open transactions and fences their producers. A queue records that all its messages may
+ * have been delivered. */
+static int write_end(struct restore *r, const struct backup_log *l)
 {
     struct batch_builder b = {0};
     struct effects fx = {.batch = &b,
@@ -144,8 +145,8 @@ static int write_end(struct restoring *r, const struct backup_log *l)
     return append_own(r, &b, l->end);
 }
 
-/* Segments end where they did, so that retention goes on in the same steps. */
-static int write_segments(struct restoring *r, const struct backup_log *l, size_t first)
+/* Preserves segment boundaries, so that retention deletes in the same units. */
+static int write_segments(struct restore *r, const struct backup_log *l, size_t first)
 {
     const struct backup_piece *pieces = r->from->manifest->pieces;
     size_t end = l->first + l->count;
@@ -153,17 +154,17 @@ static int write_segments(struct restoring *r, const struct backup_log *l, size_
     int err = base == 0 ? 0 : log_restart_at(r->log, base);
 
     for (size_t i = first; i < end && err == 0; i++) {
-        err = read_piece(r, l, &pieces[i], append_run);
+        err = read_piece(r, l, &pieces[i], append_chunk);
         if (err == 0 && i + 1 < end)
             err = log_seal(r->log);
     }
     if (err == 0)
         err = write_end(r, l);
-    log_senders_take(r->log, manifest_senders(r->from->manifest, l));
+    log_senders_import(r->log, manifest_senders(r->from->manifest, l));
     return err != 0 ? err : log_advance_start(r->log, l->start);
 }
 
-static int write_log(struct restoring *r, const struct backup_log *l, const char *dir)
+static int write_log(struct restore *r, const struct backup_log *l, const char *dir)
 {
     const struct backup_piece *pieces = r->from->manifest->pieces;
     bool has_state = l->count != 0 && pieces[l->first].role == PIECE_STATE;
@@ -176,23 +177,23 @@ static int write_log(struct restoring *r, const struct backup_log *l, const char
     r->purged = false;
     err = log_open(r->store, &o, &r->log);
     if (err == 0) {
-        /* A standalone node goes on in the epoch that the ledger has, which must not lie before the batches'. */
+        /* A standalone node resumes in the log manifest's epoch, which must not be older than that of the
+         * batches. */
         log_set_epoch(r->log, topo_partition_at(&r->state.v, l->partition)->epoch);
         err = write_segments(r, l, l->first + has_state);
     }
-    /* The producers of a log from which markers were purged are rebuilt: see LOG_PRODUCERS_FILE. */
+    /* Producer state is rebuilt if markers were purged from the log; see LOG_PRODUCERS_FILE. */
     if (err == 0 && has_state)
-        err =
-            r->purged ? read_piece(r, l, &pieces[l->first], pass_over) : write_state(r, l, &pieces[l->first]);
+        err = r->purged ? read_piece(r, l, &pieces[l->first], add_progress)
+                        : write_state(r, l, &pieces[l->first]);
     if (r->log != NULL)
         log_close(r->log);
     return err;
 }
 
-/* ---- all logs that the topology names ---- */
+/* ---- all logs in the topology ---- */
 
-static bool visit(struct restoring *r, enum log_kind kind, uint64_t id, uint32_t partition,
-                  struct slice topic)
+static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t partition, struct slice topic)
 {
     const struct manifest *m = r->from->manifest;
     const struct backup_log *l = manifest_find(m, kind, id);
@@ -206,7 +207,7 @@ static bool visit(struct restoring *r, enum log_kind kind, uint64_t id, uint32_t
     else if (r->data_dir != NULL)
         r->err = write_log(r, l, dir);
     for (size_t i = 0; r->data_dir == NULL && i < l->count && r->err == 0; i++)
-        r->err = read_piece(r, l, &m->pieces[l->first + i], pass_over);
+        r->err = read_piece(r, l, &m->pieces[l->first + i], add_progress);
     if (r->err != 0 && r->why->len == 0)
         buf_printf(r->why, "%s: %s", dir, err_text(r->err));
     mem_free(dir);
@@ -218,7 +219,7 @@ static bool visit_queue(const struct topo_queue *q, void *arg)
     return visit(arg, LOG_QUEUE, q->id, q->partition, SLICE_NONE);
 }
 
-/* It becomes part of a path. */
+/* The name is validated because it becomes part of a path. */
 static bool is_topic_name(struct slice name)
 {
     for (size_t i = 0; i < name.len; i++) {
@@ -230,7 +231,7 @@ static bool is_topic_name(struct slice name)
 
 static bool visit_topic(const struct topo_topic *t, void *arg)
 {
-    struct restoring *r = arg;
+    struct restore *r = arg;
 
     if (!is_topic_name(t->name) || t->partitions > backup_topic_log_id(1, 0)) {
         buf_put_str(r->why, "the backup's topology contains an invalid topic");
@@ -242,7 +243,7 @@ static bool visit_topic(const struct topo_topic *t, void *arg)
     return r->err == 0;
 }
 
-static int visit_all(struct restoring *r)
+static int visit_all(struct restore *r)
 {
     for (uint32_t i = 0; i < r->state.v.total_partitions && r->err == 0; i++)
         visit(r, LOG_MAIN, i, i, SLICE_NONE);
@@ -260,7 +261,7 @@ static bool count_queue(const struct topo_queue *q, void *count)
     return true;
 }
 
-static int read_topology(struct restoring *r, struct backup_contents *ret)
+static int read_topology(struct restore *r, struct backup_contents *ret)
 {
     const struct manifest *m = r->from->manifest;
     int err = topo_state_decode(&r->state, buf_slice(&m->topology));
@@ -279,7 +280,7 @@ static int read_topology(struct restoring *r, struct backup_contents *ret)
 
 int backup_verify(const struct restore_source *from, struct buf *why, struct backup_contents *ret)
 {
-    struct restoring r = {.from = from, .why = why};
+    struct restore r = {.from = from, .why = why};
     int err = read_topology(&r, ret);
 
     if (err == 0)
@@ -290,7 +291,7 @@ int backup_verify(const struct restore_source *from, struct buf *why, struct bac
 
 /* ---- the data directory ---- */
 
-static int write_logs(struct restoring *r)
+static int write_logs(struct restore *r)
 {
     struct log_store_options o = {.data_dir = r->data_dir, .level = r->identity.level};
     int err;
@@ -308,25 +309,25 @@ static int write_logs(struct restoring *r)
 
 static struct stat owner; /* nftw has no argument */
 
-static int give_one(const char *path, const struct stat *st, int flag, struct FTW *at)
+static int chown_one(const char *path, const struct stat *st, int flag, struct FTW *at)
 {
     (void)st, (void)flag, (void)at;
     return lchown(path, owner.st_uid, owner.st_gid);
 }
 
-/* Root restores into the directory of the user that the server runs as. */
-static int give_to_owner(const char *data_dir, int fd)
+/* When root runs the restore, chown the files to the directory's owner, the user that the server runs as. */
+static int chown_tree(const char *data_dir, int fd)
 {
     char *itself = mem_printf("%s/.", data_dir); /* the name may be a link */
     bool done = fstat(fd, &owner) == 0 &&
-                (geteuid() != 0 || owner.st_uid == 0 || nftw(itself, give_one, 16, FTW_PHYS) == 0);
+                (geteuid() != 0 || owner.st_uid == 0 || nftw(itself, chown_one, 16, FTW_PHYS) == 0);
     int err = done ? 0 : err_from_errno(errno);
 
     mem_free(itself);
     return err;
 }
 
-static int fill(struct restoring *r, int fd)
+static int fill(struct restore *r, int fd)
 {
     char *raft = mem_printf("%s/" RAFT_UNFINISHED, r->data_dir);
     int err = identity_save(r->data_dir, &r->identity);
@@ -336,15 +337,16 @@ static int fill(struct restoring *r, int fd)
     if (err == 0)
         err = topo_from_backup_write(&r->state.v, &r->identity, raft);
     if (err == 0)
-        err = give_to_owner(r->data_dir, fd);
+        err = chown_tree(r->data_dir, fd);
     if (err == 0 && (syncfs(fd) != 0 || renameat(fd, RAFT_UNFINISHED, fd, "raft") != 0 || fsync(fd) != 0))
         err = err_from_errno(errno);
     mem_free(raft);
     return err;
 }
 
-/* It was empty, and is locked: all in it is ours. node.id goes last, so no node starts on the rest. */
-static void empty_again(const char *data_dir, int fd)
+/* The directory was empty and is locked, so all its contents are ours. node.id is removed last, so that no
+ * node starts on the remains. */
+static void clear_dir(const char *data_dir, int fd)
 {
     DIR *d = opendir(data_dir);
 
@@ -361,7 +363,7 @@ static void empty_again(const char *data_dir, int fd)
 }
 
 /* Takes the lock that a node takes. Returns its descriptor, or ERR_*. */
-static int claim(const char *data_dir, int fd, struct buf *why)
+static int lock_dir(const char *data_dir, int fd, struct buf *why)
 {
     int lock;
 
@@ -378,7 +380,7 @@ static int claim(const char *data_dir, int fd, struct buf *why)
     return ERR_IN_USE;
 }
 
-static int restore_into(struct restoring *r)
+static int restore_into(struct restore *r)
 {
     int fd, lock, err = file_make_dirs(r->data_dir);
 
@@ -387,10 +389,10 @@ static int restore_into(struct restoring *r)
     fd = open(r->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return err_from_errno(errno);
-    lock = claim(r->data_dir, fd, r->why);
+    lock = lock_dir(r->data_dir, fd, r->why);
     err = lock < 0 ? lock : fill(r, fd);
     if (lock >= 0 && err != 0)
-        empty_again(r->data_dir, fd);
+        clear_dir(r->data_dir, fd);
     if (lock >= 0)
         close(lock);
     close(fd);
@@ -400,7 +402,7 @@ static int restore_into(struct restoring *r)
 int backup_restore(const struct restore_source *from, const char *data_dir, struct buf *why,
                    struct backup_contents *ret, struct identity *ret_identity)
 {
-    struct restoring r = {.from = from, .why = why, .data_dir = data_dir};
+    struct restore r = {.from = from, .why = why, .data_dir = data_dir};
     int err = read_topology(&r, ret);
 
     if (err == 0)

@@ -1,5 +1,5 @@
-/* From a backup to the data directory of a new cluster's first node. No server runs; one thread. An error
- * comes with its reason in `why`. */
+/* Restores a backup into the data directory of a new cluster's first node. Offline and single-threaded.
+ * Errors are described in `why`. */
 #ifndef GM_CLUSTER_BACKUP_RESTORE_H
 #define GM_CLUSTER_BACKUP_RESTORE_H
 
@@ -9,7 +9,7 @@
 struct restore_source {
     struct backup_folder *folder;
     const struct manifest *manifest;
-    void (*progress)(void *arg, size_t bytes); /* so many more of the pieces were read */
+    void (*progress)(void *arg, size_t bytes); /* `bytes` more bytes were read */
     void *arg;
 };
 
@@ -19,8 +19,8 @@ struct backup_contents {
 
 /* Reads all that a restore would, and writes nothing. */
 int backup_verify(const struct restore_source *from, struct buf *why, struct backup_contents *ret);
-/* `data_dir` must be empty or missing, and is so again after an error. No node starts from it before all is
- * checked and durable. */
+/* `data_dir` must be empty or missing, and is emptied after an error. No node can start from it until
+ * everything is verified and durable. */
 int backup_restore(const struct restore_source *from, const char *data_dir, struct buf *why,
                    struct backup_contents *ret, struct identity *ret_identity);
 

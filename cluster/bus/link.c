@@ -552,7 +552,7 @@ static ssize_t input(struct conn *c, const uint8_t *data, size_t len)
     if (l == NULL)
         return (ssize_t)len;
     MAGIC_CHECK(l, LINK_MAGIC);
-    if (GM_UNLIKELY(l->state == LINK_HELLO) && speech_of(data, len) == SPEECH_TLS) {
+    if (GM_UNLIKELY(l->state == LINK_HELLO) && sniff_protocol(data, len) == SNIFF_TLS) {
         char who[128];
 
         conn_peer_text(c, who, sizeof(who));

@@ -1,10 +1,10 @@
-/* Whether a claim holds. A client is given advice only where that tells nothing of the users. */
+/* Verifies credentials. A client gets advice only if that reveals nothing about the users. */
 #include <openssl/crypto.h>
 
 #include "cluster/login/private.h"
 #include "cluster/topology/acl/user_scope.h"
 
-enum { PASSWORD_MAX = 4096 }; /* that is held against Kafka's verifiers */
+enum { PASSWORD_MAX = 4096 }; /* longest password checked against verifiers set via Kafka */
 
 #define MAKE_A_USER "gomsgctl user add NAME creates a user to log in as"
 
@@ -32,14 +32,14 @@ static const char *check_scram(const struct topo_user *u, const struct scram_exc
     while (next_verifier(&r, ret, &given)) {
         if (ret->mechanism != x->mechanism)
             continue;
-        if (scram_proves(x, ret))
+        if (scram_proof_ok(x, ret))
             return NULL;
         why = "the password is wrong";
     }
     return why;
 }
 
-/* The password may have been changed while it was looked at. */
+/* The password may have changed while it was being verified. */
 static bool still_has(const struct topo_user *u, const struct scram_verifier *matched)
 {
     struct reader r = reader_of(u->verifiers);
@@ -53,7 +53,7 @@ static bool still_has(const struct topo_user *u, const struct scram_verifier *ma
     return false;
 }
 
-static bool name_is(struct login_finding *ret, struct slice name)
+static bool set_user(struct login_result *ret, struct slice name)
 {
     if (name.len == 0 || name.len > LOGIN_USER_MAX || memchr(name.data, 0, name.len) != NULL)
         return false;
@@ -62,41 +62,41 @@ static bool name_is(struct login_finding *ret, struct slice name)
     return true;
 }
 
-static const char *check_token(struct logins *all, const struct topology *v, const struct login_claim *c,
-                               struct login_finding *ret)
+static const char *check_token(struct logins *all, const struct topology *v, const struct login_creds *c,
+                               struct login_result *ret)
 {
     struct buf user = {0};
     const char *why = logins_check_token(all, c->secret, &user, &ret->expires_ms);
 
     if (why == NULL && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
         why = "the token belongs to another user";
-    if (why == NULL && (v == NULL || !name_is(ret, buf_slice(&user))))
+    if (why == NULL && (v == NULL || !set_user(ret, buf_slice(&user))))
         why = "there is no such user";
     buf_fini(&user);
     return why != NULL ? why : topo_user_barred(v, slice_str(ret->user), c->local);
 }
 
-/* The user "default" without a password is anybody, on whatever protocol. */
-static bool is_anybody(const struct topo_user *u, const struct login_claim *c)
+/* The user "default" without a password is anonymous on every protocol. */
+static bool is_anonymous(const struct topo_user *u, const struct login_creds *c)
 {
     if (c->proof != LOGIN_BY_PASSWORD || !slice_eq(c->user, SLICE_LIT("default")))
         return false;
-    /* Redis asks for no password then, but who has the one that gomsgctl set is the user. */
+    /* Redis requires no password in this case, but the password set by gomsgctl authenticates as the user. */
     if (u == NULL || u->rules.len == 0)
         return c->redis && (u == NULL || !topo_user_password_ok(u, c->secret));
     return topo_user_has_rule(u, SLICE_LIT("nopass")) && !topo_user_has_rule(u, SLICE_LIT("off"));
 }
 
-static const char *check_named(struct logins *all, const struct topology *v, const struct login_claim *c,
-                               struct login_finding *ret)
+static const char *check_named(struct logins *all, const struct topology *v, const struct login_creds *c,
+                               struct login_result *ret)
 {
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, c->user);
     const char *why;
 
-    if (!name_is(ret, c->user))
+    if (!set_user(ret, c->user))
         return "there is no such user";
-    if (is_anybody(u, c)) {
-        ret->standing = LOGIN_SKIPPED;
+    if (is_anonymous(u, c)) {
+        ret->state = LOGIN_SKIPPED;
         if (!c->local && !LOGIN_SETTING(all, allow_unauthenticated))
             ret->advice = default_advice;
         return ret->advice;
@@ -117,21 +117,21 @@ static const char *check_named(struct logins *all, const struct topology *v, con
     return topo_login(v, c->user, c->secret, c->local);
 }
 
-void login_check(struct logins *all, const struct topology *v, const struct login_claim *c,
-                 struct login_finding *ret)
+void login_check(struct logins *all, const struct topology *v, const struct login_creds *c,
+                 struct login_result *ret)
 {
-    *ret = (struct login_finding){.standing = LOGIN_PROVED};
+    *ret = (struct login_result){.state = LOGIN_VERIFIED};
     if (c->proof != LOGIN_BY_TOKEN)
         ret->why = check_named(all, v, c, ret);
-    /* Redis, RabbitMQ and HTTP have tokens in the place of the password. */
+    /* Redis, RabbitMQ and HTTP clients send a token as the password. */
     if (c->proof == LOGIN_BY_TOKEN || (ret->why != NULL && c->proof == LOGIN_BY_PASSWORD &&
-                                       token_has_form(c->secret) && logins_take_tokens(all))) {
-        *ret = (struct login_finding){.standing = LOGIN_PROVED};
+                                       token_looks_like_jwt(c->secret) && logins_allow_tokens(all))) {
+        *ret = (struct login_result){.state = LOGIN_VERIFIED};
         ret->why = check_token(all, v, c, ret);
     }
 }
 
-void login_given_of(const struct topology *v, const struct login_claim *c, struct login_given *ret)
+void login_given_of(const struct topology *v, const struct login_creds *c, struct login_given *ret)
 {
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, c->user);
     struct reader r = reader_of(u == NULL ? SLICE_NONE : u->verifiers);

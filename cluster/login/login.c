@@ -1,10 +1,10 @@
-/* The login of one connection. An attempt goes through these stages, and may wait behind each:
+/* Authenticates one connection. An attempt passes through these stages and may wait after each:
  *
- *   NEW     After many failures from its address it waits for its turn. That is before the check, or a client
- *           that guesses on many connections would take a missing answer for a no.
- *   DUE     It is checked. One that holds is answered at once.
- *   JUDGED  Every refusal takes the same time, which hides whether there is such a user. Meanwhile a password
- *           is held against the verifiers that Kafka gave, on another thread. */
+ *   NEW      After many failures from its address, it is throttled. The delay precedes the check, or a
+ *            client guessing on many connections could read a late response as a refusal.
+ *   DUE      The credentials are checked. Success is reported immediately.
+ *   CHECKED  Every refusal takes the same time, which hides whether the user exists. Meanwhile another
+ *            thread checks the password against verifiers that were set via Kafka. */
 #include <openssl/crypto.h>
 
 #include "base/diag.h"
@@ -16,17 +16,17 @@
 
 enum {
     REFUSAL_MS = 100,
-    WAIT_MAX_US = 5000000, /* an attempt whose turn is further off is refused unseen */
+    WAIT_MAX_US = 5000000, /* an attempt with a longer delay is refused unchecked */
     NONCE_BYTES = 24,
-    UNREAD_MAX = 64 << 10, /* of answers before a login, beyond what the socket has taken */
+    UNREAD_MAX = 64 << 10, /* output buffered before login, beyond the socket buffer */
 };
 
 #define TOO_MANY "too many logins from this address have failed; try again later"
 
-enum stage { NEW, DUE, JUDGED };
+enum stage { NEW, DUE, CHECKED };
 
 struct login_attempt {
-    struct login *login; /* NULL: it ended while the job ran, which frees this */
+    struct login *login; /* NULL if it ended during the job, which then frees this */
     struct logins *all;
     enum stage stage;
     struct login_source from;
@@ -35,7 +35,7 @@ struct login_attempt {
     struct io_timer timer;
     struct scram_exchange scram;
     bool has_first, has_final; /* of SCRAM's messages */
-    /* the job's, while it runs */
+    /* owned by the job while it runs */
     struct bg_job job;
     struct buf password;
     struct login_given given;
@@ -58,17 +58,17 @@ bool login_is_local(const struct login *l)
            (conn_peer_is_loopback(l->conn) && !LOGIN_SETTING(l->all, distrust_loopback));
 }
 
-static bool is_open_to(const struct login *l)
+static bool auth_optional(const struct login *l)
 {
     return login_is_local(l) || LOGIN_SETTING(l->all, allow_unauthenticated);
 }
 
-static void tell(const struct login *l, const char *mechanism, struct slice user, const char *why)
+static void report(const struct login *l, const char *mechanism, struct slice user, const char *why)
 {
     char peer[LOGIN_PEER_MAX];
 
     conn_peer_text(l->conn, peer, sizeof(peer));
-    logins_tell(&(struct login_event){l->conn->ops->name, peer, mechanism, user, why});
+    logins_report(&(struct login_event){l->conn->ops->name, peer, mechanism, user, why});
 }
 
 /* ---- waiting ---- */
@@ -95,7 +95,7 @@ static void attempt_end(struct login *l)
         attempt_free(a);
 }
 
-static void go_on(struct login_attempt *a)
+static void maybe_resume(struct login_attempt *a)
 {
     if (!a->paused || a->job_runs || (io_timer_active(&a->timer) && a->matched == NULL))
         return;
@@ -103,10 +103,10 @@ static void go_on(struct login_attempt *a)
     conn_resume_input(a->login->conn);
 }
 
-static void time_is_up(struct worker *w, struct io_timer *t)
+static void on_timer(struct worker *w, struct io_timer *t)
 {
     io_timer_stop(w, t);
-    go_on(CONTAINER_OF(t, struct login_attempt, timer));
+    maybe_resume(CONTAINER_OF(t, struct login_attempt, timer));
 }
 
 static struct login_attempt *attempt_of(struct login *l)
@@ -115,7 +115,7 @@ static struct login_attempt *attempt_of(struct login *l)
         l->attempt = mem_zalloc(sizeof(*l->attempt));
         l->attempt->login = l;
         l->attempt->all = l->all;
-        io_timer_init(&l->attempt->timer, time_is_up);
+        io_timer_init(&l->attempt->timer, on_timer);
     }
     return l->attempt;
 }
@@ -152,11 +152,11 @@ static void match_done(struct bg_job *job)
     if (a->login == NULL)
         attempt_free(a);
     else
-        go_on(a);
+        maybe_resume(a);
 }
 
-/* False: the user has no verifier that the password might be of. */
-static bool match_start(struct login_attempt *a, const struct login_claim *c)
+/* Returns false if the user has no verifier that the password could match. */
+static bool match_start(struct login_attempt *a, const struct login_creds *c)
 {
     login_given_of(view_of(a->login), c, &a->given);
     if (a->given.count == 0)
@@ -168,7 +168,7 @@ static bool match_start(struct login_attempt *a, const struct login_claim *c)
     return true;
 }
 
-/* ---- a connection's life ---- */
+/* ---- connection lifecycle ---- */
 
 static void stop_pending(struct login *l)
 {
@@ -184,7 +184,7 @@ int login_begin(struct login *l, struct logins *all, struct conn *c,
     char peer[LOGIN_PEER_MAX];
 
     *l = (struct login){.all = all, .conn = c, .end = end, .since_us = worker_now_us(c->worker)};
-    if (max != 0 && !is_open_to(l)) {
+    if (max != 0 && !auth_optional(l)) {
         conn_peer_text(c, peer, sizeof(peer));
         l->pending = logins_pending_of(all, peer);
         if (__atomic_add_fetch(l->pending, 1, __ATOMIC_RELAXED) > max) {
@@ -198,15 +198,15 @@ int login_begin(struct login *l, struct logins *all, struct conn *c,
     return 0;
 }
 
-void login_forget(struct login *l)
+void login_reset(struct login *l)
 {
     logins_leave(l->all, l->counted);
     l->counted = NULL;
     l->user = SLICE_NONE;
     l->expires_ms = 0;
-    if (l->standing != LOGIN_NOBODY) /* else RESET would put the timeout off for ever */
+    if (l->state != LOGIN_PENDING) /* otherwise RESET could postpone the timeout forever */
         l->since_us = worker_now_us(l->conn->worker);
-    l->standing = LOGIN_NOBODY;
+    l->state = LOGIN_PENDING;
 }
 
 void login_fini(struct login *l)
@@ -218,7 +218,7 @@ void login_fini(struct login *l)
     *l = (struct login){0};
 }
 
-static void lapse(struct login *l, const char *why)
+static void end_login(struct login *l, const char *why)
 {
     char peer[LOGIN_PEER_MAX];
 
@@ -234,52 +234,52 @@ void login_tick(struct login *l, uint64_t now_us)
 {
     uint64_t timeout_us = LOGIN_SETTING(l->all, timeout_ms) * UINT64_C(1000);
 
-    if (l->standing == LOGIN_PROVED) {
+    if (l->state == LOGIN_VERIFIED) {
         if (slice_eq(l->user, SLICE_LIT("guest")) && !login_is_local(l))
-            lapse(l, "guest needs security.trust_loopback");
-    } else if (!is_open_to(l)) {
-        if (l->standing == LOGIN_SKIPPED)
-            lapse(l, "authentication is now required");
+            end_login(l, "guest needs security.trust_loopback");
+    } else if (!auth_optional(l)) {
+        if (l->state == LOGIN_SKIPPED)
+            end_login(l, "authentication is now required");
         else if (timeout_us != 0 && now_us > l->since_us + timeout_us)
-            lapse(l, "no login within security.login_timeout");
+            end_login(l, "no login within security.login_timeout");
         else if (conn_output_pending(l->conn) > UNREAD_MAX)
-            lapse(l, "it has not logged in and does not read responses");
+            end_login(l, "it has not logged in and does not read responses");
     }
 }
 
-void login_look_again(struct login *l)
+void login_recheck(struct login *l)
 {
-    /* Who came as Redis' "default" without a password needs no record of that user. */
-    if (speaks_redis(l) && l->standing == LOGIN_SKIPPED)
+    /* A Redis client admitted as "default" without a password needs no user record. */
+    if (speaks_redis(l) && l->state == LOGIN_SKIPPED)
         return;
     if (l->user.len == 0 || topo_user_barred(view_of(l), l->user, true) == NULL)
         return;
     if (topo_user_find(view_of(l), l->user) == NULL)
-        lapse(l, "the user was deleted");
+        end_login(l, "the user was deleted");
     else if (!speaks_redis(l)) /* Redis' "off" is for new connections only */
-        lapse(l, "the user was disabled");
+        end_login(l, "the user was disabled");
 }
 
 bool login_skip(struct login *l)
 {
-    if (!is_open_to(l))
+    if (!auth_optional(l))
         return false;
-    if (l->standing == LOGIN_NOBODY)
-        l->standing = LOGIN_SKIPPED;
+    if (l->state == LOGIN_PENDING)
+        l->state = LOGIN_SKIPPED;
     stop_pending(l);
     return true;
 }
 
 void login_missing(struct login *l)
 {
-    tell(l, "none", SLICE_NONE,
-         "the client did not log in: give it a user (gomsgctl user add NAME) and SASL, or a certificate");
+    report(l, "none", SLICE_NONE,
+           "the client did not log in: give it a user (gomsgctl user add NAME) and SASL, or a certificate");
 }
 
 /* ---- attempts ---- */
 
-/* Makes the connection the user's, or notes why not. */
-static void admit(struct login *l, struct login_finding *found)
+/* Assigns the connection to the user, or sets found->why. */
+static void admit(struct login *l, struct login_result *found)
 {
     struct slice name = slice_str(found->user);
 
@@ -297,7 +297,7 @@ static void admit(struct login *l, struct login_finding *found)
         l->counted = u;
         l->user = u->name;
     }
-    l->standing = found->standing;
+    l->state = found->state;
     l->expires_ms = found->expires_ms;
     stop_pending(l);
 }
@@ -305,14 +305,14 @@ static void admit(struct login *l, struct login_finding *found)
 static enum login_verdict refuse(struct login *l, const char *mechanism, struct slice user, const char *why,
                                  const char *advice)
 {
-    tell(l, mechanism, user, why);
+    report(l, mechanism, user, why);
     l->advice = advice;
     attempt_end(l);
     return LOGIN_REFUSED;
 }
 
-/* The claim holds. */
-static enum login_verdict conclude(struct login *l, const struct login_claim *c, struct login_finding *found,
+/* Completes a login with valid credentials. */
+static enum login_verdict complete(struct login *l, const struct login_creds *c, struct login_result *found,
                                    struct buf *answer)
 {
     if (l->attempt != NULL && l->attempt->charged)
@@ -322,15 +322,15 @@ static enum login_verdict conclude(struct login *l, const struct login_claim *c,
         return refuse(l, c->mechanism, slice_str(found->user), found->why, found->advice);
     if (c->proof == LOGIN_BY_SCRAM)
         scram_write_final(c->scram, &found->verifier, answer);
-    tell(l, c->mechanism, l->user, NULL);
+    report(l, c->mechanism, l->user, NULL);
     attempt_end(l);
     return LOGIN_OK;
 }
 
-static enum login_verdict attempt(struct login *l, struct login_claim *c, bool may_wait, struct buf *answer)
+static enum login_verdict attempt(struct login *l, struct login_creds *c, bool may_wait, struct buf *answer)
 {
     struct login_attempt *a = attempt_of(l);
-    struct login_finding found;
+    struct login_result found;
 
     CHECK(!a->paused);
     c->local = login_is_local(l);
@@ -345,22 +345,23 @@ static enum login_verdict attempt(struct login *l, struct login_claim *c, bool m
         wait_us = logins_wait_us(l->all, a->from);
         a->stage = DUE;
         if (wait_us > (may_wait ? WAIT_MAX_US : 0)) {
-            a->stage = JUDGED;
+            a->stage = CHECKED;
             a->why = a->advice = TOO_MANY;
             if (may_wait)
                 return wait_for(a, REFUSAL_MS);
         } else if (wait_us != 0) {
-            charge(a); /* so the next one's turn is behind this one's */
+            charge(a); /* queues the next attempt after this one */
             return wait_for(a, wait_us / 1000 + 1);
         }
     }
     if (a->stage == DUE || c->matched != NULL) {
         login_check(l->all, view_of(l), c, &found);
         if (found.why == NULL)
-            return conclude(l, c, &found, answer);
+            return complete(l, c, &found, answer);
         a->why = found.why;
         a->advice = found.advice;
-        if (a->stage == JUDGED) { /* a disabled user's right password is refused no sooner than a wrong one */
+        if (a->stage ==
+            CHECKED) { /* a disabled user's right password is refused no sooner than a wrong one */
             a->matched = NULL;
             charge(a);
             if (io_timer_active(&a->timer)) {
@@ -371,7 +372,7 @@ static enum login_verdict attempt(struct login *l, struct login_claim *c, bool m
         }
     }
     if (a->stage == DUE) {
-        a->stage = JUDGED;
+        a->stage = CHECKED;
         if (!may_wait || !match_start(a, c))
             charge(a);
         if (may_wait)
@@ -382,7 +383,7 @@ static enum login_verdict attempt(struct login *l, struct login_claim *c, bool m
 
 enum login_verdict login_password(struct login *l, struct slice user, struct slice password, bool may_wait)
 {
-    struct login_claim c = {
+    struct login_creds c = {
         .proof = LOGIN_BY_PASSWORD, .mechanism = "password", .user = user, .secret = password};
 
     return attempt(l, &c, may_wait, NULL);
@@ -398,10 +399,10 @@ static enum login_verdict malformed(struct login *l, enum sasl_mechanism m)
 
 static enum login_verdict by_plain(struct login *l, struct slice message)
 {
-    struct login_claim c = {.proof = LOGIN_BY_PASSWORD, .mechanism = sasl_name(SASL_PLAIN)};
+    struct login_creds c = {.proof = LOGIN_BY_PASSWORD, .mechanism = sasl_name(SASL_PLAIN)};
     struct slice as;
 
-    /* Whom the client wants to act as is passed over, as RabbitMQ does: it is who it proves to be. */
+    /* Ignore the authorization identity, as RabbitMQ does; only the authenticated one counts. */
     if (!sasl_read_plain(message, &as, &c.user, &c.secret))
         return malformed(l, SASL_PLAIN);
     return attempt(l, &c, true, NULL);
@@ -425,7 +426,7 @@ static enum login_verdict by_scram(struct login *l, enum sasl_mechanism m, struc
                                    struct buf *answer)
 {
     struct login_attempt *a = attempt_of(l);
-    struct login_claim c = {.proof = LOGIN_BY_SCRAM, .mechanism = sasl_name(m), .scram = &a->scram};
+    struct login_creds c = {.proof = LOGIN_BY_SCRAM, .mechanism = sasl_name(m), .scram = &a->scram};
 
     if (!a->has_first) {
         a->has_first = true;
@@ -441,7 +442,7 @@ static enum login_verdict by_scram(struct login *l, enum sasl_mechanism m, struc
 
 static enum login_verdict by_bearer(struct login *l, struct slice message)
 {
-    struct login_claim c = {.proof = LOGIN_BY_TOKEN, .mechanism = sasl_name(SASL_OAUTHBEARER)};
+    struct login_creds c = {.proof = LOGIN_BY_TOKEN, .mechanism = sasl_name(SASL_OAUTHBEARER)};
     enum login_verdict verdict;
     struct buf as = {0};
 
@@ -455,27 +456,27 @@ static enum login_verdict by_bearer(struct login *l, struct slice message)
     return verdict;
 }
 
-/* The name in the client's certificate, in `space`; empty: it has none. */
-static struct slice certified(const struct login *l, char space[LOGIN_USER_MAX + 1])
+/* Copies the name in the client's certificate to `space`. Empty if there is none. */
+static struct slice cert_name(const struct login *l, char space[LOGIN_USER_MAX + 1])
 {
     return conn_peer_certificate_name(l->conn, space, LOGIN_USER_MAX + 1) ? slice_str(space) : SLICE_NONE;
 }
 
-/* Nothing can be guessed here, so nothing waits. */
+/* A certificate cannot be guessed, so there is no delay. */
 bool login_by_certificate(struct login *l)
 {
-    struct login_claim c = {.proof = LOGIN_BY_CERTIFICATE, .mechanism = sasl_name(SASL_EXTERNAL)};
-    struct login_finding found;
+    struct login_creds c = {.proof = LOGIN_BY_CERTIFICATE, .mechanism = sasl_name(SASL_EXTERNAL)};
+    struct login_result found;
     char name[LOGIN_USER_MAX + 1];
 
-    c.user = certified(l, name);
+    c.user = cert_name(l, name);
     c.local = login_is_local(l);
     if (c.user.len == 0)
         return false;
     login_check(l->all, view_of(l), &c, &found);
     if (found.why != NULL)
         return refuse(l, c.mechanism, c.user, found.why, found.advice) == LOGIN_OK;
-    return conclude(l, &c, &found, NULL) == LOGIN_OK;
+    return complete(l, &c, &found, NULL) == LOGIN_OK;
 }
 
 bool login_offers(const struct login *l, enum sasl_mechanism m)
@@ -483,8 +484,8 @@ bool login_offers(const struct login *l, enum sasl_mechanism m)
     char name[LOGIN_USER_MAX + 1];
 
     if (m == SASL_OAUTHBEARER)
-        return logins_take_tokens(l->all);
-    return m == SASL_EXTERNAL ? certified(l, name).len != 0 : m < SASL_MECHANISMS;
+        return logins_allow_tokens(l->all);
+    return m == SASL_EXTERNAL ? cert_name(l, name).len != 0 : m < SASL_MECHANISMS;
 }
 
 enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct slice message,
@@ -498,7 +499,7 @@ enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct sli
         return by_scram(l, m, message, answer);
     case SASL_OAUTHBEARER:
         return by_bearer(l, message);
-    default: /* clients put anything into the message of EXTERNAL, and RabbitMQ does not look */
+    default: /* EXTERNAL messages have arbitrary content, which RabbitMQ ignores */
         return login_by_certificate(l) ? LOGIN_OK : LOGIN_REFUSED;
     }
 }

@@ -1,15 +1,16 @@
-/* Logging in, for all protocols: who has to, the attempts, and what ends a login (docs/security/authentication.md).
+/* Authentication for all protocols: when it is required, login attempts, and when a login ends
+ * (docs/security/authentication.md).
  *
- * A node has one `struct logins`; each connection of a client embeds a `struct login`:
+ * A node has one `struct logins`. Each client connection embeds a `struct login`:
  *
- *   1. login_begin. The connection is nobody's.
- *   2. login_skip lets it in as it is, where that is allowed; or attempts make it a user's. An attempt that
- *      answers LOGIN_WAIT has paused the input and resumes it later: the protocol consumes nothing, and makes
- *      the same attempt again. So no worker sleeps for a client that guesses, or derives a key.
- *   3. `end` is called when the login has lapsed: its time is over, or its user is deleted or disabled.
+ *   1. login_begin. The connection is unauthenticated.
+ *   2. login_skip admits it anonymously where allowed, or an attempt authenticates it. An attempt that
+ *      returns LOGIN_WAIT has paused input and resumes it later; the protocol consumes nothing and
+ *      repeats the attempt. Workers therefore never sleep to throttle guessing, and never derive keys.
+ *   3. `end` is called when the login expires or its user is deleted or disabled.
  *   4. login_fini.
  *
- * login_*: on the connection's worker. logins_*: any thread. */
+ * Call login_* on the connection's worker, logins_* on any thread. */
 #ifndef GM_CLUSTER_LOGIN_H
 #define GM_CLUSTER_LOGIN_H
 
@@ -20,89 +21,91 @@
 
 struct logins;
 
-/* The options of the section security. Zeros: their defaults, without limits. */
+/* The security.* options. A zeroed struct means the defaults, without limits. */
 struct login_settings {
     bool allow_unauthenticated, distrust_loopback;
     uint32_t timeout_ms, pending_max, failures_per_s, user_connections_max;
 };
 
-/* Before the workers start. All is borrowed; without a topology (tests) there are no users. */
+/* Call before the workers start. Arguments are borrowed. Without a topology (tests) there are no users. */
 struct logins *logins_new(struct workers *workers, struct topology_store *topology);
 void logins_free(struct logins *all); /* after the workers stopped; NULL is fine */
 void logins_set(struct logins *all, const struct login_settings *settings);
-/* Takes the keys, which may be NULL; the rules' strings are borrowed for good. */
+/* Takes ownership of `keys`, which may be NULL. The strings in `rules` are borrowed permanently. */
 void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct token_rules *rules);
-/* Each worker looks at its logins again, before any mail that this thread sends it later. While they run. */
+/* Makes each worker recheck its logins before it handles later mail from this thread. The workers must be
+ * running. */
 void logins_users_changed(struct logins *all);
 
 enum login_verdict {
     LOGIN_OK,
-    LOGIN_MORE, /* the answer is a challenge, and the client's next message another attempt */
+    LOGIN_MORE, /* a challenge was written; the next message is another attempt */
     LOGIN_WAIT,
     LOGIN_REFUSED,
     LOGIN_MALFORMED, /* refused, too */
 };
 
-/* For a request that carries its own credentials (HTTP); not on a worker. `peer` as conn_peer_text has it;
- * user.data NULL: none were given. LOGIN_WAIT: too many have failed. A client that need not log in has the
- * rights of TOPO_MONITORS. */
+/* Authenticates a request that carries its own credentials (HTTP). Do not call on a worker. `peer` has the
+ * format of conn_peer_text. user.data is NULL without credentials. Returns LOGIN_WAIT after too many
+ * failures. A client that need not log in gets TOPO_MONITORS rights. */
 enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
                                 struct slice password, enum topo_rights *ret_rights);
 /* The same for a request that acts as a user: every client has to log in. */
-struct login_proved {
+struct login_identity {
     char user[256];
     enum topo_rights rights;
 };
-enum login_verdict logins_prove(struct logins *all, const char *peer, bool from_loopback, struct slice user,
-                                struct slice password, struct login_proved *ret);
+enum login_verdict logins_verify(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                 struct slice password, struct login_identity *ret);
 
-enum login_standing {
-    LOGIN_NOBODY,
-    LOGIN_SKIPPED, /* let in without proof of anything */
-    LOGIN_PROVED,
+enum login_state {
+    LOGIN_PENDING,
+    LOGIN_SKIPPED, /* admitted without credentials */
+    LOGIN_VERIFIED,
 };
 
 struct login {
     struct logins *all; /* borrowed */
     struct conn *conn;  /* borrowed */
     void (*end)(struct login *l, const char *why);
-    struct list node;              /* of its worker's */
-    struct login_user *counted;    /* counted: has the bytes of `user` */
+    struct list node;              /* in the worker's list */
+    struct login_user *counted;    /* refcounted; holds the bytes of `user` */
     struct login_attempt *attempt; /* owned; NULL between attempts */
     struct slice user;             /* empty: none */
-    const char *advice;            /* after a refusal: what the client may be told of it; NULL: nothing */
-    int64_t expires_ms;            /* of the token that it came with, by the wall clock; 0: never */
-    uint64_t since_us;             /* LOGIN_NOBODY */
-    uint32_t *pending;             /* borrowed: the count of its address that it is in; NULL: none */
-    enum login_standing standing;
+    const char *advice;            /* refusal text for the client, or NULL */
+    int64_t expires_ms;            /* token expiry (wall clock); 0: never */
+    uint64_t since_us;             /* when it became LOGIN_PENDING */
+    uint32_t *pending;             /* borrowed: its address's pending count, or NULL */
+    enum login_state state;
     bool ended;
 };
 
-/* ERR_LIMIT: too many connections of this address have not logged in; nothing was begun. */
+/* Returns ERR_LIMIT and starts nothing if this address has too many unauthenticated connections. */
 int login_begin(struct login *l, struct logins *all, struct conn *c,
                 void (*end)(struct login *l, const char *why));
 void login_fini(struct login *l);
-void login_forget(struct login *l); /* it is nobody's again */
-/* Once a second. An expired token is the protocol's to look at. */
+void login_reset(struct login *l); /* back to unauthenticated */
+/* Call once a second. The protocol must check token expiry itself. */
 void login_tick(struct login *l, uint64_t now_us);
 
-/* The client is on this machine, and that counts for something. */
+/* Whether the client is on this machine and local clients are trusted. */
 bool login_is_local(const struct login *l);
-/* False: the client has to log in. True: it need not, and is let in if it was nobody. */
+/* Returns false if the client must log in. Otherwise admits it, unless it is already admitted. */
 bool login_skip(struct login *l);
-/* The client has asked for something without a login that it needs, and is sent away. */
+/* Records that the client is rejected because its request requires a login. */
 void login_missing(struct login *l);
 
 /* Attempts. On Kafka and AMQP a later one renews the login, and has to be for the same user. */
 
-/* The password may be a token. Without `may_wait`, what would have to wait is refused. */
+/* The password may be a token. Without `may_wait`, an attempt that would have to wait is refused. */
 enum login_verdict login_password(struct login *l, struct slice user, struct slice password, bool may_wait);
 bool login_offers(const struct login *l, enum sasl_mechanism m);
-/* One message of a client, of a mechanism that is offered. Appends what the client is to be sent, which
- * LOGIN_OK may have, too. */
+/* Handles one client message of an offered mechanism. Appends the response to `answer`; LOGIN_OK may have one
+ * too. */
 enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct slice message,
                               struct buf *answer);
-/* For protocols in which a certificate alone logs in. False: the client has none, or none of a user. */
+/* For protocols that log in by certificate alone. Returns false if there is no certificate or it names no
+ * user. */
 bool login_by_certificate(struct login *l);
 
 #endif

@@ -1,4 +1,4 @@
-/* What the logins of a node share: settings, keys of tokens, counts of failures and of connections. */
+/* Node-wide authentication state: settings, token keys, failure throttling and connection counts. */
 #include <arpa/inet.h>
 #include <stdio.h>
 
@@ -12,8 +12,8 @@
 #include "metrics/metrics.h"
 
 enum {
-    BURST_US = 2000000,    /* the failures of so long a time may come at once */
-    NAMES_OF_ADDRESS = 10, /* an address may fail as often as so many names together */
+    BURST_US = 2000000,     /* the failure allowance of this period may be used at once */
+    NAMES_PER_ADDRESS = 10, /* per-address failure rate, as a multiple of the per-name rate */
 };
 
 struct logins *logins_new(struct workers *workers, struct topology_store *topology)
@@ -55,10 +55,10 @@ void logins_set(struct logins *all, const struct login_settings *settings)
 #undef TAKE
 }
 
-/* ---- verdicts ---- */
+/* ---- reporting results ---- */
 
-/* For an operator who looks for guessed passwords: at most one line a second and protocol. */
-static void say_refused(const struct login_event *e)
+/* Lets operators detect password guessing. Logs at most one line per second and protocol. */
+static void log_refused(const struct login_event *e)
 {
     static const char *const protocols[] = {"resp", "kafka", "amqp", "http"};
     static struct diag_limit limits[ARRAY_LEN(protocols) + 1];
@@ -80,17 +80,17 @@ static void say_refused(const struct login_event *e)
               e->protocol, e->peer, name, e->why, e->mechanism, (unsigned long long)left_out);
 }
 
-void logins_tell(const struct login_event *e)
+void logins_report(const struct login_event *e)
 {
     audit_login(e->protocol, e->peer, e->user, e->mechanism, e->why);
     metrics_add(e->why == NULL ? METRIC_LOGINS : METRIC_LOGINS_REFUSED, 1);
     if (e->why != NULL)
-        say_refused(e);
+        log_refused(e);
 }
 
 /* ---- limits by address ---- */
 
-/* Without the port; of IPv6 the network alone, since a machine has all addresses of its /64. */
+/* Ignores the port. Hashes only the network of an IPv6 address, since a host has its whole /64. */
 static uint64_t address_hash(const char *peer)
 {
     struct in6_addr v6;
@@ -136,7 +136,7 @@ void logins_charge(struct logins *all, struct login_source from, bool refund)
         return;
     mutex_lock(&all->mutex);
     for (unsigned i = 0; i < 2; i++) {
-        uint64_t cost_us = 1000000 / (i == 0 ? rate * NAMES_OF_ADDRESS : rate);
+        uint64_t cost_us = 1000000 / (i == 0 ? rate * NAMES_PER_ADDRESS : rate);
         uint64_t *paid_us = &all->paid_us[i][from.buckets[i]];
 
         *paid_us = refund ? *paid_us - MIN_OF(*paid_us, cost_us) : MAX_OF(*paid_us, now_us) + cost_us;
@@ -182,27 +182,27 @@ void logins_leave(struct logins *all, struct login_user *u)
     mutex_unlock(&all->mutex);
 }
 
-struct news {
+struct users_mail {
     struct mail mail;
     struct logins *all;
 };
 
-static void hear(struct worker *w, struct mail *mail)
+static void on_users_changed(struct worker *w, struct mail *mail)
 {
-    struct news *news = CONTAINER_OF(mail, struct news, mail);
+    struct users_mail *users_mail = CONTAINER_OF(mail, struct users_mail, mail);
 
-    LIST_FOREACH (n, &news->all->of_worker[worker_index(w)])
-        login_look_again(LIST_ENTRY(n, struct login, node));
-    mem_free(news);
+    LIST_FOREACH (n, &users_mail->all->of_worker[worker_index(w)])
+        login_recheck(LIST_ENTRY(n, struct login, node));
+    mem_free(users_mail);
 }
 
 void logins_users_changed(struct logins *all)
 {
     for (unsigned i = 0; i < workers_client_count(all->workers); i++) {
-        struct news *news = mem_alloc(sizeof(*news));
+        struct users_mail *users_mail = mem_alloc(sizeof(*users_mail));
 
-        *news = (struct news){.mail.deliver = hear, .all = all};
-        worker_post(workers_get(all->workers, i), &news->mail);
+        *users_mail = (struct users_mail){.mail.deliver = on_users_changed, .all = all};
+        worker_post(workers_get(all->workers, i), &users_mail->mail);
     }
 }
 
@@ -220,7 +220,7 @@ void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct
     token_keys_unref(old);
 }
 
-bool logins_take_tokens(struct logins *all)
+bool logins_allow_tokens(struct logins *all)
 {
     bool has_keys;
 
@@ -249,12 +249,12 @@ const char *logins_check_token(struct logins *all, struct slice token, struct bu
 
 /* ---- requests with their own credentials ---- */
 
-/* Each look pins the view for itself: deriving a key takes too long for that. */
-static const char *look(struct logins *all, const struct login_claim *c, struct login_given *ret_given,
-                        struct login_proved *ret)
+/* Each call pins the view separately, because key derivation takes too long to hold a pin. */
+static const char *check_pinned(struct logins *all, const struct login_creds *c,
+                                struct login_given *ret_given, struct login_identity *ret)
 {
     const struct topology *v = topology_pin(all->topology);
-    struct login_finding found;
+    struct login_result found;
 
     login_check(all, v, c, &found);
     if (found.why == NULL) {
@@ -267,45 +267,45 @@ static const char *look(struct logins *all, const struct login_claim *c, struct 
     return found.why;
 }
 
-enum login_verdict logins_prove(struct logins *all, const char *peer, bool from_loopback, struct slice user,
-                                struct slice password, struct login_proved *ret)
+enum login_verdict logins_verify(struct logins *all, const char *peer, bool from_loopback, struct slice user,
+                                 struct slice password, struct login_identity *ret)
 {
-    struct login_claim c = {.proof = LOGIN_BY_PASSWORD, .user = user, .secret = password};
+    struct login_creds c = {.proof = LOGIN_BY_PASSWORD, .user = user, .secret = password};
     struct login_event e = {.protocol = "http", .peer = peer, .mechanism = "basic", .user = user};
     struct login_source from = logins_source(peer, user);
     struct login_given given;
 
     c.local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
-    if (user.data == NULL) /* clients ask so first, to hear what is wanted */
+    if (user.data == NULL) /* clients first send no credentials, to get the challenge */
         return LOGIN_REFUSED;
     if (logins_wait_us(all, from) != 0) {
         e.why = "too many logins from this address have failed";
-        logins_tell(&e);
+        logins_report(&e);
         return LOGIN_WAIT;
     }
-    e.why = look(all, &c, &given, ret);
+    e.why = check_pinned(all, &c, &given, ret);
     if (e.why != NULL) {
         if (given.count == 0) /* so that a refusal takes as long for every name */
             login_salt_of(NULL, user, SASL_SCRAM_SHA_256, &given.verifiers[given.count++]);
         c.matched = login_given_match(&given, password);
         if (c.matched != NULL)
-            e.why = look(all, &c, NULL, ret);
+            e.why = check_pinned(all, &c, NULL, ret);
     }
     if (e.why != NULL)
         logins_charge(all, from, false);
-    logins_tell(&e);
+    logins_report(&e);
     return e.why == NULL ? LOGIN_OK : LOGIN_REFUSED;
 }
 
 enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
                                 struct slice password, enum topo_rights *ret_rights)
 {
-    struct login_proved proved = {.rights = TOPO_MONITORS};
+    struct login_identity proved = {.rights = TOPO_MONITORS};
     enum login_verdict verdict = LOGIN_OK;
 
     if (!(from_loopback && !LOGIN_SETTING(all, distrust_loopback)) &&
         !LOGIN_SETTING(all, allow_unauthenticated))
-        verdict = logins_prove(all, peer, from_loopback, user, password, &proved);
+        verdict = logins_verify(all, peer, from_loopback, user, password, &proved);
     *ret_rights = proved.rights;
     return verdict;
 }

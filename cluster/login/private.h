@@ -1,4 +1,4 @@
-/* What the files of cluster/login share. */
+/* Internal declarations of cluster/login. */
 #ifndef GM_CLUSTER_LOGIN_PRIVATE_H
 #define GM_CLUSTER_LOGIN_PRIVATE_H
 
@@ -16,20 +16,20 @@ struct logins {
     struct workers *workers;
     struct topology_store *topology;
     struct login_settings settings;  /* each field atomic */
-    struct list *of_worker;          /* owned, one a worker and that one's: struct login */
+    struct list *of_worker;          /* owned: one worker-local list of struct login per worker */
     uint32_t pending[LOGIN_BUCKETS]; /* atomic; by address */
     struct mutex mutex;
-    struct token_keys *keys GUARDED_BY(mutex); /* counted; NULL: none */
+    struct token_keys *keys GUARDED_BY(mutex); /* refcounted; may be NULL */
     struct token_rules token_rules GUARDED_BY(mutex);
-    /* Until when the failures of an address, and of a name from an address, are being paid off. */
+    /* Leaky buckets of failures per address and per (address, name): the time at which each is empty. */
     uint64_t paid_us[2][LOGIN_BUCKETS] GUARDED_BY(mutex);
     struct list users[LOGIN_BUCKETS] GUARDED_BY(mutex); /* struct login_user */
 };
 #define LOGIN_SETTING(all, field) __atomic_load_n(&(all)->settings.field, __ATOMIC_RELAXED)
 
-/* ---- logins.c ---- */
+/* ---- shared_state.c ---- */
 
-/* An attempt, and what came of it. */
+/* A login attempt and its result. */
 struct login_event {
     const char *protocol; /* "resp", "kafka", "amqp", "http", "ctl" */
     const char *peer;
@@ -37,8 +37,8 @@ struct login_event {
     struct slice user; /* as claimed: any bytes */
     const char *why;   /* NULL: logged in */
 };
-/* Every verdict of every protocol passes here, once. */
-void logins_tell(const struct login_event *e);
+/* Called exactly once for every login result of every protocol. */
+void logins_report(const struct login_event *e);
 
 /* The count of connections from this peer's address that have yet to log in. */
 uint32_t *logins_pending_of(struct logins *all, const char *peer);
@@ -47,65 +47,65 @@ struct login_source { /* where failures are counted */
     uint32_t buckets[2];
 };
 struct login_source logins_source(const char *peer, struct slice user);
-/* For how long an attempt from there has to wait; 0: not at all. */
+/* How long an attempt from this source must wait; 0 for no delay. */
 uint64_t logins_wait_us(struct logins *all, struct login_source from);
-/* One failure more, or with `refund` one less. */
+/* Counts one failure, or takes one back if `refund` is set. */
 void logins_charge(struct logins *all, struct login_source from, bool refund);
 
 struct login_user {
     struct list node;
     uint32_t connections;
-    struct slice name; /* stands behind the struct */
+    struct slice name; /* stored after the struct */
 };
-/* One connection more of this user; NULL: it has all that it may have. */
+/* Counts a new connection of this user. Returns NULL if the user is at its limit. */
 struct login_user *logins_enter(struct logins *all, struct slice name);
 void logins_leave(struct logins *all, struct login_user *u); /* NULL is fine */
 
-bool logins_take_tokens(struct logins *all);
+bool logins_allow_tokens(struct logins *all);
 const char *logins_check_token(struct logins *all, struct slice token, struct buf *ret_user,
                                int64_t *ret_expires_ms);
 
 /* ---- login.c ---- */
-void login_look_again(struct login *l); /* users have changed */
+void login_recheck(struct login *l); /* users have changed */
 
-/* ---- check.c: a claim against the users of a view; waits for nothing ---- */
+/* ---- check_credentials.c: never blocks ---- */
 
 enum login_proof { LOGIN_BY_PASSWORD, LOGIN_BY_SCRAM, LOGIN_BY_TOKEN, LOGIN_BY_CERTIFICATE };
 
-struct login_claim {
+struct login_creds {
     enum login_proof proof;
     const char *mechanism;
     struct slice user;   /* with a token it may be empty */
     struct slice secret; /* password or token */
     const struct scram_exchange *scram;
-    const struct scram_verifier *matched; /* the password was found to be this one's; NULL: not known */
+    const struct scram_verifier *matched; /* verifier that the password matched; NULL if unknown */
     bool local;                           /* login_is_local */
-    bool redis;                           /* the user "default" is there without a record */
+    bool redis;                           /* the user "default" exists without a record */
 };
 
-struct login_finding {
-    const char *why, *advice; /* for the operator and for the client; why NULL: the claim holds */
-    enum login_standing standing;
+struct login_result {
+    const char *why, *advice; /* for the operator and the client; `why` is NULL on success */
+    enum login_state state;
     char user[LOGIN_USER_MAX + 1];
     int64_t expires_ms;
-    struct scram_verifier verifier; /* by SCRAM: the one that proved it */
+    struct scram_verifier verifier; /* SCRAM: the matching verifier */
 };
 
 /* v NULL: there are no users. */
-void login_check(struct logins *all, const struct topology *v, const struct login_claim *c,
-                 struct login_finding *ret);
+void login_check(struct logins *all, const struct topology *v, const struct login_creds *c,
+                 struct login_result *ret);
 
-/* A password that is wrong by all hashes may be that of a verifier which Kafka gave: one a mechanism. */
+/* Verifiers set via Kafka, one per mechanism. A password that matches no hash may match one of these. */
 struct login_given {
     unsigned count;
     struct scram_verifier verifiers[2];
 };
-void login_given_of(const struct topology *v, const struct login_claim *c, struct login_given *ret);
-/* Slow. NULL: none. */
+void login_given_of(const struct topology *v, const struct login_creds *c, struct login_given *ret);
+/* Slow. Returns NULL if none matches. */
 const struct scram_verifier *login_given_match(const struct login_given *g, struct slice password);
 
 /* ---- verifiers.c ---- */
-/* The salt and iterations that SCRAM tells for a name, be it a user's or not; no keys. */
+/* The salt and iteration count that SCRAM sends for a name, whether or not the user exists. No keys. */
 void login_salt_of(const struct topology *v, struct slice name, enum sasl_mechanism m,
                    struct scram_verifier *ret);
 

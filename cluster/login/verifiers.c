@@ -1,6 +1,6 @@
-/* SCRAM tells a salt to everybody who names a user, so the salt is no secret; but it must not tell whether
- * there is such a user. Ours is a function of cluster and name: the same on every node and after every start,
- * for users and other names alike. All passwords of a user share it, so each of them works with SCRAM. */
+/* Derives SCRAM salts and verifiers. SCRAM sends the salt to any client, so it is not secret, but it must not
+ * reveal whether a user exists. It is derived from the cluster id and the name, so it is stable across nodes
+ * and restarts, even for unknown names. All passwords of a user share it, so each works with SCRAM. */
 #include "cluster/login/verifiers.h"
 
 #include <openssl/crypto.h>
@@ -12,7 +12,7 @@
 
 enum {
     SALT_BYTES = 24,
-    PASSWORDS_MAX = 8, /* of one command, the last ones; a user keeps the verifiers of no more */
+    PASSWORDS_MAX = 8, /* the last N of a command; a user keeps verifiers for no more */
 };
 
 struct login_verifiers {
@@ -58,7 +58,7 @@ struct login_verifiers *login_verifiers_new(const struct topology *v, struct sli
         return NULL;
     d = mem_zalloc(sizeof(*d));
     buf_put_slice(&d->user, user);
-    /* A verifier that Kafka gave has a salt of the client's choice, which further ones must share. */
+    /* A verifier set via Kafka has a client-chosen salt, which additional verifiers must share. */
     (adds ? login_salt_of : own_salt)(v, user, SASL_SCRAM_SHA_256, &d->like[0]);
     (adds ? login_salt_of : own_salt)(v, user, SASL_SCRAM_SHA_512, &d->like[1]);
     return d;

@@ -1,8 +1,8 @@
-/* SCRAM's verifiers for passwords that are being set in clear:
+/* Derives SCRAM verifiers for passwords that are set in cleartext:
  *
- *   login_verifiers_new -> login_verifiers_add for each -> login_verifiers_derive, which ends it
+ *   login_verifiers_new -> login_verifiers_add per password -> login_verifiers_derive, which frees it
  *
- * The command that comes of it is proposed behind the one that sets the passwords. Any thread. */
+ * Propose the resulting command after the one that sets the passwords. Any thread. */
 #ifndef GM_CLUSTER_LOGIN_VERIFIERS_H
 #define GM_CLUSTER_LOGIN_VERIFIERS_H
 
@@ -10,11 +10,12 @@
 
 struct login_verifiers;
 
-/* `adds`: the user keeps the passwords that it has. NULL: the cluster's level knows no verifiers yet. */
+/* With `adds`, the user keeps its existing passwords. Returns NULL if the feature level does not support
+ * verifiers. */
 struct login_verifiers *login_verifiers_new(const struct topology *v, struct slice user, bool adds);
-/* `hash`: what the user will have of this password (topo_verifier.of). Both are copied. */
+/* `hash` is the stored form of the password (topo_verifier.of). Both are copied. */
 void login_verifiers_add(struct login_verifiers *d, struct slice hash, struct slice password);
-/* Takes milliseconds: not on a worker. With `command` NULL it only frees, anywhere. */
+/* Takes milliseconds, so do not call it on a worker. If `command` is NULL it only frees, on any thread. */
 void login_verifiers_derive(struct login_verifiers *d, struct buf *command);
 
 #endif

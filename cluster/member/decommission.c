@@ -1,11 +1,11 @@
-/* The controller's last step for a node that retires (topology/moves.h): the plan has emptied it, and it is
- * removed. A removed node ends, so it first stays for a moment and tells late clients where the leaders are. */
+/* The controller's last step in decommissioning a node (topology/moves.h): removes the node once it has no
+ * replicas. A removed node exits, so it first lingers briefly to redirect late clients to the leaders. */
 #include "base/check.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/moves.h"
 #include "cluster/topology/partition.h"
 
-enum { LINGER_US = 2000000, AGAIN_US = 500000 };
+enum { LINGER_US = 2000000, INTERVAL_US = 500000 };
 
 static bool holds_replicas(const struct topology *v, uint32_t node)
 {
@@ -15,7 +15,7 @@ static bool holds_replicas(const struct topology *v, uint32_t node)
     return false;
 }
 
-/* Its vote is taken out by a majority of the voters that are left. */
+/* Removing a voter needs a majority of the remaining voters. */
 static bool majority_stays(struct member *m, const struct topology *v, uint32_t node)
 {
     struct topology_group g;
@@ -31,7 +31,7 @@ static bool majority_stays(struct member *m, const struct topology *v, uint32_t 
     return alive > others / 2;
 }
 
-static void look_at(uint32_t node, void *arg)
+static void check_node(uint32_t node, void *arg)
 {
     struct member *m = arg;
     const struct topology *v = topology_view(m->o.topology);
@@ -53,7 +53,7 @@ static void look_at(uint32_t node, void *arg)
     }
     if (p->empty_us == 0)
         p->empty_us = now;
-    /* A controller that is drained hands that role on; the next one removes it. */
+    /* A drained controller hands over its role, and the next controller removes it. */
     if (now - p->empty_us < LINGER_US || node == topology_node_id(m->o.topology) ||
         !majority_stays(m, v, node))
         return;
@@ -65,8 +65,8 @@ void retire_tick(struct member *m)
 {
     uint64_t now = member_now_us();
 
-    if (now - m->retired_us < AGAIN_US || !list_empty(&m->orders))
+    if (now - m->retired_us < INTERVAL_US || !list_empty(&m->orders))
         return;
     m->retired_us = now;
-    topo_each_retirement(topology_view(m->o.topology), look_at, m);
+    topo_each_retirement(topology_view(m->o.topology), check_node, m);
 }

@@ -1,13 +1,13 @@
-/* See move_forecast.h. */
+/* Predicts upcoming reassignments; see move_forecast.h. */
 #include "cluster/member/move_forecast.h"
 
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
 
-/* A round of planning looks at every record. So many in all take about a second. */
+/* Each planning round reads every record. This total takes about a second. */
 enum { RECORDS_MAX = 1000000 };
 
-/* The view with records of its own. */
+/* A view with a private copy of the partition records. */
 struct future {
     struct topology v;
     struct topo_partition_edit edit;
@@ -30,7 +30,7 @@ static void put(struct future *f, const struct topo_partition_change *c)
     topo_partition_edit_put(&f->edit, &p);
 }
 
-/* Every member that may join the in-sync set does. False: none was left to. */
+/* Adds every qualified member to the ISR. Returns false if nothing changed. */
 static bool catch_up(struct future *f, uint32_t index)
 {
     const struct topo_partition *p = topo_partition_at(&f->v, index);
@@ -56,8 +56,8 @@ static bool catch_up(struct future *f, uint32_t index)
     return changed;
 }
 
-/* False: nothing was left to do. */
-static bool play_round(struct future *f, const struct plan_input *in)
+/* Returns false if nothing was left to do. */
+static bool simulate_round(struct future *f, const struct plan_input *in)
 {
     struct plan plan;
     bool changed;
@@ -79,7 +79,7 @@ static bool play_round(struct future *f, const struct plan_input *in)
     return changed;
 }
 
-static bool add_fact(const struct topo_node *n, void *facts)
+static bool add_plan_node(const struct topo_node *n, void *facts)
 {
     struct plan_node fact = {.id = n->id, .heard = true, .state_ms = topo_node_alive(n) ? UINT32_MAX : 0};
 
@@ -127,11 +127,11 @@ void forecast_moves(const struct topology *v, const struct plan_options *options
         return;
     o.handovers_max = UINT32_MAX;
     future_init(&f, v);
-    topo_each_node(v, add_fact, &facts);
+    topo_each_node(v, add_plan_node, &facts);
     in.nodes = (const void *)facts.data;
     in.node_count = (unsigned)(facts.len / sizeof(in.nodes[0]));
     for (uint32_t records = 0; records < RECORDS_MAX && !ret->complete; records += v->total_partitions + 100)
-        ret->complete = !play_round(&f, &in);
+        ret->complete = !simulate_round(&f, &in);
     for (uint32_t i = 0; i < v->total_partitions; i++)
         compare(ret, topo_partition_at(v, i), topo_partition_at(&f.v, i));
     buf_fini(&facts);

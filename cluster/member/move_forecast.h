@@ -1,6 +1,6 @@
-/* The moves that are under way or will follow if nothing else happens: the plan is run on a copy of the
- * partitions' records, as if every step succeeded, and its end is compared with the present. A node that is
- * away counts as one that comes back.
+/* Predicts the running and upcoming reassignments. Runs the planner on a copy of the partition records, as if
+ * every step succeeded and nothing else happened, and compares the result with the current state. Unreachable
+ * nodes are assumed to return.
  *
  * Pure; any thread. */
 #ifndef GM_CLUSTER_MEMBER_MOVE_FORECAST_H
@@ -9,7 +9,7 @@
 #include "cluster/member/plan.h"
 
 enum move_phase {
-    MOVE_PLANNED,  /* waits for its turn */
+    MOVE_PLANNED,  /* not started yet */
     MOVE_SEEDING,  /* the new replica copies the logs */
     MOVE_HANDOVER, /* the next leader is in sync */
     MOVE_SHRINK,   /* the new replica is in sync, the former one has not left yet */
@@ -17,15 +17,15 @@ enum move_phase {
 
 struct move {
     uint32_t partition;
-    uint32_t from, to; /* 0: none, where the number of replicas changes or the new one is there already */
-    bool leadership;   /* else a replica */
+    uint32_t from, to; /* 0 if the replica count changes or the new replica already exists */
+    bool leadership;   /* false: a replica moves */
     enum move_phase phase;
 };
 
 struct forecast {
     struct move *moves; /* owned; by partition */
     unsigned count;
-    bool complete; /* false: there are so many that only the first were worked out */
+    bool complete; /* false: too many moves, only the first were computed */
 };
 
 void forecast_moves(const struct topology *v, const struct plan_options *options, struct forecast *ret);

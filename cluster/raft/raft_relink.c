@@ -1,8 +1,8 @@
-/* Files of the Raft log that somebody deleted while they were open. Their descriptors still have all of
- * them, so they are written again from there, and nothing is lost.
+/* Recreates Raft log files that were deleted while open. The open descriptors still have the full contents,
+ * so nothing is lost.
  *
- * The order is that of their first making, with the mark of a repair in front: whatever a crash leaves
- * in between is damage that the next start knows. */
+ * The repair marker is written first, then the files in their original creation order. A crash in between
+ * leaves a state that the next start recognizes as corrupt. */
 #include <sys/stat.h>
 
 #include "base/diag.h"
@@ -14,7 +14,7 @@ bool raft_log_is_unlinked(const struct raft_log *l)
            (file_is_unlinked(l->vote_fd) || file_is_unlinked(l->snapshot.fd) || file_is_unlinked(l->fd));
 }
 
-/* Takes `path`. */
+/* Takes ownership of `path`. */
 static int copy_back(struct raft_log *l, int *fd, char *path)
 {
     struct buf b = {0};
@@ -38,7 +38,7 @@ static int copy_back(struct raft_log *l, int *fd, char *path)
     return err;
 }
 
-/* Not its parents: a data directory that is gone stays so. */
+/* Does not create parents: a deleted data directory stays deleted. */
 static int make_dir(const char *dir)
 {
     char *parent = mem_printf("%s/..", dir);

@@ -1,18 +1,19 @@
-/* Giving a damaged log up, so that a leader sends it again ("Repair" in raft.h).
+/* Discards a corrupt Raft log so that a leader resends it ("Repair" in raft.h).
  *
- *   1. `repair` names the term behind the vote's. From here on the node keeps out of elections.
- *   2. Log and snapshot go to damaged-<that term>/.
- *   3. The next opening makes an empty log, then writes that term as the vote.
+ *   1. The marker file `repair` records the vote's term + 1. The node now stays out of elections.
+ *   2. The log and snapshot are moved to damaged-<that term>/.
+ *   3. The next open creates an empty log, then writes that term as the vote.
  *
- * A crash leaves the damage, or a snapshot without its log, and all begins again; or it leaves what
- * opens, under the mark. The mark stays: it means nothing once the log has passed its term. */
+ * If a crash leaves the corrupt log, or a snapshot without its log, the repair restarts. Otherwise the log
+ * opens with the marker in force. The marker is never deleted; it has no effect once the log has passed its
+ * term. */
 #include "cluster/raft/raft_log_private.h"
 
 #include <dirent.h>
 #include <stdio.h>
 
 #define REPAIR_MAGIC "GMRREP01"
-enum { REPAIR_SUMMED = 16, REPAIR_SIZE = 20 };
+enum { REPAIR_CRC_AT = 16, REPAIR_SIZE = 20 };
 
 int raft_repair_load(const char *dir, uint64_t *ret_term)
 {
@@ -24,7 +25,7 @@ int raft_repair_load(const char *dir, uint64_t *ret_term)
         *ret_term = 0;
         err = 0;
     } else if (err == 0 && b.len == REPAIR_SIZE && memcmp(b.data, REPAIR_MAGIC, 8) == 0 &&
-               be32_get(b.data + REPAIR_SUMMED) == crc32c(0, b.data, REPAIR_SUMMED)) {
+               be32_get(b.data + REPAIR_CRC_AT) == crc32c(0, b.data, REPAIR_CRC_AT)) {
         *ret_term = be64_get(b.data + 8);
     } else if (err == 0 || err == ERR_TOO_LARGE) {
         err = ERR_CORRUPT;
@@ -42,7 +43,7 @@ int raft_repair_mark(const char *dir, uint64_t term)
 
     buf_put(&b, REPAIR_MAGIC, 8);
     buf_put_be64(&b, term);
-    buf_put_be32(&b, crc32c(0, b.data, REPAIR_SUMMED));
+    buf_put_be32(&b, crc32c(0, b.data, REPAIR_CRC_AT));
     err = file_replace(path, b.data, b.len);
     buf_fini(&b);
     mem_free(path);
@@ -63,7 +64,7 @@ static int read_term(const char *dir, uint64_t *ret)
     return err;
 }
 
-static int move_files(const char *dir, const char *prefix, const char *aside)
+static int move_files(const char *dir, const char *prefix, const char *dest)
 {
     DIR *d = opendir(dir);
     struct dirent *e;
@@ -76,7 +77,7 @@ static int move_files(const char *dir, const char *prefix, const char *aside)
 
         if (strncmp(e->d_name, prefix, strlen(prefix)) != 0)
             continue;
-        to = mem_printf("%s/%s", aside, e->d_name);
+        to = mem_printf("%s/%s", dest, e->d_name);
         if (renameat(dirfd(d), e->d_name, AT_FDCWD, to) < 0)
             err = err_from_errno(errno);
         mem_free(to);
@@ -88,23 +89,23 @@ static int move_files(const char *dir, const char *prefix, const char *aside)
 int raft_log_give_up(const char *dir)
 {
     uint64_t term = 0;
-    char *aside;
+    char *dest;
     int err = read_term(dir, &term);
 
     if (err < 0)
         return err;
-    aside = mem_printf("%s/damaged-%llu", dir, (unsigned long long)term + 1);
+    dest = mem_printf("%s/damaged-%llu", dir, (unsigned long long)term + 1);
     err = raft_repair_mark(dir, term + 1);
     if (err == 0)
-        err = file_make_dirs(aside);
+        err = file_make_dirs(dest);
     if (err == 0)
-        err = move_files(dir, "log-", aside);
+        err = move_files(dir, "log-", dest);
     if (err == 0)
-        err = move_files(dir, "snapshot-", aside);
+        err = move_files(dir, "snapshot-", dest);
     if (err == 0)
-        err = file_sync_dir(aside);
+        err = file_sync_dir(dest);
     if (err == 0)
         err = file_sync_dir(dir);
-    mem_free(aside);
+    mem_free(dest);
     return err;
 }

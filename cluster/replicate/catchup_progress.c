@@ -1,22 +1,22 @@
-/* Seeding replicas that are being added: the throttle, and how far they are.
+/* Throttles the initial copy (seeding) of new replicas and measures its progress.
  *
- * The throttle (topology/moves.h) is one budget a node. What is sent is paid for afterwards, by a time in
- * which nothing more is sent that has to be paid for: logs wait in `held`, reads of snapshots in ship.c.
+ * The throttle (topology/moves.h) is one budget per node. Bytes are charged after they are sent, by pausing
+ * further throttled traffic: logs wait in `held`, snapshot reads in ship.c.
  *
- * Only the backlog is paid for. A log is *owed* the records that it lacked when its copying began; when it
- * lacks more than is still owed, the rest was appended since and goes free. So writes do not
- * outrun the copy. A follower that a watermark may wait for is never held. */
+ * Only the backlog is charged. `owed` starts as the number of records that the replica lacked when the copy
+ * began. Any lag beyond `owed` was appended later and is exempt, so writes cannot outrun the copy. A follower
+ * that the high watermark may wait for is never throttled. */
 #include "cluster/replicate/catchup_progress.h"
 
 #include "cluster/replicate/private.h"
 #include "cluster/topology/moves.h"
 
 enum {
-    BURST_US = 100000,       /* an unused budget is kept for so long, and one read takes as much */
-    DEBT_MAX_US = 10000000,  /* well below the time after which a follower gives a read up */
-    FREE_RECORD_BYTES = 256, /* a guess: when it is too low, more goes with the next read */
-    RELEASE_MAX = 256,       /* logs in one turn */
-    RECENT_US = 2000000,     /* longer than a watermark waits for one that has caught up */
+    BURST_US = 100000,       /* unused budget is kept this long; also sizes one read */
+    DEBT_MAX_US = 10000000,  /* well below a follower's read timeout */
+    FREE_RECORD_BYTES = 256, /* an estimate; if too low, the next read sends more */
+    RELEASE_MAX = 256,       /* logs per loop iteration */
+    RECENT_US = 2000000,     /* longer than the HW waits for a caught-up follower */
 };
 
 bool seed_is(const struct rpart *part, uint32_t node)
@@ -58,27 +58,27 @@ void seed_follow_throttle(struct replication *r)
 
 /* ---- logs ---- */
 
-/* How many records may go free; 0: the next ones are paid for; -1: the throttle does not apply. */
-static int64_t free_records(struct rpos *pos)
+/* Returns the number of exempt records: 0 if the next ones are charged, -1 if the throttle does not apply. */
+static int64_t exempt_records(struct rpos *pos)
 {
     const struct rlog *l = pos->log;
-    int64_t from = pos->known ? pos->end : 0, lacks;
+    int64_t from = pos->known ? pos->end : 0, lag;
 
     if (l->part->r->seed.rate == 0 || pos->wrong ||
         !is_throttled(l->part, &l->part->followers[pos->slot], replication_now_us()) ||
         from < log_start(l->log))
         return -1;
-    lacks = log_end(l->log) - from;
+    lag = log_end(l->log) - from;
     if (!pos->owes)
-        pos->owed = lacks;
+        pos->owed = lag;
     pos->owes = true;
-    return lacks <= 0 || pos->owed <= 0 ? -1 : MAX_OF(lacks - pos->owed, 0);
+    return lag <= 0 || pos->owed <= 0 ? -1 : MAX_OF(lag - pos->owed, 0);
 }
 
 bool seed_holds(struct rpos *pos)
 {
     struct replication *r = pos->log->part->r;
-    bool holds = free_records(pos) == 0 && seed_must_wait(r);
+    bool holds = exempt_records(pos) == 0 && seed_must_wait(r);
 
     if (holds != pos->held)
         list_remove(&pos->ready);
@@ -92,7 +92,7 @@ bool seed_holds(struct rpos *pos)
 
 struct seed_read seed_read_of(struct rpos *pos, size_t max)
 {
-    int64_t records = free_records(pos);
+    int64_t records = exempt_records(pos);
     uint64_t bytes = max;
 
     if (records == 0)

@@ -1,4 +1,4 @@
-/* How far the replicas are that are being added to the partitions which a node leads. */
+/* Reports the catch-up progress of replicas being added to partitions that this node leads. */
 #ifndef GM_CLUSTER_REPLICATE_CATCHUP_PROGRESS_H
 #define GM_CLUSTER_REPLICATE_CATCHUP_PROGRESS_H
 
@@ -8,10 +8,10 @@ struct replication;
 
 struct seed_progress {
     uint32_t partition, node;
-    uint64_t bytes, left; /* of logs and snapshot; what is left of a log is estimated from its offsets */
+    uint64_t bytes, left; /* logs and snapshot; a log's remainder is estimated from offsets */
 };
 
-/* Appends them, four uvarints each. Any thread. */
+/* Appends one seed_progress per replica, as four uvarints. Any thread. */
 void replication_put_seeds(struct replication *r, struct buf *out);
 bool seed_progress_next(struct reader *r, struct seed_progress *ret);
 

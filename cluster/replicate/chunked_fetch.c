@@ -1,33 +1,33 @@
-/* Batches that are too long for one answer to a fetch: a value of hundreds of megabytes is one.
+/* Fetches batches that are too large for one fetch response, such as a value of hundreds of megabytes.
  *
- * The leader tells of such a batch instead of sending it (FETCH_LONG), and this node asks for it
- * piece by piece, beside its fetches, so that all other logs go on. The pieces are written and
- * summed on background threads into a file beside the log (log/chunked_append.c), which the append makes a
- * segment: memory holds one piece, and no lock is held for longer because the batch is long.
+ * The leader announces such a batch (FETCH_LONG) instead of sending it. The follower requests it in chunks,
+ * concurrently with its normal fetches, so other logs keep replicating. Background threads checksum the
+ * chunks and write them to a file next to the log (log/chunked_append.c), which the append turns into a
+ * segment. Only one chunk is in memory, and lock hold times do not depend on the batch size.
  *
- *     told -> (a piece is asked for -> it is written) ... -> appended -> the leader is told of it
+ *     announced -> (chunk requested -> written) ... -> appended -> reported to the leader
  *
- * What was fetched stays when the connection breaks: the leader tells of the batch again, and if it
- * is the same one, byte by byte of its header, this node asks for the rest. It goes when another
- * leader is followed, or when the log is cut or goes on with something else. */
+ * Fetched data survives a reconnect: if the leader announces a batch with an identical header, the follower
+ * requests only the rest. The data is dropped when the leader changes, or when the log is truncated or
+ * continues with another batch. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 
 #define CALL_TIMEOUT_MS 30000
-#define AGAIN_US 200000
+#define RETRY_US 200000
 
 struct pieces {
     struct list node; /* r->pieces */
     struct replication *r;
-    struct rlog *l;         /* NULL: given up; it ends with what is under way */
+    struct rlog *l;         /* NULL: cancelled; freed after the pending operation */
     struct log_arrival *in; /* owned */
     struct batch_header h;
     uint32_t from;
-    uint64_t handle; /* 0: the leader is to tell of it again */
-    bool under_way;  /* a piece is asked for, or being written */
-    uint64_t asked;  /* the handle it was asked for by */
+    uint64_t handle;      /* 0: waiting for a new announcement */
+    bool in_flight;       /* a chunk is being requested or written */
+    uint64_t sent_handle; /* handle used by the pending request */
     struct bus_call call;
     struct bg_job job;
     struct buf piece;
@@ -44,11 +44,11 @@ static void end(struct pieces *p)
     mem_free(p);
 }
 
-/* The leader hears where this log ends, and tells of its next batch again. */
-static void ask_anew(struct pieces *p)
+/* Schedules a report of this log's end, so that the leader announces the next batch again. */
+static void retry_later(struct pieces *p)
 {
     p->handle = 0;
-    p->l->retry_us = replication_now_us() + AGAIN_US;
+    p->l->retry_us = replication_now_us() + RETRY_US;
     p->l->part->retry_appends = true;
 }
 
@@ -78,29 +78,29 @@ static void finish(struct pieces *p)
     pull_continue(part);
 }
 
-static void ask(struct pieces *p);
+static void request_chunk(struct pieces *p);
 
-static void written(struct bg_job *job)
+static void on_written(struct bg_job *job)
 {
     struct pieces *p = CONTAINER_OF(job, struct pieces, job);
     struct rlog *l = p->l;
 
     __atomic_sub_fetch(&p->r->jobs, 1, __ATOMIC_ACQ_REL);
-    p->under_way = false;
+    p->in_flight = false;
     if (l == NULL) {
         end(p);
     } else if (p->err == ERR_NOSPACE) {
-        end(p); /* others need what it took */
+        end(p); /* free its disk space for others */
         follower_appended(l, ERR_NOSPACE, 0);
     } else if (p->err != 0) {
         DIAG_EVERY(DIAG_WARN, "cannot append a large batch; retrying",
                    "log=\"%s\" node=%u bytes=%llu error=%s", log_dir(p->l->log), p->from,
                    (unsigned long long)log_arrival_size(p->in), err_name(p->err));
-        ask_anew(p);
+        retry_later(p);
     } else if (log_arrival_pos(p->in) == log_arrival_size(p->in)) {
         finish(p);
     } else if (p->handle != 0) {
-        ask(p);
+        request_chunk(p);
     }
 }
 
@@ -116,11 +116,11 @@ static size_t next_len(const struct pieces *p)
     return (size_t)MIN_OF(log_arrival_size(p->in) - log_arrival_pos(p->in), (uint64_t)PIECE_BYTES);
 }
 
-static void got_piece(struct bus_call *c, int err, struct slice payload)
+static void on_chunk(struct bus_call *c, int err, struct slice payload)
 {
     struct pieces *p = CONTAINER_OF(c, struct pieces, call);
 
-    p->under_way = false;
+    p->in_flight = false;
     if (p->r->stopping)
         return;
     if (p->l == NULL) {
@@ -130,30 +130,30 @@ static void got_piece(struct bus_call *c, int err, struct slice payload)
     if (err == 0 && payload.len != next_len(p))
         err = ERR_MALFORMED;
     if (err != 0) {
-        if (p->handle != 0 && p->handle != p->asked)
-            ask(p); /* it was told of again meanwhile */
+        if (p->handle != 0 && p->handle != p->sent_handle)
+            request_chunk(p); /* announced again meanwhile */
         else
-            ask_anew(p);
+            retry_later(p);
         return;
     }
     buf_clear(&p->piece);
     buf_put_slice(&p->piece, payload);
-    p->job = (struct bg_job){.run = run_write, .done = written, .reply_to = p->r->w};
-    p->under_way = true;
+    p->job = (struct bg_job){.run = run_write, .done = on_written, .reply_to = p->r->w};
+    p->in_flight = true;
     __atomic_add_fetch(&p->r->jobs, 1, __ATOMIC_ACQ_REL);
     bg_submit(p->r->o.workers, BG_DISK, &p->job);
 }
 
-static void ask(struct pieces *p)
+static void request_chunk(struct pieces *p)
 {
     struct buf b = {0};
 
     buf_put_be64(&b, p->handle);
     buf_put_uvarint(&b, log_arrival_pos(p->in));
     buf_put_uvarint(&b, next_len(p));
-    p->asked = p->handle;
-    p->under_way = true;
-    p->call = (struct bus_call){.worker = p->r->w, .done = got_piece};
+    p->sent_handle = p->handle;
+    p->in_flight = true;
+    p->call = (struct bus_call){.worker = p->r->w, .done = on_chunk};
     bus_call(p->r->o.bus, p->from, BUS_SNAPSHOT_READ, buf_slice(&b), CALL_TIMEOUT_MS, &p->call);
     buf_fini(&b);
 }
@@ -185,13 +185,13 @@ void pieces_take(struct rlog *l, uint32_t from, const struct fetch_log *a)
     }
     p = l->pieces;
     p->handle = a->handle;
-    if (!p->under_way)
-        ask(p);
+    if (!p->in_flight)
+        request_chunk(p);
 }
 
 bool pieces_come(const struct rlog *l)
 {
-    return l->pieces != NULL && l->pieces->under_way;
+    return l->pieces != NULL && l->pieces->in_flight;
 }
 
 void pieces_cancel(struct rlog *l)
@@ -202,11 +202,11 @@ void pieces_cancel(struct rlog *l)
         return;
     p->l = NULL;
     l->pieces = NULL;
-    if (!p->under_way)
+    if (!p->in_flight)
         end(p);
 }
 
-/* Nothing is under way any more. */
+/* No operation may be in flight. */
 void pieces_free(struct replication *r)
 {
     while (!list_empty(&r->pieces))

@@ -1,8 +1,9 @@
-/* The last phase of a move: a copy that has left its partition gives its disk and memory back.
+/* The last phase of a reassignment: deletes the local data of a replica that was removed from its partition.
  *
- * It goes when the partition has been whole without it for a while, by a view that the lease says is new.
- * Until then a move back finds it here and copies only what is missing. The files go within a step, which has
- * closed whatever reads them; the logs stay, empty and at 0, as on a node that never had the partition. */
+ * Deletion waits until the partition has been fully in sync without it for a while, according to a view that
+ * the lease proves current. Until then, a reassignment back to this node copies only the missing data. Files
+ * are deleted during a role transition, which has closed all readers. The logs remain, empty and at offset 0,
+ * as on a node that never had the partition. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "cluster/replicate/private.h"
@@ -22,7 +23,7 @@ static bool is_spare(const struct rpart *part)
            (rec->insync | rec->adding) == (1u << rec->count) - 1;
 }
 
-static bool is_at_rest(const struct rpart *part)
+static bool is_idle(const struct rpart *part)
 {
     if (part->working != WORK_NONE || part->step_wanted || part->repair != NULL || part->pull != NULL)
         return false;
@@ -33,8 +34,8 @@ static bool is_at_rest(const struct rpart *part)
     return true;
 }
 
-/* One that was a member since this start may have a part of a snapshot beside empty logs. */
-static bool holds_something(const struct rpart *part)
+/* A replica that was a member since startup may have a partial snapshot even if its logs are empty. */
+static bool has_data(const struct rpart *part)
 {
     LIST_FOREACH (node, &part->logs) {
         const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
@@ -59,11 +60,11 @@ void discard_look(struct rpart *part, uint64_t now)
     }
     if (part->spare_us == 0)
         part->spare_us = now;
-    if (now - part->spare_us < after_us || !is_at_rest(part))
+    if (now - part->spare_us < after_us || !is_idle(part))
         return;
     part->spare_us = 0;
     part->discarded = true;
-    if (!holds_something(part))
+    if (!has_data(part))
         return;
     part->discards = part->step_wanted = true;
     work_kick(part);

@@ -604,7 +604,7 @@ void follower_work_done(struct rlog *l)
 void follower_take_senders(struct rlog *l, const struct fetch_log *a)
 {
     if (a->senders.len != 0 && l->log != NULL && l->key.kind == LOG_TOPIC && a->start >= log_start(l->log))
-        log_senders_take(l->log, a->senders);
+        log_senders_import(l->log, a->senders);
 }
 
 static void take_log(struct fetcher *f, const struct fetch_log *a)

@@ -1,24 +1,24 @@
-/* A move must not turn what was on a disk into what is only in a page cache (rule 12d).
+/* Ensures that a reassignment never leaves previously fsynced data only in a page cache (rule 12d).
  *
- * The former replica is dropped as soon as the new one is in sync. So a replica that is being added joins the
- * in-sync set only when it has synced what was committed when it caught up.
+ * The old replica is dropped as soon as the new one is in sync. A new replica therefore joins the ISR only
+ * after it has fsynced everything that was committed when it caught up.
  *
- * With a replication factor of 1 that is not enough: either of the two copies may be the only one a moment
- * later. Then a copy counts only as far as it is synced, for the high watermark too (watermark.c).
+ * With replication factor 1 that is not enough, since either replica may soon be the only one. A replica then
+ * counts only up to its fsynced offset, also for the high watermark (watermark.c).
  *
- * With log.fsync: always or flush.messages an answer says that the leader's disk has the write. Any other
- * replica may be dropped, so that must hold of the next leader, too (rule 12e): before a handover, and after
- * a failover before the former leader is forgotten.
+ * With log.fsync: always or flush.messages, an acknowledgement means that the write is on the leader's disk.
+ * Any other replica may be dropped, so this must also be true of the next leader (rule 12e): before a
+ * handover, and after a failover before the old leader is forgotten.
  *
- * After a power cut, rule 19 ranks the last known copies by last epoch and end. That finds what was committed
- * only if none of them has other records in its place. So such a log commits nothing while a last known replica
- * may have a tail of its own (rule 12f). */
+ * After a power failure, rule 19 ranks the last-known replicas by last epoch and end offset. That finds the
+ * committed records only if no such replica has different records at their offsets. Such a log therefore
+ * commits nothing while a last-known replica may have a divergent tail (rule 12f). */
 #include "base/features.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/reassignment.h"
 
 enum {
-    LOOK_AGAIN_US = 5000, /* a sync is reported log by log, and a look walks all logs */
+    RECHECK_US = 5000, /* fsyncs are reported per log, and a check scans all logs */
 };
 
 void synced_follow_topology(struct replication *r)
@@ -49,7 +49,7 @@ void synced_appended(struct rlog *l)
 
 bool synced_may_look(const struct follower *f, uint64_t now)
 {
-    return now - f->sync_look_us >= LOOK_AGAIN_US;
+    return now - f->sync_look_us >= RECHECK_US;
 }
 
 bool synced_enough(struct rpart *part, struct follower *f, uint64_t now)
@@ -104,7 +104,7 @@ bool synced_lacks(struct rpart *part, uint32_t node)
     return false;
 }
 
-/* The watermark waits for members of the in-sync set anyway. A copy that has failed says that it is empty. */
+/* The high watermark waits for ISR members anyway. A failed replica reports itself as empty. */
 bool synced_fears_a_tail(const struct rlog *l)
 {
     struct rpart *part = l->part;

@@ -1,15 +1,17 @@
-/* Queues in memory that a leader carries here before it hands over (rule 18): src/queue/transient_handover.c keeps them
- * until this node leads. They are of the leadership that follows the sender's, and of no other: whatever
- * happens between, a step that goes elsewhere lets go of them (steps.c). A leader that goes on itself says so
- * by a message, which may be lost, and in its main log: a HANDOVER that names another.
+/* Receives the in-memory queues that a leader transfers before a handover (rule 18).
+ * src/queue/transient_handover.c keeps them until this node leads. They are valid only for the leadership
+ * that directly follows the sender's; any other role transition drops them (steps.c). A leader that cancels
+ * the transfer sends a message, which may be lost, and also logs a HANDOVER that names another node in its
+ * main log.
  *
- *   QUEUE_CARRY   u32 partition | i32 epoch of the leader | u8 flags: 1 the first of a handover, 2 it was
- *                 given up, 4 (alone, from level 5 on) sync now | pieces (src/queue/transient_handover.c); answered empty */
+ *   QUEUE_CARRY   u32 partition | i32 leader epoch | u8 flags: 1 first message of a handover,
+ *                 2 cancelled, 4 (alone, from level 5 on) sync now |
+ *                 chunks (src/queue/transient_handover.c). The reply is empty */
 #include "base/err.h"
 #include "cluster/replicate/private.h"
 #include "log/effect.h"
 
-#define LOOK_BYTES (4u << 20) /* what is on its way while a leader is parked on a full disk is less */
+#define SCAN_BYTES (4u << 20) /* more than is in flight while a leader is parked on a full disk */
 
 void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags)
 {
@@ -18,7 +20,7 @@ void carry_put_head(struct buf *out, const struct rpart *part, uint8_t flags)
     buf_put_u8(out, flags);
 }
 
-static int take(struct replication *r, uint32_t from, struct reader *in)
+static int receive(struct replication *r, uint32_t from, struct reader *in)
 {
     uint32_t index = reader_be32(in);
     int32_t epoch = (int32_t)reader_be32(in);
@@ -44,7 +46,7 @@ static int take(struct replication *r, uint32_t from, struct reader *in)
     return queue_carried(t, slice_of(in->p, reader_left(in)));
 }
 
-/* The node that a batch hands the partition over to; 0: it does not. */
+/* The node that this batch hands the partition over to, or 0. */
 static uint64_t successor_in(const struct batch_header *h, struct slice batch)
 {
     struct record_iter it;
@@ -63,7 +65,7 @@ static uint64_t successor_in(const struct batch_header *h, struct slice batch)
     return 0;
 }
 
-static bool ends_with_our_turn(struct rpart *part)
+static bool ends_with_handover_to_us(struct rpart *part)
 {
     const struct log *l = part->main->log;
     struct log_cursor c;
@@ -86,7 +88,7 @@ bool carry_was_given_up(struct rpart *part)
     bool yes = false;
     int more;
 
-    if (ends_with_our_turn(part))
+    if (ends_with_handover_to_us(part))
         return false;
     /* On a full disk the leader parks without a record. */
     log_cursor_init(&c, part->main->log, part->carried_at, 256u << 10);
@@ -94,7 +96,7 @@ bool carry_was_given_up(struct rpart *part)
         uint64_t to = successor_in(&h, batch);
 
         seen += batch.len;
-        yes = seen > LOOK_BYTES || (to != 0 && to != part->r->node_id);
+        yes = seen > SCAN_BYTES || (to != 0 && to != part->r->node_id);
     }
     log_cursor_fini(&c);
     return yes || more < 0;
@@ -104,7 +106,7 @@ void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *re
 {
     struct replication *r = arg;
     struct reader in = reader_of(payload);
-    int err = r->started && !r->stopping ? take(r, from->node_id, &in) : ERR_AGAIN;
+    int err = r->started && !r->stopping ? receive(r, from->node_id, &in) : ERR_AGAIN;
 
     if (req != NULL)
         bus_reply(r->o.bus, req, err, SLICE_NONE);

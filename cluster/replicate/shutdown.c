@@ -1,14 +1,14 @@
-/* A node stops, and leaves all that it answered with others.
+/* Graceful shutdown: gets every acknowledged write onto other nodes before this node stops.
  *
- *     handing over   all that it leads (handover.c); a handover that is held up begins again
- *     shipping       it serves no more, and the followers of what it still leads fetch the rest
+ *     handover   hands over every partition that it leads (handover.c); stalled handovers restart
+ *     shipping   stops serving; followers of the partitions that it still leads fetch the rest
  *
- * The stopping thread waits here, and has the data worker look at the partitions by mail. */
+ * The stopping thread waits here and polls the partitions by mail to the data worker. */
 #include "base/thread.h"
 #include "cluster/replicate/private.h"
 
-#define LEAVE_US 10000000 /* a node that stops begins handovers again for so long */
-#define SHIP_US 1000000   /* ... and then waits so long for the followers of what it still leads */
+#define LEAVE_US 10000000 /* how long a stopping node retries handovers */
+#define SHIP_US 1000000   /* how long it then waits for the remaining followers */
 
 bool leave_is_under_way(const struct replication *r)
 {
@@ -29,7 +29,7 @@ static bool has_follower(const struct rpart *part)
     return false;
 }
 
-/* Where the followers have stopped first, what this node took now would be here alone. */
+/* If the followers stopped first, new writes would exist only on this node. */
 void leave_note_held_up(struct rpart *part)
 {
     if (leave_is_under_way(part->r) && !has_follower(part))
@@ -59,7 +59,7 @@ static bool is_shipped(struct rpart *part, unsigned slot)
     return true;
 }
 
-static void deliver_last_look(struct worker *w, struct mail *m)
+static void deliver_final_check(struct worker *w, struct mail *m)
 {
     struct replication *r = CONTAINER_OF(m, struct replication, leave_mail);
     bool shipped = true;
@@ -81,7 +81,8 @@ static void deliver_last_look(struct worker *w, struct mail *m)
     ASTORE(&r->left, true);
 }
 
-/* What is still led here, or again because its leader stops too, will have a failover: the followers get all that was answered. */
+/* Partitions that are still led here (or again, because their leader is stopping too) will fail over, so send
+ * their followers all acknowledged writes. */
 static void ship_the_rest(struct replication *r)
 {
     uint64_t until = replication_now_us() + SHIP_US;
@@ -92,7 +93,7 @@ static void ship_the_rest(struct replication *r)
         end_serving(r);
         stream_table_admit(r->o.streams, i, false); /* waits for appends under way */
     }
-    r->leave_mail.deliver = deliver_last_look;
+    r->leave_mail.deliver = deliver_final_check;
     while (!ALOAD(&r->shipped) && replication_now_us() < until) {
         ASTORE(&r->left, false);
         worker_post(r->w, &r->leave_mail);
@@ -108,7 +109,7 @@ void replication_leave(struct replication *r, uint32_t timeout_ms)
 
     r->leave_mail.deliver = deliver_leave;
     worker_post(r->w, &r->leave_mail);
-    /* Large queues in memory take their time. */
+    /* Large in-memory queues take time to transfer. */
     while (!ALOAD(&r->left) || (ALOAD(&r->handing_over) != 0 &&
                                 replication_now_us() < MAX_OF(until, ALOAD(&r->carried_us) + timeout_us)))
         thread_sleep_ms(1);

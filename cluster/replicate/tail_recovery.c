@@ -1,11 +1,12 @@
-/* Tail recovery: which replicas a new leader asks, and what it takes of them. pull.c does the asking.
+/* Tail recovery: decides which replicas a new leader queries and which of their records it accepts. pull.c
+ * sends the requests.
  *
- * After all nodes were stopped or killed, the sets elect the replica that they name first. It has all
- * that was committed, but what the last leader answered at level leader may be with that one alone.
- * So a replica that is elected before it has taken part in this start appends what continues its
- * logs, the main log too, as if it had followed a moment longer.
+ * After all nodes were stopped or killed, the first replica in the election sets is elected. It has all
+ * committed records, but writes acknowledged at ack level leader may exist only on the previous leader. A
+ * replica that is elected before it has participated since startup therefore appends the records that
+ * continue its logs, including the main log, as if it had been a follower slightly longer.
  *
- * Level quorum gains nothing here and must lose nothing: in doubt a tail is left where it is. */
+ * Ack level quorum gains nothing from this and must lose nothing, so a doubtful tail is not fetched. */
 #include <string.h>
 
 #include "cluster/replicate/private.h"
@@ -17,8 +18,8 @@ bool tail_recovery_is_due(const struct rpart *part)
     return !part->took_part && part->rec.count > 1 && part->rec.epoch > 1;
 }
 
-/* A member that leaves the in-sync set stays in one of the others until a leader has opened and gone on
- * without it. What a replica in none of them has more, clients may have seen to be lost. */
+/* A member that leaves the ISR stays in another election set until a leader has opened and continued without
+ * it. If a replica in no set has extra records, clients may already have observed their loss. */
 uint32_t tail_recovery_sources(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
@@ -28,7 +29,7 @@ uint32_t tail_recovery_sources(const struct rpart *part)
     return rec->insync | rec->eligible | rec->last_known;
 }
 
-/* A replica that missed a leadership in which something was written has nothing that this history could go on with. */
+/* A replica that missed an epoch with writes has no records that could continue this history. */
 size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *items, size_t n)
 {
     int32_t latest = -1;
@@ -54,7 +55,8 @@ size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *ite
     return kept;
 }
 
-/* Batches that follow the log's end without a hole, and from which compaction has taken nothing that matters. */
+/* Whether the batches start exactly at the log's end and compaction has removed nothing important from
+ * them. */
 static bool continues(const struct rlog *l, const struct fetch_log *a)
 {
     struct batch_header h;
@@ -64,7 +66,7 @@ static bool continues(const struct rlog *l, const struct fetch_log *a)
            !(l->key.kind == LOG_TOPIC && batches_were_purged(a->data));
 }
 
-/* By the sets' word (R28). */
+/* According to the election sets (R28). */
 static bool has_all_committed(const struct part_record *rec, uint32_t node)
 {
     int member = record_member(rec, node);
@@ -73,14 +75,15 @@ static bool has_all_committed(const struct part_record *rec, uint32_t node)
 }
 
 /* A later epoch alone does not show that a tail was never committed: a leader commits it without writing. */
-static bool may_cut_for(const struct pull_item *it, const struct rlog *l)
+static bool may_truncate_for(const struct pull_item *it, const struct rlog *l)
 {
     return has_all_committed(&l->part->rec, it->node) && it->epoch > log_last_epoch(l->log);
 }
 
-/* A log without batches, as behind an installed snapshot, has no epoch to compare, so any longer one
- * seems to continue it. All below its end was committed: the other replica must be known to have that. */
-static bool has_same_past(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
+/* A log without batches (for example after a snapshot install) has no epoch to compare, so any longer log
+ * appears to continue it. Everything below its end was committed, and the other replica must be known to have
+ * that. */
+static bool has_same_history(const struct pull_item *it, const struct rlog *l, const struct fetch_log *a)
 {
     return log_last_epoch(l->log) >= 0 || a->hw >= log_end(l->log) ||
            has_all_committed(&l->part->rec, it->node);
@@ -91,6 +94,6 @@ bool tail_recovery_takes(const struct pull_item *it, const struct rlog *l, const
     if (a->epoch > l->part->rec.epoch) /* deposed: its own batches would follow those of a later epoch */
         return false;
     if (a->status == FETCH_DIVERGED)
-        return may_cut_for(it, l);
-    return continues(l, a) && has_same_past(it, l, a);
+        return may_truncate_for(it, l);
+    return continues(l, a) && has_same_history(it, l, a);
 }

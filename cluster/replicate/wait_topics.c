@@ -1,10 +1,11 @@
-/* WAIT and WAITAOF for records of topics. Only the data worker knows the followers' positions in those logs, so
- * it counts for the waiters: when one comes, when a topic has news, and at each tick. */
+/* Counts replicas of topic records for Redis WAIT and WAITAOF. Only the data worker knows the followers'
+ * positions in those logs, so it counts for the waiters: when one is added, when a topic advances, and on
+ * each tick. */
 #include "cluster/replicate/private.h"
 
-enum { THIS_NODE = 1 << TOPO_REPLICAS_MAX }; /* beside a bit for each of part->followers */
+enum { THIS_NODE = 1 << TOPO_REPLICAS_MAX }; /* in addition to one bit for each of part->followers */
 
-static uint32_t who_lacks(struct rpart *part, const struct replication_goal *g, bool durable)
+static uint32_t lagging_mask(struct rpart *part, const struct replication_goal *g, bool durable)
 {
     struct log_key key = {.partition = partition_index(part->p), .kind = LOG_TOPIC, .id = g->topic_id};
     const struct rlog *l = rlog_find(part->r, &key);
@@ -26,7 +27,7 @@ static struct replication_copies count(struct rpart *part, const struct replicat
     uint32_t lack = 0;
 
     for (uint32_t i = 0; i < w->goal_count; i++)
-        lack |= who_lacks(part, &w->goals[i], w->durable);
+        lack |= lagging_mask(part, &w->goals[i], w->durable);
     have.local = !(lack & THIS_NODE);
     for (unsigned i = 0; i < part->follower_count; i++)
         have.followers += !(lack >> i & 1) && (part->rec.insync >> part->followers[i].member & 1);
@@ -35,7 +36,7 @@ static struct replication_copies count(struct rpart *part, const struct replicat
 
 static void count_for_waiters(struct rpart *part)
 {
-    bool news = false;
+    bool changed = false;
 
     if (ALOAD(&part->waiter_count) == 0 || !rpart_leads(part) || part->working == WORK_STEP)
         return;
@@ -47,12 +48,12 @@ static void count_for_waiters(struct rpart *part)
         if (w->goal_count == 0)
             continue;
         now = count(part, w);
-        news |= !w->counted || now.local != w->copies.local || now.followers != w->copies.followers;
+        changed |= !w->counted || now.local != w->copies.local || now.followers != w->copies.followers;
         w->copies = now;
         w->counted = true;
     }
     mutex_unlock(&part->r->wait_mutex);
-    if (news)
+    if (changed)
         waiters_notify(part);
 }
 

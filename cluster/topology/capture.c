@@ -35,7 +35,7 @@ bool topo_capture_read(struct slice name, struct slice value, struct topo_captur
     return !r.bad;
 }
 
-bool topo_captures_are_alike(const struct topo_capture *a, const struct topo_capture *b)
+bool topo_captures_equal(const struct topo_capture *a, const struct topo_capture *b)
 {
     return slice_eq(a->name, b->name) && slice_eq(a->match, b->match) && slice_eq(a->topic, b->topic) &&
            slice_eq(a->vhost, b->vhost) && slice_eq(a->exchange, b->exchange) && a->database == b->database &&

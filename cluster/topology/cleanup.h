@@ -1,11 +1,11 @@
-/* What retention and compaction ask of the topology before they remove records of a topic. Any thread. */
+/* Topology checks that retention and compaction make before they remove a topic's records. Any thread. */
 #ifndef GM_CLUSTER_TOPOLOGY_CLEANUP_H
 #define GM_CLUSTER_TOPOLOGY_CLEANUP_H
 
 #include "cluster/topology/topology.h"
 #include "partition/partition.h"
 
-/* cleanup.policy was checked: it has the words "compact" and "delete", or one, or none. */
+/* cleanup.policy is already validated: it contains "compact", "delete", both or neither. */
 static inline bool topo_topic_drops_old_records(const struct topo_topic *t)
 {
     struct slice policy = topo_topic_config(t, "cleanup.policy");
@@ -18,8 +18,8 @@ struct topo_pinned {
     const struct topo_topic *topic;
 };
 
-/* Pins the view with the topic's settings of this moment. False, and nothing is pinned: the topic was
- * deleted, or the node has no lease, so that its view may lack an answered change (rule 17, metadata). */
+/* Pins the view with the topic's current settings. Returns false without pinning if the topic was deleted, or
+ * if the node has no lease, so that its view may lack an acknowledged change (rule 17, metadata). */
 static inline bool topo_topic_pin_current(struct topology_store *store, const struct partitions *ps,
                                           struct slice name, uint64_t id, struct topo_pinned *ret)
 {

@@ -1,4 +1,5 @@
-/* The hidden queues of x-delayed-message exchanges: each is named by its exchange's id. Pure. */
+/* Maps x-delayed-message exchanges to and from their hidden queues, which are named after the exchange id.
+ * Pure. */
 #include <stdio.h>
 
 #include "cluster/topology/state.h"

@@ -1,6 +1,6 @@
-/* The majority of the voters is lost for good, disks and all: one that is left goes on as the group, by
- * an administrator's word. Members that can be reached stay as learners, the others are dropped; the
- * controller promotes and places as ever from then on. */
+/* Forced recovery after a majority of the voters and their disks are permanently lost. On an administrator's
+ * command, one surviving node becomes the only voter. Reachable members stay as learners and the others are
+ * dropped. The controller then promotes nodes and places replicas as usual. */
 #include <string.h>
 
 #include "base/err.h"
@@ -8,15 +8,15 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/private.h"
 
-struct word {
+struct request {
     struct topology_store *store;
     bool accept;
     struct topology_take_over *ret;
     int err;
 };
 
-/* Not by whoever answers at the node's address: there may be a new disk. */
-static bool reached(const struct bus_peer_info *peers, unsigned n, uint32_t node)
+/* Matches by node id, not address: the node at that address may have a new disk. */
+static bool is_reachable(const struct bus_peer_info *peers, unsigned n, uint32_t node)
 {
     for (unsigned i = 0; i < n; i++)
         if (peers[i].said_id == node && peers[i].control_up)
@@ -24,9 +24,9 @@ static bool reached(const struct bus_peer_info *peers, unsigned n, uint32_t node
     return false;
 }
 
-/* The members that stay, in place; how many. */
-static size_t who_stays(struct topology_store *t, struct raft_member *members, size_t n,
-                        struct topology_take_over *ret)
+/* Filters `members` in place to the survivors and returns their count. */
+static size_t keep_survivors(struct topology_store *t, struct raft_member *members, size_t n,
+                             struct topology_take_over *ret)
 {
     struct bus_peer_info peers[TOPOLOGY_TAKE_OVER_MAX];
     unsigned peer_n = MIN_OF(bus_peers(t->o.bus, peers, ARRAY_LEN(peers)), (unsigned)ARRAY_LEN(peers));
@@ -34,7 +34,7 @@ static size_t who_stays(struct topology_store *t, struct raft_member *members, s
 
     for (size_t i = 0; i < n; i++) {
         bool self = members[i].node.id == t->identity.node_id;
-        bool here = self || reached(peers, peer_n, members[i].node.id);
+        bool here = self || is_reachable(peers, peer_n, members[i].node.id);
 
         ret->voters += members[i].voter;
         ret->voters_left += members[i].voter && here;
@@ -56,9 +56,9 @@ static bool is_lost(const struct topology_take_over *t, uint32_t node)
     return false;
 }
 
-/* The state at the end of the log, which the node that takes over commits: since its start it may have
- * applied nothing, as only a majority says what is committed. */
-static void read_ahead(struct topology_store *t, struct topo_state *ret)
+/* Computes the state at the end of the log, which this node commits when it takes over. It may have applied
+ * nothing since startup, because only a majority determines the commit index. */
+static void replay_to_end(struct topology_store *t, struct topo_state *ret)
 {
     struct buf bytes = {0};
     struct topo_result unused;
@@ -81,11 +81,11 @@ static void read_ahead(struct topology_store *t, struct topo_state *ret)
     }
 }
 
-static void look_ahead(struct topology_store *t, struct topology_take_over *ret)
+static void assess_data_loss(struct topology_store *t, struct topology_take_over *ret)
 {
     struct topo_state s;
 
-    read_ahead(t, &s);
+    replay_to_end(t, &s);
     for (uint32_t i = 0; i < s.v.total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(&s.v, i);
         unsigned copies = 0, whole = 0;
@@ -107,40 +107,40 @@ static void look_ahead(struct topology_store *t, struct topology_take_over *ret)
 
 static void take_over(struct worker *w, void *arg)
 {
-    struct word *word = arg;
-    struct topology_store *t = word->store;
+    struct request *request = arg;
+    struct topology_store *t = request->store;
     struct raft_event ev = {.type = RAFT_TAKE_OVER};
     struct raft_member *members = NULL;
     size_t n = 0;
 
     (void)w;
     if (t->raft != NULL && raft_is_repairing(t->raft)) {
-        word->err = ERR_CORRUPT;
+        request->err = ERR_CORRUPT;
         return;
     }
     if (t->raft == NULL || t->failed < 0 || raft_config_decode(raft_config(t->raft), &members, &n) < 0) {
-        word->err = ERR_INVALID;
+        request->err = ERR_INVALID;
         return;
     }
-    ev.member_count = who_stays(t, members, n, word->ret);
+    ev.member_count = keep_survivors(t, members, n, request->ret);
     ev.members = members;
-    word->ret->last_index = raft_last_index(t->raft);
-    look_ahead(t, word->ret);
-    if (t->leader != 0 || word->ret->voters_left > word->ret->voters / 2)
-        word->err = ERR_EXISTS;
-    else if (word->accept)
-        word->err = host_step(t, &ev, NULL);
+    request->ret->last_index = raft_last_index(t->raft);
+    assess_data_loss(t, request->ret);
+    if (t->leader != 0 || request->ret->voters_left > request->ret->voters / 2)
+        request->err = ERR_EXISTS;
+    else if (request->accept)
+        request->err = host_step(t, &ev, NULL);
     mem_free(members);
     store_soon(t);
 }
 
 int topology_take_over(struct topology_store *t, bool accept, struct topology_take_over *ret)
 {
-    struct word word = {.store = t, .accept = accept, .ret = ret};
+    struct request request = {.store = t, .accept = accept, .ret = ret};
 
     *ret = (struct topology_take_over){0};
     if (t->o.bus == NULL)
         return ERR_INVALID;
-    worker_run(t->control, take_over, &word);
-    return word.err;
+    worker_run(t->control, take_over, &request);
+    return request.err;
 }

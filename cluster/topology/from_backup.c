@@ -1,4 +1,4 @@
-/* See from_backup.h. */
+/* Converts a backup's topology into that of a new cluster; see from_backup.h. */
 #include "cluster/topology/from_backup.h"
 
 #include "base/crc32c.h"
@@ -7,7 +7,8 @@
 #include "cluster/raft/raft_log.h"
 #include "cluster/topology/state_private.h"
 
-/* The old cluster went on giving out ids after the backup, and their producers may find the new one. */
+/* The old cluster kept issuing producer ids after the backup, and those producers may connect to the new
+ * one. */
 #define PRODUCER_IDS_SKIPPED ((int64_t)1 << 40)
 
 static bool first_node(const struct topo_node *n, void *ret)
@@ -56,8 +57,8 @@ static bool is_transient(const struct topo_queue *q, const void *arg)
 
 void topo_from_backup(struct topo_state *s, struct identity *ret)
 {
-    /* No id of the old cluster is used again: queues know their gateways' batches by node and epoch (rule 16,
-     * forwarded publishes), and would take those of a new node 1 for repeats. */
+    /* Never reuse a node id of the old cluster. Queues identify gateway batches by node and epoch (rule 16,
+     * forwarded publishes), and would treat those of a new node 1 as duplicates. */
     struct topo_node self = {.id = s->v.next_node_id,
                              .name = SLICE_LIT(""),
                              .rack = SLICE_LIT(""),

@@ -1,28 +1,28 @@
-/* The index of the bindings of headers exchanges, so that a message looks at those alone that it may
- * match. It is derived from the bindings on each node, and never stored.
+/* Indexes the bindings of headers exchanges, so that a message is compared only with bindings that it may
+ * match. Each node derives the index from the bindings; it is never stored.
  *
- * A *term* is the hash of a header's name and value, or of the name alone. A message has both for
- * each header. A binding that wants all of its headers has one key with its terms in ascending
- * order; one that wants any has a key for each term:
+ * A *term* is the hash of a header's name and value, or of the name alone. A message has both terms for each
+ * header. An x-match=all binding has one key with its terms in ascending order. An x-match=any binding has
+ * one key per term:
  *
  *   be64 source | n x (01 | be64 term) | 00 | kind | be64 destination | be64 hash of the binding
  *
- * The map read by prefixes is a trie, and a message enters only the branches of its own terms.
- * What it finds are candidates: the caller compares the arguments. So a term may stand for values
- * that differ, but values that are equal for an exchange (1 and 1.0) must have one term. */
+ * Prefix lookups make the map a trie, and a message descends only into the branches of its own terms. The
+ * results are candidates, whose arguments the caller compares. Different values may therefore share a term,
+ * but values that the exchange treats as equal (1 and 1.0) must have the same term. */
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "cluster/topology/state_private.h"
 
-#define ALL_TERMS_MAX 32  /* further ones are left to the comparison */
+#define ALL_TERMS_MAX 32  /* further headers are checked only by the caller */
 #define ANY_TERMS_MAX 256 /* a binding with more is a candidate for every message */
 #define KEY_MAX (8 + 9 * ALL_TERMS_MAX + 18)
 
 struct header {
     struct slice name, text;
-    bool has_value; /* `value` tells it from others of its name */
+    bool has_value; /* `value` distinguishes headers of the same name */
     uint64_t value;
 };
 
@@ -114,7 +114,7 @@ static int compare_terms(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Ascending and without repeats; returns how many there are. */
+/* Sorts ascending, removes duplicates and returns the count. */
 static size_t sort_terms(struct buf *terms)
 {
     uint64_t *t = (uint64_t *)terms->data;
@@ -206,8 +206,8 @@ static bool emit(struct slice key, void *value, void *arg)
     return w->fn(value, w->arg);
 }
 
-/* Below the first `len` bytes of the key, with the terms from `next` on. The node's branches and the
- * message's terms leap over each other, so that the fewer of the two bound the work. */
+/* Visits the subtree under the first `len` bytes of the key, using the terms from `next` on. Branches and
+ * message terms are intersected by alternating seeks, so the smaller set bounds the work. */
 static bool walk_node(struct walk *w, const struct pmap *above, size_t len, size_t next)
 {
     struct pmap below = pmap_below(above, slice_of(w->key, len));

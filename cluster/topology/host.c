@@ -191,7 +191,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
         host_fail(t, err, "an entry of the topology's log cannot be applied; is this build older than the cluster's?");
         return;
     }
-    topo_events_note(&(struct topo_entry){&before, &t->state.v, t->state.changes, changes, t->state.change_count, (int64_t)(seq >> SEQ_TIME_SHIFT)});
+    topo_events_record(&(struct topo_entry){&before, &t->state.v, t->state.changes, changes, t->state.change_count, (int64_t)(seq >> SEQ_TIME_SHIFT)});
     if (t->o.applied != NULL)
         t->o.applied(t->o.arg, &t->state.v, (int64_t)(seq >> SEQ_TIME_SHIFT));
     outcomes_note(t, process, seq, &result);

@@ -1,4 +1,4 @@
-/* See moves.h. */
+/* Reads and writes the reassignment throttle, hold and decommissioning settings; see moves.h. */
 #include "cluster/topology/moves.h"
 
 #include <stdio.h>
@@ -13,7 +13,7 @@
 
 enum { NAME_SIZE = 32 };
 
-/* Takes the value. */
+/* Frees `value`. */
 static void put_setting(struct buf *out, const char *name, struct buf *value)
 {
     topo_cmd_config_put(out, slice_str(name), buf_slice(value));

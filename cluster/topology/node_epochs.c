@@ -1,16 +1,15 @@
-/* Starts, counted: which disk is an old copy.
+/* Detects stale data directories by node epoch, which counts a node's starts.
  *
- * A node writes its epoch to node.id before it asks the topology for it, so the topology never
- * knows a later one than the disk. Where it does, the disk is an old copy: one that was put back
- * from a backup or an image, whose node may have promised in votes and appends what this disk knows
- * nothing of. A disk from before the founding, or from before it was taken in, says no epoch, and
- * is an old copy as soon as the node has registered itself. It must not vote, so whoever knows of a
- * later start tells the bus, which refuses the node; takes no Raft message from it; and tells it
- * neither the founders nor a place.
+ * A node writes its epoch to node.id before it requests it from the topology, so the topology never has a
+ * later epoch than the disk. If it does, the disk was restored from a backup or an image and may lack votes
+ * and appends that the node acknowledged. A disk from before the cluster formed or the node joined has no
+ * epoch, and is stale once the node has registered. A stale node must not vote. Any node that knows a later
+ * epoch therefore makes the bus reject it, ignores its Raft messages, and gives it neither the founding
+ * members nor a place in the cluster.
  *
- * After a start nothing of the log is known to be committed, hence nothing is applied. But an epoch
- * that was only asked for is on its disk, too: so what the log holds counts at once, committed or
- * not, until the topology has got that far. */
+ * After a start, no log entry is known to be committed, so none is applied. But even an epoch that was only
+ * requested is on its node's disk. Epochs in the log therefore count immediately, committed or not, until the
+ * topology has caught up. */
 #include <string.h>
 
 #include "base/diag.h"
@@ -19,14 +18,14 @@
 #include "cluster/topology/private.h"
 #include "cluster/topology/state_private.h"
 
-/* What the log held of a node when this one started. */
+/* A node's epoch according to the Raft log at our startup. */
 struct recalled_start {
     uint8_t uuid[16];
     uint64_t epoch;
     bool registered;
 };
 
-/* By itself; the controller enters a new node without endpoints to give it its id. */
+/* Whether the node registered itself. The controller adds a new node without endpoints to assign its id. */
 static bool is_registered(const struct topo_node *n)
 {
     for (unsigned i = 0; i < TOPO_LISTENERS; i++) {
@@ -36,7 +35,7 @@ static bool is_registered(const struct topo_node *n)
     return false;
 }
 
-static struct recalled_start *recall(struct topology_store *t, const uint8_t uuid[16])
+static struct recalled_start *find_or_add(struct topology_store *t, const uint8_t uuid[16])
 {
     const struct topo_node *n = topo_node_by_uuid(&t->state.v, uuid);
     struct recalled_start *s;
@@ -69,7 +68,7 @@ void starts_recall(struct topology_store *t)
             reader_take(&r, ENVELOPE_SIZE);
         if (reader_u8(&r) != TOPO_CMD_NODE_ENTER || topo_read_node(&r, &n) < 0)
             continue;
-        s = recall(t, n.uuid);
+        s = find_or_add(t, n.uuid);
         s->epoch++;
         s->registered = is_registered(&n);
     }

@@ -1,4 +1,4 @@
-/* See precondition.h. */
+/* Compare-and-set guards for topology commands; see precondition.h. */
 #include "cluster/topology/precondition.h"
 
 #include "base/err.h"
@@ -41,7 +41,7 @@ uint64_t topo_settings_digest(const struct topology *v, struct slice prefix)
     return sum;
 }
 
-/* Nothing for what does not exist. These bytes are in the Raft log. */
+/* Appends nothing if the subject does not exist. These bytes are stored in the Raft log. */
 static void describe(struct buf *out, const struct topology *v, enum topo_subject subject, struct slice key)
 {
     const void *o;
@@ -137,8 +137,8 @@ struct slice topo_command_unguarded(struct slice command)
     return reader_slice(&r, reader_left(&r));
 }
 
-/* Clients of a Redis Cluster tell every node the same at once. */
-static bool puts_what_is_there(const struct topology *v, struct slice command)
+/* Redis Cluster clients send the same change to every node concurrently. */
+static bool is_noop_put(const struct topology *v, struct slice command)
 {
     struct reader r = reader_of(command);
     const struct topo_config_item *item;
@@ -149,7 +149,7 @@ static bool puts_what_is_there(const struct topology *v, struct slice command)
     return item != NULL && slice_eq(item->value, reader_lslice(&r));
 }
 
-/* One that cannot be read is told so whatever the state is (topo_command_check). */
+/* An undecodable command gets its own error regardless of the state (topo_command_check). */
 static int refuse(uint32_t level, struct slice command)
 {
     struct topo_state empty = {.v.level = level};
@@ -175,7 +175,7 @@ int topo_apply_guard(struct topo_state *s, struct reader *r, struct topo_result 
     if (subject < TOPO_OF_SETTING || subject > TOPO_OF_SETTINGS)
         return ERR_LEVEL;
     describe(&now, &s->v, subject, key);
-    holds = slice_eq(was, buf_slice(&now)) || puts_what_is_there(&s->v, command);
+    holds = slice_eq(was, buf_slice(&now)) || is_noop_put(&s->v, command);
     buf_fini(&now);
     return holds ? topo_apply_command(s, &guarded, ret) : refuse(s->v.level, command);
 }

@@ -1,15 +1,15 @@
-/* What became of the latest proposals, whoever made them.
+/* Remembers the results of recent proposals from all nodes.
  *
- * A proposer knows its proposal by the mark when it applies it. But a node that lags may be sent a
- * snapshot instead of the entries: then the mark is not seen, and what was done would be taken for
- * lost and be done again. So every node remembers the outcomes of the last KEPT_US, longer than
- * anybody waits for one, and a snapshot carries them behind the topology:
+ * A proposer recognizes its proposal by id when it applies the entry. A lagging node may receive a snapshot
+ * instead of the entries; it would then miss the id, consider the proposal lost and repeat it. Every node
+ * therefore keeps the results of the last KEPT_US, which is longer than any proposer waits, and a snapshot
+ * includes them after the topology:
  *
  *     u8 'O', u8 1: none of the last KEPT_US is missing, uvarint n, then n times:
  *     be64 process, be64 seq, lslice name of the error or "", uvarint id, uvarint producer id
  *
- * From level 3 on (rule 10, levels of format). Without them, the outcome of what an earlier term
- * was sent is unknown (ERR_TIMEOUT). */
+ * From level 3 on (rule 10, levels of format). Without them, the outcome of a proposal sent in an earlier
+ * term is unknown (ERR_TIMEOUT). */
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -51,7 +51,7 @@ void outcomes_note(struct topology_store *t, uint64_t process, uint64_t seq, con
     uint64_t now = clock_mono_us();
 
     if (process == 0 || t->o.bus == NULL)
-        return; /* nobody is sent a snapshot by a standalone node */
+        return; /* a standalone node never sends snapshots */
     drop_old(t, now);
     if (t->outcome_count == OUTCOMES_MAX) {
         t->outcome_lost_us = t->outcomes[t->outcome_first].at_us;
@@ -102,7 +102,7 @@ int outcomes_decode(struct topology_store *t, struct reader *r, bool *ret_whole)
 
     *ret_whole = false;
     if (reader_left(r) == 0)
-        return 0; /* of a lower level */
+        return 0; /* written at a lower feature level */
     if (reader_u8(r) != 'O')
         return ERR_CORRUPT;
     *ret_whole = reader_u8(r) == 1;

@@ -104,7 +104,7 @@ static void answer_mail(struct worker *w, struct mail *m)
 
 static void answer(struct topology_proposal *p)
 {
-    audit_answered(p);
+    audit_proposal_done(p);
     if (p->worker == NULL) {
         p->done(p);
         return;
@@ -663,7 +663,7 @@ void proposals_drop(struct topology_store *t)
             next = p->next;
             if (lists[i] != &t->applied_list)
                 p->err = lists[i] == &t->sent ? ERR_TIMEOUT : ERR_CLOSED;
-            audit_answered(p);
+            audit_proposal_done(p);
             if (p->worker == NULL)
                 p->done(p);
         }

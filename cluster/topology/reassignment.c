@@ -1,4 +1,5 @@
-/* See reassignment.h. The setting "replicas.<partition>" has two sets, each a u8 count and be32 nodes. */
+/* Stores requested replica assignments; see reassignment.h. The setting "replicas.<partition>" has two sets,
+ * each a u8 count and be32 nodes. */
 #include "cluster/topology/reassignment.h"
 
 #include <stdio.h>

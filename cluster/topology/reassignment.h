@@ -1,7 +1,7 @@
-/* An administrator's wish for the replicas of a partition, in their order of preference (rule 23,
- * reassignments). It is a setting of the topology, from level 3 on. The controller moves replicas
- * until the partition is as wished, and leaves it so. It passes over a wish for as long as one of its
- * nodes is lost or to be emptied, or the cluster's factor is another. Pure; any thread. */
+/* A replica assignment that an administrator requested for a partition, in order of preference (rule 23,
+ * reassignments). It is a topology setting, from level 3 on. The controller moves replicas until the
+ * partition matches, and keeps it that way. It ignores the request while one of its nodes is lost or being
+ * drained, or while the cluster's replication factor differs. Pure; any thread. */
 #ifndef GM_CLUSTER_TOPOLOGY_REASSIGNMENT_H
 #define GM_CLUSTER_TOPOLOGY_REASSIGNMENT_H
 
@@ -10,12 +10,12 @@
 
 struct topo_reassignment {
     struct topo_replica_set replicas;
-    struct topo_replica_set origin; /* where a move that is cancelled goes back to */
+    struct topo_replica_set origin; /* restored if the reassignment is cancelled */
 };
 
-/* How many replicas each partition has: as `asked` (0: 3), or as there are nodes that may have one. */
+/* Replicas per partition: `asked` (0 means 3), limited to the number of nodes that can host one. */
 unsigned topo_effective_factor(const struct topology *v, unsigned asked);
-/* False: there is none, or the topology shows that it is passed over. */
+/* Returns false if there is no request or the topology shows that it is ignored. */
 bool topo_reassignment_get(const struct topology *v, uint32_t partition, unsigned factor,
                            struct topo_reassignment *ret);
 bool topo_reassignment_is_met(const struct topo_reassignment *w, const struct topo_partition *p);

@@ -30,7 +30,7 @@ const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t
     return NULL;
 }
 
-/* As placement_of_key and placement_of_topic, which the topology is linked without. A topic's name has no
+/* Duplicates placement_of_key and placement_of_topic, which this layer does not link. A topic name has no
  * hash tag. */
 uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions)
 {
@@ -39,7 +39,7 @@ uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t pa
     return (uint32_t)(((uint64_t)fnv1a32(t->name.data, t->name.len) + index) % MAX_OF(partitions, 1u));
 }
 
-/* Of the length and both ends: it costs the same for every key. */
+/* Hashes only the length and both ends, so the cost is constant. */
 static uint32_t bit_of(struct slice name)
 {
     uint64_t head = 0, tail = 0;

@@ -1,7 +1,7 @@
-/* Topics that are Redis streams too: those created with redis.stream=true (docs/bridges/streams.md).
+/* Topics that are also Redis streams, created with redis.stream=true (docs/bridges/streams.md).
  *
- * Such a topic has one partition, which lies with the key of its name, so that the node to which Redis'
- * clients send that key has the log. The setting therefore never changes. Any thread. */
+ * Such a topic has one partition, colocated with the key of the same name, so the node that serves the key
+ * also has the log. The setting is therefore immutable. Any thread. */
 #ifndef GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
 #define GM_CLUSTER_TOPOLOGY_REDIS_STREAM_H
 
@@ -11,12 +11,12 @@
 #define TOPO_REDIS_STREAM "redis.stream"
 
 bool topo_is_redis_stream(const struct topo_topic *t); /* NULL is fine */
-/* Why a topic cannot be so, or (`was`, else NULL) become so; NULL: it can. */
+/* Returns why the topic is invalid, or NULL. `was` is its previous version, or NULL on creation. */
 const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t,
                                       const struct topo_topic *was);
 
-/* Such a topic takes a key's name from all of Redis' users, and gets what they add there. Its maker may alter
- * the cluster, or use all keys as a user does whose line nobody has changed (access.c). */
+/* Such a topic takes over a key name for all Redis users and receives their writes. Its creator must be
+ * allowed to alter the cluster, or to use all keys like a user with an unmodified Redis ACL (access.c). */
 struct access_rights;
 bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
                                 const uint8_t *host, bool local);
@@ -26,8 +26,8 @@ bool access_allows_redis_stream(const struct access_rights *r, const struct topo
 /* The partition that owns a topic partition. placement_of_topic is right for other topics only. */
 uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions);
 
-/* Every Redis command asks whether its keys are topics, so the process keeps a filter of all such names that
- * it has seen. A name enters before the view with its topic is published, and never leaves. */
+/* Every Redis command checks whether its keys are topics, so the process keeps a filter of all such names
+ * that it has seen. A name is added before the view with its topic is published, and is never removed. */
 extern bool topo_redis_streams_seen; /* atomic */
 static inline bool topo_has_redis_streams(void)
 {

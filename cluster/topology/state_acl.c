@@ -1,4 +1,4 @@
-/* The table of rules in the state machine. */
+/* Applies changes to the ACL rule table in the topology state machine. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/state_private.h"
@@ -57,21 +57,21 @@ int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_
         (add ? topo_insert_rule : remove_rule)(s, &rule);
         of_redis |= rule_kinds[rule.kind].face == FACE_REDIS;
     }
-    /* Subscribers have to be looked at; all others find the change at their next request. */
+    /* Subscribers must be rechecked now; other clients see the change on their next request. */
     if (of_redis)
         topo_add_change(s, TOPO_USER_CHANGED, SLICE_NONE);
     return 0;
 }
 
-struct leaving {
+struct removal {
     struct topo_state *state;
     struct slice user, vhost;
 };
 
-/* Kafka's rules outlive their user, as there: without its last rule a topic would be open to all. */
-static bool remove_if_left(const struct topo_rule *r, void *arg)
+/* Kafka ACLs outlive their user, as in Kafka: without its last rule, a topic would be open to everyone. */
+static bool remove_if_orphaned(const struct topo_rule *r, void *arg)
 {
-    const struct leaving *l = arg;
+    const struct removal *l = arg;
     struct slice vhost = r->kind == RULE_VHOST && r->form == RULE_LITERAL ? r->name : r->vhost;
     bool by_user = l->user.data != NULL;
     struct slice gone = by_user ? l->user : l->vhost;
@@ -84,7 +84,7 @@ static bool remove_if_left(const struct topo_rule *r, void *arg)
 
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost)
 {
-    const struct topology before = s->v; /* what is retired stays readable */
+    const struct topology before = s->v; /* retired objects stay readable */
 
-    topo_each_rule_of(&before, user, remove_if_left, &(struct leaving){s, user, vhost});
+    topo_each_rule_of(&before, user, remove_if_orphaned, &(struct removal){s, user, vhost});
 }

@@ -1,4 +1,5 @@
-/* Parameters in the state machine. It keeps any value: parameter_check.c has the rules. */
+/* Applies changes to RabbitMQ runtime parameters in the topology state machine. Accepts any value;
+ * parameter_check.c validates. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/policy/policy.h"
@@ -56,7 +57,7 @@ bool topo_vhost_is_full(const struct topology *v, const struct topo_vhost *vhost
     return limit >= 0 && vhost->queue_count >= (uint64_t)limit;
 }
 
-static void tell(struct topo_state *s, const struct topo_parameter *p)
+static void notify(struct topo_state *s, const struct topo_parameter *p)
 {
     if (policy_is_component(p->component))
         topo_add_change(s, TOPO_POLICY_CHANGED, p->scope);
@@ -82,7 +83,7 @@ int topo_apply_parameter_put(struct topo_state *s, struct reader *r, struct topo
     if (old != NULL && slice_eq(old->value, o.value))
         return 0;
     topo_insert_parameter(s, &o);
-    tell(s, &o);
+    notify(s, &o);
     return 0;
 }
 
@@ -97,7 +98,7 @@ int topo_apply_parameter_delete(struct topo_state *s, struct reader *r, struct t
     if (topo_parameter_find(&s->v, o.component, o.scope, o.name) == NULL)
         return ERR_NOT_FOUND;
     remove_parameter(s, &o);
-    tell(s, &o);
+    notify(s, &o);
     return 0;
 }
 
@@ -116,7 +117,7 @@ static bool remove_of_user(const struct topo_parameter *p, void *arg)
 
 void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct slice vhost)
 {
-    const struct topology before = s->v; /* what is retired stays readable */
+    const struct topology before = s->v; /* retired objects stay readable */
 
     if (user.data != NULL)
         topo_each_parameter(&before, PARAMETER_USER_LIMITS, user, remove_of_user, s);

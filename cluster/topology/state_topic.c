@@ -1,4 +1,4 @@
-/* Topics, blocks of producer ids, and the cluster's settings by name. */
+/* Applies topology commands for topics, producer id blocks and named cluster settings. */
 #include "base/err.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/state_private.h"
@@ -7,7 +7,7 @@
 #define TOPIC_NAME_MAX 249 /* Kafka's limit */
 #define TOPIC_PARTITIONS_MAX 100000
 
-static void tell(struct topo_state *s, enum topology_change_kind kind, const struct topo_topic *o)
+static void notify(struct topo_state *s, enum topology_change_kind kind, const struct topo_topic *o)
 {
     struct topology_change *c = topo_add_change(s, kind, o->name);
 
@@ -20,12 +20,12 @@ void topo_add_topic(struct topo_state *s, struct topo_topic *o)
 {
     o->id = s->v.next_id++;
     topo_insert_topic(s, o);
-    tell(s, TOPO_TOPIC_CREATED, o);
+    notify(s, TOPO_TOPIC_CREATED, o);
 }
 
 void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
 {
-    tell(s, TOPO_TOPIC_DELETED, o);
+    notify(s, TOPO_TOPIC_DELETED, o);
     s->v.topic_changes++;
     s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);
@@ -82,7 +82,7 @@ int topo_apply_topic_delete(struct topo_state *s, struct reader *r, struct topo_
 static void change(struct topo_state *s, const struct topo_topic *o)
 {
     topo_insert_topic(s, o);
-    tell(s, TOPO_TOPIC_CHANGED, o);
+    notify(s, TOPO_TOPIC_CHANGED, o);
 }
 
 int topo_apply_topic_partitions(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -136,7 +136,7 @@ static bool has_key(struct slice pairs, struct slice key)
     return false;
 }
 
-/* Pairs are in the order of their keys. SLICE_NONE: all that are left. */
+/* Copies the pairs, which are sorted by key, up to `before`. SLICE_NONE copies all remaining ones. */
 static void put_before(struct buf *out, struct reader *pairs, struct slice before)
 {
     for (struct reader r = *pairs; reader_left(&r) > 0; *pairs = r) {
@@ -151,18 +151,18 @@ static void put_before(struct buf *out, struct reader *pairs, struct slice befor
 
 void topo_pairs_edit(struct buf *out, struct slice pairs, struct slice set, struct slice unset)
 {
-    struct reader was = reader_of(pairs), coming = reader_of(set);
+    struct reader was = reader_of(pairs), added = reader_of(set);
 
     while (reader_left(&was) > 0 && !was.bad) {
         struct slice key = reader_lslice(&was), value = reader_lslice(&was);
 
         if (has_key(set, key) || has_key(unset, key))
             continue;
-        put_before(out, &coming, key);
+        put_before(out, &added, key);
         buf_put_lslice(out, key);
         buf_put_lslice(out, value);
     }
-    put_before(out, &coming, SLICE_NONE);
+    put_before(out, &added, SLICE_NONE);
 }
 
 int topo_apply_topic_configs_edit(struct topo_state *s, struct reader *r, struct topo_result *ret)

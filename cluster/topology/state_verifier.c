@@ -1,11 +1,11 @@
-/* SCRAM's verifiers of users. One that was derived names its password by the hash that the user has of it,
- * and lasts only while the user has that hash: no order of commands lets it outlive the password. */
+/* Applies changes to users' SCRAM verifiers. A derived verifier refers to its password's stored hash and
+ * exists only while the user has that hash, so no order of commands lets it outlive the password. */
 #include "base/err.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/acl/user_scope.h"
 
 enum {
-    VERIFIERS_MAX = 16, /* of a user; older ones go */
+    VERIFIERS_MAX = 16, /* per user; older ones are dropped */
     NAME_MAX_BYTES = 255,
 };
 
@@ -83,7 +83,7 @@ int topo_apply_user_verifiers(struct topo_state *s, struct reader *r, struct top
     return 0;
 }
 
-/* Appends the verifiers of other mechanisms; whether there was one of this. */
+/* Appends the verifiers of other mechanisms. Returns whether one of `mechanism` existed. */
 static bool put_others(struct buf *out, struct slice verifiers, uint8_t mechanism)
 {
     struct reader r = reader_of(verifiers);
@@ -119,7 +119,7 @@ int topo_apply_user_credential(struct topo_state *s, struct reader *r, struct to
         topo_verifier_put(&verifiers, &given);
     if (!put_others(&verifiers, o.verifiers, given.mechanism) && given.bytes.len == 0)
         err = ERR_NOT_FOUND;
-    /* A new credential is a new password, and deleting the last one means that there shall be none. */
+    /* A new credential replaces the password, and deleting the last credential removes it. */
     if (given.bytes.len != 0 || verifiers.len == 0) {
         memset(o.salt, 0, sizeof(o.salt));
         memset(o.hash, 0, sizeof(o.hash));

@@ -1,5 +1,5 @@
-/* Virtual hosts, users and what they may do, exchanges, queues and bindings. Nothing here is half there: what
- * is removed takes along what hangs on it. */
+/* Applies topology commands for virtual hosts, users, permissions, exchanges, queues and bindings. Deletions
+ * cascade to dependent objects. */
 #include "base/check.h"
 #include "base/err.h"
 #include "base/hash.h"
@@ -10,8 +10,7 @@
 
 #define NAME_MAX_BYTES 255 /* AMQP's short string */
 
-/* ---- removing, with what hangs on it
- * ---------------------------------------------------------------------------------- */
+/* ---- cascading removal ---- */
 
 struct gather {
     const void **items;
@@ -50,13 +49,13 @@ static bool exchange_has_bindings(const struct topology *v, uint64_t id)
     return found;
 }
 
-/* `unused` is given the source if that is an auto-delete exchange without another binding. */
+/* Adds the source to `unused` if it is an auto-delete exchange with no other binding. */
 static void remove_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
 {
     const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
     struct buf b = {0};
 
-    if (source == NULL || source->type == TOPO_HEADERS) /* it may have gone first */
+    if (source == NULL || source->type == TOPO_HEADERS) /* it may be removed already */
         topo_index_terms(s, x, false);
     topo_key_binding(&b, x);
     topo_map_remove(s, &s->v.bindings, buf_slice(&b));
@@ -103,8 +102,8 @@ static void remove_one_exchange(struct topo_state *s, const struct topo_exchange
     topo_retire_object(s, (void *)x);
 }
 
-/* Takes the list. Each may leave further ones unused, in a chain as long as clients made it: a recursion
- * would end every node at this entry, and again at every start. */
+/* Frees the list. Each removal may leave more exchanges unused, and clients control the chain's length.
+ * Recursion could crash every node on this entry, and again at every start. */
 static void remove_exchanges(struct topo_state *s, struct gather *unused)
 {
     while (unused->count != 0)
@@ -165,8 +164,7 @@ void topo_remove_queue(struct topo_state *s, const struct topo_queue *q)
     remove_queue(s, q);
 }
 
-/* ---- virtual hosts
- * -------------------------------------------------------------------------------------------------------- */
+/* ---- virtual hosts ---- */
 
 static const struct {
     const char *name;
@@ -259,7 +257,7 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
     g.count = 0;
     topo_each_exchange(&s->v, o->name, gather_exchange, &g);
     for (size_t i = 0; i < g.count; i++) {
-        /* An auto-delete exchange may have gone with its last binding meanwhile. */
+        /* An auto-delete exchange may already have been removed with its last binding. */
         const struct topo_exchange *x = g.items[i];
         uint8_t id[8];
 
@@ -299,9 +297,7 @@ int topo_apply_vhost_trace(struct topo_state *s, struct reader *r, struct topo_r
     return 0;
 }
 
-/* ---- users
- * ----------------------------------------------------------------------------------------------------------------
- */
+/* ---- users ---- */
 
 static int put_user(struct topo_state *s, struct reader *r, enum topo_command kind)
 {
@@ -369,7 +365,7 @@ int topo_apply_user_rules(struct topo_state *s, struct reader *r, struct topo_re
     if (o.name.len == 0 || o.name.len > NAME_MAX_BYTES || o.rules.len == 0)
         return ERR_INVALID;
     old = topo_user_find(&s->v, o.name);
-    /* What is so already is no mismatch: clients of a Redis Cluster may tell every node the same. */
+    /* A no-op is not a mismatch: Redis Cluster clients may send the same change to every node. */
     if (!slice_eq(was, old == NULL ? SLICE_NONE : old->rules) &&
         (old == NULL || !slice_eq(o.rules, old->rules)))
         return ERR_MISMATCH;
@@ -443,12 +439,11 @@ int topo_apply_permission_delete(struct topo_state *s, struct reader *r, struct 
     return 0;
 }
 
-/* ---- exchanges and queues
- * ------------------------------------------------------------------------------------------------- */
+/* ---- exchanges and queues ---- */
 
 static uint32_t partition_of_queue(const struct topology *v, const struct topo_queue *q);
 
-/* Delays are on disk in any case: in memory, a long one would keep all that came after it. */
+/* Delayed messages are always on disk: in memory, one long delay would pin all later messages. */
 static void add_hidden_queue(struct topo_state *s, const struct topo_exchange *x)
 {
     char text[TOPO_HISTORY_NAME_MAX];
@@ -590,9 +585,7 @@ int topo_apply_queue_delete(struct topo_state *s, struct reader *r, struct topo_
     return 0;
 }
 
-/* ---- bindings
- * -------------------------------------------------------------------------------------------------------------
- */
+/* ---- bindings ---- */
 
 static int read_binding(struct reader *r, struct topo_binding *ret)
 {
@@ -659,15 +652,14 @@ int topo_apply_unbind(struct topo_state *s, struct reader *r, struct topo_result
     return 0;
 }
 
-/* ---- what hangs on a node (state_node.c)
- * ---------------------------------------------------------------------------------- */
+/* ---- objects that depend on a node (state_node.c) ---- */
 
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg),
                         const void *arg)
 {
     struct gather g = {0};
 
-    topo_each_queue(&s->v, SLICE_NONE, gather_queue, &g); /* hidden ones go with their exchanges */
+    topo_each_queue(&s->v, SLICE_NONE, gather_queue, &g); /* hidden ones are removed with their exchanges */
     for (size_t i = 0; i < g.count; i++)
         if (gone(g.items[i], arg))
             remove_queue(s, g.items[i]);

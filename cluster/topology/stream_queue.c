@@ -38,7 +38,7 @@ static bool keeps_its_name(struct slice vhost, struct slice name)
            !slice_eq(name, SLICE_LIT(".."));
 }
 
-/* Counts on where the text has no room. */
+/* Keeps counting when `text` is full. */
 static void put(char *text, size_t *n, char c)
 {
     if (*n < TOPO_STREAM_NAME_MAX)

@@ -1,4 +1,4 @@
-/* See topic_defaults.h. */
+/* Computes the defaults that topics inherit; see topic_defaults.h. */
 #include "cluster/topology/topic_defaults.h"
 
 #include <inttypes.h>
@@ -30,7 +30,7 @@ struct slice topo_defaults(const struct topology *v, uint32_t node)
     return topo_config(v, name);
 }
 
-/* Each replica compacts its own copy. An outbox promises a record before the leader has seen it. */
+/* Each replica compacts its own copy. An outbox accepts a record before the topic's leader has seen it. */
 bool topo_default_is_common(struct slice key)
 {
     static const char *const keys[] = {"cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms",
@@ -42,7 +42,7 @@ bool topo_default_is_common(struct slice key)
     return false;
 }
 
-/* A node's pairs also hold what Kafka's clients have set of Kerberos. */
+/* A node's pairs also hold Kerberos settings made by Kafka clients. */
 static bool is_for_topics(struct slice key)
 {
     return !slice_begins_with(key, SLICE_LIT("sasl."));
@@ -145,7 +145,7 @@ static void refresh_target(const struct topo_capture *c, void *arg)
     refresh_named(arg, c->topic);
 }
 
-/* A setting that is gone no longer names its topic, so the next two look for it. */
+/* A deleted setting no longer names its topic, so the next two functions search for it. */
 static void follow_captures(struct topo_state *s)
 {
     for (const struct topo_topic *t = topo_topic_after(&s->v, SLICE_NONE); t != NULL;
@@ -191,7 +191,7 @@ void topo_defaults_follow(struct topo_state *s, size_t first_change)
     }
 }
 
-/* ---- nodes that come and go ---- */
+/* ---- adding and removing nodes ---- */
 
 struct agreement {
     struct topo_state *state;
@@ -199,8 +199,9 @@ struct agreement {
     bool begun;
 };
 
-/* SLICE_NONE: no value stands for both. Of two retentions the longer does; a negative one has no end. */
-static struct slice value_for_both(struct slice key, struct slice a, struct slice b)
+/* Merges two values, or returns SLICE_NONE if they conflict. The longer retention wins; negative means
+ * unlimited. */
+static struct slice merge_values(struct slice key, struct slice a, struct slice b)
 {
     int64_t m, n;
 
@@ -220,7 +221,7 @@ static bool keep_agreed(const struct topo_node *n, void *arg)
         struct slice key = reader_lslice(&r), value = reader_lslice(&r);
 
         if (a->begun)
-            value = value_for_both(key, topo_pairs_get(buf_slice(&a->pairs), key), value);
+            value = merge_values(key, topo_pairs_get(buf_slice(&a->pairs), key), value);
         if (is_for_topics(key) && value.data != NULL) {
             buf_put_lslice(&kept, key);
             buf_put_lslice(&kept, value);
@@ -232,7 +233,7 @@ static bool keep_agreed(const struct topo_node *n, void *arg)
     return kept.len != 0;
 }
 
-/* The cluster's longer retention is to hold again when the nodes' values are deleted. */
+/* Keeps a longer cluster-wide retention, which must apply again when the per-node values are deleted. */
 static void yield_to_cluster(struct agreement *a)
 {
     struct slice of_cluster = topo_defaults(&a->state->v, TOPO_ALL_NODES);
@@ -240,7 +241,7 @@ static void yield_to_cluster(struct agreement *a)
 
     for (struct reader r = reader_of(buf_slice(&a->pairs)); reader_left(&r) > 0;) {
         struct slice key = reader_lslice(&r), value = reader_lslice(&r);
-        struct slice both = value_for_both(key, topo_pairs_get(of_cluster, key), value);
+        struct slice both = merge_values(key, topo_pairs_get(of_cluster, key), value);
 
         if (both.data == NULL || slice_eq(both, value)) {
             buf_put_lslice(&kept, key);

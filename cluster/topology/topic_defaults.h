@@ -1,12 +1,12 @@
-/* Defaults of topics that are set while the cluster runs (KIP-226), from level 7 on.
+/* Dynamic topic defaults (KIP-226), from level 7 on.
  *
- *   kafka_broker.0    the cluster's, as pairs under the names that a topic has for them
- *   kafka_broker.ID   one node's, which win on that node
+ *   kafka_broker.0    cluster-wide defaults, as pairs keyed by topic config name
+ *   kafka_broker.ID   one node's defaults, which take precedence on that node
  *
- * Each topic of a view carries those that hold for it, so all protocols find them beside the
- * topic's own settings. A default is meant for Kafka's topics, and takes no data from others:
+ * Each topic in a view includes the defaults that apply to it, so all protocols find them with its own
+ * settings. Defaults are meant for Kafka topics and must not delete data from other kinds:
  *
- *   made by a stream queue, or the server's own   inherits nothing
+ *   created by a stream queue, or internal        inherits nothing
  *   a Redis stream                                inherits no cleanup.policy, and is `spared`
  *   a sink, or the target of a capture            inherits no compaction, and is `spared`
  *
@@ -23,13 +23,15 @@ enum { TOPO_ALL_NODES = 0, TOPO_DEFAULTS_NAME = 32 };
 
 struct slice topo_defaults_name(uint32_t node, char text[TOPO_DEFAULTS_NAME]);
 struct slice topo_defaults(const struct topology *v, uint32_t node);
-/* Other nodes than the leader act on it, so one of several nodes has no value of its own. */
+/* Whether nodes other than the leader use this setting. If so, a multi-node cluster has no per-node values
+ * for it. */
 bool topo_default_is_common(struct slice key);
-/* Fills in t->inherited, which then lies in `space`, and t->spared, as they are on that node. */
+/* Computes t->inherited (stored in `space`) and t->spared for that node. */
 void topo_topic_inherit(const struct topology *v, uint32_t node, struct topo_topic *t, struct buf *space);
 
 struct topo_state;
-/* The state's topics inherit as on that node from now on. 0: it has no id yet. On the state's thread. */
+/* Makes the state's topics inherit that node's defaults; 0 if it has no id yet. Call on the state's
+ * thread. */
 void topo_defaults_set_self(struct topo_state *s, uint32_t node);
 
 #endif

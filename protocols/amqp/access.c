@@ -14,11 +14,11 @@
 static const char *const words[] = {"configure", "write", "read"};
 static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
 
-static struct access_verdict decide(struct amqp_session *s, struct access_question *q)
+static struct access_verdict decide(struct amqp_session *s, struct access_request *q)
 {
     const struct topology *v = amqp_session_view(s);
     const struct access_rights *rights = access_cache_get(&s->aw->rights, v, s->user);
-    struct access_question entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = s->host};
+    struct access_request entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = s->host};
     struct access_verdict d;
 
     q->host = s->host;
@@ -27,7 +27,7 @@ static struct access_verdict decide(struct amqp_session *s, struct access_questi
     return access_decide(rights, v, q);
 }
 
-static bool ask(struct amqp_session *s, struct access_question *q)
+static bool ask(struct amqp_session *s, struct access_request *q)
 {
     bool allowed = s->all_rights || decide(s, q).allowed;
 
@@ -36,10 +36,10 @@ static bool ask(struct amqp_session *s, struct access_question *q)
     return allowed;
 }
 
-static struct access_question question(const struct amqp_session *s, enum amqp_permission p, enum amqp_kind kind,
+static struct access_request question(const struct amqp_session *s, enum amqp_permission p, enum amqp_kind kind,
                                        struct slice name)
 {
-    return (struct access_question){.kind = kind == AMQP_QUEUE ? RULE_QUEUE : RULE_EXCHANGE,
+    return (struct access_request){.kind = kind == AMQP_QUEUE ? RULE_QUEUE : RULE_EXCHANGE,
                                     .operations = operations[p],
                                     .name = name,
                                     .vhost = s->vhost};
@@ -48,13 +48,13 @@ static struct access_question question(const struct amqp_session *s, enum amqp_p
 bool amqp_may_enter(struct amqp_session *s, struct slice vhost)
 {
     conn_peer_ip(s->conn, s->host);
-    return ask(s, &(struct access_question){.kind = RULE_VHOST, .operations = MAY_USE, .name = vhost});
+    return ask(s, &(struct access_request){.kind = RULE_VHOST, .operations = MAY_USE, .name = vhost});
 }
 
 bool amqp_permitted(struct amqp_channel *ch, enum amqp_permission p, enum amqp_kind kind, struct slice name)
 {
     struct amqp_session *s = ch->session;
-    struct access_question q;
+    struct access_request q;
     char text[AMQP_RS_MAX];
 
     if (kind == AMQP_EXCHANGE && name.len == 0)
@@ -73,7 +73,7 @@ bool amqp_any_permitted(struct amqp_channel *ch, enum amqp_kind kind, struct sli
     char text[AMQP_RS_MAX];
 
     for (enum amqp_permission p = AMQP_CONFIGURE; p <= AMQP_READ; p++) {
-        struct access_question q = question(s, p, kind, name);
+        struct access_request q = question(s, p, kind, name);
 
         if (p == AMQP_READ ? ask(s, &q) : decide(s, &q).allowed)
             return true;
@@ -88,7 +88,7 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     struct amqp_session *s = ch->session;
     const struct topology *v = amqp_session_view(s);
     char name[TOPO_STREAM_NAME_MAX], text[AMQP_RS_MAX];
-    struct access_question q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
+    struct access_request q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
     if ((v->rules.count == 0 && !v->had_confined) || s->all_rights ||
@@ -119,21 +119,21 @@ bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *tar
     static const uint8_t no_host[16];
     const struct topology *v = topology_view(aw->front->o.topology);
     char name[TOPO_STREAM_NAME_MAX];
-    struct access_question q = {.kind = RULE_TOPIC,
+    struct access_request q = {.kind = RULE_TOPIC,
                                 .operations = MAY_WRITE,
                                 .name = topo_stream_topic_name(target->vhost, target->name, name),
                                 .host = no_host,
                                 .by_queue = true};
 
     return (v->rules.count == 0 && !v->had_confined) ||
-           access_decide(access_cache_get(&aw->rights, v, USER_OF_LETTERS), v, &q).allowed;
+           access_decide(access_cache_get(&aw->rights, v, USER_RELAY), v, &q).allowed;
 }
 
 bool amqp_consumer_permitted(const struct amqp_consumer *c)
 {
     struct amqp_session *s = c->channel->session;
     const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(s), c->channel->sources[c->source].queue_id);
-    struct access_question q;
+    struct access_request q;
 
     if (queue == NULL)
         return true;
@@ -145,7 +145,7 @@ bool amqp_consumer_permitted(const struct amqp_consumer *c)
 static void end_if_denied(struct amqp_channel *ch, uint64_t queue_id)
 {
     const struct topo_queue *queue = topo_queue_by_id(amqp_session_view(ch->session), queue_id);
-    struct access_question q;
+    struct access_request q;
     struct access_verdict d;
 
     if (queue == NULL || (queue->stream && !amqp_stream_permitted(ch, MAY_READ, queue)))
@@ -173,7 +173,7 @@ void amqp_end_denied_consumers(struct amqp_session *s)
 }
 
 /* False: q->name is the key that is refused. */
-static bool copies_allowed(struct amqp_session *s, struct access_question *q, struct slice headers, const char *header)
+static bool copies_allowed(struct amqp_session *s, struct access_request *q, struct slice headers, const char *header)
 {
     struct amqp_value list, key;
     struct amqp_table_iter it;
@@ -201,7 +201,7 @@ static bool keys_permitted(struct amqp_channel *ch, enum amqp_permission p, stru
                            struct slice routing_key, struct slice headers)
 {
     struct amqp_session *s = ch->session;
-    struct access_question q = {.kind = RULE_ROUTING_KEY, .operations = operations[p], .name = routing_key,
+    struct access_request q = {.kind = RULE_ROUTING_KEY, .operations = operations[p], .name = routing_key,
                                 .vhost = s->vhost, .exchange = exchange};
     char text[AMQP_RS_MAX];
 

@@ -1,10 +1,10 @@
-/* An auto-delete queue ends when its last consumer has gone, but only its leader knows that it had one, and a
- * deletion that a former leader has proposed is refused (cluster/topology/precondition.h). So a node that stops
- * leading names such queues to the next leader, which decides by the consumers that there are then
- * (queue/consumer_grace.h). It is told only to the very next epoch: nobody knows what a leader in between has promised.
+/* Hands auto-delete state to the next leader. An auto-delete queue is deleted after its last consumer leaves,
+ * but only its leader knows that it had one, and a deletion proposed by a former leader is rejected
+ * (cluster/topology/precondition.h). A node that loses leadership therefore sends the ids of such queues to
+ * the next leader, which decides based on its current consumers (queue/consumer_grace.h). Only the very next
+ * epoch gets them, because an intermediate leader may have made unknown promises.
  *
- *   QUEUE_BEQUEST   u32 partition | i32 epoch in which the sender led | u64 queue id, to the end; answered empty
- */
+ *   QUEUE_BEQUEST   u32 partition | i32 sender's leader epoch | u64 queue ids to the end. Empty reply */
 #ifndef GM_AMQP_AUTO_DELETE_HANDOFF_H
 #define GM_AMQP_AUTO_DELETE_HANDOFF_H
 

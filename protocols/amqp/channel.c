@@ -113,7 +113,7 @@ static __attribute__((noinline)) int ordered_method(struct amqp_channel *ch, uin
 
     if (amqp_batch_flush(s) == ERR_PARKED)
         return AMQP_AGAIN;
-    amqp_failures_end(s);
+    amqp_failures_flush(s);
     if (ch->state != AMQP_CHANNEL_OPEN) /* by what was flushed */
         return closing_method(ch, id);
     s->method = id;

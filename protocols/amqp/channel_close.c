@@ -1,5 +1,5 @@
-/* How channels end: consumers go, what is unsettled is ready again, failures are told; and what a synchronous
- * reply waits for. */
+/* Closes channels: removes consumers, requeues unacked deliveries and reports exceptions. Also delays
+ * synchronous replies until acks are committed. */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/precondition.h"
@@ -27,13 +27,13 @@ void amqp_channel_free(struct amqp_channel *ch)
     mem_free(ch);
 }
 
-/* The unsettled deliveries, source after source, each one's in the order of their tags. */
+/* Unacked deliveries, grouped by source and ordered by delivery tag. */
 struct unsettled {
     struct queue_handle *handles; /* owned; NULL: there are none */
     size_t *ends;                 /* owned; by source */
 };
 
-static uint32_t held_here(const struct amqp_source *src)
+static uint32_t local_unacked(const struct amqp_source *src)
 {
     return src->used && src->attachment == NULL ? src->outstanding : 0;
 }
@@ -41,8 +41,8 @@ static uint32_t held_here(const struct amqp_source *src)
 static void put_by_source(const struct amqp_channel *ch, const struct queue_handle *h,
                           struct queue_handle *handles, size_t *ends, size_t count)
 {
-    if (held_here(&ch->sources[h->consumer]) == 0)
-        return; /* given back already, or left to its leader */
+    if (local_unacked(&ch->sources[h->consumer]) == 0)
+        return; /* already requeued, or left to its leader */
     CHECK(ends[h->consumer] < count);
     handles[ends[h->consumer]++] = *h;
 }
@@ -59,7 +59,7 @@ static struct unsettled unsettled_by_source(const struct amqp_channel *ch)
     ends = mem_alloc(ch->source_cap * sizeof(*ends));
     for (uint32_t i = 0; i < ch->source_cap; i++) {
         ends[i] = count;
-        count += held_here(&ch->sources[i]);
+        count += local_unacked(&ch->sources[i]);
     }
     handles = mem_alloc((count + 1) * sizeof(*handles));
     for (uint32_t i = u->old_first; i < u->old_count; i++)
@@ -71,25 +71,25 @@ static struct unsettled unsettled_by_source(const struct amqp_channel *ch)
             put_by_source(ch, h, handles, ends, count);
     }
     for (uint32_t i = 0; i < ch->source_cap; i++) {
-        at += held_here(&ch->sources[i]);
+        at += local_unacked(&ch->sources[i]);
         CHECK(ends[i] == at);
     }
     return (struct unsettled){handles, ends};
 }
 
-/* Requeues what one source still has unsettled, in one go. `p` is entered; NULL: it has failed. */
+/* Requeues all unacked deliveries of one source. `p` is locked, or NULL if the partition has failed. */
 static void requeue_source(struct amqp_channel *ch, uint32_t source, const struct unsettled *u,
                            struct partition *p)
 {
     struct amqp_source *src = &ch->sources[source];
-    uint32_t n = held_here(src);
+    uint32_t n = local_unacked(src);
     struct queue *q;
 
     if (n == 0)
         return;
     CHECK(u->handles != NULL);
     q = p == NULL ? NULL : queue_find(partition_queues(p), src->queue_id);
-    /* After another leadership in between everything unsettled is ready already. */
+    /* After an intervening leader change, all unacked messages are already requeued. */
     if (q != NULL && src->opened == queue_opened(q))
         queue_settle(q, NULL, QUEUE_REQUEUE, u->handles + u->ends[source] - n, n);
     src->outstanding = 0;
@@ -102,7 +102,7 @@ static int requeue_rest(struct amqp_channel *ch, const struct unsettled *u)
         struct partition_guard g;
         int err;
 
-        if (held_here(&ch->sources[i]) == 0)
+        if (local_unacked(&ch->sources[i]) == 0)
             continue;
         err = amqp_session_enter_upkeep(ch->session, ch->sources[i].partition, &g);
         if (err == ERR_PARKED)
@@ -114,8 +114,8 @@ static int requeue_rest(struct amqp_channel *ch, const struct unsettled *u)
     return 0;
 }
 
-/* What follows on this connection (close-ok) waits until other nodes have taken everything back, unless
- * nobody leads them now. */
+/* Later output (close-ok) waits until the remote queues have requeued everything, unless they have no
+ * leader. */
 static void drain_remote(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
@@ -153,8 +153,9 @@ bool amqp_may_end_remote_queue(const struct amqp_consumer *c)
     return tq != NULL && tq->auto_delete && amqp_remote_is_led(c->remote);
 }
 
-/* A consumer goes and gives back in one hold of the lock, or the next one could begin behind what it held. */
-static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *u, bool asked)
+/* Removes a consumer and requeues its messages under one lock hold; otherwise the next consumer could start
+ * after them. */
+static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *u, bool by_client)
 {
     struct amqp_session *s = ch->session;
 
@@ -170,14 +171,13 @@ static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *
         err = amqp_session_enter_upkeep(s, c->partition, &g);
         if (err == ERR_PARKED)
             return err;
-        if (err <
-            0) { /* nobody delivers from a failed partition any more, and what it holds is on its disk */
+        if (err < 0) { /* a failed partition delivers nothing, and its messages are on disk */
             amqp_consumer_abandon(c);
             continue;
         }
         q = c->qc.queue;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
-        if (asked && q != NULL && queue_has_ended(q))
+        if (by_client && q != NULL && queue_has_ended(q))
             s->ended_queue = queue_id(q);
         requeue_source(ch, source, u, g.p);
         (void)partition_leave(&g);
@@ -185,13 +185,13 @@ static int end_local_consumers(struct amqp_channel *ch, const struct unsettled *
     return 0;
 }
 
-/* No wait may come between this and drain_remote: their leaders would hear of the end alone. */
-static void end_remote_consumers(struct amqp_channel *ch, bool asked)
+/* Must not wait between this and drain_remote, or the leaders would see the cancel without the requeue. */
+static void end_remote_consumers(struct amqp_channel *ch, bool by_client)
 {
     LIST_FOREACH_SAFE (n, &ch->consumers) {
         struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
 
-        if (asked && amqp_may_end_remote_queue(c))
+        if (by_client && amqp_may_end_remote_queue(c))
             ch->sources[c->source].dirty = true; /* kept for drain_remote, which waits */
         amqp_remote_consumer_end(c);
     }
@@ -199,7 +199,7 @@ static void end_remote_consumers(struct amqp_channel *ch, bool asked)
 
 int amqp_channel_drain(struct amqp_channel *ch)
 {
-    bool asked = ch->state == AMQP_CHANNEL_OPEN; /* by its client; no close-ok follows a failure */
+    bool by_client = ch->state == AMQP_CHANNEL_OPEN; /* no close-ok follows a failure */
     struct unsettled u;
     int err;
 
@@ -207,9 +207,9 @@ int amqp_channel_drain(struct amqp_channel *ch)
     amqp_tx_rollback(ch);
     amqp_reply_free(ch);
     u = unsettled_by_source(ch);
-    err = end_local_consumers(ch, &u, asked);
+    err = end_local_consumers(ch, &u, by_client);
     if (err == 0) {
-        end_remote_consumers(ch, asked);
+        end_remote_consumers(ch, by_client);
         drain_remote(ch);
         err = requeue_rest(ch, &u);
     }
@@ -233,7 +233,7 @@ int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id)
     return amqp_propose(s);
 }
 
-/* The deletions of the others were proposed before the last one's. */
+/* Waiting for the last deletion suffices, since the others were proposed earlier. */
 int amqp_await_ended_queues(struct amqp_session *s)
 {
     uint64_t id = s->ended_queue;
@@ -242,7 +242,7 @@ int amqp_await_ended_queues(struct amqp_session *s)
     return id != 0 && topo_queue_by_id(amqp_session_view(s), id) != NULL ? amqp_await_deletion(s, id) : 0;
 }
 
-/* Whether what it settled as this node led its queue is final although it leads it no more, or again. */
+/* Whether the acks made while this node led the queue are final, despite a leader change since. */
 static bool is_final(struct amqp_session *s, const struct amqp_source *src)
 {
     struct partition *p = partitions_get(s->front->o.partitions, src->partition);
@@ -269,7 +269,7 @@ int amqp_channel_settle_acks(struct amqp_channel *ch)
 
         if (!src->dirty || !src->durable)
             continue;
-        /* Where it is not known whether they are settled the connection ends rather than say so. */
+        /* If the outcome of the acks is unknown, close the connection instead of replying. */
         if (src->attachment != NULL) {
             if (round->err == 0 && !is_final(s, src))
                 round->err = ERR_NOT_LEADER;
@@ -286,7 +286,7 @@ int amqp_channel_settle_acks(struct amqp_channel *ch)
         if (err < 0)
             continue;
         q = queue_find(partition_queues(g.p), src->queue_id);
-        /* Lost and led again in between: what was acknowledged then may have been cut off. */
+        /* Leadership was lost and regained, so the earlier acks may have been truncated. */
         if (GM_UNLIKELY(s->front->o.bus != NULL && !src->home &&
                         (q == NULL || src->opened != queue_opened(q)) &&
                         topo_queue_by_id(amqp_session_view(s), src->queue_id) != NULL)) {
@@ -321,7 +321,7 @@ static void end_channel(struct amqp_channel *ch)
 
     ch->failure = NULL;
     amqp_content_drop(ch);
-    /* What it did before the error counts; confirms that are still under way are not answered any more. */
+    /* Work done before the error stays in effect. Pending confirms are not sent. */
     if (amqp_batch_flush(s) == 0)
         (void)amqp_channel_drain(ch);
     if (s->conn != NULL)
@@ -360,8 +360,8 @@ int amqp_channels_drain(struct amqp_session *s)
     return 0;
 }
 
-/* Flushing may make further channels fail: they are looked through until none is left. */
-void amqp_failures_end(struct amqp_session *s)
+/* Flushing may make more channels fail, so repeat until none is left. */
+void amqp_failures_flush(struct amqp_session *s)
 {
     while (list_linked(&s->failing)) {
         list_remove(&s->failing);

@@ -1,25 +1,26 @@
-/* How channels end, and what a synchronous reply waits for. */
+/* Closes channels, and delays synchronous replies until a channel's acks are committed. */
 #ifndef GM_AMQP_CHANNEL_CLOSE_H
 #define GM_AMQP_CHANNEL_CLOSE_H
 
 #include "protocols/amqp/session.h"
 
-/* Removes consumers and requeues what is unsettled. 0, or ERR_PARKED: call again. */
+/* Removes consumers and requeues unacked deliveries. Returns 0, or ERR_PARKED to be called again. */
 int amqp_channel_drain(struct amqp_channel *ch);
-/* Proposes the deletion of a queue that has ended by itself, to wait for it: AMQP_AGAIN. Its engine has asked for
- * that, too; the second finds nothing. */
+/* Proposes the deletion of a queue that has ended by itself, in order to wait for it; returns AMQP_AGAIN. The
+ * engine has proposed the same, and the second proposal is a no-op. */
 int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id);
-/* Of a consumer at another node: its end may be that of its queue, and the leader can be waited for. */
+/* Whether cancelling this consumer may auto-delete its remote queue, and the queue has a leader to wait
+ * for. */
 bool amqp_may_end_remote_queue(const struct amqp_consumer *c);
-/* Before a close-ok: the auto-delete queues that draining has ended are gone. 0 or AMQP_AGAIN. */
+/* Before close-ok, waits for the auto-deletions that draining triggered. Returns 0 or AMQP_AGAIN. */
 int amqp_await_ended_queues(struct amqp_session *s);
-void amqp_channel_free(struct amqp_channel *ch); /* drained */
+void amqp_channel_free(struct amqp_channel *ch); /* must be drained */
 int amqp_channels_drain(
-    struct amqp_session *s); /* those that end, all of a connection that does; ERR_PARKED: call again */
-/* Carries out what was raised on this connection: the closing methods are written. */
-void amqp_failures_end(struct amqp_session *s);
-/* Rule 8: before a synchronous reply. Output from here on waits for the commit of this channel's
- * acknowledgements. 0 or AMQP_AGAIN. */
+    struct amqp_session *s); /* closing channels, or all on connection close; ERR_PARKED: retry */
+/* Handles the connection's pending exceptions by writing their close methods. */
+void amqp_failures_flush(struct amqp_session *s);
+/* Call before a synchronous reply (rule 8). Later output waits until this channel's acks are committed.
+ * Returns 0 or AMQP_AGAIN. */
 int amqp_channel_settle_acks(struct amqp_channel *ch);
 
 #endif

@@ -1,11 +1,11 @@
-/* The channels of a session: a sorted array. */
+/* Keeps a session's channels in a sorted array. */
 #include "base/mem.h"
 #include "base/vec.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/limits.h"
 #include "protocols/amqp/session.h"
 
-static uint32_t place_of(const struct amqp_session *s, uint16_t number)
+static uint32_t index_of(const struct amqp_session *s, uint16_t number)
 {
     uint32_t a = 0, b = s->channel_count;
 
@@ -22,7 +22,7 @@ static uint32_t place_of(const struct amqp_session *s, uint16_t number)
 
 struct amqp_channel *amqp_channel_seek(struct amqp_session *s, uint16_t number)
 {
-    uint32_t i = place_of(s, number);
+    uint32_t i = index_of(s, number);
 
     if (i == s->channel_count || s->channels[i]->number != number)
         return NULL;
@@ -33,7 +33,7 @@ struct amqp_channel *amqp_channel_seek(struct amqp_session *s, uint16_t number)
 struct amqp_channel *amqp_channel_new(struct amqp_session *s, uint16_t number)
 {
     struct amqp_channel *ch = mem_zalloc(sizeof(*ch));
-    uint32_t i = place_of(s, number);
+    uint32_t i = index_of(s, number);
 
     ch->session = s;
     ch->number = number;
@@ -51,7 +51,7 @@ struct amqp_channel *amqp_channel_new(struct amqp_session *s, uint16_t number)
 void amqp_channel_unlink(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
-    uint32_t i = place_of(s, ch->number);
+    uint32_t i = index_of(s, ch->number);
 
     CHECK(s->channels[i] == ch);
     memmove(&s->channels[i], &s->channels[i + 1], (s->channel_count - i - 1) * sizeof(*s->channels));

@@ -1,15 +1,16 @@
-/* Bursts: one sync round for a publisher that sends many messages and then waits for their confirms.
+/* Detects publishers that send a burst of messages and then wait for the confirms, so that one sync round
+ * covers the whole burst.
  *
- * A round that begins at the first of them covers few, and the rest waits for it and for another. So the
- * round is asked for when the burst is as long as usual, or else at the worker's next lull.
- * Only the asking is put off: each confirm waits for its commit as ever. */
+ * A round started at the first message covers only a few, and the rest must wait for it and for a second one.
+ * The round is therefore requested when the burst reaches its usual length, or when the worker next becomes
+ * idle. Only the request is delayed; each confirm still waits for its commit. */
 #include "protocols/amqp/batch.h"
 
-enum { BURST_MIN = 16, BURST_LONG = 64 }; /* messages; a shorter one is over before a long nap is */
-enum { SHORTER_MAX = 2 };                 /* a client that stalls amid a burst makes two short ones of it */
-enum { SLOW_TURNS = 3 };                  /* one long nap did not gather it */
+enum { BURST_MIN = 16, BURST_LONG = 64 }; /* messages; shorter bursts end within a long coalescing delay */
+enum { SHORTER_MAX = 2 };                 /* a client that stalls splits one burst into two short ones */
+enum { SLOW_TURNS = 3 };                  /* one long coalescing delay did not collect the burst */
 
-static struct amqp_burst next_behind(const struct amqp_burst *b)
+static struct amqp_burst next_burst(const struct amqp_burst *b)
 {
     if (b->count < b->usual && b->shorter < SHORTER_MAX)
         return (struct amqp_burst){.usual = b->usual, .shorter = b->shorter + 1};
@@ -36,12 +37,12 @@ void amqp_burst_end(struct amqp_session *s)
     if (!s->burst.open)
         return;
     list_remove(&s->burst.lull.node);
-    s->burst = next_behind(&s->burst);
+    s->burst = next_burst(&s->burst);
     s->aw->bursts--;
     log_store_request_gathered(s->front->o.store, s->aw->burst_round);
 }
 
-static void end_at_lull(struct worker *w, struct worker_hook *h)
+static void end_when_idle(struct worker *w, struct worker_hook *h)
 {
     (void)w;
     amqp_burst_end(CONTAINER_OF(h, struct amqp_session, burst.lull));
@@ -50,7 +51,7 @@ static void end_at_lull(struct worker *w, struct worker_hook *h)
 static void begin(struct amqp_session *s)
 {
     s->burst.open = true;
-    s->burst.lull.run = end_at_lull;
+    s->burst.lull.run = end_when_idle;
     s->aw->bursts++;
     worker_hook_lull(s->aw->worker, &s->burst.lull);
 }

@@ -1,4 +1,4 @@
-/* Rounds: what of a batch waits for a commit, and the confirms that follow; see batch.h. */
+/* Sends publisher confirms. A round is the part of a batch that waits for a commit; see batch.h. */
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 
@@ -36,10 +36,10 @@ static uint64_t next_nack(const struct amqp_round *r, const struct amqp_round_pa
     return next;
 }
 
-/* Answers one part: everything before it on the channel was answered before, so one ack with `multiple`
- * covers a run of successes. */
-static void round_answer_part(struct amqp_session *s, const struct amqp_round *r,
-                              const struct amqp_round_part *part)
+/* Sends the confirms of one part. Everything earlier on the channel is already confirmed, so one ack with
+ * `multiple` covers a run of successes. */
+static void confirm_part(struct amqp_session *s, const struct amqp_round *r,
+                         const struct amqp_round_part *part)
 {
     struct amqp_channel *ch = amqp_channel_find(s, part->channel);
     uint64_t from = part->first;
@@ -65,13 +65,13 @@ static void round_answer_part(struct amqp_session *s, const struct amqp_round *r
     }
 }
 
-/* Answers the rounds that are done, oldest first, and stops at one that is not. Neighbouring rounds of one
- * channel without failures share one ack. */
-static void rounds_answer(struct amqp_session *s)
+/* Confirms completed rounds, oldest first, up to the first incomplete one. Adjacent rounds of one channel
+ * without failures share one ack. */
+static void confirm_rounds(struct amqp_session *s)
 {
     struct amqp_round_part pending = {0};
     const struct amqp_round none = {0};
-    bool go_on = false;
+    bool resume = false;
 
     while (!list_empty(&s->rounds)) {
         struct amqp_round *r = LIST_ENTRY(s->rounds.next, struct amqp_round, hold.node);
@@ -91,10 +91,10 @@ static void rounds_answer(struct amqp_session *s)
                 continue;
             }
             if (pending.serial != 0)
-                round_answer_part(s, &none, &pending);
+                confirm_part(s, &none, &pending);
             pending = *part;
             if (r->err < 0 || r->nack_count != 0) {
-                round_answer_part(s, r, part);
+                confirm_part(s, r, part);
                 pending.serial = 0;
             }
         }
@@ -103,21 +103,21 @@ static void rounds_answer(struct amqp_session *s)
 
             if (ch != NULL && ch->serial == r->tx_serial)
                 r->tx_published(ch, r->err);
-            go_on = s->tx_waits;
+            resume = s->tx_waits;
         }
         if (r->hold.held && s->conn != NULL) {
             if (pending.serial != 0)
-                round_answer_part(s, &none, &pending);
+                confirm_part(s, &none, &pending);
             pending.serial = 0;
-            log_hold_leave(&r->hold, r->err);
+            log_hold_release(&r->hold, r->err);
         }
         round_free(&r->hold);
     }
     if (pending.serial != 0 && s->conn != NULL)
-        round_answer_part(s, &none, &pending);
+        confirm_part(s, &none, &pending);
     if (list_empty(&s->rounds))
         amqp_burst_confirmed(s);
-    if (go_on) {
+    if (resume) {
         s->tx_waits = false;
         amqp_session_continue(s);
     }
@@ -128,9 +128,9 @@ static void round_done(struct log_commit *c, int err)
     struct amqp_round *r = CONTAINER_OF(c, struct amqp_round, hold.commit);
 
     r->done = true;
-    if (r->err == 0) /* else something failed that no commit makes good */
+    if (r->err == 0) /* a commit does not clear an earlier error */
         r->err = err;
-    rounds_answer(r->session);
+    confirm_rounds(r->session);
 }
 
 struct amqp_round *amqp_round_new(struct amqp_session *s)
@@ -153,7 +153,7 @@ void amqp_round_submit(struct amqp_round *r, bool waits)
     list_push_back(&s->rounds, &r->hold.node);
     r->done = !waits;
     if (!waits)
-        rounds_answer(s);
+        confirm_rounds(s);
 }
 
 void amqp_round_discard(struct amqp_round *r)
@@ -162,11 +162,11 @@ void amqp_round_discard(struct amqp_round *r)
     round_free(&r->hold);
 }
 
-/* Before it was submitted the rest of its batch is still to come. */
+/* A round that is not yet submitted still awaits the rest of its batch. */
 void amqp_round_try(struct amqp_round *r)
 {
     if (list_linked(&r->hold.node) && r->done)
-        rounds_answer(r->session);
+        confirm_rounds(r->session);
 }
 
 void amqp_round_nack(struct amqp_round *r, uint64_t serial, uint64_t number)

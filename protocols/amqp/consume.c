@@ -148,7 +148,7 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
                          CONSUMERS_PER_CHANNEL_MAX);
     if (slice_eq(name, SLICE_LIT(AMQP_REPLY_QUEUE)))
         return amqp_reply_consume(ch, m);
-    if (!amqp_source_room(ch))
+    if (!amqp_source_has_slot(ch))
         return 0;
     if (!amqp_queue_name(ch, &name) || !amqp_permitted(ch, AMQP_READ, AMQP_QUEUE, name))
         return 0;
@@ -223,7 +223,7 @@ int amqp_on_basic_cancel(struct amqp_channel *ch, const struct amqp_basic_cancel
         id = c->qc.queue_id;
         amqp_consumer_detach(c, worker_wall_ms(s->aw->worker));
         q = queue_find(partition_queues(g.p), id);
-        unused = q != NULL && queue_consumers(q) == 0 && !queue_has_letters(q); /* else it ends when they have left */
+        unused = q != NULL && queue_consumers(q) == 0 && !queue_has_dead_letters(q); /* else it ends when they have left */
         (void)partition_leave(&g);
         tq = topo_queue_by_id(amqp_session_view(s), id);
         if (unused && tq != NULL && tq->auto_delete && !m->nowait)

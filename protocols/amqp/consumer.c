@@ -1,8 +1,8 @@
-/* A consumer by itself: its memory, its news, its share of a prefetch, and how a delivery to it is encoded.
+/* A single consumer: its lifetime, wakeups, prefetch share and delivery encoding.
  *
- * Its memory is made by basic.consume; it is detached from its queue under the partition's lock (cancel,
- * channel end, queue deleted) and freed at once, or, while a mail or a disk read that names it is under way,
- * when that arrives. */
+ * basic.consume allocates it. It is detached from its queue under the partition lock (on cancel, channel
+ * close or queue deletion). It is then freed immediately, or when the last pending mail or disk read that
+ * refers to it completes. */
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/exchanges/trace.h"
@@ -13,8 +13,8 @@ void amqp_consumer_ready(struct amqp_consumer *c)
 
     if (!list_linked(&c->ready))
         list_push_back(&aw->ready, &c->ready);
-    /* Amid deliveries this makes a further turn, without a nap: the consumer may have used up its prefetch.
-     * A burst that is being gathered needs the nap more. */
+    /* During delivery this schedules another loop iteration without a coalescing delay, since the consumer
+     * may have used up its prefetch. An open publish burst needs the delay and takes priority. */
     if (!aw->delivering || aw->bursts == 0)
         worker_hook_once(aw->worker, &aw->hook);
 }
@@ -41,7 +41,7 @@ void amqp_consumer_unpin(struct amqp_consumer *c)
         consumer_free(c);
 }
 
-static void news_mail(struct worker *w, struct mail *m)
+static void on_notify(struct worker *w, struct mail *m)
 {
     struct amqp_consumer *c = CONTAINER_OF(m, struct amqp_consumer, mail);
 
@@ -53,29 +53,28 @@ static void news_mail(struct worker *w, struct mail *m)
         consumer_free(c);
 }
 
-/* Under the partition's lock, on whatever thread changed the queue. The engine tells again as soon as the
- * consumer was served, which may be for another reason while the mail of the last news is still in the box:
- * that one will do, and posted twice it would tear the box apart. */
+/* Called under the partition lock, on the thread that changed the queue. The engine may notify again once the
+ * consumer was served, even while the previous mail is still queued. That mail suffices, and posting it twice
+ * would corrupt the mailbox. */
 void amqp_consumer_news(struct queue_consumer *qc)
 {
     struct amqp_consumer *c = CONTAINER_OF(qc, struct amqp_consumer, qc);
 
     if (worker_current() == c->aw->worker) {
-        if (c->channel !=
-            NULL) /* else it was abandoned in a partition that had failed, and has been repaired */
+        if (c->channel != NULL) /* NULL: abandoned in a failed partition that was since repaired */
             amqp_consumer_ready(c);
         return;
     }
     if (__atomic_exchange_n(&c->mailed, true, __ATOMIC_ACQ_REL))
         return;
-    c->mail.deliver = news_mail;
+    c->mail.deliver = on_notify;
     worker_post(c->aw->worker, &c->mail);
 }
 
 uint32_t amqp_consumer_share(const struct amqp_consumer *c)
 {
     const struct amqp_channel *ch = c->channel;
-    uint32_t room, rivals = 0;
+    uint32_t room, waiting = 0;
 
     if (c->qc.no_ack || ch->prefetch_global == 0)
         return QUEUE_TAKE_MAX;
@@ -85,11 +84,11 @@ uint32_t amqp_consumer_share(const struct amqp_consumer *c)
     LIST_FOREACH (n, &ch->consumers) {
         const struct amqp_consumer *other = LIST_ENTRY(n, struct amqp_consumer, node);
 
-        if (rivals + 1 >= room)
+        if (waiting + 1 >= room)
             break;
-        rivals += other != c && !other->qc.no_ack && (other->shared_out || list_linked(&other->ready));
+        waiting += other != c && !other->qc.no_ack && (other->shared_out || list_linked(&other->ready));
     }
-    return MIN_OF(QUEUE_TAKE_MAX, MAX_OF(1, room / (rivals + 1)));
+    return MIN_OF(QUEUE_TAKE_MAX, MAX_OF(1, room / (waiting + 1)));
 }
 
 void amqp_consumer_served(struct amqp_consumer *c)
@@ -162,7 +161,7 @@ static void put_deliver(struct buf *out, const struct amqp_consumer *c, uint32_t
     buf_advance(out, (size_t)(p - start));
 }
 
-static void let_go(void *copy)
+static void unref_copy(void *copy)
 {
     queue_copy_unref(copy);
 }
@@ -175,7 +174,7 @@ void amqp_write_long_body(struct amqp_session *s, uint16_t channel, struct slice
     for (size_t at = 0, n; at < body.len; at += n) {
         n = MIN_OF(body.len - at, room);
         amqp_put_frame_header(conn_out(s->conn), AMQP_FRAME_BODY, channel, (uint32_t)n);
-        conn_write_ref(s->conn, body.data + at, n, at + n == body.len ? let_go : NULL, copy);
+        conn_write_ref(s->conn, body.data + at, n, at + n == body.len ? unref_copy : NULL, copy);
         buf_put_u8(conn_out(s->conn), AMQP_FRAME_END);
     }
 }

@@ -1,8 +1,9 @@
-/* The consumer timeout: a channel that keeps a delivery unsettled for too long is closed, and what it held
- * goes back. As in RabbitMQ, the channel's oldest delivery counts, with the timeout of its queue.
+/* Consumer timeout: closes a channel that leaves a delivery unacked for too long, which requeues its
+ * messages. As in RabbitMQ, the channel's oldest delivery is checked against its queue's timeout.
  *
- * A delivery carries no time. Once a second a channel that holds some notes which tag comes next; a delivery
- * is at least as old as the first such mark above its tag. So it is found a little late, and never early. */
+ * Deliveries have no timestamps. Once a second, a channel with unacked deliveries records its next tag. A
+ * delivery is at least as old as the first such mark above its tag, so a timeout is detected slightly late
+ * but never early. */
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/amqp/policy.h"
@@ -15,8 +16,8 @@ struct amqp_ages {
         uint64_t tag, at_us;
     } marks[MARKS_MAX];
     unsigned count;
-    uint64_t queue_id, view_index; /* of which ... */
-    int64_t queue_timeout_ms;      /* ... this is the x-consumer-timeout; -1: none */
+    uint64_t queue_id, view_index; /* cache key of queue_timeout_ms */
+    int64_t queue_timeout_ms;      /* its x-consumer-timeout; -1: none */
 };
 
 /* The consumer's, else the queue's, else the node's. Negative: none. */
@@ -24,7 +25,7 @@ static int64_t timeout_of(struct amqp_channel *ch, const struct queue_handle *h)
 {
     const struct amqp_source *src = h->consumer < ch->source_cap ? &ch->sources[h->consumer] : NULL;
     const struct topology *v = amqp_session_view(ch->session);
-    uint32_t usual = AMQP_LIMIT(ch->session, consumer_timeout_ms);
+    uint32_t default_ms = AMQP_LIMIT(ch->session, consumer_timeout_ms);
     struct amqp_ages *a = ch->unacked.ages;
 
     if (src != NULL && src->timeout_ms != 0)
@@ -36,7 +37,7 @@ static int64_t timeout_of(struct amqp_channel *ch, const struct queue_handle *h)
     }
     if (src != NULL && a->queue_timeout_ms >= 0)
         return a->queue_timeout_ms;
-    return usual == 0 ? -1 : (int64_t)usual;
+    return default_ms == 0 ? -1 : (int64_t)default_ms;
 }
 
 static void time_out(struct amqp_channel *ch, long long timeout_ms)
@@ -50,7 +51,7 @@ static void time_out(struct amqp_channel *ch, long long timeout_ms)
                     ch->number, timeout_ms);
 }
 
-static void look(struct amqp_channel *ch, uint64_t now_us)
+static void check_channel(struct amqp_channel *ch, uint64_t now_us)
 {
     struct amqp_ages *a = ch->unacked.ages;
     const struct queue_handle *oldest;
@@ -77,16 +78,16 @@ static void look(struct amqp_channel *ch, uint64_t now_us)
             (int64_t)((now_us - a->marks[a->count - 1].at_us) / 1000) < timeout_ms / MARKS_IN_A_TIMEOUT)
             return;
     }
-    a->count = MIN_OF(a->count, MARKS_MAX - 1u); /* the new mark speaks for the last one, too */
+    a->count = MIN_OF(a->count, MARKS_MAX - 1u); /* if full, the new mark replaces the last one */
     a->marks[a->count].tag = ch->unacked.next;
     a->marks[a->count++].at_us = now_us;
 }
 
 void amqp_end_overdue_channels(struct amqp_session *s, uint64_t now_us)
 {
-    if (s->parked) /* its acknowledgements may be among what we do not read */
+    if (s->parked) /* its acks may be in the unread input */
         return;
     for (uint32_t i = 0; i < s->channel_count; i++)
         if (s->channels[i]->state == AMQP_CHANNEL_OPEN)
-            look(s->channels[i], now_us);
+            check_channel(s->channels[i], now_us);
 }

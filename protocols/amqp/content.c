@@ -1,4 +1,4 @@
-/* A message on its way in, as struct amqp_content holds it. */
+/* Manages the buffers of a message that is being received (struct amqp_content). */
 #include "protocols/amqp/content.h"
 
 void amqp_content_reset(struct amqp_channel *ch)
@@ -26,9 +26,9 @@ void amqp_own_slice(struct buf *b, struct slice *s)
     *s = copy;
 }
 
-/* Exchange, key and properties go first, in `held`; then the body grows behind them. As the buffer may move,
- * the slices are offsets from its start, resolved when the message is complete. Here the first three are
- * copied and remembered by length. */
+/* Copies the exchange, routing key and properties to the start of `held`; the body is appended after them.
+ * The buffer may move, so only the lengths stay valid, and the pointers are resolved when the message is
+ * complete. */
 void amqp_content_own(struct amqp_channel *ch)
 {
     struct amqp_content *c = &ch->content;
@@ -50,7 +50,7 @@ void amqp_content_own(struct amqp_channel *ch)
     ch->session->borrowing = NULL;
 }
 
-/* Makes the slices of an owned content point into `held`, wherever it lies now. */
+/* Points the slices of owned content at the current location of `held`. */
 void amqp_content_resolve(struct amqp_content *c)
 {
     const uint8_t *p = c->held.data;

@@ -43,7 +43,7 @@ void amqp_consumer_detach(struct amqp_consumer *c, int64_t now_ms)
     }
     /* Another node may lead it, and its client have gone there. */
     if (!partitions_lease_ok(c->aw->front->o.partitions))
-        queue_spare(c->qc.queue, (int64_t)(clock_mono_us() / 1000));
+        queue_start_grace(c->qc.queue, (int64_t)(clock_mono_us() / 1000));
     (void)queue_consumer_remove(
         &c->qc, now_ms); /* news under way is a mail or a place in a list: both are ours to see */
     leave_channel(c);

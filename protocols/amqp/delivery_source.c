@@ -1,4 +1,4 @@
-/* Where a channel's deliveries come from; see struct amqp_source. */
+/* Tracks the consumers and basic.get queues that a channel's deliveries came from; see struct amqp_source. */
 #include "base/mem.h"
 #include "protocols/amqp/consumer.h"
 
@@ -11,7 +11,7 @@ static uint32_t first_free(struct amqp_channel *ch)
     return ch->sources_taken;
 }
 
-bool amqp_source_room(struct amqp_channel *ch)
+bool amqp_source_has_slot(struct amqp_channel *ch)
 {
     if (first_free(ch) < SOURCES_MAX)
         return true;
@@ -60,7 +60,7 @@ void amqp_source_release(struct amqp_channel *ch, uint16_t index)
     if (src->consumer != NULL || src->outstanding != 0 || src->dirty)
         return;
     if (GM_UNLIKELY(src->attachment != NULL)) {
-        if (src->get) /* kept for the next one */
+        if (src->get) /* kept for the next basic.get */
             return;
         src->end(ch, index);
     }

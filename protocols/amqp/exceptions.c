@@ -1,6 +1,6 @@
-/* Exceptions (section 1.2): a handler marks that its channel or connection has failed; the frame loop, or the
- * turn's end, carries it out (channel_close.c). From the mark on, nothing the client sends there counts but the end
- * of the closing. */
+/* Channel and connection exceptions (section 1.2). A handler only records the failure. The frame loop or the
+ * end of the loop iteration performs the close (channel_close.c). Once it is recorded, all client input there
+ * is ignored except the close handshake. */
 #include "base/diag.h"
 #include "base/mem.h"
 #include "protocols/amqp/session.h"
@@ -21,8 +21,8 @@ static size_t reply_text(char text[256], unsigned code, const char *fmt, va_list
     return (size_t)n;
 }
 
-static void mark(struct amqp_session *s, struct amqp_failure **failure, unsigned code, const char *text,
-                 size_t len)
+static void record_failure(struct amqp_session *s, struct amqp_failure **failure, unsigned code,
+                           const char *text, size_t len)
 {
     *failure = mem_alloc(sizeof(**failure));
     **failure = (struct amqp_failure){.code = (uint16_t)code, .method = s->method, .len = (uint8_t)len};
@@ -40,7 +40,7 @@ static void connection_failed(struct amqp_session *s, unsigned code, const char 
     amqp_count(&s->aw->count.connection_errors, 1);
     s->state = AMQP_CLOSING;
     s->closing_since_us = worker_now_us(s->aw->worker);
-    mark(s, &s->failure, code, text, len);
+    record_failure(s, &s->failure, code, text, len);
     diag_debug("amqp connection error", "conn=%llu code=%u text=\"%.*s\"", (unsigned long long)s->conn_id,
                code, (int)len, text);
 }
@@ -76,7 +76,7 @@ int amqp_fail(struct amqp_channel *ch, unsigned code, const char *fmt, ...)
         return 0;
     amqp_count(&s->aw->count.channel_errors, 1);
     ch->state = AMQP_CHANNEL_CLOSING;
-    mark(s, &ch->failure, code, text, n);
+    record_failure(s, &ch->failure, code, text, n);
     diag_debug("amqp channel error", "conn=%llu channel=%u code=%u text=\"%.*s\"",
                (unsigned long long)s->conn_id, ch->number, code, (int)n, text);
     return 0;

@@ -1,15 +1,15 @@
-/* Exclusive queues: which connection owns them, and their deletion when it ends.
+/* Tracks which connection owns each exclusive queue, and deletes the queue when that connection closes.
  *
- * When it is not known whether one was declared, or deleted (the topology had no controller, say), it may be
- * there and belong to nobody. For ten minutes from then on such queues are looked for; one that nobody owned
- * on two looks goes. A declaration is answered, and its queue owned, before the second. */
+ * If the outcome of a declare or delete is unknown (for example, there was no controller), the queue may
+ * exist without an owner. For the next ten minutes the node scans for such queues and deletes any that is
+ * unowned in two scans. A pending declare completes, and claims its queue, before the second scan. */
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/session.h"
 
-/* False: it is somebody else's. */
+/* Returns false if another connection owns it. */
 static bool amqp_exclusive_claim(struct amqp_session *s, uint64_t queue_id)
 {
     return amqp_ids_claim(&s->front->exclusive, queue_id, s->conn_id, worker_index(s->aw->worker));
@@ -28,15 +28,16 @@ void amqp_exclusive_drop(struct amqp_front *f, uint64_t queue_id)
     amqp_ids_drop(&f->exclusive, queue_id);
 }
 
-enum { LOOK_US = 2 * TOPOLOGY_PROPOSE_MS * 1000, LOOK_FOR_US = 600000000 };
+enum { SCAN_US = 2 * TOPOLOGY_PROPOSE_MS * 1000, SCAN_FOR_US = 600000000 };
 
-static void be_unsure(struct amqp_front *f)
+static void start_orphan_scans(struct amqp_front *f)
 {
-    __atomic_store_n(&f->unowned.until_us, clock_mono_us() + LOOK_FOR_US, __ATOMIC_RELAXED);
+    __atomic_store_n(&f->unowned.until_us, clock_mono_us() + SCAN_FOR_US, __ATOMIC_RELAXED);
 }
 
-/* A connection may declare and delete a reply queue for each call, for months: before its list grows, the ids
- * of deleted queues go. Half of the room is free afterwards, so that a declaration pays for two look-ups. */
+/* A connection may declare and delete one reply queue per call for months, so the ids of deleted queues are
+ * pruned before the list grows. Half the capacity is free afterwards, so a declare costs two lookups,
+ * amortized. */
 static void remember(struct amqp_session *s, uint64_t queue_id)
 {
     struct buf *ids = &s->exclusive;
@@ -62,17 +63,17 @@ static void remember(struct amqp_session *s, uint64_t queue_id)
 
 void amqp_exclusive_declared(struct amqp_session *s, int err, uint64_t queue_id)
 {
-    /* Whoever comes first of two connections that declared it at once owns it. */
+    /* If two connections declared it concurrently, the first to get here owns it. */
     if (err == 0 && amqp_exclusive_claim(s, queue_id))
         remember(s, queue_id);
     else if (err == ERR_TIMEOUT)
-        be_unsure(s->front);
+        start_orphan_scans(s->front);
 }
 
 struct exclusive_end {
     struct topology_proposal proposal;
     struct amqp_front *front;
-    struct amqp_session *waiting; /* NULL: nobody */
+    struct amqp_session *waiting; /* may be NULL */
     uint64_t queue_id;
 };
 
@@ -83,15 +84,15 @@ static void exclusive_ended(struct topology_proposal *p)
 
     amqp_exclusive_drop(end->front, end->queue_id);
     if (p->err != 0 && p->err != ERR_NOT_FOUND)
-        be_unsure(end->front);
+        start_orphan_scans(end->front);
     buf_fini(&p->command);
     mem_free(end);
     if (s != NULL && --s->ending == 0)
         amqp_session_continue(s);
 }
 
-/* waiting NULL: nobody waits, and it is answered on the metadata thread, since the worker may be ending. */
-static void end_queue(struct amqp_front *f, uint64_t queue_id, struct amqp_session *waiting)
+/* If `waiting` is NULL, the result is handled on the metadata thread, since the worker may be stopping. */
+static void delete_queue(struct amqp_front *f, uint64_t queue_id, struct amqp_session *waiting)
 {
     struct exclusive_end *end = mem_zalloc(sizeof(*end));
 
@@ -115,24 +116,24 @@ bool amqp_exclusive_delete_all(struct amqp_session *s, bool wait)
         uint64_t id = reader_be64(&r);
 
         if (amqp_exclusive_is_mine(s, id)) /* else deleted by its owner */
-            end_queue(s->front, id, wait ? s : NULL);
+            delete_queue(s->front, id, wait ? s : NULL);
     }
     buf_clear(&s->exclusive);
     return s->ending == 0;
 }
 
-/* ---- those that belong to nobody ---- */
+/* ---- orphaned queues ---- */
 
-struct look {
+struct scan {
     struct amqp_front *front;
     uint32_t node;
     uint64_t epoch;
     struct buf unowned; /* ids */
 };
 
-static bool look_at(const struct topo_queue *q, void *arg)
+static bool check_queue(const struct topo_queue *q, void *arg)
 {
-    struct look *l = arg;
+    struct scan *l = arg;
     uint64_t conn_id;
     unsigned worker;
 
@@ -142,7 +143,7 @@ static bool look_at(const struct topo_queue *q, void *arg)
     return true;
 }
 
-static bool holds(const struct buf *ids, uint64_t id)
+static bool contains(const struct buf *ids, uint64_t id)
 {
     for (size_t at = 0; at < ids->len; at += sizeof(id)) {
         if (memcmp(ids->data + at, &id, sizeof(id)) == 0)
@@ -155,21 +156,21 @@ void amqp_exclusive_tick(struct amqp_front *f, uint64_t now_us)
 {
     struct topology_store *t = f->o.topology;
     uint64_t next_us = __atomic_load_n(&f->unowned.next_us, __ATOMIC_RELAXED);
-    struct look look = {.front = f, .node = topology_node_id(t), .epoch = topology_node_epoch(t)};
+    struct scan scan = {.front = f, .node = topology_node_id(t), .epoch = topology_node_epoch(t)};
 
-    if (now_us < next_us || !__atomic_compare_exchange_n(&f->unowned.next_us, &next_us, now_us + LOOK_US,
+    if (now_us < next_us || !__atomic_compare_exchange_n(&f->unowned.next_us, &next_us, now_us + SCAN_US,
                                                          false, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
         return;
-    topo_each_queue(topology_view(t), SLICE_NONE, look_at, &look);
+    topo_each_queue(topology_view(t), SLICE_NONE, check_queue, &scan);
     mutex_lock(&f->unowned.mutex);
-    for (size_t at = 0; at < look.unowned.len; at += sizeof(uint64_t)) {
+    for (size_t at = 0; at < scan.unowned.len; at += sizeof(uint64_t)) {
         uint64_t id;
 
-        memcpy(&id, look.unowned.data + at, sizeof(id));
-        if (holds(&f->unowned.seen, id))
-            end_queue(f, id, NULL);
+        memcpy(&id, scan.unowned.data + at, sizeof(id));
+        if (contains(&f->unowned.seen, id))
+            delete_queue(f, id, NULL);
     }
     buf_fini(&f->unowned.seen);
-    f->unowned.seen = look.unowned;
+    f->unowned.seen = scan.unowned;
     mutex_unlock(&f->unowned.mutex);
 }

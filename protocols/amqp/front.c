@@ -81,7 +81,7 @@ int amqp_front_new(const struct amqp_front_options *options, struct amqp_front *
         .input_max = MAX_OF(f->limits.frame_max, FRAME_MAX_MAX) + AMQP_FRAME_OVERHEAD + ASSEMBLY_SLACK,
         .output_hard_max = (size_t)1 << 31, /* one message may be of any length that was taken; deliveries stop at the soft limit */
     };
-    f->go_on = amqp_session_go_on;
+    f->go_on = amqp_session_resume;
     put_server_properties(&f->server_properties, f->o.cluster_name);
     amqp_ids_init(&f->exclusive);
     mutex_init(&f->unowned.mutex);

@@ -156,7 +156,7 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
         return 0;
     if (get.queue->stream)
         return amqp_stream_refuse(ch, get.queue, "basic.get");
-    if (!wait->asked && !amqp_source_room(ch))
+    if (!wait->asked && !amqp_source_has_slot(ch))
         return 0;
     if (wait->asked || amqp_queue_is_remote(s->aw, get.queue))
         return get_remote(ch, m, get.queue, name);

@@ -8,27 +8,27 @@
 #include "protocols/amqp/methods.h"
 
 /* Longer than a handler waits for the topology or for a queue's leader. */
-enum { PATIENCE_MS = 30000, READ_SIZE = 16 << 10, FRAME_ANY = 1 << 30 };
+enum { TIMEOUT_MS = 30000, READ_SIZE = 16 << 10, FRAME_ANY = 1 << 30 };
 
-/* Without a tick: a visit has no heartbeats and no login that could lapse. */
-#define VISIT_OPS(audit_name)                                                                                \
+/* No tick: an internal session has no heartbeats and no login that could expire. */
+#define INTERNAL_OPS(audit_name)                                                                             \
     {                                                                                                        \
         .protocol = CONN_AMQP, .name = (audit_name), .open = amqp_session_open, .input = amqp_session_input, \
         .writable = amqp_session_writable, .closed = amqp_session_closed,                                    \
         .input_max = (size_t)AMQP_INTERNAL_SESSION_FRAME_MAX * 2, .output_hard_max = (size_t)1 << 31         \
     }
-static const struct conn_ops http_ops = VISIT_OPS("http"), ctl_ops = VISIT_OPS("ctl");
+static const struct conn_ops http_ops = INTERNAL_OPS("http"), ctl_ops = INTERNAL_OPS("ctl");
 
-struct arrival {
+struct open_args {
     struct amqp_front *front;
     const struct amqp_internal_client *who;
     int fd;
 };
 
-static void arrive(struct worker *w, void *arg)
+static void open_session(struct worker *w, void *arg)
 {
     static const struct sockaddr_storage here = {.ss_family = AF_UNIX};
-    const struct arrival *a = arg;
+    const struct open_args *a = arg;
     const struct amqp_internal_client *who = a->who;
     struct amqp_session *s;
     struct conn *c;
@@ -72,18 +72,18 @@ void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_fr
         return;
     }
     v->fd = pair[0];
-    worker_run(workers_get(f->o.workers, index), arrive, &(struct arrival){f, who, pair[1]});
+    worker_run(workers_get(f->o.workers, index), open_session, &(struct open_args){f, who, pair[1]});
 }
 
-/* Behind a read or write that did nothing. False: it is of no use to try again. */
+/* Waits after a read or write that made no progress. Returns false if retrying is pointless. */
 static bool await(struct amqp_internal_session *v, ssize_t result, short events)
 {
     if (result == 0 || (errno != EAGAIN && errno != EINTR))
         return false;
-    return poll(&(struct pollfd){.fd = v->fd, .events = events}, 1, PATIENCE_MS) != 0;
+    return poll(&(struct pollfd){.fd = v->fd, .events = events}, 1, TIMEOUT_MS) != 0;
 }
 
-/* When the session has stopped reading, what it said last tells why. */
+/* If the session has stopped reading, its last method gives the reason. */
 void amqp_internal_session_send(struct amqp_internal_session *v)
 {
     for (size_t at = 0; at < v->out.len && v->code == 0;) {
@@ -143,7 +143,7 @@ static bool read_content(struct amqp_internal_session *v)
     return true;
 }
 
-/* channel.close and connection.close begin alike. */
+/* channel.close and connection.close start with the same fields. */
 static bool closed(struct amqp_internal_session *v)
 {
     struct reader r = reader_of(v->fields);
@@ -154,7 +154,7 @@ static bool closed(struct amqp_internal_session *v)
     return fail(v, code, dash == NULL ? text : slice_of(dash + 3, text.len - (size_t)(dash + 3 - text.data)));
 }
 
-bool amqp_internal_session_hear(struct amqp_internal_session *v)
+bool amqp_internal_session_recv(struct amqp_internal_session *v)
 {
     struct amqp_frame f;
 
@@ -173,7 +173,7 @@ bool amqp_internal_session_settle(struct amqp_internal_session *v)
 {
     amqp_put_channel_close(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
                            &(struct amqp_channel_close){.reply_code = 200});
-    return amqp_internal_session_hear(v);
+    return amqp_internal_session_recv(v);
 }
 
 void amqp_internal_session_end(struct amqp_internal_session *v)

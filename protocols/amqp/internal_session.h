@@ -1,10 +1,10 @@
-/* A visit: an AMQP session for a client that came another way and has logged in there.
+/* An internal AMQP session for a client that connected and authenticated through another protocol.
  *
- * A worker serves it like any connection, over a pair of sockets, so that what the management API
- * declares, publishes or gets passes the same checks, rules, audit and gateway as a client's. The
- * visitor writes methods for channel AMQP_INTERNAL_SESSION_CHANNEL into `out`, and waits for their answers.
+ * A worker serves it over a socket pair like any connection, so declares, publishes and gets from the
+ * management API pass through the same checks, ACLs, audit log and gateway. The caller writes methods for
+ * channel AMQP_INTERNAL_SESSION_CHANNEL into `out` and waits for the replies.
  *
- * Blocks: not on a worker. The workers run. */
+ * These functions block, so do not call them on a worker. The workers must be running. */
 #ifndef GM_AMQP_INTERNAL_SESSION_H
 #define GM_AMQP_INTERNAL_SESSION_H
 
@@ -15,15 +15,15 @@ enum { AMQP_INTERNAL_SESSION_CHANNEL = 1, AMQP_INTERNAL_SESSION_FRAME_MAX = 1310
 
 struct amqp_internal_client {
     struct slice user, vhost;
-    const struct sockaddr_storage *address; /* NULL: it came by gomsgctl, not by HTTP */
-    bool all_rights;                        /* no rule is asked */
+    const struct sockaddr_storage *address; /* NULL for gomsgctl, set for HTTP */
+    bool all_rights;                        /* skips authorization */
 };
 
 struct amqp_internal_session {
     int fd;
     struct buf out, in;
-    size_t taken; /* of `in` */
-    /* What was heard last; valid until the next amqp_internal_session_hear. */
+    size_t taken; /* bytes consumed from `in` */
+    /* The last method received; valid until the next amqp_internal_session_recv. */
     uint32_t method;
     struct slice fields;
     struct buf content_fields, properties, body; /* of a method with content */
@@ -32,13 +32,13 @@ struct amqp_internal_session {
     char text[256]; /* without the name of the code */
 };
 
-/* It has to be ended whatever happens; a failure shows in amqp_internal_session_hear. */
+/* Always call amqp_internal_session_end afterwards. A failure is reported by amqp_internal_session_recv. */
 void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_front *f,
                                  const struct amqp_internal_client *who);
 void amqp_internal_session_send(
-    struct amqp_internal_session *v); /* what is in `out`, without waiting for an answer */
+    struct amqp_internal_session *v); /* sends `out` without waiting for a reply */
 /* Sends, and waits for the next method with its content. False: see `code`. */
-bool amqp_internal_session_hear(struct amqp_internal_session *v);
+bool amqp_internal_session_recv(struct amqp_internal_session *v);
 /* Closes the channel and waits until what it settled is committed. False as above. */
 bool amqp_internal_session_settle(struct amqp_internal_session *v);
 void amqp_internal_session_end(struct amqp_internal_session *v);

@@ -1,4 +1,5 @@
-/* AMQP_USAGE, a request: lslice vhost | lslice user. Its answer: a be64 for each of enum counted. */
+/* Enforces cluster-wide connection and channel limits. AMQP_USAGE request: lslice vhost | lslice user. Reply:
+ * one be64 per enum counted value. */
 #include "protocols/amqp/limits.h"
 
 #include "base/mem.h"
@@ -6,13 +7,13 @@
 #include "cluster/topology/policy/parameter.h"
 #include "io/connection_limit.h"
 
-enum { ANSWER_WAIT_MS = 1000 };
+enum { QUERY_TIMEOUT_MS = 1000 };
 enum counted { VHOST_CONNECTIONS, USER_CONNECTIONS, USER_CHANNELS, COUNTED };
 
 struct amqp_usage {
     struct bus *bus; /* borrowed */
     struct mutex lock;
-    struct pmap counts[COUNTED] GUARDED_BY(lock); /* by name, of owned int64_t that are above 0 */
+    struct pmap counts[COUNTED] GUARDED_BY(lock); /* name -> owned int64_t, always positive */
 };
 
 struct usage_query {
@@ -21,10 +22,10 @@ struct usage_query {
 };
 
 struct amqp_admission {
-    struct listener *place; /* counted; may be NULL */
+    struct listener *place; /* refcounted; may be NULL */
     struct slice vhost;     /* owned */
     int64_t held[COUNTED];
-    int64_t total[COUNTED];    /* with the newcomer, as far as it is known */
+    int64_t total[COUNTED];    /* known so far, including the new one */
     struct usage_query *query; /* owned; not NULL: an admission waits for the other nodes */
 };
 
@@ -59,7 +60,7 @@ static void hold(struct amqp_session *s, enum counted what, int64_t n)
     a->total[what] = add(s->front->usage, what, what == VHOST_CONNECTIONS ? a->vhost : s->user, n);
 }
 
-static void on_question(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+static void on_query(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     struct amqp_usage *u = arg;
     struct reader in = reader_of(payload);
@@ -82,7 +83,7 @@ struct amqp_usage *amqp_usage_new(struct amqp_front *f)
     mutex_init(&u->lock);
     u->bus = f->o.bus;
     if (u->bus != NULL)
-        bus_handle(u->bus, BUS_AMQP_USAGE, on_question, u);
+        bus_handle(u->bus, BUS_AMQP_USAGE, on_query, u);
     return u;
 }
 
@@ -106,7 +107,7 @@ void amqp_usage_free(struct amqp_usage *u)
     mem_free(u);
 }
 
-/* ---- asking the others ---- */
+/* ---- querying other nodes ---- */
 
 static void add_replies(struct broadcast *b)
 {
@@ -127,7 +128,7 @@ static void query_start(struct amqp_session *s)
 
     q->session = s;
     q->broadcast = (struct broadcast){
-        .bus = s->front->o.bus, .type = BUS_AMQP_USAGE, .timeout_ms = ANSWER_WAIT_MS, .done = add_replies};
+        .bus = s->front->o.bus, .type = BUS_AMQP_USAGE, .timeout_ms = QUERY_TIMEOUT_MS, .done = add_replies};
     buf_put_lslice(&q->broadcast.request, s->admission->vhost);
     buf_put_lslice(&q->broadcast.request, s->user);
     broadcast_add_peers(&q->broadcast, amqp_session_view(s), topology_node_id(s->front->o.topology));
@@ -176,7 +177,7 @@ static int refuse(struct amqp_session *s, enum counted what, long long limit)
     return ERR_LIMIT;
 }
 
-/* Counts a newcomer as each of first to last. */
+/* Counts a new connection or channel against each limit from `first` to `last`. */
 static int admit(struct amqp_session *s, enum counted first, enum counted last)
 {
     struct amqp_admission *a = s->admission;
@@ -210,10 +211,10 @@ int amqp_limits_admit_connection(struct amqp_session *s, struct slice vhost)
     if (s->admission == NULL) {
         struct listener *l = conn_listener(s->conn);
 
-        if (l != NULL && !listener_take_place(l)) {
+        if (l != NULL && !listener_acquire_slot(l)) {
             (void)amqp_connection_fail(s, AMQP_NOT_ALLOWED,
                                        "connection refused: node connection limit (%u) is reached",
-                                       listener_places(l));
+                                       listener_slots(l));
             return ERR_LIMIT;
         }
         s->admission = mem_zalloc(sizeof(*s->admission));
@@ -245,7 +246,7 @@ bool amqp_limits_leave(struct amqp_session *s)
     for (enum counted what = VHOST_CONNECTIONS; what < COUNTED; what++)
         hold(s, what, -a->held[what]);
     if (a->place != NULL)
-        listener_leave_place(a->place);
+        listener_release_slot(a->place);
     mem_free((void *)a->vhost.data);
     mem_free(a);
     s->admission = NULL;

@@ -1,8 +1,8 @@
-/* Limits of vhosts and users on connections and channels, over the whole cluster.
+/* Enforces cluster-wide connection and channel limits per vhost and user.
  *
- * Each node counts its own. Where there is a limit, a newcomer is counted first and the other nodes are
- * asked then, so two that come at once never both take the last place; they may both be refused. A node
- * that is fenced or does not answer in time counts as having none. On the session's worker. */
+ * Each node counts its own. If a limit is set, a new connection or channel is counted first and the other
+ * nodes are queried afterwards. Two concurrent requests can therefore never both take the last slot, though
+ * both may be refused. A fenced or unresponsive node counts as zero. On the session's worker. */
 #ifndef GM_AMQP_LIMITS_H
 #define GM_AMQP_LIMITS_H
 
@@ -15,7 +15,8 @@ void amqp_usage_free(struct amqp_usage *u);
 int amqp_limits_admit_connection(struct amqp_session *s, struct slice vhost);
 int amqp_limits_admit_channel(struct amqp_session *s);
 void amqp_limits_channel_closed(struct amqp_session *s);
-/* The session counts no more. False: answers are under way, and amqp_session_continue follows. */
+/* Removes the session from the counts. Returns false if replies are pending; amqp_session_continue
+ * follows. */
 bool amqp_limits_leave(struct amqp_session *s);
 
 #endif

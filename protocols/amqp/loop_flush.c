@@ -1,5 +1,5 @@
-/* The end of a worker's turn: failures are carried out, what is ready is delivered, what was gathered for
- * other nodes is sent. */
+/* Runs at the end of each event loop iteration: handles pending exceptions, delivers ready messages and sends
+ * the batches for other nodes. */
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/methods.h"
@@ -12,7 +12,7 @@ static void hook_run(struct worker *w, struct worker_hook *h)
 
     (void)w;
     while (!list_empty(&aw->failing))
-        amqp_failures_end(LIST_ENTRY(aw->failing.next, struct amqp_session, failing));
+        amqp_failures_flush(LIST_ENTRY(aw->failing.next, struct amqp_session, failing));
     amqp_deliver_turn(aw);
     if (aw->tracer != NULL)
         amqp_trace_send(aw);

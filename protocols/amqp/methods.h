@@ -1,4 +1,4 @@
-/* What a client sends: its connection's events, its frames, its methods. */
+/* Declares the handlers for a client's connection events, frames and methods. */
 #ifndef GM_AMQP_METHODS_H
 #define GM_AMQP_METHODS_H
 
@@ -10,15 +10,15 @@ void amqp_session_writable(struct conn *c);
 void amqp_session_tick(struct conn *c, uint64_t now_us);
 void amqp_session_closed(struct conn *c, int reason);
 
-void amqp_session_go_on(struct amqp_session *s); /* amqp_session_continue */
+void amqp_session_resume(struct amqp_session *s); /* implements amqp_session_continue */
 void amqp_worker_init(struct amqp_worker *aw, struct amqp_front *f, struct worker *w); /* loop_flush.c */
 void amqp_put_hint(const struct topology *v, bool tls, struct buf *out);               /* hint.c */
 
 int amqp_channel_frame(struct amqp_session *s, const struct amqp_frame *f);
 int amqp_connection_method(struct amqp_session *s, uint32_t id, struct slice fields);
 
-/* One handler a method a client may send. 0 (done, or failed as the protocol says) or AMQP_AGAIN. Class
- * connection gets the session. */
+/* One handler per client method. Returns 0 (done, or a protocol exception was raised) or AMQP_AGAIN. Handlers
+ * of class connection get the session. */
 #define AMQP_ON_connection struct amqp_session
 #define AMQP_ON_channel struct amqp_channel
 #define AMQP_ON_access struct amqp_channel

@@ -1,4 +1,5 @@
-/* Names: made up, cleaned, and as error texts have them. */
+/* Generates server-assigned names, strips line breaks from queue and exchange names, and formats them for
+ * error texts. */
 #include "base/rand.h"
 #include "protocols/amqp/session.h"
 

@@ -1,5 +1,6 @@
-/* Long messages are written into their queues' logs on a background thread: to copy 60 MB into a log takes up to a
- * second, in which the worker's other connections would wait. The session's input waits as for a partition. */
+/* Appends large messages to queue logs on a background thread. Copying 60 MB into a log takes up to a second,
+ * which would stall the worker's other connections. The session is parked as if it waited for a partition
+ * lock. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -7,15 +8,15 @@
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/exchanges/plugins.h"
 
-#define AGAIN_US 200 /* somebody else has the partition */
+#define RETRY_US 200 /* while the partition is locked */
 
-struct writing {
+struct pending_write {
     uint32_t op; /* of the batch */
     uint64_t queue_id;
     struct queue_message message;
     struct queue_filter filter;
     struct slice body;
-    bool needs_replicas; /* it is confirmed when enough have it */
+    bool needs_replicas; /* confirmed only when enough replicas have it */
     int64_t offset;
     int err;
 };
@@ -27,10 +28,10 @@ struct amqp_offload {
     struct log_commit *commit; /* of the batch's round; NULL: nobody waits */
     int64_t now_ms;
     bool ended;
-    bool nothing_done; /* the partition or a queue is not there as it was: the worker sees to it */
-    int err;           /* of all */
+    bool nothing_done; /* the partition or a queue has changed; the worker handles it */
+    int err;           /* applies to all writes */
     uint32_t count;
-    struct writing all[];
+    struct pending_write all[];
 };
 
 static bool has_queues(const struct amqp_offload *a, const struct queue_table *t)
@@ -49,7 +50,7 @@ static void publish_all(struct amqp_offload *a, const struct partition_guard *g)
     int shortage = 0, err;
 
     for (uint32_t i = 0; i < a->count; i++) {
-        struct writing *w = &a->all[i];
+        struct pending_write *w = &a->all[i];
 
         w->err = w->needs_replicas && !enough ? ERR_NO_REPLICAS : shortage;
         if (w->err == 0)
@@ -58,10 +59,10 @@ static void publish_all(struct amqp_offload *a, const struct partition_guard *g)
             shortage = w->err;
     }
     if (a->commit != NULL)
-        log_commit_begin(a->commit); /* this node may have led again only since it was asked */
+        log_commit_begin(a->commit); /* leadership may have been regained since the request */
     err = queue_table_flush(t, a->commit);
     for (uint32_t i = 0; i < a->count && err != 0; i++) {
-        struct writing *w = &a->all[i];
+        struct pending_write *w = &a->all[i];
 
         if (w->err == 0 && (err != ERR_NOSPACE || queue_flush_lost(queue_find(t, w->queue_id), w->offset)))
             w->err = err;
@@ -74,10 +75,10 @@ static void run(struct bg_job *job)
     struct partition_guard g;
     int err;
 
-    /* The work that ends a handover needs these threads: none of them waits for that. */
+    /* Never wait for a handover here: completing it needs these threads. */
     while ((err = partition_enter(a->partition, PARTITION_NO_KEYS, NULL, &g)) == ERR_BUSY &&
            partition_role(a->partition) != PARTITION_PARKED)
-        thread_sleep_us(AGAIN_US);
+        thread_sleep_us(RETRY_US);
     a->nothing_done = err != 0;
     if (err != 0)
         return;
@@ -116,23 +117,24 @@ static bool takes(struct amqp_session *s, struct queue_table *t, struct amqp_op 
 static void add(struct amqp_offload *a, const struct amqp_batch *b, uint32_t op)
 {
     const struct amqp_publish *p = &b->publishes[b->ops[op].item];
-    struct writing *w = &a->all[a->count++];
+    struct pending_write *w = &a->all[a->count++];
 
-    *w = (struct writing){.op = op,
-                          .queue_id = b->ops[op].queue_id,
-                          .body = p->body,
-                          .offset = INT64_MAX,
-                          .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
-                          .message = {.exchange = p->exchange,
-                                      .routing_key = p->routing_key,
-                                      .properties = p->properties,
-                                      .blind_keys = p->blind_keys,
-                                      .body = &w->body,
-                                      .body_count = 1,
-                                      .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
-                                      .persistent = p->persistent,
-                                      .priority = p->priority,
-                                      .expiration_ms = p->expiration_ms}};
+    *w =
+        (struct pending_write){.op = op,
+                               .queue_id = b->ops[op].queue_id,
+                               .body = p->body,
+                               .offset = INT64_MAX,
+                               .needs_replicas = p->persistent && (p->confirm != 0 || b->transaction != NULL),
+                               .message = {.exchange = p->exchange,
+                                           .routing_key = p->routing_key,
+                                           .properties = p->properties,
+                                           .blind_keys = p->blind_keys,
+                                           .body = &w->body,
+                                           .body_count = 1,
+                                           .cannot_wait = amqp_batch_cannot_wait(p->channel->session),
+                                           .persistent = p->persistent,
+                                           .priority = p->priority,
+                                           .expiration_ms = p->expiration_ms}};
     if (b->ops[op].filter != 0)
         w->message.filter = amqp_filter_of(amqp_session_view(p->channel->session), b->ops[op].filter,
                                            p->properties, &w->filter);

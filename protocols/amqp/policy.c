@@ -2,7 +2,7 @@
 
 #include "protocols/amqp/table.h"
 
-#define DURATION_MAX_MS 315360000000 /* ten years, as of declared arguments */
+#define DURATION_MAX_MS 315360000000 /* ten years, as for declared arguments */
 
 static enum policy_target target_of(const struct topo_queue *q)
 {
@@ -44,7 +44,7 @@ static bool declared_value(void *arg, const char *argument, struct policy_value 
 static void set_value(void *arg, const char *argument, const struct policy_value *value)
 {
     const struct merging *m = arg;
-    bool is_size = strstr(argument, "-bytes") != NULL; /* all others may be added to the time */
+    bool is_size = strstr(argument, "-bytes") != NULL; /* other values may be added to a timestamp */
 
     if (value->is_number)
         amqp_table_put_i64(m->out, argument,
@@ -53,7 +53,7 @@ static void set_value(void *arg, const char *argument, const struct policy_value
         amqp_table_put_str(m->out, argument, value->text);
 }
 
-/* Of equal names in a table the first counts, so the policies' go in front. */
+/* The first of duplicate names in a table wins, so policy values are written first. */
 struct slice amqp_effective_arguments(const struct policies *p, struct slice declared, struct buf *space)
 {
     if (p->policy == NULL && p->operator_policy == NULL)

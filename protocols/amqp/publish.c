@@ -275,7 +275,7 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
 static inline __attribute__((always_inline)) uint64_t count_message(struct amqp_channel *ch, const struct amqp_route *route, size_t body_size)
 {
     amqp_count_event(ch, AMQP_EVENT_PUBLISH, 1);
-    amqp_usage_publish(body_size, route->unroutable ? 0 : route->count);
+    amqp_count_publish(body_size, route->unroutable ? 0 : route->count);
     amqp_flow_count(ch->session->aw, route);
     amqp_route_steps += (uint64_t)route->count * TARGET_STEPS;
     if (!ch->confirming)
@@ -436,7 +436,7 @@ static int content_header(struct amqp_channel *ch, const struct amqp_frame *f)
         if (list_linked(&s->failing))
             return 0;
     }
-    if (GM_UNLIKELY(c->body_size >= BUDGET_LARGE) && !amqp_room_reserve(ch))
+    if (GM_UNLIKELY(c->body_size >= BUDGET_LARGE) && !amqp_body_reserve(ch))
         return amqp_block(s, ERR_NOMEM);
     c->properties = properties;
     if (!c->borrowed) {

@@ -220,7 +220,7 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "cannot declare queue '%.*s': queue limit in cluster (%u) is reached", SLICE_FMT(name), AMQP_LIMIT(s, max_queues));
     if (amqp_refuse_new(ch, "queue"))
         return 0;
-    if (amqp_stream_is_asked_for(m->arguments))
+    if (amqp_args_want_stream(m->arguments))
         return amqp_stream_declare(ch, m, name);
     if (!amqp_queue_args_check(ch, name, m) || !amqp_queue_type_check(ch, name, m))
         return 0;

@@ -1,4 +1,4 @@
-/* What a queue's arguments mean to the engine. */
+/* Converts a queue's x-arguments to the engine's queue_spec. */
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/exchanges/plugins.h"
@@ -29,8 +29,8 @@ static uint8_t quorum_priority(struct slice properties)
     return reader_be16(&r) & AMQP_HAS_priority ? 0 : QUORUM_PRIORITY;
 }
 
-/* As in RabbitMQ, delayed retries without a least delay are none. */
-static void add_returns(const struct topo_queue *q, struct queue_spec *s)
+/* As in RabbitMQ, delayed retries are disabled without a minimum delay. */
+static void add_redelivery(const struct topo_queue *q, struct queue_spec *s)
 {
     struct slice args = q->args;
     bool all = arg_is(args, "x-delayed-retry-type", "all");
@@ -86,6 +86,6 @@ void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)
     ret->dead_letters_refused = arg_is(q->args, "x-overflow", "reject-publish-dlx");
     if (ret->dead_letters_refused)
         ret->overflow = QUEUE_REJECT_PUBLISH;
-    add_returns(q, ret);
+    add_redelivery(q, ret);
     amqp_plugins_queue_spec(q, ret);
 }

@@ -16,7 +16,8 @@ static bool is_type(struct slice arguments, const char *type)
     return slice_eq(type_of(arguments), slice_str(type));
 }
 
-/* What the default type cannot be, and what exists as another, stays classic. */
+/* The queue stays classic if the default type does not support its flags, or if it exists with another
+ * type. */
 void amqp_queue_type_default(struct amqp_session *s, struct amqp_queue_declare *m, struct buf *space)
 {
     const struct topology *v = amqp_session_view(s);

@@ -1,4 +1,4 @@
-/* What the methods on queues and exchanges share. */
+/* Bind and unbind, and the queue lookups and error replies that the queue and exchange methods share. */
 #include "base/budget.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -64,7 +64,7 @@ int amqp_queue_unavailable(struct amqp_channel *ch, struct slice name, int err)
     return amqp_fail(ch, AMQP_NOT_FOUND, "%s is unavailable: %s", text, err_text(err));
 }
 
-/* A proposal failed in a way no handler explains: the topology could not store it. */
+/* For proposal errors that no handler covers: the topology could not store the change. */
 int amqp_proposal_failed(struct amqp_channel *ch, int err)
 {
     return amqp_fail(ch, AMQP_INTERNAL_ERROR,
@@ -103,7 +103,8 @@ static bool compare_binding(const struct topo_binding *b, void *arg)
     return !s->found;
 }
 
-/* Consumers bind again when they connect, and it is they who empty the queues. */
+/* Existing bindings stay allowed: consumers rebind when they connect, and they are needed to drain the
+ * queues. */
 static bool refuse_new_binding(struct amqp_channel *ch, const struct topology *v,
                                const struct topo_binding *b)
 {
@@ -115,9 +116,9 @@ static bool refuse_new_binding(struct amqp_channel *ch, const struct topology *v
     return !s.found && amqp_refuse_new(ch, "binding");
 }
 
-/* The topology knows a binding by the bytes of its arguments. To RabbitMQ their order does not count, and
- * Go's client writes them in another each time. A twin is the same binding in another order. */
-#define TWIN_SEARCH_MAX 1024 /* bindings with the same ends and key, so that binding many is not quadratic */
+/* The topology identifies a binding by its encoded arguments. RabbitMQ ignores their order, and the Go client
+ * uses a different order each time. A twin is the same binding with reordered arguments. */
+#define TWIN_SEARCH_MAX 1024 /* bindings with the same endpoints and key; avoids quadratic cost */
 
 struct twin_search {
     const struct topo_binding *wanted, *found; /* borrowed */
@@ -148,8 +149,9 @@ static bool compare_twin(const struct topo_binding *b, void *arg)
     return s->found == NULL && ++s->seen < TWIN_SEARCH_MAX;
 }
 
-/* Gives the binding the arguments of a twin, borrowed from the view. False: it has none. */
-static bool become_twin(const struct topology *v, struct topo_binding *b)
+/* Replaces the binding's arguments with a twin's, borrowed from the view. Returns false if there is no
+ * twin. */
+static bool use_twin_args(const struct topology *v, struct topo_binding *b)
 {
     struct twin_search s = {.wanted = b};
 
@@ -179,14 +181,14 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     enum topo_binding_kind to = kind == AMQP_QUEUE ? TOPO_TO_QUEUE : TOPO_TO_EXCHANGE;
     struct topo_binding binding;
     struct buf why = {0};
-    bool unbinds_twins = false; /* one after the other: clients that bind at once may each have left one */
+    bool unbinds_twins = false; /* one at a time; concurrent binds may each have left one */
 
     *ret_done = false;
     destination = amqp_clean_name(s, kind, destination, clean[0]);
     source = amqp_clean_name(s, AMQP_EXCHANGE, source, clean[1]);
     if (w != NULL && w->answered && w->proposal.err == 0 &&
         w->proposal.command.data[0] == TOPO_CMD_EXCHANGE_DECLARE)
-        w->answered = w->proposed = false; /* the exchange of events was made; now for the binding */
+        w->answered = w->proposed = false; /* the event exchange was created; now bind */
     if (w != NULL && w->answered) {
         int err = w->proposal.err;
 
@@ -201,7 +203,7 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
         }
         if (err != 0 && err != ERR_NOT_FOUND)
             return amqp_proposal_failed(ch, err);
-        /* Look again: for a twin, or to say what went away meanwhile. */
+        /* Retry, to find a twin or to report what was deleted meanwhile. */
     }
     if (kind == AMQP_QUEUE && amqp_reply_is_name(destination))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED,
@@ -265,8 +267,8 @@ int amqp_bind(struct amqp_channel *ch, bool add, enum amqp_kind kind, struct sli
     }
     binding = (struct topo_binding){x->id, to, q != NULL ? q->id : dx->id, routing_key, args};
     if (add) {
-        (void)become_twin(v, &binding);
-    } else if (unbinds_twins && !become_twin(v, &binding)) {
+        (void)use_twin_args(v, &binding);
+    } else if (unbinds_twins && !use_twin_args(v, &binding)) {
         *ret_done = true;
         return 0;
     }

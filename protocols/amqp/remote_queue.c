@@ -1,5 +1,5 @@
-/* A queue that another node leads, as a worker knows it: which node that is, its entry, and what waits for
- * it. */
+/* A worker's state for queues that other nodes lead: leader lookup, the per-queue entry and its pending
+ * work. */
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/remote_private.h"
 
@@ -30,7 +30,8 @@ bool amqp_is_remote_slow(const struct amqp_worker *aw, const struct topology *v,
         return false;
     if (p->leader != me)
         return true;
-    /* It came to us; what was published before goes before, and so do settlements that free keys. */
+    /* This node is now the leader, but earlier publishes and acks that free deduplication keys must go
+     * first. */
     q = remote_find((struct amqp_worker *)(uintptr_t)aw, queue_id);
     return q != NULL && (!list_empty(&q->batches) || (q->deduplicates && !list_empty(&q->attachments)));
 }
@@ -129,7 +130,7 @@ void remote_mark_dirty(struct amqp_remote *q)
     worker_hook_once(q->aw->worker, &q->aw->hook);
 }
 
-/* A leader that is about to change tells by every kind of error; looking again soon costs little. */
+/* Any error may indicate a leader change, and an early retry is cheap. */
 void remote_retry_later(struct amqp_remote *q, int err)
 {
     q->retry_us = err == ERR_BUSY ? 0 : worker_now_us(q->aw->worker) + REMOTE_RETRY_US;

@@ -218,7 +218,7 @@ static void match_keys(struct routing *r, const struct topo_exchange *x)
 static void choose(struct routing *r, const struct topo_exchange *x)
 {
     bool once;
-    const struct topo_binding *b = amqp_choose(r->view, x, r->message, &once);
+    const struct topo_binding *b = amqp_pick_binding(r->view, x, r->message, &once);
 
     r->by_headers |= once;
     r->by_chance |= x->type == TOPO_RANDOM || x->type == TOPO_LOCAL_RANDOM;

@@ -164,7 +164,7 @@ void served_detach(struct served *c, int64_t now_ms)
 
     /* Its client may be there still; or this node leads no more, and the client has gone to the one that does. */
     if ((gateway != NULL && gateway->epoch == c->node_epoch && amqp_node_is_absent(gateway)) || !partitions_lease_ok(f->o.partitions))
-        queue_spare(c->qc.queue, (int64_t)(clock_mono_us() / 1000));
+        queue_start_grace(c->qc.queue, (int64_t)(clock_mono_us() / 1000));
     served_take_off(c, now_ms);
 }
 

@@ -78,7 +78,7 @@ static void session_free(struct amqp_session *s)
 {
     CHECK(s->conn == NULL && s->channel_count == 0 && s->batch == NULL && list_empty(&s->rounds));
     amqp_session_wait_drop(s);
-    amqp_room_release(s);
+    amqp_body_release(s);
     list_remove(&s->failing);
     mem_free(s->failure);
     mem_free(s->past);
@@ -120,7 +120,7 @@ static void session_teardown(struct amqp_session *s)
     session_free(s);
 }
 
-void amqp_session_go_on(struct amqp_session *s)
+void amqp_session_resume(struct amqp_session *s)
 {
     if (s->aw->tracer != NULL && s == &s->aw->tracer->session) {
         s->parked = false;
@@ -134,10 +134,10 @@ void amqp_session_go_on(struct amqp_session *s)
     }
     if (amqp_batch_flush(s) == ERR_PARKED)
         return;
-    amqp_failures_end(s);
+    amqp_failures_flush(s);
     if (amqp_channels_drain(s) == ERR_PARKED)
         return;
-    amqp_room_release_if_done(s);
+    amqp_body_release_if_done(s);
     if (s->parked) {
         s->parked = false;
         list_remove(&s->remote_full);
@@ -332,7 +332,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
                 break;
         }
         if (GM_UNLIKELY(list_linked(&s->failing)))
-            amqp_failures_end(s);
+            amqp_failures_flush(s);
         at += (size_t)n;
         pending = conn_output_pending(c); /* none when the connection was ended meanwhile */
         amqp_stats_frame(&s->aw->tally, &f, (size_t)n, pending > out ? pending - out : 0);
@@ -343,7 +343,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     if (s->broken || s->state == AMQP_CLOSED)
         at = len;
     amqp_batch_flush(s);
-    amqp_failures_end(s);
+    amqp_failures_flush(s);
     if (GM_UNLIKELY(s->block.err != 0) && s->batch == NULL)
         amqp_unblock(s);
     if (GM_UNLIKELY(amqp_remote_is_full(s->aw)) && s->aw->events[AMQP_EVENT_PUBLISH] != published && !s->parked && s->conn != NULL) {
@@ -355,7 +355,7 @@ ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len)
     amqp_stats_flush(&s->aw->tally, began, s->aw->events[AMQP_EVENT_PUBLISH]);
     if (s->borrowing != NULL)
         amqp_content_own(s->borrowing);
-    amqp_room_release_if_done(s);
+    amqp_body_release_if_done(s);
     return (ssize_t)at;
 }
 
@@ -366,12 +366,12 @@ static void note_counters(struct amqp_session *s, uint64_t now_us)
 {
     static const uint64_t none[AMQP_EVENTS];
 
-    amqp_samples_note(&s->past, now_us, (uint64_t[]){s->conn->bytes_in, s->conn->bytes_out}, 2);
+    amqp_samples_add(&s->past, now_us, (uint64_t[]){s->conn->bytes_in, s->conn->bytes_out}, 2);
     for (uint32_t i = 0; i < s->channel_count; i++) {
         struct amqp_channel *ch = s->channels[i];
 
         if (ch->past != NULL || memcmp(ch->events, none, sizeof(none)) != 0)
-            amqp_samples_note(&ch->past, now_us, ch->events, AMQP_EVENTS);
+            amqp_samples_add(&ch->past, now_us, ch->events, AMQP_EVENTS);
     }
 }
 
@@ -403,7 +403,7 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
         return;
     }
     amqp_block_notify(s);
-    amqp_room_tick(s, now_us);
+    amqp_body_tick(s, now_us);
     note_counters(s, now_us);
     if (!amqp_was_blocked(s, now_us))
         amqp_end_overdue_channels(s, now_us);

@@ -401,7 +401,7 @@ static inline bool amqp_session_takes(const struct amqp_session *s, struct slice
 /* The properties of a message as this client can take them; valid until the worker's next call. */
 static inline struct slice amqp_session_fit(struct amqp_session *s, struct slice properties)
 {
-    return amqp_session_takes(s, properties) ? properties : amqp_fit(properties, s->frame_max, &s->aw->fitted);
+    return amqp_session_takes(s, properties) ? properties : amqp_trim_headers(properties, s->frame_max, &s->aw->fitted);
 }
 
 struct amqp_consumer {
@@ -447,7 +447,7 @@ static inline void amqp_session_continue(struct amqp_session *s)
 {
     s->front->go_on(s);
 }
-void amqp_session_go_on(struct amqp_session *s);
+void amqp_session_resume(struct amqp_session *s);
 struct amqp_wait *amqp_session_wait(struct amqp_session *s); /* made on demand */
 /* Messages that are not in the page cache, or long, are read on a background thread; then `done` runs on this worker and
  * takes the copy of long ones (NULL: there is none). */

@@ -1,5 +1,5 @@
-/* How a session waits: for a partition's lock, a queue that is being opened, the worker's next turn, an
- * answer. Its input is paused meanwhile; amqp_session_continue follows. */
+/* Suspends a session while it waits for a partition lock, a queue to open, the next loop iteration or a
+ * reply. Input is paused until amqp_session_continue. */
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
 #include "protocols/amqp/policy.h"
@@ -58,7 +58,7 @@ void amqp_warm(const struct amqp_front *f, struct worker *reply_to, const struct
     bg_submit(f->o.workers, BG_DISK, &w->job);
 }
 
-static void disk_was_read(void *arg, struct queue_copy *copy)
+static void on_disk_read(void *arg, struct queue_copy *copy)
 {
     struct amqp_session *s = arg;
 
@@ -72,11 +72,11 @@ static void disk_was_read(void *arg, struct queue_copy *copy)
 int amqp_session_await_disk(struct amqp_session *s, const struct log_span *span)
 {
     amqp_session_wait(s)->warming = true;
-    amqp_warm(s->front, s->aw->worker, span, disk_was_read, s);
+    amqp_warm(s->front, s->aw->worker, span, on_disk_read, s);
     return AMQP_AGAIN;
 }
 
-static void rested(struct worker *w, struct mail *m)
+static void on_resume(struct worker *w, struct mail *m)
 {
     struct amqp_session *s = CONTAINER_OF(m, struct amqp_session, rest);
 
@@ -91,7 +91,7 @@ void amqp_session_rest(struct amqp_session *s)
     if (s->resting)
         return;
     s->resting = true;
-    s->rest.deliver = rested;
+    s->rest.deliver = on_resume;
     worker_post(s->aw->worker, &s->rest);
 }
 
@@ -128,7 +128,7 @@ const struct topology *amqp_session_view(const struct amqp_session *s)
     return topology_view(s->front->o.topology);
 }
 
-static void answered(struct topology_proposal *p)
+static void on_proposal_done(struct topology_proposal *p)
 {
     struct amqp_wait *w = CONTAINER_OF(p, struct amqp_wait, proposal);
 
@@ -143,7 +143,7 @@ int amqp_propose(struct amqp_session *s)
     w->proposed = true;
     w->answered = false;
     w->proposal.worker = s->aw->worker;
-    w->proposal.done = answered;
+    w->proposal.done = on_proposal_done;
     amqp_session_park(s);
     audit_proposal(&w->proposal, amqp_session_view(s), s->conn, s->user);
     topology_propose(s->front->o.topology, &w->proposal);
@@ -175,14 +175,14 @@ int amqp_session_enter(struct amqp_session *s, uint32_t partition, struct partit
     return enter(s, partition, false, g);
 }
 
-/* On a standalone node this is how everybody enters: effects of a failed partition's neighbour need no other rule.
- */
+/* On a standalone node this is an ordinary partition entry; effects of a failed partition's neighbour need no
+ * special rule. */
 int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct partition_guard *g)
 {
     int err = enter(s, partition, s->front->o.bus != NULL, g);
 
-    /* Its keys are being rebuilt (after a full disk, say) and it refuses commands; what ends must let go of
-     * its queues all the same, and waits for the lock. */
+    /* The partition is rebuilding its keys (for example after a full disk) and rejects commands. Cleanup must
+     * still release its queues, so it blocks on the lock. */
     if (GM_UNLIKELY(err == ERR_AGAIN)) {
         partition_enter_background(partitions_get(s->front->o.partitions, partition), PARTITION_NO_KEYS, g);
         err = 0;
@@ -190,7 +190,7 @@ int amqp_session_enter_upkeep(struct amqp_session *s, uint32_t partition, struct
     return err;
 }
 
-/* Leaves, and comes again when a queue of the partition was opened or its claims are in. */
+/* Unlocks and parks until a queue of the partition has opened or its claims have arrived. */
 static int await_queue(struct amqp_session *s, struct partition_guard *g)
 {
     partition_park_opening(g, &s->park);
@@ -234,7 +234,7 @@ int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct
     int err;
 
     if (GM_LIKELY(amqp_queue_enter(s, partition_queues(g->p), queue_id, &err) != NULL || err != ERR_AGAIN))
-        return 0; /* another error shows when it is entered */
+        return 0; /* other errors surface when the queue is entered */
     return await_queue(s, g);
 }
 
@@ -251,7 +251,7 @@ int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q,
     return GM_UNLIKELY(open != NULL && queue_awaits_claims(open)) ? await_queue(s, g) : 0;
 }
 
-/* ---- those who are no session ---- */
+/* ---- parking without a session ---- */
 
 struct amqp_parked *amqp_parks_find(const struct amqp_parks *k, uint32_t partition, uint64_t queue_id)
 {

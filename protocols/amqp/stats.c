@@ -29,7 +29,7 @@ void amqp_stats_register(void)
 {
     if (metrics.latency == NULL) /* a front end made again goes on with them */
         metrics_protocol_register(&metrics, "amqp", "method", methods, AMQP_STATS, codes, ARRAY_LEN(codes));
-    amqp_usage_register();
+    amqp_sizes_register();
 }
 
 static int stat_of(uint32_t id)

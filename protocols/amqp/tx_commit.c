@@ -1,19 +1,19 @@
-/* Class tx, in RabbitMQ's meaning: publishes and settlements of a transactional channel are kept until
- * tx.commit; tx.rollback forgets the publishes and makes the deliveries unsettled again.
+/* AMQP transactions with RabbitMQ's semantics. A transactional channel buffers publishes and acks until
+ * tx.commit. tx.rollback drops the publishes and makes the deliveries unacked again.
  *
- * A commit publishes first and settles last, so that no failure takes a message away without what was to
- * follow from it:
+ * A commit publishes first and acks last, so a failure never removes a message without the publishes that
+ * depend on it:
  *
- *   TX_OPEN        every message is checked, and every queue led here asked whether it would take its share.
- * Whatever is wrong ends the channel with nothing done TX_PUBLISHING  the publishes are under way, to queues
- * of other nodes, too; the connection's input waits until all are at level quorum TX_PUBLISHED   one failed:
- * the channel ends, what it held is ready again; else the settlements follow, and commit-ok when they are
- * committed
+ *   TX_OPEN        validates every message and checks that each local queue would accept its share.
+ *                  Any error closes the channel with nothing done
+ *   TX_PUBLISHING  publishes are in flight, also to remote queues. Input is paused until all have
+ *                  reached ack level quorum
+ *   TX_PUBLISHED   if one failed, the channel closes and its unacked messages are requeued. Otherwise
+ *                  the acks are applied, and commit-ok follows once they are committed
  *
- * When all of it concerns one queue that is led here, publishes and settlements are one batch in that queue's
- * log: a crash leaves all or nothing. Several queues have no common log. When one of them fails in the middle
- * of a commit (another node refuses, a leader dies), some publishes may stay without the rest, as in
- * RabbitMQ, which calls it a partial tx completion, too. */
+ * If only one local queue is involved, publishes and acks form one batch in its log, which is atomic across a
+ * crash. Different queues have no common log. If one fails during a commit (another node refuses, a leader
+ * dies), only some publishes may remain. RabbitMQ does the same and calls it a partial tx completion. */
 #include <stdlib.h>
 
 #include "base/budget.h"
@@ -52,7 +52,8 @@ static int compare_needs(const void *a, const void *b)
     return x->queue_id < y->queue_id ? -1 : x->queue_id > y->queue_id;
 }
 
-/* A commit is one batch, whose arrays grow by doubling. Nothing is claimed: a commit that has waited asks again. */
+/* A commit is one batch, whose arrays grow by doubling. Nothing is reserved, so a commit rechecks after a
+ * wait. */
 static bool batch_fits(uint64_t messages, uint64_t copies)
 {
     uint64_t bytes = 2 * (messages * sizeof(struct amqp_publish) + copies * sizeof(struct amqp_op));
@@ -60,9 +61,9 @@ static bool batch_fits(uint64_t messages, uint64_t copies)
     return bytes < BUDGET_LARGE || budget_limit() == 0 || budget_used() + bytes <= budget_limit();
 }
 
-/* Sorted by queue, in *ret, a buf of struct tx_need; *ret_far: some may go elsewhere. False: a message is
- * wrong, and the channel was failed. */
-static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_far)
+/* Fills *ret with struct tx_need, sorted by queue. Sets *ret_remote if some messages may go elsewhere.
+ * Returns false after failing the channel if a message is invalid. */
+static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_remote)
 {
     struct amqp_tx *tx = ch->tx;
     uint64_t copies = 0;
@@ -74,13 +75,13 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_fa
 
         if (route == NULL)
             return false;
-        *ret_far |= route->by_chance; /* it is routed again when it is published */
+        *ret_remote |= route->by_chance; /* it is routed again when it is published */
         for (uint32_t k = 0; k < route->count; k++) {
             const struct amqp_target *t = &route->targets[k];
             struct tx_need need = {t->queue_id, tx->publishes[i].body.len, persistent && t->durable};
 
             if (t->stream || amqp_is_remote(ch->session->aw, t->partition, t->home, t->queue_id))
-                *ret_far = true;
+                *ret_remote = true;
             else
                 buf_put(ret, &need, sizeof(need));
         }
@@ -97,9 +98,9 @@ static bool collect_needs(struct amqp_channel *ch, struct buf *ret, bool *ret_fa
     return true;
 }
 
-/* Whether a queue would take these. 0, AMQP_AGAIN, or the error. */
-static int ask_queue(struct amqp_session *s, const struct topo_queue *tq, const struct tx_need *needs,
-                     size_t n)
+/* Checks whether a queue would accept these messages. Returns 0, AMQP_AGAIN or an error. */
+static int check_queue(struct amqp_session *s, const struct topo_queue *tq, const struct tx_need *needs,
+                       size_t n)
 {
     struct partition_guard g;
     struct queue *q;
@@ -110,7 +111,7 @@ static int ask_queue(struct amqp_session *s, const struct topo_queue *tq, const 
     if (err == ERR_PARKED)
         return AMQP_AGAIN;
     if (err < 0)
-        return amqp_is_role_error(s->aw, err) ? 0 : err; /* led elsewhere since: it will be forwarded */
+        return amqp_is_role_error(s->aw, err) ? 0 : err; /* the leader moved; it will be forwarded */
     for (size_t i = 0; i < n; i++) {
         queue_bodies_add(&bodies, needs[i].size);
         commit |= needs[i].commit;
@@ -122,7 +123,7 @@ static int ask_queue(struct amqp_session *s, const struct topo_queue *tq, const 
     return err == ERR_NOT_FOUND ? 0 : err;
 }
 
-/* The only queue that is published to and settled in, when it is led here; 0: there are others. */
+/* The id of the only queue that the transaction touches, if this node leads it; otherwise 0. */
 static uint64_t only_queue(const struct amqp_channel *ch, const struct tx_need *needs, size_t n)
 {
     if (n == 0 || needs[0].queue_id != needs[n - 1].queue_id)
@@ -136,26 +137,26 @@ static uint64_t only_queue(const struct amqp_channel *ch, const struct tx_need *
     return needs[0].queue_id;
 }
 
-/* 0: all is well, or the channel was failed; AMQP_AGAIN. */
-static int look_first(struct amqp_channel *ch)
+/* Returns AMQP_AGAIN, or 0 if the checks passed or the channel was failed. */
+static int precheck(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
     struct buf needs = {0};
-    bool far = false;
+    bool remote = false;
     int err = 0;
 
-    if (collect_needs(ch, &needs, &far)) {
+    if (collect_needs(ch, &needs, &remote)) {
         const struct tx_need *all = (const struct tx_need *)needs.data;
         size_t n = needs.len / sizeof(*all);
 
-        ch->tx->whole = far ? 0 : only_queue(ch, all, n);
+        ch->tx->whole = remote ? 0 : only_queue(ch, all, n);
         for (size_t i = 0, k; i < n && err == 0; i = k) {
             const struct topo_queue *tq = topo_queue_by_id(amqp_session_view(s), all[i].queue_id);
             char text[AMQP_RS_MAX];
 
             for (k = i + 1; k < n && all[k].queue_id == all[i].queue_id; k++)
                 ;
-            err = tq == NULL ? 0 : ask_queue(s, tq, &all[i], k - i);
+            err = tq == NULL ? 0 : check_queue(s, tq, &all[i], k - i);
             if (err == ERR_NOMEM)
                 err = amqp_block_with_content(s, 0) ? AMQP_AGAIN : err;
             else if (amqp_may_block(s, err))
@@ -195,7 +196,7 @@ static void publish(struct amqp_channel *ch)
     s->method = AMQP_ID_tx_commit;
 }
 
-/* Runs again after each wait and goes on with the stage that was reached. */
+/* Called again after each wait; resumes at the current stage. */
 int amqp_on_tx_commit(struct amqp_channel *ch, const struct amqp_tx_commit *m)
 {
     struct amqp_session *s = ch->session;
@@ -206,7 +207,7 @@ int amqp_on_tx_commit(struct amqp_channel *ch, const struct amqp_tx_commit *m)
     if (tx == NULL)
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "channel is not transactional");
     if (tx->stage == TX_OPEN && tx->publish_count != 0) {
-        if (look_first(ch) == AMQP_AGAIN)
+        if (precheck(ch) == AMQP_AGAIN)
             return AMQP_AGAIN;
         if (!is_open(ch))
             return 0;

@@ -1,21 +1,20 @@
-/* Claims: a planned change of leader, or a failover, must not give a message that a client holds to
- * another one.
+/* Prevents a handover or failover from redelivering a message that a client still holds unacked.
  *
- * A new leader knows of a queue's messages, not who holds them. The gateways attach again and claim what
- * their clients hold (attach.c), each when it hears of the change. So a queue that is opened with a past
- * deals nothing until every node was asked and has answered:
+ * A new leader knows a queue's messages, but not which clients hold them. Each gateway reattaches and claims
+ * its clients' deliveries (attach.c) when it learns of the change. A queue that is opened with existing
+ * history therefore delivers nothing until every node has replied:
  *
- *     leader     queue_table_options.ask_claims -> the queues of a turn and partition are one *census*
- *                -> QUEUE_CLAIMS to every node that is not fenced, this one included
- *                -> all have answered -> queue_claims_told
- *     gateway    each worker adopts what its clients hold of leaderships of this node, and answers when
- *                all its attachments of these queues are attached at who asks
+ *     leader     queue_table_options.ask_claims -> one query per partition and loop iteration
+ *                -> QUEUE_CLAIMS to every unfenced node, including this one
+ *                -> all have replied -> queue_claims_told
+ *     gateway    each worker adopts the deliveries from when this node was the leader, and replies
+ *                once all its attachments for these queues point to the requesting node
  *
- * A node that is fenced, has started again or is silent for CLAIMS_US is not waited for: what its clients
- * held is ready, as it is when a gateway dies. Its consumers may return, so the queues are spared
- * (queue/consumer_grace.h). Below feature level 3 nobody is asked.
+ * The leader does not wait for a node that is fenced, has restarted or is silent for CLAIMS_US. Its clients'
+ * messages are requeued, as when a gateway dies. Its consumers may return, so the queues get a grace period
+ * (queue/consumer_grace.h). Below feature level 3 no node is queried.
  *
- *   QUEUE_CLAIMS   u32 partition | i32 epoch of who asks | uvarint n, n x u64 queue id; answered empty */
+ *   QUEUE_CLAIMS   u32 partition | i32 requester's epoch | uvarint n, n x u64 queue id. Empty reply */
 #include "protocols/amqp/unacked_claims.h"
 
 #include <stdlib.h>
@@ -30,47 +29,47 @@
 #include "queue/consumer_grace.h"
 
 enum {
-    CLAIMS_US = 10000000, /* a node that lives and does not tell is given up */
-    LOOK_MS = 5,
-    QUEUES_MAX = 4096, /* in one census */
+    CLAIMS_US = 10000000, /* timeout for a live node that does not reply */
+    POLL_MS = 5,
+    QUEUES_MAX = 4096, /* per query */
 };
 
-/* ---- the leader's side: everything on the data worker ---------------------------------------- */
+/* ---- leader side, on the data worker ---- */
 
-struct census_queue {
+struct query_queue {
     uint64_t id, opened;
 };
 
-struct census {
+struct query {
     struct list node;
     struct amqp_claims *claims;
     uint32_t partition;
     int32_t epoch;
-    struct census_queue *queues; /* owned */
+    struct query_queue *queues; /* owned */
     size_t queue_count, queue_cap;
     struct broadcast broadcast;
     uint64_t until_us; /* 0: not sent yet */
-    struct bg_job job; /* tells the queues */
-    bool telling;
-    bool lacks; /* a node that is absent has not told */
+    struct bg_job job; /* notifies the queues */
+    bool reporting;
+    bool lacks; /* a silent, fenced node has not replied */
 };
 
 struct amqp_claims {
     struct amqp_front *front;
     struct amqp_handoffs *handoffs; /* owned */
-    struct list censuses;
+    struct list queries;
     struct worker_hook hook;
     bool stopped;
 };
 
-struct asked {
+struct query_mail {
     struct mail mail;
     struct amqp_claims *claims;
     uint32_t partition;
-    struct census_queue queue;
+    struct query_queue queue;
 };
 
-static void census_free(struct census *c)
+static void query_free(struct query *c)
 {
     list_remove(&c->node);
     mem_free(c->queues);
@@ -78,30 +77,31 @@ static void census_free(struct census *c)
     mem_free(c);
 }
 
-static void tell_queues(struct bg_job *job)
+static void notify_queues(struct bg_job *job)
 {
-    struct census *c = CONTAINER_OF(job, struct census, job);
+    struct query *c = CONTAINER_OF(job, struct query, job);
     struct partition_guard g;
 
     partition_enter_background(partitions_get(c->claims->front->o.partitions, c->partition),
                                PARTITION_NO_KEYS, &g);
     for (size_t i = 0; i < c->queue_count; i++) {
         if (c->lacks)
-            queue_spare(queue_find(partition_queues(g.p), c->queues[i].id),
-                        (int64_t)(clock_mono_us() / 1000));
+            queue_start_grace(queue_find(partition_queues(g.p), c->queues[i].id),
+                              (int64_t)(clock_mono_us() / 1000));
         queue_claims_told(partition_queues(g.p), c->queues[i].id, c->queues[i].opened);
     }
     (void)partition_leave(&g);
 }
 
-static void queues_told(struct bg_job *job)
+static void on_notified(struct bg_job *job)
 {
-    census_free(CONTAINER_OF(job, struct census, job));
+    query_free(CONTAINER_OF(job, struct query, job));
 }
 
 bool amqp_node_is_absent(const struct topo_node *n)
 {
-    return n->state == TOPO_NODE_FENCED && !n->lease_may_run; /* that flag: its port refuses */
+    return n->state == TOPO_NODE_FENCED &&
+           !n->lease_may_run; /* the flag means that its port refuses connections */
 }
 
 static bool find_absent(const struct topo_node *n, void *found)
@@ -112,17 +112,17 @@ static bool find_absent(const struct topo_node *n, void *found)
 
 static void all_reported(struct broadcast *b)
 {
-    struct census *c = CONTAINER_OF(b, struct census, broadcast);
+    struct query *c = CONTAINER_OF(b, struct query, broadcast);
 
-    c->telling = true;
+    c->reporting = true;
     topo_each_node(topology_view(c->claims->front->o.topology), find_absent, &c->lacks);
-    c->job.run = tell_queues;
-    c->job.done = queues_told;
+    c->job.run = notify_queues;
+    c->job.done = on_notified;
     c->job.reply_to = c->claims->front->o.data;
     bg_submit(c->claims->front->o.workers, BG_FREE, &c->job);
 }
 
-/* One that has just started serves nobody yet, and what its clients held before is given up. */
+/* A node that has just started has no clients yet, and its earlier deliveries are forfeited. */
 static bool may_hold(const struct topo_node *t)
 {
     return t->state == TOPO_NODE_ACTIVE || t->state == TOPO_NODE_DRAINING;
@@ -137,7 +137,7 @@ static bool add_node(const struct topo_node *t, void *broadcast)
 
 static bool is_awaited(struct broadcast *b, const struct broadcast_target *n)
 {
-    const struct census *c = CONTAINER_OF(b, struct census, broadcast);
+    const struct query *c = CONTAINER_OF(b, struct query, broadcast);
     const struct amqp_front *f = c->claims->front;
     const struct topo_node *t = topo_node_find(topology_view(f->o.topology), n->node_id);
 
@@ -149,7 +149,7 @@ static bool is_awaited(struct broadcast *b, const struct broadcast_target *n)
     return false;
 }
 
-static void census_send(struct census *c)
+static void query_send(struct query *c)
 {
     struct amqp_front *f = c->claims->front;
     const struct topology *v = topology_view(f->o.topology);
@@ -173,32 +173,32 @@ static void census_send(struct census *c)
         all_reported(b);
 }
 
-static void turn_end(struct worker *w, struct worker_hook *h)
+static void send_queries(struct worker *w, struct worker_hook *h)
 {
     struct amqp_claims *claims = CONTAINER_OF(h, struct amqp_claims, hook);
 
     (void)w;
-    LIST_FOREACH_SAFE (n, &claims->censuses) {
-        struct census *c = LIST_ENTRY(n, struct census, node);
+    LIST_FOREACH_SAFE (n, &claims->queries) {
+        struct query *c = LIST_ENTRY(n, struct query, node);
 
         if (c->until_us == 0)
-            census_send(c);
+            query_send(c);
     }
 }
 
-static void take_asked(struct worker *w, struct mail *m)
+static void on_query_mail(struct worker *w, struct mail *m)
 {
-    struct asked *a = CONTAINER_OF(m, struct asked, mail);
+    struct query_mail *a = CONTAINER_OF(m, struct query_mail, mail);
     struct amqp_claims *claims = a->claims;
-    struct census *c =
-        list_empty(&claims->censuses) ? NULL : LIST_ENTRY(claims->censuses.prev, struct census, node);
+    struct query *c =
+        list_empty(&claims->queries) ? NULL : LIST_ENTRY(claims->queries.prev, struct query, node);
 
     if (!claims->stopped) {
         if (c == NULL || c->until_us != 0 || c->partition != a->partition || c->queue_count == QUEUES_MAX) {
             c = mem_zalloc(sizeof(*c));
             c->claims = claims;
             c->partition = a->partition;
-            list_push_back(&claims->censuses, &c->node);
+            list_push_back(&claims->queries, &c->node);
         }
         VEC_RESERVE(c->queues, c->queue_count, c->queue_cap, 4);
         c->queues[c->queue_count++] = a->queue;
@@ -209,40 +209,40 @@ static void take_asked(struct worker *w, struct mail *m)
 
 bool amqp_front_ask_claims(struct amqp_front *f, uint32_t partition, uint64_t queue_id, uint64_t opened)
 {
-    struct asked *a;
+    struct query_mail *a;
 
     if (f == NULL || f->claims == NULL)
         return false;
     a = mem_zalloc(sizeof(*a));
-    *a = (struct asked){.claims = f->claims, .partition = partition, .queue = {queue_id, opened}};
-    a->mail.deliver = take_asked;
+    *a = (struct query_mail){.claims = f->claims, .partition = partition, .queue = {queue_id, opened}};
+    a->mail.deliver = on_query_mail;
     worker_post(f->o.data, &a->mail);
     return true;
 }
 
-/* ---- the gateway's side: each worker for its clients -------------------------------------------- */
+/* ---- gateway side: each worker handles its own clients ---- */
 
-struct telling {
+struct reporting {
     struct amqp_front *front;
     struct bus_request *request;
     uint32_t node_id, partition;
     int32_t epoch;
     size_t count;
     uint64_t *queues; /* owned; ascending */
-    unsigned left;    /* atomic: workers that have not told */
-    struct telling_part {
+    unsigned left;    /* atomic: unfinished workers */
+    struct report_part {
         struct mail mail;
-        struct list node; /* of the worker's tellings */
+        struct list node; /* in amqp_worker.tellings */
         struct io_timer timer;
-        struct telling *telling;
+        struct reporting *reporting;
         struct amqp_worker *aw;
         bool adopted;
     } parts[];
 };
 
-static void part_done(struct telling_part *part)
+static void part_done(struct report_part *part)
 {
-    struct telling *t = part->telling;
+    struct reporting *t = part->reporting;
 
     io_timer_stop(part->aw->worker, &part->timer);
     list_remove(&part->node);
@@ -262,15 +262,15 @@ static int compare_ids(const void *a, const void *b)
 }
 
 struct adopting {
-    const struct telling *telling;
+    const struct reporting *reporting;
     struct queue_table *queues;
 };
 
-/* Under the partition's lock, so that the engine has let go of what it lets go of. */
+/* Runs under the partition lock, so the engine has finished releasing its state. */
 static void adopt_conn(struct conn *conn, void *arg)
 {
     const struct adopting *a = arg;
-    const struct telling *t = a->telling;
+    const struct reporting *t = a->reporting;
     struct amqp_session *s = conn->ops == &t->front->ops ? conn->session : NULL;
 
     for (uint32_t i = 0; s != NULL && i < s->channel_count; i++) {
@@ -291,18 +291,18 @@ static void adopt_conn(struct conn *conn, void *arg)
     }
 }
 
-/* What clients of this worker hold of the time when this node led is claimed like the rest. False: it is not
- * known yet. */
-static bool adopt(struct telling_part *part)
+/* Claims the deliveries that this worker's clients received while this node was the leader. Returns false if
+ * they are not known yet. */
+static bool adopt(struct report_part *part)
 {
-    const struct telling *t = part->telling;
+    const struct reporting *t = part->reporting;
     struct partition *p = partitions_get(t->front->o.partitions, t->partition);
     struct partition_guard g;
-    struct adopting a = {.telling = t};
+    struct adopting a = {.reporting = t};
     int err;
 
     if (partition_role(p) >= PARTITION_OPENING && partition_epoch(p) < t->epoch)
-        return false; /* it has yet to hear that it does not lead any more */
+        return false; /* this node has not stepped down yet */
     err = partition_enter_upkeep(p, NULL, &g);
     if (err == ERR_BUSY || err == ERR_AGAIN)
         return false;
@@ -314,15 +314,15 @@ static bool adopt(struct telling_part *part)
     return true;
 }
 
-static bool has_told(struct telling_part *part)
+static bool is_claimed(struct report_part *part)
 {
-    const struct telling *t = part->telling;
+    const struct reporting *t = part->reporting;
     const struct topo_partition *tp = topo_partition_at(topology_view(t->front->o.topology), t->partition);
     bool all = true;
 
     if (part->aw->left_cluster || tp == NULL || tp->epoch > t->epoch ||
         (tp->epoch == t->epoch && tp->leader != t->node_id))
-        return true; /* who asks does not lead any more */
+        return true; /* the requester is no longer the leader */
     if (tp->epoch < t->epoch)
         return false;
     part->adopted = part->adopted || adopt(part);
@@ -333,24 +333,24 @@ static bool has_told(struct telling_part *part)
     return all;
 }
 
-static void look_again(struct worker *w, struct io_timer *timer)
+static void recheck(struct worker *w, struct io_timer *timer)
 {
-    struct telling_part *part = CONTAINER_OF(timer, struct telling_part, timer);
+    struct report_part *part = CONTAINER_OF(timer, struct report_part, timer);
 
     (void)w;
-    if (has_told(part))
+    if (is_claimed(part))
         part_done(part);
 }
 
-static void take_telling(struct worker *w, struct mail *m)
+static void start_part(struct worker *w, struct mail *m)
 {
-    struct telling_part *part = CONTAINER_OF(m, struct telling_part, mail);
+    struct report_part *part = CONTAINER_OF(m, struct report_part, mail);
 
     list_push_back(&part->aw->tellings, &part->node);
-    if (has_told(part))
+    if (is_claimed(part))
         part_done(part);
     else
-        io_timer_start(w, &part->timer, LOOK_MS, LOOK_MS);
+        io_timer_start(w, &part->timer, POLL_MS, POLL_MS);
 }
 
 /* On the data worker. */
@@ -362,7 +362,7 @@ static void on_claims(void *arg, const struct bus_peer *from, struct bus_request
     int32_t epoch = (int32_t)reader_be32(&in);
     uint64_t n = forward_get_count(&in, 8);
     unsigned workers = workers_client_count(f->o.workers);
-    struct telling *t;
+    struct reporting *t;
 
     if (r == NULL)
         return;
@@ -383,12 +383,12 @@ static void on_claims(void *arg, const struct bus_peer *from, struct bus_request
     qsort(t->queues, n, sizeof(t->queues[0]), compare_ids);
     t->left = workers;
     for (unsigned i = 0; i < workers; i++) {
-        struct telling_part *part = &t->parts[i];
+        struct report_part *part = &t->parts[i];
 
-        part->telling = t;
+        part->reporting = t;
         part->aw = &f->workers[i];
-        part->mail.deliver = take_telling;
-        io_timer_init(&part->timer, look_again);
+        part->mail.deliver = start_part;
+        io_timer_init(&part->timer, recheck);
         worker_post(part->aw->worker, &part->mail);
     }
 }
@@ -396,10 +396,10 @@ static void on_claims(void *arg, const struct bus_peer *from, struct bus_request
 void amqp_claims_leave(struct amqp_worker *aw)
 {
     while (!list_empty(&aw->tellings))
-        part_done(LIST_ENTRY(aw->tellings.next, struct telling_part, node));
+        part_done(LIST_ENTRY(aw->tellings.next, struct report_part, node));
 }
 
-/* ---- life ---------------------------------------------------------------------------------------- */
+/* ---- lifecycle ---- */
 
 struct amqp_claims *amqp_claims_new(struct amqp_front *f)
 {
@@ -407,8 +407,8 @@ struct amqp_claims *amqp_claims_new(struct amqp_front *f)
 
     claims->front = f;
     claims->handoffs = amqp_handoffs_new(f);
-    list_init(&claims->censuses);
-    claims->hook.run = turn_end;
+    list_init(&claims->queries);
+    claims->hook.run = send_queries;
     bus_handle(f->o.bus, BUS_QUEUE_CLAIMS, on_claims, claims);
     return claims;
 }
@@ -417,12 +417,12 @@ void amqp_claims_stop(struct amqp_claims *claims)
 {
     claims->stopped = true;
     amqp_handoffs_stop(claims->handoffs);
-    LIST_FOREACH_SAFE (at, &claims->censuses) {
-        struct census *c = LIST_ENTRY(at, struct census, node);
+    LIST_FOREACH_SAFE (at, &claims->queries) {
+        struct query *c = LIST_ENTRY(at, struct query, node);
 
         broadcast_cancel(&c->broadcast);
-        if (!c->telling)
-            census_free(c);
+        if (!c->reporting)
+            query_free(c);
     }
 }
 
@@ -430,8 +430,8 @@ void amqp_claims_free(struct amqp_claims *claims)
 {
     if (claims == NULL)
         return;
-    while (!list_empty(&claims->censuses))
-        census_free(LIST_ENTRY(claims->censuses.next, struct census, node));
+    while (!list_empty(&claims->queries))
+        query_free(LIST_ENTRY(claims->queries.next, struct query, node));
     amqp_handoffs_free(claims->handoffs);
     mem_free(claims);
 }

@@ -1,5 +1,5 @@
-/* What clients hold of a former leader's deliveries: the leader of a queue asks every node, and deals
- * nothing of the queue until all have told (rule 8, redelivery). See unacked_claims.c. */
+/* Recovers unacked deliveries after a leader change. The new leader asks every node which messages its
+ * clients hold, and delivers nothing from the queue until all have replied (rule 8, redelivery). */
 #ifndef GM_AMQP_UNACKED_CLAIMS_H
 #define GM_AMQP_UNACKED_CLAIMS_H
 
@@ -11,10 +11,11 @@ struct amqp_claims *amqp_claims_new(struct amqp_front *f); /* before bus_start *
 void amqp_claims_stop(struct amqp_claims *c);              /* on the data worker, before bus_close */
 void amqp_claims_free(struct amqp_claims *c);              /* the workers have stopped; NULL is fine */
 
-/* Fenced for its silence, and not known to be dead: it may come back with its clients. */
+/* Whether the node was fenced for missed heartbeats but is not known to be dead, so it may return with its
+ * clients. */
 bool amqp_node_is_absent(const struct topo_node *n);
 
-/* On its worker, before bus_close: nobody is told anything by it any more. */
+/* Abandons the worker's pending replies. Call on that worker, before bus_close. */
 void amqp_claims_leave(struct amqp_worker *aw);
 
 #endif

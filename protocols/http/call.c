@@ -78,7 +78,7 @@ void http_call_spill_rest(struct http_call *call)
     if (call->spill_err == 0 && call->spilled == 0)
         call->spill_err = open_spill(call);
     if (call->spill_err == 0) {
-        /* Quicker than the write's reserving block by block. If it fails, the write decides. */
+        /* Faster than letting the write allocate block by block. Only the write's result matters. */
         (void)fallocate(call->spill_fd, 0, (off_t)call->spilled, (off_t)call->out.len);
         call->spill_err = file_pwrite_all(call->spill_fd, call->out.data, call->out.len, call->spilled);
         call->spilled += call->out.len;
@@ -92,7 +92,7 @@ void http_call_spill(struct http_call *call)
         http_call_spill_rest(call);
 }
 
-void http_call_take_back(struct http_call *call)
+void http_call_discard(struct http_call *call)
 {
     if (call->spilled != 0)
         close(call->spill_fd);
@@ -103,7 +103,7 @@ void http_call_take_back(struct http_call *call)
 
 void http_call_fini(struct http_call *call)
 {
-    http_call_take_back(call);
+    http_call_discard(call);
     buf_fini(&call->query);
     buf_fini(&call->headers);
     buf_fini(&call->body);

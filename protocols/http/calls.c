@@ -1,8 +1,12 @@
-/* Life of a call: 1 admitted or refused by its head, 2 its body is read (a refused one's is thrown
- * away, so that the client hears the answer), 3 suspended while it waits for a thread and is served,
- * 4 resumed and answered, 5 freed when libmicrohttpd is through with it.
+/* The thread pool for requests under /api. A request is:
  *
- * At most seven eighths of the connections wait here, so probes always find room. */
+ *   1. admitted or refused based on its headers
+ *   2. read (a refused request's body is discarded, so that the client gets the response)
+ *   3. suspended while it waits for a thread and is served
+ *   4. resumed and answered
+ *   5. freed when libmicrohttpd is done with it
+ *
+ * At most seven eighths of the connections wait here, so health probes can always connect. */
 #include "protocols/http/calls.h"
 
 #include <netinet/in.h>
@@ -17,13 +21,13 @@
 #include "base/thread.h"
 
 enum { THREADS = 4, BODIES_MAX = 128 << 20, DISCARDED_MAX = 64 << 20 };
-/* While clients have not read so many bytes of answers, further long ones wait in files. */
+/* Above UNREAD_MAX bytes of unread responses, further long responses are spilled to files. */
 enum { UNREAD_MAX = 64 << 20, SHORT_ANSWER_MAX = 16 << 10 };
 
 struct http_calls {
     const struct http_options *options; /* borrowed */
     struct mutex lock;
-    pthread_cond_t news;
+    pthread_cond_t cond;
     struct list waiting GUARDED_BY(lock);
     struct list served GUARDED_BY(lock);
     bool stopping GUARDED_BY(lock);
@@ -31,11 +35,11 @@ struct http_calls {
     pthread_t threads[THREADS];
     unsigned thread_count, suspended_max;
     size_t unread;      /* atomic */
-    unsigned suspended; /* the HTTP thread's, as the next */
+    unsigned suspended; /* this and `bodies`: HTTP thread only */
     size_t bodies;
 };
 
-struct passage {
+struct request {
     struct http_call call;
     struct list node;
     struct MHD_Connection *connection;
@@ -44,33 +48,33 @@ struct passage {
     size_t unread;             /* its share of http_calls.unread */
 };
 
-static void refuse(struct passage *p, unsigned status, const char *error, const char *reason)
+static void refuse(struct request *p, unsigned status, const char *error, const char *reason)
 {
-    http_call_take_back(&p->call);
+    http_call_discard(&p->call);
     p->call.status = status;
     buf_printf(&p->call.out, "{\"error\":\"%s\",\"reason\":\"%s\"}", error, reason);
     p->answered = true;
 }
 
-static void refuse_too_long(struct passage *p)
+static void refuse_too_long(struct request *p)
 {
     refuse(p, MHD_HTTP_BAD_REQUEST, "bad_request", "Exceeded HTTP body size limit");
 }
 
-static void refuse_busy(struct passage *p, const char *reason)
+static void refuse_busy(struct request *p, const char *reason)
 {
     refuse(p, MHD_HTTP_SERVICE_UNAVAILABLE, "service_unavailable", reason);
 }
 
-static struct passage *next_waiting(struct http_calls *all)
+static struct request *next_waiting(struct http_calls *all)
 {
-    struct passage *p = NULL;
+    struct request *p = NULL;
 
     mutex_lock(&all->lock);
     while (list_empty(&all->waiting) && !all->stopping)
-        pthread_cond_wait(&all->news, &all->lock.m);
+        pthread_cond_wait(&all->cond, &all->lock.m);
     if (!all->stopping)
-        p = CONTAINER_OF(list_pop_front(&all->waiting), struct passage, node);
+        p = CONTAINER_OF(list_pop_front(&all->waiting), struct request, node);
     mutex_unlock(&all->lock);
     return p;
 }
@@ -79,7 +83,7 @@ static void *serve_main(void *arg)
 {
     struct http_calls *all = arg;
 
-    for (struct passage *p; (p = next_waiting(all)) != NULL;) {
+    for (struct request *p; (p = next_waiting(all)) != NULL;) {
         all->options->serve(all->options->arg, &p->call);
         if (p->call.spilled != 0 || (p->call.spill_dir != NULL && p->call.out.len > SHORT_ANSWER_MAX &&
                                      __atomic_load_n(&all->unread, __ATOMIC_RELAXED) > UNREAD_MAX))
@@ -107,7 +111,7 @@ int http_calls_start(const struct http_options *options, struct http_calls **ret
     all->options = options;
     all->suspended_max = http_connection_limit() / 8 * 7;
     mutex_init(&all->lock);
-    CHECK(pthread_cond_init(&all->news, NULL) == 0);
+    CHECK(pthread_cond_init(&all->cond, NULL) == 0);
     list_init(&all->waiting);
     list_init(&all->served);
     all->served_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -131,7 +135,7 @@ void http_calls_resume(struct http_calls *all)
     (void)eventfd_read(all->served_fd, &unused);
     mutex_lock(&all->lock);
     while (!list_empty(&all->served)) {
-        MHD_resume_connection(CONTAINER_OF(list_pop_front(&all->served), struct passage, node)->connection);
+        MHD_resume_connection(CONTAINER_OF(list_pop_front(&all->served), struct request, node)->connection);
         all->suspended--;
     }
     mutex_unlock(&all->lock);
@@ -143,7 +147,7 @@ void http_calls_stop(struct http_calls *all)
         return;
     mutex_lock(&all->lock);
     all->stopping = true;
-    pthread_cond_broadcast(&all->news);
+    pthread_cond_broadcast(&all->cond);
     while (!list_empty(&all->waiting))
         list_push_back(&all->served, list_pop_front(&all->waiting));
     mutex_unlock(&all->lock);
@@ -158,7 +162,7 @@ void http_calls_free(struct http_calls *all)
         return;
     if (all->served_fd >= 0)
         close(all->served_fd);
-    pthread_cond_destroy(&all->news);
+    pthread_cond_destroy(&all->cond);
     mutex_fini(&all->lock);
     mem_free(all);
 }
@@ -192,7 +196,7 @@ static void keep_address(struct http_call *call, struct MHD_Connection *c)
         memcpy(&call->address, at, sizeof(struct sockaddr_in6));
 }
 
-static enum MHD_Result answer(struct passage *p)
+static enum MHD_Result answer(struct request *p)
 {
     struct http_call *call = &p->call;
     struct MHD_Response *r;
@@ -205,7 +209,7 @@ static enum MHD_Result answer(struct passage *p)
             : MHD_create_response_from_buffer(call->out.len, call->out.data, MHD_RESPMEM_MUST_COPY);
     if (r == NULL)
         return MHD_NO;
-    call->spilled = 0; /* the file is the response's */
+    call->spilled = 0; /* the response now owns the file */
     buf_fini(&call->out);
     if (has_body)
         MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, "application/json");
@@ -225,9 +229,9 @@ static enum MHD_Result answer(struct passage *p)
 enum MHD_Result http_calls_begin(struct http_calls *all, struct MHD_Connection *c,
                                  const struct http_call *head, void **ret_state)
 {
-    struct passage *p = mem_zalloc(sizeof(*p));
+    struct request *p = mem_zalloc(sizeof(*p));
     char *password = NULL, *user = MHD_basic_auth_get_username_password(c, &password);
-    int64_t promised = 0;
+    int64_t content_length = 0;
 
     *ret_state = p;
     p->connection = c;
@@ -242,15 +246,15 @@ enum MHD_Result http_calls_begin(struct http_calls *all, struct MHD_Connection *
     p->call.user = p->call.password = SLICE_NONE;
     MHD_free(user);
     MHD_free(password);
-    (void)slice_to_i64(http_call_header(&p->call, "Content-Length"), &promised);
-    if (!p->answered && promised > (int64_t)p->call.body_max)
+    (void)slice_to_i64(http_call_header(&p->call, "Content-Length"), &content_length);
+    if (!p->answered && content_length > (int64_t)p->call.body_max)
         refuse_too_long(p);
-    if (p->answered && (promised > DISCARDED_MAX || http_call_header(&p->call, "Expect").len != 0))
+    if (p->answered && (content_length > DISCARDED_MAX || http_call_header(&p->call, "Expect").len != 0))
         return answer(p);
     return MHD_YES;
 }
 
-static void take_body(struct http_calls *all, struct passage *p, const char *upload, size_t size)
+static void take_body(struct http_calls *all, struct request *p, const char *upload, size_t size)
 {
     if (p->call.body.len + size > p->call.body_max) {
         refuse_too_long(p);
@@ -263,9 +267,9 @@ static void take_body(struct http_calls *all, struct passage *p, const char *upl
     }
 }
 
-enum MHD_Result http_calls_go_on(struct http_calls *all, void *state, const char *upload, size_t *size)
+enum MHD_Result http_calls_continue(struct http_calls *all, void *state, const char *upload, size_t *size)
 {
-    struct passage *p = state;
+    struct request *p = state;
 
     if (*size != 0) {
         if (p->answered)
@@ -283,14 +287,14 @@ enum MHD_Result http_calls_go_on(struct http_calls *all, void *state, const char
     all->suspended++;
     mutex_lock(&all->lock);
     list_push_back(&all->waiting, &p->node);
-    pthread_cond_signal(&all->news);
+    pthread_cond_signal(&all->cond);
     mutex_unlock(&all->lock);
     return MHD_YES;
 }
 
 void http_calls_end(struct http_calls *all, void *state)
 {
-    struct passage *p = state;
+    struct request *p = state;
 
     all->bodies -= p->counted;
     __atomic_fetch_sub(&all->unread, p->unread, __ATOMIC_RELAXED);

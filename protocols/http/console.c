@@ -1,4 +1,4 @@
-/* The assembler includes the files of console/ as they are; module.mk names them, too. */
+/* Embeds the web console's files from console/ with .incbin and serves them. module.mk lists them too. */
 #include "protocols/http/console.h"
 
 #include <string.h>
@@ -39,8 +39,8 @@ static const struct file {
 #define ROW(name, kind) {"/console/" #name "." #kind, type_##kind, console_##name},
     {"/", type_html, console_index}, CONSOLE_FILES(ROW)};
 
-/* Nothing from elsewhere, nothing inline, no frame around it. With trusted types the browser refuses
- * every way by which a script could turn text into markup. */
+/* Forbids external resources, inline code and framing. Trusted types stop scripts from turning text into
+ * markup. */
 static const char policy[] =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "

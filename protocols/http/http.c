@@ -305,7 +305,7 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         return http_calls_begin(h->calls, c, &head, state);
     }
     if (*state != NULL && *state != &seen)
-        return http_calls_go_on(h->calls, *state, upload, upload_size);
+        return http_calls_continue(h->calls, *state, upload, upload_size);
     /* First call: the headers are there, the body is not. */
     if (*state == NULL) {
         *state = &seen;
@@ -419,7 +419,7 @@ static void hear(struct http *h, struct guest *g)
     int fd = forget(h, g);
 
     peer_text(&was.peer, peer, sizeof(peer));
-    if (socket_refuse_wrong_protocol(fd, SPEECH_HTTP, peer))
+    if (socket_refuse_wrong_protocol(fd, SNIFF_HTTP, peer))
         close(fd);
     else /* closes fd when it fails */
         MHD_add_connection(h->daemon, fd, (const struct sockaddr *)&was.peer, was.peer_len);
@@ -450,7 +450,7 @@ static bool accept_some(struct http *h)
 
 static void take_secure(struct http *h)
 {
-    struct http_arrival a;
+    struct https_client a;
 
     for (unsigned i = 0; i < ACCEPT_MAX && http_secure_next(h->secure, &a); i++)
         take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len, a.local);

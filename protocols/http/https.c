@@ -1,5 +1,5 @@
-/* Each client is two connections, the client's and the one to libmicrohttpd. What one reads the
- * other writes, and the end of one ends the other. */
+/* Proxies HTTPS clients to libmicrohttpd. Each client has two connections, its own and one to libmicrohttpd.
+ * Data read from one is written to the other, and closing one closes the other. */
 #include "protocols/http/https.h"
 
 #include <errno.h>
@@ -16,11 +16,11 @@ enum { CONNECTIONS_MIN = 256, WAITING_MAX = 64 << 10, INPUT_MAX = 1 << 20 };
 struct http_secure {
     struct workers *workers;   /* owned */
     struct listener *listener; /* owned */
-    int arrivals[2];           /* a pipe of struct http_arrival */
+    int arrivals[2];           /* a pipe of struct https_client */
 };
 
-/* `session` is the other connection; NULL: that has ended. */
-static ssize_t pass_on(struct conn *c, const uint8_t *data, size_t len)
+/* `session` is the other connection, or NULL if that has closed. */
+static ssize_t forward(struct conn *c, const uint8_t *data, size_t len)
 {
     struct conn *other = c->session;
 
@@ -52,16 +52,16 @@ static void closed(struct conn *c, int reason)
 
 #define RELAY_OPS(opener)                                                                                    \
     {                                                                                                        \
-        .protocol = CONN_HTTP, .name = "http", .open = (opener), .input = pass_on, .writable = drained,      \
+        .protocol = CONN_HTTP, .name = "http", .open = (opener), .input = forward, .writable = drained,      \
         .closed = closed, .input_max = INPUT_MAX, .output_soft_max = WAITING_MAX                             \
     }
 
 static const struct conn_ops inner_ops = RELAY_OPS(NULL);
 
-static int client_came(struct conn *c)
+static int on_accept(struct conn *c)
 {
     struct http_secure *s = conn_listener_arg(c);
-    struct http_arrival a = {.local = conn_peer_is_loopback(c), .peer_len = sizeof(a.peer)};
+    struct https_client a = {.local = conn_peer_is_loopback(c), .peer_len = sizeof(a.peer)};
     struct conn *inner;
     int pair[2], err;
 
@@ -82,7 +82,7 @@ static int client_came(struct conn *c)
     return 0;
 }
 
-static const struct conn_ops client_ops = RELAY_OPS(client_came);
+static const struct conn_ops client_ops = RELAY_OPS(on_accept);
 
 int http_secure_start(const char *address, struct tls *tls, struct http_secure **ret)
 {
@@ -114,7 +114,7 @@ int http_secure_start(const char *address, struct tls *tls, struct http_secure *
 
 void http_secure_stop(struct http_secure *s)
 {
-    struct http_arrival a;
+    struct https_client a;
 
     if (s == NULL)
         return;
@@ -139,7 +139,7 @@ int http_secure_fd(const struct http_secure *s)
     return s->arrivals[0];
 }
 
-bool http_secure_next(struct http_secure *s, struct http_arrival *ret)
+bool http_secure_next(struct http_secure *s, struct https_client *ret)
 {
     return read(s->arrivals[0], ret, sizeof(*ret)) == sizeof(*ret);
 }

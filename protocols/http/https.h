@@ -1,6 +1,6 @@
-/* HTTP over TLS. libmicrohttpd's own TLS is GnuTLS, with other settings and other names of ciphers.
- * So TLS ends in src/io as on every other port, on a worker that does nothing else, and
- * libmicrohttpd gets the plain text through a pair of sockets. Private to protocols/http. */
+/* HTTPS termination. libmicrohttpd's own TLS is GnuTLS, which has different settings and cipher names. TLS is
+ * therefore terminated in src/io as on every other port, on a dedicated worker, and libmicrohttpd gets the
+ * plaintext through a socket pair. Private to protocols/http. */
 #ifndef GM_HTTP_HTTPS_H
 #define GM_HTTP_HTTPS_H
 
@@ -12,7 +12,7 @@ struct http_secure;
 struct tls;
 
 /* A client whose handshake is done. */
-struct http_arrival {
+struct https_client {
     int fd;     /* owned: its requests in plain text */
     bool local; /* peer_is_local */
     socklen_t peer_len;
@@ -23,8 +23,8 @@ struct http_arrival {
 int http_secure_start(const char *address, struct tls *tls, struct http_secure **ret);
 void http_secure_stop(struct http_secure *s); /* NULL is fine */
 uint16_t http_secure_port(const struct http_secure *s);
-/* Readable while http_secure_next has somebody. */
+/* Readable while http_secure_next has a client to return. */
 int http_secure_fd(const struct http_secure *s);
-bool http_secure_next(struct http_secure *s, struct http_arrival *ret);
+bool http_secure_next(struct http_secure *s, struct https_client *ret);
 
 #endif

@@ -1,4 +1,4 @@
-/* See scrapes.h. */
+/* Renders /metrics on a dedicated thread; see scrapes.h. */
 #include "protocols/http/scrapes.h"
 
 #include <sys/eventfd.h>
@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/service_thread.h"
 
-enum { WAITING_MAX = 24 }; /* with those of calls.c, they leave connections for probes */
+enum { WAITING_MAX = 24 }; /* with the limit in calls.c, leaves connections for probes */
 
 struct http_scrapes {
     const struct http_options *options;
@@ -16,7 +16,7 @@ struct http_scrapes {
     bool requested;   /* atomic */
     struct buf *page; /* atomic; owned */
     int written_fd;
-    /* the HTTP thread's: the first `due` get the page that is being written */
+    /* HTTP thread only. The first `due` get the page being rendered. */
     struct MHD_Connection *waiting[WAITING_MAX];
     unsigned count, due;
 };
@@ -99,7 +99,7 @@ struct buf http_scrapes_take(struct http_scrapes *all)
     return page;
 }
 
-/* A connection that is resumed without a response asks again. */
+/* A connection that is resumed without a response is handled again. */
 void http_scrapes_answer(struct http_scrapes *all, struct MHD_Response *page)
 {
     for (unsigned i = 0; i < all->due; i++) {

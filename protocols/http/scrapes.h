@@ -1,6 +1,6 @@
-/* /metrics is written on a thread of its own: it may take a second, and probes do not wait for it.
- * Clients that come meanwhile share the next page, so none gets one that was begun before it asked.
- * Private to protocols/http; on the HTTP thread, but for starting and stopping. */
+/* Renders /metrics on a dedicated thread, because it may take a second and health probes must not wait.
+ * Requests that arrive during a render share the next one, so no client gets a page started before its
+ * request. Private to protocols/http. Call on the HTTP thread, except for start and stop. */
 #ifndef GM_HTTP_SCRAPES_H
 #define GM_HTTP_SCRAPES_H
 
@@ -10,16 +10,20 @@
 
 struct http_scrapes;
 
-struct http_scrapes *http_scrapes_start(const struct http_options *options); /* borrowed; NULL: no means */
-/* Frees it, when the HTTP thread has ended: no connection is suspended afterwards. NULL is fine. */
+struct http_scrapes *
+http_scrapes_start(const struct http_options *options); /* borrows options; NULL on failure */
+/* Resumes all suspended connections and frees `all`. Call after the HTTP thread has exited. NULL is fine. */
 void http_scrapes_stop(struct http_scrapes *all);
 
-/* Suspends the connection until its page is there. False: too many wait. */
+/* Suspends the connection until its page is ready. Returns false if too many are waiting. */
 bool http_scrapes_add(struct http_scrapes *all, struct MHD_Connection *c);
 
-/* Readable when a page is written. The caller takes it then, and answers with a response made of it. */
+/* Readable when a page is ready. The caller then takes it and passes a response built from it to
+ * http_scrapes_answer. */
 int http_scrapes_fd(const struct http_scrapes *all);
 struct buf http_scrapes_take(struct http_scrapes *all);
-void http_scrapes_answer(struct http_scrapes *all, struct MHD_Response *page); /* takes it; NULL: none */
+void http_scrapes_answer(struct http_scrapes *all,
+                         struct MHD_Response *page); /* consumes `page`, which may be
+                                                                                * NULL */
 
 #endif

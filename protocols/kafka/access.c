@@ -11,10 +11,10 @@
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 
-/* Of a connection; made when there are rules. */
+/* A connection's authorization cache; created when there are rules. */
 struct kafka_access {
-    uint64_t rights_index; /* what `topics` hold for ... */
-    struct buf user;       /* ... and for whom; owned */
+    uint64_t rights_index; /* `topics` is valid for this index ... */
+    struct buf user;       /* ... and this user; owned */
     struct {
         uint64_t id; /* 0: free */
         uint32_t asked, allowed;
@@ -41,46 +41,46 @@ static const struct access_rights *rights_of(struct kafka_session *s)
     struct slice user = kafka_user(s);
 
     return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s),
-                            user.len == 0 ? ACCESS_NOBODY_OF_KAFKA : user);
+                            user.len == 0 ? ACCESS_KAFKA_ANONYMOUS : user);
 }
 
-static bool is_servers_own(struct slice topic)
+static bool is_internal_topic(struct slice topic)
 {
     return slice_eq(topic, AUDIT_TOPIC) || slice_eq(topic, EVENTS_TOPIC);
 }
 
-/* Without rules only the server's topics, those of stream queues and changes of the cluster are not open to all;
- * but nothing is to a confined or restricted user. */
+/* Fast path. Without rules, everything is open except internal topics, stream queue topics and cluster
+ * changes. That does not apply to confined or restricted users. */
 static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
 {
     return v->rules.count == 0 && !v->had_streams && !v->had_confined && kind != RULE_CLUSTER &&
-           !is_servers_own(name);
+           !is_internal_topic(name);
 }
 
-static struct access_question question(const struct kafka_session *s, uint8_t host[16], enum rule_kind kind,
-                                       uint32_t operation, struct slice name)
+static struct access_request make_request(const struct kafka_session *s, uint8_t host[16],
+                                          enum rule_kind kind, uint32_t operation, struct slice name)
 {
     conn_peer_ip(s->conn, host);
-    return (struct access_question){.kind = kind,
-                                    .operations = operation,
-                                    .name = name,
-                                    .host = host,
-                                    .local = login_is_local(&s->login)};
+    return (struct access_request){.kind = kind,
+                                   .operations = operation,
+                                   .name = name,
+                                   .host = host,
+                                   .local = login_is_local(&s->login)};
 }
 
 bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
 {
     const struct topology *v = kafka_view(s);
-    struct access_question q;
+    struct access_request q;
     uint8_t host[16];
 
     if (is_open(v, kind, name))
         return true;
-    q = question(s, host, kind, operation, name);
+    q = make_request(s, host, kind, operation, name);
     return access_decide(rights_of(s), v, &q).allowed;
 }
 
-bool kafka_may_take_key(struct kafka_session *s, struct slice name)
+bool kafka_may_claim_key(struct kafka_session *s, struct slice name)
 {
     uint8_t host[16];
 
@@ -125,7 +125,7 @@ bool kafka_may_set_credential(struct kafka_session *s, struct slice user)
 bool kafka_cluster_grants(struct kafka_session *s, uint32_t operation)
 {
     uint8_t host[16];
-    struct access_question q = question(s, host, RULE_CLUSTER, operation, RULE_CLUSTER_NAME);
+    struct access_request q = make_request(s, host, RULE_CLUSTER, operation, RULE_CLUSTER_NAME);
 
     return access_is_granted(rights_of(s), kafka_view(s), &q);
 }
@@ -147,7 +147,7 @@ int32_t kafka_cluster_operations(struct kafka_session *s)
     return allowed & MAY_DESCRIBE ? allowed : 0;
 }
 
-/* A request is refused partition by partition, and may be run twice: that is one refusal. */
+/* A request is denied per partition and may run twice; audit that as one denial. */
 int16_t kafka_refuse(struct kafka_session *s, enum rule_kind kind, uint32_t operation, struct slice name)
 {
     if (audit_is_on()) {
@@ -160,7 +160,7 @@ int16_t kafka_refuse(struct kafka_session *s, enum rule_kind kind, uint32_t oper
             a->refused = what;
             a->refused_us = now_us;
             audit_refusal(s->conn, kafka_user(s),
-                          &(struct access_question){.kind = kind, .operations = operation, .name = name});
+                          &(struct access_request){.kind = kind, .operations = operation, .name = name});
         }
     }
     return kind == RULE_TOPIC              ? KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED
@@ -213,7 +213,7 @@ int16_t kafka_topic_refusal(struct kafka_session *s, uint32_t operation, const s
     return name.data == NULL ? 0 : kafka_refusal(s, RULE_TOPIC, operation, name);
 }
 
-struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w,
+struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, const struct kafka_iter *w,
                                    struct kafka_open **open, int16_t *ret_code)
 {
     *ret_code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
@@ -222,16 +222,16 @@ struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, 
 
 int16_t kafka_creation_refusal(struct kafka_session *s, struct slice topic)
 {
-    if (!is_servers_own(topic) && kafka_cluster_grants(s, MAY_CREATE))
+    if (!is_internal_topic(topic) && kafka_cluster_grants(s, MAY_CREATE))
         return 0;
     return kafka_refusal(s, RULE_TOPIC, MAY_CREATE, topic);
 }
 
-/* KIP-679: the right to write to some topic will do. */
+/* KIP-679: write permission on any topic suffices. */
 int16_t kafka_idempotence_refusal(struct kafka_session *s)
 {
     uint8_t host[16];
-    struct access_question q = question(s, host, RULE_TOPIC, MAY_WRITE, SLICE_NONE);
+    struct access_request q = make_request(s, host, RULE_TOPIC, MAY_WRITE, SLICE_NONE);
 
     if (access_allows_some(rights_of(s), kafka_view(s), &q))
         return 0;
@@ -242,8 +242,7 @@ int kafka_enter_group(struct kafka_session *s, uint32_t operation, struct slice 
 {
     if (kafka_refusal(s, RULE_GROUP, operation, id) != 0)
         return ERR_AUTH;
-    if (id.len != 0 &&
-        memchr(id.data, 0, id.len) != NULL) /* it would be stored as the group before the zero */
+    if (id.len != 0 && memchr(id.data, 0, id.len) != NULL) /* the stored id would be truncated at the NUL */
         return ERR_INVALID;
     return kafka_enter_coordinator(s, kafka_group_partition(s, id), g);
 }

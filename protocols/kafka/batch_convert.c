@@ -1,14 +1,14 @@
-/* Produced records that cannot be appended as they came: message sets of old clients (Produce 0 to 2), and
- * batches of topics with a compression.type of their own.
+/* Converts produced records that cannot be appended as received: legacy message sets (Produce 0 to 2), and
+ * batches for topics with their own compression.type.
  *
- * A codec takes milliseconds, in which other connections of the worker would stand still. So they are made
- * anew on a background thread; then the request runs again (KAFKA_RETRY) and takes them from here. As in
- * Kafka, a batch that has the topic's codec already stays as it is, whatever its level.
+ * A codec takes milliseconds, which would stall the worker's other connections. Conversion therefore runs on
+ * a background thread; the request then reruns (KAFKA_RETRY) and picks up the result. As in Kafka, a batch
+ * that already has the topic's codec is kept, regardless of its compression level.
  *
- * Every compressed batch is unpacked once, as in Kafka: its records must parse, have keys if the topic is
- * compacted, and be no newer than its header says. Short ones are looked at on the worker.
- * One with wrong offset deltas is packed again with the right ones. So is one with padding or with several
- * streams, which Kafka stores as it came: librdkafka's consumers stop at it. */
+ * Every compressed batch is decompressed once, as in Kafka: its records must parse, have keys if the topic is
+ * compacted, and be no newer than its header says. Small batches are checked on the worker. A batch with
+ * wrong offset deltas is recompressed with correct ones. So is one with padding or several compressed
+ * streams, which Kafka stores unchanged but which stops librdkafka consumers. */
 #include "protocols/kafka/batch_convert.h"
 
 #include "base/budget.h"
@@ -17,30 +17,30 @@
 #include "log/message_set.h"
 #include "protocols/kafka/config_table.h"
 
-#define KEYLESS_MAX 1000       /* of a batch are named in its answer */
-#define CODEC_START_BYTES 1024 /* starting a codec takes about as long as unpacking so many */
+#define KEYLESS_MAX 1000       /* keyless records listed in the response, per batch */
+#define CODEC_START_BYTES 1024 /* a codec's startup cost, in bytes decompressed */
 
-struct remade {
+struct conversion {
     unsigned part;
     bool old;      /* a message set */
-    bool keep;     /* the producer's codec */
+    bool keep;     /* keep the producer's codec */
     uint8_t codec; /* else this one */
     bool keyed;    /* its topic is compacted */
     int level;
     struct buf in, out; /* owned */
-    struct buf keyless; /* owned: be32 places of records without a key */
+    struct buf keyless; /* owned: be32 indexes of records without a key */
     int err;
 };
 
 struct kafka_convert {
     struct kafka_async async;
     struct bg_job job;
-    size_t max_bytes;   /* that may come out of a compressed batch */
-    struct remade *all; /* owned */
+    size_t max_bytes;       /* decompressed size limit per batch */
+    struct conversion *all; /* owned */
     unsigned count;
 };
 
-/* ---- what a topic wants -------------------------------------------------------------------------- */
+/* ---- the topic's requirements ---- */
 
 static const struct {
     const char *name, *level;
@@ -52,7 +52,7 @@ static const struct {
     [BATCH_ZSTD] = {"zstd", "compression.zstd.level"},
 };
 
-static void choose_codec(const struct config *cfg, const struct topo_topic *t, struct remade *ret)
+static void choose_codec(const struct config *cfg, const struct topo_topic *t, struct conversion *ret)
 {
     struct slice type = topo_topic_is_plain(t) ? SLICE_NONE : topo_topic_config(t, "compression.type");
 
@@ -93,8 +93,8 @@ static int find_keyless(const struct batch_header *h, struct slice records, size
     return rc == 0 ? 0 : ERR_MALFORMED;
 }
 
-/* Unpacks a batch whose CRC is right, and raises its maximum timestamp to that of its records. With `keyless`,
- * notes the records without a key there. *room is what may come out, and loses what did. */
+/* Decompresses a batch with a valid CRC and raises its maximum timestamp to that of its records. If `keyless`
+ * is set, adds the records without a key to it. *room limits the decompressed size and is reduced by it. */
 static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, struct buf *keyless)
 {
     struct slice records = slice_of(batch + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE);
@@ -114,8 +114,8 @@ static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, s
     return err;
 }
 
-/* False: the batch has a fault, or takes too long to unpack here. */
-static bool passes_at_once(uint8_t *batch, struct batch_header *h, bool keyed, size_t *room)
+/* Returns false if the batch is invalid or too large to decompress on the worker. */
+static bool check_inline(uint8_t *batch, struct batch_header *h, bool keyed, size_t *room)
 {
     struct buf keyless = {0};
     bool passes;
@@ -128,7 +128,7 @@ static bool passes_at_once(uint8_t *batch, struct batch_header *h, bool keyed, s
 }
 
 static void choose(const struct kafka_session *s, const struct topo_topic *t, int version,
-                   struct slice records, struct remade *ret)
+                   struct slice records, struct conversion *ret)
 {
     unsigned codec;
 
@@ -141,11 +141,11 @@ static void choose(const struct kafka_session *s, const struct topo_topic *t, in
     ret->keep = ret->keep || codec == ret->codec;
 }
 
-/* What is neither a message set nor one whole batch is refused where all batches are checked. */
+/* Input that is neither a message set nor exactly one batch is rejected by the general batch validation. */
 bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_topic *t, int version,
                             uint8_t *records, size_t len, size_t *room)
 {
-    struct remade r = {0};
+    struct conversion r = {0};
     struct batch_header h;
 
     if (is_message_set(version, slice_of(records, len)))
@@ -156,14 +156,14 @@ bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_top
         (codec_of(records) == BATCH_ZSTD && version < 7))
         return false;
     choose(s, t, version, slice_of(records, len), &r);
-    return !r.keep || !passes_at_once(records, &h, r.keyed, room);
+    return !r.keep || !check_inline(records, &h, r.keyed, room);
 }
 
 struct kafka_convert *kafka_convert_add(struct kafka_convert *m, const struct kafka_session *s,
                                         const struct topo_topic *t, int version, unsigned part,
                                         struct slice records)
 {
-    struct remade r = {.part = part};
+    struct conversion r = {.part = part};
 
     choose(s, t, version, records, &r);
     if (m == NULL)
@@ -176,7 +176,7 @@ struct kafka_convert *kafka_convert_add(struct kafka_convert *m, const struct ka
 
 /* ---- the job ------------------------------------------------------------------------------------- */
 
-static int from_message_set(struct remade *r, size_t max_bytes)
+static int from_message_set(struct conversion *r, size_t max_bytes)
 {
     struct batch_builder b = {0};
     enum batch_codec codec;
@@ -201,7 +201,7 @@ static int from_message_set(struct remade *r, size_t max_bytes)
     return err;
 }
 
-static int recode(struct remade *r, size_t max_bytes)
+static int recode(struct conversion *r, size_t max_bytes)
 {
     struct batch_header h;
     int err = batch_header_read(r->in.data, r->in.len, &h);
@@ -217,21 +217,21 @@ static int recode(struct remade *r, size_t max_bytes)
     return 0;
 }
 
-static int check_remade(struct remade *r, size_t max_bytes)
+static int check_converted(struct conversion *r, size_t max_bytes)
 {
     struct batch_header h;
     int err = batch_header_read(r->out.data, r->out.len, &h);
 
     if (err == 0)
         err = check_records(r->out.data, &h, &max_bytes, r->keyed ? &r->keyless : NULL);
-    /* Kafka has no such limit, so a header that can be right is believed. */
+    /* Kafka has no such limit, so accept a plausible header without validating the records. */
     if (err == ERR_TOO_LARGE && !r->keyed && h.max_timestamp >= h.base_timestamp)
         return 0;
     return err;
 }
 
-/* A batch that was to stay as it came did not pass: batch_recode may mend it. */
-static int pack_again(struct remade *r, size_t max_bytes)
+/* A batch that was to be kept unchanged failed validation; batch_recode may repair it. */
+static int recompress(struct conversion *r, size_t max_bytes)
 {
     int err;
 
@@ -242,23 +242,23 @@ static int pack_again(struct remade *r, size_t max_bytes)
     r->level = BATCH_LEVEL_DEFAULT;
     err = recode(r, max_bytes);
     buf_fini(&r->in);
-    return err != 0 ? err : check_remade(r, max_bytes);
+    return err != 0 ? err : check_converted(r, max_bytes);
 }
 
-static void remake_run(struct bg_job *job)
+static void convert_run(struct bg_job *job)
 {
     struct kafka_convert *m = CONTAINER_OF(job, struct kafka_convert, job);
 
     for (unsigned i = 0; i < m->count; i++) {
-        struct remade *r = &m->all[i];
+        struct conversion *r = &m->all[i];
 
         r->err = r->old ? from_message_set(r, m->max_bytes) : recode(r, m->max_bytes);
         buf_fini(&r->in);
         if (r->err == 0 && (r->keyed || !r->old))
-            r->err = check_remade(r, m->max_bytes);
+            r->err = check_converted(r, m->max_bytes);
         if (r->err == ERR_MALFORMED && r->keep && r->out.len != 0 && codec_of(r->out.data) != BATCH_NONE)
-            r->err = pack_again(r, m->max_bytes);
-        /* Much can come out of each of many small parts. */
+            r->err = recompress(r, m->max_bytes);
+        /* Many small parts can each expand to a large size. */
         if (r->out.len >= BUDGET_LARGE && !budget_claim(r->out.len)) {
             buf_fini(&r->out);
             r->err = ERR_NOMEM;
@@ -266,7 +266,7 @@ static void remake_run(struct bg_job *job)
     }
 }
 
-static void remake_done(struct bg_job *job)
+static void convert_done(struct bg_job *job)
 {
     struct kafka_convert *m = CONTAINER_OF(job, struct kafka_convert, job);
 
@@ -283,8 +283,8 @@ int kafka_convert_start(struct kafka_session *s, struct kafka_convert *m)
     kafka_retry_later(s, &m->async);
     m->max_bytes = (size_t)KAFKA_CONFIG(s, kafka_max_request_bytes);
     m->job.reply_to = s->conn->worker;
-    m->job.run = remake_run;
-    m->job.done = remake_done;
+    m->job.run = convert_run;
+    m->job.done = convert_done;
     bg_submit(s->front->options.workers, BG_FREE, &m->job);
     return KAFKA_RETRY;
 }

@@ -192,7 +192,7 @@ int kafka_handle_describe_configs(struct kafka_session *s, struct kafka_request 
         (void)kin_array(&d->turns.in, "Resources");
         kout_array(d->o, "Results");
     }
-    d = CONTAINER_OF(kafka_turns_go_on(s, rq), struct describe, turns);
+    d = CONTAINER_OF(kafka_turns_resume(s, rq), struct describe, turns);
     while (kin_item(&d->turns.in)) {
         put_resource(s, d);
         if (kafka_turn_is_over(&d->turns))

@@ -18,7 +18,7 @@ static void put_producer(const struct stream_producer *p, void *arg)
     kout_i64(o, "CurrentTxnStartOffset", p->txn_first);
 }
 
-static void put_partition(struct kafka_session *s, const struct kafka_walk *w, size_t begin, struct kout *o)
+static void put_partition(struct kafka_session *s, const struct kafka_iter *w, size_t begin, struct kout *o)
 {
     struct kafka_open *open = NULL;
     const char *why = NULL;
@@ -49,12 +49,12 @@ int kafka_handle_describe_producers(struct kafka_session *s, struct kafka_reques
 {
     struct kafka_open *open = NULL;
     struct kafka_reply r;
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct kout *o;
     size_t begin;
 
-    kafka_walk_request(&w, rq, kafka_view(s), NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, kafka_view(s), NULL);
+    while (kafka_iter_next(&w)) {
         int16_t code;
 
         stream_unref(kafka_walked_stream(s, MAY_READ, &w, &open, &code));
@@ -65,8 +65,8 @@ int kafka_handle_describe_producers(struct kafka_session *s, struct kafka_reques
     o = kafka_reply_begin(s, rq, &r);
     begin = o->b->len;
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, rq, kafka_view(s), o);
-    while (kafka_walk_next(&w))
+    kafka_iter_request(&w, rq, kafka_view(s), o);
+    while (kafka_iter_next(&w))
         put_partition(s, &w, begin, o);
     kafka_reply_end(s, &r);
     return KAFKA_DONE;

@@ -1,5 +1,5 @@
-/* The front end's life: made after recovery, its timers on worker 0 (deadlines of groups ten times a second,
- * upkeep), freed when no worker runs. See front.h. */
+/* Lifecycle of the Kafka front end. It is created after recovery, runs its timers on worker 0 (group
+ * deadlines ten times a second, and maintenance), and is freed after the workers stop. See front.h. */
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
 #include "protocols/kafka/coordinator/txn.h"
@@ -9,9 +9,9 @@
 #include "base/rand.h"
 
 #define GROUP_TICK_MS 100
-#define UPKEEP_MS 5000 /* upkeep.c counts in these */
+#define UPKEEP_MS 5000 /* the tick unit of upkeep.c */
 
-/* Once a process: metrics live as long as it, a front end made anew goes on with them. */
+/* Registered once per process; a recreated front end reuses the metrics. */
 static void register_metrics(struct kafka_front *f)
 {
     static const char *apis[128];
@@ -35,7 +35,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     MAGIC_INIT(f, KAFKA_FRONT_MAGIC);
     f->options = *options;
     f->ops = kafka_session_ops();
-    /* One answer may hold a batch of any size, in its file; input stops at the soft limit. */
+    /* A response may refer to a file-backed batch of any size; input stops at the soft limit. */
     f->ops.output_hard_max = (size_t)1 << 31;
     f->ops.input_max = (size_t)CONFIG_GET(options->config, kafka_max_request_bytes) + 4;
     mutex_init(&f->ids_mu);

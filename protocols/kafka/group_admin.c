@@ -226,7 +226,7 @@ static int16_t delete_group(struct kafka_session *s, struct partition_guard *g, 
         return code;
     group_remove(&s->front->parts[partition].groups, group);
     group_erase(&g->kv, id);
-    txn_offsets_outdate_all(&g->kv, id);
+    txn_offsets_invalidate_all(&g->kv, id);
     return 0;
 }
 

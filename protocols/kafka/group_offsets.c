@@ -16,7 +16,7 @@
 
 /* ---- OffsetCommit ------------------------------------------------------------------------------------- */
 
-static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *w, struct slice metadata)
+static int16_t partition_code(struct kafka_session *s, const struct kafka_iter *w, struct slice metadata)
 {
     int16_t refusal = kafka_topic_refusal(s, MAY_READ, w->topic, w->ref.name);
 
@@ -29,7 +29,7 @@ static int16_t partition_code(struct kafka_session *s, const struct kafka_walk *
     return metadata.len > METADATA_MAX ? KAFKA_ERR_OFFSET_METADATA_TOO_LARGE : 0;
 }
 
-bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret)
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_iter *w, int64_t now_ms, struct group_offset *ret)
 {
     ret->commit_ms = now_ms;
     ret->offset = kin_i64(w->in, "CommittedOffset", -1);
@@ -43,13 +43,13 @@ bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int6
 
 bool kafka_offsets_fit(struct kafka_session *s, const struct kafka_request *rq, struct kv_ctx *kv, struct slice group)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct group_offset o, was;
 
     if (!kafka_memory_refuses_growth())
         return true;
-    kafka_walk_request(&w, rq, kafka_view(s), NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, kafka_view(s), NULL);
+    while (kafka_iter_next(&w)) {
         bool has;
 
         if (!kafka_offset_read(s, &w, 0, &o))
@@ -68,29 +68,29 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
                           struct slice group)
 {
     bool contested = txn_offsets_any(&g->kv, group);
-    struct kafka_walk w;
+    struct kafka_iter w;
 
-    kafka_walk_request(&w, rq, kafka_view(s), NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, kafka_view(s), NULL);
+    while (kafka_iter_next(&w)) {
         struct group_offset o;
 
         if (!kafka_offset_read(s, &w, g->fx.now_ms, &o))
             continue;
         group_offset_put(&g->kv, group, w.topic->name, (uint32_t)w.index, &o);
         if (contested)
-            txn_offsets_outdate(&g->kv, group, w.topic->name, (uint32_t)w.index);
+            txn_offsets_invalidate(&g->kv, group, w.topic->name, (uint32_t)w.index);
     }
 }
 
 void kafka_put_committed(struct kafka_session *s, const struct kafka_request *rq, int16_t group_code)
 {
     struct kafka_reply r;
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct kout *o = kafka_reply_begin(s, rq, &r);
 
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, rq, kafka_view(s), o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, kafka_view(s), o);
+    while (kafka_iter_next(&w)) {
         struct slice metadata = kin_string(w.in, "CommittedMetadata");
         bool refused = group_code == KAFKA_ERR_GROUP_AUTHORIZATION_FAILED || group_code == KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
         int16_t own = refused ? 0 : partition_code(s, &w, metadata);
@@ -183,7 +183,7 @@ static void put_stable(struct fetched *x, struct slice topic, int32_t index, con
         put_offset(x->o, index, at, 0);
 }
 
-static void put_asked(struct fetched *x, const struct kafka_walk *w)
+static void put_asked(struct fetched *x, const struct kafka_iter *w)
 {
     struct group_offset at;
     int16_t refusal = kafka_topic_refusal(x->s, MAY_DESCRIBE, w->topic, w->ref.name);
@@ -275,7 +275,7 @@ static int put_group_topics(struct fetched *x, struct kin *in)
     uint32_t partition = kafka_group_partition(x->s, x->group);
     struct partition_guard g;
     int entered = kafka_refusal(x->s, RULE_GROUP, MAY_DESCRIBE, x->group) != 0 ? ERR_AUTH : kafka_enter(x->s, partition, &g);
-    struct kafka_walk w;
+    struct kafka_iter w;
     int err;
 
     if (entered != 0)
@@ -286,9 +286,9 @@ static int put_group_topics(struct fetched *x, struct kin *in)
         (void)kafka_group_leave(x->s->front, &g, partition, NULL);
         return ERR_FENCED;
     }
-    if (kafka_walk_begin(&w, in, kafka_view(x->s), x->o) < 0)
+    if (kafka_iter_begin(&w, in, kafka_view(x->s), x->o) < 0)
         put_all_topics(x);
-    while (kafka_walk_next(&w)) {
+    while (kafka_iter_next(&w)) {
         if (kafka_reply_is_too_long(x->reply))
             put_offset(x->o, w.index, NULL, 0); /* it will be dropped */
         else
@@ -305,15 +305,15 @@ static int put_group_topics(struct fetched *x, struct kin *in)
  * at the start or the end. */
 static void put_no_offsets(struct fetched *x, struct kin *in, int16_t code)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
 
     if (x->rq->version >= 2) {
         kout_array(x->o, "Topics");
         kout_array_end(x->o);
         return;
     }
-    kafka_walk_begin(&w, in, NULL, x->o);
-    while (kafka_walk_next(&w))
+    kafka_iter_begin(&w, in, NULL, x->o);
+    while (kafka_iter_next(&w))
         put_offset(x->o, w.index, NULL, code);
 }
 
@@ -411,18 +411,18 @@ static int16_t delete_code(const struct group *g)
 
 static void delete_offsets(struct kafka_session *s, struct partition_guard *g, const struct group *group, struct slice id, struct kin *in, struct kout *o)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     int16_t code = 0;
 
-    kafka_walk_begin(&w, in, NULL, o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_begin(&w, in, NULL, o);
+    while (kafka_iter_next(&w)) {
         if (w.first)
             code = kafka_refusal(s, RULE_TOPIC, MAY_READ, w.ref.name);
         if (w.first && code == 0 && kafka_group_subscribes(group, w.ref.name))
             code = KAFKA_ERR_GROUP_SUBSCRIBED_TO_TOPIC;
         if (code == 0) {
             (void)group_offset_delete(&g->kv, id, w.ref.name, (uint32_t)w.index);
-            txn_offsets_outdate(&g->kv, id, w.ref.name, (uint32_t)w.index);
+            txn_offsets_invalidate(&g->kv, id, w.ref.name, (uint32_t)w.index);
         }
         kout_i32(o, "PartitionIndex", w.index);
         kout_i16(o, "ErrorCode", code);

@@ -1,7 +1,7 @@
-/* Named listeners (kafka.listeners): a client that came in by one is told, of every node, the address
- * of that node's listener of the same name. That lets clients inside and outside of a container
- * network use one cluster. Each node keeps its items in the topology, from level 3 on, as lslices in
- * the setting "kafka_listeners.<node>". */
+/* Named listeners (kafka.listeners). A client that connects through one is given each node's advertised
+ * address for the listener of the same name, so clients inside and outside a container network can use one
+ * cluster. Each node stores its listeners in the topology, from level 3 on, as lslices in the setting
+ * "kafka_listeners.<node>". */
 #include "protocols/kafka/listeners.h"
 
 #include <stdio.h>
@@ -64,8 +64,8 @@ bool kafka_listener_endpoint(const struct kafka_session *s, int32_t node, struct
         return false;
     for (struct reader r = reader_of(items); reader_left(&r) != 0 && !r.bad;)
         if (config_listener_parse(reader_lslice(&r), &l) && slice_eq(l.name, s->listener->is.name)) {
-            memcpy(ret->host, l.told.host, sizeof(ret->host));
-            ret->port = l.told.port;
+            memcpy(ret->host, l.advertised.host, sizeof(ret->host));
+            ret->port = l.advertised.port;
             return true;
         }
     return false;

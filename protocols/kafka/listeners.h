@@ -9,7 +9,7 @@
 
 struct kafka_listener {
     uint32_t magic;
-    struct kafka_front *front; /* borrowed; NULL behind the last one */
+    struct kafka_front *front; /* borrowed; NULL terminates the array */
     struct config_listener is;
 };
 
@@ -19,7 +19,7 @@ void kafka_listeners_fini(struct kafka_front *f);
 void kafka_listener_enter(struct kafka_session *s, void *arg);
 /* For a session that has a named listener. False: the node has none of that name. */
 bool kafka_listener_endpoint(const struct kafka_session *s, int32_t node, struct kafka_endpoint *ret);
-/* Tells the topology of this node's when it has others. On worker 0. */
+/* Publishes this node's listeners if the topology has different ones. On worker 0. */
 void kafka_listeners_tick(struct kafka_front *f, struct worker *w);
 
 #endif

@@ -1,4 +1,4 @@
-/* When Kafka's coordinators refuse to keep more state in memory. Any thread. */
+/* Memory limit checks for the state of Kafka's coordinators. Any thread. */
 #ifndef GM_KAFKA_MEMORY_H
 #define GM_KAFKA_MEMORY_H
 

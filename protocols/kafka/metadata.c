@@ -1,5 +1,4 @@
-/* Metadata 0-13: who leads which partition, and topics that are made because somebody asks for them (KIP-4).
- */
+/* Metadata 0-13: reports brokers and partition leaders, and auto-creates requested topics (KIP-4). */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/time_slicing.h"
 
@@ -11,7 +10,7 @@
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/redis_stream.h"
 
-/* Topics made because somebody asked for them; the request runs again when all are there, or have failed. */
+/* Pending auto-creations. The request reruns when all have succeeded or failed. */
 struct auto_create {
     struct kafka_async async;
     unsigned open; /* proposals not answered yet */
@@ -62,8 +61,8 @@ static void create_topic(struct kafka_session *s, struct auto_create **all, stru
     topology_propose(s->front->options.topology, &t->proposal);
 }
 
-/* KIP-4's auto-creation: when the client allows it and so do we (`any`). The topic of events is made for
- * whoever may read it. True: the request is run again. */
+/* Auto-creates topics (KIP-4) if both the client and the server allow it (`any`). The events topic is created
+ * for any client that may read it. Returns true if the request will rerun. */
 static bool create_missing(struct kafka_session *s, const struct kafka_request *rq, bool any)
 {
     const struct topology *v = kafka_view(s);
@@ -98,7 +97,8 @@ static bool wants_creation(const struct kafka_session *s, const struct kafka_req
     return kin_bool(&in, "AllowAutoTopicCreation", true);
 }
 
-/* A name or an id, by its place in the request, which may move between turns. None stands at 0. */
+/* A topic name or id, as an offset into the request, which may move between time slices. Offset 0 means
+ * unused. */
 struct mention {
     uint32_t at, len;
 };
@@ -109,9 +109,9 @@ struct metadata {
     struct kout *o;
     bool operations, cluster_operations; /* asked for */
     bool all, creates;
-    struct mention *told; /* owned: a hash table that is at most half full; NULL: one topic or all */
+    struct mention *seen; /* owned: a hash table that is at most half full; NULL: one topic or all */
     size_t slots;
-    /* the topic that is being told, over the turns */
+    /* the topic being written, kept across time slices */
     struct buf name; /* owned */
     uint64_t topic_id;
     uint32_t index;
@@ -174,8 +174,8 @@ static void begin_topic(struct metadata *m, const struct topo_topic *t)
     m->in_topic = true;
 }
 
-/* False: the turn is over. A topic that was deleted since the last turn ends where it is. */
-static bool go_on_with_topic(struct metadata *m)
+/* Returns false when the time slice ends. A topic deleted since the last slice is cut short. */
+static bool continue_topic(struct metadata *m)
 {
     const struct topo_topic *t = topo_topic_find(kafka_view(m->s), buf_slice(&m->name));
 
@@ -206,18 +206,18 @@ static void put_no_topic(struct metadata *m, int16_t code, struct slice name, co
     kout_i32(o, "TopicAuthorizedOperations", KAFKA_NOT_ASKED);
 }
 
-/* As in Kafka, a topic is told once however often it is named. */
+/* As in Kafka, a topic is listed once however often it is requested. */
 static bool is_repeated(struct metadata *m, struct slice key)
 {
     const uint8_t *body = m->turns.body;
     size_t i;
 
-    if (m->told == NULL || key.len == 0)
+    if (m->seen == NULL || key.len == 0)
         return false;
-    for (i = hash_bytes(key.data, key.len) % m->slots; m->told[i].at != 0; i = (i + 1) % m->slots)
-        if (slice_eq(slice_of(body + m->told[i].at, m->told[i].len), key))
+    for (i = hash_bytes(key.data, key.len) % m->slots; m->seen[i].at != 0; i = (i + 1) % m->slots)
+        if (slice_eq(slice_of(body + m->seen[i].at, m->seen[i].len), key))
             return true;
-    m->told[i] = (struct mention){(uint32_t)(key.data - body), (uint32_t)key.len};
+    m->seen[i] = (struct mention){(uint32_t)(key.data - body), (uint32_t)key.len};
     return false;
 }
 
@@ -260,7 +260,7 @@ static bool next_topic(struct metadata *m)
         t = topo_topic_after(kafka_view(m->s), buf_slice(&m->name));
         if (t != NULL && kafka_allows(m->s, RULE_TOPIC, MAY_DESCRIBE, t->name)) {
             begin_topic(m, t);
-        } else if (t != NULL) { /* passed over */
+        } else if (t != NULL) { /* skipped */
             buf_clear(&m->name);
             buf_put_slice(&m->name, t->name);
         }
@@ -281,8 +281,8 @@ static bool topic_waits(const struct kafka_session *s, const struct topo_topic *
     return false;
 }
 
-/* Whether a topic that is asked for by name or id has a partition without a leader that lives: the answer can
- * wait for its election. */
+/* Whether a requested topic has a partition without a live leader, so that the response can wait for the
+ * election. */
 static bool waits_for_election(const struct kafka_session *s, const struct kafka_request *rq)
 {
     static const uint8_t zero[16];
@@ -319,11 +319,11 @@ static void metadata_free(struct kafka_turns *t)
     struct metadata *m = CONTAINER_OF(t, struct metadata, turns);
 
     buf_fini(&m->name);
-    mem_free(m->told);
+    mem_free(m->seen);
     mem_free(m);
 }
 
-/* All before the topics. */
+/* Writes everything before the topics. */
 static struct metadata *begin(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct metadata *m = mem_zalloc(sizeof(*m));
@@ -347,7 +347,7 @@ static struct metadata *begin(struct kafka_session *s, const struct kafka_reques
     m->all = n < 0 || (n == 0 && rq->version == 0);
     if (n > 1) {
         m->slots = 2 * (size_t)n;
-        m->told = mem_calloc(m->slots, sizeof(*m->told));
+        m->seen = mem_calloc(m->slots, sizeof(*m->seen));
     }
     kout_array(m->o, "Topics");
     return m;
@@ -358,7 +358,7 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
     struct metadata *m;
 
     if (s->turns == NULL) {
-        /* Who asks for all topics looks around, and is shown what was known last. */
+        /* A request for all topics is only browsing, and gets the last known state. */
         if (kafka_is_cut_off(s) && names_topics(rq))
             return ERR_CLOSED;
         if (kafka_wait_answers(s) != 0 ||
@@ -368,9 +368,9 @@ int kafka_handle_metadata(struct kafka_session *s, struct kafka_request *rq)
             return kafka_wait_election(s);
         (void)begin(s, rq);
     }
-    m = CONTAINER_OF(kafka_turns_go_on(s, rq), struct metadata, turns);
+    m = CONTAINER_OF(kafka_turns_resume(s, rq), struct metadata, turns);
     do {
-        if (m->in_topic && !go_on_with_topic(m))
+        if (m->in_topic && !continue_topic(m))
             return kafka_turns_yield(&m->turns);
         if (kafka_turn_is_over(&m->turns))
             return kafka_turns_yield(&m->turns);

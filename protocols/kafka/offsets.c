@@ -116,12 +116,12 @@ static void followers_answered(struct kafka_rpcs *all)
 static void ask_followers(struct offsets_job *j, struct kafka_session *s)
 {
     const struct topology *v = kafka_view(s);
-    struct kafka_walk w;
+    struct kafka_iter w;
 
     kafka_rpcs_init(&j->rpcs, j->front, s->conn->worker, followers_answered);
-    kafka_walk_request(&w, &j->async.rq, v, NULL);
-    while (kafka_walk_next(&w)) {
-        struct rpc_order order = {.kind = RPC_START_SEEN, .offset = j->starts[w.nth], .nth = w.nth};
+    kafka_iter_request(&w, &j->async.rq, v, NULL);
+    while (kafka_iter_next(&w)) {
+        struct rpc_args order = {.kind = RPC_START_SEEN, .offset = j->starts[w.nth], .nth = w.nth};
         const struct topo_partition *p;
 
         if (j->codes[w.nth] != 0 || order.offset == 0 || w.topic == NULL)
@@ -155,7 +155,7 @@ static void job_done(struct bg_job *job)
 /* The streams of a request, found in turns. */
 struct gathering {
     struct kafka_turns turns;
-    struct kafka_walk walk;
+    struct kafka_iter walk;
     struct offsets_job *j;   /* owned */
     struct kafka_open *open; /* owned */
 };
@@ -182,11 +182,11 @@ static int gather(struct kafka_session *s, const struct kafka_request *rq, struc
         g = mem_zalloc(sizeof(*g));
         g->j = mem_zalloc(sizeof(*g->j));
         kafka_turns_begin(s, rq, &g->turns, gathering_free);
-        kafka_walk_begin(&g->walk, &g->turns.in, kafka_view(s), NULL);
+        kafka_iter_begin(&g->walk, &g->turns.in, kafka_view(s), NULL);
     }
-    g = CONTAINER_OF(kafka_turns_go_on(s, rq), struct gathering, turns);
-    kafka_walk_go_on(&g->walk, kafka_view(s), g->turns.moved);
-    while (kafka_walk_next(&g->walk)) {
+    g = CONTAINER_OF(kafka_turns_resume(s, rq), struct gathering, turns);
+    kafka_iter_resume(&g->walk, kafka_view(s), g->turns.moved);
+    while (kafka_iter_next(&g->walk)) {
         int16_t code;
         struct stream *st = kafka_walked_stream(s, operation, &g->walk, &g->open, &code);
 
@@ -316,15 +316,15 @@ static void put_old_offset(struct kout *o, struct stream *st, int16_t code, int6
 static void write_list(struct offsets_job *j, struct kout *o)
 {
     int version = j->async.rq.version;
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct kin in;
     bool committed;
 
     kin_init(&in, j->async.rq.api->request, version, j->async.rq.body);
     committed = kin_i8(&in, "IsolationLevel", 0) == 1;
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, &j->async.rq, NULL, o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, &j->async.rq, NULL, o);
+    while (kafka_iter_next(&w)) {
         struct stream *st = j->streams[w.nth];
         int16_t code = j->codes[w.nth];
         int64_t offset = -1, timestamp = -1, at;
@@ -347,11 +347,11 @@ static void write_list(struct offsets_job *j, struct kout *o)
 
 static bool asks_for_time(const struct kafka_request *rq)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     bool time = false;
 
-    kafka_walk_request(&w, rq, NULL, NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, NULL, NULL);
+    while (kafka_iter_next(&w)) {
         int64_t at = kin_i64(w.in, "Timestamp", AT_LATEST);
 
         time = time || at >= 0 || at == AT_MAX_TIMESTAMP;
@@ -375,11 +375,11 @@ static bool never(const struct kafka_request *rq)
 /* R4, by the log's own list. */
 static void write_epochs(struct offsets_job *j, struct kout *o)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
 
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, &j->async.rq, NULL, o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, &j->async.rq, NULL, o);
+    while (kafka_iter_next(&w)) {
         struct stream *st = j->streams[w.nth];
         int16_t code = j->codes[w.nth];
         int32_t current = kin_i32(w.in, "CurrentLeaderEpoch", -1), epoch = kin_i32(w.in, "LeaderEpoch", -1), found = -1;
@@ -413,14 +413,14 @@ static bool always(const struct kafka_request *rq)
 
 static void write_deleted(struct offsets_job *j, struct kout *o)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     bool any = false, first = j->starts == NULL; /* the second time only codes have changed */
 
     if (first)
         j->starts = mem_calloc(j->count + 1, sizeof(*j->starts));
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, &j->async.rq, NULL, o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, &j->async.rq, NULL, o);
+    while (kafka_iter_next(&w)) {
         int16_t *code = &j->codes[w.nth];
 
         if (first && *code == 0) {

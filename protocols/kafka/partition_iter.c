@@ -1,11 +1,11 @@
-/* See partition_iter.h. */
+/* Iterates over the topic partitions of a request; see partition_iter.h. */
 #include "protocols/kafka/partition_iter.h"
 
 #include "base/check.h"
 #include "protocols/kafka/session.h"
 #include "protocols/kafka/access.h"
 
-/* The first row of a type that this version has; NULL: none. */
+/* The first field of this type in this version, or NULL. */
 static const struct kafka_field *find(const struct kafka_field *fields, int version, uint8_t type,
                                       uint8_t arity)
 {
@@ -23,7 +23,7 @@ static const struct kafka_field *find_partitions(const struct kafka_field *field
     return f != NULL ? f : find(fields, version, KAFKA_I32, KAFKA_ARRAY_);
 }
 
-int64_t kafka_walk_begin(struct kafka_walk *w, struct kin *in, const struct topology *view, struct kout *o)
+int64_t kafka_iter_begin(struct kafka_iter *w, struct kin *in, const struct topology *view, struct kout *o)
 {
     int64_t n = kin_array(in, "Topics");
     const struct kafka_field *topic = in->frames[in->depth].all;
@@ -43,14 +43,14 @@ int64_t kafka_walk_begin(struct kafka_walk *w, struct kin *in, const struct topo
     return n;
 }
 
-int64_t kafka_walk_request(struct kafka_walk *w, const struct kafka_request *rq, const struct topology *view,
+int64_t kafka_iter_request(struct kafka_iter *w, const struct kafka_request *rq, const struct topology *view,
                            struct kout *o)
 {
     kin_init(&w->own, rq->api->request, rq->version, rq->body);
-    return kafka_walk_begin(w, &w->own, view, o);
+    return kafka_iter_begin(w, &w->own, view, o);
 }
 
-static void find_topic(struct kafka_walk *w)
+static void find_topic(struct kafka_iter *w)
 {
     w->topic = w->view == NULL ? NULL : kafka_topic_resolve(w->view, &w->ref);
     w->code = w->topic != NULL || w->view == NULL ? 0
@@ -58,7 +58,7 @@ static void find_topic(struct kafka_walk *w)
                                                   : KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
 }
 
-void kafka_walk_go_on(struct kafka_walk *w, const struct topology *view, ptrdiff_t moved)
+void kafka_iter_resume(struct kafka_iter *w, const struct topology *view, ptrdiff_t moved)
 {
     w->view = view;
     if (!w->in_topic)
@@ -70,8 +70,8 @@ void kafka_walk_go_on(struct kafka_walk *w, const struct topology *view, ptrdiff
     find_topic(w);
 }
 
-/* The topic as the request named it, and its partitions begun. */
-static void answer_topic(struct kafka_walk *w)
+/* Writes the topic as the request named it and opens its partition array. */
+static void answer_topic(struct kafka_iter *w)
 {
     struct kout *o = w->o;
 
@@ -89,7 +89,7 @@ static void answer_topic(struct kafka_walk *w)
     UNREACHABLE();
 }
 
-static bool next_topic(struct kafka_walk *w)
+static bool next_topic(struct kafka_iter *w)
 {
     if (!kin_item(w->in)) {
         if (w->o != NULL)
@@ -110,7 +110,7 @@ static bool next_topic(struct kafka_walk *w)
 }
 
 /* Within the topic. */
-static bool next_partition(struct kafka_walk *w)
+static bool next_partition(struct kafka_iter *w)
 {
     if (w->partitions->type == KAFKA_STRUCT_) {
         if (!kin_item(w->in))
@@ -125,7 +125,7 @@ static bool next_partition(struct kafka_walk *w)
     return true;
 }
 
-bool kafka_walk_next(struct kafka_walk *w)
+bool kafka_iter_next(struct kafka_iter *w)
 {
     w->first = false;
     for (;;) {
@@ -143,7 +143,7 @@ bool kafka_walk_next(struct kafka_walk *w)
     }
 }
 
-int16_t kafka_partition_refusal(struct kafka_session *s, uint32_t operation, const struct kafka_walk *w)
+int16_t kafka_partition_refusal(struct kafka_session *s, uint32_t operation, const struct kafka_iter *w)
 {
     int16_t code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
 

@@ -191,7 +191,7 @@ static void refuse(struct produce_part *part, int16_t code, const char *why)
 /* NOT_ENOUGH_REPLICAS is what Kafka says to make a producer of any age send a batch again. */
 static void refuse_unvouched(struct produce_part *part, int16_t code, int version)
 {
-    if (rpc_may_pass(code))
+    if (rpc_is_retriable(code))
         refuse(part, KAFKA_ERR_NOT_ENOUGH_REPLICAS, "the transaction's coordinator has not verified the batch");
     else if (code == KAFKA_ERR_INVALID_TXN_STATE)
         refuse(part, version >= 11 ? KAFKA_ERR_TRANSACTION_ABORTABLE : code, "the partition is not part of an open transaction");
@@ -212,7 +212,7 @@ static void ask_coordinator(struct kafka_session *s, int version, const struct p
     if (code != 0)
         refuse(part, code, kafka_error_text(code));
     else if (stream_needs_voucher(part->stream, &h, worker_wall_ms(s->conn->worker)))
-        kafka_ask_add(s, &(struct rpc_order){
+        kafka_ask_add(s, &(struct rpc_args){
                              .kind = version >= 12 ? RPC_ADD : RPC_VERIFY,
                              .id = p->transactional_id,
                              .target = {part->t->name, part->t->id, (uint32_t)part->index},
@@ -474,7 +474,7 @@ static struct produce_wait *wait_new(struct kafka_session *s, const struct produ
     struct produce_wait *w = mem_zalloc(sizeof(*w) + p->count * sizeof(w->parts[0]));
 
     log_hold_init(&w->hold, s->conn, &s->holds);
-    w->hold.settle = settle;
+    w->hold.patch = settle;
     w->hold.release = wait_free;
     w->all = p->acks == -1;
     return w;
@@ -502,7 +502,7 @@ static void answer_held(struct kafka_session *s, const struct kafka_request *rq,
 static int remake(struct kafka_session *s, const struct kafka_request *rq, struct produce *p)
 {
     struct kafka_convert *m = NULL;
-    size_t room = KAFKA_UNPACKED_AT_ONCE;
+    size_t room = KAFKA_INLINE_UNPACK_MAX;
 
     for (unsigned i = 0; i < p->count; i++) {
         struct produce_part *part = &p->parts[i];

@@ -1,18 +1,18 @@
-/* See quotas.h. An account is the time until which what its clients used is paid for at their rate;
- * it exists only while that time lies ahead. */
+/* Enforces client quotas; see quotas.h. An account is a leaky bucket, stored as the time at which its
+ * clients' usage has drained at their rate. It exists only while that time is in the future. */
 #include "protocols/kafka/quotas.h"
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
-enum { BUCKETS = 1024, SEPARATOR = 1, AHEAD_US = 1000000, LOOK_MS = 200, FETCH_SECONDS = 10 };
+enum { BUCKETS = 1024, SEPARATOR = 1, BURST_US = 1000000, RECHECK_MS = 200, FETCH_SECONDS = 10 };
 
 struct account {
     struct account *next;
     double rate;
     uint64_t paid_us;
-    char name[]; /* as a setting's, with the names of its clients also where that has a default */
+    char name[]; /* like the setting name, but with actual names in place of defaults */
 };
 
 struct kafka_accounts {
@@ -23,11 +23,11 @@ struct kafka_accounts {
 
 struct kafka_quota { /* of a session */
     struct buf client_id, name;
-    bool admitted; /* the request in hand, which may run several times */
+    bool admitted; /* the current request, which may run several times */
     int32_t throttle_ms;
-    uint64_t muted_us;        /* until when, ... */
-    enum quota_kind muted_by; /* ... for which quota, ... */
-    double muted_rate;        /* ... as long as that is this */
+    uint64_t muted_us;        /* end of the mute */
+    enum quota_kind muted_by; /* the quota that caused it */
+    double muted_rate;        /* a change of this rate lifts it */
 };
 
 /* ---- settings ---- */
@@ -81,7 +81,7 @@ double quota_value(struct slice value)
 static double find_rate(struct kafka_session *s, enum quota_kind kind)
 {
     struct kafka_quota *q = s->quota;
-    struct slice names[QUOTA_PARTS] = {kafka_user(s).len != 0 ? kafka_user(s) : ACCESS_NOBODY_OF_KAFKA,
+    struct slice names[QUOTA_PARTS] = {kafka_user(s).len != 0 ? kafka_user(s) : ACCESS_KAFKA_ANONYMOUS,
                                        buf_slice(&q->client_id)};
 
     for (unsigned level = 0; level < 8; level++) {
@@ -103,7 +103,7 @@ static double find_rate(struct kafka_session *s, enum quota_kind kind)
 
 /* ---- accounts ---- */
 
-/* Returns the time until which it is paid for now. Another rate begins without debts. */
+/* Charges the account and returns its new drain time. A rate change resets the account. */
 static uint64_t pay(struct kafka_accounts *all, const struct buf *name, double rate, double amount,
                     uint64_t now_us)
 {
@@ -189,14 +189,14 @@ static int32_t charge(struct kafka_session *s, enum quota_kind kind, double amou
     if (rate == 0)
         return 0;
     paid_us = pay(s->front->accounts, &q->name, rate, amount, now_us);
-    if (paid_us <= now_us + AHEAD_US)
+    if (paid_us <= now_us + BURST_US)
         return 0;
-    if (paid_us - AHEAD_US > q->muted_us) {
-        q->muted_us = paid_us - AHEAD_US;
+    if (paid_us - BURST_US > q->muted_us) {
+        q->muted_us = paid_us - BURST_US;
         q->muted_by = kind;
         q->muted_rate = rate;
     }
-    return (int32_t)MIN_OF((paid_us - AHEAD_US - now_us + 999) / 1000, (uint64_t)INT32_MAX);
+    return (int32_t)MIN_OF((paid_us - BURST_US - now_us + 999) / 1000, (uint64_t)INT32_MAX);
 }
 
 struct mute {
@@ -204,7 +204,7 @@ struct mute {
     struct io_timer timer;
 };
 
-static void look_again(struct worker *w, struct io_timer *t)
+static void recheck(struct worker *w, struct io_timer *t)
 {
     struct mute *m = CONTAINER_OF(t, struct mute, timer);
 
@@ -213,9 +213,9 @@ static void look_again(struct worker *w, struct io_timer *t)
     mem_free(m);
 }
 
-static void gone(struct kafka_async *a)
+static void on_closed(struct kafka_async *a)
 {
-    look_again(a->worker, &CONTAINER_OF(a, struct mute, async)->timer);
+    recheck(a->worker, &CONTAINER_OF(a, struct mute, async)->timer);
 }
 
 static bool is_muted(struct kafka_session *s)
@@ -231,10 +231,10 @@ static bool is_muted(struct kafka_session *s)
     m = mem_zalloc(sizeof(*m));
     s->behind = true; /* it has not run */
     kafka_retry_later(s, &m->async);
-    m->async.gone = gone;
-    io_timer_init(&m->timer, look_again);
-    io_timer_start(s->conn->worker, &m->timer, MIN_OF((q->muted_us - now_us + 999) / 1000, (uint64_t)LOOK_MS),
-                   0);
+    m->async.gone = on_closed;
+    io_timer_init(&m->timer, recheck);
+    io_timer_start(s->conn->worker, &m->timer,
+                   MIN_OF((q->muted_us - now_us + 999) / 1000, (uint64_t)RECHECK_MS), 0);
     return true;
 }
 
@@ -254,7 +254,7 @@ int kafka_quota_admit(struct kafka_session *s, struct kafka_request *rq)
 
     if (key == KAFKA_API_API_VERSIONS || key == KAFKA_API_SASL_HANDSHAKE ||
         key == KAFKA_API_SASL_AUTHENTICATE || key == KAFKA_API_ALTER_CLIENT_QUOTAS)
-        return 0; /* the way in, and the way out of a quota that is too low */
+        return 0; /* logging in, and raising a quota that is too low, are exempt */
     if (!atomic_load_explicit(&s->front->quotas_on, memory_order_relaxed)) {
         kafka_quota_free(s->quota);
         s->quota = NULL;
@@ -284,7 +284,7 @@ void kafka_quota_done(struct kafka_session *s, uint64_t ns)
     double rate = find_rate(s, QUOTA_REQUEST);
 
     s->quota->admitted = false;
-    if (rate != 0) /* the next answer tells of it, and the pause follows that */
+    if (rate != 0) /* the next response reports it, and the mute follows */
         (void)pay(s->front->accounts, &s->quota->name, rate, (double)ns / 1e7,
                   worker_now_us(s->conn->worker));
 }

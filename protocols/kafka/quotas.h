@@ -1,10 +1,10 @@
-/* Quotas of users and client ids (KIP-13, KIP-55, KIP-124), from level 3 on.
+/* Enforces quotas for users and client ids (KIP-13, KIP-55, KIP-124), from level 3 on.
  *
- * Each is a setting of the topology, and holds on each node by itself, as in Kafka. A client may be a
- * second ahead of its rate. Beyond that its answer says how long it is throttled, and its connection
- * is not served for so long (KIP-219). Without any quota a request costs one look at a flag.
+ * Each quota is a topology setting and applies per node, as in Kafka. A client may burst one second ahead of
+ * its rate. Beyond that, the response carries a throttle time, and the connection is muted for that long
+ * (KIP-219). Without quotas, a request costs one flag check.
  *
- * On the session's worker unless said otherwise. */
+ * On the session's worker unless noted otherwise. */
 #ifndef GM_KAFKA_QUOTAS_H
 #define GM_KAFKA_QUOTAS_H
 
@@ -23,8 +23,8 @@ struct quota_entity {
     struct slice name[QUOTA_PARTS]; /* borrowed; empty unless it is named */
 };
 
-/* The setting's name, with a zero behind it: the prefix, a digit each for the two matches, the user,
- * a byte 1, the client id, a byte 1, a digit for the kind. Its value is the be64 of a double. */
+/* Builds the NUL-terminated setting name: the prefix, a digit for each of the two matches, the user, a byte
+ * 1, the client id, a byte 1, a digit for the kind. The setting's value is a double as be64. */
 const char *quota_setting(struct buf *out, const struct quota_entity *e, enum quota_kind kind);
 /* From a name without the prefix. */
 bool quota_setting_parse(struct slice name, struct quota_entity *ret, enum quota_kind *ret_kind);
@@ -38,13 +38,14 @@ static inline bool kafka_quotas_apply(const struct kafka_session *s)
 {
     return atomic_load_explicit(&s->front->quotas_on, memory_order_relaxed) || s->quota != NULL;
 }
-/* Before a request is handled, if quotas apply. Sets rq->throttle_ms; KAFKA_RETRY: hand it up. */
+/* Call before handling a request if quotas apply. Sets rq->throttle_ms. The caller must propagate
+ * KAFKA_RETRY. */
 int kafka_quota_admit(struct kafka_session *s, struct kafka_request *rq);
-/* The rest is for a session that has `quota`. The request was handled, and took so long. */
+/* The functions below need a session with `quota`. This one charges a request's handling time. */
 void kafka_quota_done(struct kafka_session *s, uint64_t ns);
-/* A fetch is answered with so many bytes. Returns its throttle time. */
+/* Charges the size of a fetch response and returns its throttle time. */
 int32_t kafka_quota_fetched(struct kafka_session *s, size_t bytes);
-/* At most the bytes of ten seconds. */
+/* Caps a fetch at ten seconds' worth of quota. */
 int32_t kafka_quota_fetch_max(struct kafka_session *s, int32_t asked);
 void kafka_quota_free(struct kafka_quota *q); /* NULL is fine */
 

@@ -1,24 +1,24 @@
-/* Logging in: SaslHandshake 0-1 (KIP-43), SaslAuthenticate 0-2 (KIP-152), and doing it again on a connection
- * that is in use (KIP-368). Kafka has a port for each kind of client; here every port takes clients with and
- * without SASL, and the first request that is more than ApiVersions shows which kind this one is. */
+/* SASL authentication: SaslHandshake 0-1 (KIP-43), SaslAuthenticate 0-2 (KIP-152) and re-authentication
+ * (KIP-368). Unlike in Kafka, every port accepts clients with and without SASL. The first request other than
+ * ApiVersions shows which kind a client is. */
 #include "protocols/kafka/session.h"
 
 #include "base/diag.h"
 #include "base/err.h"
 
-static void lapsed(struct login *l, const char *why)
+static void on_login_end(struct login *l, const char *why)
 {
-    (void)why; /* the protocol has no way to tell it */
+    (void)why; /* the protocol cannot report it */
     conn_abort(l->conn, ERR_AUTH);
 }
 
 int kafka_login_begin(struct kafka_session *s)
 {
     s->guarded = true;
-    return login_begin(&s->login, s->front->options.logins, s->conn, lapsed);
+    return login_begin(&s->login, s->front->options.logins, s->conn, on_login_end);
 }
 
-static int send_away(struct kafka_session *s, const char *why)
+static int disconnect(struct kafka_session *s, const char *why)
 {
     char peer[96];
 
@@ -32,16 +32,16 @@ int kafka_login_guard(struct kafka_session *s, int key)
     if (key == KAFKA_API_SASL_HANDSHAKE || key == KAFKA_API_SASL_AUTHENTICATE)
         return 0;
     if (s->sasl != KAFKA_SASL_NONE)
-        return send_away(s, "a request in the middle of a login");
+        return disconnect(s, "a request in the middle of a login");
     if (key == KAFKA_API_API_VERSIONS)
         return 0;
-    if (s->login.standing == LOGIN_NOBODY && !login_by_certificate(&s->login) && !login_skip(&s->login)) {
+    if (s->login.state == LOGIN_PENDING && !login_by_certificate(&s->login) && !login_skip(&s->login)) {
         login_missing(&s->login);
         return ERR_CLOSED;
     }
     /* As in Kafka an idle connection may outlast its login: clients renew it before their next request. */
     if (s->login_ends_us != 0 && worker_now_us(s->conn->worker) >= s->login_ends_us)
-        return send_away(s, "the login has expired and was not renewed");
+        return disconnect(s, "the login has expired and was not renewed");
     s->guarded = s->login_ends_us != 0;
     return 0;
 }
@@ -53,7 +53,7 @@ int kafka_handle_sasl_handshake(struct kafka_session *s, struct kafka_request *r
     struct kin in;
     int16_t code = 0;
 
-    /* Bare tokens could not be told from the answers to earlier requests. */
+    /* Unframed tokens could not be distinguished from responses to earlier requests. */
     if (s->sasl != KAFKA_SASL_NONE || (rq->version == 0 && s->login.user.len != 0))
         code = KAFKA_ERR_ILLEGAL_SASL_STATE;
     kin_init(&in, rq->api->request, rq->version, rq->body);
@@ -75,7 +75,7 @@ int kafka_handle_sasl_handshake(struct kafka_session *s, struct kafka_request *r
     return KAFKA_DONE;
 }
 
-/* For how long the login holds; 0: for good. */
+/* Returns the session lifetime in ms, or 0 for unlimited. */
 static int64_t logged_in(struct kafka_session *s)
 {
     int64_t ms = KAFKA_CONFIG(s, kafka_max_reauth_ms);

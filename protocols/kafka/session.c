@@ -88,7 +88,7 @@ struct log_hold *kafka_hold_new(struct kafka_session *s)
 {
     struct log_hold *h = log_hold_new(s->conn, &s->holds);
 
-    h->settle = disconnect;
+    h->patch = disconnect;
     return h;
 }
 
@@ -426,13 +426,13 @@ static int admit_size(struct kafka_session *s, uint32_t size, struct slice begun
 {
     int key, err;
 
-    if (size <= REQUEST_MAX_BEFORE_LOGIN || (s->sasl == KAFKA_SASL_NONE && s->login.standing != LOGIN_NOBODY))
+    if (size <= REQUEST_MAX_BEFORE_LOGIN || (s->sasl == KAFKA_SASL_NONE && s->login.state != LOGIN_PENDING))
         return 0;
     if (begun.len < 2)
         return ERR_MORE;
     key = be16_get(begun.data);
     err = kafka_login_guard(s, key);
-    if (err == 0 && (s->sasl != KAFKA_SASL_NONE || s->login.standing == LOGIN_NOBODY))
+    if (err == 0 && (s->sasl != KAFKA_SASL_NONE || s->login.state == LOGIN_PENDING))
         return refuse_request(s, "longer than 64 KiB before a login", key, -1);
     return err;
 }

@@ -369,7 +369,7 @@ bool kafka_group_subscribes(const struct group *g, struct slice topic);
 /* Offsets that have expired or whose topics are gone, and the groups that have nothing else. Not on a worker. */
 void kafka_groups_forget(struct kafka_front *f, int64_t now_ms);
 /* The offset at which the walk of an OffsetCommit or TxnOffsetCommit is; false: it is refused. */
-bool kafka_offset_read(struct kafka_session *s, const struct kafka_walk *w, int64_t now_ms, struct group_offset *ret);
+bool kafka_offset_read(struct kafka_session *s, const struct kafka_iter *w, int64_t now_ms, struct group_offset *ret);
 /* Whether there is memory for what either request adds to the group; offsets that it has can always be replaced. */
 bool kafka_offsets_fit(struct kafka_session *s, const struct kafka_request *rq, struct kv_ctx *kv, struct slice group);
 /* The answer to either. */

@@ -1,13 +1,13 @@
-/* See time_slicing.h. */
+/* Handles long requests in time slices; see time_slicing.h. */
 #include "protocols/kafka/time_slicing.h"
 
 #include "base/clock.h"
 #include "base/mem.h"
 
 #define TURN_US 2000
-#define LOOK_EVERY 32 /* steps between two looks at the clock */
+#define CLOCK_EVERY 32 /* steps between clock reads */
 #define PIECE_BYTES 262144
-#define COPIED_MAX 65536 /* longer pieces leave from where they are */
+#define COPIED_MAX 65536 /* larger buffers are sent without copying */
 
 struct piece {
     struct list node;
@@ -64,7 +64,7 @@ void kafka_turns_begin(struct kafka_session *s, const struct kafka_request *rq, 
     s->turns = t;
 }
 
-struct kafka_turns *kafka_turns_go_on(struct kafka_session *s, const struct kafka_request *rq)
+struct kafka_turns *kafka_turns_resume(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kafka_turns *t = s->turns;
 
@@ -74,22 +74,22 @@ struct kafka_turns *kafka_turns_go_on(struct kafka_session *s, const struct kafk
     t->in.r.end += t->moved;
     t->body = rq->body.data;
     t->until_us = clock_mono_us() + TURN_US;
-    t->looks = 0;
+    t->steps = 0;
     return t;
 }
 
 bool kafka_turn_is_over(struct kafka_turns *t)
 {
     if (t->reply.out.b->len >= PIECE_BYTES) {
-        t->told += t->reply.out.b->len;
+        t->written += t->reply.out.b->len;
         kout_go_on_in(&t->reply.out, add_piece(t));
     }
-    return t->told > KAFKA_ANSWER_MAX || (++t->looks % LOOK_EVERY == 0 && clock_mono_us() >= t->until_us);
+    return t->written > KAFKA_ANSWER_MAX || (++t->steps % CLOCK_EVERY == 0 && clock_mono_us() >= t->until_us);
 }
 
 int kafka_turns_yield(struct kafka_turns *t)
 {
-    if (t->told > KAFKA_ANSWER_MAX)
+    if (t->written > KAFKA_ANSWER_MAX)
         return kafka_refuse_answer(t->session);
     t->session->turning = true;
     kafka_retry_later(t->session, &t->async);
@@ -131,6 +131,6 @@ void kafka_turns_drop(struct kafka_session *s)
         return;
     s->turns = NULL;
     t->session = NULL;
-    if (!t->posted) /* else when the mail comes */
+    if (!t->posted) /* otherwise freed when the mail arrives */
         turns_free(t);
 }

@@ -1,17 +1,16 @@
-/* Requests that are handled in turns, since an answer over a million partitions takes a second in which the
- * worker's other connections would stand still.
+/* Handles long requests in time slices ("turns"). A response with a million partitions takes a second, which
+ * would stall the worker's other connections.
  *
  *     if (s->turns == NULL)
- *         kafka_turns_begin(...)                 the first turn, and the answer's beginning
- *     t = kafka_turns_go_on(s, rq)               every turn
+ *         kafka_turns_begin(...)                 first slice: start the response
+ *     t = kafka_turns_resume(s, rq)              every slice
  *     while (... && !kafka_turn_is_over(t))
- *         ...                                    one partition, topic or so; its place is kept in a structure
- *                                                around t, t->in or the walk
- *     return kafka_turns_yield(t)                not done: the same request runs again when others had their
- *                                                turn
- *     return kafka_turns_end(t)                  done: the answer leaves
+ *         ...                                    one partition or topic; keep the position in the
+ *                                                struct that embeds t, in t->in or in the iterator
+ *     return kafka_turns_yield(t)                not done: the request reruns after other work
+ *     return kafka_turns_end(t)                  done: sends the response
  *
- * What is read of the topology holds for one turn. On the connection's worker. */
+ * Topology data is valid for one slice only. On the connection's worker. */
 #ifndef GM_KAFKA_TIME_SLICING_H
 #define GM_KAFKA_TIME_SLICING_H
 
@@ -20,26 +19,25 @@
 struct kafka_turns {
     struct kafka_async async;
     struct mail mail;
-    struct kafka_session *session; /* NULL: it went */
+    struct kafka_session *session; /* NULL once it has closed */
     bool posted;
-    unsigned looks;
+    unsigned steps;
     uint64_t until_us;
-    const uint8_t *body; /* where the request was in the last turn */
-    ptrdiff_t moved;     /* from there to where it is now */
-    struct kin in;       /* at the request; moved with it */
-    struct list
-        pieces; /* of the answer so far: buffers of a few 100 KiB, since one that grows is copied in one go */
-    size_t told; /* bytes of those that are full */
+    const uint8_t *body; /* the request's address in the last slice */
+    ptrdiff_t moved;     /* how far it has moved since */
+    struct kin in;       /* reads the request; relocated with it */
+    struct list pieces;  /* the response, in buffers of a few 100 KiB to avoid one large copy */
+    size_t written;      /* bytes in the full buffers */
     struct kafka_reply reply;
-    void (*release)(struct kafka_turns *t); /* frees the structure it is in */
+    void (*release)(struct kafka_turns *t); /* frees the enclosing struct */
 };
 
 void kafka_turns_begin(struct kafka_session *s, const struct kafka_request *rq, struct kafka_turns *t,
                        void (*release)(struct kafka_turns *t));
-struct kafka_turns *kafka_turns_go_on(struct kafka_session *s, const struct kafka_request *rq);
+struct kafka_turns *kafka_turns_resume(struct kafka_session *s, const struct kafka_request *rq);
 bool kafka_turn_is_over(struct kafka_turns *t);
 int kafka_turns_yield(struct kafka_turns *t);   /* KAFKA_RETRY; ERR_TOO_LARGE above KAFKA_ANSWER_MAX */
 int kafka_turns_end(struct kafka_turns *t);     /* KAFKA_DONE */
-void kafka_turns_drop(struct kafka_session *s); /* without an answer; none is fine */
+void kafka_turns_drop(struct kafka_session *s); /* sends no response; safe if none is active */
 
 #endif

@@ -1,9 +1,9 @@
-/* Names of topics that differ only in dots and underscores collide, as in Kafka, whose metrics cannot tell
- * them apart. Topics that were made before this was checked stay. */
+/* Detects topic names that differ only in dots and underscores. They collide as in Kafka, whose metrics
+ * cannot distinguish them. Topics created before this check existed are kept. */
 #include "protocols/kafka/session.h"
 
 #define NAME_MAX_BYTES 249
-#define VARIED_MAX 8 /* places, for 256 look-ups; with more, all topics are walked */
+#define VARIED_MAX 8 /* separators, for 256 lookups; with more, scan all topics */
 
 struct search {
     struct slice name;
@@ -15,7 +15,7 @@ static bool is_separator(uint8_t c)
     return c == '.' || c == '_';
 }
 
-static bool look_at(const struct topo_topic *t, void *arg)
+static bool check_topic(const struct topo_topic *t, void *arg)
 {
     struct search *s = arg;
 
@@ -38,7 +38,7 @@ const struct topo_topic *kafka_topic_collision(const struct topology *v, struct 
     for (size_t i = 0; i < name.len; i++)
         places += is_separator(name.data[i]);
     if (places > VARIED_MAX || name.len > sizeof(other)) {
-        topo_each_topic(v, look_at, &s);
+        topo_each_topic(v, check_topic, &s);
         return s.found;
     }
     for (unsigned flips = 1; flips < 1u << places && s.found == NULL; flips++) {

@@ -246,7 +246,7 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
             why = topo_redis_stream_refusal(kafka_view(s)->level, &t, NULL);
             if (why != NULL) {
                 kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
-            } else if (topo_is_redis_stream(&t) && !kafka_may_take_key(s, name)) {
+            } else if (topo_is_redis_stream(&t) && !kafka_may_claim_key(s, name)) {
                 kafka_admin_fail(item, kafka_refuse(s, RULE_TOPIC, MAY_CREATE, name), "%s", TOPO_REDIS_STREAM_DENIED);
             } else if (!validate_only) {
                 rand_secure(t.uuid, sizeof(t.uuid));

@@ -17,7 +17,7 @@ struct resp_admin_call {
     bool from_loopback;
     bool by_redis_command; /* SHUTDOWN, which the user's Redis ACL has allowed */
     uint8_t host[16];      /* as conn_peer_ip has it */
-    struct audit_who by;   /* but for the user */
+    struct audit_actor by;   /* but for the user */
     struct slice user;     /* logged in as; data NULL: as nobody. The caller's */
     int err;               /* 0: `answer` is JSON, sent as a bulk string; else it is the text of an error reply without "ERR " */
     struct buf answer;     /* the caller's to free */

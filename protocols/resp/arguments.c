@@ -1,4 +1,4 @@
-/* Arguments that many commands have: numbers, counted keys, COUNT and LIMIT. */
+/* Parses arguments that many commands share: integers, numkeys, COUNT and LIMIT. */
 #include "base/err.h"
 #include "protocols/resp/exec.h"
 

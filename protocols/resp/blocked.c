@@ -401,9 +401,9 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         b->mark = log_commit_mark();
         if (propagate_wanted(c))
             propagate_end(c);
-        tracking_for_another(true);
+        tracking_on_behalf(true);
         CHECK(b->pop.take(&b->pop, c, key, c, &r)); /* a key that is there has an element */
-        tracking_for_another(false);
+        tracking_on_behalf(false);
         if (propagate_wanted(c))
             propagate_end(c);
         b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));

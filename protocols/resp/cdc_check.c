@@ -4,13 +4,13 @@
 #include "protocols/resp/databases.h"
 
 enum {
-    FLUSH_KEYS_MAX = 100000, /* their records are made while all partitions are held */
+    FLUSH_KEYS_MAX = 100000, /* their records are built with all partitions locked */
     SCAN_KEYS = 1024,
-    WEIGHED_BYTES = 64 << 10, /* for less the targets are not counted */
+    CHECK_MIN_BYTES = 64 << 10, /* smaller writes skip the size check */
 };
-#define COMMAND_BYTES_MAX (128u << 20) /* with its records it fits into one batch */
+#define COMMAND_BYTES_MAX (128u << 20) /* a command and its records must fit one batch */
 
-/* NULL: its partition is not held. */
+/* Returns NULL if the key's partition is not locked. */
 static struct kv *keyspace_of(struct exec *x, struct slice key)
 {
     const struct partition_guard *g = exec_guard(x, key);
@@ -18,25 +18,25 @@ static struct kv *keyspace_of(struct exec *x, struct slice key)
     return g == NULL ? NULL : g->kv.kv;
 }
 
-/* These write, or select, another database than the session's. */
+/* These commands may write or select a database other than the session's. */
 static uint32_t database_written(const struct exec *x, const struct command *c)
 {
     return c != x->cmd || c->id == COMMAND_MOVE || c->id == COMMAND_COPY ? KV_DB_ANY : x->s->db;
 }
 
-/* The value that these write is no argument. */
+/* Size of the source value, for commands that copy or move a key. */
 static uint64_t bytes_copied(struct exec *x, const struct command *c, const struct slice *argv)
 {
     bool copies = c->id == COMMAND_RENAME || c->id == COMMAND_RENAMENX || c->id == COMMAND_COPY ||
                   c->id == COMMAND_MOVE;
     struct kv *from = copies ? keyspace_of(x, argv[1]) : NULL;
-    struct kv_ctx kv = kv_onlooker(from, x->s->db);
+    struct kv_ctx kv = kv_peek_ctx(from, x->s->db);
     uint64_t bytes;
 
     return from != NULL && kv_key_bytes(&kv, argv[1], &bytes) == 0 ? bytes : 0;
 }
 
-static bool is_too_much(struct exec *x, uint32_t db, struct slice key, uint64_t bytes, struct buf *why)
+static bool over_limit(struct exec *x, uint32_t db, struct slice key, uint64_t bytes, struct buf *why)
 {
     struct kv *kv = keyspace_of(x, key);
     uint32_t copies = kv == NULL ? 0 : kv_tap_copies(kv, db, key);
@@ -48,7 +48,7 @@ static bool is_too_much(struct exec *x, uint32_t db, struct slice key, uint64_t 
     return true;
 }
 
-size_t captured_room(struct exec *x, struct slice key)
+size_t cdc_max_bytes(struct exec *x, struct slice key)
 {
     struct kv *kv = keyspace_of(x, key);
     uint32_t copies = kv == NULL ? 0 : kv_tap_copies(kv, database_written(x, x->cmd), key);
@@ -60,7 +60,7 @@ static bool is_too_large(struct exec *x, const struct command *c, const struct s
                          const struct command_keys *keys, struct buf *why)
 {
     uint32_t db = database_written(x, c);
-    struct slice last = SLICE_NONE; /* to which a value is copied */
+    struct slice last = SLICE_NONE; /* the destination of a copy */
     uint64_t bytes = 0;
 
     for (uint32_t i = 0; i < argc; i++)
@@ -68,15 +68,15 @@ static bool is_too_large(struct exec *x, const struct command *c, const struct s
     EACH_KEY(i, keys)
     {
         last = argv[i];
-        if (bytes >= WEIGHED_BYTES && is_too_much(x, db, last, bytes, why))
+        if (bytes >= CHECK_MIN_BYTES && over_limit(x, db, last, bytes, why))
             return true;
     }
     bytes = bytes_copied(x, c, argv);
-    return bytes >= WEIGHED_BYTES && is_too_much(x, db, last, bytes, why);
+    return bytes >= CHECK_MIN_BYTES && over_limit(x, db, last, bytes, why);
 }
 
-bool captured_refusal(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
-                      struct buf *why)
+bool cdc_error(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc,
+               struct buf *why)
 {
     uint32_t db = database_written(x, c);
     struct command_keys keys;
@@ -97,7 +97,7 @@ bool captured_refusal(struct exec *x, const struct command *c, const struct slic
     return wanted && is_too_large(x, c, argv, argc, &keys, why);
 }
 
-static bool answer(struct exec *x, bool refused, struct buf *why)
+static bool reply_if(struct exec *x, bool refused, struct buf *why)
 {
     if (refused)
         reply_errorf(&x->r, "ERR %.*s", (int)why->len, (const char *)why->data);
@@ -105,14 +105,14 @@ static bool answer(struct exec *x, bool refused, struct buf *why)
     return refused;
 }
 
-bool captured_refuse(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc)
+bool cdc_reject(struct exec *x, const struct command *c, const struct slice *argv, uint32_t argc)
 {
     struct buf why = {0};
 
-    return answer(x, captured_refusal(x, c, argv, argc, &why), &why);
+    return reply_if(x, cdc_error(x, c, argv, argc, &why), &why);
 }
 
-/* Tells it cheaply of most commands: those whose one key is their first argument. */
+/* Fast path for most commands: those whose only key is the first argument. */
 static bool is_uncaptured(struct exec *x)
 {
     const struct command *c = x->cmd;
@@ -121,11 +121,11 @@ static bool is_uncaptured(struct exec *x)
            x->guards_count == 1 && !kv_tap_wants(x->guards->kv.kv, KV_DB_ANY, x->argv[1]);
 }
 
-/* EXEC and scripts were asked as a whole. No outbox grows before the partitions are left. */
-void captured_run(struct exec *x)
+/* EXEC and scripts were checked as a whole. No outbox grows until the partitions are unlocked. */
+void cdc_dispatch(struct exec *x)
 {
     if ((x->cmd->flags & CMD_WRITE) && !x->in_exec && !is_uncaptured(x) &&
-        captured_refuse(x, x->cmd, x->argv, x->argc))
+        cdc_reject(x, x->cmd, x->argv, x->argc))
         return;
     kv_tap_command_begin();
     topic_key_dispatch(x);
@@ -134,7 +134,7 @@ void captured_run(struct exec *x)
 
 /* ---- whole databases ---- */
 
-struct census {
+struct key_count {
     struct kv_ctx c;
     uint64_t keys;
     struct buf why;
@@ -142,7 +142,7 @@ struct census {
 
 static void count_key(struct slice key, enum kv_type type, void *arg)
 {
-    struct census *n = arg;
+    struct key_count *n = arg;
 
     (void)type;
     if (n->why.len != 0 || !kv_tap_wants(n->c.kv, n->c.db, key))
@@ -156,25 +156,25 @@ static void count_key(struct slice key, enum kv_type type, void *arg)
                    FLUSH_KEYS_MAX);
 }
 
-bool captured_refuse_flush(struct exec *x, uint32_t db)
+bool cdc_reject_flush(struct exec *x, uint32_t db)
 {
-    struct census n = {0};
+    struct key_count n = {0};
 
     for (uint32_t d = 0; d < KV_DATABASES; d++) {
-        if ((db != KV_DB_ANY && d != db) || !captured_database(x->w->front, database_index(x->w->front, d)))
+        if ((db != KV_DB_ANY && d != db) || !cdc_covers_db(x->w->front, database_index(x->w->front, d)))
             continue;
         for (uint32_t i = 0; i < x->guards_count; i++) {
             struct kv_walk walk = {0};
 
-            n.c = kv_onlooker(x->guards[i].kv.kv, d);
+            n.c = kv_peek_ctx(x->guards[i].kv.kv, d);
             while (n.why.len == 0 && kv_walk_keys(&n.c, &walk, SCAN_KEYS, count_key, &n) != KV_WALK_END)
                 continue;
         }
     }
-    return answer(x, n.why.len != 0, &n.why);
+    return reply_if(x, n.why.len != 0, &n.why);
 }
 
-bool captured_database(const struct resp_front *f, uint32_t index)
+bool cdc_covers_db(const struct resp_front *f, uint32_t index)
 {
     bool captured;
 

@@ -1,5 +1,5 @@
-/* Strings as bits: https://redis.io/commands/?group=bitmap
- * Bit 0 is the highest of the first byte. What is written is the bytes that change. */
+/* Bitmap commands (https://redis.io/commands/?group=bitmap). Bit 0 is the most significant bit of the first
+ * byte. Only the changed bytes are written. */
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -9,7 +9,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 
-/* The string of a key, empty when it is missing; false: it holds something else, and an error was written. */
+/* Gets the key's string, empty if missing. For another type, writes an error and returns false. */
 static bool string_of(struct exec *x, struct slice key, struct slice *ret)
 {
     int err = kv_string_get(exec_kv(x, key), key, ret);
@@ -24,7 +24,7 @@ static bool string_of(struct exec *x, struct slice key, struct slice *ret)
 
 #define OFFSET_TEXT "ERR bit offset is not an integer or out of range"
 
-/* "17", and with `bits` also "#2": in multiples of them. False: an error was written. */
+/* Parses "17" or, if `bits` is not 0, "#2" (2 times `bits`). Returns false after writing an error. */
 static bool parse_offset(struct exec *x, uint32_t i, unsigned bits, uint64_t *ret)
 {
     struct slice s = x->argv[i];
@@ -84,7 +84,7 @@ void cmd_setbit(struct exec *x)
 
 /* ---- ranges: BITCOUNT, BITPOS ---- */
 
-/* Bits [first, end) of a range in bytes or bits, both inclusive and negative from the end. */
+/* Converts an inclusive byte or bit range (negative counts from the end) to bits [first, end). */
 static void clamp(int64_t start, int64_t last, bool in_bits, size_t len, uint64_t *ret_first,
                   uint64_t *ret_end)
 {
@@ -202,7 +202,7 @@ void cmd_bitpos(struct exec *x)
     found = find_bit(s, (unsigned)bit, first, end);
     if (found < end)
         reply_int(&x->r, (int64_t)found);
-    else if (bit == 0 && x->argc < 5 && first < end) /* behind the string all bits are clear */
+    else if (bit == 0 && x->argc < 5 && first < end) /* all bits past the end are clear */
         reply_int(&x->r, (int64_t)end);
     else
         reply_int(&x->r, -1);
@@ -210,20 +210,20 @@ void cmd_bitpos(struct exec *x)
 
 /* ---- BITOP ---- */
 
-/* What a source does to the result so far. */
+/* How a source is combined with the result so far. */
 enum step { COPY, INVERT, AND, OR, XOR, AND_NOT, ONCE };
 
 static const struct operation {
     const char *word;
-    enum step step; /* of the second source and those behind it */
-    enum step last; /* COPY: the first source begins; else it comes last and does this */
+    enum step step; /* for the second and later sources */
+    enum step last; /* COPY: start with the first source; else apply it last with this step */
 } operations[] = {
     {"and", AND, COPY},      {"or", OR, COPY},       {"xor", XOR, COPY}, {"not", INVERT, COPY},
     {"diff", AND_NOT, COPY}, {"diff1", OR, AND_NOT}, {"andor", OR, AND}, {"one", ONCE, COPY},
 };
 
-/* Eight bytes at a time, since the partition is held meanwhile: there is room in `to` for the last of them.
- * `twice` gets the bits that ONCE meets again. */
+/* Processes eight bytes at a time, because the partition is locked; `to` is padded for the last word. For
+ * ONCE, `twice` collects the bits that are set in more than one source. */
 static void combine(enum step step, uint8_t *to, uint8_t *twice, size_t len, struct slice s)
 {
     for (size_t i = 0; i < len; i += 8) {
@@ -264,7 +264,7 @@ static void combine(enum step step, uint8_t *to, uint8_t *twice, size_t len, str
     }
 }
 
-/* The sources of BITOP are strings. */
+/* The caller has checked that all sources are strings. */
 static void combine_all(struct exec *x, const struct operation *op, uint8_t *result, size_t len)
 {
     uint8_t *twice = op->step == ONCE ? mem_zalloc(len + 8) : NULL;
@@ -328,7 +328,7 @@ void cmd_bitop(struct exec *x)
         exec_reply_large(x, ERR_TOO_LARGE);
         return;
     } else if (exec_claim(x, (op->step == ONCE ? 4 : 3) *
-                                 (uint64_t)len)) { /* the result, the value, and its way into the log */
+                                 (uint64_t)len)) { /* the result, the stored value and the log copy */
         result = mem_alloc(len + 8);
         combine_all(x, op, result, len);
         if (!kv_patch_string(exec_kv(x, x->argv[2]), x->argv[2], slice_of(result, len)))
@@ -405,7 +405,7 @@ static void field_set(struct exec *x, const struct field *f, int64_t value)
 
 enum overflow { WRAP, SAT, FAIL };
 
-/* What a field holds of a number; false: it does not fit, and nothing is written. */
+/* Applies the OVERFLOW mode to v. Returns false, and stores nothing, if v overflows in FAIL mode. */
 static bool fit(const struct field *f, __int128 v, enum overflow how, int64_t *ret)
 {
     __int128 max = ((__int128)1 << (f->bits - f->is_signed)) - 1, min = f->is_signed ? -max - 1 : 0;
@@ -420,7 +420,7 @@ static bool fit(const struct field *f, __int128 v, enum overflow how, int64_t *r
     return true;
 }
 
-/* One step at argv[i]: how many arguments it has, 0: none that is known. */
+/* Returns the argument count of the operation at argv[i], or 0 if it is unknown. */
 static uint32_t step_length(const struct exec *x, uint32_t i)
 {
     uint32_t left = x->argc - i - 1;
@@ -445,7 +445,7 @@ static bool parse_overflow(const struct exec *x, uint32_t i, enum overflow *ret)
     return false;
 }
 
-/* Everything is looked at before the first step; *ret_end: of the last bit that is written, 0: none is. */
+/* Validates all operations before any runs. *ret_end is the end of the last bit written, or 0 if none. */
 static bool check_steps(struct exec *x, uint64_t *ret_end, uint32_t *ret_steps)
 {
     enum overflow how;
@@ -480,7 +480,7 @@ static bool check_steps(struct exec *x, uint64_t *ret_end, uint32_t *ret_steps)
     return true;
 }
 
-/* True: the field has another value now. */
+/* Returns true if the field changed. */
 static bool run_step(struct exec *x, uint32_t i, enum overflow how)
 {
     bool adds = exec_arg_is(x, i, "incrby");
@@ -530,7 +530,7 @@ static void bitfield(struct exec *x, bool may_write)
         else
             changed = run_step(x, i, how) || changed;
     }
-    /* It grows whatever the steps did. */
+    /* The string grows even if the operations changed no field. */
     if (changed && kv_string_len(kv, x->argv[1], &len) == 0 && len < (end + 7) / 8)
         kv_string_set_range(kv, x->argv[1], (end + 7) / 8 - 1, SLICE_LIT("\0"), &len);
     if (changed)

@@ -22,7 +22,7 @@ static void describe_flags(const struct session *s, const char *peer, char flags
         bool is;
         char letter;
     } all[] = {
-        {monitor_is(s), 'O'},
+        {monitor_active(s), 'O'},
         {s->follower != NULL, 'S'},
         {session_is_subscribed(s), 'P'},
         {s->in_multi, 'x'},

@@ -1,5 +1,5 @@
-/* Commands that look at the string of a key before they change it:
- * https://redis.io/commands/set, https://redis.io/commands/delex, https://valkey.io/commands/delifeq */
+/* Compare-and-set and compare-and-delete for strings, and DIGEST: https://redis.io/commands/set,
+ * https://redis.io/commands/delex, https://valkey.io/commands/delifeq */
 #include <inttypes.h>
 #include <stdio.h>
 #include <xxhash.h>
@@ -17,7 +17,7 @@ bool compare_option(const struct exec *x, uint32_t i, struct compare *ret)
     if (exec_arg_is(x, i, "ifeq") || exec_arg_is(x, i, "ifdeq"))
         ret->how = COMPARE_EQUAL;
     else if (exec_arg_is(x, i, "ifne") || exec_arg_is(x, i, "ifdne"))
-        ret->how = COMPARE_UNLIKE;
+        ret->how = COMPARE_UNEQUAL;
     else
         return false;
     ret->with = x->argv[i + 1];

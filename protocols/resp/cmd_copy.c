@@ -1,5 +1,5 @@
-/* RENAME, MOVE and COPY. COPY, and RENAME across partitions, write the whole value to the log again: what is
- * too large for one write is refused, and nothing changes. */
+/* RENAME, MOVE and COPY. COPY, and RENAME across partitions, write the whole value to the log again. If it is
+ * too large for one write, the command fails and changes nothing. */
 #include "base/err.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/databases.h"

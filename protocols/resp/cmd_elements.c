@@ -1,26 +1,26 @@
-/* What hashes, sets and sorted sets have in common: SCAN of their elements, and random ones. */
+/* Commands that scan or randomly sample the elements of hashes, sets and sorted sets. */
 #include "base/err.h"
 #include "config/config.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
 
-/* How an element is answered. */
-struct telling {
+/* Filter and format for the elements of a reply. */
+struct emitter {
     struct reply *r;
     struct slice pattern; /* NULL data: all */
     enum kv_type type;
-    bool values, pairs; /* pairs: in RESP3 an array each */
-    uint64_t told;
+    bool values, pairs; /* pairs: one array per element in RESP3 */
+    uint64_t emitted;
 };
 
-static void tell(struct slice name, struct slice value, void *arg)
+static void emit(struct slice name, struct slice value, void *arg)
 {
-    struct telling *t = arg;
+    struct emitter *t = arg;
 
     if (t->pattern.data != NULL && !slice_glob(t->pattern, name, false))
         return;
-    t->told++;
+    t->emitted++;
     if (t->values && t->pairs && t->r->proto == 3)
         reply_array(t->r, 2);
     reply_bulk(t->r, name);
@@ -28,7 +28,7 @@ static void tell(struct slice name, struct slice value, void *arg)
         reply_bulk(t->r, value);
     } else if (t->values && t->pairs) {
         reply_double(t->r, zset_score(value));
-    } else if (t->values) { /* ZSCAN tells scores as text */
+    } else if (t->values) { /* ZSCAN returns scores as text */
         char text[40];
 
         reply_bulk(t->r, slice_of(text, (size_t)reply_double_text(text, sizeof(text), zset_score(value))));
@@ -41,7 +41,7 @@ static void scan(struct exec *x, enum kv_type type)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     struct scan_options o = {0};
-    struct telling t = {.r = &x->r, .type = type, .values = type != KV_SET};
+    struct emitter t = {.r = &x->r, .type = type, .values = type != KV_SET};
     size_t at = x->r.out->len;
     uint64_t cursor, len;
     int err;
@@ -56,8 +56,8 @@ static void scan(struct exec *x, enum kv_type type)
     if (len != 0 && !scan_options(x, 3, &o))
         return;
     t.pattern = o.pattern;
-    cursor = kv_elements_scan(kv, x->argv[1], type, cursor, o.count, tell, &t);
-    scan_reply_head(&x->r, at, cursor, t.told * (t.values ? 2 : 1));
+    cursor = kv_elements_scan(kv, x->argv[1], type, cursor, o.count, emit, &t);
+    scan_reply_head(&x->r, at, cursor, t.emitted * (t.values ? 2 : 1));
 }
 
 void cmd_hscan(struct exec *x)
@@ -77,14 +77,13 @@ void cmd_zscan(struct exec *x)
 
 /* ---- HRANDFIELD, SRANDMEMBER, ZRANDMEMBER ---- */
 
-/* With a count below 0 elements come again and again, as many as the client likes: no more than it could be
- * sent. */
+/* A negative count allows repeats and has no upper bound, so the output limit caps the reply. */
 static void random_several(struct exec *x, enum kv_type type, int64_t count, bool values)
 {
-    enum { AT_ONCE = 1024 };
+    enum { BATCH = 1024 };
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     const struct config *cfg = x->w->front->o.config;
-    struct telling t = {.r = &x->r, .type = type, .values = values, .pairs = true};
+    struct emitter t = {.r = &x->r, .type = type, .values = values, .pairs = true};
     uint64_t n, len, max = cfg != NULL ? (uint64_t)cfg->resp_output_max_bytes : KV_SIZE_MAX;
     size_t mark = x->r.out->len;
     int err = kv_elements_len(kv, x->argv[1], type, &len);
@@ -97,9 +96,9 @@ static void random_several(struct exec *x, enum kv_type type, int64_t count, boo
     kv->rand = &x->w->rand;
     reply_array(&x->r, values && x->r.proto == 2 ? 2 * n : n);
     for (uint64_t left = n; left > 0;) {
-        uint64_t some = count < 0 ? MIN_OF(left, (uint64_t)AT_ONCE) : left;
+        uint64_t some = count < 0 ? MIN_OF(left, (uint64_t)BATCH) : left;
 
-        kv_elements_sample(kv, x->argv[1], type, some, count < 0, tell, &t);
+        kv_elements_sample(kv, x->argv[1], type, some, count < 0, emit, &t);
         left -= some;
         if (x->r.out->len - mark > max) {
             x->r.out->len = mark;
@@ -112,18 +111,18 @@ static void random_several(struct exec *x, enum kv_type type, int64_t count, boo
 static void random_one(struct exec *x, enum kv_type type)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
-    struct telling t = {.r = &x->r, .type = type};
+    struct emitter t = {.r = &x->r, .type = type};
     int err;
 
     kv->rand = &x->w->rand;
-    err = kv_elements_sample(kv, x->argv[1], type, 1, true, tell, &t);
+    err = kv_elements_sample(kv, x->argv[1], type, 1, true, emit, &t);
     if (err != 0)
         reply_err(&x->r, err);
-    else if (t.told == 0)
+    else if (t.emitted == 0)
         reply_null(&x->r);
 }
 
-/* [count [<option>]]; `option` NULL: there is none. */
+/* Parses [count [<option>]]. `option` is NULL if the command has none. */
 static void random_elements(struct exec *x, enum kv_type type, const char *option)
 {
     int64_t count;

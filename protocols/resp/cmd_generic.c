@@ -299,7 +299,7 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
     /* Followers hear of it as of one command, so no write may come between two partitions. */
     if ((feed_wanted(x->w->front) || kv_taps_exist()) && !x->in_exec && !exec_enter_all(x))
         return;
-    if (kv_taps_exist() && captured_refuse_flush(x, fn == flush_one ? x->s->db : KV_DB_ANY))
+    if (kv_taps_exist() && cdc_reject_flush(x, fn == flush_one ? x->s->db : KV_DB_ANY))
         return;
     if (exec_each_partition(x, 0, fn, NULL))
         reply_ok(&x->r);

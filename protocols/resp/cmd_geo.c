@@ -1,6 +1,5 @@
-/* Places in sorted sets: https://redis.io/commands/?group=geo
- * A search walks the few ranges of scores that hold what is near (geo.h), and keeps no more than COUNT asks
- * for. */
+/* Geospatial commands on sorted sets (https://redis.io/commands/?group=geo). A search scans the few score
+ * ranges that cover its area (geo.h) and keeps at most COUNT results. */
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,14 +21,14 @@ static bool parse_number(struct exec *x, uint32_t i, const char *otherwise, doub
     return false;
 }
 
-static bool parse_place(struct exec *x, uint32_t i, struct geo_place *ret)
+static bool parse_point(struct exec *x, uint32_t i, struct geo_point *ret)
 {
     static const char none[] = "ERR value is not a valid float";
     char text[800]; /* room for the digits of two doubles */
 
     if (!parse_number(x, i, none, &ret->longitude) || !parse_number(x, i + 1, none, &ret->latitude))
         return false;
-    if (geo_place_ok(*ret))
+    if (geo_point_ok(*ret))
         return true;
     snprintf(text, sizeof(text), "ERR invalid longitude,latitude pair %f,%f", ret->longitude, ret->latitude);
     reply_error(&x->r, text);
@@ -101,9 +100,9 @@ void cmd_geoadd(struct exec *x)
     }
     items = mem_alloc(sizeof(items[0]) * n);
     for (uint32_t i = 0; i < n; i++, at += 3) {
-        struct geo_place p;
+        struct geo_point p;
 
-        if (!parse_place(x, at, &p)) {
+        if (!parse_point(x, at, &p)) {
             mem_free(items);
             return;
         }
@@ -113,9 +112,9 @@ void cmd_geoadd(struct exec *x)
     mem_free(items);
 }
 
-/* ---- what is known of members ---- */
+/* ---- GEODIST, GEOHASH, GEOPOS ---- */
 
-/* Four decimals, which Redis rounds as a whole number. */
+/* Four decimals, rounded via a scaled integer as in Redis. */
 static void reply_distance(struct reply *r, double distance)
 {
     long long v = llrint(distance * 10000);
@@ -140,7 +139,7 @@ static void reply_degrees(struct reply *r, double v)
     REPLY_LIT(r, "\r\n");
 }
 
-static void reply_place(struct reply *r, struct geo_place p)
+static void reply_point(struct reply *r, struct geo_point p)
 {
     reply_array(r, 2);
     reply_degrees(r, p.longitude);
@@ -163,16 +162,16 @@ void cmd_geodist(struct exec *x)
     if (err == 0)
         err = kv_zset_score(kv, x->argv[1], x->argv[3], &to);
     if (err == 0)
-        reply_distance(&x->r, geo_distance(geo_place_of(from), geo_place_of(to)) / unit);
+        reply_distance(&x->r, geo_distance(geo_point_of(from), geo_point_of(to)) / unit);
     else if (err == ERR_NOT_FOUND)
         reply_null(&x->r);
     else
         reply_err(&x->r, err);
 }
 
-/* Answers something for each member that is asked for, or `none`. */
-static void tell_members(struct exec *x, void (*tell)(struct reply *r, struct geo_place p),
-                         void (*none)(struct reply *r))
+/* Calls `emit` for each requested member, or `none` if it is missing. */
+static void reply_members(struct exec *x, void (*emit)(struct reply *r, struct geo_point p),
+                          void (*none)(struct reply *r))
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     uint64_t n;
@@ -186,13 +185,13 @@ static void tell_members(struct exec *x, void (*tell)(struct reply *r, struct ge
     reply_array(&x->r, x->argc - 2);
     for (uint32_t i = 2; i < x->argc; i++) {
         if (kv_zset_score(kv, x->argv[1], x->argv[i], &score) == 0)
-            tell(&x->r, geo_place_of(score));
+            emit(&x->r, geo_point_of(score));
         else
             none(&x->r);
     }
 }
 
-static void reply_hash(struct reply *r, struct geo_place p)
+static void reply_hash(struct reply *r, struct geo_point p)
 {
     char text[GEO_HASH_LEN];
 
@@ -202,12 +201,12 @@ static void reply_hash(struct reply *r, struct geo_place p)
 
 void cmd_geohash(struct exec *x)
 {
-    tell_members(x, reply_hash, reply_null);
+    reply_members(x, reply_hash, reply_null);
 }
 
 void cmd_geopos(struct exec *x)
 {
-    tell_members(x, reply_place, reply_null_array);
+    reply_members(x, reply_point, reply_null_array);
 }
 
 /* ---- searching ---- */
@@ -215,23 +214,23 @@ void cmd_geopos(struct exec *x)
 struct found {
     struct slice member; /* borrowed from the keyspace */
     double score;
-    double key;  /* the distance, below 0 when the farthest come first: the least is in front */
-    uint64_t at; /* equal ones keep the order in which they were found */
+    double key;  /* ascending sort key: the distance, negated for DESC */
+    uint64_t at; /* discovery order, to break ties */
 };
 
 struct search {
     struct exec *x;
     struct geo_area area;
-    enum { AS_FOUND, NEAREST, FARTHEST } order;
+    enum { UNSORTED, NEAREST, FARTHEST } order;
     uint64_t limit; /* COUNT; UINT64_MAX: all */
-    bool any;       /* the first that are found will do */
-    bool with_distance, with_hash, with_place;
+    bool any;       /* ANY: stop at the first `limit` matches */
+    bool with_distance, with_hash, with_coord;
     bool has_center, from_member, has_shape;
     struct slice store; /* data NULL: not stored */
     bool stores_distance;
-    struct found *found; /* owned; once there are as many as wanted, a heap with the last one on top */
+    struct found *found; /* owned; a max-heap once it has `limit` entries */
     uint64_t n, cap, seen;
-    bool starved; /* for lack of memory; an error was written */
+    bool starved; /* out of memory; an error was written */
 };
 
 static bool comes_first(const struct found *a, const struct found *b)
@@ -239,7 +238,7 @@ static bool comes_first(const struct found *a, const struct found *b)
     return a->key < b->key || (a->key == b->key && a->at < b->at);
 }
 
-static void sink(struct search *s, uint64_t i)
+static void sift_down(struct search *s, uint64_t i)
 {
     struct found f = s->found[i];
 
@@ -258,7 +257,7 @@ static void keep(struct search *s, const struct found *f)
     if (s->n == s->limit) {
         if (comes_first(f, &s->found[0])) {
             s->found[0] = *f;
-            sink(s, 0);
+            sift_down(s, 0);
         }
         return;
     }
@@ -271,7 +270,7 @@ static void keep(struct search *s, const struct found *f)
     }
     s->found[s->n++] = *f;
     for (uint64_t i = s->n == s->limit && !s->any ? s->n / 2 : 0; i > 0; i--)
-        sink(s, i - 1);
+        sift_down(s, i - 1);
 }
 
 static bool has_enough(const struct search *s)
@@ -279,12 +278,12 @@ static bool has_enough(const struct search *s)
     return s->starved || (s->any && s->n == s->limit);
 }
 
-static void look_at(struct slice member, double score, void *arg)
+static void check_member(struct slice member, double score, void *arg)
 {
     struct search *s = arg;
     struct found f = {.member = member, .score = score, .at = s->seen};
 
-    if (has_enough(s) || !geo_is_within(&s->area, geo_place_of(score), &f.key))
+    if (has_enough(s) || !geo_is_within(&s->area, geo_point_of(score), &f.key))
         return;
     if (s->order == FARTHEST)
         f.key = -f.key;
@@ -313,18 +312,18 @@ static bool find(struct search *s, struct slice key)
         kv_zset_places(kv, key, &range, &first, &count);
         for (; count > 0 && !has_enough(s); first += some, count -= some) {
             some = MIN_OF(count, 1024ull);
-            kv_zset_walk(kv, key, first, some, false, look_at, s);
+            kv_zset_walk(kv, key, first, some, false, check_member, s);
         }
     }
-    if (s->order != AS_FOUND && s->n > 1)
+    if (s->order != UNSORTED && s->n > 1)
         qsort(s->found, s->n, sizeof(s->found[0]), by_key);
     return !s->starved;
 }
 
-static void answer(struct search *s)
+static void reply_results(struct search *s)
 {
     struct reply *r = &s->x->r;
-    unsigned more = (unsigned)s->with_distance + s->with_hash + s->with_place;
+    unsigned more = (unsigned)s->with_distance + s->with_hash + s->with_coord;
 
     r->refusable = true; /* GEORADIUS may write, but does not here */
     reply_array(r, s->n);
@@ -338,8 +337,8 @@ static void answer(struct search *s)
             reply_distance(r, fabs(f->key) / s->area.unit);
         if (s->with_hash)
             reply_int(r, (int64_t)f->score);
-        if (s->with_place)
-            reply_place(r, geo_place_of(f->score));
+        if (s->with_coord)
+            reply_point(r, geo_point_of(f->score));
     }
 }
 
@@ -368,13 +367,13 @@ static void store(struct search *s, struct slice key, const char *event)
 /* ---- GEOSEARCH and the older GEORADIUS ---- */
 
 enum {
-    ASKS_SHAPE = 1, /* FROMMEMBER, FROMLONLAT, BYRADIUS, BYBOX */
-    STORES = 2,     /* argv[1] is where the result goes */
-    MAY_STORE = 4,  /* an option says where */
+    TAKES_SHAPE = 1, /* FROMMEMBER, FROMLONLAT, BYRADIUS, BYBOX */
+    STORES = 2,      /* argv[1] is the destination key */
+    MAY_STORE = 4,   /* accepts STORE and STOREDIST */
 };
 
-/* False: there is no such member, and an error was written. Without the key nothing is looked up: an empty
- * answer is due. */
+/* Writes an error and returns false if the member is missing. A missing key is no error: the result is
+ * empty. */
 static bool center_on(struct search *s, struct slice key, struct slice member)
 {
     struct kv_ctx *kv = exec_kv(s->x, key);
@@ -386,12 +385,12 @@ static bool center_on(struct search *s, struct slice key, struct slice member)
         reply_error(&s->x->r, "ERR could not decode requested zset member");
         return false;
     }
-    s->area.center = geo_place_of(score);
+    s->area.center = geo_point_of(score);
     return true;
 }
 
-/* An option at argv[i] that says where or how far: how many arguments it has behind it, 0: it is none; false:
- * an error was written. */
+/* Parses a center or shape option at argv[i]. *ret_more is its argument count, or 0 if it is no such option.
+ * Returns false after writing an error. */
 static bool parse_shape(struct search *s, struct slice key, uint32_t i, uint32_t *ret_more)
 {
     struct exec *x = s->x;
@@ -406,7 +405,7 @@ static bool parse_shape(struct search *s, struct slice key, uint32_t i, uint32_t
     if (exec_arg_is(x, i, "fromlonlat") && left >= 2 && !s->from_member) {
         *ret_more = 2;
         s->has_center = true;
-        return parse_place(x, i + 1, &s->area.center);
+        return parse_point(x, i + 1, &s->area.center);
     }
     if (exec_arg_is(x, i, "byradius") && left >= 2 && !s->area.is_box) {
         *ret_more = 2;
@@ -448,7 +447,7 @@ static bool parse_options(struct search *s, struct slice key, uint32_t i, unsign
         } else if (exec_arg_is(x, i, "withhash")) {
             s->with_hash = true;
         } else if (exec_arg_is(x, i, "withcoord")) {
-            s->with_place = true;
+            s->with_coord = true;
         } else if (exec_arg_is(x, i, "any")) {
             s->any = true;
         } else if (exec_arg_is(x, i, "asc") || exec_arg_is(x, i, "desc")) {
@@ -465,7 +464,7 @@ static bool parse_options(struct search *s, struct slice key, uint32_t i, unsign
         } else if ((how & STORES) && exec_arg_is(x, i, "storedist")) {
             s->stores_distance = true;
         } else {
-            if ((how & ASKS_SHAPE) && !parse_shape(s, key, i, &more))
+            if ((how & TAKES_SHAPE) && !parse_shape(s, key, i, &more))
                 return false;
             if (more == 0) {
                 exec_syntax_error(x);
@@ -476,13 +475,13 @@ static bool parse_options(struct search *s, struct slice key, uint32_t i, unsign
     return true;
 }
 
-/* What does not go together, or is missing. */
+/* Rejects conflicting or missing options. */
 static bool check(struct search *s, unsigned how)
 {
     struct slice name = s->x->argv[0];
     int len = (int)MIN_OF(name.len, (size_t)64);
 
-    if (s->store.data != NULL && (s->with_distance || s->with_hash || s->with_place))
+    if (s->store.data != NULL && (s->with_distance || s->with_hash || s->with_coord))
         reply_errorf(&s->x->r, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                      how & STORES ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
     else if (!s->has_center)
@@ -498,7 +497,8 @@ static bool check(struct search *s, unsigned how)
     return false;
 }
 
-/* The key at argv[at], options from argv[options] on; what GEORADIUS says before those is in s already. */
+/* The key is argv[at] and options start at argv[options]. GEORADIUS' positional arguments are already in
+ * s. */
 static void search(struct search *s, uint32_t at, uint32_t options, unsigned how)
 {
     struct exec *x = s->x;
@@ -506,19 +506,19 @@ static void search(struct search *s, uint32_t at, uint32_t options, unsigned how
 
     if (!parse_options(s, key, options, how) || !check(s, how))
         return;
-    /* The nearest are meant, unless any will do. */
-    if (s->limit != UINT64_MAX && !s->any && s->order == AS_FOUND)
+    /* COUNT without ANY implies ASC. */
+    if (s->limit != UINT64_MAX && !s->any && s->order == UNSORTED)
         s->order = NEAREST;
     if (kv_key_type(exec_kv(x, key), key) == KV_NONE || find(s, key)) {
         if (s->store.data == NULL)
-            answer(s);
+            reply_results(s);
         else
             store(s, key, how & STORES ? "geosearchstore" : "georadiusstore");
     }
     mem_free(s->found);
 }
 
-/* A search that has begun; false: the key holds something else, and an error was written. */
+/* Initializes a search. If the key has another type, writes an error and returns false. */
 static bool begin(struct exec *x, uint32_t at, struct search *ret)
 {
     enum kv_type type = kv_key_type(exec_kv(x, x->argv[at]), x->argv[at]);
@@ -535,7 +535,7 @@ void cmd_geosearch(struct exec *x)
     struct search s;
 
     if (begin(x, 1, &s))
-        search(&s, 1, 2, ASKS_SHAPE);
+        search(&s, 1, 2, TAKES_SHAPE);
 }
 
 void cmd_geosearchstore(struct exec *x)
@@ -545,14 +545,14 @@ void cmd_geosearchstore(struct exec *x)
     if (!begin(x, 2, &s))
         return;
     s.store = x->argv[1];
-    search(&s, 2, 3, ASKS_SHAPE | STORES);
+    search(&s, 2, 3, TAKES_SHAPE | STORES);
 }
 
-static void around_place(struct exec *x, unsigned how)
+static void around_point(struct exec *x, unsigned how)
 {
     struct search s;
 
-    if (!begin(x, 1, &s) || !parse_place(x, 2, &s.area.center) || !parse_circle(x, 4, &s.area))
+    if (!begin(x, 1, &s) || !parse_point(x, 2, &s.area.center) || !parse_circle(x, 4, &s.area))
         return;
     s.has_center = s.has_shape = true;
     search(&s, 1, 6, how);
@@ -572,12 +572,12 @@ static void around_member(struct exec *x, unsigned how)
 
 void cmd_georadius(struct exec *x)
 {
-    around_place(x, MAY_STORE);
+    around_point(x, MAY_STORE);
 }
 
 void cmd_georadius_ro(struct exec *x)
 {
-    around_place(x, 0);
+    around_point(x, 0);
 }
 
 void cmd_georadiusbymember(struct exec *x)

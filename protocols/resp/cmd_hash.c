@@ -135,7 +135,7 @@ void cmd_hdel(struct exec *x)
     int err = kv_hash_del(kv, x->argv[1], x->argv + 2, x->argc - 2, &n);
 
     if (n != 0)
-        notify_taken(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
     reply_count(x, err, n);
 }
 
@@ -161,7 +161,7 @@ void cmd_hgetdel(struct exec *x)
         reply_array(&x->r, x->argc - 4);
         kv_elements_take(kv, x->argv[1], KV_HASH, x->argv + 4, x->argc - 4, reply_taken, &x->r, &removed);
         if (removed != 0)
-            notify_taken(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
+            notify_removed(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
     }
 }
 

@@ -1,5 +1,5 @@
-/* Times to live of a hash's fields: https://redis.io/commands/hexpire and its kin. Arguments are taken in the
- * order in which Redis 8.8 takes them, and refused in its words. */
+/* Hash field TTL commands: https://redis.io/commands/hexpire and related. The order of argument checks and
+ * the error messages match Redis 8.8. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
@@ -7,15 +7,15 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 
-#define AT_MAX_MS ((INT64_C(1) << 46) - 1) /* Redis keeps no later time of a field */
+#define AT_MAX_MS ((INT64_C(1) << 46) - 1) /* Redis' maximum field expiry time */
 
-/* FIELDS, a count and fields, or with values pairs. */
+/* The FIELDS argument: n fields, or n field-value pairs. */
 struct fields {
     const struct slice *at;
     uint32_t n; /* 0: not given yet */
 };
 
-/* An error of Redis' and false. */
+/* Writes the error and returns false. */
 static bool refuse(struct exec *x, const char *why)
 {
     reply_error(&x->r, why);
@@ -29,7 +29,7 @@ static bool refuse_unknown(struct exec *x, uint32_t i)
     return false;
 }
 
-/* The fields at argv[*i], which is moved to the last of them. */
+/* Parses FIELDS at argv[*i] and advances *i to its last argument. */
 static bool parse_fields(struct exec *x, uint32_t *i, uint32_t parts, const char *bad_count,
                          struct fields *ret)
 {
@@ -62,11 +62,11 @@ static bool parse_at(struct exec *x, uint32_t i, enum expiry_unit unit, int64_t 
         reply_errorf(&x->r, "ERR invalid expire time in '%s' command", x->cmd->fullname);
         return false;
     }
-    *ret_at_ms = MAX_OF(v * scale + base, (int64_t)1); /* 0 would be none */
+    *ret_at_ms = MAX_OF(v * scale + base, (int64_t)1); /* 0 would mean no expiry */
     return true;
 }
 
-/* False: the key holds something else, which was answered. */
+/* If the key has another type, writes an error and returns false. */
 static bool is_hash(struct exec *x)
 {
     uint64_t len;
@@ -77,14 +77,14 @@ static bool is_hash(struct exec *x)
     return err == 0;
 }
 
-/* ---- giving and taking times ---- */
+/* ---- setting and removing TTLs ---- */
 
 struct outcome {
-    struct reply *r; /* NULL: nobody is answered */
+    struct reply *r; /* NULL: write no reply */
     uint64_t set, gone;
 };
 
-static void note(enum kv_timed done, void *arg)
+static void on_field(enum kv_timed done, void *arg)
 {
     struct outcome *o = arg;
 
@@ -94,13 +94,13 @@ static void note(enum kv_timed done, void *arg)
         reply_int(o->r, done);
 }
 
-/* at_ms KV_EXPIRE_NONE: they lose theirs. Answers an error in place of what stands behind `mark`. */
+/* KV_EXPIRE_NONE as at_ms removes the TTLs. On failure, an error replaces the output after `mark`. */
 static void expire_fields(struct exec *x, size_t mark, const struct fields *f, int64_t at_ms,
                           enum kv_when when, bool answers)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     struct outcome o = {.r = answers ? &x->r : NULL};
-    int err = kv_fields_expire_at(kv, x->argv[1], f->at, f->n, at_ms, when, note, &o);
+    int err = kv_fields_expire_at(kv, x->argv[1], f->at, f->n, at_ms, when, on_field, &o);
 
     if (err != 0) {
         x->r.out->len = mark;
@@ -109,7 +109,7 @@ static void expire_fields(struct exec *x, size_t mark, const struct fields *f, i
     if (o.set != 0)
         notify(x->w->front, kv, NOTIFY_HASH, at_ms == KV_EXPIRE_NONE ? "hpersist" : "hexpire", x->argv[1]);
     if (o.gone != 0)
-        notify_taken(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_HASH, "hdel", x->argv[1]);
 }
 
 static bool parse_when(const struct exec *x, uint32_t i, enum kv_when *ret)
@@ -193,9 +193,9 @@ void cmd_hpersist(struct exec *x)
     expire_fields(x, mark, &f, KV_EXPIRE_NONE, KV_WHEN_ALWAYS, true);
 }
 
-/* ---- asking for them ---- */
+/* ---- reading TTLs ---- */
 
-static void tell(struct exec *x, enum expiry_unit unit)
+static void reply_ttls(struct exec *x, enum expiry_unit unit)
 {
     bool relative = unit == EXPIRY_SECONDS || unit == EXPIRY_MS;
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
@@ -216,22 +216,22 @@ static void tell(struct exec *x, enum expiry_unit unit)
 
 void cmd_httl(struct exec *x)
 {
-    tell(x, EXPIRY_SECONDS);
+    reply_ttls(x, EXPIRY_SECONDS);
 }
 
 void cmd_hpttl(struct exec *x)
 {
-    tell(x, EXPIRY_MS);
+    reply_ttls(x, EXPIRY_MS);
 }
 
 void cmd_hexpiretime(struct exec *x)
 {
-    tell(x, EXPIRY_AT_SECONDS);
+    reply_ttls(x, EXPIRY_AT_SECONDS);
 }
 
 void cmd_hpexpiretime(struct exec *x)
 {
-    tell(x, EXPIRY_AT_MS);
+    reply_ttls(x, EXPIRY_AT_MS);
 }
 
 /* ---- HGETEX, HSETEX ---- */
@@ -251,7 +251,7 @@ static bool parse_time(struct exec *x, uint32_t *i, enum expiry_unit unit, struc
     return parse_at(x, ++*i, unit, &ret->at_ms);
 }
 
-/* `keep` is KEEPTTL, with values to set, or PERSIST. */
+/* `keep` is KEEPTTL for HSETEX and PERSIST for HGETEX. */
 static bool parse_change(struct exec *x, const char *keep, const char *only_one, struct change *ret)
 {
     bool sets = x->cmd->id == COMMAND_HSETEX;
@@ -294,7 +294,7 @@ void cmd_hgetex(struct exec *x)
         !parse_change(x, "persist",
                       "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified", &c))
         return;
-    x->r.refusable = true; /* nothing is changed before all of it is written */
+    x->r.refusable = true; /* nothing changes until the whole reply is written */
     reply_array(&x->r, c.fields.n);
     for (uint32_t i = 0; i < c.fields.n; i++) {
         struct slice value;

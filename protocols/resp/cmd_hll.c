@@ -1,4 +1,4 @@
-/* HyperLogLogs: https://redis.io/commands/?group=hyperloglog */
+/* HyperLogLog commands: https://redis.io/commands/?group=hyperloglog */
 #include <math.h>
 #include <stdlib.h>
 
@@ -8,7 +8,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 
-/* The string of a key, empty when it is missing; false: it holds something else, and an error was written. */
+/* Gets the key's HyperLogLog, empty if missing. For any other value, writes an error and returns false. */
 static bool find(struct exec *x, struct slice key, struct slice *ret)
 {
     int err = kv_string_get(exec_kv(x, key), key, ret);
@@ -17,7 +17,7 @@ static bool find(struct exec *x, struct slice key, struct slice *ret)
         *ret = SLICE_NONE;
     else if (err != 0)
         reply_err(&x->r, err);
-    else if (!hll_is_one(*ret))
+    else if (!hll_header_ok(*ret))
         reply_error(&x->r, "WRONGTYPE Key is not a valid HyperLogLog string value.");
     else
         return true;
@@ -34,11 +34,11 @@ static size_t sparse_max(const struct exec *x)
     return __atomic_load_n(&x->w->front->hll_sparse_max, __ATOMIC_RELAXED);
 }
 
-/* The key's string, which was `old`, becomes what h is. An element changes a few bytes of 12 KiB: the log
- * gets only the parts that differ, unless the whole is shorter. */
+/* Replaces the key's string `old` with h. An element changes a few bytes of 12 KiB, so only the changed
+ * ranges are logged, unless the whole value is shorter. */
 static void save(struct exec *x, struct slice key, struct slice old, const struct hll *h)
 {
-    enum { PART = 32, EFFECT = 16 }; /* bytes; about what an effect has besides key and value */
+    enum { PART = 32, EFFECT = 16 }; /* bytes; EFFECT is an effect's approximate overhead */
     struct kv_ctx *kv = exec_kv(x, key);
     size_t from[32], to[32], n = 0, cost = old.len == 0 || old.len > h->len ? h->len : 0;
     uint64_t len;
@@ -58,7 +58,7 @@ static void save(struct exec *x, struct slice key, struct slice old, const struc
             to[n++] = end;
         }
     }
-    if (n == 0) { /* a merge that changes nothing is a write still, for WATCH and for who tracks the key */
+    if (n == 0) { /* a no-op merge still counts as a write for WATCH and client tracking */
         from[n] = 0;
         to[n++] = 1;
     }
@@ -87,9 +87,9 @@ void cmd_pfadd(struct exec *x)
     if (changed)
         hll_init(&h);
     for (uint32_t i = 2; i < x->argc; i++) {
-        struct hll_mark mark = hll_mark_of(x->argv[i]);
+        struct hll_update mark = hll_update_of(x->argv[i]);
 
-        /* Most elements change nothing: only then is the string copied. */
+        /* Most elements change nothing, so the string is copied only at the first change. */
         if (!changed && hll_register(old, mark.index) >= mark.value)
             continue;
         if ((!changed && !hll_load(&h, old)) || hll_raise(&h, mark, sparse_max(x)) < 0) {
@@ -112,7 +112,7 @@ static void count_one(struct exec *x, struct slice key)
 
     if (!find(x, key, &s))
         return;
-    if (s.len != 0 && !hll_kept_count(s, &count)) {
+    if (s.len != 0 && !hll_cached_count(s, &count)) {
         if (!hll_count(s, &count)) {
             reply_corrupted(x);
             return;
@@ -123,7 +123,7 @@ static void count_one(struct exec *x, struct slice key)
     reply_int(&x->r, (int64_t)count);
 }
 
-/* What all these keys count together; false: an error was written. */
+/* Merges the registers of all keys. Returns false after writing an error. */
 static bool merge(struct exec *x, uint8_t registers[HLL_REGISTERS], bool *ret_dense)
 {
     struct slice s;
@@ -170,17 +170,17 @@ void cmd_pfmerge(struct exec *x)
         return;
     }
     if (dense)
-        hll_set_dense(&h, registers); /* its own are among them */
+        hll_set_dense(&h, registers); /* includes the destination's registers */
     for (uint32_t i = 0; i < HLL_REGISTERS && !dense; i++)
         if (registers[i] != 0)
-            hll_raise(&h, (struct hll_mark){i, registers[i]}, sparse_max(x));
+            hll_raise(&h, (struct hll_update){i, registers[i]}, sparse_max(x));
     save_changed(x, key, old, &h);
     reply_ok(&x->r);
 }
 
 /* ---- testing ---- */
 
-/* The key's string in the dense form, which it has from then on. False: an error was written. */
+/* Converts the key to the dense encoding and updates *s. Returns false after writing an error. */
 static bool make_dense(struct exec *x, struct slice key, struct slice *s)
 {
     struct hll h;
@@ -238,7 +238,7 @@ void cmd_pfdebug(struct exec *x)
     }
 }
 
-/* Registers keep what they are given, whatever their neighbours are. */
+/* Checks that each register keeps its value, whatever its neighbours hold. */
 static bool test_registers(struct exec *x)
 {
     uint8_t registers[HLL_REGISTERS];
@@ -261,12 +261,12 @@ static bool test_registers(struct exec *x)
     return true;
 }
 
-/* Both forms agree, and what they count is near the truth. */
+/* Checks that both encodings give the same estimate and that it is close to the true count. */
 static bool test_counts(struct exec *x)
 {
     const uint32_t most = 1000000;
     uint64_t seed = rand_u64(&x->w->rand), counts[2] = {0};
-    uint32_t look = 1;
+    uint32_t next_check = 1;
     struct hll h[2];
 
     hll_init(&h[0]);
@@ -274,13 +274,13 @@ static bool test_counts(struct exec *x)
     hll_make_dense(&h[1]);
     for (uint32_t i = 1; i <= most; i++) {
         uint64_t element = i ^ seed;
-        struct hll_mark mark = hll_mark_of(slice_of(&element, sizeof(element)));
+        struct hll_update mark = hll_update_of(slice_of(&element, sizeof(element)));
 
         for (int k = 0; k < 2; k++)
             hll_raise(&h[k], mark, sparse_max(x));
-        if (i != look)
+        if (i != next_check)
             continue;
-        look *= 10;
+        next_check *= 10;
         for (int k = 0; k < 2; k++)
             hll_count(hll_slice(&h[k]), &counts[k]);
         if (counts[0] != counts[1]) {

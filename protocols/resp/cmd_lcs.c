@@ -1,4 +1,4 @@
-/* LCS: https://redis.io/commands/lcs, by a table of the lengths for all beginnings of both strings. */
+/* LCS (https://redis.io/commands/lcs), by dynamic programming over all prefixes of both strings. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
@@ -30,7 +30,7 @@ static void fill(struct lcs *l)
     }
 }
 
-/* A run of equal bytes that ends in front of a[i] and b[j]. */
+/* Writes a match of `len` bytes that starts at a[i] and b[j]. */
 static size_t reply_match(struct exec *x, const struct lcs *l, size_t i, size_t j, size_t len)
 {
     if (len == 0 || (int64_t)len < l->min_len)
@@ -47,7 +47,7 @@ static size_t reply_match(struct exec *x, const struct lcs *l, size_t i, size_t 
     return 1;
 }
 
-/* From the end to the beginning, which is also the order in which matches are told. */
+/* Backtracks from the end of both strings, which is also the order of matches in the reply. */
 static void trace(struct exec *x, const struct lcs *l, uint8_t *text)
 {
     size_t i = l->a.len, j = l->b.len, left = *at(l, i, j), run = 0, matches = 0,
@@ -73,7 +73,7 @@ static void trace(struct exec *x, const struct lcs *l, uint8_t *text)
     }
 }
 
-static void answer(struct exec *x, struct lcs *l)
+static void reply_lcs(struct exec *x, struct lcs *l)
 {
     uint32_t len;
     uint8_t *text;
@@ -118,7 +118,7 @@ void cmd_lcs(struct exec *x)
 
     if (!string_of(x, 1, &l.a))
         return;
-    if (l.a.len < sizeof(digits)) /* an integer is rendered in room that the next one uses */
+    if (l.a.len < sizeof(digits)) /* the next lookup reuses the buffer for integer values */
         l.a = slice_of(memcpy(digits, l.a.data, l.a.len), l.a.len);
     if (!string_of(x, 2, &l.b))
         return;
@@ -142,5 +142,5 @@ void cmd_lcs(struct exec *x)
     else if ((l.a.len + 1) * (l.b.len + 1) > exec_string_max(x) / sizeof(l.lengths[0]))
         reply_error(&x->r, "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
     else if (exec_claim(x, (l.a.len + 1) * (l.b.len + 1) * sizeof(l.lengths[0])))
-        answer(x, &l);
+        reply_lcs(x, &l);
 }

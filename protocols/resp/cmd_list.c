@@ -121,7 +121,7 @@ static void pop(struct exec *x, enum kv_end end)
         reply_array(&x->r, (size_t)count);
     CHECK(kv_list_pop_many(kv, x->argv[1], end, (uint64_t)count, reply_element, &x->r) == 0);
     if (count != 0)
-        notify_taken(x->w->front, kv, NOTIFY_LIST, pop_event(end), x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_LIST, pop_event(end), x->argv[1]);
 }
 
 void cmd_lpop(struct exec *x)
@@ -170,7 +170,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     CHECK(kv_list_pop_many(kv, key, p->end, MAX_OF(p->count, 1ull), reply_element, r) == 0);
     if (propagate_wanted(kv))
         propagate_popped(kv, p->end == KV_HEAD ? "LPOP" : "RPOP", key, MIN_OF(p->count, len));
-    notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
+    notify_removed(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
     return true;
 }
 
@@ -240,7 +240,7 @@ static bool take_over(const struct blocked_pop *p, struct kv_ctx *kv, struct sli
             propagate_as(kv, to_kv, argv, ARRAY_LEN(argv));
         reply_bulk(r, buf_slice(&element));
         notify(p->front, to_kv, NOTIFY_LIST, push_event(p->to_end), p->to);
-        notify_taken(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
+        notify_removed(p->front, kv, NOTIFY_LIST, pop_event(p->end), key);
     } else if (err != ERR_NOT_FOUND) {
         reply_err(r, err);
     }
@@ -320,7 +320,7 @@ void cmd_ltrim(struct exec *x)
         return;
     err = kv_list_trim(kv, x->argv[1], first, last);
     if (err == 0 && exists)
-        notify_taken(x->w->front, kv, NOTIFY_LIST, "ltrim", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_LIST, "ltrim", x->argv[1]);
     if (err != 0)
         reply_err(&x->r, err);
     else
@@ -338,7 +338,7 @@ void cmd_lrem(struct exec *x)
         return;
     err = kv_list_remove(kv, x->argv[1], count, x->argv[3], exec_room(x, x->argv[1]), &removed);
     if (removed != 0)
-        notify_taken(x->w->front, kv, NOTIFY_LIST, "lrem", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_LIST, "lrem", x->argv[1]);
     if (err != 0)
         exec_reply_large(x, err);
     else

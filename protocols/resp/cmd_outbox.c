@@ -11,7 +11,7 @@
 
 enum { FIRST_OPTION = 5 };
 
-/* ---- homes ---- */
+/* ---- home partitions ---- */
 
 uint32_t outbox_own_home(const struct exec *x)
 {
@@ -45,7 +45,7 @@ bool outbox_is_named(struct slice text)
 static bool acl_grants_topic(const struct session *s, struct slice topic)
 {
     const struct topology *v = topology_view(s->w->front->o.topology);
-    struct access_question key = {.kind = RULE_KEY, .operations = MAY_WRITE, .name = topic, .host = s->host};
+    struct access_request key = {.kind = RULE_KEY, .operations = MAY_WRITE, .name = topic, .host = s->host};
     const struct slice xadd[] = {SLICE_LIT("xadd"), topic};
     uint32_t at;
 
@@ -61,7 +61,7 @@ static bool acl_grants_topic(const struct session *s, struct slice topic)
 }
 
 /* A client on this machine that needs no login could give itself any permission, so it needs none. */
-static bool session_may(void *arg, struct access_question *q)
+static bool session_may(void *arg, struct access_request *q)
 {
     struct session *s = arg;
     bool trusted = s->user == NULL && session_is_trusted(s) && (s->acl == NULL || acl_restrictions(s) == 0);
@@ -88,15 +88,15 @@ static bool read_options(struct exec *x, struct options *o)
     bool publishes = x->cmd->id == COMMAND_GOMSG_PUBLISH;
 
     for (uint32_t i = FIRST_OPTION; i < x->argc; i += 2) {
-        uint32_t behind = x->argc - i - 1;
+        uint32_t left = x->argc - i - 1;
 
-        if (behind >= 2 && exec_arg_is(x, i, "header")) {
+        if (left >= 2 && exec_arg_is(x, i, "header")) {
             buf_put(&o->headers, &x->argv[++i], 2 * sizeof(struct slice));
-        } else if (behind >= 2 && publishes && exec_arg_is(x, i, "property")) {
+        } else if (left >= 2 && publishes && exec_arg_is(x, i, "property")) {
             buf_put(&o->properties, &x->argv[++i], 2 * sizeof(struct slice));
-        } else if (behind >= 1 && publishes && exec_arg_is(x, i, "vhost")) {
+        } else if (left >= 1 && publishes && exec_arg_is(x, i, "vhost")) {
             o->vhost = x->argv[i + 1];
-        } else if (behind < 1 || publishes || !exec_arg_is(x, i, "partition")) {
+        } else if (left < 1 || publishes || !exec_arg_is(x, i, "partition")) {
             exec_syntax_error(x);
             return false;
         } else if (!slice_to_i64(x->argv[i + 1], &o->index) || o->index < 0 || o->index > INT32_MAX) {
@@ -169,7 +169,7 @@ static bool fits(struct exec *x, const struct partition_guard *home, const struc
     size_t bytes = outbox_draft_bytes(d);
 
     if (before + bytes <= partition_guard_room(home))
-        return exec_claim(x, 2 * (uint64_t)bytes); /* the lanes, and their way into the log */
+        return exec_claim(x, 2 * (uint64_t)bytes); /* the backlog entries and the log copy */
     exec_reply_large(x, ERR_TOO_LARGE);
     return false;
 }
@@ -190,7 +190,7 @@ static void add(struct exec *x, struct partition_guard *home, const struct outbo
     reply_int(&x->r, d->answer);
 }
 
-/* The caller leaves it. NULL: an error was written, or the command is parked. */
+/* The caller unlocks it. Returns NULL if an error was written or the command is parked. */
 static struct partition_guard *enter_home(struct exec *x)
 {
     uint32_t home = outbox_own_home(x);
@@ -203,7 +203,7 @@ static struct partition_guard *enter_home(struct exec *x)
 
 static void post(struct exec *x)
 {
-    const struct outbox_visit *v = x->outbox;
+    const struct outbox_scope *v = x->outbox;
     struct outbox_draft d = {0};
     struct partition_guard *home;
 
@@ -212,7 +212,7 @@ static void post(struct exec *x)
         return;
     }
     if (outbox_draft_command(x, &d) && (home = v != NULL ? v->home : enter_home(x)) != NULL &&
-        (v != NULL && v->overdraws ? fits(x, home, &d, 0) : outbox_admits(x, home, &d, 0)))
+        (v != NULL && v->must_accept ? fits(x, home, &d, 0) : outbox_admits(x, home, &d, 0)))
         add(x, home, &d);
     outbox_draft_fini(&d);
 }

@@ -1,8 +1,9 @@
-/* GOMSG PUBLISH and GOMSG PRODUCE (CMD_OUTBOX), and what EXEC and scripts need for them.
+/* GOMSG PUBLISH and GOMSG PRODUCE (CMD_OUTBOX), and their support in EXEC and scripts.
  *
- * They name no key. Their intents go to the outbox of their *home*: the partition of the first key of the
- * transaction or script, so that they keep the order of that key's changes. Without any key it is the
- * connection's own, which stays the same while this node leads it. On the session's worker. */
+ * These commands have no key. Their intents are stored in the outbox of their *home* partition: that of the
+ * first key of the transaction or script, so they are ordered with that key's changes. Without a key, the
+ * home is derived from the connection and stays the same while this node leads it. Runs on the session's
+ * worker. */
 #ifndef GM_RESP_CMD_OUTBOX_H
 #define GM_RESP_CMD_OUTBOX_H
 
@@ -13,23 +14,23 @@
 #define OUTBOX_FULL_TEXT                                                                                     \
     "OUTBOXFULL the backlog is too large for a queue or topic that is down or full: see gomsgctl why outbox"
 
-/* What such a command is given by the EXEC or the script that it runs in. */
-struct outbox_visit {
+/* Context that the enclosing EXEC or script passes to the command. */
+struct outbox_scope {
     struct partition_guard *home;
-    const struct outbox_draft *draft; /* EXEC has made and checked it; NULL: in a script */
-    bool overdraws;                   /* the script has written: stopping it would leave half of it done */
+    const struct outbox_draft *draft; /* built and checked by EXEC; NULL in a script */
+    bool must_accept;                 /* the script has written, so it must not stop halfway */
 };
 
-/* The partition of the connection; OUTBOX_NO_HOME: this node leads none. */
+/* The connection's home partition, or OUTBOX_NO_HOME if this node leads none. */
 uint32_t outbox_own_home(const struct exec *x);
-/* That partition if it is held, else another that is; NULL: none is. */
+/* Returns the connection's home if it is locked, else any locked partition, else NULL. */
 struct partition_guard *outbox_any_held(const struct exec *x);
-/* Drafts the command that x is. False: an error was written. */
+/* Builds a draft from the command in x. Returns false after writing an error. */
 bool outbox_draft_command(struct exec *x, struct outbox_draft *d);
-/* Whether the draft may be added behind `before` bytes that are not in the batch yet. False: an error was written. */
+/* Whether the draft fits after `before` bytes that are not in the batch yet. If not, writes an error. */
 bool outbox_admits(struct exec *x, const struct partition_guard *home, const struct outbox_draft *d,
                    size_t before);
-/* Whether a script's or a library's text names the command. */
+/* Whether the source of a script or library mentions GOMSG. */
 bool outbox_is_named(struct slice text);
 
 #endif

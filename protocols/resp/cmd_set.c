@@ -32,7 +32,7 @@ void cmd_srem(struct exec *x)
     int err = kv_set_rem(kv, x->argv[1], x->argv + 2, x->argc - 2, &n);
 
     if (n != 0)
-        notify_taken(x->w->front, kv, NOTIFY_SET, "srem", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_SET, "srem", x->argv[1]);
     reply_count(x, err, n);
 }
 
@@ -108,7 +108,7 @@ void cmd_smove(struct exec *x)
         if (err == 0)
             err = kv_set_rem(from, x->argv[1], &x->argv[3], 1, &n);
         if (err == 0)
-            notify_taken(x->w->front, from, NOTIFY_SET, "srem", x->argv[1]);
+            notify_removed(x->w->front, from, NOTIFY_SET, "srem", x->argv[1]);
         if (err == 0 && added != 0)
             notify(x->w->front, to, NOTIFY_SET, "sadd", x->argv[2]);
     }
@@ -133,7 +133,7 @@ static uint64_t pop_members(struct exec *x, uint64_t count, struct buf *members)
     list = exec_gathered(members, &n);
     kv_set_rem(kv, x->argv[1], list, n, &removed);
     if (n != 0)
-        notify_taken(x->w->front, kv, NOTIFY_SET, "spop", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_SET, "spop", x->argv[1]);
     mem_free(list);
     return n;
 }

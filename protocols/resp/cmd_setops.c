@@ -1,8 +1,8 @@
-/* Intersections, unions and differences of sets: https://redis.io/commands/?group=set
+/* Set intersection, union and difference: https://redis.io/commands/?group=set
  *
- * The members of one set are walked, and each is looked for in others, so that nothing is kept but what a
- * STORE writes: of an intersection the smallest set is walked, of a union each set for what the sets before
- * it have not. */
+ * The commands iterate over one set and look each member up in the others, so only a STORE buffers its
+ * result. An intersection iterates over the smallest set. A union iterates over every set and skips the
+ * members of earlier sets. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/patch.h"
@@ -23,7 +23,7 @@ struct combination {
     struct operand *sets; /* owned */
     uint32_t count, walked;
     uint64_t found, limit; /* 0: no limit */
-    unsigned copies;       /* of what is found, in memory */
+    unsigned copies;       /* copies of the result to reserve memory for */
     void (*fn)(struct slice member, void *arg);
     void *arg;
 };
@@ -53,7 +53,7 @@ static void visit(struct slice member, struct slice none, void *arg)
         c->fn(member, c->arg);
 }
 
-/* False: one of the keys holds something else, or memory is short, and an error was written. */
+/* Writes an error and returns false if a key has another type or memory is short. */
 static bool combine(struct exec *x, const struct command_keys *keys, struct combination *c)
 {
     uint32_t smallest = 0;
@@ -92,7 +92,7 @@ static void reply_member(struct slice member, void *arg)
     reply_bulk(arg, member);
 }
 
-static void answer(struct exec *x, enum operation op)
+static void reply_result(struct exec *x, enum operation op)
 {
     struct combination c = {.op = op, .fn = reply_member, .arg = &x->r};
     struct command_keys keys = {.first = 1, .last = x->argc - 1, .step = 1};
@@ -104,20 +104,20 @@ static void answer(struct exec *x, enum operation op)
 
 void cmd_sinter(struct exec *x)
 {
-    answer(x, INTER);
+    reply_result(x, INTER);
 }
 
 void cmd_sunion(struct exec *x)
 {
-    answer(x, UNION);
+    reply_result(x, UNION);
 }
 
 void cmd_sdiff(struct exec *x)
 {
-    answer(x, DIFF);
+    reply_result(x, DIFF);
 }
 
-static void gather(struct slice member, void *arg)
+static void collect(struct slice member, void *arg)
 {
     buf_put_lslice(arg, member);
 }
@@ -125,7 +125,7 @@ static void gather(struct slice member, void *arg)
 static void store(struct exec *x, enum operation op)
 {
     struct buf members = {0};
-    struct combination c = {.op = op, .fn = gather, .arg = &members, .copies = EXEC_COPIES_STORED};
+    struct combination c = {.op = op, .fn = collect, .arg = &members, .copies = EXEC_COPIES_STORED};
     struct command_keys keys = {.first = 2, .last = x->argc - 1, .step = 1};
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     struct slice *list;

@@ -1,5 +1,5 @@
-/* SORT: https://redis.io/commands/sort. BY and GET look at keys that no argument names: on a standalone node the
- * row of the command has every partition entered, in a cluster they are refused, as in Redis. */
+/* SORT (https://redis.io/commands/sort). BY and GET read keys that are not arguments. On a standalone node
+ * the command table therefore locks all partitions. In a cluster they are rejected, as in Redis. */
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -10,9 +10,9 @@
 
 struct row {
     struct slice element;
-    struct slice by; /* what it is compared by, when that is no number */
+    struct slice by; /* sort key for ALPHA */
     double score;
-    int64_t at; /* equal ones keep their order */
+    int64_t at; /* original position, to break ties */
     bool has_by;
 };
 
@@ -24,16 +24,16 @@ struct sort {
     struct buf elements, keys;
     struct row *rows;
     uint64_t count;
-    uint32_t gets;     /* how many GET there are */
+    uint32_t gets;     /* number of GET options */
     struct buf values; /* to be stored */
-    size_t room;       /* how many bytes of them the log takes */
+    size_t room;       /* most bytes of values that the log accepts */
     bool starved;      /* no memory for more; an error was written */
 };
 
 /* ---- patterns: "weight_*", "user:*->name", "#" ---- */
 
-/* The string that a pattern leads to; false: there is none. It is valid until the next call. */
-static bool follow(struct sort *s, struct slice pattern, struct slice element, struct slice *ret)
+/* Resolves a pattern to a string, valid until the next call. Returns false if there is none. */
+static bool resolve(struct sort *s, struct slice pattern, struct slice element, struct slice *ret)
 {
     const uint8_t *star, *arrow = NULL;
     struct slice field = SLICE_NONE;
@@ -62,26 +62,26 @@ static bool follow(struct sort *s, struct slice pattern, struct slice element, s
                                : kv_string_get(kv, buf_slice(&s->keys), ret)) == 0;
 }
 
-/* ---- gathering ---- */
+/* ---- collecting elements ---- */
 
-static void gather(struct slice name, struct slice value, void *arg)
+static void collect(struct slice name, struct slice value, void *arg)
 {
     (void)value;
     buf_put_lslice(&((struct sort *)arg)->elements, name);
 }
 
-static void gather_value(struct slice value, void *arg)
+static void collect_value(struct slice value, void *arg)
 {
-    gather(value, SLICE_NONE, arg);
+    collect(value, SLICE_NONE, arg);
 }
 
-static void gather_member(struct slice member, double score, void *arg)
+static void collect_member(struct slice member, double score, void *arg)
 {
     (void)score;
-    gather(member, SLICE_NONE, arg);
+    collect(member, SLICE_NONE, arg);
 }
 
-/* The elements, and their rows with names to sort by. False: an error was written. */
+/* Reserves memory for the elements, rows and sort keys. Returns false after writing an error. */
 static bool claim(struct sort *s, struct slice key, enum kv_type type)
 {
     struct kv_ctx *kv = exec_kv(s->x, key);
@@ -95,7 +95,7 @@ static bool claim(struct sort *s, struct slice key, enum kv_type type)
 }
 
 /* False: the key holds something that cannot be sorted, or memory is short, and an error was written. */
-static bool gather_all(struct sort *s, struct slice key)
+static bool collect_all(struct sort *s, struct slice key)
 {
     struct kv_ctx *kv = exec_kv(s->x, key);
     enum kv_type type = kv_key_type(kv, key);
@@ -105,17 +105,17 @@ static bool gather_all(struct sort *s, struct slice key)
     if (!claim(s, key, type))
         return false;
     if (type == KV_LIST) {
-        kv_list_range(kv, key, 0, -1, gather_value, s, &n);
+        kv_list_range(kv, key, 0, -1, collect_value, s, &n);
     } else if (type == KV_SET) {
-        kv_set_each(kv, key, gather, s);
-        /* What is stored, and what a script does, should not depend on how a set is kept. */
+        kv_set_each(kv, key, collect, s);
+        /* Stored results and scripts must not depend on a set's internal order. */
         if (s->keeps_order && (s->store.data != NULL || s->x->in_script)) {
             s->keeps_order = false;
             s->alpha = true;
             s->by = SLICE_NONE;
         }
     } else if (type == KV_ZSET) {
-        kv_zset_walk(kv, key, 0, UINT64_MAX, false, gather_member, s);
+        kv_zset_walk(kv, key, 0, UINT64_MAX, false, collect_member, s);
     } else if (type != KV_NONE) {
         reply_err(&s->x->r, ERR_WRONG_TYPE);
         return false;
@@ -142,7 +142,7 @@ static int by_score(const void *a, const void *b)
 {
     const struct row *x = a, *y = b;
 
-    /* Equal ones by their names, so that the answer is always the same. */
+    /* Break ties by element, so that the result is deterministic. */
     return x->score < y->score ? -1 : x->score > y->score ? 1 : slice_cmp(x->element, y->element);
 }
 
@@ -156,7 +156,7 @@ static void reverse(struct sort *s)
     }
 }
 
-/* Finds what each row is compared by, and sorts. False: something is no number, and an error was written. */
+/* Resolves each row's sort key and sorts. Writes an error and returns false if a score is not a number. */
 static bool order(struct sort *s)
 {
     struct buf names = {0};
@@ -168,7 +168,7 @@ static bool order(struct sort *s)
         struct slice by = r->element;
 
         r->at = s->reverse ? -(int64_t)i : (int64_t)i;
-        r->has_by = s->by.data == NULL || follow(s, s->by, r->element, &by);
+        r->has_by = s->by.data == NULL || resolve(s, s->by, r->element, &by);
         if (s->alpha) {
             if (r->has_by)
                 buf_put_slice(&names, by);
@@ -189,9 +189,9 @@ static bool order(struct sort *s)
     return ok;
 }
 
-/* ---- answering ---- */
+/* ---- results ---- */
 
-/* Calls fn for each value of each row in [first, end); data NULL: there is none. */
+/* Calls fn for each value of each row in [first, end). A missing value has NULL data. */
 static void each_value(struct sort *s, uint64_t first, uint64_t end,
                        void (*fn)(struct slice value, void *arg), void *arg)
 {
@@ -207,7 +207,7 @@ static void each_value(struct sort *s, uint64_t first, uint64_t end,
                 k++;
             } else if (exec_arg_is(s->x, k, "get")) {
                 k++;
-                fn(follow(s, s->x->argv[k], s->rows[i].element, &value) ? value : SLICE_NONE, arg);
+                fn(resolve(s, s->x->argv[k], s->rows[i].element, &value) ? value : SLICE_NONE, arg);
             }
         }
     }
@@ -221,7 +221,7 @@ static void reply_value(struct slice value, void *arg)
         reply_bulk(arg, value);
 }
 
-/* GET may find more than anybody gave: it ends where the log would not take it. */
+/* GET can make the result far larger than the input, so stop at the log's size limit. */
 static void keep_value(struct slice value, void *arg)
 {
     struct sort *s = arg;
@@ -315,7 +315,7 @@ static void sort(struct exec *x, bool may_store)
     struct sort s = {.x = x};
     uint64_t first, end;
 
-    if (parse(&s, may_store) && gather_all(&s, x->argv[1]) && (s.keeps_order || order(&s))) {
+    if (parse(&s, may_store) && collect_all(&s, x->argv[1]) && (s.keeps_order || order(&s))) {
         if (s.reverse)
             reverse(&s);
         first = MIN_OF((uint64_t)MAX_OF(s.offset, 0), s.count);

@@ -20,7 +20,7 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
     int err = kv_string_get(kv, key, &value);
 
     if (GM_LIKELY(err == 0)) {
-        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && offload_takes(x)) {
+        if (GM_UNLIKELY(value.len >= OFFLOAD_BYTES) && x->cmd->id == COMMAND_GET && offload_accepts(x)) {
             offload_start(x);
             return true;
         }

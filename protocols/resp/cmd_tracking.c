@@ -1,11 +1,11 @@
-/* CLIENT TRACKING, CACHING, GETREDIR, TRACKINGINFO: what tracking.h does. Errors and their order are those of
+/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO; see tracking.h. Errors and their order match
  * clientCommand in Redis' networking.c. */
 #include "base/mem.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/tracking.h"
 
-struct request_of {
+struct track_args {
     unsigned options;
     int64_t redirect;
     struct slice *prefixes; /* owned array of borrowed slices */
@@ -13,7 +13,7 @@ struct request_of {
 };
 
 /* False: an error was written. */
-static bool parse(struct exec *x, struct request_of *t)
+static bool parse(struct exec *x, struct track_args *t)
 {
     static const struct {
         const char *word;
@@ -54,7 +54,7 @@ static bool overlap(struct slice a, struct slice b)
     return n == 0 || memcmp(a.data, b.data, n) == 0;
 }
 
-static bool refuse_prefixes(struct exec *x, const struct track *tr, const struct request_of *t)
+static bool refuse_prefixes(struct exec *x, const struct track *tr, const struct track_args *t)
 {
     for (uint32_t i = 0; i < t->prefixes_count; i++) {
         struct slice p = t->prefixes[i], with = SLICE_NONE;
@@ -81,8 +81,8 @@ static bool refuse_prefixes(struct exec *x, const struct track *tr, const struct
     return false;
 }
 
-/* What fits neither each other nor how this session tracks already; true: an error was written. */
-static bool refuse_options(struct exec *x, const struct request_of *t)
+/* Writes an error and returns true if the options conflict with each other or with the current mode. */
+static bool refuse_options(struct exec *x, const struct track_args *t)
 {
     const struct track *tr = x->s->track;
     unsigned now = tr == NULL ? 0 : tr->options;
@@ -110,7 +110,7 @@ static bool refuse_options(struct exec *x, const struct request_of *t)
 
 /* ---- REDIRECT: the other connection may be on another worker ---- */
 
-static void look_for(struct gather *g, struct resp_worker *w)
+static void find_target(struct gather *g, struct resp_worker *w)
 {
     if (session_find(w, g->filter.ids[0]) != NULL)
         g->count = worker_index(w->worker) + 1;
@@ -137,7 +137,7 @@ static void begin_redirected(struct gather *g, struct session *s)
     reply_ok(&reply);
 }
 
-static void search(struct exec *x, const struct request_of *t)
+static void start_redirect(struct exec *x, const struct track_args *t)
 {
     struct gather *g;
 
@@ -146,7 +146,7 @@ static void search(struct exec *x, const struct request_of *t)
         return;
     }
     g = gather_new();
-    g->visit = look_for;
+    g->visit = find_target;
     g->finish = begin_redirected;
     g->filter.ids = mem_alloc(sizeof(g->filter.ids[0]));
     g->filter.ids[g->filter.ids_count++] = (uint64_t)t->redirect;
@@ -158,7 +158,7 @@ static void search(struct exec *x, const struct request_of *t)
 
 void cmd_client_tracking(struct exec *x)
 {
-    struct request_of t = {.prefixes = mem_alloc(sizeof(t.prefixes[0]) * x->argc)};
+    struct track_args t = {.prefixes = mem_alloc(sizeof(t.prefixes[0]) * x->argc)};
 
     if (!parse(x, &t))
         goto out;
@@ -169,7 +169,7 @@ void cmd_client_tracking(struct exec *x)
         exec_syntax_error(x);
     } else if (!refuse_options(x, &t)) {
         if (t.redirect != 0) {
-            search(x, &t);
+            start_redirect(x, &t);
         } else {
             tracking_begin(x->s, t.options, 0, 0, t.prefixes, t.prefixes_count);
             reply_ok(&x->r);
@@ -179,7 +179,7 @@ out:
     mem_free(t.prefixes);
 }
 
-/* ---- the others ---- */
+/* ---- CACHING, GETREDIR, TRACKINGINFO ---- */
 
 void cmd_client_caching(struct exec *x)
 {

@@ -1,5 +1,5 @@
-/* Ranges of sorted sets, by place, score or name. ZRANGE says all of them; the older commands are ZRANGE with
- * some of its options given. */
+/* Sorted set range commands, by rank, score or lexicographic order. ZRANGE supports all three; the older
+ * commands are ZRANGE with preset options. */
 #include <math.h>
 #include <stdlib.h>
 
@@ -15,7 +15,7 @@ struct query {
     int64_t offset, limit; /* limit below 0: none */
 };
 
-/* ---- the ends of a range ---- */
+/* ---- range bounds ---- */
 
 /* "1.5", "(1.5", "-inf" (zslParseRange in Redis' t_zset.c). */
 static bool parse_score(struct slice s, struct kv_zbound *ret)
@@ -33,7 +33,7 @@ static bool parse_score(struct slice s, struct kv_zbound *ret)
 }
 
 /* "[a", "(a", "-", "+" */
-static bool parse_name(struct slice s, struct kv_zbound *ret)
+static bool parse_lex(struct slice s, struct kv_zbound *ret)
 {
     if (s.len == 1 && (s.data[0] == '-' || s.data[0] == '+')) {
         ret->beyond = s.data[0] == '-' ? -1 : 1;
@@ -46,8 +46,8 @@ static bool parse_name(struct slice s, struct kv_zbound *ret)
     return true;
 }
 
-/* argv[min] and argv[max], by range->by; false: an error was written. */
-static bool parse_ends(struct exec *x, uint32_t min, uint32_t max, struct kv_zrange *range)
+/* Parses argv[min] and argv[max] according to range->by. Returns false after writing an error. */
+static bool parse_bounds(struct exec *x, uint32_t min, uint32_t max, struct kv_zrange *range)
 {
     switch (range->by) {
     case KV_BY_RANK:
@@ -58,7 +58,7 @@ static bool parse_ends(struct exec *x, uint32_t min, uint32_t max, struct kv_zra
         reply_error(&x->r, "ERR min or max is not a float");
         return false;
     case KV_BY_LEX:
-        if (parse_name(x->argv[min], &range->min) && parse_name(x->argv[max], &range->max))
+        if (parse_lex(x->argv[min], &range->min) && parse_lex(x->argv[max], &range->max))
             return true;
         reply_error(&x->r, "ERR min or max not valid string range item");
         return false;
@@ -99,7 +99,7 @@ static bool parse_options(struct exec *x, uint32_t at, unsigned how, struct quer
                     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
         return false;
     }
-    if (q->range.by == KV_BY_RANK) /* LIMIT with -1 is let through, and means nothing */
+    if (q->range.by == KV_BY_RANK) /* LIMIT with count -1 is accepted and ignored */
         q->offset = 0;
     if (q->with_scores && q->range.by == KV_BY_LEX) {
         reply_error(&x->r, "ERR syntax error, WITHSCORES not supported in combination with BYLEX");
@@ -108,7 +108,7 @@ static bool parse_options(struct exec *x, uint32_t at, unsigned how, struct quer
     return true;
 }
 
-/* Where the walk begins and how far it goes. */
+/* Computes the starting rank and the element count. */
 static int find(struct exec *x, struct slice key, const struct query *q, uint64_t *ret_first,
                 uint64_t *ret_count)
 {
@@ -120,7 +120,7 @@ static int find(struct exec *x, struct slice key, const struct query *q, uint64_
     if (err != 0 || count == 0)
         return err;
     kv_elements_len(kv, key, KV_ZSET, &len);
-    if (q->reverse) /* places are told from the end that the client counts from */
+    if (q->reverse) /* with REV, the client counts ranks from the end */
         first = q->range.by == KV_BY_RANK ? len - 1 - first : first + count - 1;
     if (q->offset < 0 || skip >= count)
         return 0;
@@ -135,7 +135,7 @@ static void put(struct slice member, double score, void *arg)
     kv_scores_put(arg, member, score);
 }
 
-/* The key at argv[at], the ends behind it, then options. With STORES argv[1] gets the elements. */
+/* argv[at] is the key, followed by the bounds and options. With STORES, argv[1] is the destination. */
 static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
 {
     struct scored_reply t = {&x->r, false};
@@ -146,8 +146,8 @@ static void range(struct exec *x, uint32_t at, struct query q, unsigned how)
 
     if (!parse_options(x, at + 3, how, &q))
         return;
-    swapped = q.reverse && q.range.by != KV_BY_RANK; /* the greater end comes first */
-    if (!parse_ends(x, at + 1 + swapped, at + 2 - swapped, &q.range))
+    swapped = q.reverse && q.range.by != KV_BY_RANK; /* max comes first */
+    if (!parse_bounds(x, at + 1 + swapped, at + 2 - swapped, &q.range))
         return;
     err = find(x, key, &q, &first, &count);
     if (err == 0 && (how & STORES)) {
@@ -217,7 +217,7 @@ static void count_range(struct exec *x, enum kv_by by)
     uint64_t first, count;
     int err;
 
-    if (!parse_ends(x, 2, 3, &r))
+    if (!parse_bounds(x, 2, 3, &r))
         return;
     err = kv_zset_places(exec_kv(x, x->argv[1]), x->argv[1], &r, &first, &count);
     if (err != 0)
@@ -236,7 +236,7 @@ void cmd_zlexcount(struct exec *x)
     count_range(x, KV_BY_LEX);
 }
 
-static void gather(struct slice member, double score, void *arg)
+static void collect(struct slice member, double score, void *arg)
 {
     (void)score;
     buf_put_lslice(arg, member);
@@ -251,21 +251,21 @@ static void remove_range(struct exec *x, enum kv_by by)
     uint64_t first, count, n;
     int err;
 
-    if (!parse_ends(x, 2, 3, &r))
+    if (!parse_bounds(x, 2, 3, &r))
         return;
     err = kv_zset_places(kv, x->argv[1], &r, &first, &count);
     if (err != 0) {
         reply_err(&x->r, err);
         return;
     }
-    kv_zset_walk(kv, x->argv[1], first, count, false, gather, &names);
+    kv_zset_walk(kv, x->argv[1], first, count, false, collect, &names);
     members = exec_gathered(&names, &n);
     if (names.len > exec_room(x, x->argv[1])) {
         exec_reply_large(x, ERR_TOO_LARGE);
     } else {
         kv_elements_remove(kv, x->argv[1], KV_ZSET, members, n, &count);
         if (count != 0)
-            notify_taken(x->w->front, kv, NOTIFY_ZSET, x->cmd->name, x->argv[1]);
+            notify_removed(x->w->front, kv, NOTIFY_ZSET, x->cmd->name, x->argv[1]);
         reply_int(&x->r, (int64_t)count);
     }
     mem_free(members);

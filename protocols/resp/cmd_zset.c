@@ -1,5 +1,5 @@
-/* Sorted sets, one element or several: https://redis.io/commands/?group=sorted-set
- * Ranges are in cmd_zrange.c, unions and their like in cmd_zsetops.c. */
+/* Sorted set commands that add, read, remove and pop members (https://redis.io/commands/?group=sorted-set).
+ * Ranges are in cmd_zrange.c, set operations in cmd_zsetops.c. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/blocked.h"
@@ -107,7 +107,7 @@ void cmd_zrem(struct exec *x)
     int err = kv_elements_remove(kv, x->argv[1], KV_ZSET, x->argv + 2, x->argc - 2, &n);
 
     if (n != 0)
-        notify_taken(x->w->front, kv, NOTIFY_ZSET, "zrem", x->argv[1]);
+        notify_removed(x->w->front, kv, NOTIFY_ZSET, "zrem", x->argv[1]);
     reply_count(x, err, n);
 }
 
@@ -196,14 +196,14 @@ void cmd_zrevrank(struct exec *x)
     rank(x, true);
 }
 
-/* ---- those with the least or the greatest score: KV_HEAD and KV_TAIL ---- */
+/* ---- popping the lowest (KV_HEAD) or highest (KV_TAIL) scores ---- */
 
-enum { COPIES_POPPED = 4 }; /* the reply and the members, which move while they grow */
+enum { COPIES_POPPED = 4 }; /* the reply and the members, each reallocated as it grows */
 
 struct popping {
     struct reply *r;
     struct buf members;
-    bool nested; /* an array an element */
+    bool nested; /* one array per element */
 };
 
 static void pop_one(struct slice member, double score, void *arg)
@@ -227,7 +227,7 @@ static void pop(struct resp_front *f, struct kv_ctx *kv, struct slice key, enum 
     kv_zset_walk(kv, key, end == KV_HEAD ? 0 : len - 1, count, end == KV_TAIL, pop_one, p);
     members = exec_gathered(&p->members, &n);
     kv_elements_remove(kv, key, KV_ZSET, members, n, &n);
-    notify_taken(f, kv, NOTIFY_ZSET, end == KV_HEAD ? "zpopmin" : "zpopmax", key);
+    notify_removed(f, kv, NOTIFY_ZSET, end == KV_HEAD ? "zpopmin" : "zpopmax", key);
     mem_free(members);
     buf_fini(&p->members);
 }
@@ -301,8 +301,8 @@ void cmd_bzpopmax(struct exec *x)
     blocked_pop_one(x, &(struct blocked_pop){.type = KV_ZSET, .take = take, .end = KV_TAIL});
 }
 
-/* numkeys at `at`, then the keys, MIN or MAX, and COUNT. Of several faults the timeout, which stands before
- * them, is told last. */
+/* argv[at] is numkeys, followed by the keys, MIN or MAX, and COUNT. The timeout precedes them but is
+ * validated last. */
 static void pop_several(struct exec *x, uint32_t at)
 {
     struct blocked_pop b = {.type = KV_ZSET, .take = take, .count = 1};

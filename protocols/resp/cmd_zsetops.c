@@ -1,5 +1,5 @@
-/* Unions, intersections and differences of sorted sets; sets take part, too, with scores of 1. As Redis does
- * it (t_zset.c, zunionInterDiffGenericCommand): the smallest comes first, which decides the last digits of
+/* Sorted set union, intersection and difference. Plain sets are valid inputs, with scores of 1. As in Redis
+ * (t_zset.c, zunionInterDiffGenericCommand), the smallest input comes first, which affects the rounding of
  * sums. */
 #include <math.h>
 #include <stdlib.h>
@@ -26,7 +26,7 @@ struct combination {
     struct operand *sets; /* owned */
     uint32_t count, walked;
     bool with_scores;
-    uint64_t limit; /* 0: none; of ZINTERCARD, which only counts */
+    uint64_t limit; /* ZINTERCARD's LIMIT; 0: none */
     uint64_t found;
     struct kv_scores *result; /* NULL: count only */
 };
@@ -62,7 +62,7 @@ static void visit(struct slice member, struct slice value, void *arg)
 
     if (c->limit != 0 && c->found == c->limit)
         return;
-    if (isnan(score)) /* as in Redis: of the set that is walked; those of the others are left to join */
+    if (isnan(score)) /* as in Redis, only for the iterated set; join() handles the others */
         score = 0;
     if (c->op == UNION) {
         if (kv_scores_get(c->result, member, &other))
@@ -87,7 +87,7 @@ static int by_size(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* False: there is no memory for the result, which may have all that is walked, and an error was written. */
+/* Writes an error and returns false if there is no memory for the worst case: all iterated elements. */
 static bool combine(struct exec *x, struct combination *c, unsigned copies)
 {
     uint32_t walked = c->op == UNION ? c->count : 1;
@@ -165,7 +165,7 @@ static bool parse_aggregate(struct exec *x, uint32_t i, struct combination *c)
     return false;
 }
 
-enum shape { ANSWER, STORE, COUNT };
+enum shape { REPLY, STORE, COUNT };
 
 static bool parse_options(struct exec *x, uint32_t at, enum shape shape, struct combination *c)
 {
@@ -177,7 +177,7 @@ static bool parse_options(struct exec *x, uint32_t at, enum shape shape, struct 
         } else if (c->op != DIFF && shape != COUNT && i + 1 < x->argc && exec_arg_is(x, i, "aggregate")) {
             if (!parse_aggregate(x, ++i, c))
                 return false;
-        } else if (shape == ANSWER && exec_arg_is(x, i, "withscores")) {
+        } else if (shape == REPLY && exec_arg_is(x, i, "withscores")) {
             c->with_scores = true;
         } else if (shape == COUNT && i + 1 < x->argc && exec_arg_is(x, i, "limit")) {
             int64_t limit;
@@ -197,7 +197,7 @@ static bool parse_options(struct exec *x, uint32_t at, enum shape shape, struct 
 
 /* ---- the commands ---- */
 
-static void answer(struct exec *x, const struct combination *c)
+static void reply_result(struct exec *x, const struct combination *c)
 {
     struct scored_reply t = {&x->r, c->with_scores};
     uint64_t n = kv_scores_count(c->result);
@@ -226,8 +226,8 @@ static void run(struct exec *x, enum operation op, enum shape shape)
         (shape != STORE || exec_has_level(x, EFFECT_KV_ZSET_ADD))) {
         c.result = shape == COUNT ? NULL : kv_scores_new(shape == STORE);
         if (combine(x, &c, shape == COUNT ? 0 : shape == STORE ? EXEC_COPIES_STORED : 1)) {
-            if (shape == ANSWER)
-                answer(x, &c);
+            if (shape == REPLY)
+                reply_result(x, &c);
             else if (shape == STORE)
                 store(x, &c);
             else
@@ -241,17 +241,17 @@ static void run(struct exec *x, enum operation op, enum shape shape)
 
 void cmd_zunion(struct exec *x)
 {
-    run(x, UNION, ANSWER);
+    run(x, UNION, REPLY);
 }
 
 void cmd_zinter(struct exec *x)
 {
-    run(x, INTER, ANSWER);
+    run(x, INTER, REPLY);
 }
 
 void cmd_zdiff(struct exec *x)
 {
-    run(x, DIFF, ANSWER);
+    run(x, DIFF, REPLY);
 }
 
 void cmd_zunionstore(struct exec *x)

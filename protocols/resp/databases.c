@@ -13,7 +13,7 @@
 #include "protocols/resp/tracking.h"
 #include "protocols/resp/transaction.h"
 
-#define ORDER_SETTING "databases" /* of the topology: a byte for each index; without it they are in order */
+#define ORDER_SETTING "databases" /* topology setting: one byte per index; absent means identity */
 
 static void set_order(struct resp_front *f, const uint8_t order[KV_DATABASES])
 {
@@ -41,15 +41,15 @@ static void read_order(const struct resp_front *f, uint8_t ret[KV_DATABASES])
         topology_unpin(t);
 }
 
-/* False: it is in force already. */
-static bool read_news(const struct resp_front *f, uint8_t ret[KV_DATABASES])
+/* Reads the topology's mapping. Returns false if it is already in use. */
+static bool read_changed(const struct resp_front *f, uint8_t ret[KV_DATABASES])
 {
-    bool news = false;
+    bool changed = false;
 
     read_order(f, ret);
     for (uint32_t i = 0; i < KV_DATABASES; i++)
-        news |= ret[i] != database_of(f, i);
-    return news;
+        changed |= ret[i] != database_of(f, i);
+    return changed;
 }
 
 void databases_load(struct resp_front *f)
@@ -76,19 +76,19 @@ uint32_t database_index(const struct resp_front *f, uint32_t db)
     return i;
 }
 
-/* ---- another order ---- */
+/* ---- changing the mapping ---- */
 
 enum step { HOLD, EXCHANGE };
 
 struct swap {
     struct topology_proposal p; /* without a command: the topology has the order already */
-    struct mail mail;           /* goes from worker to worker, and home */
+    struct mail mail;           /* posted to each worker in turn, then to `home` */
     struct resp_front *f;
     unsigned home, at;
-    uint64_t conn_id; /* who asked; 0: nobody */
+    uint64_t conn_id; /* the requesting client; 0: none */
     enum step step;
     uint8_t to[KV_DATABASES];          /* the new order */
-    uint8_t next_owners[KV_DATABASES]; /* of each database: the one that gets its index */
+    uint8_t next_owners[KV_DATABASES]; /* per database: the one that takes over its index */
 };
 
 static void post_next(struct swap *s)
@@ -96,7 +96,7 @@ static void post_next(struct swap *s)
     worker_post(s->f->workers[s->at < s->f->workers_count ? s->at : s->home].worker, &s->mail);
 }
 
-static void walk(struct swap *s, enum step step)
+static void start_step(struct swap *s, enum step step)
 {
     s->step = step;
     s->at = 0;
@@ -119,39 +119,38 @@ static void exchange(struct conn *c, void *arg)
 
 static void finish(struct swap *s)
 {
-    struct session *asked = s->conn_id == 0 ? NULL : session_find(&s->f->workers[s->home], s->conn_id);
+    struct session *client = s->conn_id == 0 ? NULL : session_find(&s->f->workers[s->home], s->conn_id);
     struct resp_front *f = s->f;
 
-    if (asked != NULL) {
-        struct reply r = session_answer(asked);
+    if (client != NULL) {
+        struct reply r = session_answer(client);
 
         if (s->p.err == 0)
             reply_ok(&r);
         else
             reply_errorf(&r, "ERR %s", topology_answer_text(s->p.err));
-        session_unblock(asked);
+        session_unblock(client);
     }
     buf_fini(&s->p.command);
     mem_free(s);
-    if (asked != NULL && transaction_take_hold(asked))
+    if (client != NULL && transaction_take_hold(client))
         return;
-    pause_let_go(f);
-    databases_follow(f); /* what came while all was held */
+    pause_release(f);
+    databases_sync(f); /* changes that arrived during the pause */
 }
 
-/* Whatever the answer was: a proposal that timed out may have been done, or be done later. */
+/* Runs whatever the result was: a proposal that timed out may have been applied, or be applied later. */
 static void adopt(struct swap *s)
 {
-    if (!read_news(s->f, s->to)) {
+    if (!read_changed(s->f, s->to)) {
         finish(s);
         return;
     }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
         s->next_owners[database_of(s->f, i)] = s->to[i];
-    feed_swapped(s->f,
-                 s->to); /* first: a file that is written by the new order must not become a follower's */
+    feed_swapped(s->f, s->to); /* first: a replica must not get a file written with the new mapping */
     set_order(s->f, s->to);
-    walk(s, EXCHANGE);
+    start_step(s, EXCHANGE);
 }
 
 static void proposed(struct topology_proposal *p)
@@ -182,18 +181,18 @@ static void deliver(struct worker *worker, struct mail *m)
     }
 }
 
-void databases_follow(struct resp_front *f)
+void databases_sync(struct resp_front *f)
 {
     uint8_t order[KV_DATABASES];
     struct swap *s;
 
-    /* Whoever holds all commands now looks here again when they go on. */
-    if (!read_news(f, order) || !pause_hold(f))
+    /* If commands are already paused, the holder calls this again when it resumes them. */
+    if (!read_changed(f, order) || !pause_hold(f))
         return;
     s = mem_zalloc(sizeof(*s));
     s->f = f;
     s->mail.deliver = deliver;
-    walk(s, HOLD);
+    start_step(s, HOLD);
 }
 
 /* ---- SWAPDB ---- */
@@ -215,7 +214,7 @@ static void start(struct exec *x, uint32_t a, uint32_t b)
     topo_cmd_config_put(&s->p.command, SLICE_LIT(ORDER_SETTING), slice_of(order, sizeof(order)));
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
-    walk(s, HOLD);
+    start_step(s, HOLD);
 }
 
 void cmd_swapdb(struct exec *x)
@@ -234,12 +233,12 @@ void cmd_swapdb(struct exec *x)
         reply_error(&x->r, "ERR this server cannot keep the order of databases");
     } else if (a == b) {
         reply_ok(&x->r);
-    } else if (captured_database(x->w->front, (uint32_t)a) || captured_database(x->w->front, (uint32_t)b)) {
+    } else if (cdc_covers_db(x->w->front, (uint32_t)a) || cdc_covers_db(x->w->front, (uint32_t)b)) {
         reply_error(
             &x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
     } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
         start(x, (uint32_t)a, (uint32_t)b);
-    } else { /* another one is under way */
+    } else { /* another pause is in progress */
         pause_wait(x->s);
         x->outcome = EXEC_PARKED;
     }

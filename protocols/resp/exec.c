@@ -216,7 +216,7 @@ bool exec_enter_indexes(struct exec *x, uint32_t n)
     x->guards_count = n;
     if (GM_UNLIKELY(transaction_in_pieces(x->s)))
         transaction_keep_time(x);
-    if (kv_taps_exist() && x->cmd != NULL && (x->cmd->flags & CMD_WRITE) && captured_refuse(x, x->cmd, x->argv, x->argc)) {
+    if (kv_taps_exist() && x->cmd != NULL && (x->cmd->flags & CMD_WRITE) && cdc_reject(x, x->cmd, x->argv, x->argc)) {
         (void)exec_leave(x);
         return false;
     }
@@ -409,10 +409,10 @@ static __attribute__((noinline, cold)) void look_at(struct exec *x, uint64_t us)
     if (us >= __atomic_load_n(&f->slow_us, __ATOMIC_RELAXED) && !(x->cmd->flags & CMD_SKIP_SLOWLOG))
         note_slow(x, us);
     if (latency_ms != 0 && us / 1000 >= latency_ms)
-        latency_note(x, us);
+        latency_record(x, us);
     if (monitor_wanted(f) && !(x->cmd->flags & (CMD_SKIP_MONITOR | CMD_ADMIN)))
         monitor_show(x);
-    tracking_note(x);
+    tracking_record(x);
     if (feed_wanted(f))
         propagate_command(x);
 }
@@ -612,7 +612,7 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             prefetch_keys(&x, &keys);
     }
     if (GM_LIKELY(q->size < LARGE_COMMAND) || !exec_refuse_bytes(&x, &keys, q->size)) {
-        if (GM_UNLIKELY(q->size >= OFFLOAD_BYTES) && offload_takes(&x)) {
+        if (GM_UNLIKELY(q->size >= OFFLOAD_BYTES) && offload_accepts(&x)) {
             err = exec_leave(&x);
             if (err == 0) {
                 note_command(&x);
@@ -655,7 +655,7 @@ static inline bool is_plain(struct session *s, const struct request *q, const st
 {
     return q->argc >= 2 && q->size < LARGE_COMMAND && command_arity_ok(cmd, q->argc) && !s->in_multi && !s->reply_off &&
            !s->reply_skip &&
-           (GM_LIKELY(!s->restricted) || (s->acl != NULL && s->authenticated && acl_rules_allow_at_once(s->acl, cmd, q->argv, q->argc)));
+           (GM_LIKELY(!s->restricted) || (s->acl != NULL && s->authenticated && acl_rules_allow_fast(s->acl, cmd, q->argv, q->argc)));
 }
 
 /* A command that may join others of its partition: one key, nothing that waits or spans. */

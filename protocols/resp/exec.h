@@ -36,7 +36,7 @@ struct exec {
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */
     uint32_t ran;    /* the flags of all commands so far: several may share one acquisition */
-    const struct outbox_visit *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
+    const struct outbox_scope *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
 };
 
 /* The keyspace of a key whose partition was entered, with the session's database: of any key that the command's row names. */

@@ -162,7 +162,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
 
 void resp_front_settings_changed(struct resp_front *f)
 {
-    databases_follow(f);
+    databases_sync(f);
 }
 
 void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port)
@@ -186,7 +186,7 @@ void resp_front_free(struct resp_front *f)
         pubsub_worker_free(w->pubsub);
         acl_free(w->acl);
         topic_key_free_windows(w);
-        lua_home_free(w->lua);
+        lua_vm_free(w->lua);
         functions_free(w->functions);
         mem_free(w->guards);
         mem_free(w->indexes);
@@ -258,7 +258,7 @@ static void hear_role(struct worker *worker, struct mail *m)
 
 void resp_front_role_changed(struct resp_front *f, uint32_t partition)
 {
-    feed_lose(f, true, "a partition changed its leader");
+    feed_disconnect(f, true, "a partition changed its leader");
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct role_news *n = mem_zalloc(sizeof(*n));
 

@@ -420,8 +420,8 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
     uint64_t changes = 0, bytes = 0;
     struct save_info save, rewrite;
 
-    saves_look(f->saves, SAVE_SNAPSHOT, &save);
-    saves_look(f->saves, SAVE_REWRITE, &rewrite);
+    saves_info(f->saves, SAVE_SNAPSHOT, &save);
+    saves_info(f->saves, SAVE_REWRITE, &rewrite);
     for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
         struct partition_info info;
 

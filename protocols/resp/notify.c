@@ -6,7 +6,7 @@
 #include "protocols/resp/databases.h"
 #include "protocols/resp/pubsub.h"
 
-/* In the order in which CONFIG GET tells them. Of some nothing ever happens here. */
+/* In the order of CONFIG GET. Some classes never occur in this server. */
 static const struct {
     char letter;
     uint32_t kind;
@@ -64,7 +64,7 @@ void notify_publish(struct resp_front *f, uint32_t db, const char *event, struct
         publish(f, "keyevent", db, slice_str(event), key);
 }
 
-void notify_gone(struct resp_front *f, struct kv_ctx *kv, struct slice key)
+void notify_if_deleted(struct resp_front *f, struct kv_ctx *kv, struct slice key)
 {
     if (notify_wanted(f, NOTIFY_GENERIC) && kv_key_type(kv, key) == KV_NONE)
         notify_publish(f, kv->db, "del", key);

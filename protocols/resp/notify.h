@@ -1,8 +1,8 @@
-/* Keyspace events: https://redis.io/docs/manual/keyspace-notifications. Clients of this node are told what
- * happens to keys here, as notify-keyspace-events chooses, and as in Redis those of other nodes are not.
+/* Keyspace notifications (https://redis.io/docs/manual/keyspace-notifications), selected by
+ * notify-keyspace-events. As in Redis, only this node's clients receive the events for its keys.
  *
- * Published under the lock of the key's partition, so that who is told and looks finds the change. Any
- * thread. */
+ * Events are published under the lock of the key's partition, so a subscriber that then reads the key sees
+ * the change. Any thread. */
 #ifndef GM_RESP_NOTIFY_H
 #define GM_RESP_NOTIFY_H
 
@@ -20,7 +20,7 @@ enum {
     NOTIFY_EXPIRED = 1 << 8,
     NOTIFY_EVICTED = 1 << 9,
     NOTIFY_STREAM = 1 << 10,
-    NOTIFY_NEW = 1 << 12, /* these two are not of "A" */
+    NOTIFY_NEW = 1 << 12, /* "A" excludes these two */
     NOTIFY_MISS = 1 << 13,
 };
 
@@ -36,27 +36,27 @@ static inline void notify(struct resp_front *f, const struct kv_ctx *kv, unsigne
     if (notify_wanted(f, kind))
         notify_publish(f, kv->db, event, key);
 }
-/* A key was looked for by a reader: INFO's hits and misses, too. */
+/* Reports a read lookup, and counts it in INFO's hits and misses. */
 static inline void notify_read(struct resp_front *f, const struct kv_ctx *kv, struct slice key, bool found)
 {
     metrics_add(found ? METRIC_KEYSPACE_HITS : METRIC_KEYSPACE_MISSES, 1);
     if (!found)
         notify(f, kv, NOTIFY_MISS, "keymiss", key);
 }
-/* As notify, of what takes something away: a key that is gone with it is told, too. */
-void notify_gone(struct resp_front *f, struct kv_ctx *kv, struct slice key);
-static inline void notify_taken(struct resp_front *f, struct kv_ctx *kv, unsigned kind, const char *event,
-                                struct slice key)
+/* Like notify, for commands that remove elements: also publishes "del" if the key no longer exists. */
+void notify_if_deleted(struct resp_front *f, struct kv_ctx *kv, struct slice key);
+static inline void notify_removed(struct resp_front *f, struct kv_ctx *kv, unsigned kind, const char *event,
+                                  struct slice key)
 {
     if (notify_wanted(f, kind | NOTIFY_GENERIC)) {
         notify(f, kv, kind, event, key);
-        notify_gone(f, kv, key);
+        notify_if_deleted(f, kv, key);
     }
 }
-/* A key got a time to live, or was deleted since that had passed. */
+/* Publishes "expire" for a new TTL, or "del" if the time was in the past and the key was deleted. */
 void notify_expire(struct resp_front *f, struct kv_ctx *kv, struct slice key);
 
-/* The letters of notify-keyspace-events; what is wrong with them, or NULL. */
+/* Parses notify-keyspace-events. Returns an error message or NULL. */
 const char *notify_parse(struct slice letters, uint32_t *ret);
 void notify_text(uint32_t kinds, char text[24]);
 

@@ -15,46 +15,46 @@
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
-#define COPY_MAX 65536 /* longer replies are sent from where they are */
-#define AGAIN_US 200   /* somebody else has the partition */
-#define HELD_LOOK_MS 2 /* somebody holds all commands */
+#define COPY_MAX 65536  /* longer replies are sent without copying */
+#define RETRY_US 200    /* retry delay for a locked partition */
+#define PAUSE_POLL_MS 2 /* poll interval while commands are paused */
 
-struct aside {
+struct offload {
     struct bg_job job;
-    struct session *s; /* borrowed; NULL: it has gone */
+    struct session *s; /* borrowed; NULL once it has closed */
     struct resp_worker *w;
-    struct session stand_in; /* what the handler sees: the database ... */
-    uint32_t database;       /* ... that has this number */
+    struct session stand_in; /* gives the handler its database */
+    uint32_t database;       /* the SELECT index of that database */
     struct exec x;
-    struct partition_guard *guards; /* owned: of the partitions of its keys */
-    uint32_t *indexes;              /* owned: these, ascending */
+    struct partition_guard *guards; /* owned: one per partition of its keys */
+    uint32_t *indexes;              /* owned: those partitions, ascending */
     uint32_t n;
-    struct partition_park park; /* a partition is handed over: it waits on the worker */
-    struct io_timer later;      /* the same, until nobody holds all commands */
+    struct partition_park park; /* waits on the worker during a handover */
+    struct io_timer later;      /* waits there while commands are paused */
     struct buf input;           /* owned: what argv points into */
     struct transaction *tx;     /* owned: an EXEC's; NULL: one command */
-    bool counted;               /* it was begun by its handler */
+    bool counted;               /* the handler had already started */
     struct buf out;
     uint64_t ns;
     int err;
     struct slice argv[];
 };
 
-bool offload_may(const struct exec *x)
+bool offload_allowed(const struct exec *x)
 {
-    /* Who tracks must not hear of a change before the reply. */
+    /* A tracking client must not receive an invalidation before the reply. */
     return x->s->c != NULL && !x->s->readonly && x->s->track == NULL && !x->in_exec && !x->s->reply_off &&
            !x->s->reply_skip && !topic_key_is_exec(x->s);
 }
 
-bool offload_takes_queued(const struct command *c)
+bool offload_accepts_queued(const struct command *c)
 {
     switch (c->id) {
     case COMMAND_GET:
     case COMMAND_MSET:
     case COMMAND_MSETNX:
         return true;
-    case COMMAND_SPOP: /* the worker's random numbers */
+    case COMMAND_SPOP: /* uses the worker's random generator */
         return false;
     default:
         return c->one_key && (c->flags & CMD_WRITE) &&
@@ -62,11 +62,11 @@ bool offload_takes_queued(const struct command *c)
     }
 }
 
-bool offload_takes(const struct exec *x)
+bool offload_accepts(const struct exec *x)
 {
     const uint32_t adds = CMD_WRITE | CMD_DENYOOM;
 
-    if (!offload_may(x))
+    if (!offload_allowed(x))
         return false;
     if (topic_key_is_named(x))
         return false;
@@ -82,7 +82,7 @@ bool offload_takes(const struct exec *x)
     }
 }
 
-static int enter(struct aside *a, struct partition_park *park)
+static int enter(struct offload *a, struct partition_park *park)
 {
     struct partitions *ps = a->w->front->o.partitions;
 
@@ -90,13 +90,13 @@ static int enter(struct aside *a, struct partition_park *park)
                      : partition_enter_set(ps, a->indexes, a->n, a->stand_in.db, park, a->guards);
 }
 
-static int leave(struct aside *a)
+static int leave(struct offload *a)
 {
     return a->n == 1 ? partition_leave(a->guards)
                      : partition_leave_set(a->w->front->o.partitions, a->guards, a->n);
 }
 
-static bool must_wait_long(const struct aside *a)
+static bool must_wait_long(const struct offload *a)
 {
     for (uint32_t i = 0; i < a->n; i++) {
         const struct partition *p = partitions_get(a->w->front->o.partitions, a->indexes[i]);
@@ -107,14 +107,14 @@ static bool must_wait_long(const struct aside *a)
     return false;
 }
 
-/* A busy script leaves its partitions now and then, but not for commands. */
-static bool all_wait(const struct aside *a)
+/* A busy script unlocks its partitions periodically, but commands still must not run. */
+static bool is_paused(const struct offload *a)
 {
     return pause_holds_all(a->w->front) || busy_is_on(a->w->front);
 }
 
-/* SWAPDB may have given the number another one since the command began. */
-static void take_database(struct aside *a)
+/* SWAPDB may have remapped the index since the command began. */
+static void take_database(struct offload *a)
 {
     uint32_t db = database_of(a->w->front, a->database);
 
@@ -125,17 +125,18 @@ static void take_database(struct aside *a)
 
 static void run(struct bg_job *job)
 {
-    struct aside *a = CONTAINER_OF(job, struct aside, job);
+    struct offload *a = CONTAINER_OF(job, struct offload, job);
     uint64_t began;
 
     take_database(a);
-    /* The work that ends a handover needs these threads: none of them waits for that, nor for a script without end. */
+    /* A handover needs these threads to finish, so they must not wait for one, or for an endless script. */
     while ((a->err = enter(a, NULL)) == ERR_BUSY && !must_wait_long(a) && !busy_is_on(a->w->front))
-        thread_sleep_us(AGAIN_US);
+        thread_sleep_us(RETRY_US);
     if (a->err != 0)
         return;
-    /* Who holds all commands did so before we had the partitions: between the steps of SWAPDB or of an EXEC in pieces nothing is written. */
-    if (all_wait(a) || database_of(a->w->front, a->database) != a->stand_in.db) {
+    /* A pause may have begun before we got the locks. No write may run between the steps of SWAPDB or of a
+     * multi-step EXEC. */
+    if (is_paused(a) || database_of(a->w->front, a->database) != a->stand_in.db) {
         (void)leave(a);
         a->err = ERR_BUSY;
         return;
@@ -162,7 +163,7 @@ static void release(void *data)
     mem_free(data);
 }
 
-static void note_logs(struct aside *a)
+static void track_writes(struct offload *a)
 {
     bool holds = hold_wanted(a->w->front);
 
@@ -178,7 +179,7 @@ static void note_logs(struct aside *a)
     }
 }
 
-static void answer(struct aside *a)
+static void send_reply(struct offload *a)
 {
     bool wrote = false;
     struct session *s = a->s;
@@ -187,12 +188,12 @@ static void answer(struct aside *a)
 
     for (uint32_t i = 0; i < a->n; i++)
         wrote = wrote || a->guards[i].wrote;
-    if (a->err != 0 && wrote) { /* in the log, but maybe not for good: the client must not read "not done" */
+    if (a->err != 0 && wrote) { /* logged but maybe not durable: an error reply would imply "not done" */
         conn_abort(s->c, a->err);
         return;
     }
     if (a->err == 0) {
-        note_logs(a);
+        track_writes(a);
     } else {
         buf_clear(&a->out);
         x.r = a->x.r;
@@ -216,43 +217,43 @@ static void answer(struct aside *a)
         hold_arm(a->w);
 }
 
-static void again(struct worker *w, struct partition_park *park)
+static void resubmit(struct worker *w, struct partition_park *park)
 {
-    struct aside *a = CONTAINER_OF(park, struct aside, park);
+    struct offload *a = CONTAINER_OF(park, struct offload, park);
 
     (void)w;
     bg_submit(a->w->front->o.workers, BG_FREE, &a->job);
 }
 
-static void look_again(struct worker *w, struct io_timer *t)
+static void poll_pause(struct worker *w, struct io_timer *t)
 {
-    struct aside *a = CONTAINER_OF(t, struct aside, later);
+    struct offload *a = CONTAINER_OF(t, struct offload, later);
 
-    if (all_wait(a))
-        io_timer_start(w, t, HELD_LOOK_MS, 0);
+    if (is_paused(a))
+        io_timer_start(w, t, PAUSE_POLL_MS, 0);
     else
-        again(w, &a->park);
+        resubmit(w, &a->park);
 }
 
-/* Until commands may run and the partition may be entered again, or another node leads it. */
-static void wait_on_worker(struct aside *a)
+/* Waits until commands may run and the partition can be locked again, or another node leads it. */
+static void wait_on_worker(struct offload *a)
 {
     int err;
 
-    if (all_wait(a)) {
-        io_timer_start(a->w->worker, &a->later, HELD_LOOK_MS, 0);
+    if (is_paused(a)) {
+        io_timer_start(a->w->worker, &a->later, PAUSE_POLL_MS, 0);
         return;
     }
     a->park.worker = a->w->worker;
-    a->park.retry = again;
+    a->park.retry = resubmit;
     err = enter(a, &a->park);
     if (err == 0)
         (void)leave(a);
     if (err != ERR_PARKED)
-        again(a->w->worker, &a->park);
+        resubmit(a->w->worker, &a->park);
 }
 
-static void offload_free(struct aside *a)
+static void offload_free(struct offload *a)
 {
     buf_fini(&a->input);
     buf_fini(&a->out);
@@ -263,8 +264,8 @@ static void offload_free(struct aside *a)
     mem_free(a);
 }
 
-/* Those in w->indexes. */
-static void take_partitions(struct aside *a, struct exec *x, uint32_t n)
+/* Copies the partition list from w->indexes. */
+static void take_partitions(struct offload *a, struct exec *x, uint32_t n)
 {
     a->n = n;
     a->guards = mem_calloc(a->n, sizeof(a->guards[0]));
@@ -274,7 +275,7 @@ static void take_partitions(struct aside *a, struct exec *x, uint32_t n)
 
 static void done(struct bg_job *job)
 {
-    struct aside *a = CONTAINER_OF(job, struct aside, job);
+    struct offload *a = CONTAINER_OF(job, struct offload, job);
     struct session *s = a->s;
 
     if (a->err == ERR_BUSY && s != NULL) {
@@ -282,15 +283,15 @@ static void done(struct bg_job *job)
         return;
     }
     if (s != NULL) {
-        s->aside = NULL;
+        s->offload = NULL;
         if (!conn_closing(s->c))
-            answer(a);
+            send_reply(a);
         session_unblock(s);
     }
     offload_free(a);
 }
 
-static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
+static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slot)
 {
     a->s = x->s;
     a->w = x->w;
@@ -305,11 +306,11 @@ static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
                       .r = {.out = &a->out, .proto = x->r.proto, .refusable = !(x->cmd->flags & CMD_WRITE)},
                       .slot = slot,
                       .ran = x->ran | x->cmd->flags};
-    io_timer_init(&a->later, look_again);
+    io_timer_init(&a->later, poll_pause);
     a->job.run = run;
     a->job.done = done;
     a->job.reply_to = x->w->worker;
-    x->s->aside = a;
+    x->s->offload = a;
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     bg_submit(x->w->front->o.workers, BG_FREE, &a->job);
@@ -317,7 +318,7 @@ static void start(struct exec *x, struct aside *a, uint32_t argc, uint32_t slot)
 
 void offload_start(struct exec *x)
 {
-    struct aside *a = mem_zalloc(sizeof(*a) + sizeof(a->argv[0]) * x->argc);
+    struct offload *a = mem_zalloc(sizeof(*a) + sizeof(a->argv[0]) * x->argc);
     struct command_keys keys;
     size_t bytes = 0;
     uint32_t n = 0;
@@ -330,8 +331,8 @@ void offload_start(struct exec *x)
     for (uint32_t i = 0; i < x->argc; i++)
         bytes += x->argv[i].len;
     a->counted = x->guards != NULL;
-    /* When the input is taken, what follows the command in it is copied: behind a wait that may be far more.
-     * A word takes up to 16 bytes more on the wire. */
+    /* Taking the input buffer copies the bytes after the command, which may be far more after a wait. Each
+     * argument has up to 16 bytes of framing. */
     if (bytes >= OFFLOAD_BYTES && bytes + 16ull * x->argc >= x->w->current_len / 2)
         a->input = conn_take_input(x->s->c);
     taken = a->input.data != NULL;
@@ -345,12 +346,12 @@ void offload_start(struct exec *x)
         }
     }
     start(x, a, x->argc,
-          placement_slot(x->argv[keys.first])); /* a command that joined others has not looked at it */
+          placement_slot(x->argv[keys.first])); /* a command batched with others has not computed its slot */
 }
 
 void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n)
 {
-    struct aside *a = mem_zalloc(sizeof(*a));
+    struct offload *a = mem_zalloc(sizeof(*a));
 
     take_partitions(a, x, n);
     a->tx = tx;
@@ -360,7 +361,7 @@ void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t 
 
 void offload_abandon(struct session *s)
 {
-    struct aside *a = s->aside;
+    struct offload *a = s->offload;
 
     if (a == NULL)
         return;

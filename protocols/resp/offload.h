@@ -1,26 +1,25 @@
-/* Long commands that add data, transactions of them, GET of a long string and DUMP of a large value run beside the worker, on a
- * background thread: to copy 200 MB into keyspace and log, or out of it, takes up to a second, in which the
- * worker's other connections would wait. The connection that asked waits as for its turn. On the session's
- * worker. */
+/* Offloads large commands to a background thread: large writes, transactions of them, and GET or DUMP of a
+ * large value. Copying 200 MB into or out of the keyspace and log takes up to a second and would stall the
+ * worker's other connections. The requesting connection blocks meanwhile. Call on the session's worker. */
 #ifndef GM_RESP_OFFLOAD_H
 #define GM_RESP_OFFLOAD_H
 
 #include "protocols/resp/exec.h"
 
-#define OFFLOAD_BYTES (2u << 20) /* from here on */
+#define OFFLOAD_BYTES (2u << 20) /* size threshold */
 
-/* True for a command whose handler needs the keyspace alone, no session; false when it runs aside already. */
-bool offload_takes(const struct exec *x);
-/* The session may wait for a command that runs aside. */
-bool offload_may(const struct exec *x);
-/* As one of a transaction: the keyspace is all that its handler needs. */
-bool offload_takes_queued(const struct command *c);
-/* Behind all checks, and before anything is done or answered: the reply comes later (EXEC_BLOCKED). A long
- * command's input is taken with it. */
+/* Whether the handler needs only the keyspace and no session. False if the command is already offloaded. */
+bool offload_accepts(const struct exec *x);
+/* Whether the session can wait for an offloaded command. */
+bool offload_allowed(const struct exec *x);
+/* Whether a command queued in a transaction needs only the keyspace. */
+bool offload_accepts_queued(const struct command *c);
+/* Call after all checks and before any change or output. The reply is sent later (EXEC_BLOCKED). Takes over
+ * the input buffer of a large command. */
 void offload_start(struct exec *x);
-/* The same for an EXEC, of whose partitions w->indexes has n. Takes tx. */
+/* The same for an EXEC whose n partitions are in w->indexes. Takes ownership of tx. */
 void offload_start_transaction(struct exec *x, struct transaction *tx, uint32_t n);
-/* The session goes away; a write that is under way goes on. */
+/* Detaches a closing session. A write in progress continues. */
 void offload_abandon(struct session *s);
 
 #endif

@@ -1,5 +1,5 @@
-/* Why a command is refused before its partitions are entered: its shape, the login, the state of the node
- * and of the session. The order of the checks decides which error a client is told. */
+/* Checks that reject a command before its partitions are locked: name and arity, authentication, node state
+ * and session state. Their order determines which error a client gets. */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -25,7 +25,7 @@ static void unknown_command(struct exec *x)
                  (int)MIN_OF(x->argv[0].len, (size_t)128), (const char *)x->argv[0].data, args);
 }
 
-static bool refuse_shape(struct exec *x)
+static bool refuse_malformed(struct exec *x)
 {
     const struct command *c = x->cmd;
 
@@ -33,7 +33,8 @@ static bool refuse_shape(struct exec *x)
         unknown_command(x);
         return true;
     }
-    if (c->has_subcommands && x->argc > 1 && c->id != COMMAND_GOMSG) { /* its other words are gomsgctl's */
+    if (c->has_subcommands && x->argc > 1 &&
+        c->id != COMMAND_GOMSG) { /* its other subcommands are gomsgctl's */
         char upper[32];
         size_t n = 0;
 
@@ -73,9 +74,9 @@ static bool allowed_while_subscribed(const struct command *c)
     }
 }
 
-/* Short of memory or disk. Redis looks first who serves the key, and so does this: there is room elsewhere,
- * and a client that is told nothing of it asks here for ever. */
-static void refuse_short(struct exec *x, int err)
+/* Rejects for lack of memory or disk. As in Redis, a redirect takes precedence: the key's node may have
+ * space, and a client that is not redirected would retry here forever. */
+static void redirect_or_fail(struct exec *x, int err)
 {
     struct command_keys keys;
     uint32_t slot;
@@ -86,8 +87,8 @@ static void refuse_short(struct exec *x, int err)
     reply_err(&x->r, err);
 }
 
-/* What makes data grow is refused while memory or disk is short, and so is an EXEC that runs such a command.
- * Without memory nothing is queued either (Redis, server.c, processCommand). */
+/* Rejects commands that add data, and an EXEC that contains one, while memory or disk is short. Without
+ * memory, MULTI queues nothing either (Redis, server.c, processCommand). */
 static bool refuse_growth(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -95,25 +96,26 @@ static bool refuse_growth(struct exec *x)
     bool queues = x->s->in_multi && transaction_queues(x->cmd);
 
     if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f))) {
-        refuse_short(x, ERR_NOMEM);
+        redirect_or_fail(x, ERR_NOMEM);
         return true;
     }
     if ((flags & CMD_DENYOOM) &&
         GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
-        refuse_short(x, ERR_NOSPACE);
+        redirect_or_fail(x, ERR_NOSPACE);
         return true;
     }
     return false;
 }
 
-/* A write, or an EXEC that runs one. Where only some partitions lack followers it is refused on entering. */
-static bool refuse_unfollowed(struct exec *x)
+/* Rejects a write, or an EXEC with one, if all partitions lack followers. If only some do, it is rejected
+ * when it locks them. */
+static bool refuse_no_replicas(struct exec *x)
 {
     bool writes = (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : x->cmd->flags) & CMD_WRITE;
 
     if (!writes || !exec_all_lack_followers(x))
         return false;
-    refuse_short(x, ERR_NO_REPLICAS);
+    redirect_or_fail(x, ERR_NO_REPLICAS);
     return true;
 }
 
@@ -123,7 +125,7 @@ bool exec_refuse(struct exec *x)
     struct session *s = x->s;
     const struct command *c = x->cmd;
 
-    if (refuse_shape(x))
+    if (refuse_malformed(x))
         return true;
     if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
         return true;
@@ -133,7 +135,7 @@ bool exec_refuse(struct exec *x)
     }
     if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
         return true;
-    if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_unfollowed(x))
+    if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;
     if (GM_UNLIKELY(session_is_subscribed(s) && s->proto == 2) && !allowed_while_subscribed(c)) {
         reply_errorf(&x->r,
@@ -142,7 +144,7 @@ bool exec_refuse(struct exec *x)
                      c->fullname);
         return true;
     }
-    if (GM_UNLIKELY(monitor_is(s)) && (c->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
+    if (GM_UNLIKELY(monitor_active(s)) && (c->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         reply_error(&x->r, "ERR Replica can't interact with the keyspace");
         return true;
     }

@@ -58,7 +58,7 @@ void session_unblock(struct session *s)
     if (GM_UNLIKELY(s->w->unheard.data != NULL))
         buf_fini(&s->w->unheard);
     if (GM_UNLIKELY(s->track != NULL))
-        tracking_go_on(s);
+        tracking_unblocked(s);
     conn_resume_input(s->c);
 }
 
@@ -153,7 +153,7 @@ static void session_hangup(struct conn *c)
 
     if (s->migration != NULL || transaction_in_pieces(s))
         return;
-    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_is_ordered(s->w->front)))
+    if (blocked_may_last(s) || s->sync != NULL || s->follower != NULL || (pause_waits(s) && pause_by_client(s->w->front)))
         conn_abort(c, ERR_CLOSED);
 }
 
@@ -181,7 +181,7 @@ static void session_tick(struct conn *c, uint64_t now_us)
         timeout_ms = 0;
     if (s->follower != NULL)
         feed_tick(s, now_us);
-    if (timeout_ms > 0 && !s->waiting && !pause_waits(s) && !s->ctl && !session_is_subscribed(s) && !monitor_is(s) &&
+    if (timeout_ms > 0 && !s->waiting && !pause_waits(s) && !s->ctl && !session_is_subscribed(s) && !monitor_active(s) &&
         now_us > MAX_OF(c->last_input_us, s->waited_us) + (uint64_t)timeout_ms * 1000)
         conn_close_soon(c, ERR_TIMEOUT);
 }
@@ -221,7 +221,7 @@ static bool run_slow(struct session *s, const struct request *q, enum exec_outco
         conn_close_soon(s->c, ERR_MALFORMED);
         return false;
     }
-    if (pause_is_on(s->w->front) && pause_lets_run(s, q, 1) == 0) {
+    if (pause_is_on(s->w->front) && pause_runnable(s, q, 1) == 0) {
         pause_wait(s);
         *outcome = EXEC_PARKED;
         return false;
@@ -261,7 +261,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
             n = request_parse_fast(w->parser, data + at, len - at, w->batch);
         if (GM_LIKELY(n > 0)) {
             if (pause_is_on(w->front)) {
-                n = pause_lets_run(s, w->batch, n);
+                n = pause_runnable(s, w->batch, n);
                 if (n == 0) {
                     pause_wait(s);
                     outcome = EXEC_PARKED;

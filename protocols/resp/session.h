@@ -31,8 +31,8 @@
 struct acl;
 struct acl_log;
 struct acl_rules;
-struct aside;
-struct away;
+struct offload;
+struct nested_loop;
 struct blocked;
 struct busy;
 struct cluster_retry;
@@ -42,7 +42,7 @@ struct keys_job;
 struct latency;
 struct migration;
 struct functions;
-struct lua_home;
+struct lua_vm;
 struct parameters;
 struct writes;
 struct pubsub;
@@ -76,7 +76,7 @@ struct session {
     struct buf *exec_reply;    /* borrowed from it: what an EXEC in pieces has answered; NULL mostly */
     struct blocked *blocked;   /* counted elsewhere: see blocked.c */
     struct keys_job *keys;       /* owned: a KEYS under way; NULL mostly */
-    struct aside *aside;         /* a long write under way on another thread (offload.c); NULL mostly */
+    struct offload *offload;         /* a long write under way on another thread (offload.c); NULL mostly */
     struct migration *migration; /* owned: a MIGRATE under way (migrate.h); NULL mostly */
     struct sync_job *sync;       /* a SYNC under way (cmd_sync.c); NULL mostly */
     struct follower *follower;   /* counted: it said SYNC and gets all changes (replica_feed.h); NULL mostly */
@@ -138,7 +138,7 @@ struct resp_worker {
     struct session *current;      /* whose input call runs now; NULL: none */
     size_t current_len;           /* bytes that it was given */
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
-    struct away *away;            /* owned: the loop turns within a long command; NULL mostly */
+    struct nested_loop *nested_loop;            /* owned: the loop turns within a long command; NULL mostly */
     bool hears_busy;              /* the commands in hand came while a script was busy */
     uint64_t busy_heard;          /* atomic; busy.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */
@@ -146,7 +146,7 @@ struct resp_worker {
     struct io_timer pause_timer;
     struct rand rand;
     uint32_t first_db; /* what sessions have that are opened here; databases.c */
-    struct lua_home *lua;  /* owned: the interpreter of scripts; NULL until one runs */
+    struct lua_vm *lua;  /* owned: the interpreter of scripts; NULL until one runs */
     struct functions *functions; /* owned: FCALL's; the same */
     struct group_window *group_windows; /* owned array: topic_key_read.c; NULL mostly */
     uint32_t script_phase; /* atomic: enum lua_phase */
@@ -196,7 +196,7 @@ struct resp_front {
     uint64_t slow_us;                  /* atomic; slowlog-log-slower-than, UINT64_MAX: never */
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
-    uint32_t away, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (nested_loop.h) */
+    uint32_t nested_loop, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (nested_loop.h) */
     uint32_t busy_count;               /* atomic; busy.h */
     uint32_t debug_children;           /* atomic; debugger_fork.c */
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */

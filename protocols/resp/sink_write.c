@@ -13,7 +13,7 @@
 
 bool key_write_may_begin(const struct resp_front *f)
 {
-    return !pause_is_asked(f) && !busy_is_on(f);
+    return !pause_is_requested(f) && !busy_is_on(f);
 }
 
 uint32_t key_write_database(const struct resp_front *f)
@@ -21,7 +21,7 @@ uint32_t key_write_database(const struct resp_front *f)
     return database_of(f, 0);
 }
 
-static int remove_it(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
+static int apply_delete(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
 {
     uint64_t removed = 0;
     int err;
@@ -33,7 +33,7 @@ static int remove_it(struct resp_front *f, struct kv_ctx *kv, const struct key_w
     }
     err = kv_hash_del(kv, w->key, &w->field, 1, &removed);
     if (err == 0 && removed != 0)
-        notify_taken(f, kv, NOTIFY_HASH, "hdel", w->key);
+        notify_removed(f, kv, NOTIFY_HASH, "hdel", w->key);
     return err;
 }
 
@@ -74,10 +74,10 @@ static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write
     int err;
 
     if (w->op == KEY_WRITE_DEL)
-        return remove_it(f, kv, w);
+        return apply_delete(f, kv, w);
     if (!log_store_engine_may_grow(f->o.store, ENGINE_KEYS))
         return ERR_NOSPACE;
-    /* A large value counts twice: it is on its way into the log, too. */
+    /* A large value counts twice, because it is also copied to the log. */
     if (resp_is_out_of_memory(f) || (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)))
         return ERR_NOMEM;
     err = store(kv, w);
@@ -96,7 +96,8 @@ static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write
 static bool is_topic(const struct resp_front *f, struct kv_ctx *kv, struct slice key)
 {
     return topo_may_be_redis_stream(key) &&
-           topo_is_redis_stream(topo_topic_find(topology_view(f->o.topology), key)) && kv_lent_may(kv, key);
+           topo_is_redis_stream(topo_topic_find(topology_view(f->o.topology), key)) &&
+           kv_lent_allowed(kv, key);
 }
 
 int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w)
@@ -105,7 +106,7 @@ int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_wr
 
     if (is_topic(f, kv, w->key))
         return ERR_WRONG_TYPE;
-    if (kv_tap_holds_back(kv->kv, kv->db, w->key))
+    if (kv_tap_blocks(kv->kv, kv->db, w->key))
         return ERR_BUSY;
     kv_tap_command_begin();
     err = apply(f, kv, w);

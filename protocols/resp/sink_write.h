@@ -1,6 +1,6 @@
-/* A write of a key that no client's command makes: a record of a topic does (docs/bridges/sinks.md).
- * Watchers, trackers, followers and subscribers of keyspace events see it as they see the command that it
- * stands for. On a worker, under the lock of the key's partition. */
+/* Writes a key for a sink's topic record instead of a client command (docs/bridges/sinks.md). WATCH, client
+ * tracking, followers and keyspace notifications see it as the equivalent command. Call on a worker, under
+ * the lock of the key's partition. */
 #ifndef GM_RESP_SINK_WRITE_H
 #define GM_RESP_SINK_WRITE_H
 
@@ -13,16 +13,16 @@ enum key_write_op { KEY_WRITE_SET, KEY_WRITE_DEL, KEY_WRITE_INCRBY };
 struct key_write {
     enum key_write_op op;
     struct slice key, value;
-    struct slice field; /* data NULL: the key is a string, or goes as a whole */
-    int64_t ttl_ms;     /* of the key, from now on; 0: none is given */
+    struct slice field; /* NULL data: a string key, or delete the whole key */
+    int64_t ttl_ms;     /* the key's TTL from now; 0: none given */
 };
 
 /* False while clients may not write either: CLIENT PAUSE, SWAPDB, a busy script. */
 bool key_write_may_begin(const struct resp_front *f);
 /* The database that SELECT 0 names now. */
 uint32_t key_write_database(const struct resp_front *f);
-/* With an error nothing has changed. ERR_NOMEM, ERR_NOSPACE and ERR_BUSY (a capture is behind) pass; the others are the write's own fault:
- * ERR_WRONG_TYPE, ERR_NOT_INTEGER, ERR_OVERFLOW, ERR_TOO_LARGE. */
+/* Changes nothing on error. ERR_NOMEM, ERR_NOSPACE and ERR_BUSY (a capture lags) are transient.
+ * ERR_WRONG_TYPE, ERR_NOT_INTEGER, ERR_OVERFLOW and ERR_TOO_LARGE mean that the write is invalid. */
 int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w);
 
 #endif

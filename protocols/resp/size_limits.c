@@ -1,5 +1,5 @@
-/* Whether there is room for what a command is about to do: in one batch of a partition's log, and in the
- * budget of memory. exec.h describes what handlers call. */
+/* Checks that a command fits in one batch of a partition's log and in the memory budget. exec.h documents the
+ * functions that handlers call. */
 #include "base/budget.h"
 #include "base/err.h"
 #include "config/config.h"
@@ -16,8 +16,8 @@ static void refuse_with(struct exec *x, const char *text)
     session_count_error(x->w, (const uint8_t *)text, strlen(text));
 }
 
-/* What a write adds to the log of a partition: its arguments, the key again when it had expired, and again
- * for each further effect when the elements need several. */
+/* Estimates a write's size in the log: its arguments, plus the key once more if it had expired and once for
+ * each extra effect that the elements need. */
 bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t bytes)
 {
     uint64_t need;
@@ -31,7 +31,7 @@ bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t
             return true;
         }
     }
-    /* The value, and its way into the log. */
+    /* The value and its copy for the log. */
     if ((x->cmd->flags & CMD_DENYOOM) && !budget_claim_data(2 * bytes)) {
         reply_err(&x->r, ERR_NOMEM);
         session_count_error(x->w, (const uint8_t *)"OOM ", 4);
@@ -71,7 +71,7 @@ size_t exec_room(struct exec *x, struct slice key)
 {
     size_t room = partition_guard_room(exec_guard(x, key));
 
-    return kv_taps_exist() ? MIN_OF(room, captured_room(x, key)) : room;
+    return kv_taps_exist() ? MIN_OF(room, cdc_max_bytes(x, key)) : room;
 }
 
 bool exec_claim(struct exec *x, uint64_t bytes)
@@ -92,15 +92,15 @@ bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
     return to <= from || exec_claim(x, to - from);
 }
 
-/* What n of the `len` elements of a key take, each with a place of its own. */
+/* Estimated memory for n of a key's `len` elements, including per-element overhead. */
 static uint64_t share_of(struct kv_ctx *kv, struct slice key, uint64_t n, uint64_t len)
 {
-    const uint64_t place = 64;
+    const uint64_t overhead = 64;
     uint64_t bytes;
 
     if (n == 0 || kv_key_bytes(kv, key, &bytes) != 0)
         return 0;
-    return (uint64_t)((double)bytes / (double)len * (double)n) + place * n;
+    return (uint64_t)((double)bytes / (double)len * (double)n) + overhead * n;
 }
 
 bool exec_claim_elements(struct exec *x, struct slice key, uint64_t n, uint64_t len, unsigned copies)

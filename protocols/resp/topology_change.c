@@ -8,7 +8,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/transaction.h"
 
-#define HOLD_MS 1000 /* what an EXEC may keep all others waiting for the cluster */
+#define HOLD_MS 1000 /* longest that an EXEC pauses other clients while it waits for the cluster */
 
 struct change *change_new(struct exec *x)
 {
@@ -18,7 +18,7 @@ struct change *change_new(struct exec *x)
     c->conn_id = x->s->c->id;
     if (audit_is_on()) {
         c->user = mem_strdup(acl_name(x->s));
-        c->by = audit_who_of(x->s->c, slice_str(c->user));
+        c->by = audit_actor_of(x->s->c, slice_str(c->user));
     }
     return c;
 }
@@ -36,7 +36,7 @@ void change_free(struct change *c)
     mem_free(c);
 }
 
-struct reply change_answer(struct exec *x, struct change *c)
+struct reply change_reply(struct exec *x, struct change *c)
 {
     return (struct reply){.out = &c->answer, .proto = x->r.proto};
 }
@@ -76,7 +76,7 @@ static bool put_guard(struct change *c)
     return good;
 }
 
-static void go_on(struct change *c)
+static void propose_next(struct change *c)
 {
     struct reader r = reader_of(slice_of(c->commands.data + c->at, c->commands.len - c->at));
     struct slice next;
@@ -102,7 +102,7 @@ static void proposed(struct topology_proposal *p)
 {
     struct change *c = CONTAINER_OF(p, struct change, p);
 
-    if (p->err == 0 || p->err == ERR_NOT_FOUND) { /* somebody else deleted it */
+    if (p->err == 0 || p->err == ERR_NOT_FOUND) { /* deleted concurrently */
         c->at = c->next;
         c->done++;
         c->tries = 0;
@@ -110,7 +110,7 @@ static void proposed(struct topology_proposal *p)
         finish(c, p->err);
         return;
     }
-    go_on(c);
+    propose_next(c);
 }
 
 static void derive(struct bg_job *job)
@@ -124,7 +124,7 @@ static void derive(struct bg_job *job)
 
 static void derived(struct bg_job *job)
 {
-    go_on(CONTAINER_OF(job, struct change, job));
+    propose_next(CONTAINER_OF(job, struct change, job));
 }
 
 void change_start(struct exec *x, struct change *c)
@@ -134,7 +134,7 @@ void change_start(struct exec *x, struct change *c)
         change_free(c);
         return;
     }
-    /* Within EXEC all other commands of the node are held back until it is answered. */
+    /* Within EXEC, all other commands on the node are paused until the proposal completes. */
     if (transaction_in_pieces(x->s) && cluster_on(x->w->front)) {
         if (transaction_gave_up(x->s) || !partitions_lease_ok(x->w->front->o.partitions)) {
             reply_errorf(&x->r, "ERR %s", topology_answer_text(ERR_NO_LEADER));
@@ -148,7 +148,7 @@ void change_start(struct exec *x, struct change *c)
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     if (c->verifiers == NULL) {
-        go_on(c);
+        propose_next(c);
         return;
     }
     c->job = (struct bg_job){.reply_to = x->w->worker, .run = derive, .done = derived};

@@ -1,5 +1,5 @@
-/* Changes of the topology that one command asks for: proposed one after another, and answered when every node
- * has them. On the session's worker. */
+/* Proposes the topology changes of one Redis command in sequence, and replies once every node has applied
+ * them. Runs on the session's worker. */
 #ifndef GM_RESP_TOPOLOGY_CHANGE_H
 #define GM_RESP_TOPOLOGY_CHANGE_H
 
@@ -9,10 +9,10 @@
 
 struct change;
 
-/* For commands that hold only beside what else the topology has. */
+/* A precondition, for commands whose validity depends on other topology state. */
 struct change_guard {
-    /* Before each command, and again when its guard has failed: appends that guard to c->p.command. False:
-     * the change is refused, and why stands in `why`, without "ERR ". */
+    /* Appends the guard to c->p.command. Called before each command, and again if its guard failed. Returns
+     * false to reject the change, with the reason (without "ERR ") in `why`. */
     bool (*put)(struct change *c, struct buf *why);
     void (*free)(struct change_guard *g);
 };
@@ -20,23 +20,23 @@ struct change_guard {
 struct change {
     struct topology_proposal p;
     struct resp_worker *w;
-    struct audit_who by; /* while the audit stream is on; the client may go before the last command */
-    char *user;          /* owned: its name; else NULL */
+    struct audit_actor by; /* set while auditing is on; the client may close early */
+    char *user;            /* owned: the user name in `by`, or NULL */
     uint64_t conn_id;
-    struct buf commands;               /* lslices: what is still to be proposed */
-    size_t at, next;                   /* where the one under way begins in them, and the next */
-    unsigned done, tries;              /* commands that are through; failed guards of the one under way */
+    struct buf commands;               /* lslices: the commands to propose */
+    size_t at, next;                   /* offsets of the current and the next command */
+    unsigned done, tries;              /* completed commands; guard failures of the current one */
     struct change_guard *guard;        /* owned; NULL: none */
     struct login_verifiers *verifiers; /* owned: derived first, and proposed last; NULL: none */
     struct bg_job job;
-    struct buf answer; /* owned: the whole reply when all is done */
+    struct buf answer; /* owned: the reply to send on success */
 };
 
 struct change *change_new(struct exec *x);
 void change_free(struct change *c);
-/* What writes the answer. */
-struct reply change_answer(struct exec *x, struct change *c);
-/* Takes it over, with the commands and the answer in it. */
+/* Returns a writer for the success reply. */
+struct reply change_reply(struct exec *x, struct change *c);
+/* Takes ownership of c, whose commands and reply must be filled in. */
 void change_start(struct exec *x, struct change *c);
 
 #endif

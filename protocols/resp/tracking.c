@@ -10,11 +10,11 @@
 #include "protocols/resp/strmap.h"
 
 enum { STRIPES = 64, WORKER_BITS = 10 };
-#define MAX_KEYS 1000000u   /* Redis' default of tracking-table-max-keys */
-#define MEMORY_SHARE 16     /* the keys take at most this part of the node's memory */
-#define BOX_MAX (16u << 20) /* bytes of news for one worker */
+#define MAX_KEYS 1000000u     /* Redis' default of tracking-table-max-keys */
+#define MEMORY_SHARE 16       /* the table uses at most 1/N of the node's memory */
+#define INBOX_MAX (16u << 20) /* bytes of pending invalidations per worker */
 
-/* A key, with those who read it since it changed last. Some may be gone by now. */
+/* A key and the connections that read it since its last change. Some may have closed. */
 struct tracked {
     struct strnode node;
     struct list order; /* in its stripe, oldest first */
@@ -29,33 +29,34 @@ struct stripe {
     struct list order;
 } __attribute__((aligned(64)));
 
-enum news_kind {
-    NEWS_KEY,     /* to one connection: a key it read */
-    NEWS_BCAST,   /* to all with BCAST: a key */
-    NEWS_ALL,     /* to all: everything has changed */
-    NEWS_SENT_ON, /* to one connection, for another: keys, or all */
-    NEWS_BROKEN,  /* to one connection: the one it redirects to is gone */
+enum inval_kind {
+    INVAL_KEY,     /* to one connection: a key it read */
+    INVAL_BCAST,   /* to all with BCAST: a key */
+    INVAL_ALL,     /* to all: everything has changed */
+    INVAL_FORWARD, /* to a redirect target: keys, or all */
+    INVAL_BROKEN,  /* to one connection: its redirect target closed */
 };
 
-/* News are u8 kind, be64 connection, be64 who did it or sent it on, be32 the latter's worker, lslice what. */
-struct box {
+/* Entry format: u8 kind, be64 recipient, be64 writing or forwarding connection, be32 that connection's
+ * worker, lslice payload. */
+struct inbox {
     struct mutex mu;
-    struct buf news;
+    struct buf pending;
     bool posted;
     struct mail mail;
     struct tracking *t;
     unsigned worker;
-    uint32_t tracks, bcasts; /* atomic: its sessions that track, and those of them with BCAST */
+    uint32_t tracks, bcasts; /* atomic: tracking sessions, and those with BCAST */
 } __attribute__((aligned(64)));
 
 struct tracking {
     struct resp_front *f;
     struct stripe stripes[STRIPES];
-    struct box *boxes;              /* owned: one a worker */
+    struct inbox *inboxes;          /* owned: one per worker */
     uint64_t keys, items, prefixes; /* atomic */
     uint64_t key_bytes;             /* atomic */
     uint64_t max;                   /* atomic */
-    uint32_t evicts_from;           /* atomic: the stripe that gives a key up next */
+    uint32_t evicts_from;           /* atomic: the next stripe to evict from */
 };
 
 static void deliver(struct worker *worker, struct mail *mail);
@@ -72,14 +73,14 @@ struct tracking *tracking_new(struct resp_front *f)
         mutex_init(&t->stripes[i].mu);
         list_init(&t->stripes[i].order);
     }
-    t->boxes = aligned_alloc(64, sizeof(t->boxes[0]) * f->workers_count);
-    CHECK(t->boxes != NULL);
-    memset(t->boxes, 0, sizeof(t->boxes[0]) * f->workers_count);
+    t->inboxes = aligned_alloc(64, sizeof(t->inboxes[0]) * f->workers_count);
+    CHECK(t->inboxes != NULL);
+    memset(t->inboxes, 0, sizeof(t->inboxes[0]) * f->workers_count);
     for (unsigned i = 0; i < f->workers_count; i++) {
-        mutex_init(&t->boxes[i].mu);
-        t->boxes[i].mail.deliver = deliver;
-        t->boxes[i].t = t;
-        t->boxes[i].worker = i;
+        mutex_init(&t->inboxes[i].mu);
+        t->inboxes[i].mail.deliver = deliver;
+        t->inboxes[i].t = t;
+        t->inboxes[i].worker = i;
     }
     return t;
 }
@@ -94,8 +95,8 @@ static uint64_t read_counter(const uint64_t *counter)
     return __atomic_load_n(counter, __ATOMIC_RELAXED);
 }
 
-/* Takes a key out; under its stripe's mutex. The caller frees it. */
-static void take_out(struct tracking *t, struct stripe *st, struct tracked *k)
+/* Removes a key, under its stripe's mutex. The caller frees it. */
+static void remove_key(struct tracking *t, struct stripe *st, struct tracked *k)
 {
     strmap_remove(&st->keys, &k->node);
     list_remove(&k->order);
@@ -119,7 +120,7 @@ static void forget_all(struct tracking *t)
         while (!list_empty(&st->order)) {
             struct tracked *k = LIST_ENTRY(st->order.next, struct tracked, order);
 
-            take_out(t, st, k);
+            remove_key(t, st, k);
             tracked_free(k);
         }
         mutex_unlock(&st->mu);
@@ -136,31 +137,31 @@ void tracking_free(struct tracking *t)
         mutex_fini(&t->stripes[i].mu);
     }
     for (unsigned i = 0; i < t->f->workers_count; i++) {
-        buf_fini(&t->boxes[i].news);
-        mutex_fini(&t->boxes[i].mu);
+        buf_fini(&t->inboxes[i].pending);
+        mutex_fini(&t->inboxes[i].mu);
     }
-    free(t->boxes);
+    free(t->inboxes);
     free(t);
 }
 
-/* ---- news ---- */
+/* ---- invalidations ---- */
 
-static void put_news(struct tracking *t, unsigned worker, enum news_kind kind, uint64_t to, uint64_t by,
-                     unsigned by_worker, struct slice what)
+static void enqueue(struct tracking *t, unsigned worker, enum inval_kind kind, uint64_t to, uint64_t by,
+                    unsigned by_worker, struct slice what)
 {
-    struct box *b = &t->boxes[worker];
+    struct inbox *b = &t->inboxes[worker];
     bool post, too_long;
 
     mutex_lock(&b->mu);
-    too_long = b->news.len > BOX_MAX && kind != NEWS_ALL;
-    if (b->news.len > BOX_MAX)
-        buf_clear(&b->news);
+    too_long = b->pending.len > INBOX_MAX && kind != INVAL_ALL;
+    if (b->pending.len > INBOX_MAX)
+        buf_clear(&b->pending);
     if (!too_long) {
-        buf_put_u8(&b->news, (uint8_t)kind);
-        buf_put_be64(&b->news, to);
-        buf_put_be64(&b->news, by);
-        buf_put_be32(&b->news, by_worker);
-        buf_put_lslice(&b->news, what);
+        buf_put_u8(&b->pending, (uint8_t)kind);
+        buf_put_be64(&b->pending, to);
+        buf_put_be64(&b->pending, by);
+        buf_put_be32(&b->pending, by_worker);
+        buf_put_lslice(&b->pending, what);
     }
     post = !b->posted;
     b->posted = true;
@@ -172,7 +173,7 @@ static void put_news(struct tracking *t, unsigned worker, enum news_kind kind, u
 }
 
 /* Keys as an array, or null: everything. `keys` are lslices. */
-static void write_what(struct reply *r, struct slice keys)
+static void write_keys(struct reply *r, struct slice keys)
 {
     struct reader rd = reader_of(keys);
     size_t at = reply_deferred_begin(r), n = 0;
@@ -186,12 +187,12 @@ static void write_what(struct reply *r, struct slice keys)
     reply_deferred_array(r, at, n);
 }
 
-/* To a connection that speaks RESP3, or to one that others redirect to and that subscribes. */
-static void write_invalidation(struct session *s, struct slice keys, bool sent_on)
+/* Writes only to a RESP3 connection or a subscribed redirect target. */
+static void write_invalidation(struct session *s, struct slice keys, bool forwarded)
 {
     struct reply r;
 
-    if ((s->proto < 3 && !(sent_on && session_is_subscribed(s))) || !conn_may_push(s->c))
+    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !conn_may_push(s->c))
         return;
     r = session_reply(s);
     if (s->proto >= 3) {
@@ -202,10 +203,10 @@ static void write_invalidation(struct session *s, struct slice keys, bool sent_o
         reply_bulk(&r, SLICE_LIT("message"));
         reply_bulk(&r, SLICE_LIT("__redis__:invalidate"));
     }
-    write_what(&r, keys);
+    write_keys(&r, keys);
 }
 
-static void tell(struct track *tr, struct slice keys)
+static void invalidate(struct track *tr, struct slice keys)
 {
     struct session *s = tr->s;
 
@@ -214,11 +215,11 @@ static void tell(struct track *tr, struct slice keys)
     else if (tr->redirect == 0)
         write_invalidation(s, keys, false);
     else
-        put_news(s->w->front->tracking, tr->redirect_worker, NEWS_SENT_ON, tr->redirect, s->c->id,
-                 worker_index(s->w->worker), keys);
+        enqueue(s->w->front->tracking, tr->redirect_worker, INVAL_FORWARD, tr->redirect, s->c->id,
+                worker_index(s->w->worker), keys);
 }
 
-void tracking_go_on(struct session *s)
+void tracking_unblocked(struct session *s)
 {
     struct buf late = s->track->late;
     struct reader r = reader_of(buf_slice(&late));
@@ -229,7 +230,7 @@ void tracking_go_on(struct session *s)
     buf_fini(&late);
 }
 
-static void tell_broken(struct session *s)
+static void send_broken(struct session *s)
 {
     struct reply r;
 
@@ -244,18 +245,18 @@ static void tell_broken(struct session *s)
     reply_int(&r, (int64_t)s->track->redirect);
 }
 
-static void tell_everything(struct resp_worker *w)
+static void invalidate_all(struct resp_worker *w)
 {
     LIST_FOREACH_SAFE (n, &w->tracks)
-        tell(LIST_ENTRY(n, struct track, node), SLICE_NONE);
+        invalidate(LIST_ENTRY(n, struct track, node), SLICE_NONE);
 }
 
-/* ---- BCAST: the keys that changed since the last time, each once, in order ---- */
+/* ---- BCAST: changed keys, sorted and deduplicated ---- */
 
 struct changed {
     struct slice key;
-    uint64_t by; /* who changed it last */
-    uint32_t turn;
+    uint64_t by; /* the last writer */
+    uint32_t seq;
 };
 
 struct changes {
@@ -275,7 +276,7 @@ static int by_key(const void *a, const void *b)
     const struct changed *x = a, *y = b;
     int c = slice_cmp(x->key, y->key);
 
-    return c != 0 ? c : x->turn < y->turn ? 1 : -1;
+    return c != 0 ? c : x->seq < y->seq ? 1 : -1;
 }
 
 static void changes_sort(struct changes *c)
@@ -289,7 +290,7 @@ static void changes_sort(struct changes *c)
     c->count = n;
 }
 
-static void tell_prefix(struct track *tr, struct slice prefix, const struct changes *c, struct buf *keys)
+static void send_prefix(struct track *tr, struct slice prefix, const struct changes *c, struct buf *keys)
 {
     buf_clear(keys);
     for (uint32_t i = 0; i < c->count; i++)
@@ -297,7 +298,7 @@ static void tell_prefix(struct track *tr, struct slice prefix, const struct chan
             !((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id))
             buf_put_lslice(keys, c->all[i].key);
     if (keys->len != 0)
-        tell(tr, buf_slice(keys));
+        invalidate(tr, buf_slice(keys));
 }
 
 static void broadcast(struct resp_worker *w, struct changes *c)
@@ -309,14 +310,14 @@ static void broadcast(struct resp_worker *w, struct changes *c)
         struct track *tr = LIST_ENTRY(n, struct track, node);
 
         for (uint32_t i = 0; (tr->options & TRACK_BCAST) && i < tr->prefixes_count; i++)
-            tell_prefix(tr, tr->prefixes[i], c, &keys);
+            send_prefix(tr, tr->prefixes[i], c, &keys);
     }
     buf_fini(&keys);
 }
 
-/* ---- the box is opened ---- */
+/* ---- draining the inbox ---- */
 
-static void tell_key(struct resp_worker *w, uint64_t to, uint64_t by, struct slice key)
+static void send_key(struct resp_worker *w, uint64_t to, uint64_t by, struct slice key)
 {
     struct session *s = session_find(w, to);
     struct buf keys = {0};
@@ -325,56 +326,56 @@ static void tell_key(struct resp_worker *w, uint64_t to, uint64_t by, struct sli
         ((s->track->options & TRACK_NOLOOP) && by == to))
         return;
     buf_put_lslice(&keys, key);
-    tell(s->track, buf_slice(&keys));
+    invalidate(s->track, buf_slice(&keys));
     buf_fini(&keys);
 }
 
-static void tell_sent_on(struct tracking *t, struct resp_worker *w, uint64_t to, uint64_t from,
-                         unsigned from_worker, struct slice keys)
+static void send_forwarded(struct tracking *t, struct resp_worker *w, uint64_t to, uint64_t from,
+                           unsigned from_worker, struct slice keys)
 {
     struct session *s = session_find(w, to);
 
     if (s != NULL)
         write_invalidation(s, keys, true);
     else
-        put_news(t, from_worker, NEWS_BROKEN, from, 0, 0, SLICE_NONE);
+        enqueue(t, from_worker, INVAL_BROKEN, from, 0, 0, SLICE_NONE);
 }
 
-static void open_box(struct box *b, bool by_mail)
+static void drain_inbox(struct inbox *b, bool by_mail)
 {
     struct resp_worker *w = &b->t->f->workers[b->worker];
     struct changes changes = {0};
-    struct buf news;
+    struct buf entries;
     struct reader r;
 
     mutex_lock(&b->mu);
-    news = b->news;
-    b->news = (struct buf){0};
+    entries = b->pending;
+    b->pending = (struct buf){0};
     b->posted = b->posted && !by_mail;
     mutex_unlock(&b->mu);
-    r = reader_of(buf_slice(&news));
+    r = reader_of(buf_slice(&entries));
     while (reader_left(&r) > 0) {
-        enum news_kind kind = reader_u8(&r);
+        enum inval_kind kind = reader_u8(&r);
         uint64_t to = reader_be64(&r), by = reader_be64(&r);
         unsigned by_worker = reader_be32(&r);
         struct slice what = reader_lslice(&r);
 
         switch (kind) {
-        case NEWS_KEY:
-            tell_key(w, to, by, what);
+        case INVAL_KEY:
+            send_key(w, to, by, what);
             break;
-        case NEWS_BCAST:
+        case INVAL_BCAST:
             changes_add(&changes, what, by);
             break;
-        case NEWS_ALL:
-            tell_everything(w);
+        case INVAL_ALL:
+            invalidate_all(w);
             break;
-        case NEWS_SENT_ON:
-            tell_sent_on(b->t, w, to, by, by_worker, what);
+        case INVAL_FORWARD:
+            send_forwarded(b->t, w, to, by, by_worker, what);
             break;
-        case NEWS_BROKEN:
+        case INVAL_BROKEN:
             if (session_find(w, to) != NULL)
-                tell_broken(session_find(w, to));
+                send_broken(session_find(w, to));
             break;
         }
     }
@@ -382,43 +383,43 @@ static void open_box(struct box *b, bool by_mail)
     if (changes.count != 0)
         broadcast(w, &changes);
     mem_free(changes.all);
-    buf_fini(&news);
+    buf_fini(&entries);
 }
 
 static void deliver(struct worker *worker, struct mail *mail)
 {
     (void)worker;
-    open_box(CONTAINER_OF(mail, struct box, mail), true);
+    drain_inbox(CONTAINER_OF(mail, struct inbox, mail), true);
 }
 
 void tracking_catch_up(struct session *s)
 {
-    open_box(&s->w->front->tracking->boxes[worker_index(s->w->worker)], false);
+    drain_inbox(&s->w->front->tracking->inboxes[worker_index(s->w->worker)], false);
 }
 
 /* ---- changes ---- */
 
-static _Thread_local bool for_another;
+static _Thread_local bool on_behalf;
 
-void tracking_for_another(bool on)
+void tracking_on_behalf(bool on)
 {
-    for_another = on;
+    on_behalf = on;
 }
 
 /* The connection whose command this thread runs; 0: none. */
-static uint64_t who_does_it(const struct resp_front *f)
+static uint64_t current_writer(const struct resp_front *f)
 {
     struct worker *w = worker_current();
     const struct session *s = w == NULL ? NULL : f->workers[worker_index(w)].current;
 
-    return s == NULL || for_another ? 0 : s->c->id;
+    return s == NULL || on_behalf ? 0 : s->c->id;
 }
 
-static void tell_readers(struct tracking *t, struct tracked *k, uint64_t by)
+static void notify_readers(struct tracking *t, struct tracked *k, uint64_t by)
 {
     for (uint32_t i = 0; i < k->count; i++)
-        put_news(t, k->readers[i] & ((1u << WORKER_BITS) - 1), NEWS_KEY, k->readers[i] >> WORKER_BITS, by, 0,
-                 k->node.key);
+        enqueue(t, k->readers[i] & ((1u << WORKER_BITS) - 1), INVAL_KEY, k->readers[i] >> WORKER_BITS, by, 0,
+                k->node.key);
     tracked_free(k);
 }
 
@@ -431,11 +432,11 @@ void tracking_flushed(struct resp_front *f)
 {
     struct tracking *t = f->tracking;
 
-    if (read_counter(&t->keys) != 0) /* also those of clients that track no more */
+    if (read_counter(&t->keys) != 0) /* includes keys of clients that stopped tracking */
         forget_all(t);
     for (unsigned i = 0; i < f->workers_count; i++)
-        if (__atomic_load_n(&t->boxes[i].tracks, __ATOMIC_ACQUIRE) != 0)
-            put_news(t, i, NEWS_ALL, 0, 0, 0, SLICE_NONE);
+        if (__atomic_load_n(&t->inboxes[i].tracks, __ATOMIC_ACQUIRE) != 0)
+            enqueue(t, i, INVAL_ALL, 0, 0, 0, SLICE_NONE);
 }
 
 void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed)
@@ -452,20 +453,20 @@ void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool 
         tracking_flushed(f);
         return;
     }
-    by = lapsed ? 0 : who_does_it(f); /* also with NOLOOP a client hears of an expired key that it has met */
+    by = lapsed ? 0 : current_writer(f); /* NOLOOP does not hide an expiry that the client triggered */
     st = stripe_of(t, key);
     mutex_lock(&st->mu);
     n = strmap_find(&st->keys, key);
     if (n != NULL) {
         k = CONTAINER_OF(n, struct tracked, node);
-        take_out(t, st, k);
+        remove_key(t, st, k);
     }
     mutex_unlock(&st->mu);
     if (k != NULL)
-        tell_readers(t, k, by);
+        notify_readers(t, k, by);
     for (unsigned i = 0; i < f->workers_count; i++)
-        if (__atomic_load_n(&t->boxes[i].bcasts, __ATOMIC_ACQUIRE) != 0)
-            put_news(t, i, NEWS_BCAST, 0, by, 0, key);
+        if (__atomic_load_n(&t->inboxes[i].bcasts, __ATOMIC_ACQUIRE) != 0)
+            enqueue(t, i, INVAL_BCAST, 0, by, 0, key);
 }
 
 /* ---- reading ---- */
@@ -475,8 +476,8 @@ uint64_t tracking_bytes(const struct resp_front *f)
     return read_counter(&f->tracking->key_bytes) + read_counter(&f->tracking->items) * sizeof(uint64_t);
 }
 
-/* A key stays until it changes, also when its readers have gone: without a bound in bytes the table could
- * fill the memory, and no write would be taken that empties it. */
+/* A key stays until it changes, even if its readers have closed. Without a byte limit the table could fill
+ * the memory, and the writes that would empty it would be rejected. */
 static bool is_too_large(const struct tracking *t)
 {
     uint64_t max = tracking_max(t->f), room = budget_limit() / MEMORY_SHARE;
@@ -484,8 +485,8 @@ static bool is_too_large(const struct tracking *t)
     return (max != 0 && read_counter(&t->keys) > max) || (room != 0 && tracking_bytes(t->f) > room);
 }
 
-/* More keys than allowed: the oldest of one stripe after another goes, as if it had changed. */
-static void keep_to_max(struct tracking *t)
+/* While over the limit, evicts and invalidates the oldest key of each stripe in turn. */
+static void evict_excess(struct tracking *t)
 {
     for (int tries = 0; is_too_large(t) && tries < STRIPES; tries++) {
         struct stripe *st = &t->stripes[__atomic_fetch_add(&t->evicts_from, 1, __ATOMIC_RELAXED) % STRIPES];
@@ -494,16 +495,16 @@ static void keep_to_max(struct tracking *t)
         mutex_lock(&st->mu);
         if (!list_empty(&st->order)) {
             k = LIST_ENTRY(st->order.next, struct tracked, order);
-            take_out(t, st, k);
-            tries = -1; /* a whole round, which ends at this stripe */
+            remove_key(t, st, k);
+            tries = -1; /* allow another full round of the stripes */
         }
         mutex_unlock(&st->mu);
         if (k != NULL)
-            tell_readers(t, k, 0);
+            notify_readers(t, k, 0);
     }
 }
 
-/* False: it was there. */
+/* Returns false if the reader was already listed. */
 static bool add_reader(struct tracked *k, uint64_t reader)
 {
     uint32_t low = 0, high = k->count;
@@ -550,7 +551,7 @@ static void remember(struct tracking *t, struct slice key, uint64_t reader)
     mutex_unlock(&st->mu);
 }
 
-/* Who asked for it by OPTIN, or did not refuse it by OPTOUT, is told of the keys of commands that read. */
+/* Records the keys of a read-only command, subject to OPTIN and OPTOUT. */
 static void remember_keys(struct exec *x)
 {
     const struct track *tr = x->s->track;
@@ -566,7 +567,7 @@ static void remember_keys(struct exec *x)
         return;
     EACH_KEY(i, &keys)
     remember(t, x->argv[i], reader);
-    keep_to_max(t);
+    evict_excess(t);
 }
 
 /* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
@@ -579,7 +580,7 @@ void tracking_end_caching(struct exec *x)
         s->track->caching = false;
 }
 
-void tracking_note(struct exec *x)
+void tracking_record(struct exec *x)
 {
     if (x->s->track == NULL)
         return;
@@ -587,11 +588,11 @@ void tracking_note(struct exec *x)
     tracking_end_caching(x);
 }
 
-/* ---- who tracks ---- */
+/* ---- tracking sessions ---- */
 
 static void count_session(struct session *s, int by, unsigned options)
 {
-    struct box *b = &s->w->front->tracking->boxes[worker_index(s->w->worker)];
+    struct inbox *b = &s->w->front->tracking->inboxes[worker_index(s->w->worker)];
 
     __atomic_add_fetch(&b->tracks, (uint32_t)by, __ATOMIC_SEQ_CST);
     if (options & TRACK_BCAST)
@@ -678,5 +679,5 @@ uint64_t tracking_max(const struct resp_front *f)
 void tracking_set_max(struct resp_front *f, uint64_t max)
 {
     __atomic_store_n(&f->tracking->max, max, __ATOMIC_RELAXED);
-    keep_to_max(f->tracking);
+    evict_excess(f->tracking);
 }

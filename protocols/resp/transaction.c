@@ -214,8 +214,8 @@ static void end_pieces(struct session *s)
     s->tx->reply = (struct buf){0};
     if (!transaction_lend_hold(s))
         return;
-    pause_let_go(f);
-    databases_follow(f); /* what came while all was held */
+    pause_release(f);
+    databases_sync(f); /* what came while all was held */
 }
 
 bool transaction_lend_hold(struct session *s)
@@ -561,7 +561,7 @@ static bool refuse_whole(struct exec *x, struct transaction *tx, uint32_t n)
 static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32_t from)
 {
     for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !(q->cmd->flags & CMD_WALKS); q++) {
-        if ((q->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && captured_refuse(x, q->cmd, q->argv, q->argc)) {
+        if ((q->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && cdc_reject(x, q->cmd, q->argv, q->argc)) {
             (void)exec_leave(x);
             return true;
         }
@@ -799,10 +799,10 @@ static void run_pieces(struct exec *x, struct transaction *tx)
 
 static bool runs_beside(const struct exec *x, const struct transaction *tx)
 {
-    if (tx->bytes < OFFLOAD_BYTES || x->s->restricted || !offload_may(x))
+    if (tx->bytes < OFFLOAD_BYTES || x->s->restricted || !offload_allowed(x))
         return false;
     for (uint32_t i = 0; i < tx->count; i++) {
-        if (!offload_takes_queued(tx->queue[i].cmd))
+        if (!offload_accepts_queued(tx->queue[i].cmd))
             return false;
     }
     return true;
@@ -989,7 +989,7 @@ void cmd_exec(struct exec *x)
     if (watches_dirty(x, tx)) {
         reply_null_array(&x->r);
     } else if (GM_LIKELY(!(tx->flags & CMD_OUTBOX)) || draft_all(x, tx)) {
-        struct outbox_visit visit = {.home = tx->flags & CMD_OUTBOX ? exec_held(x, tx->home) : NULL};
+        struct outbox_scope visit = {.home = tx->flags & CMD_OUTBOX ? exec_held(x, tx->home) : NULL};
         struct exec inner = {.s = s,
                              .w = x->w,
                              .r = x->r,

@@ -11,14 +11,14 @@
 
 static struct {
     uint64_t limit, data_limit; /* 0: not set yet */
-    uint64_t seen;              /* at the last look */
-    uint64_t claimed;           /* since */
+    uint64_t seen;              /* at the last sample */
+    uint64_t claimed;           /* since then */
 } budget;                       /* all atomic */
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
 
-/* ---- what there is ---- */
+/* ---- system limits ---- */
 
 /* The number in a file, or UINT64_MAX ("max", no such file). */
 static uint64_t number_in(const char *dir, const char *name)
@@ -37,8 +37,8 @@ static uint64_t number_in(const char *dir, const char *name)
     return v;
 }
 
-/* Each group from the process's own up to the root limits it. In a container the path may be one that only
- * the host has: then the root that the container sees is its own group. */
+/* Every cgroup from the process's own up to the root can set a limit. In a container the path may exist only
+ * on the host; the visible root is then the container's own cgroup. */
 static uint64_t least_of_groups(const char *root, const char *group, const char *name)
 {
     char dir[4200];
@@ -81,12 +81,12 @@ uint64_t budget_of_system(void)
     return least;
 }
 
-/* ---- what is taken ---- */
+/* ---- usage ---- */
 
-/* Resident pages but for those of files: a pread of 2 us. */
+/* Resident bytes, excluding file-backed pages. Costs one pread of 2 us. */
 static uint64_t resident(void)
 {
-    static int fd = -2; /* atomic; kept open for good */
+    static int fd = -2; /* atomic; never closed */
     unsigned long size, pages, of_files;
     char text[128];
     int at = LOAD(fd), none = -2;
@@ -109,9 +109,9 @@ static uint64_t resident(void)
     return (uint64_t)(pages - of_files) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* Freed memory stays with the allocator for a second: when n more bytes would pass the limit, it is given
- * back first. That is cheap beside the large request that asks. */
-static void look(uint64_t n, uint64_t limit)
+/* The allocator keeps freed memory for a second, so release it first if n more bytes would exceed the limit.
+ * That is cheap compared with the large request that causes it. */
+static void sample(uint64_t n, uint64_t limit)
 {
     uint64_t seen = resident();
 
@@ -131,12 +131,12 @@ void budget_set(uint64_t bytes)
         bytes = system - MIN_OF(system / 8, (uint64_t)2 << 30);
     STORE(budget.data_limit, bytes - MIN_OF(bytes / 8, (uint64_t)1 << 30));
     STORE(budget.limit, bytes);
-    budget_look();
+    budget_sample();
 }
 
-void budget_look(void)
+void budget_sample(void)
 {
-    look(0, LOAD(budget.data_limit));
+    sample(0, LOAD(budget.data_limit));
 }
 
 uint64_t budget_limit(void)
@@ -158,7 +158,7 @@ bool budget_is_short(void)
 {
     uint64_t limit = LOAD(budget.data_limit);
 
-    return limit != 0 && LOAD(budget.seen) > limit; /* what was claimed may be gone again */
+    return limit != 0 && LOAD(budget.seen) > limit; /* claimed memory may already be freed */
 }
 
 bool budget_is_spent(void)
@@ -176,11 +176,11 @@ static bool claim(uint64_t n, const uint64_t *limit)
     uint64_t most = LOAD(*limit);
 
     if (most != 0 && budget_used() + n > most) {
-        look(n, most);
+        sample(n, most);
         if (budget_used() + n > most)
             return false;
     }
-    budget_note(n);
+    budget_charge(n);
     return true;
 }
 
@@ -194,7 +194,7 @@ bool budget_claim_data(uint64_t n)
     return claim(n, &budget.data_limit);
 }
 
-void budget_note(uint64_t n)
+void budget_charge(uint64_t n)
 {
     __atomic_add_fetch(&budget.claimed, n, __ATOMIC_RELAXED);
 }

@@ -1,10 +1,9 @@
-/* Memory: one budget for unfinished requests, values, output and caches, so that a client is refused before
- * the kernel ends the process.
+/* The node's memory budget. It covers partial requests, values, output and caches, so that clients get errors
+ * before the kernel kills the process.
  *
- * What is taken is what the kernel counts against the process, resident memory without a file behind it,
- * looked at ten times a second. What is large (BUDGET_LARGE and more) is claimed before it is allocated and
- * counts until the next look, which sees it. So small requests cost nothing, and large ones cannot outrun the
- * looks.
+ * Usage is the anonymous resident memory, sampled ten times a second. A large allocation (BUDGET_LARGE or
+ * more) is claimed first and counts until the next sample includes it. Small requests therefore cost nothing,
+ * and large ones cannot exceed the limit between samples.
  *
  * Any thread. */
 #ifndef GM_BASE_BUDGET_H
@@ -16,27 +15,27 @@
 
 #define BUDGET_LARGE (64u << 10)
 
-/* The least of what the machine has and the process's cgroups (v1 and v2) allow. */
+/* The minimum of physical memory and the process's cgroup limits (v1 and v2). */
 uint64_t budget_of_system(void);
-/* The bytes that may be taken; 0: what the system has, less room for the kernel's share. */
+/* Sets the limit in bytes. 0 means the system's memory less a reserve for the kernel. */
 void budget_set(uint64_t bytes);
-void budget_look(void);
+void budget_sample(void);
 uint64_t budget_limit(void);
 uint64_t budget_data_limit(void); /* above it, memory is short */
 uint64_t budget_used(void);
 
-/* Seven eighths are taken (of much memory, all but 1 GiB): what adds data is refused; the rest is for
- * requests and replies. */
+/* Seven eighths are used (with much memory, all but 1 GiB). Requests that add data are rejected; the rest is
+ * reserved for requests and replies. */
 bool budget_is_short(void);
-/* Half of that rest is taken, too: even what readers need in order to begin is refused, as a new group. */
+/* Half of that reserve is used too. Even new state for readers, such as a new group, is rejected. */
 bool budget_is_spent(void);
-/* All is taken: even what exists may not grow, as a group by members. */
+/* The limit is exceeded. Even existing objects may not grow, for example a group by new members. */
 bool budget_is_exceeded(void);
-/* n bytes that add data, or that pass, are about to be allocated. False: there is no room, nothing was
- * claimed. */
+/* Claims n bytes before allocating them, for stored data or for temporary use. Returns false and claims
+ * nothing if they do not fit. */
 bool budget_claim_data(uint64_t n);
 bool budget_claim(uint64_t n);
-/* The same for what cannot be refused any more. */
-void budget_note(uint64_t n);
+/* Counts an allocation that can no longer be rejected. */
+void budget_charge(uint64_t n);
 
 #endif

@@ -20,7 +20,7 @@ void buf_grow(struct buf *b, size_t room)
     while (cap - b->len < room)
         cap *= 2;
     if (GM_UNLIKELY(cap > LARGE))
-        budget_note(room);
+        budget_charge(room);
     b->data = mem_realloc(b->data, cap);
     b->cap = cap;
 }

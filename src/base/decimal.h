@@ -1,4 +1,4 @@
-/* Integers as decimal text, without printf: replies and counters are full of them. */
+/* Formats integers as decimal text without printf, for replies and counters. */
 #ifndef GM_BASE_DECIMAL_H
 #define GM_BASE_DECIMAL_H
 
@@ -10,7 +10,7 @@
 
 enum { DECIMAL_MAX = 20 }; /* bytes of the longest 64-bit integer, with its sign */
 
-/* Writes v at p, where there is room for DECIMAL_MAX bytes; returns how many it took. */
+/* Writes v to p, which must have DECIMAL_MAX bytes. Returns the length. */
 static inline size_t decimal_put(uint8_t *p, uint64_t v)
 {
     static const char two_digits[201] =

@@ -19,8 +19,8 @@ struct reserve {
     uint64_t unreserved;     /* free space beyond the reserve */
 };
 
-/* `percent` of the space that the engines use or could use is reserved for each. `free_bytes` is negative when
- * `used` includes space that is promised but not there. */
+/* Each engine's share is `percent` of the space that the engines use or could use. `free_bytes` is negative
+ * when `used` includes overcommitted space. */
 void reserve_update(struct reserve *r, const uint64_t used[ENGINES], int64_t free_bytes, unsigned percent);
 /* The usage at which the engine starts on its share. Its budget is that plus r->share. */
 uint64_t reserve_threshold(const struct reserve *r, enum engine e);

@@ -1,16 +1,14 @@
-/* Publish, then look. One thread publishes something (the end of a log, a high watermark) and then
- * looks whether somebody wants to know; another says that it wants to know, or takes back that it
- * knows, and then looks at what is published. A processor lets a load pass the store in front of
- * it, so each may miss the other, and news lies there until something else happens. Between the two
- * steps of both threads stands fence_publish(): then at least one of them sees what the other did.
- * An atomic exchange of the flag itself does as well; a release store or a relaxed load does not.
- */
+/* A store-load memory barrier against lost wakeups. One thread stores a value (a log's end, a high watermark)
+ * and then loads a waiter flag. Another sets or rearms that flag and then loads the value. A processor may
+ * reorder a load before an earlier store, so each could miss the other's store, and the update would go
+ * unnoticed until the next event. If both call fence_publish() between the two steps, at least one sees the
+ * other's store. An atomic exchange of the flag also works; a release store or a relaxed load does not. */
 #ifndef GM_BASE_FENCE_H
 #define GM_BASE_FENCE_H
 
 static inline void fence_publish(void)
 {
-#ifdef __SANITIZE_THREAD__ /* which knows no fences */
+#ifdef __SANITIZE_THREAD__ /* TSan does not support fences */
     int word = 0;
 
     __atomic_exchange_n(&word, 1, __ATOMIC_SEQ_CST);

@@ -1,12 +1,12 @@
-/* Who has a TCP port that was wanted: for "address already in use". Linux' /proc; any thread, may take
- * milliseconds. */
+/* Finds the process that listens on a TCP port, for "address already in use" errors. Reads Linux' /proc and
+ * may take milliseconds. Any thread. */
 #ifndef GM_BASE_PORT_HOLDER_H
 #define GM_BASE_PORT_HOLDER_H
 
 #include <stdint.h>
 
-/* "redis-server, pid 812"; "a process of user redis" when only root could see which; NULL: not to be had.
- * Owned. */
+/* Returns "redis-server, pid 812", or "a process of user redis" if only root can see the process, or NULL if
+ * unknown. The caller frees it. */
 char *port_holder(uint16_t port);
 
 #endif

@@ -11,7 +11,7 @@ enum { STEPS_MAX = 100000, HEAP_KIB_MAX = 1024, PREFIX_MAX = 64 };
 
 struct pattern {
     pcre2_code *code; /* owned */
-    /* Every name that matches begins so. Most names miss most patterns, and PCRE takes long to begin. */
+    /* Literal prefix of every match. Most names fail most patterns, and PCRE has a high startup cost. */
     uint8_t prefix[PREFIX_MAX];
     size_t prefix_len;
 };
@@ -27,8 +27,8 @@ static bool is_plain(uint8_t c)
            c == ':' || c == '/';
 }
 
-/* The plain characters and "\." behind a ^ in front, where there is no alternative. The last of them counts
- * only if it is sure that no quantifier follows. */
+/* Collects the literal characters and "\." after a leading ^, unless the pattern has an alternation. The last
+ * one is kept only if no quantifier can follow it. */
 static void find_prefix(struct pattern *p, struct slice text)
 {
     size_t at = 1;
@@ -83,7 +83,7 @@ static int count_step(pcre2_callout_block *block, void *arg)
     return ++*steps > STEPS_MAX ? PCRE2_ERROR_MATCHLIMIT : 0;
 }
 
-static enum pattern_result ask_pcre(const struct pattern *p, struct slice name, uint64_t *steps)
+static enum pattern_result run_pcre(const struct pattern *p, struct slice name, uint64_t *steps)
 {
     pcre2_match_data *data = pcre2_match_data_create(1, NULL);
     pcre2_match_context *limits = pcre2_match_context_create(NULL);
@@ -107,7 +107,7 @@ enum pattern_result pattern_match_counted(const struct pattern *p, struct slice 
 {
     if (name.len < p->prefix_len || memcmp(bytes_of(name), p->prefix, p->prefix_len) != 0)
         return PATTERN_MISSES;
-    return ask_pcre(p, name, steps);
+    return run_pcre(p, name, steps);
 }
 
 enum pattern_result pattern_match(const struct pattern *p, struct slice name)

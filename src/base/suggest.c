@@ -3,7 +3,7 @@
 #include "base/check.h"
 
 /* Levenshtein's distance, a row at a time. */
-unsigned near_distance(const char *a, const char *b)
+unsigned edit_distance(const char *a, const char *b)
 {
     unsigned char row[64];
     unsigned n = 0;
@@ -29,9 +29,9 @@ unsigned near_distance(const char *a, const char *b)
     return row[n];
 }
 
-const char *near_better(const char *word, const char *candidate, const char *best, unsigned *distance)
+const char *suggest_closer(const char *word, const char *candidate, const char *best, unsigned *distance)
 {
-    unsigned d = near_distance(word, candidate);
+    unsigned d = edit_distance(word, candidate);
 
     if (d >= *distance)
         return best;

@@ -1,10 +1,11 @@
-/* Guessing what was meant by a word that is none: for "did you mean". */
+/* Finds the closest known word for "did you mean" suggestions. */
 #ifndef GM_BASE_SUGGEST_H
 #define GM_BASE_SUGGEST_H
 
-/* How many letters must be added, left out or exchanged to make b of a (their first 63 bytes). */
-unsigned near_distance(const char *a, const char *b);
-/* `candidate` when it is nearer to `word` than *distance, which falls with it; else `best`. */
-const char *near_better(const char *word, const char *candidate, const char *best, unsigned *distance);
+/* The edit distance between the first 63 bytes of a and of b. */
+unsigned edit_distance(const char *a, const char *b);
+/* If `candidate` is closer to `word` than *distance, updates *distance and returns it. Otherwise returns
+ * `best`. */
+const char *suggest_closer(const char *word, const char *candidate, const char *best, unsigned *distance);
 
 #endif

@@ -10,7 +10,7 @@ size_t terminal_width(FILE *out)
     return isatty(fileno(out)) && ioctl(fileno(out), TIOCGWINSZ, &size) == 0 ? size.ws_col : 0;
 }
 
-/* The last blank behind `from` up to which the line fits, or else the first; line.len: there is none. */
+/* The last space after `from` at which the line fits, else the first one; line.len for no break. */
 static size_t break_of(struct slice line, size_t from, size_t room)
 {
     size_t at = line.len;
@@ -31,7 +31,7 @@ static size_t blanks_at(struct slice line, size_t from)
     return n;
 }
 
-/* Each further line begins with `mark`, which ends `hang` places behind the indentation of the first. */
+/* Continuation lines start with `mark`, which ends `hang` columns after the first line's indentation. */
 static void put_line(FILE *out, struct slice line, size_t width, unsigned hang, const char *mark)
 {
     size_t indent = blanks_at(line, 0), taken = indent + hang, at = break_of(line, indent, width);
@@ -44,7 +44,7 @@ static void put_line(FILE *out, struct slice line, size_t width, unsigned hang, 
     }
 }
 
-/* Breaks the lines that begin with `mark` behind their indentation. */
+/* Wraps the lines that start with `mark` after their indentation. */
 static void put_lines(FILE *out, struct slice text, unsigned hang, const char *mark)
 {
     size_t width = terminal_width(out);

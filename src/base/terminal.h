@@ -1,4 +1,4 @@
-/* Text for people, fitted to their terminal. A file or a pipe gets it as it is. */
+/* Word-wraps text to the terminal's width. Output to a file or pipe is unchanged. */
 #ifndef GM_BASE_TERMINAL_H
 #define GM_BASE_TERMINAL_H
 
@@ -6,12 +6,11 @@
 
 #include "base/slice.h"
 
-/* 0: it is no terminal, lines may be of any length. */
+/* Returns 0 if `out` is not a terminal. */
 size_t terminal_width(FILE *out);
-/* Breaks lines that are too long at blanks. The rest of a line is indented by `hang` more than its
- * beginning. */
+/* Wraps long lines at spaces. Continuation lines are indented by `hang` more than the first. */
 void terminal_put(FILE *out, struct slice text, unsigned hang);
-/* The same for a file's text, which keeps its meaning: only lines that are comments ("# ") are broken. */
+/* The same for file contents, whose meaning must not change: wraps only comment lines ("# "). */
 void terminal_put_comments(FILE *out, struct slice text);
 
 #endif

@@ -1,6 +1,5 @@
-/* Where a node of a cluster over several machines listens when nobody said: at the address that the others
- * find in cluster.seeds, and on loopback as ever. Without this a node would tell clients an address at which
- * nobody answers. */
+/* Derives default listen addresses for a node of a multi-machine cluster: its address according to
+ * cluster.seeds, plus loopback. Otherwise the node would advertise an address that it does not listen on. */
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
@@ -16,10 +15,10 @@ enum { NUMERIC_MAX = 64 }; /* an IPv6 address with its scope */
 /* An address of this machine as text, in brackets where it needs them. */
 struct own {
     char host[NUMERIC_MAX + 2];
-    uint16_t bus_port; /* of the seed that is this node; 0: it is none of them */
-    const char *seed;  /* that one */
-    /* Debian's /etc/hosts makes a machine's own name 127.0.1.1, where this node and its local clients
-     * then look for it. Empty: its seed is no such name. */
+    uint16_t bus_port; /* port of this node's own seed; 0: it is not a seed */
+    const char *seed;  /* that seed */
+    /* Debian's /etc/hosts maps the machine's own name to 127.0.1.1, so this node and its local clients
+     * connect there. Empty if its seed is not such a name. */
     char alias[NUMERIC_MAX + 2];
 };
 
@@ -100,7 +99,7 @@ static bool find_own(const struct config_list *seeds, struct own *ret)
         return found;
     memcpy(named.host, found ? ret->host : named.alias, sizeof(named.host));
     if (!found)
-        named.seed = NULL; /* all seeds are here, and each may be another node */
+        named.seed = NULL; /* all seeds are local, and any of them may be another node */
     *ret = named;
     return true;
 }
@@ -135,8 +134,8 @@ static void serve_clients(struct config *cfg, const char *name, const struct own
     buf_fini(&text);
 }
 
-/* A node finds itself among the seeds by calling them, and the bus has one listener. So an alias beside
- * another address takes every interface, but only where a secret guards the bus. */
+/* A node identifies its own seed by connecting to the seeds, and the bus has only one listener. With both an
+ * alias and another address it therefore listens on all interfaces, but only if a secret protects the bus. */
 static void serve_nodes(struct config *cfg, const struct own *own)
 {
     bool all = own->alias[0] != '\0' && strcmp(own->alias, own->host) != 0 && cfg->cluster_secret[0] != '\0';

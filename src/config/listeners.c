@@ -1,4 +1,4 @@
-/* See listeners.h. */
+/* Parses and validates the items of kafka.listeners. */
 #include "config/listeners.h"
 
 #include <ctype.h>
@@ -8,7 +8,7 @@
 bool config_listener_parse(struct slice item, struct config_listener *ret)
 {
     const uint8_t *first = item.len == 0 ? NULL : memchr(item.data, '=', item.len), *last;
-    char *told;
+    char *text;
     bool good;
 
     if (first == NULL || first == item.data || (last = memrchr(item.data, '=', item.len)) == first)
@@ -19,14 +19,14 @@ bool config_listener_parse(struct slice item, struct config_listener *ret)
     for (size_t i = 0; i < ret->name.len; i++)
         if (!isalnum(ret->name.data[i]) && ret->name.data[i] != '_' && ret->name.data[i] != '-')
             return false;
-    told = mem_strdup_slice(ret->advertise);
-    good = address_parse(told, &ret->told) == 0;
-    mem_free(told);
-    return good && !ret->told.is_unix && ret->told.port != 0 && ret->told.host[0] != '\0' &&
-           strcmp(ret->told.host, "0.0.0.0") != 0 && strcmp(ret->told.host, "::") != 0;
+    text = mem_strdup_slice(ret->advertise);
+    good = address_parse(text, &ret->advertised) == 0;
+    mem_free(text);
+    return good && !ret->advertised.is_unix && ret->advertised.port != 0 && ret->advertised.host[0] != '\0' &&
+           strcmp(ret->advertised.host, "0.0.0.0") != 0 && strcmp(ret->advertised.host, "::") != 0;
 }
 
-/* The first address of a list has no name: kafka.advertise and kafka.tls_advertise speak of it. */
+/* The first address of a list has no name: kafka.advertise and kafka.tls_advertise apply to it. */
 static bool is_further_address(const struct config_list *list, struct slice address)
 {
     for (unsigned i = 0; i < list->count; i++)

@@ -1,4 +1,5 @@
-/* The items of kafka.listeners: NAME=LISTEN=ADVERTISE, such as outside=:19092=localhost:29092. Pure. */
+/* Parses the items of kafka.listeners: NAME=LISTEN=ADVERTISE, such as outside=:19092=localhost:29092. Pure
+ * functions. */
 #ifndef GM_CONFIG_LISTENERS_H
 #define GM_CONFIG_LISTENERS_H
 
@@ -8,13 +9,13 @@
 
 struct config_listener {
     struct slice name, listen, advertise; /* borrowed from the item */
-    struct address told;                  /* `advertise`, parsed */
+    struct address advertised;            /* `advertise`, parsed */
     bool tls;                             /* set by config_listener_at */
 };
 
-/* False: it has not that form. */
+/* Returns false if the item is malformed. */
 bool config_listener_parse(struct slice item, struct config_listener *ret);
-/* NULL, or what is wrong with the item at this index. */
+/* Parses and validates the item at this index. Returns NULL or an error message. */
 const char *config_listener_at(const struct config *cfg, unsigned index, struct config_listener *ret);
 
 #endif

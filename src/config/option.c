@@ -103,7 +103,7 @@ const char *option_nearest(const char *full)
     unsigned best_distance = 0, limit = (unsigned)strlen(full) / 3 + 1;
 
     for (unsigned i = 0; i < option_count; i++) {
-        unsigned d = near_distance(full, options[i].full);
+        unsigned d = edit_distance(full, options[i].full);
 
         /* The right name in the wrong section is near, too. */
         if (strcmp(options[i].name, last) == 0)
@@ -122,7 +122,7 @@ const char *section_nearest(const char *section)
     unsigned best_distance = 0;
 
     for (unsigned i = 0; i < option_count; i++) {
-        unsigned d = near_distance(section, options[i].section);
+        unsigned d = edit_distance(section, options[i].section);
 
         if (best == NULL || d < best_distance) {
             best = options[i].section;

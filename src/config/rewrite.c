@@ -1,5 +1,5 @@
-/* Changes that were made while running go into the file. Its lines are edited, so that comments and order stay;
- * whether that gave the right values is seen by reading the new text before it replaces the old. */
+/* Writes runtime changes back to the configuration file. It edits single lines to preserve comments and
+ * order, and parses the new text to verify the values before it replaces the file. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -14,9 +14,10 @@
 #include "base/mutex.h"
 #include "config/internal.h"
 
-static struct mutex rewrite_lock = {.m = PTHREAD_MUTEX_INITIALIZER}; /* two at once would lose one's lines */
+static struct mutex rewrite_lock = {
+    .m = PTHREAD_MUTEX_INITIALIZER}; /* concurrent rewrites would lose changes */
 
-/* Where a line begins, counted from 1. `text` ends with a line's end and a NUL. */
+/* The offset of a line, numbered from 1. `text` ends with a newline and a NUL. */
 static size_t line_start(const char *text, unsigned line)
 {
     const char *at = text;
@@ -26,7 +27,7 @@ static size_t line_start(const char *text, unsigned line)
     return (size_t)(at - text);
 }
 
-/* Behind the line that opens a section; NULL: there is none. */
+/* The text after a section's header line, or NULL if the section is missing. */
 static const char *section_body(const char *text, const char *section)
 {
     size_t len = strlen(section);
@@ -37,7 +38,7 @@ static const char *section_body(const char *text, const char *section)
     return NULL;
 }
 
-/* That of the first option from here on, if it belongs to the section. */
+/* The indentation of the next option if it is in the section, else 2. */
 static int indent_of(const char *at)
 {
     for (; *at != '\0'; at = strchr(at, '\n') + 1) {
@@ -49,7 +50,7 @@ static int indent_of(const char *at)
     return 2;
 }
 
-/* The comment at the end of a line, with the blanks in front of it. Quotes may hold the same sign. */
+/* A line's trailing comment with its leading spaces. Gives up at a quote, which may enclose a '#'. */
 static struct slice comment_of(const char *line)
 {
     const char *end = strchr(line, '\n'), *at = line + strcspn(line, "#'\"\n");
@@ -61,7 +62,7 @@ static struct slice comment_of(const char *line)
     return slice_of(at, (size_t)(end - at));
 }
 
-/* `text` with the option set; line 0: it does not stand there yet. The caller frees. */
+/* Returns `text` with the option set. `line` is 0 if the file does not have it yet. The caller frees. */
 static char *with_option(const char *text, const struct option *o, unsigned line, const union value *v)
 {
     const char *at = line != 0 ? text + line_start(text, line) : section_body(text, o->section);
@@ -82,7 +83,7 @@ static char *with_option(const char *text, const struct option *o, unsigned line
     return (char *)b.data;
 }
 
-/* The file alone, without what several options ask of each other: the command line may see to that. */
+/* Parses only the file and skips cross-option checks, which the command line may satisfy. */
 static struct config *read_text(const char *file, const char *text, struct buf *errors)
 {
     struct config *cfg = config_new();
@@ -95,9 +96,9 @@ static struct config *read_text(const char *file, const char *text, struct buf *
     return NULL;
 }
 
-/* Whether `is` has what `was` has, but `v` for one option. */
-static bool is_changed_so(const struct config *was, const struct config *is, unsigned index,
-                          const union value *v)
+/* Whether `is` equals `was`, except that the option at `index` has the value `v`. */
+static bool differs_only_in(const struct config *was, const struct config *is, unsigned index,
+                            const union value *v)
 {
     for (unsigned i = 0; i < option_count; i++) {
         union value wanted = i == index ? *v : value_load(&options[i], was),
@@ -109,25 +110,25 @@ static bool is_changed_so(const struct config *was, const struct config *is, uns
     return true;
 }
 
-/* Changes *text, and *read, which is what it says. */
+/* Sets one option in *text and updates *read, its parsed form. */
 static int put(const char *file, char **text, struct config **read, unsigned index, union value v,
                struct buf *errors)
 {
     const struct option *o = &options[index];
     const struct config_source *s = &(*read)->sources[index];
-    union value there = value_load(o, *read);
+    union value current = value_load(o, *read);
     struct buf unused = {0};
     struct config *next;
     char *edited;
 
-    if (value_equal(o, &there, &v))
+    if (value_equal(o, &current, &v))
         return 0;
     edited = with_option(*text, o, s->kind == SOURCE_FILE ? s->line : 0, &v);
     next = read_text(file, edited, &unused);
     buf_fini(&unused);
     mem_free(*text);
     *text = edited;
-    if (next == NULL || !is_changed_so(*read, next, index, &v)) {
+    if (next == NULL || !differs_only_in(*read, next, index, &v)) {
         buf_printf(errors, "%s: %s cannot be written; each option needs a line of its own\n", file, o->full);
         config_free(next);
         return ERR_INVALID;
@@ -137,8 +138,8 @@ static int put(const char *file, char **text, struct config **read, unsigned ind
     return 0;
 }
 
-/* The service's filter of system calls refuses fchown, even one that would change nothing. */
-static bool give_owner(int fd, const struct stat *of)
+/* The service's system call filter rejects fchown, even one that would change nothing. */
+static bool copy_owner(int fd, const struct stat *of)
 {
     struct stat st;
 
@@ -154,7 +155,7 @@ static int replace(const char *path, const char *text)
     int fd = stat(path, &st) == 0 && access(path, W_OK) == 0 ? mkostemp(tmp, O_CLOEXEC) : -1;
     int err = fd < 0 ? err_from_errno(errno) : 0;
 
-    if (err == 0 && (!give_owner(fd, &st) || fchmod(fd, st.st_mode & 0777) != 0))
+    if (err == 0 && (!copy_owner(fd, &st) || fchmod(fd, st.st_mode & 0777) != 0))
         err = err_from_errno(errno);
     if (err == 0)
         err = file_pwrite_all(fd, text, strlen(text), 0);
@@ -196,7 +197,7 @@ static int edit(const struct config *cfg, const char *file, char **text, const c
 int config_rewrite(const struct config *cfg, const char *file, const char *name, const char *value,
                    struct buf *errors)
 {
-    char *path = realpath(file, NULL), *text = NULL; /* a link stays one */
+    char *path = realpath(file, NULL), *text = NULL; /* preserve a symlink */
     int err = path == NULL ? err_from_errno(errno) : 0;
     struct buf old = {0};
 

@@ -1,13 +1,14 @@
-/* Sizes outside the configuration, written as there. Any thread. */
+/* Parses sizes in the configuration's syntax, for use outside it. Any thread. */
 #ifndef GM_CONFIG_SIZE_H
 #define GM_CONFIG_SIZE_H
 
 #include "base/buf.h"
 
-/* "512", "64KiB". ERR_INVALID: the reason was appended to `why`, as the rest of a sentence.
- * So is a warning, with 0, when a fraction was dropped. */
+/* Parses "512" or "64KiB". On ERR_INVALID, appends the reason to `why` as the rest of a sentence. If it drops
+ * a fraction, it appends a warning and returns 0. */
 int config_parse_size(const char *text, int64_t *ret, struct buf *why);
-/* Whether the option takes the text but drops its fraction; `note`, empty before, then says so. */
+/* Whether the option accepts the text but drops a fraction. The warning is put in `note`, which must be
+ * empty. */
 bool config_is_rounded(const char *name, const char *text, struct buf *note);
 
 #endif

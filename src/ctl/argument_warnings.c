@@ -7,7 +7,7 @@
 #include "base/slice.h"
 #include "config/size.h"
 
-/* Those that give a right. Any other is kept and shown, as in RabbitMQ. */
+/* The tags that grant permissions. Others are only stored and shown, as in RabbitMQ. */
 static const char *const tags[] = {"administrator", "monitoring",   "policymaker",
                                    "management",    "impersonator", "kafka"};
 
@@ -20,7 +20,7 @@ static bool is_tag(struct slice word)
     return false;
 }
 
-/* Whether the list has a word that is a tag, or one that is not. */
+/* Whether the list has a known tag or, if `tag` is false, any other word. */
 static bool has_word(const char *list, bool tag)
 {
     while (*list != '\0') {
@@ -33,7 +33,7 @@ static bool has_word(const char *list, bool tag)
     return false;
 }
 
-static void look_at_password(const char *password)
+static void check_password(const char *password)
 {
     if (has_word(password, true) && !has_word(password, false))
         fputs("gomsgctl: warning: the argument after the name was set as the user's password, not a tag;\n"
@@ -41,8 +41,8 @@ static void look_at_password(const char *password)
               stderr);
 }
 
-/* The word is not repeated: it may be a password in the wrong place. */
-static void look_at_tags(const char *list)
+/* Does not print the word: it may be a misplaced password. */
+static void check_tags(const char *list)
 {
     if (!has_word(list, false))
         return;
@@ -56,7 +56,7 @@ static void warn(const char *name, const struct buf *note)
     fprintf(stderr, "gomsgctl: warning: %s %.*s\n", name, (int)note->len, (const char *)note->data);
 }
 
-void argument_warnings_tell_size(const char *option, const char *text)
+void warn_about_size(const char *option, const char *text)
 {
     struct buf note = {0};
     int64_t size;
@@ -66,7 +66,7 @@ void argument_warnings_tell_size(const char *option, const char *text)
     buf_fini(&note);
 }
 
-static void look_at_setting(const char *name, const char *value)
+static void check_setting(const char *name, const char *value)
 {
     struct buf note = {0};
 
@@ -75,14 +75,14 @@ static void look_at_setting(const char *name, const char *value)
     buf_fini(&note);
 }
 
-void argument_warnings_tell(const struct verb *v, int count, char *const *arguments)
+void warn_about_arguments(const struct verb *v, int count, char *const *arguments)
 {
     bool adds = strcmp(v->words, "user add") == 0;
 
     if (adds && count >= 2)
-        look_at_password(arguments[1]);
+        check_password(arguments[1]);
     if ((adds || strcmp(v->words, "user tags") == 0) && count == v->max)
-        look_at_tags(arguments[count - 1]);
+        check_tags(arguments[count - 1]);
     if (strcmp(v->words, "config set") == 0)
-        look_at_setting(arguments[0], arguments[1]);
+        check_setting(arguments[0], arguments[1]);
 }

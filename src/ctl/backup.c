@@ -1,5 +1,6 @@
-/* See backup.h. A backup goes in rounds: a cut of the whole cluster, then the pieces of it that the folder
- * lacks. When a node fails, the next round takes a new cut and uses all that was fetched so far. */
+/* Downloads, verifies and restores backups. A backup runs in rounds: each fixes a cluster-wide backup point
+ * and fetches the pieces that the directory lacks. If a node fails, the next round fixes a new point and
+ * reuses everything fetched so far. */
 #include "ctl/backup.h"
 
 #include <jansson.h>
@@ -24,12 +25,12 @@
 
 enum {
     RATE_DEFAULT = 100,
-    SUM_DISCOUNT = 8, /* what a node only sums loads its disk, but no network */
-    CANDIDATES = 3,   /* pieces of the folder that are tried for one of the cut */
+    SUM_DISCOUNT = 8, /* a remote checksum uses the disk but not the network */
+    CANDIDATES = 3,   /* local pieces tried for each piece of the backup point */
     BROKEN_MAX = 20,  /* rounds that fail while pieces are fetched */
-    DAMAGED_MAX = 3,  /* of those, for a damaged piece: it may be one that was just compacted */
-    AGAIN_MS = 250,
-    REST_FACTOR = 9, /* after a cut that failed, the nodes run so much longer than it held them */
+    DAMAGED_MAX = 3,  /* of those, for a corrupt piece, which may just have been compacted */
+    RETRY_MS = 250,
+    BACKOFF_FACTOR = 9, /* after a failed backup point, wait this multiple of its write pause */
     RANGE_LEAST = 4096,
 };
 
@@ -44,15 +45,15 @@ struct backup {
     double rate; /* bytes a second; 0: no bound */
     struct backup_folder *folder;
     struct backup_nodes *nodes;
-    struct manifest cut;
+    struct manifest point;
     struct buf why;
     struct meter meter;
-    uint64_t due_us; /* when what was asked for so far is paid for */
+    uint64_t due_us; /* when the rate limit allows the next request */
     uint64_t fetched;
-    bool folder_failed; /* no other round would help */
+    bool folder_failed; /* another round would not help */
 };
 
-/* ---- telling ---- */
+/* ---- output ---- */
 
 static int refuse(struct buf *why)
 {
@@ -66,62 +67,62 @@ static void count(void *arg, size_t bytes)
     struct meter *m = arg;
 
     m->done += bytes;
-    progress_look(&m->progress, m->done, 0);
+    progress_update(&m->progress, m->done, 0);
 }
 
-static void put_number(json_t *facts, const char *name, uint64_t n)
+static void put_number(json_t *report, const char *name, uint64_t n)
 {
-    json_object_set_new(facts, name, json_integer((json_int_t)n));
+    json_object_set_new(report, name, json_integer((json_int_t)n));
 }
 
-static void put_id(json_t *facts, const char *name, const uint8_t id[16])
+static void put_id(json_t *report, const char *name, const uint8_t id[16])
 {
     char text[33];
 
     identity_hex(id, text);
-    json_object_set_new(facts, name, json_string(text));
+    json_object_set_new(report, name, json_string(text));
 }
 
-static json_t *facts_of(const struct manifest *m, const struct backup_contents *contents)
+static json_t *report_of(const struct manifest *m, const struct backup_contents *contents)
 {
-    json_t *facts = json_object();
+    json_t *report = json_object();
     char time[CLOCK_TEXT];
 
-    put_id(facts, "cluster_id", m->cluster_id);
-    json_object_set_new(facts, "time", json_string(clock_text(m->time_ms, time)));
-    put_number(facts, "level", m->level);
-    put_number(facts, "partitions", m->partitions);
+    put_id(report, "cluster_id", m->cluster_id);
+    json_object_set_new(report, "time", json_string(clock_text(m->time_ms, time)));
+    put_number(report, "level", m->level);
+    put_number(report, "partitions", m->partitions);
     if (contents != NULL) {
-        put_number(facts, "topics", contents->topics);
-        put_number(facts, "queues", contents->queues);
-        put_number(facts, "users", contents->users);
+        put_number(report, "topics", contents->topics);
+        put_number(report, "queues", contents->queues);
+        put_number(report, "users", contents->users);
     }
-    put_number(facts, "pieces", m->piece_count);
-    put_number(facts, "total_bytes", manifest_bytes(m));
-    return facts;
+    put_number(report, "pieces", m->piece_count);
+    put_number(report, "total_bytes", manifest_bytes(m));
+    return report;
 }
 
-static int show(const struct ctl_options *o, json_t *facts)
+static int show(const struct ctl_options *o, json_t *report)
 {
-    char *text = json_dumps(facts, JSON_COMPACT);
+    char *text = json_dumps(report, JSON_COMPACT);
 
     if (o->json)
         render_json(text);
     else
-        render_object(facts);
+        render_object(report);
     free(text);
-    json_decref(facts);
+    json_decref(report);
     return EXIT_DONE;
 }
 
 /* ---- one piece ---- */
 
-/* Waits for the turn of a range that costs so much. Time that was not used is saved up for one range only. */
+/* Waits until the rate limit allows `cost` bytes. Idle time gives credit for at most one range. */
 static void pace(struct backup *b, size_t cost)
 {
     uint64_t now = clock_mono_us();
 
-    backup_nodes_keep(b->nodes);
+    backup_nodes_keepalive(b->nodes);
     if (b->rate == 0)
         return;
     if (b->due_us > now)
@@ -144,10 +145,10 @@ static int in_folder(struct backup *b, int err)
     return err;
 }
 
-static int keep_cut(void *arg, struct slice bytes)
+static int keepalive(void *arg, struct slice bytes)
 {
     (void)bytes;
-    backup_nodes_keep(((struct backup *)arg)->nodes);
+    backup_nodes_keepalive(((struct backup *)arg)->nodes);
     return 0;
 }
 
@@ -155,17 +156,17 @@ static int copy_run(void *arg, struct slice bytes)
 {
     struct backup *b = arg;
 
-    backup_nodes_keep(b->nodes);
+    backup_nodes_keepalive(b->nodes);
     return in_folder(b, folder_write(b->folder, bytes, &b->why));
 }
 
-/* 1: the node's file begins with what the folder has as `old`; 0; ERR_*. */
+/* Returns 1 if the node's file starts with the local piece `old`, 0 if not, or ERR_*. */
 static int begins_with(struct backup *b, const struct backup_log *l, const struct backup_piece *p,
                        const struct backup_piece *old)
 {
     uint32_t crc = 0;
 
-    if (p->summed && old->bytes == p->bytes)
+    if (p->has_crc && old->bytes == p->bytes)
         return old->crc == p->crc;
     for (uint64_t pos = 0, len; pos < old->bytes; pos += len) {
         int err;
@@ -179,7 +180,7 @@ static int begins_with(struct backup *b, const struct backup_log *l, const struc
     return crc == old->crc;
 }
 
-/* 1: the folder has all of the piece or its beginning, as *ret; 0; ERR_*. */
+/* Returns 1 and sets *ret if the directory has the piece or a prefix of it, 0 if not, or ERR_*. */
 static int find_old(struct backup *b, const struct backup_log *l, const struct backup_piece *p,
                     struct backup_piece *ret)
 {
@@ -190,12 +191,12 @@ static int find_old(struct backup *b, const struct backup_log *l, const struct b
     return found;
 }
 
-/* Whether an old piece is still sound. One that is not is fetched again. */
+/* Whether an old piece is still valid. A corrupt one is fetched again. */
 static bool read_old(struct backup *b, const struct backup_log *l, const struct backup_piece *old,
-                     folder_run_fn *fn)
+                     folder_chunk_fn *fn)
 {
     struct buf damage = {0};
-    int err = folder_read(b->folder, &b->cut, l, old, fn, b, &damage);
+    int err = folder_read(b->folder, &b->point, l, old, fn, b, &damage);
 
     if (damage.len != 0)
         fprintf(stderr, "gomsgctl: %.*s; fetching it again\n", (int)damage.len, (const char *)damage.data);
@@ -221,7 +222,7 @@ static int fetch_from(struct backup *b, const struct backup_log *l, struct backu
         b->fetched += len;
         count(&b->meter, len);
     }
-    return in_folder(b, folder_end(b->folder, &b->cut, l, p, keep_cut, b, &b->why));
+    return in_folder(b, folder_end(b->folder, &b->point, l, p, keepalive, b, &b->why));
 }
 
 static int get_piece(struct backup *b, const struct backup_log *l, struct backup_piece *p)
@@ -231,7 +232,7 @@ static int get_piece(struct backup *b, const struct backup_log *l, struct backup
 
     if (found < 0)
         return found;
-    if (found && old.bytes == p->bytes && read_old(b, l, &old, keep_cut)) {
+    if (found && old.bytes == p->bytes && read_old(b, l, &old, keepalive)) {
         p->crc = old.crc;
         count(&b->meter, p->bytes);
         return 0;
@@ -247,13 +248,13 @@ static int get_piece(struct backup *b, const struct backup_log *l, struct backup
 
 /* ---- rounds ---- */
 
-/* A new, empty cluster at the old address must not take the place of the backup that it needs. */
+/* A new, empty cluster at the old address must not overwrite the backup that it needs. */
 static int check_folder(struct backup *b)
 {
     struct manifest last;
     int err = folder_load(b->folder, &b->why, &last);
 
-    if (err == 0 && memcmp(last.cluster_id, b->cut.cluster_id, sizeof(last.cluster_id)) != 0) {
+    if (err == 0 && memcmp(last.cluster_id, b->point.cluster_id, sizeof(last.cluster_id)) != 0) {
         buf_printf(&b->why, "%s holds the backup of another cluster; use a new directory", b->dir);
         err = ERR_FOREIGN;
     } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
@@ -261,7 +262,7 @@ static int check_folder(struct backup *b)
         err = 0;
     }
     manifest_fini(&last);
-    return in_folder(b, err != 0 ? err : folder_look(b->folder, &b->why));
+    return in_folder(b, err != 0 ? err : folder_scan(b->folder, &b->why));
 }
 
 static int get_pieces(struct backup *b)
@@ -269,43 +270,44 @@ static int get_pieces(struct backup *b)
     int err = check_folder(b);
 
     b->meter.done = 0;
-    progress_begin(&b->meter.progress, "backup", manifest_bytes(&b->cut));
-    for (const struct backup_log *l = b->cut.logs; l < b->cut.logs + b->cut.log_count && err == 0; l++) {
+    progress_begin(&b->meter.progress, "backup", manifest_bytes(&b->point));
+    for (const struct backup_log *l = b->point.logs; l < b->point.logs + b->point.log_count && err == 0;
+         l++) {
         for (size_t i = 0; i < l->count && err == 0; i++) {
-            err = get_piece(b, l, &b->cut.pieces[l->first + i]);
+            err = get_piece(b, l, &b->point.pieces[l->first + i]);
             if (err == ERR_CORRUPT)
-                backup_nodes_check(b->nodes, l, &b->cut.pieces[l->first + i], &b->why);
+                backup_nodes_check(b->nodes, l, &b->point.pieces[l->first + i], &b->why);
         }
     }
     progress_end(&b->meter.progress);
     return err;
 }
 
-static int take_cut(struct backup *b)
+static int fix_point(struct backup *b)
 {
-    int patience_ms = b->options->timeout_ms != 0 ? b->options->timeout_ms : ANSWER_MS;
+    int limit_ms = b->options->timeout_ms != 0 ? b->options->timeout_ms : ANSWER_MS;
     uint64_t until = 0;
 
     for (;;) {
         int err;
 
         buf_clear(&b->why);
-        manifest_fini(&b->cut);
-        err = backup_nodes_cut(b->nodes, &b->why, &b->cut);
+        manifest_fini(&b->point);
+        err = backup_nodes_fix_point(b->nodes, &b->why, &b->point);
         if (err == 0 || err == ERR_ACCESS || (until != 0 && clock_mono_us() > until))
             return err;
         if (until == 0) {
-            until = clock_mono_us() + (uint64_t)patience_ms * 1000;
+            until = clock_mono_us() + (uint64_t)limit_ms * 1000;
             fprintf(stderr, "gomsgctl: %.*s; trying again\n", (int)b->why.len, (const char *)b->why.data);
         }
-        thread_sleep_us((uint64_t)AGAIN_MS * 1000 + REST_FACTOR * backup_nodes_held_us(b->nodes));
+        thread_sleep_us((uint64_t)RETRY_MS * 1000 + BACKOFF_FACTOR * backup_nodes_held_us(b->nodes));
     }
 }
 
 static int run_rounds(struct backup *b)
 {
     for (unsigned broken = 1, damaged = 0;; broken++) {
-        int err = take_cut(b);
+        int err = fix_point(b);
 
         if (err != 0)
             return err;
@@ -367,25 +369,25 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
         err = run_rounds(&b);
     backup_nodes_free(b.nodes);
     if (err == 0)
-        err = folder_commit(b.folder, &b.cut, &b.why);
+        err = folder_commit(b.folder, &b.point, &b.why);
     if (err == 0) {
-        json_t *facts = facts_of(&b.cut, NULL);
+        json_t *report = report_of(&b.point, NULL);
 
-        put_number(facts, "fetched_bytes", b.fetched);
+        put_number(report, "fetched_bytes", b.fetched);
         warn_of_cache_mode(o);
-        code = show(o, facts);
+        code = show(o, report);
     } else {
         code = refuse(&b.why);
     }
     folder_close(b.folder);
-    manifest_fini(&b.cut);
+    manifest_fini(&b.point);
     buf_fini(&b.why);
     return code;
 }
 
 /* ---- without a server ---- */
 
-/* data_dir NULL: verifies. */
+/* Only verifies if data_dir is NULL. */
 static int read_backup(const struct ctl_options *o, const char *dir, const char *data_dir)
 {
     struct manifest m = {0};
@@ -394,7 +396,7 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
     struct backup_contents contents;
     struct identity id;
     struct buf why = {0};
-    json_t *facts = NULL;
+    json_t *report = NULL;
     int err = folder_open(dir, false, &why, &from.folder);
 
     if (err == 0)
@@ -406,10 +408,10 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
         progress_end(&meter.progress);
     }
     if (err == 0)
-        facts = facts_of(&m, &contents);
+        report = report_of(&m, &contents);
     if (err == 0 && data_dir != NULL) {
-        put_id(facts, "new_cluster_id", id.cluster_id);
-        put_number(facts, "node", id.node_id);
+        put_id(report, "new_cluster_id", id.cluster_id);
+        put_number(report, "node", id.node_id);
         fprintf(stderr,
                 "gomsgctl: start a node on %s with cluster.total_partitions %u; others join it with "
                 "empty data directories\n",
@@ -417,7 +419,7 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
     }
     folder_close(from.folder);
     manifest_fini(&m);
-    return err == 0 ? show(o, facts) : refuse(&why);
+    return err == 0 ? show(o, report) : refuse(&why);
 }
 
 int backup_verify_main(const struct ctl_options *o, const char *dir)

@@ -4,7 +4,7 @@
 
 #include "ctl/command_line.h"
 
-/* argv: the words behind the verb, as they were typed. */
+/* argv has the unparsed arguments after the subcommand. */
 int backup_main(const struct ctl_options *o, int argc, char *const *argv);
 int backup_verify_main(const struct ctl_options *o, const char *dir);
 int restore_main(const struct ctl_options *o, const char *dir, const char *data_dir);

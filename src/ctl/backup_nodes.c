@@ -1,4 +1,4 @@
-/* See backup_nodes.h. */
+/* Runs the steps of the backup protocol on all leader nodes. */
 #include "ctl/backup_nodes.h"
 
 #include <hiredis/hiredis.h>
@@ -15,7 +15,7 @@ enum { NODES_MAX = 1024, TOUCH_US = BACKUP_IDLE_MS * 1000 / 6 };
 
 struct node {
     uint32_t id;
-    char *address;     /* owned; NULL: as the options say */
+    char *address;     /* owned; NULL: from the options */
     redisContext *c;   /* owned; NULL: not connected */
     redisReply *reply; /* owned: the last one */
     unsigned long long handle;
@@ -24,12 +24,12 @@ struct node {
 
 struct backup_nodes {
     const struct ctl_options *options;
-    struct node nodes[NODES_MAX]; /* the first is the one that was asked for the others */
+    struct node nodes[NODES_MAX]; /* the first one supplied the list of the others */
     unsigned count;
-    struct buf leaders; /* as `begin` told them last: where to go when the first node is gone */
+    struct buf leaders; /* from the last `begin`: fallbacks if the first node fails */
     uint8_t cluster_id[16];
     uint32_t partitions; /* 0: the cluster is not known yet */
-    unsigned *leader_of; /* owned: by partition, among `nodes` */
+    unsigned *leader_of; /* owned: each partition's index in `nodes` */
     uint64_t touched_us, held_us;
 };
 
@@ -37,7 +37,7 @@ struct backup_nodes {
 
 static int fail(const struct node *node, int err, const char *text, struct buf *why)
 {
-    if (why->len != 0) /* the first reason is the one that counts */
+    if (why->len != 0) /* keep the first reason */
         return err;
     if (node->address != NULL)
         buf_printf(why, "node %u at %s: ", node->id, node->address);
@@ -58,12 +58,12 @@ static void send_step(struct node *node, const char *step)
     send_now(node);
 }
 
-/* ERR_ACCESS: it would say the same again. */
-static int take_refusal(const struct node *node, const char *error, struct buf *why)
+/* Returns ERR_ACCESS if a retry would get the same error. */
+static int handle_error(const struct node *node, const char *error, struct buf *why)
 {
     bool denied = strncmp(error, "NOPERM ", 7) == 0 || strncmp(error, "NOAUTH ", 7) == 0;
     bool first = why->len == 0;
-    char *text = client_refusal(error);
+    char *text = client_format_error(error);
     bool final = denied || strncmp(error, "WRONGPASS ", 10) == 0 ||
                  strstr(text, "does not support the subcommand") != NULL;
     int err = final ? ERR_ACCESS : ERR_AGAIN;
@@ -87,7 +87,7 @@ static int receive(struct node *node, struct buf *why, struct slice *ret)
     }
     if (node->reply->type != REDIS_REPLY_ERROR || strstr(node->reply->str, "nknown command") != NULL)
         return fail(node, ERR_ACCESS, "the server is not GoMsg", why);
-    return take_refusal(node, node->reply->str, why);
+    return handle_error(node, node->reply->str, why);
 }
 
 static int receive_bytes(struct node *node, size_t len, struct buf *why, struct slice *ret)
@@ -102,7 +102,7 @@ static int connect_to(const struct backup_nodes *n, struct node *node, struct bu
 {
     struct ctl_options o = *n->options;
     struct address parsed;
-    struct slice answer;
+    struct slice response;
     int code;
 
     if (node->address != NULL) {
@@ -112,21 +112,21 @@ static int connect_to(const struct backup_nodes *n, struct node *node, struct bu
                         why);
         o.server = node->address;
     }
-    o.user = NULL; /* the login is made here, where a refusal is told from a node that starts or dies */
+    o.user = NULL; /* log in below, to distinguish a rejection from a starting or failing node */
     node->c = client_connect(&o, true, &code);
     if (node->c == NULL)
         return fail(node, ERR_CLOSED, "the node cannot be reached", why);
     if (n->options->user == NULL)
         return 0;
     redisAppendCommand(node->c, "AUTH %s %s", n->options->user, client_password(n->options));
-    return receive(node, why, &answer);
+    return receive(node, why, &response);
 }
 
-/* Ends the cut everywhere at once, since it may still hold partitions. */
-static void part(struct backup_nodes *n)
+/* Sends `end` to all nodes at once, because writes may still be paused, and disconnects. */
+static void disconnect_all(struct backup_nodes *n)
 {
     struct buf ignored = {0};
-    struct slice answer;
+    struct slice response;
 
     for (struct node *node = n->nodes; node < n->nodes + n->count; node++) {
         if (node->begun)
@@ -134,7 +134,7 @@ static void part(struct backup_nodes *n)
     }
     for (struct node *node = n->nodes; node < n->nodes + n->count; node++) {
         if (node->begun)
-            (void)receive(node, &ignored, &answer);
+            (void)receive(node, &ignored, &response);
         freeReplyObject(node->reply);
         redisFree(node->c);
         mem_free(node->address);
@@ -154,14 +154,14 @@ static void send_begin(const struct backup_nodes *n, struct node *node)
 
 static int receive_begin(struct backup_nodes *n, struct node *node, struct buf *why)
 {
-    struct slice answer, cluster_id;
+    struct slice response, cluster_id;
     struct reader r;
     uint32_t partitions;
-    int err = receive(node, why, &answer);
+    int err = receive(node, why, &response);
 
     if (err != 0)
         return err;
-    r = reader_of(answer);
+    r = reader_of(response);
     node->handle = reader_be64(&r);
     cluster_id = reader_slice(&r, sizeof(n->cluster_id));
     partitions = reader_be32(&r);
@@ -204,7 +204,7 @@ static int begin_first(struct backup_nodes *n, struct buf *why)
     return receive_begin(n, n->nodes, why);
 }
 
-/* At the node that the options name, or else at any that has led. */
+/* Begins at the node in the options, or else at any previously known leader. */
 static int begin_anywhere(struct backup_nodes *n, struct buf *why)
 {
     struct buf known = {0};
@@ -214,7 +214,7 @@ static int begin_anywhere(struct backup_nodes *n, struct buf *why)
     buf_put_slice(&known, buf_slice(&n->leaders));
     r = reader_of(buf_slice(&known));
     while (err != 0 && err != ERR_ACCESS) {
-        part(n);
+        disconnect_all(n);
         if (!next_leader(&r, n->nodes))
             break;
         err = begin_first(n, why);
@@ -250,18 +250,18 @@ static int begin_others(struct backup_nodes *n, struct buf *why)
     return err;
 }
 
-/* ---- the cut ---- */
+/* ---- the backup point ---- */
 
-/* All nodes are asked before any is waited for. */
-static int step_all(struct backup_nodes *n, const char *step, size_t answer_len, struct buf *why)
+/* Sends to all nodes before it waits for any reply. */
+static int step_all(struct backup_nodes *n, const char *step, size_t reply_len, struct buf *why)
 {
-    struct slice answer;
+    struct slice response;
     int err = 0;
 
     for (unsigned i = 0; i < n->count; i++)
         send_step(&n->nodes[i], step);
     for (unsigned i = 0; i < n->count; i++) {
-        int one = receive_bytes(&n->nodes[i], answer_len, why, &answer);
+        int one = receive_bytes(&n->nodes[i], reply_len, why, &response);
 
         err = err != 0 ? err : one;
     }
@@ -304,8 +304,8 @@ static void add_share(struct backup_nodes *n, unsigned from, const struct manife
     }
 }
 
-/* The newest of the topologies knows all that any of the logs leans on. */
-static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
+/* Uses the newest topology, which has everything that any of the logs depends on. */
+static int merge_manifests(struct backup_nodes *n, struct buf *why, struct manifest *all)
 {
     uint64_t newest = 0;
     int err = 0;
@@ -332,13 +332,13 @@ static int gather(struct backup_nodes *n, struct buf *why, struct manifest *all)
         manifest_fini(&share);
     }
     manifest_sort(all);
-    if (err != 0 || manifest_is_whole(all))
+    if (err != 0 || manifest_is_complete(all))
         return err;
     buf_put_str(why, "not every partition has a leader; see gomsgctl cluster health");
     return ERR_NO_LEADER;
 }
 
-static int stand_still(struct backup_nodes *n, struct buf *why)
+static int pause_and_fix(struct backup_nodes *n, struct buf *why)
 {
     static const char *const steps[] = {"hold", "cut", "resume"};
     uint64_t began_us = clock_mono_us(), took_us;
@@ -356,26 +356,26 @@ uint64_t backup_nodes_held_us(const struct backup_nodes *n)
     return n->held_us;
 }
 
-int backup_nodes_cut(struct backup_nodes *n, struct buf *why, struct manifest *ret)
+int backup_nodes_fix_point(struct backup_nodes *n, struct buf *why, struct manifest *ret)
 {
     int err;
 
     *ret = (struct manifest){0};
     n->held_us = 0;
     if (n->nodes[0].begun)
-        part(n);
+        disconnect_all(n);
     err = begin_anywhere(n, why);
     if (err == 0)
         err = begin_others(n, why);
     if (err == 0)
-        err = stand_still(n, why);
+        err = pause_and_fix(n, why);
     if (err == 0)
         err = step_all(n, "finish", 16, why);
     n->touched_us = clock_mono_us();
     if (err == 0)
-        err = gather(n, why, ret);
+        err = merge_manifests(n, why, ret);
     if (err != 0)
-        part(n);
+        disconnect_all(n);
     return err;
 }
 
@@ -395,14 +395,14 @@ int backup_nodes_sum(struct backup_nodes *n, const struct backup_log *l, const s
                      uint64_t pos, size_t len, struct buf *why, uint32_t *crc)
 {
     struct node *node = &n->nodes[n->leader_of[l->partition]];
-    struct slice answer;
+    struct slice response;
     int err;
 
     redisAppendCommand(node->c, "GOMSG backup sum %llu %llu %llu %llu %u", node->handle,
                        (unsigned long long)p->file, (unsigned long long)pos, (unsigned long long)len, *crc);
-    err = receive_bytes(node, 4, why, &answer);
+    err = receive_bytes(node, 4, why, &response);
     if (err == 0)
-        *crc = be32_get(answer.data);
+        *crc = be32_get(response.data);
     return err;
 }
 
@@ -410,18 +410,18 @@ void backup_nodes_check(struct backup_nodes *n, const struct backup_log *l, cons
                         struct buf *why)
 {
     struct node *node = &n->nodes[n->leader_of[l->partition]];
-    struct slice answer;
+    struct slice response;
 
     redisAppendCommand(node->c, "GOMSG backup check %llu %llu", node->handle, (unsigned long long)p->file);
-    if (receive_bytes(node, 1, why, &answer) == 0 && answer.data[0] != 0)
+    if (receive_bytes(node, 1, why, &response) == 0 && response.data[0] != 0)
         buf_printf(why, "; node %u confirms the corruption: see %s on that node", node->id,
                    p->role == PIECE_STATE ? "the server log" : "gomsgctl doctor");
     else
         buf_printf(why, "; the source is node %u", node->id);
 }
 
-/* A node that has gone matters only if something is still to be read from it. */
-void backup_nodes_keep(struct backup_nodes *n)
+/* Ignores errors: a failed node matters only if more must be read from it. */
+void backup_nodes_keepalive(struct backup_nodes *n)
 {
     struct buf ignored = {0};
 
@@ -449,7 +449,7 @@ void backup_nodes_free(struct backup_nodes *n)
 {
     if (n == NULL)
         return;
-    part(n);
+    disconnect_all(n);
     buf_fini(&n->leaders);
     mem_free(n->leader_of);
     mem_free(n);

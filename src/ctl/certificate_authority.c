@@ -1,5 +1,5 @@
-/* Keys are on the curve P-256, which every client knows and which signs quickly. A node's
- * certificate names serverAuth, a client's does not: by that the bus tells them apart. */
+/* Creates a CA and issues certificates. Keys use the curve P-256, which every client supports and which signs
+ * quickly. Only node certificates have serverAuth; the bus uses that to distinguish nodes from clients. */
 #include "ctl/certificate_authority.h"
 
 #include <arpa/inet.h>
@@ -20,7 +20,7 @@
 #include "base/mem.h"
 #include "ctl/command_line.h"
 
-enum { CA_DAYS = 3650, LEAF_DAYS = 730, CLOCKS_DIFFER_S = 3600, COMMON_NAME_MAX = 64 };
+enum { CA_DAYS = 3650, LEAF_DAYS = 730, CLOCK_SKEW_S = 3600, COMMON_NAME_MAX = 64 };
 
 enum kind { AUTHORITY, NODE, CLIENT };
 
@@ -43,12 +43,12 @@ static bool complain(const char *what, const char *why)
 
 /* ---- files ---- */
 
-/* Under another name first: a node that reloads must not find half a file. */
+/* Writes a temporary file and renames it, so that a reloading node never reads a partial file. */
 static bool save(const char *dir, const char *name, const struct pair *p, bool key)
 {
     char *path = mem_printf("%s/%s.%s", dir, name, key ? "key" : "crt");
     char *temporary = mem_printf("%s.XXXXXX", path);
-    int fd = mkostemp(temporary, O_CLOEXEC); /* for its owner alone */
+    int fd = mkostemp(temporary, O_CLOEXEC); /* mode 0600 */
     FILE *f = fd < 0 ? NULL : fdopen(fd, "w");
     bool ok = f != NULL &&
               (key ? PEM_write_PrivateKey(f, p->key, NULL, NULL, 0, NULL, NULL)
@@ -66,7 +66,7 @@ static bool save(const char *dir, const char *name, const struct pair *p, bool k
     return ok;
 }
 
-/* What is missing stays NULL. */
+/* A missing file leaves its member NULL. */
 static struct pair load(const char *dir, const char *name)
 {
     struct pair p = {0};
@@ -109,14 +109,14 @@ static bool describe(X509 *x, const char *common_name, enum kind kind)
 
     BN_free(serial);
     return ok && X509_set_version(x, X509_VERSION_3) &&
-           X509_gmtime_adj(X509_getm_notBefore(x), -CLOCKS_DIFFER_S) != NULL &&
+           X509_gmtime_adj(X509_getm_notBefore(x), -CLOCK_SKEW_S) != NULL &&
            X509_time_adj_ex(X509_getm_notAfter(x), kind == AUTHORITY ? CA_DAYS : LEAF_DAYS, 0, NULL) !=
                NULL &&
            X509_NAME_add_entry_by_NID(X509_get_subject_name(x), NID_commonName, MBSTRING_UTF8,
                                       (const unsigned char *)common_name, -1, -1, 0);
 }
 
-/* `ca` NULL: it signs itself. `hosts` as OpenSSL writes them: "DNS:a,IP:::1". */
+/* Self-signed if `ca` is NULL. `hosts` is in OpenSSL's syntax: "DNS:a,IP:::1". */
 static bool make(const struct pair *ca, enum kind kind, const char *common_name, const char *hosts,
                  struct pair *ret)
 {
@@ -148,7 +148,7 @@ static bool is_host_name(const char *host)
                                                 "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._")] == '\0';
 }
 
-/* Loopback and `hosts`, terminated. */
+/* Lists loopback and `hosts` as a NUL-terminated string. */
 static bool list_hosts(int count, char *const *hosts, struct buf *out)
 {
     buf_put_str(out, "DNS:localhost,IP:127.0.0.1,IP:::1");
@@ -174,7 +174,7 @@ static bool issue(const char *dir, const struct pair *ca, enum kind kind, const 
     return ok;
 }
 
-/* ---- verbs ---- */
+/* ---- subcommands ---- */
 
 bool authority_init(const char *dir, int host_count, char *const *hosts)
 {
@@ -208,7 +208,7 @@ static enum kind kind_of(X509 *x)
                                                                     : CLIENT;
 }
 
-/* One of the same name and kind is replaced: that renews it. */
+/* Renews an existing certificate of the same name and kind by replacing it. */
 static bool add(const char *dir, enum kind kind, const char *name, int count, char *const *hosts)
 {
     struct pair ca, former;

@@ -4,10 +4,10 @@
 
 #include <stdbool.h>
 
-/* Makes ca, node and client, each .crt and .key. The node's is for this machine and for `hosts`.
- * False: it failed, which was said. */
+/* Creates .crt and .key files for ca, node and client. The node certificate covers this machine and `hosts`.
+ * Returns false after printing an error. */
 bool authority_init(const char *dir, int host_count, char *const *hosts);
-/* argv behind "tls": init, node or client with their arguments. Returns the exit code. */
+/* argv has the words after "tls": init, node or client, and their arguments. Returns the exit code. */
 int authority_main(int argc, char **argv);
 
 #endif

@@ -8,7 +8,7 @@
 #include "base/suggest.h"
 #include "ctl/schema.h"
 
-enum what {
+enum opt_id {
     SERVER,
     DATA_DIR,
     USER,
@@ -25,7 +25,7 @@ enum what {
     SHOW_VERSION
 };
 
-/* The manual page gomsgctl(1) has the same; a test compares. */
+/* A test compares this table with the manual page gomsgctl(1). */
 static const struct known {
     const char *name;
     char letter;
@@ -87,9 +87,9 @@ bool line_read_time(const char *text, int *ret_ms)
     return false;
 }
 
-static bool take(struct ctl_options *o, enum what what, const char *value)
+static bool take(struct ctl_options *o, enum opt_id opt_id, const char *value)
 {
-    switch (what) {
+    switch (opt_id) {
     case SERVER:
         o->server = value;
         break;
@@ -108,7 +108,7 @@ static bool take(struct ctl_options *o, enum what what, const char *value)
     case CACERT:
     case CERT:
     case KEY:
-        *(what == CACERT ? &o->cacert : what == CERT ? &o->cert : &o->key) = value;
+        *(opt_id == CACERT ? &o->cacert : opt_id == CERT ? &o->cert : &o->key) = value;
         o->tls = true;
         break;
     case TIMEOUT:
@@ -142,9 +142,9 @@ static bool take(struct ctl_options *o, enum what what, const char *value)
     return true;
 }
 
-/* The option that a word names, else -1. In front of the verb, where nothing else can be meant, a long name
- * may be cut short and a letter be followed by its value at once. */
-static int find(const char *word, bool in_front, const char **ret_value)
+/* Returns the option that `word` names, or -1. Before the subcommand, where it is unambiguous, a long name
+ * may be abbreviated and a short option may have its value attached. */
+static int find(const char *word, bool leading, const char **ret_value)
 {
     size_t len = strcspn(word, "=");
     int found = -1;
@@ -154,17 +154,16 @@ static int find(const char *word, bool in_front, const char **ret_value)
         const struct known *k = &known[i];
 
         if (word[1] != '-') {
-            if (k->letter == 0 || word[1] != k->letter ||
-                (word[2] != '\0' && (!in_front || k->value == NULL)))
+            if (k->letter == 0 || word[1] != k->letter || (word[2] != '\0' && (!leading || k->value == NULL)))
                 continue;
             *ret_value = word[2] == '\0' ? NULL : word + 2;
             return i;
         }
         if (strncmp(word + 2, k->name, len - 2) != 0 ||
-            (k->name[len - 2] != '\0' && (!in_front || i == TLS))) /* --t is --timeout */
+            (k->name[len - 2] != '\0' && (!leading || i == TLS))) /* --t is --timeout */
             continue;
         if (found >= 0)
-            return -1; /* short for two */
+            return -1; /* ambiguous abbreviation */
         found = i;
         *ret_value = word[len] == '=' ? word + len + 1 : NULL;
         if (k->name[len - 2] == '\0')
@@ -179,7 +178,7 @@ static bool refuse(const char *word)
     unsigned distance = 3;
 
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        best = near_better(word + 2, known[i].name, best, &distance);
+        best = suggest_closer(word + 2, known[i].name, best, &distance);
     if (best != NULL)
         fprintf(stderr, "gomsgctl: unknown option %s; did you mean --%s?\n", word, best);
     else
@@ -206,7 +205,7 @@ bool line_read(int argc, char **argv, struct ctl_line *ret)
         if (which < 0) {
             if (l.argc == 0 && word[0] == '-')
                 return refuse(word);
-            l.argv[l.argc++] = argv[i]; /* a verb's, or an argument */
+            l.argv[l.argc++] = argv[i]; /* left for the subcommand */
             continue;
         }
         if (known[which].value == NULL && value != NULL && which != JSON) {
@@ -221,7 +220,7 @@ bool line_read(int argc, char **argv, struct ctl_line *ret)
             }
             value = argv[i];
         }
-        if (!take(&l.options, (enum what)which, value))
+        if (!take(&l.options, (enum opt_id)which, value))
             return false;
     }
     *ret = l;

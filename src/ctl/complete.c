@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "ctl/client/client.h"
 
-enum { ASK_MS = 500 };
+enum { QUERY_MS = 500 };
 
 #define EMBED(name, path)                                                                                    \
     __asm__(".pushsection .rodata\n" #name ": .incbin \"" path "\"\n.byte 0\n.popsection")
@@ -32,7 +32,7 @@ int complete_print_script(const struct verb *v, const char *shell)
 
 struct offers {
     struct slice typed;
-    json_t *help; /* by word, so each is there once */
+    json_t *help; /* keyed by word, to deduplicate */
 };
 
 static void offer(struct offers *o, struct slice word, const char *help)
@@ -65,7 +65,7 @@ static void offer_own_option(void *o, const char *name, const char *help)
     mem_free(word);
 }
 
-/* ---- verbs ---- */
+/* ---- subcommands ---- */
 
 static void offer_next_word(struct offers *o, const struct verb *v, int argc, char *const *argv)
 {
@@ -83,7 +83,7 @@ static void offer_next_word(struct offers *o, const struct verb *v, int argc, ch
 
 /* ---- arguments ---- */
 
-/* Others choose these names, so none is offered that a shell would take for more than a word. */
+/* These names are untrusted, so offer none that has shell metacharacters. */
 static bool is_harmless(const json_t *name)
 {
     const char *text = json_string_value(name);
@@ -106,15 +106,15 @@ static void offer_names(struct offers *o, struct ctl_options options, struct sli
     size_t i;
     int code;
 
-    if (options.user != NULL && getenv("GOMSG_PASSWORD") == NULL) /* it would be asked for */
+    if (options.user != NULL && getenv("GOMSG_PASSWORD") == NULL) /* it would prompt for the password */
         return;
     options.password_file = NULL;
     if (options.timeout_ms == 0)
-        options.timeout_ms = ASK_MS;
+        options.timeout_ms = QUERY_MS;
     for (i = 0; i < ARRAY_LEN(lists); i++) {
         char *text =
             slice_eq(kind, slice_str(lists[i][0]))
-                ? client_ask(&options, lists[i][2] == NULL ? 1 : 2, (char *const *)&lists[i][1], true, &code)
+                ? client_call(&options, lists[i][2] == NULL ? 1 : 2, (char *const *)&lists[i][1], true, &code)
                 : NULL;
 
         if (text != NULL)
@@ -127,7 +127,7 @@ static void offer_names(struct offers *o, struct ctl_options options, struct sli
     json_decref(rows);
 }
 
-/* How the verb's row calls its nth argument, such as "on|off" or "VHOST"; empty: it has none. */
+/* The placeholder of the subcommand's nth argument, such as "on|off" or "VHOST"; empty if it has none. */
 static struct slice argument_at(const struct verb *v, int nth)
 {
     struct slice last = SLICE_LIT("");
@@ -145,12 +145,14 @@ static struct slice argument_at(const struct verb *v, int nth)
     return SLICE_LIT("");
 }
 
-/* The NAME of a verb of users or of virtual hosts is one of those. */
+/* In `user` and `vhost` subcommands, NAME means USER or VHOST. */
 static struct slice kind_of(const struct verb *v, struct slice argument)
 {
     if (!slice_eq(argument, SLICE_LIT("NAME")))
         return argument;
-    return verb_is_of(v, "user") ? SLICE_LIT("USER") : verb_is_of(v, "vhost") ? SLICE_LIT("VHOST") : argument;
+    return verb_in_group(v, "user")    ? SLICE_LIT("USER")
+           : verb_in_group(v, "vhost") ? SLICE_LIT("VHOST")
+                                       : argument;
 }
 
 static void offer_argument(struct offers *o, const struct ctl_options *options, struct slice argument)

@@ -12,15 +12,15 @@
 #include "base/mem.h"
 #include "ctl/client/client.h"
 
-static int say_failed(const char *file)
+static int print_errno(const char *file)
 {
     fprintf(stderr, "gomsgctl: %s: %s\n", file, strerror(errno));
     return EXIT_REFUSED;
 }
 
-/* It holds the hashes of passwords, so a new one is for its owner alone. The room is taken first, so
- * that a full disk does not cost the export before; a rename would lose its owner and its links. */
-static int open_with_room(const char *file, off_t size)
+/* The file holds password hashes, so a new one is private to its owner. Space is allocated first, so that a
+ * full disk does not destroy the previous export. A rename would lose the file's owner and links. */
+static int open_allocated(const char *file, off_t size)
 {
     int fd = open(file, O_WRONLY | O_CREAT, 0600), err;
     struct stat before;
@@ -41,31 +41,31 @@ static int open_with_room(const char *file, off_t size)
 
 static int write_file(const char *file, const char *text)
 {
-    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open_with_room(file, (off_t)strlen(text));
+    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open_allocated(file, (off_t)strlen(text));
     FILE *out = fd < 0 ? NULL : fdopen(fd, "w");
     bool written = out != NULL && fputs(text, out) >= 0;
 
-    return out != NULL && fclose(out) == 0 && written ? EXIT_DONE : say_failed(file);
+    return out != NULL && fclose(out) == 0 && written ? EXIT_DONE : print_errno(file);
 }
 
 static int export_to(const struct ctl_options *o, int argc, char **argv)
 {
     char *words[] = {argv[0], argv[1], argc > 3 ? argv[3] : NULL};
     int code;
-    json_t *answer = client_ask_json(o, argc - 1, words, false, &code);
-    const char *definitions = json_string_value(json_object_get(answer, "text"));
+    json_t *reply = client_ask_json(o, argc - 1, words, false, &code);
+    const char *definitions = json_string_value(json_object_get(reply, "text"));
 
     if (definitions != NULL) {
         code = write_file(argv[2], definitions);
-    } else if (answer != NULL) {
+    } else if (reply != NULL) {
         fprintf(stderr, "gomsgctl: the server's response contains no definitions\n");
         code = EXIT_REFUSED;
     }
-    json_decref(answer);
+    json_decref(reply);
     return code;
 }
 
-/* Editors of Windows put a byte-order mark in front, which RFC 8259 lets a reader pass over. */
+/* Skips the byte-order mark that Windows editors add, as RFC 8259 allows. */
 static json_t *read_json(FILE *in, json_error_t *error)
 {
     static const unsigned char mark[] = {0xef, 0xbb, 0xbf};
@@ -78,7 +78,7 @@ static json_t *read_json(FILE *in, json_error_t *error)
     return json_loadf(in, JSON_ALLOW_NUL, error);
 }
 
-/* Read here, too, so that a mistake in it is told with its line. */
+/* Also parses the file locally, to report a syntax error with its line number. */
 static int import_from(const struct ctl_options *o, int argc, char **argv)
 {
     json_error_t error;
@@ -88,7 +88,7 @@ static int import_from(const struct ctl_options *o, int argc, char **argv)
     int code;
 
     if (in == NULL)
-        return say_failed(argv[2]);
+        return print_errno(argv[2]);
     definitions = read_json(in, &error);
     if (in != stdin)
         fclose(in);
@@ -99,7 +99,7 @@ static int import_from(const struct ctl_options *o, int argc, char **argv)
             fprintf(stderr, "gomsgctl: %s\n", error.text);
         return EXIT_REFUSED;
     }
-    /* curl saves a refusal of the management API like any other answer. */
+    /* curl saves a management API error like any other response. */
     if (json_is_array(definitions) || json_is_string(json_object_get(definitions, "error"))) {
         fprintf(stderr, "gomsgctl: %s contains %s instead of definitions\n", argv[2],
                 json_is_array(definitions) ? "a list" : "an error response");
@@ -107,7 +107,7 @@ static int import_from(const struct ctl_options *o, int argc, char **argv)
         return EXIT_REFUSED;
     }
     words[2] = json_dumps(definitions, JSON_COMPACT);
-    mem_free(client_ask(o, argc, words, false, &code));
+    mem_free(client_call(o, argc, words, false, &code));
     free(words[2]);
     json_decref(definitions);
     return code;

@@ -30,7 +30,8 @@ static int print_events(redisContext *c)
     return EXIT_UNREACHABLE;
 }
 
-/* An older node takes the subscription, and never tells anything. A user who may not ask is believed. */
+/* An older node accepts the subscription but never publishes. If the user may not query the version, assumes
+ * a new one. */
 static bool is_too_old(redisContext *c)
 {
     redisReply *r = redisCommand(c, "GOMSG version");
@@ -43,7 +44,7 @@ static bool is_too_old(redisContext *c)
     return old;
 }
 
-int listen_main(const struct ctl_options *o)
+int events_follow_main(const struct ctl_options *o)
 {
     int code = EXIT_UNREACHABLE;
     redisContext *c = client_connect(o, false, &code);

@@ -4,7 +4,7 @@
 
 #include "ctl/command_line.h"
 
-/* Prints topology events as they happen, one line of JSON each, until the connection ends; the exit code. */
-int listen_main(const struct ctl_options *o);
+/* Prints each topology event as one line of JSON until the connection closes. Returns the exit code. */
+int events_follow_main(const struct ctl_options *o);
 
 #endif

@@ -14,7 +14,7 @@ static bool take_size(const struct flag *f, const char *text)
     if (!ok)
         fprintf(stderr, "gomsgctl: %s %.*s\n", f->name, (int)why.len, (const char *)why.data);
     else
-        argument_warnings_tell_size(f->name, text);
+        warn_about_size(f->name, text);
     buf_fini(&why);
     return ok;
 }
@@ -46,7 +46,7 @@ static bool take(const struct flag *f, const char *text)
     return false;
 }
 
-/* The option at argv[*at], which moves to its value. */
+/* Parses the option at argv[*at] and advances *at to its value. */
 static bool read_option(const struct ctl_line *l, const struct verb *v, const struct flag *f, int *at)
 {
     const char *word = l->argv[*at];

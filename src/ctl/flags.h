@@ -1,4 +1,4 @@
-/* Options with values of the verbs that read their own: "--name VALUE" or "--name=VALUE". */
+/* Parses the options of individual subcommands: "--name VALUE" or "--name=VALUE". */
 #ifndef GM_CTL_FLAGS_H
 #define GM_CTL_FLAGS_H
 
@@ -10,12 +10,12 @@ enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT, FLAG_SIZE, FLAG_SWITCH };
 struct flag {
     const char *name; /* NULL ends a table */
     enum flag_kind kind;
-    int least, most; /* a time in milliseconds */
+    int least, most; /* valid range; milliseconds for a time */
     void *value;     /* an int; a const char * for text, an int64_t for a size, a bool for a switch */
 };
 
-/* Reads what stands behind the verb's `words`. A word that is no option goes to *argument, unless
- * that is NULL. False: wrong usage, which was said. */
+/* Parses the arguments after the subcommand's `words` name words. Stores a positional argument in *argument,
+ * unless that is NULL. Returns false after printing a usage error. */
 bool flags_read(const struct ctl_line *l, const struct verb *v, int words, const struct flag *flags,
                 const char **argument);
 

@@ -105,7 +105,7 @@ static int show(const struct call *c, const char *text)
 static int run_plainly(const struct call *c)
 {
     int code;
-    char *text = client_ask(c->options, c->argc, c->argv, false, &code);
+    char *text = client_call(c->options, c->argc, c->argv, false, &code);
 
     if (text != NULL && is(c->verb, "version") && !c->options->json)
         printf("%-28s %s\n", "gomsgctl", PACKAGE_VERSION);
@@ -120,7 +120,7 @@ static int run_consumers(const struct call *c)
 {
     char *question[] = {(char[]){"top"}, (char[]){"0"}};
     int code = run_plainly(c), ignored;
-    char *text = code == EXIT_DONE ? client_ask(c->options, 2, question, true, &ignored) : NULL;
+    char *text = code == EXIT_DONE ? client_call(c->options, 2, question, true, &ignored) : NULL;
     json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL), *node;
     size_t i;
 
@@ -149,7 +149,7 @@ static int run_health(const struct call *c)
     for (;;) {
         bool last = !c->wait || clock_mono_us() > until, healthy;
         int code;
-        char *text = client_ask(c->options, c->argc, c->argv, !last, &code);
+        char *text = client_call(c->options, c->argc, c->argv, !last, &code);
         json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
 
         healthy = json_is_true(json_object_get(answer, "healthy"));
@@ -159,7 +159,7 @@ static int run_health(const struct call *c)
         mem_free(text);
         if (healthy || last)
             return code == EXIT_DONE && !healthy ? EXIT_REFUSED : code;
-        if (client_tell_wrong_password())
+        if (client_report_wrong_password())
             return EXIT_REFUSED;
         thread_sleep_ms(ASK_AGAIN_MS);
     }
@@ -176,7 +176,7 @@ static int run_sink_wait(const struct call *c)
 static int run_check(const struct call *c)
 {
     int code;
-    char *text = client_ask(c->options, c->argc, c->argv, false, &code);
+    char *text = client_call(c->options, c->argc, c->argv, false, &code);
     json_t *rows = text == NULL ? NULL : json_loads(text, 0, NULL), *row;
     size_t i;
 
@@ -255,10 +255,10 @@ static int run_verb(struct call *c)
     if (is(v, "keys lag") && c->wait)
         return run_sink_wait(c);
     if (is(v, "cluster events") && count == 1 && strcmp(arguments[0], "--follow") == 0)
-        return listen_main(o);
+        return events_follow_main(o);
     if (moves_has_verb(v->words))
         return moves_main(o, c->argc, c->argv, c->wait);
-    if (verb_is_of(v, "check"))
+    if (verb_in_group(v, "check"))
         return run_check(c);
     if (is(v, "backup"))
         return backup_main(o, c->line->argc - 1, c->line->argv + 1);
@@ -270,11 +270,11 @@ static int run_verb(struct call *c)
         return import_rdb_main(o, count, arguments);
     if (is(v, "export rdb"))
         return export_rdb_main(o, arguments[0]);
-    if (verb_is_of(v, "definitions"))
+    if (verb_in_group(v, "definitions"))
         return definitions_main(o, c->argc, c->argv);
     if (is(v, "log dump"))
         return logdump_main(count, arguments, o->json);
-    if (verb_is_of(v, "tls"))
+    if (verb_in_group(v, "tls"))
         return authority_main(c->argc - 1, c->argv + 1);
     if (is(v, "completion"))
         return complete_print_script(v, arguments[0]);
@@ -284,7 +284,7 @@ static int run_verb(struct call *c)
         return run_with_password(c);
     code = run_plainly(c);
     if (code == EXIT_DONE)
-        argument_warnings_tell(v, count, arguments);
+        warn_about_arguments(v, count, arguments);
     return code;
 }
 
@@ -358,10 +358,10 @@ static int run(const struct ctl_line *l)
     else if (is(c.verb, "import kafka") || is(c.verb, "export kafka"))
         code = move_kafka_main(l, c.verb);
     else if (is(c.verb, "import redis") || is(c.verb, "export redis"))
-        code = follow_main(l, c.verb);
+        code = live_migrate_main(l, c.verb);
     else if (is(c.verb, "import rabbitmq") || is(c.verb, "export rabbitmq"))
         code = rabbit_main(l, c.verb);
-    else if (verb_is_of(c.verb, "bench"))
+    else if (verb_in_group(c.verb, "bench"))
         code = bench_main(l, c.verb);
     else
         code = run_arranged(&c);

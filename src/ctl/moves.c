@@ -1,4 +1,4 @@
-/* See moves.h. */
+/* Requests partition reassignments, prints them and waits for them. */
 #include "ctl/moves.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 #include "ctl/progress.h"
 #include "ctl/argument_warnings.h"
 
-enum { STILL_MS = 60000, ASK_AGAIN_MS = 200, STEP = 1000 /* what one move counts in the bar */ };
+enum { STALL_MS = 60000, POLL_MS = 200, STEP = 1000 /* progress units per reassignment */ };
 
 #define MOVE_COLUMNS                                                                                         \
     "partition:PARTITION:n|what:MOVES:s|from:FROM:n|to:TO:n|why:WHY:s|phase:PHASE:s|bytes:SIZE:b|left:LEFT:" \
@@ -29,11 +29,11 @@ bool moves_has_verb(const char *words)
     return false;
 }
 
-/* ---- asking and showing ---- */
+/* ---- queries and output ---- */
 
 /* `cluster WORD [ARGUMENT]` */
-static json_t *ask_cluster(const struct ctl_options *o, const char *word, const char *argument, bool quiet,
-                           int *ret_code)
+static json_t *query_cluster(const struct ctl_options *o, const char *word, const char *argument, bool quiet,
+                             int *ret_code)
 {
     char *argv[] = {(char[]){"cluster"}, (char *)word, (char *)argument};
 
@@ -53,30 +53,30 @@ static const json_t *row_of(const json_t *rows, int64_t node)
     return NULL;
 }
 
-static void show_notes(const json_t *answer)
+static void show_notes(const json_t *reply)
 {
-    size_t held = json_array_size(json_object_get(answer, "held"));
-    const json_t *away = json_object_get(answer, "away");
+    size_t held = json_array_size(json_object_get(reply, "held"));
+    const json_t *away = json_object_get(reply, "away");
 
-    if (number_of(answer, "throttle") != 0)
+    if (number_of(reply, "throttle") != 0)
         printf("Each node sends at most %.3g MiB per second to new replicas.\n",
-               (double)number_of(answer, "throttle") / (1 << 20));
+               (double)number_of(reply, "throttle") / (1 << 20));
     if (held != 0)
         printf("Rebalancing is paused for %zu of %lld partitions until gomsgctl cluster rebalance.\n", held,
-               (long long)number_of(answer, "partitions"));
+               (long long)number_of(reply, "partitions"));
     for (size_t i = 0; i < json_array_size(away); i++)
         printf("Rebalancing is waiting for node %lld, which is down.\n",
                (long long)json_integer_value(json_array_get(away, i)));
-    if (json_is_false(json_object_get(answer, "complete")))
+    if (json_is_false(json_object_get(reply, "complete")))
         printf("More reassignments follow these.\n");
 }
 
-static void show_moves(const struct ctl_options *o, const json_t *answer)
+static void show_moves(const struct ctl_options *o, const json_t *reply)
 {
-    const json_t *jobs = json_object_get(answer, "jobs"), *moves = json_object_get(answer, "moves");
+    const json_t *jobs = json_object_get(reply, "jobs"), *moves = json_object_get(reply, "moves");
 
     if (o->json) {
-        render_as_json(answer);
+        render_as_json(reply);
         return;
     }
     if (json_array_size(jobs) != 0 && !o->style.bare) {
@@ -88,21 +88,21 @@ static void show_moves(const struct ctl_options *o, const json_t *answer)
     else
         fprintf(stderr, "gomsgctl: no reassignments\n");
     if (!o->style.bare)
-        show_notes(answer);
+        show_notes(reply);
 }
 
-static void show_object(const struct ctl_options *o, const json_t *answer)
+static void show_object(const struct ctl_options *o, const json_t *reply)
 {
     if (o->json)
-        render_as_json(answer);
+        render_as_json(reply);
     else
-        render_object(answer);
+        render_object(reply);
 }
 
 /* ---- waiting ---- */
 
 enum goal { NO_LEADERS, NO_REPLICAS, REMOVED, BALANCED };
-enum outcome { GOES_ON, REACHED, CANCELLED, BLOCKED };
+enum outcome { RUNNING, REACHED, CANCELLED, BLOCKED };
 
 struct watch {
     const struct ctl_options *o;
@@ -114,7 +114,7 @@ struct watch {
     bool seen;
 };
 
-/* What is copied already counts as a part of its move. */
+/* Bytes already copied count as partial progress of their reassignment. */
 static void count_copies(struct watch *w, const json_t *moves)
 {
     w->bytes_left = 0;
@@ -129,26 +129,26 @@ static void count_copies(struct watch *w, const json_t *moves)
     }
 }
 
-static enum outcome look_at_balance(struct watch *w, const json_t *answer)
+static enum outcome check_balance(struct watch *w, const json_t *reply)
 {
-    const json_t *moves = json_object_get(answer, "moves");
+    const json_t *moves = json_object_get(reply, "moves");
 
-    if (answer == NULL)
-        return GOES_ON;
+    if (reply == NULL)
+        return RUNNING;
     w->left = json_array_size(moves) * STEP;
     count_copies(w, moves);
     if (json_array_size(moves) != 0)
-        return GOES_ON;
-    if (json_array_size(json_object_get(answer, "held")) == (size_t)number_of(answer, "partitions"))
+        return RUNNING;
+    if (json_array_size(json_object_get(reply, "held")) == (size_t)number_of(reply, "partitions"))
         return CANCELLED;
-    return json_array_size(json_object_get(answer, "away")) == 0 ? REACHED : BLOCKED;
+    return json_array_size(json_object_get(reply, "away")) == 0 ? REACHED : BLOCKED;
 }
 
-/* `moves` is NULL on a node of an older build, too, which is drained for its upgrade. */
-static enum outcome look_at_node(struct watch *w, const json_t *moves)
+/* `moves` is also NULL on a node of an older build, which is being drained for its upgrade. */
+static enum outcome check_node(struct watch *w, const json_t *moves)
 {
     int code;
-    json_t *nodes = ask_cluster(w->o, "nodes", NULL, true, &code);
+    json_t *nodes = query_cluster(w->o, "nodes", NULL, true, &code);
     const json_t *row = row_of(nodes, w->node);
     bool answered = nodes != NULL, known = row != NULL;
 
@@ -159,43 +159,43 @@ static enum outcome look_at_node(struct watch *w, const json_t *moves)
         w->seen = true;
     }
     json_decref(nodes);
-    if (!answered) /* the node that is asked may be the one that ends when it is removed */
-        return w->goal == REMOVED && w->seen && w->left == 0 && code == EXIT_UNREACHABLE ? REACHED : GOES_ON;
+    if (!answered) /* the queried node may be the one that exits on removal */
+        return w->goal == REMOVED && w->seen && w->left == 0 && code == EXIT_UNREACHABLE ? REACHED : RUNNING;
     if (!known || (w->goal != REMOVED && w->left == 0))
         return REACHED;
     if (w->goal != NO_LEADERS)
         count_copies(w, json_object_get(moves, "moves"));
-    return moves != NULL && row_of(json_object_get(moves, "jobs"), w->node) == NULL ? CANCELLED : GOES_ON;
+    return moves != NULL && row_of(json_object_get(moves, "jobs"), w->node) == NULL ? CANCELLED : RUNNING;
 }
 
-static enum outcome look(struct watch *w)
+static enum outcome check_goal(struct watch *w)
 {
     int code;
-    json_t *moves = ask_cluster(w->o, "moves", NULL, true, &code);
-    enum outcome outcome = w->goal == BALANCED ? look_at_balance(w, moves) : look_at_node(w, moves);
+    json_t *moves = query_cluster(w->o, "moves", NULL, true, &code);
+    enum outcome outcome = w->goal == BALANCED ? check_balance(w, moves) : check_node(w, moves);
 
     json_decref(moves);
     return outcome;
 }
 
-/* GOES_ON: nothing has moved for all the time. */
+/* Returns RUNNING if there was no progress for the whole timeout. */
 static enum outcome watch(struct watch *w, const char *what)
 {
-    uint64_t still_us = (uint64_t)(w->o->timeout_ms != 0 ? w->o->timeout_ms : STILL_MS) * 1000;
-    uint64_t until = clock_mono_us() + still_us, before = UINT64_MAX;
+    uint64_t stall_us = (uint64_t)(w->o->timeout_ms != 0 ? w->o->timeout_ms : STALL_MS) * 1000;
+    uint64_t until = clock_mono_us() + stall_us, before = UINT64_MAX;
     struct progress bar;
     enum outcome outcome;
 
     progress_begin(&bar, what, 0);
-    while ((outcome = look(w)) == GOES_ON) {
+    while ((outcome = check_goal(w)) == RUNNING) {
         if (w->left + w->bytes_left != before)
-            until = clock_mono_us() + still_us;
+            until = clock_mono_us() + stall_us;
         if (clock_mono_us() >= until)
             break;
         before = w->left + w->bytes_left;
         bar.total = MAX_OF(bar.total, w->left + STEP); /* the end is a step, too */
-        progress_look(&bar, bar.total - w->left - STEP, 0);
-        thread_sleep_ms(ASK_AGAIN_MS);
+        progress_update(&bar, bar.total - w->left - STEP, 0);
+        thread_sleep_ms(POLL_MS);
     }
     progress_end(&bar);
     return outcome;
@@ -223,23 +223,23 @@ static int wait_for(struct watch *w, const char *what)
     return EXIT_REFUSED;
 }
 
-/* ---- the verbs ---- */
+/* ---- subcommands ---- */
 
 static int run_drain(const struct ctl_options *o, int argc, char **argv, bool wait)
 {
     struct watch w = {.o = o, .goal = argc > 3 ? NO_REPLICAS : NO_LEADERS};
     int code;
-    json_t *answer = client_ask_json(o, argc, argv, false, &code);
+    json_t *reply = client_ask_json(o, argc, argv, false, &code);
 
-    if (answer != NULL && wait) {
-        w.node = number_of(answer, "node");
+    if (reply != NULL && wait) {
+        w.node = number_of(reply, "node");
         code = wait_for(&w, "drain");
-        json_object_set_new(answer, "leads", json_integer(w.leads));
-        json_object_set_new(answer, "replicas", json_integer(w.replicas));
+        json_object_set_new(reply, "leads", json_integer(w.leads));
+        json_object_set_new(reply, "replicas", json_integer(w.replicas));
     }
     if (code == EXIT_DONE)
-        show_object(o, answer);
-    json_decref(answer);
+        show_object(o, reply);
+    json_decref(reply);
     return code;
 }
 
@@ -247,29 +247,29 @@ static int run_retire(const struct ctl_options *o, int argc, char **argv, bool w
 {
     struct watch w = {.o = o, .goal = REMOVED, .node = strtoll(argv[2], NULL, 10)};
     int code;
-    json_t *answer = client_ask_json(o, argc, argv, false, &code);
+    json_t *reply = client_ask_json(o, argc, argv, false, &code);
 
-    if (answer != NULL && !wait)
-        show_moves(o, answer);
-    json_decref(answer);
+    if (reply != NULL && !wait)
+        show_moves(o, reply);
+    json_decref(reply);
     if (code != EXIT_DONE || !wait)
         return code;
     code = wait_for(&w, argc == 3 ? "decommission" : "replacement");
-    answer = json_pack("{s:I, s:b}", "node", (json_int_t)w.node, "removed", true);
+    reply = json_pack("{s:I, s:b}", "node", (json_int_t)w.node, "removed", true);
     if (code == EXIT_DONE)
-        show_object(o, answer);
-    json_decref(answer);
+        show_object(o, reply);
+    json_decref(reply);
     return code;
 }
 
 static int run_listing(const struct ctl_options *o, const char *word, const char *argument)
 {
     int code;
-    json_t *answer = ask_cluster(o, word, argument, false, &code);
+    json_t *reply = query_cluster(o, word, argument, false, &code);
 
-    if (answer != NULL)
-        show_moves(o, answer);
-    json_decref(answer);
+    if (reply != NULL)
+        show_moves(o, reply);
+    json_decref(reply);
     return code;
 }
 
@@ -291,7 +291,7 @@ static int run_rebalance(const struct ctl_options *o, bool plan, bool wait)
     return code == EXIT_DONE && wait ? wait_for(&w, "rebalance") : code;
 }
 
-/* The server has a verb for each option, since looking needs fewer rights than changing. */
+/* The server has a subcommand for each option, because listing needs fewer permissions than changing. */
 static int run_moves(const struct ctl_options *o, int argc, char **argv)
 {
     const char *option = NULL, *argument = NULL;
@@ -305,7 +305,7 @@ static int run_moves(const struct ctl_options *o, int argc, char **argv)
     if (strcmp(option, "--cancel") == 0)
         return run_listing(o, "cancel-moves", argument);
     if (strcmp(option, "--throttle") == 0 && argument != NULL) {
-        argument_warnings_tell_size(option, argument);
+        warn_about_size(option, argument);
         return run_listing(o, "throttle-moves", argument);
     }
     return wrong_usage("cluster moves takes --cancel [PARTITION] or --throttle RATE");

@@ -45,7 +45,7 @@ static void show(struct progress *p, uint64_t done, uint64_t keys, uint64_t now)
         fprintf(stderr, "%s: %.0f %%\n", p->what, share * 100);
 }
 
-void progress_look(struct progress *p, uint64_t done, uint64_t keys)
+void progress_update(struct progress *p, uint64_t done, uint64_t keys)
 {
     uint64_t now = clock_mono_us();
 

@@ -1,5 +1,5 @@
-/* How far a long transfer is: a bar on a terminal, else a line now and then; on standard error. One thread.
- */
+/* Shows the progress of a long transfer on stderr: a bar on a terminal, otherwise periodic lines.
+ * Single-threaded. */
 #ifndef GM_CTL_PROGRESS_H
 #define GM_CTL_PROGRESS_H
 
@@ -8,15 +8,15 @@
 
 struct progress {
     const char *what; /* borrowed */
-    uint64_t total;   /* of whatever is counted; 0: not known */
+    uint64_t total;   /* in the caller's units; 0: unknown */
     uint64_t began_us, next_us;
     bool terminal;
 };
 
 void progress_begin(struct progress *p, const char *what, uint64_t total);
 /* Cheap, so that it may be called for each key. */
-void progress_look(struct progress *p, uint64_t done, uint64_t keys);
-/* Takes the bar away. */
+void progress_update(struct progress *p, uint64_t done, uint64_t keys);
+/* Erases the bar. */
 void progress_end(struct progress *p);
 
 #endif

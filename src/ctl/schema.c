@@ -9,7 +9,7 @@
 
 static const struct {
     const char *words, *members;
-} beyond_columns[] = {
+} extra_members[] = {
 #define X(words, members) {words, members},
 #include "ctl/schema.def"
 #undef X
@@ -22,7 +22,7 @@ static json_t *child(json_t *parent, const char *key)
     return json_object_get(parent, key);
 }
 
-/* `path` as in schema.def; it is cut up. */
+/* `path` has the syntax of schema.def and is tokenized in place. */
 static void add_member(json_t *schema, char *path, char how)
 {
     const char *type = how == 's'   ? "string"
@@ -68,15 +68,15 @@ static void add_members(json_t *schema, const char *members)
     mem_free(split);
 }
 
-/* NULL: nothing is promised of it. */
+/* Returns NULL if the subcommand has no schema. */
 static json_t *schema_of(const struct verb *v)
 {
     json_t *schema = json_pack("{s:s}", "description", v->help);
 
     add_columns(schema, v->columns);
-    for (size_t i = 0; i < ARRAY_LEN(beyond_columns); i++)
-        if (strcmp(beyond_columns[i].words, v->words) == 0)
-            add_members(schema, beyond_columns[i].members);
+    for (size_t i = 0; i < ARRAY_LEN(extra_members); i++)
+        if (strcmp(extra_members[i].words, v->words) == 0)
+            add_members(schema, extra_members[i].members);
     if (v->shape == OBJECT)
         json_object_set_new(schema, "type", json_string("object"));
     if (json_object_get(schema, "type") != NULL)

@@ -8,10 +8,11 @@
 #include "base/mem.h"
 #include "ctl/client/client.h"
 
-enum { ASK_AGAIN_US = 20000 };
+enum { POLL_US = 20000 };
 
-/* `goals` has the first end that each topic partition has told. An end falls when its log is cut. */
-static bool has_arrived(const json_t *rows, json_t *goals)
+/* `goals` holds the first end offset reported for each topic partition. Truncation can lower an end
+ * offset. */
+static bool has_caught_up(const json_t *rows, json_t *goals)
 {
     bool all = json_array_size(rows) != 0;
 
@@ -33,19 +34,19 @@ static bool has_arrived(const json_t *rows, json_t *goals)
 int sink_wait(const struct ctl_options *o, int argc, char **argv, uint64_t until_us)
 {
     json_t *goals = json_array();
-    bool arrived = false;
+    bool caught_up = false;
     int code = EXIT_DONE;
 
-    while (code == EXIT_DONE && !arrived) {
+    while (code == EXIT_DONE && !caught_up) {
         json_t *rows = client_ask_json(o, argc, argv, false, &code);
 
-        arrived = has_arrived(rows, goals);
+        caught_up = has_caught_up(rows, goals);
         json_decref(rows);
-        if (code == EXIT_DONE && !arrived && clock_mono_us() > until_us) {
+        if (code == EXIT_DONE && !caught_up && clock_mono_us() > until_us) {
             fprintf(stderr, "gomsgctl: the sink has not caught up in time; gomsgctl keys lag shows why\n");
             code = EXIT_REFUSED;
-        } else if (!arrived) {
-            usleep(ASK_AGAIN_US);
+        } else if (!caught_up) {
+            usleep(POLL_US);
         }
     }
     json_decref(goals);

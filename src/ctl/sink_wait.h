@@ -1,4 +1,5 @@
-/* keys lag --wait. The ends of the topic are noted once, so that it ends while producers go on. */
+/* keys lag --wait: waits until a sink has caught up. The topic's end offsets are recorded once, so the wait
+ * ends even while producers keep writing. */
 #ifndef GM_CTL_SINK_WAIT_H
 #define GM_CTL_SINK_WAIT_H
 
@@ -6,7 +7,7 @@
 
 #include "ctl/command_line.h"
 
-/* argv: keys lag TOPIC. Returns the exit code, and says why unless that is EXIT_DONE. */
+/* argv is "keys lag TOPIC". Returns the exit code, and prints the reason on failure. */
 int sink_wait(const struct ctl_options *o, int argc, char **argv, uint64_t until_us);
 
 #endif

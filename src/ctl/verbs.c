@@ -17,9 +17,9 @@ static const struct verb verbs[] = {
 
 enum { WIDTH = 80, INDENT = 6, HANG = 16 };
 
-/* How many of argv's words the verb's are, or, with `begun`, how many it begins with (the last one may be cut
- * short). 0: another verb. */
-static int match(const struct verb *v, int argc, char *const *argv, bool begun)
+/* Returns how many words of argv match the subcommand's name, or 0 for no match. With `prefix`, argv need
+ * only be a prefix of the name, and its last word may be incomplete. */
+static int match(const struct verb *v, int argc, char *const *argv, bool prefix)
 {
     const char *at = v->words;
     int n = 0;
@@ -27,12 +27,12 @@ static int match(const struct verb *v, int argc, char *const *argv, bool begun)
     while (*at != '\0' && n < argc) {
         size_t len = strcspn(at, " "), typed = strlen(argv[n]);
 
-        if (typed > len || (typed < len && (!begun || n + 1 < argc)) || strncmp(at, argv[n], typed) != 0)
+        if (typed > len || (typed < len && (!prefix || n + 1 < argc)) || strncmp(at, argv[n], typed) != 0)
             return 0;
         at += len + (at[len] == ' ');
         n++;
     }
-    return begun ? (n == argc ? n : 0) : *at == '\0' ? n : 0;
+    return prefix ? (n == argc ? n : 0) : *at == '\0' ? n : 0;
 }
 
 const struct verb *verb_find(int argc, char *const *argv, int *ret_words)
@@ -127,14 +127,14 @@ static char *join(int argc, char *const *argv)
     return text;
 }
 
-bool verb_is_of(const struct verb *v, const char *group)
+bool verb_in_group(const struct verb *v, const char *group)
 {
     size_t len = strlen(group);
 
     return strncmp(v->words, group, len) == 0 && v->words[len] == ' ';
 }
 
-/* The verb that was likely meant; NULL: nothing is near. */
+/* Returns the closest subcommand name, or NULL if none is similar. */
 static const char *nearest(int words, char *const *argv)
 {
     char *typed = join(words, argv);
@@ -146,13 +146,13 @@ static const char *nearest(int words, char *const *argv)
             best = verbs[i].words;
             break;
         }
-        best = near_better(typed, verbs[i].words, best, &distance);
+        best = suggest_closer(typed, verbs[i].words, best, &distance);
     }
     mem_free(typed);
     return best;
 }
 
-/* The group of verbs that was likely meant, as in "clster health"; owned, NULL: nothing is near. */
+/* Returns the closest group name (owned), as for "clster health", or NULL if none is similar. */
 static char *nearest_group(const char *typed)
 {
     unsigned distance = MAX_OF((unsigned)strlen(typed) / 4, 1u) + 1;
@@ -162,7 +162,7 @@ static char *nearest_group(const char *typed)
         size_t len = strcspn(verbs[i].words, " ");
         char *group = mem_printf("%.*s", (int)len, verbs[i].words);
 
-        if (verbs[i].words[len] == ' ' && near_better(typed, group, NULL, &distance) != NULL) {
+        if (verbs[i].words[len] == ' ' && suggest_closer(typed, group, NULL, &distance) != NULL) {
             mem_free(best);
             best = group;
         } else {
@@ -211,7 +211,7 @@ int help_unknown(int argc, char *const *argv)
     bool group = false;
 
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
-        group |= verb_is_of(&verbs[i], argv[0]);
+        group |= verb_in_group(&verbs[i], argv[0]);
     if (argc > 1)
         near = nearest(2, argv);
     if (near == NULL && !group)
@@ -228,7 +228,7 @@ int help_unknown(int argc, char *const *argv)
                           : "gomsgctl: unknown subcommand \"%s\"; available:\n",
                 typed);
     for (size_t i = 0; i < ARRAY_LEN(verbs) && near == NULL; i++) {
-        if (verb_is_of(&verbs[i], argv[0]))
+        if (verb_in_group(&verbs[i], argv[0]))
             print_line(stderr, "  ", &verbs[i]);
     }
     mem_free(typed);

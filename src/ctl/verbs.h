@@ -1,4 +1,4 @@
-/* What gomsgctl can do: verbs.def as data, finding verbs, and help about them. One thread. */
+/* The table of gomsgctl's subcommands ("verbs", from verbs.def): lookup and help output. Single-threaded. */
 #ifndef GM_CTL_VERBS_H
 #define GM_CTL_VERBS_H
 
@@ -14,23 +14,24 @@ struct verb {
     const char *columns, *help;
 };
 
-/* The verb that the first of argv's words name, and how many do; NULL: none. */
+/* Returns the subcommand that argv starts with, or NULL. *ret_words is the number of words in its name. */
 const struct verb *verb_find(int argc, char *const *argv, int *ret_words);
-const struct verb *verb_at(size_t index); /* NULL behind the last */
-/* Whether the first of several words is `group`, as "check" of "check alive". */
-bool verb_is_of(const struct verb *v, const char *group);
-/* The text that names the verb's own options: its arguments, or with "[OPTION ...]" its help. */
+const struct verb *verb_at(size_t index); /* NULL past the last */
+/* Whether the subcommand belongs to `group`, as "check alive" belongs to "check". */
+bool verb_in_group(const struct verb *v, const char *group);
+/* Returns the text that lists the subcommand's options: its arguments, or its help if they contain "[OPTION
+ * ...]". */
 const char *verb_options(const struct verb *v);
-/* Whether `option` is one of the verb's own, such as "--wait". */
+/* Whether `option` is specific to this subcommand, such as "--wait". */
 bool verb_has_option(const struct verb *v, const char *option);
 
 void help_all(FILE *out);
-/* What there is under the first words: one verb, a group, or what a shortened word may mean. The exit code: 2
- * when there is none, which is said with the nearest. */
+/* Prints help for the subcommand, group or prefix in argv. Returns the exit code: 2 if nothing matches, after
+ * suggesting the closest name. */
 int help_about(int argc, char *const *argv);
-/* "usage: …" of one verb, on stderr; returns EXIT_USAGE. */
+/* Prints a subcommand's usage line to stderr. Returns EXIT_USAGE. */
 int help_usage(const struct verb *v);
-/* The words name no verb: says so with the nearest; returns EXIT_USAGE. */
+/* Reports an unknown subcommand and suggests the closest name. Returns EXIT_USAGE. */
 int help_unknown(int argc, char *const *argv);
 
 #endif

@@ -1,4 +1,4 @@
-/* Other threads take over the work of a thread that is blocked for an unknown time. */
+/* Lets other threads take over the work of a thread that is blocked for an unknown time. */
 #ifndef GM_IO_BLOCKING_H
 #define GM_IO_BLOCKING_H
 
@@ -12,7 +12,7 @@ void bg_set_blocked(bool blocked);
 
 /* Makes `w` the calling thread's worker. The caller ensures that only one thread at a time acts as it. */
 void worker_set_current(struct worker *w);
-/* Ends its wait for events. Any thread. */
+/* Wakes the worker from its poll. Any thread. */
 void worker_interrupt_poll(struct worker *w);
 
 #endif

@@ -1,13 +1,14 @@
-/* A worker's naps (P5, coalescing).
+/* Read coalescing: decides when a worker sleeps briefly (a "nap") before it polls (P5, coalescing).
  *
- * One-way traffic that comes a message at a time costs a loop turn each, some twenty times what the
- * message does; a short sleep before the poll lets the kernel gather them into one read.
+ * One-way messages that arrive singly each cost an event loop iteration, about twenty times the cost of the
+ * message itself. A short sleep lets the kernel collect them into one read.
  *
- * A *torrent* is such traffic at a client's full speed, FEW messages in the time of a nap. Its naps are
- * longer, unless some client of the worker waits for answers.
- * A *lull* is a turn without such traffic, or with a reply.
+ * A *burst* is such traffic at a client's full speed: FEW messages per nap interval. Naps are longer during a
+ * burst, unless a client of the worker is waiting for replies. A *lull* is an iteration with no such traffic,
+ * or with a reply.
  *
- * Mail from a thread that is no worker ends a nap: clients wait for what a sync round has to tell. */
+ * A mailbox message from a non-worker thread ends a nap, because clients are waiting for sync round
+ * results. */
 #include <linux/futex.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -16,13 +17,13 @@
 #include "base/clock.h"
 #include "io/internal.h"
 
-enum { GATHERS_MIN = 3, VAIN_NAPS_MAX = 8 }; /* an ack and a publish may be one client's one step */
-enum { FEW = 16 };                           /* messages in a turn */
-enum { TORRENT_NAPS = 4 };                   /* usual ones in one of a torrent */
-enum { TORRENT_READ_MIN = 8 };               /* messages in a read */
-enum { TORRENT_MAX = 256, TORRENT_BYTES_MAX = 192 << 10 }; /* in a turn: more would fill windows */
-enum { TORRENT_LASTS_NAPS = 20 }; /* usual ones: a client at full speed is slower now and then */
-enum { HURRY_LASTS_US = 20000 };
+enum { COALESCED_MIN = 3, EMPTY_NAPS_MAX = 8 };        /* an ack plus a publish may be one client step */
+enum { FEW = 16 };                                     /* messages per iteration */
+enum { BURST_NAPS = 4 };                               /* nap length multiplier in a burst */
+enum { BURST_READ_MIN = 8 };                           /* messages per read */
+enum { BURST_MAX = 256, BURST_BYTES_MAX = 192 << 10 }; /* per iteration; more would fill windows */
+enum { BURST_HOLD_NAPS = 20 };                         /* in normal naps; tolerates brief client slowdowns */
+enum { URGENT_US = 20000 };
 enum { LULL_AWAITED_NAPS_MAX = 20 };
 
 void worker_note_oneway(struct worker *w, unsigned n)
@@ -74,18 +75,18 @@ void nap_begin_turn(struct worker *w)
     n->bytes_before = w->stats.bytes_in;
 }
 
-/* Clients that wait for each other (a remote call, a prefetch of one) send nothing during a nap, and only
- * lose its time. Each nap that gathers nothing doubles the wait for the next. */
-static void judge_last(struct nap *n)
+/* Clients that wait for each other (RPC, or a prefetch of one) send nothing during a nap, so it only adds
+ * latency. Each nap that collects nothing doubles the backoff before the next. */
+static void update_backoff(struct nap *n)
 {
     n->napped = false;
-    n->vain_naps = n->oneway >= GATHERS_MIN ? 0 : (uint8_t)MIN_OF(n->vain_naps + 1, VAIN_NAPS_MAX);
+    n->vain_naps = n->oneway >= COALESCED_MIN ? 0 : (uint8_t)MIN_OF(n->vain_naps + 1, EMPTY_NAPS_MAX);
     n->naps_to_skip = (uint16_t)((1u << n->vain_naps) - 1);
 }
 
-static bool is_hurried(const struct worker *w)
+static bool is_urgent(const struct worker *w)
 {
-    return w->now_us - w->nap.hurried_us < HURRY_LASTS_US;
+    return w->now_us - w->nap.hurried_us < URGENT_US;
 }
 
 static bool is_at_full_speed(const struct worker *w)
@@ -93,17 +94,17 @@ static bool is_at_full_speed(const struct worker *w)
     const struct nap *n = &w->nap;
 
     return (uint64_t)n->oneway * w->set->coalesce_us >= FEW * n->gathered_us && n->oneway >= FEW &&
-           n->oneway >= TORRENT_READ_MIN * (w->stats.reads - n->reads_before);
+           n->oneway >= BURST_READ_MIN * (w->stats.reads - n->reads_before);
 }
 
-static void watch_for_torrent(struct worker *w)
+static void detect_burst(struct worker *w)
 {
     struct nap *n = &w->nap;
 
-    if (is_hurried(w) || n->oneway > TORRENT_MAX || w->stats.bytes_in - n->bytes_before > TORRENT_BYTES_MAX)
+    if (is_urgent(w) || n->oneway > BURST_MAX || w->stats.bytes_in - n->bytes_before > BURST_BYTES_MAX)
         n->torrent_until_us = 0;
     else if (!list_empty(&n->lull) || is_at_full_speed(w))
-        n->torrent_until_us = w->now_us + (uint64_t)TORRENT_LASTS_NAPS * w->set->coalesce_us;
+        n->torrent_until_us = w->now_us + (uint64_t)BURST_HOLD_NAPS * w->set->coalesce_us;
 }
 
 unsigned nap_plan(struct worker *w)
@@ -112,9 +113,9 @@ unsigned nap_plan(struct worker *w)
     unsigned us = w->set->coalesce_us;
 
     if (GM_UNLIKELY(n->napped))
-        judge_last(n);
-    if (GM_UNLIKELY(n->expects) && n->oneway < FEW && !is_hurried(w))
-        return us * TORRENT_NAPS;
+        update_backoff(n);
+    if (GM_UNLIKELY(n->expects) && n->oneway < FEW && !is_urgent(w))
+        return us * BURST_NAPS;
     if (n->oneway == 0 || us == 0)
         return 0;
     if (list_empty(&n->lull)) { /* else more is expected */
@@ -127,14 +128,14 @@ unsigned nap_plan(struct worker *w)
     }
     if (n->replied)
         return 0;
-    watch_for_torrent(w);
+    detect_burst(w);
     if (w->now_us < n->torrent_until_us)
-        us *= TORRENT_NAPS;
-    /* A turn that is full and long needs none. */
+        us *= BURST_NAPS;
+    /* An iteration that was long and had many messages needs no nap. */
     return n->oneway < FEW || clock_mono_us() - w->now_us < us ? us : 0;
 }
 
-/* False: mail has ended it early. */
+/* Returns false if a mailbox message ended the sleep early. */
 static bool sleep_through(struct worker *w, unsigned us)
 {
     bool has_mail;

@@ -22,7 +22,7 @@ ssize_t direct_write(struct conn *conn, const void *data, size_t n)
     return result_of(sock_write(conn_impl(conn), &(struct iovec){(void *)data, n}, 1, -1, 0, false));
 }
 
-void direct_say_end(struct conn *conn)
+void direct_close_notify(struct conn *conn)
 {
     if (conn_is_tls(conn))
         tls_say_end(conn_impl(conn));

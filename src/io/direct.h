@@ -1,17 +1,17 @@
-/* A connection's socket, read and written from within `input`, past its buffers and through its TLS.
+/* Unbuffered reads and writes on a connection's socket, through its TLS, from inside the `input` callback.
  *
- * For a dialogue within one message, on a connection that has no output pending. Nothing here waits:
- * the caller polls conn_fd. On the connection's worker, or in a process forked from it. */
+ * This serves an interactive exchange during one request, on a connection without pending output. Nothing
+ * blocks: the caller polls conn_fd. Call it on the connection's worker or in a process forked from it. */
 #ifndef GM_IO_DIRECT_H
 #define GM_IO_DIRECT_H
 
 #include "io/conn.h"
 
-/* Both return the bytes moved, 0 when the socket is not ready, or ERR_CLOSED. A write that returned 0
- * is repeated with the same bytes, or the connection is aborted. */
+/* Both return the bytes transferred, 0 if the socket is not ready, or ERR_CLOSED. After a write returns 0,
+ * the caller must retry with the same bytes or abort the connection. */
 ssize_t direct_read(struct conn *conn, void *data, size_t n);
 ssize_t direct_write(struct conn *conn, const void *data, size_t n);
-/* Tells a TLS peer that nothing follows, for a process that ends without its loop. */
-void direct_say_end(struct conn *conn);
+/* Sends TLS close_notify, for a process that exits without running its event loop. */
+void direct_close_notify(struct conn *conn);
 
 #endif

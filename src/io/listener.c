@@ -477,9 +477,9 @@ struct listener *conn_listener(struct conn *c)
     return conn_impl(c)->listener;
 }
 
-bool listener_take_place(struct listener *l)
+bool listener_acquire_slot(struct listener *l)
 {
-    uint32_t max = listener_places(l), taken = listener_places_taken(l);
+    uint32_t max = listener_slots(l), taken = listener_slots_used(l);
 
     while (max == 0 || taken < max) {
         if (atomic_compare_exchange_weak(&l->places_taken, &taken, taken + 1)) {
@@ -491,7 +491,7 @@ bool listener_take_place(struct listener *l)
     return false;
 }
 
-void listener_leave_place(struct listener *l)
+void listener_release_slot(struct listener *l)
 {
     atomic_fetch_sub(&l->places_taken, 1);
     listener_unref(l);
@@ -499,15 +499,15 @@ void listener_leave_place(struct listener *l)
 
 bool listener_is_full(const struct listener *l)
 {
-    return listener_places(l) != 0 && listener_connections(l) >= listener_places(l);
+    return listener_slots(l) != 0 && listener_connections(l) >= listener_slots(l);
 }
 
-uint32_t listener_places(const struct listener *l)
+uint32_t listener_slots(const struct listener *l)
 {
     return l->options.max_connections;
 }
 
-uint32_t listener_places_taken(const struct listener *l)
+uint32_t listener_slots_used(const struct listener *l)
 {
     return atomic_load(&l->places_taken);
 }

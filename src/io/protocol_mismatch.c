@@ -9,28 +9,28 @@
 #include "base/err.h"
 
 static const struct {
-    const char *name, *option; /* where it is served */
-} speeches[] = {
-    [SPEECH_UNKNOWN] = {"?", "?"},
-    [SPEECH_RESP] = {"RESP", "resp.listen"},
-    [SPEECH_KAFKA] = {"Kafka", "kafka.listen"},
-    [SPEECH_AMQP] = {"AMQP 0-9-1", "amqp.listen"},
-    [SPEECH_HTTP] = {"HTTP", "http.listen"},
-    [SPEECH_TLS] = {"TLS", NULL},
+    const char *name, *option; /* `option` configures its listener */
+} protocols[] = {
+    [SNIFF_UNKNOWN] = {"?", "?"},
+    [SNIFF_RESP] = {"RESP", "resp.listen"},
+    [SNIFF_KAFKA] = {"Kafka", "kafka.listen"},
+    [SNIFF_AMQP] = {"AMQP 0-9-1", "amqp.listen"},
+    [SNIFF_HTTP] = {"HTTP", "http.listen"},
+    [SNIFF_TLS] = {"TLS", NULL},
 };
 
-static enum speech served_by(const struct conn *c)
+static enum sniffed served_by(const struct conn *c)
 {
     switch (c->ops->protocol) {
     case CONN_RESP:
     case CONN_CTL:
-        return SPEECH_RESP;
+        return SNIFF_RESP;
     case CONN_KAFKA:
-        return SPEECH_KAFKA;
+        return SNIFF_KAFKA;
     case CONN_AMQP:
-        return SPEECH_AMQP;
+        return SNIFF_AMQP;
     default:
-        return SPEECH_UNKNOWN;
+        return SNIFF_UNKNOWN;
     }
 }
 
@@ -44,7 +44,7 @@ static bool is_http(const uint8_t *data, size_t len)
     return memmem(data, (size_t)(end - data), " HTTP/", 6) != NULL;
 }
 
-/* "*1\r\n$4\r\nPING\r\n", or a word as somebody types it. */
+/* "*1\r\n$4\r\nPING\r\n", or an inline command. */
 static bool is_resp(const uint8_t *data, size_t len)
 {
     static const char *const words[] = {"PING", "INFO", "AUTH", "HELLO"};
@@ -57,47 +57,47 @@ static bool is_resp(const uint8_t *data, size_t len)
     return false;
 }
 
-enum speech speech_of(const uint8_t *data, size_t len)
+enum sniffed sniff_protocol(const uint8_t *data, size_t len)
 {
     /* A TLS record: handshake (22), version 3.x. */
     if (len >= 3 && data[0] == 0x16 && data[1] == 0x03 && data[2] <= 0x04)
-        return SPEECH_TLS;
+        return SNIFF_TLS;
     /* AMQP 0-9-1, 4.2.2: "AMQP" and four bytes of version. APPEND and others begin with letters, too. */
     if (len >= 4 && memcmp(data, "AMQP", 4) == 0 && (len == 4 || data[4] < ' '))
-        return SPEECH_AMQP;
+        return SNIFF_AMQP;
     /* Kafka: the size of a first request, well under 16 MiB, and the key of an API below 256. */
     if (len >= 6 && data[0] == 0 && data[4] == 0)
-        return SPEECH_KAFKA;
+        return SNIFF_KAFKA;
     if (len > 0 && is_http(data, len))
-        return SPEECH_HTTP;
-    return is_resp(data, len) ? SPEECH_RESP : SPEECH_UNKNOWN;
+        return SNIFF_HTTP;
+    return is_resp(data, len) ? SNIFF_RESP : SNIFF_UNKNOWN;
 }
 
 enum { TEXT_MAX = 128, ANSWER_MAX = 320, FIRST_BYTES_MAX = 4096 };
 
-/* Returns its length. */
-static size_t write_answer(char answer[ANSWER_MAX], enum speech theirs, const char *text)
+/* Returns the response's length. */
+static size_t write_answer(char answer[ANSWER_MAX], enum sniffed theirs, const char *text)
 {
     switch (theirs) {
-    case SPEECH_KAFKA:
-    case SPEECH_AMQP:
-        /* Their libraries take any words for the length of a frame, and complain of that. A connection that
-         * ends at once they explain with the protocol. */
+    case SNIFF_KAFKA:
+    case SNIFF_AMQP:
+        /* Their libraries would read any text as a frame length and report that. After an immediate close,
+         * their error points to the protocol. */
         return 0;
-    case SPEECH_HTTP:
+    case SNIFF_HTTP:
         snprintf(
             answer, ANSWER_MAX,
             "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\nContent-Length: "
             "%zu\r\n\r\n%s\n",
             strlen(text) + 1, text);
         break;
-    default: /* a TLS library says "wrong version number": no TLS is spoken here */
+    default: /* a TLS library reports "wrong version number" */
         snprintf(answer, ANSWER_MAX, "-ERR %s\r\n", text);
     }
     return strlen(answer);
 }
 
-static void answer_and_close(struct conn *c, enum speech theirs, const char *text)
+static void answer_and_close(struct conn *c, enum sniffed theirs, const char *text)
 {
     char answer[ANSWER_MAX];
     size_t len = write_answer(answer, theirs, text);
@@ -107,25 +107,25 @@ static void answer_and_close(struct conn *c, enum speech theirs, const char *tex
     conn_close_soon(c, ERR_MALFORMED);
 }
 
-/* To the diagnostics, and in `text` for the client. */
-static void explain(enum speech ours, enum speech theirs, const char *peer, char text[TEXT_MAX])
+/* Logs the mismatch and writes the client's error message to `text`. */
+static void explain(enum sniffed ours, enum sniffed theirs, const char *peer, char text[TEXT_MAX])
 {
     DIAG_EVERY(DIAG_WARN, "protocol mismatch: client connected to the wrong port",
-               "port=\"%s\" speaks=\"%s\" client=%s%s", speeches[ours].name, speeches[theirs].name, peer,
-               theirs == SPEECH_TLS ? " advice=\"this port has no TLS; use a tls_listen port\"" : "");
-    if (theirs == SPEECH_TLS)
-        snprintf(text, TEXT_MAX, "this port speaks %s without TLS", speeches[ours].name);
+               "port=\"%s\" speaks=\"%s\" client=%s%s", protocols[ours].name, protocols[theirs].name, peer,
+               theirs == SNIFF_TLS ? " advice=\"this port has no TLS; use a tls_listen port\"" : "");
+    if (theirs == SNIFF_TLS)
+        snprintf(text, TEXT_MAX, "this port speaks %s without TLS", protocols[ours].name);
     else
-        snprintf(text, TEXT_MAX, "this port speaks %s, not %s; see %s", speeches[ours].name,
-                 speeches[theirs].name, speeches[theirs].option);
+        snprintf(text, TEXT_MAX, "this port speaks %s, not %s; see %s", protocols[ours].name,
+                 protocols[theirs].name, protocols[theirs].option);
 }
 
 bool conn_refuse_wrong_protocol(struct conn *c, const uint8_t *data, size_t len)
 {
-    enum speech ours = served_by(c), theirs = speech_of(data, len);
+    enum sniffed ours = served_by(c), theirs = sniff_protocol(data, len);
     char text[TEXT_MAX], peer[128];
 
-    if (theirs == SPEECH_UNKNOWN || theirs == ours)
+    if (theirs == SNIFF_UNKNOWN || theirs == ours)
         return false;
     conn_peer_text(c, peer, sizeof(peer));
     explain(ours, theirs, peer, text);
@@ -133,14 +133,14 @@ bool conn_refuse_wrong_protocol(struct conn *c, const uint8_t *data, size_t len)
     return true;
 }
 
-bool socket_refuse_wrong_protocol(int fd, enum speech ours, const char *peer)
+bool socket_refuse_wrong_protocol(int fd, enum sniffed ours, const char *peer)
 {
     uint8_t data[FIRST_BYTES_MAX];
     ssize_t len = recv(fd, data, sizeof(data), MSG_PEEK | MSG_DONTWAIT);
-    enum speech theirs = len <= 0 ? SPEECH_UNKNOWN : speech_of(data, (size_t)len);
+    enum sniffed theirs = len <= 0 ? SNIFF_UNKNOWN : sniff_protocol(data, (size_t)len);
     char text[TEXT_MAX], answer[ANSWER_MAX] = "";
 
-    if (theirs == SPEECH_UNKNOWN || theirs == ours)
+    if (theirs == SNIFF_UNKNOWN || theirs == ours)
         return false;
     explain(ours, theirs, peer, text);
     /* Closing with unread bytes would reset the connection, and the answer could be lost. */
@@ -151,13 +151,13 @@ bool socket_refuse_wrong_protocol(int fd, enum speech ours, const char *peer)
 
 void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len)
 {
-    enum speech theirs = speech_of(data, len);
+    enum sniffed theirs = sniff_protocol(data, len);
     char peer[128];
 
     conn_peer_text(c, peer, sizeof(peer));
     DIAG_EVERY(DIAG_WARN, "a client without TLS on a TLS port", "protocol=%s speaks=\"%s\" client=%s",
-               c->ops->name, speeches[theirs].name, peer);
-    if (theirs == SPEECH_UNKNOWN && served_by(c) != SPEECH_RESP)
+               c->ops->name, protocols[theirs].name, peer);
+    if (theirs == SNIFF_UNKNOWN && served_by(c) != SNIFF_RESP)
         conn_close_soon(c, ERR_MALFORMED);
     else
         answer_and_close(c, theirs, "this port speaks TLS, and the client began without it");

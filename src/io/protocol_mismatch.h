@@ -1,23 +1,22 @@
-/* Clients on the port of another protocol: known by their first bytes, answered in the form from which
- * their library makes the clearest words, and closed. One place for all protocols, TLS and HTTP among them.
- */
+/* Detects from its first bytes that a client connected to another protocol's port, including TLS and HTTP.
+ * Responds in the way that gives the clearest error in the client's library, and closes the connection. */
 #ifndef GM_IO_PROTOCOL_MISMATCH_H
 #define GM_IO_PROTOCOL_MISMATCH_H
 
 #include "io/conn.h"
 
-enum speech { SPEECH_UNKNOWN, SPEECH_RESP, SPEECH_KAFKA, SPEECH_AMQP, SPEECH_HTTP, SPEECH_TLS };
+enum sniffed { SNIFF_UNKNOWN, SNIFF_RESP, SNIFF_KAFKA, SNIFF_AMQP, SNIFF_HTTP, SNIFF_TLS };
 
-/* What a connection that begins with these bytes speaks. Unknown when there are too few of them. */
-enum speech speech_of(const uint8_t *data, size_t len);
+/* Detects the protocol from a connection's first bytes. Returns SNIFF_UNKNOWN if there are too few. */
+enum sniffed sniff_protocol(const uint8_t *data, size_t len);
 
-/* From `input`, with the first bytes of a connection. True: they are of another protocol than the
- * connection's, it was answered, and the connection ends. */
+/* Call from `input` with a connection's first bytes. Returns true if they belong to another protocol; the
+ * connection was then answered and is closing. */
 bool conn_refuse_wrong_protocol(struct conn *c, const uint8_t *data, size_t len);
-/* The same for a socket that is no connection of a worker. Its bytes stay unread unless it is refused; the
- * caller closes it then. */
-bool socket_refuse_wrong_protocol(int fd, enum speech ours, const char *peer);
-/* The same for a client that begins without TLS on a port with it. The connection ends whatever it speaks. */
+/* The same for a socket that no worker owns. Its bytes stay unread unless it is refused, in which case the
+ * caller closes it. */
+bool socket_refuse_wrong_protocol(int fd, enum sniffed ours, const char *peer);
+/* The same for a plaintext client on a TLS port. Always closes the connection. */
 void conn_refuse_plain(struct conn *c, const uint8_t *data, size_t len);
 
 #endif

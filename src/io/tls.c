@@ -1,7 +1,7 @@
-/* Certificates and settings: files are read into a set, which is replaced whole or not at all.
+/* Loads certificates and settings into a tls_set, which a reload replaces atomically.
  *
- * Sessions are resumed by tickets, so that nothing is kept a client. The tickets' keys belong to
- * the set: after a reload every client is judged by the new CA and CRL. */
+ * Sessions resume through tickets, so there is no per-client state. The ticket keys belong to the set, so
+ * after a reload every client is verified against the new CA and CRL. */
 #include "io/tls.h"
 
 #include <dirent.h>
@@ -21,7 +21,7 @@ enum { FILE_MAX = 16 << 20, PEER_CHAIN_MAX = 32 << 10, CA_NAMES_MAX = 32 };
 #define CIPHERS_1_2 "ECDHE+AESGCM:ECDHE+CHACHA20"
 #define CIPHERS_1_3 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
-/* A certificate that we show. All is owned. */
+/* A certificate that we present. All fields are owned. */
 struct own {
     char *file;
     X509 *leaf;
@@ -54,7 +54,7 @@ static bool refuse(struct buf *why, const char *option, const char *value, const
 
 /* ---- files ---- */
 
-/* OpenSSL would ask on the terminal. */
+/* Stops OpenSSL from prompting on the terminal. */
 static int no_password(char *to, int size, int writing, void *arg)
 {
     (void)to;
@@ -84,7 +84,8 @@ static BIO *open_file(const char *option, const char *file, struct buf *why)
     return bio;
 }
 
-/* OpenSSL decodes a certificate's extensions at its first use, and writes them into it. Workers share it. */
+/* OpenSSL decodes and caches a certificate's extensions on first use. Do that now, before workers share
+ * it. */
 static X509 *decoded(X509 *certificate)
 {
     if (certificate != NULL)
@@ -163,7 +164,7 @@ static bool read_sni_dir(struct tls_set *set, const char *dir, struct buf *why)
     return ok;
 }
 
-/* The file of tls.ca, or with `lists` that of tls.crl. */
+/* Reads the tls.ca file, or with `lists` the tls.crl file. */
 static bool read_trust(const char *file, bool lists, STACK_OF(X509_INFO) * *ret, struct buf *why)
 {
     const char *option = lists ? "crl" : "ca";
@@ -206,7 +207,7 @@ static bool names_host(X509 *certificate, const char *host)
            X509_check_host(certificate, host, 0, 0, NULL) == 1;
 }
 
-/* RFC 6066, 3. A name that no certificate has gets the node's: the client judges. */
+/* SNI (RFC 6066, 3). An unmatched name gets the node's certificate, and the client decides. */
 static int choose_certificate(SSL *ssl, void *arg)
 {
     const struct tls_set *set = arg;
@@ -223,7 +224,7 @@ static int choose_certificate(SSL *ssl, void *arg)
     return 1;
 }
 
-/* A certificate that names no purpose is good for all to OpenSSL. Clients often have such. */
+/* OpenSSL accepts a certificate without extended key usage for any purpose, and clients often have one. */
 static bool is_for_servers(X509 *certificate)
 {
     return (X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0 &&
@@ -271,7 +272,7 @@ static int verify_chain(int ok, X509_STORE_CTX *store)
     return ok;
 }
 
-static int judge_node(int ok, X509_STORE_CTX *store)
+static int verify_node(int ok, X509_STORE_CTX *store)
 {
     ok = verify_chain(ok, store);
     if (!ok || X509_STORE_CTX_get_error_depth(store) != 0 ||
@@ -314,7 +315,7 @@ static void set_trust(SSL_CTX *ctx, const struct tls_set *set)
 
         if (ca != NULL)
             X509_STORE_add_cert(store, ca);
-        /* Clients choose among their certificates by these names; many would not fit a hello. */
+        /* Clients choose a certificate by these CA names; too many would not fit in a hello. */
         if (ca != NULL && sk_X509_INFO_num(set->ca) <= CA_NAMES_MAX)
             SSL_CTX_add_client_CA(ctx, ca);
     }
@@ -337,13 +338,13 @@ static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_C
     if (ctx == NULL)
         return refuse(why, "certificate", o->certificate, tls_last_error());
     SSL_CTX_set_min_proto_version(ctx, o->only_1_3 ? TLS1_3_VERSION : TLS1_2_VERSION);
-    /* All our protocols have frames: an end without close_notify cuts nothing unnoticed. */
+    /* All our protocols are framed, so truncation is detected even without close_notify. */
     SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
                                  SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA |
                                  SSL_OP_IGNORE_UNEXPECTED_EOF | (o->kernel ? SSL_OP_ENABLE_KTLS : 0));
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-    /* A peer that sends one key update after the other must not keep a worker in one read. */
+    /* A flood of key updates must not keep a worker inside one read. */
     SSL_CTX_clear_mode(ctx, SSL_MODE_AUTO_RETRY);
     SSL_CTX_set_read_ahead(ctx, 1);
     SSL_CTX_set_max_cert_list(ctx, PEER_CHAIN_MAX);
@@ -352,7 +353,7 @@ static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_C
     set_trust(ctx, set);
     if (!set_ciphers(ctx, o->ciphers))
         return refuse(why, "ciphers", o->ciphers, "OpenSSL knows none of them (openssl ciphers)");
-    /* Each is tried, for keys that are too weak; the node's comes last and stays. */
+    /* Try each certificate to detect weak keys. The node's is set last and stays as the default. */
     for (unsigned i = set->own_count; i-- > 0;) {
         const struct own *own = &set->own[i];
         SSL *trial = i == 0 ? NULL : SSL_new(ctx);
@@ -387,7 +388,7 @@ static bool make_contexts(struct tls_set *set, const struct tls_options *o, stru
                       "nodes from clients");
     if (!make_context(set, o, &set->nodes, why))
         return false;
-    SSL_CTX_set_verify(set->nodes, verify[TLS_CLIENTS_REQUIRED], judge_node);
+    SSL_CTX_set_verify(set->nodes, verify[TLS_CLIENTS_REQUIRED], verify_node);
     SSL_CTX_set_purpose(set->nodes, X509_PURPOSE_SSL_SERVER);
     SSL_CTX_set_min_proto_version(set->nodes, TLS1_3_VERSION);
     SSL_CTX_set_num_tickets(set->nodes, 0);
@@ -479,7 +480,7 @@ bool tls_session_begin(struct tls_conn *t)
     return t->ssl != NULL && SSL_set_fd(t->ssl, t->conn->fd) == 1;
 }
 
-/* ---- for those who watch ---- */
+/* ---- monitoring ---- */
 
 static int64_t seconds_of(const ASN1_TIME *time)
 {
@@ -505,7 +506,7 @@ struct listing {
     void *arg;
 };
 
-static void tell(const struct listing *l, const char *role, const char *file, const X509 *x)
+static void emit_cert(const struct listing *l, const char *role, const char *file, const X509 *x)
 {
     const ASN1_INTEGER *serial = X509_get0_serialNumber(x);
     struct tls_certificate c = {
@@ -521,8 +522,8 @@ static void tell(const struct listing *l, const char *role, const char *file, co
     l->fn(l->arg, &c);
 }
 
-/* A list that is out of date refuses every certificate of its CA. */
-static void tell_list(const struct listing *l, const char *file, const X509_CRL *list)
+/* CRLs are listed too, because an expired CRL rejects every certificate of its CA. */
+static void emit_crl(const struct listing *l, const char *file, const X509_CRL *list)
 {
     struct tls_certificate c = {
         .role = "crl",
@@ -544,16 +545,16 @@ void tls_each_certificate(struct tls *tls, tls_certificate_fn *fn, void *arg)
     for (unsigned i = 0; i < set->own_count; i++) {
         const struct own *o = &set->own[i];
 
-        tell(&l, i == 0 ? "node" : "sni", o->file, o->leaf);
+        emit_cert(&l, i == 0 ? "node" : "sni", o->file, o->leaf);
         for (int k = 0; k < sk_X509_num(o->chain); k++)
-            tell(&l, "chain", o->file, sk_X509_value(o->chain, k));
+            emit_cert(&l, "chain", o->file, sk_X509_value(o->chain, k));
     }
     for (int i = 0; i < sk_X509_INFO_num(set->ca); i++)
         if (sk_X509_INFO_value(set->ca, i)->x509 != NULL)
-            tell(&l, "ca", tls->options.ca, sk_X509_INFO_value(set->ca, i)->x509);
+            emit_cert(&l, "ca", tls->options.ca, sk_X509_INFO_value(set->ca, i)->x509);
     for (int i = 0; i < sk_X509_INFO_num(set->crl); i++)
         if (sk_X509_INFO_value(set->crl, i)->crl != NULL)
-            tell_list(&l, tls->options.crl, sk_X509_INFO_value(set->crl, i)->crl);
+            emit_crl(&l, tls->options.crl, sk_X509_INFO_value(set->crl, i)->crl);
     tls_set_unref(set);
 }
 

@@ -1,10 +1,10 @@
-/* TLS by OpenSSL: the certificates and settings from which connections get their sessions.
+/* TLS configuration on OpenSSL: the certificates and settings for new sessions.
  *
- * A listener (listener.h) or a connection that we dial (connect.h) is given a `struct tls` and a
- * use. Everything above conn.h then reads and writes plain text as ever. A reload reads all files
- * again and counts for new connections; those that exist go on with what they began with.
+ * A listener (listener.h) or an outgoing connection (connect.h) gets a `struct tls` and a tls_use. Code above
+ * conn.h sees only plaintext. A reload rereads all files and applies to new connections; existing ones keep
+ * their configuration.
  *
- * Any thread. tls_free comes after the workers have stopped. */
+ * Any thread. Call tls_free after the workers have stopped. */
 #ifndef GM_IO_TLS_H
 #define GM_IO_TLS_H
 
@@ -15,34 +15,34 @@
 
 struct tls;
 
-/* In the order of the words of tls.client_certificates. */
+/* In the order of the values of tls.client_certificates. */
 enum tls_clients { TLS_CLIENTS_NONE, TLS_CLIENTS_OPTIONAL, TLS_CLIENTS_REQUIRED };
 
 enum tls_use {
     TLS_FOR_CLIENTS,
-    /* Both ends show a certificate of the CA that names serverAuth, which a client's does not. */
+    /* Both ends present a CA-signed certificate with the serverAuth usage, which client certificates lack. */
     TLS_FOR_NODES,
-    /* The same, and a listener also takes connections that begin without TLS. */
+    /* The same, but a listener also accepts plaintext connections. */
     TLS_FOR_NODES_OR_PLAIN,
 };
 
-/* Texts are borrowed until tls_free and never NULL; "" is none. Files are PEM. */
+/* Strings are borrowed until tls_free and never NULL; "" means unset. Files are PEM. */
 struct tls_options {
     const char *certificate; /* with its chain */
-    const char *key;         /* none: it is in the certificate's file */
-    const char *ca, *crl;    /* by which the certificates of peers are judged */
-    const char *sni_dir;     /* NAME.crt and NAME.key, for clients that ask for their hosts */
-    const char *ciphers;     /* OpenSSL's names, with colons; those of TLS 1.3 begin with TLS_ */
+    const char *key;         /* if unset, read from the certificate file */
+    const char *ca, *crl;    /* used to verify peer certificates */
+    const char *sni_dir;     /* NAME.crt and NAME.key pairs, selected by SNI */
+    const char *ciphers;     /* colon-separated OpenSSL names; TLS 1.3 suites start with TLS_ */
     enum tls_clients clients;
     bool only_1_3;
-    bool kernel; /* kTLS where there is one */
-    bool nodes;  /* TLS_FOR_NODES will be asked for */
+    bool kernel; /* use kTLS if available */
+    bool nodes;  /* TLS_FOR_NODES will be used */
     uint32_t handshake_timeout_ms;
 };
 
-/* ERR_INVALID with a sentence in `why` that names option and file. */
+/* On failure, returns ERR_INVALID with a message in `why` that names the option and file. */
 int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why);
-/* The same; after an error all is as before. */
+/* The same; on failure the old configuration stays in effect. */
 int tls_reload(struct tls *tls, struct buf *why);
 void tls_free(struct tls *tls); /* NULL is fine */
 
@@ -54,14 +54,14 @@ struct tls_certificate {
     int64_t not_before_s, not_after_s; /* since 1970 */
 };
 typedef void tls_certificate_fn(void *arg, const struct tls_certificate *certificate);
-/* Those in use; what `fn` gets is borrowed for the call. */
+/* Calls `fn` for each certificate in use. Its argument is valid only during the call. */
 void tls_each_certificate(struct tls *tls, tls_certificate_fn *fn, void *arg);
-/* Whether the node's certificate, or with `sni` one of those, is valid for a name or address. */
+/* Whether the node's certificate, or with `sni` any SNI certificate, is valid for a host name or address. */
 bool tls_names_host(struct tls *tls, const char *host, bool sni);
 
 struct tls_stats {
     uint64_t full, resumed, failed; /* handshakes */
-    uint64_t in_kernel;             /* of the first two: the kernel encrypts what is sent */
+    uint64_t in_kernel;             /* successful handshakes that send through kTLS */
     bool stale;                     /* the last reload failed */
 };
 void tls_get_stats(struct tls *tls, struct tls_stats *ret);

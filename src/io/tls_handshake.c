@@ -1,13 +1,13 @@
-/* The handshake. While it lasts both watchers of the connection lead here.
+/* The TLS handshake. Both I/O watchers of the connection call into this file until it completes.
  *
- *   accepted   1. the first bytes are looked at: a client without TLS is told so in its protocol
- *              2. OpenSSL, step by step; the protocol knows nothing of the connection yet
- *              3. `open`, which can ask for the peer's certificate
- *   dialled    `open` comes first, and output waits as behind a full socket
+ *   accepted   1. peek at the first bytes; a plaintext client gets an error in its own protocol
+ *              2. run OpenSSL step by step; the protocol does not know the connection yet
+ *              3. call `open`, which can read the peer's certificate
+ *   dialled    `open` is called first, and output waits as if the socket were full
  *
- * What a stranger can cost: no session before its first byte, tls.handshake_timeout, a share of
- * each turn, and one of a worker's places for handshakes, which it keeps only briefly when others
- * wait. */
+ * An unauthenticated peer's cost is bounded. It gets no session before its first byte, at most
+ * tls.handshake_timeout, a share of each loop iteration, and one of the worker's handshake slots, which it
+ * loses quickly if others are waiting. */
 #include <errno.h>
 #include <openssl/x509v3.h>
 #include <poll.h>
@@ -19,18 +19,18 @@
 #include "io/tls_private.h"
 
 enum {
-    STEPS_A_TURN = 16, /* each up to a millisecond; the others stay ready for the next turn */
-    UNDER_WAY_MAX = 512,
-    PLACE_KEPT_US = 2000000,
+    STEPS_PER_ITERATION = 16, /* each up to a millisecond; the rest wait for the next iteration */
+    HANDSHAKES_MAX = 512,
+    SLOT_GRACE_US = 2000000,
     WAITED_US = 100000,
     RECORD_HANDSHAKE = 22,
 };
 
 void tls_handshake_leave(struct tls_conn *t)
 {
-    if (!list_linked(&t->shaking))
+    if (!list_linked(&t->handshake))
         return;
-    list_remove(&t->shaking);
+    list_remove(&t->handshake);
     t->conn->pub.worker->handshake_count--;
 }
 
@@ -42,7 +42,7 @@ static void watch(struct conn_impl *c, bool reading, bool writing)
     (writing ? ev_io_start : ev_io_stop)(loop, &c->wio);
 }
 
-static void say_failed(struct conn_impl *c, const char *why)
+static void log_failure(struct conn_impl *c, const char *why)
 {
     char peer[128];
 
@@ -52,7 +52,7 @@ static void say_failed(struct conn_impl *c, const char *why)
                why);
 }
 
-/* Of an accepted connection, which has no output yet. */
+/* Drops TLS from an accepted connection, which has no output yet. */
 static void go_plain(struct conn_impl *c)
 {
     tls_conn_free(c->tls);
@@ -65,18 +65,18 @@ static void fail(struct conn_impl *c, int ssl_error)
 {
     struct tls_conn *t = c->tls;
 
-    tls_note_failure(t, ssl_error);
-    if (t->dialled) { /* whoever dialled tells of it, and tries again */
+    tls_set_failure(t, ssl_error);
+    if (t->dialled) { /* the dialer reports it and retries */
         conn_abort(&c->pub, ERR_AUTH);
         return;
     }
-    say_failed(c, t->failure != NULL ? t->failure : "the peer hung up");
+    log_failure(c, t->failure != NULL ? t->failure : "the peer hung up");
     /* Closing at once would reset the connection, and the peer might not read the alert. */
     go_plain(c);
     conn_close_soon(&c->pub, ERR_AUTH);
 }
 
-/* A ticket is renewed with each use, and must not outlive the certificate that it stands for. */
+/* A ticket is renewed on each use, but must not outlive the peer's certificate. */
 static bool resumed_too_late(const SSL *ssl)
 {
     const X509 *peer = SSL_get0_peer_certificate(ssl);
@@ -89,7 +89,7 @@ static void succeed(struct conn_impl *c)
     struct tls_conn *t = c->tls;
 
     if (resumed_too_late(t->ssl)) {
-        say_failed(c, "the certificate of the resumed session has expired");
+        log_failure(c, "the certificate of the resumed session has expired");
         conn_abort(&c->pub, ERR_AUTH);
         return;
     }
@@ -108,44 +108,44 @@ static void succeed(struct conn_impl *c)
         conn_begin(c);
 }
 
-/* False: the connection waits, unwatched, until the wheel comes by. */
-static bool take_place(struct conn_impl *c)
+/* Returns false if no slot is free. The watchers then stay stopped until the timer wheel's next check. */
+static bool acquire_slot(struct conn_impl *c)
 {
     struct worker *w = c->pub.worker;
 
-    if (w->handshake_count >= UNDER_WAY_MAX) {
-        struct tls_conn *oldest = LIST_ENTRY(w->handshakes.next, struct tls_conn, shaking);
+    if (w->handshake_count >= HANDSHAKES_MAX) {
+        struct tls_conn *oldest = LIST_ENTRY(w->handshakes.next, struct tls_conn, handshake);
 
-        if (w->now_us - oldest->conn->pub.last_input_us < PLACE_KEPT_US) {
+        if (w->now_us - oldest->conn->pub.last_input_us < SLOT_GRACE_US) {
             watch(c, false, false);
             return false;
         }
-        say_failed(oldest->conn, "it is slow, and many others wait");
+        log_failure(oldest->conn, "it is slow, and many others wait");
         tls_handshake_leave(oldest);
         conn_abort(&oldest->conn->pub, ERR_LIMIT);
     }
     c->pub.last_input_us = w->now_us;
-    list_push_back(&w->handshakes, &c->tls->shaking);
+    list_push_back(&w->handshakes, &c->tls->handshake);
     w->handshake_count++;
     return true;
 }
 
-/* In a storm of connects many clients give up while their hello waits. Signing for them would keep the
- * others waiting, until those give up, too. */
+/* In a connection storm, many clients give up while their hello is queued. Signing for them would delay the
+ * others until they give up too. */
 static bool has_hung_up(const struct conn_impl *c)
 {
     return c->pub.worker->now_us > c->pub.opened_us + WAITED_US &&
            poll(&(struct pollfd){.fd = c->fd, .events = POLLRDHUP}, 1, 0) > 0;
 }
 
-/* True: a hello begins, and OpenSSL is ready for it. */
-static bool look_at_first_bytes(struct conn_impl *c)
+/* Returns true if a ClientHello is arriving and OpenSSL is ready for it. */
+static bool peek_first_bytes(struct conn_impl *c)
 {
     struct tls_conn *t = c->tls;
     uint8_t first[512];
     ssize_t n = recv(c->fd, first, sizeof(first), MSG_PEEK | MSG_DONTWAIT);
 
-    if (n <= 0) { /* probes connect and hang up: that is worth no line */
+    if (n <= 0) { /* probes connect and hang up; do not log them */
         if (n == 0 || (errno != EAGAIN && errno != EINTR))
             conn_abort(&c->pub, ERR_CLOSED);
         return false;
@@ -162,11 +162,11 @@ static bool look_at_first_bytes(struct conn_impl *c)
         return false;
     }
     if (has_hung_up(c)) {
-        say_failed(c, "the peer hung up");
+        log_failure(c, "the peer hung up");
         conn_abort(&c->pub, ERR_CLOSED);
         return false;
     }
-    if (!take_place(c))
+    if (!acquire_slot(c))
         return false;
     if (!tls_session_begin(t)) {
         fail(c, SSL_ERROR_SSL);
@@ -182,7 +182,7 @@ static bool may_step(struct worker *w)
         w->handshake_turn = w->stats.turns;
         w->handshake_steps = 0;
     }
-    return w->handshake_steps++ < STEPS_A_TURN;
+    return w->handshake_steps++ < STEPS_PER_ITERATION;
 }
 
 static void step(struct ev_loop *loop, ev_io *watcher, int revents)
@@ -194,13 +194,13 @@ static void step(struct ev_loop *loop, ev_io *watcher, int revents)
     (void)revents;
     if (c->closing)
         conn_abort(&c->pub, c->reason);
-    /* Its owner knows nothing of this connection, and may have freed what `open` would get. */
+    /* The listener's owner does not know this connection and may have freed the argument for `open`. */
     if (c->listener != NULL && listener_is_closed(c->listener))
         conn_abort(&c->pub, ERR_CANCELLED);
     if (c->dead || !may_step(c->pub.worker))
         return;
     ERR_clear_error();
-    if (c->tls->ssl == NULL && !look_at_first_bytes(c))
+    if (c->tls->ssl == NULL && !peek_first_bytes(c))
         return;
     errno = 0;
     result = SSL_get_error(c->tls->ssl, SSL_do_handshake(c->tls->ssl));
@@ -250,10 +250,10 @@ bool tls_look_at_handshake(struct conn_impl *c, uint64_t now)
     if (t->established)
         return false;
     if (now - c->pub.opened_us > t->tls->options.handshake_timeout_ms * 1000ull) {
-        say_failed(c, "it did not finish within tls.handshake_timeout");
+        log_failure(c, "it did not finish within tls.handshake_timeout");
         conn_abort(&c->pub, ERR_TIMEOUT);
     } else if (t->ssl == NULL) {
-        watch(c, true, false); /* it may have waited for a place */
+        watch(c, true, false); /* it may be waiting for a slot */
     }
     return true;
 }

@@ -1,13 +1,13 @@
-/* Reading and writing under TLS, with the results and errno of recv and send, so that conn.c and
- * output.c know no difference.
+/* TLS reads and writes with the return values and errno of recv and send, so that conn.c and output.c need no
+ * special cases.
  *
- * Reading. OpenSSL takes more from the socket than it is asked for, and no poll tells of that. A
- * read that leaves something there is followed by another at the end of the turn, in front of
- * the hooks, which protocols rely on to run between their input and their output.
+ * Reading: OpenSSL reads ahead, and poll does not report its buffered data. A read that leaves data buffered
+ * is repeated at the end of the loop iteration, before the hooks, which protocols expect to run between their
+ * input and output.
  *
- * Writing. A record that the socket took in part is not counted as sent. Its bytes stay at the head
- * of the output, so the next write begins with the same ones and has at least as many, which is
- * what OpenSSL demands. Where the kernel encrypts, output goes the plain way, sendfile included. */
+ * Writing: a partially written record does not count as sent. Its bytes stay at the head of the output, so
+ * the next write starts with the same bytes and is at least as long, as OpenSSL requires. With kTLS, output
+ * uses the plaintext path, including sendfile. */
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
@@ -17,7 +17,7 @@
 
 enum { RECORD_MAX = 16384 };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use)
 {
@@ -58,8 +58,8 @@ void tls_attach(struct conn_impl *c, struct tls_conn *t)
     tls_read_on(c);
 }
 
-/* A full socket would lose close_notify. The kernel's TLS also takes a last record that it cannot
- * send yet, and shutdown(2) would cut that off. */
+/* A full socket would lose close_notify. kTLS also accepts a last record that it cannot send yet, which
+ * shutdown(2) would discard. */
 bool tls_has_room_to_end(const struct conn_impl *c)
 {
     return poll(&(struct pollfd){.fd = c->fd, .events = POLLOUT}, 1, 0) != 0;
@@ -72,11 +72,11 @@ void tls_say_end(struct conn_impl *c)
     if (!t->established || t->error != 0 || t->write_begun ||
         (SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) != 0)
         return;
-    SSL_shutdown(t->ssl); /* into a full socket it is lost, and the FIN has to do */
-    tls_forget_errors();
+    SSL_shutdown(t->ssl); /* lost if the socket is full; the FIN must suffice */
+    tls_clear_errors();
 }
 
-void tls_note_failure(struct tls_conn *t, int ssl_error)
+void tls_set_failure(struct tls_conn *t, int ssl_error)
 {
     long verdict = t->ssl == NULL ? X509_V_OK : SSL_get_verify_result(t->ssl);
     const char *words;
@@ -108,19 +108,20 @@ void tls_run_unread(struct worker *w)
 {
     struct list *n;
 
-    /* The list is the worker's: the loop may turn within the input of one, and then serves the others. */
+    /* The list lives in the worker, so that a nested loop inside one connection's input can serve the
+     * others. */
     if (!list_empty(&w->unread))
         list_splice(&w->reading, &w->unread);
     while ((n = list_pop_front(&w->reading)) != NULL) {
         struct conn_impl *c = LIST_ENTRY(n, struct tls_conn, unread)->conn;
 
-        if (ev_is_active(&c->rio)) /* else whoever starts it comes back by tls_read_on */
+        if (ev_is_active(&c->rio)) /* else restarting the watcher calls tls_read_on */
             ev_invoke(w->loop, &c->rio, EV_READ);
     }
     conn_run_ahead(w);
 }
 
-/* A read gave nothing. True: for now, and the socket will tell when that changes. */
+/* Handles a read that returned no data. Returns true if it only has to wait for the socket. */
 static bool read_must_wait(struct conn_impl *c)
 {
     struct tls_conn *t = c->tls;
@@ -133,7 +134,7 @@ static bool read_must_wait(struct conn_impl *c)
     } else if (why == SSL_ERROR_ZERO_RETURN) {
         t->ended = true;
     } else if (why != SSL_ERROR_WANT_READ) {
-        tls_note_failure(t, why);
+        tls_set_failure(t, why);
     }
     return !t->ended && t->error == 0;
 }
@@ -144,14 +145,14 @@ ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek)
     size_t got = 0, part;
     bool waits = false;
 
-    tls_forget_errors();
+    tls_clear_errors();
     while (got < n && !t->ended && t->error == 0) {
         if (!(peek ? SSL_peek_ex : SSL_read_ex)(t->ssl, (uint8_t *)data + got, n - got, &part)) {
             waits = read_must_wait(c);
             break;
         }
         got += part;
-        /* Behind a short record the socket is most likely empty: that call is saved. */
+        /* After a short record the socket is probably empty, so skip another read. */
         if (peek || (part < RECORD_MAX && !SSL_has_pending(t->ssl)))
             break;
     }
@@ -177,7 +178,7 @@ static bool write_record(struct conn_impl *c, const void *data, size_t n)
         return true;
     why = SSL_get_error(t->ssl, 0);
     if (why != SSL_ERROR_WANT_WRITE)
-        tls_note_failure(t, why);
+        tls_set_failure(t, why);
     errno = t->error != 0 ? t->error : EAGAIN;
     return false;
 }
@@ -197,7 +198,7 @@ static ssize_t write_file(struct conn_impl *c, int file, uint64_t pos, size_t le
     return (ssize_t)done;
 }
 
-/* Short pieces are joined: a record costs a system call. */
+/* Coalesces short buffers, because each record costs a system call. */
 static ssize_t write_memory(struct conn_impl *c, const struct iovec *iov, int count)
 {
     uint8_t record[RECORD_MAX];
@@ -243,11 +244,11 @@ ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, u
             ev_io_start(c->pub.worker->loop, &c->rio);
         tls_read_on(c);
     }
-    tls_forget_errors();
+    tls_clear_errors();
     return count == 0 ? write_file(c, file, pos, iov[0].iov_len) : write_memory(c, iov, count);
 }
 
-/* ---- who it is ---- */
+/* ---- peer identity ---- */
 
 bool conn_is_tls(const struct conn *conn)
 {
@@ -274,7 +275,7 @@ bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size
         return false;
     subject = X509_get_subject_name(peer);
     at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-    /* Of two names the CA may have checked the other. */
+    /* Reject multiple common names: the CA may have verified only another one. */
     if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
         return false;
     len = ASN1_STRING_to_UTF8(&name, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));

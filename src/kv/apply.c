@@ -73,7 +73,7 @@ static int apply_times(struct kv_ref *r, struct reader *rd)
         if (rd->bad || at < 0)
             return ERR_CORRUPT;
         if (elements_find(r->e, field, &value))
-            kv_times_set(r, field, at);
+            kv_ttls_set(r, field, at);
     }
     return 0;
 }

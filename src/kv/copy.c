@@ -1,11 +1,11 @@
-/* A key with all it holds becomes another key, in the same database, another one or another partition. Its
- * effects carry the whole value, or its difference from what the target holds (patch.h). */
+/* Copies a key within a database or to another database or partition. The effects contain the whole value, or
+ * its difference from the target's value (store_diff.h). */
 #include "base/budget.h"
 #include "kv/patch.h"
 #include "kv/stream_state.h"
 
-#define EFFECT_BYTES (64u << 10) /* of a collection, in one effect */
-#define KEY_SHARE 64             /* the key, which each effect repeats, is at most this fraction of it */
+#define EFFECT_BYTES (64u << 10) /* collection bytes per effect */
+#define KEY_SHARE 64             /* the key, repeated in each effect, is at most this fraction of it */
 
 struct copy {
     struct kv_ctx *to;
@@ -15,8 +15,9 @@ struct copy {
     int64_t index; /* of a list's next element */
 };
 
-/* Before `size` more bytes are put into kv->value. Short effects keep that buffer from becoming a third copy. */
-static void make_room(struct copy *p, enum effect_kind kind, size_t size)
+/* Call before adding `size` bytes to kv->value. Flushing short effects keeps that buffer from becoming a
+ * third copy. */
+static void reserve(struct copy *p, enum effect_kind kind, size_t size)
 {
     struct buf *b = &p->to->kv->value;
 
@@ -34,19 +35,19 @@ static void copy_element(struct slice name, struct slice value, void *arg)
     bool pairs = elements_parts(p->type) == 2;
 
     elements_put(&p->ref, p->type, name, value);
-    make_room(p, p->kind, kv_lslice_size(name) + (pairs ? kv_lslice_size(value) : 0));
+    reserve(p, p->kind, kv_lslice_size(name) + (pairs ? kv_lslice_size(value) : 0));
     buf_put_lslice(b, name);
     if (pairs)
         buf_put_lslice(b, value);
 }
 
-static void copy_time(struct slice field, int64_t at_ms, void *arg)
+static void copy_field_ttl(struct slice field, int64_t at_ms, void *arg)
 {
     struct copy *p = arg;
     struct buf *b = &p->to->kv->value;
 
-    kv_times_set(&p->ref, field, at_ms);
-    make_room(p, EFFECT_KV_HASH_TIMES, VARINT_MAX + kv_lslice_size(field));
+    kv_ttls_set(&p->ref, field, at_ms);
+    reserve(p, EFFECT_KV_HASH_TIMES, VARINT_MAX + kv_lslice_size(field));
     buf_put_varint(b, at_ms);
     buf_put_lslice(b, field);
 }
@@ -57,7 +58,7 @@ static bool copy_item(int64_t index, struct slice value, void *arg)
     struct buf *b = &p->to->kv->value;
 
     (void)index;
-    make_room(p, p->kind, kv_lslice_size(value));
+    reserve(p, p->kind, kv_lslice_size(value));
     if (b->len == 0)
         buf_put_varint(b, p->index);
     buf_put_lslice(b, value);
@@ -70,7 +71,7 @@ static void copy_string(struct kv_ctx *from, const struct kv_entry *e, struct kv
     struct slice value = kv_string_bytes(from->kv, e);
     uint8_t digits[24];
 
-    if (entry_encoding(e) == ENC_INT) /* rendered in room that others use */
+    if (entry_encoding(e) == ENC_INT) /* rendered into a shared buffer */
         value = slice_of(memcpy(digits, value.data, value.len), value.len);
     CHECK(kv_string_set(to, to_key, value, entry_expire_at(e)) == 0);
 }
@@ -99,9 +100,9 @@ int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct
         return ERR_NOT_FOUND;
     if (!kv_key_fits(to->kv, to_key) || kv_key_bytes(from, key, &bytes) != 0 || bytes + to_key.len > room)
         return ERR_TOO_LARGE;
-    if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value, and its way into the log */
+    if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value and its log batch */
         return ERR_NOMEM;
-    e = r.e; /* stays where it is, whatever happens to other keys */
+    e = r.e; /* the pointer stays valid when other keys change */
     if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))
                                       : kv_patch_elements(to, to_key, e)) {
         if (entry_expire_at(e) != 0)
@@ -134,7 +135,7 @@ int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct
         kv_ref_find(from->kv, from->db, key, &r);
         kv_ref_find(to->kv, to->db, to_key, &p.ref);
         kv_value_begin(to->kv);
-        kv_times_each(&r, copy_time, &p);
+        kv_ttls_each(&r, copy_field_ttl, &p);
         effect_add(to->fx, EFFECT_KV_HASH_TIMES, to->db, to_key, buf_slice(&to->kv->value));
     }
     kv_value_done(to->kv);

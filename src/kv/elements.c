@@ -1,10 +1,12 @@
-/* Hashes, sets and sorted sets: elements that have a name each and, but for sets, a value.
+/* Storage and operations shared by hashes, sets and sorted sets. Each element has a name and, except in sets,
+ * a value.
  *
- * A small one is a struct compact: of a hash up to hash-max-listpack-entries and -value, of a sorted set up
- * to zset-max-listpack-entries and -value, of a set up to set-max-listpack-entries, or set-max-intset-entries
- * while all members are integers. Then it is a struct members, and never turns back, as in Redis. What
- * removes the last element is one KV_DEL: a removal of elements never implies the key's, so that replay over
- * a fuzzy snapshot keeps the key's TTL (P17). */
+ * A small collection is a struct compact. The limits are hash-max-listpack-entries and -value,
+ * zset-max-listpack-entries and -value, and set-max-listpack-entries, or set-max-intset-entries while all
+ * members are integers. Beyond them it becomes a struct members and, as in Redis, never converts back.
+ *
+ * Removing the last element logs a KV_DEL. An element removal never implies deleting the key, so that replay
+ * over a fuzzy snapshot keeps the key's TTL (P17). */
 #include "base/err.h"
 #include "kv/state.h"
 
@@ -31,7 +33,7 @@ static bool is_integer(struct slice s)
 }
 
 #define FORM(kv, field) __atomic_load_n(&(kv)->forms->field, __ATOMIC_RELAXED)
-#define COMPACT_MAX (64u << 20) /* bytes, whatever the limits allow */
+#define COMPACT_MAX (64u << 20) /* bytes, regardless of the configured limits */
 
 /* Whether one more element may join the compact form. */
 static bool stays_compact(const struct kv *kv, const struct compact *c, enum kv_type type, struct slice name,
@@ -51,9 +53,7 @@ static bool stays_compact(const struct kv *kv, const struct compact *c, enum kv_
     return name.len <= FORM(kv, set_listpack_max_value) && c->count < FORM(kv, set_listpack_max_entries);
 }
 
-/* ---- in memory
- * ----------------------------------------------------------------------------------------------------------
- */
+/* ---- in memory ---- */
 
 static void make_entry(struct kv_ref *r, enum kv_type type)
 {
@@ -65,7 +65,7 @@ static void make_entry(struct kv_ref *r, enum kv_type type)
     kv_ref_insert(r, e);
 }
 
-/* From compact to table. */
+/* Converts the compact encoding to a table. */
 static struct members *grow(struct kv *kv, struct kv_entry *e)
 {
     struct compact *c = entry_object(e);
@@ -87,7 +87,7 @@ static struct members *grow(struct kv *kv, struct kv_entry *e)
     return m;
 }
 
-/* An integer has one spelling, so its sign, length and digits order it. */
+/* Integers are in canonical form, so they compare by sign, length and digits. */
 static int compare_integers(struct slice a, struct slice b)
 {
     int sign = a.data[0] == '-' ? -1 : 1;
@@ -97,8 +97,8 @@ static int compare_integers(struct slice a, struct slice b)
     return a.len < b.len ? -sign : sign * slice_cmp(a, b);
 }
 
-/* A small set of integers ascends as Redis' intset does: programs rely on that, though Redis does not
- * promise it. *ret_at is where the number is, or belongs. */
+/* A small integer set is sorted like Redis's intset: applications rely on that, although Redis does not
+ * guarantee it. *ret_at is the number's position or insertion point. */
 static bool find_integer(const struct compact *c, struct slice number, uint32_t *ret_at)
 {
     for (uint32_t next = 0; (*ret_at = next) < c->len;) {
@@ -122,7 +122,7 @@ bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct
     if (r->e == NULL)
         make_entry(r, type);
     else if (GM_UNLIKELY(elements_timed(r->e)))
-        kv_times_set(r, name, 0);
+        kv_ttls_set(r, name, 0);
     if (entry_encoding(r->e) == ENC_TABLE)
         return members_put(kv, entry_object(r->e), name, value);
     c = entry_object(r->e);
@@ -162,7 +162,7 @@ bool elements_drop(struct kv_ref *r, struct slice name)
     uint32_t at;
 
     if (GM_UNLIKELY(elements_timed(r->e)))
-        kv_times_set(r, name, 0);
+        kv_ttls_set(r, name, 0);
     if (entry_encoding(r->e) == ENC_TABLE)
         return members_del(r->kv, entry_object(r->e), name);
     c = entry_object(r->e);
@@ -236,50 +236,50 @@ void elements_walk(const struct kv_entry *e, kv_element_fn *fn, void *arg)
     }
 }
 
-/* ---- fields that are due, which nobody sees ---- */
+/* ---- hiding expired fields ---- */
 
-static bool is_due(const struct kv_ref *r, struct slice name, int64_t now_ms)
+static bool is_expired(const struct kv_ref *r, struct slice name, int64_t now_ms)
 {
-    int64_t at = kv_times_get(r, name);
+    int64_t at = kv_ttls_get(r, name);
 
     return at != 0 && at <= now_ms;
 }
 
-/* Some field of it is due. */
-static bool has_due(const struct kv_ref *r, int64_t now_ms)
+/* Whether any field of the hash has expired. */
+static bool has_expired(const struct kv_ref *r, int64_t now_ms)
 {
-    return GM_UNLIKELY(elements_timed(r->e)) && kv_times_due(r, now_ms) != 0;
+    return GM_UNLIKELY(elements_timed(r->e)) && kv_ttls_due(r, now_ms) != 0;
 }
 
-struct living {
+struct live_filter {
     const struct kv_ref *r;
     int64_t now_ms;
     kv_element_fn *fn;
     void *arg;
 };
 
-static void tell_living(struct slice name, struct slice value, void *arg)
+static void emit_if_live(struct slice name, struct slice value, void *arg)
 {
-    struct living *l = arg;
+    struct live_filter *l = arg;
 
-    if (!is_due(l->r, name, l->now_ms))
+    if (!is_expired(l->r, name, l->now_ms))
         l->fn(name, value, l->arg);
 }
 
 uint64_t kv_elements_scan(struct kv_ctx *c, struct slice key, enum kv_type type, uint64_t cursor,
                           uint32_t count, kv_element_fn *fn, void *arg)
 {
-    struct living living = {.now_ms = c->now_ms, .fn = fn, .arg = arg};
+    struct live_filter live_filter = {.now_ms = c->now_ms, .fn = fn, .arg = arg};
     struct walk w = {.fn = fn, .arg = arg};
     uint64_t buckets = 0, seen = 0;
     struct kv_ref r;
 
     if (!kv_ref_read(c, key, &r) || entry_type(r.e) != type)
         return 0;
-    if (has_due(&r, c->now_ms)) {
-        living.r = &r;
-        w.fn = tell_living;
-        w.arg = &living;
+    if (has_expired(&r, c->now_ms)) {
+        live_filter.r = &r;
+        w.fn = emit_if_live;
+        w.arg = &live_filter;
     }
     if (entry_encoding(r.e) != ENC_TABLE) {
         elements_walk(r.e, w.fn, w.arg);
@@ -293,9 +293,7 @@ uint64_t kv_elements_scan(struct kv_ctx *c, struct slice key, enum kv_type type,
     return cursor;
 }
 
-/* ---- commands
- * ---------------------------------------------------------------------------------------------------------
- */
+/* ---- commands ---- */
 
 int kv_elements_put(struct kv_ctx *c, struct slice key, enum kv_type type, const struct slice *items,
                     size_t n, uint64_t *ret_added)
@@ -312,7 +310,7 @@ int kv_elements_put(struct kv_ctx *c, struct slice key, enum kv_type type, const
         return ERR_WRONG_TYPE;
     for (size_t i = 0; i < n; i++) {
         const struct slice *item = items + i * parts;
-        bool due = r.e != NULL && GM_UNLIKELY(elements_timed(r.e)) && is_due(&r, item[0], c->now_ms);
+        bool due = r.e != NULL && GM_UNLIKELY(elements_timed(r.e)) && is_expired(&r, item[0], c->now_ms);
         bool is_new = elements_put(&r, type, item[0], parts == 2 ? item[1] : SLICE_NONE);
 
         *ret_added += is_new || due;
@@ -350,7 +348,7 @@ int kv_elements_take(struct kv_ctx *c, struct slice key, enum kv_type type, cons
             struct slice value = SLICE_NONE;
 
             if (elements_find(r.e, names[i], &value) && elements_timed(r.e) &&
-                is_due(&r, names[i], c->now_ms))
+                is_expired(&r, names[i], c->now_ms))
                 value = SLICE_NONE;
             fn(names[i], value, arg);
         }
@@ -384,7 +382,7 @@ int kv_elements_get(struct kv_ctx *c, struct slice key, enum kv_type type, struc
         return ERR_WRONG_TYPE;
     if (!elements_find(r.e, name, ret_value))
         return ERR_NOT_FOUND;
-    return GM_UNLIKELY(elements_timed(r.e)) && is_due(&r, name, c->now_ms) ? ERR_NOT_FOUND : 0;
+    return GM_UNLIKELY(elements_timed(r.e)) && is_expired(&r, name, c->now_ms) ? ERR_NOT_FOUND : 0;
 }
 
 int kv_elements_len(struct kv_ctx *c, struct slice key, enum kv_type type, uint64_t *ret)
@@ -398,7 +396,7 @@ int kv_elements_len(struct kv_ctx *c, struct slice key, enum kv_type type, uint6
         return ERR_WRONG_TYPE;
     *ret = elements_count(r.e);
     if (GM_UNLIKELY(elements_timed(r.e)))
-        *ret -= kv_times_due(&r, c->now_ms);
+        *ret -= kv_ttls_due(&r, c->now_ms);
     return 0;
 }
 
@@ -410,10 +408,10 @@ int kv_elements_each(struct kv_ctx *c, struct slice key, enum kv_type type, kv_e
         return 0;
     if (entry_type(r.e) != type)
         return ERR_WRONG_TYPE;
-    if (has_due(&r, c->now_ms)) {
-        struct living living = {&r, c->now_ms, fn, arg};
+    if (has_expired(&r, c->now_ms)) {
+        struct live_filter live_filter = {&r, c->now_ms, fn, arg};
 
-        elements_walk(r.e, tell_living, &living);
+        elements_walk(r.e, emit_if_live, &live_filter);
     } else {
         elements_walk(r.e, fn, arg);
     }

@@ -1,28 +1,28 @@
-/* Eviction: which keys go when there is no room for more (kv.maxmemory_policy).
+/* Selects and evicts keys when memory is full (kv.maxmemory_policy).
  *
- * Redis compares a few random keys and removes the best of them (evict.c). Here keys lie in many partitions,
- * each behind its own lock, and the best of a few from one may be among the last that should go of all. So a
- * key has a ripeness that compares throughout a node: the caller looks at some keys everywhere
- * (kv_evict_sample), makes the bar of them, and removes keys that reach it (kv_evict). A look takes a whole
- * bucket, which is one cache line for several keys, so that it ends soon however empty a table is.
+ * Redis samples a few keys and evicts the best candidate (evict.c). Here keys are spread over partitions with
+ * separate locks, and one partition's best candidate may be a poor choice overall. Each key therefore has an
+ * eviction score that is comparable across the node. The caller samples all partitions (kv_evict_sample),
+ * derives a threshold (`bar`), and evicts keys that reach it (kv_evict). A probe reads a whole bucket, one
+ * cache line for several keys, so it ends quickly even in a sparse table.
  *
- * What is known of a key's use is in three bytes of its entry: when it was used last, or, with an LFU policy,
- * how often: a counter that grows the more seldom the higher it is and shrinks with time (8 bits), and the
- * minute of its last change (16 bits above them), as https://redis.io/docs/reference/eviction has it. */
+ * Three bytes of each entry hold its last access time or, with an LFU policy, a logarithmic counter that
+ * decays over time (8 bits) and the minute of its last update (the 16 bits above), as in
+ * https://redis.io/docs/reference/eviction. */
 #include "base/err.h"
 #include "kv/state.h"
 #include "log/batch.h"
 
 enum {
-    COUNT_NEW = 5, /* a new key has a chance to be used again */
+    COUNT_NEW = 5, /* gives a new key a chance to be reused */
     COUNT_MAX = 255,
     FOUND_MAX = 64,
-    FEW_BUCKETS = 8,      /* a table with no more is looked at whole */
-    NAMES_MAX = 64 << 10, /* bytes of names in the log a call, and one more; a longer one needs a batch that
-                             has nothing else */
+    FEW_BUCKETS = 8,      /* tables up to this size are scanned fully */
+    NAMES_MAX = 64 << 10, /* bytes of key names logged per call, plus one name; a longer name needs its own
+                           * batch */
 };
 
-/* ---- how often a key is used ---- */
+/* ---- access frequency ---- */
 
 static uint32_t count_word(int64_t now_ms, uint32_t count)
 {
@@ -35,7 +35,7 @@ static uint32_t count_now(const struct kv_ctx *c, const struct kv_entry *e)
     uint32_t minutes = ((uint32_t)(c->now_ms / 60000) - (word >> 16)) & 0xffff;
     uint32_t every = __atomic_load_n(&c->kv->forms->lfu_decay_minutes, __ATOMIC_RELAXED);
 
-    if (word == 0) /* not since it was loaded */
+    if (word == 0) /* not accessed since it was loaded */
         return COUNT_NEW;
     return every == 0 ? count : count - MIN_OF(count, minutes / every);
 }
@@ -77,8 +77,8 @@ bool kv_counts_uses(const struct kv *kv)
     return __atomic_load_n(&kv->counting, __ATOMIC_RELAXED);
 }
 
-/* A key that is looked at, but not used by that. */
-static bool find_unused(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
+/* Looks up a key without counting an access. */
+static bool find_no_touch(struct kv_ctx *c, struct slice key, struct kv_ref *ret)
 {
     uint8_t uses = c->uses;
     bool found;
@@ -93,7 +93,7 @@ int kv_key_frequency(struct kv_ctx *c, struct slice key, uint32_t *ret)
 {
     struct kv_ref r;
 
-    if (!find_unused(c, key, &r))
+    if (!find_no_touch(c, key, &r))
         return ERR_NOT_FOUND;
     *ret = count_now(c, r.e);
     return 0;
@@ -103,7 +103,7 @@ void kv_key_set_frequency(struct kv_ctx *c, struct slice key, uint32_t count)
 {
     struct kv_ref r;
 
-    if (kv_counts_uses(c->kv) && find_unused(c, key, &r))
+    if (kv_counts_uses(c->kv) && find_no_touch(c, key, &r))
         entry_use(r.e, count_word(c->now_ms, MIN_OF(count, (uint32_t)COUNT_MAX)));
 }
 
@@ -112,7 +112,7 @@ int kv_key_idle(struct kv_ctx *c, struct slice key, int64_t *ret_s)
     struct kv_ref r;
     uint32_t used;
 
-    if (!find_unused(c, key, &r))
+    if (!find_no_touch(c, key, &r))
         return ERR_NOT_FOUND;
     used = entry_used(r.e);
     *ret_s = used == 0 || kv_counts_uses(c->kv)
@@ -123,20 +123,20 @@ int kv_key_idle(struct kv_ctx *c, struct slice key, int64_t *ret_s)
 
 void kv_key_set_idle(struct kv_ctx *c, struct slice key, int64_t idle_s)
 {
-    const int64_t most_s = (INT64_C(1) << 24) * 1024 / 1000 - 2; /* the clock turns over */
+    const int64_t max_s = (INT64_C(1) << 24) * 1024 / 1000 - 2; /* the clock wraps */
     struct kv_ref r;
 
-    idle_s = MIN_OF(MIN_OF(idle_s, most_s), c->now_ms / 1000);
-    /* In whole steps of the clock, so that it is never told as less. */
-    if (!kv_counts_uses(c->kv) && find_unused(c, key, &r))
+    idle_s = MIN_OF(MIN_OF(idle_s, max_s), c->now_ms / 1000);
+    /* Round up to whole clock ticks, so that the reported idle time is never lower. */
+    if (!kv_counts_uses(c->kv) && find_no_touch(c, key, &r))
         entry_use(r.e, entry_clock(c->now_ms - MIN_OF((idle_s * 1000 + 1023) / 1024 * 1024, c->now_ms)));
 }
 
-/* ---- which go ---- */
+/* ---- choosing victims ---- */
 
-/* The ripest go first. Of LRU and TTL it is a point in time, so that a bar stays what it is while time
- * passes. */
-static uint64_t ripeness(const struct kv_ctx *c, enum kv_policy policy, const struct kv_entry *e)
+/* Keys with the highest score are evicted first. For LRU and TTL the score is an absolute time, so a
+ * threshold stays valid as time passes. */
+static uint64_t score(const struct kv_ctx *c, enum kv_policy policy, const struct kv_entry *e)
 {
     switch (policy) {
     case KV_ALLKEYS_LRU:
@@ -158,20 +158,19 @@ static uint64_t ripeness(const struct kv_ctx *c, enum kv_policy policy, const st
     return 0;
 }
 
-/* Visits a random bucket of what may go, or all while there are few; c->db is its database then. False:
- * nothing may go.
- */
+/* Visits a random bucket of evictable keys, or all of a small table, and sets c->db to its database. Returns
+ * false if no key is evictable. */
 static bool visit_some(struct kv_ctx *c, enum kv_policy policy, table_visit_fn *visit, void *arg)
 {
-    bool spares = kv_policy_spares(policy);
-    uint64_t all = policy == KV_NOEVICTION ? 0 : spares ? c->kv->expires : c->kv->keys, at;
+    bool volatile_only = kv_policy_spares(policy);
+    uint64_t all = policy == KV_NOEVICTION ? 0 : volatile_only ? c->kv->expires : c->kv->keys, at;
 
     if (all == 0)
         return false;
     at = rand_below(c->rand, all);
     for (c->db = 0; c->db < KV_DATABASES; c->db++) {
         const struct kv_db *d = &c->kv->dbs[c->db];
-        const struct table *t = spares ? &d->expires : &d->keys;
+        const struct table *t = volatile_only ? &d->expires : &d->keys;
 
         if (at >= t->count) {
             at -= t->count;
@@ -195,14 +194,14 @@ struct sample {
     uint64_t *ret;
 };
 
-/* Each that is seen is as likely as any other to be among those kept. */
-static void note_ripeness(void *entry, void *arg)
+/* Reservoir sampling: every visited key is equally likely to be kept. */
+static void sample_score(void *entry, void *arg)
 {
     struct sample *s = arg;
     uint64_t at = s->seen < s->max ? s->seen : rand_below(s->c->rand, s->seen + 1);
 
     if (at < s->max)
-        s->ret[at] = ripeness(s->c, s->policy, entry);
+        s->ret[at] = score(s->c, s->policy, entry);
     s->seen++;
 }
 
@@ -211,7 +210,7 @@ uint32_t kv_evict_sample(struct kv_ctx *c, enum kv_policy policy, uint64_t *ret,
     struct sample s = {.c = c, .policy = policy, .max = max, .ret = ret};
     uint32_t db = c->db;
 
-    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, policy, note_ripeness, &s);
+    for (uint32_t tries = 8 * max; tries > 0 && s.seen < max && visit_some(c, policy, sample_score, &s);
          tries--)
         ;
     c->db = db;
@@ -222,27 +221,27 @@ struct find {
     const struct kv_ctx *c;
     enum kv_policy policy;
     uint64_t bar;
-    size_t names; /* bytes of those that went */
+    size_t names; /* bytes of evicted key names */
     uint32_t n;
     struct {
         struct kv_entry *e;
-        uint64_t ripeness;
+        uint64_t score;
     } found[FOUND_MAX];
 };
 
-static void find_ripe(void *entry, void *arg)
+static void add_candidate(void *entry, void *arg)
 {
     struct find *f = arg;
-    uint64_t is = ripeness(f->c, f->policy, entry);
+    uint64_t is = score(f->c, f->policy, entry);
 
     if (is < f->bar || f->n == FOUND_MAX)
         return;
     f->found[f->n].e = entry;
-    f->found[f->n++].ripeness = is;
+    f->found[f->n++].score = is;
 }
 
-/* Any of the ripest. */
-static struct kv_entry *take_ripest(struct find *f, struct rand *rand)
+/* Takes a candidate with the highest score, breaking ties randomly. */
+static struct kv_entry *take_best(struct find *f, struct rand *rand)
 {
     uint32_t from = (uint32_t)rand_below(rand, f->n), best = from;
     struct kv_entry *e;
@@ -250,7 +249,7 @@ static struct kv_entry *take_ripest(struct find *f, struct rand *rand)
     for (uint32_t i = 1; i < f->n; i++) {
         uint32_t at = (from + i) % f->n;
 
-        if (f->found[at].ripeness > f->found[best].ripeness)
+        if (f->found[at].score > f->found[best].score)
             best = at;
     }
     e = f->found[best].e;
@@ -276,7 +275,7 @@ static void evict(struct kv_ctx *c, struct slice key, const struct kv_entry *e)
     kv->evicted_total++;
 }
 
-/* As one effect. */
+/* Evicts the candidates in one effect. */
 static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
 {
     struct kv *kv = c->kv;
@@ -285,12 +284,12 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
 
     kv_value_begin(kv);
     while (f->n != 0 && before - *now < bytes && f->names < NAMES_MAX) {
-        const struct kv_entry *e = take_ripest(f, c->rand);
+        const struct kv_entry *e = take_best(f, c->rand);
         struct slice key = entry_key(e);
 
         if (key.len > NAMES_MAX && (kv->value.len != 0 || !batch_is_empty(c->fx->batch)))
             continue;
-        if (GM_UNLIKELY(kv->tap != NULL) && kv_tap_holds_back(kv, c->db, key))
+        if (GM_UNLIKELY(kv->tap != NULL) && kv_tap_blocks(kv, c->db, key))
             continue;
         f->names += key.len;
         evict(c, key, e);
@@ -313,7 +312,7 @@ uint64_t kv_evict(struct kv_ctx *c, enum kv_policy policy, uint64_t bar, uint32_
     f.names = 0;
     for (; looks > 0 && freed < bytes && f.names < NAMES_MAX; looks--) {
         f.n = 0;
-        if (!visit_some(c, policy, find_ripe, &f))
+        if (!visit_some(c, policy, add_candidate, &f))
             break;
         freed += evict_found(c, &f, bytes - freed);
     }

@@ -33,7 +33,7 @@ uint32_t kv_expire_cycle(struct kv_ctx *c, uint32_t max)
 
         c->db = db;
         if (GM_UNLIKELY(d->timed_due.n != 0))
-            fields += kv_times_expire(c, max - total);
+            fields += kv_ttls_expire(c, max - total);
         if (d->expires.count == 0)
             continue;
         kv_value_begin(kv);

@@ -5,20 +5,20 @@
 #include "kv/state.h"
 
 enum {
-    FEW = 16,               /* fields are looked through one by one */
-    EFFECT_BYTES = 64 << 10 /* of names in an effect, and one more */
+    FEW = 16,               /* up to this many fields are searched linearly */
+    EFFECT_BYTES = 64 << 10 /* of names per effect, plus one name */
 };
 
-struct field_time {
+struct field_ttl {
     struct due due;
     uint32_t len;
     uint8_t name[];
 };
 
-struct hash_times {
-    struct due due; /* the first of its fields' */
+struct hash_ttls {
+    struct due due; /* earliest expiry of its fields */
     struct due_heap fields;
-    struct table *names; /* owned: the fields, when there are many; NULL */
+    struct table *names; /* owned; index by name if there are many fields, else NULL */
     uint64_t bytes;
     size_t key_len;
     uint8_t key[];
@@ -26,28 +26,28 @@ struct hash_times {
 
 /* ---- heaps ---- */
 
-static void place(struct due_heap *h, struct due *d, uint32_t at)
+static void heap_set(struct due_heap *h, struct due *d, uint32_t at)
 {
     h->items[at] = d;
-    d->place = at;
+    d->index = at;
 }
 
-/* Its time has changed, or it came to this place. */
-static void settle(struct due_heap *h, struct due *d)
+/* Restores heap order after `d` changed its time or position. */
+static void heap_fix(struct due_heap *h, struct due *d)
 {
-    uint32_t at = d->place;
+    uint32_t at = d->index;
 
     for (; at > 0 && h->items[(at - 1) / 2]->at_ms > d->at_ms; at = (at - 1) / 2)
-        place(h, h->items[(at - 1) / 2], at);
+        heap_set(h, h->items[(at - 1) / 2], at);
     for (uint32_t child = 2 * at + 1; child < h->n; child = 2 * at + 1) {
         if (child + 1 < h->n && h->items[child + 1]->at_ms < h->items[child]->at_ms)
             child++;
         if (h->items[child]->at_ms >= d->at_ms)
             break;
-        place(h, h->items[child], at);
+        heap_set(h, h->items[child], at);
         at = child;
     }
-    place(h, d, at);
+    heap_set(h, d, at);
 }
 
 static void heap_resize(struct due_heap *h, uint32_t cap)
@@ -60,8 +60,8 @@ static void heap_add(struct due_heap *h, struct due *d)
 {
     if (h->n == h->cap)
         heap_resize(h, MAX_OF(2u, h->cap * 2));
-    place(h, d, h->n++);
-    settle(h, d);
+    heap_set(h, d, h->n++);
+    heap_fix(h, d);
 }
 
 static void heap_remove(struct due_heap *h, const struct due *d)
@@ -69,8 +69,8 @@ static void heap_remove(struct due_heap *h, const struct due *d)
     struct due *last = h->items[--h->n];
 
     if (last != d) {
-        place(h, last, d->place);
-        settle(h, last);
+        heap_set(h, last, d->index);
+        heap_fix(h, last);
     }
     if (h->cap > 64 && h->n < h->cap / 4)
         heap_resize(h, h->cap / 2);
@@ -83,9 +83,9 @@ static uint64_t heap_due(const struct due_heap *h, uint32_t at, int64_t now_ms)
     return 1 + heap_due(h, 2 * at + 1, now_ms) + heap_due(h, 2 * at + 2, now_ms);
 }
 
-/* ---- the times of a hash ---- */
+/* ---- the TTLs of one hash ---- */
 
-static struct slice key_of(const struct hash_times *t)
+static struct slice key_of(const struct hash_ttls *t)
 {
     return slice_of(t->key, t->key_len);
 }
@@ -102,7 +102,7 @@ static bool is_of_key(const void *times, const void *key)
     return slice_eq(key_of(times), *(const struct slice *)key);
 }
 
-static struct slice name_of(const struct field_time *f)
+static struct slice name_of(const struct field_ttl *f)
 {
     return slice_of(f->name, f->len);
 }
@@ -119,9 +119,9 @@ static bool is_of_name(const void *field, const void *name)
     return slice_eq(name_of(field), *(const struct slice *)name);
 }
 
-static struct field_time *field_at(const struct hash_times *t, uint32_t i)
+static struct field_ttl *field_at(const struct hash_ttls *t, uint32_t i)
 {
-    return CONTAINER_OF(t->fields.items[i], struct field_time, due);
+    return CONTAINER_OF(t->fields.items[i], struct field_ttl, due);
 }
 
 static table_slot *find_slot(const struct kv_ref *r)
@@ -129,7 +129,7 @@ static table_slot *find_slot(const struct kv_ref *r)
     return table_find(&r->db->timed, r->hash, is_of_key, &r->key);
 }
 
-static struct hash_times *find(const struct kv_ref *r)
+static struct hash_ttls *find(const struct kv_ref *r)
 {
     table_slot *slot = find_slot(r);
 
@@ -137,7 +137,7 @@ static struct hash_times *find(const struct kv_ref *r)
     return table_slot_entry(*slot);
 }
 
-static struct field_time *find_field(const struct hash_times *t, struct slice name)
+static struct field_ttl *find_field(const struct hash_ttls *t, struct slice name)
 {
     table_slot *slot;
 
@@ -151,7 +151,7 @@ static struct field_time *find_field(const struct hash_times *t, struct slice na
     return NULL;
 }
 
-static void mark(struct kv_entry *e, bool timed)
+static void set_timed(struct kv_entry *e, bool timed)
 {
     if (entry_encoding(e) == ENC_TABLE)
         ((struct members *)entry_object(e))->timed = timed;
@@ -159,7 +159,7 @@ static void mark(struct kv_entry *e, bool timed)
         ((struct compact *)entry_object(e))->other = timed;
 }
 
-static void count_bytes(const struct kv_ref *r, struct hash_times *t, size_t add, size_t sub)
+static void count_bytes(const struct kv_ref *r, struct hash_ttls *t, size_t add, size_t sub)
 {
     t->bytes += add - sub;
     *r->kv->bytes += add - sub;
@@ -167,10 +167,10 @@ static void count_bytes(const struct kv_ref *r, struct hash_times *t, size_t add
 
 static size_t field_bytes(size_t name_len)
 {
-    return size_class(sizeof(struct field_time) + name_len) + sizeof(struct due *);
+    return size_class(sizeof(struct field_ttl) + name_len) + sizeof(struct due *);
 }
 
-static void index_names(struct hash_times *t)
+static void index_names(struct hash_ttls *t)
 {
     t->names = mem_alloc(sizeof(*t->names));
     table_init(t->names, name_hash);
@@ -178,24 +178,24 @@ static void index_names(struct hash_times *t)
         table_insert(t->names, name_hash(field_at(t, i)), field_at(t, i));
 }
 
-static struct hash_times *make(struct kv_ref *r)
+static struct hash_ttls *make(struct kv_ref *r)
 {
-    struct hash_times *t = mem_alloc(sizeof(*t) + r->key.len);
+    struct hash_ttls *t = mem_alloc(sizeof(*t) + r->key.len);
 
-    *t = (struct hash_times){.due.at_ms = INT64_MAX, .key_len = r->key.len};
+    *t = (struct hash_ttls){.due.at_ms = INT64_MAX, .key_len = r->key.len};
     if (r->key.len != 0)
         memcpy(t->key, r->key.data, r->key.len);
     count_bytes(r, t, size_class(sizeof(*t) + r->key.len), 0);
     table_insert(&r->db->timed, r->hash, t);
     heap_add(&r->db->timed_due, &t->due);
     r->kv->timed++;
-    mark(r->e, true);
+    set_timed(r->e, true);
     return t;
 }
 
-static void add_field(const struct kv_ref *r, struct hash_times *t, struct slice name, int64_t at_ms)
+static void add_field(const struct kv_ref *r, struct hash_ttls *t, struct slice name, int64_t at_ms)
 {
-    struct field_time *f = mem_alloc(size_class(sizeof(*f) + name.len));
+    struct field_ttl *f = mem_alloc(size_class(sizeof(*f) + name.len));
 
     CHECK(name.len <= UINT32_MAX);
     f->due.at_ms = at_ms;
@@ -210,7 +210,7 @@ static void add_field(const struct kv_ref *r, struct hash_times *t, struct slice
         index_names(t);
 }
 
-static void remove_field(const struct kv_ref *r, struct hash_times *t, struct field_time *f)
+static void remove_field(const struct kv_ref *r, struct hash_ttls *t, struct field_ttl *f)
 {
     heap_remove(&t->fields, &f->due);
     count_bytes(r, t, 0, field_bytes(f->len));
@@ -223,9 +223,9 @@ static void remove_field(const struct kv_ref *r, struct hash_times *t, struct fi
     mem_free(f);
 }
 
-static void times_free(void *times)
+static void ttls_free(void *times)
 {
-    struct hash_times *t = times;
+    struct hash_ttls *t = times;
 
     for (uint32_t i = 0; i < t->fields.n; i++)
         mem_free(field_at(t, i));
@@ -236,22 +236,22 @@ static void times_free(void *times)
     mem_free(t);
 }
 
-void kv_times_drop(const struct kv_ref *r)
+void kv_ttls_drop(const struct kv_ref *r)
 {
     table_slot *slot = find_slot(r);
-    struct hash_times *t = table_slot_entry(*slot);
+    struct hash_ttls *t = table_slot_entry(*slot);
 
     heap_remove(&r->db->timed_due, &t->due);
     table_remove(&r->db->timed, r->hash, slot, true);
     r->kv->timed--;
-    mark(r->e, false);
+    set_timed(r->e, false);
     *r->kv->bytes -= t->bytes;
-    kv_let_go(r->kv, times_free, t, t->fields.n > KV_FREE_LATER);
+    kv_let_go(r->kv, ttls_free, t, t->fields.n > KV_FREE_LATER);
 }
 
-void kv_times_rename(const struct kv_ref *r, const struct kv_ref *to)
+void kv_ttls_rename(const struct kv_ref *r, const struct kv_ref *to)
 {
-    struct hash_times *t = find(r);
+    struct hash_ttls *t = find(r);
 
     heap_remove(&r->db->timed_due, &t->due);
     table_remove(&r->db->timed, r->hash, find_slot(r), true);
@@ -266,17 +266,17 @@ void kv_times_rename(const struct kv_ref *r, const struct kv_ref *to)
     heap_add(&to->db->timed_due, &t->due);
 }
 
-int64_t kv_times_get(const struct kv_ref *r, struct slice field)
+int64_t kv_ttls_get(const struct kv_ref *r, struct slice field)
 {
-    const struct field_time *f = find_field(find(r), field);
+    const struct field_ttl *f = find_field(find(r), field);
 
     return f == NULL ? 0 : f->due.at_ms;
 }
 
-void kv_times_set(struct kv_ref *r, struct slice field, int64_t at_ms)
+void kv_ttls_set(struct kv_ref *r, struct slice field, int64_t at_ms)
 {
-    struct hash_times *t = elements_timed(r->e) ? find(r) : NULL;
-    struct field_time *f = t == NULL ? NULL : find_field(t, field);
+    struct hash_ttls *t = elements_timed(r->e) ? find(r) : NULL;
+    struct field_ttl *f = t == NULL ? NULL : find_field(t, field);
 
     if (f == NULL && at_ms == 0)
         return;
@@ -288,36 +288,35 @@ void kv_times_set(struct kv_ref *r, struct slice field, int64_t at_ms)
         add_field(r, t, field, at_ms);
     } else {
         f->due.at_ms = at_ms;
-        settle(&t->fields, &f->due);
+        heap_fix(&t->fields, &f->due);
     }
     if (t->fields.n == 0) {
-        kv_times_drop(r);
+        kv_ttls_drop(r);
     } else if (t->due.at_ms != t->fields.items[0]->at_ms) {
         t->due.at_ms = t->fields.items[0]->at_ms;
-        settle(&r->db->timed_due, &t->due);
+        heap_fix(&r->db->timed_due, &t->due);
     }
 }
 
-uint64_t kv_times_due(const struct kv_ref *r, int64_t now_ms)
+uint64_t kv_ttls_due(const struct kv_ref *r, int64_t now_ms)
 {
     return heap_due(&find(r)->fields, 0, now_ms);
 }
 
-void kv_times_each(const struct kv_ref *r, void (*fn)(struct slice field, int64_t at_ms, void *arg),
-                   void *arg)
+void kv_ttls_each(const struct kv_ref *r, void (*fn)(struct slice field, int64_t at_ms, void *arg), void *arg)
 {
-    const struct hash_times *t = find(r);
+    const struct hash_ttls *t = find(r);
 
     for (uint32_t i = 0; i < t->fields.n; i++)
         fn(name_of(field_at(t, i)), t->fields.items[i]->at_ms, arg);
 }
 
-uint64_t kv_times_bytes(const struct kv_ref *r)
+uint64_t kv_ttls_bytes(const struct kv_ref *r)
 {
     return find(r)->bytes;
 }
 
-void kv_times_init(struct kv_db *d)
+void kv_ttls_init(struct kv_db *d)
 {
     table_init(&d->timed, key_hash);
     d->timed_due = (struct due_heap){0};
@@ -326,10 +325,10 @@ void kv_times_init(struct kv_db *d)
 static void free_one(void *times, void *arg)
 {
     (void)arg;
-    times_free(times);
+    ttls_free(times);
 }
 
-void kv_times_fini(struct kv_db *d)
+void kv_ttls_fini(struct kv_db *d)
 {
     table_fini(&d->timed, free_one, NULL);
     mem_free(d->timed_due.items);
@@ -345,7 +344,7 @@ int64_t kv_field_expire_time(struct kv_ctx *c, struct slice key, struct slice fi
 
     if (!kv_ref_read(c, key, &r) || entry_type(r.e) != KV_HASH || !elements_find(r.e, field, &value))
         return -2;
-    at = elements_timed(r.e) ? kv_times_get(&r, field) : 0;
+    at = elements_timed(r.e) ? kv_ttls_get(&r, field) : 0;
     return at == 0 ? -1 : at <= c->now_ms ? -2 : at;
 }
 
@@ -373,38 +372,38 @@ static bool allows(enum kv_when when, int64_t has, int64_t at_ms)
     return true;
 }
 
-/* One field, and what of it belongs into the effect. */
+/* Updates one field and appends it to the effect. */
 static enum kv_timed expire_field(struct kv_ctx *c, struct kv_ref *r, struct slice field, int64_t at_ms,
                                   enum kv_when when)
 {
-    bool goes = at_ms != KV_EXPIRE_NONE && at_ms <= c->now_ms;
+    bool deletes = at_ms != KV_EXPIRE_NONE && at_ms <= c->now_ms;
     struct buf *b = &c->kv->value;
     struct slice value;
     int64_t has;
 
     if (!elements_find(r->e, field, &value))
         return KV_TIMED_MISSING;
-    has = elements_timed(r->e) ? kv_times_get(r, field) : 0;
+    has = elements_timed(r->e) ? kv_ttls_get(r, field) : 0;
     if (has != 0 && has <= c->now_ms)
         return KV_TIMED_MISSING;
     if (at_ms == KV_EXPIRE_NONE && has == 0)
         return KV_TIMED_NONE;
     if (!allows(when, has, at_ms))
         return KV_TIMED_REFUSED;
-    kv_value_room(c, goes ? EFFECT_KV_HASH_DEL : EFFECT_KV_HASH_TIMES, r->key,
+    kv_value_room(c, deletes ? EFFECT_KV_HASH_DEL : EFFECT_KV_HASH_TIMES, r->key,
                   VARINT_MAX + kv_lslice_size(field));
-    if (!goes)
+    if (!deletes)
         buf_put_varint(b, at_ms);
     buf_put_lslice(b, field);
-    if (goes)
+    if (deletes)
         elements_drop(r, field);
     else
-        kv_times_set(r, field, at_ms);
-    return goes ? KV_TIMED_GONE : KV_TIMED_SET;
+        kv_ttls_set(r, field, at_ms);
+    return deletes ? KV_TIMED_GONE : KV_TIMED_SET;
 }
 
-/* Fields went from the hash, whose names are in kv->value; with the last one the key. */
-static void fields_gone(struct kv_ctx *c, struct kv_ref *r)
+/* Logs the removal of the fields named in kv->value, or deletes the key if the hash is now empty. */
+static void log_removal(struct kv_ctx *c, struct kv_ref *r)
 {
     if (elements_count(r->e) != 0) {
         effect_add(c->fx, EFFECT_KV_HASH_DEL, c->db, r->key, buf_slice(&c->kv->value));
@@ -418,7 +417,7 @@ int kv_fields_expire_at(struct kv_ctx *c, struct slice key, const struct slice *
                         int64_t at_ms, enum kv_when when, void (*fn)(enum kv_timed done, void *arg),
                         void *arg)
 {
-    bool goes = at_ms != KV_EXPIRE_NONE && at_ms <= c->now_ms;
+    bool deletes = at_ms != KV_EXPIRE_NONE && at_ms <= c->now_ms;
     struct kv_ref r;
     struct buf *b = kv_value_begin(c->kv);
 
@@ -435,8 +434,8 @@ int kv_fields_expire_at(struct kv_ctx *c, struct slice key, const struct slice *
         fn(expire_field(c, &r, fields[i], at_ms, when), arg);
     if (b->len != 0) {
         kv_ref_touch(&r);
-        if (goes)
-            fields_gone(c, &r);
+        if (deletes)
+            log_removal(c, &r);
         else
             effect_add(c->fx, EFFECT_KV_HASH_TIMES, c->db, key, buf_slice(b));
     }
@@ -468,10 +467,10 @@ int kv_fields_update(struct kv_ctx *c, struct slice key, const struct slice *pai
     return err;
 }
 
-/* ---- what is due ---- */
+/* ---- active expiry ---- */
 
-/* Of the hash whose fields are due first. */
-static uint32_t expire_hash(struct kv_ctx *c, struct hash_times *t, uint32_t max)
+/* Expires fields of the hash with the earliest expiry. */
+static uint32_t expire_hash(struct kv_ctx *c, struct hash_ttls *t, uint32_t max)
 {
     struct buf *b = kv_value_begin(c->kv);
     struct kv *kv = c->kv;
@@ -480,11 +479,11 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_times *t, uint32_t max
 
     kv_ref_find(kv, c->db, key_of(t), &r);
     CHECK(r.e != NULL && elements_timed(r.e));
-    r.key = entry_key(r.e); /* t goes with the last of its fields */
+    r.key = entry_key(r.e); /* t is freed with its last field */
     if (GM_UNLIKELY(kv->tap != NULL))
         kv_tap_lapsing(kv, c->db, r.key, KV_LAPSE_FIELDS);
     for (; n < max && b->len < EFFECT_BYTES && elements_timed(r.e) && t->due.at_ms <= c->now_ms; n++) {
-        const struct field_time *f = field_at(t, 0);
+        const struct field_ttl *f = field_at(t, 0);
         size_t len = f->len;
 
         kv_value_room(c, EFFECT_KV_HASH_DEL, r.key, kv_lslice_size(name_of(f)));
@@ -497,17 +496,17 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_times *t, uint32_t max
         if (elements_count(r.e) == 0)
             kv->o.lapsed(kv->o.lapsed_arg, c->db, r.key, KV_LAPSE_EMPTY);
     }
-    fields_gone(c, &r);
+    log_removal(c, &r);
     kv_value_done(kv);
     return n;
 }
 
-uint32_t kv_times_expire(struct kv_ctx *c, uint32_t max)
+uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max)
 {
     const struct due_heap *h = &c->kv->dbs[c->db].timed_due;
     uint32_t total = 0;
 
     while (total < max && h->n != 0 && h->items[0]->at_ms <= c->now_ms)
-        total += expire_hash(c, CONTAINER_OF(h->items[0], struct hash_times, due), max - total);
+        total += expire_hash(c, CONTAINER_OF(h->items[0], struct hash_ttls, due), max - total);
     return total;
 }

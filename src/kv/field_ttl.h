@@ -1,10 +1,10 @@
-/* Fields of hashes that have a time to live of their own.
+/* TTLs of individual hash fields.
  *
- * A hash keeps its form and has a mark (elements_timed); its fields' times stand here, in a table of their
- * database by key. Each such hash has a heap of its fields by time, and the database one of these hashes by
- * the first of their times: what is due is found at once, and a hash without such fields pays one test.
+ * The hash keeps its encoding and gets a flag (elements_timed). The expiry times are in a per-database table
+ * indexed by key. Each such hash has a min-heap of its fields, and each database a min-heap of those hashes
+ * by earliest expiry. Expired fields are found immediately, and other hashes pay for one flag test.
  *
- * A field that is due is missing for whoever reads; it goes with kv_times_expire, or when it is written. */
+ * Reads treat an expired field as missing. kv_ttls_expire or a write to the field removes it. */
 #ifndef GM_KV_FIELD_TTL_H
 #define GM_KV_FIELD_TTL_H
 
@@ -13,32 +13,32 @@
 struct kv_ref;
 struct kv_db;
 
-/* A time in a heap; part of what it belongs to. */
+/* A heap node, embedded in its owner. */
 struct due {
     int64_t at_ms;
-    uint32_t place;
+    uint32_t index;
 };
 struct due_heap {
-    struct due **items; /* owned array, the first one due in front */
+    struct due **items; /* owned array; earliest expiry first */
     uint32_t n, cap;
 };
 
-/* All look at r->e, a hash with the mark, unless they say otherwise. */
-int64_t kv_times_get(const struct kv_ref *r, struct slice field); /* 0: none */
-/* Of a field that is there, of a hash with or without the mark. at_ms 0: it has none any more. */
-void kv_times_set(struct kv_ref *r, struct slice field, int64_t at_ms);
-uint64_t kv_times_due(const struct kv_ref *r, int64_t now_ms); /* how many */
-void kv_times_each(const struct kv_ref *r, void (*fn)(struct slice field, int64_t at_ms, void *arg),
-                   void *arg);
-uint64_t kv_times_bytes(const struct kv_ref *r);
-/* The hash moves to a key that is missing. */
-void kv_times_rename(const struct kv_ref *r, const struct kv_ref *to);
-/* The key parts with the hash. */
-void kv_times_drop(const struct kv_ref *r);
+/* Unless noted otherwise, r->e must be a hash with the flag set. */
+int64_t kv_ttls_get(const struct kv_ref *r, struct slice field); /* 0: none */
+/* Sets an existing field's expiry time, or clears it if at_ms is 0. The hash need not have the flag. */
+void kv_ttls_set(struct kv_ref *r, struct slice field, int64_t at_ms);
+uint64_t kv_ttls_due(const struct kv_ref *r, int64_t now_ms); /* counts expired fields */
+void kv_ttls_each(const struct kv_ref *r, void (*fn)(struct slice field, int64_t at_ms, void *arg),
+                  void *arg);
+uint64_t kv_ttls_bytes(const struct kv_ref *r);
+/* Call when the hash moves to `to`, which must not exist. */
+void kv_ttls_rename(const struct kv_ref *r, const struct kv_ref *to);
+/* Call when the hash is removed from its key. */
+void kv_ttls_drop(const struct kv_ref *r);
 
-void kv_times_init(struct kv_db *d);
-void kv_times_fini(struct kv_db *d);
-/* Removes up to `max` fields of c->db that are due, each hash's as one effect. Returns how many. */
-uint32_t kv_times_expire(struct kv_ctx *c, uint32_t max);
+void kv_ttls_init(struct kv_db *d);
+void kv_ttls_fini(struct kv_db *d);
+/* Removes up to `max` expired fields from c->db, with one effect per hash. Returns their number. */
+uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max);
 
 #endif

@@ -22,7 +22,7 @@ static double degrees(double angle)
 /* ---- cells: the earth in 2^steps columns and rows ---- */
 
 struct cell {
-    uint32_t column, row; /* 2^steps: the place is on the very edge */
+    uint32_t column, row; /* 2^steps for a point exactly on the edge */
     unsigned steps;
 };
 
@@ -59,7 +59,7 @@ static uint32_t index_of(double v, double max, unsigned steps)
     return (uint32_t)((v + max) / (max + max) * (double)(UINT64_C(1) << steps));
 }
 
-static struct cell cell_of(struct geo_place p, double latitude_max, unsigned steps)
+static struct cell cell_of(struct geo_point p, double latitude_max, unsigned steps)
 {
     return (struct cell){index_of(p.longitude, GEO_LONGITUDE_MAX, steps),
                          index_of(p.latitude, latitude_max, steps), steps};
@@ -72,7 +72,7 @@ static double edge(uint32_t index, double max, unsigned steps)
 }
 
 struct box {
-    struct geo_place min, max;
+    struct geo_point min, max;
 };
 
 static struct box box_of(struct cell c)
@@ -82,7 +82,7 @@ static struct box box_of(struct cell c)
         {edge(c.column + 1, GEO_LONGITUDE_MAX, c.steps), edge(c.row + 1, GEO_LATITUDE_MAX, c.steps)}};
 }
 
-/* The one beside it; the earth is round, and here from north to south, too. */
+/* The adjacent cell. Both columns and rows wrap around. */
 static struct cell neighbour(struct cell c, int east, int north)
 {
     uint32_t mask = (UINT32_C(1) << c.steps) - 1;
@@ -96,12 +96,12 @@ static struct cell neighbour(struct cell c, int east, int north)
 
 /* ---- scores ---- */
 
-bool geo_place_ok(struct geo_place p)
+bool geo_point_ok(struct geo_point p)
 {
     return fabs(p.longitude) <= GEO_LONGITUDE_MAX && fabs(p.latitude) <= GEO_LATITUDE_MAX;
 }
 
-double geo_score(struct geo_place p)
+double geo_score(struct geo_point p)
 {
     return (double)bits_of(cell_of(p, GEO_LATITUDE_MAX, STEPS_MAX));
 }
@@ -111,16 +111,16 @@ static double within(double v, double max)
     return v > max ? max : v < -max ? -max : v;
 }
 
-struct geo_place geo_place_of(double score)
+struct geo_point geo_point_of(double score)
 {
     uint64_t bits = number_to_u64(score);
     struct box b = box_of((struct cell){narrow(bits >> 1), narrow(bits), STEPS_MAX});
 
-    return (struct geo_place){within((b.min.longitude + b.max.longitude) / 2, GEO_LONGITUDE_MAX),
+    return (struct geo_point){within((b.min.longitude + b.max.longitude) / 2, GEO_LONGITUDE_MAX),
                               within((b.min.latitude + b.max.latitude) / 2, GEO_LATITUDE_MAX)};
 }
 
-void geo_hash(struct geo_place p, char ret[GEO_HASH_LEN])
+void geo_hash(struct geo_point p, char ret[GEO_HASH_LEN])
 {
     static const char letters[] = "0123456789bcdefghjkmnpqrstuvwxyz";
     uint64_t bits = bits_of(cell_of(p, 90, STEPS_MAX));
@@ -138,7 +138,7 @@ static double distance_north(double a, double b)
 }
 
 /* The haversine formula, https://en.wikipedia.org/wiki/Haversine_formula. */
-double geo_distance(struct geo_place a, struct geo_place b)
+double geo_distance(struct geo_point a, struct geo_point b)
 {
     double u, v = sin((radians(b.longitude) - radians(a.longitude)) / 2), from, to;
 
@@ -150,9 +150,9 @@ double geo_distance(struct geo_place a, struct geo_place b)
     return 2.0 * EARTH_RADIUS * asin(sqrt(u * u + cos(from) * cos(to) * v * v));
 }
 
-bool geo_is_within(const struct geo_area *a, struct geo_place p, double *ret_distance)
+bool geo_is_within(const struct geo_area *a, struct geo_point p, double *ret_distance)
 {
-    struct geo_place beside = {a->center.longitude, p.latitude};
+    struct geo_point beside = {a->center.longitude, p.latitude};
     double north = distance_north(p.latitude, a->center.latitude);
 
     if (a->is_box) {
@@ -161,15 +161,14 @@ bool geo_is_within(const struct geo_area *a, struct geo_place p, double *ret_dis
         *ret_distance = geo_distance(a->center, p);
         return true;
     }
-    /* Nothing is nearer than it is to the north or south; a meter is more than all rounding. */
+    /* The north-south distance is a lower bound. One meter covers any rounding error. */
     if (north > a->radius * a->unit + 1)
         return false;
     *ret_distance = geo_distance(a->center, p);
-    return !(*ret_distance >
-             a->radius * a->unit); /* rounding may leave no distance to the far side of the earth */
+    return !(*ret_distance > a->radius * a->unit); /* rounding may give NaN for antipodal points */
 }
 
-/* ---- what to search ---- */
+/* ---- search ranges ---- */
 
 /* The finest grid whose cells are wider than twice the distance, and a coarser one near the poles, where cells
  * are narrow. The grid decides the order of unsorted results, so the thresholds are those of Redis. */
@@ -182,7 +181,7 @@ static unsigned steps_for(double meters, double latitude)
     return (unsigned)steps;
 }
 
-/* Its edges; away from the equator the one that is nearer to the pole spans the most degrees. */
+/* The area's bounding box. The edge nearer to the pole spans the most degrees. */
 static struct box bounds_of(const struct geo_area *a)
 {
     double height = a->unit * (a->is_box ? a->height / 2 : a->radius),
@@ -194,7 +193,7 @@ static struct box bounds_of(const struct geo_area *a)
                         {a->center.longitude + east, a->center.latitude + north}};
 }
 
-/* The cells to the four sides reach as far as the area does. */
+/* Whether the cell's four neighbours extend to the area's bounds. */
 static bool is_covered(struct cell c, const struct box *bounds)
 {
     return !(box_of(neighbour(c, 0, 1)).max.latitude < bounds->max.latitude ||
@@ -223,13 +222,13 @@ unsigned geo_ranges(const struct geo_area *a, struct geo_range ret[9])
         unsigned shift = 2 * (STEPS_MAX - middle.steps);
         struct geo_range r = {(double)(bits_of(c) << shift), (double)((bits_of(c) + 1) << shift)};
 
-        /* Where the middle cell reaches beyond the area there is nothing to find behind it. */
+        /* Skip the neighbours on any side where the middle cell already covers the area. */
         if (middle.steps >= 2 && ((north < 0 && own.min.latitude < bounds.min.latitude) ||
                                   (north > 0 && own.max.latitude > bounds.max.latitude) ||
                                   (east < 0 && own.min.longitude < bounds.min.longitude) ||
                                   (east > 0 && own.max.longitude > bounds.max.longitude)))
             continue;
-        /* With two columns the one to the west is the one to the east. */
+        /* With two columns, the west and east neighbours are the same cell. */
         if (n > 1 && ret[n - 1].from == r.from)
             continue;
         ret[n++] = r;

@@ -10,9 +10,9 @@ enum { DENSE, SPARSE };
 enum { AT_ENCODING = 4 };
 enum {
     INDEX_BITS = 14,
-    VALUE_MAX = 64 - INDEX_BITS + 1, /* of what an element sets; a register holds up to 63 */
+    VALUE_MAX = 64 - INDEX_BITS + 1, /* the most an element sets; a register holds up to 63 */
     RUN_VALUE_MAX = 32,
-    RUN_LEN_MAX = 4, /* of values */
+    RUN_LEN_MAX = 4, /* for nonzero runs */
     SHORT_ZEROS = 64,
 };
 
@@ -36,7 +36,7 @@ static void pack(uint8_t *p, uint64_t v)
     memcpy(p, &v, 6);
 }
 
-/* The greater one of each byte; none has its highest bit set. */
+/* Bytewise maximum. No byte may have its highest bit set. */
 static uint64_t greater(uint64_t a, uint64_t b)
 {
     uint64_t high = 0x8080808080808080, mask = (((a | high) - b) & high) >> 7;
@@ -48,7 +48,7 @@ static uint64_t greater(uint64_t a, uint64_t b)
 /* ---- sparse runs ---- */
 
 struct run {
-    uint32_t len; /* more than HLL_REGISTERS: it is cut off */
+    uint32_t len; /* above HLL_REGISTERS if the run is truncated */
     uint8_t value, size;
 };
 
@@ -65,7 +65,7 @@ static struct run run_at(struct slice s, size_t at)
     return (struct run){((c & 63u) << 8 | s.data[at + 1]) + 1, 0, 2};
 }
 
-/* Returns its size; one without registers has none. */
+/* Returns the encoded size, 0 for an empty run. */
 static size_t run_put(uint8_t *p, uint8_t value, uint32_t len)
 {
     if (len == 0)
@@ -105,9 +105,9 @@ bool hll_runs(struct slice s, struct buf *out)
     return true;
 }
 
-/* ---- the whole ---- */
+/* ---- header and hashing ---- */
 
-bool hll_is_one(struct slice s)
+bool hll_header_ok(struct slice s)
 {
     return s.len >= HLL_HEAD && memcmp(s.data, "HYLL", 4) == 0 && s.data[AT_ENCODING] <= SPARSE &&
            (s.data[AT_ENCODING] == SPARSE || s.len == HLL_DENSE_SIZE);
@@ -118,7 +118,7 @@ bool hll_is_dense(struct slice s)
     return s.data[AT_ENCODING] == DENSE;
 }
 
-static void look_from_start(struct hll *h)
+static void reset_cursor(struct hll *h)
 {
     h->near = HLL_HEAD;
     h->near_first = 0;
@@ -130,7 +130,7 @@ void hll_init(struct hll *h)
     memcpy(h->bytes, "HYLL", 4);
     h->bytes[AT_ENCODING] = SPARSE;
     h->len = HLL_HEAD + run_put(h->bytes + HLL_HEAD, 0, HLL_REGISTERS);
-    look_from_start(h);
+    reset_cursor(h);
 }
 
 bool hll_load(struct hll *h, struct slice s)
@@ -139,7 +139,7 @@ bool hll_load(struct hll *h, struct slice s)
         return false;
     memcpy(h->bytes, s.data, s.len);
     h->len = s.len;
-    look_from_start(h);
+    reset_cursor(h);
     return true;
 }
 
@@ -165,11 +165,11 @@ static uint64_t hash(struct slice s)
     return h ^ h >> 47;
 }
 
-struct hll_mark hll_mark_of(struct slice element)
+struct hll_update hll_update_of(struct slice element)
 {
     uint64_t h = hash(element), rest = h >> INDEX_BITS | UINT64_C(1) << (64 - INDEX_BITS);
 
-    return (struct hll_mark){h & (HLL_REGISTERS - 1), (uint8_t)(__builtin_ctzll(rest) + 1)};
+    return (struct hll_update){h & (HLL_REGISTERS - 1), (uint8_t)(__builtin_ctzll(rest) + 1)};
 }
 
 /* ---- one register ---- */
@@ -190,8 +190,8 @@ int hll_register(struct slice s, uint32_t index)
     return -1;
 }
 
-/* Runs of the same value that stand side by side become one where it can hold them. Five are looked at, as in
- * Redis, or the bytes would differ. */
+/* Merges adjacent runs of the same value if they fit in one. Checks five runs, as Redis does, so that the
+ * bytes match. */
 static void join_runs(struct hll *h, size_t at)
 {
     for (int left = 5; left > 0 && at < h->len; left--) {
@@ -207,7 +207,7 @@ static void join_runs(struct hll *h, size_t at)
     }
 }
 
-static int raise_dense(struct hll *h, struct hll_mark mark)
+static int raise_dense(struct hll *h, struct hll_update mark)
 {
     uint8_t *p = h->bytes + HLL_HEAD + mark.index / 8 * 6;
     unsigned shift = mark.index % 8 * 8;
@@ -219,12 +219,12 @@ static int raise_dense(struct hll *h, struct hll_mark mark)
     return 1;
 }
 
-static int promote(struct hll *h, struct hll_mark mark)
+static int promote(struct hll *h, struct hll_update mark)
 {
     return hll_make_dense(h) ? raise_dense(h, mark) : -1;
 }
 
-static int raise_sparse(struct hll *h, struct hll_mark mark, size_t sparse_max)
+static int raise_sparse(struct hll *h, struct hll_update mark, size_t sparse_max)
 {
     size_t at, before, n;
     uint32_t first, before_first;
@@ -233,9 +233,9 @@ static int raise_sparse(struct hll *h, struct hll_mark mark, size_t sparse_max)
 
     if (mark.value > RUN_VALUE_MAX)
         return promote(h, mark);
-    /* The run in front of the one that holds the register is wanted, too. */
+    /* The search also needs the run before the one that holds the register. */
     if (mark.index < h->near_first + run_at(hll_slice(h), h->near).len)
-        look_from_start(h);
+        reset_cursor(h);
     at = before = h->near;
     first = before_first = h->near_first;
     for (;; at += r.size, first += r.len) {
@@ -267,7 +267,7 @@ static int raise_sparse(struct hll *h, struct hll_mark mark, size_t sparse_max)
     return 1;
 }
 
-int hll_raise(struct hll *h, struct hll_mark mark, size_t sparse_max)
+int hll_raise(struct hll *h, struct hll_update mark, size_t sparse_max)
 {
     return hll_is_dense(hll_slice(h)) ? raise_dense(h, mark) : raise_sparse(h, mark, sparse_max);
 }
@@ -412,7 +412,7 @@ bool hll_count(struct slice s, uint64_t *ret)
     return true;
 }
 
-bool hll_kept_count(struct slice s, uint64_t *ret)
+bool hll_cached_count(struct slice s, uint64_t *ret)
 {
     memcpy(ret, s.data + HLL_AT_COUNT, 8);
     return *ret >> 63 == 0;

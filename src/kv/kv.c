@@ -62,7 +62,7 @@ struct kv *kv_new(const struct kv_options *options)
     for (int i = 0; i < KV_DB_COUNT; i++) {
         table_init(&kv->dbs[i].keys, entry_hash);
         table_init(&kv->dbs[i].expires, entry_hash);
-        kv_times_init(&kv->dbs[i]);
+        kv_ttls_init(&kv->dbs[i]);
     }
     table_init(&kv->watched, kv_name_hash_of);
     table_init(&kv->blocked, kv_name_hash_of);
@@ -125,7 +125,7 @@ int kv_key_bytes(struct kv_ctx *c, struct slice key, uint64_t *ret)
     if (entry_encoding(r.e) == ENC_TABLE)
         bytes += table_bytes(&((const struct members *)entry_object(r.e))->table);
     if (elements_timed(r.e))
-        bytes += kv_times_bytes(&r);
+        bytes += kv_ttls_bytes(&r);
     *ret = size_class(entry_size_of(r.e)) + bytes;
     return 0;
 }
@@ -161,7 +161,7 @@ void kv_free(struct kv *kv)
     for (int i = 0; i < KV_DB_COUNT; i++) {
         table_fini(&kv->dbs[i].expires, NULL, NULL);
         table_fini(&kv->dbs[i].keys, entry_free_whole, NULL);
-        kv_times_fini(&kv->dbs[i]);
+        kv_ttls_fini(&kv->dbs[i]);
     }
     buf_fini(&kv->scratch);
     buf_fini(&kv->value);
@@ -461,7 +461,7 @@ static void tables_free(void *p)
 
     table_fini(&d->expires, NULL, NULL);
     table_fini(&d->keys, entry_free_whole, NULL);
-    kv_times_fini(d);
+    kv_ttls_fini(d);
     mem_free(d);
 }
 
@@ -486,7 +486,7 @@ static void clear(struct kv *kv, uint32_t db)
     *old = *d;
     table_init(&d->keys, entry_hash);
     table_init(&d->expires, entry_hash);
-    kv_times_init(d);
+    kv_ttls_init(d);
     d->expire_cursor = 0;
     d->bytes = 0;
     kv_let_go(kv, tables_free, old, old->keys.count > KV_FREE_LATER || old->bytes > 1 << 20);

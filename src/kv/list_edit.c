@@ -6,9 +6,9 @@
 
 struct matches {
     struct slice value;
-    uint64_t left; /* to be found yet */
+    uint64_t left; /* matches still wanted */
     uint64_t found;
-    int64_t first, last; /* of those found, in the order of the list */
+    int64_t first, last; /* lowest and highest matching index */
 };
 
 static bool match_one(int64_t index, struct slice value, void *arg)
@@ -186,7 +186,7 @@ static bool gather_one(int64_t index, struct slice value, void *arg)
     return true;
 }
 
-/* Replaces one end of the list by `items`, n x lslice. Cutting it off first lets replay append. */
+/* Replaces one end of the list by `items`, n x lslice. Truncating first lets replay append. */
 static void rewrite_end(struct kv_ctx *c, struct kv_ref *r, enum kv_end end, int64_t at_index,
                         const struct buf *items, uint64_t n)
 {

@@ -1,4 +1,4 @@
-/* The memory of a keyspace, by owner. */
+/* Accounts for a keyspace's memory by category: user keys, internal keys and the outbox. */
 #include "kv/state.h"
 
 uint64_t *kv_byte_counter(struct kv *kv, uint32_t db, struct slice key)

@@ -29,7 +29,7 @@ size_t number_text(char *text, size_t size, long double v)
     return (size_t)n;
 }
 
-/* Fills the slice, not NaN: as getLongDoubleFromObject. */
+/* Like Redis' getLongDoubleFromObject. */
 bool number_parse(struct slice s, long double *ret)
 {
     char text[NUMBER_TEXT_MAX], *end;
@@ -47,7 +47,7 @@ uint64_t number_to_u64(double v)
 {
     if (v >= 0x1p63)
         return v < 0x1p64 ? (uint64_t)v : 0;
-    return v >= -0x1p63 ? (uint64_t)(int64_t)v : (uint64_t)INT64_MIN; /* also what is no number */
+    return v >= -0x1p63 ? (uint64_t)(int64_t)v : (uint64_t)INT64_MIN; /* also NaN */
 }
 
 bool number_parse_memory(struct slice s, uint64_t *ret)

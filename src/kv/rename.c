@@ -34,7 +34,7 @@ static void move_value(uint32_t db, struct slice key, struct kv_ref *to)
         return;
     e = entry_renamed(from.e, to->key);
     if (elements_timed(e))
-        kv_times_rename(&from, to);
+        kv_ttls_rename(&from, to);
     if (entry_type(e) == KV_STREAM)
         kv_blocked_gone(kv, db, key);
     bytes = kv_ref_detach(&from);

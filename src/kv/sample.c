@@ -1,4 +1,4 @@
-/* Random elements of hashes, sets and sorted sets. Each is as likely as any other. */
+/* Picks uniformly random elements from hashes, sets and sorted sets. */
 #include "base/mem.h"
 #include "kv/state.h"
 
@@ -7,12 +7,12 @@ struct sample {
     struct rand *rand;
     kv_element_fn *fn;
     void *arg;
-    /* all elements, while they are gathered */
+    /* all elements, filled by collect_all */
     const void **all;
     uint64_t n;
 };
 
-/* `element` is one of the table, or a place in the compact form. */
+/* `element` is a table element or a position in the compact encoding. */
 static struct slice parts_of(const struct sample *s, const void *element, struct slice *ret_value)
 {
     struct slice name, value = SLICE_NONE;
@@ -38,42 +38,42 @@ static struct slice name_of(const struct sample *s, const void *element)
     return parts_of(s, element, &value);
 }
 
-static void tell(const struct sample *s, const void *element)
+static void emit(const struct sample *s, const void *element)
 {
     struct slice value, name = parts_of(s, element, &value);
 
     s->fn(name, value, s->arg);
 }
 
-static void gather(void *element, void *arg)
+static void collect(void *element, void *arg)
 {
     struct sample *s = arg;
 
     s->all[s->n++] = element;
 }
 
-static void gather_all(struct sample *s)
+static void collect_all(struct sample *s)
 {
     s->all = mem_alloc(sizeof(s->all[0]) * elements_count(s->e));
     if (entry_encoding(s->e) == ENC_TABLE) {
-        table_each(&((const struct members *)entry_object(s->e))->table, gather, s);
+        table_each(&((const struct members *)entry_object(s->e))->table, collect, s);
     } else {
         const struct compact *c = entry_object(s->e);
 
         for (uint32_t at = 0; at < c->len;) {
-            gather((void *)(c->data + at), s);
+            collect((void *)(c->data + at), s);
             for (unsigned i = 0; i < elements_parts(entry_type(s->e)); i++)
                 compact_next(c, &at);
         }
     }
 }
 
-static void forget_due(struct sample *s, const struct kv_ref *r, int64_t now_ms)
+static void drop_expired(struct sample *s, const struct kv_ref *r, int64_t now_ms)
 {
     uint64_t n = 0;
 
     for (uint64_t i = 0; i < s->n; i++) {
-        int64_t at = kv_times_get(r, name_of(s, s->all[i]));
+        int64_t at = kv_ttls_get(r, name_of(s, s->all[i]));
 
         if (at == 0 || at > now_ms)
             s->all[n++] = s->all[i];
@@ -81,36 +81,36 @@ static void forget_due(struct sample *s, const struct kv_ref *r, int64_t now_ms)
     s->n = n;
 }
 
-/* Of the elements that were gathered, shuffled as far as needed. */
-static void tell_some(struct sample *s, uint64_t count, bool repeat)
+/* Emits from the collected elements, using a partial shuffle. */
+static void emit_some(struct sample *s, uint64_t count, bool repeat)
 {
     for (uint64_t i = 0; i < count; i++) {
         uint64_t pick = repeat ? rand_below(s->rand, s->n) : i + rand_below(s->rand, s->n - i);
 
-        tell(s, s->all[pick]);
+        emit(s, s->all[pick]);
         if (!repeat)
             s->all[pick] = s->all[i];
     }
     mem_free(s->all);
 }
 
-/* Few of many, each once: those that were chosen are remembered by their address, linear probing. */
-static void tell_few(const struct sample *s, uint64_t count)
+/* Emits a few distinct elements of a large table. Chosen addresses are tracked in a linear-probing set. */
+static void emit_few(const struct sample *s, uint64_t count)
 {
     const struct table *t = &((const struct members *)entry_object(s->e))->table;
-    uint64_t room = UINT64_C(2) << (64 - __builtin_clzll(count));
-    const void **chosen = mem_calloc(room, sizeof(chosen[0]));
+    uint64_t slots = UINT64_C(2) << (64 - __builtin_clzll(count));
+    const void **chosen = mem_calloc(slots, sizeof(chosen[0]));
 
     while (count > 0) {
         const void *element = table_random(t, s->rand);
-        uint64_t at = ((uint64_t)(uintptr_t)element >> 4) * UINT64_C(0x9e3779b97f4a7c15) % room;
+        uint64_t at = ((uint64_t)(uintptr_t)element >> 4) * UINT64_C(0x9e3779b97f4a7c15) % slots;
 
         while (chosen[at] != NULL && chosen[at] != element)
-            at = (at + 1) % room;
+            at = (at + 1) % slots;
         if (chosen[at] != NULL)
             continue;
         chosen[at] = element;
-        tell(s, element);
+        emit(s, element);
         count--;
     }
     mem_free(chosen);
@@ -129,25 +129,25 @@ int kv_elements_sample(struct kv_ctx *c, struct slice key, enum kv_type type, ui
         return ERR_WRONG_TYPE;
     s.e = r.e;
     len = elements_count(r.e);
-    due = GM_UNLIKELY(elements_timed(r.e)) ? kv_times_due(&r, c->now_ms) : 0;
+    due = GM_UNLIKELY(elements_timed(r.e)) ? kv_ttls_due(&r, c->now_ms) : 0;
     if (due == len)
         return 0;
     if (due != 0) {
-        gather_all(&s);
-        forget_due(&s, &r, c->now_ms);
-        tell_some(&s, repeat ? count : MIN_OF(count, s.n), repeat);
+        collect_all(&s);
+        drop_expired(&s, &r, c->now_ms);
+        emit_some(&s, repeat ? count : MIN_OF(count, s.n), repeat);
         return 0;
     }
     if (!repeat && count >= len) {
         elements_walk(r.e, fn, arg);
     } else if (entry_encoding(r.e) != ENC_TABLE || (!repeat && count > len / 3)) {
-        gather_all(&s);
-        tell_some(&s, count, repeat);
+        collect_all(&s);
+        emit_some(&s, count, repeat);
     } else if (!repeat) {
-        tell_few(&s, count);
+        emit_few(&s, count);
     } else {
         for (; count > 0; count--)
-            tell(&s, table_random(&((const struct members *)entry_object(r.e))->table, s.rand));
+            emit(&s, table_random(&((const struct members *)entry_object(r.e))->table, s.rand));
     }
     return 0;
 }

@@ -239,7 +239,7 @@ static bool copy_small(struct walk *w, uint32_t db, const struct kv_entry *e, st
             struct kv_ref r;
 
             kv_ref_find(w->kv, db, entry_key(e), &r);
-            kv_times_each(&r, gather_time, w);
+            kv_ttls_each(&r, gather_time, w);
             put_times(w, key);
         }
         put_expire(w, e, key);
@@ -330,7 +330,7 @@ static void gather_element(void *element, void *arg)
 
     members_parts(g->m, element, &name, &value);
     if (g->m->timed)
-        gather_time(name, kv_times_get(g->r, name), g->w);
+        gather_time(name, kv_ttls_get(g->r, name), g->w);
     if (name.len + value.len > g->w->kv->o.element_copy_max) {
         kv_pin(g->w->kv, element);
         return;

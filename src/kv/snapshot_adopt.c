@@ -1,4 +1,4 @@
-/* See snapshot_adopt.h; state.h has the fields of the header. */
+/* Rewrites a snapshot's cluster id. state.h describes the header fields. */
 #include "kv/snapshot_adopt.h"
 
 #include "base/crc32c.h"

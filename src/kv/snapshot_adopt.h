@@ -1,10 +1,10 @@
-/* A snapshot of keys that comes from a backup. Any thread. */
+/* Adapts a keyspace snapshot restored from a backup to its new cluster. Any thread. */
 #ifndef GM_KV_SNAPSHOT_ADOPT_H
 #define GM_KV_SNAPSHOT_ADOPT_H
 
 #include <stdint.h>
 
-/* Makes the file another cluster's. It was checked before, and is open for reading and writing. */
+/* Rewrites the cluster id in the header. The file must be validated, and open for reading and writing. */
 int kv_snapshot_adopt(int fd, const uint8_t cluster_id[16]);
 
 #endif

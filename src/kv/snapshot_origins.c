@@ -1,4 +1,4 @@
-/* See snapshot_origins.h. */
+/* Tracks keys and list elements that move during a snapshot. See snapshot_moved_keys.h. */
 #include "kv/snapshot_origins.h"
 
 #include "base/mem.h"
@@ -28,7 +28,7 @@ static void attach(struct origins *o, struct origin *k, uint32_t db, struct slic
     list_push_back(&k->current->who, &k->link);
 }
 
-/* A name that the scan has not reached stays in the table: all that it holds later is in the log. */
+/* A name that the scan has not reached stays in the table, because any later value under it is in the log. */
 static void detach(struct origins *o, struct origin *k)
 {
     struct kv_name *name = k->current;
@@ -80,7 +80,7 @@ void origins_note_rename(const struct kv_ref *from, const struct kv_ref *to)
     }
 }
 
-/* The new table has other bucket families, and all that it gets is in the log or tracked by name. */
+/* The new table has different bucket families, and its future keys are in the log or tracked by name. */
 void origins_note_flush(struct kv *kv, uint32_t db)
 {
     if (kv->origins != NULL && kv->origins->db == db)

@@ -264,7 +264,7 @@ static inline void kv_ref_part(const struct kv_ref *r)
     if (GM_UNLIKELY(entry_type(r->e) == KV_STREAM))
         kv_blocked_gone(r->kv, r->db_index, r->key);
     if (GM_UNLIKELY(elements_timed(r->e)))
-        kv_times_drop(r);
+        kv_ttls_drop(r);
 }
 bool elements_put(struct kv_ref *r, enum kv_type type, struct slice name, struct slice value); /* r->e is one, or NULL: made; true: it is new */
 bool elements_drop(struct kv_ref *r, struct slice name); /* the key stays */

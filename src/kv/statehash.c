@@ -57,7 +57,7 @@ static uint64_t group_hash(const struct kv_group *g)
 
         sum += h((uint64_t)c->active_ms + c->pending.count, c->name);
     }
-    for (struct ids_place at = {0, 0}; (p = ids_at(&g->pending, at)) != NULL; ids_next(&g->pending, &at)) {
+    for (struct ids_pos at = {0, 0}; (p = ids_at(&g->pending, at)) != NULL; ids_next(&g->pending, &at)) {
         uint64_t parts[4] = {p->id.ms, p->id.seq, (uint64_t)p->delivered_ms, p->deliveries};
 
         sum += h(h(8, p->consumer->name), slice_of(parts, sizeof(parts)));
@@ -100,7 +100,7 @@ static void add_entry(void *entry, void *arg)
             struct kv_ref r;
 
             kv_ref_find(s->kv, s->db, entry_key(e), &r);
-            kv_times_each(&r, add_time, &content);
+            kv_ttls_each(&r, add_time, &content);
         }
         break;
     case KV_SET:

@@ -1,5 +1,5 @@
-/* Commands about the entries of a stream. An addition is one effect with the id that was chosen, a trim one
- * with the last id that went. */
+/* Adds, deletes, trims and reads stream entries. An add logs one effect with the chosen id, and a trim one
+ * with the last removed id. */
 #include "base/err.h"
 #include "kv/stream_state.h"
 
@@ -148,7 +148,7 @@ struct range {
     uint64_t count, n;
 };
 
-static bool tell(struct kv_stream_entry *e, void *arg)
+static bool emit(struct kv_stream_entry *e, void *arg)
 {
     struct range *t = arg;
 
@@ -164,7 +164,7 @@ int kv_stream_range(struct kv_ctx *c, struct slice key, struct kv_stream_id from
     int err = stream_read(c, key, &s);
 
     if (err == 0 && count != 0 && kv_stream_id_cmp(from, to) <= 0)
-        stream_walk(s, from, to, back, tell, &t);
+        stream_walk(s, from, to, back, emit, &t);
     *ret_count = t.n;
     return err;
 }

@@ -1,37 +1,37 @@
-/* The entries of a stream: packed in blocks of up to stream-node-max-entries or -bytes, which stand in the
- * order of their ids.
+/* Stores a stream's entries in packed blocks, ordered by id and limited by stream-node-max-entries and
+ * -bytes.
  *
- *   block  the names of its first entry, then the entries one after another
- *   entry  uvarint ms since the block's first id, doubled, +1 with the names of the block | uvarint seq, less
- *          that of the block's first id while ms is the same | [uvarint pairs] | values, or names and values
- *   item   uvarint length, doubled, and the bytes; or the number of bytes, doubled, +1, and an integer in
- *          them
+ *   block  the field names of its first entry, then the entries
+ *   entry  uvarint 2 * (ms - block's first ms), +1 if it uses the block's names |
+ *          uvarint seq, minus the block's first seq if ms is equal |
+ *          [uvarint pairs] | values, or names and values
+ *   item   uvarint 2 * length, then the bytes; or 2 * width + 1, then an integer of that width
  *
- * An entry that goes leaves no hole, so that a block shrinks with what is in it. */
+ * Deleting an entry leaves no hole, so a block shrinks with its contents. */
 #include "base/mem.h"
 #include "kv/stream_state.h"
 
 struct block_item {
-    struct kv_stream_id first; /* what ids in the block are counted from; no entry is below */
+    struct kv_stream_id first; /* base for id deltas; no entry is below it */
     struct block *block;       /* owned */
 };
 
 struct block {
-    struct kv_stream_id last; /* entry */
+    struct kv_stream_id last; /* id of the last entry */
     uint32_t count;           /* entries */
-    uint32_t born;            /* the same with those that have gone */
-    uint32_t names;           /* bytes in front of the first entry */
+    uint32_t added;           /* entries, including deleted ones */
+    uint32_t names;           /* bytes before the first entry */
     uint32_t len, cap;
     uint8_t data[];
 };
 
-#define MS_MAX (UINT64_C(1) << 62) /* further apart, and a block begins */
+#define MS_MAX (UINT64_C(1) << 62) /* a larger delta starts a new block */
 #define BLOCK_MIN 64u
 #define FORM(kv, field) __atomic_load_n(&(kv)->forms->field, __ATOMIC_RELAXED)
 
 /* ---- items ---- */
 
-/* Integers of three digits and more take fewer bytes as such. */
+/* Integers of three or more digits are shorter in binary. */
 static bool is_number(struct slice s, uint64_t *ret)
 {
     int64_t v;
@@ -108,7 +108,7 @@ void kv_stream_pair(struct kv_stream_entry *e, struct slice *ret_name, struct sl
 
 /* ---- entries of a block ---- */
 
-static const struct block_item *block_at(const struct kv_stream *s, struct ids_place at)
+static const struct block_item *block_at(const struct kv_stream *s, struct ids_pos at)
 {
     return ids_at(&s->blocks, at);
 }
@@ -121,7 +121,7 @@ static size_t names_count(const struct block *b, const uint8_t **ret_names)
     return (size_t)n;
 }
 
-/* The id of the entry that begins at *p, which moves behind it. *ret_same: it has the block's names. */
+/* Reads the entry id at *p and advances *p. *ret_same is true if the entry uses the block's names. */
 static struct kv_stream_id id_read(const struct block_item *i, const uint8_t **p, bool *ret_same)
 {
     const uint8_t *end = i->block->data + i->block->len;
@@ -133,7 +133,7 @@ static struct kv_stream_id id_read(const struct block_item *i, const uint8_t **p
     return (struct kv_stream_id){i->first.ms + (ms >> 1), seq + (ms >> 1 == 0 ? i->first.seq : 0)};
 }
 
-/* The entry at byte position `at`; where the next one is. `e` is set up to be read. */
+/* Prepares `e` to read the entry at byte position `at`. Returns the next entry's position. */
 static uint32_t entry_read(const struct block_item *i, uint32_t at, struct kv_stream_entry *e)
 {
     const struct block *b = i->block;
@@ -155,8 +155,7 @@ static uint32_t entry_read(const struct block_item *i, uint32_t at, struct kv_st
     return (uint32_t)(p - b->data);
 }
 
-/* Byte position of the first entry that is not below the id; *ret_before: the one in front of it, 0-0 without
- * one. */
+/* Returns the byte position of the first entry >= id. *ret_before is the preceding entry's id, or 0-0. */
 static uint32_t entry_find(const struct block_item *i, struct kv_stream_id id, struct kv_stream_entry *e,
                            struct kv_stream_id *ret_before, uint32_t *ret_next)
 {
@@ -256,7 +255,7 @@ static struct block_item *block_new(struct kv_stream *s, struct kv_stream_id fir
     return i;
 }
 
-static void block_free(struct kv_stream *s, struct ids_place at)
+static void block_free(struct kv_stream *s, struct ids_pos at)
 {
     const struct block_item *i = block_at(s, at);
 
@@ -269,23 +268,23 @@ static bool is_full(struct kv *kv, const struct block *b, size_t more)
 {
     uint32_t bytes = FORM(kv, stream_node_max_bytes), entries = FORM(kv, stream_node_max_entries);
 
-    return (entries != 0 && b->born >= entries) ||
+    return (entries != 0 && b->added >= entries) ||
            sizeof(*b) + b->len + more > (bytes != 0 ? bytes : 1u << 30);
 }
 
-/* An entry at byte position `at` of a block that has its names or others. */
+/* Inserts an entry at byte position `at`. Its field names may differ from the block's. */
 static void entry_insert(struct kv *kv, struct kv_stream *s, struct block_item *i, uint32_t at,
                          struct kv_stream_id id, uint64_t n, struct slice pairs)
 {
     struct block *b = i->block;
     bool same = same_names(b, n, pairs);
-    size_t most = 3 * VARINT_MAX + pairs.len, want; /* an item is no longer than its lslice and a byte */
+    size_t bound = 3 * VARINT_MAX + pairs.len, want; /* an item is at most its lslice plus one byte */
     struct reader rd = reader_of(pairs);
-    uint8_t room[512], *begin, *p;
+    uint8_t stack[512], *begin, *p;
     uint32_t max = FORM(kv, stream_node_max_bytes);
 
-    most += 2 * n;
-    p = begin = most <= sizeof(room) ? room : mem_alloc(most);
+    bound += 2 * n;
+    p = begin = bound <= sizeof(stack) ? stack : mem_alloc(bound);
     p += uvarint_put(p, (id.ms - i->first.ms) << 1 | same);
     p += uvarint_put(p, id.seq - (id.ms == i->first.ms ? i->first.seq : 0));
     if (!same)
@@ -306,15 +305,15 @@ static void entry_insert(struct kv *kv, struct kv_stream *s, struct block_item *
     memcpy(b->data + at, begin, (size_t)(p - begin));
     b->len = (uint32_t)want;
     b->count++;
-    b->born++;
+    b->added++;
     if (at + (size_t)(p - begin) == want)
         b->last = id;
     s->length++;
-    if (begin != room)
+    if (begin != stack)
         mem_free(begin);
 }
 
-/* Takes all from byte position `at` on out of a block: n x (id, pairs, pairs as lslices). */
+/* Moves the entries from byte position `at` onward to `out`, as n x (id, pairs, pairs as lslices). */
 static void cut_tail(struct kv_stream *s, struct block_item *i, uint32_t at, struct kv_stream_id before,
                      struct buf *out)
 {
@@ -360,14 +359,14 @@ static void put_tail(struct kv *kv, struct kv_stream *s, const struct buf *tail)
 
 void stream_put(struct kv *kv, struct kv_stream *s, struct kv_stream_id id, uint64_t n, struct slice pairs)
 {
-    struct ids_place at = {s->blocks.n, 0};
+    struct ids_pos at = {s->blocks.n, 0};
     struct block_item *i = NULL;
     struct kv_stream_id before;
     struct kv_stream_entry e;
     struct buf tail = {0};
     uint32_t pos, next;
 
-    /* The last block whose first id is not above it. */
+    /* Find the last block whose first id is <= id. */
     if (s->length != 0 && kv_stream_id_cmp(stream_last(s), id) >= 0) {
         at = ids_find(&s->blocks, id);
         if (block_at(s, at) != NULL && kv_stream_id_cmp(block_at(s, at)->first, id) == 0)
@@ -382,7 +381,7 @@ void stream_put(struct kv *kv, struct kv_stream *s, struct kv_stream_id id, uint
     }
     pos = entry_find(i, id, &e, &before, &next);
     if (pos < i->block->len && kv_stream_id_cmp(e.id, id) == 0) {
-        /* Replay meets what it has: an id has one entry, unless XSETID took the id back. */
+        /* Replay found an existing id. The entry is the same unless XSETID allowed the id to be reused. */
         if (!same_pairs(&e, n, pairs)) {
             stream_drop(s, id);
             stream_put(kv, s, id, n, pairs);
@@ -396,8 +395,8 @@ void stream_put(struct kv *kv, struct kv_stream *s, struct kv_stream_id id, uint
             i = block_new(s, id, n, pairs);
             pos = i->block->len;
         } else if (pos > i->block->names) {
-            cut_tail(s, i, pos, before, &tail); /* the rest goes into blocks behind it */
-            i->block->born = UINT32_MAX / 2;
+            cut_tail(s, i, pos, before, &tail); /* the rest moves to later blocks */
+            i->block->added = UINT32_MAX / 2;
             stream_put(kv, s, id, n, pairs);
             put_tail(kv, s, &tail);
             buf_fini(&tail);
@@ -409,7 +408,7 @@ void stream_put(struct kv *kv, struct kv_stream *s, struct kv_stream_id id, uint
 
 bool stream_drop(struct kv_stream *s, struct kv_stream_id id)
 {
-    struct ids_place at = ids_find(&s->blocks, id);
+    struct ids_pos at = ids_find(&s->blocks, id);
     struct block_item *i = ids_at(&s->blocks, at);
     struct kv_stream_id before;
     struct kv_stream_entry e;
@@ -445,10 +444,10 @@ uint64_t stream_cut(struct kv_stream *s, struct kv_stream_id last)
     uint64_t before = s->length;
     struct block_item *i;
 
-    while ((i = ids_at(&s->blocks, (struct ids_place){0, 0})) != NULL &&
+    while ((i = ids_at(&s->blocks, (struct ids_pos){0, 0})) != NULL &&
            kv_stream_id_cmp(i->block->last, last) <= 0) {
         s->length -= i->block->count;
-        block_free(s, (struct ids_place){0, 0});
+        block_free(s, (struct ids_pos){0, 0});
     }
     if (i != NULL && kv_stream_id_cmp(i->first, last) <= 0) {
         struct block *b = i->block;
@@ -469,7 +468,7 @@ uint64_t stream_cut(struct kv_stream *s, struct kv_stream_id last)
 
 uint64_t stream_block_from(const struct kv_stream *s, struct kv_stream_id from, struct kv_stream_id *ret_last)
 {
-    struct ids_place at = ids_find(&s->blocks, from);
+    struct ids_pos at = ids_find(&s->blocks, from);
     const struct block_item *i = block_at(s, at), *before;
 
     if (ids_prev(&s->blocks, &at) &&
@@ -481,12 +480,12 @@ uint64_t stream_block_from(const struct kv_stream *s, struct kv_stream_id from, 
     return i->block->count;
 }
 
-/* Where Redis would stop (streamTrim in t_stream.c): whole blocks first, then within one unless `about`; with
- * DELREF always. */
+/* Finds where Redis would stop (streamTrim in t_stream.c): whole blocks first, then part of a block if the
+ * trim is exact or uses DELREF. */
 bool stream_cut_at(const struct kv_stream *s, const struct kv_stream_trim *how, struct kv_stream_id *ret)
 {
     uint64_t gone = 0, surplus = s->length > how->length ? s->length - how->length : 0;
-    struct ids_place at = {0, 0};
+    struct ids_pos at = {0, 0};
     const struct block_item *i;
     struct kv_stream_entry e;
     uint32_t pos;
@@ -494,7 +493,7 @@ bool stream_cut_at(const struct kv_stream *s, const struct kv_stream_trim *how, 
     if (how->by == KV_TRIM_NONE || (how->by == KV_TRIM_LENGTH && surplus == 0))
         return false;
     for (; (i = block_at(s, at)) != NULL; ids_next(&s->blocks, &at)) {
-        if (how->about && how->limit != 0 && gone + i->block->count > how->limit)
+        if (how->approx && how->limit != 0 && gone + i->block->count > how->limit)
             return gone != 0;
         if (how->by == KV_TRIM_LENGTH ? gone == surplus || gone + i->block->count > surplus
                                       : kv_stream_id_cmp(i->block->last, how->id) >= 0)
@@ -502,7 +501,7 @@ bool stream_cut_at(const struct kv_stream *s, const struct kv_stream_trim *how, 
         gone += i->block->count;
         *ret = i->block->last;
     }
-    if (i == NULL || (how->about && how->refs == KV_REFS_KEEP))
+    if (i == NULL || (how->approx && how->refs == KV_REFS_KEEP))
         return gone != 0;
     for (pos = i->block->names; how->by == KV_TRIM_ID || gone < surplus; gone++) {
         pos = entry_read(i, pos, &e);
@@ -513,11 +512,11 @@ bool stream_cut_at(const struct kv_stream *s, const struct kv_stream_trim *how, 
     return gone != 0;
 }
 
-/* ---- looking ---- */
+/* ---- lookup and iteration ---- */
 
 bool stream_get(const struct kv_stream *s, struct kv_stream_id id, struct kv_stream_entry *ret)
 {
-    struct ids_place at = ids_find(&s->blocks, id);
+    struct ids_pos at = ids_find(&s->blocks, id);
     const struct block_item *i = block_at(s, at);
     struct kv_stream_id before;
     uint32_t next;
@@ -538,11 +537,11 @@ struct walk {
     void *arg;
 };
 
-/* Entries are as long as they are: to go back through them is to have gone forth. */
+/* Entries have variable length, so reverse iteration first collects their positions in a forward pass. */
 static bool walk_back(const struct block_item *i, const struct walk *w)
 {
     const struct block *b = i->block;
-    uint32_t few[128], *places = b->count <= ARRAY_LEN(few) ? few : mem_alloc(sizeof(places[0]) * b->count),
+    uint32_t few[128], *offsets = b->count <= ARRAY_LEN(few) ? few : mem_alloc(sizeof(offsets[0]) * b->count),
                        n = 0;
     struct kv_stream_entry e;
     bool more = true;
@@ -551,18 +550,18 @@ static bool walk_back(const struct block_item *i, const struct walk *w)
         next = entry_read(i, at, &e);
         if (kv_stream_id_cmp(e.id, w->to) > 0)
             break;
-        places[n++] = at;
+        offsets[n++] = at;
     }
     while (more && n > 0) {
-        entry_read(i, places[--n], &e);
+        entry_read(i, offsets[--n], &e);
         more = kv_stream_id_cmp(e.id, w->from) >= 0 && w->fn(&e, w->arg);
     }
-    if (places != few)
-        mem_free(places);
+    if (offsets != few)
+        mem_free(offsets);
     return more;
 }
 
-static bool walk_forth(const struct block_item *i, const struct walk *w)
+static bool walk_forward(const struct block_item *i, const struct walk *w)
 {
     struct kv_stream_id before;
     struct kv_stream_entry e;
@@ -580,7 +579,7 @@ void stream_walk(const struct kv_stream *s, struct kv_stream_id from, struct kv_
                  bool (*fn)(struct kv_stream_entry *e, void *arg), void *arg)
 {
     struct walk w = {from, to, fn, arg};
-    struct ids_place at = ids_find(&s->blocks, back ? to : from);
+    struct ids_pos at = ids_find(&s->blocks, back ? to : from);
     const struct block_item *i = block_at(s, at);
 
     if (s->lent != NULL) {
@@ -590,14 +589,14 @@ void stream_walk(const struct kv_stream *s, struct kv_stream_id from, struct kv_
     if (i == NULL || kv_stream_id_cmp(i->first, back ? to : from) != 0)
         if (!ids_prev(&s->blocks, &at) && back)
             return;
-    while ((i = block_at(s, at)) != NULL && (back ? walk_back(i, &w) : walk_forth(i, &w)))
+    while ((i = block_at(s, at)) != NULL && (back ? walk_back(i, &w) : walk_forward(i, &w)))
         if (!(back ? ids_prev(&s->blocks, &at) : ids_next(&s->blocks, &at)))
             return;
 }
 
 struct kv_stream_id stream_first(const struct kv_stream *s)
 {
-    const struct block_item *i = block_at(s, (struct ids_place){0, 0});
+    const struct block_item *i = block_at(s, (struct ids_pos){0, 0});
     const uint8_t *p;
     bool same;
 
@@ -609,14 +608,14 @@ struct kv_stream_id stream_first(const struct kv_stream *s)
 
 struct kv_stream_id stream_last(const struct kv_stream *s)
 {
-    struct ids_place at = {s->blocks.n, 0};
+    struct ids_pos at = {s->blocks.n, 0};
 
     if (s->lent != NULL)
         return lent_last(s->lent);
     return ids_prev(&s->blocks, &at) ? block_at(s, at)->block->last : KV_STREAM_ID_MIN;
 }
 
-/* ---- the whole ---- */
+/* ---- lifecycle ---- */
 
 struct kv_stream *stream_new(void)
 {
@@ -630,7 +629,7 @@ struct kv_stream *stream_new(void)
 void stream_free(void *p)
 {
     struct kv_stream *s = p;
-    struct ids_place at = {0, 0};
+    struct ids_pos at = {0, 0};
 
     for (const struct block_item *i; (i = block_at(s, at)) != NULL; ids_next(&s->blocks, &at))
         mem_free(i->block);

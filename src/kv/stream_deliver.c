@@ -1,10 +1,10 @@
-/* Entries that go to the consumers of a group, change hands, and are acknowledged. Each is in the log with
- * the time and number of its deliveries, so that what is pending outlives the node. */
+/* Delivers, claims and acknowledges stream entries in a consumer group. Each delivery is logged with its time
+ * and count, so the pending entry list survives the loss of the node. */
 #include "base/err.h"
 #include "kv/stream_state.h"
 
-int kv_stream_news(struct kv_ctx *c, struct slice key, struct slice group, struct kv_stream_id after,
-                   bool *ret)
+int kv_stream_has_new(struct kv_ctx *c, struct slice key, struct slice group, struct kv_stream_id after,
+                      bool *ret)
 {
     const struct kv_group *g = NULL;
     struct kv_stream *s;
@@ -28,7 +28,7 @@ struct delivery {
     struct kv_consumer *consumer;
     bool made;
     uint64_t before;
-    struct kv_stream_id last_id; /* the group's, as it was */
+    struct kv_stream_id last_id; /* the group's last id before the command */
     struct id_list pending, gone;
     kv_stream_fn *fn;
     void *arg;
@@ -64,8 +64,8 @@ static int begin(struct delivery *d, struct kv_ctx *c, struct slice key, struct 
 
 static void end(struct delivery *d, uint64_t *ret_count, bool *ret_made)
 {
-    /* The consumer is made by what becomes pending for it; that it looked and found nothing is in memory
-     * alone. */
+    /* A pending-entry effect creates its consumer implicitly. The seen time of an empty read is not
+     * logged. */
     if (d->made && d->pending.b.len == 0)
         stream_consumer_effect(d->c, d->key, d->g, d->consumer);
     id_list_end(&d->pending);
@@ -77,8 +77,8 @@ static void end(struct delivery *d, uint64_t *ret_count, bool *ret_made)
     *ret_made = d->made;
 }
 
-static void take(struct delivery *d, struct kv_stream_id id, int64_t delivered_ms, int64_t deliveries,
-                 bool one_more)
+static void assign(struct delivery *d, struct kv_stream_id id, int64_t delivered_ms, int64_t deliveries,
+                   bool one_more)
 {
     struct pending *p = pending_put(d->g, d->consumer, id);
 
@@ -101,25 +101,25 @@ static bool deliver(struct kv_stream_entry *e, void *arg)
     stream_group_advance(d->s, d->g, id);
     if (!d->no_ack) {
         d->consumer->active_ms = d->c->now_ms;
-        take(d, id, d->c->now_ms, 1, false);
+        assign(d, id, d->c->now_ms, 1, false);
     }
     return ++d->n != d->count;
 }
 
-/* What the consumer has pending: entries in its share, from an id on. */
-static void deliver_again(struct delivery *d, struct kv_stream_id after)
+/* Redelivers the consumer's pending entries with ids above `after`. */
+static void deliver_history(struct delivery *d, struct kv_stream_id after)
 {
     struct ids *ids = &d->consumer->pending;
     const struct kv_stream_id *id;
 
     if (!kv_stream_id_next(&after))
         return;
-    for (struct ids_place at = ids_find(ids, after); d->n != d->count && (id = ids_at(ids, at)) != NULL;
+    for (struct ids_pos at = ids_find(ids, after); d->n != d->count && (id = ids_at(ids, at)) != NULL;
          ids_next(ids, &at), d->n++) {
         struct kv_stream_entry e;
 
         if (stream_get(d->s, *id, &e)) {
-            take(d, *id, d->c->now_ms, -1, true);
+            assign(d, *id, d->c->now_ms, -1, true);
             d->fn(&e, d->arg);
         } else {
             e = (struct kv_stream_entry){.id = *id};
@@ -128,7 +128,7 @@ static void deliver_again(struct delivery *d, struct kv_stream_id after)
     }
 }
 
-/* What has been pending for so long, whoever has it. */
+/* Delivers entries of any consumer that have been pending for at least idle_ms. */
 static void deliver_idle(struct delivery *d, int64_t idle_ms)
 {
     struct ages_walk walk = stream_ages_walk(d->s, d->g);
@@ -140,7 +140,7 @@ static void deliver_idle(struct delivery *d, int64_t idle_ms)
         e.idle_ms = kv_ms_since(p->delivered_ms, d->c->now_ms);
         e.deliveries = p->deliveries;
         d->consumer->active_ms = d->c->now_ms;
-        take(d, e.id, d->c->now_ms, -1, true);
+        assign(d, e.id, d->c->now_ms, -1, true);
         d->fn(&e, d->arg);
         d->n++;
     }
@@ -158,11 +158,11 @@ int kv_stream_deliver(struct kv_ctx *c, struct slice key, const struct kv_delive
     if (err != 0)
         return err;
     from = d.g->last_id;
-    if (how->again)
-        deliver_again(&d, how->after);
+    if (how->history)
+        deliver_history(&d, how->after);
     else if (how->claim)
         deliver_idle(&d, how->idle_ms);
-    if (!how->again && d.n != d.count && kv_stream_id_next(&from))
+    if (!how->history && d.n != d.count && kv_stream_id_next(&from))
         stream_walk(d.s, from, KV_STREAM_ID_MAX, false, deliver, &d);
     end(&d, ret_count, ret_made);
     return 0;
@@ -196,8 +196,8 @@ int kv_stream_ack(struct kv_ctx *c, struct slice key, struct slice group, const 
     return 0;
 }
 
-/* One that is pending, or with `force` any, goes to the consumer. *ret_gone: it was pending and its entry has
- * gone. */
+/* Assigns a pending entry, or with `force` any entry, to the consumer. Sets *ret_gone if the id was pending
+ * but its entry was deleted. */
 static void claim(struct delivery *d, const struct kv_claim *how, struct kv_stream_id id, bool *ret_gone)
 {
     const struct pending *p = ids_get(&d->g->pending, id);
@@ -216,11 +216,11 @@ static void claim(struct delivery *d, const struct kv_claim *how, struct kv_stre
     }
     if (p != NULL && how->idle_ms != 0 && kv_ms_since(p->delivered_ms, d->c->now_ms) < how->idle_ms)
         return;
-    /* One that was not pending has been delivered once now (streamCreateNACK). */
+    /* A newly pending entry starts with one delivery (streamCreateNACK). */
     if (p == NULL)
         pending_put(d->g, d->consumer, id)->deliveries = 1;
     d->consumer->active_ms = d->c->now_ms;
-    take(d, id, how->delivered_ms, how->deliveries, !how->just_ids);
+    assign(d, id, how->delivered_ms, how->deliveries, !how->just_ids);
     d->fn(&e, d->arg);
     d->n++;
 }
@@ -245,13 +245,13 @@ int kv_stream_claim(struct kv_ctx *c, struct slice key, const struct kv_claim *h
     return 0;
 }
 
-int kv_stream_claim_any(struct kv_ctx *c, struct slice key, const struct kv_claim *how,
+int kv_stream_autoclaim(struct kv_ctx *c, struct slice key, const struct kv_claim *how,
                         struct kv_stream_id *from, uint64_t count, kv_stream_fn *fn,
                         void (*gone)(struct kv_stream_id id, void *arg), void *arg, uint64_t *ret_count,
                         bool *ret_made)
 {
     struct delivery d = {.fn = fn, .arg = arg};
-    uint64_t looks = count * KV_CLAIM_LOOKS, told = 0;
+    uint64_t attempts = count * KV_CLAIM_ATTEMPTS, deleted = 0;
     const struct kv_stream_id *next;
     int err = begin(&d, c, key, how->group, how->consumer);
 
@@ -259,15 +259,15 @@ int kv_stream_claim_any(struct kv_ctx *c, struct slice key, const struct kv_clai
     *ret_made = false;
     if (err != 0)
         return err;
-    while ((next = ids_at(&d.g->pending, ids_find(&d.g->pending, *from))) != NULL && looks-- > 0 &&
-           d.n + told < count) {
+    while ((next = ids_at(&d.g->pending, ids_find(&d.g->pending, *from))) != NULL && attempts-- > 0 &&
+           d.n + deleted < count) {
         struct kv_stream_id id = *next;
         bool has_gone;
 
         claim(&d, how, id, &has_gone);
         if (has_gone) {
             gone(id, arg);
-            told++;
+            deleted++;
         }
         *from = id;
         if (!kv_stream_id_next(from)) {

@@ -1,12 +1,12 @@
-/* Effects about streams: written by the commands of stream*.c, applied by replay, and made of a whole stream
- * for snapshots and copies. kinds.def has their fields.
+/* Stream effects (log records): encodes them for the commands in stream*.c, applies them in replay, and
+ * serializes a whole stream for snapshots and copies. kinds.def lists their fields.
  *
- * Each says what is there now. One about a group or a consumer that is missing is ignored: replay over a
- * fuzzy snapshot meets a later state, and the log goes on to say how that came about (P18). */
+ * Each effect holds absolute state. One for a missing group or consumer is ignored: replay over a fuzzy
+ * snapshot can see a later state, which later log records account for (P18). */
 #include "base/err.h"
 #include "kv/stream_state.h"
 
-#define LIST_BYTES (64u << 10) /* of ids in one effect, and one more */
+#define LIST_BYTES (64u << 10) /* of ids per effect, plus one id */
 
 /* ---- keys ---- */
 
@@ -25,9 +25,9 @@ struct kv_stream *stream_entry(struct kv_ref *r)
     return s;
 }
 
-static int stream_of(bool there, const struct kv_ref *r, struct kv_stream **ret)
+static int stream_of(bool exists, const struct kv_ref *r, struct kv_stream **ret)
 {
-    if (!there)
+    if (!exists)
         return ERR_NOT_FOUND;
     if (entry_type(r->e) != KV_STREAM)
         return ERR_WRONG_TYPE;
@@ -215,7 +215,7 @@ static void note_deleted(struct kv_stream *s, struct kv_stream_id id)
         s->max_deleted = id;
 }
 
-/* What names a group that exists; `rd` stands behind the name. */
+/* Applies an effect to an existing group. `rd` is positioned after the group name. */
 static int apply_group(struct kv_stream *s, struct kv_group *g, enum effect_kind kind, struct reader *rd)
 {
     struct kv_stream_id id = KV_STREAM_ID_MIN;
@@ -318,7 +318,7 @@ int stream_apply(struct kv_ref *r, enum effect_kind kind, struct slice value)
         err = kind == EFFECT_KV_STREAM_ADD ? apply_add(r, &rd) : apply_state(r, &rd);
         if (r->e == NULL)
             return err;
-        if (s == NULL) { /* made meanwhile, and counted as it was then */
+        if (s == NULL) { /* just created; only its initial size is counted so far */
             s = entry_object(r->e);
             before = STREAM_BYTES;
         }
@@ -331,21 +331,21 @@ int stream_apply(struct kv_ref *r, enum effect_kind kind, struct slice value)
     return err;
 }
 
-/* ---- a whole stream ---- */
+/* ---- serializing a whole stream ---- */
 
 enum { ENTRIES, STATE, GROUP, PENDING, CONSUMER }; /* steps */
 
-struct gather {
+struct entry_writer {
     struct buf *value;
     size_t max;
-    struct kv_stream_id last; /* told */
+    struct kv_stream_id last; /* last id written */
     uint64_t n;
     bool more;
 };
 
-static bool gather_entry(struct kv_stream_entry *e, void *arg)
+static bool write_entry(struct kv_stream_entry *e, void *arg)
 {
-    struct gather *g = arg;
+    struct entry_writer *g = arg;
 
     if (g->value->len >= g->max && g->n != 0) {
         g->more = true;
@@ -365,13 +365,13 @@ static bool gather_entry(struct kv_stream_entry *e, void *arg)
     return true;
 }
 
-/* From p->next on; false: there are none. */
+/* Writes entries starting at p->next. Returns false if there are none. */
 static bool entries_part(const struct kv_stream *s, struct stream_parts *p, size_t max, struct buf *value)
 {
-    struct gather g = {.value = value, .max = max};
+    struct entry_writer g = {.value = value, .max = max};
 
     buf_put_uvarint(value, s->entries_added);
-    stream_walk(s, p->next, KV_STREAM_ID_MAX, false, gather_entry, &g);
+    stream_walk(s, p->next, KV_STREAM_ID_MAX, false, write_entry, &g);
     p->next = g.last;
     if (!g.more)
         p->step = STATE;
@@ -380,8 +380,8 @@ static bool entries_part(const struct kv_stream *s, struct stream_parts *p, size
     return g.n != 0;
 }
 
-/* The next name from which to go on: the least one behind this. */
-static void go_behind(struct buf *from, struct slice name)
+/* Sets the cursor to the smallest name after `name`. */
+static void seek_after(struct buf *from, struct slice name)
 {
     buf_clear(from);
     buf_put_slice(from, name);
@@ -391,7 +391,7 @@ static void go_behind(struct buf *from, struct slice name)
 static bool pending_part(const struct kv_group *g, const struct kv_consumer *c, struct stream_parts *p,
                          size_t max, struct buf *value)
 {
-    struct ids_place at = ids_find(&c->pending, p->next);
+    struct ids_pos at = ids_find(&c->pending, p->next);
     struct kv_stream_id before = KV_STREAM_ID_MIN;
     const struct kv_stream_id *id = ids_at(&c->pending, at);
     int64_t before_ms = c->active_ms;
@@ -399,7 +399,7 @@ static bool pending_part(const struct kv_group *g, const struct kv_consumer *c, 
     if (id == NULL)
         return false;
     put_pending_head(value, g->name, c);
-    do { /* one at least: names may be as long as all that is wanted */
+    do { /* write at least one: the names alone may exceed `max` */
         put_pending(value, &before, &before_ms, ids_get(&g->pending, *id));
         p->next = *id;
         ids_next(&c->pending, &at);
@@ -410,8 +410,8 @@ static bool pending_part(const struct kv_group *g, const struct kv_consumer *c, 
     return true;
 }
 
-/* The group that is being told, and a consumer of it; NULL: they have gone, or there are no more. */
-static const struct kv_group *group_now(const struct kv_stream *s, const struct stream_parts *p)
+/* Returns the first group at or after the cursor, or NULL if there is none. */
+static const struct kv_group *current_group(const struct kv_stream *s, const struct stream_parts *p)
 {
     uint32_t i = names_find(&s->groups, buf_slice(&p->group));
 
@@ -436,7 +436,7 @@ bool stream_part(const struct kv_stream *s, struct stream_parts *p, size_t max, 
         return true;
     }
     for (;;) {
-        const struct kv_group *g = group_now(s, p);
+        const struct kv_group *g = current_group(s, p);
         const struct kv_consumer *c = NULL;
         uint32_t i;
 
@@ -461,7 +461,7 @@ bool stream_part(const struct kv_stream *s, struct stream_parts *p, size_t max, 
             p->step = GROUP;
             continue;
         }
-        /* Another one than before: its share from the beginning. */
+        /* A different consumer: start at its first pending id. */
         if (!slice_eq(c->name, buf_slice(&p->consumer))) {
             buf_clear(&p->consumer);
             buf_put_slice(&p->consumer, c->name);
@@ -475,7 +475,7 @@ bool stream_part(const struct kv_stream *s, struct stream_parts *p, size_t max, 
         }
         *ret_kind = EFFECT_KV_STREAM_CONSUMER;
         put_consumer(value, g, c);
-        go_behind(&p->consumer, c->name);
+        seek_after(&p->consumer, c->name);
         p->next = KV_STREAM_ID_MIN;
         p->step = PENDING;
         return true;

@@ -1,7 +1,8 @@
-/* Groups of a stream, their consumers, and what was delivered to them and not acknowledged yet (pending).
+/* A stream's consumer groups, their consumers, and the pending entry list (PEL) of delivered but
+ * unacknowledged entries.
  *
- * A group has all that is pending by id, each of its consumers the ids of its share. What is pending stays so
- * when its entry goes. */
+ * A group holds its PEL by id, and each consumer the ids assigned to it. An id stays pending when its entry
+ * is deleted. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/stream_state.h"
@@ -35,19 +36,19 @@ static void *named(const struct names *l, struct slice name)
     return i < l->n && slice_eq(name_at(l, i), name) ? l->v[i] : NULL;
 }
 
-/* A new thing of `size` bytes with its name behind it. */
+/* Allocates and inserts an object of `size` bytes, followed by its name. */
 static void *names_add(struct names *l, struct slice name, size_t size, uint64_t *bytes)
 {
     uint8_t *p = mem_zalloc(size_class(size + name.len));
     uint32_t at = names_find(l, name);
 
-    if (l->n == l->room) {
-        uint32_t room = l->room == 0 ? 2 : l->room * 2;
+    if (l->n == l->cap) {
+        uint32_t cap = l->cap == 0 ? 2 : l->cap * 2;
 
-        l->v = mem_realloc(l->v, size_class(room * sizeof(l->v[0])));
+        l->v = mem_realloc(l->v, size_class(cap * sizeof(l->v[0])));
         *bytes +=
-            size_class(room * sizeof(l->v[0])) - (l->room == 0 ? 0 : size_class(l->room * sizeof(l->v[0])));
-        l->room = room;
+            size_class(cap * sizeof(l->v[0])) - (l->cap == 0 ? 0 : size_class(l->cap * sizeof(l->v[0])));
+        l->cap = cap;
     }
     if (name.len != 0)
         memcpy(p + size, name.data, name.len);
@@ -59,21 +60,21 @@ static void *names_add(struct names *l, struct slice name, size_t size, uint64_t
     return p;
 }
 
-static void names_remove(struct names *l, void *thing, size_t size, uint64_t *bytes)
+static void names_remove(struct names *l, void *object, size_t size, uint64_t *bytes)
 {
-    struct slice name = *(struct slice *)thing;
+    struct slice name = *(struct slice *)object;
     uint32_t at = names_find(l, name);
 
     *bytes -= size_class(size + name.len);
     l->n--;
     memmove(l->v + at, l->v + at + 1, (l->n - at) * sizeof(l->v[0]));
-    mem_free(thing);
+    mem_free(object);
 }
 
 static void names_fini(struct names *l, uint64_t *bytes)
 {
-    if (l->room != 0)
-        *bytes -= size_class(l->room * sizeof(l->v[0]));
+    if (l->cap != 0)
+        *bytes -= size_class(l->cap * sizeof(l->v[0]));
     mem_free(l->v);
     *l = (struct names){0};
 }
@@ -156,7 +157,7 @@ struct kv_consumer *consumer_make(struct kv_stream *s, struct kv_group *g, struc
 
 static void pending_remove(struct kv_group *g, struct kv_stream_id id)
 {
-    struct ids_place at = ids_find(&g->pending, id);
+    struct ids_pos at = ids_find(&g->pending, id);
 
     pending_age_drop(g, ids_at(&g->pending, at));
     ids_remove(&g->pending, at);
@@ -169,7 +170,7 @@ bool consumer_drop(struct kv_stream *s, struct kv_group *g, struct slice name)
 
     if (c == NULL)
         return false;
-    for (struct ids_place at = {0, 0}; (id = ids_at(&c->pending, at)) != NULL; ids_next(&c->pending, &at))
+    for (struct ids_pos at = {0, 0}; (id = ids_at(&c->pending, at)) != NULL; ids_next(&c->pending, &at))
         pending_remove(g, *id);
     ids_fini(&c->pending);
     names_remove(&g->consumers, c, sizeof(*c), &s->bytes);
@@ -202,11 +203,11 @@ bool pending_drop(struct kv_group *g, struct kv_stream_id id)
     return true;
 }
 
-/* ---- how far a group is, as Redis counts it (streamEstimateDistanceFromFirstEverEntry and its callers in
- * t_stream.c) ---- */
+/* ---- group progress, as in Redis (streamEstimateDistanceFromFirstEverEntry and its callers in t_stream.c)
+ * ---- */
 
-/* Whether entries behind `id` may have been deleted from the midst. */
-static bool has_holes_behind(const struct kv_stream *s, struct kv_stream_id id)
+/* Whether entries after `id` may have been deleted from the middle of the stream. */
+static bool has_holes_after(const struct kv_stream *s, struct kv_stream_id id)
 {
     return s->length != 0 && kv_stream_id_cmp(s->max_deleted, KV_STREAM_ID_MIN) != 0 &&
            kv_stream_id_cmp(id, s->max_deleted) <= 0;
@@ -239,7 +240,7 @@ void stream_group_advance(const struct kv_stream *s, struct kv_group *g, struct 
     if (s->lent != NULL)
         g->entries_read = (int64_t)id.seq + 1;
     else if (g->entries_read != KV_ENTRIES_UNKNOWN && kv_stream_id_cmp(g->last_id, stream_first(s)) >= 0 &&
-             !has_holes_behind(s, g->last_id))
+             !has_holes_after(s, g->last_id))
         g->entries_read = (int64_t)((uint64_t)g->entries_read + 1);
     else if (s->entries_added != 0)
         g->entries_read = stream_added_up_to(s, id);
@@ -256,8 +257,8 @@ static int64_t group_lag(const struct kv_stream *s, const struct kv_group *g)
         return lent_lag(s->lent, g->last_id);
     if (kv_stream_id_cmp(g->last_id, stream_first(s)) < 0 &&
         kv_stream_id_cmp(s->max_deleted, stream_first(s)) < 0)
-        return (int64_t)s->length; /* all that there is, whatever SETID said */
-    if (read == KV_ENTRIES_UNKNOWN || has_holes_behind(s, g->last_id))
+        return (int64_t)s->length; /* all entries, regardless of SETID */
+    if (read == KV_ENTRIES_UNKNOWN || has_holes_after(s, g->last_id))
         read = stream_added_up_to(s, g->last_id);
     return read == KV_ENTRIES_UNKNOWN ? KV_LAG_UNKNOWN : (int64_t)(s->entries_added - (uint64_t)read);
 }
@@ -276,8 +277,8 @@ static int find_group(struct kv_ctx *c, struct slice key, struct slice group, bo
     return *ret != NULL ? 0 : ERR_NOT_FOUND;
 }
 
-int kv_group_make(struct kv_ctx *c, struct slice key, struct slice group, struct kv_stream_id last_id,
-                  int64_t entries_read)
+int kv_group_create(struct kv_ctx *c, struct slice key, struct slice group, struct kv_stream_id last_id,
+                    int64_t entries_read)
 {
     struct kv_stream *s;
     struct kv_group *g;
@@ -351,8 +352,8 @@ int kv_group_find(struct kv_ctx *c, struct slice key, struct slice group)
 
 static struct kv_group_info info_of(const struct kv_stream *s, const struct kv_group *g)
 {
-    const struct kv_stream_id *first = ids_at(&g->pending, (struct ids_place){0, 0});
-    struct ids_place last = {g->pending.n, 0};
+    const struct kv_stream_id *first = ids_at(&g->pending, (struct ids_pos){0, 0});
+    struct ids_pos last = {g->pending.n, 0};
     struct kv_stream_id none = KV_STREAM_ID_MIN;
 
     ids_prev(&g->pending, &last);
@@ -392,8 +393,8 @@ int kv_group_each(struct kv_ctx *c, struct slice key, void (*fn)(const struct kv
     return err;
 }
 
-int kv_consumer_make(struct kv_ctx *c, struct slice key, struct slice group, struct slice consumer,
-                     bool *ret_made)
+int kv_consumer_create(struct kv_ctx *c, struct slice key, struct slice group, struct slice consumer,
+                       bool *ret_made)
 {
     struct kv_consumer *made;
     struct kv_stream *s;
@@ -467,7 +468,7 @@ int kv_pending_each(struct kv_ctx *c, struct slice key, struct slice group, stru
     const struct ids *ids;
     struct kv_stream *s;
     struct kv_group *g;
-    struct ids_place at;
+    struct ids_pos at;
     int err = find_group(c, key, group, false, &s, &g);
 
     if (err != 0)

@@ -39,21 +39,21 @@ void ids_fini(struct ids *m)
         *m->bytes -= page_bytes(m, m->pages[i]->cap);
         mem_free(m->pages[i]);
     }
-    if (m->room != 0)
-        *m->bytes -= size_class(m->room * sizeof(m->pages[0]));
+    if (m->cap != 0)
+        *m->bytes -= size_class(m->cap * sizeof(m->pages[0]));
     mem_free(m->pages);
     ids_init(m, m->size, m->bytes);
 }
 
-/* ---- places ---- */
+/* ---- positions ---- */
 
-struct ids_place ids_find(const struct ids *m, struct kv_stream_id id)
+struct ids_pos ids_find(const struct ids *m, struct kv_stream_id id)
 {
     uint32_t low = 0, high = m->n;
-    struct ids_place at;
+    struct ids_pos at;
 
     if (m->n == 0 || compare(m, m->pages[m->n - 1], m->pages[m->n - 1]->n - 1, id) < 0)
-        return (struct ids_place){m->n, 0};
+        return (struct ids_pos){m->n, 0};
     while (low < high) {
         uint32_t mid = low + (high - low) / 2;
 
@@ -77,7 +77,7 @@ struct ids_place ids_find(const struct ids *m, struct kv_stream_id id)
     return at;
 }
 
-void *ids_at(const struct ids *m, struct ids_place at)
+void *ids_at(const struct ids *m, struct ids_pos at)
 {
     return at.page < m->n ? item(m, m->pages[at.page], at.item) : NULL;
 }
@@ -89,16 +89,16 @@ void *ids_get(const struct ids *m, struct kv_stream_id id)
     return found != NULL && kv_stream_id_cmp(*found, id) == 0 ? found : NULL;
 }
 
-bool ids_next(const struct ids *m, struct ids_place *at)
+bool ids_next(const struct ids *m, struct ids_pos *at)
 {
     if (at->page >= m->n)
         return false;
     if (++at->item == m->pages[at->page]->n)
-        *at = (struct ids_place){at->page + 1, 0};
+        *at = (struct ids_pos){at->page + 1, 0};
     return at->page < m->n;
 }
 
-bool ids_prev(const struct ids *m, struct ids_place *at)
+bool ids_prev(const struct ids *m, struct ids_pos *at)
 {
     if (at->item > 0) {
         at->item--;
@@ -130,13 +130,13 @@ static void page_free(struct ids *m, struct ids_page *p)
 
 static void page_insert(struct ids *m, uint32_t at, struct ids_page *p)
 {
-    if (m->n == m->room) {
-        uint32_t room = m->room == 0 ? 2 : m->room * 2;
+    if (m->n == m->cap) {
+        uint32_t new_cap = m->cap == 0 ? 2 : m->cap * 2;
 
-        m->pages = mem_realloc(m->pages, size_class(room * sizeof(m->pages[0])));
-        *m->bytes += size_class(room * sizeof(m->pages[0])) -
-                     (m->room == 0 ? 0 : size_class(m->room * sizeof(m->pages[0])));
-        m->room = room;
+        m->pages = mem_realloc(m->pages, size_class(new_cap * sizeof(m->pages[0])));
+        *m->bytes += size_class(new_cap * sizeof(m->pages[0])) -
+                     (m->cap == 0 ? 0 : size_class(m->cap * sizeof(m->pages[0])));
+        m->cap = new_cap;
     }
     memmove(m->pages + at + 1, m->pages + at, (m->n - at) * sizeof(m->pages[0]));
     m->pages[at] = p;
@@ -150,7 +150,7 @@ static void page_drop(struct ids *m, uint32_t at)
     memmove(m->pages + at, m->pages + at + 1, (m->n - at) * sizeof(m->pages[0]));
 }
 
-/* The same items in a page of another size, at its beginning. */
+/* Moves a page's items to the start of a new page with capacity `cap`. */
 static void page_resize(struct ids *m, uint32_t at, uint32_t cap)
 {
     struct ids_page *old = m->pages[at], *p = page_new(m, cap);
@@ -168,8 +168,8 @@ static void page_append(struct ids *m, struct ids_page *p, const struct ids_page
     p->n += n;
 }
 
-/* There is room in the page of a place afterwards, which may be another one then. */
-static void make_room(struct ids *m, struct ids_place *at)
+/* Ensures that the page at *at has a free slot. May move *at to another page. */
+static void make_room(struct ids *m, struct ids_pos *at)
 {
     struct ids_page *p;
 
@@ -204,7 +204,7 @@ static void make_room(struct ids *m, struct ids_place *at)
 
 void *ids_add(struct ids *m, struct kv_stream_id id)
 {
-    struct ids_place at = ids_find(m, id);
+    struct ids_pos at = ids_find(m, id);
     struct ids_page *p;
     uint8_t *to;
 
@@ -223,8 +223,8 @@ void *ids_add(struct ids *m, struct kv_stream_id id)
     return to;
 }
 
-/* Pages that have become almost empty join the next one, or shrink. */
-static void tidy(struct ids *m, uint32_t at)
+/* Merges a nearly empty page with the next one, or shrinks it. */
+static void rebalance(struct ids *m, uint32_t at)
 {
     struct ids_page *p = m->pages[at];
 
@@ -239,7 +239,7 @@ static void tidy(struct ids *m, uint32_t at)
     }
 }
 
-void ids_remove(struct ids *m, struct ids_place at)
+void ids_remove(struct ids *m, struct ids_pos at)
 {
     struct ids_page *p = m->pages[at.page];
     uint8_t *head = item(m, p, 0), *gone = item(m, p, at.item);
@@ -252,12 +252,12 @@ void ids_remove(struct ids *m, struct ids_place at)
     }
     p->n--;
     m->count--;
-    tidy(m, at.page);
+    rebalance(m, at.page);
 }
 
 bool ids_drop(struct ids *m, struct kv_stream_id id)
 {
-    struct ids_place at = ids_find(m, id);
+    struct ids_pos at = ids_find(m, id);
     const struct kv_stream_id *found = ids_at(m, at);
 
     if (found == NULL || kv_stream_id_cmp(*found, id) != 0)
@@ -266,9 +266,9 @@ bool ids_drop(struct ids *m, struct kv_stream_id id)
     return true;
 }
 
-bool ids_is_sound(const struct ids *m)
+bool ids_is_valid(const struct ids *m)
 {
-    struct ids_place at = {0, 0};
+    struct ids_pos at = {0, 0};
     const struct kv_stream_id *before = NULL, *id;
     uint64_t n = 0;
 

@@ -1,17 +1,17 @@
-/* What is pending in a group by the time of its delivery, for XREADGROUP with CLAIM: the oldest first, and of
- * one millisecond what was delivered first.
+/* Indexes a group's pending entries by delivery time, for XREADGROUP with CLAIM: oldest first, and in
+ * delivery order within a millisecond.
  *
- * A group has this order (`ages`) from the first time that somebody asks for it; others pay a word an entry.
- * What is pending though its entry has gone is left out as soon as it is met, so that it is met once. */
+ * The index (`ages`) is built on first use; other groups pay one word per entry. The id of a deleted entry is
+ * dropped from the index when a scan first finds it. */
 #include "base/err.h"
 #include "kv/stream_state.h"
 
-struct aged {
-    struct kv_stream_id place; /* the time in an order without signs, then pending.age */
+struct idle_item {
+    struct kv_stream_id key; /* the time mapped to unsigned order, then pending.age */
     struct kv_stream_id id;
 };
 
-static struct kv_stream_id place_of(int64_t delivered_ms, uint64_t age)
+static struct kv_stream_id sort_key(int64_t delivered_ms, uint64_t age)
 {
     return (struct kv_stream_id){(uint64_t)delivered_ms ^ (UINT64_C(1) << 63), age};
 }
@@ -19,14 +19,14 @@ static struct kv_stream_id place_of(int64_t delivered_ms, uint64_t age)
 void pending_age_drop(struct kv_group *g, struct pending *p)
 {
     if (p->age != 0)
-        ids_drop(&g->ages, place_of(p->delivered_ms, p->age));
+        ids_drop(&g->ages, sort_key(p->delivered_ms, p->age));
     p->age = 0;
 }
 
 static void put(struct kv_group *g, struct pending *p)
 {
     p->age = ++g->last_age;
-    ((struct aged *)ids_add(&g->ages, place_of(p->delivered_ms, p->age)))->id = p->id;
+    ((struct idle_item *)ids_add(&g->ages, sort_key(p->delivered_ms, p->age)))->id = p->id;
 }
 
 void pending_deliver(struct kv_group *g, struct pending *p, int64_t delivered_ms)
@@ -37,14 +37,14 @@ void pending_deliver(struct kv_group *g, struct pending *p, int64_t delivered_ms
         put(g, p);
 }
 
-static void begin(struct kv_stream *s, struct kv_group *g)
+static void build_index(struct kv_stream *s, struct kv_group *g)
 {
-    struct ids_place at = {0, 0};
+    struct ids_pos at = {0, 0};
     struct pending *p;
 
     if (g->last_age != 0)
         return;
-    ids_init(&g->ages, sizeof(struct aged), &s->bytes);
+    ids_init(&g->ages, sizeof(struct idle_item), &s->bytes);
     g->last_age = 1;
     for (; (p = ids_at(&g->pending, at)) != NULL; ids_next(&g->pending, &at))
         put(g, p);
@@ -54,7 +54,7 @@ void stream_ages_forget(struct kv_stream *s)
 {
     for (uint32_t i = 0; i < s->groups.n; i++) {
         struct kv_group *g = s->groups.v[i];
-        struct ids_place at = {0, 0};
+        struct ids_pos at = {0, 0};
         struct pending *p;
 
         if (g->last_age == 0)
@@ -68,21 +68,21 @@ void stream_ages_forget(struct kv_stream *s)
 
 struct ages_walk stream_ages_walk(struct kv_stream *s, struct kv_group *g)
 {
-    begin(s, g);
+    build_index(s, g);
     return (struct ages_walk){s, g, KV_STREAM_ID_MIN, g->last_age};
 }
 
 const struct pending *ages_next(struct ages_walk *w, struct kv_stream_entry *ret)
 {
     for (;;) {
-        struct ids_place at = ids_find(&w->g->ages, w->from);
-        const struct aged *a = ids_at(&w->g->ages, at);
+        struct ids_pos at = ids_find(&w->g->ages, w->from);
+        const struct idle_item *a = ids_at(&w->g->ages, at);
         struct pending *p;
 
-        if (a == NULL || a->place.seq > w->last_age) /* delivered since the walk began */
+        if (a == NULL || a->key.seq > w->last_age) /* delivered since the walk began */
             return NULL;
         p = ids_get(&w->g->pending, a->id);
-        w->from = a->place;
+        w->from = a->key;
         kv_stream_id_next(&w->from);
         if (stream_get(w->s, p->id, ret))
             return p;

@@ -2,28 +2,28 @@
 
 #include "kv/stream_state.h"
 
-/* ---- windows: their items are those of stream_blocks.c, with numbers as text ---- */
+/* ---- windows: items are encoded as in stream_blocks.c, but numbers stay text ---- */
 
-struct place {
+struct slot {
     struct kv_stream_id id;
     uint64_t pairs;
     const uint8_t *names;
     size_t at; /* in `items` */
 };
 
-static struct place *place_at(const struct kv_window *w, size_t i)
+static struct slot *slot_at(const struct kv_window *w, size_t i)
 {
-    return (struct place *)(void *)w->index.data + i;
+    return (struct slot *)(void *)w->index.data + i;
 }
 
 size_t kv_window_count(const struct kv_window *w)
 {
-    return w->index.len / sizeof(struct place);
+    return w->index.len / sizeof(struct slot);
 }
 
 void kv_window_put(struct kv_window *w, struct kv_stream_id id, const struct kv_window_items *e)
 {
-    struct place *p = (void *)buf_reserve(&w->index, sizeof(*p));
+    struct slot *p = (void *)buf_reserve(&w->index, sizeof(*p));
 
     p->id.ms = id.ms;
     p->pairs = e->pairs;
@@ -41,12 +41,12 @@ void kv_window_entry(struct kv_window *w, struct kv_stream_id id)
 
 void kv_window_drop(struct kv_window *w, size_t n)
 {
-    size_t bytes = n < kv_window_count(w) ? place_at(w, n)->at : w->items.len;
+    size_t bytes = n < kv_window_count(w) ? slot_at(w, n)->at : w->items.len;
 
-    buf_consume(&w->index, n * sizeof(struct place));
+    buf_consume(&w->index, n * sizeof(struct slot));
     buf_consume(&w->items, bytes);
     for (size_t i = 0; i < kv_window_count(w); i++)
-        place_at(w, i)->at -= bytes;
+        slot_at(w, i)->at -= bytes;
 }
 
 void kv_window_pair(struct kv_window *w, struct slice name, struct slice value)
@@ -55,7 +55,7 @@ void kv_window_pair(struct kv_window *w, struct slice name, struct slice value)
     buf_put_slice(&w->items, name);
     buf_put_uvarint(&w->items, (uint64_t)value.len << 1);
     buf_put_slice(&w->items, value);
-    place_at(w, kv_window_count(w) - 1)->pairs++;
+    slot_at(w, kv_window_count(w) - 1)->pairs++;
 }
 
 size_t kv_window_find(const struct kv_window *w, struct kv_stream_id from)
@@ -65,7 +65,7 @@ size_t kv_window_find(const struct kv_window *w, struct kv_stream_id from)
     while (low < high) {
         size_t mid = low + (high - low) / 2;
 
-        if (kv_stream_id_cmp(place_at(w, mid)->id, from) < 0)
+        if (kv_stream_id_cmp(slot_at(w, mid)->id, from) < 0)
             low = mid + 1;
         else
             high = mid;
@@ -75,7 +75,7 @@ size_t kv_window_find(const struct kv_window *w, struct kv_stream_id from)
 
 struct kv_stream_id kv_window_id(const struct kv_window *w, size_t i)
 {
-    return place_at(w, i)->id;
+    return slot_at(w, i)->id;
 }
 
 void kv_window_clear(struct kv_window *w)
@@ -90,11 +90,11 @@ void kv_window_fini(struct kv_window *w)
     buf_fini(&w->items);
 }
 
-/* ---- in place of the blocks ---- */
+/* ---- replacements for the block functions ---- */
 
 static bool entry_at(const struct kv_lent *l, size_t i, struct kv_stream_entry *ret)
 {
-    const struct place *p = place_at(l->window, i);
+    const struct slot *p = slot_at(l->window, i);
 
     if (p->pairs == 0 || p->id.seq < l->start)
         return false;
@@ -145,7 +145,7 @@ int64_t lent_lag(const struct kv_lent *l, struct kv_stream_id read)
     if (kv_stream_id_cmp(read, l->first) < 0)
         return (int64_t)(l->last_id.seq - l->first.seq + 1);
     if (read.seq < l->first.seq || read.seq >= l->last_id.seq)
-        return KV_LAG_UNKNOWN; /* a time, and no entry's id */
+        return KV_LAG_UNKNOWN; /* a timestamp, not an entry's id */
     return (int64_t)(l->last_id.seq - read.seq);
 }
 
@@ -170,7 +170,7 @@ static bool is_stub(const struct kv_stream *s)
     return s->max_deleted.ms == UINT64_MAX && kv_stream_id_cmp(s->last_id, KV_STREAM_ID_MIN) == 0;
 }
 
-bool kv_lent_may(struct kv_ctx *c, struct slice key)
+bool kv_lent_allowed(struct kv_ctx *c, struct slice key)
 {
     struct kv_stream *s;
     int err = stream_read(c, key, &s);
@@ -196,7 +196,7 @@ void kv_lent_begin(struct kv_ctx *c, struct kv_lent *l, enum kv_lend_for use)
     struct kv_stream *s = NULL;
 
     if (stream_read(c, l->key, &s) == 0 && s->max_deleted.seq != l->topic_id) {
-        s = NULL; /* of an earlier topic of this name */
+        s = NULL; /* left by an earlier topic with this name */
         if (use != KV_LEND_READ)
             kv_key_del(c, l->key);
     }
@@ -212,7 +212,7 @@ void kv_lent_begin(struct kv_ctx *c, struct kv_lent *l, enum kv_lend_for use)
     c->kv->lent = l;
 }
 
-void kv_lent_edges(struct kv_lent *l, struct kv_stream_id first, struct kv_stream_id last)
+void kv_lent_bounds(struct kv_lent *l, struct kv_stream_id first, struct kv_stream_id last)
 {
     l->first = first;
     l->last_id = l->stream->last_id = last;

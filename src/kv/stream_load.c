@@ -1,19 +1,19 @@
-/* A stream that comes whole, from another server: made beside the keyspace, where what is wrong with it costs
- * nothing, and then placed with the effects that a copy would have. */
+/* Loads a complete stream from another server. It is built outside the keyspace, so invalid input has no side
+ * effects, and then stored with the same effects as a copy. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/stream_state.h"
 
 #define EFFECT_BYTES (64u << 10)
-#define NUMBERS (6 * VARINT_MAX) /* more than those of a part take */
+#define NUMBERS (6 * VARINT_MAX) /* upper bound for the varints of one part */
 
 struct kv_stream_load {
     struct kv *kv; /* borrowed */
     struct kv_stream *s;
-    struct kv_group *group; /* those that came last; NULL: none */
+    struct kv_group *group; /* the most recently loaded, or NULL */
     struct kv_consumer *consumer;
-    uint64_t shares; /* of what is pending in the group */
-    uint64_t bytes;  /* at most, of the effects that will make it */
+    uint64_t assigned; /* pending ids of the group that have a consumer */
+    uint64_t bytes;    /* upper bound for the size of its effects */
 };
 
 struct kv_stream_load *kv_stream_load_new(struct kv *kv)
@@ -58,10 +58,10 @@ int kv_stream_load_state(struct kv_stream_load *l, struct kv_stream_id last_id,
     return 0;
 }
 
-/* What is pending in the group before belongs to a consumer each. */
+/* Whether every pending entry of the current group has a consumer. */
 static bool group_is_whole(const struct kv_stream_load *l)
 {
-    return l->group == NULL || l->shares == l->group->pending.count;
+    return l->group == NULL || l->assigned == l->group->pending.count;
 }
 
 int kv_stream_load_group(struct kv_stream_load *l, struct slice name, struct kv_stream_id last_id,
@@ -78,7 +78,7 @@ int kv_stream_load_group(struct kv_stream_load *l, struct slice name, struct kv_
                              : entries_read < 0               ? KV_ENTRIES_UNKNOWN
                                                               : entries_read;
     l->consumer = NULL;
-    l->shares = 0;
+    l->assigned = 0;
     return 0;
 }
 
@@ -109,14 +109,14 @@ int kv_stream_load_consumer(struct kv_stream_load *l, struct slice name, int64_t
     return 0;
 }
 
-int kv_stream_load_share(struct kv_stream_load *l, struct kv_stream_id id)
+int kv_stream_load_assign(struct kv_stream_load *l, struct kv_stream_id id)
 {
     const struct pending *p = l->consumer == NULL ? NULL : ids_get(&l->group->pending, id);
 
     if (p == NULL || p->consumer != NULL)
         return ERR_MALFORMED;
     pending_put(l->group, l->consumer, id);
-    l->shares++;
+    l->assigned++;
     return 0;
 }
 
@@ -130,7 +130,7 @@ uint64_t kv_stream_load_bytes(const struct kv_stream_load *l)
     return l->bytes + l->bytes / EFFECT_BYTES * NUMBERS + NUMBERS;
 }
 
-void kv_stream_load_place(struct kv_stream_load *l, struct kv_ctx *c, struct slice key)
+void kv_stream_load_store(struct kv_stream_load *l, struct kv_ctx *c, struct slice key)
 {
     struct buf *b = kv_value_begin(c->kv);
     struct stream_parts parts = {0};
@@ -138,7 +138,7 @@ void kv_stream_load_place(struct kv_stream_load *l, struct kv_ctx *c, struct sli
     struct kv_entry *e;
     struct kv_ref r;
 
-    CHECK(!kv_ref_write(c, key, &r)); /* one that has expired goes now */
+    CHECK(!kv_ref_write(c, key, &r)); /* removes an expired key */
     while (stream_part(l->s, &parts, EFFECT_BYTES, b, &kind))
         effect_add(c->fx, kind, c->db, key, buf_slice(b));
     stream_parts_fini(&parts);

@@ -25,25 +25,25 @@ void kv_set_tap(struct kv *kv, struct kv_tap *tap)
     kv->tap = tap;
 }
 
-/* What reading changes, and the function that the tap interrupts relies on. */
-struct interrupted {
+/* State that a tap's reads overwrite but the interrupted function still needs. */
+struct saved_state {
     uint64_t *bytes;
     struct buf scratch;
 };
 
-static struct interrupted interrupt(struct kv *kv)
+static struct saved_state save_state(struct kv *kv)
 {
-    struct interrupted was = {kv->bytes, kv->scratch};
+    struct saved_state saved = {kv->bytes, kv->scratch};
 
     kv->scratch = (struct buf){0};
-    return was;
+    return saved;
 }
 
-static void resume(struct kv *kv, const struct interrupted *was)
+static void restore_state(struct kv *kv, const struct saved_state *saved)
 {
     buf_fini(&kv->scratch);
-    kv->scratch = was->scratch;
-    kv->bytes = was->bytes;
+    kv->scratch = saved->scratch;
+    kv->bytes = saved->bytes;
 }
 
 bool kv_tap_wants(const struct kv *kv, uint32_t db, struct slice key)
@@ -61,37 +61,37 @@ uint32_t kv_tap_copies(const struct kv *kv, uint32_t db, struct slice key)
 void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key)
 {
     if (kv_tap_wants(kv, db, key)) {
-        struct interrupted was = interrupt(kv);
+        struct saved_state saved = save_state(kv);
 
         kv->tap->writing(kv->tap, db, key);
-        resume(kv, &was);
+        restore_state(kv, &saved);
     }
 }
 
 void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how)
 {
     if (kv_tap_wants(kv, db, key)) {
-        struct interrupted was = interrupt(kv);
+        struct saved_state saved = save_state(kv);
 
         kv->tap->lapsing(kv->tap, db, key, how);
-        resume(kv, &was);
+        restore_state(kv, &saved);
     }
 }
 
 bool kv_tap_refuses(struct kv *kv, uint32_t db, struct slice key, struct buf *why)
 {
-    struct interrupted was;
+    struct saved_state saved;
     bool refuses;
 
     if (!kv_tap_wants(kv, db, key))
         return false;
-    was = interrupt(kv);
+    saved = save_state(kv);
     refuses = kv->tap->refuses(kv->tap, db, key, why);
-    resume(kv, &was);
+    restore_state(kv, &saved);
     return refuses;
 }
 
-bool kv_tap_holds_back(struct kv *kv, uint32_t db, struct slice key)
+bool kv_tap_blocks(struct kv *kv, uint32_t db, struct slice key)
 {
     struct buf why = {0};
     bool refuses = kv_tap_refuses(kv, db, key, &why);

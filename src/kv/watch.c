@@ -79,7 +79,7 @@ static uint64_t count_lapsed(const struct kv_ctx *c, const struct kv_ref *r)
 {
     bool timed = r->e != NULL && !entry_is_expired(r->e, c->now_ms) && elements_timed(r->e);
 
-    return timed ? kv_times_due(r, c->now_ms) : 0;
+    return timed ? kv_ttls_due(r, c->now_ms) : 0;
 }
 
 void kv_watch_add(struct kv_ctx *c, struct kv_watch *w, struct slice key)

@@ -1,5 +1,5 @@
-/* Sorted sets: elements with a score each (elements.c), looked at in their order. The compact form is sorted
- * itself, a large one has a struct order beside its table. */
+/* Sorted sets: ordered access to elements with scores (collections.c). The compact encoding is stored sorted;
+ * a large set has a struct order in addition to its hash table. */
 #include <math.h>
 
 #include "base/err.h"
@@ -7,8 +7,7 @@
 #include "kv/zset_order.h"
 #include "kv/state.h"
 
-/* ---- scores: 8 bytes, big endian, the bits of a double
- * ---------------------------------------------------------------- */
+/* ---- scores: the 8 bytes of a double, big endian ---- */
 
 double zset_score(struct slice value)
 {
@@ -33,17 +32,15 @@ bool zset_score_ok(struct slice value)
     return value.len == 8 && !isnan(zset_score(value));
 }
 
-/* ---- places
- * -------------------------------------------------------------------------------------------------------------
- */
+/* ---- ranks ---- */
 
-/* Between two elements: all that a point has in front of it are before it. */
+/* A boundary between two elements in the sort order. */
 struct point {
     enum { BY_SCORE, BY_NAME, BY_BOTH } by;
     double score;
     struct slice name;
-    int beyond;      /* -1: before everything, 1: behind it */
-    bool with_equal; /* what equals it is in front of it */
+    int beyond;      /* -1: before all elements; 1: after all */
+    bool with_equal; /* equal elements count as before it */
 };
 
 static bool is_before(const struct point *p, double score, struct slice name)
@@ -64,12 +61,12 @@ static bool item_before(const struct order_item *item, const void *arg)
     const struct point *p = arg;
     struct slice name = SLICE_NONE, value;
 
-    if (p->by != BY_SCORE) /* or the element need not be fetched */
+    if (p->by != BY_SCORE) /* otherwise avoid loading the element */
         members_element_parts(item->element, true, &name, &value);
     return is_before(p, item->score, name);
 }
 
-/* How many elements are in front of a point; of the compact form also where it is. */
+/* Returns the number of elements before the point. For the compact encoding, *ret_at is its byte position. */
 static uint64_t count_before(const struct kv_entry *e, const struct point *p, uint32_t *ret_at)
 {
     const struct compact *c = entry_object(e);
@@ -105,7 +102,7 @@ struct bounded {
     void *arg;
 };
 
-static bool tell_item(const struct order_item *item, void *arg)
+static bool emit_item(const struct order_item *item, void *arg)
 {
     struct bounded *b = arg;
     struct slice name, value;
@@ -118,21 +115,21 @@ static bool tell_item(const struct order_item *item, void *arg)
 static void walk_compact(const struct compact *c, uint64_t first, uint64_t count, bool back,
                          const struct bounded *b)
 {
-    uint32_t n = c->count / 2, *places = mem_alloc(sizeof(places[0]) * (n + 1)), at = 0;
+    uint32_t n = c->count / 2, *offsets = mem_alloc(sizeof(offsets[0]) * (n + 1)), at = 0;
 
     for (uint32_t i = 0; i < n; i++) {
-        places[i] = at;
+        offsets[i] = at;
         compact_next(c, &at);
         compact_next(c, &at);
     }
     for (; count > 0 && first < n; count--, first += back ? UINT64_MAX : 1) {
         struct slice name;
 
-        at = places[first];
+        at = offsets[first];
         name = compact_next(c, &at);
         b->fn(name, zset_score(compact_next(c, &at)), b->arg);
     }
-    mem_free(places);
+    mem_free(offsets);
 }
 
 static void zset_walk(const struct kv_entry *e, uint64_t first, uint64_t count, bool back,
@@ -143,18 +140,16 @@ static void zset_walk(const struct kv_entry *e, uint64_t first, uint64_t count, 
     if (count == 0)
         return;
     if (entry_encoding(e) == ENC_TABLE)
-        order_walk(((const struct members *)entry_object(e))->order, first, back, tell_item, &b);
+        order_walk(((const struct members *)entry_object(e))->order, first, back, emit_item, &b);
     else
         walk_compact(entry_object(e), first, count, back, &b);
 }
 
-/* ---- commands
- * -------------------------------------------------------------------------------------------------------------
- */
+/* ---- commands ---- */
 
-/* What ZADD makes of an element that is there or not: whether *score is to be set. ERR_NOT_FLOAT: there is no
- * such score. */
-static int decide(unsigned flags, bool exists, double now, double *score, bool *ret_done)
+/* Applies the ZADD flags to one element; *ret_done says whether to store *score. Returns ERR_NOT_FLOAT for
+ * NaN. */
+static int apply_flags(unsigned flags, bool exists, double now, double *score, bool *ret_done)
 {
     *ret_done = false;
     if (exists ? (flags & KV_ZADD_NX) : (flags & KV_ZADD_XX))
@@ -190,7 +185,7 @@ int kv_zset_add(struct kv_ctx *c, struct slice key, const struct kv_scored *item
         uint8_t room[8];
         bool done;
 
-        err = decide(flags, exists, now, &score, &done);
+        err = apply_flags(flags, exists, now, &score, &done);
         if (err != 0)
             break;
         if (!done)
@@ -199,7 +194,7 @@ int kv_zset_add(struct kv_ctx *c, struct slice key, const struct kv_scored *item
         ret->score = score;
         if (exists && score == now)
             continue;
-        score += 0.0; /* there is no -0, as in Redis' small sorted sets */
+        score += 0.0; /* normalizes -0, like Redis's small sorted sets */
         *(exists ? &ret->changed : &ret->added) += 1;
         value = score_bytes(score, room);
         elements_put(&r, KV_ZSET, name, value);
@@ -241,7 +236,7 @@ int kv_zset_rank(struct kv_ctx *c, struct slice key, struct slice member, uint64
     return 0;
 }
 
-/* The point at the beginning of a range, or behind its end. */
+/* Returns the point before the start of a range, or after its end. */
 static struct point point_of(const struct kv_zrange *range, const struct kv_zbound *b, bool end)
 {
     return (struct point){.by = range->by == KV_BY_SCORE ? BY_SCORE : BY_NAME,
@@ -296,8 +291,7 @@ int kv_zset_walk(struct kv_ctx *c, struct slice key, uint64_t first, uint64_t co
     return 0;
 }
 
-/* ---- a sorted set that is no key
- * ---------------------------------------------------------------------------------------------- */
+/* ---- temporary sorted sets ---- */
 
 struct kv_scores {
     struct kv *kv;

@@ -15,8 +15,8 @@ struct leaf {
 };
 
 struct branch {
-    struct order_item first; /* the least below it */
-    uint64_t count;          /* items below it */
+    struct order_item first; /* smallest item of the subtree */
+    uint64_t count;          /* items in the subtree */
     void *node;              /* owned */
 };
 
@@ -109,8 +109,8 @@ uint64_t order_bytes(const struct order *o)
     return o->bytes;
 }
 
-/* Where an item is, or belongs. */
-static uint32_t place_in_leaf(const struct leaf *l, const struct order_item *item)
+/* Returns the item's index or insertion point. */
+static uint32_t index_in_leaf(const struct leaf *l, const struct order_item *item)
 {
     uint32_t low = 0, high = l->n;
 
@@ -125,7 +125,7 @@ static uint32_t place_in_leaf(const struct leaf *l, const struct order_item *ite
     return low;
 }
 
-/* The last branch that does not begin behind the item, or the first. */
+/* Returns the last branch whose first item is <= item, or else the first branch. */
 static uint32_t branch_for(const struct inner *in, const struct order_item *item)
 {
     uint32_t low = 1, high = in->n;
@@ -143,8 +143,8 @@ static uint32_t branch_for(const struct inner *in, const struct order_item *item
 
 /* ---- inserting ---- */
 
-/* Makes room in an array of `max` for one more at `place`, in it or in a new one behind it that gets its
- * second half. A full one that grows at its end stays full: scores often ascend. */
+/* Splits a full array before an insert at `place`, moving its second half to `right`. An insert at the end
+ * leaves the left node full, because scores often ascend. */
 #define SPLIT(left, right, array, max, place)                                                                \
     do {                                                                                                     \
         uint32_t keep_ = (place) == (max) ? (max) : (max) / 2;                                               \
@@ -161,10 +161,10 @@ static uint32_t branch_for(const struct inner *in, const struct order_item *item
         (node)->n++;                                                                                         \
     } while (0)
 
-/* What is new behind the node, NULL mostly. */
+/* Returns the new right sibling if the leaf split, else NULL. */
 static void *insert_in_leaf(struct order *o, struct leaf *l, const struct order_item *item)
 {
-    uint32_t place = place_in_leaf(l, item);
+    uint32_t place = index_in_leaf(l, item);
     struct leaf *right = NULL;
 
     if (l->n == LEAF_ITEMS) {
@@ -179,9 +179,9 @@ static void *insert_in_leaf(struct order *o, struct leaf *l, const struct order_
     return right;
 }
 
-/* A full leaf evens out with its emptier neighbour, so that it splits only between full ones: leaves are five
- * sixths full then, not half to two thirds. True: items have moved. */
-static bool share(struct inner *in, uint32_t i)
+/* Rebalances a full leaf with its emptier neighbour, so that it splits only between full ones. Leaves are
+ * then five sixths full instead of half to two thirds. Returns true if items moved. */
+static bool rebalance(struct inner *in, uint32_t i)
 {
     struct leaf *left, *right;
     uint32_t keep;
@@ -219,7 +219,7 @@ static void *insert(struct order *o, void *node, unsigned height, const struct o
     if (height == 0)
         return insert_in_leaf(o, node, item);
     i = branch_for(in, item);
-    if (height == 1 && share(in, i))
+    if (height == 1 && rebalance(in, i))
         i = branch_for(in, item);
     other.node = insert(o, in->at[i].node, height - 1, item);
     if (other.node == NULL) {
@@ -266,8 +266,8 @@ static void drop_branch(struct inner *in, uint32_t i)
     in->n--;
 }
 
-/* Joins branch i with the one behind it, when one node has room for both. */
-static void join(struct order *o, struct inner *in, uint32_t i, unsigned height)
+/* Merges branch i with the next one if both fit in one node. */
+static void merge(struct order *o, struct inner *in, uint32_t i, unsigned height)
 {
     void *left = in->at[i].node, *right = in->at[i + 1].node;
     uint32_t n = node_size(left, height), more = node_size(right, height);
@@ -295,7 +295,7 @@ static void remove_item(struct order *o, void *node, unsigned height, const stru
     if (height == 0) {
         struct leaf *l = node;
 
-        i = place_in_leaf(l, item);
+        i = index_in_leaf(l, item);
         CHECK(i < l->n && l->items[i].element == item->element);
         memmove(l->items + i, l->items + i + 1, (l->n - i - 1) * sizeof(l->items[0]));
         l->n--;
@@ -312,7 +312,7 @@ static void remove_item(struct order *o, void *node, unsigned height, const stru
     }
     in->at[i].first = first_of(in->at[i].node, height - 1);
     if (left < (height == 1 ? LEAF_ITEMS : BRANCHES) / 4 && in->n > 1)
-        join(o, in, i + 1 < in->n ? i : i - 1, height - 1);
+        merge(o, in, i + 1 < in->n ? i : i - 1, height - 1);
 }
 
 void order_remove(struct order *o, double score, const void *element)
@@ -329,7 +329,7 @@ void order_remove(struct order *o, double score, const void *element)
     }
 }
 
-/* ---- looking ---- */
+/* ---- lookup ---- */
 
 uint64_t order_rank(const struct order *o, bool (*before)(const struct order_item *item, const void *arg),
                     const void *arg)
@@ -368,7 +368,7 @@ uint64_t order_rank(const struct order *o, bool (*before)(const struct order_ite
     return rank + low;
 }
 
-/* The leaf that has a place, which becomes the place in it; NULL beyond the end. */
+/* Returns the leaf that holds rank *place, or NULL, and makes *place the index within it. */
 static const struct leaf *leaf_at(const struct order *o, uint64_t *place)
 {
     const void *node = o->root;
@@ -414,7 +414,7 @@ void order_walk(const struct order *o, uint64_t place, bool back,
     }
 }
 
-static bool is_sound(const void *node, unsigned height, bool is_root)
+static bool is_valid(const void *node, unsigned height, bool is_root)
 {
     const struct inner *in = node;
     const struct leaf *l = node;
@@ -427,7 +427,7 @@ static bool is_sound(const void *node, unsigned height, bool is_root)
     for (uint32_t i = 0; height != 0 && i < in->n; i++) {
         struct branch b = branch_to(in->at[i].node, height - 1);
 
-        if (!is_sound(b.node, height - 1, false) || b.count != in->at[i].count ||
+        if (!is_valid(b.node, height - 1, false) || b.count != in->at[i].count ||
             b.first.element != in->at[i].first.element ||
             (i != 0 && compare(&in->at[i - 1].first, &b.first) >= 0))
             return false;
@@ -435,7 +435,7 @@ static bool is_sound(const void *node, unsigned height, bool is_root)
     return true;
 }
 
-bool order_is_sound(const struct order *o, uint64_t count)
+bool order_is_valid(const struct order *o, uint64_t count)
 {
-    return is_sound(o->root, o->height, true) && (count == 0 || branch_to(o->root, o->height).count == count);
+    return is_valid(o->root, o->height, true) && (count == 0 || branch_to(o->root, o->height).count == count);
 }

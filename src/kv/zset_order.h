@@ -1,8 +1,8 @@
-/* The elements of a large sorted set in their order: by score, then by the bytes of their names. A B+ tree
- * whose branches count what is below them, so that a place is found as quickly as an element.
+/* The sort order of a large sorted set: a B+ tree ordered by score and then by name bytes. Branches store
+ * subtree counts, so lookup by rank is as fast as lookup by element.
  *
- * It borrows the elements (members.c), which stay where they are while they are in it, and keeps the scores.
- * Under the partition's lock. */
+ * The tree stores the scores and borrows the elements (members.c), which must not move while they are in it.
+ * The caller holds the partition lock. */
 #ifndef GM_KV_ZSET_ORDER_H
 #define GM_KV_ZSET_ORDER_H
 
@@ -18,17 +18,16 @@ struct order_item {
 
 struct order *order_new(void);
 void order_free(struct order *o);
-uint64_t order_bytes(const struct order *o); /* in the allocator's classes */
+uint64_t order_bytes(const struct order *o); /* in allocator size classes */
 void order_insert(struct order *o, double score, const void *element);
-void order_remove(struct order *o, double score, const void *element); /* is there */
-/* How many items `before` is true for: those at the beginning of the order, and no others. */
+void order_remove(struct order *o, double score, const void *element); /* it must be present */
+/* Counts the items for which `before` is true. They must form a prefix of the order. */
 uint64_t order_rank(const struct order *o, bool (*before)(const struct order_item *item, const void *arg),
                     const void *arg);
-/* Calls fn for the item at `place` and those behind it, or with `back` those in front of it, until it returns
- * false. */
+/* Calls `fn` for the items from rank `place` onward, or backward with `back`, until it returns false. */
 void order_walk(const struct order *o, uint64_t place, bool back,
                 bool (*fn)(const struct order_item *item, void *arg), void *arg);
 /* Checks the invariants; for tests. */
-bool order_is_sound(const struct order *o, uint64_t count);
+bool order_is_valid(const struct order *o, uint64_t count);
 
 #endif

@@ -1,14 +1,13 @@
-/* A batch that arrives in pieces.
+/* Appends a large batch that a follower receives in chunks.
  *
- * A value of hundreds of megabytes is one batch. Its follower gets it piece by piece, and until the
- * last one is there the log must look as if nothing had come: after a crash half a batch is
- * nothing, and whoever leads next may have another batch at that offset. So the pieces gather in a
- * file beside the segments, are written and summed by background threads, and the append itself is
- * a rename: no lock is held for longer because the batch is long (rule 11, cost of many logs).
+ * A value of hundreds of megabytes is a single batch. The log must not change before the last chunk arrives:
+ * a partial batch is useless after a crash, and the next leader may have a different batch at that offset.
+ * Background threads therefore write and checksum the chunks in a temporary file next to the segments. The
+ * append itself is a rename, so lock hold times do not grow with the batch (rule 11, cost of many logs).
  *
  *     begin -> write, write, ... -> append -> free
  *
- * What a killed process leaves behind is removed when its log is recovered. */
+ * Log recovery removes temporary files left by a killed process. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -21,11 +20,11 @@
 #include "base/mem.h"
 #include "log/private.h"
 
-#define SUM_FROM 21 /* the batch's CRC covers what lies behind it */
+#define CRC_START 21 /* the batch CRC covers the bytes from here on */
 #define FLUSH_STEP (8u << 20)
 
 struct log_arrival {
-    struct log *log; /* counted */
+    struct log *log; /* refcounted */
     uint8_t header[BATCH_HEADER_SIZE];
     struct batch_header h;
     int fd;
@@ -60,7 +59,7 @@ int log_arrival_begin(struct log *l, const uint8_t *header, struct log_arrival *
     n = snprintf(a->file, sizeof(a->file), "%s/%020lld.part", l->dir, (long long)h.base_offset);
     CHECK(n > 0 && (size_t)n < sizeof(a->file));
     err = open_file(a, l);
-    if (err == ERR_NOT_FOUND) { /* as log_first_segment: its directory was put aside */
+    if (err == ERR_NOT_FOUND) { /* as in log_first_segment: its directory was moved away */
         err = log_create_files(l);
         if (err == 0)
             err = open_file(a, l);
@@ -97,9 +96,9 @@ static int refuse(struct log_arrival *a)
     return ERR_MALFORMED;
 }
 
-/* Whether all of it fits is known before the first piece, where the file system can tell: half a
- * batch on a full disk helps nobody. */
-static int make_room(struct log_arrival *a)
+/* Preallocates the whole batch before the first chunk if the file system can, so that a full disk fails
+ * early. */
+static int preallocate(struct log_arrival *a)
 {
     struct log_store *s = a->log->store;
 
@@ -113,14 +112,14 @@ static int make_room(struct log_arrival *a)
 
 int log_arrival_write(struct log_arrival *a, const uint8_t *data, size_t len)
 {
-    size_t skip = a->pos < SUM_FROM ? (size_t)MIN_OF((uint64_t)len, SUM_FROM - a->pos) : 0;
+    size_t skip = a->pos < CRC_START ? (size_t)MIN_OF((uint64_t)len, CRC_START - a->pos) : 0;
     int err;
 
     if (len > a->h.length - a->pos ||
         (a->pos < BATCH_HEADER_SIZE &&
          memcmp(data, a->header + a->pos, MIN_OF(len, BATCH_HEADER_SIZE - (size_t)a->pos)) != 0))
         return refuse(a);
-    err = make_room(a);
+    err = preallocate(a);
     if (err == 0)
         err = file_pwrite_all(a->fd, data, len, a->pos);
     if (err != 0)
@@ -129,7 +128,7 @@ int log_arrival_write(struct log_arrival *a, const uint8_t *data, size_t len)
     a->pos += len;
     if (a->pos == a->h.length && a->sum != a->h.crc)
         return refuse(a);
-    /* A round that found it all dirty would take seconds (rule 6, sync rounds). */
+    /* Start write-back now, or the next sync round would take seconds (rule 6, sync rounds). */
     if (a->pos - a->flushed >= FLUSH_STEP) {
         sync_file_range(a->fd, (off_t)a->flushed, (off_t)(a->pos - a->flushed), SYNC_FILE_RANGE_WRITE);
         a->flushed = a->pos;

@@ -1,14 +1,14 @@
-/* When a log is cleaned, and the course of a pass (clean.h):
+/* Decides when to compact a log, and runs the steps of a pass (topic_compaction.h):
  *
- *   1. A sync round makes durable what is committed: a record that a power cut could take makes none go.
- *   2. The survey reads the log for producers and transactions.
- *   3. The map takes the keys of the segments that are not cleaned yet, as far as its memory goes.
- *   4. All segments up to there are sifted, oldest first, and small ones are joined. A segment in which
- *      nothing changes is not written.
+ *   1. Sync the committed records: one that a power failure could lose must not supersede another.
+ *   2. Scan the log for producers and transactions (the "survey").
+ *   3. Load the keys of the dirty segments into the key map, up to its memory limit.
+ *   4. Filter all segments up to that offset, oldest first, and merge small ones. Unchanged segments
+ *      are not rewritten.
  *
- * The order makes every moment safe: a segment is flagged as cleaned when its keys were applied to all in
- * front of it, and only flagged segments lose tombstones and markers. The flags stand in the ledger, so they go
- * when their segments are cut. */
+ * This order is safe at every step. A segment is flagged as cleaned once its keys were applied to all earlier
+ * data, and only flagged segments lose tombstones and markers. The flags are in the manifest, so truncation
+ * removes them with their segments. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -18,13 +18,12 @@
 #include "base/mem.h"
 #include "log/clean_private.h"
 
-#define JOIN_MAX 256 /* segments at once */
-#define DIRTY_MAX 64 /* so many new segments are cleaned and joined, however small they are */
+#define MERGE_MAX 256 /* segments at once */
+#define DIRTY_MAX 64  /* this many dirty segments trigger a pass, however small */
 #define DEFER_S 5
-#define STUCK_FACTOR                                                                                         \
-    10 /* a pass that an open transaction kept from its work rests so much longer than it took */
+#define STUCK_FACTOR 10 /* a pass blocked by an open transaction backs off this many times its duration */
 
-/* ---- for others ---- */
+/* ---- accessors ---- */
 
 static int64_t cleaned_of(const struct segment *segs, uint32_t count)
 {
@@ -71,14 +70,14 @@ bool purges_are_deferred(const struct log *l)
     return seconds() < ALOADX(&l->purges_from_s);
 }
 
-/* ---- when ---- */
+/* ---- scheduling ---- */
 
 static bool is_older(int64_t then_ms, int64_t now_ms, int64_t age_ms)
 {
     return then_ms >= 0 && then_ms <= now_ms && now_ms - then_ms >= age_ms;
 }
 
-/* Of the first batch of a segment that is no filler; -1: not known. */
+/* Returns the timestamp of the segment's first non-filler batch, or -1. */
 static int64_t first_time(struct log *l, const struct segment *seg)
 {
     struct batch_header h = {.max_timestamp = -1};
@@ -95,7 +94,7 @@ static int64_t first_time(struct log *l, const struct segment *seg)
     return rc == 1 ? h.max_timestamp : -1;
 }
 
-/* Of a segment's newest record; as in Kafka, of the last write to its file when no record has a time. */
+/* Returns the segment's newest timestamp or, as in Kafka, its file's mtime if no record has one. */
 static int64_t last_time(struct log *l, const struct segment *seg)
 {
     int64_t ms = INT64_MAX;
@@ -118,7 +117,7 @@ void pass_begin(struct pass *p)
 
     p->cuts = ALOAD(&l->cuts);
     p->start = ALOAD(&l->start);
-    p->committed = p->rules->follows || log_replicated(l) ? log_hw_stored(l) : ALOAD(&l->end);
+    p->committed = p->rules->follower || log_replicated(l) ? log_hw_stored(l) : ALOAD(&l->end);
     mutex_lock(log_stripe(l));
     p->seg_count = l->seg_count;
     p->segs = mem_calloc(p->seg_count + 1, sizeof(*p->segs));
@@ -162,8 +161,8 @@ int pass_seal(const struct pass *p, const struct segment *active)
     return err;
 }
 
-/* By this node's clock, or by the times of its records. Old records alone do not make it old, or a client that
- * sends such would get a segment at each look. */
+/* Measures age by this node's clock or by record timestamps. Old timestamps alone are not enough, or a client
+ * that sends them would cause a new segment at every check. */
 static int seal_when_old(const struct pass *p, struct cleaning *c)
 {
     const struct log_clean_rules *r = p->rules;
@@ -185,7 +184,7 @@ static int seal_when_old(const struct pass *p, struct cleaning *c)
     return pass_seal(p, active);
 }
 
-/* The end of the segments that lie below `bound` and may be cleaned. */
+/* Returns the end offset of the cleanable segments below `bound`. */
 static int64_t cleanable_end(const struct pass *p, int64_t bound)
 {
     const struct log_clean_rules *r = p->rules;
@@ -202,7 +201,7 @@ static int64_t cleanable_end(const struct pass *p, int64_t bound)
     return end;
 }
 
-static bool has_enough_dirt(const struct pass *p, const struct cleaning *c)
+static bool is_dirty_enough(const struct pass *p, const struct cleaning *c)
 {
     const struct log_clean_rules *r = p->rules;
     int64_t end = cleanable_end(p, p->committed);
@@ -262,15 +261,15 @@ static int map_keys(struct pass *p, int64_t end)
     return err == MAP_FULL ? 0 : err;
 }
 
-/* ---- sifting ---- */
+/* ---- filtering ---- */
 
-/* Segments that become one. */
+/* Segments that are merged into one. */
 struct group {
     const struct segment *first;
     struct swap swap;
-    bool writes;                /* else all up to here stays as it is */
-    struct batch_header filler; /* is still growing; length 0: none */
-    int64_t same_to;            /* batches below it are copied when the first one changes */
+    bool writes;                /* false while nothing has changed */
+    struct batch_header filler; /* the open filler; length 0: none */
+    int64_t same_to;            /* unchanged batches below this are copied at the first change */
     uint64_t removed;
 };
 
@@ -313,7 +312,7 @@ static int end_filler(struct pass *p, struct group *g)
     return put_batch(p, g, data);
 }
 
-/* A filler has one epoch, so that every copy learns the same epochs from its batches. */
+/* A filler covers a single epoch, so that every replica derives the same epochs from its batches. */
 static int fill(struct pass *p, struct group *g, const struct batch_header *h, bool purged)
 {
     int err = g->filler.leader_epoch == h->leader_epoch ? 0 : end_filler(p, g);
@@ -335,22 +334,22 @@ static int fill(struct pass *p, struct group *g, const struct batch_header *h, b
     return err;
 }
 
-static int sift_batch(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
+static int filter_batch(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
 {
     struct group *g = arg;
-    struct sifted s;
-    int err = p->sift(p, h, data, &s);
+    struct filter_result s;
+    int err = p->filter(p, h, data, &s);
 
     if (err != 0)
         return err;
     g->removed += (uint64_t)s.removed;
     g->swap.purged = g->swap.purged || s.purged;
-    if (s.fate == FATE_GOES)
+    if (s.action == FILTER_DROP)
         return fill(p, g, h, s.purged);
     err = end_filler(p, g);
-    if (err == 0 && s.fate == FATE_CHANGES)
+    if (err == 0 && s.action == FILTER_REWRITE)
         err = begin_writing(p, g);
-    return err != 0 ? err : put_batch(p, g, s.fate == FATE_CHANGES ? p->batch.data : data);
+    return err != 0 ? err : put_batch(p, g, s.action == FILTER_REWRITE ? p->batch.data : data);
 }
 
 int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count)
@@ -363,7 +362,7 @@ int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count)
     swap_init(&g.swap, segs);
     p->waits = false;
     for (uint32_t i = 0; err == 0 && i < count; i++) {
-        err = pass_read(p, &segs[i], sift_batch, &g);
+        err = pass_read(p, &segs[i], filter_batch, &g);
         bytes += segs[i].bytes;
     }
     if (err == 0)
@@ -380,14 +379,14 @@ int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count)
     return err;
 }
 
-/* A segment that is cleaned only in part stays alone: the others would lose their flag. On a disk that is
- * nearly full nothing is joined, which takes room and makes none. */
+/* A partly cleaned segment is not merged, because the others would lose their flag. Nothing is merged on a
+ * nearly full disk, because merging needs space and frees none. */
 static uint32_t group_size(const struct pass *p, const struct segment *segs, uint32_t count)
 {
     uint64_t bytes = segs[0].bytes;
     uint32_t n = 1;
 
-    for (; n < MIN_OF(count, (uint32_t)JOIN_MAX) && segs[n].next <= p->mapped; n++) {
+    for (; n < MIN_OF(count, (uint32_t)MERGE_MAX) && segs[n].next <= p->mapped; n++) {
         bytes += segs[n].bytes;
         if (bytes > MIN_OF(p->rules->segment_bytes, (uint64_t)SEGMENT_BYTES_MAX) ||
             segs[n].next - segs[0].base > INT32_MAX || !log_store_may_install(p->log->store, bytes))
@@ -396,14 +395,14 @@ static uint32_t group_size(const struct pass *p, const struct segment *segs, uin
     return n;
 }
 
-static int sift_all(struct pass *p)
+static int filter_all(struct pass *p)
 {
     uint32_t count = 0, i = 0;
     int err = 0;
 
     while (count + 1 < p->seg_count && p->segs[count].base < p->mapped)
         count++;
-    while (i < count && p->segs[i].next <= ALOAD(&p->log->start)) /* retention has passed them */
+    while (i < count && p->segs[i].next <= ALOAD(&p->log->start)) /* below the log start */
         i++;
     for (uint32_t n; err == 0 && i < count; i += n) {
         n = group_size(p, p->segs + i, count - i);
@@ -423,8 +422,8 @@ int pass_prepare(struct pass *p, bool tidy)
     if (p->dirfd < 0)
         return err_from_errno(errno);
     if (log_failed(l) != 0 || ALOAD(&l->cuts) != p->cuts)
-        return ERR_AGAIN; /* the directory may be another one's */
-    log_mark_dirty(l);    /* its frame takes the place of one that failed (clean_swap.c) */
+        return ERR_AGAIN; /* the directory may belong to another log */
+    log_mark_dirty(l);    /* its manifest frame replaces a failed one (compaction_swap.c) */
     err = log_store_sync(l->store);
     return err != 0 || tidy ? err : swaps_settle(l, p->dirfd);
 }
@@ -445,7 +444,7 @@ static int run(struct pass *p, struct cleaning *c, bool horizon)
         return 0;
     }
     if (err == 0)
-        err = sift_all(p);
+        err = filter_all(p);
     c->tidy = err == 0;
     c->due_ms = err == 0 ? p->due_ms : MIN_OF(c->due_ms, p->due_ms);
     if (err == 0)
@@ -454,9 +453,9 @@ static int run(struct pass *p, struct cleaning *c, bool horizon)
     return err;
 }
 
-/* Damage in a sealed segment is the scrubber's to name: the log serves on, and is fetched again where there is
- * another copy. */
-static int judge(const struct pass *p, int err)
+/* Leaves corruption in a sealed segment for the scrubber to report: the log keeps serving, and is refetched
+ * if another replica exists. */
+static int classify_error(const struct pass *p, int err)
 {
     struct log *l = p->log;
 
@@ -479,13 +478,13 @@ int pass_end(struct pass *p, int err)
     buf_fini(&p->records);
     buf_fini(&p->batch);
     mem_free(p->segs);
-    return judge(p, err);
+    return classify_error(p, err);
 }
 
 int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_clean_result *ret)
 {
     struct pass p = {
-        .log = l, .sift = pass_sift, .rules = rules, .result = ret, .dirfd = -1, .due_ms = INT64_MAX};
+        .log = l, .filter = pass_filter, .rules = rules, .result = ret, .dirfd = -1, .due_ms = INT64_MAX};
     int err = log_touch(l);
 
     CHECK(l->kind == LOG_TOPIC);
@@ -499,7 +498,7 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
         bool horizon = c->due_ms <= rules->now_ms && !purges_are_deferred(l);
 
         err = seal_when_old(&p, c);
-        if (err == 0 && rules->now_ms >= c->not_before_ms && (horizon || has_enough_dirt(&p, c)))
+        if (err == 0 && rules->now_ms >= c->not_before_ms && (horizon || is_dirty_enough(&p, c)))
             err = run(&p, c, horizon);
     }
     return pass_end(&p, err);

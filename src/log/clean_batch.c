@@ -1,14 +1,14 @@
-/* What becomes of one batch in a pass.
+/* Decides whether compaction keeps, rewrites or drops one batch.
  *
- * A batch keeps its offsets, epoch, producer, sequence and codec, whatever records it loses. What is to go
- * later (a tombstone, a marker whose transaction has no batch left, the header of a producer's last batch)
- * first gets a delete horizon: the time stands in the base timestamp, as in Kafka (KIP-534). So it is the same
- * after a restart, and owes nothing to the clock of a client. */
+ * A batch keeps its offsets, epoch, producer, sequence and codec even when it loses records. Data to be
+ * removed later (a tombstone, a marker whose transaction has no batch left, the header of a producer's last
+ * batch) first gets a delete horizon. As in Kafka (KIP-534), the horizon is stored in the base timestamp, so
+ * it survives restarts and does not depend on a client's clock. */
 #include "base/crc32c.h"
 #include "log/clean_private.h"
 #include "log/trimmed_producers.h"
 
-#define RETENTION_MAX_MS (1000ll * 365 * 86400000) /* records' times are differences to the horizon */
+#define RETENTION_MAX_MS (1000ll * 365 * 86400000) /* record timestamps are deltas from the horizon */
 
 void batch_header_write(uint8_t *data, const struct batch_header *h)
 {
@@ -104,14 +104,14 @@ static void put_record(struct buf *b, const struct batch_header *h, const struct
     buf_put_slice(b, r->headers);
 }
 
-/* Whether a later record of its key makes it go. Those without a key are from before the topic was
- * compacted, and go as in Kafka. */
+/* Whether a later record with the same key supersedes it. Keyless records predate the compact policy and are
+ * dropped, as in Kafka. */
 static bool is_obsolete(const struct pass *p, const struct record *r)
 {
     return r->offset < p->mapped && (r->key.data == NULL || key_map_get(&p->keys, r->key) > r->offset);
 }
 
-/* The batch `to` into p->batch, with the records of `h` that stay. */
+/* Encodes header `to` and the surviving records of `h` into p->batch. */
 static int encode(struct pass *p, const struct batch_header *h, struct slice records, struct batch_header *to,
                   bool purge)
 {
@@ -128,7 +128,7 @@ static int encode(struct pass *p, const struct batch_header *h, struct slice rec
         first = false;
         put_record(&p->records, to, &r);
     }
-    if (h->producer_id >= LOG_FIRST_OF_LETTERS) /* or a repeat of one that went would pass for new */
+    if (h->producer_id >= LOG_RELAY_ID_MIN) /* else a retry of a removed record would appear new */
         to->max_timestamp = h->max_timestamp;
     buf_clear(&p->batch);
     (void)buf_reserve(&p->batch, BATCH_HEADER_SIZE);
@@ -159,8 +159,8 @@ static void set_horizon(const struct pass *p, struct batch_header *h, int64_t re
     h->base_timestamp = p->rules->now_ms + MIN_OF(retention_ms, (int64_t)RETENTION_MAX_MS);
 }
 
-/* The log's last batch keeps its tombstones, as it would in Kafka's active segment: kafkajs asks for a batch
- * without records again and again while nothing follows it. */
+/* The log's last batch keeps its tombstones, as in Kafka's active segment: kafkajs refetches an empty batch
+ * endlessly while nothing follows it. */
 static bool is_kept_for_now(const struct pass *p, const struct batch_header *h)
 {
     return p->opaque || batch_next(h) >= p->survey.stable;
@@ -173,7 +173,7 @@ static void await_horizon(struct pass *p, const struct batch_header *h)
         p->due_ms = MIN_OF(p->due_ms, h->base_timestamp);
 }
 
-/* The horizon may have come with the batch from another replica: this one must have applied it itself. */
+/* The horizon may have been set by another replica, so also require that this one has cleaned the batch. */
 static bool may_purge(const struct pass *p, const struct batch_header *h)
 {
     return has_horizon(h) && h->base_timestamp <= p->rules->now_ms && batch_next(h) <= p->cleaned &&
@@ -182,9 +182,9 @@ static bool may_purge(const struct pass *p, const struct batch_header *h)
 
 /* ---- batches ---- */
 
-/* A marker stays while a batch of its transaction does. A producer's last one tells its epoch. */
-static int sift_marker(struct pass *p, struct writer *w, const struct batch_header *h, const uint8_t *data,
-                       struct sifted *ret)
+/* A marker is kept as long as any batch of its transaction. A producer's last marker carries its epoch. */
+static int filter_marker(struct pass *p, struct writer *w, const struct batch_header *h, const uint8_t *data,
+                         struct filter_result *ret)
 {
     bool last = w->last == h->base_offset;
     struct batch_header to = *h;
@@ -193,7 +193,7 @@ static int sift_marker(struct pass *p, struct writer *w, const struct batch_head
     if (w->kept_open || (last && w->kept) || !pass_records(p, h, data, &records))
         return 0;
     if (may_purge(p, h)) {
-        *ret = (struct sifted){.fate = FATE_GOES, .purged = true};
+        *ret = (struct filter_result){.action = FILTER_DROP, .purged = true};
         return 0;
     }
     if (!has_horizon(h))
@@ -201,20 +201,21 @@ static int sift_marker(struct pass *p, struct writer *w, const struct batch_head
     await_horizon(p, &to);
     if (has_horizon(h))
         return 0;
-    ret->fate = FATE_CHANGES;
+    ret->action = FILTER_REWRITE;
     return encode(p, h, records, &to, false);
 }
 
-/* No record is left. The header of a producer's last batch tells its sequence: it stays while the producer
- * may come back, and while an earlier batch does, which would tell a wrong one. An outbox may always. */
-static int sift_empty(struct pass *p, const struct writer *w, const struct batch_header *h,
-                      struct batch_header *to, struct sifted *ret)
+/* Handles a batch with no records left. The header of a producer's last batch carries its sequence. It is
+ * kept while the producer may return (an outbox always may), or while an earlier batch would give a wrong
+ * sequence. */
+static int filter_empty(struct pass *p, const struct writer *w, const struct batch_header *h,
+                        struct batch_header *to, struct filter_result *ret)
 {
-    bool needed = (w != NULL && w->kept) || h->producer_id >= LOG_FIRST_OF_OUTBOXES;
+    bool needed = (w != NULL && w->kept) || h->producer_id >= LOG_OUTBOX_ID_MIN;
 
     if (h->producer_id < 0 || (w != NULL && w->last_data > h->base_offset) ||
         (!needed && h->record_count == 0 && h->base_timestamp <= p->rules->now_ms)) {
-        ret->fate = FATE_GOES;
+        ret->action = FILTER_DROP;
         return 0;
     }
     if (h->record_count != 0)
@@ -223,12 +224,12 @@ static int sift_empty(struct pass *p, const struct writer *w, const struct batch
         await_horizon(p, to);
     if (h->record_count == 0)
         return 0;
-    ret->fate = FATE_CHANGES;
+    ret->action = FILTER_REWRITE;
     return encode(p, h, SLICE_NONE, to, false);
 }
 
-static int sift_data(struct pass *p, const struct writer *w, const struct batch_header *h,
-                     const uint8_t *data, struct sifted *ret)
+static int filter_data(struct pass *p, const struct writer *w, const struct batch_header *h,
+                       const uint8_t *data, struct filter_result *ret)
 {
     struct batch_header to = *h;
     struct slice records = SLICE_NONE;
@@ -258,27 +259,27 @@ static int sift_data(struct pass *p, const struct writer *w, const struct batch_
     }
     ret->removed = h->record_count - to.record_count;
     if (to.record_count == 0)
-        return sift_empty(p, w, h, &to, ret);
+        return filter_empty(p, w, h, &to, ret);
     if (ret->removed == 0 && to.attributes == h->attributes)
         return 0;
-    ret->fate = FATE_CHANGES;
+    ret->action = FILTER_REWRITE;
     return encode(p, h, records, &to, ret->purged);
 }
 
-int pass_sift(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret)
+int pass_filter(struct pass *p, const struct batch_header *h, const uint8_t *data, struct filter_result *ret)
 {
     struct writer *w = survey_writer(&p->survey, h->producer_id);
     bool control = (h->attributes & BATCH_ATTR_CONTROL) != 0;
     int err = 0;
 
-    *ret = (struct sifted){.fate = batch_next(h) <= p->start ? FATE_GOES : FATE_STAYS};
-    if (ret->fate == FATE_GOES || h->base_offset >= p->mapped)
+    *ret = (struct filter_result){.action = batch_next(h) <= p->start ? FILTER_DROP : FILTER_KEEP};
+    if (ret->action == FILTER_DROP || h->base_offset >= p->mapped)
         return 0;
     if (!control)
-        err = sift_data(p, w, h, data, ret);
+        err = filter_data(p, w, h, data, ret);
     else if (w != NULL)
-        err = sift_marker(p, w, h, data, ret);
-    if (w != NULL && ret->fate != FATE_GOES) {
+        err = filter_marker(p, w, h, data, ret);
+    if (w != NULL && ret->action != FILTER_DROP) {
         w->kept = true;
         w->kept_open = !control && (w->kept_open || (h->attributes & BATCH_ATTR_TRANSACTIONAL));
     }

@@ -1,5 +1,5 @@
-/* The last offset of each key, in bounded memory. Keys are known by 128 bits of a keyed hash, as Kafka
- * knows them by their MD5; the secret is drawn for each pass, so nobody can make two keys meet. */
+/* Maps each key to its last offset, in bounded memory. A key is identified by a 128-bit keyed hash, where
+ * Kafka uses MD5. The secret is random for each pass, so clients cannot construct collisions. */
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -14,7 +14,7 @@ struct key_slot {
 
 void key_map_init(struct key_map *m, size_t bytes_max)
 {
-    /* While it grows for the last time, the table of half its size is still there. */
+    /* During the last resize, the old half-size table is still allocated. */
     *m = (struct key_map){.size_max = MAX_OF(bytes_max / 3 * 2 / sizeof(struct key_slot), (size_t)SLOTS_MIN)};
     rand_secure(m->secret, sizeof(m->secret));
 }

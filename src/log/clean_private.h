@@ -1,11 +1,11 @@
-/* What the files of the cleaner share.
+/* Internals shared by the compaction files:
  *
- *   clean.c         when a pass is due, and its course
- *   clean_survey.c  reading segments; the producers and transactions of a log
- *   clean_keys.c    the last offset of each key
- *   clean_batch.c   what becomes of one batch; fillers
- *   clean_swap.c    the new file, and how it takes the place of the old ones
- *   queue_compaction.c        passes over the logs of queues */
+ *   topic_compaction.c    schedules and runs a pass
+ *   compaction_scan.c     reads segments; finds a log's producers and transactions
+ *   compaction_key_map.c  the last offset of each key
+ *   compaction_filter.c   keeps, rewrites or drops one batch; fillers
+ *   compaction_swap.c     writes the new segment and swaps it in
+ *   queue_compaction.c    compacts queue logs */
 #ifndef GM_LOG_CLEAN_PRIVATE_H
 #define GM_LOG_CLEAN_PRIVATE_H
 
@@ -14,11 +14,11 @@
 #include "log/clean.h"
 #include "log/private.h"
 
-#define CLEAN_PLAIN_MAX (256u << 20) /* what may come out of a compressed batch */
+#define CLEAN_PLAIN_MAX (256u << 20) /* maximum decompressed size of a batch */
 
-/* What is remembered of a log from one pass to the next; losing it costs a pass. */
+/* Per-log state kept between passes. Losing it costs one extra pass. */
 struct cleaning {
-    uint32_t cuts;  /* the log's, when this was noted */
+    uint32_t cuts;  /* the log's truncation count at that time */
     int64_t mapped; /* the keys below it were applied; may lie within a segment */
     int64_t due_ms; /* the next delete horizon */
     int64_t not_before_ms;
@@ -32,12 +32,13 @@ struct key_map {
     uint64_t secret[4];
 };
 
-/* A producer, as far as the log tells. */
+/* A producer's state, derived from the log. */
 struct writer {
     struct map_slot id;
-    int64_t last, last_data; /* where its last batch begins, and the last one that is no marker */
-    int64_t open;            /* first offset of its transaction under way; -1: none */
-    bool kept, kept_open;    /* while batches are sifted: one of it stays; one of that transaction does */
+    int64_t last, last_data; /* base offsets of its last batch and its last data batch */
+    int64_t open;            /* first offset of its open transaction; -1: none */
+    bool kept,
+        kept_open; /* while filtering: a batch of this producer was kept; one of that transaction was */
 };
 
 struct survey {
@@ -46,11 +47,12 @@ struct survey {
     int64_t stable;     /* all transactions that begin below it are decided */
 };
 
-struct sifted;
+struct filter_result;
 
 struct pass {
     struct log *log;
-    int (*sift)(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret);
+    int (*filter)(struct pass *p, const struct batch_header *h, const uint8_t *data,
+                  struct filter_result *ret);
     const struct log_clean_rules *rules;
     struct log_clean_result *result;
     uint32_t cuts;
@@ -62,9 +64,9 @@ struct pass {
     int64_t mapped;  /* the map has the keys up to here */
     struct survey survey;
     struct key_map keys;
-    bool opaque;    /* a batch is too large to look into: a tombstone may still have work to do */
-    bool waits;     /* the segment at hand has something that waits for its horizon */
-    int64_t due_ms; /* the first of these horizons */
+    bool opaque;    /* a batch is too large to decompress, so tombstones may still be needed */
+    bool waits;     /* the current segment has a pending delete horizon */
+    int64_t due_ms; /* the earliest pending horizon */
     struct buf plain, records, batch; /* scratch */
 };
 
@@ -80,20 +82,21 @@ static inline int pass_pace(const struct pass *p, size_t bytes)
 
 /* clean.c */
 bool purges_are_deferred(const struct log *l);
-void pass_begin(struct pass *p); /* takes the list of segments */
+void pass_begin(struct pass *p); /* copies the segment list */
 int pass_seal(const struct pass *p, const struct segment *active);
 /* Before the first rewrite. `tidy`: no file of an earlier pass is left. */
 int pass_prepare(struct pass *p, bool tidy);
-int pass_rewrite(struct pass *p, const struct segment *segs, uint32_t count); /* into one, by p->sift */
-int pass_end(struct pass *p, int err); /* frees it; returns what `err` means to the caller */
+int pass_rewrite(struct pass *p, const struct segment *segs,
+                 uint32_t count);      /* merges them, using p->filter */
+int pass_end(struct pass *p, int err); /* frees the pass; returns the caller's error code */
 
 /* clean_survey.c */
-/* Calls fn with each batch of a segment, until it returns something else than 0. Offsets,
- * CRCs and at the end the segment's checksum are checked: ERR_CORRUPT. ERR_NOT_FOUND: it was dropped. */
+/* Calls `fn` for each batch of a segment until it returns nonzero. Returns ERR_CORRUPT for a bad offset, CRC
+ * or segment checksum, and ERR_NOT_FOUND if the segment was dropped. */
 typedef int (*batch_fn)(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data);
 int pass_read(struct pass *p, const struct segment *seg, batch_fn fn, void *arg);
 int survey_take(struct pass *p);
-struct writer *survey_writer(const struct survey *s, int64_t id); /* NULL: there was no room for it */
+struct writer *survey_writer(const struct survey *s, int64_t id); /* NULL if the table was full */
 bool survey_is_aborted(const struct survey *s, const struct batch_header *h);
 void survey_fini(struct survey *s);
 
@@ -104,21 +107,22 @@ int64_t key_map_get(const struct key_map *m, struct slice key);        /* -1: no
 void key_map_fini(struct key_map *m);
 
 /* clean_batch.c */
-enum fate { FATE_STAYS, FATE_CHANGES /* into p->batch */, FATE_GOES };
-struct sifted {
-    enum fate fate;
-    bool purged; /* now */
+enum fate { FILTER_KEEP, FILTER_REWRITE /* into p->batch */, FILTER_DROP };
+struct filter_result {
+    enum fate action;
+    bool purged; /* by this pass */
     int32_t removed;
 };
-/* The records of a batch, until the next call. False: they do not parse, and the batch is left alone. */
+/* Returns a batch's records, valid until the next call. False means that they do not parse; leave the batch
+ * unchanged. */
 bool pass_records(struct pass *p, const struct batch_header *h, const uint8_t *data, struct slice *ret);
-/* All batches from the log's start on, in order. */
-int pass_sift(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret);
+/* Must be called for every batch from the log start, in order. */
+int pass_filter(struct pass *p, const struct batch_header *h, const uint8_t *data, struct filter_result *ret);
 bool batch_is_filler(const struct batch_header *h);
 
 /* clean_swap.c */
 struct swap {
-    struct segment seg; /* as far as it is written; its index is owned */
+    struct segment seg; /* the part written so far; its index is owned */
     int fd;             /* -1: none yet */
     struct buf waiting;
     uint64_t written, indexed;
@@ -126,10 +130,10 @@ struct swap {
 };
 void swap_init(struct swap *w, const struct segment *first);
 int swap_put(struct pass *p, struct swap *w, const struct batch_header *h, const uint8_t *data);
-/* It takes the place of so many segments, with these flags of cleaning. */
+/* Replaces `count` old segments with the new one, which gets the compaction `flags`. */
 int swap_commit(struct pass *p, struct swap *w, const struct segment *old, uint32_t count, uint32_t flags);
 void swap_fini(struct pass *p, struct swap *w);
-/* A segment stays as it is, with these flags of cleaning. */
+/* Sets the compaction flags of an unchanged segment. */
 int pass_flag(struct pass *p, const struct segment *old, uint32_t flags);
 
 #endif

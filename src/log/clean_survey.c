@@ -1,6 +1,6 @@
-/* What the cleaner must know of producers and transactions, it reads from the log itself: a follower has no
- * engine that could tell. This reads every segment, so damage is met before anything is changed, and never
- * gets a new checksum. */
+/* Scans a log for the producer and transaction state that compaction needs; a follower has no engine to
+ * provide it. The scan reads every segment, so corruption is found before any rewrite and never gets a new
+ * checksum. */
 #include <stdlib.h>
 
 #include "base/crc32c.h"
@@ -26,7 +26,7 @@ struct window {
     uint32_t sum;
 };
 
-/* So many bytes lie in the window behind those that are used. */
+/* Ensures that the window holds `need` unread bytes. */
 static int fill(struct pass *p, struct window *w, size_t need)
 {
     size_t have = w->bytes.len - w->used, n;
@@ -107,7 +107,7 @@ static int control_type(struct pass *p, const struct batch_header *h, const uint
     return record_iter_next(&it, &r) == 1 && r.key.len >= 4 ? be16_get(r.key.data + 2) : -1;
 }
 
-static void note_marker(struct survey *s, struct writer *w, int type, int64_t offset)
+static void scan_marker(struct survey *s, struct writer *w, int type, int64_t offset)
 {
     if (type == MARKER_ABORT && w->open >= 0)
         buf_put(&s->aborted, &(struct aborted){(int64_t)map_key(&w->id), w->open, offset},
@@ -116,28 +116,28 @@ static void note_marker(struct survey *s, struct writer *w, int type, int64_t of
         w->open = -1;
 }
 
-static int note_batch(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
+static int scan_batch(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
 {
     size_t table_max = MAX_OF(p->rules->memory_bytes / 4, (size_t)TABLE_BYTES_MIN);
     bool transactional = (h->attributes & (BATCH_ATTR_TRANSACTIONAL | BATCH_ATTR_CONTROL)) != 0;
     struct survey *s = arg;
     struct writer *w;
 
-    /* The rest waits for another pass, in which these aborted transactions are gone. */
+    /* Leave the rest for a later pass, after these aborted transactions were removed. */
     if (s->aborted.len >= table_max && h->base_offset > p->cleaned)
         s->stable = MIN_OF(s->stable, h->base_offset);
     if (batch_next(h) > s->stable || batch_next(h) <= p->start || h->producer_id < 0)
         return 0;
     w = survey_writer(s, h->producer_id);
     if (w == NULL && !transactional && s->writers.count * 4 * sizeof(*w) >= table_max)
-        return 0; /* each of its batches is taken for its last */
+        return 0; /* each of its batches is then treated as its last */
     if (w == NULL) {
         w = map_insert(&s->writers, (uint64_t)h->producer_id, sizeof(*w));
         w->last_data = w->open = -1;
     }
     w->last = h->base_offset;
     if (h->attributes & BATCH_ATTR_CONTROL) {
-        note_marker(s, w, control_type(p, h, data), h->base_offset);
+        scan_marker(s, w, control_type(p, h, data), h->base_offset);
         return 0;
     }
     w->last_data = h->base_offset;
@@ -146,7 +146,7 @@ static int note_batch(struct pass *p, void *arg, const struct batch_header *h, c
     return 0;
 }
 
-/* Equal where the two are of one producer and overlap. */
+/* Overlapping ranges of the same producer compare equal. */
 static int compare_aborted(const void *a, const void *b)
 {
     const struct aborted *x = a, *y = b;
@@ -170,7 +170,7 @@ int survey_take(struct pass *p)
 
     s->stable = p->committed;
     for (uint32_t i = 0; i < p->seg_count && p->segs[i].base < s->stable; i++) {
-        int err = pass_read(p, &p->segs[i], note_batch, s);
+        int err = pass_read(p, &p->segs[i], scan_batch, s);
 
         if (err != 0 && err != ERR_NOT_FOUND)
             return err;

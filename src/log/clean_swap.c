@@ -1,17 +1,17 @@
-/* One new file takes the place of one or more sealed segments, under the name of the first.
+/* Replaces one or more sealed segments with one compacted file, named after the first.
  *
- *   1. <base>.clean is written and synced.
- *   2. It is renamed <base>-<next>-<checksum>.swap, and the directory is synced.
- *   3. The ledger lists the new segment in place of the old ones. This decides.
- *   4. The list in memory follows. Readers that hold an old file go on with it.
- *   5. The old files go, the new one is renamed <base>.log, and the directory is synced.
+ *   1. Write and sync <base>.clean.
+ *   2. Rename it to <base>-<next>-<checksum>.swap and sync the directory.
+ *   3. Record the new segment in the manifest, replacing the old ones. This is the commit point.
+ *   4. Update the in-memory list. Readers that hold an old file keep using it.
+ *   5. Delete the old files, rename the new one to <base>.log and sync the directory.
  *
- * After a crash, a swap file that the ledger lists goes through step 5, and any other is removed. Without a
- * ledger every swap file goes through it: it is whole, and some of the old files may be gone.
+ * Crash recovery runs step 5 for a swap file that the manifest lists, and removes any other. Without a
+ * manifest it runs step 5 for all: a swap file is complete, and some old files may already be deleted.
  *
- * Steps 2 to 5 hold round_mutex, which keeps cuts, rounds and a new ledger away. SEG_GOING keeps retention and
- * the scrubber off the segments. Appends wait for step 4 only. Names are relative to the open directory,
- * since a deleted log's path may be another log's. */
+ * Steps 2 to 5 hold round_mutex, which excludes truncation, sync rounds and manifest rewrites. SEG_GOING
+ * excludes retention and the scrubber. Only step 4 blocks appends. Names are relative to the open directory,
+ * because another log may reuse a deleted log's path. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -59,9 +59,9 @@ static int rename_synced(int dirfd, const char *from, const char *to)
     return renameat(dirfd, from, dirfd, to) == 0 && fsync(dirfd) == 0 ? 0 : err_from_errno(errno);
 }
 
-/* ---- files that are left ---- */
+/* ---- leftover files ---- */
 
-/* The names in a directory, each with its zero. */
+/* Lists a directory as NUL-terminated names. */
 static int list_names(int dirfd, struct buf *ret)
 {
     int fd = openat(dirfd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -110,8 +110,8 @@ static int install(int dirfd, const struct segment *seg)
     return err != 0 ? err : rename_synced(dirfd, swap_name(seg).text, name_of(seg->base, "log").text);
 }
 
-/* Under the stripe: the place of the segment in the list, if it is still that one; else -1. */
-static int place_of(const struct log *l, const struct segment *seg)
+/* Returns the segment's index in the list, or -1 if it has changed. Needs the stripe lock. */
+static int list_index(const struct log *l, const struct segment *seg)
 {
     int i = segment_find(l, seg->base);
     const struct segment *now = i < 0 ? NULL : seg_at(l, (uint32_t)i);
@@ -121,12 +121,12 @@ static int place_of(const struct log *l, const struct segment *seg)
     return (now->flags & (SEG_SUMMED | SEG_GOING)) == SEG_SUMMED ? i : -1;
 }
 
-static bool was_decided(struct log *l, const struct segment *seg)
+static bool was_committed(struct log *l, const struct segment *seg)
 {
     bool listed;
 
     mutex_lock(log_stripe(l));
-    listed = place_of(l, seg) >= 0;
+    listed = list_index(l, seg) >= 0;
     mutex_unlock(log_stripe(l));
     return listed || l->number == 0;
 }
@@ -141,7 +141,7 @@ int swaps_settle(struct log *l, int dirfd)
         struct segment seg = {0};
 
         if (is_swap(name, &seg))
-            err = was_decided(l, &seg) ? install(dirfd, &seg) : remove_name(dirfd, name);
+            err = was_committed(l, &seg) ? install(dirfd, &seg) : remove_name(dirfd, name);
         else if (is_named(name, "clean"))
             err = remove_name(dirfd, name);
     }
@@ -172,7 +172,7 @@ static int flush(struct pass *p, struct swap *w)
     err = file_pwrite_all(w->fd, w->waiting.data, n, w->written);
     if (err != 0)
         return err;
-    /* A round that found it all dirty would take long (rule 6, sync rounds). */
+    /* Start write-back now, or the next sync round would be slow (rule 6, sync rounds). */
     sync_file_range(w->fd, (off_t)w->written, (off_t)n, SYNC_FILE_RANGE_WRITE);
     w->seg.crc = crc32c(w->seg.crc, w->waiting.data, n);
     w->written += n;
@@ -209,7 +209,7 @@ void swap_fini(struct pass *p, struct swap *w)
 
 /* ---- replacing ---- */
 
-/* Under log_list_lock: where the segments are in the list, if nothing has happened to them; else -1. */
+/* Returns the list index of the first segment, or -1 if any has changed. Needs log_list_lock. */
 static int find_all(const struct pass *p, const struct segment *old, uint32_t count)
 {
     const struct log *l = p->log;
@@ -217,9 +217,9 @@ static int find_all(const struct pass *p, const struct segment *old, uint32_t co
     if (ALOAD(&l->cuts) != p->cuts || log_failed(l) != 0)
         return -1;
     for (uint32_t k = 0; k < count; k++)
-        if (place_of(l, &old[k]) < 0)
+        if (list_index(l, &old[k]) < 0)
             return -1;
-    return place_of(l, old);
+    return list_index(l, old);
 }
 
 static bool claim(const struct pass *p, const struct segment *old, uint32_t count)
@@ -229,7 +229,7 @@ static bool claim(const struct pass *p, const struct segment *old, uint32_t coun
 
     log_list_lock(l);
     i = find_all(p, old, count);
-    if (i >= 0 && seg_at(l, (uint32_t)i)->from != old->from) /* the one in front was dropped */
+    if (i >= 0 && seg_at(l, (uint32_t)i)->from != old->from) /* the preceding segment was dropped */
         i = -1;
     for (uint32_t k = 0; i >= 0 && k < count; k++)
         seg_at(l, (uint32_t)i + k)->flags |= SEG_GOING;
@@ -237,7 +237,7 @@ static bool claim(const struct pass *p, const struct segment *old, uint32_t coun
     return i >= 0;
 }
 
-/* Retention may have passed them meanwhile. */
+/* Clears SEG_GOING, and drops segments that retention expired meanwhile. */
 static void release(struct log *l, const struct segment *seg)
 {
     log_list_lock(l);
@@ -247,7 +247,7 @@ static void release(struct log *l, const struct segment *seg)
     log_drop_passed(l);
 }
 
-/* Step 4. The old files are let go of by the caller: to free their blocks takes time. */
+/* Step 4. The caller releases the old files, because freeing their blocks is slow. */
 static void exchange(struct log *l, struct swap *w, uint32_t count, struct segfile *f,
                      struct segfile **ret_old)
 {
@@ -272,7 +272,7 @@ static void exchange(struct log *l, struct swap *w, uint32_t count, struct segfi
     log_usage_update(l);
     *seg_at(l, i) = w->seg;
     seg_at(l, i)->flags |= SEG_GOING;
-    seg_at(l, i)->file = f; /* the caller's reference keeps it there until it has its name */
+    seg_at(l, i)->file = f; /* the caller's reference keeps it open until the rename */
     segfile_ref(f);
     segfile_lru_add(f);
     w->seg.index = NULL;
@@ -285,7 +285,7 @@ static int replace(struct pass *p, struct swap *w, uint32_t count, struct segfil
 {
     struct log *l = p->log;
     struct buf entry = {0};
-    /* The old index first: no reader of the new segment may find it. */
+    /* Remove the old index first, so that no reader uses it with the new segment. */
     int err = remove_name(p->dirfd, name_of(w->seg.base, "index").text);
 
     if (err == 0)
@@ -296,13 +296,13 @@ static int replace(struct pass *p, struct swap *w, uint32_t count, struct segfil
     err = ledger_now(l->store, &entry);
     buf_fini(&entry);
     if (err != 0)
-        return err; /* the swap file stays: the entry may be on the disk all the same */
+        return err; /* keep the swap file: the entry may have reached the disk */
     exchange(l, w, count, f, ret_old);
     for (unsigned tries = 0; (err = install(p->dirfd, &w->seg)) == ERR_NOFILE && tries < 100; tries++)
         usleep(20000);
     if (err == 0 || ALOAD(&l->deleted))
         return 0;
-    /* No clean stop may follow: only recovery can finish this. */
+    /* Prevent a clean shutdown: only recovery can finish the swap. */
     log_fail(l, ERR_IO, "a compacted segment cannot be swapped in", w->seg.base);
     store_fail(l->store, ERR_IO, "a compacted segment cannot be swapped in");
     return ERR_IO;

@@ -1,4 +1,4 @@
-/* See detect_deleted.h. */
+/* Periodic check for externally deleted files. See detect_deleted.h. */
 #include "log/detect_deleted.h"
 
 #include <errno.h>
@@ -13,13 +13,13 @@
 #include "log/private.h"
 
 enum {
-    TURN_US = 1000000,
-    BUCKETS_A_TURN = 32768, /* 100,000 logs in four turns */
-    BUCKETS_AT_ONCE = 64,   /* under the table's mutex */
-    NAMES_A_TURN = 200,
+    TICK_US = 1000000,
+    BUCKETS_PER_TICK = 32768, /* 100,000 logs in four ticks */
+    BUCKETS_AT_ONCE = 64,     /* under the table's mutex */
+    NAMES_PER_TICK = 200,
 };
 
-static void look_at_ledger(struct log_store *s)
+static void check_manifest(struct log_store *s)
 {
     bool gone;
     int err;
@@ -38,7 +38,7 @@ static void look_at_ledger(struct log_store *s)
         store_fail(s, ERR_IO, "the ledger was deleted, and cannot be written again");
 }
 
-/* Under the stripe; NULL: it is not open. */
+/* Needs the stripe lock. Returns NULL if the file is not open. */
 static struct segfile *active_file(const struct log *l)
 {
     return seg_active(l) == NULL ? NULL : seg_active(l)->file;
@@ -52,7 +52,7 @@ static bool is_missing(const struct log *l, int64_t base)
     return faccessat(l->store->dirfd, path, F_OK, 0) != 0 && errno == ENOENT;
 }
 
-static void look_at_open_file(struct deleted_files *o, struct log *l)
+static void check_open_file(struct deleted_files *o, struct log *l)
 {
     struct segfile *f;
 
@@ -65,8 +65,8 @@ static void look_at_open_file(struct deleted_files *o, struct log *l)
     if (f == NULL)
         return;
     if (file_is_unlinked(f->fd) && is_missing(l, f->base)) { /* not every file system counts links */
-        /* The store itself takes an active segment's name only under the append lock, or of a log that has
-         * failed or is deleted; and the list has changed before it lets go. */
+        /* The store itself unlinks an active segment only under the append lock, or for a failed or deleted
+         * log, and updates the list before it unlocks. */
         log_list_lock(l);
         if (active_file(l) == f && !ALOAD(&l->deleted))
             log_fail(l, ERR_CORRUPT, "the segment that is being written was deleted", f->base);
@@ -90,7 +90,7 @@ static bool next_segment(struct log *l, int64_t *base)
     return found;
 }
 
-static void look_at_names(struct deleted_files *o, struct log *l)
+static void check_names(struct deleted_files *o, struct log *l)
 {
     bool missing = false;
 
@@ -98,16 +98,16 @@ static void look_at_names(struct deleted_files *o, struct log *l)
         missing = is_missing(l, base);
     if (!missing)
         return;
-    mutex_lock(&l->store->round_mutex); /* no cut and no cleaner's swap is half done */
+    mutex_lock(&l->store->round_mutex); /* excludes truncation and compaction swaps */
     log_check_files(l);
     mutex_unlock(&l->store->round_mutex);
 }
 
-/* Hands `look` the logs of `count` buckets from *at on. False: that was the table's end. */
+/* Calls `check` for the logs in `count` buckets starting at *at. Returns false at the end of the table. */
 static bool visit(struct deleted_files *o, struct log_store *s, uint32_t *at, uint32_t count,
-                  void (*look)(struct deleted_files *o, struct log *l))
+                  void (*check)(struct deleted_files *o, struct log *l))
 {
-    struct buf taken = {0}; /* of counted logs */
+    struct buf taken = {0}; /* referenced logs */
     struct log *l;
     bool more;
 
@@ -124,7 +124,7 @@ static bool visit(struct deleted_files *o, struct log_store *s, uint32_t *at, ui
     mutex_unlock(&s->table_mutex);
     for (size_t i = 0; i < taken.len; i += sizeof(struct log *)) {
         memcpy(&l, taken.data + i, sizeof(struct log *));
-        look(o, l);
+        check(o, l);
         log_unref(l);
     }
     buf_fini(&taken);
@@ -132,18 +132,18 @@ static bool visit(struct deleted_files *o, struct log_store *s, uint32_t *at, ui
     return more;
 }
 
-void deleted_files_turn(struct deleted_files *o, struct log_store *s)
+void deleted_files_check(struct deleted_files *o, struct log_store *s)
 {
     bool first = o->due_us == 0, more = true;
 
-    o->due_us = clock_mono_us() + TURN_US;
+    o->due_us = clock_mono_us() + TICK_US;
     if (first || log_store_health(s) != 0)
         return;
-    look_at_ledger(s);
-    for (uint32_t n = 0; more && n < BUCKETS_A_TURN; n += BUCKETS_AT_ONCE)
-        more = visit(o, s, &o->open_at, BUCKETS_AT_ONCE, look_at_open_file);
-    o->names_left = MIN_OF(o->names_left, (int64_t)0) + NAMES_A_TURN;
+    check_manifest(s);
+    for (uint32_t n = 0; more && n < BUCKETS_PER_TICK; n += BUCKETS_AT_ONCE)
+        more = visit(o, s, &o->open_at, BUCKETS_AT_ONCE, check_open_file);
+    o->names_left = MIN_OF(o->names_left, (int64_t)0) + NAMES_PER_TICK;
     more = true;
-    for (uint32_t n = 0; more && o->names_left > 0 && n < BUCKETS_A_TURN; n += BUCKETS_AT_ONCE)
-        more = visit(o, s, &o->names_at, BUCKETS_AT_ONCE, look_at_names);
+    for (uint32_t n = 0; more && o->names_left > 0 && n < BUCKETS_PER_TICK; n += BUCKETS_AT_ONCE)
+        more = visit(o, s, &o->names_at, BUCKETS_AT_ONCE, check_names);
 }

@@ -1,11 +1,12 @@
-/* Looking for files that somebody deleted under the running store. The janitor's, once a second.
+/* Detects files that were deleted externally while the store runs. The janitor calls it once a second.
  *
- *   the ledger                 is written again from memory
- *   a segment being written    its log fails with ERR_CORRUPT: it would acknowledge what no start finds
- *   any other segment          its log becomes suspect, as by the scrubber
+ *   the manifest        is rewritten from memory
+ *   an active segment   its log fails with ERR_CORRUPT, or it would ack writes that a restart loses
+ *   any other segment   its log becomes suspect, as after a scrub error
  *
- * Appends pay nothing for it. Only an open file can take them unnoticed, and its count of links tells
- * without a lookup. The others are looked for by name, which may read the disk, and so at a low rate. */
+ * This adds no cost to appends. Only an open file can accept appends after deletion, and its link count shows
+ * that without a path lookup. Other files are checked by name, at a low rate because that may read the
+ * disk. */
 #ifndef GM_LOG_DETECT_DELETED_H
 #define GM_LOG_DETECT_DELETED_H
 
@@ -13,14 +14,14 @@
 
 struct log_store;
 
-/* Zeros at first. */
+/* Zero-initialised. */
 struct deleted_files {
     uint64_t due_us;
     uint32_t open_at, names_at; /* the next buckets of the store's table */
-    int64_t names_left;         /* below 0: a log of many segments has used up turns to come */
+    int64_t names_left;         /* lookup budget; negative after a log with many segments */
 };
 
-/* Without any lock of the store; sets due_us. */
-void deleted_files_turn(struct deleted_files *o, struct log_store *s);
+/* Call without any store lock. Sets due_us. */
+void deleted_files_check(struct deleted_files *o, struct log_store *s);
 
 #endif

@@ -15,9 +15,9 @@ static void committed(struct log_commit *commit, int err)
     struct log_hold *h = CONTAINER_OF(commit, struct log_hold, commit);
 
     list_remove(&h->node);
-    if (h->settle != NULL)
-        h->settle(h, err);
-    log_hold_leave(h, h->settle != NULL ? 0 : err);
+    if (h->patch != NULL)
+        h->patch(h, err);
+    log_hold_release(h, h->patch != NULL ? 0 : err);
     hold_free(h);
 }
 
@@ -42,7 +42,7 @@ void log_hold_begin(struct log_hold *h)
     h->held = true;
 }
 
-void log_hold_leave(const struct log_hold *h, int err)
+void log_hold_release(const struct log_hold *h, int err)
 {
     if (err != 0)
         conn_abort(h->conn, err);
@@ -53,7 +53,7 @@ void log_hold_leave(const struct log_hold *h, int err)
 bool log_hold_arm(struct log_hold *h)
 {
     if (log_commit_arm(&h->commit)) {
-        log_hold_leave(h, 0);
+        log_hold_release(h, 0);
         hold_free(h);
         return false;
     }

@@ -1,8 +1,9 @@
-/* Replies that wait for the log. What a connection writes behind a hold (conn_hold, P8) leaves when a commit
- * is done. When that fails, the connection ends: the client must not read what did not happen.
+/* Holds replies until a log commit completes. Output written after a barrier (conn_hold, P8) is sent once the
+ * commit succeeds. If it fails, the connection is closed, so that the client never sees a reply for a write
+ * that did not commit.
  *
- * On the connection's worker. Its session has a list of those that wait, and drops them when the connection
- * is closed. */
+ * Runs on the connection's worker. The session keeps a list of waiting holds and drops them when the
+ * connection closes. */
 #ifndef GM_LOG_HELD_REPLIES_H
 #define GM_LOG_HELD_REPLIES_H
 
@@ -10,29 +11,30 @@
 #include "log/log.h"
 
 struct log_hold {
-    struct log_commit commit; /* what is waited for is added to this */
+    struct log_commit commit; /* the caller adds the writes to wait for */
     struct list node;         /* in `waiting`, once it was armed */
     struct list *waiting;     /* the session's */
     struct conn *conn;
     uint64_t barrier; /* of conn_hold, once `held` */
     bool held;
-    uint64_t deadline_us; /* for the session, which ends it then; 0: none */
-    /* Corrects the reply (conn_hold_patch), which then leaves whatever `err` is; may be NULL. */
-    void (*settle)(struct log_hold *h, int err);
-    void (*release)(struct log_hold *h); /* frees what it is part of; NULL: mem_free */
+    uint64_t deadline_us; /* when the session ends the hold; 0: never */
+    /* Optional. Patches the reply (conn_hold_patch), which is then sent even if `err` is set. */
+    void (*patch)(struct log_hold *h, int err);
+    void (*release)(struct log_hold *h); /* frees the containing object; NULL: mem_free */
 };
 
-void log_hold_init(struct log_hold *h, struct conn *c, struct list *waiting); /* all else is zero */
+void log_hold_init(struct log_hold *h, struct conn *c, struct list *waiting); /* *h must be zeroed */
 struct log_hold *log_hold_new(struct conn *c, struct list *waiting);
-/* Holds back what is written from now on: for a reply that shows what it turns out to wait for. Others are
- * held by arming, before they are written. */
+/* Sets the barrier now, for a reply that is written before its dependencies are known. Otherwise arm the hold
+ * before writing the reply. */
 void log_hold_begin(struct log_hold *h);
-/* Takes it. False: all is committed, nothing is held back, and it is gone. */
+/* Takes ownership. Returns false if everything is already committed; the hold was then released and freed. */
 bool log_hold_arm(struct log_hold *h);
-/* It waits no longer, whatever became of the commit: 0, or why the reply may not leave as it is. Takes it. */
+/* Stops waiting, regardless of the commit, and frees the hold. `err` is 0 or the reason why the reply is
+ * invalid. */
 void log_hold_end(struct log_hold *h, int err);
-/* Lets the reply go, or ends the connection: for those whose `commit` tells their owner. */
-void log_hold_leave(const struct log_hold *h, int err);
-void log_holds_drop(struct list *waiting); /* the connection has gone */
+/* Releases the reply, or aborts the connection on error. For holds whose `commit` has a custom callback. */
+void log_hold_release(const struct log_hold *h, int err);
+void log_holds_drop(struct list *waiting); /* call when the connection closes */
 
 #endif

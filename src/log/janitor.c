@@ -340,7 +340,7 @@ void *store_janitor_main(void *arg)
     for (;;) {
         if (!s->stopping && clock_mono_us() >= deleted_files.due_us) {
             mutex_unlock(&s->mutex);
-            deleted_files_turn(&deleted_files, s);
+            deleted_files_check(&deleted_files, s);
             mutex_lock(&s->mutex);
         }
         job = next_due(s);

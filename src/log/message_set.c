@@ -1,4 +1,4 @@
-/* See message_set.h. */
+/* Reads and writes legacy Kafka message sets. See legacy_message_set.h. */
 #include "log/message_set.h"
 
 #include <string.h>
@@ -42,7 +42,7 @@ static int read_message(struct reader *r, struct message *ret)
     uint8_t attributes;
     uint32_t size, crc;
 
-    (void)reader_be64(r); /* the server numbers them */
+    (void)reader_be64(r); /* the server assigns offsets */
     size = reader_be32(r);
     if (r->bad || size > reader_left(r) || size < 4)
         return ERR_CORRUPT;
@@ -73,7 +73,7 @@ static int read_set(struct slice set, struct batch_builder *b)
         if (err != 0)
             return err;
         if (m.codec != BATCH_NONE)
-            return ERR_MALFORMED; /* a compressed set within one */
+            return ERR_MALFORMED; /* nested compression */
         batch_add(b, m.timestamp, m.key, m.value);
     }
     return 0;
@@ -112,7 +112,7 @@ int message_set_read(struct slice set, size_t max_bytes, struct batch_builder *b
             b->base_timestamp = b->max_timestamp = m.timestamp;
         if (m.codec == BATCH_NONE) {
             batch_add(b, m.timestamp, m.key, m.value);
-        } else { /* the bound is for all of them together */
+        } else { /* the limit applies to their total */
             *ret_codec = m.codec;
             err = read_compressed(&m, max_bytes - MIN_OF(max_bytes, b->bytes.len), b);
         }
@@ -122,7 +122,7 @@ int message_set_read(struct slice set, size_t max_bytes, struct batch_builder *b
     return err == 0 && batch_is_empty(b) ? ERR_MALFORMED : err;
 }
 
-/* ---- for old readers ----------------------------------------------------------------------------- */
+/* ---- down-conversion for old consumers ---- */
 
 static void put_nullable(struct buf *out, struct slice s)
 {
@@ -187,5 +187,5 @@ int message_set_write(struct slice batches, int64_t offset, int magic, size_t ma
             err = write_batch(&h, records, offset, magic, out);
     }
     buf_fini(&plain);
-    return err == ERR_TOO_LARGE && out->len != at ? 0 : err; /* the reader comes back for the rest */
+    return err == ERR_TOO_LARGE && out->len != at ? 0 : err; /* the consumer fetches the rest later */
 }

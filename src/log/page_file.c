@@ -71,7 +71,7 @@ static void remove_file(struct page_files *all, struct page_file *file)
     mem_free(file);
 }
 
-/* A sync round that found it all dirty would take long (rule 6, sync rounds). */
+/* Without early write-back, the next sync round would be slow (rule 6, sync rounds). */
 static void start_write_back(struct page_files *all, struct page_file *file)
 {
     sync_file_range(file->fd, (off_t)file->written_back, (off_t)(file->end - file->written_back),

@@ -1,10 +1,11 @@
-/* The chunks of memory logs, and the thread that pages them (pager.h).
+/* Manages the chunks of memory logs and the thread that pages them to disk (pager.h).
  *
- * Life of a chunk:
- *   1. resident: in the pager's list, oldest first, whichever log it belongs to.
- *   2. chosen: sealed if it is still active, so that idle logs give their memory back too; then written
- *      without any lock of its log.
- *   3. paged: a segfile for the copy takes its place. Readers that hold the resident one go on with it.
+ * States of a chunk:
+ *
+ *   1. resident: in the pager's list, oldest first across all logs.
+ *   2. chosen: sealed if still active, so that idle logs also release memory; then written without
+ *      any lock of its log.
+ *   3. paged: replaced by a segfile for the disk copy. Current readers keep the resident one.
  *   4. released: the thread frees its disk space, so that no worker waits for the file system. */
 #include "base/budget.h"
 #include "base/diag.h"
@@ -21,11 +22,11 @@ enum {
 };
 
 struct pager {
-    struct mutex writing; /* `files` */
+    struct mutex writing; /* guards `files` */
     struct page_files files;
     uint64_t resident_bytes;        /* atomic; changed under `mutex` */
     bool lags;                      /* the same */
-    struct mutex mutex;             /* the rest */
+    struct mutex mutex;             /* guards the rest */
     struct list resident, released; /* segfile.lru */
     struct service_thread thread;   /* most nodes never start it */
 };
@@ -42,11 +43,11 @@ static uint64_t threshold(void)
 /* Under the mutex. True: there is something to page. */
 static bool add_resident(struct pager *p, int64_t bytes)
 {
-    uint64_t resident = ALOADX(&p->resident_bytes) + (uint64_t)bytes, most = threshold();
+    uint64_t resident = ALOADX(&p->resident_bytes) + (uint64_t)bytes, limit = threshold();
 
     ASTOREX(&p->resident_bytes, resident);
-    ASTOREX(&p->lags, resident > 2 * most);
-    return resident > most;
+    ASTOREX(&p->lags, resident > 2 * limit);
+    return resident > limit;
 }
 
 /* ---- paging ---- */
@@ -62,7 +63,7 @@ static bool try_ref(struct log *l)
     return false;
 }
 
-/* The chunk and its log are counted. NULL: there is none. */
+/* Returns the oldest chunk, or NULL. Takes a reference to it and to its log. */
 static struct segfile *oldest_chunk(struct pager *p)
 {
     struct segfile *oldest = NULL;
@@ -81,7 +82,7 @@ static struct segfile *oldest_chunk(struct pager *p)
     return oldest;
 }
 
-/* Under the stripe. NULL: it was dropped. */
+/* Needs the stripe lock. Returns NULL if the segment was dropped. */
 static struct segment *segment_of(const struct segfile *f)
 {
     int i = segment_find(f->log, f->base);
@@ -241,7 +242,7 @@ void pager_chunk_free(struct segfile *f)
     mutex_unlock(&p->mutex);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void pager_open(struct log_store *s)
 {

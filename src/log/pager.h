@@ -8,12 +8,12 @@
 
 #include "log/log.h"
 
-/* Memory logs hold twice the threshold, as the disk is slow or full, and this one has a backlog: its
- * writers should wait. */
+/* Whether this log's writers should wait: it has a backlog, and memory logs exceed twice the threshold
+ * because the disk is slow or full. */
 bool log_paging_lags(const struct log *l);
 /* For a writer that cannot wait: pages on the calling thread while paging lags and the disk has room. */
 void log_paging_catch_up(const struct log *l);
-/* Where a span begins in the file of its descriptor: the `pos` of a paged one counts from its chunk. */
+/* Returns a span's position in its file. The `pos` of a paged span is relative to its chunk. */
 uint64_t log_span_file_pos(const struct log_span *span);
 
 #endif

@@ -12,16 +12,17 @@
 void pager_open(struct log_store *s);  /* removes the page files of an earlier process */
 void pager_close(struct log_store *s); /* all memory logs are closed */
 void pager_check(struct log_store *s); /* once a second: the threshold or the free space may have changed */
-/* A chunk that begins at the log's end; counted. Under log_list_lock, in which it joins the list. */
+/* Returns a referenced chunk that starts at the log's end. Add it to the segment list within the same
+ * log_list_lock. */
 struct segfile *pager_chunk_new(struct log *l, size_t size);
-void pager_chunk_unlist(struct segfile *f); /* it leaves its log's list; under the stripe */
+void pager_chunk_unlist(struct segfile *f); /* on removal from its log; needs the stripe lock */
 void pager_chunk_free(struct segfile *f);   /* the last reference is gone; resident or paged */
 
 /* ---- page_file.c; one thread at a time ---- */
 
 struct page_files {
     struct log_store *store;   /* borrowed */
-    struct page_file *current; /* takes the next chunk; NULL: a new one does */
+    struct page_file *current; /* receives the next chunk; NULL: create one */
     uint64_t created;
 };
 

@@ -1,4 +1,4 @@
-/* See pin.h. */
+/* Pins log files with hard links and verifies them. See backup_pin.h. */
 #include "log/pin.h"
 
 #include <errno.h>
@@ -15,14 +15,14 @@
 
 enum { NUMBER_SIZE = 24, PATH_SIZE = 512 };
 
-struct log_keep {
+struct log_pins {
     struct log_store *store; /* borrowed */
     char *dir;               /* owned; relative to the data directory */
     int fd;
     uint64_t count;
 };
 
-int log_keep_new(struct log_store *s, uint64_t name, struct log_keep **ret)
+int log_pins_new(struct log_store *s, uint64_t name, struct log_pins **ret)
 {
     char *dir = mem_printf("trash/backup-%016llx", (unsigned long long)name);
     int fd = -1;
@@ -36,11 +36,11 @@ int log_keep_new(struct log_store *s, uint64_t name, struct log_keep **ret)
         return err;
     }
     *ret = mem_alloc(sizeof(**ret));
-    **ret = (struct log_keep){.store = s, .dir = dir, .fd = fd};
+    **ret = (struct log_pins){.store = s, .dir = dir, .fd = fd};
     return 0;
 }
 
-void log_keep_free(struct log_keep *k)
+void log_pins_free(struct log_pins *k)
 {
     struct job *job;
 
@@ -60,7 +60,7 @@ static const char *name_of(uint64_t number, char text[NUMBER_SIZE])
     return text;
 }
 
-int log_keep_file(struct log_keep *k, const char *path, struct kept_file *ret)
+int log_pins_add(struct log_pins *k, const char *path, struct pinned_file *ret)
 {
     char name[NUMBER_SIZE];
     uint64_t number = k->count++;
@@ -69,11 +69,11 @@ int log_keep_file(struct log_keep *k, const char *path, struct kept_file *ret)
     if (linkat(k->store->dirfd, path, k->fd, name_of(number, name), 0) != 0 ||
         fstatat(k->fd, name, &st, 0) != 0)
         return errno == ENOENT ? ERR_NOT_FOUND : err_from_errno(errno);
-    *ret = (struct kept_file){.number = number, .bytes = (uint64_t)st.st_size};
+    *ret = (struct pinned_file){.number = number, .bytes = (uint64_t)st.st_size};
     return 0;
 }
 
-int log_keep_open(const struct log_keep *k, uint64_t number)
+int log_pins_open(const struct log_pins *k, uint64_t number)
 {
     char name[NUMBER_SIZE];
     int fd = openat(k->fd, name_of(number, name), O_RDONLY | O_CLOEXEC);
@@ -81,9 +81,9 @@ int log_keep_open(const struct log_keep *k, uint64_t number)
     return fd >= 0 ? fd : errno == ENOENT ? ERR_NOT_FOUND : err_from_errno(errno);
 }
 
-int log_keep_read(const struct log_keep *k, uint64_t number, uint64_t pos, size_t len, struct buf *out)
+int log_pins_read(const struct log_pins *k, uint64_t number, uint64_t pos, size_t len, struct buf *out)
 {
-    int fd = log_keep_open(k, number), err;
+    int fd = log_pins_open(k, number), err;
 
     if (fd < 0)
         return fd;
@@ -104,7 +104,7 @@ bool log_is_known(struct log_store *s, const char *dir)
     return known;
 }
 
-bool kept_log_find(struct kept_log *kl, struct log_store *s, const char *dir, uint64_t log_id)
+bool pinned_log_find(struct pinned_log *kl, struct log_store *s, const char *dir, uint64_t log_id)
 {
     struct log *l;
 
@@ -118,10 +118,10 @@ bool kept_log_find(struct kept_log *kl, struct log_store *s, const char *dir, ui
     return kl->log != NULL;
 }
 
-/* Under the stripe. */
-static struct kept_file describe(const struct log *l, const struct segment *seg)
+/* Needs the stripe lock. */
+static struct pinned_file describe(const struct log *l, const struct segment *seg)
 {
-    struct kept_file f = {.base = seg->base};
+    struct pinned_file f = {.base = seg->base};
     int64_t max_ts;
 
     if (!(seg->flags & SEG_SEALED)) {
@@ -130,14 +130,14 @@ static struct kept_file describe(const struct log *l, const struct segment *seg)
     }
     f.next = seg->next;
     f.bytes = seg->bytes;
-    f.summed = (seg->flags & SEG_SUMMED) != 0;
-    f.crc = f.summed ? seg->crc : 0;
+    f.has_crc = (seg->flags & SEG_SUMMED) != 0;
+    f.crc = f.has_crc ? seg->crc : 0;
     return f;
 }
 
-static void list_segments(struct log *l, struct kept_log *ret)
+static void list_segments(struct log *l, struct pinned_log *ret)
 {
-    *ret = (struct kept_log){.log = l, .cuts = ALOAD(&l->cuts)};
+    *ret = (struct pinned_log){.log = l, .cuts = ALOAD(&l->cuts)};
     mutex_lock(log_stripe(l));
     ret->rewrites = l->rewrites;
     ret->start = ALOAD(&l->start);
@@ -149,26 +149,26 @@ static void list_segments(struct log *l, struct kept_log *ret)
     ret->end = ret->count == 0 ? ret->start : ret->segments[ret->count - 1].next;
 }
 
-static int link_segment(struct log_keep *k, const struct log *l, struct kept_file *f)
+static int link_segment(struct log_pins *k, const struct log *l, struct pinned_file *f)
 {
     char path[PATH_SIZE];
-    struct kept_file linked = {0};
+    struct pinned_file linked = {0};
     int err;
 
     segment_path(l, f->base, path, sizeof(path));
-    err = log_keep_file(k, path, &linked);
+    err = log_pins_add(k, path, &linked);
     f->number = linked.number;
     return err == ERR_NOT_FOUND ? ERR_AGAIN : err;
 }
 
-/* A name stands for the same file as long as the log was neither cut nor cleaned. */
-static int link_segments(struct log_keep *k, const struct kept_log *was, struct kept_log *now)
+/* Existing links are reused as long as the log was neither truncated nor compacted. */
+static int link_segments(struct log_pins *k, const struct pinned_log *was, struct pinned_log *now)
 {
     uint32_t known = was->cuts == now->cuts && was->rewrites == now->rewrites ? was->count : 0, at = 0;
     int err = 0;
 
     for (uint32_t i = 0; i < now->count && err == 0; i++) {
-        struct kept_file *f = &now->segments[i];
+        struct pinned_file *f = &now->segments[i];
 
         while (at < known && was->segments[at].base < f->base)
             at++;
@@ -180,9 +180,9 @@ static int link_segments(struct log_keep *k, const struct kept_log *was, struct 
     return err;
 }
 
-int kept_log_take(struct kept_log *kl, struct log_keep *k)
+int pinned_log_link(struct pinned_log *kl, struct log_pins *k)
 {
-    struct kept_log now;
+    struct pinned_log now;
     int err = log_failed(kl->log);
 
     if (err != 0)
@@ -197,18 +197,18 @@ int kept_log_take(struct kept_log *kl, struct log_keep *k)
     }
     mem_free(kl->segments);
     *kl = now;
-    kl->taken = true;
+    kl->linked = true;
     return 0;
 }
 
-bool kept_log_follow(struct kept_log *kl)
+bool pinned_log_extend(struct pinned_log *kl)
 {
     struct log *l = kl->log;
-    struct kept_file *last = kl->count == 0 ? NULL : &kl->segments[kl->count - 1];
+    struct pinned_file *last = kl->count == 0 ? NULL : &kl->segments[kl->count - 1];
     const struct segment *active;
     bool same;
 
-    if (!kl->taken || ALOAD(&l->cuts) != kl->cuts || log_failed(l) != 0)
+    if (!kl->linked || ALOAD(&l->cuts) != kl->cuts || log_failed(l) != 0)
         return false;
     mutex_lock(log_stripe(l));
     active = seg_active(l);
@@ -225,29 +225,29 @@ bool kept_log_follow(struct kept_log *kl)
     return same;
 }
 
-bool kept_log_is_deleted(const struct kept_log *kl)
+bool pinned_log_is_deleted(const struct pinned_log *kl)
 {
     return ALOAD(&kl->log->deleted);
 }
 
-void kept_log_close(struct kept_log *kl)
+void pinned_log_close(struct pinned_log *kl)
 {
     if (kl->log != NULL)
         log_unref(kl->log);
     kl->log = NULL;
 }
 
-void kept_log_fini(struct kept_log *kl)
+void pinned_log_fini(struct pinned_log *kl)
 {
-    kept_log_close(kl);
+    pinned_log_close(kl);
     mem_free(kl->segments);
-    *kl = (struct kept_log){0};
+    *kl = (struct pinned_log){0};
 }
 
-/* ---- damage ---- */
+/* ---- corruption checks ---- */
 
-/* Doubts the log, unless the segment was cut, compacted or dropped since `kl` was listed. */
-static bool doubt(struct log *l, const struct kept_log *kl, const struct kept_file *f)
+/* Marks the log suspect, unless the segment was truncated, compacted or dropped since `kl` was listed. */
+static bool mark_suspect(struct log *l, const struct pinned_log *kl, const struct pinned_file *f)
 {
     bool same;
     int i;
@@ -263,21 +263,21 @@ static bool doubt(struct log *l, const struct kept_log *kl, const struct kept_fi
     return true;
 }
 
-/* Appends the batch at `pos`. ERR_CORRUPT; ERR_MORE: the file ends before. */
-static int read_batch(const struct log_keep *k, const struct kept_file *f, uint64_t pos, struct buf *out,
+/* Appends the batch at `pos` to `out`. Errors: ERR_CORRUPT, or ERR_MORE if the file is too short. */
+static int read_batch(const struct log_pins *k, const struct pinned_file *f, uint64_t pos, struct buf *out,
                       struct batch_header *ret)
 {
-    int err = log_keep_read(k, f->number, pos, BATCH_HEADER_SIZE, out);
+    int err = log_pins_read(k, f->number, pos, BATCH_HEADER_SIZE, out);
 
     if (err != 0)
         return err;
     if (batch_header_read(out->data, out->len, ret) != 0 || ret->length > f->bytes - pos)
         return ERR_CORRUPT;
-    err = log_keep_read(k, f->number, pos + out->len, ret->length - out->len, out);
+    err = log_pins_read(k, f->number, pos + out->len, ret->length - out->len, out);
     return err == 0 && !batch_crc_ok(out->data, ret) ? ERR_CORRUPT : err;
 }
 
-static bool is_damaged(const struct log_keep *k, const struct kept_file *f)
+static bool is_corrupt(const struct log_pins *k, const struct pinned_file *f)
 {
     struct buf batch = {0};
     struct batch_header h;
@@ -296,34 +296,35 @@ static bool is_damaged(const struct log_keep *k, const struct kept_file *f)
         crc = crc32c(crc, batch.data, batch.len);
     }
     buf_fini(&batch);
-    return err == 0 ? f->summed && crc != f->crc : err == ERR_CORRUPT || err == ERR_MORE || err == ERR_IO;
+    return err == 0 ? f->has_crc && crc != f->crc : err == ERR_CORRUPT || err == ERR_MORE || err == ERR_IO;
 }
 
-bool kept_log_check(const struct kept_log *kl, const struct log_keep *k, const struct kept_file *f,
-                    const char *dir, uint64_t log_id)
+bool pinned_log_check(const struct pinned_log *kl, const struct log_pins *k, const struct pinned_file *f,
+                      const char *dir, uint64_t log_id)
 {
-    struct kept_log now = {0};
-    bool damaged = is_damaged(k, f) && kept_log_find(&now, k->store, dir, log_id) && doubt(now.log, kl, f);
+    struct pinned_log now = {0};
+    bool corrupt =
+        is_corrupt(k, f) && pinned_log_find(&now, k->store, dir, log_id) && mark_suspect(now.log, kl, f);
 
-    kept_log_fini(&now);
-    return damaged;
+    pinned_log_fini(&now);
+    return corrupt;
 }
 
 void log_check_files(struct log *l)
 {
-    struct kept_log now;
+    struct pinned_log now;
 
     if (l->memory || log_failed(l) != 0)
         return;
     list_segments(l, &now);
-    for (const struct kept_file *f = now.segments; f < now.segments + now.count; f++) {
+    for (const struct pinned_file *f = now.segments; f < now.segments + now.count; f++) {
         char path[PATH_SIZE];
         struct stat st;
 
         segment_path(l, f->base, path, sizeof(path));
         if (f->bytes != 0 &&
             (fstatat(l->store->dirfd, path, &st, 0) == 0 ? (uint64_t)st.st_size < f->bytes : errno == ENOENT))
-            (void)doubt(l, &now, f);
+            (void)mark_suspect(l, &now, f);
     }
     mem_free(now.segments);
 }

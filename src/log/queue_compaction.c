@@ -1,7 +1,8 @@
-/* See queue_compaction.h. Counts of records only nominate a segment: it is read to measure the bytes that are needed,
- * and rewritten if that halves it. So all rewrites of a segment together write less than its first size.
+/* Rewrites sparse segments of a queue's log; see queue_compaction.h. Record counts only select candidates. A
+ * candidate is read to measure its needed bytes, and rewritten if that halves it, so all its rewrites
+ * together write less than its original size.
  *
- * Segments are never joined, since their owner drops them by base offsets that it noted earlier. */
+ * Segments are never merged, because the queue drops them by base offsets that it recorded earlier. */
 #include "log/queue_compaction.h"
 
 #include "log/clean_private.h"
@@ -14,7 +15,8 @@ struct sparse_pass {
     uint64_t needed_bytes; /* of the segment that is being measured */
 };
 
-static int sift(struct pass *p, const struct batch_header *h, const uint8_t *data, struct sifted *ret)
+static int filter_batch(struct pass *p, const struct batch_header *h, const uint8_t *data,
+                        struct filter_result *ret)
 {
     const struct log_sparse_rules *rules = CONTAINER_OF(p, struct sparse_pass, pass)->rules;
     struct batch_header kept = *h;
@@ -22,7 +24,7 @@ static int sift(struct pass *p, const struct batch_header *h, const uint8_t *dat
     struct record r;
     int rc;
 
-    *ret = (struct sifted){.fate = FATE_GOES, .removed = h->record_count};
+    *ret = (struct filter_result){.action = FILTER_DROP, .removed = h->record_count};
     if (!rules->needs(rules->arg, h->base_offset, batch_next(h)))
         return 0;
     buf_clear(&p->batch);
@@ -37,22 +39,22 @@ static int sift(struct pass *p, const struct batch_header *h, const uint8_t *dat
     kept.record_count -= ret->removed;
     kept.length = (uint32_t)p->batch.len;
     batch_header_write(p->batch.data, &kept);
-    ret->fate = ret->removed == 0 ? FATE_STAYS : FATE_CHANGES;
+    ret->action = ret->removed == 0 ? FILTER_KEEP : FILTER_REWRITE;
     return rc;
 }
 
 static int measure(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
 {
     struct sparse_pass *s = arg;
-    struct sifted sifted;
-    int err = sift(p, h, data, &sifted);
+    struct filter_result filter_result;
+    int err = filter_batch(p, h, data, &filter_result);
 
-    s->needed_bytes += sifted.fate == FATE_GOES ? 0 : p->batch.len;
+    s->needed_bytes += filter_result.action == FILTER_DROP ? 0 : p->batch.len;
     return err;
 }
 
-/* The number of needed records; -1: it is left alone. A segment is measured again when a quarter of what
- * was needed has gone. */
+/* Returns the number of needed records, or -1 to skip the segment. A segment is measured again once that
+ * number has fallen by a quarter. */
 static int64_t nominate(const struct sparse_pass *s, const struct segment *seg)
 {
     struct log_segment_info info = {seg->base, seg->next, seg->bytes, seg->max_ts,
@@ -65,7 +67,7 @@ static int64_t nominate(const struct sparse_pass *s, const struct segment *seg)
     return seg->measured != 0 && 4 * count >= 3 * ((int64_t)seg->measured - 1) ? -1 : count;
 }
 
-/* The head of a long backlog is sparse for a moment, and goes by itself. */
+/* The head of a long backlog is sparse only briefly, and is dropped without compaction. */
 static bool is_worthwhile(const struct sparse_pass *s)
 {
     uint64_t all = 0, nominated = 0;
@@ -77,7 +79,7 @@ static bool is_worthwhile(const struct sparse_pass *s)
     return nominated > all / LOG_SPARSE_SHARE;
 }
 
-static void note_measured(struct log *l, int64_t base, int64_t count)
+static void set_measured(struct log *l, int64_t base, int64_t count)
 {
     int i;
 
@@ -94,7 +96,7 @@ static int compact_segment(struct sparse_pass *s, const struct segment *seg, int
     int err;
 
     if ((seg->flags & SEG_SEALED) && !(seg->flags & SEG_SUMMED))
-        return ERR_AGAIN; /* the janitor is about to sum it */
+        return ERR_AGAIN; /* the janitor is about to checksum it */
     s->needed_bytes = 0;
     err = pass_read(p, seg, measure, s);
     if (err == 0 && s->needed_bytes <= seg->bytes / 2) {
@@ -105,7 +107,7 @@ static int compact_segment(struct sparse_pass *s, const struct segment *seg, int
             err = pass_rewrite(p, seg, 1);
     }
     if (err == 0 && (seg->flags & SEG_SEALED))
-        note_measured(p->log, seg->base, count);
+        set_measured(p->log, seg->base, count);
     return err;
 }
 
@@ -132,7 +134,8 @@ int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool
     static const struct log_clean_rules unpaced;
     struct log_clean_result result = {0};
     struct sparse_pass s = {
-        .pass = {.log = l, .rules = &unpaced, .result = &result, .dirfd = -1, .sift = sift}, .rules = rules};
+        .pass = {.log = l, .rules = &unpaced, .result = &result, .dirfd = -1, .filter = filter_batch},
+        .rules = rules};
     int err = log_failed(l);
 
     CHECK(l->kind == LOG_QUEUE);

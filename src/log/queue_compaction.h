@@ -1,19 +1,19 @@
-/* Compaction of a queue's log: a segment in which few records are still needed is rewritten with only
- * those. They keep their offsets, and fillers (clean.h) stand for the batches that go. What is removed
- * includes acknowledgements, so a compacted range needs a checkpoint behind it, as a hole does.
+/* Compacts a queue's log by rewriting sparse segments with only the records that are still needed. They keep
+ * their offsets, and fillers (topic_compaction.h) replace the removed batches. Acks are removed too, so a
+ * compacted range, like a hole, needs a later checkpoint.
  *
- * One background thread at a time for a log. Appends, reads, drops and cuts go on. */
+ * One background thread per log at a time. Appends, reads, drops and truncations continue. */
 #ifndef GM_LOG_QUEUE_COMPACTION_H
 #define GM_LOG_QUEUE_COMPACTION_H
 
 #include "base/features.h"
 #include "log/log.h"
 
-#define LOG_SPARSE_SHARE 8  /* ... when more than one part in so many lies in sparse segments */
-#define LOG_SPARSE_TAIL 128 /* a last segment is sealed for it from one part in so many of its full size */
+#define LOG_SPARSE_SHARE 8  /* compact when more than 1/N of the log is in sparse segments */
+#define LOG_SPARSE_TAIL 128 /* the active segment may be sealed from 1/N of its full size */
 
 struct log_sparse_rules {
-    /* Called first, when any later cut of the log will stop the pass: loads what the other two need. */
+    /* Called first, to load the state for the other two. Any truncation from then on aborts the pass. */
     int (*begin)(void *arg);
     /* How many records of a segment are needed; -1: it is not worth reading. */
     int64_t (*count)(void *arg, const struct log_segment_info *s);
@@ -22,8 +22,8 @@ struct log_sparse_rules {
     int64_t below; /* segments that end beyond it are left alone */
 };
 
-/* Works on a few segments. *ret_more: call again soon. ERR_AGAIN: the log changed meanwhile. After any
- * error the log is whole. */
+/* Compacts a few segments. Sets *ret_more if it should be called again soon. Returns ERR_AGAIN if the log
+ * changed meanwhile. The log is consistent after any error. */
 int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool *ret_more);
 
 /* Whether compaction has removed records of this batch. */

@@ -1,11 +1,10 @@
-/* Logs without a ledger: it is damaged, or somebody took it away. The directories are looked for by
- * their identity files, and every log is read whole; what is whole stays.
+/* Recovers logs when the manifest is corrupt or missing. Finds the log directories by their identity files,
+ * scans every log fully and keeps the valid data.
  *
- * Nothing says where a log was synced up to, so nothing is cut but a torn tail: the end of the last
- * file. A file that another one follows was sealed, hence whole: damage in it stops the log, and so
- * does a hole, but in a queue's log, whose segments are dropped from the middle too. When all were
- * read they are synced and get their marks: the new ledger knows as much as one behind a sync
- * round. */
+ * Without sync marks, only a torn tail in the last file is truncated. Earlier files were sealed and complete,
+ * so corruption there fails the log. So does a gap, except in a queue's log, which also drops segments from
+ * the middle. Finally the logs are synced and get sync marks, so the new manifest is as complete as after a
+ * sync round. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -22,13 +21,13 @@
 
 #define DEPTH_MAX 4
 
-/* The identity file does not keep it; the names are log.h's. */
+/* The identity file does not store the kind, so derive it from the directory names in log.h. */
 static enum log_kind kind_of(const char *dir)
 {
     return strstr(dir, "/queue/") != NULL ? LOG_QUEUE : strstr(dir, "/topic/") != NULL ? LOG_TOPIC : LOG_MAIN;
 }
 
-/* A partition's main log and a queue's are told by their names, too. */
+/* The ids of main logs and queue logs can also be derived from their paths. */
 static bool id_of_name(const char *dir, uint64_t *ret)
 {
     unsigned partition;
@@ -46,7 +45,7 @@ static bool id_of_name(const char *dir, uint64_t *ret)
     return true;
 }
 
-/* Without a partition's main log, commands over several would pass for incomplete in all others. */
+/* If a partition's main log were missing, multi-partition commands would appear incomplete in all others. */
 static int add(struct log_store *s, const char *dir)
 {
     struct log *l;
@@ -62,7 +61,7 @@ static int add(struct log_store *s, const char *dir)
         store_put_aside(s, dir);
     }
     if (err != 0)
-        return 0; /* log_open says what is wrong with it */
+        return 0; /* log_open reports the error */
     l = log_alloc(s, dir);
     l->log_id = id;
     l->kind = (uint8_t)kind_of(dir);
@@ -74,8 +73,8 @@ static int add(struct log_store *s, const char *dir)
     return 0;
 }
 
-/* A segment tells a log, too, whose identity file is missing. */
-static bool tells_log(const char *dir, const char *name)
+/* A segment file also identifies a log whose identity file is missing. */
+static bool is_log_file(const char *dir, const char *name)
 {
     size_t n = strlen(name);
     uint64_t id;
@@ -84,7 +83,7 @@ static bool tells_log(const char *dir, const char *name)
            (n == 24 && strcmp(name + n - 4, ".log") == 0 && id_of_name(dir, &id));
 }
 
-/* Calls fn for each log's directory; the first error of it ends the walk. */
+/* Calls `fn` for each log directory and stops at its first error. */
 static int find(struct log_store *s, const char *dir, unsigned depth,
                 int (*fn)(struct log_store *s, const char *dir))
 {
@@ -100,7 +99,7 @@ static int find(struct log_store *s, const char *dir, unsigned depth,
         if (e->d_name[0] == '.' ||
             (depth == 0 && (strcmp(e->d_name, "trash") == 0 || strcmp(e->d_name, "damaged") == 0)))
             continue;
-        is_log = is_log || tells_log(dir, e->d_name);
+        is_log = is_log || is_log_file(dir, e->d_name);
         if (depth == DEPTH_MAX || fstatat(fd, e->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
             !S_ISDIR(st.st_mode))
             continue;
@@ -163,8 +162,9 @@ int log_store_each_unlisted(struct log_store *s, const char *parent, void (*fn)(
     return err;
 }
 
-/* What the ledger does not list, or lists as a log that was there before: it may come back when power fails
- * before its way to trash/ was durable, and would pass for new after a start that did not open it. */
+/* Removes a log directory that the manifest does not list, or lists with another id. It can reappear if power
+ * fails before its move to trash/ is durable, and would be mistaken for new after a start that did not open
+ * it. */
 static int drop_unlisted(struct log_store *s, const char *dir)
 {
     const struct log *l = log_table_find(s, dir);

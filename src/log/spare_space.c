@@ -1,11 +1,10 @@
-/* Space for a full disk. Others fill it too, below the reserve (log.disk_reserve) and down to the
- * last block; then even a deletion has no room for its record, and a node that was stopped cannot
- * write the few files that a start needs. So the node keeps a file of its own, `spare`, that holds
- * nothing but its blocks:
+/* Reserves emergency disk space. Other programs can fill the disk past the reserve (log.disk_reserve) to the
+ * last block. Then even a deletion cannot be logged, and a stopped node cannot write the files that it needs
+ * to start. The node therefore keeps a preallocated file, `spare`:
  *
- *     taken   while more is free than the reserve
- *     given   when less is free than half of it, and at a start: deletes, trims and snapshots have
- *             that much to make room with; what grows data is refused all the while */
+ *     allocated  while free space exceeds the reserve
+ *     released   when free space is below half its size, or too low at startup; deletes, trims and
+ *                snapshots can use the space, while writes that add data are still refused */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/statvfs.h>
@@ -17,7 +16,7 @@
 
 #define SPARE_SHARE 4 /* of the reserve */
 #define SPARE_MAX (UINT64_C(16) << 20)
-#define START_BYTES (UINT64_C(4) << 20) /* a start does with less */
+#define START_BYTES (UINT64_C(4) << 20) /* more than startup needs */
 
 void log_spare_give(const char *data_dir)
 {
@@ -29,7 +28,7 @@ void log_spare_give(const char *data_dir)
     mem_free(path);
 }
 
-static void take(struct log_store *s, uint64_t bytes)
+static void allocate(struct log_store *s, uint64_t bytes)
 {
     int fd = openat(s->dirfd, "spare", O_WRONLY | O_CREAT | O_CLOEXEC, 0640);
 
@@ -47,7 +46,7 @@ void spare_look(struct log_store *s)
              avail = ALOADX(&s->disk_free);
 
     if (!s->spare && bytes > 0 && avail >= s->opt.disk_reserve_bytes + 2 * bytes) {
-        take(s, bytes);
+        allocate(s, bytes);
     } else if (s->spare && avail < bytes / 2) {
         s->spare = false;
         if (unlinkat(s->dirfd, "spare", 0) == 0)

@@ -1,5 +1,6 @@
-/* A torn tail or damage: a kill ends the last write, and nothing lies behind it. So where sound batches
- * follow one that is not, the disk has changed it, and cutting there would drop what was acknowledged. */
+/* Distinguishes a torn tail from corruption. A kill interrupts only the last write, so nothing follows it. If
+ * valid batches follow an invalid one, the disk has corrupted it, and truncating there would lose
+ * acknowledged data. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -12,7 +13,7 @@
 
 #define BLOCK (256u * 1024)
 
-/* Below b->len there are `need` bytes, or the file has ended. */
+/* Reads until `b` holds `need` bytes or the file ends. */
 static int fill(int fd, uint64_t at, struct buf *b, size_t need, bool *eof)
 {
     while (b->len < need && !*eof) {
@@ -28,7 +29,7 @@ static int fill(int fd, uint64_t at, struct buf *b, size_t need, bool *eof)
 
 int log_goes_on_behind(int fd, uint64_t pos, uint64_t size, int64_t expected, bool *ret)
 {
-    uint64_t at = pos + 1, budget = 4 * (size - pos); /* bytes summed: users' bytes may look like headers */
+    uint64_t at = pos + 1, budget = 4 * (size - pos); /* bounds CRC work: user data can resemble headers */
     struct buf b = {0};
     size_t used = 0;
     bool eof = false;

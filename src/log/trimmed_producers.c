@@ -6,12 +6,12 @@
 #include "log/private.h"
 
 struct known_sender {
-    struct log_sender is;
+    struct log_sender state;
     bool saved;
 };
 
 struct log_senders {
-    int64_t saved_to; /* the start of this log, or of another copy, has been there */
+    int64_t saved_to; /* highest log start of this or another replica */
     uint32_t count;
     struct known_sender by_id[];
 };
@@ -46,12 +46,12 @@ static struct known_sender *find_or_add(struct log *l, uint16_t id)
     for (uint32_t end = count; at < end;) {
         uint32_t middle = at + (end - at) / 2;
 
-        if (all->by_id[middle].is.id < id)
+        if (all->by_id[middle].state.id < id)
             at = middle + 1;
         else
             end = middle;
     }
-    if (at < count && all->by_id[at].is.id == id)
+    if (at < count && all->by_id[at].state.id == id)
         return &all->by_id[at];
     all = mem_realloc(all, sizeof(*all) + (count + 1) * sizeof(all->by_id[0]));
     if (l->senders == NULL)
@@ -69,15 +69,15 @@ void senders_load(struct log *l, const struct log_sender *sender)
     l->senders->saved_to = MAX_OF(l->senders->saved_to, sender->end);
 }
 
-void log_senders_note(struct log *l, const struct log_sender *sender)
+void log_senders_set(struct log *l, const struct log_sender *sender)
 {
     struct known_sender *known;
 
     mutex_lock(&l->store->mutex);
     known = find_or_add(l, sender->id);
-    known->saved &= known->is.end == sender->end && known->is.position == sender->position &&
-                    known->is.time_ms == sender->time_ms;
-    known->is = *sender;
+    known->saved &= known->state.end == sender->end && known->state.position == sender->position &&
+                    known->state.time_ms == sender->time_ms;
+    known->state = *sender;
     mutex_unlock(&l->store->mutex);
 }
 
@@ -90,8 +90,8 @@ static void put_entry(struct buf *b, const struct log *l, const struct log_sende
 void senders_list(struct buf *b, const struct log *l)
 {
     for (uint32_t i = 0; l->senders != NULL && i < l->senders->count; i++)
-        if (l->senders->by_id[i].is.end <= l->senders->saved_to)
-            put_entry(b, l, &l->senders->by_id[i].is);
+        if (l->senders->by_id[i].state.end <= l->senders->saved_to)
+            put_entry(b, l, &l->senders->by_id[i].state);
 }
 
 void senders_cut(struct log *l, int64_t end)
@@ -102,7 +102,7 @@ void senders_cut(struct log *l, int64_t end)
         return;
     mutex_lock(&l->store->mutex);
     for (uint32_t i = 0; i < l->senders->count; i++)
-        if (l->senders->by_id[i].is.end <= MAX_OF(end, l->senders->saved_to))
+        if (l->senders->by_id[i].state.end <= MAX_OF(end, l->senders->saved_to))
             l->senders->by_id[kept++] = l->senders->by_id[i];
     l->senders->count = kept;
     mutex_unlock(&l->store->mutex);
@@ -122,12 +122,13 @@ void log_senders_save(struct log *l, int64_t start)
         return;
     mutex_lock(&l->store->mutex);
     l->senders->saved_to = MAX_OF(l->senders->saved_to, start);
-    for (uint32_t i = 0; l->number != 0 && i < l->senders->count; i++) { /* else they go with its name */
+    for (uint32_t i = 0; l->number != 0 && i < l->senders->count;
+         i++) { /* else saved when the log is first listed */
         struct known_sender *known = &l->senders->by_id[i];
 
-        if (known->saved || known->is.end > start)
+        if (known->saved || known->state.end > start)
             continue;
-        put_entry(&l->store->pending, l, &known->is);
+        put_entry(&l->store->pending, l, &known->state);
         known->saved = true;
     }
     mutex_unlock(&l->store->mutex);
@@ -139,19 +140,19 @@ void log_senders_put(struct log *l, int64_t start, struct buf *out)
         return;
     mutex_lock(&l->store->mutex);
     for (uint32_t i = 0; i < l->senders->count; i++)
-        if (l->senders->by_id[i].is.end <= start)
-            put_sender(out, &l->senders->by_id[i].is);
+        if (l->senders->by_id[i].state.end <= start)
+            put_sender(out, &l->senders->by_id[i].state);
     mutex_unlock(&l->store->mutex);
 }
 
-void log_senders_take(struct log *l, struct slice senders)
+void log_senders_import(struct log *l, struct slice senders)
 {
     struct reader r = reader_of(senders);
     struct log_sender sender;
     int64_t end = 0;
 
     while (log_sender_next(&r, &sender)) {
-        log_senders_note(l, &sender);
+        log_senders_set(l, &sender);
         end = MAX_OF(end, sender.end);
     }
     log_senders_save(l, end);

@@ -49,8 +49,8 @@ void metrics_put_value(struct buf *out, double value)
     buf_put_u8(out, '\n');
 }
 
-/* The length of the first character if it may stand as it is (RFC 3629, section 4), else 0. U+FFFD may
- * not, since it marks the bytes that are written in hex. */
+/* Returns the length of the first character if it needs no escaping (RFC 3629, section 4), else 0. U+FFFD is
+ * escaped, because it marks hex-encoded bytes. */
 static size_t plain_len(struct slice s)
 {
     uint8_t code = s.data[0];
@@ -124,9 +124,9 @@ void metrics_put_info(struct buf *out, const char *name, const char *help, struc
     buf_fini(labels);
 }
 
-void metrics_put_figures(struct buf *out, const struct metrics_figure *figures, size_t count)
+void metrics_put_scalars(struct buf *out, const struct metrics_scalar *figures, size_t count)
 {
-    for (const struct metrics_figure *f = figures; f < figures + count; f++) {
+    for (const struct metrics_scalar *f = figures; f < figures + count; f++) {
         metrics_put_head(out, f->name, f->help);
         metrics_put_series(out, f->name, SLICE_NONE, f->value);
     }

@@ -1,4 +1,4 @@
-/* What a protocol has counted (struct metrics_protocol), summed over its commands. Any thread. */
+/* Sums a protocol's metrics (struct metrics_protocol) over its commands. Any thread. */
 #ifndef GM_METRICS_TOTALS_H
 #define GM_METRICS_TOTALS_H
 
@@ -9,7 +9,7 @@ struct metrics_totals {
     struct hist latency;
 };
 
-/* `except`: a command that does not count. */
+/* `except` names a command to exclude. */
 void metrics_protocol_totals(const char *protocol, const char *except, struct metrics_totals *ret);
 
 #endif

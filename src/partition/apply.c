@@ -40,7 +40,7 @@ int partition_reload(struct partition *p)
         return err;
     if (log_start(p->main) > from)
         return ERR_CORRUPT;
-    cache_note_loaded(p, from);
+    cache_on_loaded(p, from);
     ASTORE(&p->stale_from, whole);
     ASTORE(&p->applied, from);
     partition_note_cut(p);
@@ -192,7 +192,7 @@ static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYS
         ASTOREX(&p->snapshot_data, 0);
         ASTOREX(&p->snapshot_bytes, 0);
         ASTORE(&p->stale_from, shown); /* nobody reads less than was shown before */
-        cache_note_loaded(p, 0);
+        cache_on_loaded(p, 0);
         ASTORE(&p->applied, 0);
         partition_note_cut(p);
         ASTORE(&p->error, 0);

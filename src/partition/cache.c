@@ -1,4 +1,5 @@
-/* Whether a replica is in cache mode and has its keys, and how a leader switches the mode; see cache.h. */
+/* Tracks whether a replica is in cache mode and has its keys, and switches the mode on a leader. See
+ * cache_mode.h. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "kv/snapshot.h"
@@ -46,7 +47,7 @@ void cache_drop_keys(struct partition *p)
     ASTOREX(&p->cache.lost, true);
 }
 
-static void note_mode(struct partition *p, int64_t offset)
+static void update_mode(struct partition *p, int64_t offset)
 {
     bool on = kv_in_cache_mode(p->kv);
 
@@ -55,7 +56,7 @@ static void note_mode(struct partition *p, int64_t offset)
     ASTOREX(&p->cache.on, on);
 }
 
-void cache_note_loaded(struct partition *p, int64_t start)
+void cache_on_loaded(struct partition *p, int64_t start)
 {
     struct partition_cache *c = &p->cache;
 
@@ -63,9 +64,9 @@ void cache_note_loaded(struct partition *p, int64_t start)
     ASTOREX(&c->resync_start, 0);
     ASTOREX(&c->resync_end, 0);
     ASTOREX(&c->purge_end, start);
-    /* Replay would find the first stub only after this replica has joined the in-sync set. */
+    /* Replay would find the first stub only after this replica has joined the ISR. */
     ASTOREX(&c->gap, is_wanted(p->ps) && log_end(p->main) > 0);
-    note_mode(p, start);
+    update_mode(p, start);
     if (ALOADX(&c->on))
         cache_drop_keys(p);
     else
@@ -85,9 +86,9 @@ bool cache_replays_keys(struct partition *p, const struct batch_header *h)
     return !ALOADX(&c->lost);
 }
 
-void cache_note_applied(struct partition *p, int64_t end)
+void cache_on_applied(struct partition *p, int64_t end)
 {
-    note_mode(p, end);
+    update_mode(p, end);
     partition_release_payloads(p, end);
 }
 
@@ -102,12 +103,12 @@ static void add_effect(struct batch_builder *b, const struct effect *e)
 static void apply_switch(struct partition *p, const struct effect *e)
 {
     CHECK(kv_apply(p->kv, e) == 0);
-    note_mode(p, log_end(p->main));
+    update_mode(p, log_end(p->main));
     diag_info("persistence of keys changed", "partition=%u persistence=%s", p->index,
               ALOADX(&p->cache.on) ? "none" : "log");
 }
 
-/* By a stub, so that no restart finds the keys from before. */
+/* Logs the switch as a stub, so that a restart does not restore the earlier keys. */
 static int switch_on(struct partition *p)
 {
     const struct effect set = {.kind = EFFECT_KV_STRING_SET,
@@ -201,7 +202,7 @@ static void run_persist(void *arg, int err)
     ASTOREX(&p->cache.persist_after_us, err == 0 ? 0 : clock_mono_us() + RETRY_US);
 }
 
-static void follow_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
+static void apply_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 {
     struct partition_cache *c = &p->cache;
 
@@ -243,7 +244,7 @@ void cache_maintain(struct partition *p)
     bool on = ALOADX(&p->cache.on);
 
     if (partition_role(p) == PARTITION_LEADER && (on != is_wanted(p->ps) || ALOADX(&p->cache.lost)))
-        follow_option(p);
+        apply_option(p);
     if (!on || partition_role(p) == PARTITION_NONE)
         return;
     cache_limit_backlog(p, MIN_OF(log_hw(p->main), partition_applied(p)));

@@ -1,4 +1,4 @@
-/* Splitting batches into stubs and payloads, and joining them for followers; see cache.h. */
+/* Splits batches into stubs and payloads, and recombines them for followers. See cache_mode.h. */
 #include "base/budget.h"
 #include "partition/private.h"
 

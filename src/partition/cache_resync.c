@@ -1,5 +1,5 @@
-/* Copying all keys of a partition in cache mode: to a follower, or into the log when the mode ends. Both go
- * through a snapshot in an anonymous memory file. See cache.h. */
+/* Copies all keys of a cache-mode partition to a follower, or into the log when the mode ends. Both use a
+ * snapshot in an anonymous memory file. See cache_mode.h. */
 #include <errno.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -118,7 +118,8 @@ static int apply_effect(void *kv, const struct effect *e)
     return kv_apply(kv, e);
 }
 
-/* Not only the keys are dropped: replay may have skipped a reset that made them durable. */
+/* Reloads instead of just dropping the keys, because replay may have skipped a reset that made them
+ * durable. */
 static void reload(struct partition *p)
 {
     int err = partition_reload(p);

@@ -1,10 +1,10 @@
-/* Deleting the keys of a partition that has moved to other nodes. */
+/* Deletes the local keys of a partition that was reassigned to other nodes. */
 #ifndef GM_PARTITION_DISCARD_H
 #define GM_PARTITION_DISCARD_H
 
 #include "partition/partition.h"
 
-/* As partition_begin_anew, but snapshots and main log are deleted. */
+/* Like partition_begin_anew, but deletes the snapshots and the main log. */
 int partition_discard(struct partition *p);
 
 #endif

@@ -1,26 +1,26 @@
-/* Eviction: while the node has more than kv.maxmemory, keys go, of the partitions that it leads; followers
- * learn it from the log (rule 2).
+/* Evicts keys from the partitions that this node leads while it exceeds kv.maxmemory. Followers apply the
+ * evictions from the log (rule 2).
  *
- * Who looks at the memory says how many bytes are too many (partitions_evict). Whoever writes removes about
- * twice what it writes, from its own partition; the thread of the partitions does the rest, everywhere, in
- * short holds, and so it does not matter where the writes go. Both take keys that reach the bar: riper than
- * most of those at which that thread looked last, in all partitions (kv/evict.c). */
+ * The memory check reports the excess bytes (partitions_evict). Each writer evicts about twice what it
+ * writes, from its own partition. The partitions thread evicts the rest from all partitions, in short lock
+ * holds, so the distribution of writes does not matter. Both evict keys whose score reaches a threshold (the
+ * "bar"), set above most of that thread's latest node-wide sample (kv/evict.c). */
 #include <stdlib.h>
 
 #include "base/clock.h"
 #include "partition/private.h"
 
 enum {
-    LOOKS = 64,       /* keys that make the bar */
-    LOOKS_ALONG = 32, /* buckets at which a writer looks at most */
-    FEW_KEYS = 64,    /* a writer finds no good choice among fewer, and might take what it wrote */
-    HOLD_US = 1000,   /* P1 */
-    ROUND_US = 20000, /* then the thread looks after its other work */
+    SAMPLE_KEYS = 64,   /* keys sampled for the threshold */
+    WRITER_PROBES = 32, /* maximum buckets that a writer probes */
+    FEW_KEYS = 64,      /* with fewer keys, a writer might evict what it just wrote */
+    HOLD_US = 1000,     /* P1 */
+    ROUND_US = 20000,   /* then the thread returns to its other work */
     EFFECT_ROOM = 256 << 10,
     URGENT_SHARE = 128, /* of the limit */
 };
 
-/* Keys that may go. */
+/* Returns the number of evictable keys. */
 static uint64_t candidates(const struct partition *p, enum kv_policy policy)
 {
     if (policy == KV_NOEVICTION || partition_state(p) != PARTITION_OPEN)
@@ -39,7 +39,7 @@ static uint64_t all_candidates(const struct partitions *ps, enum kv_policy polic
     return n;
 }
 
-static void follow_policy(struct partitions *ps, enum kv_policy policy)
+static void apply_policy(struct partitions *ps, enum kv_policy policy)
 {
     if (ALOADX(&ps->evict_policy) == policy)
         return;
@@ -70,7 +70,7 @@ void partitions_start_eviction(struct partitions *ps, uint64_t over)
 
 bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t over)
 {
-    follow_policy(ps, policy);
+    apply_policy(ps, policy);
     if (policy == KV_NOEVICTION)
         over = 0;
     ASTOREX(&ps->evict_owed, (int64_t)MIN_OF(over, (uint64_t)INT64_MAX));
@@ -80,7 +80,7 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
     return true;
 }
 
-static void note_freed(struct partitions *ps, uint64_t bytes)
+static void count_freed(struct partitions *ps, uint64_t bytes)
 {
     if (bytes != 0)
         __atomic_fetch_sub(&ps->evict_owed, (int64_t)bytes, __ATOMIC_RELAXED);
@@ -92,15 +92,15 @@ void partition_evict_along(struct partition_guard *g)
     enum kv_policy policy = (enum kv_policy)ALOADX(&ps->evict_policy);
     int64_t owed = ALOADX(&ps->evict_owed);
     uint64_t bar = ALOADX(&ps->evict_bar), wrote = g->fx.batch->bytes.len;
-    uint32_t looks = MIN_OF(2 * (uint32_t)g->fx.batch->count, (uint32_t)LOOKS_ALONG);
+    uint32_t probes = MIN_OF(2 * (uint32_t)g->fx.batch->count, (uint32_t)WRITER_PROBES);
 
     if (g->background || owed <= 0 || bar == UINT64_MAX || candidates(g->p, policy) < FEW_KEYS ||
         partition_keys_rest(g->p))
         return;
-    note_freed(ps, kv_evict(&g->kv, policy, bar, looks, MIN_OF((uint64_t)owed, 2 * wrote)));
+    count_freed(ps, kv_evict(&g->kv, policy, bar, probes, MIN_OF((uint64_t)owed, 2 * wrote)));
 }
 
-/* ---- the thread of the partitions ---- */
+/* ---- the partitions thread ---- */
 
 static uint32_t sample(struct partition *p, enum kv_policy policy, uint64_t *ret, uint32_t max)
 {
@@ -120,34 +120,35 @@ static int descending(const void *a, const void *b)
     return x < y ? 1 : x > y ? -1 : 0;
 }
 
-/* As ripe as the best of maxmemory-samples random keys, of all that this node may remove: each partition is
- * asked for as many as it has its share of them. */
-static uint64_t make_bar(struct partitions *ps, enum kv_policy policy, uint64_t all)
+/* Estimates the score of the best of maxmemory-samples random evictable keys on this node. Each partition is
+ * sampled in proportion to its evictable keys. */
+static uint64_t compute_threshold(struct partitions *ps, enum kv_policy policy, uint64_t all)
 {
     const struct kv_forms *forms = ps->o.kv.shared != NULL ? ps->o.kv.shared : &ps->o.kv.forms;
     uint32_t samples = __atomic_load_n(&forms->evict_samples, __ATOMIC_RELAXED), n = 0;
-    uint64_t ripe[LOOKS], step = MAX_OF(all / LOOKS, (uint64_t)1), next = clock_mono_ns() % step, before = 0;
+    uint64_t scores[SAMPLE_KEYS], step = MAX_OF(all / SAMPLE_KEYS, (uint64_t)1),
+                                  next = clock_mono_ns() % step, before = 0;
 
     if (policy == KV_ALLKEYS_RANDOM || policy == KV_VOLATILE_RANDOM)
         return 0;
-    for (uint32_t i = 0; i < ps->o.count && n < LOOKS; i++) {
+    for (uint32_t i = 0; i < ps->o.count && n < SAMPLE_KEYS; i++) {
         uint64_t here = candidates(&ps->all[i], policy);
         uint32_t wanted = 0;
 
-        for (; next < before + here && n + wanted < LOOKS; next += step)
+        for (; next < before + here && n + wanted < SAMPLE_KEYS; next += step)
             wanted++;
         before += here;
         if (wanted != 0)
-            n += sample(&ps->all[i], policy, ripe + n, wanted);
+            n += sample(&ps->all[i], policy, scores + n, wanted);
     }
     if (n == 0)
         return UINT64_MAX;
-    qsort(ripe, n, sizeof(ripe[0]), descending);
-    return ripe[n / (samples + 1)];
+    qsort(scores, n, sizeof(scores[0]), descending);
+    return scores[n / (samples + 1)];
 }
 
-static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t bar, uint64_t bytes,
-                           bool waits)
+static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint64_t bar, uint64_t bytes,
+                                bool waits)
 {
     uint64_t begun, freed = 0, more;
     struct partition_guard g;
@@ -170,11 +171,12 @@ static uint64_t evict_hold(struct partition *p, enum kv_policy policy, uint64_t 
     return partition_leave(&g) == 0 ? freed : 0;
 }
 
-/* Each partition gives its share, from a random one on, so that none is emptied before the others. */
+/* Evicts proportionally from each partition, starting at a random one, so that none is emptied before the
+ * others. */
 static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, uint64_t owed, uint64_t all,
                                  bool waits)
 {
-    uint64_t bar = make_bar(ps, policy, all), freed = 0;
+    uint64_t bar = compute_threshold(ps, policy, all), freed = 0;
     uint32_t first = (uint32_t)(clock_mono_ns() % ps->o.count);
 
     if (ALOADX(&ps->evict_policy) != policy)
@@ -186,8 +188,9 @@ static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, u
 
         if (here == 0)
             continue;
-        bytes = evict_hold(p, policy, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1, waits);
-        note_freed(ps, bytes);
+        bytes =
+            evict_partition(p, policy, bar, (uint64_t)((double)owed * (double)here / (double)all) + 1, waits);
+        count_freed(ps, bytes);
         freed += bytes;
     }
     return freed;

@@ -15,7 +15,7 @@
 int64_t partition_flow_target(const struct partition *p);
 /* The high watermark of the main log. */
 int64_t partition_flow_committed(const struct partition *p);
-/* A writer has waited in vain for the high watermark to move. */
+/* Call when a writer timed out waiting for the high watermark to advance. */
 void partition_flow_stalled(struct partition *p);
 
 #endif

@@ -1,11 +1,12 @@
-/* See key_reservation.h. The thread-safety analysis cannot follow a set of locks. */
+/* Suspends and resumes commands that reserve keys; see key_reservation.h. The thread-safety analysis cannot
+ * follow a set of locks. */
 #include "partition/key_reservation.h"
 
 #include "base/clock.h"
 #include "partition/private.h"
 
-/* A single guard uses its thread's batch, which other callers need meanwhile. The partition's own batch
- * serves only sets, which cannot enter. */
+/* A single guard uses its thread's batch builder, which other callers need meanwhile. The partition's own
+ * builder is free, because only multi-partition commands use it and they cannot enter. */
 static void exchange_builders(struct partition_guard *g)
 {
     struct batch_builder own = g->p->builder;
@@ -54,8 +55,8 @@ void reservation_resume(struct reservation *r)
     r->suspended = false;
 }
 
-/* Others have appended meanwhile, and time never goes back within a log (rule 10, effects). The keys' own
- * time stays. */
+/* Others have appended meanwhile, and timestamps never decrease within a log (rule 10, effects). The time
+ * that the keyspace sees is unchanged. */
 static void advance_batch_time(struct partition_guard *g)
 {
     int64_t by_ms = MAX_OF(g->p->floor_ms - g->fx.now_ms, 0);

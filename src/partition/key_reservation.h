@@ -1,9 +1,10 @@
-/* Key reservations: a long Redis command keeps the keys of its partitions without keeping their locks.
+/* Key reservations let a long Redis command keep exclusive access to its partitions' keys without holding
+ * their locks.
  *
- * While it is suspended, callers that enter with PARTITION_NO_KEYS work as usual: queues, consumer groups
- * and transactions. Sync rounds run, too. Everything else waits as it would for the lock: Redis commands,
- * the outbox, snapshots, backups and changes of role. The command's effects stay in its own batches until
- * it leaves, so no log or replica ever has a part of them.
+ * While the command is suspended, sync rounds and callers that enter with PARTITION_NO_KEYS (queues, consumer
+ * groups, transactions) run normally. Redis commands, the outbox, snapshots, backups and role changes wait as
+ * they would for the lock. The command's effects stay in its own batches until it leaves, so no log or
+ * replica ever has only some of them.
  *
  * One thread at a time uses a reservation; it need not be the one that entered. */
 #ifndef GM_PARTITION_KEY_RESERVATION_H
@@ -23,16 +24,16 @@ struct reservation {
 void reservation_suspend(struct reservation *r, struct partition_guard *guards, uint32_t count);
 /* Takes the locks again, so that the guards can be used. Idempotent. */
 void reservation_resume(struct reservation *r);
-/* The guards are as before the first suspension, and can be left. Idempotent. */
+/* Restores the guards to their state before the first suspension, ready for partition_leave. Idempotent. */
 void reservation_end(struct reservation *r);
 
-/* As partition_enter_background, for a thread that also serves Kafka or AMQP. False, and not entered: the
- * keys were still reserved after `timeout_ms`. */
+/* Like partition_enter_background, for a thread that also serves Kafka or AMQP. Returns false without
+ * entering if the keys are still reserved after `timeout_ms`. */
 bool partition_enter_within(struct partition *p, uint32_t db, uint32_t timeout_ms, struct partition_guard *g);
 
 /* Any thread. */
 bool partition_is_reserved(const struct partition *p);
-/* A background thread has waited for the keys, and has not got them yet. Any thread. */
+/* Whether a background thread is still waiting for the keys. Any thread. */
 bool partition_keys_are_awaited(const struct partition *p);
 
 #endif

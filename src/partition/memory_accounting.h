@@ -1,4 +1,4 @@
-/* The memory of the partitions' keyspaces, for kv.maxmemory and the engine budgets. Any thread. */
+/* Tracks the memory of the partitions' keyspaces, for kv.maxmemory and the engine budgets. Any thread. */
 #ifndef GM_PARTITION_MEMORY_ACCOUNTING_H
 #define GM_PARTITION_MEMORY_ACCOUNTING_H
 
@@ -8,7 +8,7 @@ struct partitions_memory {
     uint64_t led_bytes;     /* keys of the partitions that this node leads */
     uint64_t replica_bytes; /* keys of the others */
     uint64_t outbox_bytes;
-    uint32_t led, held; /* partitions that it leads; those of which it has a copy, these included */
+    uint32_t led, held; /* partitions led; all local replicas, including those */
 };
 
 /* Exact, and takes no lock. Brings the engines' usage up to date. */

@@ -1,9 +1,9 @@
-/* The lanes of an outbox; see outbox.h.
+/* Stores the lanes of an outbox; see outbox.h.
  *
- * A target knows an intent by its offset and its time (queue/dead_letter_receive.c). Within a lane offsets count up by
- * one, so that a topic gets long batches. A lane that was empty begins at the offset that the main log has
- * reached. Each intent takes an offset there, too, so that is above all that the lane ever had, and an empty
- * lane needs no key. A log that has lost its tail uses offsets again, but at a later time. */
+ * A target identifies an intent by offset and time (queue/dead_letter_receive.c). Offsets within a lane are
+ * consecutive, so that a topic receives large batches. An empty lane restarts at the main log's end offset.
+ * Each intent also uses a main log offset, so that is above all of the lane's earlier offsets, and an empty
+ * lane needs no key. A log that lost its tail reuses offsets, but with a later time. */
 #include "partition/outbox.h"
 
 #include "base/check.h"
@@ -16,11 +16,11 @@
 enum {
     PREFIX_BYTES = sizeof(PREFIX) - 1,
     LANE_BYTES = 28,
-    INTENT_OVERHEAD = 320, /* its head, and the effects on the list and both sets */
+    INTENT_OVERHEAD = 320, /* its header, and the effects on the list and both sets */
     SCAN_LANES = 256,
 };
 
-struct stop {
+struct target {
     struct outbox_lane lane;
     uint64_t filter;
     size_t from, len;
@@ -76,7 +76,7 @@ void outbox_set_bound(struct partitions *ps, uint64_t bytes)
 {
     if (__atomic_exchange_n(&ps->outbox_bound, bytes, __ATOMIC_RELAXED) == bytes)
         return;
-    /* New RPCs read every lane, also one whose target never answers. */
+    /* New RPCs reread every lane, even one whose target never responds. */
     for (uint32_t i = 0; ALOAD(&ps->outbox_host) != NULL && i < partitions_count(ps); i++)
         partition_wake_outbox(partitions_get(ps, i), NULL);
 }
@@ -85,10 +85,10 @@ void outbox_draft_fini(struct outbox_draft *d)
 {
     buf_fini(&d->why);
     buf_fini(&d->payloads);
-    buf_fini(&d->stops);
+    buf_fini(&d->targets);
 }
 
-/* NULL: there is none, and the draft says so. */
+/* Clears the draft and returns the host. Without a host, sets d->why and returns NULL. */
 static const struct outbox_host *draft_begin(struct partitions *ps, struct outbox_draft *d)
 {
     const struct outbox_host *host = ALOAD(&ps->outbox_host);
@@ -96,7 +96,7 @@ static const struct outbox_host *draft_begin(struct partitions *ps, struct outbo
     d->answer = 0;
     buf_clear(&d->why);
     buf_clear(&d->payloads);
-    buf_clear(&d->stops);
+    buf_clear(&d->targets);
     if (host == NULL)
         buf_put_slice(&d->why, SLICE_LIT("this server has no outbox"));
     return host;
@@ -118,32 +118,32 @@ int outbox_draft_message(struct partitions *ps, const struct topology *v, const 
     return host == NULL ? ERR_INVALID : host->draft_message(host->arg, v, m, d);
 }
 
-void outbox_draft_stop(struct outbox_draft *d, struct outbox_lane lane, uint64_t filter, size_t from)
+void outbox_draft_target(struct outbox_draft *d, struct outbox_lane lane, uint64_t filter, size_t from)
 {
-    struct stop s = {lane, filter, from, d->payloads.len - from};
+    struct target s = {lane, filter, from, d->payloads.len - from};
 
-    buf_put(&d->stops, &s, sizeof(s));
+    buf_put(&d->targets, &s, sizeof(s));
 }
 
-static bool stop_at(const struct outbox_draft *d, size_t i, struct stop *ret)
+static bool target_at(const struct outbox_draft *d, size_t i, struct target *ret)
 {
-    if (i >= d->stops.len / sizeof(*ret))
+    if (i >= d->targets.len / sizeof(*ret))
         return false;
-    memcpy(ret, d->stops.data + i * sizeof(*ret), sizeof(*ret));
+    memcpy(ret, d->targets.data + i * sizeof(*ret), sizeof(*ret));
     return true;
 }
 
 size_t outbox_draft_bytes(const struct outbox_draft *d)
 {
     size_t bytes = 0;
-    struct stop s;
+    struct target s;
 
-    for (size_t i = 0; stop_at(d, i, &s); i++)
+    for (size_t i = 0; target_at(d, i, &s); i++)
         bytes += s.len + INTENT_OVERHEAD;
     return bytes;
 }
 
-/* ---- the bound ---- */
+/* ---- size limit ---- */
 
 static bool is_marked_full(struct kv_ctx *c, struct slice key)
 {
@@ -170,9 +170,9 @@ bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft 
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;
-    struct stop s;
+    struct target s;
 
-    for (size_t i = 0; stop_at(d, i, &s); i++)
+    for (size_t i = 0; target_at(d, i, &s); i++)
         if (is_marked_full(&c, key_of(s.lane, &name)))
             return false;
     return true;
@@ -190,7 +190,7 @@ struct search {
     bool found;
 };
 
-static void look_for_topic(struct slice member, struct slice value, void *arg)
+static void match_topic(struct slice member, struct slice value, void *arg)
 {
     struct outbox_lane lane = lane_of(member);
     struct search *s = arg;
@@ -204,7 +204,7 @@ bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id)
     struct kv_ctx c = internal(g);
     struct search s = {topic_id, false};
 
-    (void)kv_set_each(&c, FULL, look_for_topic, &s);
+    (void)kv_set_each(&c, FULL, match_topic, &s);
     return s.found;
 }
 
@@ -221,12 +221,12 @@ bool outbox_intent_next(struct reader *message_batch, struct outbox_intent *ret)
     return !message_batch->bad;
 }
 
-static bool intent_at(struct kv_ctx *c, struct slice key, int64_t place, struct outbox_intent *ret)
+static bool intent_at(struct kv_ctx *c, struct slice key, int64_t pos, struct outbox_intent *ret)
 {
     struct slice element;
     struct reader r;
 
-    if (kv_list_get(c, key, place, &element) != 0)
+    if (kv_list_get(c, key, pos, &element) != 0)
         return false;
     r = reader_of(element);
     return outbox_intent_next(&r, ret);
@@ -241,7 +241,7 @@ void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane)
         host->wake(host->arg, p->index, lane);
 }
 
-static void add_intent(struct partition_guard *g, const struct stop *s, struct slice payload,
+static void add_intent(struct partition_guard *g, const struct target *s, struct slice payload,
                        struct buf *scratch)
 {
     struct kv_ctx c = internal(g);
@@ -268,9 +268,9 @@ static void add_intent(struct partition_guard *g, const struct stop *s, struct s
 void outbox_add(struct partition_guard *g, const struct outbox_draft *d)
 {
     struct buf scratch = {0};
-    struct stop s;
+    struct target s;
 
-    for (size_t i = 0; stop_at(d, i, &s); i++)
+    for (size_t i = 0; target_at(d, i, &s); i++)
         add_intent(g, &s, slice_of(d->payloads.data + s.from, s.len), &scratch);
     buf_fini(&scratch);
 }
@@ -282,18 +282,18 @@ struct packing {
     size_t end_max;
 };
 
-static bool pack(uint64_t place, struct slice intent, void *arg)
+static bool pack(uint64_t pos, struct slice intent, void *arg)
 {
     struct packing *p = arg;
 
-    if (place != 0 && p->out->len + intent.len > p->end_max)
+    if (pos != 0 && p->out->len + intent.len > p->end_max)
         return false;
     buf_put_slice(p->out, intent);
     return true;
 }
 
-bool outbox_message_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
-                               struct buf *out)
+bool outbox_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
+                       struct buf *out)
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;
@@ -305,7 +305,7 @@ bool outbox_message_batch_read(const struct partition_guard *g, struct outbox_la
     return out->len != before;
 }
 
-uint64_t outbox_message_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end)
+uint64_t outbox_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end)
 {
     struct kv_ctx c = internal(g);
     struct lane_name name;
@@ -327,14 +327,14 @@ uint64_t outbox_message_batch_done(struct partition_guard *g, struct outbox_lane
     return taken;
 }
 
-/* ---- what waits ---- */
+/* ---- backlog scan ---- */
 
 bool outbox_is_idle(const struct partition *p)
 {
     return ALOADX(&p->outbox_idle);
 }
 
-static void gather_lane(struct slice member, struct slice value, void *arg)
+static void collect_lane(struct slice member, struct slice value, void *arg)
 {
     (void)value;
     buf_put_lslice(arg, member);
@@ -347,7 +347,7 @@ uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
     struct buf members = {0};
 
     ASTOREX(&g->p->outbox_idle, kv_key_type(&c, LANES) == KV_NONE);
-    cursor = kv_elements_scan(&c, LANES, KV_SET, cursor, SCAN_LANES, gather_lane, &members);
+    cursor = kv_elements_scan(&c, LANES, KV_SET, cursor, SCAN_LANES, collect_lane, &members);
     for (struct reader r = reader_of(buf_slice(&members)); reader_left(&r) != 0;) {
         struct outbox_backlog b = {.lane = lane_of(reader_lslice(&r))};
         struct lane_name name;

@@ -1,18 +1,21 @@
-/* A partition's outbox: messages and records that are written in the batch of its keys, and then carried to
- * their queues and topics exactly once (rule 15, intents).
+/* A partition's transactional outbox: messages and records that are logged in the same batch as key changes,
+ * and then delivered to their queues and topics exactly once (rule 15, intents).
  *
- *   1  A *draft* is made: routed, checked and encoded. Nothing has changed, and all refusals are here.
- *   2  It is added under the partition's lock: an *intent* in the *lane* of each target.
- *   3  A relay reads the first intents of a lane as a message batch, and carries it once they are committed.
- *   4  When the target has committed them, the lane lets go.
+ *   1  Build a *draft*: route, validate and encode. This changes nothing; all rejections happen here.
+ *   2  Add it under the partition lock, as one *intent* in each target's *lane* (backlog).
+ *   3  A relay reads a lane's first intents as a batch, and delivers it once they are committed.
+ *   4  After the target has committed them, they are removed from the lane.
  *
- * Lanes are keys of KV_DB_INTERNAL, so snapshots, replicas and backups have them, and no client reaches them:
+ * Lanes are keys in KV_DB_INTERNAL, so snapshots, replicas and backups include them and clients cannot access
+ * them:
  *
- *   outbox:LANE    a list of intents, each a letter (queue/dead_letters.h); LANE is be64 id | be32 index | uuid
+ *   outbox:LANE    a list of intents, encoded like dead letters (queue/dead_letters.h);
+ *                  LANE is be64 id | be32 index | uuid
  *   outbox:lanes   the set of every LANE that has intents
- *   outbox:full    the set of those that have reached the bound
+ *   outbox:full    the set of lanes that have reached the size limit
  *
- * Any thread. Functions with a guard are called under that partition's lock, whatever its database. */
+ * Any thread. Functions that take a guard need that partition's lock; the guard's database does not
+ * matter. */
 #ifndef GM_PARTITION_OUTBOX_H
 #define GM_PARTITION_OUTBOX_H
 
@@ -20,26 +23,26 @@
 #include "partition/partition.h"
 #include "stream/producers.h"
 
-struct access_question;
+struct access_request;
 struct topology;
 
-/* What targets know an outbox by, in place of a queue's id; no topology counts that far. */
+/* The source id that targets see for an outbox instead of a queue id. Topology ids never get this high. */
 #define OUTBOX_SOURCE(partition) (PRODUCER_OUTBOXES | (partition))
 
 /* ---- drafts ---- */
 
-/* On whose behalf. Zeros: the server's own, which may do everything. */
+/* The user to authorize. All zeros means the server itself, which has every permission. */
 struct outbox_sender {
-    bool (*may)(void *arg, struct access_question *q);
+    bool (*may)(void *arg, struct access_request *q);
     void *arg;
     struct slice user;
 };
 
-/* Everything is borrowed for the call, as in the next. */
+/* Here and in outbox_message, all fields are borrowed for the call. */
 struct outbox_record {
     struct slice topic;
     struct slice key, value;     /* data NULL: null */
-    bool has_index;              /* else by the key, as Kafka's Java client chooses */
+    bool has_index;              /* else partition by key, like Kafka's Java client */
     uint32_t index;              /* the topic partition */
     const struct slice *headers; /* name, value, name, ... */
     uint32_t header_count;       /* of pairs */
@@ -49,7 +52,7 @@ struct outbox_record {
 struct outbox_message {
     struct slice vhost, exchange, routing_key, body;
     const struct slice *headers;    /* name, value, name, ... */
-    const struct slice *properties; /* the same, as text: "content-type"; delivery-mode is 2 unless told */
+    const struct slice *properties; /* the same, as text: "content-type"; delivery-mode defaults to 2 */
     uint32_t header_count, property_count; /* of pairs */
     struct outbox_sender sender;
 };
@@ -61,11 +64,11 @@ struct outbox_lane {
 };
 #define OUTBOX_QUEUE UINT32_MAX
 
-/* Zeros at first. It may be used again: each drafting begins by emptying it. */
+/* Zero-initialised. Reusable: each draft call clears it first. */
 struct outbox_draft {
-    uint32_t answer;            /* a record's topic partition; how many queues a message goes to */
-    struct buf why;             /* after an error: a sentence for the user */
-    struct buf payloads, stops; /* private */
+    uint32_t answer;              /* a record's topic partition, or a message's number of queues */
+    struct buf why;               /* error message for the user */
+    struct buf payloads, targets; /* private */
 };
 void outbox_draft_fini(struct outbox_draft *d);
 
@@ -78,18 +81,18 @@ int outbox_draft_message(struct partitions *ps, const struct topology *v, const 
 
 /* ---- adding ---- */
 
-/* What it adds to a batch at most; to be held against partition_guard_room. */
+/* Returns the most bytes that the draft adds to a batch. Compare it with partition_guard_room. */
 size_t outbox_draft_bytes(const struct outbox_draft *d);
-/* None of its lanes has reached the bound. */
+/* Whether none of the draft's lanes is full. */
 bool outbox_has_room(const struct partition_guard *g, const struct outbox_draft *d);
-/* Some lane to this topic has reached the bound. One look-up, as a rule. */
+/* Whether any lane to this topic is full. Usually a single lookup. */
 bool outbox_is_full(const struct partition_guard *g, uint64_t topic_id);
 bool outbox_has_full_lane(const struct partition_guard *g);
-/* Adds the intents to the guard's batch and wakes the relay. It does not look at the bound. Not from within
- * a call of the keyspace, such as kv_options.lapsed. */
+/* Adds the intents to the guard's batch and wakes the relay, without checking the size limit. Do not call it
+ * from a keyspace callback such as kv_options.lapsed. */
 void outbox_add(struct partition_guard *g, const struct outbox_draft *d);
 
-/* ---- for whoever drafts and carries ---- */
+/* ---- for the host that builds drafts and relays intents ---- */
 
 struct outbox_host {
     int (*draft_record)(void *arg, const struct topology *v, const struct outbox_record *r,
@@ -101,13 +104,13 @@ struct outbox_host {
     void (*wake)(void *arg, uint32_t partition, const struct outbox_lane *lane);
     void *arg;
 };
-/* Before the partitions are recovered. The host is borrowed while anybody adds or steps roles. */
+/* Call before the partitions are recovered. The host must outlive all adds and role transitions. */
 void outbox_set_host(struct partitions *ps, const struct outbox_host *host);
-/* The bytes of memory at which a lane is full. */
+/* Sets the memory size at which a lane is full. */
 void outbox_set_bound(struct partitions *ps, uint64_t bytes);
 
-/* d->payloads, from `from` to its end, is to go to this lane. */
-void outbox_draft_stop(struct outbox_draft *d, struct outbox_lane lane, uint64_t filter, size_t from);
+/* Routes d->payloads, from `from` to its end, to this lane. */
+void outbox_draft_target(struct outbox_draft *d, struct outbox_lane lane, uint64_t filter, size_t from);
 
 struct outbox_intent {
     int64_t offset, time_ms;
@@ -117,11 +120,13 @@ struct outbox_intent {
 bool outbox_intent_next(struct reader *message_batch,
                         struct outbox_intent *ret); /* false: the end, or `bad` */
 
-/* Appends the first intents, one at least, and holds the lane against the bound. False: it is empty. */
-bool outbox_message_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
-                               struct buf *out);
-/* The target has committed the intents below `end`. INT64_MAX: it was deleted. Returns how many went. */
-uint64_t outbox_message_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end);
+/* Appends the lane's first intents (at least one) to `out` and rechecks its size limit. Returns false if it
+ * is empty. */
+bool outbox_batch_read(const struct partition_guard *g, struct outbox_lane lane, size_t max_bytes,
+                       struct buf *out);
+/* Removes the intents below `end`, which the target has committed; pass INT64_MAX if it was deleted. Returns
+ * the number removed. */
+uint64_t outbox_batch_done(struct partition_guard *g, struct outbox_lane lane, int64_t end);
 
 struct outbox_backlog {
     struct outbox_lane lane;
@@ -129,9 +134,9 @@ struct outbox_backlog {
     int64_t oldest_ms;
     bool full;
 };
-/* Without the lock: the last scan found no lane, and none was made since. */
+/* Whether the last scan found no lane and none was created since. Needs no lock. */
 bool outbox_is_idle(const struct partition *p);
-/* Some of the lanes that have intents, as kv_scan: a lane may come twice. */
+/* Scans the nonempty lanes incrementally. As with kv_scan, a lane may be reported twice. */
 uint64_t outbox_scan(const struct partition_guard *g, uint64_t cursor,
                      void (*fn)(const struct outbox_backlog *b, void *arg), void *arg);
 

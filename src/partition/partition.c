@@ -388,7 +388,7 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->kv = (struct kv_ctx){.kv = p->kv, .fx = &g->fx, .db = db == PARTITION_NO_KEYS ? KV_DB_INTERNAL : db, .now_ms = keys_now, .rand = thread_rand()};
     g->fx.snapshot_running = kv_ctx_ready(&g->kv);
     if (GM_UNLIKELY(ALOAD(&p->ps->tapper) != NULL) && !g->keys_reserved)
-        ALOADX(&p->ps->tapper)->visiting(ALOADX(&p->ps->tapper), g);
+        ALOADX(&p->ps->tapper)->on_enter(ALOADX(&p->ps->tapper), g);
 }
 
 void partitions_set_tapper(struct partitions *ps, struct partition_tapper *t)

@@ -161,13 +161,13 @@ bool partition_queues_tick(struct partition_queues *pq, int64_t now_ms)
     int64_t steady_ms = (int64_t)(clock_mono_us() / 1000);
 
     if (pq->table == NULL ||
-        (!missed && queue_table_next_tick(pq->table) > now_ms && queue_table_spared_until(pq->table) > steady_ms))
+        (!missed && queue_table_next_tick(pq->table) > now_ms && queue_table_grace_until(pq->table) > steady_ms))
         return false;
     partition_enter_background(pq->partition, PARTITION_NO_KEYS, &g);
     if (missed)
         queue_table_hw_advanced(pq->table);
     queue_table_tick(pq->table, now_ms);
-    queue_table_end_sparing(pq->table, steady_ms);
+    queue_table_end_grace(pq->table, steady_ms);
     (void)partition_leave(&g);
     return true;
 }

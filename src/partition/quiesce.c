@@ -1,11 +1,11 @@
-/* See quiesce.h. */
+/* Locks a set of partitions for a backup. See backup_pause.h. */
 #include "partition/quiesce.h"
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "partition/private.h"
 
-/* The analysis cannot follow a set of locks. */
+/* The thread-safety analysis cannot follow a set of locks. */
 bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t n,
                         uint32_t timeout_ms) NO_THREAD_SAFETY_ANALYSIS
 {
@@ -15,14 +15,14 @@ bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t
         struct partition *p = &ps->all[indexes[held]];
 
         if (!futex_lock_take_until(&p->lock, until_ns)) {
-            partitions_let_go(ps, indexes, held);
+            partitions_unquiesce(ps, indexes, held);
             return false;
         }
         held++;
         if (!p->reserved)
             continue;
-        /* A script may have appended to topics already. No lock is held while it is waited for. */
-        partitions_let_go(ps, indexes, held);
+        /* A suspended script may already have appended to topics. Wait for it without holding any lock. */
+        partitions_unquiesce(ps, indexes, held);
         held = 0;
         if (clock_mono_ns() >= until_ns || !futex_lock_take_until(&p->reservation, until_ns))
             return false;
@@ -31,7 +31,8 @@ bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t
     return true;
 }
 
-void partitions_let_go(struct partitions *ps, const uint32_t *indexes, uint32_t n) NO_THREAD_SAFETY_ANALYSIS
+void partitions_unquiesce(struct partitions *ps, const uint32_t *indexes,
+                          uint32_t n) NO_THREAD_SAFETY_ANALYSIS
 {
     while (n > 0)
         partition_unlock(&ps->all[indexes[--n]]);

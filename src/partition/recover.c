@@ -222,7 +222,7 @@ int partition_replay(struct partition *p, void (*progress)(void *arg, uint64_t b
     /* The log must begin where the snapshot can be continued. */
     if (log_start(p->main) > from || log_end(p->main) < from)
         return ERR_CORRUPT;
-    cache_note_loaded(p, from);
+    cache_on_loaded(p, from);
     ASTORE(&p->stale_from, whole);
     return replay_log(p, from, progress, arg);
 }

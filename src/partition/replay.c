@@ -92,7 +92,7 @@ int replay_apply(struct replay *r)
     }
     if (err == 0)
         err = kv_replay_flush(r->kv);
-    cache_note_applied(r->p, r->next);
+    cache_on_applied(r->p, r->next);
     if (r->bytes.cap > 4 * GATHER_BYTES)
         buf_fini(&r->bytes);
     return err;

@@ -1,37 +1,38 @@
-/* When snapshots are due: what stands in a main log behind its snapshot is gone over again at a start, and
- * takes space that only the next snapshot gives back.
+/* Decides when to take snapshots. The main log after the last snapshot is replayed at startup, and uses space
+ * that only the next snapshot frees. The triggers:
  *
- *   by growth    the log has grown by kv.snapshot_log_bytes since the last one, if that is a fixed size
- *   by ratio     otherwise: a snapshot would free 1.5 times what it writes. So snapshots add at most two thirds
- *                to the bytes logged, and the files stay within 2.5 times the keys. Such snapshots wait until
- *                together they free NODE_GARBAGE_BYTES, and then share a sync round.
- *   by the disk  what all main logs hold is more than a quarter of what the disk has left. Then the logs
- *                that grew most are due, as soon as that frees a quarter of what it writes, and no log stays
- *                for replicas that were away for a moment. While writes are refused, a 32nd is enough.
- *   by deletions what stands on the disk for the keys, a snapshot and the log behind it, would be halved, and
- *                is much next to what the disk has left.
- *   by budget    the keys' disk budget is exhausted, and a 32nd of a snapshot's data has been deleted.
- *   by replicas  one that lags has a full disk: the same, since it has to copy that, and no log stays.
+ *   growth     kv.snapshot_log_bytes is a fixed size, and the log has grown by that much.
+ *   ratio      Otherwise: a snapshot would free 1.5 times what it writes. Snapshots then add at most
+ *              two thirds to the bytes logged, and files stay within 2.5 times the keys. They wait
+ *              until together they free NODE_GARBAGE_BYTES, and then share a sync round.
+ *   disk       All main logs together exceed a quarter of the free space. The logs that grew most are
+ *              due once a snapshot frees a quarter of what it writes (a 32nd while writes are
+ *              refused), and no log is retained for briefly disconnected replicas.
+ *   deletions  A snapshot would halve the keys' disk usage (snapshot plus later log), and that usage
+ *              is large compared with the free space.
+ *   budget     The keys' disk budget is exhausted, and a 32nd of a snapshot's data was deleted.
+ *   replicas   A lagging replica has a full disk, and a snapshot would halve what it must copy.
+ *              No log is retained.
  *
- * What the disk has left is limited by the disk budget of the keys.
- * Logs are counted from their snapshots on: the segment that is written holds what lies before one, too. */
+ * Free space is capped by the keys' disk budget. Logs are measured from their snapshot's offset, because the
+ * active segment also holds earlier records. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
 
-#define LEFT_SHARE 4
+#define FREE_SHARE 4
 #define OTHERS_SHARE 20
 #define WORTH_SHARE 4
 #define WORTH_SHARE_FULL 32
 #define SMALL_DISK (UINT64_C(1) << 30)
-#define LEAST_BYTES (256u << 10) /* of log, below which no snapshot is taken for the disk's sake */
+#define LEAST_BYTES (256u << 10) /* minimum log size for a disk-triggered snapshot */
 #define NODE_GARBAGE_BYTES (UINT64_C(48) << 20)
 #define GARBAGE_BYTES_MIN (UINT64_C(1) << 20) /* of one partition */
-#define FAST_GROWTH_BYTES (UINT64_C(1) << 20) /* between two looks */
+#define FAST_GROWTH_BYTES (UINT64_C(1) << 20) /* between two checks */
 #define KEEP_BYTES_MIN (UINT64_C(4) << 20)
 #define KEEP_BYTES_MAX (UINT64_C(256) << 20)
-#define RETRY_US (60u * 1000000) /* after one that failed */
+#define RETRY_US (60u * 1000000) /* after a failed snapshot */
 #define SHORT_RETRY_US (5u * 1000000)
 
 uint64_t partition_log_behind(struct partition *p, int64_t offset)
@@ -56,16 +57,16 @@ uint64_t partition_log_behind(struct partition *p, int64_t offset)
     return bytes;
 }
 
-/* Of its main log since its last snapshot. */
+/* Returns the main log's growth since the last snapshot. */
 static uint64_t grown(const struct partition *p)
 {
-    uint64_t bytes = log_bytes(p->main), behind = ALOADX(&p->snapshot_bytes);
+    uint64_t bytes = log_bytes(p->main), covered = ALOADX(&p->snapshot_bytes);
 
-    return bytes - MIN_OF(bytes, behind);
+    return bytes - MIN_OF(bytes, covered);
 }
 
 uint64_t
-partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock gives it back */
+partition_data_bytes(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock releases the lock */
 {
     struct kv_stats s;
 
@@ -83,15 +84,15 @@ static bool is_worth_it(struct partition *p, uint64_t log, uint64_t left)
     if (left != 0)
         log -= MIN_OF(log, data - MIN_OF(data, ALOADX(&p->snapshot_data)));
     return log >= LEAST_BYTES && log >= data / (left == 0 ? WORTH_SHARE_FULL : WORTH_SHARE) &&
-           data / 2 <= log_store_disk_free(p->ps->o.store); /* it takes less in a file than in memory */
+           data / 2 <= log_store_disk_free(p->ps->o.store); /* smaller on disk than in memory */
 }
 
 static bool is_halved(struct partition *p, uint64_t log)
 {
-    uint64_t stands = ALOADX(&p->snapshot_data) + log,
-             data = stands < LEAST_BYTES ? 0 : partition_data_bytes(p);
+    uint64_t on_disk = ALOADX(&p->snapshot_data) + log,
+             data = on_disk < LEAST_BYTES ? 0 : partition_data_bytes(p);
 
-    return stands >= LEAST_BYTES && data <= stands / 2 && data <= log_store_disk_free(p->ps->o.store);
+    return on_disk >= LEAST_BYTES && data <= on_disk / 2 && data <= log_store_disk_free(p->ps->o.store);
 }
 
 /* Deleting large values adds almost nothing to the log, and refused writes add nothing at all. */
@@ -201,7 +202,7 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
     uint64_t left = log_store_engine_disk_left(ps->o.store, ENGINE_KEYS), all = 0, snapshots = 0, each;
     uint64_t limit = ALOADX(&ps->o.snapshot_log_bytes), garbage = 0;
     uint32_t n = 0;
-    bool is_short, is_much, is_fast, any = false;
+    bool is_short, is_large, is_fast, any = false;
 
     for (uint32_t i = 0; i < ps->o.count; i++) {
         if (partition_state(&ps->all[i]) != PARTITION_OPEN)
@@ -214,8 +215,8 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
     }
     is_fast = all >= ps->log_bytes_seen + FAST_GROWTH_BYTES || all + FAST_GROWTH_BYTES <= ps->log_bytes_seen;
     ps->log_bytes_seen = all;
-    is_short = all > left / LEFT_SHARE;
-    is_much = all + snapshots > left / LEFT_SHARE;
+    is_short = all > left / FREE_SHARE;
+    is_large = all + snapshots > left / FREE_SHARE;
     ASTOREX(&ps->disk_short, is_short);
     each = all / MAX_OF(n, 1u) / 2;
     for (uint32_t i = 0; i < ps->o.count; i++) {
@@ -230,7 +231,7 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
         is_due = (limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0
                                                   : log >= limit) ||
                  (is_short && log >= each && is_worth_it(p, log, left)) ||
-                 ((is_much || for_replica) && is_halved(p, log)) || frees_exhausted_budget(p);
+                 ((is_large || for_replica) && is_halved(p, log)) || frees_exhausted_budget(p);
         if (is_due && partition_snapshot_fits(p)) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
             partition_snapshot_due(p);

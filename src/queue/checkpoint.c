@@ -144,7 +144,7 @@ void queue_checkpoint_encode(struct queue *q, struct buf *out)
     size_t start = out->len;
 
     buf_put(out, "GMQC\0\0\0\0", 8);
-    buf_put_u8(out, (q->extra != NULL ? CHECKPOINT_VERSION : 2) | (q->had_priority && (q->table == NULL || queue_may_extend(q)) ? HAD_PRIORITY : 0));
+    buf_put_u8(out, (q->extra != NULL ? CHECKPOINT_VERSION : 2) | (q->had_priority && (q->table == NULL || queue_extra_allowed(q)) ? HAD_PRIORITY : 0));
     buf_put_be64(out, q->spec.id);
     buf_put_uvarint(out, (uint64_t)m->end);
     buf_put_uvarint(out, (uint64_t)q->reserve_logged);
@@ -476,7 +476,7 @@ int queue_checkpoint_cut(const char *data_dir, uint32_t partition, uint64_t queu
 static bool is_dead(const struct queue *q, const struct log_segment_info *s)
 {
     return !s->active && s->next <= q->acks.end && ackmap_count_live(&q->acks, s->base, s->next) == 0 &&
-           !queue_letters_need(q, s->base, s->next);
+           !queue_relay_needs(q, s->base, s->next);
 }
 
 struct log_segment_info *queue_segments(const struct queue *q, size_t *ret_n)
@@ -651,7 +651,7 @@ static struct queue_checkpoint_job *job_new(struct queue *q)
     j->end = log_end(q->log);
     j->path = path_of(q, "checkpoint");
     j->start = MIN_OF(ackmap_next_live(&q->acks, q->acks.origin), j->end);
-    j->start = MIN_OF(j->start, queue_letters_start(q));
+    j->start = MIN_OF(j->start, queue_relay_first_offset(q));
     queue_checkpoint_encode(q, &j->bytes);
     j->drop = queue_checkpoint_dead(q, &j->drop_count);
     j->sparse = queue_is_sparse(q);
@@ -676,7 +676,7 @@ bool queue_checkpoint_due(const struct queue *q)
     if (GM_UNLIKELY(q->duplicates != NULL)) /* each checkpoint has all keys: they are to be the lesser part of what is written */
         limit = MAX_OF(limit, queue_keys_count(q) * 128);
     return q->bytes_since >= limit || queue_has_settled(q, limit) ||
-           (q->acks.live == 0 && log_bytes(q->log) >= limit / 2 && !queue_has_letters(q));
+           (q->acks.live == 0 && log_bytes(q->log) >= limit / 2 && !queue_has_dead_letters(q));
 }
 
 void queue_checkpoint_renew(struct queue *q)
@@ -741,7 +741,7 @@ void queue_drop_settled(struct queue *q)
 
     start = MIN_OF(start, log_end(q->log));
     if (GM_UNLIKELY(q->extra != NULL))
-        start = MIN_OF(start, queue_letters_start(q));
+        start = MIN_OF(start, queue_relay_first_offset(q));
     if (start > log_start(q->log))
         log_advance_start(q->log, start);
     if (log_bytes(q->log) >= SWEEP_BYTES)

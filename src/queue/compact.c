@@ -1,15 +1,16 @@
-/* Compaction of durable queues, so that a few live messages do not keep whole segments (log/queue_compaction.h).
+/* Schedules compaction of durable queues, so that a few live messages do not retain whole segments
+ * (log/queue_compaction.h).
  *
- * The durable checkpoint file decides what is needed, as it does for dropping segments (rule 7,
- * checkpoints). So a pass needs nothing of the queue's memory, runs without the partition's lock, and is
- * the same on a leader and on a follower.
+ * The durable checkpoint file determines which records are needed, as it does for dropping segments (rule 7,
+ * checkpoints). A pass therefore needs neither the queue's in-memory state nor the partition lock, and is the
+ * same on leaders and followers.
  *
- *   1. A durable checkpoint with a sparse segment files a request with the table.
- *   2. The request waits DELAY_MS, in which most such segments go by themselves.
- *   3. A background job runs a pass over what the log had before that wait.
+ *   1. A durable checkpoint with a sparse segment queues a request in the table.
+ *   2. The request waits DELAY_MS, during which most such segments are dropped anyway.
+ *   3. A background job compacts the part of the log that existed before the wait.
  *   4. The request waits again, and ends after ROUNDS passes without a new checkpoint.
  *
- * A process runs one job at a time, which leaves the other background threads free. */
+ * The process runs one job at a time, which leaves the other background threads free. */
 #include "base/diag.h"
 #include "log/ref.h"
 #include "log/queue_compaction.h"
@@ -21,12 +22,12 @@ struct request {
     struct list node; /* table->compactions */
     struct queue_job job;
     struct queue_table *table; /* borrowed */
-    struct log *log;           /* counted */
+    struct log *log;           /* refcounted */
     uint64_t queue_id;
     int64_t due_ms; /* 0: the next tick sets it */
     unsigned rounds;
     bool running;
-    /* the job's, while it runs */
+    /* owned by the job while it runs */
     int64_t below;
     struct queue *state; /* owned: the checkpoint */
     bool more;
@@ -34,24 +35,25 @@ struct request {
 
 static atomic_bool busy;
 
-/* ---- what is needed ---- */
+/* ---- needed records ---- */
 
 static bool needs(void *arg, int64_t from, int64_t to)
 {
     const struct queue *q = ((const struct request *)arg)->state;
 
-    return to > q->acks.end || ackmap_count_live(&q->acks, from, to) != 0 || queue_letters_need(q, from, to);
+    return to > q->acks.end || ackmap_count_live(&q->acks, from, to) != 0 || queue_relay_needs(q, from, to);
 }
 
-/* Where consumers have been, a few settled records may be most of the bytes. Ahead of them, settled records
- * are mostly short acknowledgements, and a backlog is not read for those. */
+/* In the delivered range, a few settled records may hold most of the bytes. Beyond it, settled records are
+ * mostly short acks, which do not justify reading a backlog. */
 static int64_t count_if_sparse(const struct queue *q, const struct log_segment_info *s)
 {
     int64_t records = s->next - s->base, known = MIN_OF(s->next, q->acks.end), needed;
 
     if (known <= s->base || s->bytes < q->table->options.segment_bytes / (s->active ? LOG_SPARSE_TAIL : 256))
         return -1;
-    needed = (int64_t)(ackmap_count_live(&q->acks, s->base, known) + queue_letters_within(q, s->base, known));
+    needed =
+        (int64_t)(ackmap_count_live(&q->acks, s->base, known) + queue_relay_count_within(q, s->base, known));
     needed += s->next - known;
     if (s->base >= q->reserve_logged)
         return needed <= records / 8 ? needed : -1;
@@ -70,7 +72,7 @@ bool queue_is_sparse(const struct queue *q)
     uint64_t bytes = 0;
 
     if (log_store_level(q->table->options.store) < LOG_SPARSE_LEVEL ||
-        (q->acks.live == 0 && !queue_has_letters(q)))
+        (q->acks.live == 0 && !queue_has_dead_letters(q)))
         return false;
     segments = queue_segments(q, &n);
     for (size_t i = 0; i < n; i++)
@@ -195,8 +197,8 @@ bool queue_may_shrink(const struct queue *q)
 {
     uint64_t least = q->table->options.segment_bytes / LOG_SPARSE_TAIL;
 
-    return q->on_disk && q->settled_since > q->acks.live / 4 && (q->acks.live != 0 || queue_has_letters(q)) &&
-           queue_has_settled(q, least);
+    return q->on_disk && q->settled_since > q->acks.live / 4 &&
+           (q->acks.live != 0 || queue_has_dead_letters(q)) && queue_has_settled(q, least);
 }
 
 static bool disk_is_short(const struct queue_table *t)
@@ -213,7 +215,7 @@ int64_t queue_reclaim_due(const struct queue_table *t)
 
 static bool is_empty_with_log(const struct queue *q)
 {
-    return q->acks.live == 0 && !queue_has_letters(q) && log_bytes(q->log) >= RECLAIM_BYTES &&
+    return q->acks.live == 0 && !queue_has_dead_letters(q) && log_bytes(q->log) >= RECLAIM_BYTES &&
            log_start(q->log) < log_end(q->log);
 }
 
@@ -232,8 +234,8 @@ static void reclaim_queue(struct queue *q, bool alarm)
     q->written_lately = false;
 }
 
-/* A queue keeps what was settled since its checkpoint until more is published. Many of them could keep up a
- * disk alarm that no consumer can end. */
+/* A queue retains the records settled since its checkpoint until more is published. Many such queues could
+ * sustain a disk alarm that no consumer can clear. */
 void queue_reclaim(struct queue_table *t, int64_t now_ms)
 {
     bool alarm;

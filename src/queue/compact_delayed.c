@@ -1,20 +1,20 @@
-/* Gathering: in a queue that only makes messages wait, a few long delays would keep every segment in which
- * the short ones around them have passed. So they are written again at the end of the log, with the time that
- * they had, and their segments go with the next checkpoint.
+/* Log compaction for queues that only delay messages. A few long delays would pin segments whose other
+ * messages are gone. Such messages are rewritten at the end of the log with their original due time, and the
+ * next checkpoint deletes their segments.
  *
- * One batch has the copies and settles the originals, and memory lets go of those only when the log has it.
- * To followers and to replay these are messages and acknowledgements like any.
+ * One batch holds the copies and settles the originals, which leave memory only after it is logged. Followers
+ * and replay see ordinary messages and acknowledgements.
  *
- * Messages that come due pay for it with half of their size, which bounds what is read and written. */
+ * Each message that becomes due earns a credit of half its size, which bounds the I/O. */
 #include "queue/optional_state.h"
 
 enum {
-    AFTER_MS = 5000, /* from a message's end to a pass over the log */
-    SOON_MS = 60000, /* a segment that waits for no longer is left alone */
-    SPARSE = 8,      /* records of a segment for each message that is left, at least */
+    AFTER_MS = 5000, /* delay from a message's expiry to a pass */
+    SOON_MS = 60000, /* skip segments that are due within this time */
+    SPARSE = 8,      /* minimum records per live message in a segment */
     RECORD_BYTES = 64,
     READ_BYTES = 4096,
-    STEP_MESSAGES = 256, /* in one hold of the lock */
+    STEP_MESSAGES = 256, /* per lock acquisition */
     STEP_BYTES = 1 << 20,
 };
 
@@ -28,31 +28,31 @@ struct step {
     struct log_span cold;
 };
 
-void queue_gather_earn(struct queue *q, size_t size)
+void queue_compact_earn(struct queue *q, size_t size)
 {
     struct queue_extra *x = q->extra;
 
     if (q->spec.delay_of == NULL || !q->on_disk)
         return;
-    x->gather_credit += (int64_t)(size + RECORD_BYTES) / 2;
-    if (x->gather_ms != 0)
+    x->compact_credit += (int64_t)(size + RECORD_BYTES) / 2;
+    if (x->compact_ms != 0)
         return;
-    x->gather_ms = q->table->now_ms + AFTER_MS;
-    queue_mark_timed(q, x->gather_ms);
+    x->compact_ms = q->table->now_ms + AFTER_MS;
+    queue_mark_timed(q, x->compact_ms);
 }
 
-/* One that is longer than segments are has a long message, which is not to be read under the lock. */
-static bool is_worth_it(const struct queue *q, const struct log_segment_info *s)
+/* An oversized segment contains a large message, which must not be read under the lock. */
+static bool worth_compacting(const struct queue *q, const struct log_segment_info *s)
 {
     uint64_t live;
 
-    if (s->active || s->next <= q->extra->gather_at || s->bytes > QUEUE_SEGMENT_BYTES + 2 * QUEUE_LONG)
+    if (s->active || s->next <= q->extra->compact_at || s->bytes > QUEUE_SEGMENT_BYTES + 2 * QUEUE_LONG)
         return false;
     live = ackmap_count_live(&q->acks, s->base, s->next);
     return live != 0 && live * SPARSE <= (uint64_t)(s->next - s->base);
 }
 
-/* Puts gather_at into the next segment that is worth it, and returns where that ends; 0: there is none. */
+/* Moves compact_at to the next segment worth compacting. Returns its end offset, or 0 if there is none. */
 static int64_t find_segment(struct queue *q)
 {
     size_t count;
@@ -60,8 +60,8 @@ static int64_t find_segment(struct queue *q)
     int64_t end = 0;
 
     for (size_t i = 0; i < count && end == 0; i++) {
-        if (is_worth_it(q, &all[i])) {
-            q->extra->gather_at = MAX_OF(q->extra->gather_at, all[i].base);
+        if (worth_compacting(q, &all[i])) {
+            q->extra->compact_at = MAX_OF(q->extra->compact_at, all[i].base);
             end = all[i].next;
         }
     }
@@ -75,7 +75,7 @@ static void add_copy(struct queue *q, struct step *s, int64_t from, const struct
     struct queue_message copy = queue_message_of(m);
     struct slice parts[QUEUE_MESSAGE_PARTS + 1];
     uint8_t head[QUEUE_MESSAGE_HEAD_MAX];
-    size_t n = queue_message_encode(&copy, 0, head, parts); /* its time counts from 1970 */
+    size_t n = queue_message_encode(&copy, 0, head, parts); /* due time is absolute, since 1970 */
     int64_t to = p->base + p->batch.count;
 
     effect_add_parts(&p->fx, EFFECT_QUEUE_MESSAGE, QUEUE_LOG_DB, SLICE_NONE, parts, n);
@@ -84,7 +84,7 @@ static void add_copy(struct queue *q, struct step *s, int64_t from, const struct
     s->moved[s->count++] = (struct moved){from, to, m->expire_at_ms, m->body.len};
 }
 
-/* Nobody consumes, so all that is live lies at or behind the cursor. */
+/* The queue has no consumers, so all live messages are at or after the cursor. */
 static int copy_some(struct queue *q, struct step *s)
 {
     struct queue_extra *x = q->extra;
@@ -95,12 +95,12 @@ static int copy_some(struct queue *q, struct step *s)
 
     queue_reader_init(&r);
     while (s->count < STEP_MESSAGES && read < STEP_BYTES) {
-        int64_t offset = ackmap_next_live(&q->acks, MAX_OF(x->gather_at, q->head));
+        int64_t offset = ackmap_next_live(&q->acks, MAX_OF(x->compact_at, q->head));
         struct queue_message_view m;
         struct record record;
         struct effect e;
 
-        x->gather_at = MIN_OF(offset, s->end);
+        x->compact_at = MIN_OF(offset, s->end);
         if (offset >= s->end)
             break;
         err = queue_reader_find(&r, q, offset, READ_BYTES, q->tick_cold && read == 0, &record, &s->cold);
@@ -109,20 +109,20 @@ static int copy_some(struct queue *q, struct step *s)
             break;
         read += r.span.base == span ? 0 : r.len;
         span = r.span.base;
-        x->gather_credit -= (int64_t)(m.body.len + RECORD_BYTES);
+        x->compact_credit -= (int64_t)(m.body.len + RECORD_BYTES);
         if (m.expire_at_ms < soon_ms || m.body.len >= QUEUE_LONG) {
-            x->gather_at = s->end;
+            x->compact_at = s->end;
             break;
         }
         add_copy(q, s, offset, &m);
-        x->gather_at = offset + 1;
+        x->compact_at = offset + 1;
     }
     queue_reader_close(&r);
     q->tick_cold = false;
     return err;
 }
 
-/* The record is written as in pending.c, which would keep the acknowledgements of a batch that fails. */
+/* Writes the ack record itself, because pending.c would keep the acknowledgements of a failed batch. */
 static int settle_originals(struct queue *q, const struct step *s)
 {
     struct buf *ranges = &q->table->scratch;
@@ -134,7 +134,7 @@ static int settle_originals(struct queue *q, const struct step *s)
         buf_put_uvarint(ranges, (uint64_t)(s->moved[i].from - at));
         buf_put_uvarint(ranges, 1);
     }
-    queue_log_note(q, EFFECT_QUEUE_ACK, buf_slice(ranges));
+    queue_log_effect(q, EFFECT_QUEUE_ACK, buf_slice(ranges));
     err = queue_flush(q);
     if (err != 0)
         return err;
@@ -145,26 +145,26 @@ static int settle_originals(struct queue *q, const struct step *s)
         q->ready--;
         queue_note_expiry(q, m->to, m->due_ms, m->size);
     }
-    q->next_expiry = 0; /* the head may be another */
+    q->next_expiry = 0; /* the head may have changed */
     q->ttl_end = q->acks.end;
     q->has_ttl = true;
-    q->extra->gathered = true;
+    q->extra->compacted = true;
     return 0;
 }
 
-/* True: the pass goes on. */
+/* Returns true if the pass continues. */
 static bool step(struct queue *q)
 {
     struct step s = {0};
     bool logged;
     int err;
 
-    if (q->failed != 0 || q->extra->gather_credit <= 0 || queue_lacks_room(q) != 0 || queue_flush(q) != 0 ||
+    if (q->failed != 0 || q->extra->compact_credit <= 0 || queue_lacks_room(q) != 0 || queue_flush(q) != 0 ||
         q->pending != NULL)
         return false;
     s.end = find_segment(q);
     if (s.end == 0) {
-        q->extra->gather_at = 0;
+        q->extra->compact_at = 0;
         return false;
     }
     err = copy_some(q, &s);
@@ -173,15 +173,15 @@ static bool step(struct queue *q)
     return logged && (err == 0 || err == ERR_AGAIN);
 }
 
-void queue_gather(struct queue *q, int64_t now_ms)
+void queue_compact(struct queue *q, int64_t now_ms)
 {
     struct queue_extra *x = q->extra;
 
-    if (x->gather_ms == 0 || x->gather_ms > now_ms || q->warm != NULL || q->forwarding || step(q))
+    if (x->compact_ms == 0 || x->compact_ms > now_ms || q->warm != NULL || q->forwarding || step(q))
         return;
-    x->gather_ms = 0;
-    if (x->gathered) /* a checkpoint is due, though nothing else may be written for long */
+    x->compact_ms = 0;
+    if (x->compacted) /* force a checkpoint: the log may stay idle for long */
         q->bytes_since = MAX_OF(q->bytes_since, q->table->options.checkpoint_bytes);
-    x->gathered = false;
+    x->compacted = false;
     queue_mark_timed(q, now_ms);
 }

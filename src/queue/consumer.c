@@ -249,7 +249,7 @@ void queue_end_if_unused(struct queue *q)
 
 bool queue_has_ended(const struct queue *q)
 {
-    return q->ending && q->consumer_count == 0 && (q->extra == NULL || !q->extra->end_put_off);
+    return q->ending && q->consumer_count == 0 && (q->extra == NULL || !q->extra->delete_deferred);
 }
 
 void queue_end(struct queue *q, enum queue_end reason)
@@ -257,8 +257,8 @@ void queue_end(struct queue *q, enum queue_end reason)
     q->ending = true;
     q->ended_s = (uint32_t)(q->table->now_ms / 1000);
     queue_mark_timed(q, q->table->now_ms + QUEUE_END_AGAIN_S * 1000);
-    if (queue_has_letters(q)) /* they would go with its log */
-        q->extra->end_put_off = true;
+    if (queue_has_dead_letters(q)) /* they would go with its log */
+        q->extra->delete_deferred = true;
     else if (q->table->options.ended != NULL)
         q->table->options.ended(q->table->options.arg, q->spec.id, reason);
 }

@@ -2,7 +2,7 @@
 
 #include "queue/internal.h"
 
-static void spare_until(struct queue *q, uint32_t until_s)
+static void set_grace_end(struct queue *q, uint32_t until_s)
 {
     uint32_t first_s = q->table->spared_until_s;
 
@@ -11,28 +11,28 @@ static void spare_until(struct queue *q, uint32_t until_s)
         q->table->spared_until_s = until_s;
 }
 
-void queue_spare(struct queue *q, int64_t steady_ms)
+void queue_start_grace(struct queue *q, int64_t steady_ms)
 {
     if (q != NULL && !q->spec.exclusive && (q->spec.auto_delete || q->spec.expires_ms >= 0))
-        spare_until(q, (uint32_t)((steady_ms + QUEUE_SPARED_MS + 999) / 1000));
+        set_grace_end(q, (uint32_t)((steady_ms + QUEUE_GRACE_MS + 999) / 1000));
 }
 
-int64_t queue_table_spared_until(const struct queue_table *t)
+int64_t queue_table_grace_until(const struct queue_table *t)
 {
     uint32_t until_s = t->spared_until_s;
 
     return until_s == 0 ? INT64_MAX : until_s * INT64_C(1000);
 }
 
-void queue_table_end_sparing(struct queue_table *t, int64_t steady_ms)
+void queue_table_end_grace(struct queue_table *t, int64_t steady_ms)
 {
-    if (queue_table_spared_until(t) > steady_ms)
+    if (queue_table_grace_until(t) > steady_ms)
         return;
     t->spared_until_s = 0;
     for (uint32_t i = 0; i < t->bucket_count; i++)
         for (struct queue *q = t->buckets[i]; q != NULL; q = q->hash_next) {
             if (q->spared_until_s > steady_ms / 1000) {
-                spare_until(q, q->spared_until_s);
+                set_grace_end(q, q->spared_until_s);
             } else if (q->spared_until_s != 0) {
                 q->spared_until_s = 0;
                 queue_end_if_unused(q);
@@ -76,7 +76,7 @@ void queue_take_handoff(struct queue *q, int64_t steady_ms)
         return;
     q->had_consumer = true;
     q->use = QUEUE_HANDED_OFF;
-    queue_spare(q, steady_ms);
+    queue_start_grace(q, steady_ms);
     if (!q->unclaimed && o->ask_claims != NULL)
         q->unclaimed = o->ask_claims(o->arg, q->spec.id, q->opened);
 }

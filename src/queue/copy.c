@@ -1,4 +1,4 @@
-/* Copies of long spans (queue.h). */
+/* Reference-counted in-memory copies of large log spans (queue.h). */
 #include "base/budget.h"
 #include "base/fileio.h"
 #include "log/pager.h"
@@ -17,7 +17,7 @@ struct queue_copy *queue_copy_new(const struct log_span *span)
     if (span->len < QUEUE_LONG || !budget_claim(span->len))
         return NULL;
     buf_reserve(&bytes, span->len);
-    /* Who reads them from the log itself finds out what is wrong with them. */
+    /* On failure the caller reads the log directly, which reports the error. */
     if (log_span_copy(span, &bytes) != 0 || (span->data == NULL && !batches_are_sound(buf_slice(&bytes)))) {
         buf_fini(&bytes);
         return NULL;
@@ -41,7 +41,7 @@ void queue_copy_unref(struct queue_copy *c)
     mem_free(c);
 }
 
-/* The header has the sum of all that follows, and its place in the log. */
+/* Comparing batch headers is enough: they contain the checksum and the log offset. */
 const uint8_t *queue_copy_of(const struct queue_copy *c, const struct log_span *span)
 {
     uint8_t header[BATCH_HEADER_SIZE];

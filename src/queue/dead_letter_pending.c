@@ -1,11 +1,11 @@
-/* The dead: messages that are settled and have yet to be routed (dead_letters.h, steps 1 and 2). */
+/* Tracks and routes dead letters that are settled but not yet routed (dead_letters.h, steps 1 and 2). */
 #include "queue/optional_state.h"
 
-#define ROUTE_COUNT 256 /* in one hold of the lock */
+#define ROUTE_COUNT 256 /* per lock acquisition */
 #define ROUTE_BYTES (256u << 10)
 #define RUNS_FEW 4096
 #define READ_BYTES (32u << 10)
-#define READ_MAX (2u << 20) /* scattered messages cost their whole batches */
+#define READ_MAX (2u << 20) /* a scattered message costs a whole batch read */
 
 static struct queue_entry run_of(int64_t first, int64_t count, unsigned reason)
 {
@@ -20,14 +20,14 @@ static void push_run(struct queue_extra *x, struct queue_entry run)
     x->dead_count += run.size;
 }
 
-void queue_letters_tell(struct queue *q)
+void queue_relay_notify(struct queue *q)
 {
     const struct queue_table_options *o = &q->table->options;
     struct queue_extra *x = queue_extra(q);
 
-    if (x->told || o->letters == NULL)
+    if (x->notified || o->letters == NULL)
         return;
-    x->told = true;
+    x->notified = true;
     o->letters(o->arg, q->spec.id, q->opened, q->spec.exclusive);
 }
 
@@ -45,7 +45,7 @@ void queue_add_dead(struct queue *q, int64_t offset, enum queue_death reason)
         push_run(x, run_of(offset, 1, reason));
         x->dead_unlogged += q->on_disk;
     }
-    queue_letters_tell(q);
+    queue_relay_notify(q);
 }
 
 uint64_t queue_dead_count(const struct queue *q)
@@ -75,14 +75,14 @@ void queue_dead_log(struct queue *q)
 
     buf_clear(out);
     queue_dead_encode(q->extra, q->extra->dead.count - q->extra->dead_unlogged, out);
-    queue_log_note(q, EFFECT_QUEUE_DEAD, buf_slice(out));
+    queue_log_effect(q, EFFECT_QUEUE_DEAD, buf_slice(out));
 }
 
-/* A message that was settled before its batch died for a checkpoint that was shortened to less than it knew:
- * that has it among the dead, unless it was routed. */
+/* Skips messages that were settled before this batch. They come from a checkpoint whose offset was lowered
+ * below its state, and it already lists them as dead unless they were routed. */
 static void push_unknown(struct queue *q, int64_t first, int64_t end, unsigned reason, int64_t batch)
 {
-    batch = MIN_OF(batch, q->acks.end); /* less behind a hole */
+    batch = MIN_OF(batch, q->acks.end); /* lower after a gap */
     while (first < end) {
         int64_t to;
 
@@ -119,7 +119,7 @@ int queue_dead_decode(struct queue *q, struct slice runs, int64_t batch, int64_t
     return 0;
 }
 
-/* Looking at all runs after each step would cost their square: the bound stays low until they are few. */
+/* Scanning all runs after each step would be quadratic, so the bound is raised only when few remain. */
 static void raise_low(struct queue_extra *x)
 {
     if (x->dead.count > RUNS_FEW)
@@ -145,26 +145,26 @@ uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to
     return (uint64_t)count;
 }
 
-static bool holds(const struct queue_entry *run, int64_t offset)
+static bool run_contains(const struct queue_entry *run, int64_t offset)
 {
     return offset >= queue_entry_offset(run) && offset - queue_entry_offset(run) < run->size;
 }
 
-/* Letters that wait for a route are in front of it, and those of a checkpoint that was shortened. A follower
- * may have let go of it with the start of its log. */
+/* The offset need not be first: unroutable dead letters and those of a shortened checkpoint can precede it. A
+ * follower may have dropped it already when it trimmed its log. */
 static void remove_dead(struct queue_extra *x, int64_t offset)
 {
     struct queue_ring *dead = &x->dead;
-    struct queue_entry run, before, behind;
+    struct queue_entry run, before, after;
     uint32_t at = offset < x->dead_low ? dead->count : 0;
 
-    while (at < dead->count && !holds(queue_ring_at(dead, at), offset))
+    while (at < dead->count && !run_contains(queue_ring_at(dead, at), offset))
         at++;
     if (at == dead->count)
         return;
     run = *queue_ring_at(dead, at);
     before = run_of(queue_entry_offset(&run), offset - queue_entry_offset(&run), queue_entry_priority(&run));
-    behind = run_of(offset + 1, run.size - before.size - 1, queue_entry_priority(&run));
+    after = run_of(offset + 1, run.size - before.size - 1, queue_entry_priority(&run));
     x->dead_count--;
     if (run.size == 1) {
         for (; at > 0; at--)
@@ -172,13 +172,13 @@ static void remove_dead(struct queue_extra *x, int64_t offset)
         (void)queue_ring_pop(dead);
         return;
     }
-    if (before.size != 0 && behind.size != 0) {
-        queue_ring_push_front(dead, run); /* for its room */
+    if (before.size != 0 && after.size != 0) {
+        queue_ring_push_front(dead, run); /* only to make space */
         for (uint32_t i = 0; i < at; i++)
             *queue_ring_at(dead, i) = *queue_ring_at(dead, i + 1);
         *queue_ring_at(dead, at++) = before;
     }
-    *queue_ring_at(dead, at) = behind.size != 0 ? behind : before;
+    *queue_ring_at(dead, at) = after.size != 0 ? after : before;
 }
 
 int queue_dead_apply_routed(struct queue *q, struct slice value)
@@ -221,7 +221,7 @@ void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end)
 
 /* ---- routing ---- */
 
-/* `intents` holds the values of the records to be, each behind its length in four bytes. */
+/* `intents` holds the values of the future records, each after a four-byte length. */
 void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t n, uint64_t filter,
                        const struct queue_message *m)
 {
@@ -235,18 +235,19 @@ void queue_routing_add(struct queue_routing *r, const uint64_t *targets, size_t 
     for (size_t i = 0; i < n; i++)
         buf_put_uvarint(&r->intents, targets[i]);
     buf_put_uvarint(&r->intents, filter);
-    count = queue_message_encode(m, 0, head, parts); /* its time to live begins at the target */
+    count = queue_message_encode(m, 0, head, parts); /* the TTL starts at the target */
     for (size_t i = 0; i < count; i++)
         buf_put_slice(&r->intents, parts[i]);
     be32_put(r->intents.data + start, (uint32_t)(r->intents.len - start - 4));
 }
 
-bool queue_dead_move(const struct queue_extra *x)
+bool queue_dead_can_route(const struct queue_extra *x)
 {
     return x->dead_count > x->dead_waiting && x->dead_waiting < QUEUE_WAITING_MAX;
 }
 
-/* Has the first of the dead routed that do not wait; `routed` gets the value of the record that names them. */
+/* Routes the first dead letters that are not waiting for a route. `routed` receives the value of the record
+ * that lists them. */
 static int route_some(struct queue *q, struct queue_routing *r, struct buf *routed)
 {
     struct queue_extra *x = q->extra;
@@ -292,7 +293,7 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
     return err;
 }
 
-/* One batch. Memory follows when the log has it, by what a follower runs. */
+/* Logs one batch, then updates memory with the same functions that a follower uses. */
 static int log_intents(struct queue *q, struct slice intents, struct slice routed)
 {
     int64_t offset = log_end(q->log);
@@ -300,11 +301,11 @@ static int log_intents(struct queue *q, struct slice intents, struct slice route
     int err;
 
     while (reader_left(&r) > 0)
-        queue_log_note(q, EFFECT_QUEUE_INTENT, reader_slice(&r, reader_be32(&r)));
-    queue_log_note(q, EFFECT_QUEUE_ROUTED, routed);
+        queue_log_effect(q, EFFECT_QUEUE_INTENT, reader_slice(&r, reader_be32(&r)));
+    queue_log_effect(q, EFFECT_QUEUE_ROUTED, routed);
     err = queue_flush(q);
     for (r = reader_of(intents); err == 0 && reader_left(&r) > 0; offset++)
-        err = queue_lanes_apply_intent(q, reader_slice(&r, reader_be32(&r)), offset);
+        err = queue_backlogs_apply_intent(q, reader_slice(&r, reader_be32(&r)), offset);
     return err != 0 ? err : queue_dead_apply_routed(q, routed);
 }
 
@@ -314,13 +315,13 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
     struct buf routed = {0};
     int err, logged = 0;
 
-    r->put_off = r->enough = false;
+    r->deferred = r->enough = false;
     r->count = 0;
     queue_see_time(q->table, now_ms);
     if (x->routes != r->version)
         x->dead_waiting = 0;
     x->routes = r->version;
-    if (x->dead_count <= ROUTE_COUNT) /* ticks alone would set the pace */
+    if (x->dead_count <= ROUTE_COUNT) /* otherwise the tick rate would limit throughput */
         queue_expire(q, now_ms);
     if (x->dead_count == 0)
         return 0;
@@ -331,20 +332,21 @@ int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms)
         err = route_some(q, r, &routed);
     if (routed.len != 0)
         logged = log_intents(q, buf_slice(&r->intents), buf_slice(&routed));
-    if (logged != 0) /* those that passed are among them still */
+    if (logged != 0) /* the routed ones are still in the list */
         x->dead_waiting = 0;
-    r->put_off = x->dead_count != 0 && !queue_dead_move(x);
+    r->deferred = x->dead_count != 0 && !queue_dead_can_route(x);
     buf_fini(&routed);
     buf_fini(&r->intents);
-    queue_letters_left(q);
+    queue_relay_progressed(q);
     return err != 0 ? err : logged;
 }
 
-/* They are logged as routed to no target. */
+/* Purged dead letters are logged as routed to no target. */
 void queue_dead_purge(struct queue *q)
 {
     struct queue_extra *x = q->extra;
-    uint64_t count = queue_dead_move(x) && queue_may_route(q) ? x->dead_waiting : x->dead_count, left = count;
+    uint64_t count = queue_dead_can_route(x) && queue_may_route(q) ? x->dead_waiting : x->dead_count,
+             left = count;
     struct buf routed = {0};
     int64_t before = 0;
 
@@ -364,46 +366,46 @@ void queue_dead_purge(struct queue *q)
     buf_fini(&routed);
     if (queue_checkpoint_due(q))
         queue_mark_timed(q, q->table->now_ms);
-    queue_letters_left(q);
+    queue_relay_progressed(q);
 }
 
-bool queue_letters_rest(struct queue *q)
+bool queue_relay_try_idle(struct queue *q)
 {
     struct queue_extra *x = queue_extra(q);
 
     if (x->dead_count != 0)
         return false;
-    for (uint32_t i = 0; i < x->lane_count; i++) {
-        if (!x->lanes[i].adopted)
+    for (uint32_t i = 0; i < x->backlog_count; i++) {
+        if (!x->backlogs[i].adopted)
             return false;
     }
-    x->told = false;
+    x->notified = false;
     return true;
 }
 
-void queue_letters_last_call(struct queue *q, const void *declared)
+void queue_relay_before_delete(struct queue *q, const void *declared)
 {
     if (q->extra == NULL)
         return;
     q->extra->declared = declared;
     if (q->extra->dead_count == 0)
         return;
-    q->extra->told = false; /* whoever was called has found no declaration, and pauses */
-    queue_letters_tell(q);
+    q->extra->notified = false; /* the relay found no declaration and has paused */
+    queue_relay_notify(q);
 }
 
-const void *queue_letters_declared(const struct queue *q)
+const void *queue_relay_declaration(const struct queue *q)
 {
     return q->extra == NULL ? NULL : q->extra->declared;
 }
 
-void queue_letters_left(struct queue *q)
+void queue_relay_progressed(struct queue *q)
 {
     if (q->table->window.cap > (1u << 20))
         buf_fini(&q->table->window);
-    if (!q->extra->end_put_off || queue_has_letters(q))
+    if (!q->extra->delete_deferred || queue_has_dead_letters(q))
         return;
-    q->extra->end_put_off = q->ending = false;
+    q->extra->delete_deferred = q->ending = false;
     queue_end_if_unused(q);
     queue_mark_timed(q, q->table->now_ms); /* x-expires */
 }

@@ -1,15 +1,16 @@
-/* The target's side of dead letters: it remembers the last one of each source, and drops repeats.
+/* Receives dead letters at the target queue, which remembers the last one from each source and drops
+ * duplicates.
  *
- * A letter is known by the offset and the time of its intent, and neither goes back within a log. A log can
- * lose its tail, though (a queue in memory, `log.fsync: never`), and use the offsets again. Its new letters
- * are then told from the old ones by their time. */
+ * A dead letter is identified by its intent's offset and timestamp; neither decreases within a log. However,
+ * a log can lose its tail (an in-memory queue, `log.fsync: never`) and reuse offsets. The timestamp then
+ * distinguishes new messages from old ones. */
 #include "base/vec.h"
 #include "queue/optional_state.h"
 
-#define SWEEP_FROM 32 /* sources; then whenever they have doubled */
+#define SWEEP_FROM 32 /* sources; then each time the count doubles */
 
-/* Where it is, or would be. */
-static uint32_t place_of(const struct queue_extra *x, uint64_t id)
+/* Returns the source's index or its insertion point. */
+static uint32_t source_index(const struct queue_extra *x, uint64_t id)
 {
     uint32_t low = 0, high = x->source_count;
 
@@ -36,7 +37,7 @@ int queue_sources_apply(struct queue *q, struct slice value)
     struct queue_extra *x = queue_extra(q);
     struct reader r = reader_of(value);
     struct queue_source s = {.id = reader_uvarint(&r)};
-    uint32_t i = place_of(x, s.id);
+    uint32_t i = source_index(x, s.id);
     bool known = i < x->source_count && x->sources[i].id == s.id;
 
     if (!r.bad && reader_left(&r) == 0) {
@@ -56,7 +57,7 @@ int queue_sources_apply(struct queue *q, struct slice value)
     return 0;
 }
 
-static void forget_gone(struct queue *q, const struct queue_receipt *r)
+static void prune_sources(struct queue *q, const struct queue_receipt *r)
 {
     struct queue_extra *x = q->extra;
 
@@ -68,13 +69,13 @@ static void forget_gone(struct queue *q, const struct queue_receipt *r)
 
         if (x->sources[i].id == r->source || !r->gone(r->arg, x->sources[i].id))
             continue;
-        queue_log_note(q, EFFECT_QUEUE_RECEIVED, value);
+        queue_log_effect(q, EFFECT_QUEUE_RECEIVED, value);
         (void)queue_sources_apply(q, value);
     }
     x->sources_swept = x->source_count;
 }
 
-bool queue_letter_next(struct reader *r, struct queue_letter *ret)
+bool queue_dead_letter_next(struct reader *r, struct queue_dead_letter *ret)
 {
     uint64_t offset, time_ms;
 
@@ -91,18 +92,19 @@ bool queue_letter_next(struct reader *r, struct queue_letter *ret)
     return !r->bad;
 }
 
-static bool is_sound(struct slice letters)
+static bool is_valid(struct slice letters)
 {
     struct reader r = reader_of(letters);
-    struct queue_letter l;
+    struct queue_dead_letter l;
 
-    while (queue_letter_next(&r, &l))
+    while (queue_dead_letter_next(&r, &l))
         ;
     return letters.len != 0 && !r.bad;
 }
 
-/* The first one opens the batch. */
-static int take_letter(struct queue *q, struct queue_receipt *r, const struct queue_letter *l, int64_t now_ms)
+/* The first message opens the batch. */
+static int receive_message(struct queue *q, struct queue_receipt *r, const struct queue_dead_letter *l,
+                           int64_t now_ms)
 {
     struct queue_message m = queue_message_of(&l->m);
     struct queue_filter filter;
@@ -115,27 +117,28 @@ static int take_letter(struct queue *q, struct queue_receipt *r, const struct qu
         return ERR_NOMEM;
     if (!q->forwarding) {
         err = queue_lacks_room(q);
-        if (err == ERR_NOSPACE && q->ready == 0 && queue_letters_may_trickle(q))
+        if (err == ERR_NOSPACE && q->ready == 0 && queue_relay_may_use_reserve(q))
             err = 0;
         if (err != 0 || (err = queue_flush(q)) != 0)
             return err;
         q->forwarding = true;
     }
-    /* One that can never fit would hold up its lane for ever. No limit, -1, is the highest. */
+    /* A message that can never fit would block its backlog forever. The cast makes -1 (no limit) the
+     * maximum. */
     m.may_overshoot = l->m.body.len > (uint64_t)q->spec.max_length_bytes && !queue_refuses_into_letters(q);
     err = queue_publish(q, &m, now_ms, NULL);
     r->dropped += err == ERR_LIMIT && r->may_drop && !queue_refuses_into_letters(q);
     return err == ERR_LIMIT && (r->may_drop || queue_refuses_into_letters(q)) ? 0 : err;
 }
 
-/* The record goes into the batch of the messages: the log has both, or neither. */
+/* The record shares the messages' batch, so they are logged atomically. */
 static int end_batch(struct queue *q, const struct queue_source *last)
 {
     struct buf value = {0};
     int err;
 
     queue_source_encode(last, &value);
-    queue_log_note(q, EFFECT_QUEUE_RECEIVED, buf_slice(&value));
+    queue_log_effect(q, EFFECT_QUEUE_RECEIVED, buf_slice(&value));
     err = queue_flush(q);
     if (err == 0)
         err = queue_sources_apply(q, buf_slice(&value));
@@ -148,22 +151,22 @@ int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t n
     struct queue_source last = {.id = r->source, .offset = -1};
     struct reader in = reader_of(r->letters);
     struct queue_extra *x = queue_extra(q);
-    uint32_t i = place_of(x, r->source);
+    uint32_t i = source_index(x, r->source);
     bool taken = false;
-    struct queue_letter l;
+    struct queue_dead_letter l;
     int err = q->failed;
 
-    if (!is_sound(r->letters))
+    if (!is_valid(r->letters))
         return ERR_MALFORMED;
-    if (q->unclaimed && queue_refuses_when_full(q)) /* its length is not known yet, and letters can wait */
+    if (q->unclaimed && queue_refuses_when_full(q)) /* length not known yet; the sender retries */
         return ERR_AGAIN;
     if (i < x->source_count && x->sources[i].id == r->source)
         last = x->sources[i];
     r->end = 0;
     r->dropped = 0;
-    while (err == 0 && queue_letter_next(&in, &l)) {
+    while (err == 0 && queue_dead_letter_next(&in, &l)) {
         if (l.offset > last.offset || l.time_ms > last.time_ms) {
-            err = take_letter(q, r, &l, now_ms);
+            err = receive_message(q, r, &l, now_ms);
             if (err != 0)
                 break;
             taken = true;
@@ -176,7 +179,7 @@ int queue_message_batch_take(struct queue *q, struct queue_receipt *r, int64_t n
     if (!taken)
         return r->end != 0 ? 0 : err;
     err = end_batch(q, &last);
-    forget_gone(q, r);
+    prune_sources(q, r);
     queue_bound_length(q);
     queue_mark_dirty(q);
     return err;

@@ -1,10 +1,10 @@
-/* How often a message came back: for x-delivery-count, x-delivery-limit and delayed retries. Each return is a
- * record, so the counts and the time of the next try survive restarts and failovers. A delivery that is out
- * when its leader dies, and that nobody claims, is not counted: the log does not tell which those are. */
+/* Counts requeues per message, for x-delivery-count, x-delivery-limit and delayed retries. Each requeue is
+ * logged, so counts and retry times survive restarts and failovers. A delivery that is in flight when the
+ * leader dies and is never claimed is not counted, because the log does not identify it. */
 #include "queue/optional_state.h"
 
 #define HANDLE_COUNT_MAX 127u
-#define DUE_AT_ONCE 4096
+#define DUE_PER_STEP 4096
 
 static struct queue_returns *find(const struct queue *q, int64_t offset)
 {
@@ -16,7 +16,7 @@ static struct queue_handle handle_of(const struct queue_returns *c)
     return (struct queue_handle){.offset_flags = map_key(&c->offset) << 16 | c->flags, .size = c->size};
 }
 
-static bool is_kept(const void *entry, const void *queue)
+static bool is_live(const void *entry, const void *queue)
 {
     return ackmap_is_live(&((const struct queue *)queue)->acks, (int64_t)map_key(entry));
 }
@@ -27,7 +27,7 @@ void queue_returns_sweep(struct queue *q)
     size_t old_cap = m->cap;
 
     m->entry_size = sizeof(struct queue_returns); /* so that the first allocation is counted here, too */
-    map_rebuild(m, is_kept, q);
+    map_rebuild(m, is_live, q);
     queue_memory_resized(m->entry_size, old_cap, m->cap);
 }
 
@@ -71,8 +71,8 @@ int queue_returns_apply(struct queue *q, struct slice value)
     return 0;
 }
 
-/* The handle carries the count, so that a return that a gateway repeats to the next leader counts once. */
-void queue_tell_returns(const struct queue *q, struct queue_delivery *d)
+/* The handle carries the count, so a requeue that a gateway resends to the next leader counts once. */
+void queue_set_delivery_count(const struct queue *q, struct queue_delivery *d)
 {
     const struct queue_returns *c = find(q, queue_handle_offset(&d->handle));
 
@@ -97,8 +97,8 @@ static void wait_until(struct queue *q, int64_t offset, int64_t ready_ms)
     queue_mark_timed(q, ready_ms);
 }
 
-/* RabbitMQ up to 4.2 counts every return towards the limit, and clients rely on it to be rid of a message
- * that they nack. 4.3 tells a nack from a failure; so does a queue with its delayed retries. */
+/* RabbitMQ up to 4.2 counts every requeue towards the limit, and clients rely on that to drop messages they
+ * nack. 4.3 distinguishes a nack from a failure, and so does a queue with delayed retries. */
 enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how)
 {
     int64_t offset = queue_handle_offset(h), delay;
@@ -107,7 +107,7 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     uint32_t at_delivery = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
     bool failed = how != QUEUE_RETURN || q->spec.retry == 0;
 
-    if (how == QUEUE_UNSEEN || !queue_may_extend(q) ||
+    if (how == QUEUE_UNSEEN || !queue_extra_allowed(q) ||
         (at_delivery < HANDLE_COUNT_MAX && c.returns > at_delivery))
         return QUEUE_FATE_READY;
     c.returns += c.returns < UINT32_MAX;
@@ -120,7 +120,7 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     if (q->on_disk) {
         buf_clear(&q->table->scratch);
         queue_returns_encode(&c, &q->table->scratch);
-        queue_log_note(q, EFFECT_QUEUE_RETURNED, buf_slice(&q->table->scratch));
+        queue_log_effect(q, EFFECT_QUEUE_RETURNED, buf_slice(&q->table->scratch));
     }
     if (delay == 0)
         return QUEUE_FATE_READY;
@@ -128,14 +128,14 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
     return QUEUE_FATE_WAITS;
 }
 
-/* All that is live is ready. In the order of the log, so that the cursor passes each offset once. */
+/* All live messages are ready at this point. Claims in log order, so the cursor passes each offset once. */
 void queue_retries_restore(struct queue *q)
 {
     struct queue_extra *x = q->extra;
     struct queue_timers by_offset = {0};
 
     for (const struct queue_returns *c = NULL; (c = map_next(&x->returns, c)) != NULL;)
-        if (is_kept(c, q) && c->ready_ms > q->table->now_ms)
+        if (is_live(c, q) && c->ready_ms > q->table->now_ms)
             queue_timers_push(&by_offset,
                               (struct queue_timer){(int64_t)map_key(&c->offset), map_key(&c->offset)});
     while (by_offset.count > 0) {
@@ -153,11 +153,11 @@ void queue_retries_come_due(struct queue *q, int64_t now_ms)
     struct queue_timers *retries = &q->extra->retries;
     unsigned n = 0;
 
-    for (; n < DUE_AT_ONCE && queue_timers_next(retries) <= now_ms; n++) {
+    for (; n < DUE_PER_STEP && queue_timers_next(retries) <= now_ms; n++) {
         const struct queue_returns *c = find(q, (int64_t)queue_timers_pop(retries).what);
         struct queue_handle h;
 
-        if (c == NULL || !is_kept(c, q)) /* a client of a former leader has settled it */
+        if (c == NULL || !is_live(c, q)) /* a client of a former leader has settled it */
             continue;
         q->unacked--;
         h = handle_of(c);

@@ -1,46 +1,44 @@
-/* Duplicates: messages that a queue takes without keeping them, since it knows their key.
+/* Message deduplication: a queue accepts but discards a message whose key it already knows.
  *
- * A queue that deduplicates (spec.key_of) knows the keys of its live messages, and finds them again
- * in the messages when it is opened. A *filter* knows the last so many keys that came through it,
- * each for some time, whatever became of their messages. Those keys are QUEUE_KEY records and a
- * part of checkpoints.
+ * A deduplicating queue (spec.key_of) tracks the keys of its live messages and rebuilds them from the
+ * messages when it opens. A *filter* tracks the last N keys that passed through it, each with a TTL, even if
+ * their messages are gone. Filter keys are stored in QUEUE_KEY records and checkpoints.
  *
- * A key lies in the same batch as its message, and goes with it when the log is cut. So a key is
- * known only where its message is, or was: a message whose first try failed is no duplicate. A
- * duplicate leaves a NOOP, so that its publisher waits for a commit that covers the first one.
+ * A key shares its message's batch, so truncation removes both, and the retry of a failed publish is not a
+ * duplicate. A duplicate logs a NOOP, so that its publisher waits for a commit that covers the original.
  *
- * A ring that could not double within the budget of memory takes no new keys once it is two thirds
- * full. The last third is for batches, which are taken or refused as a whole.
+ * A ring that cannot double within the memory budget rejects new keys once it is two thirds full. The last
+ * third is for batches, which are accepted or rejected as a whole.
  *
- * In a checkpoint, when there are filters:
+ * Checkpoint section, present if there are filters:
  *
  *   1   'K'
- *       uvarint n, n x filter: uvarint id; uvarint k, k x key, the oldest first:
- *           16 the key; uvarint offset, minus the one before; uvarint until when, 0: no end */
+ *       uvarint n, n x filter: uvarint id; uvarint k, k x key, oldest first:
+ *           16 the key; uvarint offset delta; uvarint expiry time, 0: never */
 #include "base/budget.h"
 #include "base/hash.h"
 #include "queue/internal.h"
 
-#define FILTERS_MAX 256 /* of a queue; beyond, the one that was silent for longest is forgotten */
+#define FILTERS_MAX 256 /* per queue; the least recently used is evicted */
 #define RING_MIN 16
-#define KEY_BYTES (sizeof(struct known) + sizeof(uint64_t))
+#define KEY_BYTES (sizeof(struct key_entry) + sizeof(uint64_t))
 #define SECTION 'K'
 
-struct known {
+struct key_entry {
     struct queue_key key;
-    int64_t offset; /* of its message; of a filter's key, of its own record */
+    int64_t offset; /* of the message, or of a filter key's own record */
     int64_t until_ms;
-    uint64_t older; /* the number of the one before it in its bucket */
+    uint64_t older; /* number of the previous entry in the bucket */
 };
 
-/* Keys in the order they came, numbered from 1. A bucket's chain leads from newer to older ones and
- * ends at the first number that has left the ring, so the oldest goes without being unlinked. */
+/* Keys in arrival order, numbered from 1. A bucket's chain runs from newer to older entries and ends at the
+ * first number that has left the ring, so the oldest entry needs no unlinking. */
 struct keys {
-    uint64_t filter;    /* 0: those of live messages */
-    struct known *ring; /* owned; `cap` of them, a power of two */
-    uint64_t *newest;   /* owned; a number for each of `cap` buckets */
+    uint64_t filter;        /* 0: keys of live messages */
+    struct key_entry *ring; /* owned; `cap` of them, a power of two */
+    uint64_t *newest;       /* owned; a number for each of `cap` buckets */
     uint64_t cap, first, end;
-    uint64_t size; /* the most that it keeps, as its last key said; 0 after a checkpoint */
+    uint64_t size; /* key limit, set by the last key; 0 after a checkpoint */
 };
 
 struct queue_duplicates {
@@ -48,7 +46,7 @@ struct queue_duplicates {
     struct keys all[];
 };
 
-static struct known *known_at(const struct keys *k, uint64_t number)
+static struct key_entry *entry_at(const struct keys *k, uint64_t number)
 {
     return &k->ring[number & (k->cap - 1)];
 }
@@ -58,20 +56,20 @@ static uint64_t *bucket_of(const struct keys *k, const struct queue_key *key)
     return &k->newest[hash_bytes(key, sizeof(*key)) & (k->cap - 1)];
 }
 
-static bool holds(const struct queue *q, const struct keys *k, const struct known *e, int64_t now_ms)
+static bool is_valid(const struct queue *q, const struct keys *k, const struct key_entry *e, int64_t now_ms)
 {
     if (k->filter == 0)
         return ackmap_is_live(&q->acks, e->offset);
     return e->until_ms == 0 || e->until_ms > now_ms;
 }
 
-static void keys_push(struct keys *k, struct known e)
+static void keys_push(struct keys *k, struct key_entry e)
 {
     uint64_t *bucket = bucket_of(k, &e.key);
 
     e.older = *bucket;
     *bucket = k->end;
-    *known_at(k, k->end++) = e;
+    *entry_at(k, k->end++) = e;
 }
 
 static void keys_fini(struct keys *k)
@@ -81,24 +79,24 @@ static void keys_fini(struct keys *k)
     mem_free(k->newest);
 }
 
-/* A ring with room for half as many again as still hold. */
+/* Rebuilds the ring with space for 1.5 times the number of valid keys. */
 static void keys_rebuild(const struct queue *q, struct keys *k, int64_t now_ms)
 {
     struct keys fresh = {.filter = k->filter, .cap = RING_MIN, .first = 1, .end = 1, .size = k->size};
     uint64_t kept = 0;
 
     for (uint64_t n = k->first; n < k->end; n++)
-        kept += holds(q, k, known_at(k, n), now_ms);
+        kept += is_valid(q, k, entry_at(k, n), now_ms);
     while (fresh.cap < kept + kept / 2)
         fresh.cap *= 2;
     if (fresh.cap * KEY_BYTES >= BUDGET_LARGE)
-        budget_note(fresh.cap * KEY_BYTES);
+        budget_charge(fresh.cap * KEY_BYTES);
     queue_memory_resized(KEY_BYTES, 0, fresh.cap);
     fresh.ring = mem_alloc(fresh.cap * sizeof(*fresh.ring));
     fresh.newest = mem_calloc(fresh.cap, sizeof(*fresh.newest));
     for (uint64_t n = k->first; n < k->end; n++) {
-        if (holds(q, k, known_at(k, n), now_ms))
-            keys_push(&fresh, *known_at(k, n));
+        if (is_valid(q, k, entry_at(k, n), now_ms))
+            keys_push(&fresh, *entry_at(k, n));
     }
     keys_fini(k);
     *k = fresh;
@@ -113,11 +111,11 @@ static struct keys *keys_find(const struct queue *q, uint64_t filter)
     return NULL;
 }
 
-static int64_t last_heard(const struct keys *k)
+static int64_t last_used(const struct keys *k)
 {
     if (k->filter == 0)
         return INT64_MAX;
-    return k->first == k->end ? -1 : known_at(k, k->end - 1)->offset;
+    return k->first == k->end ? -1 : entry_at(k, k->end - 1)->offset;
 }
 
 static struct keys *keys_get(struct queue *q, uint64_t filter)
@@ -134,7 +132,7 @@ static struct keys *keys_get(struct queue *q, uint64_t filter)
     } else {
         k = &q->duplicates->all[0];
         for (uint32_t i = 1; i < count; i++) {
-            if (last_heard(&q->duplicates->all[i]) < last_heard(k))
+            if (last_used(&q->duplicates->all[i]) < last_used(k))
                 k = &q->duplicates->all[i];
         }
         keys_fini(k);
@@ -143,34 +141,34 @@ static struct keys *keys_get(struct queue *q, uint64_t filter)
     return k;
 }
 
-static void remember(struct queue *q, uint64_t filter, uint64_t size, struct known e, int64_t now_ms)
+static void remember(struct queue *q, uint64_t filter, uint64_t size, struct key_entry e, int64_t now_ms)
 {
     struct keys *k = keys_get(q, filter);
 
     k->size = size;
-    while (k->first < k->end && (k->end - k->first >= size || !holds(q, k, known_at(k, k->first), now_ms)))
+    while (k->first < k->end && (k->end - k->first >= size || !is_valid(q, k, entry_at(k, k->first), now_ms)))
         k->first++;
     if (k->end - k->first == k->cap || (k->cap > RING_MIN && k->end - k->first < k->cap / 16))
         keys_rebuild(q, k, now_ms);
     keys_push(k, e);
 }
 
-static bool knows(const struct queue *q, uint64_t filter, const struct queue_key *key)
+static bool has_key(const struct queue *q, uint64_t filter, const struct queue_key *key)
 {
     const struct keys *k = keys_find(q, filter);
 
     if (k == NULL)
         return false;
-    for (uint64_t n = *bucket_of(k, key); n >= k->first; n = known_at(k, n)->older) {
-        if (memcmp(&known_at(k, n)->key, key, sizeof(*key)) == 0)
-            return holds(q, k, known_at(k, n), q->table->now_ms);
+    for (uint64_t n = *bucket_of(k, key); n >= k->first; n = entry_at(k, n)->older) {
+        if (memcmp(&entry_at(k, n)->key, key, sizeof(*key)) == 0)
+            return is_valid(q, k, entry_at(k, n), q->table->now_ms);
     }
     return false;
 }
 
 /* ---- publishing ---- */
 
-static bool is_crowded(const struct queue *q, const struct keys *k)
+static bool is_nearly_full(const struct queue *q, const struct keys *k)
 {
     uint64_t count = k->end - k->first;
 
@@ -185,14 +183,14 @@ static bool may_double(const struct keys *k)
            bytes <= engine_budget_left(ENGINE_QUEUES, ENGINE_MEMORY);
 }
 
-/* `size`: the most that it is to keep. */
+/* `size` is the maximum number of keys to keep. */
 static bool is_full(const struct queue *q, struct keys *k, uint64_t size)
 {
-    if (k == NULL || size <= k->cap || !is_crowded(q, k) || may_double(k))
+    if (k == NULL || size <= k->cap || !is_nearly_full(q, k) || may_double(k))
         return false;
-    while (k->first < k->end && !holds(q, k, known_at(k, k->first), q->table->now_ms))
+    while (k->first < k->end && !is_valid(q, k, entry_at(k, k->first), q->table->now_ms))
         k->first++;
-    return is_crowded(q, k);
+    return is_nearly_full(q, k);
 }
 
 bool queue_lacks_room_for_keys(const struct queue *q, const struct queue_message *m)
@@ -209,20 +207,20 @@ bool queue_lacks_room_for_keys(const struct queue *q, const struct queue_message
         return false;
     }
     if (m->filter != NULL && is_full(q, keys_find(q, m->filter->id), m->filter->size))
-        return !knows(q, m->filter->id, &m->filter->key);
+        return !has_key(q, m->filter->id, &m->filter->key);
     if (q->spec.key_of == NULL || !is_full(q, keys_find(q, 0), UINT64_MAX))
         return false;
-    return q->spec.key_of(m->properties, &key) && !knows(q, 0, &key) &&
-           (m->filter == NULL || !knows(q, m->filter->id, &m->filter->key));
+    return q->spec.key_of(m->properties, &key) && !has_key(q, 0, &key) &&
+           (m->filter == NULL || !has_key(q, m->filter->id, &m->filter->key));
 }
 
 static void log_key(struct queue *q, const struct queue_filter *f)
 {
     struct queue_pending *p = queue_pending_open(q);
     struct buf *value = &q->table->scratch;
-    struct known e = {.key = f->key,
-                      .offset = p->base + p->batch.count,
-                      .until_ms = f->ttl_ms < 0 ? 0 : q->table->now_ms + f->ttl_ms};
+    struct key_entry e = {.key = f->key,
+                          .offset = p->base + p->batch.count,
+                          .until_ms = f->ttl_ms < 0 ? 0 : q->table->now_ms + f->ttl_ms};
 
     buf_clear(value);
     buf_put_uvarint(value, f->id);
@@ -236,11 +234,11 @@ static void log_key(struct queue *q, const struct queue_filter *f)
 
 bool queue_drops_duplicate(struct queue *q, const struct queue_message *m)
 {
-    bool filtered = m->filter != NULL && knows(q, m->filter->id, &m->filter->key);
+    bool filtered = m->filter != NULL && has_key(q, m->filter->id, &m->filter->key);
     struct queue_pending *p;
     struct queue_key key;
 
-    if (!filtered && (q->spec.key_of == NULL || !q->spec.key_of(m->properties, &key) || !knows(q, 0, &key)))
+    if (!filtered && (q->spec.key_of == NULL || !q->spec.key_of(m->properties, &key) || !has_key(q, 0, &key)))
         return false;
     p = queue_pending_open(q);
     effect_add(&p->fx, EFFECT_NOOP, QUEUE_LOG_DB, SLICE_NONE, SLICE_LIT("d"));
@@ -254,7 +252,7 @@ bool queue_drops_duplicate(struct queue *q, const struct queue_message *m)
 
 void queue_note_live_key(struct queue *q, struct slice properties, int64_t offset)
 {
-    struct known e = {.offset = offset};
+    struct key_entry e = {.offset = offset};
 
     if (q->spec.key_of != NULL && q->spec.key_of(properties, &e.key))
         remember(q, 0, UINT64_MAX, e, 0);
@@ -273,7 +271,7 @@ int queue_keys_apply(struct queue *q, const struct record *record, struct slice 
 {
     struct reader r = reader_of(value);
     uint64_t filter = reader_uvarint(&r), size = reader_uvarint(&r), until = reader_uvarint(&r);
-    struct known e = {.offset = record->offset, .until_ms = (int64_t)until};
+    struct key_entry e = {.offset = record->offset, .until_ms = (int64_t)until};
 
     if (r.bad || reader_left(&r) != sizeof(e.key) || filter == 0 || size == 0 || until > INT64_MAX)
         return ERR_CORRUPT;
@@ -287,8 +285,8 @@ void queue_keys_cut(struct queue *q, int64_t end)
     for (uint32_t i = 0; q->duplicates != NULL && i < q->duplicates->count; i++) {
         struct keys *k = &q->duplicates->all[i];
 
-        while (k->first < k->end && known_at(k, k->end - 1)->offset >= end) {
-            const struct known *e = known_at(k, --k->end);
+        while (k->first < k->end && entry_at(k, k->end - 1)->offset >= end) {
+            const struct key_entry *e = entry_at(k, --k->end);
 
             *bucket_of(k, &e->key) = e->older;
         }
@@ -310,7 +308,7 @@ static void encode_filter(const struct keys *k, struct buf *out)
     buf_put_uvarint(out, k->filter);
     buf_put_uvarint(out, k->end - k->first);
     for (uint64_t n = k->first; n < k->end; n++) {
-        const struct known *e = known_at(k, n);
+        const struct key_entry *e = entry_at(k, n);
 
         buf_put(out, &e->key, sizeof(e->key));
         buf_put_uvarint(out, (uint64_t)(e->offset - before));
@@ -346,7 +344,7 @@ void queue_keys_encode(const struct queue *q, struct buf *out)
 static int decode_filter(struct queue *q, struct reader *r, int64_t end)
 {
     uint64_t filter = reader_uvarint(r), count = reader_uvarint(r);
-    struct known e = {0};
+    struct key_entry e = {0};
 
     if (r->bad || filter == 0 || keys_find(q, filter) != NULL)
         return ERR_CORRUPT;

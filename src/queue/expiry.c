@@ -1,17 +1,17 @@
-/* Messages with a time of their own expire wherever they are in the queue.
+/* Expires messages with a per-message TTL at any position in the queue.
  *
- * A timer for each would cost 16 bytes a message. So neighbours share one: a *span* is up to 64 offsets with
- * the earliest time among them. When that comes, the span is read, what is due expires, and the span waits
- * for the earliest of the rest. A time that is too early only costs a look, so followers never raise one.
- * x-message-ttl needs no spans: by it the head expires first (ready.c). */
+ * A timer per message would cost 16 bytes each, so neighbours share one: a *span* is up to 64 offsets with
+ * their earliest expiry time. When it fires, the span is read, due messages expire, and the timer is reset
+ * for the rest. An early timer only costs a scan, so followers never postpone one. x-message-ttl needs no
+ * spans, because the head always expires first (ready.c). */
 #include "queue/optional_state.h"
 
 #define SPAN_OFFSETS 64
 #define SPAN_BYTES (64u << 10)
-#define SWEEP_FROM 64     /* spans; then whenever they have doubled */
-#define BUDGET 2048       /* messages looked at, and KiB read, in one hold of the lock */
-#define HELD_AGAIN_MS 500 /* an overdue message that a client holds may come back */
-#define DEAD_MAX 65536    /* expiry waits while routing is so far behind */
+#define SWEEP_FROM 64          /* spans; then each time the count doubles */
+#define BUDGET 2048            /* messages checked plus KiB read, per lock acquisition */
+#define UNACKED_RECHECK_MS 500 /* recheck interval for an expired but unacked message */
+#define DEAD_MAX 65536         /* expiry pauses above this many unrouted dead letters */
 
 static int64_t first_of(const struct queue_timer *span)
 {
@@ -35,7 +35,7 @@ static bool has_live(const struct queue *q, const struct queue_timer *span)
     return next_live(q, first_of(span), end_of(q, span)) < end_of(q, span);
 }
 
-/* Most messages are consumed long before their time. */
+/* Drops spans without live messages. Most messages are consumed long before they expire. */
 static void sweep(struct queue *q)
 {
     struct queue_extra *x = q->extra;
@@ -69,7 +69,7 @@ void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t si
     int64_t first = x == NULL || x->open_span.what == 0 ? INT64_MAX : first_of(&x->open_span);
 
     if (offset < first || offset - first >= SPAN_OFFSETS || x->open_bytes + size > SPAN_BYTES) {
-        if (!queue_may_extend(q))
+        if (!queue_extra_allowed(q))
             return;
         x = queue_extra(q);
         close_span(q);
@@ -87,7 +87,7 @@ void queue_review_expiry(struct queue *q)
     int64_t length = MIN_OF(SPAN_BYTES / (q->average_size + 1) + 1, SPAN_OFFSETS);
     int64_t o = ackmap_next_live(&q->acks, q->acks.origin);
 
-    if (!queue_may_extend(q))
+    if (!queue_extra_allowed(q))
         return;
     for (; o < q->acks.end; o = ackmap_next_live(&q->acks, MIN_OF(o + length, q->acks.end))) {
         uint64_t what = (uint64_t)o << 16 | (uint64_t)MIN_OF(length, q->acks.end - o);
@@ -98,20 +98,20 @@ void queue_review_expiry(struct queue *q)
 
 /* ---- expiring ---- */
 
-struct overdue {
+struct expired_message {
     int64_t at_ms, offset;
     uint32_t size;
     uint8_t priority;
 };
 
-struct look {
-    struct overdue due[SPAN_OFFSETS]; /* the earliest first */
+struct span_scan {
+    struct expired_message due[SPAN_OFFSETS]; /* the earliest first */
     unsigned count;
-    int64_t next_ms; /* of the others */
+    int64_t next_ms; /* earliest expiry of the rest */
     int budget;
 };
 
-static int read_span(struct queue *q, const struct queue_timer *span, int64_t now_ms, struct look *l,
+static int read_span(struct queue *q, const struct queue_timer *span, int64_t now_ms, struct span_scan *l,
                      struct log_span *cold)
 {
     int64_t end = end_of(q, span);
@@ -140,8 +140,8 @@ static int read_span(struct queue *q, const struct queue_timer *span, int64_t no
         }
         for (l->count++; i > 0 && l->due[i - 1].at_ms > at; i--)
             l->due[i] = l->due[i - 1];
-        l->due[i] =
-            (struct overdue){at, o, (uint32_t)m.body.len, queue_priority(q, m.priority, m.properties)};
+        l->due[i] = (struct expired_message){at, o, (uint32_t)m.body.len,
+                                             queue_priority(q, m.priority, m.properties)};
     }
     l->budget -= (int)(r.len >> 10);
     if (r.open)
@@ -150,8 +150,8 @@ static int read_span(struct queue *q, const struct queue_timer *span, int64_t no
     return err;
 }
 
-/* False: it is not ready. */
-static bool take_ready(struct queue *q, const struct overdue *m, struct look *l)
+/* Returns false if the message is not in the ready state. */
+static bool take_ready(struct queue *q, const struct expired_message *m, struct span_scan *l)
 {
     if (q->rings == NULL ? m->offset >= q->head : queue_ring_remove(&q->rings[m->priority], m->offset))
         return true;
@@ -166,28 +166,28 @@ static bool take_ready(struct queue *q, const struct overdue *m, struct look *l)
     return false;
 }
 
-static void expire_due(struct queue *q, struct look *l, int64_t now_ms)
+static void expire_due(struct queue *q, struct span_scan *l, int64_t now_ms)
 {
     for (unsigned i = 0; i < l->count; i++) {
-        const struct overdue *m = &l->due[i];
+        const struct expired_message *m = &l->due[i];
 
         if (!take_ready(q, m, l)) {
-            l->next_ms = MIN_OF(l->next_ms, now_ms + HELD_AGAIN_MS);
+            l->next_ms = MIN_OF(l->next_ms, now_ms + UNACKED_RECHECK_MS);
             continue;
         }
         q->ready--;
         q->ready_bytes -= MIN_OF(q->ready_bytes, m->size);
-        q->next_expiry = 0; /* the head may be another */
+        q->next_expiry = 0; /* the head may have changed */
         queue_expired(q, m->offset);
-        queue_gather_earn(q, m->size);
+        queue_compact_earn(q, m->size);
     }
 }
 
-/* True: none is due any more. */
+/* Returns true if no due span remains. */
 static bool expire_spans(struct queue *q, int64_t now_ms)
 {
     struct queue_extra *x = q->extra;
-    struct look l = {.budget = BUDGET};
+    struct span_scan l = {.budget = BUDGET};
 
     if (x->open_span.at_ms <= now_ms)
         close_span(q);
@@ -196,7 +196,7 @@ static bool expire_spans(struct queue *q, int64_t now_ms)
     if (q->warm != NULL || q->failed != 0)
         return false;
     if (q->pending != NULL && q->pending->messages != 0)
-        (void)queue_flush(q); /* its error is the publisher's */
+        (void)queue_flush(q); /* the publisher gets any error */
     while (queue_timers_next(&x->spans) <= now_ms) {
         struct queue_timer span = x->spans.all[0];
         struct log_span cold;
@@ -225,7 +225,7 @@ void queue_expire(struct queue *q, int64_t now_ms)
         queue_retries_come_due(q, now_ms);
         if (q->extra->dead_count > DEAD_MAX || !expire_spans(q, now_ms))
             return;
-        queue_gather(q, now_ms);
+        queue_compact(q, now_ms);
     }
     queue_expire_head(q, now_ms);
 }

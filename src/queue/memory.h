@@ -1,4 +1,4 @@
-/* The arrays of a queue that grow with its backlog count against the memory budget of queues. Any thread. */
+/* Charges arrays that grow with a queue's backlog to the queue memory budget. Any thread. */
 #ifndef GM_QUEUE_MEMORY_H
 #define GM_QUEUE_MEMORY_H
 
@@ -6,7 +6,7 @@
 
 #include "base/engine_budget.h"
 
-/* An array of items of this size changes its capacity. */
+/* Accounts for a change in an array's capacity. */
 static inline void queue_memory_resized(size_t item_bytes, size_t from, size_t to)
 {
     if (from != to)

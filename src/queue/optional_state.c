@@ -1,7 +1,7 @@
-/* The parts of optional_state.h as a whole. Their section of a checkpoint, from version 3 on:
+/* Allocates, replays and checkpoints the state in optional_state.h. Checkpoint section, since version 3:
  *
- *   lslice the dead, as in a QUEUE_DEAD record
- *   uvarint n, n x lane: uvarint target; its intents as chunks, like the live offsets
+ *   lslice dead list, as in a QUEUE_DEAD record
+ *   uvarint n, n x backlog: uvarint target; its intents as chunks, like the live offsets
  *   uvarint n, n x lslice source, as in a QUEUE_RECEIVED record
  *   uvarint n, n x lslice counts, as in a QUEUE_RETURNED record
  *   uvarint n, n x span: uvarint first offset << 16 | length; uvarint time */
@@ -21,9 +21,9 @@ void queue_extra_free(struct queue *q)
     if (x == NULL)
         return;
     queue_ring_fini(&x->dead);
-    for (uint32_t i = 0; i < x->lane_count; i++)
-        ackmap_fini(&x->lanes[i].intents);
-    mem_free(x->lanes);
+    for (uint32_t i = 0; i < x->backlog_count; i++)
+        ackmap_fini(&x->backlogs[i].intents);
+    mem_free(x->backlogs);
     mem_free(x->sources);
     queue_memory_resized(x->returns.entry_size, x->returns.cap, 0);
     map_fini(&x->returns);
@@ -40,15 +40,15 @@ size_t queue_extra_memory(const struct queue *q)
 
     if (x == NULL)
         return 0;
-    bytes = sizeof(*x) + x->dead.cap * sizeof(*x->dead.entries) + x->lane_cap * sizeof(*x->lanes) +
+    bytes = sizeof(*x) + x->dead.cap * sizeof(*x->dead.entries) + x->backlog_cap * sizeof(*x->backlogs) +
             x->source_cap * sizeof(*x->sources) + x->returns.cap * x->returns.entry_size +
             (x->retries.cap + x->spans.cap) * sizeof(struct queue_timer);
-    for (uint32_t i = 0; i < x->lane_count; i++)
-        bytes += ackmap_memory(&x->lanes[i].intents);
+    for (uint32_t i = 0; i < x->backlog_count; i++)
+        bytes += ackmap_memory(&x->backlogs[i].intents);
     return bytes;
 }
 
-void queue_log_note(struct queue *q, enum effect_kind kind, struct slice value)
+void queue_log_effect(struct queue *q, enum effect_kind kind, struct slice value)
 {
     struct queue_pending *p = queue_pending_open(q);
 
@@ -62,9 +62,9 @@ int queue_extra_apply(struct queue *q, const struct effect *e, int64_t offset)
     case EFFECT_QUEUE_ROUTED:
         return queue_dead_apply_routed(q, e->value);
     case EFFECT_QUEUE_INTENT:
-        return queue_lanes_apply_intent(q, e->value, offset);
+        return queue_backlogs_apply_intent(q, e->value, offset);
     case EFFECT_QUEUE_DONE:
-        return queue_lanes_apply_done(q, e->value);
+        return queue_backlogs_apply_done(q, e->value);
     case EFFECT_QUEUE_RECEIVED:
         return queue_sources_apply(q, e->value);
     case EFFECT_QUEUE_RETURNED:
@@ -97,10 +97,10 @@ void queue_extra_encode(struct queue *q, struct buf *out)
 
     queue_dead_encode(x, 0, &item);
     put_item(out, &item);
-    buf_put_uvarint(out, x->lane_count);
-    for (uint32_t i = 0; i < x->lane_count; i++) {
-        buf_put_uvarint(out, x->lanes[i].target);
-        queue_chunks_encode(&x->lanes[i].intents, out);
+    buf_put_uvarint(out, x->backlog_count);
+    for (uint32_t i = 0; i < x->backlog_count; i++) {
+        buf_put_uvarint(out, x->backlogs[i].target);
+        queue_chunks_encode(&x->backlogs[i].intents, out);
     }
     buf_put_uvarint(out, x->source_count);
     for (uint32_t i = 0; i < x->source_count; i++) {
@@ -121,7 +121,7 @@ void queue_extra_encode(struct queue *q, struct buf *out)
     buf_fini(&item);
 }
 
-static int decode_lanes(struct queue *q, struct reader *r, int64_t end)
+static int decode_backlogs(struct queue *q, struct reader *r, int64_t end)
 {
     uint64_t before = 0;
 
@@ -132,7 +132,7 @@ static int decode_lanes(struct queue *q, struct reader *r, int64_t end)
         if (r->bad || target <= before)
             return ERR_CORRUPT;
         before = target;
-        intents = &queue_lane_get(q, target, 0)->intents;
+        intents = &queue_backlog_get(q, target, 0)->intents;
         if (queue_chunks_decode(intents, r, (uint64_t)end) != 0)
             return ERR_CORRUPT;
     }
@@ -165,7 +165,7 @@ int queue_extra_decode(struct queue *q, struct reader *r, int64_t end)
     int err = queue_dead_decode(q, reader_lslice(r), 0, end);
 
     if (err == 0)
-        err = decode_lanes(q, r, end);
+        err = decode_backlogs(q, r, end);
     if (err == 0)
         err = decode_items(q, r, queue_sources_apply);
     if (err == 0)
@@ -173,19 +173,19 @@ int queue_extra_decode(struct queue *q, struct reader *r, int64_t end)
     return err != 0 ? err : decode_spans(q, r);
 }
 
-/* ---- what of the log is needed ---- */
+/* ---- log retention ---- */
 
 void queue_extra_trim(struct queue *q, int64_t start, int64_t end)
 {
     if (q->extra == NULL)
         return;
     queue_dead_trim(q->extra, start, end);
-    queue_lanes_trim(q->extra, start, end);
+    queue_backlogs_trim(q->extra, start, end);
     if (end != INT64_MAX)
-        queue_returns_sweep(q); /* other messages get these offsets */
+        queue_returns_sweep(q); /* these offsets will be reused */
 }
 
-int64_t queue_letters_start(const struct queue *q)
+int64_t queue_relay_first_offset(const struct queue *q)
 {
     const struct queue_extra *x = q->extra;
     int64_t start = INT64_MAX;
@@ -194,8 +194,8 @@ int64_t queue_letters_start(const struct queue *q)
         return start;
     if (x->dead.count != 0)
         start = x->dead_low;
-    for (uint32_t i = 0; i < x->lane_count; i++) {
-        const struct ackmap *m = &x->lanes[i].intents;
+    for (uint32_t i = 0; i < x->backlog_count; i++) {
+        const struct ackmap *m = &x->backlogs[i].intents;
 
         if (m->live != 0)
             start = MIN_OF(start, ackmap_next_live(m, m->origin));
@@ -203,7 +203,7 @@ int64_t queue_letters_start(const struct queue *q)
     return start;
 }
 
-bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
+bool queue_relay_needs(const struct queue *q, int64_t from, int64_t to)
 {
     const struct queue_extra *x = q->extra;
 
@@ -211,8 +211,8 @@ bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
         return false;
     if (queue_dead_within(x, from, to) != 0)
         return true;
-    for (uint32_t i = 0; i < x->lane_count; i++) {
-        const struct ackmap *m = &x->lanes[i].intents;
+    for (uint32_t i = 0; i < x->backlog_count; i++) {
+        const struct ackmap *m = &x->backlogs[i].intents;
 
         if (from < m->end && ackmap_next_live(m, MAX_OF(from, m->origin)) < MIN_OF(to, m->end))
             return true;
@@ -220,19 +220,19 @@ bool queue_letters_need(const struct queue *q, int64_t from, int64_t to)
     return false;
 }
 
-uint64_t queue_letters_within(const struct queue *q, int64_t from, int64_t to)
+uint64_t queue_relay_count_within(const struct queue *q, int64_t from, int64_t to)
 {
     const struct queue_extra *x = q->extra;
     uint64_t count = 0;
 
     if (x == NULL)
         return 0;
-    for (uint32_t i = 0; i < x->lane_count; i++)
-        count = MAX_OF(count, ackmap_count_live(&x->lanes[i].intents, from, to));
+    for (uint32_t i = 0; i < x->backlog_count; i++)
+        count = MAX_OF(count, ackmap_count_live(&x->backlogs[i].intents, from, to));
     return count + queue_dead_within(x, from, to);
 }
 
-/* ---- the leader's ---- */
+/* ---- leader only ---- */
 
 void queue_extra_enter(struct queue *q)
 {
@@ -241,8 +241,8 @@ void queue_extra_enter(struct queue *q)
     queue_retries_restore(q);
     if (queue_extra_due(q) != INT64_MAX)
         queue_mark_timed(q, queue_extra_due(q));
-    if (queue_has_letters(q))
-        queue_letters_tell(q);
+    if (queue_has_dead_letters(q))
+        queue_relay_notify(q);
 }
 
 int64_t queue_extra_due(const struct queue *q)
@@ -253,7 +253,7 @@ int64_t queue_extra_due(const struct queue *q)
     if (x == NULL)
         return INT64_MAX;
     due = MIN_OF(queue_timers_next(&x->retries), queue_timers_next(&x->spans));
-    if (x->gather_ms != 0)
-        due = MIN_OF(due, x->gather_ms);
+    if (x->compact_ms != 0)
+        due = MIN_OF(due, x->compact_ms);
     return x->open_span.what != 0 ? MIN_OF(due, x->open_span.at_ms) : due;
 }

@@ -1,6 +1,6 @@
-/* What only some queues need: dead letters on their way, the sources of those that came, counts of returns,
- * times of expiry. A queue gets it with its first use and pays one pointer before. Followers and checkpoints
- * have all of it but what is marked as the leader's. Nothing of it exists below feature level 3. */
+/* State that only some queues need: outgoing dead letters, sources of received ones, requeue counts and
+ * expiry times. It is allocated on first use and costs one pointer until then. Followers and checkpoints have
+ * all fields except those marked "leader only". Requires feature level 3. */
 #ifndef GM_QUEUE_OPTIONAL_STATE_H
 #define GM_QUEUE_OPTIONAL_STATE_H
 
@@ -9,19 +9,19 @@
 #include "queue/dead_letters.h"
 #include "queue/timers.h"
 
-struct queue_lane {
+struct queue_target_backlog {
     uint64_t target;
-    struct ackmap intents; /* live: the target is not known to have it */
-    bool adopted, stuck;   /* the leader's */
+    struct ackmap intents; /* live: not yet confirmed by the target */
+    bool adopted, stuck;   /* leader only */
 };
 
-/* The last letter that came from a queue. */
+/* The last dead letter received from a source queue. */
 struct queue_source {
     uint64_t id;
     int64_t offset, time_ms;
 };
 
-/* Of a message that came back. */
+/* Counters of a requeued message. */
 struct queue_returns {
     struct map_slot offset;
     uint32_t flags, size; /* of its handle */
@@ -30,100 +30,102 @@ struct queue_returns {
 };
 
 struct queue_extra {
-    /* dead_letter_pending.c: runs of offsets in the order of death; an entry's priority is the reason, its size the length */
+    /* dead_letter_pending.c: offset runs in dead-lettering order. An entry's priority holds the reason, and
+     * its size the run length. */
     struct queue_ring dead;
     uint64_t dead_count;
-    int64_t dead_low;       /* none of them lies below it */
-    uint32_t dead_unlogged; /* the last entries, which go with the pending batch */
-    uint32_t dead_waiting;  /* the leader's: so many of the first have no route ... */
+    int64_t dead_low;       /* lower bound of their offsets */
+    uint32_t dead_unlogged; /* trailing entries that belong to the pending batch */
+    uint32_t dead_waiting;  /* leader only: the first N have no route ... */
     uint64_t routes;        /* ... in this version of the routes */
-    const void *declared;   /* the leader's; borrowed: queue_letters_last_call */
-    bool told;              /* the leader's: the host was called and has not come to rest */
-    bool end_put_off;       /* the leader's: the queue's deletion waits for its letters */
+    const void *declared;   /* leader only; borrowed: queue_relay_before_delete */
+    bool notified;          /* leader only: the host was notified and is not idle yet */
+    bool delete_deferred;   /* leader only: deletion waits for dead letters */
     /* target_backlog.c: by target */
-    struct queue_lane *lanes; /* owned */
-    uint32_t lane_count, lane_cap;
+    struct queue_target_backlog *backlogs; /* owned */
+    uint32_t backlog_count, backlog_cap;
     /* dead_letter_receive.c: by id */
     struct queue_source *sources; /* owned */
     uint32_t source_count, source_cap, sources_swept;
     /* delivery_count.c: queue_returns by offset; entries of settled messages go when the table is rebuilt */
     struct map returns;
-    struct queue_timers retries; /* the leader's: offsets that wait, and count as unacked meanwhile */
+    struct queue_timers retries; /* leader only: delayed offsets, counted as unacked */
     /* expiry.c */
     struct queue_timers spans;
     struct queue_timer open_span; /* `what` 0: none */
     uint64_t open_bytes;
     size_t spans_swept;
-    /* compact_delayed.c; the leader's */
-    int64_t gather_ms;     /* when it goes on; 0: it rests */
-    int64_t gather_at;     /* how far the pass has come */
-    int64_t gather_credit; /* bytes */
-    bool gathered;         /* something, since it rested */
+    /* compact_delayed.c; leader only */
+    int64_t compact_ms;     /* time of the next step; 0: idle */
+    int64_t compact_at;     /* offset that the pass has reached */
+    int64_t compact_credit; /* bytes */
+    bool compacted;         /* moved a message since it was last idle */
     /* ready.c */
     int64_t
-        awaited_end; /* the leader's: consumers had room for the ready messages below it when the last came */
+        awaited_end; /* leader only: at the last publish, consumers had credit for ready messages below it */
 };
 
-static inline bool queue_may_extend(const struct queue *q)
+static inline bool queue_extra_allowed(const struct queue *q)
 {
     return log_store_level(q->table->options.store) >= effect_kind_since(EFFECT_QUEUE_DEAD);
 }
 
-/* Intents and letters are messages, and a disk that is short takes none. But letters that fill it must reach
- * consumers, or no room is ever made: so they trickle through the first half of its reserve, a message batch at a
- * time, from a source whose lanes are empty to a target that is empty. */
-static inline bool queue_letters_may_trickle(const struct queue *q)
+/* Intents and dead letters are messages, so a nearly full disk rejects them. But dead letters that fill the
+ * disk must reach consumers, or space is never freed. They may therefore use the first half of the reserve,
+ * one message batch at a time, from a source with empty backlogs to an empty target. */
+static inline bool queue_relay_may_use_reserve(const struct queue *q)
 {
     return log_store_may_copy(q->table->options.store, 0);
 }
 bool queue_may_route(const struct queue *q); /* target_backlog.c */
 
 /* optional_state.c */
-struct queue_extra *queue_extra(struct queue *q); /* made on demand */
+struct queue_extra *queue_extra(struct queue *q); /* allocated on demand */
 void queue_extra_free(struct queue *q);
 size_t queue_extra_memory(const struct queue *q);
-int queue_extra_apply(struct queue *q, const struct effect *e, int64_t offset); /* a record of the log */
+int queue_extra_apply(struct queue *q, const struct effect *e, int64_t offset); /* applies a log record */
 void queue_extra_encode(struct queue *q, struct buf *out);
 int queue_extra_decode(struct queue *q, struct reader *r, int64_t end);
-/* Forgets what lies outside of [start, end), which is all that the log has. */
+/* Drops state outside [start, end), the range that the log holds. */
 void queue_extra_trim(struct queue *q, int64_t start, int64_t end);
-/* The first offset that letters need, INT64_MAX when they need none; whether they may need one of these. */
-int64_t queue_letters_start(const struct queue *q);
-bool queue_letters_need(const struct queue *q, int64_t from, int64_t to);
-uint64_t queue_letters_within(const struct queue *q, int64_t from, int64_t to); /* about how many */
-void queue_extra_enter(struct queue *q);                                        /* the queue was opened */
-int64_t queue_extra_due(const struct queue *q);                                 /* when it wants a tick */
-/* A record that is no message joins the pending batch. */
-void queue_log_note(struct queue *q, enum effect_kind kind, struct slice value);
+/* The first offset that dead letters need (INT64_MAX: none), and whether they may need any in a range. */
+int64_t queue_relay_first_offset(const struct queue *q);
+bool queue_relay_needs(const struct queue *q, int64_t from, int64_t to);
+uint64_t queue_relay_count_within(const struct queue *q, int64_t from, int64_t to); /* approximate count */
+void queue_extra_enter(struct queue *q);                                            /* call after opening */
+int64_t queue_extra_due(const struct queue *q); /* time of the next tick */
+/* Adds a non-message record to the pending batch. */
+void queue_log_effect(struct queue *q, enum effect_kind kind, struct slice value);
 
 /* dead_letter_pending.c */
 void queue_add_dead(struct queue *q, int64_t offset, enum queue_death reason);
-/* A message that was settled a moment ago is a dead letter, if the queue has any. */
+/* Dead-letters a message that was just settled, if the queue has dead-lettering enabled. */
 static inline void queue_died(struct queue *q, int64_t offset, enum queue_death reason)
 {
     if (GM_UNLIKELY(q->spec.dead_letters))
         queue_add_dead(q, offset, reason);
 }
-void queue_letters_tell(struct queue *q);
-void queue_letters_left(struct queue *q); /* some have: an end that waited for them may come */
-void queue_dead_log(struct queue *q);     /* the unlogged ones join the pending batch */
+void queue_relay_notify(struct queue *q);
+void queue_relay_progressed(struct queue *q); /* some were sent: a deferred deletion may proceed */
+void queue_dead_log(struct queue *q);         /* adds unlogged entries to the pending batch */
 void queue_dead_encode(const struct queue_extra *x, uint32_t from, struct buf *out);
-/* `batch`: the base of the record's batch, whose acknowledgements are not applied yet; 0 in a checkpoint. */
+/* `batch`: base offset of the record's batch, whose acks are not applied yet; 0 in a checkpoint. */
 int queue_dead_decode(struct queue *q, struct slice runs, int64_t batch, int64_t end);
 int queue_dead_apply_routed(struct queue *q, struct slice value);
-bool queue_dead_move(const struct queue_extra *x); /* some are yet to be tried */
-uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to); /* at most */
-void queue_dead_purge(struct queue *q); /* those that wait for a route or for room */
+bool queue_dead_can_route(const struct queue_extra *x);                            /* some are untried */
+uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to); /* upper bound */
+void queue_dead_purge(struct queue *q); /* drops those waiting for a route or for space */
 void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
 
 /* target_backlog.c */
-struct queue_lane *queue_lane_get(struct queue *q, uint64_t target, int64_t first); /* made on demand */
-int queue_lanes_apply_intent(struct queue *q, struct slice value, int64_t offset);
-int queue_lanes_apply_done(struct queue *q, struct slice value);
-uint64_t queue_letters_pending(const struct queue *q);
-/* Drops those that cannot move on. Those in transit stay: RabbitMQ would have delivered them by now. */
-void queue_letters_purge(struct queue *q);
-void queue_lanes_trim(struct queue_extra *x, int64_t start, int64_t end);
+struct queue_target_backlog *queue_backlog_get(struct queue *q, uint64_t target,
+                                               int64_t first); /* created on demand */
+int queue_backlogs_apply_intent(struct queue *q, struct slice value, int64_t offset);
+int queue_backlogs_apply_done(struct queue *q, struct slice value);
+uint64_t queue_relay_pending(const struct queue *q);
+/* Drops blocked dead letters. Those in transit stay, because RabbitMQ would have delivered them by now. */
+void queue_relay_purge(struct queue *q);
+void queue_backlogs_trim(struct queue_extra *x, int64_t start, int64_t end);
 
 /* dead_letter_receive.c */
 int queue_sources_apply(struct queue *q, struct slice value);
@@ -132,7 +134,7 @@ void queue_source_encode(const struct queue_source *s, struct buf *out);
 /* delivery_count.c */
 enum queue_fate { QUEUE_FATE_READY, QUEUE_FATE_WAITS, QUEUE_FATE_DEAD };
 enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how);
-void queue_tell_returns(const struct queue *q, struct queue_delivery *d);
+void queue_set_delivery_count(const struct queue *q, struct queue_delivery *d);
 int queue_returns_apply(struct queue *q, struct slice value);
 void queue_returns_encode(const struct queue_returns *c, struct buf *out);
 void queue_returns_sweep(struct queue *q);
@@ -141,12 +143,12 @@ void queue_retries_come_due(struct queue *q, int64_t now_ms);
 uint64_t queue_retries_purge(struct queue *q);
 
 /* compact_delayed.c */
-void queue_gather_earn(struct queue *q, size_t size); /* a message with such a body has come due */
-void queue_gather(struct queue *q, int64_t now_ms);   /* one step, if one is due */
+void queue_compact_earn(struct queue *q, size_t size); /* a message of this body size became due */
+void queue_compact(struct queue *q, int64_t now_ms);   /* one step, if one is due */
 
 /* expiry.c */
 void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t size);
-void queue_review_expiry(struct queue *q);          /* any message may be due earlier than was noted */
-void queue_expire(struct queue *q, int64_t now_ms); /* what is due, within a budget */
+void queue_review_expiry(struct queue *q);          /* messages may be due earlier than recorded */
+void queue_expire(struct queue *q, int64_t now_ms); /* expires due messages, within a budget */
 
 #endif

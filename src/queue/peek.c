@@ -1,7 +1,7 @@
-/* Reading a queue's messages without taking them. */
+/* Reads a queue's messages without consuming them. */
 #include "queue/internal.h"
 
-#define READ_BYTES (16u << 20) /* one warming is to cover what is left of a segment */
+#define READ_BYTES (16u << 20) /* one prefetch should cover the rest of a segment */
 
 int queue_peek(struct queue *q, bool read_cold, struct log_span *cold,
                bool (*fn)(const struct queue_message_view *m, void *arg), void *arg)

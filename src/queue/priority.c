@@ -1,7 +1,7 @@
-/* Priorities on demand. A quorum queue has priorities without asking for them, but rings cost 16 bytes a
- * message and a scan at each opening. So it is a plain queue until a message with a priority comes. Then its
- * ready messages are sorted into rings: at once while they are few, else when they have become few or the
- * queue is opened next. */
+/* Enables message priorities lazily. Every quorum queue supports priorities, but priority rings cost 16 bytes
+ * per message and a scan at each open. So the queue stays FIFO until a message with a priority arrives. Its
+ * ready messages are then sorted into rings: immediately if there are few, otherwise when few remain or at
+ * the next open. */
 #include "queue/optional_state.h"
 
 enum { AT_ONCE_MESSAGES = 16384, AT_ONCE_BYTES = 8 << 20 };

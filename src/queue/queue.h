@@ -83,7 +83,7 @@ struct queue_table_options {
      * only post. NULL: nobody can hold any. */
     bool (*ask_claims)(void *arg, uint64_t queue_id, uint64_t opened);
     /* A queue has dead letters to be routed or carried (dead_letters.h). Not again for this opening of it until
-     * queue_letters_rest. Under the lock; may only post. */
+     * queue_relay_try_idle. Under the lock; may only post. */
     void (*letters)(void *arg, uint64_t queue_id, uint64_t opened, bool exclusive);
     /* queue_table_next_tick has come forward to this time. Under the lock; may only wake. NULL: nobody sleeps. */
     void (*tick_sooner)(void *arg, int64_t at_ms);

@@ -193,7 +193,7 @@ static void warm_done(struct queue_job *job)
         q->tick_cold = true;
         queue_mark_timed(q, 0);
         if (q->spec.dead_letters)
-            queue_letters_tell(q); /* routing goes on with expiry at once */
+            queue_relay_notify(q); /* routing goes on with expiry at once */
     }
     mem_free(w);
 }

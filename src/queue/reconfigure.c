@@ -1,5 +1,5 @@
-/* Other limits for a queue that is open. What they cost is done by ticks, a part at a time: dropping what
- * is too much, and counting the bytes of a backlog whose size nobody has needed so far. */
+/* Applies new limits to an open queue. Ticks do the expensive work incrementally: dropping excess messages,
+ * and counting the bytes of a backlog whose size was not needed before. */
 #include "queue/optional_state.h"
 
 enum { STEP_MESSAGES = 1000, STEP_BYTES = 1 << 20 };
@@ -14,7 +14,7 @@ static void recount_begin(struct queue *q)
     q->recount_end = q->acks.end;
 }
 
-/* True: it is done. */
+/* Returns true when done. */
 static bool recount(struct queue *q)
 {
     struct queue_reader r;
@@ -25,7 +25,7 @@ static bool recount(struct queue *q)
         return true;
     if (queue_flush(q) != 0)
         return false;
-    /* Messages have left that were not counted yet, or were taken back. */
+    /* Restart if uncounted messages were consumed or rolled back. */
     if (q->head > q->recount_at || q->recount_end > q->acks.end)
         recount_begin(q);
     queue_reader_init(&r);
@@ -86,7 +86,7 @@ void queue_respec(struct queue *q, const struct queue_spec *spec, int64_t now_ms
         queue_mark_timed(q, now_ms);
     }
     if (q->rings != NULL &&
-        (uint64_t)spec->message_ttl_ms < (uint64_t)was.message_ttl_ms) { /* none, -1, is longest */
+        (uint64_t)spec->message_ttl_ms < (uint64_t)was.message_ttl_ms) { /* -1 (none) is longest */
         queue_review_expiry(q);                                          /* the oldest is not the head */
         queue_mark_timed(q, now_ms);
     }

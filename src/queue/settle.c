@@ -119,6 +119,6 @@ uint64_t queue_purge(struct queue *q)
     q->ready_bytes = 0;
     q->bytes_inexact = false;
     queue_mark_dirty(q);
-    queue_letters_purge(q);
+    queue_relay_purge(q);
     return n + queue_retries_purge(q);
 }

@@ -583,7 +583,7 @@ void queue_info(const struct queue *q, struct queue_info *ret)
         .ready = q->ready,
         .unacked = q->unacked - waiting,
         .consumers = q->consumer_count,
-        .letters = queue_letters_pending(q),
+        .letters = queue_relay_pending(q),
         .memory_bytes = memory,
         .ready_bytes = q->bytes_inexact ? 0 : q->ready_bytes,
         .published = q->published,

@@ -144,7 +144,7 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         d.delivery_count = before;
         d.returns = d.failures = 0;
         if (GM_UNLIKELY(d.redelivered) && q->spec.counts_returns)
-            queue_tell_returns(q, &d);
+            queue_set_delivery_count(q, &d);
         if (!take->deliver(take->arg, &d)) {
             refused = true;
             if (c != NULL)

@@ -1,5 +1,5 @@
-/* Lanes: for each target, the intents that it is not known to have (dead_letters.h, steps 3 and 4). A target that
- * is down costs a bit an offset; the letters themselves stay in the log. */
+/* Per-target backlogs of dead letters: the intents that each target has not confirmed (dead_letters.h, steps
+ * 3 and 4). An unavailable target costs one bit per offset; the messages stay in the log. */
 #include "base/vec.h"
 #include "log/pager.h"
 #include "queue/optional_state.h"
@@ -7,15 +7,15 @@
 #define MESSAGE_BATCH_COUNT 1024
 #define READ_MAX (128u << 10)
 
-/* Where it is, or would be. */
-static uint32_t place_of(const struct queue_extra *x, uint64_t target)
+/* Returns the target's index or its insertion point. */
+static uint32_t backlog_index(const struct queue_extra *x, uint64_t target)
 {
-    uint32_t low = 0, high = x->lane_count;
+    uint32_t low = 0, high = x->backlog_count;
 
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
 
-        if (x->lanes[middle].target < target)
+        if (x->backlogs[middle].target < target)
             low = middle + 1;
         else
             high = middle;
@@ -23,45 +23,45 @@ static uint32_t place_of(const struct queue_extra *x, uint64_t target)
     return low;
 }
 
-static struct queue_lane *find(const struct queue_extra *x, uint64_t target)
+static struct queue_target_backlog *find(const struct queue_extra *x, uint64_t target)
 {
-    uint32_t i = x == NULL ? 0 : place_of(x, target);
+    uint32_t i = x == NULL ? 0 : backlog_index(x, target);
 
-    return x != NULL && i < x->lane_count && x->lanes[i].target == target ? &x->lanes[i] : NULL;
+    return x != NULL && i < x->backlog_count && x->backlogs[i].target == target ? &x->backlogs[i] : NULL;
 }
 
-struct queue_lane *queue_lane_get(struct queue *q, uint64_t target, int64_t first)
+struct queue_target_backlog *queue_backlog_get(struct queue *q, uint64_t target, int64_t first)
 {
     struct queue_extra *x = queue_extra(q);
-    uint32_t i = place_of(x, target);
+    uint32_t i = backlog_index(x, target);
 
-    if (i < x->lane_count && x->lanes[i].target == target)
-        return &x->lanes[i];
-    VEC_RESERVE(x->lanes, x->lane_count, x->lane_cap, 1);
-    memmove(&x->lanes[i + 1], &x->lanes[i], (x->lane_count++ - i) * sizeof(*x->lanes));
-    x->lanes[i] = (struct queue_lane){.target = target};
-    ackmap_init(&x->lanes[i].intents, first);
-    return &x->lanes[i];
+    if (i < x->backlog_count && x->backlogs[i].target == target)
+        return &x->backlogs[i];
+    VEC_RESERVE(x->backlogs, x->backlog_count, x->backlog_cap, 1);
+    memmove(&x->backlogs[i + 1], &x->backlogs[i], (x->backlog_count++ - i) * sizeof(*x->backlogs));
+    x->backlogs[i] = (struct queue_target_backlog){.target = target};
+    ackmap_init(&x->backlogs[i].intents, first);
+    return &x->backlogs[i];
 }
 
-/* One that is served stays until its server has seen it empty: else it could get a second one. */
-static void remove_if_idle(struct queue_extra *x, struct queue_lane *lane)
+/* An adopted backlog stays until its relay has seen it empty. Otherwise a second relay could adopt it. */
+static void remove_if_idle(struct queue_extra *x, struct queue_target_backlog *backlog)
 {
-    if (lane->intents.live != 0 || lane->adopted)
+    if (backlog->intents.live != 0 || backlog->adopted)
         return;
-    ackmap_fini(&lane->intents);
-    x->lane_count--;
-    memmove(lane, lane + 1, (size_t)(x->lanes + x->lane_count - lane) * sizeof(*lane));
+    ackmap_fini(&backlog->intents);
+    x->backlog_count--;
+    memmove(backlog, backlog + 1, (size_t)(x->backlogs + x->backlog_count - backlog) * sizeof(*backlog));
 }
 
-static uint64_t settle_below(struct queue_lane *lane, int64_t end)
+static uint64_t settle_below(struct queue_target_backlog *backlog, int64_t end)
 {
-    struct ackmap *m = &lane->intents;
+    struct ackmap *m = &backlog->intents;
 
     return end <= m->origin ? 0 : ackmap_settle_range(m, m->origin, MIN_OF(end, m->end));
 }
 
-int queue_lanes_apply_intent(struct queue *q, struct slice value, int64_t offset)
+int queue_backlogs_apply_intent(struct queue *q, struct slice value, int64_t offset)
 {
     struct reader r = reader_of(value);
 
@@ -71,55 +71,55 @@ int queue_lanes_apply_intent(struct queue *q, struct slice value, int64_t offset
 
         if (r.bad || target == 0)
             return ERR_CORRUPT;
-        intents = &queue_lane_get(q, target, offset)->intents;
+        intents = &queue_backlog_get(q, target, offset)->intents;
         if (offset >= intents->end)
             ackmap_add_live(intents, offset);
     }
     return r.bad ? ERR_CORRUPT : 0;
 }
 
-int queue_lanes_apply_done(struct queue *q, struct slice value)
+int queue_backlogs_apply_done(struct queue *q, struct slice value)
 {
     struct reader r = reader_of(value);
     uint64_t target = reader_uvarint(&r), end = reader_uvarint(&r);
-    struct queue_lane *lane = find(q->extra, target);
+    struct queue_target_backlog *backlog = find(q->extra, target);
 
     if (r.bad || end > INT64_MAX)
         return ERR_CORRUPT;
-    if (lane != NULL) {
-        q->settled_since += settle_below(lane, (int64_t)end);
-        lane->stuck = false;
-        remove_if_idle(q->extra, lane);
+    if (backlog != NULL) {
+        q->settled_since += settle_below(backlog, (int64_t)end);
+        backlog->stuck = false;
+        remove_if_idle(q->extra, backlog);
     }
     return 0;
 }
 
-void queue_lanes_trim(struct queue_extra *x, int64_t start, int64_t end)
+void queue_backlogs_trim(struct queue_extra *x, int64_t start, int64_t end)
 {
-    for (uint32_t i = x->lane_count; i-- > 0;) {
-        struct queue_lane *lane = &x->lanes[i];
+    for (uint32_t i = x->backlog_count; i-- > 0;) {
+        struct queue_target_backlog *backlog = &x->backlogs[i];
 
-        if (end < lane->intents.end)
-            ackmap_cut(&lane->intents, end);
-        settle_below(lane, start);
-        remove_if_idle(x, lane);
+        if (end < backlog->intents.end)
+            ackmap_cut(&backlog->intents, end);
+        settle_below(backlog, start);
+        remove_if_idle(x, backlog);
     }
 }
 
-uint64_t queue_lane_adopt(struct queue *q)
+uint64_t queue_backlog_adopt(struct queue *q)
 {
     struct queue_extra *x = queue_extra(q);
 
-    for (uint32_t i = 0; i < x->lane_count; i++) {
-        if (!x->lanes[i].adopted) {
-            x->lanes[i].adopted = true;
-            return x->lanes[i].target;
+    for (uint32_t i = 0; i < x->backlog_count; i++) {
+        if (!x->backlogs[i].adopted) {
+            x->backlogs[i].adopted = true;
+            return x->backlogs[i].target;
         }
     }
     return 0;
 }
 
-static int put_letter(const struct record *record, struct buf *out)
+static int put_message(const struct record *record, struct buf *out)
 {
     struct effect e;
     struct reader r;
@@ -142,40 +142,40 @@ static int put_letter(const struct record *record, struct buf *out)
 
 int queue_message_batch_read(struct queue *q, uint64_t target, struct queue_message_batch *p)
 {
-    struct queue_lane *lane = find(q->extra, target);
+    struct queue_target_backlog *backlog = find(q->extra, target);
     size_t start = p->out->len;
     struct queue_reader reader;
     int err = q->failed;
 
-    CHECK(lane != NULL && lane->adopted);
-    if (lane->intents.live == 0) {
-        lane->adopted = false;
-        remove_if_idle(q->extra, lane);
+    CHECK(backlog != NULL && backlog->adopted);
+    if (backlog->intents.live == 0) {
+        backlog->adopted = false;
+        remove_if_idle(q->extra, backlog);
         return ERR_NOT_FOUND;
     }
-    p->end = lane->intents.origin;
+    p->end = backlog->intents.origin;
     queue_reader_init(&reader);
     for (unsigned n = 0;
          err == 0 && n < MESSAGE_BATCH_COUNT && (n == 0 || p->out->len - start < p->max_bytes); n++) {
-        int64_t offset = ackmap_next_live(&lane->intents, p->end);
+        int64_t offset = ackmap_next_live(&backlog->intents, p->end);
         struct record record;
 
-        if (offset == lane->intents.end)
+        if (offset == backlog->intents.end)
             break;
         err = queue_reader_find(&reader, q, offset, MIN_OF(p->max_bytes, READ_MAX), p->read_cold && n == 0,
                                 &record, &p->cold);
-        if (err == 0 && (err = put_letter(&record, p->out)) == 0)
+        if (err == 0 && (err = put_message(&record, p->out)) == 0)
             p->end = offset + 1;
     }
     queue_reader_close(&reader);
-    if (err == ERR_AGAIN && p->out->len > start) { /* what was warm goes first */
+    if (err == ERR_AGAIN && p->out->len > start) { /* send the cached part first */
         log_span_release(&p->cold);
         err = 0;
     }
     return err;
 }
 
-/* A full disk may lose the record. Then the next leader sends them again, and the target knows them. */
+/* A full disk may lose the record. The next leader then resends the messages, and the target deduplicates. */
 void queue_message_batch_done(struct queue *q, uint64_t target, int64_t end)
 {
     uint8_t value[2 * VARINT_MAX];
@@ -183,10 +183,10 @@ void queue_message_batch_done(struct queue *q, uint64_t target, int64_t end)
 
     n += uvarint_put(value + n, (uint64_t)MIN_OF(end, log_end(q->log)));
     if (q->on_disk)
-        queue_log_note(q, EFFECT_QUEUE_DONE, slice_of(value, n));
-    (void)queue_lanes_apply_done(q, slice_of(value, n));
+        queue_log_effect(q, EFFECT_QUEUE_DONE, slice_of(value, n));
+    (void)queue_backlogs_apply_done(q, slice_of(value, n));
     queue_mark_dirty(q);
-    queue_letters_left(q);
+    queue_relay_progressed(q);
 }
 
 void queue_message_batch_failed(struct queue *q, uint64_t target)
@@ -194,55 +194,55 @@ void queue_message_batch_failed(struct queue *q, uint64_t target)
     find(q->extra, target)->stuck = true;
 }
 
-static bool any_lane(const struct queue *q, bool stuck_too)
+static bool any_backlog(const struct queue *q, bool stuck_too)
 {
-    for (uint32_t i = 0; q->extra != NULL && i < q->extra->lane_count; i++) {
-        const struct queue_lane *lane = &q->extra->lanes[i];
+    for (uint32_t i = 0; q->extra != NULL && i < q->extra->backlog_count; i++) {
+        const struct queue_target_backlog *backlog = &q->extra->backlogs[i];
 
-        if (lane->intents.live != 0 && (stuck_too || !lane->stuck))
+        if (backlog->intents.live != 0 && (stuck_too || !backlog->stuck))
             return true;
     }
     return false;
 }
 
-bool queue_has_letters(const struct queue *q)
+bool queue_has_dead_letters(const struct queue *q)
 {
-    return queue_dead_count(q) != 0 || any_lane(q, true);
+    return queue_dead_count(q) != 0 || any_backlog(q, true);
 }
 
-uint64_t queue_letters_pending(const struct queue *q)
+uint64_t queue_relay_pending(const struct queue *q)
 {
     uint64_t count = queue_dead_count(q);
 
-    for (uint32_t i = 0; q->extra != NULL && i < q->extra->lane_count; i++)
-        count += q->extra->lanes[i].intents.live;
+    for (uint32_t i = 0; q->extra != NULL && i < q->extra->backlog_count; i++)
+        count += q->extra->backlogs[i].intents.live;
     return count;
 }
 
-void queue_letters_purge(struct queue *q)
+void queue_relay_purge(struct queue *q)
 {
     struct queue_extra *x = q->extra;
 
     if (x == NULL || q->failed != 0)
         return;
     queue_dead_purge(q);
-    for (uint32_t i = x->lane_count; i-- > 0;) {
-        if (x->lanes[i].stuck)
-            queue_message_batch_done(q, x->lanes[i].target, INT64_MAX);
+    for (uint32_t i = x->backlog_count; i-- > 0;) {
+        if (x->backlogs[i].stuck)
+            queue_message_batch_done(q, x->backlogs[i].target, INT64_MAX);
     }
 }
 
 bool queue_may_route(const struct queue *q)
 {
     if (!q->on_disk)
-        return !log_paging_lags(q->log) || !any_lane(q, true);
+        return !log_paging_lags(q->log) || !any_backlog(q, true);
     return log_store_engine_may_grow(q->table->options.store, ENGINE_QUEUES) ||
-           (queue_letters_may_trickle(q) && !any_lane(q, true));
+           (queue_relay_may_use_reserve(q) && !any_backlog(q, true));
 }
 
-bool queue_letters_move(const struct queue *q)
+bool queue_relay_can_progress(const struct queue *q)
 {
     if (q->extra == NULL || q->failed != 0)
         return false;
-    return any_lane(q, false) || (queue_dead_move(q->extra) && queue_may_route(q));
+    return any_backlog(q, false) || (queue_dead_can_route(q->extra) && queue_may_route(q));
 }

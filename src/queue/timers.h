@@ -1,4 +1,4 @@
-/* A heap of times, 16 bytes each: the earliest first, of equal ones the lowest `what`. Not synchronised. */
+/* A min-heap of 16-byte timers, ordered by time and then by `what`. Not thread-safe. */
 #ifndef GM_QUEUE_TIMERS_H
 #define GM_QUEUE_TIMERS_H
 
@@ -16,7 +16,7 @@ struct queue_timers {
 };
 
 void queue_timers_push(struct queue_timers *h, struct queue_timer t);
-struct queue_timer queue_timers_pop(struct queue_timers *h); /* not empty */
+struct queue_timer queue_timers_pop(struct queue_timers *h); /* h must not be empty */
 void queue_timers_fini(struct queue_timers *h);
 
 static inline int64_t queue_timers_next(const struct queue_timers *h)

@@ -1,16 +1,16 @@
-/* Queues in memory go along when their partition's leadership does, as planned (rule 18). A crash loses them.
+/* Transfers in-memory queues to the next leader in a planned handover (rule 18). A crash loses them.
  *
- * The leader copies them in pieces: log and state. The log goes while it still serves (queue_carry), what
- * was added meanwhile once more when nothing changes any more (`last`), and then what is live. The successor
- * keeps each on a *shelf* beside the table until somebody opens the queue there. A leader that closes its
- * table puts its own on the shelf, too: when only the partition's epoch changes, it goes on with them.
- * Whoever does not lead next clears the shelf (queue_shelf_clear).
+ * The leader sends each queue in pieces (queue_carry): first the log, while it still serves; then, after
+ * writes have stopped (`last`), the rest of the log and the state. The successor keeps each queue in a
+ * staging list, the *shelf*, until it is opened. A leader that closes its table also shelves its own queues,
+ * so it can resume them if only the partition's epoch changes. A node that is not the next leader clears its
+ * shelf (queue_shelf_clear).
  *
  *   piece   u64 queue id | u8 what | lslice
- *             1 whole batches of the log, from the end of those before, or further on where settled messages
- *               went from its start; a filler (log/clean.h) stands for those that went from its middle
- *             2 a checkpoint (checkpoint.c): what is live, what may have been delivered, the numbers of
- *               forwarding nodes */
+ *             1 whole log batches, continuing the previous piece, or starting later if the log's start
+ *               was trimmed; a filler (log/clean.h) covers settled messages removed from the middle
+ *             2 a checkpoint (checkpoint.c): live offsets, possibly delivered offsets, and the
+ *               sequence numbers of forwarding nodes */
 #include "base/diag.h"
 #include "log/clean.h"
 #include "log/pager.h"
@@ -24,7 +24,7 @@ struct queue_shelved {
     struct list node; /* table->shelf, under its mutex */
     uint64_t id;
     struct log *log;    /* owned; NULL: empty */
-    struct buf state;   /* empty: it has yet to come */
+    struct buf state;   /* empty until received */
     int64_t carry_from; /* as in struct queue */
 };
 
@@ -75,8 +75,7 @@ void queue_shelf_clear(struct queue_table *t, uint64_t id)
 static void encode_state(struct queue *q, struct buf *out)
 {
     q->reserve_logged =
-        MAX_OF(q->head,
-               q->redeliver_below); /* where something was delivered, as queue_table_rest says it of others */
+        MAX_OF(q->head, q->redeliver_below); /* exact delivery position, as in queue_table_rest */
     queue_checkpoint_encode(q, out);
 }
 
@@ -87,14 +86,14 @@ static void put_piece(struct buf *out, uint64_t id, uint8_t what, struct slice b
     buf_put_lslice(out, bytes);
 }
 
-/* The successor would take a hole for the log's new start. Returns where the filler ends. */
-static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, struct slice behind)
+/* Fills a gap, which the successor would mistake for a new log start. Returns the filler's end offset. */
+static int64_t put_filler(struct buf *out, uint64_t id, int64_t from, struct slice following)
 {
     uint8_t filler[BATCH_HEADER_SIZE];
     struct batch_header next;
     int64_t count;
 
-    CHECK(batch_header_read(behind.data, behind.len, &next) == 0);
+    CHECK(batch_header_read(following.data, following.len, &next) == 0);
     count = MIN_OF(next.base_offset - from, (int64_t)INT32_MAX);
     batch_header_write(filler, &(struct batch_header){.base_offset = from,
                                                       .length = BATCH_HEADER_SIZE,
@@ -125,7 +124,7 @@ static int put_span(int64_t *from, uint64_t id, const struct log_span *span, str
     return err;
 }
 
-/* True: all of the log is there. */
+/* Returns true once the whole log has been written. */
 static bool put_log(int64_t *from, uint64_t id, struct log *log, size_t max, struct buf *out)
 {
     while (out->len < max) {
@@ -137,7 +136,7 @@ static bool put_log(int64_t *from, uint64_t id, struct log *log, size_t max, str
             return true;
         if (log_read(log, *from, log_end(log), MIN_OF(READ_BYTES, max - out->len), false, &span) != 0 ||
             span.len == 0)
-            return true; /* a failed log has nothing to give */
+            return true; /* skip a failed log */
         err = put_span(from, id, &span, out);
         log_span_release(&span);
         if (err != 0)
@@ -164,7 +163,7 @@ static bool put_queue(struct queue *q, size_t max, bool last, struct buf *out)
     return true;
 }
 
-/* One that nobody has opened since it came here. */
+/* Like put_queue, for a queue that has not been opened since it was received. */
 static bool put_shelved(struct queue_shelved *s, size_t max, bool last, struct buf *out)
 {
     if (s->state.len == 0 || s->carry_from == INT64_MAX)
@@ -228,7 +227,7 @@ uint64_t queue_carry_left(struct queue_table *t)
     return bytes;
 }
 
-/* Nothing is pending. */
+/* The queue must have no pending batch. */
 void queue_shelve(struct queue *q)
 {
     struct queue_table *t = q->table;
@@ -254,7 +253,7 @@ static int open_log(struct queue_table *t, uint64_t id, struct log **ret)
     return log_open(t->options.store, &lo, ret);
 }
 
-static int take_log(struct queue_table *t, struct queue_shelved *s, struct slice batches)
+static int receive_log(struct queue_table *t, struct queue_shelved *s, struct slice batches)
 {
     struct batch_header h;
     int64_t end;
@@ -262,7 +261,7 @@ static int take_log(struct queue_table *t, struct queue_shelved *s, struct slice
 
     if (err == 0 && s->log == NULL)
         err = open_log(t, s->id, &s->log);
-    if (err == 0 && h.base_offset != log_end(s->log)) /* what lay between, and all before it, was settled */
+    if (err == 0 && h.base_offset != log_end(s->log)) /* everything before this batch was settled */
         err = h.base_offset < log_end(s->log) ? ERR_OUT_OF_ORDER : log_restart_at(s->log, h.base_offset);
     if (err == 0)
         log_paging_catch_up(s->log);
@@ -289,7 +288,7 @@ int queue_carried(struct queue_table *t, struct slice pieces)
         if (s == NULL)
             s = shelved_new(t, id);
         if (what == PIECE_LOG) {
-            err = take_log(t, s, bytes);
+            err = receive_log(t, s, bytes);
         } else {
             buf_clear(&s->state);
             buf_put_slice(&s->state, bytes);
@@ -299,8 +298,7 @@ int queue_carried(struct queue_table *t, struct slice pieces)
     return err;
 }
 
-/* The state is of the log's end, or it is no state of this log; what was settled at once may be missing
- * there. */
+/* The state must match the log's end offset. The log may lack messages that were settled immediately. */
 static int restore(struct queue *q, struct slice state)
 {
     int err = queue_checkpoint_decode(q, state);

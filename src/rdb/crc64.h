@@ -1,5 +1,5 @@
-/* CRC64 as Redis' RDB files and DUMP payloads have it: polynomial 0xad93d23594c935a9, reflected, from 0. Any
- * thread. */
+/* The CRC64 of Redis RDB files and DUMP payloads: polynomial 0xad93d23594c935a9, reflected, initial value 0.
+ * Any thread. */
 #ifndef GM_RDB_CRC64_H
 #define GM_RDB_CRC64_H
 

@@ -1,9 +1,9 @@
-/* Whole files, item by item. */
+/* Reads an RDB file item by item. */
 #include "base/check.h"
 #include "base/err.h"
 #include "rdb/form.h"
 
-/* What stands where a type byte may stand: RDB_OPCODE_* in Redis' rdb.h. */
+/* Opcodes that can replace a type byte: RDB_OPCODE_* in Redis' rdb.h. */
 enum {
     SLOT_INFO = 244,
     FUNCTION = 245,
@@ -17,7 +17,7 @@ enum {
     SELECT = 254,
     END = 255,
 };
-enum { MODULE_VALUE = 7 }; /* a type byte: data of a module looks like its values */
+enum { MODULE_VALUE = 7 }; /* type byte; module aux data has the same encoding */
 
 int rdb_file_open(struct rdb_file *f, struct slice all)
 {
@@ -44,7 +44,7 @@ void rdb_file_close(struct rdb_file *f)
     buf_fini(&f->key);
 }
 
-/* When a key expires, in units of so many ms; whatever is not after 1970 is long ago, and not "never". */
+/* Reads an expiry time in units of `unit` ms. Times up to the 1970 epoch mean "expired", not "never". */
 static int64_t read_time(struct reader *r, unsigned width, int64_t unit)
 {
     const uint8_t *p = reader_take(r, width);
@@ -58,11 +58,11 @@ static int64_t read_time(struct reader *r, unsigned width, int64_t unit)
 static int read_key(struct rdb_file *f, struct rdb_item *ret)
 {
     const uint8_t *from;
-    int err = form_string(&f->r, &f->key, f->digits, &ret->key);
+    int err = rdb_read_string(&f->r, &f->key, f->digits, &ret->key);
 
     if (err != 0)
         return err;
-    if (form_is_foreign(ret->type, f->version))
+    if (rdb_type_is_foreign(ret->type, f->version))
         return ERR_UNSUPPORTED;
     from = f->r.p;
     err = rdb_value_skip(&f->r, ret->type, &ret->value_bytes);
@@ -72,9 +72,9 @@ static int read_key(struct rdb_file *f, struct rdb_item *ret)
     return 1;
 }
 
-static int read_text(struct rdb_file *f, struct rdb_item *ret)
+static int read_function(struct rdb_file *f, struct rdb_item *ret)
 {
-    int err = form_string(&f->r, &f->key, f->digits, &ret->value);
+    int err = rdb_read_string(&f->r, &f->key, f->digits, &ret->value);
 
     ret->what = RDB_FUNCTION;
     return err != 0 ? err : 1;
@@ -86,14 +86,14 @@ int rdb_file_next(struct rdb_file *f, struct rdb_item *ret)
 
     *ret = (struct rdb_item){.what = RDB_KEY, .db = f->db};
     while (!r->bad) {
-        uint8_t mark = reader_u8(r);
+        uint8_t opcode = reader_u8(r);
         uint64_t n;
 
-        switch (mark) {
+        switch (opcode) {
         case END:
             return 0;
         case SELECT:
-            n = form_length(r);
+            n = rdb_read_length(r);
             if (n > INT32_MAX)
                 return ERR_MALFORMED;
             ret->db = f->db = (uint32_t)n;
@@ -105,33 +105,33 @@ int rdb_file_next(struct rdb_file *f, struct rdb_item *ret)
             ret->expire_at_ms = read_time(r, 8, 1);
             break;
         case SLOT_INFO:
-            form_length(r);
+            rdb_read_length(r);
             __attribute__((fallthrough));
         case SIZES:
-            form_length(r);
+            rdb_read_length(r);
             __attribute__((fallthrough));
         case IDLE:
-            form_length(r);
+            rdb_read_length(r);
             break;
         case FREQUENCY:
             reader_u8(r);
             break;
-        case AUX: /* a name and its text: who wrote the file, and when */
+        case AUX: /* a name and a value, such as the creation time */
             rdb_value_skip(r, RDB_PUT_STRING, &n);
             rdb_value_skip(r, RDB_PUT_STRING, &n);
             break;
         case FUNCTION:
-            return read_text(f, ret);
+            return read_function(f, ret);
         case MODULE_DATA:
             ret->what = RDB_OTHER;
             return rdb_value_skip(r, MODULE_VALUE, &ret->value_bytes) != 0 ? ERR_MALFORMED : 1;
         default:
-            if (mark == FORM_ANNOTATIONS && f->version != RDB_VERSION_VALKEY) {
-                form_skip_annotations(r);
+            if (opcode == RDB_KEY_META && f->version != RDB_VERSION_VALKEY) {
+                rdb_skip_key_meta(r);
                 ret->annotated = true;
                 break;
             }
-            ret->type = mark;
+            ret->type = opcode;
             return r->bad ? ERR_MALFORMED : read_key(f, ret);
         }
     }

@@ -1,7 +1,7 @@
-/* Inside of src/rdb: how the forms of a value become elements.
+/* Private to src/rdb: decodes the encodings of a value into elements.
  *
- * Every form gives its items one after another: of a hash fields and values by turns, of a sorted set members
- * and scores. A feed puts them together. */
+ * Each encoding yields a flat sequence of items: alternating fields and values for a hash, members and scores
+ * for a sorted set. A struct feed assembles them into elements. */
 #ifndef GM_RDB_FORM_H
 #define GM_RDB_FORM_H
 
@@ -13,47 +13,47 @@ struct feed {
     void *arg;
     struct rdb_element e;
     bool half;  /* e.name waits for its value or score */
-    bool timed; /* behind a value comes its field's time */
-    bool whole; /* and is waited for */
+    bool timed; /* each value is followed by an expiry time */
+    bool whole; /* that time is the next item */
     uint64_t elements;
-    uint8_t digits[2][24]; /* numbers rendered, by `half` */
+    uint8_t digits[2][24]; /* formatted numbers, indexed by `half` */
 };
 
 /* 0, ERR_MALFORMED, or what fn returned. Text stays valid until its element is complete. */
 int feed_text(struct feed *f, struct slice text);
 int feed_number(struct feed *f, int64_t n);
 
-/* packed.c: forms that are one string each. ERR_MALFORMED unless they are whole. */
+/* packed.c: encodings stored as one string. ERR_MALFORMED if incomplete. */
 int packed_ziplist(struct feed *f, struct slice bytes);
 int packed_listpack(struct feed *f, struct slice bytes);
 int packed_intset(struct feed *f, struct slice bytes);
 int packed_zipmap(struct feed *f, struct slice bytes);
 
-/* A listpack item by item, up to its end mark, 255, at ret->p. */
+/* Listpack iterator. Read items until ret->p points at the terminator, 255. */
 struct packed_item {
     bool is_number;
     int64_t number;
     struct slice text;
 };
 int listpack_open(struct slice bytes, struct reader *ret); /* ERR_MALFORMED */
-struct packed_item listpack_next(struct reader *r);        /* of no use when r->bad */
-/* Items for one, without its head and end. */
+struct packed_item listpack_next(struct reader *r);        /* invalid if r->bad */
+/* Append listpack entries; the caller writes the header and terminator. */
 void listpack_put_number(struct buf *b, int64_t n);
 void listpack_put_text(struct buf *b, struct slice s);
 
-/* value.c: lengths and strings as they stand in files. A string is where it stands, or in `room`, whose
- * content it replaces; `digits` has one that is a number. */
-uint64_t form_length(struct reader *r);
-/* Of things that take a byte at least: 0 and bad when that cannot be. */
-uint64_t form_count(struct reader *r);
-int form_string(struct reader *r, struct buf *room, uint8_t digits[24], struct slice *ret);
+/* value.c: RDB length and string encodings. The returned string points into the input, into `room` (which is
+ * overwritten) or, for an integer, into `digits`. */
+uint64_t rdb_read_length(struct reader *r);
+/* Reads a count of items of at least one byte each. Returns 0 and sets r->bad if the input is too short. */
+uint64_t rdb_read_count(struct reader *r);
+int rdb_read_string(struct reader *r, struct buf *room, uint8_t digits[24], struct slice *ret);
 
-/* Redis and Valkey have parted, and each gives the type bytes from 22 on a meaning of its own. True: we read
- * this one as the other of them means it. */
-bool form_is_foreign(uint8_t type, int version);
-/* Where a type byte may stand, in Redis' files and payloads: data that modules keep beside the key. */
-enum { FORM_ANNOTATIONS = 243 };
-void form_skip_annotations(struct reader *r);
-void form_skip_producers(struct reader *r); /* at the end of a stream */
+/* Redis and Valkey define type bytes from 22 on differently. Returns true if this reader would decode `type`
+ * with the other product's meaning. */
+bool rdb_type_is_foreign(uint8_t type, int version);
+/* Opcode in Redis files and payloads for per-key module metadata. */
+enum { RDB_KEY_META = 243 };
+void rdb_skip_key_meta(struct reader *r);
+void rdb_skip_producers(struct reader *r); /* at the end of a stream */
 
 #endif

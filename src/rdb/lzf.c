@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 
-enum { AT_ONCE = 7 + 255 + 2 }; /* the most that one repetition gives */
+enum { MATCH_MAX = 7 + 255 + 2 }; /* longest back reference */
 
 int lzf_expand(struct slice in, size_t len, struct buf *out)
 {
@@ -12,24 +12,24 @@ int lzf_expand(struct slice in, size_t len, struct buf *out)
 
     buf_reserve(out, MIN_OF(len, (size_t)64 << 10) + 1);
     while (reader_left(&r) > 0) {
-        size_t mark = reader_u8(&r), n, back;
+        size_t ctrl = reader_u8(&r), n, back;
 
-        if (mark < 32) {
-            struct slice literal = reader_slice(&r, mark + 1);
+        if (ctrl < 32) {
+            struct slice literal = reader_slice(&r, ctrl + 1);
 
             if (r.bad || literal.len > len - (out->len - begin))
                 return ERR_MALFORMED;
             buf_put_slice(out, literal);
             continue;
         }
-        n = (mark >> 5) + 2;
+        n = (ctrl >> 5) + 2;
         if (n == 7 + 2)
             n += reader_u8(&r);
-        back = ((mark & 31) << 8) + reader_u8(&r) + 1;
+        back = ((ctrl & 31) << 8) + reader_u8(&r) + 1;
         if (r.bad || back > out->len - begin || n > len - (out->len - begin))
             return ERR_MALFORMED;
-        buf_reserve(out, AT_ONCE);
-        for (size_t i = 0; i < n; i++, out->len++) /* may repeat what it has just written */
+        buf_reserve(out, MATCH_MAX);
+        for (size_t i = 0; i < n; i++, out->len++) /* source and destination may overlap */
             out->data[out->len] = out->data[out->len - back];
     }
     return out->len - begin == len ? 0 : ERR_MALFORMED;

@@ -1,15 +1,14 @@
-/* LZF, the compression of long strings in RDB files. A byte below 32 stands before so many and one literal
- * bytes; any other names an earlier place of the output, up to 8 KiB back, and how much to repeat from there.
- * Pure, any thread. */
+/* LZF decompression for long RDB strings. A control byte N below 32 is followed by N + 1 literal bytes. Any
+ * other starts a back reference: a length and a distance of up to 8 KiB. Pure, any thread. */
 #ifndef GM_RDB_LZF_H
 #define GM_RDB_LZF_H
 
 #include "base/buf.h"
 
-/* No input gives more than so many times its length. */
+/* Maximum ratio of output size to input size. */
 #define LZF_GROWTH_MAX 88
 
-/* Appends exactly `len` bytes to out, whose room follows what the input holds. ERR_MALFORMED. */
+/* Appends exactly `len` bytes, or returns ERR_MALFORMED. `out` grows with the actual data, not with `len`. */
 int lzf_expand(struct slice in, size_t len, struct buf *out);
 
 #endif

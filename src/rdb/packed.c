@@ -1,9 +1,9 @@
-/* The compact forms of small collections: one string that holds all elements. Numbers are little endian.
+/* Compact encodings that store a small collection in one string. Numbers are little endian.
  *
  *     ziplist   bytes u32, last u32, count u16, entry…, 255
- *               entry: length of the one before (u8, or 254 and u32), head, text or number
+ *               entry: previous entry's length (u8, or 254 and u32), header, text or number
  *     listpack  bytes u32, count u16, entry…, 255
- *               entry: head, text or number, length of the entry (1 to 5 bytes, for walking back)
+ *               entry: header, text or number, entry length (1 to 5 bytes, for reverse traversal)
  *     intset    width u32 (2, 4 or 8), count u32, number…
  *     zipmap    count u8, (field length, field, value length, spare u8, value, spare bytes)…, 255 */
 #include "base/check.h"
@@ -29,8 +29,8 @@ static uint32_t read_u32(struct reader *r)
     return (uint32_t)read_number(r, 4);
 }
 
-/* Numbers in an int of `bits`, which two's complement fills. */
-static int64_t extend(uint64_t v, unsigned bits)
+/* Sign-extends a two's complement value of `bits` bits. */
+static int64_t sign_extend(uint64_t v, unsigned bits)
 {
     return (int64_t)(v << (64 - bits)) >> (64 - bits);
 }
@@ -49,7 +49,7 @@ static int feed_read_number(struct feed *f, struct reader *r, unsigned width)
     return r->bad ? ERR_MALFORMED : feed_number(f, n);
 }
 
-/* Runs `entry` until the mark of the end, which has to be the last byte. */
+/* Calls `entry` until the terminator, which must be the last byte. */
 static int each_entry(struct feed *f, struct reader *r, int (*entry)(struct feed *f, struct reader *r))
 {
     int err = 0;
@@ -94,8 +94,8 @@ int packed_ziplist(struct feed *f, struct slice bytes)
 
 /* ---- listpack ---- */
 
-/* The length behind an entry of so many bytes. */
-static size_t back_width(size_t n)
+/* Size of the backlen field after an entry of n bytes. */
+static size_t backlen_size(size_t n)
 {
     return n <= 127 ? 1 : n < 16383 ? 2 : n < 2097151 ? 3 : n < 268435455 ? 4 : 5;
 }
@@ -120,7 +120,7 @@ static struct packed_item read_item(struct reader *r)
     if (head < 0xc0)
         return text_item(r, head & 0x3f);
     if (head < 0xe0)
-        return number_item(extend((uint64_t)(head & 0x1f) << 8 | reader_u8(r), 13));
+        return number_item(sign_extend((uint64_t)(head & 0x1f) << 8 | reader_u8(r), 13));
     if (head < 0xf0)
         return text_item(r, (size_t)(head & 15) << 8 | reader_u8(r));
     if (head == 0xf0)
@@ -145,7 +145,7 @@ struct packed_item listpack_next(struct reader *r)
     const uint8_t *from = r->p;
     struct packed_item item = read_item(r);
 
-    reader_take(r, back_width((size_t)(r->p - from)));
+    reader_take(r, backlen_size((size_t)(r->p - from)));
     return item;
 }
 
@@ -164,11 +164,11 @@ int packed_listpack(struct feed *f, struct slice bytes)
     return err != 0 ? err : each_entry(f, &r, listpack_entry);
 }
 
-/* The length of the entry from `from` on, for walking back: seven bits a byte, and each but the first says
- * that there is another one in front. */
-static void put_back(struct buf *b, size_t from)
+/* Appends the backlen of the entry that starts at `from`: seven bits per byte, with a continuation bit in all
+ * bytes but the first. */
+static void put_backlen(struct buf *b, size_t from)
 {
-    size_t len = b->len - from, width = back_width(len);
+    size_t len = b->len - from, width = backlen_size(len);
 
     for (size_t i = width; i-- > 0;)
         buf_put_u8(b, (uint8_t)((len >> (7 * i) & 127) | (i == width - 1 ? 0 : 128)));
@@ -186,7 +186,7 @@ void listpack_put_number(struct buf *b, int64_t n)
         buf_put_u8(b, width == 2 ? 0xf1 : width == 4 ? 0xf3 : 0xf4);
         buf_put(b, &n, width);
     }
-    put_back(b, from);
+    put_backlen(b, from);
 }
 
 void listpack_put_text(struct buf *b, struct slice s)
@@ -208,7 +208,7 @@ void listpack_put_text(struct buf *b, struct slice s)
         buf_put(b, &len, sizeof(len));
     }
     buf_put_slice(b, s);
-    put_back(b, from);
+    put_backlen(b, from);
 }
 
 /* ---- intset ---- */

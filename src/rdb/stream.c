@@ -10,7 +10,7 @@ enum { NODE_ENTRIES = 100, NODE_BYTES = 4096 };
 
 /* ---- reading ---- */
 
-struct walk {
+struct parser {
     rdb_stream_fn *fn;
     void *arg;
     struct buf names, fields; /* lslices */
@@ -26,7 +26,7 @@ static void keep_item(struct buf *b, struct packed_item item)
     buf_put_lslice(b, item.text);
 }
 
-/* A count of items that follow: no more than there are bytes. */
+/* Reads an item count, which cannot exceed the remaining bytes. */
 static uint64_t next_count(struct reader *r)
 {
     struct packed_item item = listpack_next(r);
@@ -36,7 +36,7 @@ static uint64_t next_count(struct reader *r)
     return r->bad ? 0 : (uint64_t)item.number;
 }
 
-static int read_entry(struct walk *w, struct reader *r, struct rdb_id first, uint64_t fields)
+static int read_entry(struct parser *w, struct reader *r, struct rdb_id first, uint64_t fields)
 {
     struct rdb_stream_part part = {.what = RDB_ENTRY};
     int64_t flags = listpack_next(r).number;
@@ -53,12 +53,12 @@ static int read_entry(struct walk *w, struct reader *r, struct rdb_id first, uin
             keep_item(&w->fields, listpack_next(r));
         keep_item(&w->fields, listpack_next(r));
     }
-    listpack_next(r); /* how many items the entry has, for walking back */
+    listpack_next(r); /* lp-count, for reverse traversal */
     part.fields = buf_slice(&w->fields);
     return r->bad ? ERR_MALFORMED : flags & DELETED ? 0 : w->fn(&part, w->arg);
 }
 
-static int read_node(struct walk *w, struct slice key, struct slice listpack)
+static int read_node(struct parser *w, struct slice key, struct slice listpack)
 {
     struct reader r, id = reader_of(key);
     struct rdb_id first;
@@ -70,7 +70,7 @@ static int read_node(struct walk *w, struct slice key, struct slice listpack)
     if (err != 0 || id.bad || reader_left(&id) != 0)
         return ERR_MALFORMED;
     listpack_next(&r); /* entries */
-    listpack_next(&r); /* and those deleted, which are there, too */
+    listpack_next(&r); /* deleted entries, which are still stored */
     fields = next_count(&r);
     buf_clear(&w->names);
     for (uint64_t i = 0; i < fields && !r.bad; i++)
@@ -81,33 +81,33 @@ static int read_node(struct walk *w, struct slice key, struct slice listpack)
     return err != 0 ? err : !r.bad && reader_left(&r) == 1 ? 0 : ERR_MALFORMED;
 }
 
-static int read_nodes(struct walk *w, struct reader *r)
+static int read_nodes(struct parser *w, struct reader *r)
 {
-    struct buf rooms[2] = {0};
+    struct buf buffers[2] = {0};
     uint8_t digits[24];
     struct slice key, listpack;
     int err = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        err = form_string(r, &rooms[0], digits, &key);
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        err = rdb_read_string(r, &buffers[0], digits, &key);
         if (err == 0)
-            err = form_string(r, &rooms[1], digits, &listpack);
+            err = rdb_read_string(r, &buffers[1], digits, &listpack);
         if (err == 0)
             err = read_node(w, key, listpack);
     }
-    buf_fini(&rooms[0]);
-    buf_fini(&rooms[1]);
+    buf_fini(&buffers[0]);
+    buf_fini(&buffers[1]);
     return err;
 }
 
 static struct rdb_id read_id(struct reader *r)
 {
-    uint64_t ms = form_length(r);
+    uint64_t ms = rdb_read_length(r);
 
-    return (struct rdb_id){ms, form_length(r)};
+    return (struct rdb_id){ms, rdb_read_length(r)};
 }
 
-static struct rdb_id read_id_whole(struct reader *r)
+static struct rdb_id read_raw_id(struct reader *r)
 {
     uint64_t ms = reader_be64(r);
 
@@ -124,50 +124,50 @@ static int64_t read_time(struct reader *r)
     return ms;
 }
 
-static int tell(struct walk *w, const struct reader *r, const struct rdb_stream_part *part)
+static int emit(struct parser *w, const struct reader *r, const struct rdb_stream_part *part)
 {
     return r->bad ? ERR_MALFORMED : w->fn(part, w->arg);
 }
 
-static int read_state(struct walk *w, struct reader *r, uint8_t type)
+static int read_state(struct parser *w, struct reader *r, uint8_t type)
 {
     struct rdb_stream_part part = {.what = RDB_STATE};
-    uint64_t length = form_length(r);
+    uint64_t length = rdb_read_length(r);
 
     part.id = read_id(r);
     part.entries_added = length;
     if (type != 15) {
-        read_id(r); /* the first one, which the entries tell */
+        read_id(r); /* the first id, implied by the entries */
         part.max_deleted = read_id(r);
-        part.entries_added = form_length(r);
+        part.entries_added = rdb_read_length(r);
     }
-    return tell(w, r, &part);
+    return emit(w, r, &part);
 }
 
-static int read_share(struct walk *w, struct reader *r)
+static int read_consumer_pel(struct parser *w, struct reader *r)
 {
-    struct rdb_stream_part share = {.what = RDB_SHARE};
+    struct rdb_stream_part owned = {.what = RDB_CONSUMER_PENDING};
     int err = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        share.id = read_id_whole(r);
-        err = tell(w, r, &share);
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        owned.id = read_raw_id(r);
+        err = emit(w, r, &owned);
     }
     return err;
 }
 
-static int read_consumer(struct walk *w, struct reader *r, uint8_t type, struct buf *room)
+static int read_consumer(struct parser *w, struct reader *r, uint8_t type, struct buf *scratch)
 {
     struct rdb_stream_part part = {.what = RDB_CONSUMER};
     uint8_t digits[24];
-    int err = form_string(r, room, digits, &part.name);
+    int err = rdb_read_string(r, scratch, digits, &part.name);
 
     part.seen_ms = part.active_ms = read_time(r);
     if (type >= 21)
         part.active_ms = read_time(r);
     if (err == 0)
-        err = tell(w, r, &part);
-    return err != 0 ? err : read_share(w, r);
+        err = emit(w, r, &part);
+    return err != 0 ? err : read_consumer_pel(w, r);
 }
 
 static int ignore(const struct rdb_stream_part *p, void *arg)
@@ -182,57 +182,57 @@ static bool is_at_zero(const struct reader *r)
     return reader_left(r) > 0 && *r->p == 0;
 }
 
-/* A group may have a consumer with the empty name. It is told last, so that released entries join its share. */
-static int read_consumers(struct walk *w, struct reader *r, uint8_t type, struct buf *room)
+/* A consumer with the empty name is reported last, so that released entries join its pending list. */
+static int read_consumers(struct parser *w, struct reader *r, uint8_t type, struct buf *scratch)
 {
-    const struct rdb_stream_part nobody = {.what = RDB_CONSUMER, .name = SLICE_LIT(""), .active_ms = -1};
-    struct walk silent = {.fn = ignore};
+    const struct rdb_stream_part unnamed = {.what = RDB_CONSUMER, .name = SLICE_LIT(""), .active_ms = -1};
+    struct parser silent = {.fn = ignore};
     struct reader nameless = {0};
     int err = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
         bool later = type >= 27 && nameless.p == NULL && is_at_zero(r);
 
         if (later)
             nameless = *r;
-        err = read_consumer(later ? &silent : w, r, type, room);
+        err = read_consumer(later ? &silent : w, r, type, scratch);
     }
     if (err != 0 || type < 27)
         return err;
     if (nameless.p != NULL)
-        err = read_consumer(w, &nameless, type, room);
+        err = read_consumer(w, &nameless, type, scratch);
     else if (!is_at_zero(r))
-        err = tell(w, r, &nobody);
-    return err != 0 ? err : read_share(w, r);
+        err = emit(w, r, &unnamed);
+    return err != 0 ? err : read_consumer_pel(w, r);
 }
 
-static int read_group(struct walk *w, struct reader *r, uint8_t type)
+static int read_group(struct parser *w, struct reader *r, uint8_t type)
 {
     struct rdb_stream_part part = {.what = RDB_GROUP, .entries_read = -2}, pending = {.what = RDB_PENDING};
-    struct buf room = {0};
+    struct buf scratch = {0};
     uint8_t digits[24];
-    int err = form_string(r, &room, digits, &part.name);
+    int err = rdb_read_string(r, &scratch, digits, &part.name);
 
     part.id = read_id(r);
     if (type != 15)
-        part.entries_read = (int64_t)form_length(r);
+        part.entries_read = (int64_t)rdb_read_length(r);
     if (err == 0)
-        err = tell(w, r, &part);
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        pending.id = read_id_whole(r);
+        err = emit(w, r, &part);
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        pending.id = read_raw_id(r);
         pending.delivered_ms = read_time(r);
-        pending.deliveries = form_length(r);
-        err = tell(w, r, &pending);
+        pending.deliveries = rdb_read_length(r);
+        err = emit(w, r, &pending);
     }
     if (err == 0)
-        err = read_consumers(w, r, type, &room);
-    buf_fini(&room);
+        err = read_consumers(w, r, type, &scratch);
+    buf_fini(&scratch);
     return err;
 }
 
 int rdb_stream_each(struct reader *r, uint8_t type, rdb_stream_fn *fn, void *arg)
 {
-    struct walk w = {.fn = fn, .arg = arg};
+    struct parser w = {.fn = fn, .arg = arg};
     enum rdb_kind kind;
     int err;
 
@@ -241,10 +241,10 @@ int rdb_stream_each(struct reader *r, uint8_t type, rdb_stream_fn *fn, void *arg
     err = read_nodes(&w, r);
     if (err == 0)
         err = read_state(&w, r, type);
-    for (uint64_t n = err == 0 ? form_count(r) : 0; n > 0 && err == 0; n--)
+    for (uint64_t n = err == 0 ? rdb_read_count(r) : 0; n > 0 && err == 0; n--)
         err = read_group(&w, r, type);
     if (err == 0 && type >= 26)
-        form_skip_producers(r);
+        rdb_skip_producers(r);
     buf_fini(&w.names);
     buf_fini(&w.fields);
     return err != 0 ? err : r->bad ? ERR_MALFORMED : 0;
@@ -258,7 +258,7 @@ void rdb_put_id(struct buf *b, struct rdb_id id)
     rdb_put_count(b, id.seq);
 }
 
-void rdb_put_id_whole(struct buf *b, struct rdb_id id)
+void rdb_put_raw_id(struct buf *b, struct rdb_id id)
 {
     buf_put_be64(b, id.ms);
     buf_put_be64(b, id.seq);
@@ -287,7 +287,7 @@ static void end_node(struct rdb_stream_nodes *n)
     bytes = (uint32_t)listpack.len;
     memcpy(listpack.data, &bytes, sizeof(bytes));
     rdb_put_count(&n->done, 16);
-    rdb_put_id_whole(&n->done, n->first);
+    rdb_put_raw_id(&n->done, n->first);
     rdb_put_count(&n->done, listpack.len);
     buf_put_slice(&n->done, buf_slice(&listpack));
     buf_fini(&listpack);

@@ -1,4 +1,4 @@
-/* Values: which form a type byte names, and the walks over them. */
+/* Decodes and skips RDB values by type byte, and frames DUMP payloads. */
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,19 +13,19 @@
 
 enum layout {
     NONE,
-    STRINGS,       /* a count and so many strings, of a hash twice as many */
+    STRINGS,       /* count N, then N strings (2N for a hash) */
     ONE_STRING,    /* a string */
-    TEXT_SCORES,   /* a count and so many members, each with a score as text */
+    TEXT_SCORES,   /* count N, then N members with text scores */
     BINARY_SCORES, /* the same with scores of 8 bytes */
     PACKED,        /* a string that packed.c reads */
-    NODES,         /* a count and so many ziplists */
-    MARKED_NODES,  /* the same, each behind a mark: 1 a string, 2 a listpack */
+    NODES,         /* count N, then N ziplists */
+    TAGGED_NODES,  /* the same with a tag each: 1 string, 2 listpack */
     STREAM,
     MODULE,
     ARRAY,
     FIELD_TIMES,        /* a hash whose fields have times to live */
     FIELD_TIMES_PACKED, /* the same as a listpack */
-    FIELD_TIMES_BEHIND, /* the same in Valkey: a count and so many fields, each with value and time */
+    FIELD_TIMES_VALKEY, /* Valkey's: count N, then N x field, value, time */
 };
 
 enum { VALKEY_TIMED_HASH = 22 };
@@ -35,7 +35,7 @@ static const struct form {
     enum rdb_kind kind;
     enum layout layout;
     int (*packed)(struct feed *f, struct slice bytes);
-} forms[] = {
+} encodings[] = {
     [0] = {RDB_STRING, ONE_STRING, NULL},
     [1] = {RDB_LIST, STRINGS, NULL},
     [2] = {RDB_SET, STRINGS, NULL},
@@ -52,11 +52,11 @@ static const struct form {
     [15] = {RDB_STREAM, STREAM, NULL},
     [16] = {RDB_HASH, PACKED, packed_listpack},
     [17] = {RDB_ZSET, PACKED, packed_listpack},
-    [18] = {RDB_LIST, MARKED_NODES, packed_listpack},
+    [18] = {RDB_LIST, TAGGED_NODES, packed_listpack},
     [19] = {RDB_STREAM, STREAM, NULL},
     [20] = {RDB_SET, PACKED, packed_listpack},
     [21] = {RDB_STREAM, STREAM, NULL},
-    [VALKEY_TIMED_HASH] = {RDB_HASH, FIELD_TIMES_BEHIND, NULL},
+    [VALKEY_TIMED_HASH] = {RDB_HASH, FIELD_TIMES_VALKEY, NULL},
     [24] = {RDB_HASH, FIELD_TIMES, NULL},
     [25] = {RDB_HASH, FIELD_TIMES_PACKED, NULL},
     [26] = {RDB_STREAM, STREAM, NULL},
@@ -64,21 +64,21 @@ static const struct form {
     [28] = {RDB_ARRAY, ARRAY, NULL},
 };
 
-static const struct form *form_of(uint8_t type)
+static const struct form *encoding_of(uint8_t type)
 {
-    return type < ARRAY_LEN(forms) && forms[type].layout != NONE ? &forms[type] : NULL;
+    return type < ARRAY_LEN(encodings) && encodings[type].layout != NONE ? &encodings[type] : NULL;
 }
 
-bool form_is_foreign(uint8_t type, int version)
+bool rdb_type_is_foreign(uint8_t type, int version)
 {
     if (version == RDB_VERSION_VALKEY)
-        return type > VALKEY_TIMED_HASH && form_of(type) != NULL;
+        return type > VALKEY_TIMED_HASH && encoding_of(type) != NULL;
     return type == VALKEY_TIMED_HASH;
 }
 
 int rdb_kind_of(uint8_t type, enum rdb_kind *ret)
 {
-    const struct form *form = form_of(type);
+    const struct form *form = encoding_of(type);
 
     if (form == NULL)
         return ERR_UNSUPPORTED;
@@ -88,10 +88,10 @@ int rdb_kind_of(uint8_t type, enum rdb_kind *ret)
 
 bool rdb_has_field_times(uint8_t type)
 {
-    const struct form *form = form_of(type);
+    const struct form *form = encoding_of(type);
 
     return form != NULL && (form->layout == FIELD_TIMES || form->layout == FIELD_TIMES_PACKED ||
-                            form->layout == FIELD_TIMES_BEHIND);
+                            form->layout == FIELD_TIMES_VALKEY);
 }
 
 const char *rdb_kind_name(enum rdb_kind k)
@@ -106,8 +106,8 @@ const char *rdb_kind_name(enum rdb_kind k)
 
 enum { AS_NUMBER = 2 /* and below: of 1, 2 or 4 bytes */, COMPRESSED = 3, PLAIN = -1 };
 
-/* The two high bits of the first byte: 0 a length of 6 bits, 1 of 14, 2 of 32 or 64 that follow, 3 a string
- * in another form, which the other bits name. */
+/* The first byte's two high bits select: 0 a 6-bit length, 1 a 14-bit length, 2 a following 32- or 64-bit
+ * length, 3 a special string encoding given by the other bits. */
 static uint64_t read_length(struct reader *r, int *ret_form)
 {
     uint8_t head = reader_u8(r);
@@ -134,7 +134,7 @@ static uint64_t read_length(struct reader *r, int *ret_form)
     return 0;
 }
 
-uint64_t form_length(struct reader *r)
+uint64_t rdb_read_length(struct reader *r)
 {
     int form;
     uint64_t n = read_length(r, &form);
@@ -144,10 +144,10 @@ uint64_t form_length(struct reader *r)
     return r->bad ? 0 : n;
 }
 
-/* How many of something follow. Each takes a byte at least, so more than there are bytes is wrong. */
-uint64_t form_count(struct reader *r)
+/* Each item takes at least one byte, so a count above the remaining bytes is invalid. */
+uint64_t rdb_read_count(struct reader *r)
 {
-    uint64_t n = form_length(r);
+    uint64_t n = rdb_read_length(r);
 
     if (n <= reader_left(r))
         return n;
@@ -160,14 +160,14 @@ static unsigned strings_of(const struct form *form)
     return form->kind == RDB_HASH ? 2 : 1;
 }
 
-/* A string as it stands there; *ret_len: how long it is when it is not compressed. */
+/* Reads a string without decoding it. *ret_len is its decoded length. */
 static struct slice read_raw(struct reader *r, int *ret_form, uint64_t *ret_len)
 {
     uint64_t n = read_length(r, ret_form);
 
     if (*ret_form == COMPRESSED) {
-        n = form_length(r);
-        *ret_len = form_length(r);
+        n = rdb_read_length(r);
+        *ret_len = rdb_read_length(r);
         if (*ret_len / LZF_GROWTH_MAX > n)
             r->bad = 1;
     } else if (*ret_form != PLAIN) {
@@ -188,7 +188,7 @@ static int32_t number_of(struct slice raw)
     return raw.len == 1 ? (int8_t)v : raw.len == 2 ? (int16_t)v : (int32_t)v;
 }
 
-int form_string(struct reader *r, struct buf *room, uint8_t digits[24], struct slice *ret)
+int rdb_read_string(struct reader *r, struct buf *room, uint8_t digits[24], struct slice *ret)
 {
     int form;
     uint64_t len;
@@ -214,7 +214,7 @@ int form_string(struct reader *r, struct buf *room, uint8_t digits[24], struct s
 
 #define TIME_MAX (INT64_C(1) << 48)
 
-static int feed_whole(struct feed *f)
+static int emit_element(struct feed *f)
 {
     f->half = f->whole = false;
     f->elements++;
@@ -226,7 +226,7 @@ static int feed_score(struct feed *f, double score)
     if (isnan(score))
         return ERR_MALFORMED;
     f->e.score = score;
-    return feed_whole(f);
+    return emit_element(f);
 }
 
 int feed_text(struct feed *f, struct slice text)
@@ -238,13 +238,13 @@ int feed_text(struct feed *f, struct slice text)
     if (!f->half) {
         f->e.name = text;
         f->half = f->kind == RDB_HASH || f->kind == RDB_ZSET;
-        return f->half ? 0 : feed_whole(f);
+        return f->half ? 0 : emit_element(f);
     }
     if (f->kind == RDB_ZSET)
         return slice_to_double(text, &score) ? feed_score(f, score) : ERR_MALFORMED;
     f->e.value = text;
     f->whole = f->timed;
-    return f->whole ? 0 : feed_whole(f);
+    return f->whole ? 0 : emit_element(f);
 }
 
 int feed_number(struct feed *f, int64_t n)
@@ -253,7 +253,7 @@ int feed_number(struct feed *f, int64_t n)
 
     if (f->whole) {
         f->e.expire_at_ms = n;
-        return n < 0 || n > TIME_MAX ? ERR_MALFORMED : feed_whole(f);
+        return n < 0 || n > TIME_MAX ? ERR_MALFORMED : emit_element(f);
     }
     if (f->half && f->kind == RDB_ZSET)
         return feed_score(f, (double)n);
@@ -263,7 +263,7 @@ int feed_number(struct feed *f, int64_t n)
 
 /* ---- reading ---- */
 
-/* A length u8 and digits; above 252: no number, infinity, the one below zero. */
+/* A u8 length and digits. Lengths above 252 mean NaN, +inf and -inf. */
 static int read_text_score(struct reader *r, double *ret)
 {
     uint8_t n = reader_u8(r);
@@ -287,30 +287,30 @@ static int read_binary_score(struct reader *r, double *ret)
     return 0;
 }
 
-struct rooms {
+struct scratch {
     struct buf of[2]; /* for strings that were compressed */
 };
 
-static int read_strings(struct feed *f, struct reader *r, struct rooms *rooms, uint64_t n)
+static int read_strings(struct feed *f, struct reader *r, struct scratch *scratch, uint64_t n)
 {
     struct slice text;
     int err = 0;
 
     for (; n > 0 && err == 0; n--) {
-        err = form_string(r, &rooms->of[f->half], f->digits[f->half], &text);
+        err = rdb_read_string(r, &scratch->of[f->half], f->digits[f->half], &text);
         if (err == 0)
             err = feed_text(f, text);
     }
     return err;
 }
 
-static int read_scored(struct feed *f, struct reader *r, struct rooms *rooms, bool binary)
+static int read_scored(struct feed *f, struct reader *r, struct scratch *scratch, bool binary)
 {
     double score;
     int err = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        err = read_strings(f, r, rooms, 1);
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        err = read_strings(f, r, scratch, 1);
         if (err == 0)
             err = binary ? read_binary_score(r, &score) : read_text_score(r, &score);
         if (err == 0)
@@ -319,18 +319,18 @@ static int read_scored(struct feed *f, struct reader *r, struct rooms *rooms, bo
     return err;
 }
 
-/* One string that holds many elements. Those of a list end with it, so that its room may be used again. */
-static int read_packed(struct feed *f, struct reader *r, struct rooms *rooms,
+/* Reads one packed string. List elements never span two, so the scratch buffer can be reused. */
+static int read_packed(struct feed *f, struct reader *r, struct scratch *scratch,
                        int (*packed)(struct feed *f, struct slice bytes))
 {
     uint8_t digits[24];
     struct slice bytes;
-    int err = form_string(r, &rooms->of[0], digits, &bytes);
+    int err = rdb_read_string(r, &scratch->of[0], digits, &bytes);
 
     return err != 0 ? err : packed(f, bytes);
 }
 
-static int read_field_times(struct feed *f, struct reader *r, struct rooms *rooms)
+static int read_field_times(struct feed *f, struct reader *r, struct scratch *scratch)
 {
     const uint8_t *p = reader_take(r, 8);
     uint64_t first = 0;
@@ -338,27 +338,27 @@ static int read_field_times(struct feed *f, struct reader *r, struct rooms *room
 
     if (p != NULL)
         memcpy(&first, p, sizeof(first));
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        uint64_t after = form_length(r); /* one more than the time behind the first; 0: never */
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        uint64_t after = rdb_read_length(r); /* time since `first`, plus one; 0: never */
 
         if (after != 0 && (first > TIME_MAX || after > TIME_MAX))
             return ERR_MALFORMED;
         f->e.expire_at_ms = after == 0 ? 0 : (int64_t)(first + after - 1);
-        err = read_strings(f, r, rooms, 2);
+        err = read_strings(f, r, scratch, 2);
     }
     return err;
 }
 
-static int read_times_behind(struct feed *f, struct reader *r, struct rooms *rooms)
+static int read_valkey_times(struct feed *f, struct reader *r, struct scratch *scratch)
 {
     int err = 0;
 
     f->timed = true;
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
         const uint8_t *p;
         int64_t at; /* -1: never */
 
-        err = read_strings(f, r, rooms, 2);
+        err = read_strings(f, r, scratch, 2);
         p = reader_take(r, sizeof(at));
         if (err != 0 || p == NULL)
             return err;
@@ -368,26 +368,26 @@ static int read_times_behind(struct feed *f, struct reader *r, struct rooms *roo
     return err;
 }
 
-static int read_nodes(struct feed *f, struct reader *r, struct rooms *rooms, const struct form *form)
+static int read_nodes(struct feed *f, struct reader *r, struct scratch *scratch, const struct form *form)
 {
     int err = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && err == 0; n--) {
-        uint64_t mark = form->layout == MARKED_NODES ? form_length(r) : 2;
+    for (uint64_t n = rdb_read_count(r); n > 0 && err == 0; n--) {
+        uint64_t tag = form->layout == TAGGED_NODES ? rdb_read_length(r) : 2;
 
-        if (mark == 1)
-            err = read_strings(f, r, rooms, 1);
+        if (tag == 1)
+            err = read_strings(f, r, scratch, 1);
         else
-            err = mark == 2 ? read_packed(f, r, rooms, form->packed) : ERR_MALFORMED;
+            err = tag == 2 ? read_packed(f, r, scratch, form->packed) : ERR_MALFORMED;
     }
     return err;
 }
 
 int rdb_value_each(struct reader *r, uint8_t type, rdb_element_fn *fn, void *arg)
 {
-    const struct form *form = form_of(type);
+    const struct form *form = encoding_of(type);
     struct feed f = {.fn = fn, .arg = arg};
-    struct rooms rooms = {0};
+    struct scratch scratch = {0};
     int err = ERR_UNSUPPORTED;
 
     if (form == NULL)
@@ -395,45 +395,45 @@ int rdb_value_each(struct reader *r, uint8_t type, rdb_element_fn *fn, void *arg
     f.kind = form->kind;
     switch (form->layout) {
     case ONE_STRING:
-        err = read_strings(&f, r, &rooms, 1);
+        err = read_strings(&f, r, &scratch, 1);
         break;
     case STRINGS:
-        err = read_strings(&f, r, &rooms, form_count(r) * strings_of(form));
+        err = read_strings(&f, r, &scratch, rdb_read_count(r) * strings_of(form));
         break;
     case TEXT_SCORES:
     case BINARY_SCORES:
-        err = read_scored(&f, r, &rooms, form->layout == BINARY_SCORES);
+        err = read_scored(&f, r, &scratch, form->layout == BINARY_SCORES);
         break;
     case PACKED:
-        err = read_packed(&f, r, &rooms, form->packed);
+        err = read_packed(&f, r, &scratch, form->packed);
         break;
     case NODES:
-    case MARKED_NODES:
-        err = read_nodes(&f, r, &rooms, form);
+    case TAGGED_NODES:
+        err = read_nodes(&f, r, &scratch, form);
         break;
     case NONE:
     case STREAM: /* stream.h */
     case MODULE:
     case ARRAY:
         break;
-    case FIELD_TIMES_BEHIND:
-        err = read_times_behind(&f, r, &rooms);
+    case FIELD_TIMES_VALKEY:
+        err = read_valkey_times(&f, r, &scratch);
         break;
     case FIELD_TIMES:
-        err = read_field_times(&f, r, &rooms);
+        err = read_field_times(&f, r, &scratch);
         break;
     case FIELD_TIMES_PACKED:
         f.timed = true;
         reader_take(r, 8);
-        err = read_packed(&f, r, &rooms, packed_listpack);
+        err = read_packed(&f, r, &scratch, packed_listpack);
         break;
     }
-    buf_fini(&rooms.of[0]);
-    buf_fini(&rooms.of[1]);
+    buf_fini(&scratch.of[0]);
+    buf_fini(&scratch.of[1]);
     return err != 0 ? err : r->bad || f.half || f.whole || f.elements == 0 ? ERR_MALFORMED : 0;
 }
 
-/* ---- walking over ---- */
+/* ---- skipping ---- */
 
 static uint64_t skip_strings(struct reader *r, uint64_t n)
 {
@@ -450,16 +450,16 @@ static uint64_t skip_strings(struct reader *r, uint64_t n)
 static void skip_lengths(struct reader *r, unsigned n)
 {
     for (; n > 0; n--)
-        form_length(r);
+        rdb_read_length(r);
 }
 
-/* Two settings, the producers, each with its names for entries and their ids, and two counters. */
-void form_skip_producers(struct reader *r)
+/* Layout: two settings, the producers (each with its idempotent ids and their entry ids), two counters. */
+void rdb_skip_producers(struct reader *r)
 {
     skip_lengths(r, 2);
-    for (uint64_t producers = form_count(r); producers > 0 && !r->bad; producers--) {
+    for (uint64_t producers = rdb_read_count(r); producers > 0 && !r->bad; producers--) {
         skip_strings(r, 1);
-        for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
+        for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
             skip_strings(r, 1);
             skip_lengths(r, 2);
         }
@@ -471,41 +471,41 @@ void form_skip_producers(struct reader *r)
 static uint64_t skip_stream(struct reader *r, uint8_t type)
 {
     enum { ID = 16, TIME = 8 };
-    uint64_t bytes = skip_strings(r, 2 * form_count(r));
+    uint64_t bytes = skip_strings(r, 2 * rdb_read_count(r));
 
     skip_lengths(r, type == 15 ? 3 : 8);
-    for (uint64_t groups = form_count(r); groups > 0 && !r->bad; groups--) {
+    for (uint64_t groups = rdb_read_count(r); groups > 0 && !r->bad; groups--) {
         bytes += skip_strings(r, 1);
         skip_lengths(r, type == 15 ? 2 : 3);
-        for (uint64_t pending = form_count(r); pending > 0 && !r->bad; pending--) {
+        for (uint64_t pending = rdb_read_count(r); pending > 0 && !r->bad; pending--) {
             reader_take(r, ID + TIME);
             skip_lengths(r, 1);
         }
-        for (uint64_t consumers = form_count(r); consumers > 0 && !r->bad; consumers--) {
+        for (uint64_t consumers = rdb_read_count(r); consumers > 0 && !r->bad; consumers--) {
             bytes += skip_strings(r, 1);
             reader_take(r, type >= 21 ? 2 * TIME : TIME);
-            for (uint64_t pending = form_count(r); pending > 0 && !r->bad; pending--)
+            for (uint64_t pending = rdb_read_count(r); pending > 0 && !r->bad; pending--)
                 reader_take(r, ID);
         }
         if (type >= 27)
-            reader_take(r, ID * form_count(r));
+            reader_take(r, ID * rdb_read_count(r));
     }
     if (type >= 26)
-        form_skip_producers(r);
+        rdb_skip_producers(r);
     return bytes;
 }
 
-/* Parts behind their marks until a mark of 0. */
+/* Layout: tagged fields, terminated by tag 0. */
 static uint64_t skip_module(struct reader *r)
 {
     uint64_t bytes = 0;
 
-    for (uint64_t mark = form_length(r); mark != 0 && !r->bad; mark = form_length(r)) {
-        if (mark <= 2)
-            form_length(r);
-        else if (mark <= 4)
-            reader_take(r, mark == 3 ? 4 : 8);
-        else if (mark == 5)
+    for (uint64_t tag = rdb_read_length(r); tag != 0 && !r->bad; tag = rdb_read_length(r)) {
+        if (tag <= 2)
+            rdb_read_length(r);
+        else if (tag <= 4)
+            reader_take(r, tag == 3 ? 4 : 8);
+        else if (tag == 5)
             bytes += skip_strings(r, 1);
         else
             r->bad = 1;
@@ -513,31 +513,31 @@ static uint64_t skip_module(struct reader *r)
     return bytes;
 }
 
-/* A count, and for each a class of 4 bytes and a module's parts. */
-void form_skip_annotations(struct reader *r)
+/* Layout: a count, then for each item a 4-byte class and module fields. */
+void rdb_skip_key_meta(struct reader *r)
 {
-    for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
+    for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
         reader_take(r, 4);
         skip_module(r);
     }
 }
 
-/* A count, whether the index of the last insert follows, and so many indexes, each with a mark and an
- * element: behind 1 and 2 a number of 8 bytes, behind 0 and 3 a string. */
+/* Layout: count N, a flag and the optional last insert index, then N x index, tag, element. Tags 1 and 2
+ * precede an 8-byte number; 0 and 3 precede a string. */
 static uint64_t skip_array(struct reader *r)
 {
-    uint64_t bytes = 0, n = form_count(r);
+    uint64_t bytes = 0, n = rdb_read_count(r);
 
-    if (form_length(r) != 0)
-        form_length(r);
+    if (rdb_read_length(r) != 0)
+        rdb_read_length(r);
     for (; n > 0 && !r->bad; n--) {
-        uint64_t mark;
+        uint64_t tag;
 
-        form_length(r);
-        mark = form_length(r);
-        if (mark == 1 || mark == 2)
+        rdb_read_length(r);
+        tag = rdb_read_length(r);
+        if (tag == 1 || tag == 2)
             reader_take(r, 8);
-        else if (mark <= 3)
+        else if (tag <= 3)
             bytes += skip_strings(r, 1);
         else
             r->bad = 1;
@@ -545,11 +545,11 @@ static uint64_t skip_array(struct reader *r)
     return bytes;
 }
 
-static uint64_t skip_times_behind(struct reader *r)
+static uint64_t skip_valkey_times(struct reader *r)
 {
     uint64_t bytes = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
+    for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
         bytes += skip_strings(r, 2);
         reader_take(r, 8);
     }
@@ -560,9 +560,9 @@ static uint64_t skip_field_times(struct reader *r)
 {
     uint64_t bytes = 0;
 
-    reader_take(r, 8); /* the first time that ends */
-    for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
-        form_length(r);
+    reader_take(r, 8); /* the earliest expiry time */
+    for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
+        rdb_read_length(r);
         bytes += skip_strings(r, 2);
     }
     return bytes;
@@ -572,7 +572,7 @@ static uint64_t skip_scored(struct reader *r, bool binary)
 {
     uint64_t bytes = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
+    for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
         uint8_t len;
 
         bytes += skip_strings(r, 1) + 8;
@@ -582,13 +582,13 @@ static uint64_t skip_scored(struct reader *r, bool binary)
     return bytes;
 }
 
-static uint64_t skip_nodes(struct reader *r, bool marked)
+static uint64_t skip_nodes(struct reader *r, bool tagged)
 {
     uint64_t bytes = 0;
 
-    for (uint64_t n = form_count(r); n > 0 && !r->bad; n--) {
-        if (marked)
-            form_length(r);
+    for (uint64_t n = rdb_read_count(r); n > 0 && !r->bad; n--) {
+        if (tagged)
+            rdb_read_length(r);
         bytes += skip_strings(r, 1);
     }
     return bytes;
@@ -596,7 +596,7 @@ static uint64_t skip_nodes(struct reader *r, bool marked)
 
 int rdb_value_skip(struct reader *r, uint8_t type, uint64_t *ret_bytes)
 {
-    const struct form *form = form_of(type);
+    const struct form *form = encoding_of(type);
 
     *ret_bytes = 0;
     if (form == NULL)
@@ -605,7 +605,7 @@ int rdb_value_skip(struct reader *r, uint8_t type, uint64_t *ret_bytes)
     case NONE:
         break;
     case STRINGS:
-        *ret_bytes = skip_strings(r, form_count(r) * strings_of(form));
+        *ret_bytes = skip_strings(r, rdb_read_count(r) * strings_of(form));
         break;
     case FIELD_TIMES_PACKED:
         reader_take(r, 8);
@@ -620,21 +620,21 @@ int rdb_value_skip(struct reader *r, uint8_t type, uint64_t *ret_bytes)
         *ret_bytes = skip_scored(r, form->layout == BINARY_SCORES);
         break;
     case NODES:
-    case MARKED_NODES:
-        *ret_bytes = skip_nodes(r, form->layout == MARKED_NODES);
+    case TAGGED_NODES:
+        *ret_bytes = skip_nodes(r, form->layout == TAGGED_NODES);
         break;
     case STREAM:
         *ret_bytes = skip_stream(r, type);
         break;
     case MODULE:
-        form_length(r); /* its id */
+        rdb_read_length(r); /* its id */
         *ret_bytes = skip_module(r);
         break;
     case ARRAY:
         *ret_bytes = skip_array(r);
         break;
-    case FIELD_TIMES_BEHIND:
-        *ret_bytes = skip_times_behind(r);
+    case FIELD_TIMES_VALKEY:
+        *ret_bytes = skip_valkey_times(r);
         break;
     case FIELD_TIMES:
         *ret_bytes = skip_field_times(r);
@@ -663,16 +663,16 @@ int rdb_payload_open(struct slice payload, uint8_t *ret_type, struct reader *ret
         return ERR_MALFORMED;
     *ret = reader_of(slice_of(payload.data, payload.len - FOOTER));
     *ret_type = reader_u8(ret);
-    if (*ret_type == FORM_ANNOTATIONS && version != RDB_VERSION_VALKEY) {
-        form_skip_annotations(ret);
+    if (*ret_type == RDB_KEY_META && version != RDB_VERSION_VALKEY) {
+        rdb_skip_key_meta(ret);
         *ret_type = reader_u8(ret);
     }
-    return ret->bad || form_is_foreign(*ret_type, version) ? ERR_MALFORMED : 0;
+    return ret->bad || rdb_type_is_foreign(*ret_type, version) ? ERR_MALFORMED : 0;
 }
 
 void rdb_payload_end(struct buf *b, size_t from)
 {
-    uint8_t type = b->len > from ? b->data[from] : RDB_PUT_STRING; /* no functions are nothing */
+    uint8_t type = b->len > from ? b->data[from] : RDB_PUT_STRING; /* an empty function dump has no type */
     uint64_t sum;
 
     buf_put_u8(b, type == VALKEY_TIMED_HASH   ? RDB_VERSION_VALKEY

@@ -5,7 +5,7 @@ enum { SELECT = 254, EXPIRES_MS = 252, END = 255 };
 
 static void put_le(struct buf *b, uint64_t v, size_t width)
 {
-    buf_put(b, &v, width); /* configure takes little-endian machines only */
+    buf_put(b, &v, width); /* configure rejects big-endian machines */
 }
 
 void rdb_put_count(struct buf *b, uint64_t n)

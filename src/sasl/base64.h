@@ -1,5 +1,5 @@
-/* Base64 (RFC 4648) as SCRAM and tokens have it. libcrypto's decoder is of no use here: it passes over
- * blanks, does not tell the padding, and lacks the alphabet of URLs. Pure; any thread. */
+/* Base64 (RFC 4648) for SCRAM and tokens. libcrypto's decoder is unsuitable: it skips whitespace, does not
+ * report padding and lacks the URL alphabet. Pure; any thread. */
 #ifndef GM_SASL_BASE64_H
 #define GM_SASL_BASE64_H
 
@@ -11,7 +11,7 @@ enum base64_kind {
 };
 
 void base64_put(struct buf *out, struct slice bytes); /* padded */
-/* Appends the bytes. False: the text is not their one encoding; `out` may have grown. */
+/* Appends the decoded bytes. Returns false unless the text is canonical; `out` may have grown even so. */
 bool base64_read(struct buf *out, struct slice text, enum base64_kind kind);
 
 #endif

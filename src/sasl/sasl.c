@@ -22,7 +22,7 @@ enum sasl_mechanism sasl_find(struct slice name)
     return (enum sasl_mechanism)m;
 }
 
-bool sasl_cut(struct slice *rest, uint8_t end, struct slice *ret)
+bool sasl_split(struct slice *rest, uint8_t end, struct slice *ret)
 {
     const uint8_t *at = rest->len == 0 ? NULL : memchr(rest->data, end, rest->len);
 
@@ -53,22 +53,22 @@ bool sasl_read_name(struct buf *out, struct slice name)
 
 bool sasl_read_header(struct slice *rest, struct buf *ret_as)
 {
-    struct slice binding, as;
+    struct slice binding, authzid;
 
-    if (!sasl_cut(rest, ',', &binding) || !sasl_cut(rest, ',', &as))
+    if (!sasl_split(rest, ',', &binding) || !sasl_split(rest, ',', &authzid))
         return false;
     if (!slice_eq(binding, SLICE_LIT("n")) && !slice_eq(binding, SLICE_LIT("y")))
         return false;
-    if (as.len == 0)
+    if (authzid.len == 0)
         return true;
-    return as.len > 2 && memcmp(as.data, "a=", 2) == 0 &&
-           sasl_read_name(ret_as, slice_of(as.data + 2, as.len - 2));
+    return authzid.len > 2 && memcmp(authzid.data, "a=", 2) == 0 &&
+           sasl_read_name(ret_as, slice_of(authzid.data + 2, authzid.len - 2));
 }
 
 bool sasl_read_plain(struct slice message, struct slice *ret_as, struct slice *ret_user,
                      struct slice *ret_password)
 {
-    if (!sasl_cut(&message, 0, ret_as) || !sasl_cut(&message, 0, ret_user))
+    if (!sasl_split(&message, 0, ret_as) || !sasl_split(&message, 0, ret_user))
         return false;
     *ret_password = message;
     return true;
@@ -79,16 +79,16 @@ bool sasl_read_bearer(struct slice message, struct buf *ret_as, struct slice *re
     struct slice pair, key, scheme;
 
     *ret_token = SLICE_NONE;
-    if (!sasl_read_header(&message, ret_as) || !sasl_cut(&message, 1, &pair) || pair.len != 0)
+    if (!sasl_read_header(&message, ret_as) || !sasl_split(&message, 1, &pair) || pair.len != 0)
         return false;
-    while (sasl_cut(&message, 1, &pair)) {
+    while (sasl_split(&message, 1, &pair)) {
         if (pair.len == 0)
             return message.len == 0 && ret_token->len != 0;
-        if (!sasl_cut(&pair, '=', &key))
+        if (!sasl_split(&pair, '=', &key))
             return false;
         if (!slice_eq(key, SLICE_LIT("auth")))
             continue;
-        if (!sasl_cut(&pair, ' ', &scheme) || !slice_ieq(scheme, "bearer"))
+        if (!sasl_split(&pair, ' ', &scheme) || !slice_ieq(scheme, "bearer"))
             return false;
         *ret_token = pair;
     }

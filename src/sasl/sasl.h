@@ -1,11 +1,11 @@
-/* The mechanisms of SASL (RFC 4422), and the messages of those that need only one; scram.h has SCRAM.
- * Nothing in this folder knows a protocol, a user or a clock. Pure; any thread. */
+/* SASL (RFC 4422) mechanism names, and parsers for the single-message mechanisms; see scram.h for SCRAM. This
+ * folder is independent of protocols, users and clocks. Pure; any thread. */
 #ifndef GM_SASL_SASL_H
 #define GM_SASL_SASL_H
 
 #include "base/buf.h"
 
-/* SCRAM's numbers are Kafka's (KIP-554), and the topology keeps them. */
+/* The SCRAM values match Kafka's (KIP-554) and are stored in the topology. */
 enum sasl_mechanism {
     SASL_PLAIN,
     SASL_SCRAM_SHA_256,
@@ -16,17 +16,17 @@ enum sasl_mechanism {
 };
 
 const char *sasl_name(enum sasl_mechanism m);
-enum sasl_mechanism sasl_find(struct slice name); /* SASL_MECHANISMS: there is none */
+enum sasl_mechanism sasl_find(struct slice name); /* SASL_MECHANISMS if unknown */
 
-/* What stands in front of the first `end` in *rest, which goes on behind it. False: there is no `end`. */
-bool sasl_cut(struct slice *rest, uint8_t end, struct slice *ret);
-/* Appends a name without its escapes, "=2C" and "=3D" (RFC 5802, 5.1). False: it is malformed. */
+/* Splits *rest at the first `end`: *ret gets the part before, *rest the part after. False if not found. */
+bool sasl_split(struct slice *rest, uint8_t end, struct slice *ret);
+/* Appends a name with "=2C" and "=3D" unescaped (RFC 5802, 5.1). False: malformed. */
 bool sasl_read_name(struct buf *out, struct slice name);
-/* "n,a=NAME," (RFC 5801, 4) at the front of *rest: appends the name, if any. Channel binding is not
- * offered, so a client that demands it is malformed. */
+/* Consumes the GS2 header "n,a=NAME," (RFC 5801, 4) from *rest and appends the name, if any. Channel binding
+ * is unsupported, so a header that requires it is rejected. */
 bool sasl_read_header(struct slice *rest, struct buf *ret_as);
 
-/* RFC 4616. `as` is whom the client wants to act as, mostly empty. False: malformed. */
+/* RFC 4616. `ret_as` gets the authorization identity, usually empty. False: malformed. */
 bool sasl_read_plain(struct slice message, struct slice *ret_as, struct slice *ret_user,
                      struct slice *ret_password);
 /* RFC 7628, 3.1. Appends to `ret_as`. False: malformed. */

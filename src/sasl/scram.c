@@ -102,16 +102,16 @@ void scram_exchange_fini(struct scram_exchange *x)
     buf_fini(&x->user);
     buf_fini(&x->header);
     buf_fini(&x->nonce);
-    buf_fini(&x->said);
+    buf_fini(&x->auth_message);
     buf_fini(&x->proof);
 }
 
-/* "r=VALUE" at the front of *rest, up to a comma or the end. */
+/* Consumes an attribute such as "r=VALUE" from *rest, up to a comma or the end. */
 static bool attribute(struct slice *rest, uint8_t letter, struct slice *ret)
 {
     struct slice pair = *rest;
 
-    if (!sasl_cut(rest, ',', &pair))
+    if (!sasl_split(rest, ',', &pair))
         *rest = SLICE_NONE;
     if (pair.len < 3 || pair.data[0] != letter || pair.data[1] != '=')
         return false;
@@ -130,21 +130,21 @@ static bool is_printable(struct slice s)
 bool scram_read_first(struct scram_exchange *x, struct slice message)
 {
     struct slice rest = message, name, nonce;
-    struct buf as = {0};
-    bool ok = message.len <= MESSAGE_MAX && sasl_read_header(&rest, &as);
+    struct buf authzid = {0};
+    bool ok = message.len <= MESSAGE_MAX && sasl_read_header(&rest, &authzid);
 
     if (ok) {
         buf_put(&x->header, message.data, message.len - rest.len);
-        buf_put_slice(&x->said, rest);
+        buf_put_slice(&x->auth_message, rest);
     }
-    /* Extensions follow the nonce and are passed over; one that is mandatory would stand first. */
+    /* Extensions after the nonce are ignored; a mandatory one would come first. */
     ok = ok && attribute(&rest, 'n', &name) && sasl_read_name(&x->user, name) &&
          attribute(&rest, 'r', &nonce) && is_printable(nonce) &&
-         (as.len == 0 || slice_eq(buf_slice(&as), buf_slice(&x->user)));
+         (authzid.len == 0 || slice_eq(buf_slice(&authzid), buf_slice(&x->user)));
     if (ok)
         buf_put_slice(&x->nonce, nonce);
     x->client_nonce_len = x->nonce.len;
-    buf_fini(&as);
+    buf_fini(&authzid);
     return ok;
 }
 
@@ -159,11 +159,11 @@ void scram_write_first(struct scram_exchange *x, const struct scram_verifier *v,
     buf_put_str(out, ",s=");
     base64_put(out, slice_of(v->salt, v->salt_len));
     buf_printf(out, ",i=%u", v->iterations);
-    buf_put_u8(&x->said, ',');
-    buf_put(&x->said, out->data + at, out->len - at);
+    buf_put_u8(&x->auth_message, ',');
+    buf_put(&x->auth_message, out->data + at, out->len - at);
 }
 
-/* librdkafka before 2.6.1 puts its own part in front once more. */
+/* librdkafka before 2.6.1 prepends its client nonce a second time. */
 static bool is_our_nonce(const struct scram_exchange *x, struct slice nonce)
 {
     size_t n = x->client_nonce_len;
@@ -184,8 +184,8 @@ bool scram_read_final(struct scram_exchange *x, struct slice message)
         return false;
     rest = slice_of(message.data, (size_t)(comma - message.data));
     last = slice_of(comma + 1, message.len - rest.len - 1);
-    buf_put_u8(&x->said, ',');
-    buf_put_slice(&x->said, rest);
+    buf_put_u8(&x->auth_message, ',');
+    buf_put_slice(&x->auth_message, rest);
     ok = attribute(&rest, 'c', &binding) && base64_read(&header, binding, BASE64_PADDED) &&
          slice_eq(buf_slice(&header), buf_slice(&x->header)) && attribute(&rest, 'r', &nonce) &&
          is_our_nonce(x, nonce) && attribute(&last, 'p', &proof) &&
@@ -194,13 +194,13 @@ bool scram_read_final(struct scram_exchange *x, struct slice message)
     return ok;
 }
 
-bool scram_proves(const struct scram_exchange *x, const struct scram_verifier *v)
+bool scram_proof_ok(const struct scram_exchange *x, const struct scram_verifier *v)
 {
     size_t size = scram_key_size(x->mechanism);
     uint8_t client_key[SCRAM_KEY_MAX], stored_key[SCRAM_KEY_MAX];
 
     CHECK(v->mechanism == x->mechanism && x->proof.len == size);
-    sign(x->mechanism, v->stored_key, buf_slice(&x->said), client_key);
+    sign(x->mechanism, v->stored_key, buf_slice(&x->auth_message), client_key);
     for (size_t i = 0; i < size; i++)
         client_key[i] ^= x->proof.data[i];
     hash_key(x->mechanism, client_key, stored_key);
@@ -212,7 +212,7 @@ void scram_write_final(const struct scram_exchange *x, const struct scram_verifi
 {
     uint8_t signature[SCRAM_KEY_MAX];
 
-    sign(x->mechanism, v->server_key, buf_slice(&x->said), signature);
+    sign(x->mechanism, v->server_key, buf_slice(&x->auth_message), signature);
     buf_put_str(out, "v=");
     base64_put(out, slice_of(signature, scram_key_size(x->mechanism)));
 }
@@ -221,18 +221,18 @@ void scram_write_final(const struct scram_exchange *x, const struct scram_verifi
 
 void scram_client_first(struct scram_exchange *x, struct slice user, struct slice nonce, struct buf *out)
 {
-    buf_put_str(&x->said, "n=");
+    buf_put_str(&x->auth_message, "n=");
     for (size_t i = 0; i < user.len; i++) {
         if (user.data[i] == ',' || user.data[i] == '=')
-            buf_printf(&x->said, "=%02X", user.data[i]);
+            buf_printf(&x->auth_message, "=%02X", user.data[i]);
         else
-            buf_put_u8(&x->said, user.data[i]);
+            buf_put_u8(&x->auth_message, user.data[i]);
     }
-    buf_put_str(&x->said, ",r=");
-    buf_put_slice(&x->said, nonce);
+    buf_put_str(&x->auth_message, ",r=");
+    buf_put_slice(&x->auth_message, nonce);
     buf_put_slice(&x->nonce, nonce);
     buf_put_str(out, "n,,");
-    buf_put_slice(out, buf_slice(&x->said));
+    buf_put_slice(out, buf_slice(&x->auth_message));
 }
 
 /* The salt and iterations of a challenge whose nonce begins with ours. */
@@ -269,28 +269,28 @@ bool scram_client_final(struct scram_exchange *x, struct slice challenge, struct
         return false;
     buf_put_str(out, "c=biws,r="); /* "n,," in base64 */
     buf_put_slice(out, nonce);
-    buf_put_u8(&x->said, ',');
-    buf_put_slice(&x->said, challenge);
-    buf_put_u8(&x->said, ',');
-    buf_put(&x->said, out->data + at, out->len - at);
+    buf_put_u8(&x->auth_message, ',');
+    buf_put_slice(&x->auth_message, challenge);
+    buf_put_u8(&x->auth_message, ',');
+    buf_put(&x->auth_message, out->data + at, out->len - at);
     salt_password(&v, password, salted);
     scram_derive_salted(&v, salted);
     sign(x->mechanism, salted, SLICE_LIT("Client Key"), client_key);
-    sign(x->mechanism, v.stored_key, buf_slice(&x->said), proof);
+    sign(x->mechanism, v.stored_key, buf_slice(&x->auth_message), proof);
     for (size_t i = 0; i < size; i++)
         proof[i] ^= client_key[i];
     buf_put_str(out, ",p=");
     base64_put(out, slice_of(proof, size));
-    scram_write_final(x, &v, &x->proof); /* what the server has to answer */
+    scram_write_final(x, &v, &x->proof); /* the expected server-final */
     OPENSSL_cleanse(salted, sizeof(salted));
     OPENSSL_cleanse(client_key, sizeof(client_key));
     return true;
 }
 
-bool scram_client_trusts(const struct scram_exchange *x, struct slice outcome)
+bool scram_client_verify(const struct scram_exchange *x, struct slice outcome)
 {
     struct slice first = outcome;
 
-    (void)sasl_cut(&outcome, ',', &first); /* extensions may follow */
+    (void)sasl_split(&outcome, ',', &first); /* extensions may follow */
     return first.len == x->proof.len && CRYPTO_memcmp(first.data, x->proof.data, first.len) == 0;
 }

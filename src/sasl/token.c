@@ -18,7 +18,7 @@ enum {
     KEYS_MAX = 16,
     TOKEN_MAX = 16384,
     RSA_BITS_MIN = 2048, /* RFC 7518, 3.3 */
-    SKEW_MS = 30000,     /* the issuer's clock may be ahead by so much */
+    SKEW_MS = 30000,     /* tolerated clock skew of the issuer */
 };
 
 struct token_keys {
@@ -43,7 +43,7 @@ static const struct algorithm {
     {"ES512", "EC", "SHA512", false, 521}, {"EdDSA", "ED25519", NULL, false, 0},
 };
 
-/* "" where it is missing or no string. jansson takes no NUL into a string. */
+/* Returns "" if the member is missing or not a string. jansson rejects embedded NULs. */
 static const char *text_of(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));
@@ -71,7 +71,7 @@ static EVP_PKEY *key_from(const char *type, OSSL_PARAM_BLD *build)
     return key;
 }
 
-/* RFC 7518, 6. NULL: of another kind, or malformed. */
+/* RFC 7518, 6. Returns NULL for an unsupported or malformed key. */
 static EVP_PKEY *key_of_jwk(const json_t *jwk)
 {
     const char *type = text_of(jwk, "kty"), *curve = text_of(jwk, "crv");
@@ -103,68 +103,68 @@ static EVP_PKEY *key_of_jwk(const json_t *jwk)
     return key;
 }
 
-/* Takes the key. */
+/* Takes ownership of the key. */
 static const char *add_key(struct token_keys *k, EVP_PKEY *key, const char *id)
 {
-    const char *wrong = NULL;
+    const char *error = NULL;
 
     if (k->count == KEYS_MAX)
-        wrong = "it has more than 16 keys";
+        error = "it has more than 16 keys";
     else if (EVP_PKEY_is_a(key, "RSA") && EVP_PKEY_get_bits(key) < RSA_BITS_MIN)
-        wrong = "an RSA key has fewer than 2048 bits";
-    if (wrong != NULL) {
+        error = "an RSA key has fewer than 2048 bits";
+    if (error != NULL) {
         EVP_PKEY_free(key);
-        return wrong;
+        return error;
     }
     k->keys[k->count].key = key;
     k->keys[k->count++].id = id[0] == '\0' ? NULL : mem_strdup(id);
     return NULL;
 }
 
-/* Keys that are not understood are passed over (RFC 7517, 5), and so are those for encryption. */
+/* Skips unsupported keys (RFC 7517, 5) and encryption keys. */
 static const char *read_set(struct token_keys *k, const json_t *keys)
 {
-    const char *wrong = NULL;
+    const char *error = NULL;
 
-    for (size_t i = 0; i < json_array_size(keys) && wrong == NULL; i++) {
+    for (size_t i = 0; i < json_array_size(keys) && error == NULL; i++) {
         const json_t *jwk = json_array_get(keys, i);
         EVP_PKEY *key = strcmp(text_of(jwk, "use"), "enc") == 0 ? NULL : key_of_jwk(jwk);
 
         if (key != NULL)
-            wrong = add_key(k, key, text_of(jwk, "kid"));
+            error = add_key(k, key, text_of(jwk, "kid"));
     }
-    return wrong;
+    return error;
 }
 
 static const char *read_pem(struct token_keys *k, struct slice text)
 {
     BIO *in = BIO_new_mem_buf(text.data, (int)text.len);
-    const char *wrong = NULL;
-    char no_passphrase[] = ""; /* else libcrypto would ask the terminal for that of a private key */
+    const char *error = NULL;
+    char no_passphrase[] = ""; /* keeps libcrypto from prompting on a private key */
     EVP_PKEY *key;
 
-    while (in != NULL && wrong == NULL && (key = PEM_read_bio_PUBKEY(in, NULL, NULL, no_passphrase)) != NULL)
-        wrong = add_key(k, key, "");
+    while (in != NULL && error == NULL && (key = PEM_read_bio_PUBKEY(in, NULL, NULL, no_passphrase)) != NULL)
+        error = add_key(k, key, "");
     BIO_free(in);
-    return wrong;
+    return error;
 }
 
 const char *token_keys_read(struct slice text, struct token_keys **ret)
 {
     struct token_keys *k = mem_zalloc(sizeof(*k));
     json_t *set = json_loadb((const char *)text.data, text.len, 0, NULL);
-    const char *wrong = set != NULL ? read_set(k, json_object_get(set, "keys")) : read_pem(k, text);
+    const char *error = set != NULL ? read_set(k, json_object_get(set, "keys")) : read_pem(k, text);
 
     k->refs = 1;
     json_decref(set);
     ERR_clear_error();
-    if (wrong == NULL && k->count == 0)
-        wrong = "it has no public key, neither as a JSON Web Key Set nor in PEM";
-    if (wrong == NULL)
+    if (error == NULL && k->count == 0)
+        error = "it has no public key, neither as a JSON Web Key Set nor in PEM";
+    if (error == NULL)
         *ret = k;
     else
         token_keys_unref(k);
-    return wrong;
+    return error;
 }
 
 struct token_keys *token_keys_ref(struct token_keys *k)
@@ -187,7 +187,7 @@ void token_keys_unref(struct token_keys *k)
 
 /* ---- signatures ---- */
 
-/* A token has ECDSA's two numbers side by side (RFC 7518, 3.4); libcrypto wants them in DER. */
+/* A token concatenates ECDSA's r and s (RFC 7518, 3.4); libcrypto needs DER. */
 static bool to_der(struct buf *signature, int curve_bits)
 {
     int half = (curve_bits + 7) / 8;
@@ -208,18 +208,18 @@ static bool to_der(struct buf *signature, int curve_bits)
 
 static bool verifies(EVP_PKEY *key, const struct algorithm *a, struct slice text, struct slice signature)
 {
-    EVP_PKEY_CTX *of_key = NULL;
+    EVP_PKEY_CTX *key_ctx = NULL;
     EVP_MD_CTX *ctx;
     bool ok;
 
     if (!EVP_PKEY_is_a(key, a->key_type) || (a->curve_bits != 0 && EVP_PKEY_get_bits(key) != a->curve_bits))
         return false;
     ctx = EVP_MD_CTX_new();
-    ok = ctx != NULL && EVP_DigestVerifyInit_ex(ctx, &of_key, a->hash, NULL, NULL, key, NULL) == 1 &&
-         (!a->pss || EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) == 1) &&
+    ok = ctx != NULL && EVP_DigestVerifyInit_ex(ctx, &key_ctx, a->hash, NULL, NULL, key, NULL) == 1 &&
+         (!a->pss || EVP_PKEY_CTX_set_rsa_padding(key_ctx, RSA_PKCS1_PSS_PADDING) == 1) &&
          EVP_DigestVerify(ctx, signature.data, signature.len, text.data, text.len) == 1;
     EVP_MD_CTX_free(ctx);
-    ERR_clear_error(); /* TLS on this thread would take them for its own */
+    ERR_clear_error(); /* TLS on this thread shares the error queue */
     return ok;
 }
 
@@ -261,7 +261,7 @@ static json_t *object_of(struct slice encoded)
     return object;
 }
 
-static bool is_for(const json_t *claims, const char *audience)
+static bool has_audience(const json_t *claims, const char *audience)
 {
     const json_t *all = json_object_get(claims, "aud");
 
@@ -277,7 +277,7 @@ static bool is_for(const json_t *claims, const char *audience)
 static const char *check_claims(const json_t *claims, const struct token_rules *rules, int64_t wall_ms,
                                 struct buf *ret_user, int64_t *ret_expires_ms)
 {
-    /* Without the claim both are 0, so a token must have an end. */
+    /* A missing claim reads as 0, which makes exp mandatory. */
     double expires_ms = json_number_value(json_object_get(claims, "exp")) * 1000;
     double begins_ms = json_number_value(json_object_get(claims, "nbf")) * 1000;
 
@@ -287,17 +287,17 @@ static const char *check_claims(const json_t *claims, const struct token_rules *
         return "the token is not valid yet";
     if (rules->issuer[0] != '\0' && strcmp(text_of(claims, "iss"), rules->issuer) != 0)
         return "the token's iss is not security.token_issuer";
-    if (rules->audience[0] != '\0' && !is_for(claims, rules->audience))
+    if (rules->audience[0] != '\0' && !has_audience(claims, rules->audience))
         return "the token's aud is not security.token_audience";
     if (text_of(claims, rules->user_claim)[0] == '\0')
         return "the token lacks security.token_user_claim";
     buf_put_str(ret_user, text_of(claims, rules->user_claim));
-    /* Kafka's Java client reckons a session's end in nanoseconds, which hold 292 years. */
+    /* Kafka's Java client computes session expiry in nanoseconds, which overflow after 292 years. */
     *ret_expires_ms = (int64_t)MIN_OF(expires_ms, (double)wall_ms + 100 * 365 * 86400e3);
     return NULL;
 }
 
-bool token_has_form(struct slice text)
+bool token_looks_like_jwt(struct slice text)
 {
     return text.len > 64 && memcmp(text.data, "ey", 2) == 0 && memchr(text.data, '.', text.len) != NULL;
 }
@@ -309,7 +309,7 @@ const char *token_check(const struct token_keys *k, const struct token_rules *ru
     const char *why;
     json_t *object;
 
-    if (token.len > TOKEN_MAX || !sasl_cut(&signature, '.', &head) || !sasl_cut(&signature, '.', &body))
+    if (token.len > TOKEN_MAX || !sasl_split(&signature, '.', &head) || !sasl_split(&signature, '.', &body))
         return "the token is not a JSON Web Token of at most 16 KiB";
     object = object_of(head);
     why = check_signature(k, object, slice_of(token.data, head.len + 1 + body.len), signature);

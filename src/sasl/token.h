@@ -1,6 +1,6 @@
-/* Bearer tokens: signed JSON Web Tokens (RFC 7519, 7515), held against public keys that an operator gave.
- * Signatures are RSA (RS256 to PS512), ECDSA (ES256 to ES512) or EdDSA. A token never says where its key is
- * to be had, and none is taken without a signature or with a shared secret. Any thread. */
+/* Verifies bearer tokens, which are signed JSON Web Tokens (RFC 7519, 7515), against configured public keys.
+ * Signatures are RSA (RS256 to PS512), ECDSA (ES256 to ES512) or EdDSA. Key locations in a token are ignored.
+ * Unsigned and shared-secret tokens are rejected. Any thread. */
 #ifndef GM_SASL_TOKEN_H
 #define GM_SASL_TOKEN_H
 
@@ -8,9 +8,9 @@
 
 struct token_keys;
 
-/* From a JSON Web Key Set (RFC 7517) or public keys in PEM. NULL, or what is wrong. */
+/* Parses a JSON Web Key Set (RFC 7517) or PEM public keys. Returns NULL or an error message. */
 const char *token_keys_read(struct slice text, struct token_keys **ret);
-struct token_keys *token_keys_ref(struct token_keys *k); /* NULL is fine for both */
+struct token_keys *token_keys_ref(struct token_keys *k); /* both accept NULL */
 void token_keys_unref(struct token_keys *k);
 
 struct token_rules {
@@ -18,9 +18,9 @@ struct token_rules {
     const char *user_claim;
 };
 
-/* Whether a password may be meant as a token. */
-bool token_has_form(struct slice text);
-/* NULL: it is good at this time; the user was appended. Else why it is not. */
+/* Whether a password looks like a token. */
+bool token_looks_like_jwt(struct slice text);
+/* If the token is valid at wall_ms, appends its user and returns NULL. Otherwise returns the reason. */
 const char *token_check(const struct token_keys *k, const struct token_rules *rules, struct slice token,
                         int64_t wall_ms, struct buf *ret_user, int64_t *ret_expires_ms);
 

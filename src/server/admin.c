@@ -195,7 +195,7 @@ bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret)
         if (!slice_eq(name, RULE_ANY) && !slice_eq(name, slice_of(own.data, is_prefix ? MIN_OF(own.len, name.len) : own.len)))
             continue;
         if (ret != NULL)
-            *ret = !v->changes ? ACCESS_LOOKS : is_about_rules(slice_str(v->words[0])) ? ACCESS_GRANTS : ACCESS_CHANGES;
+            *ret = !v->changes ? ACCESS_READS : is_about_rules(slice_str(v->words[0])) ? ACCESS_GRANTS : ACCESS_CHANGES;
         return true;
     }
     return false;
@@ -227,7 +227,7 @@ static bool find_protected_stream(const struct topo_topic *t, void *arg)
     struct stream_search *s = arg;
     const struct topo_queue *queue = topo_stream_queue(s->view, t->name);
 
-    s->found = queue != NULL && queue->owns_topic && slice_eq(queue->vhost, s->vhost) && topo_rules_name(s->view, RULE_TOPIC, t->name);
+    s->found = queue != NULL && queue->owns_topic && slice_eq(queue->vhost, s->vhost) && topo_rules_cover(s->view, RULE_TOPIC, t->name);
     return !s->found;
 }
 
@@ -250,7 +250,7 @@ struct reset_check {
 
 static bool check_reset_name(struct reset_check *c, struct slice topic)
 {
-    struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = topic, .host = c->call->host, .local = true, .by_redis = true};
+    struct access_request q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = topic, .host = c->call->host, .local = true, .by_redis = true};
 
     c->denied |= !access_allows_as_in_kafka(c->view, c->user, &q);
     return !c->denied;
@@ -285,7 +285,7 @@ static bool may_reset_topics(const struct topology *view, const struct resp_admi
 /* A verb that only loopback allows is no way around Kafka's ACLs. */
 static bool kafka_acls_allow(const struct topology *view, const struct resp_admin_call *call, const struct verb *v, struct slice user)
 {
-    struct access_question q = {.kind = RULE_CLUSTER, .name = RULE_CLUSTER_NAME, .host = call->host, .local = true, .by_redis = true};
+    struct access_request q = {.kind = RULE_CLUSTER, .name = RULE_CLUSTER_NAME, .host = call->host, .local = true, .by_redis = true};
 
     if (v->handle == admin_groups_reset && view->rules.count != 0 && !may_reset_topics(view, call, user))
         return false;
@@ -312,8 +312,8 @@ static bool kafka_acls_allow(const struct topology *view, const struct resp_admi
 static bool is_allowed(struct admin *a, const struct resp_admin_call *call, const struct verb *v, bool *ret_by_rule)
 {
     char name[VERB_NAME_MAX];
-    struct access_question q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host, .local = call->from_loopback};
-    struct slice user = call->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : call->user;
+    struct access_request q = {.kind = RULE_VERB, .operations = MAY_RUN, .name = slice_str(name_of(v, name)), .host = call->host, .local = call->from_loopback};
+    struct slice user = call->user.data == NULL ? ACCESS_REDIS_ANONYMOUS : call->user;
     const struct topology *view;
     struct access_rights *rights;
     struct access_verdict d;
@@ -321,7 +321,7 @@ static bool is_allowed(struct admin *a, const struct resp_admin_call *call, cons
     if (call->ctl)
         return true;
     view = topology_pin(a->server->topology);
-    q.verb = !v->changes ? ACCESS_LOOKS : grants_rights(view, call) ? ACCESS_GRANTS : ACCESS_CHANGES;
+    q.verb = !v->changes ? ACCESS_READS : grants_rights(view, call) ? ACCESS_GRANTS : ACCESS_CHANGES;
     q.by_redis = call->by_redis_command || user_acl_names_subcommand(view, user, slice_str(v->words[0]));
     rights = access_rights_new(view, user);
     d = access_decide(rights, view, &q);
@@ -402,7 +402,7 @@ static void tell_audit(struct resp_admin_call *call)
         buf_put_str(&arguments, i == words ? "" : " ");
         buf_put_slice(&arguments, i < told || is_tags ? call->argv[i] : SLICE_LIT("***"));
     }
-    call->by.user = call->user.data == NULL && !call->ctl ? ACCESS_NOBODY_OF_REDIS : call->user;
+    call->by.user = call->user.data == NULL && !call->ctl ? ACCESS_REDIS_ANONYMOUS : call->user;
     audit_verb(&call->by, name_of(v, name), buf_slice(&arguments), call->err);
     buf_fini(&arguments);
 }

@@ -1,8 +1,8 @@
-/* The audit thread: takes the lines of the audit stream (cluster/topology/acl/audit.h) to the file and
- * to the topic. Each of the two has a bounded backlog, so that one that fails costs the other nothing.
+/* The audit thread writes audit lines (cluster/topology/acl/audit.h) to the audit file and topic. Each
+ * destination has its own bounded backlog, so a failure of one does not affect the other.
  *
- * The topic has a partition in each of the cluster's, and a node appends to the first that it leads,
- * so nothing travels between nodes but by replication. */
+ * The topic has one topic partition per GoMsg partition. A node appends to the first one it leads, so audit
+ * lines are never forwarded between nodes, only replicated. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -22,14 +22,14 @@
 #include "metrics/metrics.h"
 #include "server/internal.h"
 
-enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, AGAIN_MS = 200, PIPE_WAIT_MS = 20 };
+enum { BACKLOG_MAX = 8 << 20, BATCH_BYTES = 256 << 10, RETRY_MS = 200, PIPE_WAIT_MS = 20 };
 
 struct sink {
     const char *name;
-    /* Takes bytes from the front of the backlog. 0, or why some are left. */
+    /* Writes and consumes bytes from the backlog. Returns 0, or an error if some remain. */
     int (*write)(struct server_audit *a, struct buf *backlog);
     struct buf backlog;
-    uint64_t dropped; /* and not said yet in this sink */
+    uint64_t dropped; /* not yet reported in this sink */
 };
 
 struct server_audit {
@@ -46,7 +46,7 @@ struct server_audit {
 
 /* ---- the file ---- */
 
-/* A pipe that nobody reads must not hold up the end of the server. */
+/* Nonblocking, so that an unread pipe cannot delay shutdown. */
 static int open_file(const char *path)
 {
     int fd = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
@@ -75,7 +75,7 @@ static int write_file(struct server_audit *a, struct buf *backlog)
 
         if (n >= 0)
             done += (size_t)n;
-        else if (errno == EAGAIN) /* a pipe, whose reader may only need a moment */
+        else if (errno == EAGAIN) /* a full pipe: wait briefly for its reader */
             err = poll(&(struct pollfd){.fd = a->fd, .events = POLLOUT}, 1, PIPE_WAIT_MS) > 0 ? 0 : ERR_BUSY;
         else if (errno != EINTR)
             err = err_from_errno(errno);
@@ -101,7 +101,7 @@ static int create_topic(struct server *s)
     return err == ERR_EXISTS ? 0 : err;
 }
 
-/* ERR_NOT_FOUND: there is no topic; ERR_NOT_LEADER: this node leads nothing of it. */
+/* ERR_NOT_FOUND: the topic does not exist. ERR_NOT_LEADER: this node leads none of its partitions. */
 static int open_stream(struct server *s, struct stream **ret)
 {
     const struct topo_topic *t = topo_topic_find(topology_pin(s->topology), AUDIT_TOPIC);
@@ -121,7 +121,7 @@ static int open_stream(struct server *s, struct stream **ret)
     return count == 0 ? ERR_NOT_FOUND : ERR_NOT_LEADER;
 }
 
-/* One batch of the lines from *at on. */
+/* Appends one batch of lines, starting at *at. */
 static int append_batch(struct server_audit *a, struct stream *st, struct slice lines, size_t *at)
 {
     int64_t now_ms = clock_wall_ms();
@@ -199,7 +199,7 @@ static void count_dropped(const char *where, uint64_t count)
                (unsigned long long)count);
 }
 
-static void feed(struct server_audit *a, struct sink *k, struct slice lines)
+static void write_sink(struct server_audit *a, struct sink *k, struct slice lines)
 {
     int err;
 
@@ -233,12 +233,12 @@ static void *run(void *arg)
     while (more) {
         uint64_t dropped;
 
-        more = audit_take(&lines, AGAIN_MS, &dropped);
+        more = audit_take(&lines, RETRY_MS, &dropped);
         metrics_add(METRIC_AUDIT_LINES, count_lines(buf_slice(&lines)) + dropped);
         count_dropped("queue", dropped);
         for (unsigned i = 0; i < a->sink_count; i++) {
             a->sinks[i].dropped += dropped;
-            feed(a, &a->sinks[i], buf_slice(&lines));
+            write_sink(a, &a->sinks[i], buf_slice(&lines));
         }
     }
     buf_fini(&lines);

@@ -29,8 +29,8 @@ static void let_letters_leave(struct partition_guard *g, uint64_t id, const stru
     struct queue *q = queue_find(partition_queues(p), id);
 
     if (q != NULL)
-        queue_letters_last_call(q, declared);
-    while ((q = queue_find(partition_queues(p), id)) != NULL && queue_letters_move(q) && clock_mono_us() < until_us) {
+        queue_relay_before_delete(q, declared);
+    while ((q = queue_find(partition_queues(p), id)) != NULL && queue_relay_can_progress(q) && clock_mono_us() < until_us) {
         partition_leave(g);
         usleep(1000);
         partition_enter_background(p, PARTITION_NO_KEYS, g);
@@ -81,11 +81,11 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         server_policies_changed(s->internal->policies);
         break;
     case TOPO_CONFIG_CHANGED:
-        captures_follow(s);
+        captures_reload(s);
         resp_front_settings_changed(s->resp);
         break;
     case TOPO_TOPIC_CREATED:
-        server_tell_new_stream(s, c);
+        server_notify_new_stream(s, c);
         break;
     case TOPO_TOPIC_CHANGED:
     case TOPO_NODE_CHANGED:

@@ -1,6 +1,6 @@
-/* The cleaner (nice 10): looks at the partitions of compacted topics that this node has a copy of, one after
- * the other, and rests. A pass may take minutes at its bounded rate, hence a thread of its own. Each replica
- * cleans its own log (src/log/clean.h). */
+/* The log cleaner (nice 10). Compacts this node's replicas of compacted topics one at a time, then sleeps. A
+ * rate-limited pass may take minutes, so it has its own thread. Each replica cleans its own log
+ * (src/log/clean.h). */
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -15,14 +15,14 @@
 #include "protocols/kafka/session.h"
 #include "server/internal.h"
 
-#define AHEAD_US 20000  /* it may run so far ahead of its rate before it sleeps */
-#define LOOK_US 1000000 /* whether the interval has become another one */
+#define AHEAD_US 20000  /* how far it may run ahead of its rate before it sleeps */
+#define POLL_US 1000000 /* how often to check whether the interval has changed */
 
 struct cleaner {
     struct server *server; /* borrowed */
     struct service_thread thread;
     uint64_t last_us; /* end of the last round; 0: the thread has not run yet */
-    uint64_t paid_us; /* what was read and written so far may take until then */
+    uint64_t paid_us; /* when the I/O done so far is within the rate limit */
 };
 
 struct compacted {
@@ -30,10 +30,10 @@ struct compacted {
     uint64_t id;
     char *name; /* owned */
     uint32_t partitions;
-    struct log_clean_rules rules; /* of the pass under way */
+    struct log_clean_rules rules; /* of the current pass */
 };
 
-struct gathering {
+struct topic_list {
     struct cleaner *cleaner;
     struct buf topics; /* struct compacted */
 };
@@ -52,7 +52,7 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
     };
 }
 
-/* False: it is not to be compacted now. */
+/* Returns false if the topic must not be compacted now. */
 static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
 {
     struct server *s = t->cleaner->server;
@@ -68,8 +68,8 @@ static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret
     return still;
 }
 
-/* A pass ends when the settings have come to keep what it may remove. */
-static bool may_go_on(const struct compacted *t)
+/* A pass stops if changed settings retain records that it could remove. */
+static bool may_continue(const struct compacted *t)
 {
     struct log_clean_rules now;
 
@@ -84,12 +84,12 @@ static bool pace(void *arg, size_t bytes)
     uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->server->config, log_cleaner_rate);
 
     c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
-    return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_go_on(t);
+    return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_continue(t);
 }
 
-static bool gather(const struct topo_topic *t, void *arg)
+static bool collect_topic(const struct topo_topic *t, void *arg)
 {
-    struct gathering *g = arg;
+    struct topic_list *g = arg;
     struct compacted row = {.cleaner = g->cleaner, .id = t->id, .partitions = t->partitions};
 
     if (!topo_topic_is_compacted(t))
@@ -114,7 +114,7 @@ static void clean_partition(struct server *s, struct compacted *t, uint32_t inde
     t->rules.pace = pace;
     t->rules.arg = t;
     t->rules.now_ms = clock_wall_ms();
-    t->rules.follows = role == PARTITION_FOLLOWER;
+    t->rules.follower = role == PARTITION_FOLLOWER;
     err = log_clean(l, &t->rules, &done);
     log_close(l);
     metrics_add(METRIC_CLEANER_PASSES, done.passed);
@@ -131,9 +131,9 @@ static void clean_partition(struct server *s, struct compacted *t, uint32_t inde
 static void clean_all(struct cleaner *c)
 {
     struct server *s = c->server;
-    struct gathering g = {.cleaner = c};
+    struct topic_list g = {.cleaner = c};
 
-    topo_each_topic(topology_pin(s->topology), gather, &g);
+    topo_each_topic(topology_pin(s->topology), collect_topic, &g);
     topology_unpin(s->topology);
     for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {
         struct compacted *t = (struct compacted *)(void *)(g.topics.data + at);
@@ -156,7 +156,7 @@ static uint64_t clean_if_due(void *arg)
     }
     due_us = c->last_us + (uint64_t)CONFIG_GET(c->server->config, log_cleaner_interval_ms) * 1000;
     if (now_us < due_us)
-        return MIN_OF(due_us, now_us + LOOK_US);
+        return MIN_OF(due_us, now_us + POLL_US);
     clean_all(c);
     c->last_us = clock_mono_us();
     return SERVICE_AGAIN;

@@ -269,7 +269,7 @@ void server_cluster_published(void *arg)
     if (s->logs != NULL)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
     server_follow_shared(s);
-    captures_follow(s); /* before this view makes the node a leader */
+    captures_reload(s); /* before this view makes the node a leader */
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))

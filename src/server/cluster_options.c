@@ -1,9 +1,9 @@
-/* Options that all nodes of a cluster have alike (SHARED and AGREED in options.def).
+/* Cluster-wide options (SHARED and AGREED in options.def).
  *
- * The topology keeps their values, and each node follows it: a client finds the same promises whichever node
- * leads, and leases end when the controller believes so (rule 20, leases). A cluster that has no value yet
- * takes the controller's own. `config set` on any node, and a file that was changed and is read again,
- * propose another; it is answered when every node that is not fenced has it (rule 17, metadata). */
+ * The topology stores their values and every node adopts them. Clients therefore get the same guarantees from
+ * any leader, and leases expire when the controller expects (rule 20, leases). An option without a value is
+ * initialized from the controller's configuration. `config set` on any node, or reloading a changed file,
+ * proposes a new value, which is acknowledged once every unfenced node has it (rule 17, metadata). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,10 +20,10 @@
 #define FACTOR "cluster.replication_factor"
 #define MIN_INSYNC "cluster.min_insync"
 
-enum { VALUE_MAX = 64, SETTLE_AGAIN_US = 5000000 };
+enum { VALUE_MAX = 64, INIT_RETRY_US = 5000000 };
 
-/* The cluster's value as text; false: it has none. Two have a place of their own in the topology. */
-static bool value_in(const struct topology *v, const char *name, char text[VALUE_MAX])
+/* Formats the cluster-wide value; false if it is unset. Two options have dedicated topology fields. */
+static bool cluster_value(const struct topology *v, const char *name, char text[VALUE_MAX])
 {
     struct slice value = topo_config(v, name);
     uint32_t number = strcmp(name, FACTOR) == 0       ? v->replication_factor
@@ -39,7 +39,7 @@ static bool value_in(const struct topology *v, const char *name, char text[VALUE
     return true;
 }
 
-static bool has_own_place(const char *name)
+static bool has_own_field(const char *name)
 {
     return strcmp(name, FACTOR) == 0 || strcmp(name, MIN_INSYNC) == 0;
 }
@@ -58,15 +58,14 @@ static void each_shared(struct server *s, void (*fn)(struct server *s, const cha
     }
 }
 
-/* ---- following, on the control worker
- * ------------------------------------------------------------------------------ */
+/* ---- adopting cluster values, on the control worker ---- */
 
-static void follow(struct server *s, const char *name)
+static void adopt_value(struct server *s, const char *name)
 {
     struct buf own = {0}, where = {0};
     char value[VALUE_MAX];
 
-    if (!value_in(topology_view(s->topology), name, value) || config_take(s->config, name, value) != 0)
+    if (!cluster_value(topology_view(s->topology), name, value) || config_take(s->config, name, value) != 0)
         return;
     if (config_differs(s->config, name, &own, &where))
         diag_warn(
@@ -79,11 +78,11 @@ static void follow(struct server *s, const char *name)
     buf_fini(&where);
 }
 
-/* A proposal that nobody waits for. */
-struct sharing {
+/* An asynchronous proposal. */
+struct option_change {
     struct topology_proposal p;
     struct server *s;
-    char *name, *value; /* owned; NULL unless this node follows it already */
+    char *name, *value; /* owned; NULL unless already applied locally */
     unsigned tries;
 };
 
@@ -108,7 +107,7 @@ static void encode(struct server *s, const char *name, const char *value, struct
 /* On the control worker. */
 static void done(struct topology_proposal *p)
 {
-    struct sharing *x = CONTAINER_OF(p, struct sharing, p);
+    struct option_change *x = CONTAINER_OF(p, struct option_change, p);
 
     buf_fini(&p->command);
     if (p->err == ERR_MISMATCH && x->name != NULL && ++x->tries < TOPO_GUARD_TRIES) {
@@ -118,33 +117,33 @@ static void done(struct topology_proposal *p)
     }
     if (p->err < 0 && x->name != NULL && p->err != ERR_CLOSED) {
         diag_warn("an option was not changed on all nodes", "error=\"%s\"", topology_answer_text(p->err));
-        each_shared(x->s, follow);
+        each_shared(x->s, adopt_value);
     }
     mem_free(x->name);
     mem_free(x->value);
     mem_free(x);
 }
 
-static struct sharing *sharing_new(struct server *s)
+static struct option_change *option_change_new(struct server *s)
 {
-    struct sharing *x = mem_zalloc(sizeof(*x));
+    struct option_change *x = mem_zalloc(sizeof(*x));
 
     x->s = s;
     x->p.done = done;
     return x;
 }
 
-/* The controller's own value, where the cluster has none. */
-static void settle(struct server *s, const char *name)
+/* Proposes the controller's local value if the cluster has none. */
+static void propose_initial(struct server *s, const char *name)
 {
     const struct topology *v = topology_view(s->topology);
-    struct sharing *x;
+    struct option_change *x;
     char value[VALUE_MAX];
     struct buf own = {0};
 
-    if (has_own_place(name) || value_in(v, name, value))
+    if (has_own_field(name) || cluster_value(v, name, value))
         return;
-    x = sharing_new(s);
+    x = option_change_new(s);
     CHECK(config_get(s->config, name, &own) == 0);
     topo_cmd_guard(&x->p.command, v, TOPO_OF_SETTING, slice_str(name));
     topo_cmd_config_put(&x->p.command, slice_str(name), buf_slice(&own));
@@ -163,17 +162,16 @@ void server_follow_shared(struct server *s)
         s->internal->shared_factor = v->replication_factor;
         s->internal->shared_min_insync = v->min_insync;
         s->internal->shared_settled_us = 0;
-        each_shared(s, follow);
+        each_shared(s, adopt_value);
     }
     if (topology_is_leading(s->topology) && v->partitions != NULL &&
-        (s->internal->shared_settled_us == 0 || now - s->internal->shared_settled_us > SETTLE_AGAIN_US)) {
+        (s->internal->shared_settled_us == 0 || now - s->internal->shared_settled_us > INIT_RETRY_US)) {
         s->internal->shared_settled_us = now;
-        each_shared(s, settle);
+        each_shared(s, propose_initial);
     }
 }
 
-/* ---- changing
- * ------------------------------------------------------------------------------------------------------ */
+/* ---- changing ---- */
 
 int server_share_option(void *arg, const char *name, const char *value, struct buf *why)
 {
@@ -186,7 +184,7 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
     }
     /* A client's CONFIG SET on a worker does not wait, and its next CONFIG GET shows the value. */
     if (worker_current() != NULL) {
-        struct sharing *x = sharing_new(s);
+        struct option_change *x = option_change_new(s);
 
         encode(s, name, value, &x->p.command);
         (void)config_take(s->config, name, value);

@@ -1,4 +1,4 @@
-/* The thread that pushes topology events, and their JSON; see events.h. */
+/* The thread that encodes topology events as JSON and pushes them to clients. */
 #include "server/events.h"
 
 #include <inttypes.h>
@@ -16,9 +16,9 @@
 
 enum {
     BATCH_EVENTS = 512,
-    AGAIN_MS = 20,     /* for what could not be done yet */
-    REST_US = 5000,    /* between turns: a storm of declarations does not wake the thread for each */
-    REPEAT_MS = 10000, /* of the former controller's events, so many are published again */
+    RETRY_MS = 20,     /* retry interval */
+    PAUSE_US = 5000,   /* between iterations, to batch bursts of declarations */
+    REPEAT_MS = 10000, /* a new controller republishes events this recent */
 };
 
 struct server_events {
@@ -26,7 +26,7 @@ struct server_events {
     pthread_t thread;
     bool stopping;     /* atomic */
     uint32_t handover; /* atomic: a partition + 1 whose handover begins; 0: none */
-    /* the thread's */
+    /* events thread only */
     struct topo_event_id channel, own_queues, shared_queues;
     uint64_t term; /* in which it publishes to shared queues; 0: it does not */
     struct events_topic topic;
@@ -91,8 +91,8 @@ bool events_encode_next(struct topo_event_id *cursor, struct buf *ret_messages)
 
 /* ---- the channel and the exchange ---- */
 
-/* `end` was read before the question who listens: a client that comes later misses nothing behind it. */
-static void pass(struct topo_event_id *cursor, struct topo_event_id end)
+/* `end` was read before checking for subscribers, so a later subscriber misses no event after it. */
+static void skip_to(struct topo_event_id *cursor, struct topo_event_id end)
 {
     if (topo_event_is_before(*cursor, end))
         *cursor = end;
@@ -103,7 +103,7 @@ static void feed_channel(struct server_events *ev, struct topo_event_id end)
     struct buf messages = {0};
 
     if (!resp_events_wanted(ev->server->resp))
-        pass(&ev->channel, end);
+        skip_to(&ev->channel, end);
     while (topo_event_is_before(ev->channel, end) && events_encode_next(&ev->channel, &messages))
         resp_events_publish(ev->server->resp, buf_slice(&messages));
     buf_fini(&messages);
@@ -119,22 +119,22 @@ static void feed_queues(struct server_events *ev, enum amqp_events_reach reach, 
     buf_fini(&messages);
 }
 
-/* An exclusive queue lives and dies with its node, which serves it. The controller serves the others, and
- * does not know how far the one before it came. */
+/* Each node publishes to its own exclusive queues. The controller publishes to all others, and does not know
+ * how far its predecessor got. */
 static void feed_exchange(struct server_events *ev, struct topo_event_id end)
 {
     struct topology_store *topology = ev->server->topology;
-    bool alone = !server_is_clustered(ev->server), wanted = amqp_events_wanted(topology_pin(topology));
-    uint64_t term = alone || topology_is_leading(topology) ? topology_term(topology) : 0;
+    bool standalone = !server_is_clustered(ev->server), wanted = amqp_events_wanted(topology_pin(topology));
+    uint64_t term = standalone || topology_is_leading(topology) ? topology_term(topology) : 0;
 
     topology_unpin(topology);
-    if (term != 0 && term != ev->term && !alone)
+    if (term != 0 && term != ev->term && !standalone)
         ev->shared_queues = topo_events_since(
             clock_wall_ms() - REPEAT_MS - CONFIG_GET(ev->server->config, cluster_raft_election_timeout_ms));
     ev->term = term;
     if (!wanted) {
-        pass(&ev->own_queues, end);
-        pass(&ev->shared_queues, end);
+        skip_to(&ev->own_queues, end);
+        skip_to(&ev->shared_queues, end);
     }
     feed_queues(ev, AMQP_EVENTS_TO_OWN, &ev->own_queues, end);
     if (term != 0)
@@ -143,8 +143,8 @@ static void feed_exchange(struct server_events *ev, struct topo_event_id end)
 
 /* ---- the thread ---- */
 
-/* False: there is more to do in a moment, also without another event. */
-static bool turn(struct server_events *ev, struct topo_event_id end, bool last)
+/* Returns false if it must run again soon, even without a new event. */
+static bool run_once(struct server_events *ev, struct topo_event_id end, bool last)
 {
     uint32_t handover = __atomic_exchange_n(&ev->handover, 0, __ATOMIC_RELAXED);
     bool done = true;
@@ -154,8 +154,8 @@ static bool turn(struct server_events *ev, struct topo_event_id end, bool last)
     feed_channel(ev, end);
     feed_exchange(ev, end);
     if (server_is_clustered(ev->server))
-        done = events_leaders_turn(&ev->leaders, ev->server, last);
-    return events_topic_turn(&ev->topic, ev->server) && done;
+        done = events_leaders_step(&ev->leaders, ev->server, last);
+    return events_topic_step(&ev->topic, ev->server) && done;
 }
 
 static void *run(void *arg)
@@ -165,12 +165,12 @@ static void *run(void *arg)
     for (;;) {
         bool last = __atomic_load_n(&ev->stopping, __ATOMIC_ACQUIRE);
         struct topo_event_id end = topo_events_end();
-        bool done = turn(ev, end, last);
+        bool done = run_once(ev, end, last);
 
         if (last)
             break;
-        usleep(REST_US);
-        topo_events_wait(end, done ? 0 : AGAIN_MS);
+        usleep(PAUSE_US);
+        topo_events_wait(end, done ? 0 : RETRY_MS);
     }
     events_topic_fini(&ev->topic);
     return NULL;
@@ -181,7 +181,7 @@ void server_events_start(struct server *s)
     struct server_events *ev = mem_zalloc(sizeof(*ev));
 
     ev->server = s;
-    /* What the log held at the start is history. */
+    /* Events from before startup are not pushed. */
     ev->channel = ev->own_queues = ev->shared_queues = topo_events_end();
     events_leaders_init(&ev->leaders, s);
     CHECK(thread_start(&ev->thread, "events", run, ev) == 0);
@@ -206,7 +206,7 @@ void server_events_free(struct server *s)
     topo_events_close();
 }
 
-/* Several at once are one beginning to a client. */
+/* Concurrent handovers produce one begin notification. */
 void server_events_handover(struct server *s, uint32_t partition)
 {
     struct server_events *ev = __atomic_load_n(&s->internal->events, __ATOMIC_ACQUIRE);
@@ -222,7 +222,7 @@ void server_events_leading(struct server *s, uint64_t term)
     struct topology_proposal *p = mem_zalloc(sizeof(*p));
     struct buf value = {0};
 
-    /* When it fails, this term has no event; the controller does its work all the same. */
+    /* On failure this term has no event, which does not affect the controller. */
     p->done = topology_proposal_free;
     p->only_term = term;
     buf_put_uvarint(&value, topology_node_id(s->topology));

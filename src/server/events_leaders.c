@@ -1,8 +1,9 @@
-/* When Redis clients are told of changed leaders (protocols/resp/admin/maint_notifications.c has the words).
+/* Decides when to notify Redis clients of leader changes (protocols/resp/admin/maint_notifications.c encodes
+ * the messages).
  *
- * A client loads the whole map of slots for each notification, and a drain moves partition by partition.
- * So changes are gathered until there is a pause. The sequence number is the index of the last entry that
- * changed a leader: nodes that see the same pause send the same notification, and a client heeds one. */
+ * A client reloads the whole slot map for each notification, and a drain moves one partition at a time, so
+ * changes are coalesced until there is a pause. The sequence number is the index of the last entry that
+ * changed a leader. Nodes that see the same pause send the same notification, which clients deduplicate. */
 #include <stdlib.h>
 
 #include "base/clock.h"
@@ -12,8 +13,8 @@
 
 enum {
     PAUSE_US = 100000,
-    GATHER_US = 1000000,  /* at most */
-    GIVE_UP_US = 3000000, /* a handover that changed nothing for so long is over, as far as clients care */
+    COALESCE_US = 1000000, /* at most */
+    GIVE_UP_US = 3000000,  /* report a handover as ended after this long without change */
 };
 
 void events_leaders_init(struct events_leaders *l, struct server *s)
@@ -21,15 +22,15 @@ void events_leaders_init(struct events_leaders *l, struct server *s)
     const struct topology *v = topology_pin(s->topology);
 
     l->cursor = topo_events_end();
-    l->told = mem_calloc(partitions_count(s->partitions), sizeof(l->told[0]));
+    l->announced = mem_calloc(partitions_count(s->partitions), sizeof(l->announced[0]));
     for (uint32_t i = 0; v->partitions != NULL && i < partitions_count(s->partitions); i++)
-        l->told[i] = topo_partition_at(v, i)->leader;
+        l->announced[i] = topo_partition_at(v, i)->leader;
     topology_unpin(s->topology);
 }
 
 void events_leaders_fini(struct events_leaders *l)
 {
-    mem_free(l->told);
+    mem_free(l->announced);
 }
 
 void events_leaders_begin(struct events_leaders *l, struct server *s, uint32_t partition)
@@ -67,8 +68,8 @@ static int compare_moves(const void *a, const void *b)
     return x->partition < y->partition ? -1 : x->partition > y->partition;
 }
 
-/* A partition without a leader is told when it has one again. */
-static void tell(struct events_leaders *l, struct server *s)
+/* A leaderless partition is announced once it has a leader again. */
+static void notify(struct events_leaders *l, struct server *s)
 {
     const struct topology *v = topology_pin(s->topology);
     struct resp_move *moves = mem_calloc(partitions_count(s->partitions), sizeof(moves[0]));
@@ -77,10 +78,10 @@ static void tell(struct events_leaders *l, struct server *s)
     for (uint32_t i = 0; v->partitions != NULL && i < partitions_count(s->partitions); i++) {
         uint32_t leader = topo_partition_at(v, i)->leader;
 
-        if (leader != 0 && l->told[i] != 0 && l->told[i] != leader)
-            moves[count++] = (struct resp_move){.partition = i, .from = l->told[i], .to = leader};
+        if (leader != 0 && l->announced[i] != 0 && l->announced[i] != leader)
+            moves[count++] = (struct resp_move){.partition = i, .from = l->announced[i], .to = leader};
         if (leader != 0)
-            l->told[i] = leader;
+            l->announced[i] = leader;
     }
     topology_unpin(s->topology);
     qsort(moves, count, sizeof(moves[0]), compare_moves);
@@ -93,16 +94,16 @@ static void tell(struct events_leaders *l, struct server *s)
 static bool is_due(const struct events_leaders *l, uint64_t now_us)
 {
     if (l->first_us != 0)
-        return now_us - l->last_us >= PAUSE_US || now_us - l->first_us >= GATHER_US;
+        return now_us - l->last_us >= PAUSE_US || now_us - l->first_us >= COALESCE_US;
     return l->begun_us != 0 && now_us - l->begun_us >= GIVE_UP_US;
 }
 
-bool events_leaders_turn(struct events_leaders *l, struct server *s, bool last)
+bool events_leaders_step(struct events_leaders *l, struct server *s, bool last)
 {
     uint64_t now_us = clock_mono_us();
 
     note_changes(l, now_us);
     if (last || is_due(l, now_us))
-        tell(l, s);
+        notify(l, s);
     return l->first_us == 0 && l->begun_us == 0;
 }

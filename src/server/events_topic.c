@@ -1,14 +1,14 @@
-/* The topic of topology events. Its leader appends them, each with its id as the key.
+/* Writes topology events to their Kafka topic. The topic's leader appends each with its id as the key.
  *
- * A new leader goes on behind the last record of its own log. Whatever the former one had appended and
- * this one lacks is cut from all logs, and was never shown to a consumer: so each event is there once. */
+ * A new leader resumes after the last record in its own log. Records that only the previous leader had are
+ * truncated everywhere and were never visible to consumers, so each event appears once. */
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "server/events.h"
 
-enum { AHEAD_US = 10000000 }; /* no node that serves lags so long behind the topology's log */
+enum { AHEAD_US = 10000000 }; /* upper bound on a serving node's topology lag */
 
 static bool parse_id(struct slice text, struct topo_event_id *ret)
 {
@@ -39,7 +39,7 @@ static bool last_id_of(struct slice batch, struct topo_event_id *ret)
     return found;
 }
 
-/* A topic without records begins with the event of its own making. */
+/* An empty topic starts with its own creation event. */
 static int find_cursor(struct log *log, struct topo_event_id *ret)
 {
     int64_t end = log_end(log);
@@ -57,7 +57,7 @@ static int find_cursor(struct log *log, struct topo_event_id *ret)
     return err;
 }
 
-static void let_go(struct events_topic *t)
+static void close_stream(struct events_topic *t)
 {
     stream_unref(t->stream);
     t->stream = NULL;
@@ -97,16 +97,17 @@ static int take_over(struct events_topic *t, struct server *s, struct stream_pla
         return ERR_AGAIN;
     if (t->stream != NULL && t->topic_id == place->topic_id && t->epoch == place->epoch)
         return 0;
-    let_go(t);
+    close_stream(t);
     err = stream_open(s->streams, place, &t->stream);
     t->topic_id = place->topic_id;
     t->epoch = place->epoch;
     return err != 0 ? err : find_cursor(stream_log(t->stream), &t->cursor);
 }
 
-/* The former leader may have been a moment ahead of this node. If this one does not catch up, the records
- * are of another history: the cluster was restored, or has lost the end of its log. False: not known yet. */
-static bool settle_cursor(struct events_topic *t, struct server *s, struct topo_event_id end)
+/* The previous leader may have been slightly ahead of this node. If this node does not catch up, the records
+ * come from another history: the cluster was restored or lost its log's tail. Returns false while
+ * undecided. */
+static bool validate_cursor(struct events_topic *t, struct server *s, struct topo_event_id end)
 {
     uint64_t now_us = clock_mono_us();
 
@@ -140,7 +141,7 @@ static int append(struct events_topic *t, struct slice messages)
     return stream_append(t->stream, (uint8_t *)(uintptr_t)batch.data, &header, now_ms, NULL, &appended);
 }
 
-bool events_topic_turn(struct events_topic *t, struct server *s)
+bool events_topic_step(struct events_topic *t, struct server *s)
 {
     struct buf messages = {0};
     struct topo_event_id end;
@@ -148,19 +149,19 @@ bool events_topic_turn(struct events_topic *t, struct server *s)
     int err;
 
     if (!find_place(s, &place)) {
-        let_go(t);
+        close_stream(t);
         return true;
     }
     err = log_store_may_grow(s->logs) ? take_over(t, s, &place) : ERR_NOSPACE;
     end = topo_events_end();
-    if (err == 0 && !settle_cursor(t, s, end))
+    if (err == 0 && !validate_cursor(t, s, end))
         return false;
     while (err == 0 && topo_event_is_before(t->cursor, end) && events_encode_next(&t->cursor, &messages))
         err = append(t, buf_slice(&messages));
     buf_fini(&messages);
     if (err == 0)
         return true;
-    let_go(t); /* the log says where to go on */
+    close_stream(t); /* the retry reads its position from the log */
     if (err != ERR_AGAIN && err != ERR_NOT_LEADER && err != ERR_NOT_FOUND && err != ERR_BUSY)
         DIAG_EVERY(DIAG_WARN, "topology events wait for their topic", "err=\"%s\"", err_text(err));
     return false;
@@ -168,6 +169,6 @@ bool events_topic_turn(struct events_topic *t, struct server *s)
 
 void events_topic_fini(struct events_topic *t)
 {
-    let_go(t);
+    close_stream(t);
     batch_builder_fini(&t->batch);
 }

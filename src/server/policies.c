@@ -1,6 +1,6 @@
-/* A change of policies reaches the queues. One that is opened later reads the view then; those that are
- * open are given their new limits by a thread that goes through all queues, a partition's lock for each.
- * The change is answered when that is done, or after WAIT_MS: many queues delay nobody. */
+/* Applies policy changes to open queues; queues opened later read the current view. A thread iterates over
+ * all queues and takes the partition lock for each. The change is acknowledged when the pass ends, or after
+ * WAIT_MS, so that a large number of queues delays no client. */
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -18,10 +18,10 @@ enum { WAIT_MS = 100, OPENING_PAUSE_US = 10000 };
 struct server_policies {
     struct server *server; /* borrowed */
     struct service_thread thread;
-    uint64_t applied; /* the thread's: the index of the view with which its last pass began */
+    uint64_t applied; /* thread only: view index at the start of the last pass */
 };
 
-/* ERR_AGAIN: it is being opened, perhaps with its former limits. */
+/* Returns ERR_AGAIN if the queue is being opened, possibly with its old limits. */
 static int apply(struct server *s, const struct topology *v, const struct topo_queue *declared)
 {
     struct partition *p = partitions_get(s->partitions, declared->partition);
@@ -46,8 +46,8 @@ static int apply(struct server *s, const struct topology *v, const struct topo_q
     return err;
 }
 
-/* The queue with the lowest id from *id on; false: there is none. */
-static bool apply_next(struct server *s, uint64_t *id, struct buf *again)
+/* Updates the queue with the lowest id >= *id. Returns false if there is none. */
+static bool apply_next(struct server *s, uint64_t *id, struct buf *retry)
 {
     const struct topology *v = topology_pin(s->topology);
     const struct topo_queue *q = topo_queue_from(v, *id);
@@ -55,7 +55,7 @@ static bool apply_next(struct server *s, uint64_t *id, struct buf *again)
     if (q != NULL) {
         *id = q->id + 1;
         if (apply(s, v, q) == ERR_AGAIN)
-            buf_put_be64(again, q->id);
+            buf_put_be64(retry, q->id);
     }
     topology_unpin(s->topology);
     return q != NULL;
@@ -64,27 +64,27 @@ static bool apply_next(struct server *s, uint64_t *id, struct buf *again)
 static uint64_t apply_all(void *arg)
 {
     struct server_policies *p = arg;
-    struct buf again = {0};
+    struct buf retry = {0};
     uint64_t id = 0, index = topology_pin(p->server->topology)->index;
 
     topology_unpin(p->server->topology);
-    if (index == p->applied) /* an import's many policies come in one view, and are told one by one */
+    if (index == p->applied) /* an import signals many changes for one view */
         return SERVICE_IDLE;
     p->applied = index;
-    while (!service_thread_is_stopping(&p->thread) && apply_next(p->server, &id, &again))
+    while (!service_thread_is_stopping(&p->thread) && apply_next(p->server, &id, &retry))
         continue;
-    while (again.len != 0 && !service_thread_is_stopping(&p->thread)) {
-        struct buf ids = again;
+    while (retry.len != 0 && !service_thread_is_stopping(&p->thread)) {
+        struct buf ids = retry;
 
-        again = (struct buf){0};
+        retry = (struct buf){0};
         (void)usleep(OPENING_PAUSE_US);
         for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0;) {
             id = reader_be64(&r);
-            (void)apply_next(p->server, &id, &again);
+            (void)apply_next(p->server, &id, &retry);
         }
         buf_fini(&ids);
     }
-    buf_fini(&again);
+    buf_fini(&retry);
     return SERVICE_IDLE;
 }
 

@@ -9,8 +9,9 @@
 #include "protocols/resp/streams/topic_streams.h"
 #include "stream/entries.h"
 
-/* A log in another partition than the key's would be a second one, which no reader finds. */
-static int judge(void *arg, const struct stream_place *place)
+/* Returns whether the topic backs a Redis stream. A log outside the key's partition is rejected: it would be
+ * a second log that no reader finds. */
+static int classify_topic(void *arg, const struct stream_place *place)
 {
     struct server *s = arg;
     const struct topo_topic *t;
@@ -26,12 +27,12 @@ static int judge(void *arg, const struct stream_place *place)
     return has_ids;
 }
 
-void server_judge_streams(struct server *s)
+void server_init_redis_streams(struct server *s)
 {
-    stream_table_set_judge(s->streams, judge, s);
+    stream_table_set_classifier(s->streams, classify_topic, s);
 }
 
-void server_tell_new_stream(struct server *s, const struct topology_change *created)
+void server_notify_new_stream(struct server *s, const struct topology_change *created)
 {
     int state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
 
@@ -44,7 +45,7 @@ static void forget_groups_and_leave(struct partition_guard *g, struct slice name
     bool leads = partition_role(g->p) == PARTITION_LEADER && partition_state(g->p) == PARTITION_OPEN;
 
     for (uint32_t db = 0; db < KV_DATABASES && leads; db++) {
-        g->kv.db = db; /* SWAPDB may have taken them anywhere */
+        g->kv.db = db; /* SWAPDB may have moved them */
         kv_lent_forget(&g->kv, name, topic_id);
     }
     (void)partition_leave(g);
@@ -110,7 +111,7 @@ static const char *parse(unsigned argc, const struct slice *argv, struct topo_to
     return NULL;
 }
 
-static const char *refusal(struct server *s, const struct topo_topic *t)
+static const char *validate_topic(struct server *s, const struct topo_topic *t)
 {
     const struct topology *v;
     const char *why;
@@ -132,21 +133,21 @@ json_t *admin_topics_create(struct server *s, unsigned argc, const struct slice 
     struct topo_topic t = {.name = argv[0], .partitions = 1, .replication_factor = -1};
     struct topology_proposal p = {0};
     struct buf configs = {0};
-    const char *wrong = parse(argc, argv, &t, &configs);
+    const char *error = parse(argc, argv, &t, &configs);
     int err;
 
-    if (wrong == NULL)
-        wrong = refusal(s, &t);
-    if (wrong == NULL) {
+    if (error == NULL)
+        error = validate_topic(s, &t);
+    if (error == NULL) {
         rand_secure(t.uuid, sizeof(t.uuid));
         topo_cmd_topic_create(&p.command, &t);
         err = topology_propose_wait(s->topology, &p);
-        wrong = err == 0 ? NULL : err == ERR_EXISTS ? "the topic exists" : topology_answer_text(err);
+        error = err == 0 ? NULL : err == ERR_EXISTS ? "the topic exists" : topology_answer_text(err);
     }
     buf_fini(&p.command);
     buf_fini(&configs);
-    if (wrong == NULL)
+    if (error == NULL)
         return json_pack("{s:b}", "ok", true);
-    buf_put_str(why, wrong);
+    buf_put_str(why, error);
     return NULL;
 }

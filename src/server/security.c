@@ -1,4 +1,4 @@
-/* The options of the section security, as the logins go by them. */
+/* Applies the security.* options to the login module, and authorizes HTTP monitoring requests. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/fileio.h"
@@ -27,17 +27,17 @@ int server_read_token_keys(struct server *s)
                                       c->security_token_user_claim};
     struct token_keys *keys = NULL;
     struct buf text = {0};
-    const char *wrong;
+    const char *error;
     int err;
 
     if (c->security_token_keys[0] == '\0')
         return 0;
     err = file_read(c->security_token_keys, KEYS_FILE_MAX, &text);
-    wrong = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
+    error = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
     buf_fini(&text);
-    if (wrong != NULL) {
+    if (error != NULL) {
         diag_error("cannot read the token verification keys", "file=%s option=security.token_keys why=\"%s\"",
-                   c->security_token_keys, wrong);
+                   c->security_token_keys, error);
         return ERR_INVALID;
     }
     logins_set_tokens(s->logins, keys, &rules);
@@ -69,7 +69,7 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
         return rights >= TOPO_MONITORS ? HTTP_ALLOWED : HTTP_FORBIDDEN;
     case LOGIN_WAIT:
         return HTTP_TOO_MANY;
-    default: /* the others may not have told this node of the user yet */
+    default: /* the user may not be replicated to this node yet */
         return state == SERVER_RECOVERING && server_is_clustered(s) && user.data != NULL ? HTTP_NOT_YET
                                                                                          : HTTP_LOG_IN;
     }

@@ -330,7 +330,7 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
     bool is_short;
 
     (void)w;
-    budget_look();
+    budget_sample();
     used = budget_used();
     is_short = budget_is_short();
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_RECOVERING && used > s->internal->memory_there / 16 * 15) {
@@ -598,7 +598,7 @@ static int open_engines(struct server *s)
     server_set_snapshot_sizes(s);
     partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
-    server_judge_streams(s);
+    server_init_redis_streams(s);
     return 0;
 }
 
@@ -676,8 +676,8 @@ static int open_fronts(struct server *s)
     int err;
 
     s->queries = node_queries_new(s);
-    node_queries_register(s->queries, API_ASK_CONSOLE, console_report);
-    node_queries_register(s->queries, API_ASK_SINKS, sinks_report);
+    node_queries_register(s->queries, API_QUERY_CONSOLE, console_report);
+    node_queries_register(s->queries, API_QUERY_SINKS, sinks_report);
     s->sinks = sinks_new(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
@@ -841,7 +841,7 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
         config_free(next);
         (void)server_read_token_keys(s);
     }
-    audit_verb(&(struct audit_who){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);
+    audit_verb(&(struct audit_actor){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);
     join_lines(&text);
     diag(err < 0 ? DIAG_ERROR : DIAG_INFO, err < 0 ? "the configuration was not reloaded" : "the configuration was reloaded",
          "report=\"%.*s\"", (int)MIN_OF(text.len, 1000u), text.len == 0 ? "" : (const char *)text.data);
@@ -974,7 +974,7 @@ static void stop(struct server *s)
     server_leave_cluster(s);
     partitions_stop(s->partitions);
     if (s->amqp != NULL) /* AMQP has no redirect: these words of RabbitMQ's send clients to another node */
-        amqp_client_list_close(s->amqp, &(struct amqp_choice){0}, SLICE_LIT("broker forced connection closure with reason 'shutdown'"));
+        amqp_client_list_close(s->amqp, &(struct amqp_conn_filter){0}, SLICE_LIT("broker forced connection closure with reason 'shutdown'"));
     if (s->workers != NULL)
         workers_stop(s->workers);
     partitions_join(s->partitions);

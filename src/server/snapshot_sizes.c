@@ -1,4 +1,4 @@
-/* See snapshot_sizes.h. */
+/* Derives the partitions' snapshot thresholds from the options. */
 #include "server/snapshot_sizes.h"
 
 #include "server/internal.h"

@@ -1,4 +1,4 @@
-/* From kv.snapshot_log_bytes and kv.snapshot_keep_bytes to the sizes that the partitions use. */
+/* Derives the partitions' snapshot thresholds from kv.snapshot_log_bytes and kv.snapshot_keep_bytes. */
 #ifndef GM_SERVER_SNAPSHOT_SIZES_H
 #define GM_SERVER_SNAPSHOT_SIZES_H
 

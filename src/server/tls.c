@@ -1,4 +1,4 @@
-/* The node's certificates: read at the start and on SIGHUP, and watched for their end. */
+/* Loads the node's TLS certificates at startup and on SIGHUP, and exports expiry and handshake metrics. */
 #include "io/tls.h"
 
 #include "base/clock.h"
@@ -70,7 +70,7 @@ struct scrape {
     struct buf *out;
     const char *name;
     unsigned count;
-    struct buf seen; /* labels: a series that stands twice costs Prometheus the sample */
+    struct buf seen; /* labels written; Prometheus drops duplicate series */
 };
 
 static void write_expiry(void *arg, const struct tls_certificate *c)

@@ -1,28 +1,28 @@
-/* Finding entries in the log. Both halves of an id ascend, so its offset is a guess that a look at a batch's
- * header confirms; ids that a client made of a time are searched for. */
+/* Finds Redis stream entries in a topic's log. Both halves of an id ascend, so the offset half is tried first
+ * and confirmed from the batch header. Ids that a client derived from a time need a binary search. */
 #include "base/budget.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "stream/entries.h"
 
 enum {
-    INLINE_WORK = 512 << 10, /* bytes that a worker looks at, under a partition's lock */
-    STEP_WORK = 4 << 10,     /* what finding a batch counts for */
+    INLINE_WORK = 512 << 10, /* bytes a worker may scan under a partition lock */
+    STEP_WORK = 4 << 10,     /* cost of locating a batch */
     STEP_MIN = 2 << 10,
-    STEP_AHEAD = 32 << 10, /* for a reader that will come again */
+    STEP_AHEAD = 32 << 10, /* read-ahead for a sequential reader */
     STEP_MAX = 128 << 10,
     ENTRY_GUESS = 256,
-    ENOUGH = 4 << 20, /* to read ahead, and for a wish that some will meet */
+    SOFT_MAX = 4 << 20, /* for read-ahead and partial_ok queries */
 };
 
 struct search {
     struct stream_reader reader;
     struct entries *e;
-    const struct entries_wish *w;
+    const struct entries_query *w;
     int64_t start, end;
     size_t work;
     int64_t from; /* offset of the first record to take */
-    size_t next;  /* of the ids */
+    size_t next;  /* index into the ids */
 };
 
 static int spend(struct search *q, size_t work)
@@ -31,7 +31,7 @@ static int spend(struct search *q, size_t work)
     return !q->reader.may_wait && q->work > INLINE_WORK ? ERR_AGAIN : 0;
 }
 
-static int64_t behind(const struct batch_header *h)
+static int64_t batch_end(const struct batch_header *h)
 {
     return h->base_offset + h->last_offset_delta + 1;
 }
@@ -50,12 +50,12 @@ static int header_at(struct search *q, int64_t offset, struct batch_header *ret)
 
 /* ---- from an id to an offset ---- */
 
-/* Narrows [*low, *high] by the batch at an offset. Markers have times of their own, and are passed. */
+/* Narrows [*low, *high] using the batch at `at`. Skips markers, whose timestamps are unrelated. */
 static int narrow(struct search *q, struct kv_stream_id id, int64_t at, int64_t *low, int64_t *high)
 {
     struct batch_header h;
 
-    for (int64_t o = at; o < *high; o = behind(&h)) {
+    for (int64_t o = at; o < *high; o = batch_end(&h)) {
         int err = header_at(q, o, &h);
 
         if (err != 0)
@@ -63,12 +63,12 @@ static int narrow(struct search *q, struct kv_stream_id id, int64_t at, int64_t 
         if (h.attributes & BATCH_ATTR_CONTROL)
             continue;
         if ((uint64_t)h.max_timestamp == id.ms && id.seq >= (uint64_t)h.base_offset &&
-            id.seq <= (uint64_t)behind(&h)) {
+            id.seq <= (uint64_t)batch_end(&h)) {
             *low = *high = MIN_OF(MAX_OF((int64_t)id.seq, *low), *high);
             return 0;
         }
-        if (kv_stream_id_cmp(id_in(&h, behind(&h) - 1), id) < 0) {
-            *low = MIN_OF(behind(&h), *high);
+        if (kv_stream_id_cmp(id_in(&h, batch_end(&h) - 1), id) < 0) {
+            *low = MIN_OF(batch_end(&h), *high);
             return 0;
         }
         at = MAX_OF(MIN_OF(at, h.base_offset), *low);
@@ -78,7 +78,7 @@ static int narrow(struct search *q, struct kv_stream_id id, int64_t at, int64_t 
     return 0;
 }
 
-/* Entries from *ret on have this id or a greater one, and those before it do not. */
+/* Sets *ret to the offset from which all entry ids are >= `id`. */
 static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
 {
     int64_t low = q->start, high = q->end;
@@ -98,7 +98,7 @@ static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
 
 /* ---- ranges ---- */
 
-/* A record: verbatim, or with 0 pairs there, decoded. */
+/* A record: in `verbatim`, or in `decoded` if verbatim.pairs is 0. */
 struct found {
     struct kv_stream_id id;
     struct kv_window_items verbatim;
@@ -119,7 +119,7 @@ static inline int find_next(struct record_iter *it, struct found *ret)
     return got;
 }
 
-static inline int take(struct search *q, const struct found *f, const struct batch_header *h)
+static inline int add_entry(struct search *q, const struct found *f, const struct batch_header *h)
 {
     const struct record *r = &f->decoded;
     struct kv_window *window = &q->e->window;
@@ -129,7 +129,7 @@ static inline int take(struct search *q, const struct found *f, const struct bat
     if (before != 0 && before + more > ENTRIES_BYTES_MAX)
         return ERR_LIMIT;
     /* Memory for the entries and for their reply. */
-    if ((before + more) / ENOUGH != before / ENOUGH && !budget_claim(2 * MAX_OF(more, (size_t)ENOUGH)))
+    if ((before + more) / SOFT_MAX != before / SOFT_MAX && !budget_claim(2 * MAX_OF(more, (size_t)SOFT_MAX)))
         return ERR_NOMEM;
     if (f->verbatim.pairs != 0) {
         kv_window_put(window, f->id, &f->verbatim);
@@ -140,7 +140,7 @@ static inline int take(struct search *q, const struct found *f, const struct bat
     return 0;
 }
 
-static bool has_its_count(const struct search *q)
+static bool has_enough(const struct search *q)
 {
     return !q->w->back && kv_window_count(&q->e->window) >= q->w->count;
 }
@@ -159,18 +159,18 @@ static int take_range(const struct batch_header *h, struct slice records, void *
             continue;
         if (kv_stream_id_cmp(f.id, q->w->to) > 0)
             return ERR_RANGE;
-        q->e->full = kv_window_bytes(&q->e->window) >= ENOUGH && (q->w->some || has_its_count(q));
-        got = q->e->full ? ERR_MORE : take(q, &f, h);
-        q->from = (int64_t)f.id.seq + 1; /* nobody has checked the order in a compressed batch */
+        q->e->full = kv_window_bytes(&q->e->window) >= SOFT_MAX && (q->w->partial_ok || has_enough(q));
+        got = q->e->full ? ERR_MORE : add_entry(q, &f, h);
+        q->from = (int64_t)f.id.seq + 1; /* order in a compressed batch is unvalidated */
     }
-    return got == 0 && has_its_count(q) && !q->w->some ? ERR_MORE : got;
+    return got == 0 && has_enough(q) && !q->w->partial_ok ? ERR_MORE : got;
 }
 
-/* Adds to the window from an offset on. ERR_MORE: it has enough, and the range goes on. */
+/* Fills the window from an offset. ERR_MORE: it has enough entries, but the range continues. */
 static int read_from(struct search *q, int64_t offset, int64_t end)
 {
     size_t step = MAX_OF(MIN_OF(q->w->count, (uint64_t)STEP_MAX) * ENTRY_GUESS,
-                         (uint64_t)(q->w->some ? STEP_AHEAD : STEP_MIN));
+                         (uint64_t)(q->w->partial_ok ? STEP_AHEAD : STEP_MIN));
     int err = 0;
 
     q->from = offset;
@@ -178,21 +178,21 @@ static int read_from(struct search *q, int64_t offset, int64_t end)
         step = MIN_OF(step, (size_t)STEP_MAX);
         err = stream_read_batches(&q->reader, &offset, q->end, step, take_range, q);
         step *= 2;
-        if ((err == ERR_AGAIN || (err == 0 && offset < end)) && has_its_count(q))
+        if ((err == ERR_AGAIN || (err == 0 && offset < end)) && has_enough(q))
             err = ERR_MORE;
     }
     return err == ERR_RANGE ? 0 : err;
 }
 
-/* A reader that goes on within its window, or right behind it, keeps the rest and needs no search. Returns the
- * offset to read from; -1: the window is of no use. */
+/* A read that continues within or directly after the window keeps the rest and needs no search. Returns the
+ * offset to read from, or -1 if the window cannot be reused. */
 static int64_t keep_rest(struct search *q)
 {
     struct entries *e = q->e;
     size_t n = kv_window_count(&e->window), at = kv_window_find(&e->window, q->w->from);
     struct kv_stream_id next;
 
-    if (e->has != ENTRIES_AHEAD || n == 0 || q->w->kind != ENTRIES_RANGE || !q->w->some)
+    if (e->has != ENTRIES_FORWARD || n == 0 || q->w->kind != ENTRIES_RANGE || !q->w->partial_ok)
         return -1;
     next = kv_window_id(&e->window, n - 1);
     next.seq++;
@@ -203,28 +203,29 @@ static int64_t keep_rest(struct search *q)
     return (int64_t)next.seq;
 }
 
-static int read_ahead(struct search *q, int64_t offset)
+static int read_forward(struct search *q, int64_t offset)
 {
     struct entries *e = q->e;
     int err = offset < 0 ? seek(q, q->w->from, &offset) : 0;
 
     if (err == 0)
         err = read_from(q, offset, q->end);
-    if (q->w->some && err != 0 && err != ERR_MORE && err != ERR_AGAIN && err != ERR_OFFSET_RANGE &&
+    if (q->w->partial_ok && err != 0 && err != ERR_MORE && err != ERR_AGAIN && err != ERR_OFFSET_RANGE &&
         kv_window_count(&e->window) != 0) {
-        e->full = true; /* what stands before a batch that cannot be read is delivered first */
+        e->full = true; /* first deliver the entries before the unreadable batch */
         err = ERR_MORE;
     }
     if (err != 0 && err != ERR_MORE)
         return err;
-    e->has = ENTRIES_AHEAD;
+    e->has = ENTRIES_FORWARD;
     e->from = q->w->from;
     e->to = err == 0 ? q->w->to : kv_window_id(&e->window, kv_window_count(&e->window) - 1);
     return 0;
 }
 
-/* Markers and aborted records take offsets, so it reaches further back until it has enough. */
-static int read_behind(struct search *q)
+/* Markers and aborted records occupy offsets, so the range is extended backwards until it has enough
+ * entries. */
+static int read_reverse(struct search *q)
 {
     struct kv_stream_id above = q->w->to;
     struct entries *e = q->e;
@@ -244,7 +245,7 @@ static int read_behind(struct search *q)
     } while (err == 0 && at > low && kv_window_count(&e->window) < q->w->count);
     if (err != 0)
         return err;
-    e->has = ENTRIES_BEHIND;
+    e->has = ENTRIES_REVERSE;
     e->from = at == low ? q->w->from : kv_window_id(&e->window, 0);
     e->to = q->w->to;
     return 0;
@@ -252,8 +253,8 @@ static int read_behind(struct search *q)
 
 /* ---- ids ---- */
 
-/* Those that are left and lie below `id` are no entries. */
-static void pass_ids(struct search *q, struct kv_stream_id id)
+/* Records the remaining requested ids below `id` as missing. */
+static void skip_ids(struct search *q, struct kv_stream_id id)
 {
     while (q->next < q->w->n && kv_stream_id_cmp(q->w->ids[q->next], id) < 0)
         kv_window_entry(&q->e->window, q->w->ids[q->next++]);
@@ -266,16 +267,16 @@ static int take_ids(const struct batch_header *h, struct slice records, void *ar
     struct found f;
     int got = spend(q, records.len);
 
-    /* An id that was made up may point to a later batch, and must not make it pass the ids in between. */
+    /* A bogus id may point to a later batch, and must not cause the ids in between to be skipped. */
     if (got != 0 || q->next == q->w->n || (uint64_t)h->max_timestamp != q->w->ids[q->next].ms)
         return got;
     record_iter_init(&it, h, records);
     while (got >= 0 && q->next < q->w->n && (got = find_next(&it, &f)) == 1) {
         if ((int64_t)f.id.seq < q->from)
             continue;
-        pass_ids(q, f.id);
+        skip_ids(q, f.id);
         if (q->next < q->w->n && kv_stream_id_cmp(q->w->ids[q->next], f.id) == 0) {
-            got = take(q, &f, h);
+            got = add_entry(q, &f, h);
             q->next++;
         }
     }
@@ -296,7 +297,7 @@ static int read_ids(struct search *q)
             kv_window_entry(&q->e->window, q->w->ids[q->next++]);
     }
     if (err == 0)
-        q->e->has = ENTRIES_SOME;
+        q->e->has = ENTRIES_BY_ID;
     return err;
 }
 
@@ -308,12 +309,12 @@ static int find_edge(struct search *q, bool last, struct kv_stream_id *ret)
 
     *ret = KV_STREAM_ID_MIN;
     for (int64_t at = last ? q->end - 1 : q->start; at >= q->start && at < q->end;
-         at = last ? h.base_offset - 1 : behind(&h)) {
+         at = last ? h.base_offset - 1 : batch_end(&h)) {
         int err = header_at(q, at, &h);
 
         if (err != 0)
             return err;
-        if (stream_is_for_consumers(q->reader.stream, &h)) {
+        if (stream_batch_is_visible(q->reader.stream, &h)) {
             *ret = id_in(&h, at);
             break;
         }
@@ -321,12 +322,12 @@ static int find_edge(struct search *q, bool last, struct kv_stream_id *ret)
     return 0;
 }
 
-/* ---- wishes ---- */
+/* ---- queries ---- */
 
-static int meet(struct search *q)
+static int run_query(struct search *q)
 {
     struct entries *e = q->e;
-    int64_t go_on;
+    int64_t resume;
     int err;
 
     if (q->w->kind == ENTRIES_SEEK) {
@@ -341,31 +342,31 @@ static int meet(struct search *q)
         e->has_edges = err == 0;
         return err;
     }
-    go_on = keep_rest(q);
+    resume = keep_rest(q);
     e->has = ENTRIES_NONE;
-    if (go_on < 0)
+    if (resume < 0)
         kv_window_clear(&e->window);
     e->full = false;
     e->end = q->end;
-    return q->w->kind == ENTRIES_IDS ? read_ids(q) : q->w->back ? read_behind(q) : read_ahead(q, go_on);
+    return q->w->kind == ENTRIES_IDS ? read_ids(q) : q->w->back ? read_reverse(q) : read_forward(q, resume);
 }
 
-int entries_read(struct entries *e, struct stream *s, const struct entries_wish *w, int64_t end,
+int entries_read(struct entries *e, struct stream *s, const struct entries_query *w, int64_t end,
                  bool may_wait)
 {
     struct search q;
     int err;
 
-    do { /* again when retention has overtaken it */
+    do { /* retry if retention overtook the read */
         q = (struct search){.reader = {s, may_wait, e->hint}, .e = e, .w = w, .end = end};
         q.start = MIN_OF(stream_start(s), end);
-        err = meet(&q);
+        err = run_query(&q);
     } while (err == ERR_OFFSET_RANGE && stream_start(s) > q.start);
     e->hint = q.reader.hint;
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* only compaction leaves holes */
 }
 
-static bool has_ids(const struct entries *e, const struct entries_wish *w)
+static bool has_ids(const struct entries *e, const struct entries_query *w)
 {
     for (size_t i = 0; i < w->n; i++) {
         size_t at = kv_window_find(&e->window, w->ids[i]);
@@ -377,21 +378,21 @@ static bool has_ids(const struct entries *e, const struct entries_wish *w)
     return true;
 }
 
-static bool has_range(const struct entries *e, const struct entries_wish *w, int64_t start, int64_t end)
+static bool has_range(const struct entries *e, const struct entries_query *w, int64_t start, int64_t end)
 {
     size_t n = kv_window_count(&e->window), at = kv_window_find(&e->window, w->from);
     bool trimmed = at < n && kv_window_id(&e->window, at).seq < (uint64_t)start;
 
     if (w->back)
-        return e->has == ENTRIES_BEHIND && e->end == end && kv_stream_id_cmp(e->to, w->to) == 0 &&
+        return e->has == ENTRIES_REVERSE && e->end == end && kv_stream_id_cmp(e->to, w->to) == 0 &&
                (kv_stream_id_cmp(e->from, w->from) <= 0 || n >= w->count);
-    if (e->has != ENTRIES_AHEAD || kv_stream_id_cmp(w->from, e->from) < 0 || trimmed)
+    if (e->has != ENTRIES_FORWARD || kv_stream_id_cmp(w->from, e->from) < 0 || trimmed)
         return false;
-    return n - at >= w->count || (w->some && e->full && at < n) ||
+    return n - at >= w->count || (w->partial_ok && e->full && at < n) ||
            (e->end == end && kv_stream_id_cmp(w->to, e->to) <= 0);
 }
 
-bool entries_have(const struct entries *e, const struct entries_wish *w, int64_t start, int64_t end)
+bool entries_have(const struct entries *e, const struct entries_query *w, int64_t start, int64_t end)
 {
     switch (w->kind) {
     case ENTRIES_RANGE:

@@ -1,8 +1,8 @@
-/* Entries as records, and back. The first field `key` is the record's key and the first field `value` its
- * value; all others are headers, in their order. A record is read as key, value, headers. Where the entry had
- * another order, a last header says at which places the two stood:
+/* Converts Redis stream entries to Kafka records and back. The first field named `key` becomes the record's
+ * key, the first named `value` its value, and all others become headers, in order. A record is read as key,
+ * value, headers. If the entry had a different order, a final header gives the positions of key and value:
  *
- *   x-redis-order   "2,0"; "-" for one that the entry does not have */
+ *   x-redis-order   "2,0"; "-" for a missing one */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -14,17 +14,17 @@
 #define VALUE SLICE_LIT("value")
 #define ORDER SLICE_LIT("x-redis-order")
 #define ENVELOPE SLICE_LIT("x-amqp")
-#define NOWHERE SIZE_MAX
+#define ABSENT SIZE_MAX
 
 enum { CRC_AT = 17, SUMMED_FROM = 21, MAX_TIMESTAMP_AT = 35, ORDER_MAX = 48 };
 
 struct order {
-    size_t key, value; /* places among the pairs */
+    size_t key, value; /* positions among the pairs */
 };
 
-static struct order usual_order(bool has_key, bool has_value)
+static struct order default_order(bool has_key, bool has_value)
 {
-    return (struct order){has_key ? 0 : NOWHERE, has_value ? (size_t)has_key : NOWHERE};
+    return (struct order){has_key ? 0 : ABSENT, has_value ? (size_t)has_key : ABSENT};
 }
 
 /* ---- ids ---- */
@@ -33,9 +33,9 @@ void stream_keep_time(struct stream *s, uint8_t *data, struct batch_header *h, i
 {
     int64_t least = log_last_timestamp(s->log);
 
-    if (least < 0 && log_end(s->log) > 0) /* a copy that began behind all records */
+    if (least < 0 && log_end(s->log) > 0) /* a replica that started after the last record */
         least = now_ms;
-    least = MAX_OF(least, 1); /* 0-0 is no id */
+    least = MAX_OF(least, 1); /* 0-0 is not a valid id */
     if (h->max_timestamp >= least)
         return;
     h->max_timestamp = least;
@@ -58,7 +58,7 @@ bool stream_has_transactions(const struct stream *s)
 
 static struct order order_of(const struct slice *pairs, size_t n)
 {
-    struct order o = {NOWHERE, NOWHERE};
+    struct order o = {ABSENT, ABSENT};
 
     while (n-- > 0) {
         if (slice_eq(pairs[2 * n], KEY))
@@ -69,22 +69,22 @@ static struct order order_of(const struct slice *pairs, size_t n)
     return o;
 }
 
-static size_t put_place(char *text, size_t place, const char *more)
+static size_t put_position(char *text, size_t pos, const char *more)
 {
-    return (size_t)(place == NOWHERE ? snprintf(text, ORDER_MAX / 2, "-%s", more)
-                                     : snprintf(text, ORDER_MAX / 2, "%zu%s", place, more));
+    return (size_t)(pos == ABSENT ? snprintf(text, ORDER_MAX / 2, "-%s", more)
+                                  : snprintf(text, ORDER_MAX / 2, "%zu%s", pos, more));
 }
 
-/* Empty when the usual order will do. A last field of the header's name would be taken for the header. */
+/* Empty for the default order, unless the last field has the header's name and would be mistaken for it. */
 static struct slice order_text(struct order o, const struct slice *pairs, size_t n, char text[ORDER_MAX])
 {
-    struct order usual = usual_order(o.key != NOWHERE, o.value != NOWHERE);
+    struct order usual = default_order(o.key != ABSENT, o.value != ABSENT);
     size_t len;
 
     if (o.key == usual.key && o.value == usual.value && !slice_eq(pairs[2 * n - 2], ORDER))
         return SLICE_NONE;
-    len = put_place(text, o.key, ",");
-    return slice_of(text, len + put_place(text + len, o.value, ""));
+    len = put_position(text, o.key, ",");
+    return slice_of(text, len + put_position(text + len, o.value, ""));
 }
 
 static size_t sized(struct slice s)
@@ -98,12 +98,12 @@ static void put_sized(struct buf *out, struct slice s)
     buf_put_slice(out, s);
 }
 
-static void put_field(struct buf *out, const struct slice *pairs, size_t place)
+static void put_field(struct buf *out, const struct slice *pairs, size_t pos)
 {
-    if (place == NOWHERE)
+    if (pos == ABSENT)
         buf_put_varint(out, -1);
     else
-        put_sized(out, pairs[2 * place + 1]);
+        put_sized(out, pairs[2 * pos + 1]);
 }
 
 void stream_entry_add(struct batch_builder *b, const struct slice *pairs, size_t n)
@@ -111,7 +111,7 @@ void stream_entry_add(struct batch_builder *b, const struct slice *pairs, size_t
     struct order o = order_of(pairs, n);
     char text[ORDER_MAX];
     struct slice order = order_text(o, pairs, n, text);
-    size_t nulls = (size_t)(o.key == NOWHERE) + (o.value == NOWHERE);
+    size_t nulls = (size_t)(o.key == ABSENT) + (o.value == ABSENT);
     int64_t headers = (int64_t)(n + nulls) - 2 + (order.len != 0);
     size_t len = 2 + varint_len(b->count) + nulls + varint_len(headers);
 
@@ -121,7 +121,7 @@ void stream_entry_add(struct batch_builder *b, const struct slice *pairs, size_t
         len += sized(ORDER) + sized(order);
     buf_reserve(&b->bytes, VARINT_MAX + len);
     buf_put_varint(&b->bytes, (int64_t)len);
-    buf_put_be16(&b->bytes, 0); /* attributes, and the time since the batch's */
+    buf_put_be16(&b->bytes, 0); /* attributes and timestamp delta */
     buf_put_varint(&b->bytes, b->count++);
     put_field(&b->bytes, pairs, o.key);
     put_field(&b->bytes, pairs, o.value);
@@ -145,11 +145,11 @@ static struct slice get_sized(struct reader *r)
     return n < 0 ? SLICE_LIT("") : reader_slice(r, (size_t)n);
 }
 
-static bool parse_place(struct slice text, bool is_there, size_t pairs, size_t *ret)
+static bool parse_position(struct slice text, bool is_there, size_t pairs, size_t *ret)
 {
     int64_t n;
 
-    *ret = NOWHERE;
+    *ret = ABSENT;
     if (!is_there)
         return slice_eq(text, SLICE_LIT("-"));
     if (!slice_to_i64(text, &n) || n < 0 || (uint64_t)n >= pairs)
@@ -158,7 +158,8 @@ static bool parse_place(struct slice text, bool is_there, size_t pairs, size_t *
     return true;
 }
 
-/* Any producer may have written it: one that does not fit the record is a header like others. */
+/* Any producer can write this header. If it does not match the record, it is treated as an ordinary
+ * header. */
 static bool parse_order(struct slice text, const struct record *r, size_t headers, struct order *ret)
 {
     const uint8_t *comma = text.len == 0 ? NULL : memchr(text.data, ',', text.len);
@@ -166,15 +167,15 @@ static bool parse_order(struct slice text, const struct record *r, size_t header
     size_t at = comma == NULL ? 0 : (size_t)(comma - text.data), pairs = headers + has_key + has_value;
     struct order o;
 
-    if (comma == NULL || !parse_place(slice_of(text.data, at), has_key, pairs, &o.key) ||
-        !parse_place(slice_of(comma + 1, text.len - at - 1), has_value, pairs, &o.value) ||
+    if (comma == NULL || !parse_position(slice_of(text.data, at), has_key, pairs, &o.key) ||
+        !parse_position(slice_of(comma + 1, text.len - at - 1), has_value, pairs, &o.value) ||
         (has_key && o.key == o.value))
         return false;
     *ret = o;
     return true;
 }
 
-/* How many headers are fields. Nobody has checked a producer's: they end where they stop making sense. */
+/* Counts the headers that become fields. Producers' headers are unvalidated, so a malformed one ends them. */
 static size_t count_headers(const struct record *r, const struct batch_header *h, struct order *order)
 {
     struct reader in = reader_of(r->headers);
@@ -196,7 +197,7 @@ static size_t count_headers(const struct record *r, const struct batch_header *h
 
 void stream_entry_pairs(const struct record *r, const struct batch_header *h, struct kv_window *out)
 {
-    struct order o = usual_order(r->key.data != NULL, r->value.data != NULL);
+    struct order o = default_order(r->key.data != NULL, r->value.data != NULL);
     size_t n = count_headers(r, h, &o) + (r->key.data != NULL) + (r->value.data != NULL);
     struct reader in = reader_of(r->headers);
 
@@ -209,9 +210,9 @@ void stream_entry_pairs(const struct record *r, const struct batch_header *h, st
     }
 }
 
-/* ---- reading without decoding: Kafka's varint of a length is the head of an item ---- */
+/* ---- reading without decoding: Kafka's varint length doubles as an item header ---- */
 
-/* Above all that is in a batch where there is none; so is -1. */
+/* A negative length, such as -1 for null, yields a value larger than any batch. */
 static inline uint64_t get_length(struct reader *r)
 {
     uint64_t v;
@@ -240,7 +241,8 @@ static inline bool get_item(struct reader *r, struct slice *ret)
     return !r->bad;
 }
 
-/* Fields that are all headers, as XADD writes those of other names. The server's own begin with "x-". */
+/* A record with only headers, as XADD writes for other field names. The server's own headers begin with
+ * "x-". */
 static inline bool verbatim_headers(struct reader *r, struct kv_window_items *ret)
 {
     struct slice name = SLICE_NONE, value;
@@ -257,14 +259,14 @@ static inline bool verbatim_headers(struct reader *r, struct kv_window_items *re
 /* A value, perhaps a key, and no headers. */
 static inline bool verbatim_value(struct reader *r, bool has_key, struct kv_window_items *ret)
 {
-    static const uint8_t both[] = "\6key\12value", alone[] = "\12value";
+    static const uint8_t both[] = "\6key\12value", value_only[] = "\12value";
     const uint8_t *begin = r->p;
     struct slice item;
 
     if ((has_key && !get_item(r, &item)) || !get_item(r, &item))
         return false;
     ret->pairs = 1 + has_key;
-    ret->names = has_key ? both : alone;
+    ret->names = has_key ? both : value_only;
     ret->items = slice_of(begin, (size_t)(r->p - begin));
     return reader_u8(r) == 0 && !r->bad;
 }

@@ -337,7 +337,7 @@ enum group_error group_sync(struct groups *gs, struct group *g, const struct gro
     if (err != GROUP_OK)
         return err;
     if (g->consumers != NULL)
-        return migrant_sync(gs, g, m, y, now_ms);
+        return consumers_classic_sync(gs, g, m, y, now_ms);
     if (y->generation != g->generation)
         return GROUP_ERR_ILLEGAL_GENERATION;
     if (y->protocol_type.data != NULL &&
@@ -382,7 +382,7 @@ enum group_error group_heartbeat(struct groups *gs, struct group *g, struct slic
     if (err != GROUP_OK)
         return err;
     if (g->consumers != NULL)
-        return migrant_heartbeat(g, m, generation, now_ms);
+        return consumers_classic_heartbeat(g, m, generation, now_ms);
     if (generation != g->generation)
         return GROUP_ERR_ILLEGAL_GENERATION;
     if (g->state == GROUP_EMPTY)
@@ -424,7 +424,7 @@ enum group_error group_leave(struct groups *gs, struct group *g, struct slice me
     }
     if (g->consumers != NULL) {
         consumer_remove(g, m);
-        consumers_settle(gs, g, now_ms);
+        consumers_after_removal(gs, g, now_ms);
     } else {
         group_member_drop(gs, g, m, now_ms);
     }

@@ -1,5 +1,5 @@
-/* See group_assign.h. Members with the same subscription are handled together, so the work grows
- * with partitions + members when all subscribe alike, and not with their product. */
+/* The uniform and range assignors. Members with the same subscription are handled together, so with a single
+ * subscription the work grows with partitions + members rather than their product. */
 #include "stream/group_assign.h"
 
 #include <stdlib.h>
@@ -7,41 +7,41 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-/* A round may make room for further moves only where subscriptions differ. What is uneven after so
- * many is evened out by the next assignment. */
+/* A round enables further moves only if subscriptions differ. Any imbalance left after this many rounds is
+ * fixed by the next assignment. */
 #define ROUNDS_MAX 16
 
-static uint32_t *numbers(size_t n)
+static uint32_t *alloc_u32(size_t n)
 {
     return mem_calloc(n + 1, sizeof(uint32_t));
 }
 
 /* The subscriptions that name topic t are row[first[t]] up to row[first[t + 1]]. */
-struct takers {
+struct subscribers {
     uint32_t *first, *row; /* owned */
     uint32_t *size;        /* owned: members of each subscription */
 };
 
-static void takers_init(struct takers *k, const struct assign_job *job)
+static void subscribers_init(struct subscribers *k, const struct assign_job *job)
 {
     const struct assign_subscription *subs = job->subscriptions;
 
-    k->size = numbers(job->subscription_count);
+    k->size = alloc_u32(job->subscription_count);
     for (uint32_t m = 0; m < job->member_count; m++)
         k->size[job->subscription_of[m]]++;
-    k->first = numbers(job->topic_count);
+    k->first = alloc_u32(job->topic_count);
     for (uint32_t s = 0; s < job->subscription_count; s++)
         for (uint32_t i = 0; i < subs[s].topic_count; i++)
             k->first[subs[s].topics[i]]++;
     for (uint32_t t = 0; t < job->topic_count; t++)
         k->first[t + 1] += k->first[t];
-    k->row = numbers(k->first[job->topic_count]);
+    k->row = alloc_u32(k->first[job->topic_count]);
     for (uint32_t s = job->subscription_count; s-- > 0;)
         for (uint32_t i = 0; i < subs[s].topic_count; i++)
             k->row[--k->first[subs[s].topics[i]]] = s;
 }
 
-static void takers_fini(struct takers *k)
+static void subscribers_fini(struct subscribers *k)
 {
     mem_free(k->first);
     mem_free(k->row);
@@ -49,7 +49,7 @@ static void takers_fini(struct takers *k)
 }
 
 /* Marks the subscriptions that name the topic with t + 1. Returns how many members have them. */
-static uint32_t mark_takers(const struct takers *k, uint32_t t, uint32_t *marks)
+static uint32_t mark_subscribers(const struct subscribers *k, uint32_t t, uint32_t *marks)
 {
     uint32_t members = 0;
 
@@ -62,12 +62,12 @@ static uint32_t mark_takers(const struct takers *k, uint32_t t, uint32_t *marks)
 
 void assign_range(const struct assign_job *job)
 {
-    uint32_t *marks = numbers(job->subscription_count);
-    struct takers k;
+    uint32_t *marks = alloc_u32(job->subscription_count);
+    struct subscribers k;
 
-    takers_init(&k, job);
+    subscribers_init(&k, job);
     for (uint32_t t = 0; t < job->topic_count; t++) {
-        uint32_t left = mark_takers(&k, t, marks), p = job->first[t], end = job->first[t + 1];
+        uint32_t left = mark_subscribers(&k, t, marks), p = job->first[t], end = job->first[t + 1];
 
         for (uint32_t m = 0; left != 0 && p < end; m++) {
             if (marks[job->subscription_of[m]] != t + 1)
@@ -79,7 +79,7 @@ void assign_range(const struct assign_job *job)
         while (p < end)
             job->holder[p++] = ASSIGN_NOBODY;
     }
-    takers_fini(&k);
+    subscribers_fini(&k);
     mem_free(marks);
 }
 
@@ -87,12 +87,12 @@ void assign_range(const struct assign_job *job)
 
 struct heap {
     uint32_t *members, count;
-    uint32_t *place; /* of each member; ASSIGN_NOBODY: it was taken out */
+    uint32_t *place; /* heap index per member; ASSIGN_NOBODY: removed */
     const uint32_t *load;
     bool fullest_first;
 };
 
-static bool goes_before(const struct heap *h, uint32_t a, uint32_t b)
+static bool precedes(const struct heap *h, uint32_t a, uint32_t b)
 {
     return h->load[a] == h->load[b] ? a < b : (h->load[a] > h->load[b]) == h->fullest_first;
 }
@@ -103,18 +103,18 @@ static void heap_set(struct heap *h, uint32_t at, uint32_t m)
     h->place[m] = at;
 }
 
-/* The load of this member, and of no other, has changed. */
+/* Restores the heap after this member's load, and no other, has changed. */
 static void heap_fix(struct heap *h, uint32_t m)
 {
     uint32_t at = h->place[m];
 
     if (at == ASSIGN_NOBODY)
         return;
-    for (; at > 0 && goes_before(h, m, h->members[(at - 1) / 2]); at = (at - 1) / 2)
+    for (; at > 0 && precedes(h, m, h->members[(at - 1) / 2]); at = (at - 1) / 2)
         heap_set(h, at, h->members[(at - 1) / 2]);
     for (uint32_t child; (child = 2 * at + 1) < h->count; at = child) {
-        child += child + 1 < h->count && goes_before(h, h->members[child + 1], h->members[child]);
-        if (!goes_before(h, h->members[child], m))
+        child += child + 1 < h->count && precedes(h, h->members[child + 1], h->members[child]);
+        if (!precedes(h, h->members[child], m))
             break;
         heap_set(h, at, h->members[child]);
     }
@@ -140,22 +140,22 @@ static void heap_pop(struct heap *h)
 
 struct uniform {
     const struct assign_job *job;
-    struct takers takers;
-    uint32_t *load;       /* of each member */
-    uint32_t *topic_of;   /* each partition */
-    struct heap *alike;   /* the members of each subscription, the emptiest first */
-    struct heap givers;   /* of a round, the fullest first */
-    uint32_t *offer;      /* of each giver: the next partition that it tries to give away ... */
-    uint32_t *next;       /* ... and of each partition the one after it */
-    uint32_t *known_load; /* of each topic: none of its subscribers had less when last looked at */
+    struct subscribers subscribers;
+    uint32_t *load;       /* per member */
+    uint32_t *topic_of;   /* per partition */
+    struct heap *heaps;   /* members per subscription, least loaded first */
+    struct heap donors;   /* in this round, most loaded first */
+    uint32_t *offer;      /* per donor: the next partition to give away */
+    uint32_t *next;       /* per partition: the next in its donor's list */
+    uint32_t *known_load; /* per topic: last seen minimum subscriber load */
 };
 
-static uint32_t emptiest(const struct uniform *u, uint32_t t)
+static uint32_t least_loaded(const struct uniform *u, uint32_t t)
 {
     uint32_t best = ASSIGN_NOBODY;
 
-    for (uint32_t i = u->takers.first[t]; i < u->takers.first[t + 1]; i++) {
-        uint32_t m = u->alike[u->takers.row[i]].members[0];
+    for (uint32_t i = u->subscribers.first[t]; i < u->subscribers.first[t + 1]; i++) {
+        uint32_t m = u->heaps[u->subscribers.row[i]].members[0];
 
         if (best == ASSIGN_NOBODY || u->load[m] < u->load[best])
             best = m;
@@ -166,9 +166,9 @@ static uint32_t emptiest(const struct uniform *u, uint32_t t)
 static void set_load(struct uniform *u, uint32_t m, uint32_t load)
 {
     u->load[m] = load;
-    heap_fix(&u->alike[u->job->subscription_of[m]], m);
-    if (u->givers.count != 0)
-        heap_fix(&u->givers, m);
+    heap_fix(&u->heaps[u->job->subscription_of[m]], m);
+    if (u->donors.count != 0)
+        heap_fix(&u->donors, m);
 }
 
 static int compare_u64(const void *a, const void *b)
@@ -176,15 +176,15 @@ static int compare_u64(const void *a, const void *b)
     return (*(const uint64_t *)a > *(const uint64_t *)b) - (*(const uint64_t *)a < *(const uint64_t *)b);
 }
 
-/* Members keep what they still subscribe to. `order` gets the topics, those with few subscribers
- * first: they leave the least choice. */
-static void keep(struct uniform *u, uint64_t *order)
+/* Members keep the partitions they still subscribe to. `order` receives the topics, those with the fewest
+ * subscribers first, because they are the most constrained. */
+static void keep_assigned(struct uniform *u, uint64_t *order)
 {
     const struct assign_job *job = u->job;
-    uint32_t *marks = numbers(job->subscription_count);
+    uint32_t *marks = alloc_u32(job->subscription_count);
 
     for (uint32_t t = 0; t < job->topic_count; t++) {
-        order[t] = (uint64_t)mark_takers(&u->takers, t, marks) << 32 | t;
+        order[t] = (uint64_t)mark_subscribers(&u->subscribers, t, marks) << 32 | t;
         for (uint32_t p = job->first[t]; p < job->first[t + 1]; p++) {
             uint32_t m = job->holder[p];
 
@@ -199,12 +199,12 @@ static void keep(struct uniform *u, uint64_t *order)
     mem_free(marks);
 }
 
-static void fill(struct uniform *u, uint32_t t)
+static void assign_free(struct uniform *u, uint32_t t)
 {
     const struct assign_job *job = u->job;
 
     for (uint32_t p = job->first[t]; p < job->first[t + 1]; p++) {
-        uint32_t m = job->holder[p] == ASSIGN_NOBODY ? emptiest(u, t) : ASSIGN_NOBODY;
+        uint32_t m = job->holder[p] == ASSIGN_NOBODY ? least_loaded(u, t) : ASSIGN_NOBODY;
 
         if (m != ASSIGN_NOBODY) {
             job->holder[p] = m;
@@ -213,9 +213,9 @@ static void fill(struct uniform *u, uint32_t t)
     }
 }
 
-/* The fullest member gives first, so that no partition moves only to make up for another move.
- * Returns whether one moved. */
-static bool even_out(struct uniform *u)
+/* The most loaded member donates first, so no partition moves only to offset another move. Returns whether
+ * any partition moved. */
+static bool balance_round(struct uniform *u)
 {
     const struct assign_job *job = u->job;
     bool moved = false;
@@ -223,24 +223,24 @@ static bool even_out(struct uniform *u)
     memset(u->known_load, 0, job->topic_count * sizeof(*u->known_load));
     for (uint32_t m = 0; m < job->member_count; m++) {
         u->offer[m] = ASSIGN_NOBODY;
-        heap_push(&u->givers, m);
+        heap_push(&u->donors, m);
     }
     for (uint32_t p = 0; p < job->first[job->topic_count]; p++)
         if (job->holder[p] != ASSIGN_NOBODY) {
             u->next[p] = u->offer[job->holder[p]];
             u->offer[job->holder[p]] = p;
         }
-    while (u->givers.count != 0) {
-        uint32_t from = u->givers.members[0], p = u->offer[from], to;
+    while (u->donors.count != 0) {
+        uint32_t from = u->donors.members[0], p = u->offer[from], to;
 
         if (p == ASSIGN_NOBODY) {
-            heap_pop(&u->givers);
+            heap_pop(&u->donors);
             continue;
         }
         u->offer[from] = u->next[p];
         if (u->load[from] <= u->known_load[u->topic_of[p]] + 1)
             continue;
-        to = emptiest(u, u->topic_of[p]);
+        to = least_loaded(u, u->topic_of[p]);
         u->known_load[u->topic_of[p]] = u->load[to];
         if (u->load[from] <= u->load[to] + 1)
             continue;
@@ -255,35 +255,35 @@ static bool even_out(struct uniform *u)
 void assign_uniform(const struct assign_job *job)
 {
     size_t members = job->member_count, partitions = job->first[job->topic_count];
-    uint32_t *memory = numbers(6 * members + 2 * partitions + job->topic_count);
+    uint32_t *memory = alloc_u32(6 * members + 2 * partitions + job->topic_count);
     uint32_t *places = memory + 4 * members, *heaped = memory + 5 * members;
     uint64_t *order = mem_calloc((size_t)job->topic_count + 1, sizeof(*order));
     struct uniform u = {
         .job = job,
         .load = memory,
         .offer = memory + members,
-        .givers = {.members = memory + 2 * members,
+        .donors = {.members = memory + 2 * members,
                    .place = memory + 3 * members,
                    .load = memory,
                    .fullest_first = true},
         .topic_of = memory + 6 * members,
         .next = memory + 6 * members + partitions,
         .known_load = memory + 6 * members + 2 * partitions,
-        .alike = mem_calloc((size_t)job->subscription_count + 1, sizeof(*u.alike)),
+        .heaps = mem_calloc((size_t)job->subscription_count + 1, sizeof(*u.heaps)),
     };
 
-    takers_init(&u.takers, job);
-    keep(&u, order);
-    for (uint32_t s = 0; s < job->subscription_count; heaped += u.takers.size[s++])
-        u.alike[s] = (struct heap){.members = heaped, .place = places, .load = u.load};
+    subscribers_init(&u.subscribers, job);
+    keep_assigned(&u, order);
+    for (uint32_t s = 0; s < job->subscription_count; heaped += u.subscribers.size[s++])
+        u.heaps[s] = (struct heap){.members = heaped, .place = places, .load = u.load};
     for (uint32_t m = 0; m < members; m++)
-        heap_push(&u.alike[job->subscription_of[m]], m);
+        heap_push(&u.heaps[job->subscription_of[m]], m);
     for (uint32_t i = 0; i < job->topic_count; i++)
-        fill(&u, (uint32_t)order[i]);
-    for (unsigned round = 0; round < ROUNDS_MAX && even_out(&u); round++)
+        assign_free(&u, (uint32_t)order[i]);
+    for (unsigned round = 0; round < ROUNDS_MAX && balance_round(&u); round++)
         continue;
-    takers_fini(&u.takers);
-    mem_free(u.alike);
+    subscribers_fini(&u.subscribers);
+    mem_free(u.heaps);
     mem_free(order);
     mem_free(memory);
 }

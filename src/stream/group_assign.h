@@ -1,6 +1,5 @@
-/* The assignors of KIP-848: which member is to have which partition. They work on numbers alone:
- * members, topics and subscriptions count from 0, and the partitions of all topics stand in one
- * row. Pure. */
+/* The KIP-848 assignors, which assign partitions to members. They work only on indexes: members, topics and
+ * subscriptions are numbered from 0, and the partitions of all topics form one array. Pure. */
 #ifndef GM_STREAM_GROUP_ASSIGN_H
 #define GM_STREAM_GROUP_ASSIGN_H
 
@@ -16,16 +15,16 @@ struct assign_subscription {
 /* All arrays are borrowed. */
 struct assign_job {
     uint32_t topic_count, subscription_count, member_count;
-    const uint32_t *first;                           /* of each topic in the row; then the row's end */
+    const uint32_t *first;                           /* each topic's first partition, then the total */
     const struct assign_subscription *subscriptions; /* each has a member */
-    const uint32_t *subscription_of;                 /* each member */
-    uint32_t *holder;                                /* of each partition: before, and then after */
+    const uint32_t *subscription_of;                 /* per member */
+    uint32_t *holder;                                /* per partition; input and output */
 };
 
-/* Evens out the number of partitions that members have, and moves as few as it can for that. */
+/* Balances the members' partition counts, moving as few partitions as possible. */
 void assign_uniform(const struct assign_job *job);
-/* Cuts each topic into ranges for its subscribers, in their order: topics with the same number of
- * partitions and the same subscribers are cut alike, as joins need it. */
+/* Splits each topic into ranges for its subscribers, in member order. Topics with equal partition counts and
+ * subscribers are split identically, as joins require. */
 void assign_range(const struct assign_job *job);
 
 #endif

@@ -27,14 +27,14 @@ bool group_make_share(struct group *g)
     return group_is_share(g);
 }
 
-void group_bar(struct group *g, uint64_t now_ms, int64_t wall_ms)
+void group_block_joins(struct group *g, uint64_t now_ms, int64_t wall_ms)
 {
-    g->changed = g->changed || g->consumers->busy_until_wall_ms != wall_ms + SHARE_BAR_MS;
-    g->consumers->busy_until_wall_ms = wall_ms + SHARE_BAR_MS;
-    g->consumers->busy_until_ms = now_ms + SHARE_BAR_MS;
+    g->changed = g->changed || g->consumers->busy_until_wall_ms != wall_ms + SHARE_BLOCK_MS;
+    g->consumers->busy_until_wall_ms = wall_ms + SHARE_BLOCK_MS;
+    g->consumers->busy_until_ms = now_ms + SHARE_BLOCK_MS;
 }
 
-void group_lift_bar(struct group *g)
+void group_unblock_joins(struct group *g)
 {
     g->changed = true;
     g->consumers->busy_until_wall_ms = 0;
@@ -45,9 +45,9 @@ static void consumer_free(struct consumer *c)
 {
     if (c == NULL)
         return;
-    shares_fini(&c->target);
-    shares_fini(&c->assigned);
-    shares_fini(&c->revoking);
+    tp_set_fini(&c->target);
+    tp_set_fini(&c->assigned);
+    tp_set_fini(&c->revoking);
     mem_free(c->rack);
     mem_free(c);
 }
@@ -81,27 +81,27 @@ void consumer_touch(struct group *g, struct group_member *m)
     m->consumer->changed = g->changed = true;
 }
 
-bool consumers_hold(struct consumers *cs, uint64_t share)
+bool consumers_hold(struct consumers *cs, uint64_t key)
 {
-    struct consumer_topic *t = consumer_topic_find(cs, share_topic(share));
+    struct consumer_topic *t = consumer_topic_find(cs, tp_topic(key));
 
-    if (t == NULL || share_index(share) >= t->partitions || t->held[share_index(share)])
+    if (t == NULL || tp_index(key) >= t->partitions || t->held[tp_index(key)])
         return false;
-    t->held[share_index(share)] = true;
+    t->held[tp_index(key)] = true;
     t->held_count++;
     return true;
 }
 
-static void release(struct consumers *cs, struct shares *s)
+static void release(struct consumers *cs, struct tp_set *s)
 {
     for (uint32_t i = 0; i < s->count && !cs->sharing; i++) {
-        struct consumer_topic *t = consumer_topic_find(cs, share_topic(s->keys[i]));
+        struct consumer_topic *t = consumer_topic_find(cs, tp_topic(s->keys[i]));
 
-        CHECK(t != NULL && t->held[share_index(s->keys[i])]);
-        t->held[share_index(s->keys[i])] = false;
+        CHECK(t != NULL && t->held[tp_index(s->keys[i])]);
+        t->held[tp_index(s->keys[i])] = false;
         t->held_count--;
     }
-    shares_fini(s);
+    tp_set_fini(s);
 }
 
 struct group_member *consumer_add(struct group *g, struct slice id, struct slice instance)
@@ -133,7 +133,7 @@ void consumer_remove(struct group *g, struct group_member *m)
     group_member_free(m);
 }
 
-void consumers_settle(struct groups *gs, struct group *g, uint64_t now_ms)
+void consumers_after_removal(struct groups *gs, struct group *g, uint64_t now_ms)
 {
     bool all_classic = g->member_count != 0;
 
@@ -181,9 +181,9 @@ const char *consumers_state_name(const struct group *g)
     return "Stable";
 }
 
-static bool has_given_up(const struct consumer *c, const struct shares *owned)
+static bool has_revoked(const struct consumer *c, const struct tp_set *owned)
 {
-    return c->revoking.count == 0 || (owned != NULL && shares_common(&c->revoking, owned) == 0);
+    return c->revoking.count == 0 || (owned != NULL && tp_set_common(&c->revoking, owned) == 0);
 }
 
 /* Moves what is not in the target from `assigned` to `revoking`. */
@@ -193,31 +193,31 @@ static void revoke(struct consumer *c)
 
     c->assigned.count = 0;
     for (uint32_t i = 0; i < was; i++) {
-        uint64_t share = c->assigned.keys[i];
+        uint64_t key = c->assigned.keys[i];
 
-        shares_push(shares_has(&c->target, share) ? &c->assigned : &c->revoking, share);
+        tp_set_push(tp_set_has(&c->target, key) ? &c->assigned : &c->revoking, key);
     }
 }
 
 /* Returns whether it got a partition. */
 static bool grant(struct consumers *cs, struct consumer *c)
 {
-    struct shares next = {0};
+    struct tp_set next = {0};
 
     for (uint32_t i = 0; i < c->target.count; i++)
-        if (cs->sharing || shares_has(&c->assigned, c->target.keys[i]) ||
+        if (cs->sharing || tp_set_has(&c->assigned, c->target.keys[i]) ||
             consumers_hold(cs, c->target.keys[i]))
-            shares_push(&next, c->target.keys[i]);
-    return shares_replace(&c->assigned, &next);
+            tp_set_push(&next, c->target.keys[i]);
+    return tp_set_replace(&c->assigned, &next);
 }
 
-static bool reconcile(struct group *g, struct group_member *m, const struct shares *owned, uint64_t now_ms)
+static bool reconcile(struct group *g, struct group_member *m, const struct tp_set *owned, uint64_t now_ms)
 {
     struct consumers *cs = g->consumers;
     struct consumer *c = m->consumer;
-    bool gave_up = c->revoking.count != 0, changed;
+    bool revoked = c->revoking.count != 0, changed;
 
-    if (!has_given_up(c, owned))
+    if (!has_revoked(c, owned))
         return false;
     c->rebalance_deadline_ms = 0;
     if (is_reconciled(g, c))
@@ -226,14 +226,14 @@ static bool reconcile(struct group *g, struct group_member *m, const struct shar
     if (!cs->sharing)
         revoke(c);
     changed = c->revoking.count != 0;
-    if (!has_given_up(c, owned)) {
+    if (!has_revoked(c, owned)) {
         c->rebalance_deadline_ms = now_ms + MAX_OF((uint32_t)m->rebalance_timeout_ms, 1u);
         consumer_touch(g, m);
         return true;
     }
     release(cs, &c->revoking);
     changed = grant(cs, c) || changed;
-    if (changed || gave_up || c->epoch != cs->assignment_epoch)
+    if (changed || revoked || c->epoch != cs->assignment_epoch)
         consumer_touch(g, m);
     if (c->epoch != cs->assignment_epoch) {
         c->previous_epoch = c->epoch;
@@ -243,7 +243,7 @@ static bool reconcile(struct group *g, struct group_member *m, const struct shar
 }
 
 bool consumer_advance(struct group *g, struct group_member *m, const struct group_topics *topics,
-                      const struct shares *owned, uint64_t now_ms)
+                      const struct tp_set *owned, uint64_t now_ms)
 {
     subscription_search(m->consumer->subscription, topics);
     consumers_resolve(g, topics);
@@ -267,8 +267,8 @@ static enum group_error join(struct group *g, const struct consumer_heartbeat *h
             return GROUP_ERR_FULL;
         same = consumer_add(g, h->member_id, h->instance);
     } else if (m == NULL) {
-        /* A classic static member does not say that it leaves, so its successor need not wait. */
-        if (same->consumer->epoch != CONSUMER_EPOCH_AWAY && !consumer_is_classic(same))
+        /* A classic static member never announces that it leaves, so its replacement need not wait. */
+        if (same->consumer->epoch != CONSUMER_EPOCH_LEAVE_STATIC && !consumer_is_classic(same))
             return GROUP_ERR_UNRELEASED_INSTANCE;
         consumer_rename(g, same, h->member_id);
     }
@@ -280,42 +280,42 @@ static enum group_error join(struct group *g, const struct consumer_heartbeat *h
     return GROUP_OK;
 }
 
-/* The epoch before is let pass when the answer with the present one may have been lost, and the
- * member owns nothing that was taken from it. */
-static bool epoch_is_good(const struct consumer *c, const struct consumer_heartbeat *h)
+/* The previous epoch is accepted, because the response with the current one may have been lost, provided that
+ * the member owns no partition that was taken from it. */
+static bool epoch_is_valid(const struct consumer *c, const struct consumer_heartbeat *h)
 {
     if (h->epoch == c->epoch)
         return true;
     if (h->sharing)
         return h->epoch == c->previous_epoch;
     return c->epoch > 0 && h->epoch == c->previous_epoch && h->owned != NULL &&
-           shares_common(h->owned, &c->assigned) + shares_common(h->owned, &c->revoking) == h->owned->count;
+           tp_set_common(h->owned, &c->assigned) + tp_set_common(h->owned, &c->revoking) == h->owned->count;
 }
 
 static void leave(struct groups *gs, struct group *g, struct group_member *m, int32_t epoch, uint64_t now_ms)
 {
-    if (epoch == CONSUMER_EPOCH_AWAY && m->instance != NULL) {
-        /* Its partitions wait for it until its session ends. */
+    if (epoch == CONSUMER_EPOCH_LEAVE_STATIC && m->instance != NULL) {
+        /* Its partitions stay reserved until its session expires. */
         release(g->consumers, &m->consumer->revoking);
-        m->consumer->epoch = CONSUMER_EPOCH_AWAY;
+        m->consumer->epoch = CONSUMER_EPOCH_LEAVE_STATIC;
         m->consumer->rebalance_deadline_ms = 0;
         consumer_touch(g, m);
         return;
     }
     consumer_remove(g, m);
-    consumers_settle(gs, g, now_ms);
+    consumers_after_removal(gs, g, now_ms);
 }
 
 static void update(struct group *g, struct group_member *m, const struct consumer_heartbeat *h)
 {
     struct consumer *c = m->consumer;
-    bool joins = h->epoch == CONSUMER_EPOCH_JOIN; /* it says all, and what it leaves out is none */
-    bool concerns = consumer_subscribe(g, m, joins && h->names.data == NULL ? SLICE_LIT("") : h->names,
-                                       joins && h->regex.data == NULL ? SLICE_LIT("") : h->regex);
+    bool joins = h->epoch == CONSUMER_EPOCH_JOIN; /* in a join, omitted fields mean "none" */
+    bool new_epoch = consumer_subscribe(g, m, joins && h->names.data == NULL ? SLICE_LIT("") : h->names,
+                                        joins && h->regex.data == NULL ? SLICE_LIT("") : h->regex);
 
     if (h->assignor != ASSIGNOR_ANY && h->assignor != c->assignor) {
         c->assignor = h->assignor;
-        concerns = true;
+        new_epoch = true;
         consumer_touch(g, m);
     }
     if (h->rack.data != NULL && (c->rack == NULL || !slice_eq(h->rack, slice_str(c->rack)))) {
@@ -330,14 +330,14 @@ static void update(struct group *g, struct group_member *m, const struct consume
         m->session_timeout_ms = h->session_timeout_ms;
         consumer_touch(g, m);
     }
-    if (concerns)
+    if (new_epoch)
         consumers_next_epoch(g);
 }
 
 enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const struct consumer_heartbeat *h,
-                                    uint64_t now_ms, struct consumer_answer *ret)
+                                    uint64_t now_ms, struct consumer_response *ret)
 {
-    bool joins = h->epoch == CONSUMER_EPOCH_JOIN, tell;
+    bool joins = h->epoch == CONSUMER_EPOCH_JOIN, send_assignment;
     enum group_error err = GROUP_OK;
     struct group_member *m = NULL;
     const struct consumer *c;
@@ -356,20 +356,21 @@ enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const st
         return GROUP_ERR_UNKNOWN_MEMBER;
     if (h->epoch < 0) {
         leave(gs, g, m, h->epoch, now_ms);
-        *ret = (struct consumer_answer){.epoch = h->epoch};
+        *ret = (struct consumer_response){.epoch = h->epoch};
         return GROUP_OK;
     }
     c = m->consumer;
-    if (!joins && !epoch_is_good(c, h))
+    if (!joins && !epoch_is_valid(c, h))
         return GROUP_ERR_FENCED_EPOCH;
     update(g, m, h);
-    tell = consumer_advance(g, m, h->topics, h->owned, now_ms);
-    /* A client says everything again after an error, and is told everything again. */
-    tell = tell || c->epoch != h->epoch || (h->rebalance_timeout_ms >= 0 && h->owned != NULL);
-    tell = tell || (h->sharing && h->names.data != NULL);
-    *ret = (struct consumer_answer){
+    send_assignment = consumer_advance(g, m, h->topics, h->owned, now_ms);
+    /* After an error a client resends all its fields, and gets the full assignment again. */
+    send_assignment =
+        send_assignment || c->epoch != h->epoch || (h->rebalance_timeout_ms >= 0 && h->owned != NULL);
+    send_assignment = send_assignment || (h->sharing && h->names.data != NULL);
+    *ret = (struct consumer_response){
         .epoch = c->epoch,
-        .assignment = tell ? &c->assigned : NULL,
+        .assignment = send_assignment ? &c->assigned : NULL,
         .searching = c->subscription->search_version != 0,
         .waiting = c->revoking.count == 0 && c->assigned.count != c->target.count,
     };
@@ -399,5 +400,5 @@ void consumers_tick(struct groups *gs, struct group *g, uint64_t now_ms)
             consumer_remove(g, m);
     }
     if (g->member_count != was)
-        consumers_settle(gs, g, now_ms);
+        consumers_after_removal(gs, g, now_ms);
 }

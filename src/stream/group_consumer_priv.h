@@ -1,4 +1,4 @@
-/* What the files of the consumer protocol share, and what those of the classic one call. */
+/* Internal functions of consumer protocol groups, including those that the classic group code calls. */
 #ifndef GM_STREAM_GROUP_CONSUMER_PRIV_H
 #define GM_STREAM_GROUP_CONSUMER_PRIV_H
 
@@ -6,58 +6,59 @@
 #include "stream/group_priv.h"
 
 #define EACH_MEMBER(m, g)                                                                                    \
-    for (struct group_member *m = member_behind(g, &(g)->members); m != NULL; m = member_behind(g, &m->node))
+    for (struct group_member *m = group_member_after(g, &(g)->members); m != NULL;                           \
+         m = group_member_after(g, &m->node))
 
-static inline struct group_member *member_behind(const struct group *g, const struct list *n)
+static inline struct group_member *group_member_after(const struct group *g, const struct list *n)
 {
     return n->next == &g->members ? NULL : LIST_ENTRY(n->next, struct group_member, node);
 }
 
 /* ---- group_consumer.c ---- */
 void consumers_begin(struct group *g);
-/* Frees all that only this type has, of the members too. Nothing for a classic group. */
+/* Frees the consumer protocol state of the group and its members. Does nothing for a classic group. */
 void consumers_end(struct group *g);
 /* With an empty subscription. */
 struct group_member *consumer_add(struct group *g, struct slice id, struct slice instance);
-/* Frees its partitions for others. consumers_settle follows. */
+/* Releases the member's partitions. Call consumers_after_removal afterwards. */
 void consumer_remove(struct group *g, struct group_member *m);
-void consumers_settle(struct groups *gs, struct group *g, uint64_t now_ms);
-/* A static member is back under another id. */
+void consumers_after_removal(struct groups *gs, struct group *g, uint64_t now_ms);
+/* A static member has rejoined with a new member id. */
 void consumer_rename(struct group *g, struct group_member *m, struct slice id);
 void consumer_touch(struct group *g, struct group_member *m); /* it must be stored */
 void consumers_next_epoch(struct group *g);
 /* False: the group has no such partition, or it is held. */
 bool consumers_hold(struct consumers *cs, uint64_t share);
-/* Steps 2 and 3 of group_consumer.h. `owned` NULL: the member did not say. Returns whether its
+/* Steps 2 and 3 of group_consumer.h. `owned` is NULL if the member did not send it. Returns whether its
  * assignment changed. */
 bool consumer_advance(struct group *g, struct group_member *m, const struct group_topics *topics,
-                      const struct shares *owned, uint64_t now_ms);
+                      const struct tp_set *owned, uint64_t now_ms);
 void consumers_tick(struct groups *gs, struct group *g, uint64_t now_ms);
 
 /* ---- group_subscription.c ---- */
-/* Data NULL: that part stays. Returns whether the subscription is another one. */
+/* An argument with data NULL keeps its old value. Returns whether the subscription changed. */
 bool consumer_subscribe(struct group *g, struct group_member *m, struct slice names, struct slice regex);
 void subscription_unref(struct consumers *cs, struct subscription *s);
 void subscription_free(struct subscription *s);
 /* A bounded step of the search for topics that match the regex, if one is due. */
 void subscription_search(struct subscription *s, const struct group_topics *topics);
-/* Follows topics that came, grew or went, and raises the epoch when that concerns a member. */
+/* Picks up created, expanded and deleted topics, and raises the epoch if a member is affected. */
 void consumers_resolve(struct group *g, const struct group_topics *topics);
 void consumers_drop_topics(struct consumers *cs);
 
-/* ---- group_target.c ---- */
+/* ---- group_target_assignment.c ---- */
 void consumers_assign(struct group *g);
 
 /* ---- group_migrate.c ---- */
 enum group_error group_upgrade(struct groups *gs, struct group *g, const struct group_topics *topics,
                                uint64_t now_ms);
 void group_downgrade(struct groups *gs, struct group *g, uint64_t now_ms);
-enum group_error migrant_join(struct groups *gs, struct group *g, const struct group_join *j,
-                              uint64_t now_ms);
-enum group_error migrant_sync(struct groups *gs, struct group *g, struct group_member *m,
-                              const struct group_sync *y, uint64_t now_ms);
-enum group_error migrant_heartbeat(struct group *g, struct group_member *m, int32_t generation,
-                                   uint64_t now_ms);
+enum group_error consumers_classic_join(struct groups *gs, struct group *g, const struct group_join *j,
+                                        uint64_t now_ms);
+enum group_error consumers_classic_sync(struct groups *gs, struct group *g, struct group_member *m,
+                                        const struct group_sync *y, uint64_t now_ms);
+enum group_error consumers_classic_heartbeat(struct group *g, struct group_member *m, int32_t generation,
+                                             uint64_t now_ms);
 
 /* ---- group_consumer_store.c; `key` is the group's hash ---- */
 struct kv_ctx;
@@ -66,7 +67,7 @@ void consumers_forget_subscription(struct consumers *cs, const struct subscripti
 void consumers_save(struct kv_ctx *c, struct slice key, struct group *g);
 /* Deletes the state of either type; the offsets stay. */
 void group_erase_state(struct kv_ctx *c, struct slice key);
-/* Into a new group. 0, also when a classic one is stored; ERR_CORRUPT. */
+/* Loads into a new group. Returns 0 (also if the stored group is classic) or ERR_CORRUPT. */
 int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t now_ms);
 
 #endif

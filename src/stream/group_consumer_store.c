@@ -1,14 +1,14 @@
-/* What survives of a group of the consumer protocol, from level 3 on: fields of its hash
- * (group_store.h) in place of m. A step of one member writes that member and the head, not the group.
+/* Persists consumer protocol groups (since feature level 3) as fields of the group's hash (group_store.h),
+ * replacing field m. A change to one member writes only that member and the header.
  *
- *   C          version 1, of a share group 2 | epoch | assignment epoch | assignor |
- *              next subscription | zigzag empty since | if joining is barred, until when
+ *   C          version 1, or 2 for a share group | epoch | assignment epoch | assignor |
+ *              next subscription | zigzag empty since | if joins are blocked, until when
  *   T          n x (id | uuid | lslice name | partitions)
  *   S be32 n   lslice names | text regex | lslice matches | set of topic ids
- *   M id       as a member in m | zigzag epoch and previous epoch | text rack | assignor | subscription |
- *              sets: target, assigned, revoking
+ *   M id       as a member in m | zigzag epoch and previous epoch | text rack | assignor |
+ *              subscription | sets: target, assigned, revoking
  *
- * Numbers are uvarints. A set is its count, then each key less the one before. */
+ * Numbers are uvarints. A set is a count followed by delta-encoded keys. */
 #include "stream/group_consumer_priv.h"
 
 #include "base/err.h"
@@ -56,7 +56,7 @@ static void delete_fields(struct kv_ctx *c, struct slice key, struct buf *fields
     buf_fini(fields);
 }
 
-static void gather_state(struct slice field, struct slice value, void *fields)
+static void collect_fields(struct slice field, struct slice value, void *fields)
 {
     static const char kinds[] = {HEAD, TOPICS, SUBSCRIPTION, MEMBER, CLASSIC};
 
@@ -69,11 +69,11 @@ void group_erase_state(struct kv_ctx *c, struct slice key)
 {
     struct buf fields = {0};
 
-    (void)kv_hash_each(c, key, gather_state, &fields);
+    (void)kv_hash_each(c, key, collect_fields, &fields);
     delete_fields(c, key, &fields);
 }
 
-static void put_shares(struct buf *out, const struct shares *s)
+static void put_set(struct buf *out, const struct tp_set *s)
 {
     buf_put_uvarint(out, s->count);
     for (uint32_t i = 0; i < s->count; i++)
@@ -110,7 +110,7 @@ static void put_subscription(struct buf *out, const struct subscription *s)
     buf_put_lslice(out, buf_slice(&s->names));
     group_put_text(out, s->regex);
     buf_put_lslice(out, buf_slice(&s->matches));
-    put_shares(out, &s->topics);
+    put_set(out, &s->topics);
 }
 
 static void put_member(struct buf *out, const struct group_member *m)
@@ -123,9 +123,9 @@ static void put_member(struct buf *out, const struct group_member *m)
     group_put_text(out, c->rack);
     buf_put_uvarint(out, c->assignor);
     buf_put_uvarint(out, c->subscription->number);
-    put_shares(out, &c->target);
-    put_shares(out, &c->assigned);
-    put_shares(out, &c->revoking);
+    put_set(out, &c->target);
+    put_set(out, &c->assigned);
+    put_set(out, &c->revoking);
 }
 
 /* `bytes` has the field as an lslice and then the value, and is emptied. */
@@ -179,20 +179,20 @@ void consumers_save(struct kv_ctx *c, struct slice key, struct group *g)
 
 /* ---- reading ---- */
 
-struct loading {
+struct loader {
     struct group *g;
     uint8_t kind; /* of the fields that this pass reads */
     uint64_t now_ms;
     bool bad;
 };
 
-static void read_shares(struct reader *r, struct shares *s)
+static void read_set(struct reader *r, struct tp_set *s)
 {
     uint64_t key = 0;
 
     for (uint64_t n = reader_uvarint(r); n > 0 && !r->bad; n--) {
         key += reader_uvarint(r);
-        shares_push(s, key);
+        tp_set_push(s, key);
     }
 }
 
@@ -217,7 +217,7 @@ static void read_topics(struct reader *r, struct consumers *cs)
         uint64_t partitions = reader_uvarint(r);
         struct consumer_topic *t = &cs->topics[cs->topic_count];
 
-        r->bad |= partitions > 1u << SHARE_INDEX_BITS;
+        r->bad |= partitions > 1u << TP_INDEX_BITS;
         if (r->bad)
             return;
         *t = (struct consumer_topic){.id = id,
@@ -238,7 +238,7 @@ static void read_subscription(struct reader *r, struct consumers *cs, uint32_t n
     buf_put_slice(&s->names, reader_lslice(r));
     s->regex = group_read_text(r);
     buf_put_slice(&s->matches, reader_lslice(r));
-    read_shares(r, &s->topics);
+    read_set(r, &s->topics);
 }
 
 static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
@@ -259,16 +259,16 @@ static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
     r->bad |= c->subscription == NULL;
     if (c->subscription != NULL)
         c->subscription->members++;
-    read_shares(r, &c->target);
-    read_shares(r, &c->assigned);
-    read_shares(r, &c->revoking);
+    read_set(r, &c->target);
+    read_set(r, &c->assigned);
+    read_set(r, &c->revoking);
     for (uint32_t i = 0; i < c->target.count; i++) {
-        const struct consumer_topic *t = consumer_topic_find(cs, share_topic(c->target.keys[i]));
+        const struct consumer_topic *t = consumer_topic_find(cs, tp_topic(c->target.keys[i]));
 
-        r->bad |= t == NULL || share_index(c->target.keys[i]) >= t->partitions;
+        r->bad |= t == NULL || tp_index(c->target.keys[i]) >= t->partitions;
     }
     for (uint32_t i = 0; i < c->assigned.count; i++)
-        r->bad |= cs->sharing ? consumer_topic_find(cs, share_topic(c->assigned.keys[i])) == NULL
+        r->bad |= cs->sharing ? consumer_topic_find(cs, tp_topic(c->assigned.keys[i])) == NULL
                               : !consumers_hold(cs, c->assigned.keys[i]);
     for (uint32_t i = 0; i < c->revoking.count; i++)
         r->bad |= !consumers_hold(cs, c->revoking.keys[i]);
@@ -278,7 +278,7 @@ static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
 
 static void read_field(struct slice field, struct slice value, void *arg)
 {
-    struct loading *l = arg;
+    struct loader *l = arg;
     struct reader r = reader_of(value);
 
     if (field.len == 0 || field.data[0] != l->kind)
@@ -292,20 +292,20 @@ static void read_field(struct slice field, struct slice value, void *arg)
     l->bad = l->bad || r.bad || reader_left(&r) != 0;
 }
 
-static void read_bar(struct reader *r, struct consumers *cs, uint64_t now_ms, int64_t wall_ms)
+static void read_join_block(struct reader *r, struct consumers *cs, uint64_t now_ms, int64_t wall_ms)
 {
     int64_t until_ms = (int64_t)reader_uvarint(r);
 
     if (until_ms <= wall_ms)
         return;
     cs->busy_until_wall_ms = until_ms;
-    cs->busy_until_ms = now_ms + (uint64_t)MIN_OF(until_ms - wall_ms, (int64_t)SHARE_BAR_MS);
+    cs->busy_until_ms = now_ms + (uint64_t)MIN_OF(until_ms - wall_ms, (int64_t)SHARE_BLOCK_MS);
 }
 
 int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t now_ms)
 {
     static const uint8_t passes[] = {TOPICS, SUBSCRIPTION, MEMBER};
-    struct loading l = {.g = g, .now_ms = now_ms};
+    struct loader l = {.g = g, .now_ms = now_ms};
     struct slice head;
     struct reader r;
     uint8_t format;
@@ -325,7 +325,7 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
     g->consumers->next_subscription = (uint32_t)reader_uvarint(&r);
     g->empty_since_ms = reader_varint(&r);
     if (reader_left(&r) != 0)
-        read_bar(&r, g->consumers, now_ms, c->fx->now_ms);
+        read_join_block(&r, g->consumers, now_ms, c->fx->now_ms);
     for (size_t i = 0; i < sizeof(passes); i++) {
         l.kind = passes[i];
         (void)kv_hash_each(c, key, read_field, &l);

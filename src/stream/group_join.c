@@ -453,7 +453,7 @@ enum group_error group_join(struct groups *gs, struct group *g, const struct gro
     if (group_is_share(g))
         return GROUP_ERR_INCONSISTENT_PROTOCOL;
     if (g->consumers != NULL && g->member_count != 0)
-        return migrant_join(gs, g, j, now_ms);
+        return consumers_classic_join(gs, g, j, now_ms);
     if (g->consumers != NULL) { /* an empty group is of the type of its next member */
         consumers_end(g);
         g->converted = g->changed = true;

@@ -1,24 +1,23 @@
-/* Migration between the two protocols while the application runs (KIP-848, "Supporting Online
- * Consumer Group Upgrade").
+/* Online migration between the classic and consumer group protocols (KIP-848, "Supporting Online Consumer
+ * Group Upgrade").
  *
- * The first member of the consumer protocol turns a classic group into one of its type, and when the
- * last one has left the group is a classic one again. Between the two, a classic member is a
- * migrant: its JoinGroup does what a heartbeat does, its SyncGroup fetches the assignment, and its
- * Heartbeat tells it to join again whenever it has a step to take. Its generation is its epoch, and
- * no migrant is the leader.
+ * The first consumer protocol member upgrades a classic group, and the group is downgraded when the last one
+ * leaves. In between, a classic member's JoinGroup acts as a heartbeat, its SyncGroup fetches the assignment,
+ * and its Heartbeat triggers a rejoin whenever it has to reconcile. Its generation is its member epoch, and
+ * no classic member is the group leader.
  *
- * The server has to read and write what classic consumers tell each other:
+ * The server must therefore read and write the classic consumers' embedded protocol:
  *
- *   subscription   be16 version | names | user data | from version 1: partitions that it owns | ...
+ *   subscription   be16 version | names | user data | from version 1: owned partitions | ...
  *   assignment     be16 version | partitions | user data
  *   partitions     be32 n x (name, be32 n x be32 index) */
 #include "stream/group_consumer_priv.h"
 
 #include "base/mem.h"
 
-/* ---- the bytes ---- */
+/* ---- the embedded protocol ---- */
 
-/* Of an array or of bytes; null is 0. */
+/* Reads the length of an array or byte string; null counts as 0. */
 static uint32_t read_count(struct reader *r)
 {
     int32_t n = (int32_t)reader_be32(r);
@@ -33,8 +32,8 @@ static struct slice read_name(struct reader *r)
     return reader_slice(r, reader_be16(r));
 }
 
-/* Adds those that exist to `into`. */
-static void read_partitions(struct reader *r, const struct group_topics *topics, struct shares *into)
+/* Adds the partitions that exist to `into`. */
+static void read_partitions(struct reader *r, const struct group_topics *topics, struct tp_set *into)
 {
     for (uint32_t n = read_count(r); n > 0 && !r->bad; n--) {
         struct slice name = read_name(r);
@@ -45,26 +44,26 @@ static void read_partitions(struct reader *r, const struct group_topics *topics,
             uint32_t index = reader_be32(r);
 
             if (known && index < t.partitions)
-                shares_push(into, share_of(t.id, index));
+                tp_set_push(into, tp_key(t.id, index));
         }
     }
-    shares_sort(into);
+    tp_set_sort(into);
 }
 
-struct told {
+struct classic {
     struct buf text;
     struct slice names; /* in `text` */
-    struct shares owned, assigned;
+    struct tp_set owned, assigned;
 };
 
-static void told_fini(struct told *t)
+static void classic_fini(struct classic *t)
 {
     buf_fini(&t->text);
-    shares_fini(&t->owned);
-    shares_fini(&t->assigned);
+    tp_set_fini(&t->owned);
+    tp_set_fini(&t->assigned);
 }
 
-static bool read_subscription(struct slice bytes, const struct group_topics *topics, struct told *ret)
+static bool read_subscription(struct slice bytes, const struct group_topics *topics, struct classic *ret)
 {
     struct reader r = reader_of(bytes);
     int16_t version = (int16_t)reader_be16(&r);
@@ -85,8 +84,8 @@ static bool read_subscription(struct slice bytes, const struct group_topics *top
     return !r.bad;
 }
 
-/* User data is something that the client's own assignor tells it, and the server's cannot. */
-static bool read_assignment(struct slice bytes, const struct group_topics *topics, struct told *ret)
+/* Fails on user data, which only the client's own assignor can produce. */
+static bool read_assignment(struct slice bytes, const struct group_topics *topics, struct classic *ret)
 {
     struct reader r = reader_of(bytes);
 
@@ -97,7 +96,7 @@ static bool read_assignment(struct slice bytes, const struct group_topics *topic
     return read_count(&r) == 0 && !r.bad;
 }
 
-static void write_assignment(const struct consumers *cs, const struct shares *s, struct buf *out)
+static void write_assignment(const struct consumers *cs, const struct tp_set *s, struct buf *out)
 {
     uint32_t topics = 0;
 
@@ -105,56 +104,56 @@ static void write_assignment(const struct consumers *cs, const struct shares *s,
     buf_put_be16(out, 0);
     buf_put_be32(out, 0);
     for (uint32_t i = 0, end = 0; i < s->count; topics++) {
-        const struct consumer_topic *t = consumer_topic_find(cs, share_topic(s->keys[i]));
+        const struct consumer_topic *t = consumer_topic_find(cs, tp_topic(s->keys[i]));
 
-        while (end < s->count && share_topic(s->keys[end]) == t->id)
+        while (end < s->count && tp_topic(s->keys[end]) == t->id)
             end++;
         buf_put_be16(out, (uint16_t)strlen(t->name));
         buf_put_str(out, t->name);
         buf_put_be32(out, end - i);
         for (; i < end; i++)
-            buf_put_be32(out, share_index(s->keys[i]));
+            buf_put_be32(out, tp_index(s->keys[i]));
     }
     be32_put(out->data + 2, topics);
     buf_put_be32(out, 0);
 }
 
-/* ---- the group changes its type ---- */
+/* ---- upgrade and downgrade ---- */
 
-static void claim(struct consumers *cs, struct consumer *c, const struct shares *s)
+static void claim(struct consumers *cs, struct consumer *c, const struct tp_set *s)
 {
     for (uint32_t i = 0; i < s->count; i++)
         if (consumers_hold(cs, s->keys[i])) {
-            shares_push(&c->assigned, s->keys[i]);
-            shares_push(&c->target, s->keys[i]);
+            tp_set_push(&c->assigned, s->keys[i]);
+            tp_set_push(&c->target, s->keys[i]);
         }
-    shares_sort(&c->assigned);
-    shares_sort(&c->target);
+    tp_set_sort(&c->assigned);
+    tp_set_sort(&c->target);
 }
 
-static bool read_members(const struct group *g, const struct group_topics *topics, struct told *told)
+static bool read_members(const struct group *g, const struct group_topics *topics, struct classic *classic)
 {
     if (g->member_count != 0 && (g->protocol_type == NULL || strcmp(g->protocol_type, "consumer") != 0))
         return false;
     EACH_MEMBER (m, g) {
-        /* A member that has joined since it got its assignment has said what it still owns. */
+        /* A member that rejoined after its last assignment has reported the partitions it still owns. */
         bool has_joined = m->join_wait != NULL || g->state == GROUP_COMPLETING;
 
         if (m->is_new)
             continue;
         if (m->protocol_count == 0 ||
-            !read_subscription(buf_slice(&m->protocols[0].metadata), topics, told) ||
-            !read_assignment(buf_slice(&m->assignment), topics, told))
+            !read_subscription(buf_slice(&m->protocols[0].metadata), topics, classic) ||
+            !read_assignment(buf_slice(&m->assignment), topics, classic))
             return false;
         if (has_joined)
-            shares_fini(&told->assigned);
-        told++;
+            tp_set_fini(&classic->assigned);
+        classic++;
     }
     return true;
 }
 
-/* A rebalance that is under way ends, and those that wait in it join again. Members without a
- * generation own nothing, and may not know their id yet. */
+/* Aborts a running rebalance; waiting members must rejoin. Members without a generation are removed: they own
+ * nothing and may not know their id yet. */
 static void end_rebalance(struct groups *gs, struct group *g)
 {
     struct list *p;
@@ -181,7 +180,7 @@ static void end_rebalance(struct groups *gs, struct group *g)
 }
 
 static void convert(struct groups *gs, struct group *g, const struct group_topics *topics,
-                    const struct told *told, uint64_t now_ms)
+                    const struct classic *classic, uint64_t now_ms)
 {
     unsigned i = 0;
 
@@ -191,37 +190,37 @@ static void convert(struct groups *gs, struct group *g, const struct group_topic
     EACH_MEMBER (m, g) {
         m->consumer = mem_zalloc(sizeof(*m->consumer));
         m->consumer->epoch = m->consumer->previous_epoch = g->generation;
-        (void)consumer_subscribe(g, m, told[i++].names, SLICE_NONE);
+        (void)consumer_subscribe(g, m, classic[i++].names, SLICE_NONE);
         group_session_restart(m, now_ms);
     }
     consumers_next_epoch(g);
     consumers_resolve(g, topics);
     i = 0;
     EACH_MEMBER (m, g)
-        claim(g->consumers, m->consumer, &told[i++].assigned);
-    /* A cooperative member also has what it was told to give up, until it joins again. */
+        claim(g->consumers, m->consumer, &classic[i++].assigned);
+    /* A cooperative member still owns the partitions it must revoke, until it rejoins. */
     i = 0;
     EACH_MEMBER (m, g)
-        claim(g->consumers, m->consumer, &told[i++].owned);
+        claim(g->consumers, m->consumer, &classic[i++].owned);
 }
 
 enum group_error group_upgrade(struct groups *gs, struct group *g, const struct group_topics *topics,
                                uint64_t now_ms)
 {
     unsigned count = g->member_count;
-    struct told *told = mem_calloc((size_t)count + 1, sizeof(*told));
-    bool can = read_members(g, topics, told);
+    struct classic *classic = mem_calloc((size_t)count + 1, sizeof(*classic));
+    bool can = read_members(g, topics, classic);
 
     if (can)
-        convert(gs, g, topics, told, now_ms);
+        convert(gs, g, topics, classic, now_ms);
     for (unsigned i = 0; i < count; i++)
-        told_fini(&told[i]);
-    mem_free(told);
+        classic_fini(&classic[i]);
+    mem_free(classic);
     return can ? GROUP_OK : GROUP_ERR_OTHER_TYPE;
 }
 
-/* The rebalance that follows waits for every member, so what they hold needs no record. Until it
- * has ended the store keeps the former type, which is true so long: nothing is assigned before. */
+/* The following rebalance waits for every member, so held partitions need no tracking. The store keeps the
+ * old type until it ends, which is safe because nothing is assigned earlier. */
 void group_downgrade(struct groups *gs, struct group *g, uint64_t now_ms)
 {
     g->generation = 0;
@@ -234,15 +233,15 @@ void group_downgrade(struct groups *gs, struct group *g, uint64_t now_ms)
     group_prepare(gs, g, now_ms);
 }
 
-/* ---- migrants ---- */
+/* ---- classic members of an upgraded group ---- */
 
-static void expect_step(struct group_member *m, uint64_t now_ms)
+static void start_deadline(struct group_member *m, uint64_t now_ms)
 {
     if (m->consumer->rebalance_deadline_ms == 0)
         m->consumer->rebalance_deadline_ms = now_ms + MAX_OF((uint32_t)m->rebalance_timeout_ms, 1u);
 }
 
-static enum group_error find_migrant(struct group *g, const struct group_join *j, struct group_member **ret)
+static enum group_error find_member(struct group *g, const struct group_join *j, struct group_member **ret)
 {
     struct group_member *m = NULL;
     enum group_error err = GROUP_OK;
@@ -269,15 +268,16 @@ static enum group_error find_migrant(struct group *g, const struct group_join *j
     return GROUP_OK;
 }
 
-enum group_error migrant_join(struct groups *gs, struct group *g, const struct group_join *j, uint64_t now_ms)
+enum group_error consumers_classic_join(struct groups *gs, struct group *g, const struct group_join *j,
+                                        uint64_t now_ms)
 {
     enum group_error err = GROUP_ERR_INCONSISTENT_PROTOCOL;
     struct group_member *m = NULL;
-    struct told told = {0};
+    struct classic classic = {0};
 
     if (slice_eq(j->protocol_type, SLICE_LIT("consumer")) && j->protocol_count != 0 &&
-        read_subscription(j->metadata[0], j->topics, &told))
-        err = find_migrant(g, j, &m);
+        read_subscription(j->metadata[0], j->topics, &classic))
+        err = find_member(g, j, &m);
     if (err == GROUP_OK) {
         group_member_set_protocols(m, j);
         group_set_text(&m->client_id, j->client_id);
@@ -285,18 +285,18 @@ enum group_error migrant_join(struct groups *gs, struct group *g, const struct g
         m->rebalance_timeout_ms = j->rebalance_timeout_ms;
         m->session_timeout_ms = j->session_timeout_ms;
         consumer_touch(g, m);
-        if (consumer_subscribe(g, m, told.names, SLICE_LIT("")))
+        if (consumer_subscribe(g, m, classic.names, SLICE_LIT("")))
             consumers_next_epoch(g);
-        (void)consumer_advance(g, m, j->topics, &told.owned, now_ms);
-        expect_step(m, now_ms);
+        (void)consumer_advance(g, m, j->topics, &classic.owned, now_ms);
+        start_deadline(m, now_ms);
         gs->ops->joined(j->wait, g, m, GROUP_OK);
     }
-    told_fini(&told);
+    classic_fini(&classic);
     return err;
 }
 
-enum group_error migrant_sync(struct groups *gs, struct group *g, struct group_member *m,
-                              const struct group_sync *y, uint64_t now_ms)
+enum group_error consumers_classic_sync(struct groups *gs, struct group *g, struct group_member *m,
+                                        const struct group_sync *y, uint64_t now_ms)
 {
     struct consumer *c = m->consumer;
 
@@ -306,7 +306,7 @@ enum group_error migrant_sync(struct groups *gs, struct group *g, struct group_m
         return GROUP_ERR_ILLEGAL_GENERATION;
     if (y->protocol_type.data != NULL && !slice_eq(y->protocol_type, SLICE_LIT("consumer")))
         return GROUP_ERR_INCONSISTENT_PROTOCOL;
-    /* One that has partitions to give up stays at its epoch, and learns here which they are. */
+    /* A member with partitions to revoke stays at its epoch, and learns here which they are. */
     if (c->epoch != g->generation && c->revoking.count == 0)
         return GROUP_ERR_REBALANCING;
     if (c->revoking.count == 0)
@@ -317,21 +317,20 @@ enum group_error migrant_sync(struct groups *gs, struct group *g, struct group_m
     return GROUP_OK;
 }
 
-/* Only when all that it waits for is free: each join costs an eager member a pause. */
+/* Rejoin only when all awaited partitions are free, because each join pauses an eager member. */
 static bool rest_is_free(const struct consumers *cs, const struct consumer *c)
 {
     for (uint32_t i = 0; i < c->target.count; i++) {
-        uint64_t share = c->target.keys[i];
+        uint64_t key = c->target.keys[i];
 
-        if (!shares_has(&c->assigned, share) &&
-            consumer_topic_find(cs, share_topic(share))->held[share_index(share)])
+        if (!tp_set_has(&c->assigned, key) && consumer_topic_find(cs, tp_topic(key))->held[tp_index(key)])
             return false;
     }
     return c->assigned.count != c->target.count;
 }
 
-enum group_error migrant_heartbeat(struct group *g, struct group_member *m, int32_t generation,
-                                   uint64_t now_ms)
+enum group_error consumers_classic_heartbeat(struct group *g, struct group_member *m, int32_t generation,
+                                             uint64_t now_ms)
 {
     struct consumer *c = m->consumer;
 
@@ -342,6 +341,6 @@ enum group_error migrant_heartbeat(struct group *g, struct group_member *m, int3
     group_session_restart(m, now_ms);
     if (c->epoch == g->generation && c->revoking.count == 0 && !rest_is_free(g->consumers, c))
         return GROUP_OK;
-    expect_step(m, now_ms);
+    start_deadline(m, now_ms);
     return GROUP_ERR_REBALANCING;
 }

@@ -1,6 +1,5 @@
-/* What the members of a group of the consumer protocol subscribe to, and the topics that this comes
- * to. The group keeps its own table of those topics, and holds it against the front end's whenever
- * their version is another. */
+/* Subscriptions of consumer protocol members, and their resolution to topics. The group keeps its own table
+ * of these topics, and refreshes it whenever the front end's topic version changes. */
 #include "stream/group_consumer_priv.h"
 
 #include <stdlib.h>
@@ -8,8 +7,8 @@
 #include "base/mem.h"
 #include "stream/pattern.h"
 
-/* Of one heartbeat's search: about half a millisecond, or what a single name takes. */
-enum { SEARCH_STEPS = 100000, STEPS_OF_A_LOOKUP = 50 };
+/* Regex search budget per heartbeat: about half a millisecond, but at least one name. */
+enum { SEARCH_STEPS = 100000, LOOKUP_STEPS = 50 };
 
 /* ---- subscriptions ---- */
 
@@ -54,7 +53,7 @@ void subscription_free(struct subscription *s)
     buf_fini(&s->matches);
     buf_fini(&s->found);
     buf_fini(&s->cursor);
-    shares_fini(&s->topics);
+    tp_set_fini(&s->topics);
     topic_pattern_free(s->pattern);
     mem_free(s->regex);
     mem_free(s);
@@ -87,7 +86,7 @@ bool consumer_subscribe(struct group *g, struct group_member *m, struct slice na
     return true;
 }
 
-static bool lists(const struct buf *names, struct slice name)
+static bool contains(const struct buf *names, struct slice name)
 {
     for (struct reader r = reader_of(buf_slice(names)); reader_left(&r) != 0 && !r.bad;)
         if (slice_eq(reader_lslice(&r), name))
@@ -100,7 +99,7 @@ bool consumers_subscribe(const struct group *g, struct slice topic)
     LIST_FOREACH (n, &g->consumers->subscriptions) {
         const struct subscription *s = LIST_ENTRY(n, struct subscription, node);
 
-        if (lists(&s->names, topic) || lists(&s->matches, topic))
+        if (contains(&s->names, topic) || contains(&s->matches, topic))
             return true;
     }
     return false;
@@ -127,10 +126,10 @@ void subscription_search(struct subscription *s, const struct group_topics *topi
     if (s->regex == NULL || (s->search_version == 0 && s->matches_version == topics->version))
         return;
     if (s->pattern == NULL && (s->pattern = topic_pattern_new(slice_str(s->regex), &why)) == NULL)
-        return; /* another release stored it: the matches that it found stand */
+        return; /* stored by another release: keep its matches */
     if (s->search_version == 0)
         s->search_version = topics->version;
-    for (uint64_t steps = 0; steps < SEARCH_STEPS; steps += STEPS_OF_A_LOOKUP) {
+    for (uint64_t steps = 0; steps < SEARCH_STEPS; steps += LOOKUP_STEPS) {
         name = topics->after(topics->arg, name);
         if (name.data == NULL) {
             end_search(s);
@@ -192,9 +191,9 @@ static void topic_grow(struct consumer_topic *t, uint32_t partitions)
     t->partitions = partitions;
 }
 
-/* Adds the ids of the names to `ids`, and the topics that the table lacks to it. */
+/* Adds the named topics' ids to `ids`, and inserts missing topics into the group's table. */
 static void look_up(struct consumers *cs, const struct buf *names, const struct group_topics *topics,
-                    struct shares *ids)
+                    struct tp_set *ids)
 {
     struct buf fresh = {0};
 
@@ -204,7 +203,7 @@ static void look_up(struct consumers *cs, const struct buf *names, const struct 
 
         if (!topics->find(topics->arg, reader_lslice(&r), &found))
             continue;
-        shares_push(ids, found.id);
+        tp_set_push(ids, found.id);
         if (consumer_topic_find(cs, found.id) != NULL)
             continue;
         t.id = found.id;
@@ -225,30 +224,30 @@ static void look_up(struct consumers *cs, const struct buf *names, const struct 
 
 static bool resolve_subscription(struct group *g, struct subscription *s, const struct group_topics *topics)
 {
-    struct shares ids = {0};
+    struct tp_set ids = {0};
 
     look_up(g->consumers, &s->names, topics, &ids);
     look_up(g->consumers, &s->matches, topics, &ids);
-    shares_sort(&ids);
+    tp_set_sort(&ids);
     s->topics_version = topics->version;
-    if (!shares_replace(&s->topics, &ids))
+    if (!tp_set_replace(&s->topics, &ids))
         return false;
     s->changed = true;
     return true;
 }
 
-static bool strip(const struct consumers *cs, struct shares *s)
+static bool strip(const struct consumers *cs, struct tp_set *s)
 {
     uint32_t was = s->count;
 
     s->count = 0;
     for (uint32_t i = 0; i < was; i++)
-        if (consumer_topic_find(cs, share_topic(s->keys[i])) != NULL)
+        if (consumer_topic_find(cs, tp_topic(s->keys[i])) != NULL)
             s->keys[s->count++] = s->keys[i];
     return s->count != was;
 }
 
-/* Nobody waits for the partitions of a topic that is gone, so members need not give them up. */
+/* Partitions of a deleted topic are dropped without revocation, because no member waits for them. */
 static bool strip_members(struct group *g)
 {
     bool any = false;
@@ -266,8 +265,8 @@ static bool strip_members(struct group *g)
     return any;
 }
 
-/* Returns whether a member is concerned. */
-static bool revise_topics(struct group *g, const struct group_topics *topics)
+/* Returns whether a member is affected. */
+static bool refresh_topics(struct group *g, const struct group_topics *topics)
 {
     struct consumers *cs = g->consumers;
     uint32_t was = cs->topic_count;
@@ -276,7 +275,7 @@ static bool revise_topics(struct group *g, const struct group_topics *topics)
     for (uint32_t i = 0; i < was; i++)
         cs->topics[i].subscribed = false;
     LIST_FOREACH (n, &cs->subscriptions) {
-        const struct shares *ids = &LIST_ENTRY(n, struct subscription, node)->topics;
+        const struct tp_set *ids = &LIST_ENTRY(n, struct subscription, node)->topics;
 
         for (uint32_t i = 0; i < ids->count; i++)
             consumer_topic_find(cs, ids->keys[i])->subscribed = true;
@@ -305,17 +304,17 @@ static bool revise_topics(struct group *g, const struct group_topics *topics)
 void consumers_resolve(struct group *g, const struct group_topics *topics)
 {
     struct consumers *cs = g->consumers;
-    bool concerns = false;
+    bool affected = false;
 
     LIST_FOREACH (n, &cs->subscriptions) {
         struct subscription *s = LIST_ENTRY(n, struct subscription, node);
 
         if (s->topics_version != topics->version && resolve_subscription(g, s, topics))
-            concerns = true;
+            affected = true;
     }
-    if ((concerns || cs->topics_version != topics->version) && revise_topics(g, topics))
-        concerns = true;
-    g->changed = g->changed || cs->topics_changed || concerns;
-    if (concerns && cs->assignment_epoch == g->generation)
+    if ((affected || cs->topics_version != topics->version) && refresh_topics(g, topics))
+        affected = true;
+    g->changed = g->changed || cs->topics_changed || affected;
+    if (affected && cs->assignment_epoch == g->generation)
         consumers_next_epoch(g);
 }

@@ -1,4 +1,5 @@
-/* The members' targets: a group of the consumer protocol as a job for an assignor, and back. */
+/* Computes a consumer protocol group's target assignment: builds the assignor's input and stores its
+ * result. */
 #include "stream/group_consumer_priv.h"
 
 #include <stdlib.h>
@@ -11,7 +12,7 @@ const char *consumer_assignor_name(enum consumer_assignor a)
     return a == ASSIGNOR_RANGE ? "range" : "uniform";
 }
 
-/* The one that most members ask for. */
+/* Returns the assignor that most members request. */
 static enum consumer_assignor choose_assignor(const struct group *g)
 {
     unsigned votes[ASSIGNOR_RANGE + 1] = {0};
@@ -21,7 +22,7 @@ static enum consumer_assignor choose_assignor(const struct group *g)
     return votes[ASSIGNOR_RANGE] > votes[ASSIGNOR_UNIFORM] ? ASSIGNOR_RANGE : ASSIGNOR_UNIFORM;
 }
 
-/* Static members come first and by their instance, so that their ranges outlast restarts. */
+/* Static members sort first, by instance id, so that their ranges survive restarts. */
 static int compare_members(const void *x, const void *y)
 {
     const struct group_member *a = *(struct group_member *const *)x, *b = *(struct group_member *const *)y;
@@ -31,7 +32,7 @@ static int compare_members(const void *x, const void *y)
     return a->instance != NULL ? -1 : b->instance != NULL ? 1 : strcmp(a->id, b->id);
 }
 
-static uint32_t place_of(const struct consumers *cs, uint64_t topic_id)
+static uint32_t topic_index(const struct consumers *cs, uint64_t topic_id)
 {
     return (uint32_t)(consumer_topic_find(cs, topic_id) - cs->topics);
 }
@@ -46,7 +47,7 @@ static struct assign_subscription *number_subscriptions(struct group *g, uint32_
         uint32_t *topics = mem_calloc((size_t)s->topics.count + 1, sizeof(*topics));
 
         for (uint32_t i = 0; i < s->topics.count; i++)
-            topics[i] = place_of(g->consumers, s->topics.keys[i]);
+            topics[i] = topic_index(g->consumers, s->topics.keys[i]);
         s->place = count;
         all[count++] = (struct assign_subscription){topics, s->topics.count};
     }
@@ -54,8 +55,9 @@ static struct assign_subscription *number_subscriptions(struct group *g, uint32_
     return all;
 }
 
-/* In a share group the members that got nothing go round the partitions of their subscription. */
-static void employ_the_idle(const struct consumers *cs, const struct assign_job *job, struct shares *targets)
+/* In a share group, members without a partition get one of their subscription's, round-robin. */
+static void assign_idle_members(const struct consumers *cs, const struct assign_job *job,
+                                struct tp_set *targets)
 {
     struct {
         uint32_t topic, index;
@@ -69,7 +71,7 @@ static void employ_the_idle(const struct consumers *cs, const struct assign_job 
         if (targets[i].count != 0 || subscription->topic_count == 0)
             continue;
         t = &cs->topics[subscription->topics[next[s].topic]];
-        shares_push(&targets[i], share_of(t->id, next[s].index));
+        tp_set_push(&targets[i], tp_key(t->id, next[s].index));
         if (++next[s].index < t->partitions)
             continue;
         next[s].index = 0;
@@ -78,19 +80,18 @@ static void employ_the_idle(const struct consumers *cs, const struct assign_job 
     mem_free(next);
 }
 
-static void take_targets(struct group *g, struct group_member **members, const struct assign_job *job)
+static void store_targets(struct group *g, struct group_member **members, const struct assign_job *job)
 {
-    struct shares *targets = mem_calloc(job->member_count, sizeof(*targets));
+    struct tp_set *targets = mem_calloc(job->member_count, sizeof(*targets));
 
     for (uint32_t t = 0; t < job->topic_count; t++)
         for (uint32_t p = job->first[t]; p < job->first[t + 1]; p++)
             if (job->holder[p] != ASSIGN_NOBODY)
-                shares_push(&targets[job->holder[p]],
-                            share_of(g->consumers->topics[t].id, p - job->first[t]));
+                tp_set_push(&targets[job->holder[p]], tp_key(g->consumers->topics[t].id, p - job->first[t]));
     if (g->consumers->sharing)
-        employ_the_idle(g->consumers, job, targets);
+        assign_idle_members(g->consumers, job, targets);
     for (uint32_t i = 0; i < job->member_count; i++)
-        if (shares_replace(&members[i]->consumer->target, &targets[i]))
+        if (tp_set_replace(&members[i]->consumer->target, &targets[i]))
             consumer_touch(g, members[i]);
     mem_free(targets);
 }
@@ -120,11 +121,10 @@ void consumers_assign(struct group *g)
 
         subscription_of[i] = c->subscription->place;
         for (uint32_t k = 0; k < c->target.count; k++)
-            job.holder[first[place_of(cs, share_topic(c->target.keys[k]))] + share_index(c->target.keys[k])] =
-                i;
+            job.holder[first[topic_index(cs, tp_topic(c->target.keys[k]))] + tp_index(c->target.keys[k])] = i;
     }
     (cs->assignor == ASSIGNOR_RANGE ? assign_range : assign_uniform)(&job);
-    take_targets(g, members, &job);
+    store_targets(g, members, &job);
     cs->assignment_epoch = g->generation;
     g->changed = true;
     for (uint32_t i = 0; i < job.subscription_count; i++)

@@ -1,31 +1,31 @@
-/* Outboxes are producers that a trim must not make a topic forget: see log/trimmed_producers.h.
+/* Keeps the deduplication state of outbox producers when a topic is trimmed; see log/trimmed_producers.h.
  *
- * The log is told of a batch when that is committed or trimmed, not before: it would take the place of an
- * earlier one, and may yet be lost. Until then it waits in `arrivals`. */
+ * A batch is reported to the log only once it is committed or trimmed, because it replaces an earlier one and
+ * could still be lost. Until then it waits in `arrivals`. */
 #include "stream/stream_priv.h"
 
 #include <stdlib.h>
 
 #include "log/trimmed_producers.h"
 
-_Static_assert(LOG_FIRST_OF_LETTERS == PRODUCER_OF_LETTERS(0) &&
-                   LOG_FIRST_OF_OUTBOXES == PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES),
+_Static_assert(LOG_RELAY_ID_MIN == PRODUCER_OF_LETTERS(0) &&
+                   LOG_OUTBOX_ID_MIN == PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES),
                "the cleaner knows them by their ids");
 
-static void tell_log(struct stream *s, int64_t start) REQUIRES(s->mu)
+static void report_to_log(struct stream *s, int64_t start) REQUIRES(s->mu)
 {
-    size_t told = 0;
+    size_t done = 0;
 
-    for (struct log_sender sender; told < s->arrivals.len; told += sizeof(sender)) {
-        memcpy(&sender, s->arrivals.data + told, sizeof(sender));
+    for (struct log_sender sender; done < s->arrivals.len; done += sizeof(sender)) {
+        memcpy(&sender, s->arrivals.data + done, sizeof(sender));
         if (sender.end > start && sender.end > (log_replicated(s->log) ? log_hw : log_durable)(s->log))
             break;
-        log_senders_note(s->log, &sender);
+        log_senders_set(s->log, &sender);
     }
-    if (told == s->arrivals.len)
+    if (done == s->arrivals.len)
         buf_fini(&s->arrivals);
-    else if (told != 0)
-        buf_consume(&s->arrivals, told);
+    else if (done != 0)
+        buf_consume(&s->arrivals, done);
 }
 
 static struct log_sender sender_of(const struct producer *p)
@@ -45,19 +45,19 @@ void stream_note_batch(struct stream *s, const struct batch_header *h, int64_t n
     producers_note(&s->producers, h, now_ms);
     if (!producer_is_outbox(h->producer_id) || (h->attributes & BATCH_ATTR_CONTROL))
         return;
-    tell_log(s, 0);
+    report_to_log(s, 0);
     sender = sender_of(producers_find(&s->producers, h->producer_id));
     buf_put(&s->arrivals, &sender, sizeof(sender));
 }
 
 int stream_advance_start(struct stream *s, int64_t start)
 {
-    tell_log(s, start);
+    report_to_log(s, start);
     log_senders_save(s->log, start);
     return log_advance_start(s->log, start);
 }
 
-static void recall(struct producers *ps, const struct log_sender *sender)
+static void restore_producer(struct producers *ps, const struct log_sender *sender)
 {
     const struct batch_header h = {.producer_id = PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES | sender->id),
                                    .producer_epoch = (int16_t)(sender->position >> 31 & INT16_MAX),
@@ -84,7 +84,7 @@ void stream_recall_outboxes(struct stream *s)
 
     log_senders_put(s->log, log_start(s->log), &trimmed);
     for (struct reader r = reader_of(buf_slice(&trimmed)); log_sender_next(&r, &sender);)
-        recall(&s->producers, &sender);
+        restore_producer(&s->producers, &sender);
     buf_fini(&trimmed);
     buf_fini(&s->arrivals);
     for (uint32_t i = 0; i < s->producers.bucket_count; i++)

@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 
-void shares_push(struct shares *s, uint64_t key)
+void tp_set_push(struct tp_set *s, uint64_t key)
 {
     VEC_RESERVE(s->keys, s->count, s->cap, 16);
     s->keys[s->count++] = key;
@@ -19,7 +19,7 @@ static int compare_keys(const void *x, const void *y)
     return (a > b) - (a < b);
 }
 
-void shares_sort(struct shares *s)
+void tp_set_sort(struct tp_set *s)
 {
     uint32_t n = 1;
 
@@ -32,12 +32,12 @@ void shares_sort(struct shares *s)
     s->count = n;
 }
 
-bool shares_has(const struct shares *s, uint64_t key)
+bool tp_set_has(const struct tp_set *s, uint64_t key)
 {
     return s->count != 0 && bsearch(&key, s->keys, s->count, sizeof(key), compare_keys) != NULL;
 }
 
-uint32_t shares_common(const struct shares *a, const struct shares *b)
+uint32_t tp_set_common(const struct tp_set *a, const struct tp_set *b)
 {
     uint32_t n = 0;
 
@@ -51,18 +51,18 @@ uint32_t shares_common(const struct shares *a, const struct shares *b)
     return n;
 }
 
-bool shares_replace(struct shares *to, struct shares *from)
+bool tp_set_replace(struct tp_set *to, struct tp_set *from)
 {
-    bool differ = to->count != from->count || shares_common(to, from) != to->count;
+    bool differ = to->count != from->count || tp_set_common(to, from) != to->count;
 
     mem_free(to->keys);
     *to = *from;
-    *from = (struct shares){0};
+    *from = (struct tp_set){0};
     return differ;
 }
 
-void shares_fini(struct shares *s)
+void tp_set_fini(struct tp_set *s)
 {
     mem_free(s->keys);
-    *s = (struct shares){0};
+    *s = (struct tp_set){0};
 }

@@ -1,5 +1,5 @@
-/* See pattern.h. The parser writes states as it reads. Jumps are relative, so the states of an
- * expression can be moved and copied, which is all that alternation and repetition need. */
+/* Compiles and matches topic regexes. The parser emits NFA states in one pass. Jumps are relative, so an
+ * expression's states can be moved and copied, which is enough for alternation and repetition. */
 #include "stream/pattern.h"
 
 #include <ctype.h>
@@ -9,20 +9,20 @@
 
 enum { TEXT_MAX = 8192, DEPTH_MAX = 100, REPEAT_MAX = 1000, UNBOUNDED = -1, ASCII = 128 };
 
-struct letters {
+struct charset {
     uint64_t bits[2];
 };
 
-enum op { OP_LETTER, OP_FORK, OP_JUMP, OP_BEGIN, OP_END, OP_EDGE, OP_NO_EDGE };
+enum op { OP_CHAR, OP_FORK, OP_JUMP, OP_BEGIN, OP_END, OP_BOUNDARY, OP_NO_BOUNDARY };
 
 struct state {
     enum op op;
-    int to; /* FORK goes on there and at the next state, JUMP only there */
-    struct letters letters;
+    int to; /* relative target; FORK also continues at the next state */
+    struct charset chars;
 };
 
 struct topic_pattern {
-    struct state *states; /* owned; the place behind the last one accepts */
+    struct state *states; /* owned; index `count` is the accepting state */
     int count, cap;
     int *scratch; /* owned: four arrays of count + 1, for matching */
 };
@@ -34,7 +34,7 @@ struct parser {
     bool fold;       /* (?i) */
     bool quoted;     /* between \Q and \E */
     int depth;
-    int written; /* states, with those that {0} took back */
+    int written; /* states emitted, including those that {0} dropped */
 };
 
 static void fail(struct parser *x, const char *why)
@@ -44,20 +44,20 @@ static void fail(struct parser *x, const char *why)
     x->at = x->end;
 }
 
-static bool comes(const struct parser *x, const char *text)
+static bool peek(const struct parser *x, const char *text)
 {
     return (size_t)(x->end - x->at) >= strlen(text) && memcmp(x->at, text, strlen(text)) == 0;
 }
 
 static bool take(struct parser *x, const char *text)
 {
-    if (!comes(x, text))
+    if (!peek(x, text))
         return false;
     x->at += strlen(text);
     return true;
 }
 
-static bool make_room(struct parser *x, int n)
+static bool reserve(struct parser *x, int n)
 {
     struct topic_pattern *p = x->p;
 
@@ -75,7 +75,7 @@ static void insert(struct parser *x, int at, struct state s)
 {
     struct topic_pattern *p = x->p;
 
-    if (!make_room(x, 1))
+    if (!reserve(x, 1))
         return;
     memmove(p->states + at + 1, p->states + at, (size_t)(p->count++ - at) * sizeof(s));
     p->states[at] = s;
@@ -86,14 +86,14 @@ static void append(struct parser *x, struct state s)
     insert(x, x->p->count, s);
 }
 
-/* ---- sets of letters ---- */
+/* ---- character classes ---- */
 
-static bool has(const struct letters *l, unsigned c)
+static bool has(const struct charset *l, unsigned c)
 {
     return c < ASCII && (l->bits[c / 64] >> c % 64 & 1);
 }
 
-static void add_range(const struct parser *x, struct letters *l, int from, int to)
+static void add_range(const struct parser *x, struct charset *l, int from, int to)
 {
     for (int c = from; c <= to && c < ASCII; c++) {
         l->bits[c / 64] |= UINT64_C(1) << c % 64;
@@ -102,7 +102,7 @@ static void add_range(const struct parser *x, struct letters *l, int from, int t
     }
 }
 
-static void add_named(struct parser *x, struct letters *l, struct slice name, bool negated)
+static void add_named(struct parser *x, struct charset *l, struct slice name, bool negated)
 {
     static const char *const classes[][2] = {
         {"alnum", "09AZaz"},  {"alpha", "AZaz"},     {"ascii", "\1\177"}, {"blank", "\t\t  "},
@@ -112,7 +112,7 @@ static void add_named(struct parser *x, struct letters *l, struct slice name, bo
         {"Latin", "AZaz"},    {"Ll", "az"},          {"Lu", "AZ"},        {"N", "09"},
         {"Nd", "09"},         {"P", "-.__"},         {"Pc", "__"},        {"Pd", "--"},
     };
-    struct letters named = {0};
+    struct charset named = {0};
 
     for (size_t i = 0; i < ARRAY_LEN(classes); i++) {
         if (!slice_eq(name, slice_str(classes[i][0])))
@@ -126,7 +126,7 @@ static void add_named(struct parser *x, struct letters *l, struct slice name, bo
     fail(x, "invalid character class range");
 }
 
-/* What stands before the next `last`, which is passed over. */
+/* Returns the text before the next `last`, and consumes both. */
 static struct slice take_until(struct parser *x, char last, const char *why)
 {
     const uint8_t *from = x->at, *found = memchr(from, last, (size_t)(x->end - from));
@@ -140,7 +140,7 @@ static struct slice take_until(struct parser *x, char last, const char *why)
 }
 
 /* \d, \s, \w, \pL, \p{Lu} and their opposites. */
-static bool take_escaped_class(struct parser *x, struct letters *l)
+static bool take_escaped_class(struct parser *x, struct charset *l)
 {
     struct slice name;
     int c;
@@ -159,7 +159,7 @@ static bool take_escaped_class(struct parser *x, struct letters *l)
     return true;
 }
 
-/* -1: there is no digit. Large numbers stop growing. */
+/* Returns -1 if there is no digit. Large numbers saturate. */
 static int take_number(struct parser *x, int base, int digits)
 {
     int n = -1;
@@ -174,8 +174,8 @@ static int take_number(struct parser *x, int base, int digits)
     return n;
 }
 
-/* A character, plain or escaped; one is left. */
-static int take_letter(struct parser *x)
+/* Reads one plain or escaped character. The input must not be at its end. */
+static int take_char(struct parser *x)
 {
     static const char names[] = "afnrtv", values[] = "\a\f\n\r\t\v";
     const char *named;
@@ -204,7 +204,7 @@ static int take_letter(struct parser *x)
     return MAX_OF(c, 0);
 }
 
-static void parse_class(struct parser *x, struct letters *l)
+static void parse_class(struct parser *x, struct charset *l)
 {
     bool negated = take(x, "^");
 
@@ -220,9 +220,9 @@ static void parse_class(struct parser *x, struct letters *l)
             if (!take(x, "]"))
                 fail(x, "missing closing ]");
         } else if (!take_escaped_class(x, l)) {
-            from = to = take_letter(x);
-            if (!comes(x, "-]") && take(x, "-") && x->at < x->end)
-                to = take_letter(x);
+            from = to = take_char(x);
+            if (!peek(x, "-]") && take(x, "-") && x->at < x->end)
+                to = take_char(x);
             if (to < from)
                 fail(x, "invalid character class range");
             add_range(x, l, from, to);
@@ -236,13 +236,14 @@ static void parse_class(struct parser *x, struct letters *l)
 
 static void parse_alternatives(struct parser *x);
 
-/* Behind "(?". False: the flags hold for the rest of the group around, and none begins here. Only i
- * makes a difference: a name has no line ends, and greed does not change whether it matches. */
+/* Parses the text after "(?". Returns false if no group starts and the flags apply to the rest of the
+ * enclosing one. Only i matters: names have no newlines, and greediness does not affect whether they
+ * match. */
 static bool parse_flags(struct parser *x)
 {
     bool on = true;
 
-    if (!comes(x, "<=") && !comes(x, "<!") && (take(x, "P<") || take(x, "<"))) {
+    if (!peek(x, "<=") && !peek(x, "<!") && (take(x, "P<") || take(x, "<"))) {
         (void)take_until(x, '>', "invalid named capture");
         return true;
     }
@@ -277,43 +278,43 @@ static void parse_group(struct parser *x)
 
 static void parse_atom(struct parser *x)
 {
-    struct state s = {.op = OP_LETTER};
+    struct state s = {.op = OP_CHAR};
 
     if (!x->quoted && take(x, "(")) {
         parse_group(x);
         return;
     }
     if (x->quoted || (memchr("[.^$\\", *x->at, 5) == NULL)) {
-        int c = take_letter(x);
+        int c = take_char(x);
 
-        add_range(x, &s.letters, c, c);
+        add_range(x, &s.chars, c, c);
     } else if (take(x, "[")) {
-        parse_class(x, &s.letters);
+        parse_class(x, &s.chars);
     } else if (take(x, ".")) {
-        s.letters = (struct letters){{UINT64_MAX, UINT64_MAX}};
+        s.chars = (struct charset){{UINT64_MAX, UINT64_MAX}};
     } else if (take(x, "^") || take(x, "\\A")) {
         s.op = OP_BEGIN;
     } else if (take(x, "$") || take(x, "\\z")) {
         s.op = OP_END;
     } else if (take(x, "\\b")) {
-        s.op = OP_EDGE;
+        s.op = OP_BOUNDARY;
     } else if (take(x, "\\B")) {
-        s.op = OP_NO_EDGE;
-    } else if (!take_escaped_class(x, &s.letters)) {
-        int c = take_letter(x);
+        s.op = OP_NO_BOUNDARY;
+    } else if (!take_escaped_class(x, &s.chars)) {
+        int c = take_char(x);
 
-        add_range(x, &s.letters, c, c);
+        add_range(x, &s.chars, c, c);
     }
     append(x, s);
 }
 
-/* A brace that begins no count is a letter, as in RE2. */
+/* A brace that does not start a count is a literal, as in RE2. */
 static bool take_repetition(struct parser *x, int *least, int *most)
 {
     const uint8_t *from = x->at;
 
-    *least = comes(x, "+");
-    *most = comes(x, "?") ? 1 : UNBOUNDED;
+    *least = peek(x, "+");
+    *most = peek(x, "?") ? 1 : UNBOUNDED;
     if (x->quoted)
         return false;
     if (!take(x, "*") && !take(x, "+") && !take(x, "?")) {
@@ -340,7 +341,7 @@ static void repeat(struct parser *x, int first, int least, int most)
 
     if (copies == 0)
         p->count = first;
-    if (n == 0 || copies == 0 || !make_room(x, (copies - 1) * n))
+    if (n == 0 || copies == 0 || !reserve(x, (copies - 1) * n))
         return;
     for (int i = 1; i < copies; i++, p->count += n)
         memcpy(p->states + p->count, p->states + first, (size_t)n * sizeof(*p->states));
@@ -436,19 +437,19 @@ static bool is_word(struct slice name, size_t at)
     return at < name.len && (isalnum(name.data[at]) || name.data[at] == '_');
 }
 
-/* Whether a state that reads no letter leads to the next one at this place of the name. */
+/* Whether a zero-width state continues to the next one at this position in the name. */
 static bool passes(enum op op, struct slice name, size_t at)
 {
-    if (op == OP_EDGE || op == OP_NO_EDGE)
-        return (op == OP_EDGE) == ((at != 0 && is_word(name, at - 1)) != is_word(name, at));
+    if (op == OP_BOUNDARY || op == OP_NO_BOUNDARY)
+        return (op == OP_BOUNDARY) == ((at != 0 && is_word(name, at - 1)) != is_word(name, at));
     return op == OP_FORK || (op == OP_BEGIN && at == 0) || (op == OP_END && at == name.len);
 }
 
 bool topic_pattern_matches(struct topic_pattern *p, struct slice name, uint64_t *steps)
 {
     size_t size = (size_t)p->count + 1;
-    /* seen: for each state, one more than the place at which it was reached last. A state that is
-     * taken from `todo` adds at most one to its length, so two arrays hold it. */
+    /* seen: per state, the position where it was last reached, plus one. Processing a state grows `todo` by
+     * at most one entry, so twice the state count suffices. */
     int *seen = p->scratch, *todo = seen + size, *waiting = todo + 2 * size, n = 1;
 
     memset(seen, 0, size * sizeof(*seen));
@@ -470,7 +471,7 @@ bool topic_pattern_matches(struct topic_pattern *p, struct slice name, uint64_t 
             if (i == p->count)
                 continue;
             s = &p->states[i];
-            if (s->op == OP_LETTER && at < name.len && has(&s->letters, name.data[at]))
+            if (s->op == OP_CHAR && at < name.len && has(&s->chars, name.data[at]))
                 waiting[waiters++] = i + 1;
             if (s->op == OP_FORK || s->op == OP_JUMP)
                 todo[n++] = i + s->to;

@@ -1,7 +1,6 @@
-/* Regular expressions over topic names, in the syntax of RE2, which KIP-848 prescribes. A pattern
- * becomes an automaton whose states all advance together, so a match takes at most
- * (length of the name) x PATTERN_STATES_MAX steps whatever a client sends. Topic names are ASCII:
- * other characters are accepted in a pattern and never match. Pure; one thread a pattern. */
+/* Regular expressions for topic subscriptions, in RE2 syntax as KIP-848 requires. Matching simulates an NFA,
+ * so it takes at most (length of the name) x PATTERN_STATES_MAX steps for any pattern. Topic names are ASCII;
+ * other characters are allowed in a pattern but never match. Pure; one thread per pattern. */
 #ifndef GM_STREAM_PATTERN_H
 #define GM_STREAM_PATTERN_H
 
@@ -11,7 +10,7 @@
 
 struct topic_pattern;
 
-/* NULL: it is no regular expression, or too large; *ret_why says which, in static words. */
+/* Returns NULL, with a static message in *ret_why, if the pattern is invalid or too large. */
 struct topic_pattern *topic_pattern_new(struct slice text, const char **ret_why);
 void topic_pattern_free(struct topic_pattern *p); /* NULL is fine */
 uint64_t topic_pattern_states(const struct topic_pattern *p);

@@ -4,36 +4,36 @@
 #include "base/err.h"
 
 enum {
-    INLINE_MAX = 1 << 20,  /* what a worker copies itself */
-    PLAIN_MAX = 150 << 20, /* of a batch's records; the bus carries little more */
+    INLINE_MAX = 1 << 20,  /* largest span that a worker copies inline */
+    PLAIN_MAX = 150 << 20, /* decompressed batch size; near the bus's limit */
 };
 
-struct judged {
+struct abort_check {
     const struct batch_header *batch;
     bool aborted;
 };
 
-static void judge(const struct stream_txn *t, void *arg)
+static void check_aborted(const struct stream_txn *t, void *arg)
 {
-    struct judged *j = arg;
+    struct abort_check *j = arg;
 
     j->aborted |= t->producer_id == j->batch->producer_id;
 }
 
-bool stream_is_for_consumers(struct stream *s, const struct batch_header *h)
+bool stream_batch_is_visible(struct stream *s, const struct batch_header *h)
 {
-    struct judged j = {.batch = h};
+    struct abort_check j = {.batch = h};
 
     if (h->attributes & BATCH_ATTR_CONTROL || h->record_count == 0)
         return false;
     if (!(h->attributes & BATCH_ATTR_TRANSACTIONAL))
         return true;
-    stream_each_aborted(s, h->base_offset, h->base_offset + 1, judge, &j);
-    /* Retention may have overtaken since it was read, and its transaction be forgotten. */
+    stream_each_aborted(s, h->base_offset, h->base_offset + 1, check_aborted, &j);
+    /* Retention may have deleted the batch since it was read, along with its aborted-transaction entry. */
     return !j.aborted && h->base_offset + h->last_offset_delta >= stream_start(s);
 }
 
-static int tell_batch(const struct stream_reader *r, const uint8_t *data, const struct batch_header *h,
+static int emit_batch(const struct stream_reader *r, const uint8_t *data, const struct batch_header *h,
                       stream_batch_fn *fn, void *arg)
 {
     struct slice records = slice_of(data + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE);
@@ -52,7 +52,7 @@ static int tell_batch(const struct stream_reader *r, const uint8_t *data, const 
     return err;
 }
 
-static int tell_batches(struct stream_reader *r, const struct log_span *span, struct slice bytes,
+static int emit_batches(struct stream_reader *r, const struct log_span *span, struct slice bytes,
                         int64_t *offset, stream_batch_fn *fn, void *arg)
 {
     struct batch_header h;
@@ -67,7 +67,7 @@ static int tell_batches(struct stream_reader *r, const struct log_span *span, st
             return ERR_CORRUPT;
         }
         r->hint = (struct log_place){span->segment, span->pos + at, h.base_offset};
-        err = stream_is_for_consumers(r->stream, &h) ? tell_batch(r, data, &h, fn, arg) : 0;
+        err = stream_batch_is_visible(r->stream, &h) ? emit_batch(r, data, &h, fn, arg) : 0;
         if (err != 0)
             return err;
         *offset = MAX_OF(*offset, h.base_offset + h.last_offset_delta + 1);
@@ -84,7 +84,7 @@ static int find_span(const struct stream_reader *r, int64_t offset, int64_t end,
                        : log_read_nowait(l, offset, r->hint, end, bytes, false, ret);
 }
 
-/* *ret lies in the log's mapping, or else in `copy`. */
+/* *ret points into the log's mapping or into `copy`. */
 static int bytes_of(const struct stream_reader *r, const struct log_span *span, struct buf *copy,
                     struct slice *ret)
 {
@@ -106,9 +106,9 @@ int stream_read_batches(struct stream_reader *r, int64_t *offset, int64_t end, s
     int err = find_span(r, *offset, end, bytes, &span);
 
     if (err == 0 && span.len == 0)
-        *offset = end; /* nothing but a hole */
+        *offset = end; /* the range is a gap */
     else if (err == 0 && (err = bytes_of(r, &span, &copy, &data)) == 0)
-        err = tell_batches(r, &span, data, offset, fn, arg);
+        err = emit_batches(r, &span, data, offset, fn, arg);
     log_span_release(&span);
     buf_fini(&copy);
     return err;

@@ -1,4 +1,4 @@
-/* The runs of a share group's records. See share_state.h. */
+/* Acquires, acknowledges and releases a share group's records, as runs of offsets. See share_state.h. */
 #include "stream/share_state.h"
 
 #include "base/check.h"
@@ -27,7 +27,7 @@ static void insert(struct share_state *s, uint32_t at, struct share_run run)
     s->count++;
 }
 
-/* The place of the run that has the offset; from the end on, the count. */
+/* Returns the index of the run that contains the offset, or s->count if it is past the end. */
 static uint32_t find(const struct share_state *s, int64_t offset)
 {
     uint32_t low = 0, high = s->count;
@@ -43,7 +43,7 @@ static uint32_t find(const struct share_state *s, int64_t offset)
     return low;
 }
 
-/* Makes a run begin at the offset, and returns its place. */
+/* Splits a run so that one starts at the offset, and returns its index. */
 static uint32_t split(struct share_state *s, int64_t offset)
 {
     uint32_t i = find(s, offset);
@@ -55,8 +55,7 @@ static uint32_t split(struct share_state *s, int64_t offset)
     return i + 1;
 }
 
-/* Other runs stay whole: one that is done may span any number of batches, and a split moves all
- * runs behind it. */
+/* Splits only available runs: a done run may span many batches, and each split shifts all later runs. */
 static uint32_t split_available(struct share_state *s, int64_t offset)
 {
     uint32_t i = find(s, offset);
@@ -72,7 +71,7 @@ static void extend(struct share_state *s, int64_t end)
     s->end = end;
 }
 
-static bool are_alike(const struct share_run *a, const struct share_run *b)
+static bool can_merge(const struct share_run *a, const struct share_run *b)
 {
     return a->state == b->state && a->deliveries == b->deliveries && a->member == b->member &&
            a->deadline_ms == b->deadline_ms;
@@ -93,7 +92,7 @@ static void release(struct share_state *s, struct share_run *r, const struct sha
     set_state(s, r, r->deliveries >= a->delivery_limit ? SHARE_DONE : SHARE_AVAILABLE);
 }
 
-/* ---- what happens to all ---- */
+/* ---- operations on all runs ---- */
 
 static int64_t first_open(const struct share_state *s)
 {
@@ -103,14 +102,14 @@ static int64_t first_open(const struct share_state *s)
     return s->end;
 }
 
-void share_tidy(struct share_state *s)
+void share_merge_runs(struct share_state *s)
 {
     uint32_t was = s->count;
 
     s->start = first_open(s);
     s->count = 0;
     for (uint32_t i = 0; i < was; i++) {
-        if (s->count != 0 && are_alike(&s->runs[s->count - 1], &s->runs[i]))
+        if (s->count != 0 && can_merge(&s->runs[s->count - 1], &s->runs[i]))
             s->runs[s->count - 1].end = s->runs[i].end;
         else if (s->runs[i].first >= s->start)
             s->runs[s->count++] = s->runs[i];
@@ -122,26 +121,26 @@ void share_expire(struct share_state *s, const struct share_actor *a)
     for (uint32_t i = 0; i < s->count; i++) {
         struct share_run *r = &s->runs[i];
 
-        if (r->state != SHARE_HELD)
+        if (r->state != SHARE_ACQUIRED)
             continue;
-        if (s->reign != a->reign) /* the server's fault never uses up a record's last delivery */
+        if (s->term != a->term) /* a failover never uses up a record's last delivery */
             set_state(s, r, SHARE_AVAILABLE);
         else if (r->deadline_ms <= a->now_ms)
             release(s, r, a);
     }
-    s->reign = a->reign;
+    s->term = a->term;
 }
 
 void share_release_all(struct share_state *s, const struct share_actor *a)
 {
     for (uint32_t i = 0; i < s->count; i++)
-        if (s->runs[i].state == SHARE_HELD && s->runs[i].member == a->member)
+        if (s->runs[i].state == SHARE_ACQUIRED && s->runs[i].member == a->member)
             release(s, &s->runs[i], a);
 }
 
-void share_follow_log(struct share_state *s, int64_t log_start, int64_t log_end)
+void share_clamp_to_log(struct share_state *s, int64_t log_start, int64_t log_end)
 {
-    if (s->end > log_end) { /* other records will get these offsets */
+    if (s->end > log_end) { /* truncated: these offsets will be reused */
         s->count = split(s, log_end);
         s->end = log_end;
         s->start = MIN_OF(s->start, log_end);
@@ -152,7 +151,7 @@ void share_follow_log(struct share_state *s, int64_t log_start, int64_t log_end)
     extend(s, log_start);
     for (uint32_t i = 0, n = split(s, log_start); i < n; i++)
         set_state(s, &s->runs[i], SHARE_DONE);
-    share_tidy(s);
+    share_merge_runs(s);
 }
 
 static int64_t open_count(const struct share_state *s)
@@ -177,7 +176,7 @@ uint64_t share_next_deadline(const struct share_state *s)
     uint64_t at = UINT64_MAX;
 
     for (uint32_t i = 0; i < s->count; i++)
-        if (s->runs[i].state == SHARE_HELD)
+        if (s->runs[i].state == SHARE_ACQUIRED)
             at = MIN_OF(at, s->runs[i].deadline_ms);
     return at;
 }
@@ -208,13 +207,13 @@ void share_skip(struct share_state *s, int64_t first, int64_t end)
             set_state(s, &s->runs[i], SHARE_DONE);
 }
 
-static int64_t hold(struct share_state *s, struct share_run *r, const struct share_actor *a,
-                    struct buf *taken)
+static int64_t acquire_run(struct share_state *s, struct share_run *r, const struct share_actor *a,
+                           struct buf *taken)
 {
     struct share_run *last =
         taken->len == 0 ? NULL : (struct share_run *)(void *)(taken->data + taken->len) - 1;
 
-    set_state(s, r, SHARE_HELD);
+    set_state(s, r, SHARE_ACQUIRED);
     r->deliveries += r->deliveries < INT16_MAX;
     r->member = a->member;
     r->deadline_ms = a->now_ms + (uint64_t)a->lock_ms;
@@ -236,32 +235,32 @@ int64_t share_acquire(struct share_state *s, const struct share_actor *a, int64_
         if (s->runs[i].state != SHARE_AVAILABLE)
             continue;
         (void)split(s, MIN_OF(MIN_OF(end, s->runs[i].end), s->runs[i].first + (most - got)));
-        got += hold(s, &s->runs[i], a, taken);
+        got += acquire_run(s, &s->runs[i], a, taken);
     }
     if (got == most || end <= s->end || (room = a->max_open - open_count(s)) <= 0)
         return got;
     extend(s, MIN_OF(end, s->end + MIN_OF(most - got, room + SHARE_BATCH_SLACK)));
-    got += hold(s, &s->runs[s->count - 1], a, taken);
-    if (s->count > 1 && are_alike(&s->runs[s->count - 2], &s->runs[s->count - 1]))
+    got += acquire_run(s, &s->runs[s->count - 1], a, taken);
+    if (s->count > 1 && can_merge(&s->runs[s->count - 2], &s->runs[s->count - 1]))
         s->runs[--s->count - 1].end = s->end;
     return got;
 }
 
 /* ---- acknowledgements ---- */
 
-static int judge(struct share_state *s, const struct share_actor *a, int64_t first, int64_t end,
-                 uint8_t verdict)
+static int apply_ack(struct share_state *s, const struct share_actor *a, int64_t first, int64_t end,
+                     uint8_t type)
 {
     uint32_t i = split(s, first);
 
     for (uint32_t n = split(s, end); i < n; i++) {
         struct share_run *r = &s->runs[i];
 
-        if (r->state != SHARE_HELD || r->member != a->member)
+        if (r->state != SHARE_ACQUIRED || r->member != a->member)
             return ERR_MISMATCH;
-        if (verdict == SHARE_RELEASE)
+        if (type == SHARE_RELEASE)
             release(s, r, a);
-        else if (verdict == SHARE_RENEW)
+        else if (type == SHARE_RENEW)
             r->deadline_ms = a->now_ms + (uint64_t)a->lock_ms;
         else
             set_state(s, r, SHARE_DONE);
@@ -272,17 +271,17 @@ static int judge(struct share_state *s, const struct share_actor *a, int64_t fir
 
 int share_acknowledge(struct share_state *s, const struct share_actor *a, const struct share_ack *ack)
 {
-    const uint8_t *verdicts = ack->verdicts.data;
+    const uint8_t *types = ack->types.data;
     int64_t at = MAX_OF(ack->first, s->start);
     int err = ack->last >= s->end ? ERR_OFFSET_RANGE : 0;
 
     while (err == 0 && at <= ack->last) {
-        uint8_t verdict = verdicts[ack->verdicts.len == 1 ? 0 : at - ack->first];
-        int64_t end = ack->verdicts.len == 1 ? ack->last + 1 : at + 1;
+        uint8_t type = types[ack->types.len == 1 ? 0 : at - ack->first];
+        int64_t end = ack->types.len == 1 ? ack->last + 1 : at + 1;
 
-        while (end <= ack->last && verdicts[end - ack->first] == verdict)
+        while (end <= ack->last && types[end - ack->first] == type)
             end++;
-        err = judge(s, a, at, end, verdict);
+        err = apply_ack(s, a, at, end, type);
         at = end;
     }
     return err;

@@ -1,4 +1,4 @@
-/* The state of share groups as hashes. See share_state.h. */
+/* Stores share group state in hashes of the internal database. See share_state.h. */
 #include "stream/share_state.h"
 
 #include "base/err.h"
@@ -8,14 +8,14 @@
 #define TOPICS_PREFIX "shared:"
 enum { FORMAT = 2, FIELD_HEAD = 12 };
 
-struct place {
+struct hash_ref {
     struct buf bytes;
     struct slice key, field;
 };
 
-static struct place place_of(const char *prefix, const struct share_key *k)
+static struct hash_ref hash_ref_of(const char *prefix, const struct share_key *k)
 {
-    struct place p = {0};
+    struct hash_ref p = {0};
     size_t n = strlen(prefix) + k->group.len;
 
     buf_put_str(&p.bytes, prefix);
@@ -30,7 +30,7 @@ static struct place place_of(const char *prefix, const struct share_key *k)
 
 static void put(struct kv_ctx *c, const char *prefix, const struct share_key *k, struct slice value)
 {
-    struct place p = place_of(prefix, k);
+    struct hash_ref p = hash_ref_of(prefix, k);
     uint64_t added;
 
     (void)kv_hash_set(c, p.key, (struct slice[]){p.field, value}, 1, &added);
@@ -39,7 +39,7 @@ static void put(struct kv_ctx *c, const char *prefix, const struct share_key *k,
 
 static bool get(struct kv_ctx *c, const char *prefix, const struct share_key *k, struct slice *ret)
 {
-    struct place p = place_of(prefix, k);
+    struct hash_ref p = hash_ref_of(prefix, k);
     int err = kv_hash_get(c, p.key, p.field, ret);
 
     buf_fini(&p.bytes);
@@ -60,7 +60,7 @@ static void read_run(struct reader *r, struct share_state *s)
     run.end = s->end += (int64_t)length;
     run.state = (enum share_run_state)state;
     run.deliveries = (int16_t)deliveries;
-    if (state == SHARE_HELD) {
+    if (state == SHARE_ACQUIRED) {
         run.member = reader_be64(r);
         run.deadline_ms = reader_uvarint(r);
     }
@@ -78,11 +78,11 @@ int share_state_load(struct kv_ctx *c, const struct share_key *k, struct share_s
     r = reader_of(value);
     if (reader_u8(&r) != FORMAT)
         return ERR_CORRUPT;
-    ret->reign = reader_be64(&r);
+    ret->term = reader_be64(&r);
     ret->epoch = (int32_t)reader_uvarint(&r);
     ret->start = ret->end = (int64_t)reader_uvarint(&r);
     r.bad |= ret->start < 0;
-    ret->cap = (uint32_t)(value.len / 3); /* no run is shorter */
+    ret->cap = (uint32_t)(value.len / 3); /* a run takes at least 3 bytes */
     ret->runs = mem_alloc((ret->cap + 1) * sizeof(*ret->runs));
     while (!r.bad && reader_left(&r) != 0)
         read_run(&r, ret);
@@ -95,9 +95,9 @@ void share_state_save(struct kv_ctx *c, const struct share_key *k, struct share_
 
     if (!s->changed)
         return;
-    share_tidy(s);
+    share_merge_runs(s);
     buf_put_u8(&value, FORMAT);
-    buf_put_be64(&value, s->reign);
+    buf_put_be64(&value, s->term);
     buf_put_uvarint(&value, (uint32_t)s->epoch);
     buf_put_uvarint(&value, (uint64_t)s->start);
     for (uint32_t i = 0; i < s->count; i++) {
@@ -106,7 +106,7 @@ void share_state_save(struct kv_ctx *c, const struct share_key *k, struct share_
         buf_put_uvarint(&value, (uint64_t)(r->end - r->first));
         buf_put_uvarint(&value, r->state);
         buf_put_uvarint(&value, (uint64_t)r->deliveries);
-        if (r->state == SHARE_HELD) {
+        if (r->state == SHARE_ACQUIRED) {
             buf_put_be64(&value, r->member);
             buf_put_uvarint(&value, r->deadline_ms);
         }
@@ -118,15 +118,15 @@ void share_state_save(struct kv_ctx *c, const struct share_key *k, struct share_
 
 /* ---- by topic ---- */
 
-struct choice {
+struct selection {
     share_topic_fn *fn;
     void *arg;
-    struct buf fields; /* lslices: those for which it said true */
+    struct buf fields; /* lslices: the fields that fn selected */
 };
 
 static void choose(struct slice field, struct slice value, void *arg)
 {
-    struct choice *x = arg;
+    struct selection *x = arg;
 
     (void)value;
     if (field.len > FIELD_HEAD &&
@@ -136,7 +136,7 @@ static void choose(struct slice field, struct slice value, void *arg)
 
 static void remove_chosen(struct kv_ctx *c, struct slice key, share_topic_fn *fn, void *arg)
 {
-    struct choice x = {.fn = fn, .arg = arg};
+    struct selection x = {.fn = fn, .arg = arg};
 
     (void)kv_hash_each(c, key, choose, &x);
     for (struct reader r = reader_of(buf_slice(&x.fields)); reader_left(&r) != 0;) {
@@ -156,7 +156,7 @@ static bool has_id(uint64_t topic_id, struct slice topic, void *id)
 
 static void erase(struct kv_ctx *c, const char *prefix, struct slice group, uint64_t topic_id)
 {
-    struct place p = place_of(prefix, &(struct share_key){.group = group});
+    struct hash_ref p = hash_ref_of(prefix, &(struct share_key){.group = group});
 
     if (topic_id == 0)
         (void)kv_key_del(c, p.key);
@@ -190,7 +190,7 @@ void share_topic_add(struct kv_ctx *c, struct slice group, uint64_t topic_id, st
 
 bool share_topic_any(struct kv_ctx *c, struct slice group)
 {
-    struct place p = place_of(TOPICS_PREFIX, &(struct share_key){.group = group});
+    struct hash_ref p = hash_ref_of(TOPICS_PREFIX, &(struct share_key){.group = group});
     bool any = kv_key_type(c, p.key) == KV_HASH;
 
     buf_fini(&p.bytes);
@@ -199,13 +199,13 @@ bool share_topic_any(struct kv_ctx *c, struct slice group)
 
 void share_topic_each(struct kv_ctx *c, struct slice group, share_topic_fn *fn, void *arg)
 {
-    struct place p = place_of(TOPICS_PREFIX, &(struct share_key){.group = group});
+    struct hash_ref p = hash_ref_of(TOPICS_PREFIX, &(struct share_key){.group = group});
 
     remove_chosen(c, p.key, fn, arg);
     buf_fini(&p.bytes);
 }
 
-static void gather_key(struct slice key, enum kv_type type, void *keys)
+static void collect_key(struct slice key, enum kv_type type, void *keys)
 {
     if (type == KV_HASH &&
         (slice_begins_with(key, SLICE_LIT(STATE_PREFIX)) || slice_begins_with(key, SLICE_LIT(TOPICS_PREFIX))))
@@ -218,7 +218,7 @@ void share_forget_topics(struct kv_ctx *c, share_topic_fn *is_gone, void *arg)
     uint64_t cursor = 0;
 
     do
-        cursor = kv_scan(c, cursor, 1000, gather_key, &keys);
+        cursor = kv_scan(c, cursor, 1000, collect_key, &keys);
     while (cursor != 0);
     for (struct reader r = reader_of(buf_slice(&keys)); reader_left(&r) != 0;)
         remove_chosen(c, reader_lslice(&r), is_gone, arg);

@@ -224,7 +224,7 @@ static int open_log(struct stream_table *t, const struct stream_place *place, bo
     return err;
 }
 
-void stream_table_set_judge(struct stream_table *t, int (*judge)(void *arg, const struct stream_place *place), void *arg)
+void stream_table_set_classifier(struct stream_table *t, int (*judge)(void *arg, const struct stream_place *place), void *arg)
 {
     t->judge = judge;
     t->judge_arg = arg;

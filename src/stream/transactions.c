@@ -1,20 +1,20 @@
-/* Transactions in a topic partition: their first batches, their markers, and what readers of
- * committed records may see.
+/* The partition side of Kafka transactions: verifies first batches, appends markers, and computes the last
+ * stable offset.
  *
  * A marker is a control batch of one record (Kafka protocol guide, "Control Batches"):
  *
  *   key    be16 version 0 | be16 type: 0 abort, 1 commit
  *   value  be16 version 0 | be32 coordinator epoch
  *
- * Its timestamp is the time of the coordinator's decision, which grows with every transaction of a
- * producer. That tells a marker which comes again, or late, from the one that the open transaction
- * waits for; and it tells whether a transaction has ended since its coordinator vouched for it. */
+ * Its timestamp is the time of the coordinator's decision, which increases with each of a producer's
+ * transactions. This distinguishes a duplicate or late marker from the open transaction's. It also shows
+ * whether a transaction has ended since the coordinator verified it (the *voucher*). */
 #include "stream/stream_priv.h"
 
 #include "base/check.h"
 #include "base/err.h"
 
-/* False: this whole batch is none. */
+/* Returns false if the batch is not a marker. */
 static bool read_marker(const struct batch_header *h, struct slice batch, struct stream_marker *ret)
 {
     struct record_iter it;
@@ -36,8 +36,8 @@ static bool read_marker(const struct batch_header *h, struct slice batch, struct
     return true;
 }
 
-static void note_marker(struct producers *ps, struct txn_index *x, const struct stream_marker *m,
-                        int64_t offset, int64_t now_ms)
+static void apply_marker(struct producers *ps, struct txn_index *x, const struct stream_marker *m,
+                         int64_t offset, int64_t now_ms)
 {
     struct producer *p = producers_get(ps, m->producer_id);
 
@@ -62,7 +62,7 @@ void stream_replay_txn(struct producers *ps, struct txn_index *x, const struct b
     struct producer *p = producers_get(ps, h->producer_id);
 
     if (read_marker(h, batch, &m)) {
-        note_marker(ps, x, &m, h->base_offset, PRODUCER_LOADED);
+        apply_marker(ps, x, &m, h->base_offset, PRODUCER_LOADED);
     } else if (p->txn_first < 0 && h->record_count > 0 && !(h->attributes & BATCH_ATTR_CONTROL)) {
         p->txn_first = h->base_offset;
         txn_index_open(x, p->id, p->txn_first);
@@ -84,7 +84,7 @@ bool stream_needs_voucher(struct stream *s, const struct batch_header *h, int64_
     mutex_lock(&s->mu);
     needs = !is_open(producers_find(&s->producers, h->producer_id), h) &&
             producers_check(&s->producers, h, &repeated) == 0;
-    if (needs) { /* if this one is turned away, the one behind it must not be taken for the first */
+    if (needs) { /* if this batch is rejected, the next must not count as the first */
         struct producer *p = producers_get(&s->producers, h->producer_id);
 
         p->asked_epoch = h->producer_epoch;
@@ -106,7 +106,7 @@ int stream_append_txn_batch(struct stream *s, uint8_t *data, const struct batch_
         return ERR_UNKNOWN_PRODUCER;
     if (!begins)
         return log_append_encoded(s->log, data, h->length, ret_base);
-    /* Before the append: a log that is not replicated shows the batch to its readers at once. */
+    /* Index it before the append, because an unreplicated log exposes the batch to readers immediately. */
     mutex_lock(&s->txn_mu);
     s->transactional = true;
     txn_index_open(&s->txns, h->producer_id, log_end(s->log));
@@ -140,13 +140,13 @@ static int append_marker(struct stream *s, const struct stream_marker *m, int64_
     if (err == 0) {
         mutex_lock(&s->txn_mu);
         s->transactional = true;
-        note_marker(&s->producers, &s->txns, m, offset, now_ms);
+        apply_marker(&s->producers, &s->txns, m, offset, now_ms);
         txn_index_trim(&s->txns, 0, log_hw(s->log));
         mutex_unlock(&s->txn_mu);
         if (s->producers_end == offset)
             s->producers_end = offset + 1;
         s->bytes_since_snapshot += b.bytes.len;
-        stream_notify(s); /* of a replicated log, too: its high watermark may have been quicker */
+        stream_notify(s); /* even if replicated: the high watermark may have advanced already */
     }
     batch_builder_fini(&b);
     return err;
@@ -166,7 +166,7 @@ static int end_locked(struct stream *s, struct stream_marker m, int64_t now_ms) 
         return ERR_FENCED;
     if (p != NULL && m.coordinator_epoch < p->coordinator_epoch)
         return ERR_LOCKED;
-    if (m.by_hand) { /* it must not keep the coordinator's markers out */
+    if (m.by_hand) { /* a manual marker must not block the coordinator's */
         if (p == NULL || p->txn_first < 0)
             return 0;
         if (m.producer_epoch != p->epoch)
@@ -192,16 +192,16 @@ int stream_end_txn(struct stream *s, const struct stream_marker *m, int64_t now_
 
 /* ---- reading ------------------------------------------------------------------------------ */
 
-static bool is_behind(const struct stream *s)
+static bool index_is_stale(const struct stream *s)
 {
     return log_txn_news(s->log) != s->news_seen;
 }
 
 int64_t stream_last_stable(struct stream *s)
 {
-    int64_t stable = log_hw(s->log); /* first: all below it is in what is looked at next */
+    int64_t stable = log_hw(s->log); /* read first: the checks below then cover it */
 
-    if (GM_UNLIKELY(is_behind(s)))
+    if (GM_UNLIKELY(index_is_stale(s)))
         stable = MIN_OF(stable, s->known_hw);
     else if (log_replicated(s->log) && stable > s->known_hw)
         atomic_store_explicit(&s->known_hw, stable, memory_order_release);
@@ -225,5 +225,5 @@ void stream_each_aborted(struct stream *s, int64_t from, int64_t to,
 
 bool stream_claim_catch_up(struct stream *s)
 {
-    return GM_UNLIKELY(is_behind(s)) && !atomic_exchange(&s->catching_up, true);
+    return GM_UNLIKELY(index_is_stale(s)) && !atomic_exchange(&s->catching_up, true);
 }

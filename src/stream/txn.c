@@ -1,4 +1,4 @@
-/* See txn.h. */
+/* State transitions and storage of the transaction coordinator. */
 #include "stream/txn.h"
 
 #include "base/check.h"
@@ -7,8 +7,8 @@
 #define PREFIX "txn:"
 #define INCOMPLETE SLICE_LIT("txns")
 #define ERA SLICE_LIT("txn-era")
-#define EPOCH_SPENT INT16_MAX /* only markers have it: the producer goes on under another id */
-#define NOBODY ((struct txn_producer){-1, -1})
+#define EPOCH_EXHAUSTED INT16_MAX /* only in markers: the producer gets a new id */
+#define NO_PRODUCER ((struct txn_producer){-1, -1})
 
 const char *txn_state_name(enum txn_state state)
 {
@@ -141,21 +141,22 @@ bool txn_load(struct kv_ctx *c, struct slice id, int64_t max_idle_ms, struct txn
     known = kv_hash_get(c, key_of(&key, id), SLICE_LIT("m"), &bytes) == 0 && decode(bytes, ret) &&
             (is_incomplete(ret) || c->fx->now_ms - ret->used_ms <= max_idle_ms);
     if (!known)
-        *ret = (struct txn){.id = id, .producer = NOBODY, .last = NOBODY, .marked = NOBODY, .started_ms = -1};
-    ret->doubted = known && ret->era != current_era(c);
+        *ret = (struct txn){
+            .id = id, .producer = NO_PRODUCER, .last = NO_PRODUCER, .marked = NO_PRODUCER, .started_ms = -1};
+    ret->stale_era = known && ret->era != current_era(c);
     buf_fini(&key);
     return known;
 }
 
-struct walk {
+struct visitor {
     void (*target)(const struct txn_target *target, void *arg);
     void (*incomplete)(struct slice id, int64_t due_ms, void *arg);
     void *arg;
 };
 
-static void tell_target(struct slice field, struct slice value, void *arg)
+static void visit_target(struct slice field, struct slice value, void *arg)
 {
-    const struct walk *w = arg;
+    const struct visitor *w = arg;
     struct reader r = reader_of(field);
     struct txn_target target = {0};
     uint8_t kind = reader_u8(&r);
@@ -175,13 +176,13 @@ void txn_each_target(struct kv_ctx *c, const struct txn *t,
 {
     struct buf key = {0};
 
-    (void)kv_hash_each(c, key_of(&key, t->id), tell_target, &(struct walk){.target = fn, .arg = arg});
+    (void)kv_hash_each(c, key_of(&key, t->id), visit_target, &(struct visitor){.target = fn, .arg = arg});
     buf_fini(&key);
 }
 
-static void tell_incomplete(struct slice field, struct slice value, void *arg)
+static void visit_incomplete(struct slice field, struct slice value, void *arg)
 {
-    const struct walk *w = arg;
+    const struct visitor *w = arg;
     struct reader r = reader_of(value);
 
     w->incomplete(field, (int64_t)reader_be64(&r), w->arg);
@@ -189,10 +190,10 @@ static void tell_incomplete(struct slice field, struct slice value, void *arg)
 
 void txn_each_incomplete(struct kv_ctx *c, void (*fn)(struct slice id, int64_t due_ms, void *arg), void *arg)
 {
-    (void)kv_hash_each(c, INCOMPLETE, tell_incomplete, &(struct walk){.incomplete = fn, .arg = arg});
+    (void)kv_hash_each(c, INCOMPLETE, visit_incomplete, &(struct visitor){.incomplete = fn, .arg = arg});
 }
 
-static void gather_id(struct slice key, enum kv_type type, void *ids)
+static void collect_id(struct slice key, enum kv_type type, void *ids)
 {
     size_t n = sizeof(PREFIX) - 1;
 
@@ -202,10 +203,10 @@ static void gather_id(struct slice key, enum kv_type type, void *ids)
 
 uint64_t txn_scan(struct kv_ctx *c, uint64_t cursor, struct buf *ids)
 {
-    return kv_scan(c, cursor, 200, gather_id, ids);
+    return kv_scan(c, cursor, 200, collect_id, ids);
 }
 
-uint64_t txn_forget(struct kv_ctx *c, uint64_t cursor, int64_t max_idle_ms)
+uint64_t txn_expire_ids(struct kv_ctx *c, uint64_t cursor, int64_t max_idle_ms)
 {
     struct buf ids = {0}, key = {0};
     struct txn t;
@@ -219,7 +220,7 @@ uint64_t txn_forget(struct kv_ctx *c, uint64_t cursor, int64_t max_idle_ms)
     return cursor;
 }
 
-/* ---- steps -------------------------------------------------------------------------------- */
+/* ---- transitions ---- */
 
 static bool same(struct txn_producer a, struct txn_producer b)
 {
@@ -228,22 +229,22 @@ static bool same(struct txn_producer a, struct txn_producer b)
 
 static enum txn_error check_producer(const struct txn *t, struct txn_producer by)
 {
-    if (t->doubted)
+    if (t->stale_era)
         return TXN_ERR_FENCED;
     if (by.id < 0 || (by.id != t->producer.id && by.id != t->last.id))
         return TXN_ERR_UNKNOWN_PRODUCER;
-    return same(by, t->producer) && by.epoch != EPOCH_SPENT ? TXN_OK : TXN_ERR_FENCED;
+    return same(by, t->producer) && by.epoch != EPOCH_EXHAUSTED ? TXN_OK : TXN_ERR_FENCED;
 }
 
-/* False: it needs a new producer id, and there is none. */
-static bool make_usable(struct txn *t, const struct txn_ids *ids)
+/* Returns false if a new producer id is needed and none is available. */
+static bool ensure_producer_id(struct txn *t, const struct txn_ids *ids)
 {
-    if (t->producer.id < 0 || t->producer.epoch == EPOCH_SPENT)
+    if (t->producer.id < 0 || t->producer.epoch == EPOCH_EXHAUSTED)
         t->producer = (struct txn_producer){ids->take(ids->arg), 0};
     return t->producer.id >= 0;
 }
 
-/* With `fence` the markers have the next epoch, which keeps out what the producer still sends. */
+/* With `fence`, the markers carry the next epoch, which rejects the producer's late batches. */
 static void decide(struct kv_ctx *c, struct txn *t, bool commit, bool fence)
 {
     t->state = commit ? TXN_PREPARE_COMMIT : TXN_PREPARE_ABORT;
@@ -268,14 +269,14 @@ enum txn_error txn_init(struct kv_ctx *c, struct txn *t, struct txn_producer hel
         save(c, t);
         return TXN_ERR_BUSY;
     }
-    if (t->doubted)
-        t->producer = NOBODY;
-    else if (known && !repeat && t->producer.epoch != EPOCH_SPENT)
+    if (t->stale_era)
+        t->producer = NO_PRODUCER;
+    else if (known && !repeat && t->producer.epoch != EPOCH_EXHAUSTED)
         t->producer.epoch++;
-    if (!make_usable(t, ids))
+    if (!ensure_producer_id(t, ids))
         return TXN_ERR_NO_ID;
     t->era = current_era(c);
-    t->doubted = false;
+    t->stale_era = false;
     t->state = TXN_EMPTY;
     t->started_ms = -1;
     t->timeout_ms = timeout_ms;
@@ -294,7 +295,7 @@ enum txn_error txn_begin(struct kv_ctx *c, struct txn *t, struct txn_producer by
     t->state = TXN_ONGOING;
     t->started_ms = c->fx->now_ms;
     t->renews = renews;
-    t->last = NOBODY;
+    t->last = NO_PRODUCER;
     save(c, t);
     return TXN_OK;
 }
@@ -328,7 +329,7 @@ enum txn_error txn_verify(struct kv_ctx *c, const struct txn *t, struct txn_prod
     return t->state == TXN_ONGOING && has_target(c, t, target, false) ? TXN_OK : TXN_ERR_STATE;
 }
 
-static bool ended_so(const struct txn *t, bool commit)
+static bool has_outcome(const struct txn *t, bool commit)
 {
     return commit ? t->state == TXN_PREPARE_COMMIT || t->state == TXN_COMPLETE_COMMIT
                   : t->state == TXN_PREPARE_ABORT || t->state == TXN_COMPLETE_ABORT;
@@ -339,24 +340,24 @@ enum txn_error txn_end(struct kv_ctx *c, struct txn *t, struct txn_producer by, 
 {
     enum txn_error err = check_producer(t, by);
 
-    if (renews && same(by, t->last) && t->state != TXN_EMPTY) { /* a repeat, or it has timed out */
-        if (!ended_so(t, commit))
+    if (renews && same(by, t->last) && t->state != TXN_EMPTY) { /* a retry, or it timed out */
+        if (!has_outcome(t, commit))
             return TXN_ERR_STATE;
-        if (t->producer.epoch != EPOCH_SPENT)
+        if (t->producer.epoch != EPOCH_EXHAUSTED)
             return TXN_OK;
     } else if (err != TXN_OK) {
         return err;
     } else if (t->state != TXN_ONGOING && !renews) {
-        return ended_so(t, commit) ? TXN_OK : TXN_ERR_STATE;
+        return has_outcome(t, commit) ? TXN_OK : TXN_ERR_STATE;
     } else if (txn_is_decided(t)) {
         return TXN_ERR_BUSY;
     } else if (t->state != TXN_ONGOING && commit) {
         return TXN_ERR_STATE;
-    } else { /* a producer that renews may abort what it does not know to have begun */
-        t->last = renews ? by : NOBODY;
+    } else { /* with `renews`, a producer may abort a transaction that has not begun */
+        t->last = renews ? by : NO_PRODUCER;
         decide(c, t, commit, renews);
     }
-    if (!make_usable(t, ids))
+    if (!ensure_producer_id(t, ids))
         return TXN_ERR_NO_ID;
     save(c, t);
     return TXN_OK;
@@ -365,7 +366,7 @@ enum txn_error txn_end(struct kv_ctx *c, struct txn *t, struct txn_producer by, 
 void txn_time_out(struct kv_ctx *c, struct txn *t)
 {
     CHECK(t->state == TXN_ONGOING);
-    t->last = t->renews ? t->producer : NOBODY;
+    t->last = t->renews ? t->producer : NO_PRODUCER;
     decide(c, t, false, true);
     save(c, t);
 }

@@ -1,4 +1,4 @@
-/* See txn_index.h. */
+/* Maintains and snapshots the index of unstable and aborted transactions. */
 #include "stream/txn_index.h"
 
 #include "base/check.h"
@@ -105,7 +105,7 @@ void txn_index_each_aborted(const struct txn_index *x, int64_t from, int64_t to,
 
         if (t->first < to)
             fn(t, arg);
-        if (t->stable >= to) /* all that end later began at or above it */
+        if (t->stable >= to) /* later entries all began at or above `to` */
             break;
     }
 }

@@ -1,11 +1,11 @@
-/* See txn_offsets.h. */
+/* Stores pending transactional offsets, and applies or drops them when the marker arrives. */
 #include "stream/txn_offsets.h"
 
 #define OFFSETS "txn-offsets:"
 #define UNSTABLE "txn-unstable:"
 #define ENDED "txn-ended:"
 
-/* producer_id -1: of the group as a whole. */
+/* With producer_id -1, builds the group-wide key. */
 static struct slice key_of(struct buf *b, const char *prefix, int64_t producer_id, struct slice group)
 {
     buf_clear(b);
@@ -23,7 +23,7 @@ static struct slice field_of(struct buf *b, struct slice topic, uint32_t index)
     return buf_slice(b);
 }
 
-/* A number that is not there is 0. */
+/* Returns 0 if the field is missing. */
 static int64_t number_at(struct kv_ctx *c, struct slice key, struct slice field)
 {
     struct slice value;
@@ -32,9 +32,9 @@ static int64_t number_at(struct kv_ctx *c, struct slice key, struct slice field)
 }
 
 enum claim_change {
-    CLAIM_MADE,    /* it is the last now */
-    CLAIM_DROPPED, /* by an abort */
-    CLAIM_MET,     /* by a commit, which outdates those in front of it */
+    CLAIM_ADDED,     /* becomes the latest claim */
+    CLAIM_DROPPED,   /* by an abort */
+    CLAIM_COMMITTED, /* also invalidates earlier claims */
 };
 
 /* Returns whether the producer had a claim to this offset. */
@@ -53,10 +53,10 @@ static bool change_claim(struct kv_ctx *c, struct slice group, struct slice fiel
             continue;
         }
         had = true;
-        if (change == CLAIM_MET)
+        if (change == CLAIM_COMMITTED)
             buf_clear(&claims);
     }
-    if (change == CLAIM_MADE)
+    if (change == CLAIM_ADDED)
         buf_put_be64(&claims, (uint64_t)producer_id);
     if (claims.len != 0)
         (void)kv_hash_set(c, key, (struct slice[]){field, buf_slice(&claims)}, 1, &changed);
@@ -90,7 +90,7 @@ void txn_offsets_put(struct kv_ctx *c, struct slice group, int64_t producer_id, 
     group_offset_encode(o, &value);
     (void)kv_hash_set(c, key_of(&key, OFFSETS, producer_id, group),
                       (struct slice[]){field_of(&field, topic, index), buf_slice(&value)}, 1, &added);
-    (void)change_claim(c, group, buf_slice(&field), producer_id, CLAIM_MADE);
+    (void)change_claim(c, group, buf_slice(&field), producer_id, CLAIM_ADDED);
     buf_fini(&key);
     buf_fini(&field);
     buf_fini(&value);
@@ -116,7 +116,7 @@ bool txn_offsets_any(struct kv_ctx *c, struct slice group)
     return any;
 }
 
-void txn_offsets_outdate(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index)
+void txn_offsets_invalidate(struct kv_ctx *c, struct slice group, struct slice topic, uint32_t index)
 {
     struct buf key = {0}, b = {0};
     struct slice field = field_of(&b, topic, index);
@@ -127,7 +127,7 @@ void txn_offsets_outdate(struct kv_ctx *c, struct slice group, struct slice topi
     buf_fini(&b);
 }
 
-void txn_offsets_outdate_all(struct kv_ctx *c, struct slice group)
+void txn_offsets_invalidate_all(struct kv_ctx *c, struct slice group)
 {
     struct buf key = {0};
 
@@ -135,7 +135,7 @@ void txn_offsets_outdate_all(struct kv_ctx *c, struct slice group)
     buf_fini(&key);
 }
 
-static void gather_offset(struct slice field, struct slice value, void *all)
+static void collect_offset(struct slice field, struct slice value, void *all)
 {
     buf_put_lslice(all, field);
     buf_put_lslice(all, value);
@@ -163,29 +163,29 @@ void txn_offsets_end(struct kv_ctx *c, struct slice group, int64_t producer_id, 
     be64_put(decided, (uint64_t)decided_ms);
     (void)kv_hash_set(c, key_of(&key, ENDED, producer_id, group),
                       (struct slice[]){SLICE_LIT("d"), slice_of(decided, sizeof(decided))}, 1, &added);
-    (void)kv_hash_each(c, key_of(&key, OFFSETS, producer_id, group), gather_offset, &all);
+    (void)kv_hash_each(c, key_of(&key, OFFSETS, producer_id, group), collect_offset, &all);
     (void)kv_key_del(c, buf_slice(&key));
     for (struct reader r = reader_of(buf_slice(&all)); reader_left(&r) != 0;) {
         struct slice field = reader_lslice(&r), value = reader_lslice(&r);
 
-        if (change_claim(c, group, field, producer_id, commit ? CLAIM_MET : CLAIM_DROPPED) && commit)
+        if (change_claim(c, group, field, producer_id, commit ? CLAIM_COMMITTED : CLAIM_DROPPED) && commit)
             commit_offset(c, group, field, value);
     }
     buf_fini(&key);
     buf_fini(&all);
 }
 
-static void gather_ended(struct slice key, enum kv_type type, void *keys)
+static void collect_ended(struct slice key, enum kv_type type, void *keys)
 {
     if (type == KV_HASH && key.len > sizeof(ENDED) && memcmp(key.data, ENDED, sizeof(ENDED) - 1) == 0)
         buf_put_lslice(keys, key);
 }
 
-uint64_t txn_offsets_forget(struct kv_ctx *c, uint64_t cursor, int64_t before_ms)
+uint64_t txn_offsets_expire(struct kv_ctx *c, uint64_t cursor, int64_t before_ms)
 {
     struct buf keys = {0};
 
-    cursor = kv_scan(c, cursor, 200, gather_ended, &keys);
+    cursor = kv_scan(c, cursor, 200, collect_ended, &keys);
     for (struct reader r = reader_of(buf_slice(&keys)); reader_left(&r) != 0;) {
         struct slice key = reader_lslice(&r);
 

@@ -13,7 +13,7 @@ static void read_twice(struct slice bytes, bool sources)
 
     if (manifest_decode(bytes, sources, &m) == 0) {
         manifest_sort(&m);
-        (void)manifest_is_whole(&m);
+        (void)manifest_is_complete(&m);
         manifest_encode(&m, sources, &out);
         CHECK(manifest_decode(buf_slice(&out), sources, &again) == 0);
         CHECK(again.log_count == m.log_count && manifest_bytes(&again) == manifest_bytes(&m));

@@ -14,10 +14,10 @@ static void as_scram(struct slice input, enum sasl_mechanism m)
     struct slice first = input;
     struct buf out = {0};
 
-    (void)sasl_cut(&input, '\n', &first);
+    (void)sasl_split(&input, '\n', &first);
     if (scram_read_first(&x, first)) {
         scram_write_first(&x, &v, SLICE_LIT("ours"), &out);
-        CHECK(!scram_read_final(&x, input) || !scram_proves(&x, &v));
+        CHECK(!scram_read_final(&x, input) || !scram_proof_ok(&x, &v));
     }
     scram_exchange_fini(&x);
     buf_clear(&out);

@@ -13,16 +13,16 @@
 
 enum { CACHED_USERS_MAX = 4096 };
 
-/* A rule, made ready to be asked. */
+/* A rule compiled for matching. */
 struct entry {
     struct topo_rule *rule; /* owned */
-    uint32_t operations;    /* with those that follow from them */
-    uint32_t selector;      /* 0: in all */
-    bool of_permission;     /* its vhost is one, though that be called "*" */
+    uint32_t operations;    /* including implied operations */
+    uint32_t selector;      /* 0: all selectors */
+    bool of_permission;     /* its vhost is literal, even if named "*" */
     bool of_anonymous;      /* a denial for ANONYMOUS that a public user inherits */
-    /* Every name that matches begins with `fixed`, and the test says what must hold beyond that. */
+    /* Every matching name begins with `fixed`; `test` is the remaining check. */
     struct slice fixed;
-    enum { WHOLE, BEGINNING, GLOB, REGEX, NEVER } test;
+    enum { EXACT, PREFIX, GLOB, REGEX, NEVER } test;
     struct rule_regex *regex; /* owned */
     struct rule_hosts hosts;
 };
@@ -41,9 +41,9 @@ struct access_rights {
     struct entries denied[RULE_KINDS], allowed[RULE_KINDS];
 };
 
-/* ---- gathering ---- */
+/* ---- collecting a user's rules ---- */
 
-/* As in Kafka, whoever may do something with a resource may know of it, and denials imply nothing. */
+/* As in Kafka, allowing an operation implies the matching describe operation. Denials imply nothing. */
 static uint32_t with_implied(const struct topo_rule *r)
 {
     uint32_t may = r->operations;
@@ -57,7 +57,7 @@ static uint32_t with_implied(const struct topo_rule *r)
     return may;
 }
 
-/* What stands before the first character of a glob that is not itself. */
+/* The literal prefix of a glob, up to its first special character. */
 static struct slice fixed_part(struct slice glob)
 {
     size_t n = 0;
@@ -78,15 +78,15 @@ static void prepare_name(struct entry *e, struct slice user)
         e->test = e->regex != NULL ? REGEX : NEVER;
     } else if (r->form == RULE_GLOB) {
         e->fixed = fixed_part(r->name);
-        e->test = e->fixed.len == r->name.len                                            ? WHOLE
-                  : e->fixed.len + 1 == r->name.len && r->name.data[e->fixed.len] == '*' ? BEGINNING
+        e->test = e->fixed.len == r->name.len                                            ? EXACT
+                  : e->fixed.len + 1 == r->name.len && r->name.data[e->fixed.len] == '*' ? PREFIX
                                                                                          : GLOB;
     } else if (r->form == RULE_LITERAL && slice_eq(r->name, RULE_ANY) &&
                !(e->of_permission && r->kind == RULE_VHOST)) {
         e->fixed.len = 0;
-        e->test = BEGINNING;
+        e->test = PREFIX;
     } else {
-        e->test = r->form == RULE_PREFIX ? BEGINNING : WHOLE;
+        e->test = r->form == RULE_PREFIX ? PREFIX : EXACT;
     }
 }
 
@@ -98,24 +98,24 @@ static void add(struct access_rights *r, const struct topo_rule *rule, uint32_t 
     if (!rule_hosts_read(rule->host, &e.hosts))
         return;
     e.rule = topo_rule_copy(rule);
-    e.of_anonymous = r->scope.is_public && slice_eq(rule->user, ACCESS_NOBODY_OF_KAFKA);
+    e.of_anonymous = r->scope.is_public && slice_eq(rule->user, ACCESS_KAFKA_ANONYMOUS);
     prepare_name(&e, r->user);
     VEC_RESERVE(list->items, list->count, list->cap, 2);
     list->items[list->count++] = e;
 }
 
-void access_rights_give(struct access_rights *r, const struct topo_rule *rule, uint32_t selector)
+void access_rights_add(struct access_rights *r, const struct topo_rule *rule, uint32_t selector)
 {
     add(r, rule, selector, false);
 }
 
-static bool take_of_permission(const struct topo_rule *rule, void *arg)
+static bool add_permission_rule(const struct topo_rule *rule, void *arg)
 {
     add(arg, rule, 0, true);
     return true;
 }
 
-static bool take(const struct topo_rule *rule, void *arg)
+static bool add_table_rule(const struct topo_rule *rule, void *arg)
 {
     struct access_rights *r = arg;
 
@@ -124,17 +124,17 @@ static bool take(const struct topo_rule *rule, void *arg)
     return true;
 }
 
-static bool take_kafka_denial(const struct topo_rule *rule, void *arg)
+static bool add_kafka_denial(const struct topo_rule *rule, void *arg)
 {
     if (rule->deny && rule_kinds[rule->kind].face == FACE_KAFKA)
         add(arg, rule, 0, false);
     return true;
 }
 
-static bool take_permission(struct slice key, void *value, void *arg)
+static bool add_permission(struct slice key, void *value, void *arg)
 {
     (void)key;
-    topo_permission_rules(value, take_of_permission, arg);
+    topo_permission_rules(value, add_permission_rule, arg);
     return true;
 }
 
@@ -148,20 +148,20 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
     if (v == NULL)
         return r;
     u = topo_user_find(v, user);
-    /* A tag on such a name would make an administrator of everybody. */
-    if (u != NULL && !slice_eq(user, ACCESS_NOBODY_OF_KAFKA) && !slice_eq(user, ACCESS_NOBODY_OF_REDIS)) {
+    /* A tag on an anonymous user name would make every client an administrator. */
+    if (u != NULL && !slice_eq(user, ACCESS_KAFKA_ANONYMOUS) && !slice_eq(user, ACCESS_REDIS_ANONYMOUS)) {
         r->tagged = topo_user_rights(u);
         r->confined = u->confined;
     }
     r->scope = user_scope_of(v, r->user);
     r->redis_protected = user_redis_is_protected(v);
     if (r->scope.is_public)
-        topo_each_rule_of(v, ACCESS_NOBODY_OF_KAFKA, take_kafka_denial, r);
+        topo_each_rule_of(v, ACCESS_KAFKA_ANONYMOUS, add_kafka_denial, r);
     topo_key_permission(&key, user, SLICE_NONE);
-    pmap_each_prefix(&v->permissions, buf_slice(&key), take_permission, r);
+    pmap_each_prefix(&v->permissions, buf_slice(&key), add_permission, r);
     buf_fini(&key);
-    topo_each_rule_of(v, r->user, take, r);
-    topo_each_rule_of(v, RULE_ANY, take, r);
+    topo_each_rule_of(v, r->user, add_table_rule, r);
+    topo_each_rule_of(v, RULE_ANY, add_table_rule, r);
     return r;
 }
 
@@ -198,7 +198,7 @@ const struct user_scope *access_scope(const struct access_rights *r)
 
 /* ---- deciding ---- */
 
-/* A name on which the pattern gives up is denied, and not allowed. */
+/* If the match exceeds its work limit, a deny rule applies and an allow rule does not. */
 static bool regex_matches(const struct entry *e, struct slice name)
 {
     enum pattern_result found = rule_regex_match(e->regex, name);
@@ -210,29 +210,30 @@ static inline bool name_matches(const struct entry *e, struct slice name)
 {
     if (!slice_begins_with(name, e->fixed))
         return false;
-    if (e->test == BEGINNING)
+    if (e->test == PREFIX)
         return true;
     if (e->test == GLOB)
         return slice_glob(e->rule->name, name, false);
     if (e->test == REGEX)
         return regex_matches(e, name);
-    return e->test == WHOLE && name.len == e->fixed.len;
+    return e->test == EXACT && name.len == e->fixed.len;
 }
 
-/* Redis allows a pattern that a rule has as it stands. A denial holds as soon as one name might
- * match both. */
+/* Redis allows a pattern only if a rule contains it verbatim. A denial applies if any name could match
+ * both. */
 static bool pattern_matches(const struct entry *e, struct slice pattern)
 {
     struct slice fixed = fixed_part(pattern);
 
     if (!e->rule->deny)
         return slice_eq(e->rule->name, pattern) || slice_eq(e->rule->name, RULE_ANY);
-    if (e->test == WHOLE)
+    if (e->test == EXACT)
         return slice_glob(pattern, e->fixed, false);
     return slice_begins_with(fixed, e->fixed) || slice_begins_with(e->fixed, fixed);
 }
 
-/* The words of a binding's key before its first * or #, without the dot that # may take away. */
+/* Sets *ret_before to the words of a binding key before its first * or #, without the dot that # may
+ * absorb. */
 static bool has_wildcard(struct slice key, struct slice *ret_before)
 {
     for (size_t at = 0; at < key.len; at++) {
@@ -245,23 +246,23 @@ static bool has_wildcard(struct slice key, struct slice *ret_before)
     return false;
 }
 
-/* Whether the name, which is not the denial's, might yet lead to one that is. */
-static bool might_match(const struct entry *e, const struct access_question *q)
+/* Whether a name that does not match the denial could still give access to one that does. */
+static bool might_match(const struct entry *e, const struct access_request *q)
 {
     struct slice before;
 
-    /* The dot of a regular expression matches no zero, and the * of a binding does. */
+    /* A regular expression's dot does not match NUL, but a binding's * does. */
     if (e->test == REGEX && q->name.len != 0 && memchr(q->name.data, 0, q->name.len) != NULL)
         return true;
     if (q->kind != RULE_ROUTING_KEY || !(q->operations & MAY_READ) || !has_wildcard(q->name, &before))
         return false;
-    if (e->test != WHOLE && slice_begins_with(before, e->fixed))
+    if (e->test != EXACT && slice_begins_with(before, e->fixed))
         return true;
     return slice_begins_with(e->fixed, before) &&
            (before.len == 0 || before.len == e->fixed.len || e->fixed.data[before.len] == '.');
 }
 
-static bool is_within(const struct entry *e, const struct access_question *q)
+static bool is_within(const struct entry *e, const struct access_request *q)
 {
     const struct topo_rule *r = e->rule;
 
@@ -269,7 +270,7 @@ static bool is_within(const struct entry *e, const struct access_question *q)
            (slice_eq(r->exchange, q->exchange) || slice_eq(r->exchange, RULE_ANY));
 }
 
-static inline bool applies(const struct entry *e, const struct access_question *q)
+static inline bool applies(const struct entry *e, const struct access_request *q)
 {
     return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
            (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
@@ -277,18 +278,18 @@ static inline bool applies(const struct entry *e, const struct access_question *
                           : name_matches(e, q->name) || (e->rule->deny && might_match(e, q)));
 }
 
-static struct access_verdict because(bool allowed, const char *why)
+static struct access_verdict verdict(bool allowed, const char *why)
 {
     return (struct access_verdict){.allowed = allowed, .why = why};
 }
 
-static bool is_audit_topic(const struct access_question *q)
+static bool is_audit_topic(const struct access_request *q)
 {
     return q->kind == RULE_TOPIC && slice_eq(q->name, AUDIT_TOPIC);
 }
 
-/* Declaring a stream queue over a topic that has none would be a way to any topic. */
-static bool is_use_of_queue(const struct topology *v, const struct access_question *q)
+/* Otherwise, declaring a stream queue over an existing topic would give access to any topic. */
+static bool is_use_of_queue(const struct topology *v, const struct access_request *q)
 {
     return q->by_queue && (topo_topic_find(v, q->name) == NULL || topo_stream_queue(v, q->name) != NULL);
 }
@@ -302,7 +303,7 @@ static bool denies_keys(struct slice glob, const void *arg)
 {
     const struct client *c = arg;
     const struct entries *denied = &c->rights->denied[RULE_KEY];
-    struct access_question q = {
+    struct access_request q = {
         .kind = RULE_KEY, .name = glob, .host = c->host, .is_pattern = fixed_part(glob).len != glob.len};
 
     for (uint32_t i = 0; i < denied->count; i++)
@@ -313,16 +314,16 @@ static bool denies_keys(struct slice glob, const void *arg)
 
 /* Whether the topic or exchange carries keys that Redis might refuse this user. */
 static bool exposes_keys(const struct access_rights *r, const struct topology *v,
-                         const struct access_question *q)
+                         const struct access_request *q)
 {
     if (r->scope.keys_closed)
         return key_bridge_any(v, q, NULL, NULL);
     return r->denied[RULE_KEY].count != 0 && key_bridge_any(v, q, denies_keys, &(struct client){r, q->host});
 }
 
-/* What a user needs of Kafka's resources to use a key, a queue or a topic that it was granted. */
+/* Whether the user needs this Kafka resource to use a key, queue or topic that it was granted. */
 static bool follows_from_grant(const struct access_rights *r, const struct topology *v,
-                               const struct access_question *q)
+                               const struct access_request *q)
 {
     const struct topo_queue *queue;
 
@@ -333,81 +334,81 @@ static bool follows_from_grant(const struct access_rights *r, const struct topol
     if (q->kind == RULE_GROUP || q->kind == RULE_TRANSACTIONAL_ID)
         return r->allowed[RULE_TOPIC].count != 0 && !(q->operations & ~(MAY_READ | MAY_WRITE | MAY_DESCRIBE));
     queue = q->kind == RULE_TOPIC ? topo_stream_queue(v, q->name) : NULL;
-    return q->by_redis || (queue != NULL && queue->owns_topic); /* access_decide asks the queue's rules */
+    return q->by_redis || (queue != NULL && queue->owns_topic); /* access_decide checks the queue's rules */
 }
 
-static struct access_verdict usual_of_kafka(const struct access_rights *r, const struct topology *v,
-                                            const struct access_question *q)
+static struct access_verdict kafka_default(const struct access_rights *r, const struct topology *v,
+                                           const struct access_request *q)
 {
     if (r->tagged == TOPO_ADMINISTERS)
-        return because(true, "the user is an administrator");
+        return verdict(true, "the user is an administrator");
     if (is_audit_topic(q))
-        return because(false, "the audit topic is for administrators and users allowed by a rule");
-    if (topo_rules_name(v, q->kind, q->name))
-        return because(false, "rules name the resource, and none of them allows this");
+        return verdict(false, "the audit topic is for administrators and users allowed by a rule");
+    if (topo_rules_cover(v, q->kind, q->name))
+        return verdict(false, "rules name the resource, and none of them allows this");
     if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
-        return because(
+        return verdict(
             false, r->confined
                        ? "the user was created through the management API, and has no rule and no tag kafka"
                        : "the user is restricted in Redis or AMQP, and has no rule and no tag kafka");
     if (q->kind == RULE_TOPIC && (q->by_queue || (q->operations & ~(MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))) &&
         exposes_keys(r, v, q))
-        return because(false,
+        return verdict(false,
                        "the topic carries Redis keys, which needs a rule or unrestricted access to Redis");
-    /* Whoever alters the cluster writes rules and sets passwords, and so may do everything. */
+    /* Altering the cluster includes writing rules and setting passwords, so it amounts to full access. */
     if (q->kind == RULE_CLUSTER && (q->operations & MAY_ALTER) &&
-        !(slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) && q->local))
-        return because(false, "this needs an administrator, or a rule that allows it");
-    return because(true, "no rule names the resource");
+        !(slice_eq(r->user, ACCESS_KAFKA_ANONYMOUS) && q->local))
+        return verdict(false, "this needs an administrator, or a rule that allows it");
+    return verdict(true, "no rule names the resource");
 }
 
-/* As in RabbitMQ, a user's first topic permission on an exchange ends the freedom there. */
-static struct access_verdict usual_of_routing_keys(const struct access_rights *r,
-                                                   const struct access_question *q)
+/* As in RabbitMQ, all routing keys are allowed until the user has a topic permission on the exchange. */
+static struct access_verdict routing_key_default(const struct access_rights *r,
+                                                 const struct access_request *q)
 {
     const struct entries *list = &r->allowed[RULE_ROUTING_KEY];
 
     for (uint32_t i = 0; i < list->count; i++)
         if (is_within(&list->items[i], q))
-            return because(false, "the user has rules for this exchange, and none of them allows this");
-    return because(true, "the user has no rule that allows routing keys on this exchange");
+            return verdict(false, "the user has rules for this exchange, and none of them allows this");
+    return verdict(true, "the user has no rule that allows routing keys on this exchange");
 }
 
-/* 127.0.0.1 is open to every account of the machine: it may look after the node, but not make
- * itself an administrator, who also gets in from outside. */
-static struct access_verdict usual_of_verbs(const struct access_rights *r, const struct access_question *q)
+/* Every local account can reach 127.0.0.1. Such a client may operate the node, but not make itself an
+ * administrator, which would also give it remote access. */
+static struct access_verdict verb_default(const struct access_rights *r, const struct access_request *q)
 {
-    if (r->tagged >= (q->verb == ACCESS_LOOKS ? TOPO_MONITORS : TOPO_ADMINISTERS))
-        return because(true, "the user has the required tag");
+    if (r->tagged >= (q->verb == ACCESS_READS ? TOPO_MONITORS : TOPO_ADMINISTERS))
+        return verdict(true, "the user has the required tag");
     if (q->local && r->scope.restricted != 0 && !q->by_redis &&
-        (q->verb != ACCESS_LOOKS || (r->redis_protected && !slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
-        return because(false, "a restricted user needs a tag or a rule, on the server's machine too");
+        (q->verb != ACCESS_READS || (r->redis_protected && !slice_eq(r->user, ACCESS_REDIS_ANONYMOUS))))
+        return verdict(false, "a restricted user needs a tag or a rule, on the server's machine too");
     if (q->verb != ACCESS_GRANTS && q->local)
-        return because(true, "the client is on the server's machine");
-    return because(false, q->verb == ACCESS_LOOKS ? "this needs the tag monitoring or administrator"
+        return verdict(true, "the client is on the server's machine");
+    return verdict(false, q->verb == ACCESS_READS ? "this needs the tag monitoring or administrator"
                                                   : "this needs the tag administrator");
 }
 
-static struct access_verdict usual(const struct access_rights *r, const struct topology *v,
-                                   const struct access_question *q)
+static struct access_verdict default_verdict(const struct access_rights *r, const struct topology *v,
+                                             const struct access_request *q)
 {
     if (rule_kinds[q->kind].face == FACE_KAFKA)
-        return usual_of_kafka(r, v, q);
+        return kafka_default(r, v, q);
     if (q->kind == RULE_ROUTING_KEY)
-        return usual_of_routing_keys(r, q);
-    return q->kind == RULE_VERB ? usual_of_verbs(r, q) : because(false, "no rule allows it");
+        return routing_key_default(r, q);
+    return q->kind == RULE_VERB ? verb_default(r, q) : verdict(false, "no rule allows it");
 }
 
-/* A permission for all exchanges is no grant for the keys that a capture sends to one of them. */
+/* A permission for all exchanges does not grant the keys that a capture sends to one of them. */
 static bool is_too_general(const struct access_rights *r, const struct topology *v, const struct entry *e,
-                           const struct access_question *q)
+                           const struct access_request *q)
 {
     return q->kind == RULE_EXCHANGE && (q->operations & MAY_READ) && e->of_permission &&
-           (e->test == BEGINNING || permission_pattern_matches_all(e->rule->name)) && exposes_keys(r, v, q);
+           (e->test == PREFIX || permission_pattern_matches_all(e->rule->name)) && exposes_keys(r, v, q);
 }
 
 static struct access_verdict decide(const struct access_rights *r, const struct topology *v,
-                                    const struct access_question *q)
+                                    const struct access_request *q)
 {
     const struct entries *denied = &r->denied[q->kind], *allowed = &r->allowed[q->kind];
     uint32_t reading = MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS, missing = q->operations;
@@ -415,7 +416,7 @@ static struct access_verdict decide(const struct access_rights *r, const struct 
 
     if (is_audit_topic(q) && (q->operations & ~reading) &&
         (r->tagged != TOPO_ADMINISTERS || (q->operations & (MAY_WRITE | MAY_CREATE))))
-        return because(false, "only the server writes the audit topic, and only administrators change it");
+        return verdict(false, "only the server writes the audit topic, and only administrators change it");
     for (uint32_t i = 0; i < denied->count; i++) {
         if ((denied->items[i].operations & q->operations) && applies(&denied->items[i], q)) {
             if (!denied->items[i].of_anonymous)
@@ -426,7 +427,7 @@ static struct access_verdict decide(const struct access_rights *r, const struct 
     /* No rule lets a user hand out rights, or it could give itself all others. */
     for (uint32_t i = 0; i < allowed->count && q->verb != ACCESS_GRANTS; i++) {
         const struct entry *e = &allowed->items[i];
-        /* In Redis' line one pattern has to allow all that a command does with a key. */
+        /* In a Redis ACL, a single pattern must allow everything that a command does with a key. */
         bool helps = e->selector != 0 ? (e->operations & q->operations) == q->operations
                                       : (e->operations & missing) != 0;
 
@@ -438,54 +439,54 @@ static struct access_verdict decide(const struct access_rights *r, const struct 
         if (missing == 0)
             return (struct access_verdict){.allowed = true, .rule = e->rule};
     }
-    return usual(r, v, q);
+    return default_verdict(r, v, q);
 }
 
 static bool queue_allows(const struct access_rights *r, const struct topo_queue *queue, uint32_t operation,
                          const uint8_t *host)
 {
-    struct access_question entry = {
+    struct access_request entry = {
         .kind = RULE_VHOST, .operations = MAY_USE, .name = queue->vhost, .host = host};
-    struct access_question q = {.kind = RULE_QUEUE,
-                                .operations = operation,
-                                .name = queue->name,
-                                .vhost = queue->vhost,
-                                .host = host};
+    struct access_request q = {.kind = RULE_QUEUE,
+                               .operations = operation,
+                               .name = queue->name,
+                               .vhost = queue->vhost,
+                               .host = host};
 
     return decide(r, NULL, &entry).allowed && decide(r, NULL, &q).allowed;
 }
 
-/* A topic that was made for a stream queue is no way around that queue's rules. Those who may alter the
- * cluster without a rule are not asked: they could give themselves one. */
+/* A topic created for a stream queue must not bypass that queue's rules. Users who may alter the cluster
+ * without a rule are exempt, since they could grant themselves one. */
 static bool stream_queue_allows(const struct access_rights *r, const struct topology *v,
-                                const struct access_question *q)
+                                const struct access_request *q)
 {
     const struct topo_queue *queue = topo_stream_queue(v, q->name);
-    uint32_t looking = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
+    uint32_t describe = MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS;
 
     if (queue == NULL || !queue->owns_topic || r->tagged == TOPO_ADMINISTERS ||
         (q->local && r->scope.restricted == 0 &&
-         (slice_eq(r->user, ACCESS_NOBODY_OF_KAFKA) || slice_eq(r->user, ACCESS_NOBODY_OF_REDIS))))
+         (slice_eq(r->user, ACCESS_KAFKA_ANONYMOUS) || slice_eq(r->user, ACCESS_REDIS_ANONYMOUS))))
         return true;
-    if ((q->operations & ~looking) == 0)
+    if ((q->operations & ~describe) == 0)
         return queue_allows(r, queue, MAY_READ, q->host) || queue_allows(r, queue, MAY_WRITE, q->host) ||
                queue_allows(r, queue, MAY_CONFIGURE, q->host);
     return (!(q->operations & MAY_READ) || queue_allows(r, queue, MAY_READ, q->host)) &&
            (!(q->operations & MAY_WRITE) || queue_allows(r, queue, MAY_WRITE, q->host)) &&
-           (!(q->operations & ~(looking | MAY_READ | MAY_WRITE)) ||
+           (!(q->operations & ~(describe | MAY_READ | MAY_WRITE)) ||
             queue_allows(r, queue, MAY_CONFIGURE, q->host));
 }
 
 bool access_allows_events(const struct access_rights *r, const uint8_t *host, bool local)
 {
-    struct access_question q = {
+    struct access_request q = {
         .kind = RULE_VERB, .operations = MAY_RUN, .name = ACCESS_EVENTS_VERB, .host = host, .local = local};
 
     return decide(r, NULL, &q).allowed;
 }
 
-/* NULL, or why not. */
-static const char *events_topic_refusal(const struct access_rights *r, const struct access_question *q)
+/* Returns the reason for a refusal, or NULL. */
+static const char *events_topic_refusal(const struct access_rights *r, const struct access_request *q)
 {
     if (q->operations & (MAY_WRITE | MAY_CREATE))
         return "only the server writes the events topic";
@@ -496,29 +497,29 @@ static const char *events_topic_refusal(const struct access_rights *r, const str
 }
 
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
-                                    const struct access_question *q)
+                                    const struct access_request *q)
 {
     struct access_verdict d = decide(r, v, q);
     const char *why;
 
     if (q->kind == RULE_TOPIC && d.allowed && slice_eq(q->name, EVENTS_TOPIC) &&
         (why = events_topic_refusal(r, q)) != NULL)
-        return because(false, why);
+        return verdict(false, why);
     if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
-        return because(false, "the topic belongs to a stream queue whose rules do not allow this");
+        return verdict(false, "the topic belongs to a stream queue whose rules do not allow this");
     return d;
 }
 
 bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
                                 const uint8_t *host, bool local)
 {
-    struct access_question key = {
+    struct access_request key = {
         .kind = RULE_KEY, .operations = MAY_READ | MAY_WRITE, .name = name, .host = host, .local = local};
-    struct access_question cluster = {.kind = RULE_CLUSTER,
-                                      .operations = MAY_ALTER,
-                                      .name = RULE_CLUSTER_NAME,
-                                      .host = host,
-                                      .local = local};
+    struct access_request cluster = {.kind = RULE_CLUSTER,
+                                     .operations = MAY_ALTER,
+                                     .name = RULE_CLUSTER_NAME,
+                                     .host = host,
+                                     .local = local};
     const struct topo_user *u = topo_user_find(v, r->user);
     struct access_verdict of_key = decide(r, v, &key);
 
@@ -537,28 +538,28 @@ void access_digest_of_keys(const struct access_rights *r, uint32_t selector, str
         return;
     for (uint32_t i = 0; i < denied->count; i++)
         ret->rows[ret->count++] =
-            (struct access_beginning){denied->items[i].fixed, denied->items[i].operations, true};
+            (struct access_prefix){denied->items[i].fixed, denied->items[i].operations, true};
     for (uint32_t i = 0; i < allowed->count && ret->count < ARRAY_LEN(ret->rows); i++) {
         const struct entry *e = &allowed->items[i];
 
-        if (e->test == BEGINNING && e->hosts.bits == 0 && (e->selector == 0 || e->selector == selector))
-            ret->rows[ret->count++] = (struct access_beginning){e->fixed, e->operations, false};
+        if (e->test == PREFIX && e->hosts.bits == 0 && (e->selector == 0 || e->selector == selector))
+            ret->rows[ret->count++] = (struct access_prefix){e->fixed, e->operations, false};
     }
 }
 
-/* Tries a name for each rule that allows, and one that only a rule for all names matches. */
+/* Tries one name per allow rule, and one that only a wildcard rule matches. */
 bool access_allows_some(const struct access_rights *r, const struct topology *v,
-                        const struct access_question *q)
+                        const struct access_request *q)
 {
     const struct entries *allowed = &r->allowed[q->kind];
-    struct access_question one = *q;
+    struct access_request one = *q;
 
     for (uint32_t i = 0; i < allowed->count; i++) {
         uint8_t name[RULE_TEXT_MAX + 1] = {0};
         const struct entry *e = &allowed->items[i];
 
         memcpy(name, e->fixed.data, e->fixed.len);
-        one.name = slice_of(name, e->fixed.len + (e->test == BEGINNING));
+        one.name = slice_of(name, e->fixed.len + (e->test == PREFIX));
         if (access_decide(r, v, &one).allowed)
             return true;
     }
@@ -567,14 +568,14 @@ bool access_allows_some(const struct access_rights *r, const struct topology *v,
 }
 
 bool access_is_granted(const struct access_rights *r, const struct topology *v,
-                       const struct access_question *q)
+                       const struct access_request *q)
 {
     struct access_verdict d = access_decide(r, v, q);
 
     return d.allowed && (d.rule != NULL || r->tagged == TOPO_ADMINISTERS);
 }
 
-static bool allows_user(const struct topology *v, struct slice user, const struct access_question *q)
+static bool allows_user(const struct topology *v, struct slice user, const struct access_request *q)
 {
     struct access_rights *r = access_rights_new(v, user);
     bool allowed = access_decide(r, v, q).allowed;
@@ -583,10 +584,10 @@ static bool allows_user(const struct topology *v, struct slice user, const struc
     return allowed;
 }
 
-bool access_allows_as_in_kafka(const struct topology *v, struct slice user, const struct access_question *q)
+bool access_allows_as_in_kafka(const struct topology *v, struct slice user, const struct access_request *q)
 {
     return allows_user(v, user, q) ||
-           (slice_eq(user, ACCESS_NOBODY_OF_REDIS) && q->local && allows_user(v, ACCESS_NOBODY_OF_KAFKA, q));
+           (slice_eq(user, ACCESS_REDIS_ANONYMOUS) && q->local && allows_user(v, ACCESS_KAFKA_ANONYMOUS, q));
 }
 
 bool access_is_redis_option(struct slice name)

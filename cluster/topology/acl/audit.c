@@ -12,14 +12,14 @@
 #include "base/utf8.h"
 #include "io/conn.h"
 
-/* Any client can cause logins and refusals, so they leave half of the queue to the changes. */
-enum { QUEUE_MAX = 8 << 20, QUEUE_OF_ANYBODY = 4 << 20, VALUE_MAX = 2048 };
+/* Any client can cause logins and denials, so half of the queue is reserved for changes. */
+enum { QUEUE_MAX = 8 << 20, UNTRUSTED_MAX = 4 << 20, VALUE_MAX = 2048 };
 
 static struct {
     bool on; /* atomic */
     const char *node;
     struct mutex mutex;
-    pthread_cond_t news;
+    pthread_cond_t cond;
     struct buf lines GUARDED_BY(mutex);
     uint64_t dropped GUARDED_BY(mutex);
 } queue;
@@ -35,7 +35,7 @@ void audit_open(const char *node)
 {
     queue.node = node;
     mutex_init(&queue.mutex);
-    cond_init_monotonic(&queue.news);
+    cond_init_monotonic(&queue.cond);
     __atomic_store_n(&queue.on, true, __ATOMIC_RELAXED);
 }
 
@@ -43,19 +43,19 @@ void audit_close(void)
 {
     mutex_lock(&queue.mutex);
     __atomic_store_n(&queue.on, false, __ATOMIC_RELAXED);
-    pthread_cond_signal(&queue.news);
+    pthread_cond_signal(&queue.cond);
     mutex_unlock(&queue.mutex);
 }
 
 /* Frees the line. */
-static void add(struct buf *line, size_t room)
+static void add(struct buf *line, size_t limit)
 {
     mutex_lock(&queue.mutex);
-    if (queue.lines.len + line->len > room) {
+    if (queue.lines.len + line->len > limit) {
         queue.dropped++;
     } else if (audit_is_on()) {
         buf_put_slice(&queue.lines, buf_slice(line));
-        pthread_cond_signal(&queue.news);
+        pthread_cond_signal(&queue.cond);
     }
     mutex_unlock(&queue.mutex);
     buf_fini(line);
@@ -69,7 +69,7 @@ bool audit_take(struct buf *lines, uint32_t wait_ms, uint64_t *ret_dropped)
     buf_fini(lines);
     mutex_lock(&queue.mutex);
     if (queue.lines.len == 0 && audit_is_on())
-        (void)cond_wait_until(&queue.news, &queue.mutex, until_us);
+        (void)cond_wait_until(&queue.cond, &queue.mutex, until_us);
     *lines = queue.lines;
     *ret_dropped = queue.dropped;
     queue.lines = (struct buf){0};
@@ -81,7 +81,7 @@ bool audit_take(struct buf *lines, uint32_t wait_ms, uint64_t *ret_dropped)
 
 /* ---- JSON ---- */
 
-/* Names come from clients: none of their bytes can end the string or the line. */
+/* Names come from clients, so escape every byte that could end the string or the line. */
 static void put_field(struct buf *out, const char *name, struct slice value)
 {
     size_t len = MIN_OF(value.len, (size_t)VALUE_MAX);
@@ -113,7 +113,8 @@ static void put_head(struct buf *out, const char *event)
     put_field(out, "event", slice_str(event));
 }
 
-static void put_what(struct buf *out, const struct audit_who *who, const char *action, struct slice resource)
+static void put_action(struct buf *out, const struct audit_actor *who, const char *action,
+                       struct slice resource)
 {
     put_field(out, "user", who->user);
     put_field(out, "protocol", slice_str(who->protocol));
@@ -138,52 +139,52 @@ void audit_put_dropped(struct buf *lines, uint64_t count)
 
 /* ---- events ---- */
 
-struct audit_who audit_who_of(const struct conn *c, struct slice user)
+struct audit_actor audit_actor_of(const struct conn *c, struct slice user)
 {
-    struct audit_who who = {.protocol = c == NULL ? "" : c->ops->name, .user = user};
+    struct audit_actor who = {.protocol = c == NULL ? "" : c->ops->name, .user = user};
 
     if (c != NULL)
         conn_peer_text(c, who.peer, sizeof(who.peer));
     return who;
 }
 
-static void tell(const char *event, const struct audit_who *who, const char *action, struct slice resource,
-                 const char *verdict, const char *reason, size_t room)
+static void emit(const char *event, const struct audit_actor *who, const char *action, struct slice resource,
+                 const char *verdict, const char *reason, size_t limit)
 {
     struct buf line = {0};
 
     put_head(&line, event);
-    put_what(&line, who, action, resource);
+    put_action(&line, who, action, resource);
     put_verdict(&line, verdict, reason);
-    add(&line, room);
+    add(&line, limit);
 }
 
 void audit_login(const char *protocol, const char *peer, struct slice user, const char *mechanism,
                  const char *refusal)
 {
-    struct audit_who who = {.protocol = protocol, .user = user};
+    struct audit_actor who = {.protocol = protocol, .user = user};
 
     if (!audit_is_on())
         return;
     snprintf(who.peer, sizeof(who.peer), "%s", peer);
-    tell("login", &who, mechanism, SLICE_NONE, refusal == NULL ? "ok" : "denied", refusal, QUEUE_OF_ANYBODY);
+    emit("login", &who, mechanism, SLICE_NONE, refusal == NULL ? "ok" : "denied", refusal, UNTRUSTED_MAX);
 }
 
-void audit_refusal(const struct conn *c, struct slice user, const struct access_question *q)
+void audit_refusal(const struct conn *c, struct slice user, const struct access_request *q)
 {
     struct topo_rule asked = {
         .kind = q->kind, .form = RULE_GLOB, .name = q->name, .vhost = q->vhost, .exchange = q->exchange};
     struct buf action = {0}, resource = {0};
-    struct audit_who who;
+    struct audit_actor who;
 
     if (!audit_is_on())
         return;
-    who = audit_who_of(c, user);
+    who = audit_actor_of(c, user);
     asked.name.len = MIN_OF(asked.name.len, (size_t)VALUE_MAX);
     rule_write_operations(&action, q->operations);
     buf_put_u8(&action, 0);
     rule_write_resource(&resource, &asked);
-    tell("refusal", &who, (const char *)action.data, buf_slice(&resource), "denied", NULL, QUEUE_OF_ANYBODY);
+    emit("refusal", &who, (const char *)action.data, buf_slice(&resource), "denied", NULL, UNTRUSTED_MAX);
     buf_fini(&action);
     buf_fini(&resource);
 }
@@ -201,53 +202,53 @@ bool audit_is_secret_option(struct slice name)
 
 void audit_change(const struct conn *c, struct slice user, const char *action, struct slice resource)
 {
-    struct audit_who who;
+    struct audit_actor who;
 
     if (!audit_is_on())
         return;
-    who = audit_who_of(c, user);
-    tell("change", &who, action, resource, "ok", NULL, QUEUE_MAX);
+    who = audit_actor_of(c, user);
+    emit("change", &who, action, resource, "ok", NULL, QUEUE_MAX);
 }
 
-void audit_verb(const struct audit_who *who, const char *verb, struct slice arguments, int err)
+void audit_verb(const struct audit_actor *who, const char *verb, struct slice arguments, int err)
 {
     const char *verdict = err == 0 ? "ok" : err == ERR_ACCESS ? "denied" : "failed";
 
     if (audit_is_on())
-        tell("verb", who, verb, arguments, verdict, NULL, err == ERR_ACCESS ? QUEUE_OF_ANYBODY : QUEUE_MAX);
+        emit("verb", who, verb, arguments, verdict, NULL, err == ERR_ACCESS ? UNTRUSTED_MAX : QUEUE_MAX);
 }
 
-/* The proposal keeps the middle of each of its lines, since the client may be gone at the answer. */
-struct noting {
+/* The proposal stores the client fields of each line, since the client may disconnect before the result. */
+struct save_ctx {
     struct buf *middles;
-    const struct audit_who *who;
+    const struct audit_actor *who;
 };
 
-static void note(const char *action, struct slice resource, void *arg)
+static void save_fields(const char *action, struct slice resource, void *arg)
 {
-    struct noting *n = arg;
+    struct save_ctx *n = arg;
 
-    put_what(n->middles, n->who, action, resource);
+    put_action(n->middles, n->who, action, resource);
     buf_put_u8(n->middles, '\n');
 }
 
-void audit_proposal_of(struct topology_proposal *p, const struct topology *v, const struct audit_who *who)
+void audit_proposal_of(struct topology_proposal *p, const struct topology *v, const struct audit_actor *who)
 {
-    audit_describe(v, buf_slice(&p->command), note, &(struct noting){&p->audit, who});
+    audit_describe(v, buf_slice(&p->command), save_fields, &(struct save_ctx){&p->audit, who});
 }
 
 void audit_proposal(struct topology_proposal *p, const struct topology *v, const struct conn *c,
                     struct slice user)
 {
-    struct audit_who who;
+    struct audit_actor who;
 
     if (!audit_is_on())
         return;
-    who = audit_who_of(c, user);
+    who = audit_actor_of(c, user);
     audit_proposal_of(p, v, &who);
 }
 
-void audit_answered(struct topology_proposal *p)
+void audit_proposal_done(struct topology_proposal *p)
 {
     const char *verdict = p->err == 0 ? "ok" : p->err == ERR_TIMEOUT ? "unknown" : "failed";
 

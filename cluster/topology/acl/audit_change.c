@@ -1,5 +1,5 @@
-/* What a client's command of the topology does, in the words of the audit stream. Of settings
- * and of users' credentials only the name is read: what follows it may be secret. */
+/* Describes a client's topology command for the audit log. For settings and user credentials only the name is
+ * read, because the rest may be secret. */
 #include <ctype.h>
 
 #include "base/check.h"
@@ -56,7 +56,7 @@ static void put_user_rules(struct buf *out, struct reader *r)
 {
     put_named(out, "user:", reader_lslice(r));
     (void)reader_u8(r);
-    (void)reader_lslice(r); /* as they were */
+    (void)reader_lslice(r); /* the previous rules */
     buf_put_u8(out, ' ');
     topo_rules_without_passwords(out, reader_lslice(r));
 }

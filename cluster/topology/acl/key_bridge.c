@@ -8,7 +8,7 @@
 #include "cluster/topology/redis_stream.h"
 
 struct search {
-    const struct access_question *question;
+    const struct access_request *question;
     bool (*test)(struct slice glob, const void *arg);
     const void *arg;
     bool found;
@@ -22,7 +22,7 @@ static void check_keys(struct search *s, struct slice glob)
 static void check_capture(const struct topo_capture *c, void *arg)
 {
     struct search *s = arg;
-    const struct access_question *q = s->question;
+    const struct access_request *q = s->question;
 
     if (q->kind == RULE_TOPIC ? slice_eq(c->topic, q->name)
                               : slice_eq(c->exchange, q->name) && slice_eq(c->vhost, q->vhost))
@@ -44,7 +44,7 @@ static void check_sink(struct search *s, const struct topology *v, const struct 
     check_keys(s, reader_lslice(&r));
 }
 
-bool key_bridge_any(const struct topology *v, const struct access_question *q,
+bool key_bridge_any(const struct topology *v, const struct access_request *q,
                     bool (*test)(struct slice glob, const void *arg), const void *arg)
 {
     const struct topo_topic *t = q->kind == RULE_TOPIC ? topo_topic_find(v, q->name) : NULL;
@@ -62,7 +62,7 @@ bool key_bridge_any(const struct topology *v, const struct access_question *q,
 
 static bool topic_carries_keys(const struct topology *v, struct slice name)
 {
-    return key_bridge_any(v, &(struct access_question){.kind = RULE_TOPIC, .name = name}, NULL, NULL);
+    return key_bridge_any(v, &(struct access_request){.kind = RULE_TOPIC, .name = name}, NULL, NULL);
 }
 
 struct topic_search {

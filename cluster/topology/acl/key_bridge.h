@@ -1,13 +1,13 @@
-/* Topics and exchanges that carry Redis keys: shared streams, sinks and the targets of captures.
- * Pure; any thread. */
+/* Finds topics and exchanges that expose Redis keys: topic-backed streams, sinks and capture targets. Pure;
+ * any thread. */
 #ifndef GM_CLUSTER_TOPOLOGY_ACL_KEY_BRIDGE_H
 #define GM_CLUSTER_TOPOLOGY_ACL_KEY_BRIDGE_H
 
 #include "cluster/topology/acl/access.h"
 
-/* Whether the topic or exchange of `q` carries keys for whose glob `test` is true; NULL: any keys.
- * With q->by_redis a shared stream's own key is left out. */
-bool key_bridge_any(const struct topology *v, const struct access_question *q,
+/* Whether the topic or exchange of `q` carries keys whose glob passes `test` (any keys if `test` is NULL).
+ * With q->by_redis, a topic-backed stream's own key is ignored. */
+bool key_bridge_any(const struct topology *v, const struct access_request *q,
                     bool (*test)(struct slice glob, const void *arg), const void *arg);
 /* Whether a rule for topics matches one that carries keys. */
 bool key_bridge_matches_rule(const struct topology *v, const struct topo_rule *rule);

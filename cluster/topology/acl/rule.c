@@ -1,4 +1,4 @@
-/* Rules as bytes, and in the topology's table. */
+/* Validates and encodes ACL rules, and looks them up in the topology's table. */
 #include "cluster/topology/acl/rule.h"
 
 #include <arpa/inet.h>
@@ -59,7 +59,7 @@ bool rule_hosts_have(const struct rule_hosts *h, const uint8_t address[16])
            (rest == 0 || (h->address[whole] ^ address[whole]) >> (8 - rest) == 0);
 }
 
-/* ---- bytes ---- */
+/* ---- encoding ---- */
 
 static bool is_text(struct slice s, bool wanted)
 {
@@ -90,7 +90,7 @@ const char *rule_check(const struct topo_rule *r)
         return "names must have 1 to 1024 bytes, none of them NUL";
     if (r->kind == RULE_CLUSTER && !slice_eq(r->name, RULE_CLUSTER_NAME))
         return "the only valid name for the CLUSTER resource is kafka-cluster";
-    /* Kafka takes any other word for a host, which no client then has. */
+    /* Kafka accepts any other string as a host; it then matches no client. */
     if (memchr(r->host.data, '/', r->host.len) != NULL && !rule_hosts_read(r->host, &hosts))
         return "a range of hosts is written as 10.0.0.0/8 or 2001:db8::/32";
     return NULL;
@@ -142,7 +142,7 @@ void rule_key_by_user(struct buf *out, const struct topo_rule *r)
     rule_key(out, r);
 }
 
-/* be32 count, then so many of: u8 whether it is added, the rule. */
+/* Format: be32 count, then count x (u8 add flag, rule). */
 void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r)
 {
     if (out->len == 0) {
@@ -220,7 +220,7 @@ static bool has_keys_from(const struct topology *v, const uint8_t *prefix, size_
            memcmp(key.data, prefix, len) == 0;
 }
 
-bool topo_rules_name(const struct topology *v, enum rule_kind kind, struct slice name)
+bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name)
 {
     uint8_t key[2 + RULE_TEXT_MAX + 1] = {(uint8_t)kind, RULE_LITERAL, '*', 0};
     size_t n = name.len == 0 ? 0 : strnlen((const char *)name.data, MIN_OF(name.len, (size_t)RULE_TEXT_MAX));
@@ -258,21 +258,21 @@ void topo_permission_rules(const struct topo_permission *p, bool (*fn)(const str
                           .kind = RULE_VHOST,
                           .form = RULE_LITERAL,
                           .operations = MAY_USE};
-    uint32_t told = 0;
+    uint32_t emitted = 0;
 
     (void)fn(&r, arg);
     r.vhost = p->vhost;
     for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
         bool all = slice_eq(patterns[i], SLICE_LIT(".*"));
 
-        if (patterns[i].len == 0 || (told & operations[i]))
+        if (patterns[i].len == 0 || (emitted & operations[i]))
             continue;
         r.form = all ? RULE_LITERAL : RULE_REGEX;
         r.name = all ? RULE_ANY : patterns[i];
         r.operations = 0;
         for (size_t k = i; k < ARRAY_LEN(patterns); k++)
             r.operations |= slice_eq(patterns[k], patterns[i]) ? operations[k] : 0;
-        told |= r.operations;
+        emitted |= r.operations;
         r.kind = RULE_QUEUE;
         (void)fn(&r, arg);
         r.kind = RULE_EXCHANGE;

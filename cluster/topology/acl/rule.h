@@ -1,14 +1,15 @@
-/* A rule: a user is allowed or denied operations on resources, from some hosts (docs/security/authorization.md).
+/* ACL rules. A rule allows or denies a user operations on resources, from given hosts
+ * (docs/security/authorization.md).
  *
- * The topology has a table of them. Redis' line of a user and RabbitMQ's permissions keep their own
- * forms and are read as rules, too; access.h decides by all of them. Pure; any thread. */
+ * The topology has a table of rules. Redis ACLs and RabbitMQ permissions are stored in their own formats and
+ * converted to rules; access.h evaluates all three. Pure; any thread. */
 #ifndef GM_CLUSTER_TOPOLOGY_ACL_RULE_H
 #define GM_CLUSTER_TOPOLOGY_ACL_RULE_H
 
 #include "base/regex.h"
 #include "cluster/topology/topology.h"
 
-enum { /* sets of operations are made of these */
+enum { /* operation bits */
 #define OPERATION(name, number, word) MAY_##name = 1 << (number),
 #define KIND(name, number, word, face, operations)
 #include "cluster/topology/acl/resources.def"
@@ -34,12 +35,12 @@ struct rule_kind_row {
 };
 extern const struct rule_kind_row rule_kinds[RULE_KINDS];
 
-/* How a rule's name is held against a resource's. The first two have Kafka's numbers, and as there
- * the literal name "*" stands for all. */
+/* How a rule's name is matched against a resource name. The first two have Kafka's numbers. As in Kafka, the
+ * literal name "*" matches everything. */
 enum rule_form { RULE_LITERAL = 3, RULE_PREFIX = 4, RULE_GLOB = 16, RULE_REGEX = 17 };
 
 #define RULE_ANY SLICE_LIT("*")                      /* user, host, vhost, exchange, or literal name */
-#define RULE_CLUSTER_NAME SLICE_LIT("kafka-cluster") /* of the one resource of its kind */
+#define RULE_CLUSTER_NAME SLICE_LIT("kafka-cluster") /* the only cluster resource */
 enum { RULES_IN_TABLE_MAX = 100000, RULE_TEXT_MAX = 1024 };
 
 struct topo_rule {
@@ -53,43 +54,43 @@ struct topo_rule {
     bool deny;
 };
 
-/* NULL, or why the table does not take it. Part of the state machine: it never gets stricter. */
+/* Returns why the rule is invalid, or NULL. The state machine uses this, so it must never become stricter. */
 const char *rule_check(const struct topo_rule *r);
 void rule_put(struct buf *out, const struct topo_rule *r);
 void rule_read(struct reader *in, struct topo_rule *ret); /* strings are borrowed */
 /* Its key in the table: kind, form, name and a zero, then the rest, with the operation last. */
 void rule_key(struct buf *out, const struct topo_rule *r);
-void rule_key_by_user(struct buf *out, const struct topo_rule *r); /* the user in front of that */
+void rule_key_by_user(struct buf *out, const struct topo_rule *r); /* the same, prefixed with the user */
 
-/* RULES_CHANGE is a list of additions and removals that are applied together, in order. Each call
- * appends one to the command in `out`, which is empty at first. What is so already is no error.
- * Answers: ERR_INVALID (rule_check), ERR_LIMIT (the table would be too long). From level 3 on. */
+/* RULES_CHANGE is a list of additions and removals that are applied atomically, in order. Each call appends
+ * one to the command in `out`, which starts empty. No-ops are not errors. Errors: ERR_INVALID (rule_check),
+ * ERR_LIMIT (too many rules). From level 3 on. */
 void topo_cmd_rules_change(struct buf *out, bool add, const struct topo_rule *r);
-/* Goes through such a command, which this process made. */
+/* Iterates over a RULES_CHANGE command that this process built. */
 void topo_rules_change_each(struct slice command, void (*fn)(bool add, const struct topo_rule *r, void *arg),
                             void *arg);
 void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
-/* Those that have this name as their user; data NULL: all. */
+/* Visits the rules of `user`, or all rules if user.data is NULL. */
 void topo_each_rule_of(const struct topology *v, struct slice user,
                        bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
-bool topo_rules_name(const struct topology *v, enum rule_kind kind, struct slice name);
-/* The rules that a permission of RabbitMQ's stands for. */
+bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name);
+/* Converts a RabbitMQ permission to rules. */
 void topo_permission_rules(const struct topo_permission *p, bool (*fn)(const struct topo_rule *r, void *arg),
                            void *arg);
 
-/* ---- hosts: addresses are IPv6's, with IPv4 as ::ffff:a.b.c.d ---- */
+/* ---- hosts: IPv6 addresses, with IPv4 as ::ffff:a.b.c.d ---- */
 struct rule_hosts {
     uint8_t address[16];
-    unsigned bits; /* that count */
+    unsigned bits; /* prefix length */
 };
 bool rule_hosts_read(struct slice text, struct rule_hosts *ret); /* false: no address or range */
 bool rule_hosts_have(const struct rule_hosts *h, const uint8_t address[16]);
 
-/* ---- as people write it (rule_text.c): OPERATION,... KIND:NAME [on X] [in VHOST] [from HOST] ---- */
-/* `words` begin with the user. Of a `question` the name is taken as it stands, else as a pattern.
- * Strings are borrowed from the words and from `space`. False: `why` says what is wrong. */
+/* ---- text form (rule_text.c): OPERATION,... KIND:NAME [on X] [in VHOST] [from HOST] ---- */
+/* words[0] is the user. With `question` (an access check) the name is literal, otherwise a pattern. Strings
+ * are borrowed from `words` and `space`. On false, `why` has the error. */
 bool rule_parse(const struct slice *words, unsigned count, bool question, struct buf *space,
                 struct topo_rule *ret, struct buf *why);
 void rule_write_operations(struct buf *out, uint32_t operations);
@@ -101,7 +102,7 @@ void rule_regex_fill(struct buf *out, struct slice pattern, struct slice user, s
 
 /* ---- regular expressions (rule_regex.c) ---- */
 bool rule_regex_check(struct slice pattern, struct buf *why);
-/* NULL: it is none; `why` may be NULL. */
+/* Returns NULL if the pattern is invalid. `why` may be NULL. */
 struct rule_regex *rule_regex_new(struct slice pattern, struct slice user, struct slice vhost,
                                   struct buf *why);
 void rule_regex_free(struct rule_regex *r); /* NULL is fine */

@@ -1,6 +1,6 @@
-/* The regular expressions of rules and permissions. The first release read them as POSIX does, and what it
- * stored keeps its meaning. Those that only make sense in RabbitMQ's dialect are read as PCRE: what POSIX
- * refuses, such as (?!...), and what has a letter behind a backslash, such as \d. */
+/* Regular expressions in rules and permissions. The first release used POSIX syntax, and the patterns it
+ * stored keep their meaning. Patterns that only make sense in RabbitMQ's dialect are compiled as PCRE: those
+ * that POSIX rejects, such as (?!...), and those with a letter after a backslash, such as \d. */
 #include <ctype.h>
 #include <regex.h>
 
@@ -8,7 +8,7 @@
 #include "cluster/topology/acl/rule.h"
 
 struct rule_regex {
-    struct pattern *perl; /* owned; NULL: it is the other */
+    struct pattern *perl; /* owned; NULL: use `posix` */
     regex_t posix;
 };
 
@@ -53,10 +53,10 @@ void rule_regex_free(struct rule_regex *r)
     mem_free(r);
 }
 
-/* regexec wants a string with an end, even where it is told the length. */
+/* regexec needs a NUL-terminated string even when it is given the length. */
 enum pattern_result rule_regex_match(const struct rule_regex *r, struct slice name)
 {
-    regmatch_t whole = {0, (regoff_t)name.len}; /* whatever bytes the name has, a zero included */
+    regmatch_t whole = {0, (regoff_t)name.len}; /* the name may contain NUL bytes */
     char *text;
     bool matches;
 
@@ -68,7 +68,7 @@ enum pattern_result rule_regex_match(const struct rule_regex *r, struct slice na
     return matches ? PATTERN_MATCHES : PATTERN_MISSES;
 }
 
-/* One that cannot be read would match nothing, and nobody would know why. */
+/* An invalid pattern would silently match nothing. */
 bool rule_regex_check(struct slice pattern, struct buf *why)
 {
     struct rule_regex *r = NULL;

@@ -1,4 +1,4 @@
-/* Rules as people write and read them: for gomsgctl and the audit stream. */
+/* Parses and formats ACL rules as text, for gomsgctl and the audit log. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/rule.h"
@@ -27,7 +27,7 @@ void rule_write_operations(struct buf *out, uint32_t operations)
     }
 }
 
-/* A backslash stands before what would be read as a pattern. */
+/* Escapes pattern characters with a backslash. */
 static void write_name(struct buf *out, const struct topo_rule *r)
 {
     bool plain = r->form == RULE_PREFIX || (r->form == RULE_LITERAL && !slice_eq(r->name, RULE_ANY));

@@ -19,7 +19,7 @@ static bool acl_is_restricted(const struct topo_user *u)
     size_t len = u->rules.len;
 
     if (len == 0)
-        return u->confined && !slice_eq(u->name, ACCESS_NOBODY_OF_REDIS);
+        return u->confined && !slice_eq(u->name, ACCESS_REDIS_ANONYMOUS);
     selectors = memmem(u->rules.data, len, " (", 2);
     if (selectors != NULL) /* they only add rights */
         len = (size_t)(selectors - u->rules.data);
@@ -100,7 +100,7 @@ static struct summary summarize(const struct topology *v, struct slice name)
     topo_key_permission(&key, name, SLICE_NONE);
     pmap_each_prefix(&v->permissions, buf_slice(&key), add_permission, &s);
     buf_fini(&key);
-    if (s.has_default_vhost) /* it has what users begin with, and other permissions only add to that */
+    if (s.has_default_vhost) /* it has the initial permissions; others only add rights */
         s.restricted &= ~RESTRICTED_IN_AMQP;
     else if (s.has_other_grants && u != NULL && u->rules.len == 0 &&
              topo_vhost_find(v, SLICE_LIT("/")) != NULL)
@@ -113,7 +113,7 @@ static struct summary summarize(const struct topology *v, struct slice name)
 
 static bool default_needs_password(const struct topology *v)
 {
-    const struct topo_user *u = topo_user_find(v, ACCESS_NOBODY_OF_REDIS);
+    const struct topo_user *u = topo_user_find(v, ACCESS_REDIS_ANONYMOUS);
 
     return u != NULL && u->rules.len != 0 &&
            (!topo_user_has_rule(u, SLICE_LIT("nopass")) || topo_user_has_rule(u, SLICE_LIT("off")));
@@ -122,7 +122,7 @@ static bool default_needs_password(const struct topology *v)
 bool user_redis_is_protected(const struct topology *v)
 {
     return default_needs_password(v) ||
-           (summarize(v, ACCESS_NOBODY_OF_REDIS).restricted & RESTRICTED_IN_REDIS);
+           (summarize(v, ACCESS_REDIS_ANONYMOUS).restricted & RESTRICTED_IN_REDIS);
 }
 
 static bool is_builtin_guest(const struct topology *v, struct slice name)
@@ -137,14 +137,14 @@ bool user_is_barred_from_redis(const struct topology *v, struct slice name)
     return is_builtin_guest(v, name) && user_redis_is_protected(v);
 }
 
-bool user_is_of_kafka(const struct topo_user *u)
+bool user_is_from_kafka(const struct topo_user *u)
 {
     struct reader r = reader_of(u == NULL ? SLICE_NONE : u->verifiers);
 
     for (struct topo_verifier verifier; topo_verifier_next(&r, &verifier);)
         if (verifier.of.len == 0)
             return true;
-    /* After gomsgctl has replaced the password, only the ACL tells. */
+    /* After gomsgctl has replaced the password, only the ACL shows the origin. */
     return u != NULL && u->verifiers.len != 0 && slice_eq(u->rules, SLICE_LIT(USER_ACL_OF_KAFKA));
 }
 
@@ -157,7 +157,7 @@ bool user_has_rights_beyond_kafka(const struct topology *v, struct slice name)
 {
     const struct topo_user *u = topo_user_find(v, name);
 
-    return slice_eq(name, ACCESS_NOBODY_OF_REDIS) || summarize(v, name).has_other_grants ||
+    return slice_eq(name, ACCESS_REDIS_ANONYMOUS) || summarize(v, name).has_other_grants ||
            (u != NULL && (u->tags.len != 0 || u->rules.len == 0 || acl_contains(u, " +")));
 }
 
@@ -172,13 +172,13 @@ static bool check_sender(const struct topo_user *u, void *arg)
 {
     struct sender_search *s = arg;
 
-    s->keys_closed = !slice_eq(u->name, USER_OF_LETTERS) && summarize(s->view, u->name).has_other_grants &&
+    s->keys_closed = !slice_eq(u->name, USER_RELAY) && summarize(s->view, u->name).has_other_grants &&
                      user_scope_of(s->view, u->name).keys_closed;
     return !s->keys_closed;
 }
 
 /* A dead letter may come from any AMQP user, so it writes keys only if all of them may. */
-static struct user_scope scope_of_letters(const struct topology *v)
+static struct user_scope relay_scope(const struct topology *v)
 {
     struct sender_search s = {.view = v};
 
@@ -189,17 +189,17 @@ static struct user_scope scope_of_letters(const struct topology *v)
 struct user_scope user_scope_of(const struct topology *v, struct slice name)
 {
     const struct topo_user *u = topo_user_find(v, name);
-    bool is_default = slice_eq(name, ACCESS_NOBODY_OF_REDIS);
+    bool is_default = slice_eq(name, ACCESS_REDIS_ANONYMOUS);
     struct user_scope scope = {0};
 
-    if (u == NULL && slice_eq(name, USER_OF_LETTERS))
-        return scope_of_letters(v);
-    if (slice_eq(name, ACCESS_NOBODY_OF_KAFKA) || (u == NULL && !is_default))
+    if (u == NULL && slice_eq(name, USER_RELAY))
+        return relay_scope(v);
+    if (slice_eq(name, ACCESS_KAFKA_ANONYMOUS) || (u == NULL && !is_default))
         return (struct user_scope){.keys_closed = user_redis_is_protected(v)};
     if (!is_default && topo_user_rights(u) == TOPO_ADMINISTERS)
         return scope;
     scope.restricted = summarize(v, name).restricted;
-    scope.kafka_closed = (scope.restricted & ~RESTRICTED_IN_KAFKA) && !user_is_of_kafka(u);
+    scope.kafka_closed = (scope.restricted & ~RESTRICTED_IN_KAFKA) && !user_is_from_kafka(u);
     if (!is_default && u->confined) {
         scope.restricted |= RESTRICTED_IN_AMQP;
         scope.kafka_closed = true;
@@ -209,7 +209,7 @@ struct user_scope user_scope_of(const struct topology *v, struct slice name)
     if (is_builtin_guest(v, name)) {
         scope.is_public = true;
         scope.restricted |= user_redis_is_protected(v) ? RESTRICTED_IN_REDIS : 0;
-        scope.restricted |= summarize(v, ACCESS_NOBODY_OF_KAFKA).restricted & RESTRICTED_IN_KAFKA;
+        scope.restricted |= summarize(v, ACCESS_KAFKA_ANONYMOUS).restricted & RESTRICTED_IN_KAFKA;
     }
     scope.is_public |= is_default && !default_needs_password(v);
     scope.keys_closed = (scope.restricted & RESTRICTED_IN_REDIS) != 0;

@@ -1,7 +1,7 @@
-/* The events of one entry of the topology's log: the states before and after it, compared.
+/* Derives the events of one Raft log entry by comparing the topology before and after it.
  *
- * Nodes and partitions are walked only when the entry has touched them; queues, topics and virtual hosts
- * never are. The order of the events is part of their ids. */
+ * Nodes and partitions are scanned only if the entry changed them; queues, topics and virtual hosts are never
+ * scanned. Event ids depend on the order of the events. */
 #include <inttypes.h>
 
 #include "cluster/topology/events/events.h"
@@ -15,7 +15,7 @@ struct diff {
     struct buf members; /* of the next event */
 };
 
-static void tell_named(struct diff *d, enum topo_event_type type, struct slice name, struct slice vhost)
+static void emit_named(struct diff *d, enum topo_event_type type, struct slice name, struct slice vhost)
 {
     struct topo_event e = {.id = {d->after->index, ++d->count},
                            .wall_ms = d->entry->wall_ms,
@@ -28,9 +28,9 @@ static void tell_named(struct diff *d, enum topo_event_type type, struct slice n
     buf_clear(&d->members);
 }
 
-static void tell(struct diff *d, enum topo_event_type type)
+static void emit(struct diff *d, enum topo_event_type type)
 {
-    tell_named(d, type, SLICE_NONE, SLICE_NONE);
+    emit_named(d, type, SLICE_NONE, SLICE_NONE);
 }
 
 static void put_text(struct diff *d, const char *name, const char *json)
@@ -69,16 +69,16 @@ static void put_set(struct diff *d, const char *name, const struct topo_replica_
 
 /* ---- nodes ---- */
 
-static void tell_node(struct diff *d, enum topo_event_type type, const struct topo_node *n)
+static void emit_node(struct diff *d, enum topo_event_type type, const struct topo_node *n)
 {
     put_number(d, "node", n->id);
-    tell_named(d, type, n->name, SLICE_NONE);
+    emit_named(d, type, n->name, SLICE_NONE);
 }
 
-static void tell_drain(struct diff *d, enum topo_event_type type, const struct topo_node *n)
+static void emit_drain(struct diff *d, enum topo_event_type type, const struct topo_node *n)
 {
     put_text(d, "of", n->drain == TOPO_DRAIN_LEADERS ? "\"leaders\"" : "\"replicas\"");
-    tell_node(d, type, n);
+    emit_node(d, type, n);
 }
 
 static bool is_active(const struct topo_node *n)
@@ -95,7 +95,7 @@ static void compare_condition(struct diff *d, const struct topo_node *was, const
     put_flag(d, "clock_off", n->clock_off);
     put_flag(d, "full", n->full);
     put_flag(d, "building", n->building);
-    tell_node(d, EVENT_NODE_CONDITION, n);
+    emit_node(d, EVENT_NODE_CONDITION, n);
 }
 
 static bool compare_node(const struct topo_node *n, void *arg)
@@ -105,23 +105,23 @@ static bool compare_node(const struct topo_node *n, void *arg)
     const struct topo_node *was = topo_node_find(d->before, n->id);
 
     if (was == NULL) {
-        tell_node(d, EVENT_NODE_JOINED, n);
+        emit_node(d, EVENT_NODE_JOINED, n);
         was = &none;
     }
     if (was->epoch != n->epoch) {
         put_number(d, "epoch", n->epoch);
         put_flag(d, "unclean", n->unclean);
-        tell_node(d, EVENT_NODE_STARTED, n);
+        emit_node(d, EVENT_NODE_STARTED, n);
     }
     if (n->state == TOPO_NODE_FENCED && was->state != TOPO_NODE_FENCED)
-        tell_node(d, EVENT_NODE_FENCED, n);
+        emit_node(d, EVENT_NODE_FENCED, n);
     if (is_active(n) && !is_active(was))
-        tell_node(d, EVENT_NODE_ACTIVE, n);
+        emit_node(d, EVENT_NODE_ACTIVE, n);
     compare_condition(d, was, n);
     if (was->drain != n->drain && n->drain == TOPO_DRAIN_NONE)
-        tell_node(d, EVENT_NODE_UNDRAINED, n);
+        emit_node(d, EVENT_NODE_UNDRAINED, n);
     else if (was->drain != n->drain)
-        tell_drain(d, EVENT_NODE_DRAINING, n);
+        emit_drain(d, EVENT_NODE_DRAINING, n);
     return true;
 }
 
@@ -144,7 +144,7 @@ static bool compare_drained(const struct topo_node *n, void *arg)
     const struct topo_node *was = topo_node_find(d->before, n->id);
 
     if (is_drained(d->after, n) && (was == NULL || was->drain != n->drain || !is_drained(d->before, was)))
-        tell_drain(d, EVENT_NODE_DRAINED, n);
+        emit_drain(d, EVENT_NODE_DRAINED, n);
     return true;
 }
 
@@ -153,17 +153,17 @@ static bool find_removed(const struct topo_node *was, void *arg)
     struct diff *d = arg;
 
     if (topo_node_find(d->after, was->id) == NULL)
-        tell_node(d, EVENT_NODE_REMOVED, was);
+        emit_node(d, EVENT_NODE_REMOVED, was);
     return true;
 }
 
 /* ---- partitions ---- */
 
-static void tell_move(struct diff *d, enum topo_event_type type, uint32_t partition, uint32_t node)
+static void emit_move(struct diff *d, enum topo_event_type type, uint32_t partition, uint32_t node)
 {
     put_number(d, "partition", partition);
     put_number(d, "to", node);
-    tell(d, type);
+    emit(d, type);
 }
 
 static void compare_moves(struct diff *d, const struct topo_partition *was, const struct topo_partition *p)
@@ -174,12 +174,12 @@ static void compare_moves(struct diff *d, const struct topo_partition *was, cons
         uint32_t node = former.nodes[i];
 
         if (!topo_set_has(&adding, node))
-            tell_move(d, topo_is_replica(p, node) ? EVENT_MOVE_FINISHED : EVENT_MOVE_CANCELLED, p->index,
+            emit_move(d, topo_is_replica(p, node) ? EVENT_MOVE_FINISHED : EVENT_MOVE_CANCELLED, p->index,
                       node);
     }
     for (unsigned i = 0; i < adding.count; i++)
         if (!topo_set_has(&former, adding.nodes[i]))
-            tell_move(d, EVENT_MOVE_STARTED, p->index, adding.nodes[i]);
+            emit_move(d, EVENT_MOVE_STARTED, p->index, adding.nodes[i]);
 }
 
 static void compare_sets(struct diff *d, enum topo_event_type type, uint32_t partition,
@@ -190,7 +190,7 @@ static void compare_sets(struct diff *d, enum topo_event_type type, uint32_t par
     put_number(d, "partition", partition);
     put_set(d, "nodes", &now);
     put_set(d, "former", &former);
-    tell(d, type);
+    emit(d, type);
 }
 
 static void compare_partition(struct diff *d, const struct topo_partition *was,
@@ -201,7 +201,7 @@ static void compare_partition(struct diff *d, const struct topo_partition *was,
         put_node_or_null(d, "leader", p->leader);
         put_node_or_null(d, "former", was->leader);
         put_number(d, "epoch", (uint64_t)p->epoch);
-        tell(d, EVENT_PARTITION_LEADER);
+        emit(d, EVENT_PARTITION_LEADER);
     }
     compare_sets(d, EVENT_PARTITION_INSYNC, p->index, topo_insync(was), topo_insync(p));
     compare_sets(d, EVENT_PARTITION_REPLICAS, p->index, topo_replicas(was), topo_replicas(p));
@@ -223,16 +223,16 @@ static void compare_partitions(struct diff *d)
 
 /* ---- virtual hosts, queues, topics ---- */
 
-static void tell_queue(struct diff *d, enum topo_event_type type, const struct topo_queue *q)
+static void emit_queue(struct diff *d, enum topo_event_type type, const struct topo_queue *q)
 {
     if (topo_queue_is_hidden(q))
         return;
     put_flag(d, "durable", q->durable);
     put_flag(d, "exclusive", q->exclusive);
-    tell_named(d, type, q->name, q->vhost);
+    emit_named(d, type, q->name, q->vhost);
 }
 
-/* Ids are never used again: what the entry has made has those from the former next one on. */
+/* Ids are never reused, so the entry created exactly the objects from the previous next_id on. */
 static void find_created(struct diff *d)
 {
     if (d->after->vhosts.count > d->before->vhosts.count) {
@@ -240,23 +240,23 @@ static void find_created(struct diff *d)
         const struct topo_exchange *x = topo_exchange_by_id(d->after, d->after->next_id - 1);
 
         if (x != NULL)
-            tell_named(d, EVENT_VHOST_CREATED, x->vhost, SLICE_NONE);
+            emit_named(d, EVENT_VHOST_CREATED, x->vhost, SLICE_NONE);
     }
     for (uint64_t id = d->before->next_id; id < d->after->next_id; id++) {
         const struct topo_queue *q = topo_queue_by_id(d->after, id);
 
         if (q != NULL)
-            tell_queue(d, EVENT_QUEUE_CREATED, q);
+            emit_queue(d, EVENT_QUEUE_CREATED, q);
     }
 }
 
-static void tell_topic(struct diff *d, enum topo_event_type type, const struct topology_change *c)
+static void emit_topic(struct diff *d, enum topo_event_type type, const struct topology_change *c)
 {
     put_number(d, "partitions", c->partitions);
-    tell_named(d, type, c->name, SLICE_NONE);
+    emit_named(d, type, c->name, SLICE_NONE);
 }
 
-static void tell_controller(struct diff *d)
+static void emit_controller(struct diff *d)
 {
     struct reader r = reader_of(topo_config(d->after, EVENTS_CONTROLLER_SETTING));
     uint64_t node = reader_uvarint(&r), term = reader_uvarint(&r);
@@ -265,26 +265,26 @@ static void tell_controller(struct diff *d)
         return;
     put_number(d, "node", node);
     put_number(d, "term", term);
-    tell(d, EVENT_CONTROLLER_CHANGED);
+    emit(d, EVENT_CONTROLLER_CHANGED);
 }
 
-static void tell_change(struct diff *d, const struct topology_change *c)
+static void emit_change(struct diff *d, const struct topology_change *c)
 {
     /* One event stands for a virtual host with all its queues, of which there may be 100,000. */
-    bool vhost_goes = d->after->vhosts.count < d->before->vhosts.count;
+    bool vhost_deleted = d->after->vhosts.count < d->before->vhosts.count;
 
-    if (c->kind == TOPO_QUEUE_DELETED && !vhost_goes)
-        tell_queue(d, EVENT_QUEUE_DELETED, c->queue);
+    if (c->kind == TOPO_QUEUE_DELETED && !vhost_deleted)
+        emit_queue(d, EVENT_QUEUE_DELETED, c->queue);
     else if (c->kind == TOPO_VHOST_DELETED)
-        tell_named(d, EVENT_VHOST_DELETED, c->name, SLICE_NONE);
+        emit_named(d, EVENT_VHOST_DELETED, c->name, SLICE_NONE);
     else if (c->kind == TOPO_TOPIC_CREATED)
-        tell_topic(d, EVENT_TOPIC_CREATED, c);
+        emit_topic(d, EVENT_TOPIC_CREATED, c);
     else if (c->kind == TOPO_TOPIC_CHANGED)
-        tell_topic(d, EVENT_TOPIC_CHANGED, c);
+        emit_topic(d, EVENT_TOPIC_CHANGED, c);
     else if (c->kind == TOPO_TOPIC_DELETED)
-        tell_topic(d, EVENT_TOPIC_DELETED, c);
+        emit_topic(d, EVENT_TOPIC_DELETED, c);
     else if (c->kind == TOPO_CONFIG_CHANGED && slice_eq(c->name, SLICE_LIT(EVENTS_CONTROLLER_SETTING)))
-        tell_controller(d);
+        emit_controller(d);
 }
 
 void topo_events_of(const struct topo_entry *entry, topo_event_fn *fn, void *arg)
@@ -303,10 +303,10 @@ void topo_events_of(const struct topo_entry *entry, topo_event_fn *fn, void *arg
         topo_each_node(d.before, find_removed, &d);
     if (d.before->level != d.after->level) {
         put_number(&d, "level", d.after->level);
-        tell(&d, EVENT_LEVEL_RAISED);
+        emit(&d, EVENT_LEVEL_RAISED);
     }
     find_created(&d);
     for (size_t i = entry->changes_from; i < entry->changes_to; i++)
-        tell_change(&d, &entry->changes[i]);
+        emit_change(&d, &entry->changes[i]);
     buf_fini(&d.members);
 }

@@ -1,7 +1,7 @@
-/* The latest topology events of this process, in the order of their ids; see events.h.
+/* Ring buffer of this process's latest topology events, in id order; see events.h.
  *
- * Every event behind `floor` is kept. The oldest makes room for a new one, whoever has not read it: the
- * control worker never waits for a listener. */
+ * It holds every event after `floor`. When it is full, the oldest is evicted even if unread, so the control
+ * worker never waits for a listener. */
 #include <pthread.h>
 
 #include "base/check.h"
@@ -10,9 +10,9 @@
 #include "base/mutex.h"
 #include "cluster/topology/events/events.h"
 
-enum { KEPT_MAX = 32768 };
+enum { RING_MAX = 32768 };
 
-struct kept {
+struct slot {
     struct topo_event_id id;
     int64_t wall_ms;
     uint16_t len;
@@ -21,41 +21,41 @@ struct kept {
 };
 
 static struct {
-    bool open; /* changes while there is one thread */
+    bool open; /* changed only while single-threaded */
     struct mutex mutex;
-    pthread_cond_t news;
-    struct kept **all GUARDED_BY(mutex); /* owned, and each */
+    pthread_cond_t cond;
+    struct slot **all GUARDED_BY(mutex); /* owned, including the elements */
     uint32_t first GUARDED_BY(mutex), count GUARDED_BY(mutex);
     struct topo_event_id floor GUARDED_BY(mutex), end GUARDED_BY(mutex); /* `end`: published */
     bool woken GUARDED_BY(mutex);
     struct buf scratch GUARDED_BY(mutex);
 } ring;
 
-static struct kept *kept_at(uint32_t i) REQUIRES(ring.mutex)
+static struct slot *slot_at(uint32_t i) REQUIRES(ring.mutex)
 {
-    return ring.all[(ring.first + i) % KEPT_MAX];
+    return ring.all[(ring.first + i) % RING_MAX];
 }
 
 static void drop_oldest(void) REQUIRES(ring.mutex)
 {
-    ring.floor = kept_at(0)->id;
-    mem_free(kept_at(0));
-    ring.first = (ring.first + 1) % KEPT_MAX;
+    ring.floor = slot_at(0)->id;
+    mem_free(slot_at(0));
+    ring.first = (ring.first + 1) % RING_MAX;
     ring.count--;
 }
 
-/* The cursor in front of the i-th. */
+/* The cursor just before event i. */
 static struct topo_event_id cursor_at(uint32_t i) REQUIRES(ring.mutex)
 {
-    return i == 0 ? ring.floor : kept_at(i - 1)->id;
+    return i == 0 ? ring.floor : slot_at(i - 1)->id;
 }
 
 void topo_events_open(void)
 {
     mutex_init(&ring.mutex);
-    cond_init_monotonic(&ring.news);
+    cond_init_monotonic(&ring.cond);
     mutex_lock(&ring.mutex);
-    ring.all = mem_alloc(KEPT_MAX * sizeof(struct kept *));
+    ring.all = mem_alloc(RING_MAX * sizeof(struct slot *));
     mutex_unlock(&ring.mutex);
     ring.open = true;
 }
@@ -72,15 +72,15 @@ void topo_events_close(void)
     mem_free(ring.all);
     buf_fini(&ring.scratch);
     mutex_unlock(&ring.mutex);
-    pthread_cond_destroy(&ring.news);
+    pthread_cond_destroy(&ring.cond);
     mutex_fini(&ring.mutex);
 }
 
 /* ---- writing ---- */
 
-static void keep(const struct topo_event *e, void *arg)
+static void append(const struct topo_event *e, void *arg)
 {
-    struct kept *k;
+    struct slot *k;
 
     (void)arg;
     mutex_lock(&ring.mutex);
@@ -89,18 +89,18 @@ static void keep(const struct topo_event *e, void *arg)
     buf_put_lslice(&ring.scratch, slice_of(e->name.data, MIN_OF(e->name.len, (size_t)UINT8_MAX)));
     buf_put_lslice(&ring.scratch, e->vhost);
     k = mem_alloc(sizeof(*k) + ring.scratch.len);
-    *k = (struct kept){e->id, e->wall_ms, (uint16_t)ring.scratch.len, (uint8_t)e->type};
+    *k = (struct slot){e->id, e->wall_ms, (uint16_t)ring.scratch.len, (uint8_t)e->type};
     memcpy(k->texts, ring.scratch.data, k->len);
-    if (ring.count == KEPT_MAX)
+    if (ring.count == RING_MAX)
         drop_oldest();
-    ring.all[(ring.first + ring.count++) % KEPT_MAX] = k;
+    ring.all[(ring.first + ring.count++) % RING_MAX] = k;
     mutex_unlock(&ring.mutex);
 }
 
-void topo_events_note(const struct topo_entry *entry)
+void topo_events_record(const struct topo_entry *entry)
 {
     if (ring.open)
-        topo_events_of(entry, keep, NULL);
+        topo_events_of(entry, append, NULL);
 }
 
 void topo_events_skip(uint64_t index)
@@ -111,7 +111,7 @@ void topo_events_skip(uint64_t index)
     while (ring.count != 0)
         drop_oldest();
     ring.floor = ring.end = (struct topo_event_id){index + 1, 0};
-    pthread_cond_signal(&ring.news);
+    pthread_cond_signal(&ring.cond);
     mutex_unlock(&ring.mutex);
 }
 
@@ -122,14 +122,14 @@ void topo_events_publish(void)
     mutex_lock(&ring.mutex);
     if (topo_event_is_before(ring.end, cursor_at(ring.count))) {
         ring.end = cursor_at(ring.count);
-        pthread_cond_signal(&ring.news);
+        pthread_cond_signal(&ring.cond);
     }
     mutex_unlock(&ring.mutex);
 }
 
 /* ---- reading ---- */
 
-static void copy_out(const struct kept *k, struct buf *out)
+static void copy_out(const struct slot *k, struct buf *out)
 {
     buf_put_uvarint(out, k->id.index);
     buf_put_uvarint(out, k->id.ordinal);
@@ -159,14 +159,14 @@ bool topo_events_next(struct reader *copies, struct topo_event *ret)
     return true;
 }
 
-static uint32_t first_behind(struct topo_event_id cursor) REQUIRES(ring.mutex)
+static uint32_t first_after(struct topo_event_id cursor) REQUIRES(ring.mutex)
 {
     uint32_t low = 0, high = ring.count;
 
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
 
-        if (topo_event_is_before(cursor, kept_at(middle)->id))
+        if (topo_event_is_before(cursor, slot_at(middle)->id))
             high = middle;
         else
             low = middle + 1;
@@ -178,12 +178,12 @@ void topo_events_read(struct topo_event_id *cursor, unsigned max, struct buf *ou
 {
     mutex_lock(&ring.mutex);
     if (topo_event_is_before(*cursor, ring.floor)) {
-        copy_out(&(struct kept){.id = ring.floor, .type = EVENT_GAP}, out);
+        copy_out(&(struct slot){.id = ring.floor, .type = EVENT_GAP}, out);
         *cursor = ring.floor;
     }
-    for (uint32_t i = first_behind(*cursor), last = MIN_OF(first_behind(ring.end), i + max); i < last; i++) {
-        copy_out(kept_at(i), out);
-        *cursor = kept_at(i)->id;
+    for (uint32_t i = first_after(*cursor), last = MIN_OF(first_after(ring.end), i + max); i < last; i++) {
+        copy_out(slot_at(i), out);
+        *cursor = slot_at(i)->id;
     }
     mutex_unlock(&ring.mutex);
 }
@@ -204,7 +204,7 @@ struct topo_event_id topo_events_since(int64_t wall_ms)
     uint32_t i;
 
     mutex_lock(&ring.mutex);
-    for (i = ring.count; i > 0 && kept_at(i - 1)->wall_ms >= wall_ms;)
+    for (i = ring.count; i > 0 && slot_at(i - 1)->wall_ms >= wall_ms;)
         i--;
     cursor = cursor_at(i);
     mutex_unlock(&ring.mutex);
@@ -217,7 +217,7 @@ struct topo_event_id topo_events_find(enum topo_event_type type, struct slice na
 
     mutex_lock(&ring.mutex);
     for (uint32_t i = ring.count; i > 0; i--) {
-        const struct kept *k = kept_at(i - 1);
+        const struct slot *k = slot_at(i - 1);
         struct topo_event e;
 
         read_texts(slice_of(k->texts, k->len), &e);
@@ -237,9 +237,9 @@ void topo_events_wait(struct topo_event_id seen, uint32_t wait_ms)
     mutex_lock(&ring.mutex);
     if (!ring.woken && !topo_event_is_before(seen, ring.end)) {
         if (wait_ms == 0)
-            (void)pthread_cond_wait(&ring.news, &ring.mutex.m);
+            (void)pthread_cond_wait(&ring.cond, &ring.mutex.m);
         else
-            (void)cond_wait_until(&ring.news, &ring.mutex, until_us);
+            (void)cond_wait_until(&ring.cond, &ring.mutex, until_us);
     }
     ring.woken = false;
     mutex_unlock(&ring.mutex);
@@ -249,6 +249,6 @@ void topo_events_wake(void)
 {
     mutex_lock(&ring.mutex);
     ring.woken = true;
-    pthread_cond_signal(&ring.news);
+    pthread_cond_signal(&ring.cond);
     mutex_unlock(&ring.mutex);
 }

@@ -1,10 +1,11 @@
-/* The topic and the exchange of topology events, as they are made when a client first asks for them. */
+/* Builds the commands that create the topology events topic and exchange when a client first requests
+ * them. */
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/events/events.h"
 
-/* One partition keeps the order. Nothing expires by age, since the last record tells a new leader where
- * to go on. */
+/* A single partition preserves order. There is no time-based retention, because a new leader resumes from the
+ * last record. */
 void topo_events_topic_command(struct buf *out)
 {
     static const char *const pairs[] = {"retention.bytes", "67108864", "retention.ms", "-1",

@@ -1,4 +1,4 @@
-/* Reading parameters from a view, and their bytes. */
+/* Looks up and encodes RabbitMQ runtime parameters. */
 #include "cluster/topology/policy/parameter.h"
 
 #include "cluster/topology/commands.h"
@@ -83,7 +83,7 @@ void topo_each_parameter(const struct topology *v, struct slice component, struc
     (void)pmap_each_prefix(&v->parameters, buf_slice(&prefix), visit, &(struct walk){scope, fn, arg});
 }
 
-/* From the text, since whatever copies or prints p->json may write marks into it. */
+/* Reparses the text, because copying or printing p->json may modify it internally. */
 json_t *parameter_value(const struct topo_parameter *p)
 {
     json_t *copy = json_loadb((const char *)p->value.data, p->value.len, JSON_DECODE_ANY, NULL);

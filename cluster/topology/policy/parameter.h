@@ -7,10 +7,10 @@
  *   user-limits       user     limits    {"max-connections", "max-channels"}
  *   vhost-metadata    vhost    metadata  {"description", "tags", "default_queue_type", ...}
  *   global            empty    any       anything
- *   any other         vhost    any       anything: kept and shown, without effect
+ *   any other         vhost    any       anything: stored and listed, without effect
  *
- * A parameter goes with its vhost or user. All functions are pure and for any thread; one that is no
- * worker reads between topology_pin and topology_unpin, and proposes by topology_propose_wait. */
+ * A parameter is deleted with its vhost or user. All functions are pure and run on any thread. Non-worker
+ * threads read between topology_pin and topology_unpin, and propose with topology_propose_wait. */
 #ifndef GM_CLUSTER_TOPOLOGY_POLICY_PARAMETER_H
 #define GM_CLUSTER_TOPOLOGY_POLICY_PARAMETER_H
 
@@ -32,30 +32,30 @@ enum { PARAMETER_VALUE_MAX = 256 << 10, PARAMETERS_MAX = 100000 };
 struct topo_parameter {
     struct slice component, scope, name;
     struct slice value; /* JSON */
-    /* Read from the value when the parameter enters the topology. Nothing changes them. */
-    json_t *json;          /* owned; NULL: the value is no JSON */
-    struct policy *policy; /* owned; NULL: it is none */
+    /* Parsed from `value` when the parameter enters the topology; immutable. */
+    json_t *json;          /* owned; NULL if the value is not JSON */
+    struct policy *policy; /* owned; NULL if not a policy */
 };
 
 const struct topo_parameter *topo_parameter_find(const struct topology *v, struct slice component,
                                                  struct slice scope, struct slice name);
-/* Ordered by name within a scope, until fn returns false. A component or scope with data NULL: all. */
+/* Iterates by name within a scope until fn returns false. A component or scope with NULL data matches all. */
 void topo_each_parameter(const struct topology *v, struct slice component, struct slice scope,
                          bool (*fn)(const struct topo_parameter *p, void *arg), void *arg);
 json_t *parameter_value(const struct topo_parameter *p); /* a copy for the caller; JSON's null if none */
 /* Whether RabbitMQ lists the component under /api/parameters and as "parameters" in definitions. */
 bool parameter_is_listed(struct slice component);
 
-/* Checks a value and appends the command that puts it. False: RabbitMQ's text was appended to `why`.
- * A policy may lack "priority" and "apply-to", which are filled in.
- * Answers: ERR_NOT_FOUND (no such vhost or user), ERR_LIMIT, ERR_UNSUPPORTED (below level 3). */
+/* Validates a value and appends the command that stores it. On false, RabbitMQ's error text is appended to
+ * `why`. A policy's "priority" and "apply-to" get defaults if missing. The command's errors: ERR_NOT_FOUND
+ * (no such vhost or user), ERR_LIMIT, ERR_UNSUPPORTED (below level 3). */
 bool parameter_put(struct buf *out, struct slice component, struct slice scope, struct slice name,
                    const json_t *value, struct buf *why);
-/* The same for one member of the limits or of the metadata of a scope; the others stay as `v` has them.
- * A NULL value takes the member out. The command has a guard (precondition.h); `out` is of no use after false. */
+/* The same for one member of a scope's limits or metadata; the others stay as in `v`. A NULL value removes
+ * the member. The command has a guard (precondition.h). On false, discard `out`. */
 bool parameter_put_member(struct buf *out, const struct topology *v, struct slice component,
                           struct slice scope, const char *member, const json_t *value, struct buf *why);
-/* The bare commands. A deletion's answer: ERR_NOT_FOUND. */
+/* The commands without validation. A deletion may fail with ERR_NOT_FOUND. */
 void topo_cmd_parameter_put(struct buf *out, const struct topo_parameter *p);
 void topo_cmd_parameter_delete(struct buf *out, struct slice component, struct slice scope,
                                struct slice name);

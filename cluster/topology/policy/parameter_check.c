@@ -1,5 +1,5 @@
-/* What a parameter may be. Checked before it is proposed and not by the state machine, so these rules may
- * change. The texts are those of RabbitMQ's rabbit_parameter_validation. */
+/* Validates runtime parameters. This runs before the proposal, not in the state machine, so the rules may
+ * change. Error texts match RabbitMQ's rabbit_parameter_validation. */
 #include "base/regex.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/policy/policy.h"
@@ -9,7 +9,7 @@ enum { NAME_MAX_BYTES = 255, PATTERN_MAX_BYTES = 4096 };
 struct member {
     const char *name; /* NULL ends a list */
     bool (*check)(const char *name, const json_t *value, struct buf *why);
-    bool needed;
+    bool required;
 };
 
 static bool refuse(const char *name, const char *should, const json_t *value, struct buf *why)
@@ -89,7 +89,7 @@ static const struct member of_vhost_limits[] = {
 static const struct member of_user_limits[] = {
     {"max-connections", is_integer, false}, {"max-channels", is_integer, false}, {0}};
 
-static bool has_only(json_t *value, const struct member *members, struct slice name, struct buf *why)
+static bool check_members(json_t *value, const struct member *members, struct slice name, struct buf *why)
 {
     const char *key;
     json_t *item;
@@ -115,7 +115,7 @@ static bool has_only(json_t *value, const struct member *members, struct slice n
     }
     for (const struct member *m = members; m->name != NULL; m++) {
         item = json_object_get(value, m->name);
-        if (item == NULL && m->needed) {
+        if (item == NULL && m->required) {
             buf_printf(why, "Key \"%s\" not found in ", m->name);
             buf_put_slice(why, name);
             return false;
@@ -126,16 +126,16 @@ static bool has_only(json_t *value, const struct member *members, struct slice n
     return true;
 }
 
-static void fill_in(json_t *object, const char *member, json_t *usual)
+static void set_default(json_t *object, const char *member, json_t *fallback)
 {
     const json_t *given = json_object_get(object, member);
 
     if (given == NULL || json_is_null(given))
-        (void)json_object_set(object, member, usual);
-    json_decref(usual);
+        (void)json_object_set(object, member, fallback);
+    json_decref(fallback);
 }
 
-/* "undefined" is what RabbitMQ exports of a vhost without a default. */
+/* RabbitMQ exports "undefined" for a vhost without a default. */
 static bool is_metadata(const json_t *value, struct buf *why)
 {
     static const char *const types[] = {"classic", "quorum", "stream", "undefined"};
@@ -166,16 +166,17 @@ static bool check(struct slice component, struct slice name, json_t *value, stru
         return false;
     }
     if (policy_is_component(component)) {
-        fill_in(value, "priority", json_integer(0));
-        fill_in(value, "apply-to", json_string("all"));
-        return has_only(value, slice_eq(component, PARAMETER_POLICY) ? of_policy : of_operator_policy, name,
-                        why);
+        set_default(value, "priority", json_integer(0));
+        set_default(value, "apply-to", json_string("all"));
+        return check_members(value, slice_eq(component, PARAMETER_POLICY) ? of_policy : of_operator_policy,
+                             name, why);
     }
     if (slice_eq(component, PARAMETER_VHOST_LIMITS))
-        return is_named(name, PARAMETER_NAME_OF_LIMITS, why) && has_only(value, of_vhost_limits, name, why);
+        return is_named(name, PARAMETER_NAME_OF_LIMITS, why) &&
+               check_members(value, of_vhost_limits, name, why);
     if (slice_eq(component, PARAMETER_USER_LIMITS))
         return is_named(name, PARAMETER_NAME_OF_LIMITS, why) &&
-               has_only(value, of_user_limits, component, why);
+               check_members(value, of_user_limits, component, why);
     if (slice_eq(component, PARAMETER_VHOST_METADATA))
         return is_named(name, PARAMETER_NAME_OF_METADATA, why) && is_metadata(value, why);
     return true;
@@ -189,7 +190,7 @@ static int append(const char *text, size_t len, void *arg)
     return out->len > PARAMETER_VALUE_MAX ? -1 : 0;
 }
 
-/* A value with a zero in a string is not read back, and would be null for all who look at it. */
+/* A value with NUL in a string cannot be parsed again, so readers would see null. */
 static bool reads_back(struct slice text, struct buf *why)
 {
     json_t *again = json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY, NULL);

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/regex.h"
 
-/* Which of two values holds: the declaration's or the policy's, the policy's or the operator's. */
+/* Precedence between two values: declaration versus policy, or policy versus operator policy. */
 enum winner { NEVER, FIRST, SECOND, SECOND_IN_QUORUM, LOWER, HIGHER };
 
 static const struct key {
@@ -31,16 +31,16 @@ static const struct key {
 #include "cluster/topology/policy/policy_keys.def"
 };
 
-/* A worker looks for the policy, so the patterns of a vhost share a number of steps for one name. */
-enum { REMEMBERED = 256, STEPS_OF_ALL_MAX = 2000000 };
+/* Policies are matched on a worker, so all patterns of a vhost share one step budget per name. */
+enum { CACHE_SIZE = 256, TOTAL_STEPS_MAX = 2000000 };
 
 struct policy {
     struct pattern *pattern; /* owned */
     const json_t *definition;
     double priority;
     unsigned targets;
-    /* Owned; NULL unless it is for exchanges. id << 1 | matches, of those that were asked about. An id
-     * stands for one name for ever, so an entry is never wrong. */
+    /* Match cache with entries id << 1 | matches. Owned; NULL unless the policy applies to exchanges. An id
+     * always denotes the same name, so entries never go stale. */
     _Atomic uint64_t *matched;
 };
 
@@ -170,7 +170,7 @@ struct policy *policy_new(const json_t *value)
         if (json_object_get(p.definition, keys[i].name) != NULL)
             p.targets &= ~keys[i].not_for;
     if (p.targets & POLICY_EXCHANGE)
-        p.matched = mem_calloc(REMEMBERED, sizeof(*p.matched));
+        p.matched = mem_calloc(CACHE_SIZE, sizeof(*p.matched));
     made = mem_alloc(sizeof(*made));
     *made = p;
     return made;
@@ -198,10 +198,10 @@ static bool matches(const struct policy *p, struct search *s)
 
     if (s->target != POLICY_EXCHANGE)
         return pattern_match_counted(p->pattern, s->name, &s->steps) == PATTERN_MATCHES;
-    entry = atomic_load_explicit(&p->matched[s->id % REMEMBERED], memory_order_relaxed);
+    entry = atomic_load_explicit(&p->matched[s->id % CACHE_SIZE], memory_order_relaxed);
     if (entry >> 1 != s->id) {
         entry = s->id << 1 | (pattern_match_counted(p->pattern, s->name, &s->steps) == PATTERN_MATCHES);
-        atomic_store_explicit(&p->matched[s->id % REMEMBERED], entry, memory_order_relaxed);
+        atomic_store_explicit(&p->matched[s->id % CACHE_SIZE], entry, memory_order_relaxed);
     }
     return (entry & 1) != 0;
 }
@@ -214,7 +214,7 @@ static bool consider(const struct topo_parameter *candidate, void *arg)
     if (p != NULL && (p->targets & s->target) &&
         (s->best == NULL || p->priority > s->best->policy->priority) && matches(p, s))
         s->best = candidate;
-    if (s->steps <= STEPS_OF_ALL_MAX)
+    if (s->steps <= TOTAL_STEPS_MAX)
         return true;
     DIAG_EVERY(DIAG_WARN, "policies skipped: their patterns take too long to match", "vhost=\"%.*s\"",
                (int)candidate->scope.len, (const char *)candidate->scope.data);
@@ -254,7 +254,7 @@ struct slice topo_policy_alternate(const struct topology *v, const struct topo_e
     return name == NULL ? SLICE_NONE : slice_str(name);
 }
 
-/* A negative limit is none, and so the highest. */
+/* A negative limit means unlimited, so it compares highest. */
 static bool second_wins(enum winner w, enum policy_target target, int64_t first, int64_t second)
 {
     if (w == LOWER || w == HIGHER)
@@ -293,7 +293,7 @@ void policies_merge(const struct policies *p, const struct policy_merger *m)
         struct policy_value ours = {.is_number = json_is_integer(value), .number = json_integer_value(value)};
         struct policy_value declared = {0};
 
-        /* An operator's word is not undone by a declaration. */
+        /* A declaration cannot override an operator policy. */
         bool of_operator = k->with_operator == SECOND && value_in(p->operator_policy, k->name) != NULL;
 
         if (value == NULL || !fits(k, value))

@@ -5,24 +5,25 @@
 #include "cluster/bus/bus.h"
 
 enum {
-    TELL_MS = 500,
-    BELIEVE_US = 2000000,
-    LEADS_AGAIN_US = 500000,
+    BROADCAST_MS = 500,
+    ALARM_TTL_US = 2000000,
+    RECHECK_US = 500000,
 };
 
 struct amqp_alarms {
     struct amqp_front *front; /* borrowed */
     struct mail start;
     struct io_timer timer;
-    uint64_t until_us[AMQP_ALARMS]; /* atomic; of other nodes' */
+    uint64_t until_us[AMQP_ALARMS]; /* atomic; expiry of other nodes' alarms */
 };
 
-/* A node whose disk is full hands over what others have room for; it passes on what is published there. */
+/* A node with a full disk hands over the partitions that others have space for, and forwards publishes to
+ * them. */
 static bool leads_any(struct amqp_worker *aw, uint64_t now_us)
 {
     struct partitions *ps = aw->front->o.partitions;
 
-    if (now_us - aw->leads_looked_us < LEADS_AGAIN_US)
+    if (now_us - aw->leads_looked_us < RECHECK_US)
         return aw->leads_any;
     aw->leads_looked_us = now_us;
     aw->leads_any = false;
@@ -49,7 +50,7 @@ bool amqp_alarm_is_on(struct amqp_worker *aw, enum amqp_alarm alarm, uint64_t no
            (a != NULL && __atomic_load_n(&a->until_us[alarm], __ATOMIC_RELAXED) > now_us);
 }
 
-static void tell(struct worker *w, struct io_timer *t)
+static void broadcast(struct worker *w, struct io_timer *t)
 {
     struct amqp_front *f = CONTAINER_OF(t, struct amqp_alarms, timer)->front;
     uint8_t bits = 0;
@@ -62,10 +63,10 @@ static void tell(struct worker *w, struct io_timer *t)
         (void)bus_cast(f->o.bus, BUS_AMQP_ALARM, slice_of(&bits, 1));
 }
 
-static void hear(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+static void on_alarm(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     struct amqp_alarms *a = arg;
-    uint64_t until_us = worker_now_us(a->front->o.data) + BELIEVE_US;
+    uint64_t until_us = worker_now_us(a->front->o.data) + ALARM_TTL_US;
     struct reader in = reader_of(payload);
     uint8_t bits = reader_u8(&in);
 
@@ -79,7 +80,7 @@ static void hear(void *arg, const struct bus_peer *from, struct bus_request *r, 
 
 static void start(struct worker *w, struct mail *m)
 {
-    io_timer_start(w, &CONTAINER_OF(m, struct amqp_alarms, start)->timer, TELL_MS, TELL_MS);
+    io_timer_start(w, &CONTAINER_OF(m, struct amqp_alarms, start)->timer, BROADCAST_MS, BROADCAST_MS);
 }
 
 struct amqp_alarms *amqp_alarms_new(struct amqp_front *f)
@@ -87,8 +88,8 @@ struct amqp_alarms *amqp_alarms_new(struct amqp_front *f)
     struct amqp_alarms *a = mem_zalloc(sizeof(*a));
 
     a->front = f;
-    io_timer_init(&a->timer, tell);
-    bus_handle(f->o.bus, BUS_AMQP_ALARM, hear, a);
+    io_timer_init(&a->timer, broadcast);
+    bus_handle(f->o.bus, BUS_AMQP_ALARM, on_alarm, a);
     a->start.deliver = start;
     worker_post(f->o.data, &a->start);
     return a;

@@ -1,15 +1,15 @@
-/* A node that is short of disk or memory takes no publishes, nor those that came through other nodes.
- * So publishers of the whole cluster are told connection.blocked, as in RabbitMQ.
+/* Cluster-wide disk and memory alarms. A node that is low on either accepts no publishes, including forwarded
+ * ones, so publishers on all nodes get connection.blocked, as in RabbitMQ.
  *
- * While an alarm lasts, its node tells all others twice a second (AMQP_ALARM: a byte, bit n for alarm
- * n). They believe it for two seconds, so that the alarm of a node that dies ends by itself. */
+ * A node broadcasts its active alarms twice a second (AMQP_ALARM: one byte, bit n for alarm n). Receivers
+ * expire them after two seconds, so the alarm of a dead node clears itself. */
 #ifndef GM_AMQP_BACKPRESSURE_ALARM_H
 #define GM_AMQP_BACKPRESSURE_ALARM_H
 
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
-/* The first two are of the budgets of queues; stream queues are topics, and have their budget. */
+/* The first two use the queue budgets. Stream queues are topics and use the topic budget. */
 enum amqp_alarm { AMQP_ALARM_DISK, AMQP_ALARM_MEMORY, AMQP_ALARM_STREAM_DISK, AMQP_ALARMS };
 
 /* Bit n: alarm n concerns publishers to this target. */

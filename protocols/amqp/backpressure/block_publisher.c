@@ -23,8 +23,8 @@ static bool concerns(const struct amqp_session *s, enum amqp_alarm alarm)
     return (s->alarms >> alarm & 1) && amqp_alarm_is_on(s->aw, alarm, worker_now_us(s->aw->worker));
 }
 
-/* Why a publisher has to wait, in RabbitMQ's words where it has some; empty: it need not. A short wait for
- * the pager is flow control, of which clients are not told. */
+/* The reason for blocking, in RabbitMQ's wording where it has one; empty if not blocked. A short wait for the
+ * pager is flow control and is not reported to clients. */
 static struct slice reason(const struct amqp_session *s)
 {
     if (s->published && s->front->o.bus != NULL && !partitions_lease_ok(s->front->o.partitions))
@@ -52,7 +52,7 @@ void amqp_block_notify(struct amqp_session *s)
 
 /* ---- waiting ---- */
 
-/* The batch in front of the blocked message may wait for something else, whose end continues the session. */
+/* The batch before the blocked message may be waiting for something else, which will resume the session. */
 static void retry(struct worker *w, struct io_timer *t)
 {
     struct amqp_session *s = CONTAINER_OF(t, struct amqp_session, block.retry);
@@ -81,8 +81,8 @@ int amqp_block(struct amqp_session *s, int err)
     return AMQP_AGAIN;
 }
 
-/* Unfinished messages and transactions that fill the memory themselves would wait for each other. A single
- * message of the usual size always waits. */
+/* Incomplete messages and transactions that fill the memory themselves would deadlock. A single message of
+ * normal size always waits. */
 static bool holds_too_much(const struct amqp_session *s, uint64_t body_size)
 {
     uint64_t others = __atomic_load_n(&s->front->blocked_bytes, __ATOMIC_RELAXED);

@@ -1,9 +1,9 @@
-/* Back pressure: a publisher that finds no memory or disk space is blocked, as in RabbitMQ. Its connection
- * is not read, its channels stay open, and it tries again by a timer. A message waits in one of three
- * places, by how far it had come when the shortage was known:
+/* Blocks publishers when memory or disk space is low, as RabbitMQ does. The connection is not read, its
+ * channels stay open, and a timer retries. A message waits in one of three places, depending on when the
+ * shortage was detected:
  *
- *   in the socket    from its content header on, or amid a long body (publish.c); a tx.commit (tx_commit.c)
- *   in its batch     a queue of this node refused it (publish_backpressure.c)
+ *   in the socket    at its content header or within a large body (publish.c); a tx.commit (tx_commit.c)
+ *   in its batch     a local queue refused it (publish_backpressure.c)
  *   at the gateway   a queue's or stream's leader refused it (remote.c, stream_write.c)
  *
  * On the session's worker. */
@@ -19,13 +19,13 @@ static inline bool amqp_is_shortage(int err)
     return err == ERR_NOSPACE || err == ERR_NOMEM;
 }
 
-/* The management API is answered at once instead: it has few threads. */
+/* Management API sessions fail immediately instead, because the API has few threads. */
 static inline bool amqp_may_block(const struct amqp_session *s, int err)
 {
     return amqp_is_shortage(err) && s->conn != NULL && s->state == AMQP_RUNNING && !s->visit;
 }
 
-/* The server's own publisher of traces and events, which nothing can slow: without room they are dropped. */
+/* The server's own publisher of traces and events. It cannot be blocked, so a shortage drops its messages. */
 static inline bool amqp_is_internal(const struct amqp_session *s)
 {
     return s->aw->tracer != NULL && s == &s->aw->tracer->session;
@@ -34,17 +34,17 @@ static inline bool amqp_is_internal(const struct amqp_session *s)
 void amqp_block_init(struct amqp_session *s);
 /* Whether publishes to stream queues, or to other queues, have to wait for disk space. */
 bool amqp_lacks_disk(struct amqp_worker *aw, bool stream);
-bool amqp_block_is_possible(struct amqp_worker *aw); /* false: no message need be screened at its header */
+bool amqp_block_is_possible(struct amqp_worker *aw); /* false: skip the check at the content header */
 /* Parks the session until its next try. Returns AMQP_AGAIN. */
 int amqp_block(struct amqp_session *s, int err);
-/* The same for memory, amid a body or at a commit (size 0). False: waiting would not end,
- * and the session is not parked. */
+/* The same for a memory shortage within a body or at a commit (size 0). Returns false without parking if the
+ * wait would never end. */
 bool amqp_block_with_content(struct amqp_session *s, uint64_t body_size);
-void amqp_block_cancel_retry(struct amqp_session *s); /* it continues or ends */
+void amqp_block_cancel_retry(struct amqp_session *s); /* when the session resumes or closes */
 void amqp_unblock(struct amqp_session *s);            /* unless its last try has blocked it again */
 /* Sends connection.blocked or connection.unblocked if that has changed; at least once a second. */
 void amqp_block_notify(struct amqp_session *s);
-/* Now or a moment ago, so that its acknowledgements may be unread. */
+/* Whether the session is or recently was blocked, so that its acknowledgements may be unread. */
 bool amqp_was_blocked(const struct amqp_session *s, uint64_t now_us);
 
 #endif

@@ -5,12 +5,12 @@
 #include "protocols/amqp/remote.h"
 
 enum {
-    COPIES = 3,         /* of a body on its way: as read, in a record batch, in a log or on the bus */
+    COPIES = 3,         /* of a body: as read, in a record batch, in a log or on the bus */
     STALL_US = 2000000, /* with less than BUDGET_LARGE received */
 };
 
-/* Near the limit messages pass one at a time, or a few short ones, in the room that is kept for requests. */
-static bool has_room(const struct amqp_session *s, uint64_t reserved, uint64_t size)
+/* Near the limit, one message (or a few small ones) at a time may use the headroom reserved for requests. */
+static bool has_memory(const struct amqp_session *s, uint64_t reserved, uint64_t size)
 {
     if (budget_limit() == 0 || budget_used() + COPIES * (reserved + size) <= budget_data_limit())
         return true;
@@ -18,7 +18,7 @@ static bool has_room(const struct amqp_session *s, uint64_t reserved, uint64_t s
            !amqp_remote_is_full(s->aw);
 }
 
-bool amqp_room_reserve(struct amqp_channel *ch)
+bool amqp_body_reserve(struct amqp_channel *ch)
 {
     struct amqp_session *s = ch->session;
     uint64_t size = ch->content.body_size, reserved;
@@ -26,25 +26,25 @@ bool amqp_room_reserve(struct amqp_channel *ch)
     bool may_wait = s->content_bytes - ch->content.held.len < BUDGET_LARGE && amqp_may_block(s, ERR_NOMEM);
 
     if (s->batch == NULL)
-        amqp_room_release(s);
+        amqp_body_release(s);
     reserved = __atomic_fetch_add(&s->front->reserved_bytes, size, __ATOMIC_RELAXED);
-    if (may_wait && !has_room(s, reserved, size)) {
+    if (may_wait && !has_memory(s, reserved, size)) {
         __atomic_sub_fetch(&s->front->reserved_bytes, size, __ATOMIC_RELAXED);
         return false;
     }
-    amqp_room_release(s);
+    amqp_body_release(s);
     s->room = (struct amqp_room){size, s->content_bytes, worker_now_us(s->aw->worker)};
     return true;
 }
 
-void amqp_room_release(struct amqp_session *s)
+void amqp_body_release(struct amqp_session *s)
 {
     if (s->room.bytes != 0)
         __atomic_sub_fetch(&s->front->reserved_bytes, s->room.bytes, __ATOMIC_RELAXED);
     s->room.bytes = 0;
 }
 
-void amqp_room_tick(struct amqp_session *s, uint64_t now_us)
+void amqp_body_tick(struct amqp_session *s, uint64_t now_us)
 {
     struct amqp_room *a = &s->room;
 
@@ -52,6 +52,6 @@ void amqp_room_tick(struct amqp_session *s, uint64_t now_us)
         a->received = s->content_bytes;
         a->progress_us = now_us;
     } else if (now_us > a->progress_us + STALL_US) {
-        amqp_room_release(s);
+        amqp_body_release(s);
     }
 }

@@ -1,6 +1,6 @@
-/* Publishes that a queue of this node has no room for stay in their batch (block_publisher.h). The rest of the batch
- * runs, above all its acknowledgements, which may make that room. Later publishes are deferred too, so
- * that none overtakes, and no queue gets a message twice. */
+/* Defers publishes for which a local queue lacks memory or disk space; they stay in their batch
+ * (block_publisher.h). The rest of the batch still runs, in particular its acks, which may free space. Later
+ * publishes are deferred too, so order is preserved, and no queue gets a message twice. */
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 
@@ -16,7 +16,7 @@ void amqp_publish_refused(struct amqp_session *s, struct amqp_op *op, int err)
     b->shortage = err;
 }
 
-static void link_again(struct amqp_batch *b, uint32_t index)
+static void relink(struct amqp_batch *b, uint32_t index)
 {
     struct amqp_op *op = &b->ops[index];
     struct amqp_batch_part *part = &b->parts[op->part];
@@ -38,7 +38,7 @@ void amqp_batch_defer(struct amqp_session *s)
         b->parts[0].first = 1;
     for (uint32_t i = 1; i < b->op_count; i++) {
         if (b->ops[i].kind == AMQP_OP_DEFERRED)
-            link_again(b, i);
+            relink(b, i);
     }
     b->done_parts = 0;
     b->shortage = 0;

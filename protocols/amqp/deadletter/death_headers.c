@@ -1,6 +1,6 @@
 #include "protocols/amqp/deadletter/death_headers.h"
 
-#define DELAY_MAX_MS (INT64_MAX >> 8) /* a million years, and the time can still be added */
+#define DELAY_MAX_MS (INT64_MAX >> 8) /* a million years; adding a timestamp cannot overflow */
 
 static const char *const reasons[QUEUE_DEATHS] = {[QUEUE_REJECTED] = "rejected",
                                                   [QUEUE_EXPIRED] = "expired",
@@ -9,8 +9,8 @@ static const char *const reasons[QUEUE_DEATHS] = {[QUEUE_REJECTED] = "rejected",
 
 /* ---- tables ---- */
 
-/* Copies the fields of a table but those with one of these names. */
-static void copy_but(struct buf *out, struct slice table, const char *const *names, size_t n)
+/* Copies a table's fields except those with these names. */
+static void copy_except(struct buf *out, struct slice table, const char *const *names, size_t n)
 {
     struct amqp_table_iter it;
     struct amqp_value v;
@@ -33,7 +33,7 @@ static void put_name(struct buf *out, const char *name)
     buf_put_str(out, name);
 }
 
-/* A value whose length stands before it; returns what end_value needs. */
+/* Starts a length-prefixed value. Pass the result to end_value. */
 static size_t begin_value(struct buf *out, uint8_t type)
 {
     buf_put_u8(out, type);
@@ -121,8 +121,8 @@ static void put_new_death(struct buf *out, const struct amqp_death *d, const str
     end_value(out, keys);
 }
 
-/* All but the count stays as it was the first time. */
-static void put_death_again(struct buf *out, struct slice entry)
+/* Increments the count; the other fields keep their original values. */
+static void put_repeat_death(struct buf *out, struct slice entry)
 {
     size_t start = out->len;
     struct amqp_table_iter it;
@@ -137,7 +137,7 @@ static void put_death_again(struct buf *out, struct slice entry)
     }
 }
 
-/* One entry a queue and reason, the latest first. */
+/* One entry per queue and reason, most recent first. */
 static void put_deaths(struct buf *out, struct slice before, const struct amqp_death *d,
                        const struct queue_message_view *m, const struct amqp_properties *p)
 {
@@ -153,7 +153,7 @@ static void put_deaths(struct buf *out, struct slice before, const struct amqp_d
     while (!again && next_death(&it, &entry))
         again = is_same_death(entry, d);
     if (again)
-        put_death_again(out, entry);
+        put_repeat_death(out, entry);
     else
         put_new_death(out, d, m, p);
     end_value(out, latest);
@@ -188,7 +188,7 @@ void amqp_death_headers(const struct amqp_death *d, const struct queue_message_v
     bool first = (m->flags & QUEUE_MESSAGE_DIED) == 0;
     size_t from = d->new_key ? CC : DEATH;
 
-    copy_but(out, p->headers, names + from, (first ? END : FIRST) - from);
+    copy_except(out, p->headers, names + from, (first ? END : FIRST) - from);
     put_deaths(out, first ? SLICE_NONE : array_in(p->headers, "x-death"), d, m, p);
     if (first)
         put_summary(out, names + FIRST, d, m->exchange);
@@ -222,7 +222,7 @@ bool amqp_deliver_with_counts(const struct queue_delivery *d,
     counted.returns = 0;
     if (amqp_properties_read(d->properties, &p) != 0)
         return deliver(arg, &counted);
-    copy_but(&headers, p.headers, names, ARRAY_LEN(names));
+    copy_except(&headers, p.headers, names, ARRAY_LEN(names));
     amqp_table_put_i64(&headers, names[0], d->returns);
     if (d->failures != 0)
         amqp_table_put_i64(&headers, names[1], d->failures);
@@ -238,7 +238,7 @@ bool amqp_deliver_with_counts(const struct queue_delivery *d,
 
 /* ---- x-delay ---- */
 
-/* Clients send it as whatever their language makes of a number: an integer, a float, or digits. */
+/* Depending on its language, a client sends an integer, a float or a string of digits. */
 int64_t amqp_delay_in(struct slice headers)
 {
     struct amqp_value v;
@@ -266,14 +266,14 @@ int64_t amqp_delay_of(struct slice properties)
 }
 
 /* Spring AMQP reads it as "received delay", an int or a long. */
-void amqp_delay_over(struct slice headers, struct buf *out)
+void amqp_delay_negate(struct slice headers, struct buf *out)
 {
     static const char *const name = "x-delay";
     int64_t ms = amqp_delay_in(headers);
     struct amqp_value v;
 
     amqp_table_find(headers, name, &v);
-    copy_but(out, headers, &name, 1);
+    copy_except(out, headers, &name, 1);
     if (ms <= INT32_MAX && v.type != 'l' && v.type != 'L')
         amqp_table_put_i32(out, name, (int32_t)-ms);
     else

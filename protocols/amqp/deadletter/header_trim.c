@@ -1,9 +1,9 @@
-/* Each step is taken only if the one before was not enough:
+/* Trims dead-letter headers in steps, until they fit:
  *
- *   1. x-first-death-* and x-last-death-* go: x-death says the same.
- *   2. x-death keeps `count`, `reason` and `queue`, by which clients limit their retries.
+ *   1. Drop x-first-death-* and x-last-death-*, which duplicate x-death.
+ *   2. Reduce x-death to `count`, `reason` and `queue`, which clients use to limit retries.
  *
- * What the publisher wrote is never cut. If that does not fit, the frame is too long, as RabbitMQ's. */
+ * The publisher's headers are never trimmed. If they do not fit, the frame is oversized, as in RabbitMQ. */
 #include "protocols/amqp/deadletter/header_trim.h"
 
 #include "base/check.h"
@@ -86,7 +86,7 @@ static void shorten_deaths(struct slice headers, struct buf *out)
     buf_fini(&entries);
 }
 
-struct slice amqp_fit(struct slice properties, uint32_t frame_max, struct buf *space)
+struct slice amqp_trim_headers(struct slice properties, uint32_t frame_max, struct buf *space)
 {
     struct buf steps[2] = {0};
     struct amqp_properties p;

@@ -1,5 +1,5 @@
-/* A message batch of letters reaches its target. Nothing waits here but for the commit: whatever stands in the way
- * is an error, and the relay comes again. */
+/* Appends a batch of relayed messages to its target queue. It waits only for the commit; any other obstacle
+ * is an error, and the relay retries. */
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "metrics/metrics.h"
@@ -22,7 +22,7 @@ int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool excl
                                          : partition_enter(p, PARTITION_NO_KEYS, NULL, g);
 }
 
-/* An id that this view has not given out yet is of a queue to come. */
+/* An id that this view has not assigned yet belongs to a future queue. */
 static bool is_gone(const void *view, uint64_t id)
 {
     const struct topology *v = view;
@@ -66,7 +66,7 @@ int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct
         err = queue_message_batch_take(q, &receipt, worker_wall_ms(w));
     if (err == 0)
         metrics_add(METRIC_LETTERS_DROPPED, receipt.dropped);
-    if (err == 0 && target->durable) /* a repeat, too: the first may not be committed yet */
+    if (err == 0 && target->durable) /* also for a duplicate: the original may be uncommitted */
         log_commit_add(commit, queue_log(q), log_end(queue_log(q)));
     left = partition_leave(&g);
     if (left < 0)

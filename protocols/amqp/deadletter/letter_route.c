@@ -1,5 +1,5 @@
-/* A dead letter is routed as a publish to the dead-letter exchange would be, with the arguments and policies
- * that hold now. Nobody's permissions are asked: the queue's declaration needed them. */
+/* Routes a dead-lettered message like a publish to the dead-letter exchange, using the current arguments and
+ * policies. Permissions are not checked, because the queue's declaration required them. */
 #include "base/diag.h"
 #include "base/features.h"
 #include "metrics/metrics.h"
@@ -7,16 +7,16 @@
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/route.h"
 
-struct sorting {
-    struct queue_routing routing; /* first */
+struct router {
+    struct queue_routing routing; /* must be first */
     const struct topology *view;
     struct slice vhost, queue;
     struct slice exchange, key; /* data NULL: none */
-    bool delayed;               /* the queue is that exchange's */
+    bool delayed;               /* the hidden queue of a delayed exchange */
     bool needs_route;           /* at-least-once */
     uint32_t node;
     int64_t now_ms;
-    uint64_t last_step; /* of amqp_route_steps, for this hold of the partition */
+    uint64_t last_step; /* amqp_route_steps limit for this lock hold */
     struct buf headers, properties, targets;
 };
 
@@ -29,7 +29,7 @@ static struct slice text_arg(struct slice args, const char *name)
     return v.bytes;
 }
 
-static bool is_cycle(const struct sorting *s, struct slice headers, const struct amqp_target *t)
+static bool is_cycle(const struct router *s, struct slice headers, const struct amqp_target *t)
 {
     const struct topo_queue *q = s->delayed ? NULL : topo_queue_by_id(s->view, t->queue_id);
 
@@ -41,8 +41,8 @@ static bool is_cycle(const struct sorting *s, struct slice headers, const struct
     return true;
 }
 
-/* One intent for neighbours in the route that have one filter, which nearly always are all. */
-static void add_intents(struct sorting *s, const struct amqp_route *route, struct slice headers,
+/* Adjacent targets with the same filter (nearly always all of them) share one intent. */
+static void add_intents(struct router *s, const struct amqp_route *route, struct slice headers,
                         const struct queue_message *m)
 {
     uint64_t *ids = (uint64_t *)buf_reserve(&s->targets, route->count * sizeof(*ids) + 1);
@@ -60,13 +60,13 @@ static void add_intents(struct sorting *s, const struct amqp_route *route, struc
     }
 }
 
-/* Makes *p and *letter what the targets get. */
-static void rewrite(struct sorting *s, const struct queue_message_view *m, enum queue_death reason,
+/* Rewrites *p and *letter into the message that the targets receive. */
+static void rewrite(struct router *s, const struct queue_message_view *m, enum queue_death reason,
                     struct amqp_properties *p, struct queue_message *letter)
 {
     buf_clear(&s->headers);
     if (s->delayed) {
-        amqp_delay_over(p->headers, &s->headers);
+        amqp_delay_negate(p->headers, &s->headers);
     } else {
         amqp_death_headers(&(struct amqp_death){s->queue, reason, s->now_ms, s->key.data != NULL}, m, p,
                            &s->headers);
@@ -84,7 +84,7 @@ static void rewrite(struct sorting *s, const struct queue_message_view *m, enum 
     amqp_properties_write(p, &s->properties);
     letter->properties = buf_slice(&s->properties);
     letter->expiration_ms = amqp_expiration_of(p);
-    if (letter->blind_keys.len != 0) { /* for routing alone */
+    if (letter->blind_keys.len != 0) { /* used only for routing */
         amqp_table_put_array(&s->headers, "BCC", letter->blind_keys);
         p->headers = buf_slice(&s->headers);
     }
@@ -92,7 +92,7 @@ static void rewrite(struct sorting *s, const struct queue_message_view *m, enum 
 
 static bool route_one(struct queue_routing *r, const struct queue_message_view *m, enum queue_death reason)
 {
-    struct sorting *s = CONTAINER_OF(r, struct sorting, routing);
+    struct router *s = CONTAINER_OF(r, struct router, routing);
     struct queue_message letter = queue_message_of(m);
     struct amqp_route *route = NULL;
     struct amqp_properties p;
@@ -100,7 +100,7 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
     bool routed;
 
     if (s->exchange.data == NULL || amqp_properties_read(m->properties, &p) != 0)
-        return true; /* its policy was taken away */
+        return true; /* its policy was removed */
     rewrite(s, m, reason, &p, &letter);
     routed = amqp_route_message(s->view,
                                 &(struct amqp_routed){.vhost = s->vhost,
@@ -127,17 +127,17 @@ static bool route_one(struct queue_routing *r, const struct queue_message_view *
 
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q, struct queue_routing *r)
 {
-    struct sorting s = {.routing = *r,
-                        .view = topology_view(f->o.topology),
-                        .node = topology_node_id(f->o.topology),
-                        .now_ms = worker_wall_ms(w),
-                        .last_step = amqp_route_steps + AMQP_TURN_STEPS};
+    struct router s = {.routing = *r,
+                       .view = topology_view(f->o.topology),
+                       .node = topology_node_id(f->o.topology),
+                       .now_ms = worker_wall_ms(w),
+                       .last_step = amqp_route_steps + AMQP_TURN_STEPS};
     const struct topo_queue *declared = topo_queue_by_id(s.view, queue_id(q));
     const struct topo_exchange *x = declared == NULL ? NULL : topo_delaying_exchange(s.view, declared);
     struct buf space = {0};
     int err;
 
-    if (declared == NULL && (declared = queue_letters_declared(q)) == NULL)
+    if (declared == NULL && (declared = queue_relay_declaration(q)) == NULL)
         return ERR_NOT_FOUND;
     if (x != NULL) {
         s.delayed = true;
@@ -163,7 +163,8 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
     return err;
 }
 
-/* Without a strategy. Delayed messages are no dead letters: their publishers were promised a delivery. */
+/* The default without x-dead-letter-strategy. Delayed messages differ: their publishers were promised
+ * delivery. */
 static bool drops_by_default(const struct amqp_front *f, const struct topology *v, const struct topo_queue *q)
 {
     uint8_t overflow = __atomic_load_n(&f->limits.dead_letter_overflow, __ATOMIC_RELAXED);

@@ -11,10 +11,11 @@
 
 /* ---- letter_route.c; under the partition's lock ---- */
 
-/* As queue_route_dead, but for `route`; ERR_NOT_FOUND: the queue was deleted, and has not had its last call. */
+/* Calls queue_route_dead and supplies `route`. ERR_NOT_FOUND: the queue was deleted, and its final pass has
+ * not started. */
 int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queue *q,
                        struct queue_routing *r);
-/* Whether the letters of this queue need not wait for a target that is full. */
+/* Whether this queue's dead letters may be dropped when a target is full. */
 bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
 
 /* ---- letter_receive.c ---- */
@@ -22,17 +23,18 @@ bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
 /* A request is u64 target | u64 source | u8 may drop | letters; its answer, u64 queue_receipt.end. */
 #define AMQP_MESSAGE_BATCH_HEAD 17
 void amqp_message_batch_begin(struct buf *out, uint64_t target, uint64_t source, bool may_drop);
-/* Enters without waiting: ERR_BUSY and ERR_AGAIN soon pass. */
+/* Locks the partition without waiting. ERR_BUSY and ERR_AGAIN are transient. */
 int amqp_letters_enter(const struct amqp_front *f, uint32_t partition, bool exclusive,
                        struct partition_guard *g);
-/* On any worker of the target's node. 0: *ret_end holds once `commit` is done, which is to be armed. */
+/* Call on any worker of the target's node. On 0, the caller arms `commit`, and *ret_end is valid once it
+ * completes. */
 int amqp_message_batch_take(const struct amqp_front *f, struct worker *w, struct slice request,
                             struct log_commit *commit, int64_t *ret_end);
 
-/* Requests of other nodes; the data worker's. */
+/* Requests from other nodes; owned by the data worker. */
 struct amqp_arrivals {
     struct amqp_front *front;
-    struct list waiting; /* answers, for their commits */
+    struct list waiting; /* replies that wait for a commit */
     bool stopped;
 };
 void amqp_arrivals_init(struct amqp_arrivals *a, struct amqp_front *f); /* before bus_start */

@@ -24,7 +24,7 @@ static bool is_permitted(struct amqp_session *s)
         return true;
     audit_refusal(
         s->conn, s->user,
-        &(struct access_question){.kind = RULE_VERB, .operations = MAY_RUN, .name = ACCESS_EVENTS_VERB});
+        &(struct access_request){.kind = RULE_VERB, .operations = MAY_RUN, .name = ACCESS_EVENTS_VERB});
     return false;
 }
 
@@ -63,7 +63,7 @@ bool amqp_events_wanted(const struct topology *v)
     return bound;
 }
 
-static void narrow(struct amqp_route *r, uint32_t home)
+static void filter_targets(struct amqp_route *r, uint32_t home)
 {
     uint32_t kept = 0;
 
@@ -94,8 +94,8 @@ static void publish_next(const struct delivery *d, struct reader *messages)
     text = reader_lslice(messages);
     if (amqp_route_message(topology_view(topology), &to, &route) != 0)
         return;
-    narrow(route, d->reach == AMQP_EVENTS_TO_OWN ? to.node : 0);
-    amqp_trace_take(d->aw, route, to.routing_key, &p, text);
+    filter_targets(route, d->reach == AMQP_EVENTS_TO_OWN ? to.node : 0);
+    amqp_trace_enqueue(d->aw, route, to.routing_key, &p, text);
 }
 
 static void deliver(struct worker *worker, struct mail *m)
@@ -109,7 +109,7 @@ static void deliver(struct worker *worker, struct mail *m)
     mem_free(d);
 }
 
-/* Always by the same worker, for the order. */
+/* Always uses the same worker, to preserve order. */
 void amqp_events_publish(struct amqp_front *f, enum amqp_events_reach reach, struct slice messages)
 {
     struct delivery *d = mem_alloc(sizeof(*d) + messages.len);

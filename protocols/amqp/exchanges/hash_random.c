@@ -1,9 +1,10 @@
-/* Exchanges that give a message to one of their bindings. Each looks at all of them once or twice.
+/* Hash and random exchange types, which route a message to one binding. Each scans all bindings once or
+ * twice.
  *
- * x-consistent-hash is weighted rendezvous hashing: every binding draws a time for the message's
- * hash, exponentially distributed at the rate of its weight, and the earliest wins. A draw depends
- * on the hash and the destination alone. So all nodes agree without any state, shares follow the
- * weights, and a binding that comes or goes moves only the keys that it wins. */
+ * x-consistent-hash uses weighted rendezvous hashing. Every binding draws an exponentially distributed time
+ * from the message's hash, with its weight as the rate, and the earliest wins. A draw depends only on the
+ * hash and the destination. All nodes therefore agree without shared state, shares are proportional to the
+ * weights, and adding or removing a binding moves only the keys that it wins. */
 #include "base/hash.h"
 #include "base/rand.h"
 #include "protocols/amqp/exchanges/plugins.h"
@@ -18,19 +19,19 @@ struct choice {
     const struct topo_binding *best;
 };
 
-static uint64_t chance_below(uint64_t bound)
+static uint64_t random_below(uint64_t bound)
 {
-    static _Thread_local struct rand chance;
+    static _Thread_local struct rand rng;
     static _Thread_local bool seeded;
 
     if (!seeded) {
         uint64_t seed;
 
         rand_secure(&seed, sizeof(seed));
-        rand_seed(&chance, seed);
+        rand_seed(&rng, seed);
         seeded = true;
     }
-    return rand_below(&chance, bound);
+    return rand_below(&rng, bound);
 }
 
 /* Nodes of all versions and machines must agree on it: a fixed key, and bytes in a fixed order. */
@@ -47,7 +48,7 @@ static uint64_t hash_of_number(uint64_t number, uint64_t key)
     return siphash13(bytes, sizeof(bytes), key, 0);
 }
 
-/* Messages that lack the header or property all go one way. */
+/* All messages without the header or property go to the same binding. */
 static uint64_t hash_of_message(const struct topo_exchange *x, const struct amqp_routed *m, bool *ret_once)
 {
     const struct amqp_properties *p = m->properties;
@@ -111,19 +112,19 @@ static bool count_down(const struct topo_binding *b, void *arg)
     return c->count-- != 0;
 }
 
-/* The n-th replaces the choice so far with a chance of one in n. */
-static bool draw_lot(const struct topo_binding *b, void *arg)
+/* Reservoir sampling: the n-th binding replaces the current choice with probability 1/n. */
+static bool pick_random(const struct topo_binding *b, void *arg)
 {
     struct choice *c = arg;
 
-    if (chance_below(++c->count) == 0)
+    if (random_below(++c->count) == 0)
         c->best = b;
     return true;
 }
 
-/* An exclusive queue is for the publishers of its node. Other queues lie where their names put them,
- * not where their consumers are, so they also stand in when this node has none. */
-static bool draw_local_lot(const struct topo_binding *b, void *arg)
+/* An exclusive queue serves only publishers on its node. Other queues are placed by name, not near their
+ * consumers, so remote ones are the fallback when this node has none. */
+static bool pick_local_random(const struct topo_binding *b, void *arg)
 {
     struct choice *c = arg;
     const struct topo_queue *q = topo_queue_by_id(c->view, b->destination_id);
@@ -138,11 +139,11 @@ static bool draw_local_lot(const struct topo_binding *b, void *arg)
     if (local && !c->local)
         c->count = 0;
     c->local = local;
-    return draw_lot(b, c);
+    return pick_random(b, c);
 }
 
-const struct topo_binding *amqp_choose(const struct topology *v, const struct topo_exchange *x,
-                                       const struct amqp_routed *m, bool *ret_once)
+const struct topo_binding *amqp_pick_binding(const struct topology *v, const struct topo_exchange *x,
+                                             const struct amqp_routed *m, bool *ret_once)
 {
     struct choice c = {.view = v, .node = m->node};
 
@@ -156,7 +157,7 @@ const struct topo_binding *amqp_choose(const struct topology *v, const struct to
         topo_match_all(v, x->id, count_down, &c);
     } else {
         *ret_once = true;
-        topo_match_all(v, x->id, x->type == TOPO_RANDOM ? draw_lot : draw_local_lot, &c);
+        topo_match_all(v, x->id, x->type == TOPO_RANDOM ? pick_random : pick_local_random, &c);
     }
     return c.best;
 }

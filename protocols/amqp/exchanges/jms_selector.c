@@ -1,5 +1,5 @@
-/* A selector is evaluated while its text is read, so a binding needs no state beside its arguments.
- * No operand is skipped: one pass without headers finds every mistake. */
+/* Parses and evaluates a JMS selector in one pass, so a binding needs no state other than its arguments.
+ * There is no short-circuiting, so one pass without headers finds every syntax error. */
 #include "protocols/amqp/exchanges/jms_selector.h"
 
 #include <ctype.h>
@@ -27,18 +27,18 @@ struct value {
     };
 };
 
-struct pass {
+struct parser {
     struct slice text, headers;
     size_t at;
-    struct buf strings; /* literals without their backslashes; never moves */
+    struct buf strings; /* unescaped literals; never reallocated */
     unsigned depth;
     size_t steps;
-    const char *mistake; /* static; the first one, after which nothing is read */
+    const char *error; /* static; the first error, which stops parsing */
 };
 
 static const struct value unknown = {.kind = UNKNOWN};
 
-static struct value expression(struct pass *p);
+static struct value expression(struct parser *p);
 
 /* ---- values ---- */
 
@@ -72,7 +72,7 @@ static double real_of(struct value v)
     return v.is_real ? v.real : (double)v.integer;
 }
 
-static bool spend(struct pass *p, size_t steps)
+static bool spend(struct parser *p, size_t steps)
 {
     p->steps += steps;
     return p->steps <= AMQP_SELECTOR_STEPS_MAX;
@@ -80,7 +80,7 @@ static bool spend(struct pass *p, size_t steps)
 
 #define ORDER_OF(a, b) ((a) < (b) ? LESS : (a) > (b) ? GREATER : (a) == (b) ? EQUAL : UNORDERED)
 
-static enum order compare(struct pass *p, struct value a, struct value b)
+static enum order compare(struct parser *p, struct value a, struct value b)
 {
     int sign;
 
@@ -127,7 +127,7 @@ static size_t next_character(struct slice utf8, size_t at)
     return at;
 }
 
-/* The bytes from `at` on that stand for themselves. */
+/* The literal bytes starting at `at`. */
 static struct slice plain_run(struct slice pattern, size_t at, int escape)
 {
     size_t end = at;
@@ -138,8 +138,8 @@ static struct slice plain_run(struct slice pattern, size_t at, int escape)
     return slice_of(pattern.data + at, end - at);
 }
 
-/* Moves *t to the next place of `run` in the text. False: there is none. */
-static bool seek(struct pass *p, struct slice text, struct slice run, size_t *t)
+/* Advances *t to the next occurrence of `run`. Returns false if there is none. */
+static bool seek(struct parser *p, struct slice text, struct slice run, size_t *t)
 {
     const uint8_t *found;
     size_t from = *t;
@@ -151,11 +151,11 @@ static bool seek(struct pass *p, struct slice text, struct slice run, size_t *t)
     return spend(p, *t - from) && found != NULL;
 }
 
-/* After a mismatch only the last % takes more, so the work is at most pattern x text. */
-static bool is_like(struct pass *p, struct slice text, struct slice pattern, int escape)
+/* A mismatch backtracks only to the last %, so the work is at most pattern x text. */
+static bool is_like(struct parser *p, struct slice text, struct slice pattern, int escape)
 {
     size_t t = 0, at = 0, retry_t = 0, retry_at = 0;
-    struct slice run = SLICE_NONE; /* behind the last % */
+    struct slice run = SLICE_NONE; /* the literal after the last % */
 
     while (spend(p, 1)) {
         bool escaped = at + 1 < pattern.len && pattern.data[at] == escape;
@@ -191,27 +191,27 @@ static bool is_like(struct pass *p, struct slice text, struct slice pattern, int
 
 /* ---- Erlang's tokens ---- */
 
-static struct value fail(struct pass *p, const char *mistake)
+static struct value fail(struct parser *p, const char *error)
 {
-    if (p->mistake == NULL)
-        p->mistake = mistake;
+    if (p->error == NULL)
+        p->error = error;
     return unknown;
 }
 
-/* 0 at the end and after a mistake. */
-static int peek(const struct pass *p)
+/* Returns 0 at the end and after an error. */
+static int peek(const struct parser *p)
 {
-    return p->mistake == NULL && p->at < p->text.len ? p->text.data[p->at] : 0;
+    return p->error == NULL && p->at < p->text.len ? p->text.data[p->at] : 0;
 }
 
-static int peek_token(struct pass *p)
+static int peek_token(struct parser *p)
 {
     while (isspace(peek(p)))
         p->at++;
     return peek(p);
 }
 
-static bool take(struct pass *p, const char *token)
+static bool take(struct parser *p, const char *token)
 {
     if (peek_token(p) != token[0] ||
         !slice_begins_with(slice_of(p->text.data + p->at, p->text.len - p->at), slice_str(token)))
@@ -222,7 +222,7 @@ static bool take(struct pass *p, const char *token)
 
 #define EXPECT(p, token) ((void)(take(p, token) ? unknown : fail(p, "expected '" token "'")))
 
-static struct slice read_word(struct pass *p, const char *signs)
+static struct slice read_word(struct parser *p, const char *signs)
 {
     size_t from = p->at;
 
@@ -231,7 +231,7 @@ static struct slice read_word(struct pass *p, const char *signs)
     return p->at == from ? SLICE_NONE : slice_of(p->text.data + from, p->at - from);
 }
 
-static struct slice read_atom(struct pass *p)
+static struct slice read_atom(struct parser *p)
 {
     bool quoted = take(p, "'");
     struct slice name = read_word(p, quoted ? "_<=>+-*/" : "_");
@@ -241,7 +241,7 @@ static struct slice read_atom(struct pass *p)
     return name;
 }
 
-static struct value read_number(struct pass *p)
+static struct value read_number(struct parser *p)
 {
     struct slice word = read_word(p, "+-.");
     int64_t n;
@@ -252,8 +252,8 @@ static struct value read_number(struct pass *p)
     return slice_to_double(word, &x) ? real(x) : fail(p, "malformed number");
 }
 
-/* Every backslash of `raw` has a byte behind it. */
-static struct slice unescape(struct pass *p, struct slice raw)
+/* Every backslash in `raw` is followed by a byte. */
+static struct slice unescape(struct parser *p, struct slice raw)
 {
     static const char letters[] = "\\\"'nrt", meanings[] = "\\\"'\n\r\t";
     size_t from = p->strings.len;
@@ -272,7 +272,7 @@ static struct slice unescape(struct pass *p, struct slice raw)
     return slice_of(p->strings.data + from, p->strings.len - from);
 }
 
-static struct slice read_string(struct pass *p)
+static struct slice read_string(struct parser *p)
 {
     struct slice s = SLICE_NONE;
     bool escapes = false;
@@ -291,18 +291,18 @@ static struct slice read_string(struct pass *p)
         EXPECT(p, "\"");
     }
     EXPECT(p, ">>");
-    return escapes && p->mistake == NULL ? unescape(p, s) : s;
+    return escapes && p->error == NULL ? unescape(p, s) : s;
 }
 
 /* ---- operators: each is given its first operand, and reads the others ---- */
 
-static struct value operand(struct pass *p)
+static struct value operand(struct parser *p)
 {
     EXPECT(p, ",");
     return expression(p);
 }
 
-static struct value header(struct pass *p)
+static struct value header(struct parser *p)
 {
     struct amqp_table_iter it;
     struct amqp_value v;
@@ -325,19 +325,19 @@ static struct value header(struct pass *p)
     return unknown;
 }
 
-static struct value op_not(struct pass *p, struct value a, int wanted)
+static struct value op_not(struct parser *p, struct value a, int wanted)
 {
     (void)p;
     return a.kind == BOOLEAN ? boolean(a.truth == wanted) : unknown;
 }
 
-static struct value op_null(struct pass *p, struct value a, int wanted)
+static struct value op_null(struct parser *p, struct value a, int wanted)
 {
     (void)p;
     return boolean((a.kind == UNKNOWN) == wanted);
 }
 
-static struct value op_join(struct pass *p, struct value a, int decisive)
+static struct value op_join(struct parser *p, struct value a, int decisive)
 {
     struct value b = operand(p);
 
@@ -346,7 +346,7 @@ static struct value op_join(struct pass *p, struct value a, int decisive)
     return a.kind == BOOLEAN && b.kind == BOOLEAN ? a : unknown;
 }
 
-static struct value op_compare(struct pass *p, struct value a, int orders)
+static struct value op_compare(struct parser *p, struct value a, int orders)
 {
     struct value b = operand(p);
 
@@ -355,14 +355,14 @@ static struct value op_compare(struct pass *p, struct value a, int orders)
     return boolean(((int)compare(p, a, b) & orders) != 0);
 }
 
-static struct value op_calculate(struct pass *p, struct value a, int sign)
+static struct value op_calculate(struct parser *p, struct value a, int sign)
 {
     if ((sign == '+' || sign == '-') && peek_token(p) == '}')
         return calculate(sign, integer(0), a);
     return calculate(sign, a, operand(p));
 }
 
-static struct value op_between(struct pass *p, struct value a, int wanted)
+static struct value op_between(struct parser *p, struct value a, int wanted)
 {
     struct value above = op_compare(p, a, GREATER | EQUAL);
     struct value below = op_compare(p, a, LESS | EQUAL);
@@ -372,7 +372,7 @@ static struct value op_between(struct pass *p, struct value a, int wanted)
     return boolean((above.truth && below.truth) == wanted);
 }
 
-static struct value op_in(struct pass *p, struct value a, int wanted)
+static struct value op_in(struct parser *p, struct value a, int wanted)
 {
     bool found = false;
 
@@ -384,7 +384,7 @@ static struct value op_in(struct pass *p, struct value a, int wanted)
     return a.kind == UNKNOWN ? unknown : boolean(found == wanted);
 }
 
-static int read_escape(struct pass *p)
+static int read_escape(struct parser *p)
 {
     if (peek_token(p) == '<') {
         struct slice s = read_string(p);
@@ -398,7 +398,7 @@ static int read_escape(struct pass *p)
     return NO_ESCAPE;
 }
 
-static struct value op_like(struct pass *p, struct value a, int wanted)
+static struct value op_like(struct parser *p, struct value a, int wanted)
 {
     struct slice pattern;
     int escape;
@@ -412,7 +412,7 @@ static struct value op_like(struct pass *p, struct value a, int wanted)
 
 static const struct {
     const char *name;
-    struct value (*apply)(struct pass *p, struct value first, int variant);
+    struct value (*apply)(struct parser *p, struct value first, int variant);
     int variant;
 } operators[] = {
     {"and", op_join, false},
@@ -440,7 +440,7 @@ static const struct {
 
 /* ---- expressions ---- */
 
-static struct value operation(struct pass *p)
+static struct value operation(struct parser *p)
 {
     struct slice name = read_atom(p);
 
@@ -453,7 +453,7 @@ static struct value operation(struct pass *p)
     return fail(p, "unknown operator");
 }
 
-static struct value expression(struct pass *p)
+static struct value expression(struct parser *p)
 {
     int c = peek_token(p);
     struct slice name;
@@ -475,7 +475,7 @@ static struct value expression(struct pass *p)
     return slice_eq(name, SLICE_LIT("false")) ? boolean(false) : fail(p, "expected an expression");
 }
 
-static bool evaluate(struct pass *p)
+static bool evaluate(struct parser *p)
 {
     bool truth;
 
@@ -488,22 +488,22 @@ static bool evaluate(struct pass *p)
     if (peek_token(p) != 0 || p->at < p->text.len)
         fail(p, "expected the end");
     buf_fini(&p->strings);
-    return truth && p->mistake == NULL && p->steps <= AMQP_SELECTOR_STEPS_MAX;
+    return truth && p->error == NULL && p->steps <= AMQP_SELECTOR_STEPS_MAX;
 }
 
 bool amqp_selector_check(struct slice selector, struct buf *why)
 {
-    struct pass p = {.text = selector};
+    struct parser p = {.text = selector};
 
     (void)evaluate(&p);
-    if (p.mistake != NULL)
-        buf_printf(why, "cannot parse selector: %s at byte %zu", p.mistake, p.at);
-    return p.mistake == NULL;
+    if (p.error != NULL)
+        buf_printf(why, "cannot parse selector: %s at byte %zu", p.error, p.at);
+    return p.error == NULL;
 }
 
 bool amqp_selector_matches(struct slice selector, struct slice headers, int64_t *steps_left)
 {
-    struct pass p = {.text = selector, .headers = headers};
+    struct parser p = {.text = selector, .headers = headers};
     bool truth = evaluate(&p);
 
     *steps_left -= (int64_t)(p.steps + selector.len * STEPS_PER_BYTE);

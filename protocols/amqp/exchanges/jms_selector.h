@@ -13,12 +13,12 @@
 #define AMQP_SELECTOR_ARG "rjms_erlang_selector"
 #define AMQP_SELECTOR_BYTES_MAX 65536
 #define AMQP_SELECTOR_DEPTH_MAX 500     /* each OR of a chain is one level */
-#define AMQP_SELECTOR_STEPS_MAX 1000000 /* for one message: headers passed, bytes tried by LIKE */
+#define AMQP_SELECTOR_STEPS_MAX 1000000 /* per message: headers scanned plus bytes tried by LIKE */
 
-/* False: what is wrong, and where, was appended to `why`. */
+/* On false, appends the error and its position to `why`. */
 bool amqp_selector_check(struct slice selector, struct buf *why);
-/* `headers` is a checked table. False also when the selector is malformed, its value is unknown,
- * or it runs out of steps. Those, and some for reading its text, are taken off *steps_left. */
+/* `headers` is a validated table. Also returns false if the selector is malformed, evaluates to unknown or
+ * runs out of steps. Subtracts the evaluation and parsing steps from *steps_left. */
 bool amqp_selector_matches(struct slice selector, struct slice headers, int64_t *steps_left);
 
 #endif

@@ -44,7 +44,7 @@ bool amqp_binding_weight(struct slice key, int64_t *ret)
     return read_decimal(key, ret);
 }
 
-/* An integer, or a text of one. -1: it is absent; 0: it is no number above zero. */
+/* Reads an integer or a numeric string. Returns -1 if absent, 0 if not a positive number. */
 static int64_t positive_in(struct slice table, const char *name)
 {
     struct amqp_value v;
@@ -102,7 +102,7 @@ static void check_deduplication(struct slice args, struct buf *why)
         buf_put_str(why, "Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'");
 }
 
-/* Not one that keeps something of its own. */
+/* Stateful exchange types are not allowed. */
 bool amqp_delayed_type(struct slice args, enum topo_exchange_type *ret)
 {
     struct amqp_value v;
@@ -167,7 +167,7 @@ bool amqp_binding_check(const struct topo_exchange *x, const struct topo_binding
 
 /* ---- duplicates ---- */
 
-/* Keys are in logs for ever: these hashes never change. Integers are equal whatever their width. */
+/* Keys are stored in logs, so these hashes must never change. Integers of different widths hash equally. */
 static bool key_in(struct slice headers, struct queue_key *ret)
 {
     struct amqp_value v;
@@ -222,7 +222,7 @@ void amqp_plugins_queue_spec(const struct topo_queue *q, struct queue_spec *spec
     if (topo_queue_is_history(q)) {
         int64_t length = positive_in(q->args, "x-recent-history-length");
 
-        /* Its arguments are its exchange's, and only that one is meant for it. */
+        /* The queue has its exchange's arguments, of which only the length applies. */
         queue_spec_init(spec, q->id);
         spec->durable = q->durable;
         spec->max_length = length > 0 ? length : HISTORY_LENGTH;

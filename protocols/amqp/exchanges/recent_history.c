@@ -85,7 +85,7 @@ static void replay_one(struct amqp_channel *ch, const struct forward_message *m,
 
     if (amqp_properties_read(m->properties, &properties) != 0)
         return;
-    p.expiration_ms = amqp_expiration_of(&properties); /* it begins again */
+    p.expiration_ms = amqp_expiration_of(&properties); /* the TTL restarts */
     if (kind == AMQP_QUEUE)
         properties.headers = SLICE_NONE; /* CC would name other queues */
     if (amqp_route_message(amqp_session_view(s), &to, &route) != 0)

@@ -1,4 +1,4 @@
-/* The firehose's copies of messages; see trace.h. */
+/* Builds the firehose's copies of messages; see trace.h. */
 #include "protocols/amqp/exchanges/trace.h"
 
 #include "base/diag.h"
@@ -6,7 +6,7 @@
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/streams/stream.h"
 
-#define WAITING_MAX (32u << 20) /* bytes a worker */
+#define WAITING_MAX (32u << 20) /* bytes per worker */
 #define QUEUE_NAMES_MAX 4096    /* bytes of routed_queues: the headers have to fit into a frame */
 
 struct traced {
@@ -144,8 +144,9 @@ static struct amqp_tracer *tracer_of(struct amqp_worker *aw)
     return t;
 }
 
-/* Anybody may bind the firehose to an exchange that leads to a stream, so copies count as letters. */
-static bool keeps_a_target(struct amqp_session *s, struct amqp_route *r)
+/* Any user can bind the firehose to an exchange that routes to a stream, so copies are authorized like dead
+ * letters. */
+static bool filter_targets(struct amqp_session *s, struct amqp_route *r)
 {
     uint32_t kept = 0;
 
@@ -159,8 +160,8 @@ static bool keeps_a_target(struct amqp_session *s, struct amqp_route *r)
     return kept != 0;
 }
 
-void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
-                     const struct amqp_properties *properties, struct slice body)
+void amqp_trace_enqueue(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
+                        const struct amqp_properties *properties, struct slice body)
 {
     struct amqp_tracer *tracer = tracer_of(aw);
     struct amqp_trace *t;
@@ -168,7 +169,7 @@ void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct sl
     if (tracer->bytes > WAITING_MAX)
         DIAG_EVERY(DIAG_WARN, "amqp: the firehose drops messages: its queues are too slow", "exchange=%.*s",
                    SLICE_FMT(route->exchange));
-    if (tracer->bytes > WAITING_MAX || !keeps_a_target(&tracer->session, route)) {
+    if (tracer->bytes > WAITING_MAX || !filter_targets(&tracer->session, route)) {
         amqp_route_free(route);
         return;
     }
@@ -204,7 +205,7 @@ static void trace(struct amqp_channel *ch, const char *verb, struct slice name, 
     to.routing_key = buf_slice(&key);
     p.headers = buf_slice(&headers);
     if (amqp_route_message(amqp_session_view(s), &to, &route) == 0)
-        amqp_trace_take(s->aw, route, to.routing_key, &p, m->body);
+        amqp_trace_enqueue(s->aw, route, to.routing_key, &p, m->body);
     buf_fini(&key);
     buf_fini(&headers);
 }
@@ -226,7 +227,7 @@ void amqp_trace_delivery(struct amqp_channel *ch, uint64_t queue_id, const struc
     const struct topology *v = amqp_session_view(ch->session);
     const struct topo_queue *q = topo_queue_by_id(v, queue_id);
 
-    /* The delivery of a copy would make another, without end. */
+    /* Tracing the delivery of a copy would loop forever. */
     if (q == NULL || !topo_is_traced(v, q->vhost) || slice_eq(d->exchange, SLICE_LIT(AMQP_TRACE_EXCHANGE)))
         return;
     trace(ch, "deliver", q->name,

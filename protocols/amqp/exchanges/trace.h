@@ -1,9 +1,9 @@
-/* The firehose: in a virtual host that is traced, a copy of every publish and delivery goes to
- * amq.rabbitmq.trace with the key publish.EXCHANGE or deliver.QUEUE and RabbitMQ's headers.
+/* The firehose tracer. In a traced virtual host, every publish and delivery is copied to amq.rabbitmq.trace
+ * with the key publish.EXCHANGE or deliver.QUEUE and RabbitMQ's headers.
  *
- * Copies are made where the message passes (trace.c), which may be under a partition's lock, and
- * are published at the end of the worker's turn (trace_send.c). Nobody waits for them: they are
- * transient, and dropped when too many are under way. */
+ * Copies are made inline (trace.c), possibly under a partition lock, and published at the end of the loop
+ * iteration (trace_send.c). Nothing waits for them: they are transient, and are dropped when too many are
+ * pending. */
 #ifndef GM_AMQP_EXCHANGES_TRACE_H
 #define GM_AMQP_EXCHANGES_TRACE_H
 
@@ -20,10 +20,10 @@ struct amqp_trace {
     bool persistent;
 };
 
-/* A worker's; made with its first copy. */
+/* Per worker; created on first use. */
 struct amqp_tracer {
     struct list waiting;
-    size_t bytes;                /* of those */
+    size_t bytes;                /* in `waiting` */
     struct amqp_session session; /* without a client: its batch publishes them */
     struct amqp_channel channel;
 };
@@ -34,16 +34,16 @@ static inline bool amqp_may_trace(const struct amqp_session *s)
     return GM_UNLIKELY(amqp_session_view(s)->traced_vhosts != 0);
 }
 
-/* `properties` are as they are stored; `headers` as they came, with BCC. */
+/* `properties` are as stored; `headers` are as received, including BCC. */
 void amqp_trace_publish(struct amqp_channel *ch, const struct amqp_route *route, struct slice headers,
                         struct slice properties, struct slice body);
 void amqp_trace_delivery(struct amqp_channel *ch, uint64_t queue_id, const struct queue_delivery *d);
 
-/* Has any message of the server's own published that way, on this worker. Takes the route. */
-void amqp_trace_take(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
-                     const struct amqp_properties *properties, struct slice body);
+/* Queues a server-generated message for publishing on this worker. Takes ownership of the route. */
+void amqp_trace_enqueue(struct amqp_worker *aw, struct amqp_route *route, struct slice routing_key,
+                        const struct amqp_properties *properties, struct slice body);
 
-/* Of a worker that has a tracer: publishes what waits, as far as partitions let it. */
+/* Publishes the pending copies, as far as the partitions allow. The worker must have a tracer. */
 void amqp_trace_send(struct amqp_worker *aw);
 void amqp_trace_fini(struct amqp_worker *aw); /* the workers have stopped */
 

@@ -10,7 +10,7 @@ static void trace_free(struct amqp_trace *t)
     mem_free(t);
 }
 
-static void gather(struct amqp_tracer *tracer, struct amqp_trace *t)
+static void add_to_batch(struct amqp_tracer *tracer, struct amqp_trace *t)
 {
     size_t body_at = t->key_len + t->properties_len, exchange_at = t->bytes.len - t->route->exchange.len;
     struct amqp_publish p = {.channel = &tracer->channel,
@@ -33,7 +33,7 @@ void amqp_trace_send(struct amqp_worker *aw)
     if (s->parked || amqp_batch_flush(s) == ERR_PARKED || amqp_remote_is_full(aw))
         return;
     while ((n = list_pop_front(&tracer->waiting)) != NULL) {
-        gather(tracer, LIST_ENTRY(n, struct amqp_trace, node));
+        add_to_batch(tracer, LIST_ENTRY(n, struct amqp_trace, node));
         trace_free(LIST_ENTRY(n, struct amqp_trace, node));
     }
     tracer->bytes = 0;

@@ -5,19 +5,19 @@
 #include "protocols/amqp/session.h"
 #include "protocols/amqp/tx.h"
 
-enum { CONNECTIONS_A_TURN = 256, ADDRESS_MAX = 128 };
+enum { CONNS_PER_STEP = 256, ADDRESS_MAX = 128 };
 
 struct walk {
     struct amqp_front *front;
-    const struct amqp_choice *which;
+    const struct amqp_conn_filter *which;
     void (*fn)(struct walk *w, struct amqp_session *s);
     struct buf ids; /* of the connections of one worker */
     struct reader left;
     char peer[ADDRESS_MAX], local[ADDRESS_MAX]; /* of the session that fn gets */
-    /* taking */
+    /* for listing */
     enum amqp_client_list_depth depth;
     struct buf *out, record;
-    /* closing */
+    /* for closing */
     struct slice reason;
     uint64_t closed;
 };
@@ -56,7 +56,7 @@ static void walk_some(struct worker *worker, void *arg)
 {
     struct walk *w = arg;
 
-    for (unsigned i = 0; i < CONNECTIONS_A_TURN && reader_left(&w->left) > 0; i++) {
+    for (unsigned i = 0; i < CONNS_PER_STEP && reader_left(&w->left) > 0; i++) {
         struct conn *c = worker_find_conn(worker, reader_be64(&w->left));
 
         if (c != NULL && is_chosen(w, c->session))
@@ -78,10 +78,10 @@ static void walk_all(struct walk *w)
     buf_fini(&w->record);
 }
 
-/* ---- taking ---- */
+/* ---- listing ---- */
 
-#define PUT_NUMBER(name) buf_put_varint(&w->record, seen.name);
-#define PUT_SLICE(name) buf_put_lslice(&w->record, seen.name);
+#define PUT_NUMBER(name) buf_put_varint(&w->record, info.name);
+#define PUT_SLICE(name) buf_put_lslice(&w->record, info.name);
 
 static void end_record(struct walk *w, enum amqp_client_list_depth kind)
 {
@@ -90,10 +90,10 @@ static void end_record(struct walk *w, enum amqp_client_list_depth kind)
     buf_clear(&w->record);
 }
 
-/* What is read of the engine's part was set before the consumer was attached. */
+/* The engine fields read here were set before the consumer was attached. */
 static void put_consumer(struct walk *w, const struct amqp_consumer *c)
 {
-    struct amqp_seen_consumer seen = {.tag = c->tag,
+    struct amqp_consumer_info info = {.tag = c->tag,
                                       .queue_id = (int64_t)c->channel->sources[c->source].queue_id,
                                       .prefetch = c->qc.prefetch,
                                       .priority = c->qc.priority,
@@ -107,7 +107,7 @@ static void put_consumer(struct walk *w, const struct amqp_consumer *c)
     end_record(w, AMQP_CLIENT_LIST_CONSUMERS);
 }
 
-/* Publishes are answered in order: those of the rounds, then those of a batch that waits. */
+/* Publishes are confirmed in order: first those in rounds, then those in a waiting batch. */
 static uint64_t unconfirmed(const struct amqp_channel *ch)
 {
     const struct amqp_batch *b = ch->session->batch;
@@ -129,7 +129,7 @@ static uint64_t unconfirmed(const struct amqp_channel *ch)
 
 static void put_channel(struct walk *w, struct amqp_channel *ch)
 {
-    struct amqp_seen_channel seen = {.number = ch->number,
+    struct amqp_channel_info info = {.number = ch->number,
                                      .closing = ch->state != AMQP_CHANNEL_OPEN,
                                      .confirming = ch->confirming,
                                      .transactional = ch->tx != NULL,
@@ -143,14 +143,14 @@ static void put_channel(struct walk *w, struct amqp_channel *ch)
     uint8_t events[2 * AMQP_EVENTS * VARINT_MAX];
     size_t len = 0;
 
-    seen.span_ms =
-        (int64_t)amqp_samples_recall(ch->past, worker_now_us(ch->session->aw->worker), before, AMQP_EVENTS);
+    info.span_ms =
+        (int64_t)amqp_samples_get(ch->past, worker_now_us(ch->session->aw->worker), before, AMQP_EVENTS);
     for (size_t i = 0; i < AMQP_EVENTS; i++) {
         len += uvarint_put(events + len, ch->events[i]);
         len += uvarint_put(events + len, before[i]);
     }
-    seen.events = slice_of(events, len);
-    seen.unconfirmed_plus_one = (int64_t)unconfirmed(ch) + 1;
+    info.events = slice_of(events, len);
+    info.unconfirmed_plus_one = (int64_t)unconfirmed(ch) + 1;
     AMQP_SEEN_CHANNEL(PUT_NUMBER, PUT_SLICE)
     end_record(w, AMQP_CLIENT_LIST_CHANNELS);
     if (w->depth < AMQP_CLIENT_LIST_CONSUMERS)
@@ -163,9 +163,9 @@ static void put_connection(struct walk *w, struct amqp_session *s)
 {
     const struct conn *c = s->conn;
     uint64_t now_us = worker_now_us(c->worker);
-    uint64_t before[2] = {0}, span_ms = amqp_samples_recall(s->past, now_us, before, 2);
+    uint64_t before[2] = {0}, span_ms = amqp_samples_get(s->past, now_us, before, 2);
     char certificate[256];
-    struct amqp_seen_connection seen = {
+    struct amqp_connection_info info = {
         .peer = slice_str(w->peer),
         .local = slice_str(w->local),
         .user = s->user,
@@ -190,19 +190,19 @@ static void put_connection(struct walk *w, struct amqp_session *s)
     };
 
     if (w->depth == AMQP_CLIENT_LIST_CONNECTIONS) {
-        seen.properties = buf_slice(&s->client_properties);
+        info.properties = buf_slice(&s->client_properties);
         if (conn_peer_certificate_name(c, certificate, sizeof(certificate)))
-            seen.certificate = slice_str(certificate);
+            info.certificate = slice_str(certificate);
     }
     for (uint32_t i = 0; i < s->channel_count; i++)
-        seen.consumers += s->channels[i]->consumer_count;
+        info.consumers += s->channels[i]->consumer_count;
     AMQP_SEEN_CONNECTION(PUT_NUMBER, PUT_SLICE)
     end_record(w, AMQP_CLIENT_LIST_CONNECTIONS);
     for (uint32_t i = 0; w->depth >= AMQP_CLIENT_LIST_CHANNELS && i < s->channel_count; i++)
         put_channel(w, s->channels[i]);
 }
 
-void amqp_client_list_take(struct amqp_front *f, const struct amqp_choice *which,
+void amqp_client_list_take(struct amqp_front *f, const struct amqp_conn_filter *which,
                            enum amqp_client_list_depth depth, struct buf *out)
 {
     walk_all(&(struct walk){.front = f, .which = which, .fn = put_connection, .depth = depth, .out = out});
@@ -210,16 +210,17 @@ void amqp_client_list_take(struct amqp_front *f, const struct amqp_choice *which
 
 /* ---- closing ---- */
 
-static void force(struct walk *w, struct amqp_session *s)
+static void force_close(struct walk *w, struct amqp_session *s)
 {
     s->method = 0;
     amqp_connection_fail(s, AMQP_CONNECTION_FORCED, "%.*s", SLICE_FMT(w->reason));
     w->closed++;
 }
 
-uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason)
+uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_conn_filter *which,
+                                struct slice reason)
 {
-    struct walk w = {.front = f, .which = which, .fn = force, .reason = reason};
+    struct walk w = {.front = f, .which = which, .fn = force_close, .reason = reason};
 
     walk_all(&w);
     return w.closed;
@@ -237,21 +238,21 @@ bool amqp_client_list_next(struct reader *r, struct amqp_client_list_record *ret
 #define GET_NUMBER(name) ret->name = reader_varint(&r);
 #define GET_SLICE(name) ret->name = reader_lslice(&r);
 
-void amqp_client_list_connection(struct slice bytes, struct amqp_seen_connection *ret)
+void amqp_client_list_connection(struct slice bytes, struct amqp_connection_info *ret)
 {
     struct reader r = reader_of(bytes);
 
     AMQP_SEEN_CONNECTION(GET_NUMBER, GET_SLICE)
 }
 
-void amqp_client_list_channel(struct slice bytes, struct amqp_seen_channel *ret)
+void amqp_client_list_channel(struct slice bytes, struct amqp_channel_info *ret)
 {
     struct reader r = reader_of(bytes);
 
     AMQP_SEEN_CHANNEL(GET_NUMBER, GET_SLICE)
 }
 
-void amqp_client_list_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+void amqp_client_list_events(const struct amqp_channel_info *ch, uint64_t ret_now[AMQP_EVENTS],
                              uint64_t ret_before[AMQP_EVENTS])
 {
     struct reader r = reader_of(ch->events);
@@ -262,7 +263,7 @@ void amqp_client_list_events(const struct amqp_seen_channel *ch, uint64_t ret_no
     }
 }
 
-void amqp_client_list_consumer(struct slice bytes, struct amqp_seen_consumer *ret)
+void amqp_client_list_consumer(struct slice bytes, struct amqp_consumer_info *ret)
 {
     struct reader r = reader_of(bytes);
 

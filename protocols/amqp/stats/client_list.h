@@ -1,6 +1,6 @@
-/* Who is connected: the connections, channels and consumers of a node, as bytes that travel between
- * nodes. The functions that take the front wait for the workers, a few hundred connections a turn;
- * they are not for a worker. */
+/* Lists a node's connections, channels and consumers in a format that is sent between nodes, and force-closes
+ * connections. Functions that take the front end block on the workers, which handle a few hundred connections
+ * per loop iteration; do not call them on a worker. */
 #ifndef GM_AMQP_STATS_CLIENT_LIST_H
 #define GM_AMQP_STATS_CLIENT_LIST_H
 
@@ -21,12 +21,12 @@
 
 #define AMQP_SEEN_NUMBER(name) int64_t name;
 #define AMQP_SEEN_SLICE(name) struct slice name;
-struct amqp_seen_connection { AMQP_SEEN_CONNECTION(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
-struct amqp_seen_channel { AMQP_SEEN_CHANNEL(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
-struct amqp_seen_consumer { AMQP_SEEN_CONSUMER(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
+struct amqp_connection_info { AMQP_SEEN_CONNECTION(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
+struct amqp_channel_info { AMQP_SEEN_CHANNEL(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
+struct amqp_consumer_info { AMQP_SEEN_CONSUMER(AMQP_SEEN_NUMBER, AMQP_SEEN_SLICE) };
 /* clang-format on */
 
-/* Each includes those before it; only the second has the clients' properties. */
+/* Each depth includes the previous ones. Only the second has the client properties. */
 enum amqp_client_list_depth {
     AMQP_CLIENT_LIST_COUNTS,
     AMQP_CLIENT_LIST_CONNECTIONS,
@@ -34,31 +34,32 @@ enum amqp_client_list_depth {
     AMQP_CLIENT_LIST_CONSUMERS,
 };
 
-/* Which connections are meant; an empty member means all. */
-struct amqp_choice {
+/* Selects connections; an empty member matches all. */
+struct amqp_conn_filter {
     struct slice name; /* "PEER -> LOCAL" */
     struct slice user;
 };
 
-void amqp_client_list_take(struct amqp_front *f, const struct amqp_choice *which,
+void amqp_client_list_take(struct amqp_front *f, const struct amqp_conn_filter *which,
                            enum amqp_client_list_depth depth, struct buf *out);
-/* Ends them with CONNECTION_FORCED; how many there were. */
-uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_choice *which, struct slice reason);
+/* Closes the selected connections with CONNECTION_FORCED and returns their count. */
+uint64_t amqp_client_list_close(struct amqp_front *f, const struct amqp_conn_filter *which,
+                                struct slice reason);
 
-/* The bytes of a consumer's record follow those of its channel, and these those of its connection. */
+/* Consumer records follow their channel's record, and channel records follow their connection's. */
 struct amqp_client_list_record {
-    enum amqp_client_list_depth kind; /* not the first */
+    enum amqp_client_list_depth kind; /* never AMQP_CLIENT_LIST_COUNTS */
     struct slice bytes;
 };
 bool amqp_client_list_next(struct reader *r, struct amqp_client_list_record *ret);
-void amqp_client_list_connection(struct slice bytes, struct amqp_seen_connection *ret);
-void amqp_client_list_channel(struct slice bytes, struct amqp_seen_channel *ret);
-/* Its events now and `span_ms` ago. */
-void amqp_client_list_events(const struct amqp_seen_channel *ch, uint64_t ret_now[AMQP_EVENTS],
+void amqp_client_list_connection(struct slice bytes, struct amqp_connection_info *ret);
+void amqp_client_list_channel(struct slice bytes, struct amqp_channel_info *ret);
+/* The channel's counters now and `span_ms` ago. */
+void amqp_client_list_events(const struct amqp_channel_info *ch, uint64_t ret_now[AMQP_EVENTS],
                              uint64_t ret_before[AMQP_EVENTS]);
-void amqp_client_list_consumer(struct slice bytes, struct amqp_seen_consumer *ret);
+void amqp_client_list_consumer(struct slice bytes, struct amqp_consumer_info *ret);
 
-/* The version of RabbitMQ that clients are told. Any thread. */
+/* The RabbitMQ version reported to clients. Any thread. */
 struct slice amqp_front_version(const struct amqp_front *f);
 
 #endif

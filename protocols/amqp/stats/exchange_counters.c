@@ -14,14 +14,14 @@ struct amqp_flow *amqp_flow_add(struct amqp_worker *aw, uint64_t exchange_id)
     return map_insert(&aw->flows, exchange_id, sizeof(struct amqp_flow));
 }
 
-struct telling {
+struct report {
     const struct amqp_worker *aw;
     struct buf *out;
 };
 
-static void tell(struct worker *w, void *arg)
+static void put_counters(struct worker *w, void *arg)
 {
-    const struct telling *t = arg;
+    const struct report *t = arg;
 
     (void)w;
     for (const struct amqp_flow *f = NULL; (f = map_next(&t->aw->flows, f)) != NULL;) {
@@ -35,5 +35,5 @@ void amqp_front_flows(const struct amqp_front *f, struct buf *out)
 {
     for (unsigned i = 0; i < workers_count(f->o.workers); i++)
         if (__atomic_load_n(&f->workers[i].has_flows, __ATOMIC_RELAXED))
-            worker_run(f->workers[i].worker, tell, &(struct telling){&f->workers[i], out});
+            worker_run(f->workers[i].worker, put_counters, &(struct report){&f->workers[i], out});
 }

@@ -1,5 +1,5 @@
-/* What clients have published to each exchange, and how many queues that reached. Each worker counts
- * in a table of its own, which only it touches. */
+/* Counts the messages published to each exchange and the queues that they reached. Each worker has a private
+ * hash table. */
 #ifndef GM_AMQP_STATS_EXCHANGE_COUNTERS_H
 #define GM_AMQP_STATS_EXCHANGE_COUNTERS_H
 

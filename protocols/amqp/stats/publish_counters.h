@@ -1,11 +1,12 @@
-/* What RabbitMQ's metrics tell of publishes beyond events.def. On the session's worker. */
+/* RabbitMQ's publish metrics that events.def does not cover: message sizes, bytes and routed copies. On the
+ * session's worker. */
 #ifndef GM_AMQP_STATS_PUBLISH_COUNTERS_H
 #define GM_AMQP_STATS_PUBLISH_COUNTERS_H
 
 #include "metrics/metrics.h"
 
-/* A family of counters, one for each class of sizes. The classes are RabbitMQ's buckets, and so is their
- * spelling, by which its dashboard selects them. */
+/* One counter per size bucket. Buckets and label spellings match RabbitMQ, because its dashboard selects by
+ * them. */
 #define AMQP_SIZES_METRIC "gomsg_amqp_messages_by_size_total"
 #define AMQP_SIZES(X)                                                                                        \
     X(100, "100.0")                                                                                          \
@@ -20,9 +21,9 @@
 
 extern const struct metrics_family *amqp_sizes;
 
-void amqp_usage_register(void);
+void amqp_sizes_register(void);
 
-static inline void amqp_usage_publish(uint64_t body_bytes, uint32_t queues)
+static inline void amqp_count_publish(uint64_t body_bytes, uint32_t queues)
 {
 #define X(bytes, text) bytes,
     static const uint64_t bounds[] = {AMQP_SIZES(X)};

@@ -1,27 +1,28 @@
-/* The leader's side. A request is a job, on the data worker when another node sent it, else on the worker
- * of its client.
+/* Serves stream queue requests on the leader. Each request is a job. It runs on the data worker if another
+ * node sent it, otherwise on the client's worker.
  *
- *   mail -> its stream is found, or opened in the background -> its work, in the background when that takes
- *   the disk or long -> an append waits for its commit, a read for records (then mail again) -> answered */
+ *   mail -> find the stream, or open it in the background
+ *        -> do the work, in the background if it is slow or needs the disk
+ *        -> an append waits for its commit, a read for records (then mail again) -> reply */
 #include "base/clock.h"
 #include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/streams/stream_private.h"
 
-enum { POLL_US = 5000000 /* the node that asked may be gone */, POLL_TICK_MS = 1000 };
+enum { POLL_US = 5000000 /* the requesting node may be gone */, POLL_TICK_MS = 1000 };
 
 struct stream_job {
     struct list node;
     struct amqp_worker *aw;
     enum bus_type type;
-    struct bus_request *request;                           /* NULL: of this node */
-    void (*done)(void *arg, int err, struct slice answer); /* NULL: cancelled, or of another node */
+    struct bus_request *request;                           /* NULL for a local request */
+    void (*done)(void *arg, int err, struct slice answer); /* NULL: cancelled or remote */
     void *arg;
     struct buf in, out;
-    struct stream *stream; /* counted */
+    struct stream *stream; /* refcounted */
     struct stream_place place;
     char topic[TOPO_STREAM_NAME_MAX];
-    bool enough; /* replicas are in sync */
+    bool enough; /* enough replicas are in sync */
     int64_t flush_messages, flush_ms;
     struct mail mail;
     bool mailed; /* atomic */
@@ -89,7 +90,7 @@ static void job_free(struct stream_job *j)
     mem_free(j);
 }
 
-static bool will_pass(int err)
+static bool is_transient(int err)
 {
     return err == ERR_NOT_LEADER || err == ERR_NO_LEASE || err == ERR_NOT_FOUND || err == ERR_BUSY ||
            err == ERR_AGAIN || err == ERR_NOFILE || err == ERR_CLOSED || err == ERR_CANCELLED;
@@ -99,7 +100,7 @@ static void answer(struct stream_job *j, int err)
 {
     if (err != 0)
         buf_clear(&j->out);
-    if (err != 0 && !will_pass(err)) {
+    if (err != 0 && !is_transient(err)) {
         forward_put_refused(&j->out, err);
         err = 0;
     }
@@ -146,7 +147,7 @@ static void committed(struct log_commit *commit, int err)
     answer(j, err);
 }
 
-/* A batch that came before is not appended again, but its commit is waited for (rule 16, forwarding). */
+/* A duplicate batch is not appended again, but still waits for its commit (rule 16, forwarding). */
 static void append_run(struct bg_job *bg)
 {
     struct stream_job *j = CONTAINER_OF(bg, struct stream_job, bg);
@@ -262,7 +263,7 @@ static void on_read(struct stream_job *j)
         stream_wait(j->stream, &j->waiter);
         if (offset < stream_last_stable(j->stream) || stream_is_closed(j->stream) ||
             stream_is_deleted(j->stream))
-            wake(j); /* it happened in between */
+            wake(j); /* changed before the waiter was registered */
         return;
     }
     err = read_records(j, false);
@@ -272,7 +273,7 @@ static void on_read(struct stream_job *j)
         answer(j, err);
 }
 
-static void look_run(struct bg_job *bg)
+static void lookup_run(struct bg_job *bg)
 {
     struct stream_job *j = CONTAINER_OF(bg, struct stream_job, bg);
     struct reader r = fields_of(j);
@@ -284,7 +285,7 @@ static void look_run(struct bg_job *bg)
     buf_put_be64(&j->out, (uint64_t)MAX_OF(stream_last_stable(j->stream) - stream_start(j->stream), 0));
 }
 
-/* ---- all three ---- */
+/* ---- common to all requests ---- */
 
 static void open_run(struct bg_job *bg)
 {
@@ -313,7 +314,7 @@ static bool has_enough_replicas(const struct topology *v, const struct topo_topi
                 MIN_OF(topo_topic_number(t, "min.insync.replicas", 1), (int64_t)record->replica_count));
 }
 
-/* With 0, j->stream is NULL when it has to be opened. */
+/* On success, j->stream is NULL if it still has to be opened. */
 static int find_stream(struct stream_job *j)
 {
     const struct amqp_front *f = j->aw->front;
@@ -358,7 +359,7 @@ static void run(struct worker *w, struct mail *m)
     else if (j->type == BUS_STREAM_READ)
         on_read(j);
     else
-        in_background(j, BG_DISK, look_run, answer_from_background);
+        in_background(j, BG_DISK, lookup_run, answer_from_background);
 }
 
 struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,

@@ -15,7 +15,7 @@ enum { SEGMENT_MIN = 1 << 20, WHY_MAX = 1000 };
 
 /* ---- declare and delete ---- */
 
-bool amqp_stream_is_asked_for(struct slice declared_args)
+bool amqp_args_want_stream(struct slice declared_args)
 {
     struct amqp_value v;
 
@@ -31,14 +31,14 @@ int amqp_stream_refuse(struct amqp_channel *ch, const struct topo_queue *q, cons
                      amqp_rs(text, AMQP_QUEUE, q->name, q->vhost));
 }
 
-static const char *const of_retention[] = {"x-max-age", "x-max-length-bytes", SEGMENT, NULL};
+static const char *const retention_args[] = {"x-max-age", "x-max-length-bytes", SEGMENT, NULL};
 
 bool amqp_stream_equivalent(struct amqp_channel *ch, const struct topo_queue *q, struct slice args)
 {
-    static const char *const of_redis[] = {REDIS, NULL};
+    static const char *const redis_args[] = {REDIS, NULL};
 
-    return amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, of_retention) &&
-           amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, of_redis);
+    return amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, retention_args) &&
+           amqp_args_equivalent(ch, AMQP_QUEUE, q->name, q->args, args, redis_args);
 }
 
 static const char *first_given(struct slice args, const char *const *names)
@@ -78,23 +78,23 @@ static bool check_number(struct slice args, const char *name, int64_t least, con
 
 static bool check_args(struct slice args, const char *queue, struct buf *why)
 {
-    static const char *const of_others[] = {"x-expires",
-                                            "x-message-ttl",
-                                            "x-dead-letter-exchange",
-                                            "x-dead-letter-routing-key",
-                                            "x-dead-letter-strategy",
-                                            "x-max-length",
-                                            "x-max-in-memory-length",
-                                            "x-max-in-memory-bytes",
-                                            "x-max-priority",
-                                            "x-overflow",
-                                            "x-queue-mode",
-                                            "x-queue-version",
-                                            "x-single-active-consumer",
-                                            "x-delivery-limit",
-                                            "x-quorum-initial-group-size",
-                                            NULL};
-    const char *other = first_given(args, of_others);
+    static const char *const unsupported[] = {"x-expires",
+                                              "x-message-ttl",
+                                              "x-dead-letter-exchange",
+                                              "x-dead-letter-routing-key",
+                                              "x-dead-letter-strategy",
+                                              "x-max-length",
+                                              "x-max-in-memory-length",
+                                              "x-max-in-memory-bytes",
+                                              "x-max-priority",
+                                              "x-overflow",
+                                              "x-queue-mode",
+                                              "x-queue-version",
+                                              "x-single-active-consumer",
+                                              "x-delivery-limit",
+                                              "x-quorum-initial-group-size",
+                                              NULL};
+    const char *other = first_given(args, unsupported);
     struct amqp_value v;
 
     if (amqp_table_find(args, "x-max-age", &v) && v.type != 'S')
@@ -123,7 +123,7 @@ static bool is_for_redis(struct slice args)
     return amqp_table_find(args, REDIS, &v) && v.type == 't' && v.i != 0;
 }
 
-/* The key has the topic's name, so that has to be the queue's. */
+/* The Redis key is named after the topic, so the topic must have the queue's name. */
 static bool check_redis(const struct topology *v, const struct topo_queue *q, struct slice topic,
                         const char *queue, struct buf *why)
 {
@@ -145,12 +145,12 @@ static bool check_redis(const struct topology *v, const struct topo_queue *q, st
            refuse(why, "invalid arg '" REDIS "' for %s: the topic exists, and is not a Redis stream", queue);
 }
 
-/* A topic that is there stays as Kafka's clients made it. Those with a vhost in their name are never
- * taken over: whoever made one beforehand would read that vhost's messages. */
+/* An existing topic keeps its Kafka settings. A topic with a vhost in its name is never adopted, because a
+ * user who created it in advance could read that vhost's messages. */
 static bool check_topic(const struct topology *v, const struct topo_queue *q, struct slice topic,
                         const char *queue, struct buf *why)
 {
-    const char *retention = first_given(q->args, of_retention);
+    const char *retention = first_given(q->args, retention_args);
 
     if (v->level < TOPO_STREAM_LEVEL)
         return refuse(why, "stream queues need feature level %d, which some node does not have yet",
@@ -175,7 +175,7 @@ static void put_config(struct buf *out, const char *name, int64_t value)
     buf_put_lslice(out, slice_str(text));
 }
 
-/* In the order of their names. A stream keeps everything unless it is told otherwise. */
+/* Sorted by name. By default a stream retains everything. */
 static void put_configs(struct buf *out, const struct topology *view, const struct topo_queue *q)
 {
     struct slice args = q->args;
@@ -194,10 +194,10 @@ static void put_configs(struct buf *out, const struct topology *view, const stru
     buf_fini(&space);
 }
 
-/* The command that declares one that is not there, of whose `asked` vhost, name, flags and arguments count;
- * or false, and why not. */
-static bool declaring_command(const struct topology *v, const struct topo_queue *asked, struct buf *command,
-                              struct buf *why)
+/* Builds the command that declares a new stream queue from the vhost, name, flags and arguments of `asked`.
+ * On false, `why` has the error. */
+static bool build_declare(const struct topology *v, const struct topo_queue *asked, struct buf *command,
+                          struct buf *why)
 {
     const char *property = asked->auto_delete ? "auto-delete"
                            : asked->exclusive ? "exclusive-owner"
@@ -248,7 +248,7 @@ int amqp_stream_declare(struct amqp_channel *ch, const struct amqp_queue_declare
         !access_allows_redis_stream(access_cache_get(&s->aw->rights, v, s->user), v, topic, s->host, false))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED, TOPO_REDIS_STREAM_DENIED);
     buf_clear(command);
-    if (declaring_command(v, &q, command, &why))
+    if (build_declare(v, &q, command, &why))
         return amqp_propose(s);
     amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%.*s", SLICE_FMT(buf_slice(&why)));
     buf_fini(&why);
@@ -270,7 +270,7 @@ int amqp_stream_delete(struct amqp_channel *ch, const struct topo_queue *q)
     return amqp_propose(ch->session);
 }
 
-/* ---- looking at one topic partition after the other, while the session waits ---- */
+/* ---- offset lookup, one topic partition at a time, while the session waits ---- */
 
 struct amqp_stream_look {
     struct stream_call call;
@@ -292,7 +292,7 @@ static void look_free(struct amqp_stream_look *l)
     mem_free(l);
 }
 
-static void look_next(struct amqp_stream_look *l)
+static void lookup_next(struct amqp_stream_look *l)
 {
     stream_call_begin(&l->call, l->session->aw, BUS_STREAM_LOOK, l->queue_id, l->index);
     buf_put_u8(&l->call.request, (uint8_t)l->from);
@@ -301,7 +301,7 @@ static void look_next(struct amqp_stream_look *l)
     stream_call_send(&l->call);
 }
 
-static void looked(struct stream_call *call, int err, struct reader *answer)
+static void on_lookup(struct stream_call *call, int err, struct reader *answer)
 {
     struct amqp_stream_look *l = CONTAINER_OF(call, struct amqp_stream_look, call);
 
@@ -314,12 +314,12 @@ static void looked(struct stream_call *call, int err, struct reader *answer)
             stream_consumer_add(l->consumer, offset);
     }
     if (l->err == 0 && ++l->index < l->end)
-        look_next(l);
+        lookup_next(l);
     else
         amqp_session_continue(l->session);
 }
 
-static int look_begin(struct amqp_channel *ch, const struct amqp_stream_look *what)
+static int lookup_begin(struct amqp_channel *ch, const struct amqp_stream_look *what)
 {
     struct amqp_session *s = ch->session;
     struct amqp_wait *w = amqp_session_wait(s);
@@ -328,15 +328,15 @@ static int look_begin(struct amqp_channel *ch, const struct amqp_stream_look *wh
     *w->look = *what;
     w->look->session = s;
     w->look->serial = ch->serial;
-    w->look->call.done = looked;
+    w->look->call.done = on_lookup;
     w->look_free = look_free;
-    look_next(w->look);
+    lookup_next(w->look);
     amqp_session_park(s);
     return AMQP_AGAIN;
 }
 
-/* Of a handler that runs again. *ret stays NULL while it waits, and when the channel was failed. */
-static int look_end(struct amqp_channel *ch, const struct topo_queue *q, struct amqp_stream_look **ret)
+/* Called when the handler reruns. *ret stays NULL while waiting and if the channel was failed. */
+static int lookup_end(struct amqp_channel *ch, const struct topo_queue *q, struct amqp_stream_look **ret)
 {
     struct amqp_stream_look *l = ch->session->wait->look;
 
@@ -350,11 +350,12 @@ static int look_end(struct amqp_channel *ch, const struct topo_queue *q, struct 
     return 0;
 }
 
-static bool is_looking(const struct amqp_channel *ch)
+static bool has_lookup(const struct amqp_channel *ch)
 {
     struct amqp_wait *w = ch->session->wait;
 
-    if (w != NULL && w->look != NULL && w->look->serial != ch->serial) { /* that one was failed meanwhile */
+    if (w != NULL && w->look != NULL &&
+        w->look->serial != ch->serial) { /* its channel has failed meanwhile */
         look_free(w->look);
         w->look = NULL;
     }
@@ -370,10 +371,10 @@ int amqp_stream_count(struct amqp_channel *ch, const struct topo_queue *q, int64
     *ret_count = -1;
     if (!amqp_stream_permitted(ch, MAY_DESCRIBE, q))
         return 0;
-    if (!is_looking(ch))
-        return look_begin(
+    if (!has_lookup(ch))
+        return lookup_begin(
             ch, &(struct amqp_stream_look){.queue_id = q->id, .end = t == NULL ? 1 : t->partitions});
-    r = look_end(ch, q, &l);
+    r = lookup_end(ch, q, &l);
     if (l != NULL)
         *ret_count = l->count;
     return r;
@@ -470,8 +471,8 @@ int amqp_stream_consume(struct amqp_channel *ch, const struct amqp_basic_consume
     *ret = NULL;
     if (!amqp_stream_permitted(ch, MAY_READ, q))
         return 0;
-    if (is_looking(ch)) {
-        r = look_end(ch, q, &done);
+    if (has_lookup(ch)) {
+        r = lookup_end(ch, q, &done);
         if (done != NULL) {
             *ret = done->consumer;
             done->consumer = NULL;
@@ -496,7 +497,7 @@ int amqp_stream_consume(struct amqp_channel *ch, const struct amqp_basic_consume
         look.consumer =
             stream_consumer_new(s->aw, q->id, look.index,
                                 amqp_table_find(m->arguments, "x-stream-partition", &v), buf_slice(&text));
-        r = look_begin(ch, &look);
+        r = lookup_begin(ch, &look);
     } else {
         amqp_fail(ch, AMQP_PRECONDITION_FAILED, "%.*s", SLICE_FMT(buf_slice(&text)));
     }

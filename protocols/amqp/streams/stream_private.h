@@ -1,15 +1,15 @@
-/* What the files of stream queues share. All of a worker's runs on that worker.
+/* Internal declarations of stream queues. A worker's state is used only on that worker.
  *
  *   request   u64 queue id | u32 topic partition | then
  *     APPEND    u8 wait for the commit | record batches with producer id and sequence;
- *               with queue id 0 (level 6) the topic's uuid stands before the batches
- *     READ      u64 offset | a filter (stream_record.h); waits while there is nothing
- *     LOOK      u8 enum stream_from | u64 offset or time
- *   answer    u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
- *     READ      u64 offset to go on at | records (stream_record.h)
+ *               with queue id 0 (level 6) the topic's uuid precedes the batches
+ *     READ      u64 offset | a filter (stream_record.h); waits until there are records
+ *     LOOK      u8 enum stream_from | u64 offset or time (an offset lookup)
+ *   reply     u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
+ *     READ      u64 next offset | records (stream_record.h)
  *     LOOK      u64 offset | u64 offsets between start and end
  *
- * An error instead of an answer means: ask again. */
+ * An error instead of a reply means that the caller should retry. */
 #ifndef GM_AMQP_STREAMS_STREAM_PRIVATE_H
 #define GM_AMQP_STREAMS_STREAM_PRIVATE_H
 
@@ -29,17 +29,17 @@ enum {
 
 enum stream_from { STREAM_FIRST, STREAM_LAST, STREAM_NEXT, STREAM_OFFSET, STREAM_TIME };
 
-/* A worker's; made when it first meets a stream queue. */
+/* Per worker; created on first use. */
 struct amqp_streams {
     struct amqp_worker *aw;
     struct list jobs;      /* stream_job.node */
     struct list calls;     /* stream_call.node */
     struct list consumers; /* amqp_stream_consumer.node */
     struct list writers[STREAM_BUCKETS];
-    struct list unsent; /* writers to be looked at at the turn's end */
+    struct list unsent; /* writers to flush at the end of the loop iteration */
     struct worker_hook send;
     struct io_timer jobs_timer, consumers_timer, writers_timer;
-    uint64_t consumers_index; /* of the view by which they were looked at last */
+    uint64_t consumers_index; /* view index at the last check of the consumers */
     struct stream_reading reading;
     struct buf headers;
 };
@@ -56,7 +56,7 @@ struct amqp_streams *streams_of(struct amqp_worker *aw);
 /* The topic that a request is about; NULL: there is none in this view. */
 const struct topo_topic *stream_request_topic(const struct topology *v, struct slice request);
 struct stream_job;
-/* A request to this node. `done` never runs from within. */
+/* Starts a request on this node. `done` is never called synchronously. */
 struct stream_job *stream_job_start(struct amqp_worker *aw, enum bus_type type, struct slice request,
                                     void (*done)(void *arg, int err, struct slice answer), void *arg);
 void stream_job_cancel(struct stream_job *j);
@@ -69,9 +69,9 @@ void stream_calls_detach(struct amqp_streams *all); /* after the workers have st
 
 /* ---- stream_write.c, stream_read.c ---- */
 void stream_writers_fini(struct amqp_streams *all);
-/* It reads the topic partitions from `first` on, or that one alone. */
+/* The consumer reads all topic partitions from `first` on, or only that one if `alone` is set. */
 struct amqp_stream_consumer *stream_consumer_new(struct amqp_worker *aw, uint64_t queue_id, uint32_t first,
                                                  bool alone, struct slice filter);
-void stream_consumer_add(struct amqp_stream_consumer *sc, int64_t offset); /* the next of them */
+void stream_consumer_add(struct amqp_stream_consumer *sc, int64_t offset); /* adds the next partition */
 
 #endif

@@ -1,19 +1,20 @@
-/* Consumers. One has a reader for each topic partition: an offset, and the records that were read last. A
- * reader asks for more when those are delivered, so a failover only changes who is asked. */
+/* Stream queue consumers. A consumer has one reader per topic partition, with an offset and the last records
+ * fetched. A reader fetches more once those are delivered, so a failover only changes the node that it
+ * fetches from. */
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/streams/stream_private.h"
 
 enum { TICK_MS = 100, HELD_KEPT = 16 << 10, TURN_MAX = 256 /* deliveries; then others are served */ };
 
 struct partition_reader {
-    struct list node;  /* of its consumer's readers */
-    struct list ready; /* of those that have records, or an error */
+    struct list node;  /* in the consumer's `readers` */
+    struct list ready; /* linked while it has records or an error */
     struct amqp_stream_consumer *consumer;
     uint32_t index;
     int64_t next;
     int err;
     struct buf held;
-    size_t at; /* in it */
+    size_t at; /* position in `held` */
     struct stream_call call;
 };
 
@@ -24,12 +25,12 @@ struct amqp_stream_consumer {
     uint64_t queue_id;
     uint32_t next_index;
     bool alone;
-    bool several; /* partitions in the topic */
+    bool several; /* the topic has several partitions */
     struct buf filter, name;
     struct list readers, ready;
 };
 
-static void ask(struct partition_reader *r)
+static void fetch(struct partition_reader *r)
 {
     struct amqp_stream_consumer *sc = r->consumer;
 
@@ -41,7 +42,7 @@ static void ask(struct partition_reader *r)
     stream_call_send(&r->call);
 }
 
-static void was_read(struct stream_call *call, int err, struct reader *answer)
+static void on_fetched(struct stream_call *call, int err, struct reader *answer)
 {
     struct partition_reader *r = CONTAINER_OF(call, struct partition_reader, call);
     struct amqp_stream_consumer *sc = r->consumer;
@@ -51,7 +52,7 @@ static void was_read(struct stream_call *call, int err, struct reader *answer)
     if (r->err == 0) {
         r->next = (int64_t)reader_be64(answer);
         if (reader_left(answer) == 0) {
-            ask(r);
+            fetch(r);
             return;
         }
         r->at = 0;
@@ -79,10 +80,10 @@ void stream_consumer_add(struct amqp_stream_consumer *sc, int64_t offset)
     struct partition_reader *r = mem_alloc(sizeof(*r));
 
     *r = (struct partition_reader){
-        .consumer = sc, .index = sc->next_index++, .next = offset, .call.done = was_read};
+        .consumer = sc, .index = sc->next_index++, .next = offset, .call.done = on_fetched};
     list_push_back(&sc->readers, &r->node);
     if (sc->c != NULL)
-        ask(r);
+        fetch(r);
 }
 
 void amqp_stream_consumer_free(struct amqp_stream_consumer *sc)
@@ -100,7 +101,7 @@ void amqp_stream_consumer_free(struct amqp_stream_consumer *sc)
     mem_free(sc);
 }
 
-/* Its queue may be gone; its topic may have more partitions, which are read from their beginning. */
+/* Handles a deleted queue, and new topic partitions, which are read from their beginning. */
 static void follow_topology(struct amqp_stream_consumer *sc, const struct topology *v)
 {
     const struct topo_topic *t = topo_stream_topic(v, topo_queue_by_id(v, sc->queue_id));
@@ -144,7 +145,7 @@ void amqp_stream_attach(struct amqp_stream_consumer *sc, struct amqp_consumer *c
     buf_put_slice(&sc->name, q == NULL ? SLICE_NONE : q->name);
     list_push_back(&all->consumers, &sc->node);
     LIST_FOREACH (n, &sc->readers)
-        ask(LIST_ENTRY(n, struct partition_reader, node));
+        fetch(LIST_ENTRY(n, struct partition_reader, node));
     follow_topology(sc, v);
     if (!io_timer_active(&all->consumers_timer)) {
         io_timer_init(&all->consumers_timer, tick);
@@ -188,7 +189,7 @@ static bool deliver_next(struct partition_reader *r)
     return true;
 }
 
-static bool has_room(struct amqp_consumer *c)
+static bool can_deliver(struct amqp_consumer *c)
 {
     struct amqp_channel *ch = c->channel;
 
@@ -205,7 +206,7 @@ void amqp_stream_serve(struct amqp_consumer *c)
     if (s->conn == NULL || s->state != AMQP_RUNNING || c->channel->state != AMQP_CHANNEL_OPEN ||
         conn_closing(s->conn))
         return;
-    for (unsigned n = 0; !list_empty(&sc->ready) && has_room(c); n++) {
+    for (unsigned n = 0; !list_empty(&sc->ready) && can_deliver(c); n++) {
         struct partition_reader *r = LIST_ENTRY(sc->ready.next, struct partition_reader, ready);
 
         if (n == TURN_MAX) {
@@ -218,7 +219,7 @@ void amqp_stream_serve(struct amqp_consumer *c)
         if (r->at < r->held.len)
             list_push_back(&sc->ready, &r->ready);
         else
-            ask(r);
+            fetch(r);
     }
 }
 

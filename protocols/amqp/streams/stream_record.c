@@ -13,9 +13,9 @@
 #define OFFSET "x-stream-offset"
 #define PARTITION "x-stream-partition"
 
-enum { ENVELOPE_VERSION = 1, SHORT_MAX = 255, PROPERTIES_ROOM = 2048 /* of all but headers, at most */ };
+enum { ENVELOPE_VERSION = 1, SHORT_MAX = 255, PROPERTIES_ROOM = 2048 /* upper bound, without headers */ };
 
-/* Properties that are headers to Kafka. */
+/* Properties that become Kafka headers. */
 static const struct {
     const char *header;
     uint16_t flag;

@@ -1,13 +1,13 @@
-/* A message as a record of a topic, and a record as a message (docs/bridges/streams.md has the table).
+/* Converts between AMQP messages and topic records (docs/bridges/streams.md has the table).
  *
- * The body is the value. Headers and some properties are repeated as plain headers of the record, for
- * Kafka's consumers. The last header, x-amqp, has what gives the message back as it was; in base64, since many
- * of those consumers take every header for text:
+ * The body is the value. Headers and some properties are duplicated as plain record headers for Kafka
+ * consumers. The last header, x-amqp, holds the data needed to restore the original message. It is base64,
+ * because many Kafka consumers treat every header as text:
  *
  *   u8 1 | shortstr exchange | shortstr routing key | properties, from their flags on
  *
- * It is believed only in batches that this front end wrote, since user-id is vouched for.
- * Pure; any thread. */
+ * It is trusted only in batches that this front end wrote, because the server guarantees user-id. Pure; any
+ * thread. */
 #ifndef GM_AMQP_STREAMS_STREAM_RECORD_H
 #define GM_AMQP_STREAMS_STREAM_RECORD_H
 
@@ -25,17 +25,18 @@ void stream_record_add(struct batch_builder *b, int64_t now_ms, struct slice key
 /* The same, but a value with data NULL is a tombstone. */
 void stream_record_add_nullable(struct batch_builder *b, int64_t now_ms, struct slice key, struct slice value,
                                 struct slice headers);
-/* As Kafka's Java client chooses it; without a key the first, so that the order is kept. */
+/* Matches the partitioner of Kafka's Java client. Records without a key use the first partition, to preserve
+ * order. */
 uint32_t stream_record_partition(struct slice key, uint32_t partitions);
 
 /* A consumer's filter: empty for none, else u8 match-unfiltered, then the values as lslices. */
 bool stream_record_matches(const struct record *r, struct slice filter);
 
-/* What a consumer's messages are made with. */
+/* Settings and buffers for converting records to messages. */
 struct stream_reading {
     struct slice queue;
-    int64_t partition;  /* told in a header; -1: the topic has one */
-    uint32_t frame_max; /* headers of Kafka's that would not fit are left out */
+    int64_t partition;  /* sent in a header; -1 for a single-partition topic */
+    uint32_t frame_max; /* Kafka headers that do not fit are omitted */
     struct buf envelope, headers, properties;
 };
 /* *ret borrows from the record and from `how`. `ours`: this front end wrote its batch. */

@@ -1,4 +1,4 @@
-/* What happens to stream queues without a client: retention, counts for people, start and stop. */
+/* Background work for stream queues: retention, size statistics, startup and shutdown. */
 #include "base/clock.h"
 #include "cluster/topology/cleanup.h"
 #include "protocols/amqp/policy.h"
@@ -19,7 +19,7 @@ int64_t amqp_stream_age_ms(struct slice text)
 }
 
 /* Background threads. NULL: another node leads it, or it cannot be opened. */
-static struct stream *open_led(const struct amqp_front *f, const struct stream_place *place)
+static struct stream *open_if_leader(const struct amqp_front *f, const struct stream_place *place)
 {
     struct stream *s = NULL;
 
@@ -37,7 +37,7 @@ bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, cons
     *ret_messages = *ret_bytes = 0;
     for (uint32_t i = 0; t != NULL && i < t->partitions; i++) {
         struct stream_place place = stream_place_of(f->o.partitions, t, i);
-        struct stream *s = open_led(f, &place);
+        struct stream *s = open_if_leader(f, &place);
 
         all &= s != NULL;
         if (s == NULL)
@@ -65,13 +65,13 @@ struct kept {
     char topic[TOPO_STREAM_NAME_MAX];
 };
 
-/* A negative bound is none. */
+/* A negative bound means unlimited. */
 static int64_t lower(int64_t a, int64_t b)
 {
     return (uint64_t)a < (uint64_t)b ? a : b;
 }
 
-/* Policies only shorten: the topic's own retention is applied for Kafka's sake, too. */
+/* Policies can only shorten retention, because the topic's own retention also applies for Kafka. */
 static void bound_by_policies(const struct topology *v, const struct topo_queue *q,
                               struct stream_retention *r)
 {
@@ -87,7 +87,7 @@ static void bound_by_policies(const struct topology *v, const struct topo_queue 
     buf_fini(&space);
 }
 
-/* False: nothing of it is to be dropped here. */
+/* Returns false if this module has nothing to delete from the topic. */
 static bool retention_of(const struct topology *v, const struct topo_topic *t, struct stream_retention *ret)
 {
     const struct topo_queue *q = topo_stream_queue(v, t->name);
@@ -100,7 +100,7 @@ static bool retention_of(const struct topology *v, const struct topo_topic *t, s
     return ret->max_age_ms >= 0 || ret->max_bytes >= 0;
 }
 
-static bool note(const struct topo_topic *t, void *arg)
+static bool collect_topic(const struct topo_topic *t, void *arg)
 {
     struct amqp_stream_keeper *k = arg;
     struct kept one = {0};
@@ -115,7 +115,7 @@ static bool note(const struct topo_topic *t, void *arg)
     return true;
 }
 
-/* By the settings of this moment: its log, and those in front of it, may have taken long to open. */
+/* Rereads the settings, because opening this log and the earlier ones may have taken a long time. */
 static void retain(const struct amqp_front *f, const struct kept *one, struct stream *s)
 {
     struct stream_retention retention;
@@ -135,7 +135,7 @@ static void retain_run(struct bg_job *job)
     struct amqp_stream_keeper *k = CONTAINER_OF(job, struct amqp_stream_keeper, job);
 
     k->view = topology_pin(k->front->o.topology);
-    topo_each_topic(k->view, note, k);
+    topo_each_topic(k->view, collect_topic, k);
     topology_unpin(k->front->o.topology);
     for (size_t at = 0; at < k->kept.len; at += sizeof(struct kept)) {
         struct kept one;
@@ -143,7 +143,7 @@ static void retain_run(struct bg_job *job)
 
         memcpy(&one, k->kept.data + at, sizeof(one));
         one.place.topic.data = (const uint8_t *)one.topic;
-        s = open_led(k->front, &one.place);
+        s = open_if_leader(k->front, &one.place);
         if (s != NULL)
             retain(k->front, &one, s);
         stream_unref(s);

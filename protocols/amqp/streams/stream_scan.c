@@ -4,7 +4,7 @@
 #include "stream/scan.h"
 
 enum {
-    RESPONSE_MAX = 4 << 20, /* and one record: a batch may be small and its records large */
+    RESPONSE_MAX = 4 << 20, /* plus one record; a small batch may decompress to large records */
     LAST_STEPS_MAX = 1000,
 };
 
@@ -45,7 +45,7 @@ static int find_last(struct stream *s, int64_t end, int64_t *ret)
         if (err != 0)
             return err;
         at = MIN_OF(at, h.base_offset);
-        if (stream_is_for_consumers(s, &h))
+        if (stream_batch_is_visible(s, &h))
             break;
     }
     *ret = at;
@@ -63,7 +63,7 @@ int stream_scan_find(struct stream *s, enum stream_from from, int64_t value, int
     if (from != STREAM_TIME)
         return 0;
     err = stream_find_time(s, value, ret, &time);
-    if (err == ERR_NOT_FOUND || *ret > end) /* what is not committed may be replaced */
+    if (err == ERR_NOT_FOUND || *ret > end) /* uncommitted records may be replaced */
         *ret = end;
     return err == ERR_NOT_FOUND ? 0 : err;
 }

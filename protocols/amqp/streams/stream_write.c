@@ -1,6 +1,7 @@
-/* Publishes. To a topic partition each worker is one of Kafka's idempotent producers: it has one record
- * batch under way, gathers the next meanwhile, and sends the same one again after a failover. So a
- * confirmed message is there once (rule 16, forwarding). Confirms are kept as for queues of other nodes. */
+/* Publishes to stream queues. Each worker acts as a Kafka idempotent producer per topic partition: it keeps
+ * one record batch in flight, fills the next meanwhile, and resends the same batch after a failover. A
+ * confirmed message is therefore stored exactly once (rule 16, forwarding). Confirms are tracked as for
+ * remote queues. */
 #include "base/rand.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/streams/stream_private.h"
@@ -14,7 +15,7 @@ enum {
 struct pending {
     struct remote_batch confirms; /* its `messages` stay empty */
     struct batch_builder records;
-    int err;                              /* it is refused when its turn comes */
+    int err;                              /* reported when the batch reaches the head */
     const struct amqp_round *transaction; /* of its last record; compared only */
 };
 
@@ -25,19 +26,20 @@ struct writer {
     uint32_t index;
     int64_t producer;
     int32_t sequence;
-    struct list pending; /* pending.confirms.node; the first may be under way */
+    struct list pending; /* pending.confirms.node; the first may be in flight */
     struct stream_call call;
     uint64_t used_us;
-    bool stalled; /* its leader had no room for a batch, and has not taken all of them since */
-    /* The topic as of this view; kept by the writer of its first partition. */
+    bool stalled; /* the leader ran out of space, and the backlog has not drained yet */
+    /* Topic settings cached from this view, in the writer of the first partition. */
     uint64_t view_index;
     uint32_t partitions;
     size_t batch_max;
     bool needs_key;
 };
 
-/* What was sent before may still arrive: the next batch must not be taken for its repeat. */
-static void begin_again(struct writer *w)
+/* Takes a new producer id. An earlier batch may still arrive, and the next one must not look like its
+ * duplicate. */
+static void reset_producer(struct writer *w)
 {
     rand_secure(&w->producer, sizeof(w->producer));
     w->producer = (w->producer & INT64_MAX) | STREAM_OWN_PRODUCERS;
@@ -117,15 +119,15 @@ static void appended(struct stream_call *call, int err, struct reader *answer)
         remote_batches_stall(w->aw, &w->pending, call->request.len);
         call->not_before_us = first_of(w)->confirms.resend_us;
         stream_call_send(call);
-        send_soon(w); /* lets other clients go on */
+        send_soon(w); /* lets other clients resume */
         return;
     }
     buf_fini(&call->request);
     if (err == 0)
         w->sequence = (int32_t)(((uint32_t)w->sequence + (uint32_t)first_of(w)->records.count) & INT32_MAX);
     else
-        begin_again(w);
-    /* Out of order: a failover took batches before it, which nobody waited for. This one is sent again. */
+        reset_producer(w);
+    /* Out of order means that a failover lost earlier batches that no client waited for. Resend this one. */
     if (err != ERR_OUT_OF_ORDER)
         finish_first(w, err == ERR_NOT_FOUND ? 0 : err); /* a deleted queue counts as having taken it */
     send_soon(w);
@@ -135,7 +137,7 @@ static void writer_free(struct writer *w)
 {
     stream_call_fini(&w->call);
     while (!list_empty(&w->pending))
-        finish_first(w, 0); /* no session is left to hear it */
+        finish_first(w, 0); /* no session is left to notify */
     list_remove(&w->node);
     list_remove(&w->unsent);
     mem_free(w);
@@ -173,8 +175,8 @@ static struct writer *writer_of(struct amqp_worker *aw, uint64_t queue_id, uint3
     w->used_us = worker_now_us(aw->worker);
     list_init(&w->pending);
     list_push_back(bucket, &w->node);
-    begin_again(w);
-    (void)remotes_of(aw); /* it counts the bytes that wait, and has clients wait when they are many */
+    reset_producer(w);
+    (void)remotes_of(aw); /* it counts pending bytes and pauses clients above a limit */
     if (!io_timer_active(&all->writers_timer)) {
         io_timer_init(&all->writers_timer, forget_idle);
         io_timer_start(aw->worker, &all->writers_timer, TICK_MS, TICK_MS);
@@ -182,7 +184,7 @@ static struct writer *writer_of(struct amqp_worker *aw, uint64_t queue_id, uint3
     return w;
 }
 
-static void look_at_topic(struct writer *w, const struct topology *v)
+static void refresh_topic(struct writer *w, const struct topology *v)
 {
     const struct topo_topic *t = topo_stream_topic(v, topo_queue_by_id(v, w->queue_id));
 
@@ -192,8 +194,8 @@ static void look_at_topic(struct writer *w, const struct topology *v)
     w->needs_key = t != NULL && topo_topic_is_compacted(t);
 }
 
-/* A transaction begins only in the first half of a batch and may overfill it: so one of a usual size is not
- * cut in two, and a crash leaves all of it or nothing. */
+/* A transaction starts only in the first half of a batch and may overfill it. One of normal size is therefore
+ * never split, and is atomic across a crash. */
 static size_t batch_limit(const struct pending *b, size_t batch_max, const struct amqp_round *transaction)
 {
     size_t usual = MIN_OF(batch_max, (size_t)REMOTE_BATCH_BYTES);
@@ -235,7 +237,7 @@ void amqp_stream_publish(struct amqp_session *s, const struct amqp_publish *p, u
     int err = 0;
 
     if (first->view_index != v->index)
-        look_at_topic(first, v);
+        refresh_topic(first, v);
     if (first->partitions > 1)
         w = writer_of(s->aw, queue_id, stream_record_partition(key, first->partitions));
     if (w->stalled && amqp_is_internal(s))

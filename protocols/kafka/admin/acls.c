@@ -1,12 +1,12 @@
-/* DescribeAcls, CreateAcls and DeleteAcls 0-3 (KIP-140, KIP-290): the rules of the topology's table
- * that Kafka has words for. Its numbers for kinds, forms and operations are ours. */
+/* DescribeAcls, CreateAcls and DeleteAcls 0-3 (KIP-140, KIP-290), for the rules in the topology's table that
+ * Kafka can express. Resource types, pattern types and operations use Kafka's numbers internally too. */
 #include "base/check.h"
 #include "base/err.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 
 enum { ANY = 1, PATTERN_MATCH = 2, PERMISSION_DENY = 2, PERMISSION_ALLOW = 3, OPERATION_LAST = 15 };
-enum { FILTERS_MAX = 1000 };     /* of a request: each is held against the whole table */
+enum { FILTERS_MAX = 1000 };     /* per request; each scans the whole table */
 enum { MATCHED_MAX = 16 << 20 }; /* bytes: a filter may be repeated, and matches the same rules each time */
 
 #define PRINCIPAL SLICE_LIT("User:")
@@ -31,7 +31,7 @@ static struct acl read_acl(struct kin *in, bool filter)
     return a;
 }
 
-/* NULL, or what is wrong with its numbers. */
+/* Validates the enum fields. Returns an error text or NULL. */
 static const char *check_numbers(const struct acl *a, bool filter)
 {
     if (a->type < (filter ? ANY : RULE_TOPIC) || a->type > RULE_USER)
@@ -45,7 +45,7 @@ static const char *check_numbers(const struct acl *a, bool filter)
     return NULL;
 }
 
-/* Empty: it is no user. */
+/* Returns an empty slice if the principal is not a user. */
 static struct slice user_of(struct slice principal)
 {
     return slice_begins_with(principal, PRINCIPAL)
@@ -98,10 +98,10 @@ static void put_entry(struct kout *o, const struct topo_rule *r)
 struct describing {
     struct acl filter;
     struct kout *o;
-    const struct topo_rule *last; /* whose resource is open in the answer */
+    const struct topo_rule *last; /* its resource is open in the response */
 };
 
-/* The table has the rules of a resource together. */
+/* The rules of one resource are adjacent in the table. */
 static bool put_described(const struct topo_rule *r, void *arg)
 {
     struct describing *d = arg;
@@ -210,7 +210,7 @@ static const char *prepare_creation(struct kafka_session *s, const struct acl *a
     return why;
 }
 
-static void tell_created(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
+static void reply_created(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
 {
     struct kafka_reply r;
     struct kout *o = kafka_reply_begin(s, rq, &r);
@@ -227,7 +227,7 @@ static void tell_created(struct kafka_session *s, const struct kafka_request *rq
 
 int kafka_handle_create_acls(struct kafka_session *s, struct kafka_request *rq)
 {
-    return change(s, rq, false, tell_created, prepare_creation);
+    return change(s, rq, false, reply_created, prepare_creation);
 }
 
 struct deleting {
@@ -262,7 +262,7 @@ static void put_deleted(bool add, const struct topo_rule *r, void *arg)
     put_entry(o, r);
 }
 
-static void tell_deleted(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
+static void reply_deleted(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
 {
     struct kafka_reply r;
     struct kout *o = kafka_reply_begin(s, rq, &r);
@@ -285,5 +285,5 @@ static void tell_deleted(struct kafka_session *s, const struct kafka_request *rq
 
 int kafka_handle_delete_acls(struct kafka_session *s, struct kafka_request *rq)
 {
-    return change(s, rq, true, tell_deleted, prepare_deletion);
+    return change(s, rq, true, reply_deleted, prepare_deletion);
 }

@@ -1,4 +1,5 @@
-/* See broker_configs.h. Where Kafka refuses, too, codes and phrases are those of Kafka 3.9. */
+/* Describes and alters dynamic broker configs. Errors that Kafka also has use the codes and texts of Kafka
+ * 3.9. */
 #include "protocols/kafka/admin/broker_configs.h"
 
 #include <inttypes.h>
@@ -11,9 +12,9 @@
 
 #define NOT_DYNAMIC "Cannot update these configs dynamically: [%.*s]: "
 
-enum { KERBEROS_VALUE_MAX = 16384, NAME_TOLD_MAX = 60 };
+enum { KERBEROS_VALUE_MAX = 16384, NAME_SHOWN_MAX = 60 };
 
-/* They tune GSSAPI, which is not enabled. A Kafka without it takes them, too. */
+/* These tune GSSAPI, which is not enabled. Kafka accepts them without it too. */
 static const struct kafka_config_row kerberos[] = {
 #define ROW(name, type, def)                                                                                 \
     {                                                                                                        \
@@ -28,8 +29,8 @@ static const struct kafka_config_row kerberos[] = {
 #undef ROW
 };
 
-/* Settings that are refused, and what does their work. */
-static const char *const instead[][2] = {
+/* Rejected settings and their replacements. */
+static const char *const replacements[][2] = {
     {"auto.create.topics.enable", "gomsgctl config set kafka.auto_create_topics"},
     {"follower.replication.throttled.rate", "gomsgctl cluster moves --throttle"},
     {"leader.replication.throttled.rate", "gomsgctl cluster moves --throttle"},
@@ -102,7 +103,7 @@ static void add_dynamic(struct kafka_config_values *all, const struct topology *
     add(all, row->synonym, topo_pairs_get(topo_defaults(v, TOPO_ALL_NODES), key), KAFKA_SOURCE_CLUSTER);
 }
 
-/* What holds where no client has set anything. */
+/* The value in effect without any dynamic config. */
 static enum kafka_config_source static_value(const struct kafka_session *s,
                                              const struct kafka_config_row *row, char ret[KAFKA_CONFIG_TEXT])
 {
@@ -125,7 +126,7 @@ void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *
         unsigned first = ret->count;
 
         add_dynamic(ret, kafka_view(s), (uint32_t)kafka_node_id(s), row);
-        ret->at[first].value = inherited; /* a spared topic has only a part of a policy */
+        ret->at[first].value = inherited; /* a `spared` topic inherits only part of the policy */
     }
     add(ret, row->synonym, slice_str(ret->text), source);
 }
@@ -165,29 +166,29 @@ struct edit {
     struct kafka_admin_item *item;
     uint32_t node;
     struct buf set, unset; /* owned: pairs */
-    bool has_read;         /* a value was made of the present one */
+    bool has_read;         /* a new value was derived from the current one */
 };
 
 static void refuse_name(struct kafka_admin_item *item, struct slice name)
 {
     const struct kafka_config_row *of_topic = kafka_topic_config_find(name);
     const char *other = of_topic != NULL && is_live_default(of_topic) ? of_topic->synonym : NULL;
-    int told = (int)MIN_OF(name.len, (size_t)NAME_TOLD_MAX);
+    int shown = (int)MIN_OF(name.len, (size_t)NAME_SHOWN_MAX);
 
-    for (size_t i = 0; i < ARRAY_LEN(instead); i++)
-        if (slice_eq(name, slice_str(instead[i][0])))
-            other = instead[i][1];
+    for (size_t i = 0; i < ARRAY_LEN(replacements); i++)
+        if (slice_eq(name, slice_str(replacements[i][0])))
+            other = replacements[i][1];
     if (other != NULL)
-        kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, NOT_DYNAMIC "use %s", told, name.data, other);
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, NOT_DYNAMIC "use %s", shown, name.data, other);
     else
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST,
                          NOT_DYNAMIC
                          "it would have no effect; a node's options are in its configuration file",
-                         told, name.data);
+                         shown, name.data);
 }
 
-/* Of a value that is well-formed; NULL: it can be set. */
-static const char *objection(const struct edit *e, const struct kafka_config_row *row, struct slice value)
+/* Returns why a well-formed value cannot be set, or NULL. */
+static const char *check_value(const struct edit *e, const struct kafka_config_row *row, struct slice value)
 {
     int64_t n;
 
@@ -206,7 +207,7 @@ static const char *objection(const struct edit *e, const struct kafka_config_row
 
 static void set(struct edit *e, const struct kafka_config_row *row, struct slice value)
 {
-    const char *against = objection(e, row, value);
+    const char *problem = check_value(e, row, value);
     char why[KAFKA_ADMIN_WHY];
 
     if (kafka_config_check(e->view->level, row, row->synonym, value, why, sizeof(why)) != 0)
@@ -216,8 +217,8 @@ static void set(struct edit *e, const struct kafka_config_row *row, struct slice
             e->item, KAFKA_ERR_INVALID_REQUEST,
             "Cannot update these configs at default cluster level, broker id must be specified: [%s]",
             row->synonym);
-    else if (against != NULL)
-        kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "%s %s", row->synonym, against);
+    else if (problem != NULL)
+        kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "%s %s", row->synonym, problem);
     else
         kafka_config_pairs_put(&e->set, slice_str(row->name), value);
 }
@@ -251,7 +252,7 @@ static void apply(struct edit *e, struct slice name, int8_t op, struct slice val
     const struct kafka_config_row *row = find_row(name);
 
     if (op == KAFKA_OP_DELETE && (row == NULL || e->view->level < TOPO_DEFAULTS_LEVEL))
-        return; /* it is not set; tools delete throttles so */
+        return; /* not set; tools delete throttles this way */
     if (row == NULL)
         refuse_name(e->item, name);
     else if (is_named(e, slice_str(row->name)))
@@ -269,7 +270,7 @@ static void apply(struct edit *e, struct slice name, int8_t op, struct slice val
         kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "Unknown operations type %d", op);
 }
 
-/* AlterConfigs replaces all that is set, also what another request sets meanwhile. */
+/* AlterConfigs replaces all settings, including those that a concurrent request sets. */
 static void unset_the_rest(struct edit *e)
 {
     const struct kafka_config_row *row;

@@ -1,5 +1,5 @@
-/* Settings of brokers that clients change (KIP-226): the defaults of topics, for one node or for
- * all (cluster/topology/topic_defaults.h). On the session's worker. */
+/* Dynamic broker configs (KIP-226): topic defaults for one node or the whole cluster
+ * (cluster/topology/topic_defaults.h). On the session's worker. */
 #ifndef GM_KAFKA_ADMIN_BROKER_CONFIGS_H
 #define GM_KAFKA_ADMIN_BROKER_CONFIGS_H
 
@@ -23,11 +23,10 @@ void kafka_topic_values(const struct kafka_session *s, const struct topo_topic *
 /* `node` is this one or TOPO_ALL_NODES, here and below. */
 void kafka_broker_values(const struct kafka_session *s, uint32_t node, const struct kafka_config_row *row,
                          struct kafka_config_values *ret);
-/* All that can be changed; of Kerberos only those that are set. */
+/* Visits all dynamic configs; Kerberos ones only if they are set. */
 void kafka_each_broker_config(const struct kafka_session *s, uint32_t node,
                               void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
-/* Reads the "Configs" that `in` stands before. Fails the item, or writes its command if it needs
- * one. */
+/* Reads the "Configs" at the position of `in`. Fails the item, or writes its command if one is needed. */
 void kafka_broker_configs_alter(const struct kafka_session *s, uint32_t node, struct kin *in,
                                 bool incremental, struct kafka_admin_item *item);
 

@@ -1,5 +1,5 @@
-/* ListConfigResources 0-1 (KIP-1142): topics, nodes and some groups have settings. Version 0
- * asks for subscriptions to client metrics, of which there are none. */
+/* ListConfigResources 0-1 (KIP-1142): lists the topics, brokers and groups that have configs. Version 0 lists
+ * client metrics subscriptions, of which there are none. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/time_slicing.h"
@@ -13,7 +13,7 @@ enum { TOPIC = 2, BROKER = 4, BROKER_LOGGER = 8, CLIENT_METRICS = 16, GROUP = 32
 struct resources {
     struct kafka_turns turns;
     bool topics;
-    struct buf name; /* owned: the topic that was told last */
+    struct buf name; /* owned: the last topic written */
 };
 
 static void resources_free(struct kafka_turns *t)
@@ -82,7 +82,7 @@ int kafka_handle_list_config_resources(struct kafka_session *s, struct kafka_req
 
     if (s->turns == NULL)
         begin(s, rq);
-    r = CONTAINER_OF(kafka_turns_go_on(s, rq), struct resources, turns);
+    r = CONTAINER_OF(kafka_turns_resume(s, rq), struct resources, turns);
     while (r->topics && (t = topo_topic_after(kafka_view(s), buf_slice(&r->name))) != NULL) {
         if (kafka_allows(s, RULE_TOPIC, MAY_DESCRIBE, t->name))
             put_resource(&r->turns.reply.out, TOPIC, t->name);

@@ -1,5 +1,5 @@
-/* DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554). The users are those of all protocols.
- * A client sends the salted password, so what it sets is a verifier without any hash of the password. */
+/* DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554). Users are shared by all protocols.
+ * The client sends a salted password, so only a verifier is stored, without a password hash. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 
@@ -57,7 +57,7 @@ static bool put_each(const struct topo_user *u, void *arg)
     return true;
 }
 
-/* Whether names[at] is the first of its kind; *ret_twice: whether there is another. */
+/* Whether names[at] is the first occurrence. Sets *ret_twice if the name has a duplicate. */
 static bool is_first(const struct slice *names, unsigned count, unsigned at, bool *ret_twice)
 {
     *ret_twice = false;
@@ -70,7 +70,7 @@ static bool is_first(const struct slice *names, unsigned count, unsigned at, boo
     return true;
 }
 
-/* The names of users are not open to all, as the rest of a cluster is that no rule names. */
+/* Unlike other cluster data, user names are not public by default. */
 static bool may_describe(struct kafka_session *s)
 {
     if (kafka_cluster_refusal(s, MAY_DESCRIBE) != 0)
@@ -152,7 +152,7 @@ static bool alterations_next(struct alterations *x)
     return true;
 }
 
-/* How many there are; above USERS_MAX: too many. */
+/* Returns the count; a result above USERS_MAX means too many. */
 static unsigned read_names(const struct kafka_request *rq, struct slice ret[USERS_MAX + 1])
 {
     struct alterations x;
@@ -177,7 +177,7 @@ static bool may_alter(struct kafka_session *s, struct slice name)
     return false;
 }
 
-/* NULL, or what is wrong with it. */
+/* Returns an error text or NULL. */
 static const char *make_verifier(const struct alterations *x, struct buf *out)
 {
     struct scram_verifier v = {.mechanism = (enum sasl_mechanism)x->mechanism};

@@ -16,7 +16,7 @@ struct page {
     struct kafka_session *s;
     struct kout *o;
     int32_t room;
-    struct slice topic; /* the cursor: where the page begins, and when it is full, the next one */
+    struct slice topic; /* cursor: the start of this page, or of the next once it is full */
     int32_t index;
     bool full;
 };
@@ -44,7 +44,7 @@ static void put_partition(struct page *p, const struct topo_topic *t, uint32_t i
     kafka_put_nodes(p->o, "OfflineReplicas", &sets.offline);
 }
 
-/* `t` NULL: see the code. */
+/* If `t` is NULL, `code` has the error. */
 static void put_topic(struct page *p, struct slice name, const struct topo_topic *t, int16_t code)
 {
     uint32_t index = slice_eq(name, p->topic) ? (uint32_t)p->index : 0;

@@ -1,7 +1,7 @@
-/* ElectLeaders 0-2. A leader is that of the partition that owns the topic partition, so an election
- * moves all that the partition has (rule 23). A preferred election is a planned handover to the first
- * replica; an unclean one gives a partition without a leader the live replica with the greatest log
- * (rule 19). The cluster is asked again and again until the topology shows the outcome. */
+/* ElectLeaders 0-2. Leadership belongs to the GoMsg partition that owns the topic partition, so an election
+ * moves everything in that partition (rule 23). A preferred election is a planned handover to the first
+ * replica. An unclean one gives a leaderless partition to the live replica with the most advanced log (rule
+ * 19). The request to the cluster is repeated until the topology shows the result. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 
@@ -11,7 +11,7 @@
 #include "cluster/topology/redis_stream.h"
 
 enum { ELECT_PREFERRED, ELECT_UNCLEAN };
-enum { LOOK_MS = 50, ASK_EVERY_LOOKS = 10, WAIT_MAX_MS = 60000 };
+enum { POLL_MS = 50, RESEND_POLLS = 10, WAIT_MAX_MS = 60000 };
 enum { NOT_NAMED = -2, RUNNING = -3 }; /* instead of a code */
 
 struct elections {
@@ -20,18 +20,18 @@ struct elections {
     int8_t type;
     int16_t refusal;
     uint64_t until_us;
-    unsigned looks;
+    unsigned polls;
     int16_t codes[]; /* of each partition */
 };
 
-static int16_t cannot_code(const struct elections *e)
+static int16_t unavailable_code(const struct elections *e)
 {
     return e->type == ELECT_UNCLEAN ? KAFKA_ERR_ELIGIBLE_LEADERS_NOT_AVAILABLE
                                     : KAFKA_ERR_PREFERRED_LEADER_NOT_AVAILABLE;
 }
 
-/* 0: it has the leader that the election is for. */
-static int16_t standing(const struct kafka_session *s, const struct elections *e, uint32_t partition)
+/* Returns 0 if the partition already has the desired leader. */
+static int16_t election_status(const struct kafka_session *s, const struct elections *e, uint32_t partition)
 {
     struct kafka_leadership l = kafka_leadership_of(s, partition);
     struct kafka_replicas sets = kafka_replicas_of(s, &l);
@@ -39,13 +39,13 @@ static int16_t standing(const struct kafka_session *s, const struct elections *e
     if (l.leader >= 0 && (e->type == ELECT_UNCLEAN || (uint32_t)l.leader == sets.all.nodes[0]))
         return 0;
     if (l.record == NULL || s->front->options.elect == NULL)
-        return cannot_code(e);
+        return unavailable_code(e);
     if (e->type == ELECT_UNCLEAN)
-        return sets.offline.count < sets.all.count ? RUNNING : cannot_code(e);
+        return sets.offline.count < sets.all.count ? RUNNING : unavailable_code(e);
     return l.leader >= 0 && topo_set_has(&sets.insync, sets.all.nodes[0]) &&
                    !topo_set_has(&sets.offline, sets.all.nodes[0])
                ? RUNNING
-               : cannot_code(e);
+               : unavailable_code(e);
 }
 
 static int16_t *code_of(const struct kafka_session *s, struct elections *e, const struct topo_topic *t,
@@ -119,26 +119,26 @@ static void answer(struct kafka_session *s, struct elections *e)
     kafka_reply_end(s, &r);
 }
 
-/* True: it was answered and is freed. */
-static bool go_on(struct elections *e)
+/* Returns true if the response was sent and `e` was freed. */
+static bool advance(struct elections *e)
 {
     struct kafka_session *s = e->async.session;
     const struct kafka_front_options *options = &s->front->options;
-    bool late = e->looks != 0 && worker_now_us(e->async.worker) >= e->until_us, running = false;
+    bool late = e->polls != 0 && worker_now_us(e->async.worker) >= e->until_us, running = false;
 
     for (uint32_t i = 0; i < s->front->partition_count; i++) {
         if (e->codes[i] != RUNNING)
             continue;
-        e->codes[i] = standing(s, e, i);
-        if (e->codes[i] == 0 && e->looks == 0)
+        e->codes[i] = election_status(s, e, i);
+        if (e->codes[i] == 0 && e->polls == 0)
             e->codes[i] = KAFKA_ERR_ELECTION_NOT_NEEDED;
         if (e->codes[i] == RUNNING && late)
             e->codes[i] = KAFKA_ERR_REQUEST_TIMED_OUT;
-        if (e->codes[i] == RUNNING && e->looks % ASK_EVERY_LOOKS == 0)
+        if (e->codes[i] == RUNNING && e->polls % RESEND_POLLS == 0)
             options->elect(options->elect_arg, i, e->type == ELECT_UNCLEAN);
         running = running || e->codes[i] == RUNNING;
     }
-    e->looks++;
+    e->polls++;
     if (running)
         return false;
     io_timer_stop(e->async.worker, &e->timer);
@@ -148,13 +148,13 @@ static bool go_on(struct elections *e)
     return true;
 }
 
-static void look(struct worker *w, struct io_timer *t)
+static void on_timer(struct worker *w, struct io_timer *t)
 {
     (void)w;
-    (void)go_on(CONTAINER_OF(t, struct elections, timer));
+    (void)advance(CONTAINER_OF(t, struct elections, timer));
 }
 
-static void gone(struct kafka_async *a)
+static void on_closed(struct kafka_async *a)
 {
     struct elections *e = CONTAINER_OF(a, struct elections, async);
 
@@ -164,7 +164,7 @@ static void gone(struct kafka_async *a)
 }
 
 /* Marks the partitions that own what the request names. False: it names too many. */
-static bool name_partitions(const struct kafka_session *s, struct elections *e, struct kin *in)
+static bool mark_partitions(const struct kafka_session *s, struct elections *e, struct kin *in)
 {
     const struct topology *v = kafka_view(s);
     bool all = kin_array(in, "TopicPartitions") < 0;
@@ -202,7 +202,7 @@ int kafka_handle_elect_leaders(struct kafka_session *s, struct kafka_request *rq
     e->refusal = kafka_cluster_refusal(s, MAY_ALTER);
     if (e->refusal == 0 && e->type != ELECT_PREFERRED && e->type != ELECT_UNCLEAN)
         e->refusal = KAFKA_ERR_INVALID_REQUEST;
-    if (!name_partitions(s, e, &in)) {
+    if (!mark_partitions(s, e, &in)) {
         mem_free(e);
         return ERR_TOO_LARGE;
     }
@@ -210,8 +210,8 @@ int kafka_handle_elect_leaders(struct kafka_session *s, struct kafka_request *rq
     e->until_us = worker_now_us(s->conn->worker) +
                   1000ull * (uint32_t)(timeout_ms < 0 ? 0 : MIN_OF(timeout_ms, WAIT_MAX_MS));
     kafka_async_begin(&e->async, s, rq, true);
-    e->async.gone = gone;
-    io_timer_init(&e->timer, look);
-    io_timer_start(s->conn->worker, &e->timer, LOOK_MS, LOOK_MS);
-    return go_on(e) ? KAFKA_DONE : KAFKA_WAIT;
+    e->async.gone = on_closed;
+    io_timer_init(&e->timer, on_timer);
+    io_timer_start(s->conn->worker, &e->timer, POLL_MS, POLL_MS);
+    return advance(e) ? KAFKA_DONE : KAFKA_WAIT;
 }

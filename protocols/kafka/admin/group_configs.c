@@ -1,4 +1,4 @@
-/* See group_configs.h. */
+/* Reads, describes and alters per-group configs; see group_configs.h. */
 #include "protocols/kafka/admin/group_configs.h"
 
 #include <ctype.h>
@@ -14,12 +14,12 @@ enum { SOURCE_GROUP = 8 };
 enum { VALUE_MAX = 100 };
 enum { HEARTBEAT, SESSION, SHARE_HEARTBEAT, SHARE_SESSION, RESET, ISOLATION, LOCK, DELIVERIES, LOCKS };
 
-/* ISO 8601 as far as it has fixed lengths: PnDTnHnMn.nS. */
+/* Parses the fixed-length subset of ISO 8601 durations: PnDTnHnMn.nS. */
 static bool parse_duration(struct slice text, int64_t *ret_ms)
 {
     static const struct {
         char letter;
-        int64_t ms; /* 0: no number stands before it */
+        int64_t ms; /* 0: not preceded by a number */
     } units[] = {{'P', 0}, {'D', 86400000}, {'T', 0}, {'H', 3600000}, {'M', 60000}, {'S', 1000}};
     unsigned next = 0;
 
@@ -63,7 +63,7 @@ static bool parse_isolation(struct slice text, int64_t *ret)
 static const struct {
     const char *name;
     int32_t least, most;                            /* of a number */
-    const char *otherwise;                          /* NULL: the node's option */
+    const char *otherwise;                          /* default; NULL: the node's option */
     bool (*parse)(struct slice text, int64_t *ret); /* NULL: a number */
     const char *words;
 } rows[] = {

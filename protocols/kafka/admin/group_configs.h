@@ -1,6 +1,6 @@
-/* Settings of single groups of the consumer protocol (KIP-848) and of share groups (KIP-932), from
- * level 3 on. A group's are one setting of the topology, as pairs (config_table.h); they need no
- * group and outlast it. On the session's worker. */
+/* Per-group configs of consumer groups (KIP-848) and share groups (KIP-932), from level 3 on. A group's
+ * configs are stored as pairs (config_table.h) in one topology setting, which can exist before the group and
+ * outlives it. On the session's worker. */
 #ifndef GM_KAFKA_ADMIN_GROUP_CONFIGS_H
 #define GM_KAFKA_ADMIN_GROUP_CONFIGS_H
 
@@ -12,26 +12,26 @@
 struct kafka_group_times {
     int32_t heartbeat_ms, session_ms;
 };
-/* As they are in force. `group` empty: the node's. */
+/* The effective values; the node's defaults if `group` is empty. */
 struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing);
 
 enum { KAFKA_SHARE_LATEST = -1, KAFKA_SHARE_EARLIEST = -2 };
 struct kafka_share_settings {
     int32_t lock_ms, delivery_limit, max_locks;
-    int64_t reset_ago_ms; /* where a group begins in a topic partition: so long ago, or as above */
+    int64_t reset_ago_ms; /* start position: an age in ms, or one of the values above */
     bool read_committed;
 };
 struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group);
 
 void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                              void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);
-/* Reads the "Configs" that `in` stands before. Fails the item, or writes its command unless nothing
- * would change. */
+/* Reads the "Configs" at the position of `in`. Fails the item, or writes its command unless nothing would
+ * change. */
 void kafka_group_configs_alter(const struct kafka_session *s, struct slice group, struct kin *in,
                                bool incremental, struct kafka_admin_item *item);
 
-/* For topics, too: a command that changes only the Configs which the request names, to what `pairs` has for
- * them, since another request may be under way. */
+/* Builds a command that sets only the configs named in the request to their values in `pairs`, so that
+ * concurrent requests do not overwrite each other. Also used for topics. */
 typedef void kafka_edit_fn(struct buf *out, struct slice name, struct slice set, struct slice unset);
 void kafka_put_edit(kafka_edit_fn *encode, struct buf *out, struct slice name, struct kin named,
                     struct slice pairs);

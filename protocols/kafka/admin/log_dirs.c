@@ -1,5 +1,5 @@
-/* DescribeLogDirs 1-4: a node has one directory, and in it the topic partitions that it has a replica
- * of. Logs that are not open are measured on the disk, so a background thread writes the answer. */
+/* DescribeLogDirs 1-4. A node has one log directory, which holds all its replicas. Logs that are not open are
+ * measured on disk, so a background thread builds the response. */
 #include "protocols/kafka/access.h"
 
 #include <stdlib.h>
@@ -18,10 +18,10 @@ struct log_dirs {
 struct measuring {
     struct kafka_front *front;
     struct kout *o;
-    struct buf name; /* of the topic in hand: no view is held while the disk is read */
+    struct buf name; /* the current topic; no view is pinned during disk reads */
     uint64_t id;
     uint32_t partitions;
-    bool begun; /* it is in the answer */
+    bool begun; /* its response item is open */
 };
 
 /* The topic of this name, or the one after it. False: there is none. */

@@ -1,4 +1,4 @@
-/* See node_configs.h. */
+/* Reports a node's read-only settings under Kafka's broker config names. */
 #include "protocols/kafka/admin/node_configs.h"
 
 #include <inttypes.h>
@@ -11,13 +11,13 @@
 
 enum { BOOL = 1, STRING = 2, INT = 3, LONG = 5, LIST = 7 };
 
-struct telling {
+struct emitter {
     void (*fn)(const struct kafka_node_config *c, void *arg);
     void *arg;
-    struct buf text; /* the value that is told next */
+    struct buf text; /* the next value to emit */
 };
 
-static void tell(struct telling *t, const char *name, int8_t type, enum kafka_config_source source)
+static void emit(struct emitter *t, const char *name, int8_t type, enum kafka_config_source source)
 {
     t->fn(&(struct kafka_node_config){name, type, (int8_t)source,
                                       t->text.len == 0 ? SLICE_LIT("") : buf_slice(&t->text), false, NULL},
@@ -25,10 +25,10 @@ static void tell(struct telling *t, const char *name, int8_t type, enum kafka_co
     buf_clear(&t->text);
 }
 
-static void tell_text(struct telling *t, const char *name, int8_t type, const char *value)
+static void emit_text(struct emitter *t, const char *name, int8_t type, const char *value)
 {
     buf_put_str(&t->text, value);
-    tell(t, name, type, KAFKA_SOURCE_STATIC);
+    emit(t, name, type, KAFKA_SOURCE_STATIC);
 }
 
 static const char *protocol_of(const struct kafka_session *s, bool tls)
@@ -45,7 +45,7 @@ static void put_listener(struct buf *out, struct slice name, struct slice addres
     buf_put_slice(out, address);
 }
 
-static void tell_listeners(const struct kafka_session *s, struct telling *t)
+static void emit_listeners(const struct kafka_session *s, struct emitter *t)
 {
     const struct config *cfg = s->front->options.config;
     const struct config_list *lists[] = {&cfg->kafka_listen, &cfg->kafka_tls_listen};
@@ -57,7 +57,7 @@ static void tell_listeners(const struct kafka_session *s, struct telling *t)
             put_listener(&t->text, slice_str(protocol_of(s, tls)), slice_str(lists[tls]->items[0]));
     for (const struct kafka_listener *l = s->front->listeners; l->front != NULL; l++)
         put_listener(&t->text, l->is.name, l->is.listen);
-    tell(t, "listeners", STRING, KAFKA_SOURCE_STATIC);
+    emit(t, "listeners", STRING, KAFKA_SOURCE_STATIC);
     for (unsigned tls = 0; tls < ARRAY_LEN(lists); tls++) {
         struct kafka_endpoint at;
 
@@ -72,11 +72,11 @@ static void tell_listeners(const struct kafka_session *s, struct telling *t)
     }
     for (const struct kafka_listener *l = s->front->listeners; l->front != NULL; l++)
         put_listener(&t->text, l->is.name, l->is.advertise);
-    tell(t, "advertised.listeners", STRING, KAFKA_SOURCE_STATIC);
+    emit(t, "advertised.listeners", STRING, KAFKA_SOURCE_STATIC);
     buf_fini(&address);
     if (me != NULL && me->rack.len != 0) {
         buf_put_slice(&t->text, me->rack);
-        tell(t, "broker.rack", STRING, KAFKA_SOURCE_STATIC);
+        emit(t, "broker.rack", STRING, KAFKA_SOURCE_STATIC);
     }
 }
 
@@ -89,7 +89,7 @@ static int64_t retention_hours(const struct kafka_session *s, uint32_t node)
     return !slice_to_i64(all.at[0].value, &ms) || ms < 0 ? -1 : MIN_OF(ms / 3600000, (int64_t)INT32_MAX);
 }
 
-static void tell_numbers(const struct kafka_session *s, uint32_t node, struct telling *t)
+static void emit_numbers(const struct kafka_session *s, uint32_t node, struct emitter *t)
 {
     int64_t idle_ms = KAFKA_CONFIG(s, kafka_idle_timeout_ms);
     const struct {
@@ -118,12 +118,12 @@ static void tell_numbers(const struct kafka_session *s, uint32_t node, struct te
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_printf(&t->text, "%" PRId64, rows[i].value);
-        tell(t, rows[i].name, rows[i].type, KAFKA_SOURCE_STATIC);
+        emit(t, rows[i].name, rows[i].type, KAFKA_SOURCE_STATIC);
     }
 }
 
-/* Defaults of topics that have no effect; broker_configs.c tells the others. */
-static void tell_fixed_defaults(struct telling *t)
+/* Topic defaults that have no effect; broker_configs.c reports the others. */
+static void emit_fixed_defaults(struct emitter *t)
 {
     for (unsigned i = 0; i < kafka_topic_config_count(); i++) {
         const struct kafka_config_row *row = kafka_topic_config_row(i);
@@ -131,26 +131,26 @@ static void tell_fixed_defaults(struct telling *t)
         if (row->effect != KAFKA_SHOWN || row->synonym[0] == '\0')
             continue;
         buf_put_str(&t->text, row->def);
-        tell(t, row->synonym, row->type, KAFKA_SOURCE_DEFAULT);
+        emit(t, row->synonym, row->type, KAFKA_SOURCE_DEFAULT);
     }
 }
 
 void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
-    struct telling t = {fn, arg, {0}};
+    struct emitter t = {fn, arg, {0}};
 
-    tell_listeners(s, &t);
-    tell_numbers(s, node, &t);
-    tell_fixed_defaults(&t);
-    tell_text(&t, "auto.create.topics.enable", BOOL,
+    emit_listeners(s, &t);
+    emit_numbers(s, node, &t);
+    emit_fixed_defaults(&t);
+    emit_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");
-    tell_text(&t, "auto.leader.rebalance.enable", BOOL, "true");
-    tell_text(&t, "delete.topic.enable", BOOL, "true");
-    tell_text(&t, "group.consumer.assignors", LIST, "uniform,range");
-    tell_text(&t, "group.consumer.migration.policy", STRING, "bidirectional");
-    tell_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer");
-    tell_text(&t, "log.dirs", STRING, s->front->options.config->node_data_dir);
-    tell_text(&t, "process.roles", LIST, "broker,controller");
+    emit_text(&t, "auto.leader.rebalance.enable", BOOL, "true");
+    emit_text(&t, "delete.topic.enable", BOOL, "true");
+    emit_text(&t, "group.consumer.assignors", LIST, "uniform,range");
+    emit_text(&t, "group.consumer.migration.policy", STRING, "bidirectional");
+    emit_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer");
+    emit_text(&t, "log.dirs", STRING, s->front->options.config->node_data_dir);
+    emit_text(&t, "process.roles", LIST, "broker,controller");
     buf_fini(&t.text);
 }

@@ -1,5 +1,5 @@
-/* A node's settings under the names that Kafka's brokers have for them, as tools and consoles read
- * them. Each is what is in force; what has no counterpart here is absent. On the session's worker. */
+/* Reports a node's read-only settings under Kafka's broker config names, for tools and consoles. The values
+ * are the effective ones; configs without an equivalent are omitted. On the session's worker. */
 #ifndef GM_KAFKA_ADMIN_NODE_CONFIGS_H
 #define GM_KAFKA_ADMIN_NODE_CONFIGS_H
 
@@ -14,7 +14,7 @@ struct kafka_node_config {
     const struct kafka_config_values *synonyms; /* borrowed; NULL: only itself */
 };
 
-/* Those that no client can change; broker_configs.h has the others. `node` is this one or
+/* Visits the read-only configs; broker_configs.h has the dynamic ones. `node` is this one or
  * TOPO_ALL_NODES. */
 void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
                             void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);

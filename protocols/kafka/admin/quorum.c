@@ -1,6 +1,5 @@
-/* DescribeQuorum 0-2: the topology's Raft group under the name that KRaft has for its own. Only the
- * controller knows how far the other members are; any other node tells -1 for that, as Kafka does for
- * what it does not know. */
+/* DescribeQuorum 0-2: reports the topology's Raft group as KRaft's metadata partition. Only the controller
+ * knows the other members' progress. Other nodes report -1, as Kafka does for unknown values. */
 #include "protocols/kafka/access.h"
 
 #include "base/clock.h"
@@ -33,7 +32,7 @@ static void put_members(const struct kafka_session *s, struct kout *o, const cha
     kout_array_end(o);
 }
 
-/* `g` NULL: it is not the metadata's partition. */
+/* `g` is NULL unless this is the metadata partition. */
 static void put_partition(const struct kafka_session *s, struct kout *o, int32_t index,
                           const struct topology_group *g)
 {
@@ -80,7 +79,7 @@ int kafka_handle_describe_quorum(struct kafka_session *s, struct kafka_request *
     if (topic.data != NULL && kin_array(&in, "Partitions") == 1 && kin_item(&in))
         index = kin_i32(&in, "PartitionIndex", 0);
     else if (code == 0)
-        code = KAFKA_ERR_INVALID_REQUEST; /* there is one quorum to ask about */
+        code = KAFKA_ERR_INVALID_REQUEST; /* there is only one quorum */
     topology_group_get(s->front->options.topology, &group);
     o = kafka_reply_begin(s, rq, &r);
     kout_i16(o, "ErrorCode", code);

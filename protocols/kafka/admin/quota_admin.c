@@ -14,7 +14,7 @@ static const char *const kinds[QUOTA_KINDS] = {"producer_byte_rate", "consumer_b
                                                "request_percentage"};
 static const char *const parts[QUOTA_PARTS] = {"user", "client-id"};
 
-/* `count` when it is none of them. */
+/* Returns `count` if the word is not found. */
 static unsigned index_of(struct slice word, const char *const *words, unsigned count)
 {
     unsigned i = 0;
@@ -31,7 +31,7 @@ struct listing {
     bool strict, filtered[QUOTA_PARTS];
     int8_t match[QUOTA_PARTS];
     struct slice name[QUOTA_PARTS];
-    struct slice open; /* the entity whose values are being told, as its settings name it */
+    struct slice open; /* setting name prefix of the entity being written */
 };
 
 static bool passes(const struct listing *l, const struct quota_entity *e, unsigned i)
@@ -43,7 +43,7 @@ static bool passes(const struct listing *l, const struct quota_entity *e, unsign
     return l->match[i] == MATCH_DEFAULT ? e->match[i] == QUOTA_DEFAULT : e->match[i] != QUOTA_ABSENT;
 }
 
-/* The settings of one entity follow each other, since its names end before the kind. */
+/* An entity's settings are adjacent, because the kind comes last in their names. */
 static bool put_quota(struct slice name, struct slice value, void *arg)
 {
     struct listing *l = arg;
@@ -79,7 +79,7 @@ int kafka_handle_describe_client_quotas(struct kafka_session *s, struct kafka_re
     int16_t code = kafka_cluster_refusal(s, MAY_DESCRIBE_CONFIGS);
     struct listing l = {0};
     struct kafka_reply r;
-    bool can_match = true; /* addresses have no quotas here */
+    bool can_match = true; /* IP quotas are not supported */
     struct kin in;
 
     kin_init(&in, rq->api->request, rq->version, rq->body);
@@ -121,7 +121,7 @@ static bool is_name(struct slice name)
     return name.len <= QUOTA_NAME_MAX;
 }
 
-/* NULL, or what is wrong with it. */
+/* Returns an error text or NULL. */
 static const char *read_entity(struct kin *in, struct quota_entity *e)
 {
     const char *why = kin_array(in, "Entity") == 0 ? "Invalid empty client quota entity" : NULL;
@@ -142,7 +142,7 @@ static const char *read_entity(struct kin *in, struct quota_entity *e)
     return why;
 }
 
-/* Writes the commands into the entry's items. NULL, or what is wrong with it. */
+/* Writes the commands into the entry's items. Returns an error text or NULL. */
 static const char *read_changes(const struct kafka_session *s, struct kin *in, const struct quota_entity *e,
                                 struct kafka_admin_item *items)
 {
@@ -208,7 +208,7 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     }
     kout_array_end(o);
     kafka_reply_end(s, &r);
-    /* The client that has set the first quota finds it in force on this node. */
+    /* Makes the first quota take effect on this node immediately. */
     kafka_quotas_tick(s->front, s->conn->worker);
 }
 

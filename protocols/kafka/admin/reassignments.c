@@ -1,6 +1,6 @@
-/* AlterPartitionReassignments 0-1 and ListPartitionReassignments 0 (KIP-455). Replicas are those of
- * the partition that owns the topic partition, so a reassignment is a wish for that partition
- * (cluster/topology/reassignment.h), and the lines of a request that it owns must agree (rule 23). */
+/* AlterPartitionReassignments 0-1 and ListPartitionReassignments 0 (KIP-455). Replicas belong to the GoMsg
+ * partition that owns the topic partition, so a reassignment applies to that whole partition
+ * (cluster/topology/reassignment.h), and all entries of a request that map to it must agree (rule 23). */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/time_slicing.h"
@@ -21,8 +21,8 @@ unsigned kafka_replication_factor(const struct kafka_session *s)
 
 /* ---- AlterPartitionReassignments: an item for each partition; `partitions` is 1 when it is named ---- */
 
-/* The replicas of a line; none cancels. What is wrong with them fails `line`. */
-static void read_line(const struct kafka_session *s, const struct kafka_walk *w, struct topo_replica_set *ret,
+/* Reads one entry's replicas; a null list cancels. Errors are recorded in `line`. */
+static void read_line(const struct kafka_session *s, const struct kafka_iter *w, struct topo_replica_set *ret,
                       struct kafka_admin_item *line)
 {
     int64_t count = kin_list(w->in, "Replicas");
@@ -57,7 +57,7 @@ static void read_line(const struct kafka_session *s, const struct kafka_walk *w,
 }
 
 static struct kafka_admin_item *item_of(const struct kafka_session *s, struct kafka_admin *a,
-                                        const struct kafka_walk *w)
+                                        const struct kafka_iter *w)
 {
     if (w->topic == NULL || (uint32_t)w->index >= w->topic->partitions)
         return NULL;
@@ -69,7 +69,7 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     const struct kafka_admin_item *whole = &a->items[s->front->partition_count];
     struct kafka_reply r;
     struct kout *o = kafka_reply_begin(s, rq, &r);
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct kin in;
 
     kin_init(&in, rq->api->request, rq->version, rq->body);
@@ -77,8 +77,8 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     kout_bool(o, "AllowReplicationFactorChange", kin_bool(&in, "AllowReplicationFactorChange", true));
     kafka_admin_tell(o, whole);
     kout_array(o, "Responses");
-    kafka_walk_begin(&w, &in, kafka_view(s), NULL);
-    while (whole->code == 0 && kafka_walk_next(&w)) {
+    kafka_iter_begin(&w, &in, kafka_view(s), NULL);
+    while (whole->code == 0 && kafka_iter_next(&w)) {
         const struct kafka_admin_item *item = item_of(s, a, &w);
 
         if (w.first && w.nth != 0)
@@ -103,23 +103,24 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     kafka_reply_end(s, &r);
 }
 
-static void wish_for(struct kafka_session *s, struct kafka_admin *a, uint32_t partition,
+static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t partition,
                      const struct topo_replica_set *asked)
 {
     const struct topology *v = kafka_view(s);
     struct kafka_leadership l = kafka_leadership_of(s, partition);
     struct kafka_admin_item *item = &a->items[partition];
-    struct topo_reassignment wish = {*asked, kafka_replicas_of(s, &l).all}, was;
-    bool wished = l.record != NULL && topo_reassignment_get(v, partition, kafka_replication_factor(s), &was);
-    bool moving = wished && !topo_reassignment_is_met(&was, l.record);
+    struct topo_reassignment target = {*asked, kafka_replicas_of(s, &l).all}, was;
+    bool requested =
+        l.record != NULL && topo_reassignment_get(v, partition, kafka_replication_factor(s), &was);
+    bool moving = requested && !topo_reassignment_is_met(&was, l.record);
 
     if (moving)
-        wish.origin = was.origin;
+        target.origin = was.origin;
     if (asked->count == 0)
-        wish.replicas = wish.origin;
+        target.replicas = target.origin;
     if (asked->count == 0 && !moving)
         (void)kafka_admin_refused(item, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
-    else if (!moving && topo_set_same_order(asked, &wish.origin))
+    else if (!moving && topo_set_same_order(asked, &target.origin))
         return;
     else if (l.record == NULL)
         (void)kafka_admin_refused(item, KAFKA_ERR_LEADER_NOT_AVAILABLE);
@@ -128,7 +129,7 @@ static void wish_for(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
                          "this needs a newer version on all nodes of the cluster");
     if (item->code != 0)
         return;
-    topo_cmd_reassignment(&item->proposal.command, partition, &wish);
+    topo_cmd_reassignment(&item->proposal.command, partition, &target);
     kafka_admin_propose(a, item);
 }
 
@@ -138,9 +139,9 @@ int kafka_handle_alter_partition_reassignments(struct kafka_session *s, struct k
     struct topo_replica_set *asked, replicas;
     struct kafka_admin_item line, *whole;
     struct kafka_admin *a;
-    struct kafka_walk w;
+    struct kafka_iter w;
 
-    for (kafka_walk_request(&w, rq, NULL, NULL); kafka_walk_next(&w);)
+    for (kafka_iter_request(&w, rq, NULL, NULL); kafka_iter_next(&w);)
         if (w.nth >= KAFKA_ADMIN_PARTITIONS_MAX)
             return ERR_TOO_LARGE;
     a = kafka_admin_begin(s, rq, count + 1, answer_alter);
@@ -148,7 +149,7 @@ int kafka_handle_alter_partition_reassignments(struct kafka_session *s, struct k
     if (kafka_admin_refused(whole, kafka_cluster_refusal(s, MAY_ALTER)))
         return kafka_admin_run(a);
     asked = mem_calloc(count, sizeof(*asked));
-    for (kafka_walk_request(&w, rq, kafka_view(s), NULL); kafka_walk_next(&w);) {
+    for (kafka_iter_request(&w, rq, kafka_view(s), NULL); kafka_iter_next(&w);) {
         struct kafka_admin_item *item = item_of(s, a, &w);
 
         read_line(s, &w, &replicas, &line);
@@ -167,7 +168,7 @@ int kafka_handle_alter_partition_reassignments(struct kafka_session *s, struct k
     }
     for (uint32_t i = 0; i < count; i++)
         if (a->items[i].partitions == 1 && a->items[i].code == 0)
-            wish_for(s, a, i, &asked[i]);
+            reassign(s, a, i, &asked[i]);
     mem_free(asked);
     return kafka_admin_run(a);
 }
@@ -178,20 +179,20 @@ struct move { /* all.count 0: none */
     struct topo_replica_set all, adding, removing;
 };
 
-/* The controller's own moves are told too; it decides which replica goes when the new one is in sync. */
+/* Includes the controller's own moves. It picks the replica to remove only once the new one is in sync. */
 static bool find_move(const struct kafka_session *s, uint32_t partition, unsigned factor, struct move *ret)
 {
     const struct topo_partition *p = topo_partition_at(kafka_view(s), partition);
-    struct topo_reassignment wish;
+    struct topo_reassignment target;
 
     if (p == NULL)
         return false;
-    if (topo_reassignment_get(kafka_view(s), partition, factor, &wish) &&
-        !topo_reassignment_is_met(&wish, p)) {
-        ret->all = ret->adding = wish.replicas;
+    if (topo_reassignment_get(kafka_view(s), partition, factor, &target) &&
+        !topo_reassignment_is_met(&target, p)) {
+        ret->all = ret->adding = target.replicas;
         for (unsigned i = 0; i < p->replica_count; i++) {
             topo_set_remove(&ret->adding, p->members[i]);
-            if (!topo_set_has(&wish.replicas, p->members[i]))
+            if (!topo_set_has(&target.replicas, p->members[i]))
                 (void)topo_set_add(&ret->removing, p->members[i]);
             (void)topo_set_add(&ret->all, p->members[i]);
         }
@@ -206,11 +207,11 @@ static bool find_move(const struct kafka_session *s, uint32_t partition, unsigne
 struct listing {
     struct kafka_turns turns;
     bool all;
-    struct buf name; /* owned: of all topics, the one that was told last */
+    struct buf name; /* owned: the last topic written, when listing all */
     struct move moves[];
 };
 
-/* `in` NULL: all partitions; else those of the list that it is at. */
+/* Writes all partitions if `in` is NULL, otherwise those listed at its position. */
 static void put_moves(struct listing *l, const struct topo_topic *t, struct kin *in)
 {
     struct kout *o = &l->turns.reply.out;
@@ -263,7 +264,7 @@ static void listing_free(struct kafka_turns *t)
     mem_free(l);
 }
 
-/* Returns whether anything moves that may be told. */
+/* Returns whether there are reassignments to report. */
 static bool begin_listing(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct listing *l = mem_zalloc(sizeof(*l) + s->front->partition_count * sizeof(l->moves[0]));
@@ -284,7 +285,7 @@ static bool begin_listing(struct kafka_session *s, const struct kafka_request *r
 int kafka_handle_list_partition_reassignments(struct kafka_session *s, struct kafka_request *rq)
 {
     bool moving = s->turns != NULL || begin_listing(s, rq);
-    struct listing *l = CONTAINER_OF(kafka_turns_go_on(s, rq), struct listing, turns);
+    struct listing *l = CONTAINER_OF(kafka_turns_resume(s, rq), struct listing, turns);
 
     while (moving && next_topic(s, l))
         if (kafka_turn_is_over(&l->turns))

@@ -1,7 +1,7 @@
-/* ConsumerGroupHeartbeat 0-1 and ConsumerGroupDescribe 0-1 (KIP-848), and their twins
- * ShareGroupHeartbeat 1 and ShareGroupDescribe 1 (KIP-932), over stream/group_consumer.h.
- * An answer that gives an epoch or partitions leaves when the group's state is committed (rule 14,
- * coordinators): the next coordinator must know of every partition that a member was told of. */
+/* ConsumerGroupHeartbeat 0-1 and ConsumerGroupDescribe 0-1 (KIP-848), and ShareGroupHeartbeat 1 and
+ * ShareGroupDescribe 1 (KIP-932), on top of stream/group_consumer.h. A response with an epoch or an
+ * assignment is sent only after the group's state is committed (rule 14, coordinators), because the next
+ * coordinator must know every partition that a member was given. */
 #include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/group_configs.h"
@@ -18,7 +18,7 @@
 #include "stream/pattern.h"
 
 enum {
-    TEXT_MAX = INT16_MAX, /* ids are also told in versions whose strings have 16 bits of length */
+    TEXT_MAX = INT16_MAX, /* ids are also sent in versions with 16-bit string lengths */
     SEARCHING_INTERVAL_MS = 10,
     WAITING_INTERVAL_MS = 500,
 };
@@ -55,20 +55,20 @@ void kafka_group_topics(struct kafka_session *s, struct group_topics *ret)
 }
 
 static void put_assignment(struct kout *o, const char *field, const struct consumers *cs,
-                           const struct shares *shares, bool with_names)
+                           const struct tp_set *tp_set, bool with_names)
 {
     kout_struct(o, field);
     kout_array(o, "TopicPartitions");
-    for (uint32_t i = 0; i < shares->count;) {
-        const struct consumer_topic *t = consumer_topic_find(cs, share_topic(shares->keys[i]));
+    for (uint32_t i = 0; i < tp_set->count;) {
+        const struct consumer_topic *t = consumer_topic_find(cs, tp_topic(tp_set->keys[i]));
 
         kout_item(o);
         kout_uuid(o, "TopicId", t->uuid);
         if (with_names)
             kout_str(o, "TopicName", t->name);
         kout_list(o, "Partitions");
-        for (; i < shares->count && share_topic(shares->keys[i]) == t->id; i++)
-            kout_elem_i32(o, (int32_t)share_index(shares->keys[i]));
+        for (; i < tp_set->count && tp_topic(tp_set->keys[i]) == t->id; i++)
+            kout_elem_i32(o, (int32_t)tp_index(tp_set->keys[i]));
         kout_list_end(o);
     }
     kout_array_end(o);
@@ -84,7 +84,7 @@ struct heartbeat {
     struct kafka_group_times times;
     int64_t name_count, owned_topics; /* -1: null */
     struct buf names;
-    struct shares owned;
+    struct tp_set owned;
     char host[112], new_id[33], why[200];
 };
 
@@ -105,7 +105,7 @@ static void read_names(struct kin *in, struct heartbeat *q)
     mem_free(names);
 }
 
-/* Partitions that do not exist are nobody's. False: it names more than a member can have. */
+/* Ignores partitions that do not exist. Returns false if there are more than a member can own. */
 static bool read_owned(const struct kafka_session *s, struct kin *in, struct heartbeat *q)
 {
     q->owned_topics = kin_array(in, "TopicPartitions");
@@ -113,16 +113,16 @@ static bool read_owned(const struct kafka_session *s, struct kin *in, struct hea
         const struct topo_topic *t = topo_topic_by_uuid(kafka_view(s), kin_uuid(in, "TopicId"));
         int64_t n = kin_list(in, "Partitions");
 
-        if (q->owned.count + n > 1 << SHARE_INDEX_BITS)
+        if (q->owned.count + n > 1 << TP_INDEX_BITS)
             return false;
         for (; n > 0; n--) {
             uint32_t index = (uint32_t)kin_elem_i32(in);
 
             if (t != NULL && index < t->partitions)
-                shares_push(&q->owned, share_of(t->id, index));
+                tp_set_push(&q->owned, tp_key(t->id, index));
         }
     }
-    shares_sort(&q->owned);
+    tp_set_sort(&q->owned);
     q->h.owned = q->owned_topics < 0 ? NULL : &q->owned;
     return true;
 }
@@ -154,11 +154,11 @@ static bool parse_heartbeat(struct kafka_session *s, const struct kafka_request 
         if (slice_eq(q->assignor, slice_str(consumer_assignor_name(a))))
             h->assignor = a;
     if (rq->version == 0 && h->epoch == CONSUMER_EPOCH_JOIN && h->member_id.len == 0) {
-        uint64_t chance[2]; /* from version 1 on the client names itself (KIP-1082) */
+        uint64_t bits[2]; /* from version 1 on, the client picks its id (KIP-1082) */
 
-        rand_secure(chance, sizeof(chance));
-        snprintf(q->new_id, sizeof(q->new_id), "%016llx%016llx", (unsigned long long)chance[0],
-                 (unsigned long long)chance[1]);
+        rand_secure(bits, sizeof(bits));
+        snprintf(q->new_id, sizeof(q->new_id), "%016llx%016llx", (unsigned long long)bits[0],
+                 (unsigned long long)bits[1]);
         h->member_id = slice_str(q->new_id);
     }
     parse_client(s, rq, q);
@@ -170,8 +170,8 @@ static bool is_text(struct slice s)
     return s.len == 0 || (s.len <= TEXT_MAX && memchr(s.data, 0, s.len) == NULL);
 }
 
-/* NULL, or what is wrong with it in Kafka's words. */
-static const char *contradiction(const struct heartbeat *q)
+/* Returns Kafka's error text for an invalid request, or NULL. */
+static const char *validate(const struct heartbeat *q)
 {
     const struct consumer_heartbeat *h = &q->h;
 
@@ -188,9 +188,9 @@ static const char *contradiction(const struct heartbeat *q)
         return "SubscribedTopicNames has too many names.";
     if (h->sharing && q->group.len > SHARE_ID_MAX)
         return "The GroupId of a share group may have at most 1024 bytes.";
-    if (h->epoch < (h->sharing ? CONSUMER_EPOCH_LEAVE : CONSUMER_EPOCH_AWAY))
+    if (h->epoch < (h->sharing ? CONSUMER_EPOCH_LEAVE : CONSUMER_EPOCH_LEAVE_STATIC))
         return "MemberEpoch is invalid.";
-    if (h->epoch == CONSUMER_EPOCH_AWAY && h->instance.data == NULL)
+    if (h->epoch == CONSUMER_EPOCH_LEAVE_STATIC && h->instance.data == NULL)
         return "InstanceId can't be null.";
     if (h->epoch != CONSUMER_EPOCH_JOIN)
         return NULL;
@@ -221,7 +221,7 @@ static int16_t regex_code(struct heartbeat *q)
 static int16_t check_heartbeat(struct kafka_session *s, struct heartbeat *q)
 {
     int16_t code = kafka_refusal(s, RULE_GROUP, MAY_READ, q->group);
-    const char *why = contradiction(q);
+    const char *why = validate(q);
 
     for (struct reader r = reader_of(buf_slice(&q->names)); code == 0 && reader_left(&r) != 0;)
         code = kafka_refusal(s, RULE_TOPIC, MAY_DESCRIBE, reader_lslice(&r));
@@ -262,14 +262,14 @@ static int refuse_heartbeat(struct kafka_session *s, const struct kafka_request 
     return KAFKA_DONE;
 }
 
-/* A member that waits for something asks more often: that shortens rebalances. */
-static int32_t interval_ms(int32_t usual, const struct consumer_answer *a)
+/* A waiting member sends heartbeats more often, which shortens rebalances. */
+static int32_t interval_ms(int32_t usual, const struct consumer_response *a)
 {
     return MIN_OF(usual, a->searching ? SEARCHING_INTERVAL_MS : a->waiting ? WAITING_INTERVAL_MS : usual);
 }
 
 static void encode_answer(const struct kafka_request *rq, const struct heartbeat *q,
-                          const struct group *group, const struct consumer_answer *a, struct buf *out)
+                          const struct group *group, const struct consumer_response *a, struct buf *out)
 {
     struct kafka_reply r;
 
@@ -297,12 +297,12 @@ static const char *other_type(const struct heartbeat *q, const struct group *g)
            "data.";
 }
 
-static int beat(struct kafka_session *s, const struct kafka_request *rq, struct heartbeat *q)
+static int apply_heartbeat(struct kafka_session *s, const struct kafka_request *rq, struct heartbeat *q)
 {
     uint32_t partition = kafka_group_partition(s, q->group);
     struct groups *groups = &s->front->parts[partition].groups;
     enum group_error err = GROUP_ERR_UNKNOWN_MEMBER;
-    struct consumer_answer answer = {0};
+    struct consumer_response answer = {0};
     struct partition_guard g;
     struct buf reply = {0};
     struct group *group;
@@ -350,10 +350,10 @@ int kafka_handle_consumer_group_heartbeat(struct kafka_session *s, struct kafka_
     if (parse_heartbeat(s, rq, &q)) {
         int16_t code = check_heartbeat(s, &q);
 
-        outcome = code != 0 ? refuse_heartbeat(s, rq, code, q.why) : beat(s, rq, &q);
+        outcome = code != 0 ? refuse_heartbeat(s, rq, code, q.why) : apply_heartbeat(s, rq, &q);
     }
     buf_fini(&q.names);
-    shares_fini(&q.owned);
+    tp_set_fini(&q.owned);
     return outcome;
 }
 
@@ -372,7 +372,7 @@ int kafka_handle_share_group_heartbeat(struct kafka_session *s, struct kafka_req
     read_names(&in, &q);
     parse_client(s, rq, &q);
     code = check_heartbeat(s, &q);
-    outcome = code != 0 ? refuse_heartbeat(s, rq, code, q.why) : beat(s, rq, &q);
+    outcome = code != 0 ? refuse_heartbeat(s, rq, code, q.why) : apply_heartbeat(s, rq, &q);
     buf_fini(&q.names);
     return outcome;
 }
@@ -405,7 +405,7 @@ static void put_member(struct kout *o, const struct group *g, const struct group
     kout_i8(o, "MemberType", consumer_is_classic(m) ? 0 : 1);
 }
 
-/* `g` NULL: see the code. */
+/* If `g` is NULL, `code` has the error. */
 static void put_group(struct kout *o, struct slice id, int16_t code, const char *why, const struct group *g,
                       int32_t operations)
 {
@@ -478,7 +478,7 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         kout_i32(&d->turns.reply.out, "ThrottleTimeMs", 0);
         kout_array(&d->turns.reply.out, "Groups");
     }
-    d = CONTAINER_OF(kafka_turns_go_on(s, rq), struct description, turns);
+    d = CONTAINER_OF(kafka_turns_resume(s, rq), struct description, turns);
     while (d->left > 0) {
         struct kin next = d->turns.in;
         struct slice id = kin_elem_string(&next);

@@ -1,6 +1,5 @@
-/* What groups forget by themselves: offsets of topics that are gone, offsets that have expired
- * (KIP-211, KIP-496), and with its last offset a group that has no members; likewise the state of
- * share groups in topics that are gone. On a background thread. */
+/* Expires group state on a background thread: offsets of deleted topics, expired offsets (KIP-211, KIP-496),
+ * empty groups whose last offset is gone, and share group state of deleted topics. */
 #include "protocols/kafka/session.h"
 
 #include "base/check.h"
@@ -12,11 +11,11 @@ struct sweep {
     struct kafka_front *f;
     struct kafka_group_part *part;
     struct kv_ctx *kv;
-    int64_t expired_ms; /* what is as old as this has expired */
-    /* of the group in hand */
+    int64_t expired_ms; /* timestamps up to this have expired */
+    /* for the current group */
     const struct topology *view;
     const struct group *g;
-    struct buf doomed; /* lslice topic, be32 index */
+    struct buf to_delete; /* lslice topic, be32 index */
     size_t kept;
 };
 
@@ -27,7 +26,7 @@ static bool has_expired(const struct sweep *x, struct slice topic, uint32_t inde
 
     if (o->commit_ms > x->expired_ms)
         return false;
-    if (txn_offsets_unstable(x->kv, slice_str(g->id), topic, index)) /* an abort falls back on it */
+    if (txn_offsets_unstable(x->kv, slice_str(g->id), topic, index)) /* an abort reverts to this offset */
         return false;
     if (g->state == GROUP_EMPTY) /* without a type it never had members, and only keeps offsets */
         return g->protocol_type == NULL || g->empty_since_ms <= x->expired_ms;
@@ -44,7 +43,7 @@ static bool topic_is_gone(uint64_t topic_id, struct slice topic, void *sweep)
     return topic_id < v->next_id && (t == NULL || t->id != topic_id);
 }
 
-static void judge_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
+static void check_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
 {
     struct sweep *x = arg;
 
@@ -52,8 +51,8 @@ static void judge_offset(struct slice topic, uint32_t index, const struct group_
         x->kept++;
         return;
     }
-    buf_put_lslice(&x->doomed, topic);
-    buf_put_be32(&x->doomed, index);
+    buf_put_lslice(&x->to_delete, topic);
+    buf_put_be32(&x->to_delete, index);
 }
 
 static void sweep_group(struct group *g, void *arg)
@@ -63,18 +62,19 @@ static void sweep_group(struct group *g, void *arg)
 
     x->g = g;
     x->kept = 0;
-    buf_clear(&x->doomed);
+    buf_clear(&x->to_delete);
     x->view = topology_pin(x->f->options.topology);
-    group_offset_each(x->kv, id, judge_offset, x);
+    group_offset_each(x->kv, id, check_offset, x);
     topology_unpin(x->f->options.topology);
-    /* One that never had offsets stays as long as those would; one that was never joined is not stored. */
+    /* A group that never had offsets is kept for the offset retention time. One that was never joined is not
+     * stored. */
     if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 && !txn_offsets_any(x->kv, id) &&
-        !share_topic_any(x->kv, id) && (x->doomed.len != 0 || g->empty_since_ms <= x->expired_ms)) {
+        !share_topic_any(x->kv, id) && (x->to_delete.len != 0 || g->empty_since_ms <= x->expired_ms)) {
         group_erase(x->kv, id);
         group_remove(&x->part->groups, g);
         return;
     }
-    for (struct reader r = reader_of(buf_slice(&x->doomed)); reader_left(&r) != 0;) {
+    for (struct reader r = reader_of(buf_slice(&x->to_delete)); reader_left(&r) != 0;) {
         struct slice topic = reader_lslice(&r);
 
         (void)group_offset_delete(x->kv, id, topic, reader_be32(&r));
@@ -94,7 +94,7 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
         if (partition_state(p) != PARTITION_OPEN)
             continue;
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        if (partition_role(p) == PARTITION_LEADER) { /* else they are their coordinator's to forget */
+        if (partition_role(p) == PARTITION_LEADER) { /* only the coordinator expires state */
             x.view = topology_pin(f->options.topology);
             share_forget_topics(&g.kv, topic_is_gone, &x);
             topology_unpin(f->options.topology);
@@ -102,6 +102,6 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
             groups_each(&x.part->groups, sweep_group, &x);
         }
         (void)kafka_group_leave(f, &g, i, NULL);
-        buf_fini(&x.doomed);
+        buf_fini(&x.to_delete);
     }
 }

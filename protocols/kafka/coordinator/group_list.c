@@ -1,4 +1,4 @@
-/* See group_list.h. */
+/* Reports groups, their offsets and topic partition end offsets for monitoring; see group_list.h. */
 #include "protocols/kafka/coordinator/group_list.h"
 
 #include "base/clock.h"
@@ -15,10 +15,10 @@ static bool is_served_here(const struct kafka_front *f, struct partition *p)
 
 /* ---- groups ---- */
 
-struct census {
+struct listing {
     const struct topology *view;
     struct buf *out;
-    unsigned member; /* whose places are put, from 1 */
+    unsigned member; /* the member being written, from 1 */
 };
 
 static void put_text(struct buf *out, const char *text)
@@ -26,7 +26,7 @@ static void put_text(struct buf *out, const char *text)
     buf_put_lslice(out, slice_str(text == NULL ? "" : text));
 }
 
-static void put_place(struct census *c, const struct topo_topic *t, uint32_t index, int64_t committed)
+static void put_position(struct listing *c, const struct topo_topic *t, uint32_t index, int64_t committed)
 {
     if (t == NULL || index >= t->partitions)
         return;
@@ -39,25 +39,25 @@ static void put_place(struct census *c, const struct topo_topic *t, uint32_t ind
 
 static void put_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
 {
-    struct census *c = arg;
+    struct listing *c = arg;
     const struct topo_topic *t = topo_topic_find(c->view, topic);
 
     if (t != NULL && t->id == o->topic_id)
-        put_place(c, t, index, MAX_OF(o->offset, (int64_t)-1));
+        put_position(c, t, index, MAX_OF(o->offset, (int64_t)-1));
 }
 
 static bool put_shared_topic(uint64_t topic_id, struct slice topic, void *arg)
 {
-    struct census *c = arg;
+    struct listing *c = arg;
     const struct topo_topic *t = topo_topic_find(c->view, topic);
 
     for (uint32_t i = 0; t != NULL && t->id == topic_id && i < t->partitions; i++)
-        put_place(c, t, i, -1);
+        put_position(c, t, i, -1);
     return false;
 }
 
-/* A ConsumerProtocolAssignment, as the group's leader wrote it: any bytes. */
-static void put_classic_assignment(struct census *c, struct slice assignment)
+/* Parses a ConsumerProtocolAssignment from the group leader, which may contain arbitrary bytes. */
+static void put_classic_assignment(struct listing *c, struct slice assignment)
 {
     struct reader r = reader_of(assignment);
 
@@ -66,11 +66,11 @@ static void put_classic_assignment(struct census *c, struct slice assignment)
         const struct topo_topic *t = topo_topic_find(c->view, reader_slice(&r, reader_be16(&r)));
 
         for (uint32_t n = reader_be32(&r); n > 0 && reader_left(&r) >= 4; n--)
-            put_place(c, t, reader_be32(&r), -1);
+            put_position(c, t, reader_be32(&r), -1);
     }
 }
 
-static void put_assignment(struct census *c, const struct group *g, const struct group_member *m)
+static void put_assignment(struct listing *c, const struct group *g, const struct group_member *m)
 {
     if (m->consumer == NULL) {
         if (g->state == GROUP_STABLE && g->protocol_type != NULL && strcmp(g->protocol_type, "consumer") == 0)
@@ -79,15 +79,15 @@ static void put_assignment(struct census *c, const struct group *g, const struct
     }
     for (uint32_t i = 0; i < m->consumer->assigned.count; i++) {
         uint64_t key = m->consumer->assigned.keys[i];
-        const struct consumer_topic *topic = consumer_topic_find(g->consumers, share_topic(key));
+        const struct consumer_topic *topic = consumer_topic_find(g->consumers, tp_topic(key));
 
-        put_place(c, topo_topic_find(c->view, slice_str(topic->name)), share_index(key), -1);
+        put_position(c, topo_topic_find(c->view, slice_str(topic->name)), tp_index(key), -1);
     }
 }
 
 static void put_group(struct kafka_front *f, struct kv_ctx *kv, const struct group *g, struct buf *out)
 {
-    struct census c = {topology_pin(f->options.topology), out, 0};
+    struct listing c = {topology_pin(f->options.topology), out, 0};
 
     buf_put_u8(out, 1);
     put_text(out, g->id);
@@ -119,7 +119,7 @@ static void note_id(struct group *g, void *ids)
     put_text(ids, g->id);
 }
 
-/* Clients that wait for the partition get in between two groups. */
+/* Yields the partition lock to waiting clients between groups. */
 static void put_partition(struct kafka_front *f, uint32_t index, struct slice only, struct buf *out)
 {
     struct partition *p = partitions_get(f->options.partitions, index);
@@ -139,7 +139,7 @@ static void put_partition(struct kafka_front *f, uint32_t index, struct slice on
     for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0 && is_served_here(f, p);) {
         const struct group *group = kafka_group_at(f, &g, reader_lslice(&r), now_ms);
 
-        /* One that was asked for and never joined is not listed by Kafka either. */
+        /* Kafka also omits a group that was looked up but never joined. */
         if (group != NULL &&
             (group->state != GROUP_EMPTY || group->generation != 0 || group->empty_since_ms >= 0))
             put_group(f, &g.kv, group, out);
@@ -165,7 +165,7 @@ void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
 
 /* ---- ends of topic partitions ---- */
 
-/* NULL: it is not led here, or is not there. */
+/* Returns NULL if it does not exist or another node leads it. */
 static struct stream *open_stream(struct kafka_front *f, const struct share_key *k)
 {
     uint32_t partition = topo_topic_home_by_name(f->options.topology, k->topic, k->index, f->partition_count);
@@ -204,7 +204,7 @@ static void put_share_position(struct kafka_front *f, const struct share_key *k,
     share_state_fini(&state);
 }
 
-/* Behind the last record's time it is the end, as with Kafka's tool. */
+/* A time after the last record gives the end offset, as with Kafka's tool. */
 static int64_t offset_at(struct stream *st, int64_t time_ms, int64_t end)
 {
     int64_t offset, found_ms;

@@ -1,9 +1,9 @@
-/* An administrator resets a group's offsets, or deletes it (group_list.h). The work is done by
- * RPCs, which find the coordinator and wait for the commit. All offsets of a consumer group
- * change in one visit, so a member that joins sees the old ones or the new.
+/* Resets a group's offsets or deletes the group for an administrator (group_list.h). RPCs find the
+ * coordinator and wait for the commit. All offsets of a consumer group change atomically, so a joining member
+ * sees either the old or the new ones.
  *
- * A share group's state is with the leaders of its topic partitions. As in share_offsets.c the
- * group is barred first, then the leaders are told, then the bar is lifted. */
+ * A share group's state is stored by the leaders of its topic partitions. As in share_offsets.c, joins are
+ * blocked first (group_block_joins), then the leaders are updated, then joins are unblocked. */
 #include <semaphore.h>
 
 #include "base/check.h"
@@ -15,7 +15,7 @@
 #include "stream/txn_offsets.h"
 
 /* False: the list has ended. */
-static bool next_offset(struct reader *r, struct rpc_order *ret)
+static bool next_offset(struct reader *r, struct rpc_args *ret)
 {
     ret->target.topic_id = reader_uvarint(r);
     ret->target.name = reader_lslice(r);
@@ -29,7 +29,7 @@ static bool next_offset(struct reader *r, struct rpc_order *ret)
 static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct slice offsets)
 {
     struct reader r = reader_of(offsets);
-    struct rpc_order o;
+    struct rpc_args o;
 
     while (next_offset(&r, &o)) {
         struct group_offset at = {o.target.topic_id, o.offset, -1, kv->fx->now_ms, SLICE_LIT("")};
@@ -38,12 +38,12 @@ static void store_offsets(struct kv_ctx *kv, struct slice id, bool share, struct
             share_topic_add(kv, id, o.target.topic_id, o.target.name);
         } else {
             group_offset_put(kv, id, o.target.name, o.target.index, &at);
-            txn_offsets_outdate(kv, id, o.target.name, o.target.index);
+            txn_offsets_invalidate(kv, id, o.target.name, o.target.index);
         }
     }
 }
 
-int16_t group_rpc_step(struct kafka_front *f, struct partition_guard *g, const struct rpc_order *order)
+int16_t group_rpc_step(struct kafka_front *f, struct partition_guard *g, const struct rpc_args *order)
 {
     struct groups *groups = &f->parts[partition_index(g->p)].groups;
     uint64_t now_ms = clock_mono_us() / 1000;
@@ -65,24 +65,24 @@ int16_t group_rpc_step(struct kafka_front *f, struct partition_guard *g, const s
         share_topic_remove(&g->kv, order->id, 0);
         group_remove(groups, group);
         group_erase(&g->kv, order->id);
-        txn_offsets_outdate_all(&g->kv, order->id);
+        txn_offsets_invalidate_all(&g->kv, order->id);
         return 0;
     }
     store_offsets(&g->kv, order->id, share, order->target.name);
     if (share && order->kind == RPC_GROUP_RESET)
-        group_bar(group, now_ms, g->fx.now_ms);
+        group_block_joins(group, now_ms, g->fx.now_ms);
     else if (share)
-        group_lift_bar(group);
+        group_unblock_joins(group);
     group_save(&g->kv, group, g->fx.now_ms);
     return 0;
 }
 
-/* ---- at the node that was asked ---- */
+/* ---- on the node that received the request ---- */
 
 struct round {
     struct kafka_rpcs rpcs;
     struct kafka_front *front;
-    struct buf orders; /* struct rpc_order */
+    struct buf orders; /* struct rpc_args */
     int16_t code;      /* the first that is not 0 */
     sem_t over;
 };
@@ -100,7 +100,7 @@ static void round_ended(struct kafka_rpcs *all)
 static void begin_round(struct worker *w, void *arg)
 {
     struct round *r = arg;
-    const struct rpc_order *orders = (const void *)r->orders.data;
+    const struct rpc_args *orders = (const void *)r->orders.data;
 
     kafka_rpcs_init(&r->rpcs, r->front, w, round_ended);
     for (size_t i = 0; i < r->orders.len / sizeof(*orders); i++)
@@ -109,7 +109,7 @@ static void begin_round(struct worker *w, void *arg)
         round_ended(&r->rpcs);
 }
 
-/* Takes the orders. */
+/* Frees `orders`. */
 static int run_round(struct kafka_front *f, struct buf *orders)
 {
     struct round r = {.front = f, .orders = *orders};
@@ -125,10 +125,10 @@ static int run_round(struct kafka_front *f, struct buf *orders)
     return r.code == 0 ? 0 : r.code == KAFKA_ERR_GROUP_ID_NOT_FOUND ? ERR_NOT_FOUND : ERR_AGAIN;
 }
 
-static int tell_coordinator(struct kafka_front *f, enum rpc_kind kind, struct slice id, bool share,
+static int call_coordinator(struct kafka_front *f, enum rpc_kind kind, struct slice id, bool share,
                             struct slice offsets)
 {
-    struct rpc_order order = {.kind = kind, .id = id, .target.name = offsets, .offset = share};
+    struct rpc_args order = {.kind = kind, .id = id, .target.name = offsets, .offset = share};
     struct buf orders = {0};
 
     buf_put(&orders, &order, sizeof(order));
@@ -137,26 +137,26 @@ static int tell_coordinator(struct kafka_front *f, enum rpc_kind kind, struct sl
 
 int kafka_group_reset(struct kafka_front *f, struct slice id, bool share, struct slice offsets)
 {
-    struct rpc_order order = {.kind = RPC_SHARE_SET, .id = id};
+    struct rpc_args order = {.kind = RPC_SHARE_SET, .id = id};
     struct reader r = reader_of(offsets);
     struct buf orders = {0};
-    int err = tell_coordinator(f, RPC_GROUP_RESET, id, share, offsets);
+    int err = call_coordinator(f, RPC_GROUP_RESET, id, share, offsets);
 
     if (err != 0 || !share)
         return err;
     while (next_offset(&r, &order))
         buf_put(&orders, &order, sizeof(order));
     err = run_round(f, &orders);
-    if (err == 0) /* else RPCs may be under way, and the bar ends by its time */
-        (void)tell_coordinator(f, RPC_GROUP_UNBAR, id, true, SLICE_NONE);
+    if (err == 0) /* otherwise RPCs may be in flight; the join block times out */
+        (void)call_coordinator(f, RPC_GROUP_UNBAR, id, true, SLICE_NONE);
     return err;
 }
 
 static int erase_share_state(struct kafka_front *f, struct slice id)
 {
-    struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = id};
+    struct rpc_args order = {.kind = RPC_SHARE_ERASE, .id = id};
     struct buf orders = {0};
-    int err = tell_coordinator(f, RPC_GROUP_RESET, id, true, SLICE_NONE);
+    int err = call_coordinator(f, RPC_GROUP_RESET, id, true, SLICE_NONE);
 
     if (err != 0)
         return err;
@@ -169,5 +169,5 @@ int kafka_group_delete(struct kafka_front *f, struct slice id, bool share)
 {
     int err = share ? erase_share_state(f, id) : 0;
 
-    return err != 0 ? err : tell_coordinator(f, RPC_GROUP_DELETE, id, share, SLICE_NONE);
+    return err != 0 ? err : call_coordinator(f, RPC_GROUP_DELETE, id, share, SLICE_NONE);
 }

@@ -28,7 +28,7 @@ struct rpc {
     struct leader_call call;
 };
 
-static void encode(const struct rpc_order *o, struct buf *b)
+static void encode(const struct rpc_args *o, struct buf *b)
 {
     buf_put_u8(b, (uint8_t)o->kind);
     buf_put_lslice(b, o->id);
@@ -44,7 +44,7 @@ static void encode(const struct rpc_order *o, struct buf *b)
         buf_put_be64(b, (uint64_t)o->offset);
 }
 
-static bool decode(struct slice bytes, struct rpc_order *o)
+static bool decode(struct slice bytes, struct rpc_args *o)
 {
     struct reader r = reader_of(bytes);
 
@@ -63,7 +63,7 @@ static bool decode(struct slice bytes, struct rpc_order *o)
     return !r.bad;
 }
 
-bool rpc_may_pass(int16_t code)
+bool rpc_is_retriable(int16_t code)
 {
     return code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER || code == KAFKA_ERR_COORDINATOR_NOT_AVAILABLE ||
            code == KAFKA_ERR_CONCURRENT_TRANSACTIONS;
@@ -84,7 +84,7 @@ static uint64_t age_ms(const struct rpc *rpc)
     return (worker_now_us(rpc->all->worker) - rpc->started_us) / 1000;
 }
 
-bool rpc_follower_is_in_sync(const struct kafka_front *f, const struct rpc_order *order)
+bool rpc_follower_is_in_sync(const struct kafka_front *f, const struct rpc_args *order)
 {
     const struct topo_partition *p =
         topo_partition_at(topology_view(f->options.topology), rpc_partition(f, order));
@@ -101,7 +101,7 @@ static struct leader locate(struct leader_call *call)
     const struct rpc *rpc = CONTAINER_OF(call, struct rpc, call);
     const struct kafka_front_options *o = &rpc->all->front->options;
     const struct topo_partition *p = topo_partition_at(topology_view(o->topology), rpc->partition);
-    const struct rpc_order *order = &rpc->result.order;
+    const struct rpc_args *order = &rpc->result.order;
     uint32_t node = 0;
 
     if (o->bus == NULL || p == NULL || rpc->all->only_here)
@@ -171,7 +171,7 @@ static void attempt_done(struct leader_call *call, int err, struct slice respons
     if (err != 0 || !decode_response(response, &rpc->result))
         rpc->result.code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     misrouted = all->only_here && rpc->result.code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
-    if (rpc_may_pass(rpc->result.code) && !misrouted && age_ms(rpc) < RPC_PATIENCE_MS) {
+    if (rpc_is_retriable(rpc->result.code) && !misrouted && age_ms(rpc) < RPC_RETRY_FOR_MS) {
         leader_call_retry(call, MIN_OF(rpc->attempts, RETRY_MAX_MS));
         return;
     }
@@ -195,7 +195,7 @@ void kafka_rpcs_init(struct kafka_rpcs *all, struct kafka_front *f, struct worke
     *all = (struct kafka_rpcs){.front = f, .worker = w, .done = done};
 }
 
-void kafka_rpcs_add(struct kafka_rpcs *all, const struct rpc_order *order)
+void kafka_rpcs_add(struct kafka_rpcs *all, const struct rpc_args *order)
 {
     struct rpc *rpc = mem_zalloc(sizeof(*rpc));
 
@@ -286,7 +286,7 @@ static void served_done(struct kafka_rpcs *all)
     mem_free(v);
 }
 
-static bool is_for_other_nodes(const struct rpc_order *o)
+static bool is_for_other_nodes(const struct rpc_args *o)
 {
     if (o->kind <= RPC_MARK)
         return o->marker.producer_id >= 0;
@@ -296,7 +296,7 @@ static bool is_for_other_nodes(const struct rpc_order *o)
 static void serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
 {
     struct kafka_front *f = arg;
-    struct rpc_order order = {0};
+    struct rpc_args order = {0};
     struct served *v;
 
     (void)from;
@@ -356,15 +356,15 @@ struct kafka_asked *kafka_asked(struct kafka_session *s)
     return s->asked;
 }
 
-void kafka_ask_add(struct kafka_session *s, const struct rpc_order *order)
+void kafka_ask_add(struct kafka_session *s, const struct rpc_args *order)
 {
     kafka_rpcs_add(&kafka_asked(s)->rpcs, order);
 }
 
-void kafka_ask_behind_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id)
+void kafka_ask_after_commit(struct kafka_session *s, const struct partition_guard *g, struct slice id)
 {
     struct kafka_rpcs *before = &kafka_asked(s)->before;
-    struct rpc_order order = {
+    struct rpc_args order = {
         .kind = RPC_DECIDED, .id = id, .marker.coordinator_epoch = partition_epoch(g->p)};
 
     for (unsigned i = 0; i < before->count; i++)

@@ -1,4 +1,4 @@
-/* What an RPC does on the node that leads its partition. See rpc.h. */
+/* Executes coordinator RPCs on the leader of their partition. See rpc.h. */
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/diag.h"
@@ -9,7 +9,7 @@
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/txn_offsets.h"
 
-uint32_t rpc_partition(const struct kafka_front *f, const struct rpc_order *order)
+uint32_t rpc_partition(const struct kafka_front *f, const struct rpc_args *order)
 {
     const struct txn_target *target = &order->target;
 
@@ -76,8 +76,8 @@ void rpc_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t
     bg_submit(f->options.workers, BG_FREE, &o->job);
 }
 
-static int mark_stream(struct kafka_front *f, struct partition *p, const struct rpc_order *order, bool open,
-                       struct log_commit *commit)
+static int write_marker(struct kafka_front *f, struct partition *p, const struct rpc_args *order, bool open,
+                        struct log_commit *commit)
 {
     const struct txn_target *target = &order->target;
     const struct topo_topic *t = topo_topic_find(topology_view(f->options.topology), target->name);
@@ -102,7 +102,7 @@ static int mark_stream(struct kafka_front *f, struct partition *p, const struct 
     return err;
 }
 
-static int see_start(struct kafka_front *f, const struct rpc_order *order, bool open)
+static int check_start(struct kafka_front *f, const struct rpc_args *order, bool open)
 {
     const struct txn_target *target = &order->target;
     const struct topology *v = topology_view(f->options.topology);
@@ -110,7 +110,7 @@ static int see_start(struct kafka_front *f, const struct rpc_order *order, bool 
     struct stream *st;
     bool seen;
 
-    if (t == NULL || t->id != target->topic_id) /* this node may be about to hear of it */
+    if (t == NULL || t->id != target->topic_id) /* this node's view may be lagging */
         return target->topic_id >= v->next_id ? ERR_AGAIN : ERR_NOT_FOUND;
     st = stream_find(f->options.streams, t->id, target->index);
     if (st == NULL && open && target->index < t->partitions)
@@ -122,9 +122,9 @@ static int see_start(struct kafka_front *f, const struct rpc_order *order, bool 
 
 /* ---- in a main log ------------------------------------------------------------------------ */
 
-static int16_t vouch(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r)
+static int16_t verify_or_add(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r)
 {
-    const struct rpc_order *order = &r->order;
+    const struct rpc_args *order = &r->order;
     struct txn_producer by = {order->marker.producer_id, order->marker.producer_epoch};
     enum txn_error err;
     struct txn t;
@@ -146,12 +146,12 @@ static int16_t step(struct kafka_front *f, struct partition_guard *g, struct rpc
     struct txn t;
 
     if (r->order.kind == RPC_VERIFY || r->order.kind == RPC_ADD)
-        return vouch(f, g, r);
+        return verify_or_add(f, g, r);
     if (r->order.kind == RPC_MARK) {
         txn_offsets_end(&g->kv, r->order.target.name, m->producer_id, m->decided_ms, m->commit);
         return 0;
     }
-    if (partition_epoch(g->p) != m->coordinator_epoch) /* the decision may have been cut off */
+    if (partition_epoch(g->p) != m->coordinator_epoch) /* the decision may have been truncated */
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     if (r->order.kind != RPC_COMPLETE || !kafka_txn_load(f, g, r->order.id, &t) || !txn_is_decided(&t))
         return 0;
@@ -168,11 +168,11 @@ void rpc_perform(struct kafka_front *f, struct rpc_result *r, bool open, struct 
     int err;
 
     if (r->order.kind == RPC_MARK && r->order.target.topic_id != 0) {
-        r->code = code_of(mark_stream(f, p, &r->order, open, commit));
+        r->code = code_of(write_marker(f, p, &r->order, open, commit));
         return;
     }
     if (r->order.kind == RPC_START_SEEN) {
-        r->code = code_of(see_start(f, &r->order, open));
+        r->code = code_of(check_start(f, &r->order, open));
         return;
     }
     err = partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
@@ -188,7 +188,7 @@ void rpc_perform(struct kafka_front *f, struct rpc_result *r, bool open, struct 
     }
     if (err != 0)
         r->code = err == ERR_NOT_LEADER ? code_of(err) : KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
-    /* A completion that is lost is made again, and whatever follows it waits for the same log. */
-    else if (r->order.kind != RPC_COMPLETE && !rpc_may_pass(r->code))
+    /* A lost completion is redone, and later operations wait for the same log. */
+    else if (r->order.kind != RPC_COMPLETE && !rpc_is_retriable(r->code))
         log_commit_add(commit, g.main, partition_guard_end(&g));
 }

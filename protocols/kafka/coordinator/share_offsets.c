@@ -1,8 +1,8 @@
-/* DescribeShareGroupOffsets 0-1, AlterShareGroupOffsets 0, DeleteShareGroupOffsets 0, and the share
- * groups' part in DeleteGroups. See share.h.
+/* DescribeShareGroupOffsets 0-1, AlterShareGroupOffsets 0, DeleteShareGroupOffsets 0, and the share group
+ * part of DeleteGroups. See share.h.
  *
- * Each request runs twice. The first time it checks the group and sends RPCs to the leaders; the
- * second time it answers from their results. What it refused in between is kept as notes. */
+ * Each request runs twice. The first run checks the group and sends RPCs to the leaders; the second builds
+ * the response from their results. The first run saves an error code per entry in `notes`. */
 #include "protocols/kafka/coordinator/share.h"
 
 #include "base/err.h"
@@ -15,14 +15,14 @@
 
 enum {
     RPCS_MAX = 20000,   /* of a request */
-    STEPS_MAX = 200000, /* through groups' topics; behind them a request begins no further group */
+    STEPS_MAX = 200000, /* topics scanned; after that a request starts no further group */
     REQUEST_BYTES_MAX = 1 << 20,
 };
 
-/* ---- notes and results ---- */
+/* ---- saved codes and RPC results ---- */
 
-/* The code of one entry of the request; its number is the `nth` of its RPCs. */
-static unsigned note(struct kafka_session *s, int16_t code)
+/* Saves the code of one request entry. Returns its index, which is the `nth` of its RPCs. */
+static unsigned add_code(struct kafka_session *s, int16_t code)
 {
     struct buf *notes = &kafka_asked(s)->notes;
 
@@ -30,17 +30,17 @@ static unsigned note(struct kafka_session *s, int16_t code)
     return (unsigned)(notes->len / 2 - 1);
 }
 
-static void amend(struct kafka_session *s, unsigned nth, int16_t code)
+static void set_code(struct kafka_session *s, unsigned nth, int16_t code)
 {
     be16_put(s->asked->notes.data + 2 * (size_t)nth, (uint16_t)code);
 }
 
-static int16_t noted(const struct kafka_session *s, unsigned nth)
+static int16_t code_at(const struct kafka_session *s, unsigned nth)
 {
     return (int16_t)be16_get(s->asked->notes.data + 2 * (size_t)nth);
 }
 
-/* The place of the entry's first result, or of a later entry's. */
+/* The index of the entry's first result, or of a later entry's. */
 static unsigned first_result(const struct kafka_rpcs *all, unsigned nth)
 {
     unsigned low = 0, high = all->count;
@@ -58,13 +58,13 @@ static unsigned first_result(const struct kafka_rpcs *all, unsigned nth)
 
 static int16_t result_code(const struct rpc_result *r)
 {
-    return rpc_may_pass(r->code) ? (int16_t)KAFKA_ERR_COORDINATOR_NOT_AVAILABLE : r->code;
+    return rpc_is_retriable(r->code) ? (int16_t)KAFKA_ERR_COORDINATOR_NOT_AVAILABLE : r->code;
 }
 
 static int16_t outcome_of(const struct kafka_session *s, unsigned nth)
 {
     const struct kafka_rpcs *all = &s->asked->rpcs;
-    int16_t code = noted(s, nth);
+    int16_t code = code_at(s, nth);
 
     for (unsigned i = first_result(all, nth);
          code == 0 && i < all->count && all->results[i]->order.nth == nth; i++)
@@ -78,7 +78,8 @@ static void put_code(struct kout *o, int16_t code)
     kout_str(o, "ErrorMessage", code == 0 ? NULL : kafka_error_text(code));
 }
 
-static void ask(struct kafka_session *s, struct rpc_order order, const struct topo_topic *t, uint32_t index)
+static void add_rpc(struct kafka_session *s, struct rpc_args order, const struct topo_topic *t,
+                    uint32_t index)
 {
     if (t != NULL) {
         order.target.name = t->name;
@@ -101,7 +102,7 @@ struct entry {
     int16_t code;        /* not 0: the partition was not entered */
 };
 
-/* False: it is parked, and begins anew. */
+/* Returns false if the request was parked and will restart. */
 static bool enter(struct kafka_session *s, uint32_t operation, struct slice id, struct entry *e)
 {
     uint32_t partition = kafka_group_partition(s, id);
@@ -129,29 +130,29 @@ static int16_t leave(struct kafka_session *s, struct entry *e)
     return kafka_coordinator_code(err);
 }
 
-/* Keeps an empty share group empty. */
-static int16_t claim(struct kafka_session *s, struct entry *e)
+/* Blocks joins, so that an empty share group stays empty. */
+static int16_t block_joins(struct kafka_session *s, struct entry *e)
 {
     if (!group_is_share(e->group))
         return KAFKA_ERR_GROUP_ID_NOT_FOUND;
     group_tick(&s->front->parts[partition_index(e->g.p)].groups, e->group, kafka_now_ms(s));
     if (e->group->member_count != 0)
         return KAFKA_ERR_NON_EMPTY_GROUP;
-    group_bar(e->group, kafka_now_ms(s), e->g.fx.now_ms);
-    kafka_ask_behind_commit(s, &e->g, slice_str(e->group->id));
+    group_block_joins(e->group, kafka_now_ms(s), e->g.fx.now_ms);
+    kafka_ask_after_commit(s, &e->g, slice_str(e->group->id));
     return 0;
 }
 
-/* The bar stays unless all RPCs are known to be over. */
-static void unclaim(struct kafka_session *s, struct group *group)
+/* Joins stay blocked unless all RPCs are known to have completed. */
+static void unblock_joins(struct kafka_session *s, struct group *group)
 {
     const struct kafka_rpcs *all = &s->asked->rpcs;
 
     for (unsigned i = 0; i < all->count; i++)
-        if (rpc_may_pass(all->results[i]->code))
+        if (rpc_is_retriable(all->results[i]->code))
             return;
     if (group_is_share(group))
-        group_lift_bar(group);
+        group_unblock_joins(group);
 }
 
 static struct slice group_of(const struct kafka_request *rq, struct kin *in)
@@ -160,12 +161,12 @@ static struct slice group_of(const struct kafka_request *rq, struct kin *in)
     return kin_string(in, "GroupId");
 }
 
-static int leave_and_ask(struct kafka_session *s, struct entry *e)
+static int leave_and_send(struct kafka_session *s, struct entry *e)
 {
     int16_t code = leave(s, e);
 
     if (code != 0) {
-        amend(s, 0, code);
+        set_code(s, 0, code);
         kafka_rpcs_fini(&s->asked->rpcs);
     }
     return kafka_ask_start(s);
@@ -173,58 +174,58 @@ static int leave_and_ask(struct kafka_session *s, struct entry *e)
 
 /* ---- DescribeShareGroupOffsets ---- */
 
-struct survey {
+struct query {
     struct kafka_session *s;
-    struct rpc_order order;
+    struct rpc_args order;
     size_t *steps;
 };
 
-static bool ask_of_topic(uint64_t topic_id, struct slice name, void *arg)
+static bool query_topic(uint64_t topic_id, struct slice name, void *arg)
 {
-    struct survey *x = arg;
+    struct query *x = arg;
     const struct topo_topic *t = topo_topic_find(kafka_view(x->s), name);
 
     ++*x->steps;
     if (t == NULL || t->id != topic_id || !kafka_allows(x->s, RULE_TOPIC, MAY_DESCRIBE, name))
         return false;
     if (!has_room(x->s, t->partitions))
-        amend(x->s, x->order.nth, KAFKA_ERR_INVALID_REQUEST);
-    for (uint32_t i = 0; noted(x->s, x->order.nth) == 0 && i < t->partitions; i++)
-        ask(x->s, x->order, t, i);
+        set_code(x->s, x->order.nth, KAFKA_ERR_INVALID_REQUEST);
+    for (uint32_t i = 0; code_at(x->s, x->order.nth) == 0 && i < t->partitions; i++)
+        add_rpc(x->s, x->order, t, i);
     return false;
 }
 
-/* A note for each group, and for each partition that is named. False: parked. */
-static bool ask_of_group(struct kafka_session *s, struct kin *in, size_t *steps)
+/* Saves a code for the group and for each named partition. Returns false if parked. */
+static bool query_group(struct kafka_session *s, struct kin *in, size_t *steps)
 {
-    struct survey x = {s, {.kind = RPC_SHARE_READ, .id = kin_string(in, "GroupId")}, steps};
-    struct kafka_walk w;
+    struct query x = {s, {.kind = RPC_SHARE_READ, .id = kin_string(in, "GroupId")}, steps};
+    struct kafka_iter w;
     struct entry e;
-    bool all = kafka_walk_begin(&w, in, kafka_view(s), NULL) < 0;
+    bool all = kafka_iter_begin(&w, in, kafka_view(s), NULL) < 0;
 
     if (!enter(s, MAY_DESCRIBE, x.order.id, &e))
         return false;
-    x.order.nth = note(s, e.code);
+    x.order.nth = add_code(s, e.code);
     if (e.code == 0 && all && (!has_room(s, 1) || *steps > STEPS_MAX))
-        amend(s, x.order.nth, KAFKA_ERR_INVALID_REQUEST);
+        set_code(s, x.order.nth, KAFKA_ERR_INVALID_REQUEST);
     else if (e.code == 0 && all)
-        share_topic_each(&e.g.kv, x.order.id, ask_of_topic, &x);
+        share_topic_each(&e.g.kv, x.order.id, query_topic, &x);
     if (e.code == 0 && (e.code = leave(s, &e)) != 0)
-        amend(s, x.order.nth, e.code);
-    while (kafka_walk_next(&w)) {
+        set_code(s, x.order.nth, e.code);
+    while (kafka_iter_next(&w)) {
         int16_t code = e.code != 0 ? e.code : kafka_partition_refusal(s, MAY_DESCRIBE, &w);
 
         if (code == 0 && !has_room(s, 1))
             code = KAFKA_ERR_INVALID_REQUEST;
-        /* Kafka tells of what does not exist that the group has no offset there. */
-        x.order.nth = note(s, code == KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION ? (int16_t)0 : code);
+        /* For a partition that does not exist, Kafka reports no offset instead of an error. */
+        x.order.nth = add_code(s, code == KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION ? (int16_t)0 : code);
         if (code == 0)
-            ask(s, x.order, w.topic, (uint32_t)w.index);
+            add_rpc(s, x.order, w.topic, (uint32_t)w.index);
     }
     return true;
 }
 
-/* `r` NULL: nobody was asked. */
+/* `r` is NULL if no RPC was sent. */
 static void put_position(struct kafka_session *s, struct kout *o, int32_t index, const struct rpc_result *r,
                          int16_t code)
 {
@@ -253,8 +254,8 @@ static void put_topic(struct kafka_session *s, struct kout *o, struct slice name
 static void put_group(struct kafka_session *s, struct kin *in, struct kout *o, unsigned *nth)
 {
     const struct kafka_rpcs *all = &s->asked->rpcs;
-    int16_t code = noted(s, *nth);
-    struct kafka_walk w;
+    int16_t code = code_at(s, *nth);
+    struct kafka_iter w;
     bool first = true;
 
     kout_item(o);
@@ -269,8 +270,8 @@ static void put_group(struct kafka_session *s, struct kin *in, struct kout *o, u
         first = false;
         put_position(s, o, (int32_t)r->order.target.index, r, 0);
     }
-    kafka_walk_begin(&w, in, NULL, NULL);
-    for (++*nth; kafka_walk_next(&w); ++*nth) {
+    kafka_iter_begin(&w, in, NULL, NULL);
+    for (++*nth; kafka_iter_next(&w); ++*nth) {
         unsigned i = first_result(all, *nth);
 
         if (code != 0)
@@ -280,7 +281,7 @@ static void put_group(struct kafka_session *s, struct kin *in, struct kout *o, u
         first = false;
         put_position(s, o, w.index,
                      i < all->count && all->results[i]->order.nth == *nth ? all->results[i] : NULL,
-                     noted(s, *nth));
+                     code_at(s, *nth));
     }
     if (!first)
         kout_array_end(o);
@@ -302,7 +303,7 @@ int kafka_handle_describe_share_group_offsets(struct kafka_session *s, struct ka
         if (kin_array(&in, "Groups") > KAFKA_ADMIN_ITEMS_MAX || rq->body.len > REQUEST_BYTES_MAX)
             return ERR_TOO_LARGE;
         while (kin_item(&in))
-            if (!ask_of_group(s, &in, &steps)) {
+            if (!query_group(s, &in, &steps)) {
                 kafka_ask_drop(s);
                 return KAFKA_RETRY;
             }
@@ -321,45 +322,45 @@ int kafka_handle_describe_share_group_offsets(struct kafka_session *s, struct ka
     return KAFKA_DONE;
 }
 
-/* ---- AlterShareGroupOffsets: a note for the group, and one for each partition ---- */
+/* ---- AlterShareGroupOffsets: saves a code for the group and for each partition ---- */
 
 /* As in Kafka, this makes the group if there is none. */
-static int ask_to_set(struct kafka_session *s, const struct kafka_request *rq)
+static int start_set(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
-    struct rpc_order order = {.kind = RPC_SHARE_SET, .id = group_of(rq, &in)};
-    struct kafka_walk w;
+    struct rpc_args order = {.kind = RPC_SHARE_SET, .id = group_of(rq, &in)};
+    struct kafka_iter w;
     struct entry e;
 
     if (!enter(s, MAY_READ, order.id, &e))
         return KAFKA_RETRY;
-    (void)note(s, e.code);
+    (void)add_code(s, e.code);
     if (e.code != 0)
         return 0;
     if (e.group == NULL)
         e.group = group_add(&s->front->parts[partition_index(e.g.p)].groups, order.id);
     (void)group_make_share(e.group);
-    amend(s, 0, claim(s, &e));
-    kafka_walk_begin(&w, &in, kafka_view(s), NULL);
-    while (noted(s, 0) == 0 && kafka_walk_next(&w)) {
+    set_code(s, 0, block_joins(s, &e));
+    kafka_iter_begin(&w, &in, kafka_view(s), NULL);
+    while (code_at(s, 0) == 0 && kafka_iter_next(&w)) {
         int16_t code = kafka_partition_refusal(s, MAY_READ, &w);
 
         order.offset = kin_i64(&in, "StartOffset", -1);
         if (code == 0 && (order.offset < 0 || !has_room(s, 1)))
             code = KAFKA_ERR_INVALID_REQUEST;
-        order.nth = note(s, code);
+        order.nth = add_code(s, code);
         if (code != 0)
             continue;
         share_topic_add(&e.g.kv, order.id, w.topic->id, w.topic->name);
-        ask(s, order, w.topic, (uint32_t)w.index);
+        add_rpc(s, order, w.topic, (uint32_t)w.index);
     }
-    return leave_and_ask(s, &e);
+    return leave_and_send(s, &e);
 }
 
 int kafka_handle_alter_share_group_offsets(struct kafka_session *s, struct kafka_request *rq)
 {
     struct kafka_reply r;
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct entry e;
     struct kout *o;
     struct kin in;
@@ -368,20 +369,20 @@ int kafka_handle_alter_share_group_offsets(struct kafka_session *s, struct kafka
 
     if (rq->body.len > REQUEST_BYTES_MAX)
         return ERR_TOO_LARGE;
-    if (s->asked == NULL && ask_to_set(s, rq) != 0)
+    if (s->asked == NULL && start_set(s, rq) != 0)
         return KAFKA_RETRY;
-    if (noted(s, 0) == 0) {
+    if (code_at(s, 0) == 0) {
         if (!enter(s, MAY_READ, id, &e))
             return KAFKA_RETRY;
-        unclaim(s, e.group);
-        amend(s, 0, e.code != 0 ? e.code : leave(s, &e));
+        unblock_joins(s, e.group);
+        set_code(s, 0, e.code != 0 ? e.code : leave(s, &e));
     }
     o = kafka_reply_begin(s, rq, &r);
     kout_i32(o, "ThrottleTimeMs", 0);
-    put_code(o, noted(s, 0));
+    put_code(o, code_at(s, 0));
     kout_array(o, "Responses");
-    kafka_walk_begin(&w, &in, NULL, NULL);
-    while (noted(s, 0) == 0 && kafka_walk_next(&w)) {
+    kafka_iter_begin(&w, &in, NULL, NULL);
+    while (code_at(s, 0) == 0 && kafka_iter_next(&w)) {
         if (w.first)
             put_topic(s, o, w.ref.name, first);
         first = false;
@@ -396,28 +397,28 @@ int kafka_handle_alter_share_group_offsets(struct kafka_session *s, struct kafka
     return KAFKA_DONE;
 }
 
-/* ---- erasing: an RPC for each of our partitions that owns one of a topic's ---- */
+/* ---- erasing: one RPC per GoMsg partition that owns part of the topic ---- */
 
 static uint32_t owner_count(const struct kafka_session *s, const struct topo_topic *t)
 {
     return MIN_OF(t->partitions, s->front->partition_count);
 }
 
-/* DeleteShareGroupOffsets: a note for the group, and one for each topic. */
-static int ask_to_erase(struct kafka_session *s, const struct kafka_request *rq)
+/* DeleteShareGroupOffsets: saves a code for the group and for each topic. */
+static int start_erase(struct kafka_session *s, const struct kafka_request *rq)
 {
     struct kin in;
-    struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = group_of(rq, &in)};
+    struct rpc_args order = {.kind = RPC_SHARE_ERASE, .id = group_of(rq, &in)};
     struct entry e;
 
     if (!enter(s, MAY_DELETE, order.id, &e))
         return KAFKA_RETRY;
-    (void)note(s, e.code);
+    (void)add_code(s, e.code);
     if (e.code != 0)
         return 0;
-    amend(s, 0, claim(s, &e));
+    set_code(s, 0, block_joins(s, &e));
     (void)kin_array(&in, "Topics");
-    while (noted(s, 0) == 0 && kin_item(&in)) {
+    while (code_at(s, 0) == 0 && kin_item(&in)) {
         struct slice name = kin_string(&in, "TopicName");
         const struct topo_topic *t = topo_topic_find(kafka_view(s), name);
         int16_t code = kafka_topic_refusal(s, MAY_READ, t, name);
@@ -426,21 +427,21 @@ static int ask_to_erase(struct kafka_session *s, const struct kafka_request *rq)
             code = KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
         if (code == 0 && !has_room(s, owner_count(s, t)))
             code = KAFKA_ERR_INVALID_REQUEST;
-        order.nth = note(s, code);
+        order.nth = add_code(s, code);
         for (uint32_t i = 0; code == 0 && i < owner_count(s, t); i++)
-            ask(s, order, t, topo_topic_home(t, i, s->front->partition_count));
+            add_rpc(s, order, t, topo_topic_home(t, i, s->front->partition_count));
     }
-    return leave_and_ask(s, &e);
+    return leave_and_send(s, &e);
 }
 
-/* A topic stays known if somebody has joined meanwhile, for there may be new state. */
+/* A topic stays registered if a member has joined meanwhile, because there may be new state. */
 static int16_t forget_erased(struct kafka_session *s, struct entry *e, struct slice id)
 {
     const struct kafka_rpcs *all = &s->asked->rpcs;
 
-    unclaim(s, e->group);
+    unblock_joins(s, e->group);
     for (unsigned i = 0; i < all->count && e->group != NULL && e->group->member_count == 0; i++) {
-        const struct rpc_order *order = &all->results[i]->order;
+        const struct rpc_args *order = &all->results[i]->order;
 
         if (first_result(all, order->nth) == i && outcome_of(s, order->nth) == 0)
             share_topic_remove(&e->g.kv, id, order->target.topic_id);
@@ -458,24 +459,24 @@ int kafka_handle_delete_share_group_offsets(struct kafka_session *s, struct kafk
 
     if (kin_array(&in, "Topics") > KAFKA_ADMIN_ITEMS_MAX)
         return ERR_TOO_LARGE;
-    if (s->asked == NULL && ask_to_erase(s, rq) != 0)
+    if (s->asked == NULL && start_erase(s, rq) != 0)
         return KAFKA_RETRY;
-    if (noted(s, 0) == 0) {
+    if (code_at(s, 0) == 0) {
         if (!enter(s, MAY_DELETE, id, &e))
             return KAFKA_RETRY;
-        amend(s, 0, e.code != 0 ? e.code : forget_erased(s, &e, id));
+        set_code(s, 0, e.code != 0 ? e.code : forget_erased(s, &e, id));
     }
     o = kafka_reply_begin(s, rq, &r);
     kout_i32(o, "ThrottleTimeMs", 0);
-    put_code(o, noted(s, 0));
+    put_code(o, code_at(s, 0));
     kout_array(o, "Responses");
-    for (unsigned nth = 1; noted(s, 0) == 0 && kin_item(&in); nth++) {
+    for (unsigned nth = 1; code_at(s, 0) == 0 && kin_item(&in); nth++) {
         struct slice name = kin_string(&in, "TopicName");
         const struct topo_topic *t = topo_topic_find(kafka_view(s), name);
 
         kout_item(o);
         kout_string(o, "TopicName", name);
-        kout_uuid(o, "TopicId", t != NULL && noted(s, nth) == 0 ? t->uuid : NULL);
+        kout_uuid(o, "TopicId", t != NULL && code_at(s, nth) == 0 ? t->uuid : NULL);
         put_code(o, outcome_of(s, nth));
     }
     kout_array_end(o);
@@ -483,7 +484,7 @@ int kafka_handle_delete_share_group_offsets(struct kafka_session *s, struct kafk
     return KAFKA_DONE;
 }
 
-/* ---- DeleteGroups: a note for each group ---- */
+/* ---- DeleteGroups: saves a code for each group ---- */
 
 struct owners {
     struct kafka_session *s;
@@ -507,10 +508,10 @@ static bool mark_owners(uint64_t topic_id, struct slice name, void *arg)
     return false;
 }
 
-static int16_t erase_group(struct kafka_session *s, struct entry *e, struct rpc_order order, size_t *steps)
+static int16_t erase_group(struct kafka_session *s, struct entry *e, struct rpc_args order, size_t *steps)
 {
     struct owners x = {.s = s};
-    int16_t code = claim(s, e);
+    int16_t code = block_joins(s, e);
 
     if (code != 0)
         return code;
@@ -518,10 +519,10 @@ static int16_t erase_group(struct kafka_session *s, struct entry *e, struct rpc_
     share_topic_each(&e->g.kv, order.id, mark_owners, &x);
     *steps += x.steps + s->front->partition_count;
     if (!has_room(s, x.count))
-        code = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS; /* clients ask again for the rest */
+        code = KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS; /* clients retry the rest */
     for (uint32_t i = 0; code == 0 && i < s->front->partition_count; i++)
         if (x.has_state[i])
-            ask(s, order, NULL, i);
+            add_rpc(s, order, NULL, i);
     mem_free(x.has_state);
     return code;
 }
@@ -535,10 +536,10 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
         return 0;
     kin_init(&in, rq->api->request, rq->version, rq->body);
     for (int64_t n = kin_list(&in, "GroupsNames"); n > 0; n--) {
-        struct rpc_order order = {.kind = RPC_SHARE_ERASE, .id = kin_elem_string(&in)};
+        struct rpc_args order = {.kind = RPC_SHARE_ERASE, .id = kin_elem_string(&in)};
         struct entry e;
 
-        order.nth = note(s, KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS);
+        order.nth = add_code(s, KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS);
         if (steps > STEPS_MAX || !kafka_allows(s, RULE_GROUP, MAY_DELETE, order.id))
             continue;
         if (!enter(s, MAY_DELETE, order.id, &e)) {
@@ -548,7 +549,7 @@ int kafka_share_erase_groups(struct kafka_session *s, const struct kafka_request
         if (e.code != 0)
             continue;
         if (group_is_share(e.group) && erase_group(s, &e, order, &steps) == 0)
-            amend(s, order.nth, 0);
+            set_code(s, order.nth, 0);
         (void)leave(s, &e);
     }
     return kafka_ask_start(s);

@@ -1,5 +1,5 @@
-/* ShareFetch 1-2 and ShareAcknowledge 1-2: the session's epochs and parts, and the answers. See
- * share_session.h. */
+/* ShareFetch 1-2 and ShareAcknowledge 1-2: parses requests, maintains the session's epoch and partitions, and
+ * writes responses. See share_session.h. */
 #include "protocols/kafka/coordinator/share_session.h"
 
 #include <stdlib.h>
@@ -16,7 +16,7 @@ enum {
     EPOCH_CLOSE = -1,
     MODE_RECORD_LIMIT = 1,
     PARTS_MAX = 10000,
-    ANSWER_BYTES_MAX = 16 << 20, /* of records, but for the first batch */
+    ANSWER_BYTES_MAX = 16 << 20, /* of records; the first batch may exceed it */
 };
 
 struct request {
@@ -43,11 +43,11 @@ int16_t kafka_share_refusal(struct kafka_session *s, uint32_t operation, struct 
     return 0;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 static const char *text_of(int16_t code)
 {
-    if (code == KAFKA_ERR_UNKNOWN_SERVER_ERROR) /* clients take GROUP_ID_NOT_FOUND for a bug here */
+    if (code == KAFKA_ERR_UNKNOWN_SERVER_ERROR) /* clients treat GROUP_ID_NOT_FOUND as a bug here */
         return "there is no such share group";
     return code == 0 ? NULL : kafka_error_text(code);
 }
@@ -140,7 +140,7 @@ static void put_part(struct share_session *ss, struct kout *o, const struct shar
     kout_array_end(o);
 }
 
-static bool is_told(const struct share_session *ss, const struct share_part *p)
+static bool in_response(const struct share_session *ss, const struct share_part *p)
 {
     if (ss->async.rq.api->key == KAFKA_API_SHARE_ACKNOWLEDGE)
         return p->w.named;
@@ -167,7 +167,7 @@ void share_session_answer(struct share_session *ss)
     for (uint32_t i = 0; i < ss->count; i++) {
         const struct share_part *p = &ss->parts[i];
 
-        if (!is_told(ss, p))
+        if (!in_response(ss, p))
             continue;
         if (topic == NULL || memcmp(topic, p->uuid, sizeof(p->uuid)) != 0) {
             if (topic != NULL)
@@ -185,7 +185,7 @@ void share_session_answer(struct share_session *ss)
     kafka_reply_end(s, &r);
 }
 
-/* ---- the session's parts ---- */
+/* ---- the session's partitions ---- */
 
 static int compare_parts(const void *x, const void *y)
 {
@@ -209,11 +209,11 @@ static struct share_part *find_part(const struct share_session *ss, uint32_t cou
 static void add_parts(struct share_session *ss, const struct request *q)
 {
     uint32_t sorted = ss->count, all;
-    struct kafka_walk w;
+    struct kafka_iter w;
 
     ss->parts = mem_realloc(ss->parts, (sorted + q->named + 1) * sizeof(*ss->parts));
-    kafka_walk_request(&w, q->rq, NULL, NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, q->rq, NULL, NULL);
+    while (kafka_iter_next(&w)) {
         struct share_part *p = &ss->parts[ss->count];
 
         if (find_part(ss, sorted, w.ref.uuid, w.index) != NULL)
@@ -235,11 +235,11 @@ static void add_parts(struct share_session *ss, const struct request *q)
 
 static bool is_well_formed(const struct share_ack *ack, int64_t last_before, bool renews)
 {
-    if (ack->first <= last_before || ack->first > ack->last || ack->verdicts.len == 0 ||
-        (ack->verdicts.len > 1 && (uint64_t)(ack->last - ack->first) != ack->verdicts.len - 1))
+    if (ack->first <= last_before || ack->first > ack->last || ack->types.len == 0 ||
+        (ack->types.len > 1 && (uint64_t)(ack->last - ack->first) != ack->types.len - 1))
         return false;
-    for (size_t i = 0; i < ack->verdicts.len; i++)
-        if (ack->verdicts.data[i] > (renews ? SHARE_RENEW : SHARE_REJECT))
+    for (size_t i = 0; i < ack->types.len; i++)
+        if (ack->types.data[i] > (renews ? SHARE_RENEW : SHARE_REJECT))
             return false;
     return true;
 }
@@ -258,7 +258,7 @@ static void read_acks(struct share_session *ss, struct share_part *p, struct kin
 
         ack.first = kin_i64(in, "FirstOffset", -1);
         ack.last = kin_i64(in, "LastOffset", -1);
-        ack.verdicts = kin_list_i8(in, "AcknowledgeTypes");
+        ack.types = kin_list_i8(in, "AcknowledgeTypes");
         if (!is_well_formed(&ack, last, renews))
             p->w.ack_code = KAFKA_ERR_INVALID_REQUEST;
         if (p->w.ack_code != 0)
@@ -272,11 +272,11 @@ static void read_acks(struct share_session *ss, struct share_part *p, struct kin
 /* From the request's copy. */
 static void update_parts(struct share_session *ss, const struct request *q)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
 
     add_parts(ss, q);
-    kafka_walk_request(&w, &ss->async.rq, NULL, NULL);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, &ss->async.rq, NULL, NULL);
+    while (kafka_iter_next(&w)) {
         struct share_part *p = find_part(ss, ss->count, w.ref.uuid, w.index);
 
         p->wanted = p->wanted || q->is_fetch;
@@ -314,7 +314,7 @@ static void resolve_part(struct share_session *ss, struct share_part *p)
 
     p->w.session = ss;
     p->w.begin = -1;
-    p->w.look_ms = UINT64_MAX;
+    p->w.expiry_ms = UINT64_MAX;
     if (t != NULL) {
         p->w.topic_id = t->id;
         p->w.partition = topo_topic_home(t, (uint32_t)p->index, s->front->partition_count);
@@ -322,7 +322,7 @@ static void resolve_part(struct share_session *ss, struct share_part *p)
     if (!p->w.named && !(p->wanted && ss->fetches))
         return;
     p->w.stream = stream_of(s, t, p->index, &late, &p->w.code);
-    if (late != NULL) { /* the client comes back for it */
+    if (late != NULL) { /* the client retries */
         kafka_open_drop(late);
         p->w.code = KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     }
@@ -334,7 +334,7 @@ static void resolve_part(struct share_session *ss, struct share_part *p)
 
 static int16_t parse(struct kafka_session *s, const struct kafka_request *rq, struct request *q)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct slice member;
     int32_t min_bytes = 0;
     struct kin in;
@@ -353,8 +353,8 @@ static int16_t parse(struct kafka_session *s, const struct kafka_request *rq, st
         q->mode = kin_i8(&in, "ShareAcquireMode", 0);
     }
     q->renews = kin_bool(&in, "IsRenewAck", false);
-    kafka_walk_begin(&w, &in, NULL, NULL);
-    for (; kafka_walk_next(&w); q->named++) {
+    kafka_iter_begin(&w, &in, NULL, NULL);
+    for (; kafka_iter_next(&w); q->named++) {
         q->has_acks = kin_array(&in, "AcknowledgementBatches") > 0 || q->has_acks;
         while (kin_item(&in))
             ;
@@ -369,7 +369,7 @@ static int16_t parse(struct kafka_session *s, const struct kafka_request *rq, st
     return 0;
 }
 
-static bool is_its_session(const struct share_session *ss, const struct request *q)
+static bool session_matches(const struct share_session *ss, const struct request *q)
 {
     return ss != NULL && ss->epoch != 0 && ss->actor.member == q->member + ss->salt &&
            slice_eq(buf_slice(&ss->group), q->group);
@@ -377,20 +377,20 @@ static bool is_its_session(const struct share_session *ss, const struct request 
 
 static int16_t session_code(const struct share_session *ss, const struct request *q)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     size_t count;
 
     if (q->epoch == EPOCH_OPEN && !q->is_fetch)
         return KAFKA_ERR_INVALID_SHARE_SESSION_EPOCH;
     if (q->epoch == EPOCH_OPEN && q->has_acks)
         return KAFKA_ERR_INVALID_REQUEST;
-    if (!is_its_session(ss, q))
+    if (!session_matches(ss, q))
         return q->epoch == EPOCH_OPEN ? 0 : KAFKA_ERR_SHARE_SESSION_NOT_FOUND;
     if (q->epoch != EPOCH_OPEN && q->epoch != EPOCH_CLOSE && q->epoch != ss->epoch)
         return KAFKA_ERR_INVALID_SHARE_SESSION_EPOCH;
     count = ss->count;
-    kafka_walk_request(&w, q->rq, NULL, NULL);
-    while (q->epoch != EPOCH_OPEN && kafka_walk_next(&w))
+    kafka_iter_request(&w, q->rq, NULL, NULL);
+    while (q->epoch != EPOCH_OPEN && kafka_iter_next(&w))
         count += find_part(ss, ss->count, w.ref.uuid, w.index) == NULL;
     return count > PARTS_MAX ? KAFKA_ERR_INVALID_REQUEST : 0;
 }
@@ -400,11 +400,11 @@ static struct kafka_open *streams_to_open(struct kafka_session *s, const struct 
 {
     const struct share_session *ss = s->share;
     struct kafka_open *open = NULL;
-    struct kafka_walk w;
+    struct kafka_iter w;
     int16_t code;
 
-    kafka_walk_request(&w, q->rq, kafka_view(s), NULL);
-    while (kafka_walk_next(&w))
+    kafka_iter_request(&w, q->rq, kafka_view(s), NULL);
+    while (kafka_iter_next(&w))
         stream_unref(stream_of(s, w.topic, w.index, &open, &code));
     for (uint32_t i = 0; q->is_fetch && q->epoch > 0 && i < ss->count; i++)
         if (ss->parts[i].wanted)
@@ -418,7 +418,7 @@ static void open_session(struct kafka_session *s, const struct request *q)
 {
     struct share_session *ss = s->share != NULL ? s->share : (s->share = share_session_new(s));
 
-    if (!is_its_session(ss, q))
+    if (!session_matches(ss, q))
         share_session_close(ss);
     for (uint32_t i = 0; i < ss->count; i++)
         ss->parts[i].wanted = false;

@@ -1,12 +1,12 @@
-/* What the RPCs of share groups do where they belong. See share.h. */
+/* Executes share group RPCs on the receiving node. See share.h. */
 #include "protocols/kafka/coordinator/share.h"
 
 #include "base/err.h"
 #include "stream/group_consumer.h"
 #include "stream/share_state.h"
 
-/* A log that has lost its end may have grown again since. What lies behind the end of the state's
- * epoch are other records then, which the group has never seen (as in KIP-320). */
+/* A truncated log may have grown again. Records after the end of the state's epoch are then different ones,
+ * which the group has never seen (as in KIP-320). */
 void share_follow_stream(struct share_state *state, struct stream *st)
 {
     struct log *l = stream_log(st);
@@ -15,24 +15,24 @@ void share_follow_stream(struct share_state *state, struct stream *st)
 
     if (log_epoch_end(l, state->epoch, &known, &end) != 0)
         end = log_end(l);
-    share_follow_log(state, stream_start(st), end);
+    share_clamp_to_log(state, stream_start(st), end);
     state->epoch = log_epoch_at(l, INT64_MAX);
 }
 
-static int16_t enrol(struct kafka_front *f, struct partition_guard *g, const struct rpc_order *order)
+static int16_t enrol(struct kafka_front *f, struct partition_guard *g, const struct rpc_args *order)
 {
     uint64_t now_ms = worker_now_us(worker_current()) / 1000;
     const struct group *group = kafka_group_at(f, g, order->id, now_ms);
 
     if (!group_is_share(group))
         return KAFKA_ERR_GROUP_ID_NOT_FOUND;
-    if (now_ms < group->consumers->busy_until_ms) /* state behind an erasure would outlive its group */
+    if (now_ms < group->consumers->busy_until_ms) /* state created after an erase would outlive its group */
         return KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS;
     share_topic_add(&g->kv, order->id, order->target.topic_id, order->target.name);
     return 0;
 }
 
-/* Fits the state to its log first. */
+/* Reconciles the state with its log first. */
 static int16_t measure(struct kafka_front *f, struct share_state *state, struct rpc_result *r, bool open)
 {
     const struct txn_target *target = &r->order.target;
@@ -40,7 +40,7 @@ static int16_t measure(struct kafka_front *f, struct share_state *state, struct 
     const struct topo_topic *t = topo_topic_find(v, target->name);
     struct stream *st;
 
-    if (target->topic_id >= v->next_id) /* this node is about to hear of it */
+    if (target->topic_id >= v->next_id) /* this node's view is lagging */
         return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     if (t == NULL || t->id != target->topic_id || target->index >= t->partitions)
         return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
@@ -59,7 +59,7 @@ static int16_t measure(struct kafka_front *f, struct share_state *state, struct 
 
 int16_t share_rpc_step(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r, bool open)
 {
-    const struct rpc_order *order = &r->order;
+    const struct rpc_args *order = &r->order;
     struct share_key key = {order->id, order->target.name, order->target.topic_id, order->target.index};
     struct share_state state = {0};
     int16_t code = 0;

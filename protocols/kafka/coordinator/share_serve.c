@@ -1,4 +1,5 @@
-/* Serving a request of a share session: acknowledging, acquiring, waiting. See share_session.h. */
+/* Serves a share session's request: applies acknowledgements, acquires records and waits for new ones. See
+ * share_session.h. */
 #include "protocols/kafka/coordinator/share_session.h"
 
 #include "base/err.h"
@@ -10,21 +11,21 @@
 enum {
     READ_BYTES_MIN = 32 << 10,
     READ_BYTES_MAX = 2 << 20,
-    ROUNDS_MAX = 4,          /* reads of a part that bring nothing, before others have their turn */
-    BUSY_MAX_MS = 5000,      /* a request waits so long for a partition that is busy */
-    BUSY_WITH_LOCKS_MS = 20, /* the same, when the time of its locks is running */
+    ROUNDS_MAX = 4,          /* fruitless reads of one partition before moving on */
+    BUSY_MAX_MS = 5000,      /* longest wait for a busy partition */
+    BUSY_WITH_LOCKS_MS = 20, /* the same, once it holds acquisition locks */
 };
 
 enum progress { NEXT_PART, SAME_PART, PAUSED };
 
-static struct share_part *part_in_hand(const struct share_session *ss)
+static struct share_part *current_part(const struct share_session *ss)
 {
     return &ss->parts[(ss->turn + ss->visited) % ss->count];
 }
 
-/* ---- a visit to the state of a part ---- */
+/* ---- locked access to a partition's share state ---- */
 
-struct visit {
+struct locked_state {
     struct share_session *ss;
     struct stream *stream;
     struct partition_guard g;
@@ -33,8 +34,8 @@ struct visit {
     bool found, was_full;
 };
 
-static int visit_begin(struct visit *v, struct share_session *ss, struct stream *st, uint64_t topic_id,
-                       int32_t index)
+static int lock_state(struct locked_state *v, struct share_session *ss, struct stream *st, uint64_t topic_id,
+                      int32_t index)
 {
     struct kafka_front *f = ss->owner->front;
     struct partition *p = partitions_get(f->options.partitions, stream_partition(st));
@@ -42,7 +43,7 @@ static int visit_begin(struct visit *v, struct share_session *ss, struct stream 
 
     if (partition_role(p) == PARTITION_LEADER && !partition_quorum_ok(p))
         return ERR_NO_REPLICAS;
-    *v = (struct visit){
+    *v = (struct locked_state){
         .ss = ss, .stream = st, .key = {buf_slice(&ss->group), stream_topic(st), topic_id, (uint32_t)index}};
     err = partition_enter(p, PARTITION_NO_KEYS, NULL, &v->g);
     if (err != 0)
@@ -55,7 +56,7 @@ static int visit_begin(struct visit *v, struct share_session *ss, struct stream 
     }
     v->found = err == 0;
     ss->busy_since_ms = 0;
-    ss->actor.reign = f->share_reign + (uint64_t)partition_epoch(p);
+    ss->actor.term = f->share_reign + (uint64_t)partition_epoch(p);
     ss->actor.now_ms = kafka_now_ms(ss->owner);
     v->was_full = share_next(&v->state, &ss->actor) < 0;
     if (v->found) {
@@ -65,8 +66,8 @@ static int visit_begin(struct visit *v, struct share_session *ss, struct stream 
     return 0;
 }
 
-/* `told`: the answer depends on the state, and must not leave before that is committed. */
-static int visit_end(struct visit *v, bool keep, bool told)
+/* With `hold`, the response depends on the state and waits for its commit. */
+static int unlock_state(struct locked_state *v, bool keep, bool hold)
 {
     bool wakes = keep && (v->state.freed || (v->was_full && share_next(&v->state, &v->ss->actor) >= 0));
     int err;
@@ -75,14 +76,14 @@ static int visit_end(struct visit *v, bool keep, bool told)
         share_state_save(&v->g.kv, &v->key, &v->state);
     share_state_fini(&v->state);
     err = partition_leave(&v->g);
-    if (err == 0 && told)
+    if (err == 0 && hold)
         kafka_hold_for(v->ss->owner, v->g.main, partition_guard_end(&v->g), v->g.mark);
     if (wakes)
         stream_notify(v->stream);
     return err;
 }
 
-/* Of the codes for which clients try again. */
+/* Maps to codes that clients retry. */
 static int16_t code_of(int err)
 {
     if (err == 0)
@@ -92,7 +93,7 @@ static int16_t code_of(int err)
     return err == ERR_NO_REPLICAS ? KAFKA_ERR_OFFSET_NOT_AVAILABLE : KAFKA_ERR_KAFKA_STORAGE_ERROR;
 }
 
-static enum progress put_off(struct share_session *ss, int err, int16_t *code)
+static enum progress retry_or_fail(struct share_session *ss, int err, int16_t *code)
 {
     uint64_t now_ms = kafka_now_ms(ss->owner);
 
@@ -110,27 +111,27 @@ static enum progress put_off(struct share_session *ss, int err, int16_t *code)
     return NEXT_PART;
 }
 
-/* ---- acknowledging: all of a part or nothing ---- */
+/* ---- acknowledging: atomic per partition ---- */
 
 static enum progress acknowledge(struct share_session *ss, struct share_part *p)
 {
     const struct share_ack *acks = (const struct share_ack *)(void *)ss->acks.data;
-    struct visit v;
+    struct locked_state v;
     int err, left;
 
     if (p->w.ack_count == 0 || p->w.ack_code != 0)
         return NEXT_PART;
-    err = visit_begin(&v, ss, p->w.stream, p->w.topic_id, p->index);
+    err = lock_state(&v, ss, p->w.stream, p->w.topic_id, p->index);
     if (err == ERR_NO_REPLICAS) {
         p->w.ack_code = KAFKA_ERR_NOT_ENOUGH_REPLICAS;
         return NEXT_PART;
     }
     if (err != 0)
-        return put_off(ss, err, &p->w.ack_code);
+        return retry_or_fail(ss, err, &p->w.ack_code);
     err = v.found ? 0 : ERR_MISMATCH;
     for (uint32_t i = 0; i < p->w.ack_count && err == 0; i++)
         err = share_acknowledge(&v.state, &ss->actor, &acks[p->w.first_ack + i]);
-    left = visit_end(&v, err == 0, err == 0);
+    left = unlock_state(&v, err == 0, err == 0);
     p->held_until_ms = ss->actor.now_ms + (uint64_t)ss->actor.lock_ms; /* some may be renewed */
     if (err == 0)
         p->w.ack_code = code_of(left);
@@ -146,7 +147,7 @@ static void note_aborted(const struct stream_txn *t, void *all)
     buf_put(all, t, sizeof(*t));
 }
 
-/* The span and its aborted transactions must be of one state of the cleaner's work. */
+/* The span and its aborted transactions must come from the same compaction state. */
 static int find_span(struct share_session *ss, struct stream *st, int64_t limit)
 {
     struct share_read *r = &ss->read;
@@ -169,7 +170,7 @@ static int find_span(struct share_session *ss, struct stream *st, int64_t limit)
     }
 }
 
-/* A part is read once for an answer, so the span grows until it has the records that were asked for. */
+/* A partition is read once per response, so the span grows until it has the requested number of records. */
 static int find_enough(struct share_session *ss, struct stream *st, int64_t limit)
 {
     struct share_read *r = &ss->read;
@@ -190,7 +191,7 @@ static int find_enough(struct share_session *ss, struct stream *st, int64_t limi
 static void read_run(struct bg_job *job)
 {
     struct share_session *ss = CONTAINER_OF(job, struct share_session, read.job);
-    struct share_part *p = part_in_hand(ss);
+    struct share_part *p = current_part(ss);
     struct share_read *r = &ss->read;
     int64_t offset, time_ms;
 
@@ -202,7 +203,7 @@ static void read_run(struct bg_job *job)
     }
     buf_clear(&r->bytes);
     r->err = log_span_copy(&r->span, &r->bytes);
-    /* By its header a batch may be passed over for good, where no client would see the damage. */
+    /* A batch may be skipped permanently based on its header, and no client would detect the corruption. */
     if (r->err == 0 && !batches_are_sound(buf_slice(&r->bytes))) {
         log_doubt(stream_log(p->w.stream), r->span.base);
         r->err = ERR_CORRUPT;
@@ -265,16 +266,16 @@ static enum progress find_beginning(struct share_session *ss, struct share_part 
     return read_later(ss);
 }
 
-static enum progress look(struct share_session *ss, struct share_part *p)
+static enum progress poll_part(struct share_session *ss, struct share_part *p)
 {
-    struct visit v;
-    bool makes;
+    struct locked_state v;
+    bool creates;
     uint64_t era;
     int64_t from;
     int err;
 
     if (!kafka_allows(ss->owner, RULE_GROUP, MAY_READ, buf_slice(&ss->group))) {
-        ss->until_ms = 0; /* clients know this refusal only of a whole request: the next gets it */
+        ss->until_ms = 0; /* clients expect this error only at request level; the next one gets it */
         return NEXT_PART;
     }
     if (stream_is_deleted(p->w.stream))
@@ -283,33 +284,33 @@ static enum progress look(struct share_session *ss, struct share_part *p)
         p->w.code = kafka_known_topic_refusal(ss->owner, MAY_READ, p->w.topic_id, stream_topic(p->w.stream));
     if (p->w.code != 0)
         return NEXT_PART;
-    err = visit_begin(&v, ss, p->w.stream, p->w.topic_id, p->index);
+    err = lock_state(&v, ss, p->w.stream, p->w.topic_id, p->index);
     if (err != 0)
-        return put_off(ss, err, &p->w.code);
+        return retry_or_fail(ss, err, &p->w.code);
     era = (uint64_t)partition_epoch(v.g.p) << 32 |
           ss->owner->front->parts[partition_index(v.g.p)].share_erasures;
-    if (era != p->w.era) /* an erasure may have overtaken the enrolment */
+    if (era != p->w.era) /* an erase may have overtaken the registration */
         p->w.enrolled = false;
     p->w.era = era;
-    makes = !v.found && p->w.enrolled;
-    if (makes) {
+    creates = !v.found && p->w.enrolled;
+    if (creates) {
         share_state_init(&v.state, p->w.begin);
         share_follow_stream(&v.state, p->w.stream);
     }
-    v.found = v.found || makes;
+    v.found = v.found || creates;
     from = share_next(&v.state, &ss->actor);
-    p->w.look_ms = share_next_deadline(&v.state);
-    p->w.code = code_of(visit_end(&v, true, makes));
+    p->w.expiry_ms = share_next_deadline(&v.state);
+    p->w.code = code_of(unlock_state(&v, true, creates));
     if (p->w.code != 0)
         return NEXT_PART;
     if (!v.found)
         return find_beginning(ss, p);
     p->w.begin = -1;
-    p->w.enrolled = false; /* if the state is erased meanwhile, so may the group be */
+    p->w.enrolled = false; /* if the state is erased, the group may be deleted too */
     return ss->records_left > 0 && ss->bytes_left > 0 ? read_batches(ss, p, from) : NEXT_PART;
 }
 
-/* Batches are asked about in order; *next is the first transaction that may reach so far. */
+/* Call with batches in order. *next is the first aborted transaction that may extend to this batch. */
 static bool has_nothing_to_deliver(const struct batch_header *h, const struct buf *aborted, size_t *next)
 {
     const struct stream_txn *txns = (const struct stream_txn *)(void *)aborted->data;
@@ -328,8 +329,8 @@ static bool has_nothing_to_deliver(const struct batch_header *h, const struct bu
     return false;
 }
 
-/* Returns how many bytes it went through; ERR_CORRUPT. */
-static ssize_t take_batches(struct share_session *ss, struct share_part *p, struct share_state *state)
+/* Returns the number of bytes processed, or ERR_CORRUPT. */
+static ssize_t acquire_batches(struct share_session *ss, struct share_part *p, struct share_state *state)
 {
     const struct share_read *r = &ss->read;
     int64_t offset = r->from;
@@ -356,16 +357,16 @@ static ssize_t take_batches(struct share_session *ss, struct share_part *p, stru
         }
         at += h.length;
         offset = end;
-        if (state->end < end) /* too many records are open */
+        if (state->end < end) /* too many records are in flight */
             break;
     }
     return (ssize_t)at;
 }
 
-static enum progress take(struct share_session *ss, struct share_part *p)
+static enum progress acquire(struct share_session *ss, struct share_part *p)
 {
     const struct share_read *r = &ss->read;
-    struct visit v;
+    struct locked_state v;
     ssize_t used = 0;
     int err = r->err;
 
@@ -375,15 +376,15 @@ static enum progress take(struct share_session *ss, struct share_part *p)
         return NEXT_PART;
     }
     if (err == 0)
-        err = visit_begin(&v, ss, p->w.stream, p->w.topic_id, p->index);
+        err = lock_state(&v, ss, p->w.stream, p->w.topic_id, p->index);
     if (err != 0) {
-        ss->has_read = put_off(ss, err, &p->w.code) == PAUSED;
+        ss->has_read = retry_or_fail(ss, err, &p->w.code) == PAUSED;
         return ss->has_read ? PAUSED : NEXT_PART;
     }
     ss->has_read = false;
     if (v.found)
-        used = take_batches(ss, p, &v.state);
-    err = visit_end(&v, used >= 0, p->w.taken.len != 0);
+        used = acquire_batches(ss, p, &v.state);
+    err = unlock_state(&v, used >= 0, p->w.taken.len != 0);
     p->w.code = code_of(used < 0 ? (int)used : err);
     if (p->w.code != 0) {
         buf_clear(&p->w.records);
@@ -401,11 +402,11 @@ static enum progress take(struct share_session *ss, struct share_part *p)
     return NEXT_PART;
 }
 
-static void note_news(struct stream_waiter *waiter)
+static void mark_ready(struct stream_waiter *waiter)
 {
     struct share_work *w = CONTAINER_OF(waiter, struct share_work, waiter);
 
-    atomic_store(&w->news, true);
+    atomic_store(&w->ready, true);
     if (!atomic_exchange(&w->session->posted, true))
         worker_post(w->session->worker, &w->session->mail);
 }
@@ -417,36 +418,36 @@ static enum progress fetch_part(struct share_session *ss, struct share_part *p)
     if (!p->wanted || p->w.code != 0 || p->w.taken.len != 0)
         return NEXT_PART;
     if (p->w.waiter.stream == NULL) {
-        p->w.waiter.notify = note_news;
+        p->w.waiter.notify = mark_ready;
         stream_wait(p->w.stream, &p->w.waiter);
-    } else if (ss->rounds == 0 && !atomic_exchange(&p->w.news, false) &&
-               p->w.look_ms > kafka_now_ms(ss->owner)) {
+    } else if (ss->rounds == 0 && !atomic_exchange(&p->w.ready, false) &&
+               p->w.expiry_ms > kafka_now_ms(ss->owner)) {
         return NEXT_PART;
     }
     while (progress == SAME_PART) {
         if (ss->has_read) {
-            progress = take(ss, p);
+            progress = acquire(ss, p);
         } else if (ss->rounds == ROUNDS_MAX) {
-            note_news(&p->w.waiter);
+            mark_ready(&p->w.waiter);
             progress = NEXT_PART;
         } else {
             ss->rounds++;
-            progress = look(ss, p);
+            progress = poll_part(ss, p);
         }
     }
-    if (progress == PAUSED && !ss->has_read) /* a look that was put off has read nothing */
+    if (progress == PAUSED && !ss->has_read) /* a deferred poll has read nothing */
         ss->rounds = 1;
     return progress;
 }
 
-/* ---- telling the coordinator of new topics ---- */
+/* ---- registering new topics with the coordinator ---- */
 
 static bool lacks_state(const struct share_part *p)
 {
     return p->w.begin >= 0 && !p->w.enrolled && p->w.code == 0;
 }
 
-/* An RPC is for the parts of one topic, from its `nth` on. */
+/* Each RPC covers the partitions of one topic, starting at its `nth`. */
 static void take_enrolments(struct share_session *ss)
 {
     for (unsigned i = 0; i < ss->rpcs.count; i++) {
@@ -462,7 +463,7 @@ static void take_enrolments(struct share_session *ss)
                 p->w.code = r->code == KAFKA_ERR_GROUP_ID_NOT_FOUND ? KAFKA_ERR_UNKNOWN_SERVER_ERROR
                                                                     : KAFKA_ERR_OFFSET_NOT_AVAILABLE;
             p->w.enrolled = r->code == 0;
-            atomic_store(&p->w.news, true);
+            atomic_store(&p->w.ready, true);
         }
     }
     kafka_rpcs_fini(&ss->rpcs);
@@ -483,7 +484,7 @@ static enum progress enrol(struct share_session *ss)
 
     for (uint32_t i = 0; i < ss->count; i++) {
         const struct share_part *p = &ss->parts[i];
-        struct rpc_order order = {.kind = RPC_SHARE_ENROL, .id = buf_slice(&ss->group), .nth = i};
+        struct rpc_args order = {.kind = RPC_SHARE_ENROL, .id = buf_slice(&ss->group), .nth = i};
 
         if (!lacks_state(p) || p->w.topic_id == last)
             continue;
@@ -501,13 +502,14 @@ static enum progress enrol(struct share_session *ss)
 
 /* ---- the request as a whole ---- */
 
-/* What no other node would serve either waits like an empty answer, or clients would not pause. */
+/* Errors that another node would return too are delayed like an empty response; otherwise clients would
+ * spin. */
 static bool is_urgent(int16_t code)
 {
     return code != 0 && code != KAFKA_ERR_OFFSET_NOT_AVAILABLE && code != KAFKA_ERR_UNKNOWN_SERVER_ERROR;
 }
 
-static bool waits_for_news(struct share_session *ss)
+static bool wait_for_records(struct share_session *ss)
 {
     uint64_t now_ms = kafka_now_ms(ss->owner), at = ss->until_ms;
     bool any = false;
@@ -521,7 +523,7 @@ static bool waits_for_news(struct share_session *ss)
             return false;
         any = any || p->wanted;
         if (p->wanted && p->w.code == 0)
-            at = MIN_OF(at, atomic_load(&p->w.news) ? now_ms : p->w.look_ms);
+            at = MIN_OF(at, atomic_load(&p->w.ready) ? now_ms : p->w.expiry_ms);
     }
     if (!any)
         return false;
@@ -573,15 +575,15 @@ void share_session_serve(struct share_session *ss)
             return;
     while (progress == SAME_PART) {
         for (; ss->visited < ss->count; ss->visited++, ss->rounds = 0)
-            if (fetch_part(ss, part_in_hand(ss)) == PAUSED)
+            if (fetch_part(ss, current_part(ss)) == PAUSED)
                 return;
         progress = enrol(ss);
     }
-    if (progress != PAUSED && !waits_for_news(ss))
+    if (progress != PAUSED && !wait_for_records(ss))
         finish(ss);
 }
 
-/* ---- the session's life ---- */
+/* ---- session lifecycle ---- */
 
 static void free_if_idle(struct share_session *ss)
 {
@@ -609,7 +611,7 @@ static void read_done(struct bg_job *job)
         share_session_serve(ss);
 }
 
-static void news_came(struct worker *w, struct mail *m)
+static void on_ready(struct worker *w, struct mail *m)
 {
     struct share_session *ss = CONTAINER_OF(m, struct share_session, mail);
 
@@ -621,7 +623,7 @@ static void news_came(struct worker *w, struct mail *m)
         share_session_serve(ss);
 }
 
-static void time_is_up(struct worker *w, struct io_timer *t)
+static void on_timer(struct worker *w, struct io_timer *t)
 {
     (void)w;
     share_session_serve(CONTAINER_OF(t, struct share_session, timer));
@@ -636,13 +638,13 @@ struct share_session *share_session_new(struct kafka_session *s)
     rand_secure(&ss->salt, sizeof(ss->salt));
     ss->read_bytes = READ_BYTES_MIN;
     ss->read.job = (struct bg_job){.reply_to = ss->worker, .run = read_run, .done = read_done};
-    ss->mail.deliver = news_came;
-    io_timer_init(&ss->timer, time_is_up);
+    ss->mail.deliver = on_ready;
+    io_timer_init(&ss->timer, on_timer);
     kafka_rpcs_init(&ss->rpcs, s->front, ss->worker, enrolled);
     return ss;
 }
 
-/* Locks that cannot be released now end by their time. */
+/* Locks that cannot be released now expire later. */
 static void release_locks(struct share_session *ss)
 {
     struct kafka_session *s = ss->owner;
@@ -653,11 +655,11 @@ static void release_locks(struct share_session *ss)
             p->held_until_ms == 0 ? NULL : topo_topic_by_uuid(kafka_view(s), p->uuid);
         struct stream *st =
             t == NULL ? NULL : stream_find(s->front->options.streams, t->id, (uint32_t)p->index);
-        struct visit v;
+        struct locked_state v;
 
-        if (st != NULL && visit_begin(&v, ss, st, t->id, p->index) == 0) {
+        if (st != NULL && lock_state(&v, ss, st, t->id, p->index) == 0) {
             share_release_all(&v.state, &ss->actor);
-            (void)visit_end(&v, true, false);
+            (void)unlock_state(&v, true, false);
         }
         stream_unref(st);
     }
@@ -678,7 +680,7 @@ void kafka_share_session_free(struct share_session *ss)
     kafka_rpcs_fini(&ss->rpcs);
     for (uint32_t i = 0; i < ss->count; i++)
         stream_unwait(&ss->parts[i].w.waiter);
-    if (!atomic_load(&ss->owner->front->stopping)) /* that is not the member's fault */
+    if (!atomic_load(&ss->owner->front->stopping)) /* a shutdown is not the member's fault */
         release_locks(ss);
     ss->owner = NULL;
     free_if_idle(ss);

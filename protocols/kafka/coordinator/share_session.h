@@ -1,15 +1,15 @@
-/* A share session: the topic partitions that one member fetches from this node, and the ShareFetch
- * or ShareAcknowledge that is being served. A connection has one, and it ends with the connection.
+/* A share session: the topic partitions (`parts`) that one member fetches from this node, and the current
+ * ShareFetch or ShareAcknowledge. A connection has one, which ends with the connection.
  *
- *   1. The request changes the session's parts (share_requests.c). Input is paused from here on.
- *   2. Its acknowledgements are applied, part by part (share_serve.c).
- *   3. Each part that has news is looked at. Batches are read outside the partition's lock; under
- *      it, those of their records are acquired that are still available.
- *   4. With nothing to tell it waits for an append, a release or the end of a lock: back to 3.
- *   5. The answer leaves when all that it changed or relies on is committed.
+ *   1. The request updates the session's partitions (share_requests.c). Input is paused from here on.
+ *   2. Its acknowledgements are applied, one partition at a time (share_serve.c).
+ *   3. Each changed partition is polled. Batches are read outside the partition lock; the records
+ *      that are still available are then acquired under it.
+ *   4. With nothing to return, it waits for an append, a release or a lock expiry, then repeats 3.
+ *   5. The response is sent once everything that it changed or depends on is committed.
  *
- * Any step may pause for a partition's lock, the disk or the coordinator, and goes on where it was.
- * All on the connection's worker, but for what is atomic. */
+ * Any step may pause for a partition lock, the disk or the coordinator, and resumes where it stopped.
+ * Everything except the atomics is used only on the connection's worker. */
 #ifndef GM_KAFKA_COORDINATOR_SHARE_SESSION_H
 #define GM_KAFKA_COORDINATOR_SHARE_SESSION_H
 
@@ -21,27 +21,27 @@ struct share_part {
     uint8_t uuid[16];
     int32_t index;
     bool wanted;            /* else it is kept for its acknowledgements or its locks */
-    uint64_t held_until_ms; /* the member has no lock here behind this time */
+    uint64_t held_until_ms; /* all the member's locks here expire by this time */
     struct share_work {     /* for one request */
         struct share_session *session;
-        struct stream *stream; /* counted; NULL: see the codes */
+        struct stream *stream; /* refcounted; NULL: see the codes */
         uint64_t topic_id;
         uint32_t partition; /* that owns it, if the topic is known */
         struct stream_waiter waiter;
-        atomic_bool news;
-        uint64_t look_ms; /* a lock ends then */
+        atomic_bool ready;
+        uint64_t expiry_ms; /* next lock expiry */
         bool named, has_acks, enrolled;
-        int64_t begin; /* where new state would; -1: none is needed so far */
-        uint64_t era;  /* the partition's epoch and erasures before the enrolment */
+        int64_t begin; /* start offset for new state; -1: none needed yet */
+        uint64_t era;  /* partition epoch and erase count before registration */
         uint32_t first_ack, ack_count;
         int16_t code, ack_code;
-        struct buf records, taken; /* the answer: batches, and struct share_run */
+        struct buf records, taken; /* for the response: batches, and struct share_run */
     } w;
 };
 
-struct share_read { /* of the part in hand */
+struct share_read { /* of the current partition */
     struct bg_job job;
-    bool by_time; /* not batches, but the part's `begin` */
+    bool by_time; /* finds `begin` instead of reading batches */
     int64_t from, time_ms;
     struct log_span span;
     struct buf bytes, aborted; /* struct stream_txn */
@@ -49,15 +49,15 @@ struct share_read { /* of the part in hand */
 };
 
 struct share_session {
-    struct kafka_session *owner; /* NULL: gone; freed when no mail or job is under way */
+    struct kafka_session *owner; /* NULL: closed; freed once no mail or job is pending */
     struct buf group;
-    /* In actor.member: a connection that ends late must not release the next one's locks. */
+    /* Added to actor.member, so that a connection that closes late cannot release its successor's locks. */
     uint64_t salt;
     struct share_actor actor;
     int32_t epoch;            /* that the next request must have; 0: no session is open */
     struct share_part *parts; /* owned; by topic and index; they do not move during a request */
-    uint32_t count, turn;     /* requests begin at one part after the other */
-    size_t read_bytes;        /* follows what requests take, since all that is read is copied */
+    uint32_t count, turn;     /* `turn` rotates the first partition served */
+    size_t read_bytes;        /* adapts to actual use, since all data read is copied */
     /* the request */
     struct kafka_async async;
     struct kafka_share_settings settings;
@@ -66,7 +66,7 @@ struct share_session {
     int64_t records_left, bytes_left;
     uint64_t until_ms, busy_since_ms;
     uint32_t acked, visited; /* parts */
-    unsigned rounds;         /* reads of the part in hand */
+    unsigned rounds;         /* reads of the current partition */
     bool got, waits, reading, has_read;
     struct share_read read;
     struct kafka_rpcs rpcs;
@@ -80,7 +80,7 @@ struct share_session {
 struct share_session *share_session_new(struct kafka_session *s);
 /* Steps 2 to 5. */
 void share_session_serve(struct share_session *ss);
-/* Ends the session; the member's locks are released as far as that needs no waiting. */
+/* Ends the session and releases those of the member's locks that need no waiting. */
 void share_session_close(struct share_session *ss);
 
 /* ---- share_requests.c ---- */

@@ -7,7 +7,7 @@
 
 #include "stream/pattern.h"
 
-/* An id may be named again and again: beyond this many bytes the rest of the answer is refused. */
+/* An id may be requested repeatedly, so entries beyond this response size are refused. */
 #define ANSWER_MAX (16u << 20)
 #define MARKERS_MAX 10000          /* of one request */
 #define PATTERN_STEPS_MAX 20000000 /* the same */
@@ -132,7 +132,7 @@ static int compare_ids(const void *a, const void *b)
     return memcmp(a, b, 8);
 }
 
-/* Also writes the states that are unknown. Kafka has two more, in which nobody sees an id. */
+/* Also writes the unknown states to the response. Kafka has two more states, which never match an id. */
 static void read_filter(const struct kafka_request *rq, struct kout *o, struct filter *f)
 {
     struct slice pattern;
@@ -205,7 +205,7 @@ static void list_partition(struct kafka_session *s, struct partition_guard *g, s
     buf_fini(&ids);
 }
 
-/* Of the partitions that are led elsewhere, those nodes tell. */
+/* Other nodes report the partitions that they lead. */
 static int16_t listing_code(const struct kafka_front *f)
 {
     for (uint32_t i = 0; i < f->partition_count; i++) {
@@ -263,23 +263,23 @@ int kafka_handle_list_transactions(struct kafka_session *s, struct kafka_request
 
 struct marking {
     struct kafka_session *s;
-    struct kout *o; /* NULL: the RPCs are being gathered */
+    struct kout *o; /* NULL while collecting the RPCs */
     int16_t refusal;
     unsigned nth, answered;
 };
 
-/* Only a coordinator commits: a commit by hand could leave a transaction half done. */
-static int16_t mark_partition(struct marking *m, const struct kafka_walk *w,
+/* Only a coordinator may commit: a manual commit could leave a transaction half done. */
+static int16_t mark_partition(struct marking *m, const struct kafka_iter *w,
                               const struct stream_marker *marker)
 {
     const struct kafka_rpcs *all = m->s->asked == NULL ? NULL : &m->s->asked->rpcs;
-    struct rpc_order order = {.kind = RPC_MARK, .marker = *marker, .nth = m->nth++};
+    struct rpc_args order = {.kind = RPC_MARK, .marker = *marker, .nth = m->nth++};
 
     if (m->o != NULL && all != NULL && m->answered < all->count &&
         all->results[m->answered]->order.nth == order.nth) {
         int16_t code = all->results[m->answered++]->code;
 
-        return rpc_may_pass(code) ? KAFKA_ERR_NOT_LEADER_OR_FOLLOWER : code;
+        return rpc_is_retriable(code) ? KAFKA_ERR_NOT_LEADER_OR_FOLLOWER : code;
     }
     if (m->refusal != 0)
         return m->refusal;
@@ -295,7 +295,7 @@ static int16_t mark_partition(struct marking *m, const struct kafka_walk *w,
 
 static void walk_markers(struct marking *m, const struct kafka_request *rq)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct kin in, ahead;
 
     kin_init(&in, rq->api->request, rq->version, rq->body);
@@ -311,8 +311,8 @@ static void walk_markers(struct marking *m, const struct kafka_request *rq)
             kout_item(m->o);
             kout_i64(m->o, "ProducerId", marker.producer_id);
         }
-        kafka_walk_begin(&w, &in, kafka_view(m->s), m->o);
-        while (kafka_walk_next(&w)) {
+        kafka_iter_begin(&w, &in, kafka_view(m->s), m->o);
+        while (kafka_iter_next(&w)) {
             int16_t code = mark_partition(m, &w, &marker);
 
             if (m->o == NULL)

@@ -1,6 +1,6 @@
-/* How transactions end: the decision is committed, then a
- * marker in every target, then the completion is noted. And what a coordinator does unasked: it
- * aborts what has timed out, and takes up endings that failed or were its predecessor's. */
+/* Completes transactions: commits the decision, commits a marker in every target, then records the
+ * completion. Also the coordinator's periodic work: it aborts timed-out transactions and resumes completions
+ * that failed or that the previous coordinator started. */
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/diag.h"
@@ -8,15 +8,15 @@
 #include "metrics/metrics.h"
 #include "stream/txn_offsets.h"
 
-#define MARKERS_KEPT_MS 86400000 /* in groups: no RPC and no voucher is that old */
+#define MARKERS_KEPT_MS 86400000 /* in groups: longer than any RPC or verification lives */
 
 static int64_t max_idle_ms(const struct kafka_front *f)
 {
     return CONFIG_GET(f->options.config, kafka_transactional_id_expiration_ms);
 }
 
-/* Only this leader knows how it was elected; its successors read it in the log. */
-static void note_losses(const struct kafka_front *f, struct partition_guard *g)
+/* Only this leader knows whether its election may have lost records, so it logs that for later leaders. */
+static void log_lossy_election(const struct kafka_front *f, struct partition_guard *g)
 {
     int32_t epoch = partition_lossy_epoch(g->p);
 
@@ -27,35 +27,35 @@ static void note_losses(const struct kafka_front *f, struct partition_guard *g)
 
 bool kafka_txn_load(const struct kafka_front *f, struct partition_guard *g, struct slice id, struct txn *ret)
 {
-    note_losses(f, g);
+    log_lossy_election(f, g);
     return txn_load(&g->kv, id, max_idle_ms(f), ret);
 }
 
 void kafka_txn_watch(struct kafka_front *f, struct partition_guard *g, const struct txn *t)
 {
     struct kafka_txn_part *part = &f->txn_parts[partition_index(g->p)];
-    int64_t due_ms = txn_is_decided(t) ? g->fx.now_ms + RPC_PATIENCE_MS : t->started_ms + t->timeout_ms;
+    int64_t due_ms = txn_is_decided(t) ? g->fx.now_ms + RPC_RETRY_FOR_MS : t->started_ms + t->timeout_ms;
 
     if (due_ms < part->due_ms)
         part->due_ms = due_ms;
 }
 
-/* ---- endings ------------------------------------------------------------------------------ */
+/* ---- completion ---- */
 
 static bool all_marked(const struct kafka_rpcs *markers)
 {
     for (unsigned i = 0; i < markers->count; i++) {
         int16_t code = markers->results[i]->code;
 
-        /* Where the producer has a later epoch, nothing of this transaction is open. */
+        /* A target with a later producer epoch has no open part of this transaction. */
         if (code != 0 && code != KAFKA_ERR_INVALID_PRODUCER_EPOCH)
             return false;
     }
     return true;
 }
 
-/* Each of these goes on from where its name says. True: it is over. */
-static bool from_markers(struct txn_ending *e)
+/* Each after_* function continues from the named step and returns true if no RPC is left to wait for. */
+static bool after_markers(struct txn_ending *e)
 {
     if (!all_marked(&e->markers))
         return true;
@@ -65,16 +65,16 @@ static bool from_markers(struct txn_ending *e)
     return kafka_rpcs_start(&e->step);
 }
 
-static bool from_decision(struct txn_ending *e)
+static bool after_decision(struct txn_ending *e)
 {
     e->decided = e->step.results[0]->code == 0;
-    return !e->decided || (kafka_rpcs_start(&e->markers) && from_markers(e));
+    return !e->decided || (kafka_rpcs_start(&e->markers) && after_markers(e));
 }
 
-static void over(struct txn_ending *e)
+static void finish(struct txn_ending *e)
 {
-    if (e->told != NULL)
-        e->told(e);
+    if (e->done != NULL)
+        e->done(e);
     kafka_ending_free(e);
 }
 
@@ -82,16 +82,16 @@ static void step_done(struct kafka_rpcs *step)
 {
     struct txn_ending *e = CONTAINER_OF(step, struct txn_ending, step);
 
-    if (e->order.kind == RPC_COMPLETE || from_decision(e))
-        over(e);
+    if (e->order.kind == RPC_COMPLETE || after_decision(e))
+        finish(e);
 }
 
 static void markers_done(struct kafka_rpcs *markers)
 {
     struct txn_ending *e = CONTAINER_OF(markers, struct txn_ending, markers);
 
-    if (from_markers(e))
-        over(e);
+    if (after_markers(e))
+        finish(e);
 }
 
 static void add_marker(const struct txn_target *target, void *arg)
@@ -99,7 +99,7 @@ static void add_marker(const struct txn_target *target, void *arg)
     struct txn_ending *e = arg;
 
     kafka_rpcs_add(&e->markers,
-                   &(struct rpc_order){.kind = RPC_MARK, .target = *target, .marker = e->order.marker});
+                   &(struct rpc_args){.kind = RPC_MARK, .target = *target, .marker = e->order.marker});
 }
 
 struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guard *g, const struct txn *t)
@@ -108,7 +108,7 @@ struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guar
 
     memcpy(e + 1, t->id.data, t->id.len);
     e->producer = t->producer;
-    e->order = (struct rpc_order){
+    e->order = (struct rpc_args){
         .kind = RPC_DECIDED,
         .id = slice_of(e + 1, t->id.len),
         .marker = {.producer_id = t->marked.id,
@@ -128,7 +128,7 @@ struct txn_ending *kafka_ending_new(struct kafka_front *f, struct partition_guar
 
 bool kafka_ending_start(struct txn_ending *e)
 {
-    return kafka_rpcs_start(&e->step) && from_decision(e);
+    return kafka_rpcs_start(&e->step) && after_decision(e);
 }
 
 void kafka_ending_free(struct txn_ending *e)
@@ -140,46 +140,46 @@ void kafka_ending_free(struct txn_ending *e)
     mem_free(e);
 }
 
-/* ---- unasked ------------------------------------------------------------------------------ */
+/* ---- periodic work ---- */
 
-struct look {
+struct due_scan {
     int64_t now_ms, next_ms;
     bool first, resumes;
     struct buf due; /* lslice ids */
 };
 
-static void look_at(struct slice id, int64_t due_ms, void *arg)
+static void check_due(struct slice id, int64_t due_ms, void *arg)
 {
-    struct look *l = arg;
+    struct due_scan *l = arg;
     bool decided = due_ms == 0, due = decided ? l->resumes : due_ms <= l->now_ms;
 
-    if (due || l->first) /* an open one may be doubted */
+    if (due || l->first) /* an open transaction may have lost records */
         buf_put_lslice(&l->due, id);
     if (!due)
-        l->next_ms = MIN_OF(l->next_ms, decided ? l->now_ms + RPC_PATIENCE_MS : due_ms);
+        l->next_ms = MIN_OF(l->next_ms, decided ? l->now_ms + RPC_RETRY_FOR_MS : due_ms);
 }
 
-static void gather_endings(struct kafka_front *f, struct partition_guard *g, uint64_t now_us,
-                           struct list *endings)
+static void collect_due(struct kafka_front *f, struct partition_guard *g, uint64_t now_us,
+                        struct list *endings)
 {
     struct kafka_txn_part *part = &f->txn_parts[partition_index(g->p)];
-    struct look l = {.now_ms = g->fx.now_ms, .next_ms = INT64_MAX};
+    struct due_scan l = {.now_ms = g->fx.now_ms, .next_ms = INT64_MAX};
     struct txn t;
 
-    note_losses(f, g);
+    log_lossy_election(f, g);
     l.first = part->epoch != partition_epoch(g->p);
     l.resumes = l.first || now_us >= part->resume_us;
     if (l.resumes)
-        part->resume_us = now_us + RPC_PATIENCE_MS * 1000 / 2;
-    txn_each_incomplete(&g->kv, look_at, &l);
+        part->resume_us = now_us + RPC_RETRY_FOR_MS * 1000 / 2;
+    txn_each_incomplete(&g->kv, check_due, &l);
     part->epoch = partition_epoch(g->p);
     part->due_ms = l.next_ms;
     for (struct reader r = reader_of(buf_slice(&l.due)); reader_left(&r) != 0;) {
         if (kafka_txn_load(f, g, reader_lslice(&r), &t) && t.state == TXN_ONGOING &&
-            (t.doubted || t.started_ms + t.timeout_ms <= l.now_ms)) {
+            (t.stale_era || t.started_ms + t.timeout_ms <= l.now_ms)) {
             DIAG_EVERY(DIAG_INFO, "a transaction is aborted", "producer=%lld timeout_ms=%d why=\"%s\"",
                        (long long)t.producer.id, t.timeout_ms,
-                       t.doubted ? "some of its records may be lost" : "it has timed out");
+                       t.stale_era ? "some of its records may be lost" : "it has timed out");
             txn_time_out(&g->kv, &t);
             metrics_add(METRIC_TXN_TIMED_OUT, 1);
         }
@@ -203,7 +203,7 @@ void kafka_txns_tick(struct kafka_front *f, struct worker *w)
             partition_enter(p, PARTITION_NO_KEYS, NULL, &g) != 0)
             continue;
         list_init(&endings);
-        gather_endings(f, &g, worker_now_us(w), &endings);
+        collect_due(f, &g, worker_now_us(w), &endings);
         err = partition_leave(&g);
         for (struct list *n; (n = list_pop_front(&endings)) != NULL;) {
             struct txn_ending *e = LIST_ENTRY(n, struct txn_ending, node);
@@ -229,8 +229,8 @@ void kafka_txns_forget(struct kafka_front *f)
             partition_enter_background(p, PARTITION_NO_KEYS, &g);
             cursor = 0;
             if (partition_role(p) == PARTITION_LEADER) {
-                (void)txn_offsets_forget(&g.kv, from, g.fx.now_ms - MARKERS_KEPT_MS);
-                cursor = txn_forget(&g.kv, from, max_idle_ms(f));
+                (void)txn_offsets_expire(&g.kv, from, g.fx.now_ms - MARKERS_KEPT_MS);
+                cursor = txn_expire_ids(&g.kv, from, max_idle_ms(f));
             }
             (void)partition_leave(&g);
         } while (cursor != 0);

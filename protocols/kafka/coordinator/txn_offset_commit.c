@@ -1,6 +1,7 @@
-/* TxnOffsetCommit 0-5, at the group's coordinator. The transaction's coordinator is asked first,
- * as for the first batch in a topic partition: offsets that no marker ends would keep the group's
- * consumers waiting for ever. From version 5 on that adds the group to the transaction (KIP-890). */
+/* Handles TxnOffsetCommit 0-5 at the group coordinator. It first verifies the transaction with the
+ * transaction coordinator, as for the first batch in a topic partition: offsets that never get a marker would
+ * block the group's consumers forever. From version 5, that call adds the group to the transaction
+ * (KIP-890). */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/memory.h"
 #include "protocols/kafka/coordinator/txn.h"
@@ -9,7 +10,7 @@
 #include "stream/txn_offsets.h"
 
 struct commit {
-    struct rpc_order order;
+    struct rpc_args order;
     int32_t generation;
     struct slice member, instance;
 };
@@ -29,7 +30,7 @@ static void parse(const struct kafka_request *rq, struct commit *c)
     c->instance = kin_string(&in, "GroupInstanceId");
 }
 
-/* A producer that names its consumer is fenced with it (KIP-447), but not put off by a rebalance. */
+/* A producer that sends its consumer's identity is fenced with it (KIP-447). A rebalance is no error. */
 static enum group_error check_member(struct kafka_session *s, struct groups *gs, struct group *group,
                                      const struct commit *c)
 {
@@ -38,7 +39,7 @@ static enum group_error check_member(struct kafka_session *s, struct groups *gs,
     if (c->generation < 0 && c->member.len == 0 && c->instance.data == NULL && !group_is_share(group))
         return GROUP_OK;
     err = group_may_commit(gs, group, c->member, c->instance, c->generation, kafka_now_ms(s));
-    if (err == GROUP_ERR_STALE_EPOCH) /* producers know only the classic protocol's word for it */
+    if (err == GROUP_ERR_STALE_EPOCH) /* producers know only the classic protocol's code */
         return GROUP_ERR_ILLEGAL_GENERATION;
     return err == GROUP_ERR_REBALANCING ? GROUP_OK : err;
 }
@@ -46,17 +47,17 @@ static enum group_error check_member(struct kafka_session *s, struct groups *gs,
 static void store(struct kafka_session *s, const struct kafka_request *rq, struct partition_guard *g,
                   const struct commit *c)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     struct group_offset o;
 
-    kafka_walk_request(&w, rq, kafka_view(s), NULL);
-    while (kafka_walk_next(&w))
+    kafka_iter_request(&w, rq, kafka_view(s), NULL);
+    while (kafka_iter_next(&w))
         if (kafka_offset_read(s, &w, g->fx.now_ms, &o))
             txn_offsets_put(&g->kv, c->order.target.name, c->order.marker.producer_id, w.topic->name,
                             (uint32_t)w.index, &o);
 }
 
-/* Inside the partition, which it leaves. */
+/* Called with the partition locked; unlocks it. */
 static int16_t commit(struct kafka_session *s, const struct kafka_request *rq, struct partition_guard *g,
                       const struct commit *c, int64_t voucher)
 {
@@ -86,7 +87,7 @@ static int16_t commit(struct kafka_session *s, const struct kafka_request *rq, s
     return code;
 }
 
-static int16_t refusal(struct kafka_session *s, const struct commit *c)
+static int16_t validate(struct kafka_session *s, const struct commit *c)
 {
     int16_t code = kafka_txn_refusal(s, MAY_WRITE, c->order.id);
 
@@ -105,28 +106,28 @@ static int16_t refusal(struct kafka_session *s, const struct commit *c)
 
 int kafka_handle_txn_offset_commit(struct kafka_session *s, struct kafka_request *rq)
 {
-    const struct rpc_result *vouched = NULL;
+    const struct rpc_result *verified = NULL;
     struct partition_guard g;
     struct commit c = {0};
     int16_t code;
 
     parse(rq, &c);
-    code = refusal(s, &c);
+    code = validate(s, &c);
     if (code == 0 && s->asked == NULL) {
         kafka_ask_add(s, &c.order);
         if (kafka_ask_start(s) != 0)
             return KAFKA_RETRY;
     }
     if (code == 0) {
-        vouched = s->asked->rpcs.results[0];
-        code = rpc_may_pass(vouched->code) ? KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS : vouched->code;
+        verified = s->asked->rpcs.results[0];
+        code = rpc_is_retriable(verified->code) ? KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS : verified->code;
     }
     if (code == 0) {
         int err = kafka_enter_coordinator(s, kafka_group_partition(s, c.order.target.name), &g);
 
         if (err == KAFKA_RETRY)
             return KAFKA_RETRY;
-        code = err != 0 ? kafka_coordinator_code(err) : commit(s, rq, &g, &c, vouched->voucher);
+        code = err != 0 ? kafka_coordinator_code(err) : commit(s, rq, &g, &c, verified->voucher);
     }
     if (code == KAFKA_ERR_INVALID_TXN_STATE && rq->version >= 4)
         code = KAFKA_ERR_TRANSACTION_ABORTABLE;

@@ -1,9 +1,9 @@
-/* What producers ask their coordinator: InitProducerId with a transactional id, AddPartitionsToTxn
- * 0-3, AddOffsetsToTxn 0-4, EndTxn 0-5. No answer leaves before the state that it tells of is
- * committed (rule 14).
+/* Handles producers' requests to the transaction coordinator: InitProducerId with a transactional id,
+ * AddPartitionsToTxn 0-3, AddOffsetsToTxn 0-4, EndTxn 0-5. A response is sent only after the state that it
+ * reports is committed (rule 14).
  *
- * EndTxn is answered when the markers are committed, too, unless they take seconds: the producer's
- * next transaction is then not turned away, and consumers see this one at once. */
+ * EndTxn also waits for the markers to commit, unless that takes seconds. The producer's next transaction is
+ * then not rejected, and consumers see this one immediately. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/memory.h"
 #include "protocols/kafka/coordinator/txn.h"
@@ -40,8 +40,8 @@ int16_t kafka_txn_refusal(struct kafka_session *s, uint32_t operation, struct sl
     return kafka_has_transactions(s) ? 0 : KAFKA_ERR_UNSUPPORTED_VERSION;
 }
 
-/* A request at its coordinator. */
-struct visit {
+/* State of one request to the coordinator. */
+struct txn_call {
     struct kafka_session *s;
     const struct kafka_request *rq;
     struct kin in;
@@ -53,22 +53,22 @@ struct visit {
     struct txn_ids ids;
 };
 
-static void begin(struct visit *v, struct kafka_session *s, const struct kafka_request *rq)
+static void begin(struct txn_call *v, struct kafka_session *s, const struct kafka_request *rq)
 {
-    *v = (struct visit){.s = s, .rq = rq, .ids = {kafka_take_producer_id, s->front}};
+    *v = (struct txn_call){.s = s, .rq = rq, .ids = {kafka_take_producer_id, s->front}};
     kin_init(&v->in, rq->api->request, rq->version, rq->body);
     v->id = kin_string(&v->in, "TransactionalId");
     v->code = kafka_txn_refusal(s, MAY_WRITE, v->id);
 }
 
-static void read_producer(struct visit *v)
+static void read_producer(struct txn_call *v)
 {
     v->by.id = kin_i64(&v->in, "ProducerId", -1);
     v->by.epoch = kin_i16(&v->in, "ProducerEpoch", -1);
 }
 
-/* KAFKA_RETRY: hand it up. Else it is entered unless there is a code. */
-static int enter(struct visit *v)
+/* The caller must pass on KAFKA_RETRY. Otherwise the partition is locked, unless v->code is set. */
+static int enter(struct txn_call *v)
 {
     int err = v->code != 0 ? 0 : kafka_enter_coordinator(v->s, kafka_group_partition(v->s, v->id), &v->g);
 
@@ -81,8 +81,8 @@ static int enter(struct visit *v)
     return 0;
 }
 
-/* False: nothing was stored, or nobody knows. */
-static bool leave(struct visit *v, enum txn_error err)
+/* Returns false if nothing was stored or the outcome is unknown. */
+static bool leave(struct txn_call *v, enum txn_error err)
 {
     int fenced_since = v->rq->api->key == KAFKA_API_INIT_PRODUCER_ID ? 4 : 2; /* KIP-588 */
 
@@ -96,21 +96,21 @@ static bool leave(struct visit *v, enum txn_error err)
     return true;
 }
 
-/* Also when nothing was written: the request may repeat one that is not committed yet. */
-static void hold(struct visit *v)
+/* Delays the response even if nothing was written: the request may be a retry of an uncommitted one. */
+static void await_commit(struct txn_call *v)
 {
     kafka_hold_for(v->s, v->g.main, partition_guard_end(&v->g), v->g.mark);
 }
 
 /* ---- InitProducerId ----------------------------------------------------------------------- */
 
-static void init_again(struct txn_ending *e)
+static void retry_init(struct txn_ending *e)
 {
     kafka_retry(&e->async, ERR_BUSY);
 }
 
-/* The transaction of the instance before is ended first, once; Kafka has the client ask again. */
-static int init_producer(struct visit *v, int32_t timeout_ms, bool may_end)
+/* Tries once to complete the previous producer instance's transaction first; Kafka makes the client retry. */
+static int init_producer(struct txn_call *v, int32_t timeout_ms, bool may_end)
 {
     struct txn_ending *e = NULL;
     enum txn_error err;
@@ -136,21 +136,21 @@ static int init_producer(struct visit *v, int32_t timeout_ms, bool may_end)
     if (err == TXN_ERR_NO_ID)
         return kafka_ask_producer_ids(v->s);
     if (e == NULL) {
-        hold(v);
+        await_commit(v);
         return 0;
     }
     if (kafka_ending_start(e)) {
         kafka_ending_free(e);
         return ERR_AGAIN;
     }
-    e->told = init_again;
+    e->done = retry_init;
     kafka_retry_later(v->s, &e->async);
     return KAFKA_RETRY;
 }
 
 int kafka_txn_init(struct kafka_session *s, struct kafka_request *rq)
 {
-    struct visit v;
+    struct txn_call v;
     int32_t timeout_ms;
     int outcome;
 
@@ -171,10 +171,10 @@ int kafka_txn_init(struct kafka_session *s, struct kafka_request *rq)
 
 /* ---- AddPartitionsToTxn, AddOffsetsToTxn -------------------------------------------------- */
 
-/* `group` NULL: the request's topic partitions. */
-static int add(struct visit *v, const struct txn_target *group)
+/* If `group` is NULL, adds the request's topic partitions. */
+static int add(struct txn_call *v, const struct txn_target *group)
 {
-    struct kafka_walk w;
+    struct kafka_iter w;
     enum txn_error err;
 
     if (enter(v) != 0)
@@ -187,35 +187,35 @@ static int add(struct visit *v, const struct txn_target *group)
     if (err == TXN_OK && group != NULL) {
         txn_add(&v->g.kv, &v->t, group);
     } else if (err == TXN_OK) {
-        kafka_walk_request(&w, v->rq, kafka_view(v->s), NULL);
-        while (kafka_walk_next(&w))
+        kafka_iter_request(&w, v->rq, kafka_view(v->s), NULL);
+        while (kafka_iter_next(&w))
             if (kafka_partition_refusal(v->s, MAY_WRITE, &w) == 0)
                 txn_add(&v->g.kv, &v->t, &(struct txn_target){w.topic->name, w.topic->id, (uint32_t)w.index});
     }
     if (leave(v, err))
-        hold(v);
+        await_commit(v);
     return 0;
 }
 
 int kafka_handle_add_partitions_to_txn(struct kafka_session *s, struct kafka_request *rq)
 {
     struct kafka_reply r;
-    struct kafka_walk w;
-    struct visit v;
+    struct kafka_iter w;
+    struct txn_call v;
     struct kout *o;
 
     begin(&v, s, rq);
     read_producer(&v);
-    kafka_walk_request(&w, rq, kafka_view(s), NULL);
-    while (v.code == 0 && kafka_walk_next(&w))
+    kafka_iter_request(&w, rq, kafka_view(s), NULL);
+    while (v.code == 0 && kafka_iter_next(&w))
         if (kafka_partition_refusal(s, MAY_WRITE, &w) != 0)
             v.code = KAFKA_ERR_OPERATION_NOT_ATTEMPTED;
     if (add(&v, NULL) != 0)
         return KAFKA_RETRY;
     o = kafka_reply_begin(s, rq, &r);
     kout_i32(o, "ThrottleTimeMs", 0);
-    kafka_walk_request(&w, rq, kafka_view(s), o);
-    while (kafka_walk_next(&w)) {
+    kafka_iter_request(&w, rq, kafka_view(s), o);
+    while (kafka_iter_next(&w)) {
         int16_t own = v.code == 0 || v.code == KAFKA_ERR_OPERATION_NOT_ATTEMPTED
                           ? kafka_partition_refusal(s, MAY_WRITE, &w)
                           : 0;
@@ -231,7 +231,7 @@ int kafka_handle_add_offsets_to_txn(struct kafka_session *s, struct kafka_reques
 {
     struct txn_target group = {0};
     struct kafka_reply r;
-    struct visit v;
+    struct txn_call v;
     struct kout *o;
 
     begin(&v, s, rq);
@@ -282,7 +282,7 @@ int kafka_handle_end_txn(struct kafka_session *s, struct kafka_request *rq)
 {
     struct txn_ending *e = NULL;
     enum txn_error err;
-    struct visit v;
+    struct txn_call v;
 
     begin(&v, s, rq);
     read_producer(&v);
@@ -297,14 +297,14 @@ int kafka_handle_end_txn(struct kafka_session *s, struct kafka_request *rq)
         if (err == TXN_ERR_NO_ID && kafka_ask_producer_ids(s) != 0)
             return KAFKA_RETRY;
         if (e != NULL && !kafka_ending_start(e)) {
-            e->told = ended;
+            e->done = ended;
             kafka_async_begin(&e->async, s, rq, false);
             return KAFKA_WAIT;
         }
         if (e != NULL)
             v.code = ending_code(e);
         else
-            hold(&v);
+            await_commit(&v);
     }
     kafka_ending_free(e);
     return put_ended(s, rq, v.code, v.t.producer);

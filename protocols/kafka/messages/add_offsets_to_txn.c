@@ -1,4 +1,5 @@
-/* AddOffsetsToTxn (API key 25): a group joins a transaction. See message.h for what a row says. */
+/* Schema of AddOffsetsToTxn (API key 25), which adds a group to a transaction. See message.h for the
+ * format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

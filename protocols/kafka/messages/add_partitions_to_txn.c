@@ -1,5 +1,5 @@
-/* AddPartitionsToTxn (API key 24): versions 0 to 3, those of clients, with the names that other messages
- * have for such fields. See message.h for what a row says. */
+/* Schema of AddPartitionsToTxn (API key 24), client versions 0 to 3. Fields are named as in the other
+ * messages. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

@@ -1,5 +1,4 @@
-/* AlterClientQuotas (API key 49): quotas are set and removed (KIP-546).
- * See message.h for what a row says. */
+/* Schema of AlterClientQuotas (API key 49), KIP-546. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_entries_entity[] = {

@@ -1,5 +1,4 @@
-/* AlterPartitionReassignments (API key 45): replicas move (KIP-455).
- * See message.h for what a row says. */
+/* Schema of AlterPartitionReassignments (API key 45), KIP-455. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics_partitions[] = {

@@ -1,5 +1,5 @@
-/* AlterShareGroupOffsets (API key 91): moves an empty share group (KIP-932).
- * See message.h for what a row says. */
+/* Schema of AlterShareGroupOffsets (API key 91), which resets an empty share group's offsets (KIP-932). See
+ * message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_partitions[] = {

@@ -1,4 +1,4 @@
-/* AlterUserScramCredentials (API key 51). See message.h for what a row says. */
+/* Schema of AlterUserScramCredentials (API key 51). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_deletions[] = {

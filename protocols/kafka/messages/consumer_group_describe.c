@@ -1,5 +1,4 @@
-/* ConsumerGroupDescribe (API key 69): a group of the consumer protocol (KIP-848).
- * See message.h for what a row says. */
+/* Schema of ConsumerGroupDescribe (API key 69), KIP-848. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

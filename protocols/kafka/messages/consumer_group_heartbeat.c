@@ -1,5 +1,4 @@
-/* ConsumerGroupHeartbeat (API key 68): a member joins, stays and leaves (KIP-848).
- * See message.h for what a row says. */
+/* Schema of ConsumerGroupHeartbeat (API key 68), KIP-848. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topic_partitions[] = {

@@ -1,4 +1,4 @@
-/* CreateAcls (API key 30): adds rules. See message.h for what a row says. */
+/* Schema of CreateAcls (API key 30). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_creations[] = {

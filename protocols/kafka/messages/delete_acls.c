@@ -1,4 +1,4 @@
-/* DeleteAcls (API key 31): removes rules. See message.h for what a row says. */
+/* Schema of DeleteAcls (API key 31). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_filters[] = {

@@ -1,5 +1,5 @@
-/* DeleteShareGroupOffsets (API key 92): an empty share group forgets topics (KIP-932).
- * See message.h for what a row says. */
+/* Schema of DeleteShareGroupOffsets (API key 92), which removes topics from an empty share group (KIP-932).
+ * See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

@@ -1,4 +1,4 @@
-/* DescribeAcls (API key 29): lists rules. See message.h for what a row says. */
+/* Schema of DescribeAcls (API key 29). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

@@ -1,4 +1,4 @@
-/* DescribeClientQuotas (API key 48). See message.h for what a row says. */
+/* Schema of DescribeClientQuotas (API key 48). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_components[] = {

@@ -1,5 +1,5 @@
-/* DescribeLogDirs (API key 35): what a node's replicas take on its disk.
- * See message.h for what a row says. */
+/* Schema of DescribeLogDirs (API key 35), which reports the disk usage of a node's replicas. See message.h
+ * for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

@@ -1,5 +1,5 @@
-/* DescribeQuorum (API key 55): the group that keeps the metadata.
- * See message.h for what a row says. */
+/* Schema of DescribeQuorum (API key 55), which reports on the metadata Raft group. See message.h for the
+ * format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics_partitions[] = {

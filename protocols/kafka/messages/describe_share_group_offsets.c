@@ -1,5 +1,4 @@
-/* DescribeShareGroupOffsets (API key 90): where share groups stand (KIP-932).
- * See message.h for what a row says. */
+/* Schema of DescribeShareGroupOffsets (API key 90), KIP-932. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

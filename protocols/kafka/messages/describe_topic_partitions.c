@@ -1,5 +1,5 @@
-/* DescribeTopicPartitions (API key 75): topics in pages (KIP-966).
- * See message.h for what a row says. */
+/* Schema of DescribeTopicPartitions (API key 75), a paginated topic listing (KIP-966). See message.h for the
+ * format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

@@ -1,4 +1,4 @@
-/* DescribeTransactions (API key 65): the state of some. See message.h for what a row says. */
+/* Schema of DescribeTransactions (API key 65). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

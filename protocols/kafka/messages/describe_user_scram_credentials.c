@@ -1,4 +1,4 @@
-/* DescribeUserScramCredentials (API key 50). See message.h for what a row says. */
+/* Schema of DescribeUserScramCredentials (API key 50). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_users[] = {

@@ -1,5 +1,4 @@
-/* ElectLeaders (API key 43): preferred and unclean elections.
- * See message.h for what a row says. */
+/* Schema of ElectLeaders (API key 43), for preferred and unclean elections. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topic_partitions[] = {

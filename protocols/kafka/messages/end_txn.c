@@ -1,4 +1,4 @@
-/* EndTxn (API key 26): commit or abort. See message.h for what a row says. */
+/* Schema of EndTxn (API key 26), which commits or aborts. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

@@ -1,5 +1,4 @@
-/* ListConfigResources (API key 74): what has settings (KIP-1142).
- * See message.h for what a row says. */
+/* Schema of ListConfigResources (API key 74), KIP-1142. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

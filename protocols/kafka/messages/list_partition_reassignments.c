@@ -1,5 +1,4 @@
-/* ListPartitionReassignments (API key 46): replicas that are moving (KIP-455).
- * See message.h for what a row says. */
+/* Schema of ListPartitionReassignments (API key 46), KIP-455. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

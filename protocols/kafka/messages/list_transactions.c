@@ -1,4 +1,4 @@
-/* ListTransactions (API key 66): those of a node. See message.h for what a row says. */
+/* Schema of ListTransactions (API key 66). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

@@ -1,4 +1,4 @@
-/* SaslAuthenticate (API key 36): one step of a login. See message.h for what a row says. */
+/* Schema of SaslAuthenticate (API key 36). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

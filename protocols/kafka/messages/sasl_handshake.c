@@ -1,4 +1,4 @@
-/* SaslHandshake (API key 17): chooses a mechanism. See message.h for what a row says. */
+/* Schema of SaslHandshake (API key 17). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

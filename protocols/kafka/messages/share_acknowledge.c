@@ -1,5 +1,4 @@
-/* ShareAcknowledge (API key 79): acknowledges acquired records (KIP-932).
- * See message.h for what a row says. */
+/* Schema of ShareAcknowledge (API key 79), KIP-932. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_acknowledgement_batches[] = {

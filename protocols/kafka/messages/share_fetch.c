@@ -1,5 +1,5 @@
-/* ShareFetch (API key 78): acquires records, and acknowledges others (KIP-932).
- * See message.h for what a row says. */
+/* Schema of ShareFetch (API key 78), which acquires and acknowledges records (KIP-932). See message.h for the
+ * format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_acknowledgement_batches[] = {

@@ -1,5 +1,4 @@
-/* ShareGroupDescribe (API key 77): the members of share groups (KIP-932).
- * See message.h for what a row says. */
+/* Schema of ShareGroupDescribe (API key 77), KIP-932. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

@@ -1,5 +1,4 @@
-/* ShareGroupHeartbeat (API key 76): a member of a share group joins, stays and leaves (KIP-932).
- * See message.h for what a row says. */
+/* Schema of ShareGroupHeartbeat (API key 76), KIP-932. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request[] = {

@@ -1,4 +1,4 @@
-/* TxnOffsetCommit (API key 28): offsets within a transaction. See message.h for what a row says. */
+/* Schema of TxnOffsetCommit (API key 28). See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_partitions[] = {

@@ -1,4 +1,4 @@
-/* WriteTxnMarkers (API key 27): an abort by hand. See message.h for what a row says. */
+/* Schema of WriteTxnMarkers (API key 27), used for manual aborts. See message.h for the format. */
 #include "protocols/kafka/message.h"
 
 static const struct kafka_field request_topics[] = {

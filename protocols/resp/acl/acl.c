@@ -12,21 +12,21 @@
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 
-/* ---- users as a worker knows them ---- */
+/* ---- per-worker user cache ---- */
 
 struct user {
-    struct strnode node; /* its name stands behind the struct */
+    struct strnode node; /* the name follows the struct */
     struct acl_rules rules;
     bool may_all;
 };
 
 struct acl {
     struct strmap users;
-    struct access_cache rights; /* of acl_decide */
-    /* False in a cluster until the node has the view that the others have: until then who connects is let in
-     * as far as before users, and administration by any but GOMSG waits. */
+    struct access_cache rights; /* for acl_decide */
+    /* False in a cluster until this node's view has caught up. Until then clients are admitted as if no users
+     * were defined, and admin commands other than GOMSG must wait. */
     bool known;
-    char text[400]; /* of acl_refuse_called */
+    char text[400]; /* for acl_script_error */
 };
 
 struct acl *acl_new(bool known)
@@ -86,7 +86,7 @@ const struct acl_rules *acl_find(struct resp_worker *w, struct slice name)
     return u == NULL ? NULL : &u->rules;
 }
 
-struct access_verdict acl_decide(const struct session *s, const struct access_question *q)
+struct access_verdict acl_decide(const struct session *s, const struct access_request *q)
 {
     const struct topology *v = topology_view(s->w->front->o.topology);
 
@@ -103,9 +103,9 @@ static bool is_open(struct resp_worker *w)
     return r->on && r->nopass;
 }
 
-/* By the users of this moment; false: there is no such user any more. The control socket is the server's own
- * user's. */
-static bool settle(struct session *s)
+/* Applies the user's current rules to the session. Returns false if the user no longer exists. The control
+ * socket is trusted, because it belongs to the server's own OS user. */
+static bool apply_user(struct session *s)
 {
     struct user *u = find(s->w, slice_str(acl_name(s)));
     bool trusted = s->ctl && s->user == NULL;
@@ -119,7 +119,7 @@ static bool settle(struct session *s)
     return true;
 }
 
-/* The session has become the user of its login, or nobody. */
+/* Sets the session's user from its login, which may have none. */
 static void take_login(struct session *s)
 {
     struct slice name = s->login.user;
@@ -127,7 +127,7 @@ static void take_login(struct session *s)
     mem_free(s->user);
     s->user = name.len == 0 || slice_eq(name, SLICE_LIT("default")) ? NULL : mem_strdup_slice(name);
     s->authenticated = name.len != 0;
-    if (!settle(s)) { /* deleted this very moment, which ends the connection with the next mail */
+    if (!apply_user(s)) { /* just deleted; the pending reload closes the connection */
         s->acl = NULL;
         s->authenticated = false;
         s->restricted = true;
@@ -137,7 +137,7 @@ static void take_login(struct session *s)
 void acl_begin(struct session *s)
 {
     conn_peer_ip(s->c, s->host);
-    login_forget(&s->login);
+    login_reset(&s->login);
     (void)login_by_certificate(&s->login);
     take_login(s);
 }
@@ -151,8 +151,8 @@ bool acl_default_lacks_password(struct resp_worker *w)
     return w->acl->known && acl_find(w, SLICE_LIT("default"))->nopass && (u == NULL || u->rules.len != 0);
 }
 
-/* Clients give up when they hear that their password is wrong, and try again when the node is
- * loading. Nor may this count as a failure, or they would be kept waiting when it is ready. */
+/* Clients give up on a wrong-password error but retry while a node is loading. The attempt must not count as
+ * a failure either, or they would be throttled once the node is ready. */
 static bool is_too_early(const struct session *s, struct slice user)
 {
     return !s->w->acl->known && s->login.attempt == NULL &&
@@ -202,16 +202,16 @@ unsigned acl_restrictions(const struct session *s)
 bool acl_may_set_option(const struct session *s, struct slice name)
 {
     struct topology_store *t = s->w->front->o.topology;
-    struct access_question verb = {.kind = RULE_VERB,
-                                   .operations = MAY_RUN,
-                                   .name = SLICE_LIT("config.set"),
-                                   .host = s->host,
-                                   .verb = ACCESS_CHANGES};
-    struct access_question broker = {.kind = RULE_CLUSTER,
-                                     .operations = MAY_ALTER_CONFIGS,
-                                     .name = RULE_CLUSTER_NAME,
-                                     .host = s->host,
-                                     .local = session_is_trusted(s)};
+    struct access_request verb = {.kind = RULE_VERB,
+                                  .operations = MAY_RUN,
+                                  .name = SLICE_LIT("config.set"),
+                                  .host = s->host,
+                                  .verb = ACCESS_CHANGES};
+    struct access_request broker = {.kind = RULE_CLUSTER,
+                                    .operations = MAY_ALTER_CONFIGS,
+                                    .name = RULE_CLUSTER_NAME,
+                                    .host = s->host,
+                                    .local = session_is_trusted(s)};
 
     if (t == NULL || s->ctl || access_is_redis_option(name) || acl_decide(s, &verb).allowed)
         return true;
@@ -227,8 +227,8 @@ bool acl_administers(const struct session *s)
     return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
 }
 
-/* Who deletes or disables itself still gets the answer. */
-static void send_away(struct session *s)
+/* A user that deletes or disables itself still gets the reply. */
+static void disconnect(struct session *s)
 {
     if (s->waiting && s->last_command != NULL &&
         (s->last_command->id == COMMAND_ACL_DELUSER || s->last_command->id == COMMAND_ACL_SETUSER))
@@ -240,7 +240,7 @@ static void send_away(struct session *s)
 void acl_lapsed(struct login *l, const char *why)
 {
     (void)why;
-    send_away(CONTAINER_OF(l, struct session, login));
+    disconnect(CONTAINER_OF(l, struct session, login));
 }
 
 /* ---- commands ---- */
@@ -259,9 +259,9 @@ void acl_explain(char *text, size_t size, const char *user, const struct command
                  (int)MIN_OF(what->len, (size_t)128), (const char *)what->data, kind);
 }
 
-static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
+static void audit_denial(const struct exec *x, enum acl_denied why, uint32_t at)
 {
-    struct access_question q = {
+    struct access_request q = {
         .kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
 
     if (why != ACL_NO_COMMAND) {
@@ -272,21 +272,21 @@ static void tell_audit(const struct exec *x, enum acl_denied why, uint32_t at)
     audit_refusal(x->s->c, slice_str(acl_name(x->s)), &q);
 }
 
-/* What is denied was noted for ACL LOG and the audit stream. */
-static enum acl_denied look(struct exec *x, enum acl_context context)
+/* Records a denial in ACL LOG and the audit log. */
+static enum acl_denied authorize(struct exec *x, enum acl_context context)
 {
     const struct acl_rules *r = x->s->acl;
     enum acl_denied why;
     uint32_t at;
 
-    if (r == NULL || acl_rules_allow_at_once(r, x->cmd, x->argv, x->argc))
+    if (r == NULL || acl_rules_allow_fast(r, x->cmd, x->argv, x->argc))
         return ACL_ALLOWED;
     why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
     if (GM_LIKELY(why == ACL_ALLOWED))
         return why;
     acl_log_add(x->s, why, context, acl_name(x->s),
                 why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
-    tell_audit(x, why, at);
+    audit_denial(x, why, at);
     return why;
 }
 
@@ -310,7 +310,7 @@ bool acl_refuse(struct exec *x)
         reply_err(&x->r, ERR_AGAIN);
         return true;
     }
-    why = look(x, x->s->in_multi ? ACL_IN_MULTI : ACL_TOPLEVEL);
+    why = authorize(x, x->s->in_multi ? ACL_IN_MULTI : ACL_TOPLEVEL);
     if (why == ACL_ALLOWED)
         return false;
     acl_explain(text, sizeof(text), acl_name(x->s), c, why, NULL);
@@ -324,7 +324,7 @@ bool acl_refuse_queued(struct exec *x)
         [ACL_NO_COMMAND] = "no permission to execute the command or subcommand",
         [ACL_NO_KEY] = "no permission to touch the specified keys",
         [ACL_NO_CHANNEL] = "no permission to access one of the channels used as arguments"};
-    enum acl_denied why = look(x, ACL_IN_MULTI);
+    enum acl_denied why = authorize(x, ACL_IN_MULTI);
 
     if (why == ACL_ALLOWED)
         return false;
@@ -337,10 +337,10 @@ bool acl_refuse_queued(struct exec *x)
     return true;
 }
 
-const char *acl_refuse_called(struct exec *x)
+const char *acl_script_error(struct exec *x)
 {
     struct acl *a = x->w->acl;
-    enum acl_denied why = look(x, ACL_IN_SCRIPT);
+    enum acl_denied why = authorize(x, ACL_IN_SCRIPT);
     int n;
 
     if (why == ACL_ALLOWED)
@@ -355,100 +355,100 @@ bool acl_reads_all(const struct exec *x)
     return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->s->host, x->cmd, x->argv, x->argc);
 }
 
-/* ---- following the topology ---- */
+/* ---- reloading users from the topology ---- */
 
-struct news {
+struct reload {
     struct mutex mutex;
-    pthread_cond_t heard;
+    pthread_cond_t all_done;
     unsigned refs, left;
-    struct news_mail {
+    struct reload_mail {
         struct mail mail;
-        struct news *news;
+        struct reload *reload;
         struct resp_worker *w;
         bool known;
     } mails[];
 };
 
-/* One who had to do with it is through; `heard`: a worker. */
-static void news_unref(struct news *n, bool heard)
+/* Drops a reference. `applied` is true when a worker calls it. */
+static void reload_unref(struct reload *n, bool applied)
 {
     bool last;
 
     mutex_lock(&n->mutex);
-    if (heard && --n->left == 0)
-        pthread_cond_signal(&n->heard);
+    if (applied && --n->left == 0)
+        pthread_cond_signal(&n->all_done);
     last = --n->refs == 0;
     mutex_unlock(&n->mutex);
     if (!last)
         return;
-    pthread_cond_destroy(&n->heard);
+    pthread_cond_destroy(&n->all_done);
     mutex_fini(&n->mutex);
     mem_free(n);
 }
 
-static bool may_hear(enum pubsub_kind kind, struct slice name, void *arg)
+static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
 {
     const struct session *s = arg;
 
     return acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
-static void follow(struct conn *c, void *arg)
+static void recheck_conn(struct conn *c, void *arg)
 {
-    const struct news_mail *m = arg;
+    const struct reload_mail *m = arg;
     struct session *s = session_find(m->w, c->id);
     bool gone;
 
     if (s == NULL)
         return;
-    /* Who came while the users were not known has to come again where a login is asked for. */
-    gone = !settle(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
+    /* A client that connected before the users were known must reconnect if a login is required. */
+    gone = !apply_user(s) || (m->known && !s->ctl && (!is_open(m->w) || !s->authenticated));
     if (!gone)
         blocked_ask_rules(s);
-    if (!gone && (s->acl == NULL || pubsub_all(s, may_hear, s)))
+    if (!gone && (s->acl == NULL || pubsub_all(s, may_subscribe, s)))
         return;
     if (gone) {
         s->acl = NULL;
         s->authenticated = false;
         s->restricted = true;
     }
-    send_away(s);
+    disconnect(s);
 }
 
-static void hear(struct worker *worker, struct mail *mail)
+static void reload_users(struct worker *worker, struct mail *mail)
 {
-    struct news_mail *m = CONTAINER_OF(mail, struct news_mail, mail);
+    struct reload_mail *m = CONTAINER_OF(mail, struct reload_mail, mail);
     struct acl *a = m->w->acl;
     struct strmap old = a->users;
 
     m->known = m->known && !a->known;
     a->known = a->known || m->known;
     a->users = (struct strmap){0};
-    worker_each_conn(worker, follow, m);
+    worker_each_conn(worker, recheck_conn, m);
     strmap_each(&old, user_free, NULL);
     strmap_fini(&old);
-    news_unref(m->news, true);
+    reload_unref(m->reload, true);
 }
 
 void resp_front_users_changed(struct resp_front *f, bool known)
 {
-    struct news *n = mem_zalloc(sizeof(*n) + sizeof(n->mails[0]) * f->workers_count);
+    struct reload *n = mem_zalloc(sizeof(*n) + sizeof(n->mails[0]) * f->workers_count);
     uint64_t until_us;
 
     n->refs = f->workers_count + 1;
     n->left = f->workers_count;
     mutex_init(&n->mutex);
-    cond_init_monotonic(&n->heard);
+    cond_init_monotonic(&n->all_done);
     for (unsigned i = 0; i < f->workers_count; i++) {
-        n->mails[i] =
-            (struct news_mail){.mail.deliver = hear, .news = n, .w = &f->workers[i], .known = known};
+        n->mails[i] = (struct reload_mail){
+            .mail.deliver = reload_users, .reload = n, .w = &f->workers[i], .known = known};
         worker_post(f->workers[i].worker, &n->mails[i].mail);
     }
-    /* A worker that runs a long script hears of it behind that; nobody else waits for it so long. */
+    /* A worker that runs a long script reloads after it. Do not wait that long. */
     until_us = clock_mono_us() + 1000000;
     mutex_lock(&n->mutex);
-    while (n->left != 0 && cond_wait_until(&n->heard, &n->mutex, until_us))
+    while (n->left != 0 && cond_wait_until(&n->all_done, &n->mutex, until_us))
         ;
     mutex_unlock(&n->mutex);
-    news_unref(n, false);
+    reload_unref(n, false);
 }

@@ -1,16 +1,17 @@
-/* Redis' line of a user as rules of the one model (cluster/topology/acl/access.h), and back. */
+/* Converts between a Redis user's ACL and the rules shared by all protocols
+ * (cluster/topology/acl/access.h). */
 #include "protocols/resp/acl/acl_rules.h"
 
 #define NO_SUCH_RULE "there is no such rule, or it is in a selector, which ACL SETUSER changes"
 
-struct telling {
+struct emitter {
     acl_rule_fn *fn;
     void *arg;
     struct topo_rule rule;
     uint32_t selector;
 };
 
-static void tell(struct telling *t, enum rule_kind kind, uint32_t operations, struct slice name)
+static void emit(struct emitter *t, enum rule_kind kind, uint32_t operations, struct slice name)
 {
     t->rule.kind = kind;
     t->rule.operations = operations;
@@ -23,45 +24,45 @@ static uint32_t operations_of(unsigned may)
     return (may & ACL_MAY_READ ? MAY_READ : 0) | (may & ACL_MAY_WRITE ? MAY_WRITE : 0);
 }
 
-static void tell_commands(struct telling *t, const struct acl_selector *s)
+static void emit_commands(struct emitter *t, const struct acl_selector *s)
 {
     if (s->all_commands)
-        tell(t, RULE_COMMAND, MAY_RUN, SLICE_LIT("@all"));
-    for (size_t at = 0, end; at < s->said.len; at = end + 1) {
-        for (end = at; end < s->said.len && s->said.data[end] != ' '; end++)
+        emit(t, RULE_COMMAND, MAY_RUN, SLICE_LIT("@all"));
+    for (size_t at = 0, end; at < s->cmd_rules.len; at = end + 1) {
+        for (end = at; end < s->cmd_rules.len && s->cmd_rules.data[end] != ' '; end++)
             ;
-        t->rule.deny = s->said.data[at] == '-';
-        tell(t, RULE_COMMAND, MAY_RUN, slice_of(s->said.data + at + 1, end - at - 1));
+        t->rule.deny = s->cmd_rules.data[at] == '-';
+        emit(t, RULE_COMMAND, MAY_RUN, slice_of(s->cmd_rules.data + at + 1, end - at - 1));
     }
     t->rule.deny = false;
 }
 
 void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *fn, void *arg)
 {
-    struct telling t = {fn, arg, {.user = user, .host = RULE_ANY, .form = RULE_GLOB}, 0};
+    struct emitter t = {fn, arg, {.user = user, .host = RULE_ANY, .form = RULE_GLOB}, 0};
 
     while (t.selector < r->count) {
         const struct acl_selector *s = &r->selectors[t.selector++];
 
         if (s->all_keys)
-            tell(&t, RULE_KEY, MAY_READ | MAY_WRITE, RULE_ANY);
+            emit(&t, RULE_KEY, MAY_READ | MAY_WRITE, RULE_ANY);
         for (struct reader in = reader_of(buf_slice(&s->keys)); reader_left(&in) > 0;) {
             unsigned may = reader_u8(&in);
 
-            tell(&t, RULE_KEY, operations_of(may), reader_lslice(&in));
+            emit(&t, RULE_KEY, operations_of(may), reader_lslice(&in));
         }
         if (s->all_channels)
-            tell(&t, RULE_CHANNEL, MAY_READ | MAY_WRITE, RULE_ANY);
+            emit(&t, RULE_CHANNEL, MAY_READ | MAY_WRITE, RULE_ANY);
         for (struct reader in = reader_of(buf_slice(&s->channels)); reader_left(&in) > 0;)
-            tell(&t, RULE_CHANNEL, MAY_READ | MAY_WRITE, reader_lslice(&in));
-        tell_commands(&t, s);
+            emit(&t, RULE_CHANNEL, MAY_READ | MAY_WRITE, reader_lslice(&in));
+        emit_commands(&t, s);
     }
 }
 
 bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice name)
 {
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name);
-    bool is_default = slice_eq(name, ACCESS_NOBODY_OF_REDIS);
+    bool is_default = slice_eq(name, ACCESS_REDIS_ANONYMOUS);
 
     if (u != NULL && u->rules.len != 0)
         acl_rules_read(r, u->rules);
@@ -77,7 +78,7 @@ bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice na
 
 /* ---- writing ---- */
 
-/* ACL_MAY_…; 0: the line has no words for these operations. */
+/* Returns ACL_MAY_… flags, or 0 if a Redis ACL cannot express the rule's operations. */
 static unsigned may_of(const struct topo_rule *rule)
 {
     uint32_t operations = rule->operations & MAY_ALL ? MAY_READ | MAY_WRITE : rule->operations;
@@ -88,7 +89,7 @@ static unsigned may_of(const struct topo_rule *rule)
     return rule->kind == RULE_KEY || may == (ACL_MAY_READ | ACL_MAY_WRITE) ? may : 0;
 }
 
-bool acl_has_words_for(const struct topo_rule *rule)
+bool acl_can_express(const struct topo_rule *rule)
 {
     if (rule_kinds[rule->kind].face != FACE_REDIS || slice_eq(rule->user, RULE_ANY) ||
         !slice_eq(rule->host, RULE_ANY))
@@ -99,7 +100,7 @@ bool acl_has_words_for(const struct topo_rule *rule)
     return rule->kind == RULE_COMMAND || (!rule->deny && may_of(rule) != 0);
 }
 
-static const char *say(struct acl_rules *r, const char *mark, struct slice name)
+static const char *apply(struct acl_rules *r, const char *mark, struct slice name)
 {
     struct buf word = {0};
     const char *wrong;
@@ -111,8 +112,8 @@ static const char *say(struct acl_rules *r, const char *mark, struct slice name)
     return wrong;
 }
 
-/* Takes rights away from the pattern of this name. False: it has none of them. */
-static bool take_away(struct buf *patterns, bool of_keys, struct slice name, unsigned may)
+/* Revokes permissions from the pattern `name`. Returns false if it had none of them. */
+static bool revoke_from(struct buf *patterns, bool of_keys, struct slice name, unsigned may)
 {
     struct buf kept = {0};
     bool found = false;
@@ -135,23 +136,23 @@ static bool take_away(struct buf *patterns, bool of_keys, struct slice name, uns
     return found;
 }
 
-/* The commands are said again without it: "+name" could allow what the user never had. */
-static bool take_back_denial(struct acl_rules *r, struct slice name)
+/* Replays the command rules without the denial, because "+name" could grant more than the user ever had. */
+static bool remove_denial(struct acl_rules *r, struct slice name)
 {
-    struct buf said = r->selectors[0].said;
+    struct buf prev = r->selectors[0].cmd_rules;
     bool found = false;
 
-    r->selectors[0].said = (struct buf){0};
-    (void)say(r, r->selectors[0].all_commands ? "+" : "-", SLICE_LIT("@all"));
-    for (size_t at = 0, end; at < said.len; at = end + 1) {
-        for (end = at; end < said.len && said.data[end] != ' '; end++)
+    r->selectors[0].cmd_rules = (struct buf){0};
+    (void)apply(r, r->selectors[0].all_commands ? "+" : "-", SLICE_LIT("@all"));
+    for (size_t at = 0, end; at < prev.len; at = end + 1) {
+        for (end = at; end < prev.len && prev.data[end] != ' '; end++)
             ;
-        if (said.data[at] == '-' && slice_eq(slice_of(said.data + at + 1, end - at - 1), name))
+        if (prev.data[at] == '-' && slice_eq(slice_of(prev.data + at + 1, end - at - 1), name))
             found = true;
         else
-            (void)acl_rules_change(r, slice_of(said.data + at, end - at));
+            (void)acl_rules_change(r, slice_of(prev.data + at, end - at));
     }
-    buf_fini(&said);
+    buf_fini(&prev);
     return found;
 }
 
@@ -163,19 +164,19 @@ const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule
     unsigned may = may_of(rule), rest = (ACL_MAY_READ | ACL_MAY_WRITE) & ~may;
 
     if (rule->kind == RULE_COMMAND && !add && rule->deny)
-        return take_back_denial(r, rule->name) ? NULL : NO_SUCH_RULE;
+        return remove_denial(r, rule->name) ? NULL : NO_SUCH_RULE;
     if (rule->kind == RULE_COMMAND)
-        return say(r, add && !rule->deny ? "+" : "-", rule->name);
+        return apply(r, add && !rule->deny ? "+" : "-", rule->name);
     if (add && *all && slice_eq(rule->name, RULE_ANY))
         return NULL;
     if (add && *all)
         return of_keys ? "the user may use all keys: delete its rule for key:* first"
                        : "the user may use all channels: delete its rule for channel:* first";
     if (add)
-        return say(r, of_keys ? marks[may] : "&", rule->name);
+        return apply(r, of_keys ? marks[may] : "&", rule->name);
     if (*all && slice_eq(rule->name, RULE_ANY)) {
         *all = false;
-        return rest == 0 ? NULL : say(r, marks[rest], RULE_ANY);
+        return rest == 0 ? NULL : apply(r, marks[rest], RULE_ANY);
     }
-    return take_away(of_keys ? &s->keys : &s->channels, of_keys, rule->name, may) ? NULL : NO_SUCH_RULE;
+    return revoke_from(of_keys ? &s->keys : &s->channels, of_keys, rule->name, may) ? NULL : NO_SUCH_RULE;
 }

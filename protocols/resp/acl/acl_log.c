@@ -2,7 +2,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 
-enum { ENTRIES_AT_FIRST = 128, COMPARED = 10, SAME_MS = 60000, OBJECT_MAX = 1024 };
+enum { DEFAULT_ENTRIES = 128, COMPARED = 10, SAME_MS = 60000, OBJECT_MAX = 1024 };
 
 struct entry {
     struct list node; /* latest first */
@@ -28,7 +28,7 @@ struct acl_log *acl_log_new(void)
 
     mutex_init(&l->mutex);
     list_init(&l->entries);
-    l->max = ENTRIES_AT_FIRST;
+    l->max = DEFAULT_ENTRIES;
     return l;
 }
 
@@ -77,16 +77,16 @@ void acl_log_free(struct acl_log *l)
     mem_free(l);
 }
 
-/* A client that tries again and again has one entry a minute, as in Redis. */
+/* As in Redis, a denial that repeats within a minute updates the existing entry. */
 static struct entry *find_same(struct acl_log *l, enum acl_denied why, enum acl_context context,
                                struct slice user, struct slice object, int64_t now)
 {
-    unsigned looked = 0;
+    unsigned checked = 0;
 
     LIST_FOREACH (n, &l->entries) {
         struct entry *e = LIST_ENTRY(n, struct entry, node);
 
-        if (looked++ == COMPARED)
+        if (checked++ == COMPARED)
             break;
         if (e->why == why && e->context == context && now - e->last_ms <= SAME_MS &&
             slice_eq(buf_slice(&e->user), user) && slice_eq(buf_slice(&e->object), object))
@@ -106,7 +106,7 @@ void acl_log_add(struct session *s, enum acl_denied why, enum acl_context contex
     object.len = MIN_OF(object.len, (size_t)OBJECT_MAX);
     session_describe(s, &client);
     __atomic_add_fetch(&l->denied[why], 1, __ATOMIC_RELAXED);
-    client.len--; /* the line's end */
+    client.len--; /* drop the newline */
     mutex_lock(&l->mutex);
     e = find_same(l, why, context, slice_str(user), object, now);
     if (e != NULL) {

@@ -11,11 +11,11 @@
 #define SYNTAX "Syntax error"
 #define UNKNOWN "Unknown command or category name in ACL"
 
-/* ---- making and freeing ---- */
+/* ---- lifecycle ---- */
 
 static void selector_fini(struct acl_selector *s)
 {
-    buf_fini(&s->said);
+    buf_fini(&s->cmd_rules);
     buf_fini(&s->first_args);
     buf_fini(&s->keys);
     buf_fini(&s->channels);
@@ -80,7 +80,7 @@ static void forget_first_args(struct acl_selector *s, unsigned id)
     s->first_args = kept;
 }
 
-/* With the subcommands of a container. */
+/* Also sets the subcommands of a container command. */
 static void set_command(struct acl_selector *s, const struct command *c, bool allow)
 {
     set_one(s, c->id, allow);
@@ -89,17 +89,17 @@ static void set_command(struct acl_selector *s, const struct command *c, bool al
         set_one(s, (unsigned)i, allow);
 }
 
-/* What was said of the same before, or of a part of it, is of no effect any more. */
-static void say(struct acl_selector *s, struct slice what, bool allow)
+/* Appends a command rule, and drops earlier rules for the same name or its subcommands. */
+static void record_rule(struct acl_selector *s, struct slice what, bool allow)
 {
     struct buf kept = {0}, word = {0};
 
     for (size_t i = 0; i < what.len; i++)
         buf_put_u8(&word, (uint8_t)tolower(what.data[i]));
-    for (size_t at = 0, len; at < s->said.len; at += len + 1) {
-        const uint8_t *old = s->said.data + at, *blank = memchr(old, ' ', s->said.len - at);
+    for (size_t at = 0, len; at < s->cmd_rules.len; at += len + 1) {
+        const uint8_t *old = s->cmd_rules.data + at, *blank = memchr(old, ' ', s->cmd_rules.len - at);
 
-        len = blank == NULL ? s->said.len - at : (size_t)(blank - old);
+        len = blank == NULL ? s->cmd_rules.len - at : (size_t)(blank - old);
         if (len > word.len && memcmp(old + 1, word.data, word.len) == 0 &&
             (len == word.len + 1 || old[word.len + 1] == '|'))
             continue;
@@ -109,15 +109,15 @@ static void say(struct acl_selector *s, struct slice what, bool allow)
     buf_put_u8(&kept, allow ? '+' : '-');
     buf_put_slice(&kept, buf_slice(&word));
     buf_fini(&word);
-    buf_fini(&s->said);
-    s->said = kept;
+    buf_fini(&s->cmd_rules);
+    s->cmd_rules = kept;
 }
 
 static void set_all_commands(struct acl_selector *s, bool allow)
 {
     memset(s->commands, allow ? 0xff : 0, sizeof(s->commands));
     s->all_commands = allow;
-    buf_clear(&s->said);
+    buf_clear(&s->cmd_rules);
     buf_clear(&s->first_args);
 }
 
@@ -130,14 +130,14 @@ static const char *set_category(struct acl_selector *s, struct slice name, bool 
     for (int i = 0; i < COMMANDS; i++) {
         if (!(command_table[i].acl & category))
             continue;
-        if (i == COMMAND_GOMSG) { /* its subcommands are no administration, and go by their own categories */
+        if (i == COMMAND_GOMSG) { /* its subcommands are not admin commands and have their own categories */
             set_one(s, COMMAND_GOMSG, allow);
             forget_first_args(s, COMMAND_GOMSG);
         } else {
             set_command(s, &command_table[i], allow);
         }
     }
-    say(s, name, allow);
+    record_rule(s, name, allow);
     return NULL;
 }
 
@@ -171,7 +171,7 @@ static const char *set_named(struct acl_selector *s, struct slice name, bool all
 
     if (c != NULL) {
         set_command(s, c, allow);
-        say(s, slice_str(c->fullname), allow);
+        record_rule(s, slice_str(c->fullname), allow);
         return NULL;
     }
     bar = name.len == 0 || !allow ? NULL : memrchr(name.data, '|', name.len);
@@ -188,7 +188,7 @@ static const char *set_named(struct acl_selector *s, struct slice name, bool all
     /* A command that is denied otherwise may be run with this first argument. */
     buf_put_be16(&s->first_args, top->id);
     buf_put_lslice(&s->first_args, arg);
-    say(s, name, true);
+    record_rule(s, name, true);
     return NULL;
 }
 
@@ -293,7 +293,7 @@ static const char *change_selector(struct acl_selector *s, struct slice rule)
     return NULL;
 }
 
-/* "(~cached:* +get)". The first wrong rule, or with `lenient` none, spoils it. */
+/* Parses "(~cached:* +get)". An invalid rule rejects the selector, unless `lenient` is set. */
 static const char *add_selector(struct acl_rules *r, struct slice text, bool lenient)
 {
     struct acl_selector *s = selector_add(r);
@@ -308,7 +308,7 @@ static const char *add_selector(struct acl_rules *r, struct slice text, bool len
         word = slice_of(text.data + at, end - at);
         if (word.len == 0)
             continue;
-        /* The end of a selector is where a word ends so. */
+        /* A word that ends in ')' would be read back as the end of the selector. */
         wrong = word.data[word.len - 1] == ')' ? SYNTAX : change_selector(s, word);
         if (lenient)
             wrong = NULL;
@@ -320,7 +320,7 @@ static const char *add_selector(struct acl_rules *r, struct slice text, bool len
 
 /* ---- rules of the user ---- */
 
-/* Where the password is among the user's; SIZE_MAX: nowhere. */
+/* The offset of the password in r->passwords, or SIZE_MAX. */
 static size_t password_at(const struct acl_rules *r, const char *word)
 {
     for (size_t at = 0; at < r->passwords.len; at += TOPO_PASSWORD_WORD)
@@ -416,9 +416,9 @@ void acl_rules_read(struct acl_rules *r, struct slice text)
 void acl_write_commands(const struct acl_selector *s, struct buf *out)
 {
     buf_put_str(out, s->all_commands ? "+@all" : "-@all");
-    if (s->said.len != 0)
+    if (s->cmd_rules.len != 0)
         buf_put_u8(out, ' ');
-    buf_put_slice(out, buf_slice(&s->said));
+    buf_put_slice(out, buf_slice(&s->cmd_rules));
 }
 
 void acl_write_keys(const struct acl_selector *s, struct buf *out)
@@ -482,10 +482,10 @@ void acl_rules_write(const struct acl_rules *r, struct buf *out)
     }
 }
 
-/* ---- asking ---- */
+/* ---- permission checks ---- */
 
-/* The words of a key's flags say what is done with the value: a command that looks only at its type or length
- * needs neither. */
+/* Maps key flags to operations. A command that uses only a key's type or length needs neither read nor write
+ * permission. */
 static uint32_t operations_of(struct slice flags)
 {
     uint32_t may = 0;
@@ -505,7 +505,7 @@ static uint32_t operations_of(struct slice flags)
     return may == 0 ? MAY_DESCRIBE : may;
 }
 
-/* For the first key of each command and for its others, so that no words are read as commands run. */
+/* Precomputed for each command's first key and its other keys, so that checks parse no flags. */
 static uint16_t operations_by_command[COMMANDS][2];
 
 static void read_key_flags(void)
@@ -519,11 +519,11 @@ static void read_key_flags(void)
     }
 }
 
-/* Commands are a set of bits in each selector, which needs no search. */
-static void give(const struct topo_rule *rule, uint32_t selector, void *arg)
+/* Skips command rules: each selector has a bitmap for them. */
+static void grant(const struct topo_rule *rule, uint32_t selector, void *arg)
 {
     if (rule->kind != RULE_COMMAND)
-        access_rights_give(arg, rule, selector);
+        access_rights_add(arg, rule, selector);
 }
 
 void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user)
@@ -537,7 +537,7 @@ void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice 
     }
     access_rights_free(r->rights);
     r->rights = access_rights_new(v, user);
-    acl_rules_each(r, user, give, r->rights);
+    acl_rules_each(r, user, grant, r->rights);
     access_digest_of_keys(r->rights, 1, &r->digest);
     r->some_keys_denied = access_rights_deny_some(r->rights, RULE_KEY);
     r->some_channels_denied = access_rights_deny_some(r->rights, RULE_CHANNEL);
@@ -555,22 +555,22 @@ uint32_t acl_operations(const struct command *c, const struct slice *argv, uint3
     return operations_by_command[c->id][i != (uint32_t)c->first];
 }
 
-/* A selector, and the client that is held against it. */
-struct asking {
+/* The selector and client address for a check. */
+struct subject {
     const struct acl_rules *rules;
     uint32_t selector;
     const uint8_t *host;
 };
 
-static bool may_use(const struct asking *a, enum rule_kind kind, uint32_t operations, struct slice name,
+static bool may_use(const struct subject *a, enum rule_kind kind, uint32_t operations, struct slice name,
                     bool is_pattern)
 {
-    const struct access_question q = {.kind = kind,
-                                      .operations = operations,
-                                      .name = name,
-                                      .host = a->host,
-                                      .selector = a->selector + 1,
-                                      .is_pattern = is_pattern};
+    const struct access_request q = {.kind = kind,
+                                     .operations = operations,
+                                     .name = name,
+                                     .host = a->host,
+                                     .selector = a->selector + 1,
+                                     .is_pattern = is_pattern};
 
     return access_decide(a->rules->rights, NULL, &q).allowed;
 }
@@ -589,8 +589,7 @@ static bool has_first_arg(const struct acl_selector *s, unsigned id, struct slic
     return false;
 }
 
-/* The last argument that is a channel, from the first on; 0: there are none. Leaving one is always allowed.
- */
+/* Channels are arguments 1 to the returned index; 0 means none. Unsubscribing is always allowed. */
 static uint32_t last_channel(const struct command *c, uint32_t argc)
 {
     switch (c->id) {
@@ -606,7 +605,7 @@ static uint32_t last_channel(const struct command *c, uint32_t argc)
     }
 }
 
-static enum acl_denied check_selector(const struct asking *a, const struct command *c,
+static enum acl_denied check_selector(const struct subject *a, const struct command *c,
                                       const struct slice *argv, uint32_t argc, uint32_t *ret_at)
 {
     const struct acl_selector *s = &a->rules->selectors[a->selector];
@@ -634,10 +633,10 @@ static enum acl_denied check_selector(const struct asking *a, const struct comma
     return ACL_ALLOWED;
 }
 
-bool acl_rules_allow_at_once(const struct acl_rules *r, const struct command *c, const struct slice *argv,
-                             uint32_t argc)
+bool acl_rules_allow_fast(const struct acl_rules *r, const struct command *c, const struct slice *argv,
+                          uint32_t argc)
 {
-    /* Whatever options say, a command does no more with a key than read and write it. */
+    /* If the key flags depend on options, assume the worst case: read and write. */
     uint32_t operations = !command_key_flags_vary(c)          ? operations_by_command[c->id][0]
                           : c->id == COMMAND_SET && argc == 3 ? MAY_WRITE
                                                               : MAY_READ | MAY_WRITE | MAY_DESCRIBE;
@@ -654,7 +653,7 @@ enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, 
     *ret_at = 0;
     for (uint32_t i = 0; i < r->count; i++) {
         uint32_t at;
-        enum acl_denied d = check_selector(&(struct asking){r, i, host}, c, argv, argc, &at);
+        enum acl_denied d = check_selector(&(struct subject){r, i, host}, c, argv, argc, &at);
 
         if (d == ACL_ALLOWED)
             return d;
@@ -671,7 +670,7 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const st
 {
     uint32_t at;
 
-    for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
+    for (struct subject a = {r, 0, host}; a.selector < r->count; a.selector++)
         if (may_use(&a, RULE_KEY, MAY_READ, RULE_ANY, true) &&
             check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED)
             return true;
@@ -681,7 +680,7 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const st
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern)
 {
-    for (struct asking a = {r, 0, host}; a.selector < r->count; a.selector++)
+    for (struct subject a = {r, 0, host}; a.selector < r->count; a.selector++)
         if (may_use(&a, RULE_CHANNEL, MAY_READ, name, is_pattern))
             return true;
     return false;

@@ -1,6 +1,5 @@
-/* What a Redis user may do (https://redis.io/docs/management/security/acl): rules are changed one after
- * another as ACL SETUSER names them, written as ACL LIST shows them, and asked about a command. Pure; any
- * thread. */
+/* A Redis user's ACL (https://redis.io/docs/management/security/acl): applies ACL SETUSER rules in order,
+ * formats them as in ACL LIST, and checks commands against them. Pure functions; any thread. */
 #ifndef GM_RESP_ACL_ACL_RULES_H
 #define GM_RESP_ACL_ACL_RULES_H
 
@@ -8,13 +7,13 @@
 #include "cluster/topology/acl/access.h"
 #include "protocols/resp/command.h"
 
-/* A command must be allowed, with all that it names, by one selector alone. */
+/* A single selector must allow the command and all of its keys and channels. */
 struct acl_selector {
-    uint64_t commands[(COMMANDS + 63) / 64]; /* a bit each: may be run */
-    bool all_commands;                       /* what it says of commands begins with +@all */
+    uint64_t commands[(COMMANDS + 63) / 64]; /* bitmap of allowed commands */
+    bool all_commands;                       /* the command rules start with +@all */
     bool all_keys, all_channels;
-    struct buf said;       /* owned: what follows that, "-@admin +config|get" */
-    struct buf first_args; /* owned: be16 id of a command, lslice: it may be run with this first argument */
+    struct buf cmd_rules;  /* owned: the remaining command rules, "-@admin +config|get" */
+    struct buf first_args; /* owned: be16 command id, lslice allowed first argument */
     struct buf keys;       /* owned: u8 ACL_MAY_…, lslice pattern */
     struct buf channels;   /* owned: lslice pattern */
 };
@@ -22,29 +21,28 @@ enum { ACL_MAY_READ = 1, ACL_MAY_WRITE = 2 };
 
 struct acl_rules {
     bool on, nopass;
-    bool skips_sanitizing;          /* told, and without effect: payloads are always checked whole */
-    bool keeps_password;            /* the one that gomsgctl gave counts, too */
+    bool skips_sanitizing;          /* reported only: payloads are always fully validated */
+    bool keeps_password;            /* the password set by gomsgctl is also valid */
     struct buf passwords;           /* owned: words of TOPO_PASSWORD_WORD bytes */
-    struct acl_selector *selectors; /* owned; the first is the user's own */
+    struct acl_selector *selectors; /* owned; the first is the root selector */
     uint32_t count;
-    struct access_rights *rights; /* owned, as of acl_rules_bind: what decides about keys and channels */
-    bool some_keys_denied, some_channels_denied; /* by the table, whatever the selectors say */
+    struct access_rights *rights; /* owned; set by acl_rules_bind; decides on keys and channels */
+    bool some_keys_denied, some_channels_denied; /* by the rule table, which overrides selectors */
     struct access_digest digest;                 /* of `rights`, for the first selector */
 };
 enum { ACL_TEXT_MAX = 256 << 10 };
 
-/* Of users that have no rules: the user "default", and those of gomsgctl. */
+/* Defaults for users without rules: "default", and users created by gomsgctl. */
 #define ACL_OF_DEFAULT "on nopass sanitize-payload ~* &* +@all"
 #define ACL_OF_OTHERS "on sanitize-payload ~* &* +@all"
-/* Of a confined one. GOMSG carries the verbs of gomsgctl, which go by the user's tags. */
+/* Default for a confined user. GOMSG runs gomsgctl's subcommands, which the user's tags authorize. */
 #define ACL_OF_CONFINED "on sanitize-payload resetchannels -@all +gomsg"
 
 void acl_rules_init(struct acl_rules *r); /* a new user: off, and may do nothing */
 void acl_rules_fini(struct acl_rules *r);
-/* NULL, or what is wrong with the rule in Redis' words; it changed nothing then. */
+/* Applies one rule. Returns NULL, or Redis' error message without having changed anything. */
 const char *acl_rules_change(struct acl_rules *r, struct slice rule);
-/* Text as acl_rules_write leaves it, into new rules. Commands that this build does not know are passed over.
- */
+/* Initializes r from the output of acl_rules_write. Skips commands that this build does not know. */
 void acl_rules_read(struct acl_rules *r, struct slice text);
 void acl_rules_write(const struct acl_rules *r, struct buf *out);
 /* Parts of that, as ACL GETUSER shows them. */
@@ -52,34 +50,35 @@ void acl_write_commands(const struct acl_selector *s, struct buf *out);
 void acl_write_keys(const struct acl_selector *s, struct buf *out);
 void acl_write_channels(const struct acl_selector *s, struct buf *out);
 
-/* ---- as rules of the one model (acl_convert.c) ---- */
-/* The rules of a user as the view (NULL: none) has them. False: there is no such user, and they are a new one's. */
+/* ---- conversion to the rules shared by all protocols (acl_convert.c) ---- */
+/* Loads a user's rules from the view, which may be NULL. For an unknown user, returns false and a new user's
+ * rules. */
 bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice name);
 typedef void acl_rule_fn(const struct topo_rule *rule, uint32_t selector,
                          void *arg); /* selectors count from 1 */
 void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *fn, void *arg);
-bool acl_has_words_for(const struct topo_rule *rule);
-/* Adds such a rule to the user's own selector, or takes it out. NULL, or what is wrong. */
+bool acl_can_express(const struct topo_rule *rule);
+/* Adds an expressible rule to the root selector, or removes it. Returns NULL or an error message. */
 const char *acl_rules_edit(struct acl_rules *r, bool add, const struct topo_rule *rule);
 bool acl_has_blanks(struct slice s); /* white space or NUL, which no name or pattern may contain */
 
-/* ---- asking; `host` is the client's address, as conn_peer_ip has it ---- */
-/* Joins them with the table's rules for this user; before they are asked anything. */
+/* ---- checks; `host` is the client's address from conn_peer_ip ---- */
+/* Combines r with the rule table's entries for this user. Call before any check. */
 void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user);
-/* In the order in which Redis prefers one to tell. */
+/* Ordered by Redis' precedence for reporting a denial. */
 enum acl_denied { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_LOGIN, ACL_NO_CHANNEL };
 /* Whether the command may run; *ret_at is the argument that is denied. */
 enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                                 const struct slice *argv, uint32_t argc, uint32_t *ret_at);
-/* For a command with one key, at little cost. True: it may run. False: acl_rules_check has to tell. */
-bool acl_rules_allow_at_once(const struct acl_rules *r, const struct command *c, const struct slice *argv,
-                             uint32_t argc);
-/* As acl_rules_check, for one that reads keys that no argument names. */
+/* Fast path for single-key commands. True means allowed; false means that acl_rules_check must decide. */
+bool acl_rules_allow_fast(const struct acl_rules *r, const struct command *c, const struct slice *argv,
+                          uint32_t argc);
+/* Like acl_rules_check, for a command that reads keys other than its arguments. */
 bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                         const struct slice *argv, uint32_t argc);
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern);
-/* What the command does with the key or channel that argv[i] is: MAY_…. */
+/* The MAY_… operations that the command performs on the key or channel in argv[i]. */
 uint32_t acl_operations(const struct command *c, const struct slice *argv, uint32_t argc, uint32_t i,
                         bool of_key);
 const char *acl_rules_explain_command(const struct acl_rules *r, struct slice name, bool *ret_allowed);

@@ -1,7 +1,7 @@
-/* ACL: https://redis.io/commands/?group=server, and the password of requirepass.
+/* The ACL command (https://redis.io/commands/?group=server) and requirepass.
  *
- * A user's rules are read from the topology, changed here, and proposed with those that they were made from.
- */
+ * A change reads the user's rules from the topology, edits them, and proposes the new rules together with the
+ * old ones. */
 #include <stdio.h>
 
 #include "base/err.h"
@@ -23,13 +23,13 @@ static const struct topology *view_of(const struct exec *x)
     return t == NULL ? NULL : topology_view(t);
 }
 
-static void wrong_number(struct exec *x)
+static void arity_error(struct exec *x)
 {
     reply_errorf(&x->r, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
                  (int)MIN_OF(x->argv[1].len, (size_t)128), (const char *)x->argv[1].data);
 }
 
-/* ---- changing ---- */
+/* ---- changing users ---- */
 
 struct search {
     struct slice user;
@@ -55,11 +55,11 @@ static bool is_rule_of_user(const struct topo_rule *r, void *arg)
 /* Setting a user's password gives all of that user's rights, those of Kafka's ACLs too. */
 static bool may_change_from_loopback(struct exec *x, struct slice name)
 {
-    struct access_question q = {.kind = RULE_CLUSTER,
-                                .operations = MAY_ALTER,
-                                .name = RULE_CLUSTER_NAME,
-                                .host = x->s->host,
-                                .local = true};
+    struct access_request q = {.kind = RULE_CLUSTER,
+                               .operations = MAY_ALTER,
+                               .name = RULE_CLUSTER_NAME,
+                               .host = x->s->host,
+                               .local = true};
     struct slice me = slice_str(acl_name(x->s));
 
     if (!session_is_trusted(x->s))
@@ -69,8 +69,8 @@ static bool may_change_from_loopback(struct exec *x, struct slice name)
             (!user_has_kafka_rules(view_of(x), name) || access_allows_as_in_kafka(view_of(x), me, &q)));
 }
 
-/* Users with a tag, permissions of AMQP or rules in the table are more than Redis', so they are changed by those who may change
- * them with gomsgctl. False: an error was written. */
+/* A user with a tag, AMQP permissions or entries in the rule table has rights beyond Redis, so changing it
+ * needs the same privileges as in gomsgctl. Returns false after writing an error. */
 static bool may_change(struct exec *x, struct slice name)
 {
     const struct topology *v = view_of(x);
@@ -82,21 +82,21 @@ static bool may_change(struct exec *x, struct slice name)
         return true;
     if (x->s->user != NULL && (acl_restrictions(x->s) & ~RESTRICTED_IN_REDIS)) {
         audit_refusal(x->s->c, slice_str(x->s->user),
-                      &(struct access_question){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
+                      &(struct access_request){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
         reply_error(&x->r, "NOPERM a user that is restricted in Kafka or AMQP cannot change users");
         return false;
     }
     topo_each_permission(v, is_of_user, &s);
-    if (!s.found) /* Kafka's rules may be there before their user */
+    if (!s.found) /* Kafka ACLs may exist before their user */
         topo_each_rule_of(v, name, is_rule_of_user, &s);
-    if (tags.len == 0 && !s.found && !user_is_of_kafka(u))
+    if (tags.len == 0 && !s.found && !user_is_from_kafka(u))
         return true;
     me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));
     if ((me != NULL && topo_user_rights(me) == TOPO_ADMINISTERS) ||
         (may_change_from_loopback(x, name) && !topo_tags_administer(tags)))
         return true;
     audit_refusal(x->s->c, slice_str(acl_name(x->s)),
-                  &(struct access_question){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
+                  &(struct access_request){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
     reply_errorf(&x->r,
                  "NOPERM the user '%.*s' has rights beyond Redis: log in as a user with the tag "
                  "administrator to change it",
@@ -104,7 +104,7 @@ static bool may_change(struct exec *x, struct slice name)
     return false;
 }
 
-/* The rules of a user as they are, or those of a new one. */
+/* Loads a user's current rules, or those of a new user. */
 static const struct topo_user *read_rules(struct exec *x, struct slice name, struct acl_rules *r)
 {
     const struct topology *v = view_of(x);
@@ -113,9 +113,9 @@ static const struct topo_user *read_rules(struct exec *x, struct slice name, str
     return v == NULL ? NULL : topo_user_find(v, name);
 }
 
-/* SCRAM's verifiers for the rules ">password"; NULL: there is none. */
+/* SCRAM verifiers for the ">password" rules, or NULL if there are none. */
 static struct login_verifiers *verifiers_of(struct exec *x, struct slice name, const struct acl_rules *r,
-                                            const struct slice *said, uint32_t count)
+                                            const struct slice *edits, uint32_t count)
 {
     struct login_verifiers *d = NULL;
     char word[TOPO_PASSWORD_WORD + 1];
@@ -123,24 +123,24 @@ static struct login_verifiers *verifiers_of(struct exec *x, struct slice name, c
     for (uint32_t i = 0; i < count; i++) {
         struct slice password;
 
-        if (said[i].len < 2 || said[i].data[0] != '>')
+        if (edits[i].len < 2 || edits[i].data[0] != '>')
             continue;
         if (d == NULL && (d = login_verifiers_new(view_of(x), name, r->keeps_password)) == NULL)
             break;
-        password = slice_of(said[i].data + 1, said[i].len - 1);
+        password = slice_of(edits[i].data + 1, edits[i].len - 1);
         topo_password_word(password, word);
         login_verifiers_add(d, slice_str(word), password);
     }
     return d;
 }
 
-/* Proposes them; answers OK when all nodes go by them. `said`: the rules that made them of the user's. */
+/* Proposes r and replies OK once all nodes enforce it. `edits` are the SETUSER rules that produced r. */
 static void propose_rules(struct exec *x, struct slice name, const struct topo_user *u,
-                          const struct acl_rules *r, const struct slice *said, uint32_t count)
+                          const struct acl_rules *r, const struct slice *edits, uint32_t count)
 {
     struct buf text = {0}, command = {0};
     struct change *c;
-    struct reply answer;
+    struct reply ok_reply;
 
     if (view_of(x) != NULL && view_of(x)->level < REDIS_ACL_LEVEL) {
         reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
@@ -151,19 +151,19 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
     } else {
         c = change_new(x);
-        c->verifiers = verifiers_of(x, name, r, said, count);
+        c->verifiers = verifiers_of(x, name, r, edits, count);
         topo_cmd_user_rules(&command, name, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text),
                             r->keeps_password);
         buf_put_lslice(&c->commands, buf_slice(&command));
-        answer = change_answer(x, c);
-        reply_ok(&answer);
+        ok_reply = change_reply(x, c);
+        reply_ok(&ok_reply);
         change_start(x, c);
     }
     buf_fini(&text);
     buf_fini(&command);
 }
 
-/* A password that gomsgctl gave is known by another hash than those among the rules. */
+/* A password set by gomsgctl has its own hash, separate from those in the rules. */
 static const char *change_rule(struct acl_rules *r, const struct topo_user *u, struct slice rule)
 {
     const char *wrong = acl_rules_change(r, rule);
@@ -259,7 +259,7 @@ void cmd_acl_deluser(struct exec *x)
     const struct topology *v = view_of(x);
     struct buf command = {0};
     struct change *c;
-    struct reply answer;
+    struct reply ok_reply;
     int64_t n = 0;
 
     for (uint32_t i = 2; i < x->argc; i++) {
@@ -289,12 +289,12 @@ void cmd_acl_deluser(struct exec *x)
         change_free(c);
         return;
     }
-    answer = change_answer(x, c);
-    reply_int(&answer, n);
+    ok_reply = change_reply(x, c);
+    reply_int(&ok_reply, n);
     change_start(x, c);
 }
 
-/* ---- looking ---- */
+/* ---- read-only subcommands ---- */
 
 struct names {
     struct exec *x;
@@ -320,7 +320,7 @@ static void reply_user(struct names *n, struct slice name)
     buf_fini(&line);
 }
 
-/* The user "default" is there without a record, too. */
+/* The user "default" exists even without a record. */
 static bool each_user(const struct topo_user *u, void *arg)
 {
     struct names *n = arg;
@@ -413,7 +413,7 @@ void cmd_acl_cat(struct exec *x)
     uint32_t category;
 
     if (x->argc > 3) {
-        wrong_number(x);
+        arity_error(x);
         return;
     }
     category = x->argc == 3 ? command_acl_parse(x->argv[2]) : 0;
@@ -442,7 +442,7 @@ void cmd_acl_genpass(struct exec *x)
     int64_t bits = 256;
 
     if (x->argc > 3) {
-        wrong_number(x);
+        arity_error(x);
         return;
     }
     if (x->argc == 3 && !exec_arg_int(x, 2, &bits))
@@ -495,7 +495,7 @@ void cmd_acl_log(struct exec *x)
     int64_t max = 10;
 
     if (x->argc > 3) {
-        wrong_number(x);
+        arity_error(x);
     } else if (x->argc == 3 && exec_arg_is(x, 2, "reset")) {
         acl_log_reset(x->w->front->acl_log);
         reply_ok(&x->r);

@@ -1,4 +1,4 @@
-/* GOMSG, and SHUTDOWN, which is one of its verbs: what the server's admin threads do (admin.h). */
+/* Passes GOMSG subcommands and SHUTDOWN, which is one of them, to the server's admin threads (admin.h). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
@@ -9,7 +9,7 @@ struct admin_wait {
     struct resp_admin_call call;
     struct resp_worker *w;
     uint64_t conn_id;
-    bool ends; /* the node ends when it succeeds: nobody is answered */
+    bool ends; /* on success the node exits without a reply */
 };
 
 static void admin_done(struct resp_admin_call *call)
@@ -32,8 +32,8 @@ static void admin_done(struct resp_admin_call *call)
     mem_free(a);
 }
 
-/* The words are copied. */
-static void ask(struct exec *x, const struct slice *argv, uint32_t argc, bool ends)
+/* Copies the arguments. */
+static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool ends)
 {
     const struct resp_options *o = &x->w->front->o;
     struct admin_wait *a;
@@ -57,7 +57,7 @@ static void ask(struct exec *x, const struct slice *argv, uint32_t argc, bool en
     a->call.from_loopback = session_is_trusted(x->s);
     a->call.by_redis_command = x->cmd->id != COMMAND_GOMSG;
     conn_peer_ip(x->s->c, a->call.host);
-    a->call.by = audit_who_of(x->s->c, SLICE_NONE);
+    a->call.by = audit_actor_of(x->s->c, SLICE_NONE);
     a->call.argc = argc;
     a->call.argv = mem_alloc(bytes);
     p = (uint8_t *)(a->call.argv + argc);
@@ -78,18 +78,18 @@ static void ask(struct exec *x, const struct slice *argv, uint32_t argc, bool en
 
 void cmd_gomsg(struct exec *x)
 {
-    ask(x, x->argv + 1, x->argc - 1, false);
+    submit(x, x->argv + 1, x->argc - 1, false);
 }
 
-/* Everything that was answered is in the logs, so NOSAVE loses nothing, and without SAVE no snapshot is
- * needed. NOW and FORCE are for what the end does not wait for here: replicas have their leaders changed
- * first, for some seconds at most, as by SIGTERM. */
+/* All acknowledged writes are in the logs, so NOSAVE loses nothing and only SAVE takes a snapshot. NOW and
+ * FORCE skip waits that this server does not have. As with SIGTERM, the node first hands over its
+ * leaderships, for a few seconds at most. */
 void cmd_shutdown(struct exec *x)
 {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
     enum { NOSAVE = 1, SAVE = 2, FORCE = 8, ABORT = 16 };
     const struct slice argv[2] = {SLICE_LIT("shutdown"), SLICE_LIT("--snapshot")};
-    unsigned said = 0;
+    unsigned options = 0;
 
     for (uint32_t i = 1; i < x->argc; i++) {
         unsigned k = 0;
@@ -100,12 +100,12 @@ void cmd_shutdown(struct exec *x)
             exec_syntax_error(x);
             return;
         }
-        said |= 1u << k;
+        options |= 1u << k;
     }
-    if (((said & ABORT) && said != ABORT) || ((said & NOSAVE) && (said & SAVE)))
+    if (((options & ABORT) && options != ABORT) || ((options & NOSAVE) && (options & SAVE)))
         exec_syntax_error(x);
-    else if (said & ABORT)
+    else if (options & ABORT)
         reply_error(&x->r, "ERR No shutdown in progress.");
-    else if ((said & (SAVE | FORCE)) != SAVE || !save_refused_in_cache_mode(x))
-        ask(x, argv, said & SAVE ? 2 : 1, true);
+    else if ((options & (SAVE | FORCE)) != SAVE || !save_refused_in_cache_mode(x))
+        submit(x, argv, options & SAVE ? 2 : 1, true);
 }

@@ -1,4 +1,4 @@
-/* DEBUG: what test suites of Redis and of its clients ask for. */
+/* The DEBUG subcommands that the test suites of Redis and its clients use. */
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -68,7 +68,7 @@ static bool debug_protocol(struct exec *x, uint32_t i)
             reply_bulk_str(&x->r, "key:123");
             reply_int(&x->r, 90);
         }
-        /* An attribute belongs to a reply, and clients that pass over a push wait for one. */
+        /* An attribute must precede a reply. Clients that skip a push also wait for one. */
         reply_bulk_str(&x->r, "Some real reply following the attribute");
     } else if (exec_arg_is(x, i, "push")) {
         if (x->r.proto != 3) {
@@ -89,7 +89,7 @@ static bool debug_protocol(struct exec *x, uint32_t i)
     return true;
 }
 
-/* ---- digests: equal for equal data, however it came about ---- */
+/* ---- digests: equal for equal data, whatever its history ---- */
 
 static void digest_text(uint64_t sum, char text[41])
 {
@@ -117,7 +117,8 @@ static void debug_digest(struct exec *x)
 
 /* ---- one key ---- */
 
-/* The partitions of argv[at] and all behind it; false: an error was written, or the command is parked. */
+/* Locks the partitions of argv[at] and all later keys. False: an error was written, or the command is
+ * parked. */
 static bool enter_keys_from(struct exec *x, uint32_t at)
 {
     struct command_keys keys = {.first = at, .last = x->argc - 1, .step = 1};
@@ -141,7 +142,8 @@ static void debug_digest_value(struct exec *x)
     }
 }
 
-/* Seconds, by way of the steps of 1,024 ms in which uses are dated: else it would waver for a key that is not used. */
+/* Last access time in seconds. Uses the access clock's 1,024 ms ticks, so that it is stable for an idle
+ * key. */
 static int64_t used_at(const struct exec *x, int64_t idle_s)
 {
     return (exec_now_ms(x) / 1024 - (idle_s * 1000 + 1023) / 1024) * 1024 / 1000;
@@ -151,7 +153,7 @@ static void debug_object(struct exec *x)
 {
     int64_t idle = 0;
     uint64_t bytes;
-    struct kv_ctx *kv, whole; /* also with what has expired and is still there */
+    struct kv_ctx *kv, whole; /* `whole` also sees expired data that is not deleted yet */
     char text[200];
 
     if (!enter_keys_from(x, 2))
@@ -175,7 +177,7 @@ static void debug_object(struct exec *x)
 
 /* ---- many keys ---- */
 
-/* One key after another; those that are there stay, so that a command that was parked may begin anew. */
+/* Adds one key at a time and keeps existing keys, so a parked command can start over. */
 static void debug_populate(struct exec *x)
 {
     struct slice prefix = x->argc > 3 ? x->argv[3] : SLICE_LIT("key");
@@ -219,7 +221,7 @@ out:
     buf_fini(&value);
 }
 
-/* ---- memory from the disk ---- */
+/* ---- reloading from disk ---- */
 
 struct reload {
     struct bg_job job;
@@ -231,7 +233,7 @@ static void reload_now(void *arg, int err)
 {
     struct reload *r = arg;
 
-    save_wait_over(r->wait, err == 0 ? partitions_reload(r->ps) : err);
+    save_wait_done(r->wait, err == 0 ? partitions_reload(r->ps) : err);
     mem_free(r);
 }
 
@@ -240,7 +242,7 @@ static void reload_job(struct bg_job *job)
     reload_now(CONTAINER_OF(job, struct reload, job), 0);
 }
 
-/* `save`: a snapshot first, as Redis writes an RDB file; else from what is there. */
+/* With `save`, takes a snapshot first, as Redis writes an RDB file. Otherwise loads the existing files. */
 static void debug_reload(struct exec *x, bool save)
 {
     struct reload *r;
@@ -261,8 +263,8 @@ static void debug_reload(struct exec *x, bool save)
         bg_submit(x->w->front->o.workers, BG_FREE, &r->job);
 }
 
-/* Memory is always built again from nothing. With NOFLUSH it would be read over what is there, which Redis
- * refuses for a library that exists, unless MERGE allows it. */
+/* The keyspace is always rebuilt from scratch. With NOFLUSH, Redis loads over the existing data and fails on
+ * an existing function library, unless MERGE is given. */
 static void debug_reload_options(struct exec *x)
 {
     bool save = true, flush = true, merge = false;
@@ -305,7 +307,7 @@ static void debug_sleep(struct exec *x)
     reply_ok(&x->r);
 }
 
-/* Up to how many bytes elements of a list stand together; 0: the default. */
+/* Sets the maximum size of a list chunk in bytes; 0 restores the default. */
 static void debug_list_chunks(struct exec *x)
 {
     struct kv_forms forms = {0};
@@ -370,13 +372,14 @@ static bool debug_one(struct exec *x)
         debug_reload_options(x);
     } else if (exec_arg_is(x, 1, "loadaof") && x->argc == 2) {
         debug_reload(x, false);
-    } else if (exec_arg_is(x, 1, "set-disable-deny-scripts") && x->argc == 3) { /* of DEBUG itself alone */
+    } else if (exec_arg_is(x, 1, "set-disable-deny-scripts") &&
+               x->argc == 3) { /* affects only DEBUG itself */
         if (!exec_arg_int(x, 2, &v))
             return true;
         __atomic_store_n(&x->w->front->debug_in_scripts, v != 0, __ATOMIC_RELAXED);
         reply_ok(&x->r);
     } else if (exec_arg_is(x, 1, "pause-cron") &&
-               x->argc == 3) { /* the sweep is all that Redis' would do here */
+               x->argc == 3) { /* the expiry sweep is the only cron work here */
         if (!exec_arg_int(x, 2, &v))
             return true;
         partitions_set_expiry(x->w->front->o.partitions, EXPIRY_NO_UPKEEP, v == 0);

@@ -1,4 +1,4 @@
-/* MEMORY, about the whole node: https://redis.io/commands/memory-stats */
+/* Node-wide MEMORY subcommands: https://redis.io/commands/memory-stats */
 #include <stdio.h>
 
 #include "base/budget.h"
@@ -31,7 +31,7 @@ static void put_part(struct exec *x, const char *name, uint64_t part, uint64_t o
     reply_double(&x->r, of == 0 ? 0 : times * (double)part / (double)of);
 }
 
-/* Redis' fields, as far as there is what they tell of. */
+/* Returns those of Redis' fields that apply to this server. */
 void cmd_memory_stats(struct exec *x)
 {
     struct resp_front *f = x->w->front;

@@ -41,13 +41,13 @@ void latency_free(struct latency *l)
     mem_free(l);
 }
 
-/* The i-th from the oldest on; the last is i == count - 1. */
+/* The i-th oldest sample; the newest is i == count - 1. */
 static struct sample *sample_at(struct series *s, uint32_t i)
 {
     return &s->samples[(s->next + SAMPLES - s->count + i) % SAMPLES];
 }
 
-static void note(struct latency *l, enum event event, uint64_t us)
+static void add_sample(struct latency *l, enum event event, uint64_t us)
 {
     struct series *s = &l->events[event];
     int64_t now = clock_wall_ms() / 1000;
@@ -67,9 +67,9 @@ static void note(struct latency *l, enum event event, uint64_t us)
     mutex_unlock(&l->mu);
 }
 
-void latency_note(struct exec *x, uint64_t us)
+void latency_record(struct exec *x, uint64_t us)
 {
-    note(x->w->front->latency, x->cmd->flags & CMD_FAST ? COMMAND_FAST : COMMAND_ANY, us);
+    add_sample(x->w->front->latency, x->cmd->flags & CMD_FAST ? COMMAND_FAST : COMMAND_ANY, us);
 }
 
 void resp_front_swept(struct resp_front *f, uint64_t us)
@@ -77,10 +77,10 @@ void resp_front_swept(struct resp_front *f, uint64_t us)
     uint64_t threshold_ms = __atomic_load_n(&f->latency_ms, __ATOMIC_RELAXED);
 
     if (threshold_ms != 0 && us / 1000 >= threshold_ms)
-        note(f->latency, EXPIRE_CYCLE, us);
+        add_sample(f->latency, EXPIRE_CYCLE, us);
 }
 
-/* NULL: nothing was noted under this name. Under the mutex. */
+/* Returns NULL if the event has no samples. Call under the mutex. */
 static struct series *find(struct latency *l, struct slice name)
 {
     for (int i = 0; i < EVENTS; i++)

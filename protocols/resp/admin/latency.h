@@ -1,7 +1,8 @@
 /* The latency monitor: https://redis.io/docs/management/optimization/latency-monitor
  *
- * Commands and sweeps of expired keys that took latency-monitor-threshold or longer, the worst of each second,
- * under the names Redis has for them. One mutex, taken when one was that slow or somebody asks. Any thread. */
+ * Records commands and expiry sweeps that take at least latency-monitor-threshold: the worst of each second,
+ * under Redis' event names. Its one mutex is taken only for such a sample or a LATENCY command. Any
+ * thread. */
 #ifndef GM_RESP_ADMIN_LATENCY_H
 #define GM_RESP_ADMIN_LATENCY_H
 
@@ -11,7 +12,7 @@ struct latency;
 
 struct latency *latency_new(void);
 void latency_free(struct latency *l);
-/* The command is one that is noted when it took so long. */
-void latency_note(struct exec *x, uint64_t us);
+/* Records a command that reached the threshold. */
+void latency_record(struct exec *x, uint64_t us);
 
 #endif

@@ -1,11 +1,11 @@
-/* CLIENT MAINT_NOTIFICATIONS and its push messages, as Redis' own clients read them:
+/* CLIENT MAINT_NOTIFICATIONS and its push messages, as the official Redis clients interpret them:
  *
- *     SMIGRATING sequence slots                     the client allows its commands more time
- *     SMIGRATED  sequence [[from, to, slots], ...]  it ends that, and routes those slots to `to`
- *     MIGRATED   sequence "[]"                      it only ends that
+ *     SMIGRATING sequence slots                     the client relaxes its timeouts
+ *     SMIGRATED  sequence [[from, to, slots], ...]  it restores them and routes the slots to `to`
+ *     MIGRATED   sequence "[]"                      it only restores them
  *
- * node-redis counts beginnings and ends, so a connection has one beginning at a time, and always its end.
- * go-redis refuses an SMIGRATED without slots, hence the third. */
+ * node-redis counts start and end messages, so a connection gets one start at a time and always the matching
+ * end. MIGRATED is needed because go-redis rejects an SMIGRATED without slots. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -24,7 +24,7 @@ struct notice {
     struct resp_move moves[];
 };
 
-/* The type says which address MOVING should name, which is never sent. */
+/* The type selects the address in MOVING, which this server never sends. */
 static bool is_endpoint_type(const struct exec *x, uint32_t i)
 {
     static const char *const types[] = {"internal-ip", "internal-fqdn", "external-ip", "external-fqdn",
@@ -61,7 +61,7 @@ static struct reply begin_push(struct session *s, const char *word, const struct
     return r;
 }
 
-/* "0-63,128-255": neighbours are joined. */
+/* "0-63,128-255": adjacent ranges are merged. */
 static void reply_slots(struct reply *r, const struct notice *n, size_t from, size_t to)
 {
     uint32_t partitions = partitions_count(n->w->front->o.partitions), first, last, unused;
@@ -78,7 +78,7 @@ static void reply_slots(struct reply *r, const struct notice *n, size_t from, si
     buf_fini(&text);
 }
 
-/* The relaxed timeout would take the place of the longer one that a blocked command has. */
+/* Skips blocked clients: the relaxed timeout would replace their longer one. */
 static void write_begin(struct session *s, const struct notice *n)
 {
     struct reply r;
@@ -102,7 +102,7 @@ static bool address_of(struct session *s, uint32_t node, char ret[ADDRESS_MAX])
     return true;
 }
 
-/* One element for each pair of nodes that this client could reach; how many. */
+/* Writes one element per pair of nodes that this client can reach, and returns the count. */
 static size_t reply_moves(struct session *s, const struct notice *n, struct reply *r)
 {
     size_t count = 0;
@@ -142,7 +142,7 @@ static void write_end(struct session *s, const struct notice *n)
     buf_fini(&moves);
 }
 
-/* Subscribers are left alone: they route nothing, and redis-py would have them connect again. */
+/* Skips subscribers: they route nothing, and redis-py would reconnect them. */
 static void visit(struct conn *c, void *arg)
 {
     const struct notice *n = arg;

@@ -27,14 +27,14 @@ static uint64_t minus(uint64_t a, uint64_t b)
     return a - MIN_OF(a, b);
 }
 
-/* What counts beside keys. */
+/* Memory other than keys that counts against the limit. */
 static uint64_t overhead(struct resp_front *f)
 {
     return f->memory_start + scripts_totals(f->scripts).bytes + tracking_bytes(f);
 }
 
-/* In Redis Cluster a promoted replica brings its own maxmemory, so a failover keeps the capacity. Here the
- * partitions that a node leads beyond its even share bring their part. */
+/* In Redis Cluster a promoted replica has its own maxmemory, so a failover keeps the capacity. To match that,
+ * each partition that a node leads beyond its even share raises the limit proportionally. */
 static uint64_t failover_allowance(const struct resp_front *f, const struct partitions_memory *m)
 {
     uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u), all = partitions_count(f->o.partitions);
@@ -44,8 +44,8 @@ static uint64_t failover_allowance(const struct resp_front *f, const struct part
     return LOAD(f->memory_context.counts_replicas) ? 0 : extra * MIN_OF(each, (uint64_t)INT64_MAX / all);
 }
 
-/* Of a limit that covers replicas, too. Led keys always get their proportion: if the replicas are too
- * large, their own leaders evict. */
+/* The led keys' part of a limit that includes replicas. They always get their proportional share: if the
+ * replicas are too large, their own leaders evict. */
 static uint64_t led_part(uint64_t limit, const struct partitions_memory *m)
 {
     return MAX_OF(limit / MAX_OF(m->held, 1u) * m->led, minus(limit, m->replica_bytes));
@@ -70,7 +70,7 @@ struct maxmemory_usage maxmemory_usage(struct resp_front *f)
     return usage_of(f, &m);
 }
 
-/* What kv.maxmemory leaves for led keys. */
+/* The part of kv.maxmemory available to led keys. */
 static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *m)
 {
     uint64_t max = OPTION_OF(f, kv_maxmemory), for_keys = minus(max, overhead(f));
@@ -81,7 +81,7 @@ static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *
                                                    : for_keys + failover_allowance(f, m);
 }
 
-/* What the eviction target leaves for led keys. */
+/* The part of the eviction target available to led keys. */
 static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
 {
     uint64_t part = led_part(target, m), all = m->led_bytes + m->replica_bytes, memory = budget_data_limit();

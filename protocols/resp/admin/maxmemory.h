@@ -1,4 +1,4 @@
-/* kv.maxmemory: what counts against it, and when keys are evicted or writes refused. Any thread. */
+/* Enforces kv.maxmemory: accounts for memory, and evicts keys or rejects writes. Any thread. */
 #ifndef GM_RESP_ADMIN_MAXMEMORY_H
 #define GM_RESP_ADMIN_MAXMEMORY_H
 
@@ -7,7 +7,7 @@
 
 struct resp_front;
 
-/* What the server derives from the topology and the engine budgets. All zero: a standalone node without a
+/* Inputs derived from the topology and the engine budgets. All zero for a standalone node without a
  * budget. */
 struct maxmemory_context {
     uint32_t nodes;
@@ -19,7 +19,7 @@ struct maxmemory_usage {
     uint64_t used;        /* INFO's used_memory */
     uint64_t dataset;     /* the part of it that is keys and values of led partitions */
     uint64_t replicas;    /* keys of the partitions that the node follows */
-    uint64_t not_counted; /* allowed above kv.maxmemory while the node leads for others */
+    uint64_t not_counted; /* allowed above kv.maxmemory while the node leads extra partitions */
     uint64_t peak;
 };
 
@@ -27,7 +27,7 @@ void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context 
 struct maxmemory_usage maxmemory_usage(struct resp_front *f);
 /* Applies the limits. Several times a second, and when an option changes. */
 void maxmemory_enforce(struct resp_front *f);
-/* The keys' memory budget has room for so many more bytes, or eviction makes it. */
+/* Whether `bytes` more fit in the keys' memory budget, or eviction can free them. */
 bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes);
 
 #endif

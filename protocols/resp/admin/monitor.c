@@ -7,20 +7,20 @@
 #include "protocols/resp/scripting/lua_state.h"
 #include "protocols/resp/slowlog.h"
 
-#define SHOWN_MAX (16u << 20) /* bytes of arguments: what is behind them is counted, not shown */
+#define SHOWN_MAX (16u << 20) /* argument bytes; the rest is only counted */
 
 /* One line for all workers. */
-struct shown {
+struct shared_line {
     uint32_t refs; /* atomic */
     struct resp_front *front;
     struct buf line; /* owned */
-    struct shown_mail {
+    struct line_mail {
         struct mail mail;
-        struct shown *shown;
+        struct shared_line *shared;
     } mails[];
 };
 
-static void shown_unref(struct shown *m)
+static void line_unref(struct shared_line *m)
 {
     if (__atomic_sub_fetch(&m->refs, 1, __ATOMIC_ACQ_REL) != 0)
         return;
@@ -30,7 +30,7 @@ static void shown_unref(struct shown *m)
 
 static void deliver(struct worker *worker, struct mail *mail)
 {
-    struct shown *m = CONTAINER_OF(mail, struct shown_mail, mail)->shown;
+    struct shared_line *m = CONTAINER_OF(mail, struct line_mail, mail)->shared;
     struct resp_worker *w = &m->front->workers[worker_index(worker)];
 
     LIST_FOREACH_SAFE (n, &w->monitors) {
@@ -39,10 +39,10 @@ static void deliver(struct worker *worker, struct mail *mail)
         if (conn_may_push(s->c))
             conn_write(s->c, m->line.data, m->line.len);
     }
-    shown_unref(m);
+    line_unref(m);
 }
 
-/* In quotes, as sdscatrepr of Redis has it. */
+/* Quotes and escapes like Redis' sdscatrepr. */
 static void put_quoted(struct buf *b, struct slice s)
 {
     static const char digits[] = "0123456789abcdef";
@@ -96,7 +96,7 @@ static void put_line(struct buf *b, struct exec *x)
 void monitor_show(struct exec *x)
 {
     struct resp_front *f = x->w->front;
-    struct shown *m = mem_zalloc(sizeof(*m) + sizeof(m->mails[0]) * f->workers_count);
+    struct shared_line *m = mem_zalloc(sizeof(*m) + sizeof(m->mails[0]) * f->workers_count);
 
     m->refs = 1;
     m->front = f;
@@ -104,11 +104,11 @@ void monitor_show(struct exec *x)
     for (unsigned i = 0; i < f->workers_count; i++) {
         if (__atomic_load_n(&f->workers[i].monitors_now, __ATOMIC_ACQUIRE) == 0)
             continue;
-        m->mails[i] = (struct shown_mail){.mail.deliver = deliver, .shown = m};
+        m->mails[i] = (struct line_mail){.mail.deliver = deliver, .shared = m};
         __atomic_add_fetch(&m->refs, 1, __ATOMIC_RELAXED);
         worker_post(f->workers[i].worker, &m->mails[i].mail);
     }
-    shown_unref(m);
+    line_unref(m);
 }
 
 static void count(struct session *s, int by)
@@ -120,7 +120,7 @@ static void count(struct session *s, int by)
 
 void monitor_end(struct session *s)
 {
-    if (!monitor_is(s))
+    if (!monitor_active(s))
         return;
     list_remove(&s->monitoring);
     count(s, -1);
@@ -132,7 +132,7 @@ void cmd_monitor(struct exec *x)
         reply_error(&x->r, "ERR MONITOR isn't allowed for DENY BLOCKING client");
         return;
     }
-    if (monitor_is(x->s)) /* Redis says nothing then */
+    if (monitor_active(x->s)) /* Redis sends no reply either */
         return;
     list_push_back(&x->w->monitors, &x->s->monitoring);
     count(x->s, 1);

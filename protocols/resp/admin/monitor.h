@@ -1,9 +1,8 @@
-/* MONITOR: connections that are shown the commands of all clients, as https://redis.io/commands/monitor has
- * them.
+/* MONITOR (https://redis.io/commands/monitor): streams the commands of all clients to a connection.
  *
- * A command that ran is made into one line, counted, and mailed to the workers that have such connections;
- * who does not read is closed as a subscriber is. Nobody asks whether there are any: while there are, every
- * command is one that exec.c looks at (resp_front.look_ns). Any worker. */
+ * Each executed command is formatted into one reference-counted line and posted to the workers that have
+ * monitors. A slow monitor is closed like a slow subscriber. The fast path does not test for monitors: while
+ * any exist, exec.c inspects every command (resp_front.look_ns). Any worker. */
 #ifndef GM_RESP_ADMIN_MONITOR_H
 #define GM_RESP_ADMIN_MONITOR_H
 
@@ -13,11 +12,11 @@ static inline bool monitor_wanted(const struct resp_front *f)
 {
     return GM_UNLIKELY(__atomic_load_n(&f->monitors, __ATOMIC_RELAXED) != 0);
 }
-/* Shows a command, whatever its flags say. */
+/* Sends a command to the monitors, regardless of its flags. */
 void monitor_show(struct exec *x);
-/* On the session's worker: it is shown no more. */
+/* Stops monitoring. Call on the session's worker. */
 void monitor_end(struct session *s);
-static inline bool monitor_is(const struct session *s)
+static inline bool monitor_active(const struct session *s)
 {
     return list_linked(&s->monitoring);
 }

@@ -1,5 +1,5 @@
-/* The parameters of parameters.def: how each is read and set, and the option resp.parameters, which keeps
- * them over a restart. */
+/* Getters and setters for the CONFIG parameters, and the option resp.parameters, which persists them across
+ * restarts. */
 #include "protocols/resp/admin/parameters.h"
 
 #include <netinet/in.h>
@@ -25,14 +25,14 @@
 #define OUT_OF_RANGE "argument is out of range"
 #define IMMUTABLE "can't set immutable config"
 
-/* ---- those that the server follows ---- */
+/* ---- parameters that take effect ---- */
 
 static const struct config *config_of(const struct exec *x)
 {
     return x->w->front->o.config;
 }
 
-/* What is wrong with it, or NULL. */
+/* Returns an error message or NULL. */
 static const char *parse_between(struct slice value, int64_t min, int64_t max, int64_t *ret)
 {
     if (!slice_to_i64(value, ret))
@@ -137,8 +137,7 @@ GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
 GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
 GET_OPTION(get_maxmemory, kv_maxmemory, 1)
 
-/* A client that does not read is closed when so much waits for it, whatever it is; there is no softer limit.
- */
+/* One hard output limit applies to all client classes. There is no soft limit. */
 static void get_output_limit(struct exec *x, char *text, size_t size)
 {
     long long max = config_of(x) == NULL ? 0 : (long long)config_of(x)->resp_output_max_bytes;
@@ -237,7 +236,7 @@ static const char *set_clients_memory(struct exec *x, struct slice value, bool a
     return v == 0 ? NULL : "each client's output is limited separately: resp.output_max_bytes";
 }
 
-/* Whether a client from another machine is let in without a password. */
+/* protected-mode is "no" if remote clients are admitted without a password. */
 static void get_protected(struct exec *x, char *text, size_t size)
 {
     bool open = config_of(x) != NULL && CONFIG_GET(config_of(x), security_allow_unauthenticated);
@@ -271,11 +270,11 @@ static void get_keepalive(struct exec *x, char *text, size_t size)
     snprintf(text, size, "%u", __atomic_load_n(&x->w->front->keepalive_s, __ATOMIC_RELAXED));
 }
 
-/* As in Redis, of connections that come from now on. */
+/* As in Redis, applies only to new connections. */
 static const char *set_keepalive(struct exec *x, struct slice value, bool apply)
 {
     int64_t v;
-    const char *wrong = parse_between(value, 0, 32767, &v); /* of TCP_KEEPIDLE */
+    const char *wrong = parse_between(value, 0, 32767, &v); /* the range of TCP_KEEPIDLE */
 
     if (wrong == NULL && apply)
         __atomic_store_n(&x->w->front->keepalive_s, (uint32_t)v, __ATOMIC_RELAXED);
@@ -297,7 +296,7 @@ static const char *set_ping_period(struct exec *x, struct slice value, bool appl
     return wrong;
 }
 
-/* For followers alone: here large values are always freed in the background. */
+/* Affects only propagation to Redis replicas. Here, large values are always freed in the background. */
 static void get_followers_unlink(struct exec *x, char *text, size_t size)
 {
     snprintf(text, size, "%s",
@@ -313,7 +312,7 @@ static const char *set_followers_unlink(struct exec *x, struct slice value, bool
     return NULL;
 }
 
-/* Up to where a type keeps its compact form: what is there already stays as it is, as in Redis. */
+/* Limits for a type's compact encoding. As in Redis, existing values are not converted. */
 #define FORM(name, field)                                                                                    \
     static void get_##name(struct exec *x, char *text, size_t size)                                          \
     {                                                                                                        \
@@ -424,7 +423,7 @@ void parameters_keepalive(int fd, uint32_t seconds)
 {
     int on = seconds != 0, idle = (int)seconds, every = MAX_OF(idle / 3, 1), tries = 3;
 
-    /* The listener's sockets have the default. A unix socket has none of this, and needs none. */
+    /* Accepted sockets inherit the default. Unix sockets neither support nor need keepalive. */
     if (seconds == KEEPALIVE_DEFAULT_S || setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
         !on || setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof(idle)) != 0)
         return;
@@ -442,7 +441,8 @@ static const char *set_option(struct exec *x, const char *name, const char *text
     return err == 0 ? NULL : OUT_OF_RANGE;
 }
 
-/* The password itself is not known: GET tells it as ACL LIST does, and to set that changes nothing. */
+/* The password itself is not stored. GET returns its hash as in ACL LIST, and setting that hash is a
+ * no-op. */
 static void get_password(struct exec *x, char *text, size_t size)
 {
     const struct buf *all = &acl_find(x->w, SLICE_LIT("default"))->passwords;
@@ -495,7 +495,7 @@ static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
         return NULL;
     snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
     err = set_option(x, "kv.maxmemory", text);
-    maxmemory_enforce(x->w->front); /* it holds for the next command */
+    maxmemory_enforce(x->w->front); /* so that it applies to the next command */
     return err;
 }
 
@@ -537,7 +537,7 @@ static const char *set_bulk_max(struct exec *x, struct slice value, bool apply)
     return apply ? set_option(x, "resp.max_bulk_bytes", text) : NULL;
 }
 
-/* An option in `unit`s, "s" or "ms". */
+/* Sets a duration option. `unit` is "s" or "ms". */
 static const char *set_duration(struct exec *x, const char *option, struct slice value, const char *unit,
                                 int64_t min, int64_t max, bool apply)
 {
@@ -584,7 +584,7 @@ static void get_loglevel(struct exec *x, char *text, size_t size)
              words[config_of(x) == NULL ? DIAG_INFO : CONFIG_GET(config_of(x), diag_level)]);
 }
 
-/* Errors are always told. */
+/* Errors are always logged. */
 static const char *set_loglevel(struct exec *x, struct slice value, bool apply)
 {
     static const char *const words[][2] = {{"debug", "debug"},
@@ -617,7 +617,7 @@ static const struct parameter parameters[] = {
 #undef TAKEN
 };
 
-/* What clients set of those that are only taken. */
+/* The values that clients set for TAKEN parameters. */
 struct parameters {
     struct mutex mutex;
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
@@ -679,7 +679,7 @@ void parameter_text(struct exec *x, const struct parameter *p, char *text, size_
         stored_text(x, p, text, size);
 }
 
-/* `words` stand apart by blanks. */
+/* `words` is space-separated. */
 static bool is_one_of(struct slice value, const char *words)
 {
     for (size_t len; *words != '\0'; words += len + (words[len] == ' ')) {
@@ -693,7 +693,7 @@ static bool is_one_of(struct slice value, const char *words)
     return false;
 }
 
-/* A value that is only taken: right for Redis, too? */
+/* Validates a TAKEN parameter's value as Redis would. */
 static const char *check_taken(const struct parameter *p, struct slice value)
 {
     uint64_t bytes;
@@ -747,8 +747,8 @@ static bool is_in_option(const struct parameter *p)
     return p->values != NULL || (p->set != NULL && !p->kept && !p->hidden && p->set != set_port);
 }
 
-/* "name value" up to a semicolon; what is wrong with it, or NULL. */
-static const char *take_pair(struct exec *x, const char *pair, size_t len)
+/* Applies one "name value" entry, which ends at a semicolon. Returns an error message or NULL. */
+static const char *apply_pair(struct exec *x, const char *pair, size_t len)
 {
     size_t name_len = MIN_OF(strcspn(pair, " "), len), from = name_len + strspn(pair + name_len, " ");
     const struct parameter *p = parameter_find(slice_of(pair, name_len));
@@ -775,7 +775,7 @@ int resp_front_configure(struct resp_front *f)
         f->parameters->first[i] = mem_strdup(text);
     }
     for (size_t len; *(at += strspn(at, "; ")) != '\0'; at += len) {
-        const char *wrong = take_pair(&x, at, len = strcspn(at, ";"));
+        const char *wrong = apply_pair(&x, at, len = strcspn(at, ";"));
 
         if (wrong != NULL) {
             diag_error("resp.parameters is invalid", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);

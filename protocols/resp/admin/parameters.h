@@ -1,4 +1,5 @@
-/* Redis' parameters (parameters.def), and what CONFIG SET keeps beside the configuration. Any worker. */
+/* Redis' CONFIG parameters (parameters.def), and storage for those that are not server options. Any
+ * worker. */
 #ifndef GM_RESP_ADMIN_PARAMETERS_H
 #define GM_RESP_ADMIN_PARAMETERS_H
 
@@ -20,19 +21,19 @@ struct parameter {
 struct parameters *parameters_new(void);
 void parameters_free(struct parameters *p);
 
-const struct parameter *parameter_at(size_t i);            /* NULL behind the last */
+const struct parameter *parameter_at(size_t i);            /* NULL past the end */
 const struct parameter *parameter_find(struct slice name); /* by either name; NULL: there is none */
 void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size);
-/* Checks a value, and with `apply` makes it so. Returns what is wrong with it, or NULL. */
+/* Validates a value, and sets it if `apply` is true. Returns an error message or NULL. */
 const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply);
-/* Whether that is requirepass already: as GET tells it, or empty where no password is needed. */
+/* Whether `value` is the current requirepass: the text that GET returns, or empty if there is no password. */
 bool parameters_is_password(struct exec *x, struct slice value);
-/* The value of resp.parameters, with its NUL: those that differ from their defaults. False: an error was
- * written. */
+/* Appends the NUL-terminated value of resp.parameters: all parameters that differ from their defaults.
+ * Returns false after writing an error. */
 bool parameters_put_changed(struct exec *x, struct buf *out);
 
 #define KEEPALIVE_DEFAULT_S 300 /* Redis' default of tcp-keepalive */
-/* The peer of an idle connection is asked for a sign of life after so many seconds; 0: never. */
+/* Sends TCP keepalive probes after this many idle seconds; 0 disables them. */
 void parameters_keepalive(int fd, uint32_t seconds);
 
 #endif

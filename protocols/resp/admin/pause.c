@@ -9,9 +9,9 @@
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/transaction.h"
 
-enum { LONGEST_MS = 1000 * 3600 }; /* of a timer, which then looks again */
+enum { LONGEST_MS = 1000 * 3600 }; /* longest timer interval; it then rechecks */
 
-/* Redis asks for what may reach a replica (processCommand in server.c). */
+/* Redis pauses every command that may reach a replica (processCommand in server.c). */
 static bool may_change(const struct session *s, const struct request *q, const struct command *c)
 {
     uint32_t flags =
@@ -20,7 +20,7 @@ static bool may_change(const struct session *s, const struct request *q, const s
     return flags & (CMD_WRITE | CMD_MAY_REPLICATE);
 }
 
-uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
+uint32_t pause_runnable(struct session *s, const struct request *q, uint32_t n)
 {
     struct resp_front *f = s->w->front;
     uint32_t mode = __atomic_load_n(&f->pause_mode, __ATOMIC_ACQUIRE);
@@ -30,15 +30,14 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
     if (verdict != NESTED_LOOP_RUN)
         return verdict == NESTED_LOOP_BUSY ? n : 0;
     if (mode & PAUSE_HELD)
-        return transaction_in_pieces(s) ||
-               migrate_holds(s); /* then the command comes again, and held them itself */
+        return transaction_in_pieces(s) || migrate_holds(s); /* the holder's own command is resuming */
     if (s->ctl || mode == PAUSE_NONE ||
         clock_mono_us() >= __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED))
         return n;
     for (uint32_t i = 0; i < n; i++) {
         const struct command *c = command_resolve(q[i].argv, q[i].argc);
 
-        /* What is refused anyway hears so at once. */
+        /* Invalid commands get their error immediately. */
         if (c != NULL && c->handler != NULL && command_arity_ok(c, q[i].argc) &&
             (mode == PAUSE_ALL || may_change(s, &q[i], c)))
             return i;
@@ -46,14 +45,14 @@ uint32_t pause_lets_run(struct session *s, const struct request *q, uint32_t n)
     return n;
 }
 
-bool pause_is_ordered(const struct resp_front *f)
+bool pause_by_client(const struct resp_front *f)
 {
     return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
 }
 
-bool pause_is_asked(const struct resp_front *f)
+bool pause_is_requested(const struct resp_front *f)
 {
-    return pause_holds_all(f) || pause_is_ordered(f);
+    return pause_holds_all(f) || pause_by_client(f);
 }
 
 /* ---- waiting ---- */
@@ -80,7 +79,7 @@ void pause_wait(struct session *s)
     list_push_back(&w->paused, &s->paused);
     count_waiting(w, 1);
     conn_pause_input(s->c);
-    if (s->authenticated && pause_is_ordered(w->front)) /* a stranger's input is not gathered */
+    if (s->authenticated && pause_by_client(w->front)) /* never buffer unauthenticated input */
         conn_watch_end(s->c);
 }
 
@@ -92,8 +91,8 @@ void pause_forget(struct session *s)
     count_waiting(s->w, -1);
 }
 
-/* All of this worker go on; who still has to wait is parked again. */
-static void go_on(struct resp_worker *w)
+/* Resumes this worker's sessions. Those that are still paused park again. */
+static void resume_all(struct resp_worker *w)
 {
     struct list *n;
 
@@ -109,10 +108,10 @@ static void go_on(struct resp_worker *w)
 static void end_pause(struct resp_worker *w)
 {
     partitions_set_expiry(w->front->o.partitions, EXPIRY_PAUSED, true);
-    go_on(w);
+    resume_all(w);
 }
 
-static void time_over(struct worker *worker, struct io_timer *t)
+static void on_timeout(struct worker *worker, struct io_timer *t)
 {
     struct resp_worker *w = CONTAINER_OF(t, struct resp_worker, pause_timer);
 
@@ -126,7 +125,7 @@ static void time_over(struct worker *worker, struct io_timer *t)
 void pause_worker_init(struct resp_worker *w)
 {
     list_init(&w->paused);
-    io_timer_init(&w->pause_timer, time_over);
+    io_timer_init(&w->pause_timer, on_timeout);
 }
 
 /* ---- the commands ---- */
@@ -151,7 +150,7 @@ static bool parse_ms(struct exec *x, uint32_t i, uint64_t *ret)
     return true;
 }
 
-/* A longer pause that runs stays, and so does one of everything. */
+/* Never shortens a running pause or weakens it from ALL to WRITE. */
 void cmd_client_pause(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -179,8 +178,7 @@ void cmd_client_pause(struct exec *x)
     }
     if (ms != 0) {
         __atomic_store_n(&f->pause_until_us, until, __ATOMIC_RELAXED);
-        __atomic_and_fetch(&f->pause_mode, PAUSE_HELD,
-                           __ATOMIC_RELAXED); /* another worker may hold all at this moment */
+        __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELAXED); /* keep a concurrent pause_hold */
         __atomic_or_fetch(&f->pause_mode, mode, __ATOMIC_RELEASE);
     }
     mutex_unlock(&f->rare);
@@ -191,32 +189,32 @@ void cmd_client_pause(struct exec *x)
     reply_ok(&x->r);
     if (x->in_exec)
         return;
-    /* What is behind it in the pipeline waits, too: the batch ends here and is looked at anew. */
+    /* Later commands in the pipeline must wait too, so end the batch here and recheck the rest. */
     session_block(x->s);
     session_unblock(x->s);
     x->outcome = EXEC_BLOCKED;
 }
 
-struct pause_news {
+struct pause_mail {
     struct mail mail;
     struct resp_worker *w;
 };
 
-static void hear_end(struct worker *worker, struct mail *m)
+static void on_wake(struct worker *worker, struct mail *m)
 {
-    struct pause_news *n = CONTAINER_OF(m, struct pause_news, mail);
+    struct pause_mail *n = CONTAINER_OF(m, struct pause_mail, mail);
 
     (void)worker;
-    go_on(n->w);
+    resume_all(n->w);
     mem_free(n);
 }
 
 void pause_wake_all(struct resp_front *f)
 {
     for (unsigned i = 0; i < f->workers_count; i++) {
-        struct pause_news *n = mem_zalloc(sizeof(*n));
+        struct pause_mail *n = mem_zalloc(sizeof(*n));
 
-        n->mail.deliver = hear_end;
+        n->mail.deliver = on_wake;
         n->w = &f->workers[i];
         worker_post(n->w->worker, &n->mail);
     }
@@ -240,7 +238,7 @@ bool pause_hold(struct resp_front *f)
     return !(__atomic_fetch_or(&f->pause_mode, PAUSE_HELD, __ATOMIC_ACQ_REL) & PAUSE_HELD);
 }
 
-void pause_let_go(struct resp_front *f)
+void pause_release(struct resp_front *f)
 {
     __atomic_and_fetch(&f->pause_mode, ~PAUSE_HELD, __ATOMIC_ACQ_REL);
     pause_wake_all(f);

@@ -9,11 +9,11 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 
-enum { LOOK_MS = 5 }; /* who waits looks so often whether it is over */
+enum { POLL_MS = 5 }; /* how often a waiting client checks for completion */
 
 struct kind {
     uint32_t pending;
-    uint64_t asked; /* its turn among all, of the first that is pending */
+    uint64_t first_seq; /* sequence number of the first pending request */
     uint64_t began_us, done;
     int64_t took_s;
     int error;
@@ -22,8 +22,8 @@ struct kind {
 struct saves {
     struct partitions *ps;
     struct mutex mutex;
-    uint32_t refs GUARDED_BY(mutex); /* the owner's, and one a save under way */
-    uint64_t turns GUARDED_BY(mutex);
+    uint32_t refs GUARDED_BY(mutex); /* the owner, and each pending save */
+    uint64_t seq GUARDED_BY(mutex);
     int64_t last_s GUARDED_BY(mutex);
     struct kind kinds[SAVE_KINDS]; /* under the mutex */
 };
@@ -48,7 +48,7 @@ struct saves *saves_new(struct partitions *ps)
     return s;
 }
 
-/* Takes the mutex along. */
+/* Unlocks the mutex. */
 static void unref(struct saves *s) RELEASE(s->mutex)
 {
     bool last = --s->refs == 0;
@@ -98,22 +98,22 @@ void saves_start(struct saves *s, enum save_kind kind, void (*done)(void *arg, i
     *r = (struct save_request){s, kind, done, arg};
     mutex_lock(&s->mutex);
     s->refs++;
-    s->turns++;
+    s->seq++;
     if (k->pending++ == 0) {
         k->began_us = clock_mono_us();
-        k->asked = s->turns;
+        k->first_seq = s->seq;
     }
     mutex_unlock(&s->mutex);
     partitions_snapshot(s->ps, UINT32_MAX, ended, r);
 }
 
-void saves_look(struct saves *s, enum save_kind kind, struct save_info *ret)
+void saves_info(struct saves *s, enum save_kind kind, struct save_info *ret)
 {
     const struct kind *k = &s->kinds[kind], *other = &s->kinds[!kind];
 
     mutex_lock(&s->mutex);
     *ret = (struct save_info){
-        .scheduled = k->pending != 0 && other->pending != 0 && other->asked < k->asked,
+        .scheduled = k->pending != 0 && other->pending != 0 && other->first_seq < k->first_seq,
         .failed = k->error != 0,
         .done = k->done,
         .last_took_s = k->took_s,
@@ -135,7 +135,7 @@ int64_t saves_last(struct saves *s)
     return at;
 }
 
-/* ---- the client waits, nobody else does ---- */
+/* ---- SAVE: blocks only its own client ---- */
 
 struct save_wait {
     struct blocked_condition condition;
@@ -143,7 +143,7 @@ struct save_wait {
     struct io_timer timer;
     uint32_t refs; /* atomic: the client's and the save's */
     int err;
-    bool over; /* atomic, behind err */
+    bool over; /* atomic; set after err */
 };
 
 static void wait_unref(struct save_wait *w)
@@ -152,14 +152,14 @@ static void wait_unref(struct save_wait *w)
         mem_free(w);
 }
 
-void save_wait_over(struct save_wait *w, int err)
+void save_wait_done(struct save_wait *w, int err)
 {
     w->err = err;
     __atomic_store_n(&w->over, true, __ATOMIC_RELEASE);
     wait_unref(w);
 }
 
-static void write_answer(struct blocked_condition *c, struct reply *r)
+static void write_reply(struct blocked_condition *c, struct reply *r)
 {
     struct save_wait *w = CONTAINER_OF(c, struct save_wait, condition);
 
@@ -179,7 +179,7 @@ static void release(struct blocked_condition *c)
     wait_unref(w);
 }
 
-static void look(struct worker *worker, struct io_timer *t)
+static void poll_save(struct worker *worker, struct io_timer *t)
 {
     struct save_wait *w = CONTAINER_OF(t, struct save_wait, timer);
 
@@ -192,7 +192,7 @@ static bool is_running(struct exec *x, enum save_kind kind)
 {
     struct save_info info;
 
-    saves_look(x->w->front->saves, kind, &info);
+    saves_info(x->w->front->saves, kind, &info);
     return info.running || info.scheduled;
 }
 
@@ -200,20 +200,20 @@ struct save_wait *save_wait_begin(struct exec *x)
 {
     struct save_wait *w = mem_zalloc(sizeof(*w));
 
-    w->condition.reply = write_answer;
+    w->condition.reply = write_reply;
     w->condition.release = release;
     w->condition.certain = true;
     w->w = x->w;
     w->refs = 2;
-    io_timer_init(&w->timer, look);
-    io_timer_start(x->w->worker, &w->timer, LOOK_MS, LOOK_MS);
+    io_timer_init(&w->timer, poll_save);
+    io_timer_start(x->w->worker, &w->timer, POLL_MS, POLL_MS);
     blocked_on_condition(x, 0, &w->condition);
     return w;
 }
 
 static void save_done(void *arg, int err)
 {
-    save_wait_over(arg, err);
+    save_wait_done(arg, err);
 }
 
 bool save_refused_in_cache_mode(struct exec *x)
@@ -234,7 +234,7 @@ void cmd_save(struct exec *x)
         saves_start(x->w->front->saves, SAVE_SNAPSHOT, save_done, save_wait_begin(x));
 }
 
-/* ---- the others ---- */
+/* ---- BGSAVE, BGREWRITEAOF, LASTSAVE ---- */
 
 void cmd_bgsave(struct exec *x)
 {

@@ -1,5 +1,5 @@
-/* Snapshots of all partitions, as clients and operators ask for them: SAVE, BGSAVE, BGREWRITEAOF, gomsgctl
- * snapshot. Those that the node takes by itself, as its logs grow, are not counted. Any thread. */
+/* Runs and tracks requested snapshots of all partitions: SAVE, BGSAVE, BGREWRITEAOF and gomsgctl snapshot.
+ * Automatic snapshots, which log growth triggers, are not counted. Any thread. */
 #ifndef GM_RESP_ADMIN_SAVES_H
 #define GM_RESP_ADMIN_SAVES_H
 
@@ -10,32 +10,32 @@ struct partitions;
 struct saves;
 
 enum save_kind {
-    SAVE_SNAPSHOT, /* what Redis has an RDB file for */
-    SAVE_REWRITE,  /* the same work, asked for so that logs become shorter */
+    SAVE_SNAPSHOT, /* the equivalent of an RDB save */
+    SAVE_REWRITE,  /* the same work, requested to shorten the logs */
     SAVE_KINDS,
 };
 
 struct save_info {
-    bool running, scheduled;        /* scheduled: behind one of the other kind */
+    bool running, scheduled;        /* scheduled: queued after one of the other kind */
     bool failed;                    /* the last one */
-    uint64_t done;                  /* since the start, whole ones */
+    uint64_t done;                  /* successful saves since startup */
     int64_t last_took_s, running_s; /* -1: none */
 };
 
 struct saves *saves_new(struct partitions *ps);
-void saves_free(struct saves *s); /* those under way go on */
-/* One after another; done(arg, err) on a background thread, NULL: nobody waits. */
+void saves_free(struct saves *s); /* running saves continue */
+/* Saves run one at a time. Calls done(arg, err), unless NULL, on a background thread. */
 void saves_start(struct saves *s, enum save_kind kind, void (*done)(void *arg, int err), void *arg);
-void saves_look(struct saves *s, enum save_kind kind, struct save_info *ret);
-/* When the last whole one ended, of either kind, in seconds since 1970; before that when the node started. */
+void saves_info(struct saves *s, enum save_kind kind, struct save_info *ret);
+/* When the last successful save of either kind ended, or else the node started, in seconds since 1970. */
 int64_t saves_last(struct saves *s);
 
-/* A client waits for background work: saves_start's `done` or another thread says when it is over, and how it
- * ended. The client's worker begins. */
+/* Blocks a client on background work. The client's worker calls save_wait_begin. saves_start's `done` or
+ * another thread reports the result with save_wait_done. */
 struct exec;
 struct save_wait;
 struct save_wait *save_wait_begin(struct exec *x);
-void save_wait_over(struct save_wait *w, int err);
+void save_wait_done(struct save_wait *w, int err);
 
 /* True: an error was written. */
 bool save_refused_in_cache_mode(struct exec *x);

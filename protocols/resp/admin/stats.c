@@ -2,7 +2,7 @@
 
 #include "protocols/resp/databases.h"
 
-void resp_front_figures(const struct resp_front *f, struct resp_stats *ret)
+void resp_front_stats(const struct resp_front *f, struct resp_stats *ret)
 {
     *ret = (struct resp_stats){0};
     for (const struct resp_worker *w = f->workers; w < f->workers + f->workers_count; w++) {

@@ -1,4 +1,4 @@
-/* INFO's numbers that only the front end knows, for /metrics. CONFIG RESETSTAT leaves them. Any thread. */
+/* The Redis front end's INFO counters, for /metrics. CONFIG RESETSTAT does not reset them. Any thread. */
 #ifndef GM_RESP_ADMIN_STATS_H
 #define GM_RESP_ADMIN_STATS_H
 
@@ -6,9 +6,9 @@
 
 struct resp_stats {
     uint64_t blocked, connections, commands, net_in, net_out;
-    uint32_t databases[KV_DATABASES]; /* the keyspace's database that each index of SELECT names */
+    uint32_t databases[KV_DATABASES]; /* the keyspace database of each SELECT index */
 };
 
-void resp_front_figures(const struct resp_front *f, struct resp_stats *ret);
+void resp_front_stats(const struct resp_front *f, struct resp_stats *ret);
 
 #endif

@@ -1,5 +1,5 @@
-/* The channel of topology events. It passes patterns by: their subscribers have not been asked for the
- * right to it, and would not expect it. */
+/* Publishes topology events on their pub/sub channel. Pattern subscribers are skipped: their permission was
+ * not checked, and they would not expect the events. */
 #include "protocols/resp/admin/topology_events.h"
 
 #include "base/err.h"

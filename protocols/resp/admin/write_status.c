@@ -5,5 +5,5 @@
 
 bool resp_is_paused(const struct resp_front *f)
 {
-    return pause_is_ordered(f);
+    return pause_by_client(f);
 }

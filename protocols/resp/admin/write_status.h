@@ -1,4 +1,4 @@
-/* What keeps Redis clients of this node from writing, beside partitions. Any thread. */
+/* Node-wide conditions that stop Redis writes, independent of partition state. Any thread. */
 #ifndef GM_RESP_ADMIN_WRITE_STATUS_H
 #define GM_RESP_ADMIN_WRITE_STATUS_H
 
@@ -6,7 +6,7 @@
 
 struct resp_front;
 
-bool resp_is_out_of_memory(const struct resp_front *f); /* what adds data gets -OOM */
+bool resp_is_out_of_memory(const struct resp_front *f); /* commands that add data get -OOM */
 bool resp_is_paused(const struct resp_front *f);        /* by CLIENT PAUSE */
 
 #endif

@@ -1,4 +1,4 @@
-/* DUMP and RESTORE: values in Redis' own form, which other Redis servers take and give. */
+/* DUMP and RESTORE, in the RDB value format that Redis servers exchange. */
 #include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -131,7 +131,7 @@ void cmd_dump(struct exec *x)
         return;
     }
     CHECK(kv_key_bytes(kv, x->argv[1], &bytes) == 0);
-    if (GM_UNLIKELY(bytes >= OFFLOAD_BYTES) && offload_takes(x)) {
+    if (GM_UNLIKELY(bytes >= OFFLOAD_BYTES) && offload_accepts(x)) {
         offload_start(x);
         return;
     }
@@ -205,18 +205,18 @@ static bool parse_time(struct exec *x, struct restore *o)
     return true;
 }
 
-enum { EFFECT_ROOM = 1024 }; /* more than an effect takes beside its key and its elements */
+enum { EFFECT_ROOM = 1024 }; /* upper bound on an effect's size without key and elements */
 
-struct gathering {
+struct decoded {
     enum rdb_kind kind;
     struct buf items;              /* lslices: names, with the values of a hash or the bytes of scores */
-    struct buf times;              /* lslices: fields that have a time to live, each with its bytes */
-    struct kv_stream_load *stream; /* owned; NULL: it is none */
+    struct buf times;              /* lslices: each field with a TTL, then its expiry time */
+    struct kv_stream_load *stream; /* owned; NULL unless it is a stream */
 };
 
-static int gather(const struct rdb_element *e, void *arg)
+static int collect(const struct rdb_element *e, void *arg)
 {
-    struct gathering *g = arg;
+    struct decoded *g = arg;
 
     if (e->name.len + e->value.len > KV_SIZE_MAX - (g->kind == RDB_STRING ? 0 : EFFECT_ROOM))
         return ERR_TOO_LARGE;
@@ -232,7 +232,7 @@ static int gather(const struct rdb_element *e, void *arg)
     return 0;
 }
 
-static int place_scored(struct kv_ctx *kv, struct slice key, const struct slice *items, uint64_t n)
+static int store_scored(struct kv_ctx *kv, struct slice key, const struct slice *items, uint64_t n)
 {
     struct kv_scored *scored = mem_alloc(sizeof(scored[0]) * n);
     struct kv_zadd done;
@@ -253,8 +253,8 @@ static void ignore(enum kv_timed done, void *arg)
     (void)arg;
 }
 
-/* What is due by now goes at once. */
-static int place_times(struct kv_ctx *kv, struct slice key, const struct buf *times)
+/* Fields that have already expired are deleted immediately. */
+static int store_ttls(struct kv_ctx *kv, struct slice key, const struct buf *times)
 {
     struct reader r = reader_of(buf_slice(times));
     int err = 0;
@@ -269,8 +269,8 @@ static int place_times(struct kv_ctx *kv, struct slice key, const struct buf *ti
     return err;
 }
 
-/* The key is gone, and what it had: gets its new value. */
-static int place(struct kv_ctx *kv, struct slice key, const struct gathering *g, int64_t expire_at)
+/* Stores the new value. The caller has deleted the old one. */
+static int store_value(struct kv_ctx *kv, struct slice key, const struct decoded *g, int64_t expire_at)
 {
     uint64_t n, ignored;
     struct slice *items = exec_gathered(&g->items, &n);
@@ -278,7 +278,7 @@ static int place(struct kv_ctx *kv, struct slice key, const struct gathering *g,
 
     switch (g->kind) {
     case RDB_STREAM:
-        kv_stream_load_place(g->stream, kv, key);
+        kv_stream_load_store(g->stream, kv, key);
         break;
     case RDB_STRING:
         err = kv_string_set(kv, key, items[0], expire_at);
@@ -292,10 +292,10 @@ static int place(struct kv_ctx *kv, struct slice key, const struct gathering *g,
     case RDB_HASH:
         err = kv_hash_set(kv, key, items, n / 2, &ignored);
         if (err == 0)
-            err = place_times(kv, key, &g->times);
+            err = store_ttls(kv, key, &g->times);
         break;
     case RDB_ZSET:
-        err = place_scored(kv, key, items, n / 2);
+        err = store_scored(kv, key, items, n / 2);
         break;
     case RDB_MODULE:
     case RDB_ARRAY:
@@ -308,7 +308,7 @@ static int place(struct kv_ctx *kv, struct slice key, const struct gathering *g,
     return err;
 }
 
-/* Every node of the cluster has to read what the key is made of. False: an error was written. */
+/* Checks that the cluster's feature level supports the value. Returns false after writing an error. */
 static bool has_level(struct exec *x, enum rdb_kind kind, uint8_t type)
 {
     return rdb_has_field_times(type) ? exec_has_level(x, EFFECT_KV_HASH_TIMES)
@@ -317,7 +317,7 @@ static bool has_level(struct exec *x, enum rdb_kind kind, uint8_t type)
                                      : true;
 }
 
-static int read_value(struct exec *x, struct reader *r, uint8_t type, struct gathering *g)
+static int read_value(struct exec *x, struct reader *r, uint8_t type, struct decoded *g)
 {
     struct slice key = x->argv[1];
     size_t room = exec_room(x, key), needed;
@@ -327,15 +327,14 @@ static int read_value(struct exec *x, struct reader *r, uint8_t type, struct gat
         err = restore_stream(exec_kv(x, key)->kv, r, type, &g->stream);
         needed = kv_stream_load_bytes(g->stream);
     } else {
-        err = rdb_value_each(r, type, gather, g);
+        err = rdb_value_each(r, type, collect, g);
         needed = g->items.len + g->times.len;
     }
     return err != 0 ? err : needed + key.len + EFFECT_ROOM > room ? ERR_TOO_LARGE : 0;
 }
 
-/* Everything that may be wrong with the payload is found before anything changes. False: an error was
- * written. */
-static bool read_payload(struct exec *x, struct gathering *g)
+/* Validates the whole payload before anything changes. Returns false after writing an error. */
+static bool read_payload(struct exec *x, struct decoded *g)
 {
     struct reader r, ahead;
     uint64_t bytes;
@@ -368,7 +367,7 @@ static bool read_payload(struct exec *x, struct gathering *g)
 void cmd_restore(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
-    struct gathering g = {0};
+    struct decoded g = {0};
     struct restore o;
     bool existed;
     int err = 0;
@@ -387,7 +386,7 @@ void cmd_restore(struct exec *x)
             if (existed)
                 notify(x->w->front, kv, NOTIFY_GENERIC, "del", x->argv[1]);
         } else {
-            err = place(kv, x->argv[1], &g, o.expire_at);
+            err = store_value(kv, x->argv[1], &g, o.expire_at);
             if (err == 0 && o.idle_s >= 0)
                 kv_key_set_idle(kv, x->argv[1], o.idle_s);
             if (err == 0 && o.frequency >= 0)

@@ -1,10 +1,9 @@
-/* MIGRATE: keys go to another server of Redis' protocol, and from here once that has them.
+/* MIGRATE: copies keys to another Redis-compatible server and then deletes them here.
  *
- * Redis stands still meanwhile. Here a thread of the command's own sends the values, as DUMP gives them, and all
- * others go on; so a key is deleted only if it is still what was sent, and sent again if it is not. For one that
- * changes all the time everybody waits after a few journeys. The command is
- * parked for each journey and comes again behind it, with its partitions held. On the session's worker, but for
- * `journey`. */
+ * Redis blocks during the transfer. Here a dedicated thread sends the DUMP payloads while other commands run.
+ * A key is therefore deleted only if it still equals the value sent, and is sent again otherwise. If it keeps
+ * changing, all other commands are paused after a few rounds. The command is parked during each round and
+ * then runs again with its partitions locked. Everything except send_round runs on the session's worker. */
 #include "protocols/resp/replication/migrate.h"
 
 #include <hiredis/hiredis.h>
@@ -24,21 +23,21 @@
 #include "rdb/rdb.h"
 
 enum {
-    THREADS_MAX = 32, /* more journeys wait for one of these to end */
-    JOURNEYS_MAX = 16,
-    JOURNEYS_FREE = 4, /* then all other commands wait */
-    LOOK_MS = 1,
-    FLIGHT_BYTES = 1 << 20, /* sent before the first answer is read */
-    TIMEOUT_MS = 1000,      /* in place of none */
+    THREADS_MAX = 32, /* further rounds wait for a thread to finish */
+    ROUNDS_MAX = 16,
+    ROUNDS_UNPAUSED = 4, /* later rounds pause all other commands */
+    POLL_MS = 1,
+    PIPELINE_BYTES = 1 << 20, /* bytes sent before replies are read */
+    TIMEOUT_MS = 1000,        /* default */
 };
 
-struct message_batch {
-    uint32_t arg;       /* of its key */
-    struct buf payload; /* what DUMP answers; empty: to be deleted there */
+struct key_transfer {
+    uint32_t arg;       /* the key's index in argv */
+    struct buf payload; /* DUMP payload; empty: delete it on the target */
     int64_t expire_at;  /* 0: never */
     int64_t ttl_ms;
     enum { HERE, TO_SEND, ARRIVED, DONE } state;
-    bool ours; /* what the target has is from us */
+    bool ours; /* this command wrote the target's copy */
 };
 
 struct migration {
@@ -47,20 +46,20 @@ struct migration {
     struct io_timer timer;
     uint32_t refs; /* atomic: the session's and the thread's */
     bool runs;
-    bool over; /* atomic, behind all that the thread wrote */
+    bool over; /* atomic; set after all other writes of the thread */
     bool copy, replace, asking;
-    bool holds; /* all other commands */
-    unsigned journeys;
-    uint64_t unclaimed; /* bytes taken since the budget was asked */
+    bool holds; /* it has paused all other commands */
+    unsigned rounds;
+    uint64_t unclaimed; /* bytes used since the last budget check */
     int64_t db, timeout_ms;
     struct buf words; /* owned: host, port, user, password and the keys, copied */
     struct slice host, user, password;
-    char own_id[64]; /* a line of our own INFO, if the target must not be this very database; else "" */
+    char own_id[64]; /* our run_id line of INFO if the target could be this database; else "" */
     int port;
     struct slice *keys; /* owned */
     uint32_t n;
-    struct message_batch *message_batches; /* owned */
-    char why[512];                         /* the first error, as it is answered; "": none */
+    struct key_transfer *transfers; /* owned */
+    char why[512];                  /* the first error reply; "": none */
 };
 
 static uint32_t threads; /* atomic */
@@ -70,10 +69,10 @@ static void unref(struct migration *m)
     if (__atomic_sub_fetch(&m->refs, 1, __ATOMIC_ACQ_REL) != 0)
         return;
     for (uint32_t i = 0; i < m->n; i++)
-        buf_fini(&m->message_batches[i].payload);
+        buf_fini(&m->transfers[i].payload);
     buf_fini(&m->words);
     mem_free(m->keys);
-    mem_free(m->message_batches);
+    mem_free(m->transfers);
     mem_free(m);
 }
 
@@ -86,8 +85,8 @@ void migrate_abandon(struct session *s)
     s->migration = NULL;
     io_timer_stop(m->w->worker, &m->timer);
     if (m->holds) {
-        pause_let_go(m->w->front);
-        databases_follow(m->w->front); /* what came while all was held */
+        pause_release(m->w->front);
+        databases_sync(m->w->front); /* changes that arrived during the pause */
     }
     unref(m);
 }
@@ -97,7 +96,7 @@ bool migrate_holds(const struct session *s)
     return s->migration != NULL && s->migration->holds;
 }
 
-/* ---- the journey: on its thread -------------------------------------------------------------------------- */
+/* ---- one round, on its own thread ---- */
 
 static bool send_all(struct migration *m, redisContext *c)
 {
@@ -110,8 +109,8 @@ static bool send_all(struct migration *m, redisContext *c)
     return done;
 }
 
-/* False: the connection is of no use any more. */
-static bool read_answer(struct migration *m, redisContext *c, bool *ret_ok)
+/* Returns false if the connection failed. */
+static bool read_reply(struct migration *m, redisContext *c, bool *ret_ok)
 {
     redisReply *r = NULL;
 
@@ -140,9 +139,9 @@ static void append(redisContext *c, int n, const struct slice *words)
     CHECK(redisAppendCommandArgv(c, n, argv, lens) == REDIS_OK);
 }
 
-/* A key that replaced itself would then be deleted. Addresses do not tell: there are many ways to one server.
- * False: it is, or the connection is of no use any more. */
-static bool is_another(struct migration *m, redisContext *c)
+/* A key migrated onto itself would be deleted. Compares run ids, because a server has many addresses. Returns
+ * false if the target is this server or the connection failed. */
+static bool is_other_server(struct migration *m, redisContext *c)
 {
     redisReply *r = redisCommand(c, "INFO server");
     bool same = r != NULL && r->type == REDIS_REPLY_STRING && strstr(r->str, m->own_id) != NULL;
@@ -155,7 +154,7 @@ static bool is_another(struct migration *m, redisContext *c)
     return m->why[0] == '\0';
 }
 
-static bool greet(struct migration *m, redisContext *c)
+static bool handshake(struct migration *m, redisContext *c)
 {
     struct slice words[] = {SLICE_LIT("AUTH"), m->user, m->password};
     char db[24];
@@ -165,18 +164,18 @@ static bool greet(struct migration *m, redisContext *c)
         if (m->user.data == NULL)
             words[1] = m->password;
         append(c, m->user.data == NULL ? 2 : 3, words);
-        if (!send_all(m, c) || !read_answer(m, c, &ok) || !ok)
+        if (!send_all(m, c) || !read_reply(m, c, &ok) || !ok)
             return false;
     }
-    if (m->own_id[0] != '\0' && !is_another(m, c))
+    if (m->own_id[0] != '\0' && !is_other_server(m, c))
         return false;
     snprintf(db, sizeof(db), "%lld", (long long)m->db);
     append(c, 2, (struct slice[]){SLICE_LIT("SELECT"), slice_str(db)});
-    return send_all(m, c) && read_answer(m, c, &ok) && ok;
+    return send_all(m, c) && read_reply(m, c, &ok) && ok;
 }
 
-static void append_message_batch(const struct migration *m, redisContext *c, const struct message_batch *p,
-                                 struct slice key)
+static void append_transfer(const struct migration *m, redisContext *c, const struct key_transfer *p,
+                            struct slice key)
 {
     char ttl[24];
 
@@ -190,32 +189,32 @@ static void append_message_batch(const struct migration *m, redisContext *c, con
                             slice_str(ttl), buf_slice(&p->payload), SLICE_LIT("REPLACE")});
 }
 
-static void send_message_batches(struct migration *m, redisContext *c)
+static void send_transfers(struct migration *m, redisContext *c)
 {
     for (uint32_t i = 0; i < m->n;) {
         uint32_t from = i;
         bool ok;
 
-        for (size_t bytes = 0; i < m->n && bytes < FLIGHT_BYTES; i++) {
-            if (m->message_batches[i].state != TO_SEND)
+        for (size_t bytes = 0; i < m->n && bytes < PIPELINE_BYTES; i++) {
+            if (m->transfers[i].state != TO_SEND)
                 continue;
-            append_message_batch(m, c, &m->message_batches[i], m->keys[i]);
-            bytes += m->message_batches[i].payload.len;
+            append_transfer(m, c, &m->transfers[i], m->keys[i]);
+            bytes += m->transfers[i].payload.len;
         }
         if (!send_all(m, c))
             return;
         for (; from < i; from++) {
-            if (m->message_batches[from].state != TO_SEND)
+            if (m->transfers[from].state != TO_SEND)
                 continue;
-            if (!read_answer(m, c, &ok))
+            if (!read_reply(m, c, &ok))
                 return;
-            m->message_batches[from].state = ok ? ARRIVED : HERE;
-            m->message_batches[from].ours |= ok;
+            m->transfers[from].state = ok ? ARRIVED : HERE;
+            m->transfers[from].ours |= ok;
         }
     }
 }
 
-static void *journey(void *arg)
+static void *send_round(void *arg)
 {
     struct migration *m = arg;
     struct timeval t = {m->timeout_ms / 1000, m->timeout_ms % 1000 * 1000};
@@ -223,8 +222,8 @@ static void *journey(void *arg)
 
     if (c == NULL || c->err != 0 || redisSetTimeout(c, t) != REDIS_OK)
         snprintf(m->why, sizeof(m->why), "IOERR error or timeout connecting to the client");
-    else if (greet(m, c))
-        send_message_batches(m, c);
+    else if (handshake(m, c))
+        send_transfers(m, c);
     redisFree(c);
     __atomic_sub_fetch(&threads, 1, __ATOMIC_RELAXED);
     __atomic_store_n(&m->over, true, __ATOMIC_RELEASE);
@@ -232,9 +231,9 @@ static void *journey(void *arg)
     return NULL;
 }
 
-/* ---- between journeys: on the worker ------------------------------------------------------------------------ */
+/* ---- between rounds, on the worker ---- */
 
-static void begin_journey(struct migration *m)
+static void begin_round(struct migration *m)
 {
     pthread_attr_t attr;
     pthread_t thread;
@@ -247,7 +246,7 @@ static void begin_journey(struct migration *m)
     __atomic_add_fetch(&m->refs, 1, __ATOMIC_RELAXED);
     pthread_attr_init(&attr);
     pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    if (pthread_create(&thread, &attr, journey, m) != 0) {
+    if (pthread_create(&thread, &attr, send_round, m) != 0) {
         m->runs = false;
         __atomic_sub_fetch(&m->refs, 1, __ATOMIC_RELAXED);
         __atomic_sub_fetch(&threads, 1, __ATOMIC_RELAXED);
@@ -255,19 +254,19 @@ static void begin_journey(struct migration *m)
     pthread_attr_destroy(&attr);
 }
 
-static void look(struct worker *w, struct io_timer *t)
+static void poll_round(struct worker *w, struct io_timer *t)
 {
     struct migration *m = CONTAINER_OF(t, struct migration, timer);
 
     if (!m->runs)
-        begin_journey(m);
+        begin_round(m);
     if (!__atomic_load_n(&m->over, __ATOMIC_ACQUIRE))
         return;
     io_timer_stop(w, t);
     session_unblock(m->s);
 }
 
-/* What the key is now: false when it is not there. */
+/* Serializes the key's current value. Returns false if the key is missing. */
 static bool pack(struct exec *x, struct slice key, struct buf *payload, int64_t *ret_expire_at)
 {
     struct kv_ctx *kv = exec_kv(x, key);
@@ -282,7 +281,7 @@ static bool pack(struct exec *x, struct slice key, struct buf *payload, int64_t 
     return true;
 }
 
-/* For what is packed, and its way to the socket. */
+/* Reserves memory for the payload and its copies for the socket. */
 static bool has_memory(struct exec *x, struct migration *m, struct slice key)
 {
     uint64_t bytes;
@@ -297,19 +296,19 @@ static bool has_memory(struct exec *x, struct migration *m, struct slice key)
     return budget_claim(bytes);
 }
 
-/* Deletes what has arrived as it is, and packs what has to be sent. How many those are. */
-static uint32_t look_at_message_batches(struct exec *x, struct migration *m)
+/* Deletes transferred keys that are unchanged, and serializes the keys to send. Returns how many to send. */
+static uint32_t check_transfers(struct exec *x, struct migration *m)
 {
     uint32_t to_send = 0;
 
     for (uint32_t i = 0; i < m->n; i++) {
-        struct message_batch *p = &m->message_batches[i];
+        struct key_transfer *p = &m->transfers[i];
         struct slice key = x->argv[p->arg];
         struct buf now = {0};
         int64_t expire_at;
         bool there;
 
-        if (p->state == ARRIVED && m->copy) /* of the key as it was then */
+        if (p->state == ARRIVED && m->copy) /* COPY ignores later changes */
             p->state = DONE;
         if (p->state == DONE || (p->state != ARRIVED && m->why[0] != '\0'))
             continue;
@@ -339,19 +338,19 @@ static uint32_t look_at_message_batches(struct exec *x, struct migration *m)
     return to_send;
 }
 
-static void go_on(struct exec *x, struct migration *m)
+static void advance(struct exec *x, struct migration *m)
 {
-    bool first = m->journeys == 0;
-    uint32_t to_send = look_at_message_batches(x, m);
+    bool first = m->rounds == 0;
+    uint32_t to_send = check_transfers(x, m);
 
-    if (to_send != 0 && m->why[0] == '\0' && m->journeys++ < JOURNEYS_MAX) {
-        if (m->journeys > JOURNEYS_FREE && !m->holds)
+    if (to_send != 0 && m->why[0] == '\0' && m->rounds++ < ROUNDS_MAX) {
+        if (m->rounds > ROUNDS_UNPAUSED && !m->holds)
             m->holds = pause_hold(x->w->front);
         m->runs = m->over = false;
         session_block(x->s);
         x->outcome = EXEC_PARKED;
-        io_timer_start(x->w->worker, &m->timer, LOOK_MS, LOOK_MS);
-        begin_journey(m);
+        io_timer_start(x->w->worker, &m->timer, POLL_MS, POLL_MS);
+        begin_round(m);
         return;
     }
     if (m->why[0] != '\0')
@@ -376,7 +375,7 @@ static struct slice copied(struct migration *m, struct slice word)
     return slice_of(m->words.data + at, word.len);
 }
 
-/* False: it was answered. */
+/* Returns false after writing a reply. */
 static bool parse_options(struct exec *x, const struct command_keys *keys, struct migration *m,
                           uint32_t *user, uint32_t *password)
 {
@@ -397,7 +396,7 @@ static bool parse_options(struct exec *x, const struct command_keys *keys, struc
                 &x->r,
                 "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string");
             return false;
-        } else if (exec_arg_is(x, i, "keys")) { /* and none behind it */
+        } else if (exec_arg_is(x, i, "keys")) { /* no keys follow */
             reply_simple(&x->r, "NOKEY");
             return false;
         } else {
@@ -430,19 +429,19 @@ static struct migration *begin(struct exec *x, const struct command_keys *keys)
     m->asking = cluster_on(x->w->front);
     m->w = x->w;
     m->s = x->s;
-    io_timer_init(&m->timer, look);
+    io_timer_init(&m->timer, poll_round);
     for (uint32_t i = 1; i < x->argc; i++)
         bytes += x->argv[i].len + 1;
-    buf_reserve(&m->words, bytes); /* whole: they stay where they are copied to */
+    buf_reserve(&m->words, bytes); /* all at once, so that the copies never move */
     m->host = copied(m, x->argv[1]);
     if (user != 0)
         m->user = copied(m, x->argv[user]);
     if (password != 0)
         m->password = copied(m, x->argv[password]);
-    m->message_batches = mem_calloc(keys->last - keys->first + 1, sizeof(m->message_batches[0]));
+    m->transfers = mem_calloc(keys->last - keys->first + 1, sizeof(m->transfers[0]));
     m->keys = mem_calloc(keys->last - keys->first + 1, sizeof(m->keys[0]));
     for (uint32_t i = keys->first; i <= keys->last; i++) {
-        m->message_batches[m->n].arg = i;
+        m->transfers[m->n].arg = i;
         m->keys[m->n++] = copied(m, x->argv[i]);
     }
     return m;
@@ -462,10 +461,11 @@ void cmd_migrate(struct exec *x)
     if (x->s->migration == NULL)
         return;
     if (exec_enter_keys(x, &keys))
-        go_on(x, x->s->migration);
+        advance(x, x->s->migration);
     else if (x->outcome != EXEC_PARKED) /* another node leads them by now */
         migrate_abandon(x->s);
-    /* EXEC leaves nothing for a command that waits. Keys may be deleted in the log, though not for good. */
+    /* EXEC does not unlock partitions for a waiting command. On error, deletions may be logged but not
+     * durable. */
     if (transaction_in_pieces(x->s) && (err = exec_leave(x)) != 0)
         conn_abort(x->s->c, err);
 }

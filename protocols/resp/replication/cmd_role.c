@@ -1,5 +1,4 @@
-/* ROLE, and the commands by which clients of Redis arrange replication and load modules: who has copies is
- * the cluster's matter here. */
+/* ROLE, and stubs for Redis' replication and module commands. Here the cluster places the replicas. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/replicate.h"
@@ -7,7 +6,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/role.h"
 
-/* ---- who follows ---- */
+/* ---- followers ---- */
 
 static struct role_follower *follower_of(struct role_followers *all, uint32_t node)
 {
@@ -86,7 +85,7 @@ void cmd_role(struct exec *x)
     mem_free(all.list);
 }
 
-/* ---- what is done otherwise here ---- */
+/* ---- unsupported commands ---- */
 
 void cmd_replicaof(struct exec *x)
 {
@@ -96,7 +95,7 @@ void cmd_replicaof(struct exec *x)
         reply_error(&x->r, "ERR REPLICAOF not allowed in cluster mode. The cluster places the replicas: see "
                            "gomsgctl cluster partitions");
     } else if (exec_arg_is(x, 1, "no") && exec_arg_is(x, 2, "one")) {
-        reply_ok(&x->r); /* it is */
+        reply_ok(&x->r); /* already a master */
     } else if (!slice_to_i64(x->argv[2], &port) || port < 0 || port > 65535) {
         reply_error(&x->r, "ERR Invalid master port");
     } else {

@@ -1,11 +1,12 @@
-/* SYNC: all keys that this node leads, as a file; for `redis-cli --rdb`, and for followers (replica_feed.h).
+/* SYNC: writes all keys that this node leads to an RDB file, for `redis-cli --rdb` and Redis replicas
+ * (replica_feed.h).
  *
- * It is written beside the worker, in slices, so that the background threads are there for others, too, and
- * without a name; then it is sent from where it is. A partition's keys are named first, exactly once, and
- * then written one by one: one that changes meanwhile is in the file as it was at some moment.
+ * A background job writes an unnamed file, in time slices so that other jobs can run, and the worker sends
+ * directly from that file. The job first lists each key of a partition exactly once and then writes the keys
+ * one by one. A key that changes meanwhile appears with a value that it had at some point.
  *
- * A follower needs them as they were at one moment. So the keys that changed meanwhile are written again, as
- * commands behind the file, in rounds while they become fewer; the last ones while all partitions are held. */
+ * A replica needs a point-in-time state. Keys that changed are therefore appended again as commands after the
+ * file, in rounds as long as their number shrinks. The last round locks all partitions. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -28,41 +29,41 @@
 
 enum {
     SLICE_US = 50000,
-    HOLD_US = 200, /* of a partition's lock */
+    HOLD_US = 200, /* time limit for holding a partition's lock */
     STEP_KEYS = 16,
     WRITE_BYTES = 1 << 20,
-    AGAIN_US = 200,
-    SILENCE_US = 5000000,
-    LAST_KEYS = 64, /* so few are written with all partitions held, without another round */
+    RETRY_US = 200,
+    KEEPALIVE_US = 5000000,
+    LAST_KEYS = 64, /* start the last round at this many changed keys or fewer */
 };
 
 enum { RDB_FIELD_TIMES = RDB_NO_FUNCTIONS << 1 }; /* a further bit of session.rdb */
 
 struct sync_job {
     struct bg_job job;
-    struct session *s; /* NULL: it has gone; the worker's */
+    struct session *s; /* worker only; NULL once it has closed */
     struct resp_worker *w;
     int fd;
-    uint32_t index, db;  /* the partition and its database that are written now */
-    int64_t selected;    /* the database that the file names last; -1: none */
+    uint32_t index, db;  /* the current partition and database */
+    int64_t selected;    /* the database last selected in the file; -1: none */
     struct kv_walk walk; /* over the names */
-    bool named;          /* all of them are there */
+    bool listed;         /* the key list is complete */
     struct buf names;    /* lslices */
     size_t at;           /* of the next one to write */
     struct buf out, value;
     uint64_t written, crc;
-    uint64_t file_bytes;       /* of all that is written, the file's; 0 until it is whole */
-    struct follower *follower; /* counted; NULL: the file is all */
-    struct strnode **changes;  /* owned, and each from `change` on: the keys of this round */
+    uint64_t file_bytes;       /* size of the RDB part; 0 until it is complete */
+    struct follower *follower; /* reference; NULL: only the file is wanted */
+    struct strnode **changes;  /* this round's keys; owned, as are entries from `change` on */
     uint32_t changes_count, change, rounds;
     int err;
     bool ended;
-    bool timed; /* hashes have the times of their fields */
+    bool timed; /* include hash field TTLs */
     uint64_t silent_until_us;
     struct sync_end {
         struct log *log;
         int64_t end;
-    } * ends; /* owned, one a partition: what the file tells of it is in its log up to here */
+    } * ends; /* owned; per partition, the log offset that covers the file's data */
 };
 
 static void free_changes(struct sync_job *j)
@@ -85,7 +86,7 @@ static void job_free(struct sync_job *j)
     mem_free(j);
 }
 
-/* ---- beside the worker ---- */
+/* ---- on a background thread ---- */
 
 static int write_out(struct sync_job *j)
 {
@@ -106,14 +107,14 @@ static void add_name(struct slice key, enum kv_type type, void *arg)
     buf_put_lslice(arg, key);
 }
 
-static void name_keys(struct sync_job *j, struct kv_ctx *kv, uint64_t until_us)
+static void list_keys(struct sync_job *j, struct kv_ctx *kv, uint64_t until_us)
 {
-    while (!j->named && clock_mono_us() < until_us) {
+    while (!j->listed && clock_mono_us() < until_us) {
         enum kv_walk_step step = kv_walk_keys(kv, &j->walk, STEP_KEYS, add_name, &j->names);
 
         if (step == KV_WALK_RESTARTED)
             buf_clear(&j->names);
-        j->named = step == KV_WALK_END;
+        j->listed = step == KV_WALK_END;
     }
 }
 
@@ -137,7 +138,7 @@ static void write_keys(struct sync_job *j, struct kv_ctx *kv, uint64_t until_us)
     }
 }
 
-/* ERR_BUSY: not now. ERR_NOT_LEADER: another node leads one of them by now. */
+/* Returns ERR_BUSY to retry later, or ERR_NOT_LEADER if a partition's leader changed. */
 static int enter(struct sync_job *j, const uint32_t *indexes, uint32_t n, struct partition_guard *guards)
 {
     struct partitions *ps = j->w->front->o.partitions;
@@ -153,7 +154,7 @@ static int enter(struct sync_job *j, const uint32_t *indexes, uint32_t n, struct
         }
     }
     if (err == ERR_BUSY)
-        thread_sleep_us(AGAIN_US);
+        thread_sleep_us(RETRY_US);
     return err;
 }
 
@@ -167,8 +168,8 @@ static int leave(struct sync_job *j, struct partition_guard *guards, uint32_t n)
     return err;
 }
 
-/* Under the lock of the partition for a moment. */
-static int visit(struct sync_job *j)
+/* Lists or writes some keys during one short hold of the partition's lock. */
+static int export_some(struct sync_job *j)
 {
     struct partition_guard g;
     uint64_t until;
@@ -177,8 +178,8 @@ static int visit(struct sync_job *j)
     if (err != 0)
         return err == ERR_BUSY ? 0 : err;
     until = clock_mono_us() + HOLD_US;
-    if (!j->named)
-        name_keys(j, &g.kv, until);
+    if (!j->listed)
+        list_keys(j, &g.kv, until);
     else
         write_keys(j, &g.kv, until);
     return leave(j, &g, 1);
@@ -187,7 +188,7 @@ static int visit(struct sync_job *j)
 static void next_database(struct sync_job *j)
 {
     j->walk = (struct kv_walk){0};
-    j->named = false;
+    j->listed = false;
     j->at = 0;
     buf_clear(&j->names);
     if (++j->db < KV_DATABASES)
@@ -219,7 +220,7 @@ static uint32_t partition_of(const struct sync_job *j, const struct strnode *cha
     return placement_of_key(name_of(change), partitions_count(j->w->front->o.partitions));
 }
 
-/* Writes the next one as it is now, and frees it. */
+/* Writes the current value of the next changed key and frees its entry. */
 static void write_change(struct sync_job *j, struct kv_ctx *kv)
 {
     struct strnode *change = j->changes[j->change++];
@@ -257,7 +258,7 @@ static void add_change(struct strnode *n, void *arg)
     j->changes[j->changes_count++] = n;
 }
 
-/* ERR_CLOSED: the follower is lost. */
+/* Returns ERR_CLOSED if the replica was dropped. */
 static int begin_round(struct sync_job *j)
 {
     struct strmap changes;
@@ -277,7 +278,7 @@ static bool is_elsewhere(const struct resp_front *f, uint32_t index)
     return partition_role(partitions_get(f->o.partitions, index)) < PARTITION_OPENING;
 }
 
-/* The cut: nothing changes between the last keys and the first command that the feed gathers. */
+/* Cutover: no write can happen between the last keys and the feed's first command. */
 static int last_round(struct sync_job *j)
 {
     struct resp_front *f = j->w->front;
@@ -346,11 +347,11 @@ static void run(struct bg_job *job)
         else if (j->index == partitions_count(f->o.partitions))
             j->err = end_file(j);
         else if (cluster_on(f) && j->ends[j->index].log == NULL && is_elsewhere(f, j->index))
-            j->index++; /* each node answers for what it leads */
-        else if (j->named && j->at == j->names.len)
+            j->index++; /* each node exports only the partitions it leads */
+        else if (j->listed && j->at == j->names.len)
             next_database(j);
         else
-            j->err = visit(j);
+            j->err = export_some(j);
         if (j->out.len >= WRITE_BYTES && j->err == 0)
             j->err = write_out(j);
     }
@@ -363,7 +364,7 @@ static void close_file(void *arg)
     close((int)(intptr_t)arg);
 }
 
-static void answer(struct sync_job *j)
+static void send_file(struct sync_job *j)
 {
     struct reply r;
     char head[32];
@@ -389,8 +390,8 @@ static void answer(struct sync_job *j)
         hold_arm(j->w);
 }
 
-/* Line ends in front of the answer say that there will be one, as in Redis. */
-static void stay_alive(struct sync_job *j)
+/* Sends newlines as keepalives before the reply, as Redis does. */
+static void send_keepalive(struct sync_job *j)
 {
     uint64_t now = clock_mono_us();
 
@@ -398,7 +399,7 @@ static void stay_alive(struct sync_job *j)
         return;
     if (j->silent_until_us != 0)
         conn_write(j->s->c, "\n", 1);
-    j->silent_until_us = now + SILENCE_US;
+    j->silent_until_us = now + KEEPALIVE_US;
 }
 
 static void done(struct bg_job *job)
@@ -407,17 +408,17 @@ static void done(struct bg_job *job)
     struct session *s = j->s;
 
     if (s != NULL && j->err == 0 && !j->ended) {
-        stay_alive(j);
+        send_keepalive(j);
         bg_submit(j->w->front->o.workers, BG_FREE, &j->job);
         return;
     }
     if (s != NULL) {
         s->sync = NULL;
         if (!conn_closing(s->c))
-            answer(j);
+            send_file(j);
         if (j->follower != NULL &&
             j->err == 0) { /* it stays blocked: no reply may come between the commands */
-            feed_flow(s);
+            feed_start_stream(s);
         } else {
             feed_detach(s);
             session_unblock(s);
@@ -440,7 +441,7 @@ void cmd_sync(struct exec *x)
     int fd;
 
     if (!(x->s->rdb & RDB_ONLY) &&
-        (x->s->ctl || x->s->track != NULL || monitor_is(x->s) || session_is_subscribed(x->s))) {
+        (x->s->ctl || x->s->track != NULL || monitor_active(x->s) || session_is_subscribed(x->s))) {
         reply_error(&x->r, "ERR a follower needs a connection of its own on the RESP port");
         return;
     }
@@ -474,9 +475,10 @@ void cmd_sync(struct exec *x)
     bg_submit(x->w->front->o.workers, BG_FREE, &j->job);
 }
 
-/* What redis-cli and replicas say before SYNC. `rdb-only keys` is ours: gomsgctl asks
- * several nodes, which all have the same functions. So is `capa field-times`: the file has the times of
- * hash fields, and their changes are told. A propagated RESTORE lacks them; gomsgctl asks for that key by DUMP. */
+/* Options that redis-cli and replicas send before SYNC. Two are extensions. `rdb-only keys` omits functions,
+ * because gomsgctl queries several nodes that all have the same ones. `capa field-times` adds hash field TTLs
+ * to the file and the command stream. A propagated RESTORE lacks them, so gomsgctl fetches that key with
+ * DUMP. */
 void cmd_replconf(struct exec *x)
 {
     int64_t port;

@@ -1,4 +1,4 @@
-/* Streams in Redis' own form, for DUMP, RESTORE and SYNC. */
+/* Converts values of Redis' stream type to and from the RDB format, for DUMP, RESTORE and SYNC. */
 #include "base/err.h"
 #include "protocols/resp/replication/dump.h"
 #include "rdb/stream.h"
@@ -42,15 +42,15 @@ static bool put_pending(const struct kv_pending_info *p, void *arg)
 {
     struct buf *out = arg;
 
-    rdb_put_id_whole(out, to_rdb(p->id));
+    rdb_put_raw_id(out, to_rdb(p->id));
     rdb_put_time(out, p->delivered_ms);
     rdb_put_count(out, p->deliveries);
     return true;
 }
 
-static bool put_share(const struct kv_pending_info *p, void *arg)
+static bool put_owned_id(const struct kv_pending_info *p, void *arg)
 {
-    rdb_put_id_whole(arg, to_rdb(p->id));
+    rdb_put_raw_id(arg, to_rdb(p->id));
     return true;
 }
 
@@ -61,7 +61,8 @@ static void put_consumer(const struct kv_consumer_info *c, void *arg)
     rdb_put_string(d->out, c->name);
     rdb_put_time(d->out, c->seen_ms);
     rdb_put_count(d->out, c->pending);
-    kv_pending_each(d->kv, d->key, d->group, c->name, KV_STREAM_ID_MIN, KV_STREAM_ID_MAX, put_share, d->out);
+    kv_pending_each(d->kv, d->key, d->group, c->name, KV_STREAM_ID_MIN, KV_STREAM_ID_MAX, put_owned_id,
+                    d->out);
 }
 
 static void put_group(const struct kv_group_info *g, void *arg)
@@ -116,8 +117,8 @@ static int load(const struct rdb_stream_part *p, void *arg)
         return kv_stream_load_pending(l, to_kv(p->id), p->delivered_ms, p->deliveries);
     case RDB_CONSUMER:
         return kv_stream_load_consumer(l, p->name, p->seen_ms, p->active_ms);
-    case RDB_SHARE:
-        return kv_stream_load_share(l, to_kv(p->id));
+    case RDB_CONSUMER_PENDING:
+        return kv_stream_load_assign(l, to_kv(p->id));
     }
     return ERR_MALFORMED;
 }

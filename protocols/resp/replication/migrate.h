@@ -4,9 +4,10 @@
 
 #include "protocols/resp/session.h"
 
-/* The session goes away, or the command is refused when it comes again. What is on its way may arrive, and is here, too. */
+/* Cancels it when the session closes or the resumed command is rejected. Keys in flight may end up on both
+ * servers. */
 void migrate_abandon(struct session *s);
-/* All other commands wait for it (pause_hold). */
+/* Whether it has paused all other commands (pause_hold). */
 bool migrate_holds(const struct session *s);
 
 #endif

@@ -10,108 +10,108 @@
 #include "protocols/resp/replication/replica_feed.h"
 #include "rdb/rdb.h"
 
-/* What a visit has to say; its first guard has it. */
+/* The commands buffered while a set of partitions is locked. The first guard owns them. */
 struct propagation {
-    struct buf commands; /* as feed_send takes them */
+    struct buf commands; /* in feed_send's format */
     size_t unit_at;      /* where the open unit begins */
-    uint32_t unit_count; /* its commands */
-    bool unit_asked;     /* some of it was done by a command, not by the time */
+    uint32_t unit_count; /* number of commands in it */
+    bool by_command;     /* a command caused some of it, not only expiry */
     size_t command_at;
     uint32_t db, argc;
-    const char *lost; /* why it cannot be told; NULL: it can */
+    const char *lost; /* why propagation failed, or NULL */
 };
 
-/* That of the call from outside which is under way. Each sets it: other visits are made on the thread while
- * a script runs long. */
-static __thread struct propagation *visit;
+/* The buffer of the current call. Every entry point sets it, because other commands run on this thread during
+ * a long script. */
+static __thread struct propagation *cur;
 
-static void turn_to(struct partition_guard *g)
+static void select_buffer(struct partition_guard *g)
 {
     g -= g->set_at;
     if (g->propagation == NULL)
         g->propagation = mem_zalloc(sizeof(*g->propagation));
-    visit = g->propagation;
+    cur = g->propagation;
 }
 
-/* ---- saying ---- */
+/* ---- emitting commands ---- */
 
-static struct reply saying(void)
+static struct reply writer(void)
 {
-    return (struct reply){.out = &visit->commands, .proto = 2};
+    return (struct reply){.out = &cur->commands, .proto = 2};
 }
 
 static void begin_as(uint32_t db, struct slice name)
 {
     struct feed_head head = {0};
 
-    visit->command_at = visit->commands.len;
-    visit->db = db;
-    visit->argc = 0;
-    buf_put(&visit->commands, &head, sizeof(head));
-    say(name);
+    cur->command_at = cur->commands.len;
+    cur->db = db;
+    cur->argc = 0;
+    buf_put(&cur->commands, &head, sizeof(head));
+    prop_arg(name);
 }
 
-void say_begin(uint32_t db, const char *name)
+void prop_begin(uint32_t db, const char *name)
 {
     begin_as(db, slice_str(name));
 }
 
-void say(struct slice argument)
+void prop_arg(struct slice argument)
 {
-    enum { COPIES = 3 }; /* here, with the follower, in its output */
-    struct reply r = saying();
+    enum { COPIES = 3 }; /* here, in the replica's backlog, in its output buffer */
+    struct reply r = writer();
 
-    if (visit->commands.len + argument.len > FEED_BYTES_MAX ||
+    if (cur->commands.len + argument.len > FEED_BYTES_MAX ||
         (argument.len >= BUDGET_LARGE && !budget_claim(COPIES * argument.len)))
-        visit->lost = "a write is too large to be propagated";
-    if (visit->lost != NULL)
+        cur->lost = "a write is too large to be propagated";
+    if (cur->lost != NULL)
         return;
     reply_bulk(&r, argument);
-    visit->argc++;
+    cur->argc++;
 }
 
-void say_int(int64_t argument)
+void prop_int(int64_t argument)
 {
     char text[24];
 
-    say(slice_of(text, (size_t)snprintf(text, sizeof(text), "%lld", (long long)argument)));
+    prop_arg(slice_of(text, (size_t)snprintf(text, sizeof(text), "%lld", (long long)argument)));
 }
 
 static void end_command(bool timed)
 {
-    size_t body = visit->command_at + sizeof(struct feed_head);
-    struct reply r = saying();
+    size_t body = cur->command_at + sizeof(struct feed_head);
+    struct reply r = writer();
     struct feed_head head;
 
-    reply_deferred_array(&r, body, visit->argc);
-    head = (struct feed_head){visit->db, (uint32_t)(visit->commands.len - body), timed};
-    memcpy(visit->commands.data + visit->command_at, &head, sizeof(head));
+    reply_deferred_array(&r, body, cur->argc);
+    head = (struct feed_head){cur->db, (uint32_t)(cur->commands.len - body), timed};
+    memcpy(cur->commands.data + cur->command_at, &head, sizeof(head));
 }
 
-void say_end(void)
+void prop_end(void)
 {
     end_command(false);
-    visit->unit_count++;
+    cur->unit_count++;
 }
 
-void say_end_timed(void)
+void prop_end_timed(void)
 {
     end_command(true);
 }
 
-static void say_all(uint32_t db, const struct slice *argv, size_t argc)
+static void emit_argv(uint32_t db, const struct slice *argv, size_t argc)
 {
     begin_as(db, argv[0]);
     for (size_t i = 1; i < argc; i++)
-        say(argv[i]);
-    say_end();
-    visit->unit_asked = true;
+        prop_arg(argv[i]);
+    prop_end();
+    cur->by_command = true;
 }
 
 static void insert_plain(size_t at, struct slice command)
 {
     struct feed_head head = {FEED_ANY_DB, (uint32_t)command.len, false};
-    struct buf *b = &visit->commands;
+    struct buf *b = &cur->commands;
     size_t size = sizeof(head) + command.len;
 
     buf_reserve(b, size);
@@ -123,60 +123,60 @@ static void insert_plain(size_t at, struct slice command)
 
 static void end_unit(void)
 {
-    if (visit->unit_count > 1 && visit->unit_asked) {
-        insert_plain(visit->unit_at, SLICE_LIT("*1\r\n$5\r\nMULTI\r\n"));
-        insert_plain(visit->commands.len, SLICE_LIT("*1\r\n$4\r\nEXEC\r\n"));
+    if (cur->unit_count > 1 && cur->by_command) {
+        insert_plain(cur->unit_at, SLICE_LIT("*1\r\n$5\r\nMULTI\r\n"));
+        insert_plain(cur->commands.len, SLICE_LIT("*1\r\n$4\r\nEXEC\r\n"));
     }
-    visit->unit_at = visit->commands.len;
-    visit->unit_count = 0;
-    visit->unit_asked = false;
+    cur->unit_at = cur->commands.len;
+    cur->unit_count = 0;
+    cur->by_command = false;
 }
 
-static void end_visit(struct resp_front *f, bool happened)
+static void flush_buffer(struct resp_front *f, bool happened)
 {
     end_unit();
-    if (happened && visit->lost != NULL)
-        feed_lose(f, false, visit->lost);
-    else if (happened && visit->commands.len != 0)
-        feed_send(f, buf_slice(&visit->commands));
-    buf_fini(&visit->commands);
-    mem_free(visit);
-    visit = NULL;
+    if (happened && cur->lost != NULL)
+        feed_disconnect(f, false, cur->lost);
+    else if (happened && cur->commands.len != 0)
+        feed_send(f, buf_slice(&cur->commands));
+    buf_fini(&cur->commands);
+    mem_free(cur);
+    cur = NULL;
 }
 
-/* ---- the effects that were not told yet ---- */
+/* ---- effects not yet propagated ---- */
 
-enum telling { EACH, EACH_OF_NEW_LISTS, ONLY_LAPSES };
+enum emit_mode { EACH, EACH_OF_NEW_LISTS, ONLY_EXPIRY };
 
-/* Keys that go by their time, or by eviction, and only those, go by KV_DEL_MANY. */
-static bool is_lapse(const struct effect *e)
+/* KV_DEL_MANY is used for expired and evicted keys, and for nothing else. */
+static bool is_expiry(const struct effect *e)
 {
     return e->kind == EFFECT_KV_DEL_MANY;
 }
 
-/* True: there were others than lapses. */
-static bool tell_effects(struct partition_guard *g, enum telling how)
+/* Returns true if there were effects other than expiry and eviction. */
+static bool emit_effects(struct partition_guard *g, enum emit_mode how)
 {
     struct effect_walk all = effect_walk_from(g, g->propagated), w = all;
     struct effect e;
     bool changed = false;
 
     while (effect_walk_next(&w, &e)) {
-        changed = changed || !is_lapse(&e);
-        if ((how != ONLY_LAPSES || is_lapse(&e)) && !say_effect(g, &e, all, how == EACH_OF_NEW_LISTS))
-            visit->lost = "a write cannot be propagated as commands";
+        changed = changed || !is_expiry(&e);
+        if ((how != ONLY_EXPIRY || is_expiry(&e)) && !prop_effect(g, &e, all, how == EACH_OF_NEW_LISTS))
+            cur->lost = "a write cannot be propagated as commands";
     }
     g->propagated = g->fx.batch->bytes.len;
-    visit->unit_asked = visit->unit_asked || changed;
+    cur->by_command = cur->by_command || changed;
     return changed;
 }
 
-static bool tell_command_effects(struct exec *x, enum telling how)
+static bool emit_command_effects(struct exec *x, enum emit_mode how)
 {
     bool changed = false;
 
     for (uint32_t i = 0; i < x->guards_count; i++)
-        changed = tell_effects(&x->guards[i], how) || changed;
+        changed = emit_effects(&x->guards[i], how) || changed;
     return changed;
 }
 
@@ -196,11 +196,11 @@ static bool has_effect(const struct exec *x, enum effect_kind kind)
 
 void propagate_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv, size_t argc)
 {
-    turn_to(propagate_guard(kv));
-    tell_effects(propagate_guard(kv), ONLY_LAPSES);
+    select_buffer(propagate_guard(kv));
+    emit_effects(propagate_guard(kv), ONLY_EXPIRY);
     if (to != NULL)
-        tell_effects(propagate_guard(to), ONLY_LAPSES);
-    say_all(kv->db, argv, argc);
+        emit_effects(propagate_guard(to), ONLY_EXPIRY);
+    emit_argv(kv->db, argv, argc);
 }
 
 void propagate_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count)
@@ -218,15 +218,15 @@ void propagate_deleted(const struct resp_front *f, struct kv_ctx *kv, struct sli
 
 void propagate_end(struct kv_ctx *kv)
 {
-    turn_to(propagate_guard(kv));
-    tell_effects(propagate_guard(kv), EACH);
+    select_buffer(propagate_guard(kv));
+    emit_effects(propagate_guard(kv), EACH);
     end_unit();
 }
 
 /* ---- commands ---- */
 
-/* For looking at a key without using it. */
-static struct kv_ctx onlooker(struct exec *x, struct slice key)
+/* A context for reading a key without counting an access. */
+static struct kv_ctx peek_ctx(struct exec *x, struct slice key)
 {
     struct kv_ctx kv = *exec_kv(x, key);
 
@@ -235,11 +235,11 @@ static struct kv_ctx onlooker(struct exec *x, struct slice key)
     return kv;
 }
 
-/* Whether Redis 7.2 does with it what was done here, whenever it gets it. */
-static bool stands_for_itself(const struct exec *x)
+/* Whether the command has the same result in Redis 7.2, whenever it is replayed. */
+static bool replays_verbatim(const struct exec *x)
 {
     switch (x->cmd->id) {
-    case COMMAND_SET: /* with a time that is over, the key lapses behind the command */
+    case COMMAND_SET: /* with a time in the past, the key expires after the command */
         return x->argc == 3 || (x->argc == 4 && exec_arg_is(x, 3, "keepttl")) ||
                (x->argc == 5 && exec_arg_is(x, 3, "pxat") && !has_effect(x, EFFECT_KV_DEL_MANY));
     case COMMAND_COPY:
@@ -272,21 +272,21 @@ static bool stands_for_itself(const struct exec *x)
     }
 }
 
-/* The sum, which another machine might round otherwise; the key keeps its time. */
-static void tell_sum(struct exec *x)
+/* Sends the result, because another machine might round differently. The key keeps its TTL. */
+static void emit_sum(struct exec *x)
 {
-    struct kv_ctx kv = onlooker(x, x->argv[1]);
+    struct kv_ctx kv = peek_ctx(x, x->argv[1]);
     struct slice argv[] = {SLICE_LIT("SET"), x->argv[1], SLICE_NONE, SLICE_LIT("KEEPTTL")};
 
     CHECK(kv_string_get(&kv, x->argv[1], &argv[2]) == 0);
-    say_all(kv.db, argv, ARRAY_LEN(argv));
+    emit_argv(kv.db, argv, ARRAY_LEN(argv));
 }
 
-/* With an absolute time, and in our own form: the one that came may be a later Redis'. */
-static void tell_restored(struct exec *x)
+/* Sends an absolute expiry and a re-encoded payload, because the original may be from a newer Redis. */
+static void emit_restored(struct exec *x)
 {
     struct slice key = x->argv[1];
-    struct kv_ctx kv = onlooker(x, key);
+    struct kv_ctx kv = peek_ctx(x, key);
     enum kv_type type = kv_key_type(&kv, key);
     struct buf payload = {0};
     bool absolute = false;
@@ -297,71 +297,71 @@ static void tell_restored(struct exec *x)
     }
     dump_value_untimed(&kv, key, type, &payload);
     rdb_payload_end(&payload, 0);
-    say_begin(kv.db, "RESTORE");
-    say(key);
-    say_int(MAX_OF(kv_key_expire_time(&kv, key), (int64_t)0));
-    say(buf_slice(&payload));
+    prop_begin(kv.db, "RESTORE");
+    prop_arg(key);
+    prop_int(MAX_OF(kv_key_expire_time(&kv, key), (int64_t)0));
+    prop_arg(buf_slice(&payload));
     for (uint32_t i = 4; i < x->argc; i++) {
         absolute = absolute || exec_arg_is(x, i, "absttl");
-        say(x->argv[i]);
+        prop_arg(x->argv[i]);
     }
     if (!absolute)
-        say(SLICE_LIT("ABSTTL"));
-    say_end();
+        prop_arg(SLICE_LIT("ABSTTL"));
+    prop_end();
     buf_fini(&payload);
 }
 
-static void tell_command(struct exec *x)
+static void emit_command(struct exec *x)
 {
     switch (x->cmd->id) {
     case COMMAND_INCRBYFLOAT:
-        if (tell_command_effects(x, ONLY_LAPSES))
-            tell_sum(x);
+        if (emit_command_effects(x, ONLY_EXPIRY))
+            emit_sum(x);
         break;
     case COMMAND_RESTORE:
     case COMMAND_RESTORE_ASKING:
-        if (tell_command_effects(x, ONLY_LAPSES))
-            tell_restored(x);
+        if (emit_command_effects(x, ONLY_EXPIRY))
+            emit_restored(x);
         break;
     case COMMAND_SORT:
-        tell_command_effects(x, EACH_OF_NEW_LISTS);
+        emit_command_effects(x, EACH_OF_NEW_LISTS);
         break;
     default:
-        if (!stands_for_itself(x))
-            tell_command_effects(x, EACH);
-        else if (tell_command_effects(x, ONLY_LAPSES))
-            say_all(x->s->db, x->argv, x->argc);
+        if (!replays_verbatim(x))
+            emit_command_effects(x, EACH);
+        else if (emit_command_effects(x, ONLY_EXPIRY))
+            emit_argv(x->s->db, x->argv, x->argc);
     }
 }
 
 void propagate_command(struct exec *x)
 {
-    bool visits = x->guards_count != 0 && x->guards[0].followed;
+    bool locked = x->guards_count != 0 && x->guards[0].followed;
 
-    if (visits)
-        turn_to(x->guards);
-    /* In a cluster messages have no place among the writes of one node, as in Redis. */
-    if (x->cmd->id == COMMAND_PUBLISH && !cluster_on(x->w->front) && (visits || x->guards_count == 0)) {
-        if (!visits)
-            visit = mem_zalloc(sizeof(*visit));
-        say_all(x->s->db, x->argv, x->argc);
-        if (!visits)
-            end_visit(x->w->front, true);
-    } else if (visits) {
-        tell_command(x);
+    if (locked)
+        select_buffer(x->guards);
+    /* As in Redis, a cluster does not put PUBLISH in a node's replication stream. */
+    if (x->cmd->id == COMMAND_PUBLISH && !cluster_on(x->w->front) && (locked || x->guards_count == 0)) {
+        if (!locked)
+            cur = mem_zalloc(sizeof(*cur));
+        emit_argv(x->s->db, x->argv, x->argc);
+        if (!locked)
+            flush_buffer(x->w->front, true);
+    } else if (locked) {
+        emit_command(x);
     }
-    if (visits && !x->in_exec)
+    if (locked && !x->in_exec)
         end_unit();
 }
 
 void propagate_flushed(struct exec *x)
 {
-    turn_to(x->guards);
-    tell_command_effects(x, ONLY_LAPSES);
-    say_all(x->s->db, x->argv, x->argc);
+    select_buffer(x->guards);
+    emit_command_effects(x, ONLY_EXPIRY);
+    emit_argv(x->s->db, x->argv, x->argc);
 }
 
-/* ---- the visit ends ---- */
+/* ---- when the partitions are unlocked ---- */
 
 static void note_changes(struct resp_front *f, const struct partition_guard *g)
 {
@@ -388,12 +388,12 @@ static void note_changes(struct resp_front *f, const struct partition_guard *g)
 
 void resp_front_left(struct resp_front *f, struct partition_guard *guards, uint32_t n, bool appended)
 {
-    turn_to(guards);
+    select_buffer(guards);
     end_unit();
     for (uint32_t i = 0; i < n && appended; i++) {
-        tell_effects(&guards[i], EACH);
-        if (feed_is_copied(f))
+        emit_effects(&guards[i], EACH);
+        if (feed_any_copying(f))
             note_changes(f, &guards[i]);
     }
-    end_visit(f, appended);
+    flush_buffer(f, appended);
 }

@@ -1,5 +1,5 @@
-/* Effects as commands of Redis 7.2; kinds.def has their fields. They were made a moment ago by this thread,
- * so they are whole. */
+/* Translates effects into Redis 7.2 commands; kinds.def describes their fields. This thread has just encoded
+ * them, so they need no validation. */
 #include <stdio.h>
 
 #include "kv/stream.h"
@@ -32,29 +32,29 @@ bool effect_walk_next(struct effect_walk *w, struct effect *ret)
 
 static void begin(const struct effect *e, const char *name)
 {
-    say_begin(e->db, name);
-    say(e->name);
+    prop_begin(e->db, name);
+    prop_arg(e->name);
 }
 
-static void say_word(const char *word)
+static void emit_word(const char *word)
 {
-    say(slice_str(word));
+    prop_arg(slice_str(word));
 }
 
-static void say_rest(struct reader *r)
+static void emit_rest(struct reader *r)
 {
-    say(reader_slice(r, reader_left(r)));
+    prop_arg(reader_slice(r, reader_left(r)));
 }
 
-static void say_listed(const struct effect *e, const char *name, struct reader *r)
+static void emit_listed(const struct effect *e, const char *name, struct reader *r)
 {
     begin(e, name);
     while (reader_left(r) > 0)
-        say(reader_lslice(r));
-    say_end();
+        prop_arg(reader_lslice(r));
+    prop_end();
 }
 
-static void say_scored(const struct effect *e, struct reader *r)
+static void emit_zadd(const struct effect *e, struct reader *r)
 {
     char text[40];
 
@@ -62,10 +62,10 @@ static void say_scored(const struct effect *e, struct reader *r)
     while (reader_left(r) > 0) {
         struct slice member = reader_lslice(r);
 
-        say(slice_of(text, (size_t)reply_double_text(text, sizeof(text), zset_score(reader_lslice(r)))));
-        say(member);
+        prop_arg(slice_of(text, (size_t)reply_double_text(text, sizeof(text), zset_score(reader_lslice(r)))));
+        prop_arg(member);
     }
-    say_end();
+    prop_end();
 }
 
 /* ---- streams ---- */
@@ -77,70 +77,70 @@ static struct kv_stream_id get_listed_id(struct reader *r, struct kv_stream_id b
     return (struct kv_stream_id){ms, reader_uvarint(r)};
 }
 
-static void say_id(struct kv_stream_id id)
+static void emit_id(struct kv_stream_id id)
 {
     char text[48];
 
     snprintf(text, sizeof(text), "%llu-%llu", (unsigned long long)id.ms, (unsigned long long)id.seq);
-    say_word(text);
+    emit_word(text);
 }
 
-static void say_ids(struct reader *r)
+static void emit_ids(struct reader *r)
 {
     for (struct kv_stream_id id = KV_STREAM_ID_MIN; reader_left(r) > 0;) {
         id = get_listed_id(r, id);
-        say_id(id);
+        emit_id(id);
     }
-    say_end();
+    prop_end();
 }
 
-static void say_added(const struct effect *e, struct reader *r)
+static void emit_xadd(const struct effect *e, struct reader *r)
 {
     reader_uvarint(r); /* entries ever added: the follower counts them */
     while (reader_left(r) > 0) {
         begin(e, "XADD");
-        say_id(kv_stream_id_read(r));
+        emit_id(kv_stream_id_read(r));
         for (uint64_t n = 2 * reader_uvarint(r); n > 0; n--)
-            say(reader_lslice(r));
-        say_end();
+            prop_arg(reader_lslice(r));
+        prop_end();
     }
 }
 
-static void say_state(const struct effect *e, struct reader *r)
+static void emit_xsetid(const struct effect *e, struct reader *r)
 {
     begin(e, "XSETID");
-    say_id(kv_stream_id_read(r));
-    say_word("ENTRIESADDED");
-    say_int((int64_t)reader_uvarint(r));
-    say_word("MAXDELETEDID");
-    say_id(kv_stream_id_read(r));
-    say_end();
+    emit_id(kv_stream_id_read(r));
+    emit_word("ENTRIESADDED");
+    prop_int((int64_t)reader_uvarint(r));
+    emit_word("MAXDELETEDID");
+    emit_id(kv_stream_id_read(r));
+    prop_end();
 }
 
-static void say_trimmed(const struct effect *e, struct reader *r)
+static void emit_xtrim(const struct effect *e, struct reader *r)
 {
     struct kv_stream_id id = kv_stream_id_read(r);
 
     begin(e, "XTRIM");
     if (kv_stream_id_next(&id)) {
-        say_word("MINID");
-        say_id(id);
+        emit_word("MINID");
+        emit_id(id);
     } else {
-        say_word("MAXLEN");
-        say_int(0);
+        emit_word("MAXLEN");
+        prop_int(0);
     }
-    say_end();
+    prop_end();
 }
 
 static void begin_group(const struct effect *e, const char *verb, struct reader *r)
 {
-    say_begin(e->db, "XGROUP");
-    say_word(verb);
-    say(e->name);
-    say(reader_lslice(r));
+    prop_begin(e->db, "XGROUP");
+    emit_word(verb);
+    prop_arg(e->name);
+    prop_arg(reader_lslice(r));
 }
 
-static void say_pending(struct partition_guard *g, const struct effect *e, struct reader *r)
+static void emit_xclaim(struct partition_guard *g, const struct effect *e, struct reader *r)
 {
     struct slice group = reader_lslice(r), consumer = reader_lslice(r);
     struct kv_stream_id id = KV_STREAM_ID_MIN;
@@ -155,24 +155,24 @@ static void say_pending(struct partition_guard *g, const struct effect *e, struc
         id = get_listed_id(r, id);
         at_ms += (uint64_t)reader_varint(r);
         begin(e, "XCLAIM");
-        say(group);
-        say(consumer);
-        say_int(0);
-        say_id(id);
-        say_word("TIME");
-        say_int((int64_t)at_ms);
-        say_word("RETRYCOUNT");
-        say_int((int64_t)reader_uvarint(r));
-        say_word("FORCE");
-        say_word("JUSTID");
-        say_word("LASTID");
-        say_id(info.last_id);
-        say_end();
+        prop_arg(group);
+        prop_arg(consumer);
+        prop_int(0);
+        emit_id(id);
+        emit_word("TIME");
+        prop_int((int64_t)at_ms);
+        emit_word("RETRYCOUNT");
+        prop_int((int64_t)reader_uvarint(r));
+        emit_word("FORCE");
+        emit_word("JUSTID");
+        emit_word("LASTID");
+        emit_id(info.last_id);
+        prop_end();
     }
 }
 
-/* XCLAIM makes the consumer and moves the group on, and Redis 7.2 says no more of a delivery. One command has
- * one group and one consumer. */
+/* XCLAIM creates the consumer and advances the group, and Redis 7.2 propagates nothing else for a delivery. A
+ * command involves only one group and one consumer. */
 static bool is_claimed(const struct effect *e, struct effect_walk all)
 {
     struct effect other;
@@ -183,39 +183,39 @@ static bool is_claimed(const struct effect *e, struct effect_walk all)
     return false;
 }
 
-static bool say_of_stream(struct partition_guard *g, const struct effect *e, struct effect_walk all)
+static bool emit_stream(struct partition_guard *g, const struct effect *e, struct effect_walk all)
 {
     struct reader r = reader_of(e->value);
 
     switch (e->kind) {
     case EFFECT_KV_STREAM_ADD:
-        say_added(e, &r);
+        emit_xadd(e, &r);
         return true;
     case EFFECT_KV_STREAM_STATE:
-        say_state(e, &r);
+        emit_xsetid(e, &r);
         return true;
     case EFFECT_KV_STREAM_TRIM:
-        say_trimmed(e, &r);
+        emit_xtrim(e, &r);
         return true;
     case EFFECT_KV_STREAM_DEL:
         begin(e, "XDEL");
-        say_ids(&r);
+        emit_ids(&r);
         return true;
     case EFFECT_KV_STREAM_ACK:
         begin(e, "XACK");
-        say(reader_lslice(&r));
-        say_ids(&r);
+        prop_arg(reader_lslice(&r));
+        emit_ids(&r);
         return true;
     case EFFECT_KV_STREAM_PENDING:
-        say_pending(g, e, &r);
+        emit_xclaim(g, e, &r);
         return true;
     case EFFECT_KV_STREAM_GROUP:
         if (is_claimed(e, all))
             return true;
         begin_group(e, "SETID", &r);
-        say_id(kv_stream_id_read(&r));
-        say_word("ENTRIESREAD");
-        say_int(reader_varint(&r));
+        emit_id(kv_stream_id_read(&r));
+        emit_word("ENTRIESREAD");
+        prop_int(reader_varint(&r));
         break;
     case EFFECT_KV_STREAM_GROUP_DEL:
         begin_group(e, "DESTROY", &r);
@@ -224,46 +224,46 @@ static bool say_of_stream(struct partition_guard *g, const struct effect *e, str
         if (is_claimed(e, all))
             return true;
         begin_group(e, "CREATECONSUMER", &r);
-        say(reader_lslice(&r));
+        prop_arg(reader_lslice(&r));
         break;
     case EFFECT_KV_STREAM_CONSUMER_DEL:
         begin_group(e, "DELCONSUMER", &r);
-        say(reader_lslice(&r));
+        prop_arg(reader_lslice(&r));
         break;
     default:
         return false;
     }
-    say_end();
+    prop_end();
     return true;
 }
 
 /* ---- all kinds ---- */
 
-static void say_string(const struct effect *e, struct reader *r)
+static void emit_set(const struct effect *e, struct reader *r)
 {
     int64_t at_ms = reader_varint(r);
 
     begin(e, "SET");
-    say_rest(r);
+    emit_rest(r);
     if (at_ms != 0) {
-        say_word("PXAT");
-        say_int(at_ms);
+        emit_word("PXAT");
+        prop_int(at_ms);
     }
-    say_end();
+    prop_end();
 }
 
-static void say_expiry(const struct effect *e, struct reader *r)
+static void emit_expiry(const struct effect *e, struct reader *r)
 {
     int64_t at_ms = reader_varint(r);
 
     begin(e, at_ms == 0 ? "PERSIST" : "PEXPIREAT");
     if (at_ms != 0)
-        say_int(at_ms);
-    say_end();
+        prop_int(at_ms);
+    prop_end();
 }
 
-/* A command for each run of fields that have the same time. */
-static void say_field_times(const struct effect *e, struct reader *r)
+/* Emits one command per run of fields with the same expiry time. */
+static void emit_field_ttls(const struct effect *e, struct reader *r)
 {
     while (reader_left(r) > 0) {
         struct reader ahead = *r;
@@ -273,78 +273,78 @@ static void say_field_times(const struct effect *e, struct reader *r)
             reader_lslice(&ahead);
         begin(e, at_ms == 0 ? "HPERSIST" : "HPEXPIREAT");
         if (at_ms != 0)
-            say_int(at_ms);
-        say_word("FIELDS");
-        for (say_int(n); n > 0; n--) {
+            prop_int(at_ms);
+        emit_word("FIELDS");
+        for (prop_int(n); n > 0; n--) {
             reader_varint(r);
-            say(reader_lslice(r));
+            prop_arg(reader_lslice(r));
         }
-        say_end_timed();
+        prop_end_timed();
     }
 }
 
-static void say_lapsed(const struct effect *e, struct reader *r)
+static void emit_deletes(const struct effect *e, struct reader *r)
 {
     while (reader_left(r) > 0) {
-        say_begin(e->db, "DEL");
-        say(reader_lslice(r));
-        say_end();
+        prop_begin(e->db, "DEL");
+        prop_arg(reader_lslice(r));
+        prop_end();
     }
 }
 
-bool say_effect(struct partition_guard *g, const struct effect *e, struct effect_walk all, bool new_lists)
+bool prop_effect(struct partition_guard *g, const struct effect *e, struct effect_walk all, bool new_lists)
 {
     struct reader r = reader_of(e->value);
 
     switch (e->kind) {
     case EFFECT_KV_DEL:
         begin(e, "DEL");
-        say_end();
+        prop_end();
         break;
     case EFFECT_KV_DEL_MANY:
-        say_lapsed(e, &r);
+        emit_deletes(e, &r);
         break;
     case EFFECT_KV_EXPIRE:
-        say_expiry(e, &r);
+        emit_expiry(e, &r);
         break;
     case EFFECT_KV_STRING_SET:
-        say_string(e, &r);
+        emit_set(e, &r);
         break;
     case EFFECT_KV_STRING_RANGE:
         begin(e, "SETRANGE");
-        say_int((int64_t)reader_uvarint(&r));
-        say_rest(&r);
-        say_end();
+        prop_int((int64_t)reader_uvarint(&r));
+        emit_rest(&r);
+        prop_end();
         break;
     case EFFECT_KV_HASH_SET:
-        say_listed(e, "HSET", &r);
+        emit_listed(e, "HSET", &r);
         break;
     case EFFECT_KV_HASH_DEL:
-        say_listed(e, "HDEL", &r);
+        emit_listed(e, "HDEL", &r);
         break;
-    case EFFECT_KV_HASH_TIMES: /* Redis 7.2 has none: it hears of a field when that goes */
-        say_field_times(e, &r);
+    case EFFECT_KV_HASH_TIMES: /* Redis 7.2 has no field TTLs; it gets the deletion on expiry */
+        emit_field_ttls(e, &r);
         break;
     case EFFECT_KV_SET_ADD:
-        say_listed(e, "SADD", &r);
+        emit_listed(e, "SADD", &r);
         break;
     case EFFECT_KV_SET_REM:
-        say_listed(e, "SREM", &r);
+        emit_listed(e, "SREM", &r);
         break;
     case EFFECT_KV_ZSET_ADD:
-        say_scored(e, &r);
+        emit_zadd(e, &r);
         break;
     case EFFECT_KV_ZSET_REM:
-        say_listed(e, "ZREM", &r);
+        emit_listed(e, "ZREM", &r);
         break;
     case EFFECT_KV_LIST_PUT:
         if (!new_lists)
             return false;
-        reader_varint(&r); /* the place, which is the end */
-        say_listed(e, "RPUSH", &r);
+        reader_varint(&r); /* the position, always the tail */
+        emit_listed(e, "RPUSH", &r);
         break;
     default:
-        return say_of_stream(g, e, all);
+        return emit_stream(g, e, all);
     }
     return true;
 }

@@ -14,29 +14,29 @@
 enum follower_state { COPYING, LIVE, LOST };
 
 struct follower {
-    uint32_t refs; /* atomic: its session, who writes its file, its mail */
+    uint32_t refs; /* atomic: the session, the file job, a posted mail */
     struct feed *feed;
     struct resp_worker *w;
     struct mail mail;
     char host[128];
-    uint16_t port; /* where it listens, as it says */
-    bool timed;    /* it hears of the times of hash fields */
+    uint16_t port; /* its reported listening port */
+    bool timed;    /* it receives hash field TTLs */
     /* under the feed's mutex */
     struct list node;
     enum follower_state state;
-    const char *why; /* it is lost */
+    const char *why; /* the reason for LOST */
     bool posted;
     struct strmap changes; /* the nodes are owned */
     size_t changes_bytes;
     struct buf commands;
-    uint32_t selected; /* the index that it was told last, or FEED_ANY_DB */
+    uint32_t selected; /* the last SELECT sent, or FEED_ANY_DB */
     uint64_t offset;   /* bytes of all commands */
-    /* its worker's */
-    struct session *s; /* NULL: it has gone */
-    bool flows;
-    uint32_t led; /* partitions, when it came */
+    /* used only by its worker */
+    struct session *s; /* NULL once it has closed */
+    bool streaming;
+    uint32_t led; /* partitions led here when it attached */
     uint64_t pinged_us;
-    uint64_t functions_hash; /* of those that it has */
+    uint64_t functions_hash; /* of the functions last sent */
 };
 
 struct feed {
@@ -44,7 +44,7 @@ struct feed {
     struct mutex mu;
     struct list followers;
     uint32_t copying;            /* atomic; written under the mutex */
-    uint8_t order[KV_DATABASES]; /* of the databases, as followers know it */
+    uint8_t order[KV_DATABASES]; /* the database mapping that replicas have */
 };
 
 struct feed *feed_new(struct resp_front *f)
@@ -99,18 +99,18 @@ static void wake(struct follower *fo)
     worker_post(fo->w->worker, &fo->mail);
 }
 
-static void step(struct follower *fo, enum follower_state to)
+static void set_state(struct follower *fo, enum follower_state to)
 {
     if (fo->state == COPYING)
         __atomic_sub_fetch(&fo->feed->copying, 1, __ATOMIC_SEQ_CST);
     fo->state = to;
 }
 
-static void lose(struct follower *fo, const char *why)
+static void mark_lost(struct follower *fo, const char *why)
 {
     if (fo->state == LOST)
         return;
-    step(fo, LOST);
+    set_state(fo, LOST);
     fo->why = why;
     wake(fo);
 }
@@ -118,7 +118,7 @@ static void lose(struct follower *fo, const char *why)
 static void put(struct follower *fo, struct slice command)
 {
     if (fo->commands.len + command.len > FEED_BYTES_MAX)
-        lose(fo, "its backlog is too large");
+        mark_lost(fo, "its backlog is too large");
     if (fo->state != LIVE)
         return;
     buf_put_slice(&fo->commands, command);
@@ -177,7 +177,7 @@ static void note_change(struct follower *fo, struct slice name)
         return;
     fo->changes_bytes += sizeof(*n) + name.len;
     if (fo->changes_bytes > FEED_BYTES_MAX) {
-        lose(fo, "too many keys changed while they were copied");
+        mark_lost(fo, "too many keys changed while they were copied");
         return;
     }
     n = mem_zalloc(sizeof(*n) + name.len);
@@ -186,7 +186,7 @@ static void note_change(struct follower *fo, struct slice name)
     strmap_add(&fo->changes, n);
 }
 
-/* ---- what happens ---- */
+/* ---- propagating changes ---- */
 
 void feed_send(struct resp_front *f, struct slice commands)
 {
@@ -200,7 +200,7 @@ void feed_send(struct resp_front *f, struct slice commands)
     mutex_unlock(&f->feed->mu);
 }
 
-bool feed_is_copied(const struct resp_front *f)
+bool feed_any_copying(const struct resp_front *f)
 {
     return __atomic_load_n(&f->feed->copying, __ATOMIC_SEQ_CST) != 0;
 }
@@ -216,7 +216,7 @@ void feed_changed(struct resp_front *f, uint32_t db, struct slice key)
         struct follower *fo = follower_of(node);
 
         if (fo->state == COPYING && key.data == NULL)
-            lose(fo, "a database was emptied while it was copied");
+            mark_lost(fo, "a database was emptied while it was copied");
         else if (fo->state == COPYING)
             note_change(fo, buf_slice(&name));
     }
@@ -224,14 +224,14 @@ void feed_changed(struct resp_front *f, uint32_t db, struct slice key)
     buf_fini(&name);
 }
 
-void feed_lose(struct resp_front *f, bool all, const char *why)
+void feed_disconnect(struct resp_front *f, bool all, const char *why)
 {
     mutex_lock(&f->feed->mu);
     LIST_FOREACH (node, &f->feed->followers) {
         struct follower *fo = follower_of(node);
 
         if (all || fo->state == LIVE)
-            lose(fo, why);
+            mark_lost(fo, why);
     }
     mutex_unlock(&f->feed->mu);
 }
@@ -252,7 +252,7 @@ void feed_swapped(struct resp_front *f, const uint8_t order[KV_DATABASES])
             struct follower *fo = follower_of(node);
 
             if (fo->state == COPYING)
-                lose(fo, "databases were swapped while they were copied");
+                mark_lost(fo, "databases were swapped while they were copied");
             put_numbered(fo, "SWAPDB", pair, 2);
         }
     }
@@ -285,7 +285,7 @@ void feed_describe(struct resp_front *f, uint32_t first, struct buf *out)
     mutex_unlock(&f->feed->mu);
 }
 
-/* ---- the cut ---- */
+/* ---- cutover ---- */
 
 uint32_t follower_changes(struct follower *fo)
 {
@@ -317,21 +317,21 @@ bool follower_go_live(struct follower *fo)
     mutex_lock(&fo->feed->mu);
     copies = fo->state == COPYING;
     if (copies)
-        step(fo, LIVE);
+        set_state(fo, LIVE);
     mutex_unlock(&fo->feed->mu);
     return copies;
 }
 
 /* ---- on its worker ---- */
 
-static void send_gathered(struct follower *fo)
+static void send_buffered(struct follower *fo)
 {
     struct buf commands = {0};
     const char *why;
 
     mutex_lock(&fo->feed->mu);
     why = fo->why;
-    if (fo->flows) {
+    if (fo->streaming) {
         commands = fo->commands;
         fo->commands = (struct buf){0};
     }
@@ -354,11 +354,11 @@ static void deliver(struct worker *worker, struct mail *mail)
     fo->posted = false;
     mutex_unlock(&fo->feed->mu);
     if (fo->s != NULL)
-        send_gathered(fo);
+        send_buffered(fo);
     follower_unref(fo);
 }
 
-/* What FUNCTION DUMP answers; returns its hash. */
+/* Writes the FUNCTION DUMP payload and returns its hash. */
 static uint64_t dump_functions(struct resp_worker *w, struct buf *out)
 {
     functions_dump(w, out);
@@ -411,18 +411,18 @@ struct follower *feed_attach(struct session *s, bool timed)
     list_push_back(&f->feed->followers, &fo->node);
     __atomic_add_fetch(&f->feed->copying, 1, __ATOMIC_SEQ_CST);
     mutex_unlock(&f->feed->mu);
-    /* In this order: a visit that is followed finds that its commands are looked at. */
+    /* Order matters: command inspection must be on before any guard is marked as followed. */
     __atomic_add_fetch(&f->followers, 1, __ATOMIC_SEQ_CST);
     front_set_look(f);
     partitions_follow(f->o.partitions, 1);
     return fo;
 }
 
-void feed_flow(struct session *s)
+void feed_start_stream(struct session *s)
 {
-    s->follower->flows = true;
+    s->follower->streaming = true;
     s->follower->pinged_us = worker_now_us(s->w->worker);
-    send_gathered(s->follower);
+    send_buffered(s->follower);
 }
 
 static void put_own(struct follower *fo, struct slice command)
@@ -432,7 +432,7 @@ static void put_own(struct follower *fo, struct slice command)
     mutex_unlock(&fo->feed->mu);
 }
 
-/* Functions are the topology's, and have no place in the order of the partitions' logs. */
+/* Functions are stored in the topology, so they are not ordered with the partitions' logs. */
 static void send_functions(struct follower *fo)
 {
     struct buf payload = {0}, command = {0};
@@ -457,12 +457,12 @@ void feed_tick(struct session *s, uint64_t now_us)
     struct follower *fo = s->follower;
     uint64_t period_s = __atomic_load_n(&s->w->front->ping_follower_s, __ATOMIC_RELAXED);
 
-    if (count_led(fo->feed->f) > fo->led) { /* it lacks the keys that came with a leadership */
+    if (count_led(fo->feed->f) > fo->led) { /* it lacks the keys of a newly led partition */
         mutex_lock(&fo->feed->mu);
-        lose(fo, "a partition changed its leader");
+        mark_lost(fo, "a partition changed its leader");
         mutex_unlock(&fo->feed->mu);
     }
-    if (!fo->flows)
+    if (!fo->streaming)
         return;
     send_functions(fo);
     if (now_us < fo->pinged_us + period_s * 1000000)
@@ -479,7 +479,7 @@ void feed_detach(struct session *s)
     if (fo == NULL)
         return;
     mutex_lock(&f->feed->mu);
-    step(fo, LOST);
+    set_state(fo, LOST);
     list_remove(&fo->node);
     mutex_unlock(&f->feed->mu);
     partitions_follow(f->o.partitions, -1);

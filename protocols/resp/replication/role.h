@@ -1,5 +1,5 @@
-/* What this node is in replication, as Redis' clients ask for it (cmd_role.c): a master of what it leads,
- * with the nodes that follow there. Any worker. */
+/* This node's replication role as reported to Redis clients (cmd_role.c): master of the partitions it leads,
+ * with their followers as replicas. Any worker. */
 #ifndef GM_RESP_REPLICATION_ROLE_H
 #define GM_RESP_REPLICATION_ROLE_H
 
@@ -9,15 +9,15 @@ struct role_follower {
     uint32_t node;
     char host[256];
     uint16_t port;
-    uint64_t lag_ms; /* since it had everything of all of them */
-    int64_t offset;  /* the sum of what it has of the main logs led here */
+    uint64_t lag_ms; /* its largest lag over those partitions */
+    int64_t offset;  /* sum of its offsets in the main logs led here */
 };
 struct role_followers {
-    struct role_follower *list; /* the caller's to free */
+    struct role_follower *list; /* the caller frees it */
     uint32_t count;
 };
 struct role_followers role_followers(struct session *s);
-/* The sum of the main logs led here. */
+/* The sum of the end offsets of the main logs led here. */
 int64_t role_offset(const struct resp_front *f);
 
 #endif

@@ -15,19 +15,19 @@
 #include "protocols/resp/scripting/lua_state.h"
 #include "protocols/resp/admin/pause.h"
 
-#define ALONE_NS 250000ull /* so long a script has its worker to itself */
-#define SHORT_NS 50000ull  /* or only so long, once a pipeline has kept the worker for PIPELINE_NS */
+#define EXCLUSIVE_NS 250000ull /* how long a script runs before it first yields */
+#define SHORT_NS 50000ull      /* the same, once a pipeline has used the worker for PIPELINE_NS */
 #define PIPELINE_NS 500000ull
-#define TURN_NS 50000ull
-#define TURN_PARTITION_NS 250ull /* more for each partition, whose lock a turn releases */
+#define YIELD_NS 50000ull
+#define YIELD_PARTITION_NS 250ull /* added per partition, since a yield releases each lock */
 #define SLICE_MAX_NS 1000000ull
-#define ENTERED_NS 1000000ull /* a busy script keeps its partitions at least so long */
-#define LAST_NS 5000000000ull /* a node that ends waits for no script that has run longer */
-#define THRESHOLD_MS 5000     /* without a configuration */
+#define ENTERED_NS 1000000ull     /* minimum time that a busy script keeps its partitions */
+#define SHUTDOWN_NS 5000000000ull /* shutdown does not wait for a script that has run longer */
+#define THRESHOLD_MS 5000         /* without a configuration */
 #define BUSY_FUNCTION                                                                                        \
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
 
-/* A partition as the script left it. */
+/* A partition's state when the script released it. */
 struct left {
     int64_t now_ms;
     uint32_t cuts;
@@ -35,15 +35,15 @@ struct left {
 };
 
 struct long_run {
-    struct list node; /* linked while it is busy; others then read the next three under the mutex */
+    struct list node; /* linked while busy; other threads then read the next three under the mutex */
     struct resp_worker *w;
-    const struct lua_home *home;
+    const struct lua_vm *home;
     bool is_function;
-    uint64_t number; /* among all that became busy, from 1; 0: it is not busy */
-    uint64_t next_turn_ns, entered_ns;
-    bool overdue; /* it was killed for its time */
-    /* while it has left its partitions */
-    struct partition_guard *guards; /* borrowed: where they were */
+    uint64_t number; /* sequence number among busy scripts, from 1; 0: not busy */
+    uint64_t next_yield_ns, entered_ns;
+    bool overdue; /* killed by resp.script_max_time */
+    /* used while its partitions are released */
+    struct partition_guard *guards; /* borrowed: the original array */
     uint32_t *indexes;              /* owned */
     struct left *left;              /* owned */
     uint32_t n;
@@ -76,7 +76,7 @@ static uint32_t phase_of(const struct resp_worker *w)
     return __atomic_load_n(&w->script_phase, __ATOMIC_ACQUIRE);
 }
 
-/* False: it has written. */
+/* Returns false if the script has written. */
 static bool kill_script(struct resp_worker *w)
 {
     uint32_t phase = LUA_RUNS;
@@ -88,7 +88,7 @@ static bool kill_script(struct resp_worker *w)
 
 /* ---- becoming busy ---- */
 
-struct news {
+struct busy_mail {
     struct mail mail;
     struct resp_worker *w;
     uint64_t number;
@@ -99,19 +99,19 @@ static void wake(struct conn *c, void *arg)
     struct session *s = session_find(arg, c->id);
 
     if (s != NULL)
-        partition_park_cancel(&s->park); /* its command runs again, and is answered BUSY */
+        partition_park_cancel(&s->park); /* its command runs again and gets BUSY */
 }
 
-static void hear(struct worker *worker, struct mail *m)
+static void on_busy(struct worker *worker, struct mail *m)
 {
-    struct news *n = CONTAINER_OF(m, struct news, mail);
+    struct busy_mail *n = CONTAINER_OF(m, struct busy_mail, mail);
 
     worker_each_conn(worker, wake, n->w);
     __atomic_store_n(&n->w->busy_heard, MAX_OF(n->w->busy_heard, n->number), __ATOMIC_RELEASE);
     mem_free(n);
 }
 
-static void become_busy(struct lua_home *h, struct long_run *r)
+static void become_busy(struct lua_vm *h, struct long_run *r)
 {
     struct resp_front *f = h->w->front;
 
@@ -122,9 +122,9 @@ static void become_busy(struct lua_home *h, struct long_run *r)
     partitions_set_expiry(f->o.partitions, EXPIRY_SCRIPT, false);
     mutex_unlock(&f->busy->mutex);
     for (unsigned i = 0; i < f->workers_count; i++) {
-        struct news *n = mem_zalloc(sizeof(*n));
+        struct busy_mail *n = mem_zalloc(sizeof(*n));
 
-        *n = (struct news){.mail.deliver = hear, .w = &f->workers[i], .number = r->number};
+        *n = (struct busy_mail){.mail.deliver = on_busy, .w = &f->workers[i], .number = r->number};
         worker_post(n->w->worker, &n->mail);
     }
     pause_wake_all(f);
@@ -132,7 +132,7 @@ static void become_busy(struct lua_home *h, struct long_run *r)
                "name=%s advice=\"%s\"", h->name, r->is_function ? "FUNCTION KILL" : "SCRIPT KILL");
 }
 
-static bool all_have_heard(const struct resp_front *f, const struct long_run *r)
+static bool all_notified(const struct resp_front *f, const struct long_run *r)
 {
     for (unsigned i = 0; i < f->workers_count; i++)
         if (__atomic_load_n(&f->workers[i].busy_heard, __ATOMIC_ACQUIRE) < r->number)
@@ -140,7 +140,7 @@ static bool all_have_heard(const struct resp_front *f, const struct long_run *r)
     return true;
 }
 
-/* ---- leaving partitions for a turn ---- */
+/* ---- releasing partitions during a yield ---- */
 
 static void leave(struct exec *x, struct long_run *r)
 {
@@ -156,7 +156,7 @@ static void leave(struct exec *x, struct long_run *r)
         r->indexes[i] = partition_index(p);
         r->left[i] = (struct left){r->guards[i].kv.now_ms, partition_cuts(p), partition_epoch(p)};
     }
-    r->lost = away_leave(x) != 0;
+    r->lost = nested_loop_leave(x) != 0;
 }
 
 static bool keys_are_awaited(const struct long_run *r)
@@ -167,8 +167,8 @@ static bool keys_are_awaited(const struct long_run *r)
     return false;
 }
 
-/* 0, ERR_BUSY, or why they are not to be had. */
-static int enter_again(struct exec *x, struct long_run *r)
+/* Returns 0, ERR_BUSY, or the error that makes the partitions unavailable. */
+static int reenter(struct exec *x, struct long_run *r)
 {
     struct partitions *ps = x->w->front->o.partitions;
     int err = r->n == 1 ? partition_enter(partitions_get(ps, r->indexes[0]), x->s->db, NULL, r->guards)
@@ -182,25 +182,25 @@ static int enter_again(struct exec *x, struct long_run *r)
     for (uint32_t i = 0; i < r->n; i++) {
         const struct partition *p = r->guards[i].p;
 
-        r->guards[i].kv.now_ms = r->left[i].now_ms; /* time stands still for a script */
+        r->guards[i].kv.now_ms = r->left[i].now_ms; /* time is frozen during a script */
         if (partition_cuts(p) != r->left[i].cuts || partition_epoch(p) != r->left[i].epoch)
             err = ERR_NOT_LEADER;
     }
     return err;
 }
 
-/* ---- the script's side ---- */
+/* ---- on the script's worker ---- */
 
-/* The node is told to end. What a script has written so far is in memory alone and cannot be taken back. */
-static void end_with_node(struct lua_home *h)
+/* Handles shutdown. The script's writes so far are only in memory and cannot be rolled back. */
+static void on_shutdown(struct lua_vm *h)
 {
     if (kill_script(h->w))
         return;
     diag_warn("stopped during a script; its changes are discarded", "name=%s", h->name);
-    _exit(EXIT_SUCCESS); /* as if killed now, which costs nothing that was acknowledged */
+    _exit(EXIT_SUCCESS); /* like a crash: no acknowledged write is lost */
 }
 
-static bool is_overdue(const struct lua_home *h, uint64_t now_ns)
+static bool is_overdue(const struct lua_vm *h, uint64_t now_ns)
 {
     const struct config *cfg = h->w->front->o.config;
     uint64_t most_ms = cfg == NULL ? 0 : (uint64_t)CONFIG_GET(cfg, resp_script_max_time_ms);
@@ -208,7 +208,7 @@ static bool is_overdue(const struct lua_home *h, uint64_t now_ns)
     return most_ms != 0 && (now_ns - h->began_ns) / 1000000 >= most_ms;
 }
 
-const char *busy_why_killed(const struct lua_home *h)
+const char *busy_why_killed(const struct lua_vm *h)
 {
     if (h->long_run != NULL && h->long_run->overdue)
         return "Script killed after resp.script_max_time";
@@ -221,17 +221,17 @@ static uint64_t threshold_ns(const struct resp_front *f)
                                                     : THRESHOLD_MS);
 }
 
-static bool turn_is_due(const struct lua_home *h, uint64_t now_ns)
+static bool yield_is_due(const struct lua_vm *h, uint64_t now_ns)
 {
     uint64_t ran_ns = now_ns - h->began_ns;
 
     if (h->long_run != NULL)
-        return now_ns >= h->long_run->next_turn_ns;
-    return ran_ns >= ALONE_NS ||
+        return now_ns >= h->long_run->next_yield_ns;
+    return ran_ns >= EXCLUSIVE_NS ||
            (ran_ns >= SHORT_NS && now_ns - worker_now_us(h->w->worker) * 1000 >= PIPELINE_NS);
 }
 
-static struct long_run *advance_phase(struct lua_home *h, uint64_t now)
+static struct long_run *advance_phase(struct lua_vm *h, uint64_t now)
 {
     struct resp_front *f = h->w->front;
     struct long_run *r = h->long_run;
@@ -245,53 +245,54 @@ static struct long_run *advance_phase(struct lua_home *h, uint64_t now)
         become_busy(h, r);
     if (is_overdue(h, now) && phase_of(h->w) == LUA_RUNS)
         r->overdue = kill_script(h->w);
-    if (__atomic_load_n(&f->stopping, __ATOMIC_RELAXED) && (r->number != 0 || now - h->began_ns >= LAST_NS))
-        end_with_node(h);
+    if (__atomic_load_n(&f->stopping, __ATOMIC_RELAXED) &&
+        (r->number != 0 || now - h->began_ns >= SHUTDOWN_NS))
+        on_shutdown(h);
     return r;
 }
 
-/* The script runs for as long as the others just did: Redis clients wait for it, so a saturated worker must
- * not starve it. */
-static void schedule_turn(struct long_run *r, uint64_t turn_began_ns)
+/* Gives the script as much time as the other connections just used. Redis clients wait for it, so a saturated
+ * worker must not starve it. */
+static void schedule_yield(struct long_run *r, uint64_t yielded_ns)
 {
-    uint64_t now = clock_mono_ns(), slice_ns = MIN_OF(now - turn_began_ns, SLICE_MAX_NS);
+    uint64_t now = clock_mono_ns(), slice_ns = MIN_OF(now - yielded_ns, SLICE_MAX_NS);
 
-    r->next_turn_ns = now + MAX_OF(slice_ns, TURN_NS + r->home->held * TURN_PARTITION_NS);
+    r->next_yield_ns = now + MAX_OF(slice_ns, YIELD_NS + r->home->held * YIELD_PARTITION_NS);
 }
 
-void busy_look(struct lua_home *h)
+void busy_poll(struct lua_vm *h)
 {
     struct exec *x = h->x;
     uint64_t now = clock_mono_ns();
     struct long_run *r;
 
-    if (GM_LIKELY(!turn_is_due(h, now)))
+    if (GM_LIKELY(!yield_is_due(h, now)))
         return;
     if (h->debugger != NULL && debugger_is_forked(h->debugger))
         return; /* the loop is the parent's */
     r = advance_phase(h, now);
     if (r->number != 0 && x->guards_count != 0 && !x->in_exec && !x->guards[0].stale &&
-        phase_of(h->w) == LUA_RUNS && now - r->entered_ns >= ENTERED_NS && all_have_heard(h->w->front, r))
+        phase_of(h->w) == LUA_RUNS && now - r->entered_ns >= ENTERED_NS && all_notified(h->w->front, r))
         leave(x, r);
     nested_loop_serve(x, 0);
-    schedule_turn(r, now);
+    schedule_yield(r, now);
 }
 
-void busy_serve(struct lua_home *h, unsigned wait_ms)
+void busy_serve(struct lua_vm *h, unsigned wait_ms)
 {
     (void)advance_phase(h, clock_mono_ns());
     nested_loop_serve(h->x, wait_ms);
 }
 
-bool busy_hold(struct lua_home *h)
+bool busy_reacquire(struct lua_vm *h)
 {
     struct long_run *r = h->long_run;
 
-    away_lock(h->x);
+    nested_loop_lock(h->x);
     if (h->x->guards_count == 0 && keys_are_awaited(r))
         nested_loop_serve(h->x, 1);
     while (r->left != NULL && h->x->guards_count == 0 && !r->lost) {
-        int err = enter_again(h->x, r);
+        int err = reenter(h->x, r);
 
         if (err != ERR_BUSY) {
             r->lost = err != 0;
@@ -308,7 +309,7 @@ bool busy_hold(struct lua_home *h)
     return !r->lost;
 }
 
-bool busy_end(struct lua_home *h)
+bool busy_end(struct lua_vm *h)
 {
     struct resp_front *f = h->w->front;
     struct long_run *r = h->long_run;
@@ -329,9 +330,9 @@ bool busy_end(struct lua_home *h)
     return !lost;
 }
 
-/* ---- the others' side ---- */
+/* ---- commands of other clients ---- */
 
-/* The first that is busy, of either kind or of one; NULL: none. */
+/* The first busy run of the selected kinds, or NULL. */
 static const struct long_run *first_of(struct busy *b, bool scripts, bool functions) REQUIRES(b->mutex)
 {
     LIST_FOREACH (n, &b->runs) {
@@ -392,7 +393,8 @@ void busy_reply_running(struct exec *x)
     mutex_unlock(&b->mutex);
 }
 
-/* SCRIPT KILL and FUNCTION KILL, each for its own kind. As in Redis, a script is left alone until it is busy. */
+/* SCRIPT KILL and FUNCTION KILL each stop only their own kind. As in Redis, only a busy script can be
+ * killed. */
 void cmd_script_kill(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -420,8 +422,8 @@ void cmd_script_kill(struct exec *x)
                     "SHUTDOWN NOSAVE command.");
     } else if (others) {
         reply_error(&x->r, functions ? BUSY_SCRIPT : BUSY_FUNCTION);
-    } else if (__atomic_load_n(&f->away, __ATOMIC_SEQ_CST) != 0 && !x->in_exec) {
-        pause_wait(x->s); /* until that one is busy, or over */
+    } else if (__atomic_load_n(&f->nested_loop, __ATOMIC_SEQ_CST) != 0 && !x->in_exec) {
+        pause_wait(x->s); /* until the script becomes busy or ends */
         x->outcome = EXEC_PARKED;
     } else {
         reply_error(&x->r, "NOTBUSY No scripts in execution right now.");

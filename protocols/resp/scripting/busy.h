@@ -1,15 +1,16 @@
-/* Scripts and functions that run long. One goes through these phases:
+/* Handles long-running scripts and functions, which pass through these phases:
  *
- *   1. It has its worker to itself.
- *   2. After 250 us the worker's loop turns from within it every 50 us (nested_loop.h, script_watchdog.h). It keeps
- *      the keys of its partitions, but their locks only for its commands, so Kafka and AMQP go on.
- *   3. After resp.busy_reply_threshold it is busy: commands of the whole node are answered BUSY, but for the
- *      few that Redis allows then. SCRIPT KILL or FUNCTION KILL ends it unless it has written.
- *   4. Once every worker knows that, no client changes keys any more; expiry and eviction rest. While the script
- *      has written nothing it then leaves its partitions for each turn and enters them again for its next
- *      command, so that snapshots and changes of leader go on. Not within EXEC, whose partitions they are.
+ *   1. The script has exclusive use of its worker.
+ *   2. After 250 us it runs the worker's event loop every 50 us (nested_loop.h, script_watchdog.h).
+ *      It reserves its partitions' keys but locks them only for commands, so Kafka and AMQP continue.
+ *   3. After resp.busy_reply_threshold it is busy: the whole node replies BUSY, except to the few
+ *      commands that Redis allows. SCRIPT KILL or FUNCTION KILL stops it unless it has written.
+ *   4. Once every worker has seen that, no client changes keys, and expiry and eviction stop. Until its
+ *      first write, the script then releases its partitions for each loop iteration and reacquires them
+ *      for its next command, so snapshots and leader changes proceed. It cannot do so inside EXEC,
+ *      which owns the partitions.
  *
- * On the script's worker, unless said otherwise. */
+ * Call on the script's worker unless noted. */
 #ifndef GM_RESP_SCRIPTING_BUSY_H
 #define GM_RESP_SCRIPTING_BUSY_H
 
@@ -19,7 +20,7 @@
 #define BUSY_LOST "ERR the script was aborted: its partition was lost while it ran. It has changed nothing"
 
 struct busy;
-struct lua_home;
+struct lua_vm;
 
 struct busy *busy_new(void);
 void busy_free(struct busy *b);
@@ -30,20 +31,21 @@ static inline bool busy_is_on(const struct resp_front *f)
     return __atomic_load_n(&f->busy_count, __ATOMIC_SEQ_CST) != 0;
 }
 
-/* Now and then while a script runs. */
-void busy_look(struct lua_home *h);
-/* A turn of the worker's loop that waits so long for events. Also on the watchdog's thread. */
-void busy_serve(struct lua_home *h, unsigned wait_ms);
-/* The error of one that was killed. */
-const char *busy_why_killed(const struct lua_home *h);
-/* Before a command of a script that has a long_run. False: it has not got its partitions again, and is killed. */
-bool busy_hold(struct lua_home *h);
-/* Behind such a script. False: its partitions were lost, and what it has read must not be answered. */
-bool busy_end(struct lua_home *h);
+/* Call periodically while a script runs. */
+void busy_poll(struct lua_vm *h);
+/* Runs one iteration of the worker's loop, waiting up to wait_ms. The watchdog thread also calls it. */
+void busy_serve(struct lua_vm *h, unsigned wait_ms);
+/* The error message for a killed script. */
+const char *busy_why_killed(const struct lua_vm *h);
+/* Call before each command of a script with a long_run. If it cannot reacquire its partitions, kills it and
+ * returns false. */
+bool busy_reacquire(struct lua_vm *h);
+/* Call after such a script. Returns false if it lost its partitions; its result must then not be sent. */
+bool busy_end(struct lua_vm *h);
 
 /* For a command that came while a script was busy. True: BUSY was written. Any worker. */
 bool busy_refuse(struct exec *x);
-/* A function that is busy: name, command and time; null without. Any worker. */
+/* Replies with the busy function's name, command and duration, or null. Any worker. */
 void busy_reply_running(struct exec *x);
 
 #endif

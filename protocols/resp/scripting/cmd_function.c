@@ -1,6 +1,7 @@
 /* FUNCTION and FCALL: https://redis.io/commands/?group=scripting
  *
- * A change is proposed to the topology, one library after another, and answered when every node has it. */
+ * Changes are proposed to the topology one library at a time. The reply is sent once every node has applied
+ * them. */
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -16,9 +17,9 @@
 #include "rdb/crc64.h"
 #include "rdb/rdb.h"
 
-enum { RDB_FUNCTION2 = 245 }; /* in front of each library in a payload */
+enum { RDB_FUNCTION2 = 245 }; /* opcode before each library in a payload */
 
-/* ---- changing ---- */
+/* ---- LOAD, DELETE, FLUSH ---- */
 
 static void change_put(struct change *c, struct slice library, struct slice code)
 {
@@ -42,13 +43,13 @@ static void change_delete(struct change *c, struct slice library)
     buf_fini(&command);
 }
 
-/* Clients of a cluster load and delete on each node, and here one does for all. */
+/* Cluster clients send LOAD and DELETE to every node, but here the first one applies to all nodes. */
 static bool may_be_repeated(const struct exec *x)
 {
     return cluster_on(x->w->front) && topology_view(x->w->front->o.topology)->nodes.count > 1;
 }
 
-static void wrong_number(struct exec *x)
+static void arity_error(struct exec *x)
 {
     reply_errorf(&x->r, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.",
                  (int)x->argv[1].len, (const char *)x->argv[1].data);
@@ -64,7 +65,7 @@ void cmd_function_load(struct exec *x)
     struct slice code = x->argv[x->argc - 1], name;
     struct buf why = {0};
     struct change_guard *trial;
-    struct library *there;
+    struct library *existing;
     struct change *c;
     struct reply r;
     bool replace = false, same;
@@ -83,24 +84,25 @@ void cmd_function_load(struct exec *x)
     }
     if (!library_name(code, &name, &why))
         goto refused;
-    there = library_find(functions_now(x->w), name);
-    same = there != NULL && slice_eq(there->code, code);
-    if (there != NULL && !replace && !(same && may_be_repeated(x))) {
+    existing = library_find(functions_now(x->w), name);
+    same = existing != NULL && slice_eq(existing->code, code);
+    if (existing != NULL && !replace && !(same && may_be_repeated(x))) {
         buf_printf(&why, "Library '%.*s' already exists", (int)name.len, (const char *)name.data);
         goto refused;
     }
-    /* Programs load their libraries at each start. With a lease the view has every change that was answered. */
+    /* Applications reload their libraries at each start. With a lease, the view has every acknowledged
+     * change. */
     if (same && partitions_lease_ok(x->w->front->o.partitions)) {
         reply_bulk(&x->r, name);
         return;
     }
-    trial = library_trial(x->w, &code, 1, replace ? LIBRARIES_REPLACE : LIBRARIES_APPEND, &why);
+    trial = library_check(x->w, &code, 1, replace ? LIBRARIES_REPLACE : LIBRARIES_APPEND, &why);
     if (trial == NULL)
         goto refused;
     c = change_new(x);
     c->guard = trial;
     change_put(c, name, code);
-    r = change_answer(x, c);
+    r = change_reply(x, c);
     reply_bulk(&r, name);
     change_start(x, c);
     buf_fini(&why);
@@ -124,12 +126,12 @@ void cmd_function_delete(struct exec *x)
     }
     c = change_new(x);
     change_delete(c, x->argv[2]);
-    r = change_answer(x, c);
+    r = change_reply(x, c);
     reply_ok(&r);
     change_start(x, c);
 }
 
-/* All but those that are given. */
+/* Deletes all libraries except `names`. */
 static void delete_others(const struct functions *fs, struct change *c, const struct slice *names, uint32_t n)
 {
     LIST_FOREACH (node, &fs->libraries) {
@@ -147,7 +149,7 @@ void cmd_function_flush(struct exec *x)
     struct reply r;
 
     if (x->argc > 3) {
-        wrong_number(x);
+        arity_error(x);
         return;
     }
     if (x->argc == 3 && !exec_arg_is(x, 2, "sync") && !exec_arg_is(x, 2, "async")) {
@@ -160,12 +162,12 @@ void cmd_function_flush(struct exec *x)
     }
     c = change_new(x);
     delete_others(fs, c, NULL, 0);
-    r = change_answer(x, c);
+    r = change_reply(x, c);
     reply_ok(&r);
     change_start(x, c);
 }
 
-/* ---- looking ---- */
+/* ---- LIST, STATS ---- */
 
 static void reply_function(struct exec *x, const struct function *f)
 {
@@ -288,7 +290,7 @@ static int take_code(const struct rdb_element *e, void *arg)
     return 0;
 }
 
-/* An empty one has nothing but version and checksum. */
+/* An empty payload has only a version and a checksum. */
 static bool is_empty_payload(struct slice payload)
 {
     uint64_t crc = 0;
@@ -338,13 +340,13 @@ void cmd_function_restore(struct exec *x)
          replace = x->argc == 4 && exec_arg_is(x, 3, "replace");
     enum library_policy policy = flush ? LIBRARIES_FLUSH : replace ? LIBRARIES_REPLACE : LIBRARIES_APPEND;
     struct change_guard *trial;
-    struct restored news = {0};
+    struct restored libs = {0};
     struct buf why = {0};
     struct change *c;
     struct reply r;
 
     if (x->argc > 4) {
-        wrong_number(x);
+        arity_error(x);
         return;
     }
     if (x->argc == 4 && !flush && !replace && !exec_arg_is(x, 3, "append")) {
@@ -352,34 +354,34 @@ void cmd_function_restore(struct exec *x)
                     "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
         return;
     }
-    if (!read_payload(x->argv[2], &news, &why))
+    if (!read_payload(x->argv[2], &libs, &why))
         goto refused;
-    for (uint32_t i = 0; i < news.count && !flush && !replace; i++) {
-        if (library_find(functions_now(x->w), news.names[i]) != NULL) {
-            buf_printf(&why, "Library %.*s already exists", (int)news.names[i].len,
-                       (const char *)news.names[i].data);
+    for (uint32_t i = 0; i < libs.count && !flush && !replace; i++) {
+        if (library_find(functions_now(x->w), libs.names[i]) != NULL) {
+            buf_printf(&why, "Library %.*s already exists", (int)libs.names[i].len,
+                       (const char *)libs.names[i].data);
             goto refused;
         }
     }
-    trial = library_trial(x->w, news.codes, news.count, policy, &why);
+    trial = library_check(x->w, libs.codes, libs.count, policy, &why);
     if (trial == NULL)
         goto refused;
     c = change_new(x);
     c->guard = trial;
-    for (uint32_t i = 0; i < news.count; i++)
-        change_put(c, news.names[i], news.codes[i]);
-    if (flush) /* behind them: a node that stops in between has one or the other, never none */
-        delete_others(functions_now(x->w), c, news.names, news.count);
-    r = change_answer(x, c);
+    for (uint32_t i = 0; i < libs.count; i++)
+        change_put(c, libs.names[i], libs.codes[i]);
+    if (flush) /* delete last, so that a crash leaves old or new libraries, never none */
+        delete_others(functions_now(x->w), c, libs.names, libs.count);
+    r = change_reply(x, c);
     reply_ok(&r);
     change_start(x, c);
     goto out;
 refused:
     reply_why(x, &why);
 out:
-    mem_free(news.names);
-    mem_free(news.codes);
-    buf_fini(&news.text);
+    mem_free(libs.names);
+    mem_free(libs.codes);
+    buf_fini(&libs.text);
     buf_fini(&why);
 }
 

@@ -1,11 +1,11 @@
-/* A session of the debugger from its beginning to its end, and where the script stops. */
+/* Starts and ends a Lua debugging session, and decides where the script stops. */
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/scripting/debugger_private.h"
 #include "protocols/resp/handlers.h"
 
-#define RUN_MAX_NS 5000000000ull /* then the client is asked again */
+#define RUN_MAX_NS 5000000000ull /* then the script stops and prompts the client */
 #define MAXLEN_DEFAULT 256
 
 void cmd_script_debug(struct exec *x)
@@ -44,13 +44,13 @@ bool debugger_is_raising(const struct debugger *d)
 
 void debugger_break(struct debugger *d)
 {
-    d->asked = !d->evaluating;
+    d->break_next = !d->evaluating;
 }
 
-/* NULL: the script goes on. */
+/* Returns NULL if the script should continue. */
 static const char *reason_to_stop(const struct debugger *d)
 {
-    if (d->asked)
+    if (d->break_next)
         return "redis.breakpoint() called";
     if (debugger_has_breakpoint(d, d->line))
         return "break point";
@@ -59,7 +59,7 @@ static const char *reason_to_stop(const struct debugger *d)
     return d->stepping ? "step over" : NULL;
 }
 
-/* A script whose changes stay is not cut in half because its client has left. */
+/* In SYNC mode the changes persist, so the script runs to completion after its client disconnects. */
 static void detach(struct debugger *d, int why)
 {
     if (d->forked)
@@ -76,17 +76,17 @@ static void stop(struct debugger *d, lua_State *L, const char *reason)
     buf_printf(&d->draft, "* Stopped at %d, stop reason = %s", d->line, reason);
     debugger_end_line(d);
     debugger_show_source(d, d->line, d->line);
-    d->stepping = d->asked = false;
+    d->stepping = d->break_next = false;
     do {
-        int err = debugger_ask(d, &q);
+        int err = debugger_prompt(d, &q);
 
         if (err != 0) {
             detach(d, err);
             return;
         }
-        d->heard_ns = clock_mono_ns();
+        d->command_ns = clock_mono_ns();
         d->overdue = false;
-    } while (!debugger_obey(d, L, &q));
+    } while (!debugger_dispatch(d, L, &q));
 }
 
 static void at_line(struct debugger *d, lua_State *L, lua_Debug *frame)
@@ -100,7 +100,7 @@ static void at_line(struct debugger *d, lua_State *L, lua_Debug *frame)
         if (reason != NULL)
             stop(d, L, reason);
     }
-    if (debugger_is_raising(d)) { /* at every line, or a pcall would go on */
+    if (debugger_is_raising(d)) { /* at every line, or a pcall would catch it and continue */
         lua_pushstring(L, d->aborted ? "script aborted for user request" : "the code has run for too long");
         lua_error(L);
     }
@@ -108,21 +108,21 @@ static void at_line(struct debugger *d, lua_State *L, lua_Debug *frame)
 
 static void hook(lua_State *L, lua_Debug *frame)
 {
-    struct debugger *d = lua_home_of(L)->debugger;
+    struct debugger *d = lua_vm_of(L)->debugger;
 
     if (frame->event == LUA_HOOKLINE)
         at_line(d, L, frame);
     else
-        d->overdue = clock_mono_ns() - d->heard_ns >= RUN_MAX_NS;
+        d->overdue = clock_mono_ns() - d->command_ns >= RUN_MAX_NS;
     d->usual_hook(L, frame);
 }
 
-/* ---- what the script does meanwhile ---- */
+/* ---- logging the script's calls ---- */
 
-/* The other half of an answer is kept for the line where the script stops. */
+/* Half of the reply is reserved for the line where the script stops. */
 static bool has_room(const struct debugger *d)
 {
-    return !d->detached && d->answer.len < DEBUGGER_ANSWER_MAX / 2;
+    return !d->detached && d->reply.len < DEBUGGER_REPLY_MAX / 2;
 }
 
 static bool shows_calls(const struct debugger *d)
@@ -130,7 +130,7 @@ static bool shows_calls(const struct debugger *d)
     return (d->stepping || d->shows_calls) && has_room(d);
 }
 
-void debugger_note_command(struct debugger *d, const struct slice *argv, uint32_t argc)
+void debugger_log_command(struct debugger *d, const struct slice *argv, uint32_t argc)
 {
     if (!shows_calls(d))
         return;
@@ -142,7 +142,7 @@ void debugger_note_command(struct debugger *d, const struct slice *argv, uint32_
     debugger_end_values(d);
 }
 
-void debugger_note_refusal(struct debugger *d, const char *why)
+void debugger_log_error(struct debugger *d, const char *why)
 {
     if (!shows_calls(d))
         return;
@@ -150,7 +150,7 @@ void debugger_note_refusal(struct debugger *d, const char *why)
     debugger_end_line(d);
 }
 
-void debugger_note_reply(struct debugger *d, struct slice reply)
+void debugger_log_reply(struct debugger *d, struct slice reply)
 {
     if (!shows_calls(d))
         return;
@@ -159,7 +159,7 @@ void debugger_note_reply(struct debugger *d, struct slice reply)
     debugger_end_values(d);
 }
 
-void debugger_note_values(struct debugger *d, lua_State *L)
+void debugger_log_values(struct debugger *d, lua_State *L)
 {
     if (!has_room(d))
         return;
@@ -179,15 +179,15 @@ static void release(struct debugger *d)
         request_parser_free(d->parser);
     buf_fini(&d->in);
     buf_fini(&d->draft);
-    buf_fini(&d->answer);
+    buf_fini(&d->reply);
 }
 
-static void say_end(struct debugger *d, struct exec *x)
+static void write_endsession(struct debugger *d, struct exec *x)
 {
-    if (d->answer.len >= DEBUGGER_ANSWER_MAX)
-        d->answer.len = d->answer_lines = 0;
-    debugger_say(d, "<endsession>");
-    debugger_insert_answer(d, x->r.out, d->reply_at);
+    if (d->reply.len >= DEBUGGER_REPLY_MAX)
+        d->reply.len = d->reply_lines = 0;
+    debugger_puts(d, "<endsession>");
+    debugger_insert_reply(d, x->r.out, d->reply_at);
 }
 
 /* redis-cli would follow a redirect with the EVAL alone, which then runs for real. */
@@ -225,7 +225,7 @@ void debugger_eval(struct exec *x, void (*eval)(struct exec *x))
     if (x->outcome != EXEC_DONE || conn_closing(x->s->c))
         return;
     disarm_redirect(x, refused.reply_at);
-    say_end(&refused, x);
+    write_endsession(&refused, x);
     release(&refused);
     conn_close_soon(x->s->c, ERR_CLOSED);
 }
@@ -239,7 +239,7 @@ static int count_lines(struct slice text)
     return n;
 }
 
-bool debugger_begin(struct exec *x, struct lua_home *h)
+bool debugger_begin(struct exec *x, struct lua_vm *h)
 {
     bool forked = x->s->debug == DEBUG_FORKED;
 
@@ -251,22 +251,22 @@ bool debugger_begin(struct exec *x, struct lua_home *h)
                                      .usual_hook = lua_gethook(h->L),
                                      .forked = forked,
                                      .stepping = true,
-                                     .heard_ns = clock_mono_ns(),
+                                     .command_ns = clock_mono_ns(),
                                      .reply_at = x->r.out->len,
                                      .maxlen = MAXLEN_DEFAULT,
                                      .text = x->argv[1],
                                      .lines = count_lines(x->argv[1]),
                                      .parser = request_parser_new()};
-    h->spent = true; /* the hook goes with the interpreter */
+    h->spent = true; /* the hook is discarded with the interpreter */
     lua_sethook(h->L, hook, LUA_MASKLINE | LUA_MASKCOUNT, lua_gethookcount(h->L));
     return true;
 }
 
-void debugger_end(struct exec *x, struct lua_home *h)
+void debugger_end(struct exec *x, struct lua_vm *h)
 {
     struct debugger *d = h->debugger;
 
-    say_end(d, x);
+    write_endsession(d, x);
     if (d->forked) {
         (void)debugger_send(d, slice_of(x->r.out->data + d->reply_at, x->r.out->len - d->reply_at));
         debugger_exit(d);

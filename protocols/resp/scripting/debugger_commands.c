@@ -1,20 +1,20 @@
-/* What a client can tell the debugger while the script stands. */
+/* The commands that the Lua debugger accepts while the script is stopped. */
 #include <lauxlib.h>
 
 #include "protocols/resp/scripting/debugger_private.h"
 
 enum { LIST_AROUND = 5, MAXLEN_LEAST = 60, TRACE_MAX = 100 };
 
-/* A command of the client, and the thread of Lua that stands. */
-struct order {
+/* A debugger command and the stopped Lua thread. */
+struct ldb_cmd {
     struct debugger *d;
     lua_State *L;
     const struct slice *argv;
     uint32_t argc;
 };
 
-/* argv[i] as a number that sums of two can hold; `otherwise` when it is missing or no such number. */
-static int64_t number_at(const struct order *o, uint32_t i, int64_t otherwise)
+/* argv[i] as a number small enough to add without overflow, or `otherwise` if it is missing or invalid. */
+static int64_t number_at(const struct ldb_cmd *o, uint32_t i, int64_t otherwise)
 {
     int64_t n;
 
@@ -26,21 +26,21 @@ bool debugger_is_script(const lua_Debug *frame)
     return strcmp(frame->source, "@user_script") == 0;
 }
 
-/* ---- going on ---- */
+/* ---- resuming ---- */
 
-static void do_step(const struct order *o)
+static void do_step(const struct ldb_cmd *o)
 {
     o->d->stepping = true;
 }
 
-static void do_abort(const struct order *o)
+static void do_abort(const struct ldb_cmd *o)
 {
     o->d->aborted = true;
 }
 
-/* ---- looking ---- */
+/* ---- inspecting ---- */
 
-static void do_list(const struct order *o)
+static void do_list(const struct ldb_cmd *o)
 {
     int64_t line = number_at(o, 1, 0), around = number_at(o, 2, LIST_AROUND);
 
@@ -49,13 +49,13 @@ static void do_list(const struct order *o)
     debugger_show_source(o->d, line - around, line + around);
 }
 
-static void do_whole(const struct order *o)
+static void do_whole(const struct ldb_cmd *o)
 {
     debugger_show_source(o->d, 1, o->d->lines);
 }
 
-/* Shows the value on top and takes it off. */
-static void say_top(const struct order *o, const char *label)
+/* Prints and pops the value on top of the stack. */
+static void print_top(const struct ldb_cmd *o, const char *label)
 {
     buf_put_str(&o->d->draft, label);
     debugger_show_value(o->d, o->L, -1);
@@ -63,7 +63,7 @@ static void say_top(const struct order *o, const char *label)
     lua_pop(o->L, 1);
 }
 
-static void print_locals(const struct order *o)
+static void print_locals(const struct ldb_cmd *o)
 {
     lua_Debug frame;
     const char *name;
@@ -75,13 +75,13 @@ static void print_locals(const struct order *o)
             continue;
         }
         buf_printf(&o->d->draft, "<value> %s", name);
-        say_top(o, " = ");
+        print_top(o, " = ");
     }
-    if (o->d->answer_lines == 0)
-        debugger_say(o->d, "No local variables in the current context.");
+    if (o->d->reply_lines == 0)
+        debugger_puts(o->d, "No local variables in the current context.");
 }
 
-/* The innermost one of that name. */
+/* Pushes the innermost local variable with that name. */
 static bool push_local(lua_State *L, struct slice wanted)
 {
     lua_Debug frame;
@@ -101,21 +101,21 @@ static bool push_local(lua_State *L, struct slice wanted)
     return false;
 }
 
-static void do_print(const struct order *o)
+static void do_print(const struct ldb_cmd *o)
 {
     if (o->argc == 1) {
         print_locals(o);
     } else if (push_local(o->L, o->argv[1])) {
-        say_top(o, "<value> ");
+        print_top(o, "<value> ");
     } else if (slice_eq(o->argv[1], SLICE_LIT("KEYS")) || slice_eq(o->argv[1], SLICE_LIT("ARGV"))) {
         lua_getglobal(o->L, o->argv[1].data[0] == 'K' ? "KEYS" : "ARGV");
-        say_top(o, "<value> ");
+        print_top(o, "<value> ");
     } else {
-        debugger_say(o->d, "No such variable.");
+        debugger_puts(o->d, "No such variable.");
     }
 }
 
-static void do_trace(const struct order *o)
+static void do_trace(const struct ldb_cmd *o)
 {
     lua_Debug frame;
 
@@ -129,7 +129,7 @@ static void do_trace(const struct order *o)
     }
 }
 
-static void do_maxlen(const struct order *o)
+static void do_maxlen(const struct ldb_cmd *o)
 {
     struct debugger *d = o->d;
     int64_t n = number_at(o, 1, (int64_t)d->maxlen);
@@ -159,12 +159,12 @@ bool debugger_has_breakpoint(const struct debugger *d, int line)
 static void add_breakpoint(struct debugger *d, int line)
 {
     if (line > d->lines) {
-        debugger_say(d, "Wrong line number.");
+        debugger_puts(d, "Wrong line number.");
         return;
     }
     if (!debugger_has_breakpoint(d, line)) {
         if (d->breakpoints_count == DEBUGGER_BREAKPOINTS_MAX) {
-            debugger_say(d, "Too many breakpoints set.");
+            debugger_puts(d, "Too many breakpoints set.");
             return;
         }
         d->breakpoints[d->breakpoints_count++] = line;
@@ -177,14 +177,14 @@ static void remove_breakpoint(struct debugger *d, int line)
     unsigned i = find_breakpoint(d, line);
 
     if (i == d->breakpoints_count) {
-        debugger_say(d, "No breakpoint in the specified line.");
+        debugger_puts(d, "No breakpoint in the specified line.");
         return;
     }
     d->breakpoints[i] = d->breakpoints[--d->breakpoints_count];
-    debugger_say(d, "Breakpoint removed.");
+    debugger_puts(d, "Breakpoint removed.");
 }
 
-static void do_break(const struct order *o)
+static void do_break(const struct ldb_cmd *o)
 {
     struct debugger *d = o->d;
 
@@ -203,14 +203,14 @@ static void do_break(const struct order *o)
             remove_breakpoint(d, -line);
         } else {
             d->breakpoints_count = 0;
-            debugger_say(d, "All breakpoints removed.");
+            debugger_puts(d, "All breakpoints removed.");
         }
     }
 }
 
 /* ---- running code ---- */
 
-/* Calls a function with n arguments; false: the error was said. */
+/* Calls a function with n arguments. Returns false after printing an error. */
 static bool call(struct debugger *d, lua_State *L, int n)
 {
     int err;
@@ -229,9 +229,9 @@ static bool call(struct debugger *d, lua_State *L, int n)
     return false;
 }
 
-/* Pushes the arguments as a function, or what is wrong with them. The blank in front of the text
- * keeps Lua from taking it for compiled code. */
-static bool compile(const struct order *o, lua_State *L, const char *front)
+/* Compiles the arguments and pushes the function or the error message. The leading space keeps Lua from
+ * treating the text as bytecode. */
+static bool compile(const struct ldb_cmd *o, lua_State *L, const char *front)
 {
     struct buf *text = &o->d->draft;
     int err;
@@ -246,8 +246,8 @@ static bool compile(const struct order *o, lua_State *L, const char *front)
     return err == 0;
 }
 
-/* In a thread of its own: the one that stands is within its hook, where nothing could end a loop. */
-static void do_eval(const struct order *o)
+/* Uses a new Lua thread: the stopped one is inside its hook, where nothing could interrupt a loop. */
+static void do_eval(const struct ldb_cmd *o)
 {
     lua_State *L = lua_newthread(o->L);
 
@@ -256,14 +256,14 @@ static void do_eval(const struct order *o)
         debugger_end_line(o->d);
     } else if (call(o->d, L, 0)) {
         lua_xmove(L, o->L, 1);
-        say_top(o, "<retval> ");
+        print_top(o, "<retval> ");
     }
 }
 
-static void do_redis(const struct order *o)
+static void do_redis(const struct ldb_cmd *o)
 {
     if (!lua_checkstack(o->L, (int)o->argc + 2)) {
-        debugger_say(o->d, "<error> Too many arguments.");
+        debugger_puts(o->d, "<error> Too many arguments.");
         return;
     }
     lua_getglobal(o->L, "redis");
@@ -277,14 +277,14 @@ static void do_redis(const struct order *o)
 
 /* ---- the table ---- */
 
-static void do_help(const struct order *o);
+static void do_help(const struct ldb_cmd *o);
 
-/* The first letter of a name stands for it. */
+/* Each command can be abbreviated to its first letter. */
 static const struct {
     const char *name;
-    void (*run)(const struct order *o);
+    void (*run)(const struct ldb_cmd *o);
     uint32_t argc_least;
-    bool goes_on;
+    bool resumes;
     const char *arguments, *help;
 } commands[] = {
     {"help", do_help, 1, false, "", "Lists the commands."},
@@ -303,18 +303,18 @@ static const struct {
     {"abort", do_abort, 1, true, "", "Ends the script. In sync mode its changes so far stay."},
 };
 
-static void do_help(const struct order *o)
+static void do_help(const struct ldb_cmd *o)
 {
     for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
         buf_printf(&o->d->draft, "[%c]%-8s %-11s %s", commands[i].name[0], commands[i].name + 1,
                    commands[i].arguments, commands[i].help);
         debugger_end_line(o->d);
     }
-    debugger_say(o->d,
-                 "In a script, redis.debug(...) shows values and redis.breakpoint() stops at the next line.");
+    debugger_puts(
+        o->d, "In a script, redis.debug(...) shows values and redis.breakpoint() stops at the next line.");
 }
 
-bool debugger_obey(struct debugger *d, lua_State *L, const struct request *q)
+bool debugger_dispatch(struct debugger *d, lua_State *L, const struct request *q)
 {
     int top = lua_gettop(L);
 
@@ -325,10 +325,10 @@ bool debugger_obey(struct debugger *d, lua_State *L, const struct request *q)
             !(slice_ieq(q->argv[0], commands[i].name) || slice_ieq(q->argv[0], letter)))
             continue;
         if (commands[i].run != NULL)
-            commands[i].run(&(struct order){d, L, q->argv, q->argc});
+            commands[i].run(&(struct ldb_cmd){d, L, q->argv, q->argc});
         lua_settop(L, top);
-        return commands[i].goes_on;
+        return commands[i].resumes;
     }
-    debugger_say(d, "<error> Unknown Redis Lua debugger command or wrong number of arguments.");
+    debugger_puts(d, "<error> Unknown Redis Lua debugger command or wrong number of arguments.");
     return false;
 }

@@ -1,11 +1,12 @@
-/* The process of a session whose changes are discarded.
+/* Forks and supervises the child process of a debugging session whose changes are discarded.
  *
- * The child is a copy of one worker that holds the script's partitions. It never leaves them, so it
- * never appends, and its loop never turns. It could not reach the node anyway: it has no descriptor
- * but the client's and stderr, can open none, and the mappings of logs are not inherited (hot.c).
+ * The child is a copy of the worker that has locked the script's partitions. It never unlocks them, so it
+ * never appends, and it never runs the event loop. It could not affect the node anyway: it keeps only the
+ * client's socket, stderr and a socket to the parent, cannot open descriptors, and does not inherit the log
+ * mappings (hot.c).
  *
- * The parent watches the child through a pair of sockets, whose end is a connection of the worker.
- * When that connection ends, for whatever reason, the child is killed and reaped. */
+ * The parent watches the child through that socket pair, whose other end is a connection of the worker. When
+ * that connection closes for any reason, the child is killed and reaped. */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -39,7 +40,7 @@ static void close_between(unsigned first, unsigned last)
         close((int)fd);
 }
 
-/* When memory runs out, the kernel should take the child and not the node. */
+/* Makes the OOM killer prefer the child to the node. */
 static void offer_to_oom_killer(void)
 {
     int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
@@ -64,15 +65,15 @@ static void isolate(int client, int to_parent, pid_t parent)
         _exit(EXIT_FAILURE);
 }
 
-/* Nobody hears of the child's commands, so it need not take the locks of those who listen. */
-static void stop_telling(struct resp_front *f)
+/* Disables monitoring and notifications, so that the child does not take their locks. */
+static void disable_notify(struct resp_front *f)
 {
     __atomic_store_n(&f->look_ns, UINT64_MAX, __ATOMIC_RELAXED);
     __atomic_store_n(&f->notify, 0, __ATOMIC_RELAXED);
 }
 
-/* The same for messages, whose locks are often held on a busy node. */
-bool debugger_answers(const struct debugger *d, struct exec *x)
+/* Skips publishing for the same reason: pub/sub locks are often held on a busy node. */
+bool debugger_intercept(const struct debugger *d, struct exec *x)
 {
     if (!d->forked || (x->cmd->id != COMMAND_PUBLISH && x->cmd->id != COMMAND_SPUBLISH))
         return false;
@@ -99,7 +100,7 @@ static void end_when_stuck(void)
 
 void debugger_exit(struct debugger *d)
 {
-    direct_say_end(d->c);
+    direct_close_notify(d->c);
     _exit(EXIT_SUCCESS);
 }
 
@@ -107,7 +108,7 @@ void debugger_exit(struct debugger *d)
 
 struct child {
     struct resp_front *front; /* borrowed */
-    pid_t pid;                /* not above 0: the fork has failed */
+    pid_t pid;                /* <= 0: the fork failed */
     uint64_t client_id;
     char *user; /* owned */
 };
@@ -132,7 +133,7 @@ static void watch_tick(struct conn *c, uint64_t now_us)
     const struct child *child = c->session;
 
     if (child->pid > 0 && (now_us > c->opened_us + LIFE_MAX_US || user_is_deleted(child)))
-        kill(child->pid, SIGKILL); /* it is reaped when its socket closes, behind its memory */
+        kill(child->pid, SIGKILL); /* reaped when its socket closes, after its memory is freed */
 }
 
 static void watch_closed(struct conn *c, int reason)
@@ -171,7 +172,7 @@ bool debugger_kill(struct conn *c, struct slice user, const uint64_t *ids, uint3
     return named && kill(child->pid, SIGKILL) == 0;
 }
 
-/* NULL: there are no descriptors. *ret_fd is the child's end. */
+/* Returns NULL if out of descriptors. *ret_fd is the child's end. */
 static struct conn *watch_new(struct resp_worker *w, int *ret_fd)
 {
     struct child *child;
@@ -214,7 +215,7 @@ bool debugger_fork(struct exec *x)
     child->pid = fork();
     if (child->pid == 0) {
         isolate(conn_fd(x->s->c), to_parent, parent);
-        stop_telling(f);
+        disable_notify(f);
         end_when_stuck();
         return true;
     }
@@ -223,7 +224,7 @@ bool debugger_fork(struct exec *x)
     close(to_parent);
     if (child->pid < 0)
         conn_abort(watch, ERR_LIMIT);
-    else /* without a word to the client, not even the last one of TLS */
+    else /* send nothing to the client, not even a TLS close_notify */
         conn_socket_close(conn_take_socket(x->s->c));
     return false;
 }

@@ -1,5 +1,5 @@
-/* Values, replies and source as the debugger prints them. No metamethod runs, and the work for a
- * value ends at maxlen, so a table may contain itself. */
+/* Formats values, replies and source lines for the Lua debugger. It calls no metamethods and stops at maxlen,
+ * so cyclic tables are safe. */
 #include "protocols/resp/scripting/debugger_private.h"
 
 enum { DEPTH_MAX = 16 };
@@ -36,7 +36,7 @@ static void show_string(struct debugger *d, struct slice s)
     buf_put_u8(&d->draft, '"');
 }
 
-/* ---- values of Lua ---- */
+/* ---- Lua values ---- */
 
 static void show_value(struct debugger *d, lua_State *L, int at, int depth);
 

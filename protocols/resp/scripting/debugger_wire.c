@@ -1,4 +1,4 @@
-/* The debugger's answers go out and its commands come in, while the script stands. */
+/* Sends the Lua debugger's replies and reads its commands while the script is stopped. */
 #include <poll.h>
 
 #include "base/clock.h"
@@ -12,20 +12,20 @@ enum { IDLE_MAX_MS = 5 * 60 * 1000, ARGS_MAX = 1024, READ_BYTES = 16384 };
 
 void debugger_end_line(struct debugger *d)
 {
-    if (d->answer.len < DEBUGGER_ANSWER_MAX) {
-        buf_put_u8(&d->answer, '+');
+    if (d->reply.len < DEBUGGER_REPLY_MAX) {
+        buf_put_u8(&d->reply, '+');
         for (size_t i = 0; i < MIN_OF(d->draft.len, (size_t)DEBUGGER_LINE_MAX); i++) {
             uint8_t c = d->draft.data[i];
 
-            buf_put_u8(&d->answer, c == '\r' || c == '\n' ? ' ' : c);
+            buf_put_u8(&d->reply, c == '\r' || c == '\n' ? ' ' : c);
         }
-        buf_put_str(&d->answer, "\r\n");
-        d->answer_lines++;
+        buf_put_str(&d->reply, "\r\n");
+        d->reply_lines++;
     }
     buf_clear(&d->draft);
 }
 
-void debugger_say(struct debugger *d, const char *text)
+void debugger_puts(struct debugger *d, const char *text)
 {
     buf_put_str(&d->draft, text);
     debugger_end_line(d);
@@ -41,20 +41,20 @@ static void insert(struct buf *out, size_t at, struct slice bytes)
     buf_advance(out, bytes.len);
 }
 
-/* The answer becomes an array, and the next line begins another one. */
-static void close_answer(struct debugger *d)
+/* Prepends the array header to the reply. The next line starts a new reply. */
+static void finish_reply(struct debugger *d)
 {
-    buf_printf(&d->draft, "*%zu\r\n", d->answer_lines);
-    insert(&d->answer, 0, buf_slice(&d->draft));
+    buf_printf(&d->draft, "*%zu\r\n", d->reply_lines);
+    insert(&d->reply, 0, buf_slice(&d->draft));
     buf_clear(&d->draft);
-    d->answer_lines = 0;
+    d->reply_lines = 0;
 }
 
-void debugger_insert_answer(struct debugger *d, struct buf *out, size_t at)
+void debugger_insert_reply(struct debugger *d, struct buf *out, size_t at)
 {
-    close_answer(d);
-    insert(out, at, buf_slice(&d->answer));
-    buf_clear(&d->answer);
+    finish_reply(d);
+    insert(out, at, buf_slice(&d->reply));
+    buf_clear(&d->reply);
 }
 
 static uint64_t idle_deadline_us(const struct debugger *d)
@@ -65,12 +65,12 @@ static uint64_t idle_deadline_us(const struct debugger *d)
     return clock_mono_us() + 1000 * (uint64_t)(ms > 0 && ms < IDLE_MAX_MS ? ms : IDLE_MAX_MS);
 }
 
-/* Gives the worker's other connections their turn, as in any long script. */
-static int look_around(struct debugger *d, uint64_t deadline_us)
+/* Yields to the worker's other connections, as any long script does. */
+static int yield_worker(struct debugger *d, uint64_t deadline_us)
 {
     if (d->forked)
         debugger_still_alive();
-    busy_look(d->h);
+    busy_poll(d->h);
     if (__atomic_load_n(&d->h->w->script_phase, __ATOMIC_ACQUIRE) == LUA_KILLED)
         return ERR_CANCELLED;
     if (conn_closing(d->c))
@@ -95,8 +95,8 @@ int debugger_send(struct debugger *d, struct slice bytes)
         at += (size_t)n;
         if (n == 0)
             wait_for(d, POLLOUT);
-        if (at < bytes.len && look_around(d, deadline_us) != 0)
-            return ERR_CLOSED; /* nothing can follow half an answer */
+        if (at < bytes.len && yield_worker(d, deadline_us) != 0)
+            return ERR_CLOSED; /* nothing can follow a partial reply */
     }
     return 0;
 }
@@ -108,7 +108,7 @@ static int receive(struct debugger *d, struct request *ret)
     struct request_scan scan = {0};
     int err;
 
-    while ((err = look_around(d, deadline_us)) == 0) {
+    while ((err = yield_worker(d, deadline_us)) == 0) {
         ssize_t n;
 
         if (d->in_used != 0)
@@ -134,12 +134,12 @@ static int receive(struct debugger *d, struct request *ret)
     return err;
 }
 
-int debugger_ask(struct debugger *d, struct request *ret)
+int debugger_prompt(struct debugger *d, struct request *ret)
 {
     int err;
 
-    close_answer(d);
-    err = debugger_send(d, buf_slice(&d->answer));
-    buf_clear(&d->answer);
+    finish_reply(d);
+    err = debugger_send(d, buf_slice(&d->reply));
+    buf_clear(&d->reply);
     return err != 0 ? err : receive(d, ret);
 }

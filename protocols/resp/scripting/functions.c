@@ -12,17 +12,16 @@
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/scripting/script.h"
 
-#define LOAD_NS                                                                                              \
-    500000000ull /* a text registers its functions and is done (function_lua.c, LOAD_TIMEOUT_MS) */
+#define LOAD_NS 500000000ull /* loading only registers functions (function_lua.c, LOAD_TIMEOUT_MS) */
 
-/* ---- a set ---- */
+/* ---- a set of libraries ---- */
 
 struct functions *functions_new(struct resp_worker *w)
 {
     struct functions *fs = mem_zalloc(sizeof(*fs));
 
     list_init(&fs->libraries);
-    fs->home = lua_home_new(w, fs);
+    fs->home = lua_vm_new(w, fs);
     return fs;
 }
 
@@ -51,7 +50,7 @@ void functions_free(struct functions *fs)
     while (!list_empty(&fs->libraries))
         library_free(fs, LIST_ENTRY(fs->libraries.next, struct library, node));
     strmap_fini(&fs->by_name);
-    lua_home_free(fs->home);
+    lua_vm_free(fs->home);
     mem_free(fs);
 }
 
@@ -86,7 +85,7 @@ struct function *function_find(const struct functions *fs, struct slice name)
     return n == NULL ? NULL : CONTAINER_OF(n, struct function, node);
 }
 
-/* ---- what the topology has ---- */
+/* ---- synchronizing with the topology ---- */
 
 struct comparison {
     const struct functions *fs;
@@ -100,7 +99,7 @@ static bool compare(struct slice name, struct slice value, void *arg)
     const struct library *l =
         c->at == &c->fs->libraries ? NULL : LIST_ENTRY(c->at, const struct library, node);
 
-    (void)name; /* the text has it */
+    (void)name; /* the source contains it */
     c->same = l != NULL && slice_eq(l->code, value);
     if (c->same)
         c->at = c->at->next;
@@ -111,7 +110,7 @@ static bool load(struct slice name, struct slice value, void *arg)
 {
     struct buf why = {0};
 
-    /* It was tried when it came, on some node. */
+    /* Some node validated the library when it was added. */
     if (library_load(arg, value, true, &why) == NULL)
         DIAG_EVERY(DIAG_ERROR, "a function library cannot be used", "name=%.*s error=\"%.*s\"", (int)name.len,
                    (const char *)name.data, (int)MIN_OF(why.len, (size_t)400), (const char *)why.data);
@@ -127,7 +126,7 @@ struct functions *functions_now(struct resp_worker *w)
     if (w->functions == NULL) {
         w->functions = functions_new(w);
     } else if (w->functions->home->x != NULL) {
-        return w->functions; /* one of them runs */
+        return w->functions; /* a function is running */
     } else if (v != NULL && v->index != w->functions->index) {
         struct comparison c = {w->functions, w->functions->libraries.next, true};
 
@@ -145,7 +144,7 @@ struct functions *functions_now(struct resp_worker *w)
     return w->functions;
 }
 
-/* ---- a text ---- */
+/* ---- loading a library ---- */
 
 static bool refuse(struct buf *why, const char *text)
 {
@@ -176,7 +175,7 @@ static struct slice unquoted(struct slice s)
                                                                          : s;
 }
 
-/* "#!lua name=mylib". *ret_line: its length. */
+/* Parses "#!lua name=mylib". *ret_line is the line's length. */
 static bool read_head(struct slice code, struct slice *ret_name, size_t *ret_line, struct buf *why)
 {
     const uint8_t *end = code.len == 0 ? NULL : memchr(code.data, '\n', code.len), *at;
@@ -241,7 +240,7 @@ static struct library *library_new(struct slice name, struct slice code)
     return l;
 }
 
-/* What was raised stands on top; taken off. */
+/* Pops the raised error and appends it to `why`. */
 static void take_error(lua_State *L, struct buf *why)
 {
     const char *text;
@@ -260,7 +259,7 @@ static void take_error(lua_State *L, struct buf *why)
 
 static bool run_text(struct functions *fs, struct slice text, bool patient, struct buf *why)
 {
-    struct lua_home *h = fs->home;
+    struct lua_vm *h = fs->home;
     int err;
 
     if (luaL_loadbuffer(h->L, (const char *)text.data, text.len, "@user_function") != 0) {
@@ -269,11 +268,11 @@ static bool run_text(struct functions *fs, struct slice text, bool patient, stru
         return false;
     }
     fs->loading_until_ns = patient ? UINT64_MAX : clock_mono_ns() + LOAD_NS;
-    lua_home_loads(h, true);
+    lua_vm_set_loading(h, true);
     h->limited = true;
     err = lua_pcall(h->L, 0, 0, 0);
     h->limited = false;
-    lua_home_loads(h, false);
+    lua_vm_set_loading(h, false);
     if (err == 0)
         return true;
     take_error(h->L, why);
@@ -290,7 +289,7 @@ struct library *library_load(struct functions *fs, struct slice code, bool patie
     if (!read_head(code, &name, &line, why))
         return NULL;
     l = fs->loading = library_new(name, code);
-    l->posts = outbox_is_named(code);
+    l->uses_outbox = outbox_is_named(code);
     ok = run_text(fs, slice_of(l->code.data + line, l->code.len - line), patient, why);
     fs->loading = NULL;
     if (ok && fs->clash[0] != '\0') {
@@ -309,7 +308,7 @@ struct library *library_load(struct functions *fs, struct slice code, bool patie
     return l;
 }
 
-bool functions_overdue(const struct functions *fs)
+bool functions_timed_out(const struct functions *fs)
 {
     return fs->loading != NULL && clock_mono_ns() > fs->loading_until_ns;
 }
@@ -322,7 +321,7 @@ static int fail(lua_State *L, const char *text)
     return lua_error(L);
 }
 
-/* The names in the table on top. */
+/* Parses the flag names in the table on top of the stack. */
 static bool read_flags(lua_State *L, uint32_t *ret)
 {
     *ret = 0;
@@ -343,8 +342,7 @@ static bool read_flags(lua_State *L, uint32_t *ret)
     }
 }
 
-/* By names, in the table that is the only argument: leaves name, function and description (or nil) as
- * arguments 1 to 3. */
+/* Unpacks the table of named arguments into arguments 1 to 3: name, function and description (or nil). */
 static void read_named(lua_State *L, uint32_t *ret_flags)
 {
     if (!lua_istable(L, 1))
@@ -395,8 +393,8 @@ static void read_named(lua_State *L, uint32_t *ret_flags)
 
 int lua_register_function(lua_State *L)
 {
-    struct functions *fs = lua_home_of(L)->functions;
-    struct function *f, *there;
+    struct functions *fs = lua_vm_of(L)->functions;
+    struct function *f, *existing;
     uint32_t flags = 0;
     size_t len;
     const char *name;
@@ -417,22 +415,22 @@ int lua_register_function(lua_State *L)
     name = lua_tolstring(L, 1, &len);
     if (!name_ok(slice_of(name, len)))
         return fail(L, BAD_NAME);
-    there = function_find(fs, slice_of(name, len));
+    existing = function_find(fs, slice_of(name, len));
     LIST_FOREACH (n, &fs->loading->functions)
         if (strcasecmp(LIST_ENTRY(n, struct function, list)->name, name) == 0)
             return fail(L, "Function already exists in the library");
-    if (there != NULL) /* told when the text is through, as Redis does */
+    if (existing != NULL) /* reported after loading, as in Redis */
         snprintf(fs->clash, sizeof(fs->clash), "%s", name);
     f = mem_zalloc(sizeof(*f) + 2 * (len + 1));
     memcpy(f->name, name, len);
     for (size_t i = 0; i < len; i++)
         f->name[len + 1 + i] = (char)tolower((unsigned char)name[i]);
     f->node.key = slice_of(f->name + len + 1, len);
-    f->flags = flags | (fs->loading->posts ? SCRIPT_POSTS : 0);
+    f->flags = flags | (fs->loading->uses_outbox ? SCRIPT_OUTBOX : 0);
     f->description = lua_isnil(L, 3) ? NULL : mem_strdup(lua_tostring(L, 3));
     lua_settop(L, 2);
     f->ref = luaL_ref(L, LUA_REGISTRYINDEX);
-    if (there == NULL)
+    if (existing == NULL)
         strmap_add(&fs->by_name, &f->node);
     list_push_back(&fs->loading->functions, &f->list);
     fs->loading->count++;

@@ -1,9 +1,9 @@
-/* Libraries of functions, which FCALL runs: https://redis.io/docs/manual/programmability/functions-intro
+/* Function libraries for FCALL: https://redis.io/docs/manual/programmability/functions-intro
  *
- * The cluster keeps them, all nodes alike: a library is a setting of the topology, named "function:" and its
- * name, whose value is its text. Each worker has an interpreter of its own that runs their texts when it
- * first needs one, and again when the topology has other ones; what the texts register can be called. Who
- * loads a library tries it in an interpreter that is thrown away. On the worker. */
+ * Each library is a topology setting named "function:" plus the library's name, with the source as its value,
+ * so all nodes have the same ones. Each worker runs the sources in its own interpreter on first use and after
+ * they change, which registers the functions. A new library is first validated in a temporary interpreter.
+ * Call on the worker. */
 #ifndef GM_RESP_SCRIPTING_FUNCTIONS_H
 #define GM_RESP_SCRIPTING_FUNCTIONS_H
 
@@ -11,16 +11,16 @@
 #include "protocols/resp/strmap.h"
 
 #define FUNCTION_SETTING "function:"
-/* Bytes of a text: with its name it is one proposal (RAFT_PROPOSAL_MAX). */
+/* Maximum source size. With its name it must fit one proposal (RAFT_PROPOSAL_MAX). */
 #define LIBRARY_MAX (1019u << 10)
 
 struct function {
-    struct strnode node; /* by name, in small letters: names are told apart without regard to case */
-    struct list list;    /* of its library, as registered */
+    struct strnode node; /* keyed by the lowercase name: names are case-insensitive */
+    struct list list;    /* in its library, in registration order */
     uint32_t flags;      /* script.h */
     int ref;
     char *description; /* owned; NULL: none */
-    char name[];       /* as written; the key behind it */
+    char name[];       /* as registered, followed by the lowercase key */
 };
 
 struct library {
@@ -28,41 +28,41 @@ struct library {
     struct slice name, code; /* in the same allocation */
     struct list functions;
     uint32_t count;
-    bool posts; /* SCRIPT_POSTS */
+    bool uses_outbox; /* SCRIPT_OUTBOX */
 };
 
 struct functions {
-    struct lua_home *home;
+    struct lua_vm *home;
     struct list libraries; /* in order of their names */
     struct strmap by_name; /* struct function */
     uint32_t libraries_count;
-    uint64_t index;          /* of the topology that it was compared with */
-    struct library *loading; /* whose text runs now; NULL mostly */
+    uint64_t index;          /* topology index at the last comparison */
+    struct library *loading; /* the library being loaded, or NULL */
     uint64_t loading_until_ns;
-    char clash[257]; /* a function that it registers and another library has; "": none */
+    char clash[257]; /* a function name that another library already has, or "" */
 };
 
 /* An empty set with an interpreter. */
 struct functions *functions_new(struct resp_worker *w);
 void functions_free(struct functions *fs);
-/* What the cluster has now. */
+/* The worker's libraries, synchronized with the topology. */
 struct functions *functions_now(struct resp_worker *w);
-/* After an interpreter ran out of memory or was stopped. */
+/* Discards the interpreter after it ran out of memory or was killed. */
 void functions_drop(struct resp_worker *w);
 
-/* Appends all libraries as they stand in RDB files. */
+/* Appends all libraries in RDB format. */
 void functions_dump(struct resp_worker *w, struct buf *out);
 
-/* The name that the first line of a text gives; false: why not stands in `why`, without "ERR ". */
+/* Parses the library name from the first line. On failure, `why` has the reason, without "ERR ". */
 bool library_name(struct slice code, struct slice *ret, struct buf *why);
 struct function *function_find(const struct functions *fs, struct slice name);
 struct library *library_find(const struct functions *fs, struct slice name);
-/* Runs a text, which registers its functions; `patient`: it was loaded before, so that it need not be quick.
- * NULL: why not stands in `why`. */
+/* Runs a library's source, which registers its functions. `patient` disables the timeout, for a library that
+ * was loaded before. Returns NULL with the reason in `why`. */
 struct library *library_load(struct functions *fs, struct slice code, bool patient, struct buf *why);
 
-/* redis.register_function, and the part of an interpreter's hook that ends a text which runs too long. */
+/* redis.register_function, and the hook's check for the load timeout. */
 int lua_register_function(lua_State *L);
-bool functions_overdue(const struct functions *fs);
+bool functions_timed_out(const struct functions *fs);
 
 #endif

@@ -7,13 +7,13 @@
 #include "cluster/topology/precondition.h"
 #include "protocols/resp/scripting/functions.h"
 
-struct trial {
+struct check {
     struct change_guard guard;
     struct resp_worker *w;
     enum library_policy policy;
-    struct slice *codes; /* owned, and each */
-    struct slice *names; /* owned, and each: those of the codes, then those that the change deletes */
-    uint64_t *digests;   /* owned: of all libraries, as they must be when each code is stored */
+    struct slice *codes; /* owned, as is each entry */
+    struct slice *names; /* likewise: the new libraries, then those to delete */
+    uint64_t *digests;   /* owned: expected digest of all libraries before each store */
     uint32_t count, name_count;
 };
 
@@ -33,13 +33,13 @@ bool library_is_among(const struct slice *names, uint32_t count, struct slice na
     return false;
 }
 
-static const struct topology *view_of(const struct trial *t)
+static const struct topology *view_of(const struct check *t)
 {
     return t->w->front->o.topology == NULL ? NULL : topology_view(t->w->front->o.topology);
 }
 
-/* For the codes from `first` on; those before are stored. */
-static bool foresee(struct trial *t, const struct topology *v, uint32_t first, struct buf *why)
+/* Computes the expected digests from `first` on. Earlier libraries are already stored. */
+static bool expect_digests(struct check *t, const struct topology *v, uint32_t first, struct buf *why)
 {
     const struct slice prefix = SLICE_LIT(FUNCTION_SETTING);
     uint64_t digest = topo_settings_digest(v, prefix);
@@ -65,7 +65,7 @@ static bool foresee(struct trial *t, const struct topology *v, uint32_t first, s
     return good;
 }
 
-static bool try_together(const struct trial *t, struct buf *why)
+static bool try_together(const struct check *t, struct buf *why)
 {
     struct functions *now = functions_now(t->w), *all = functions_new(t->w);
     bool good = true;
@@ -83,17 +83,17 @@ static bool try_together(const struct trial *t, struct buf *why)
     return good;
 }
 
-/* The digests come first, so that they are of no later view than the one that was tried. */
-static bool run(struct trial *t, uint32_t first, struct buf *why)
+/* Computes the digests first, so that their view is not newer than the validated one. */
+static bool run(struct check *t, uint32_t first, struct buf *why)
 {
     const struct topology *v = view_of(t);
 
-    return (v == NULL || foresee(t, v, first, why)) && try_together(t, why);
+    return (v == NULL || expect_digests(t, v, first, why)) && try_together(t, why);
 }
 
 static bool put_guard(struct change *c, struct buf *why)
 {
-    struct trial *t = CONTAINER_OF(c->guard, struct trial, guard);
+    struct check *t = CONTAINER_OF(c->guard, struct check, guard);
 
     if (c->done >= t->count)
         return true;
@@ -103,9 +103,9 @@ static bool put_guard(struct change *c, struct buf *why)
     return true;
 }
 
-static void trial_free(struct change_guard *g)
+static void check_free(struct change_guard *g)
 {
-    struct trial *t = CONTAINER_OF(g, struct trial, guard);
+    struct check *t = CONTAINER_OF(g, struct check, guard);
 
     for (uint32_t i = 0; i < t->count; i++)
         mem_free((void *)t->codes[i].data);
@@ -122,13 +122,13 @@ static struct slice copy_of(struct slice s)
     return slice_of(memcpy(mem_alloc(s.len), s.data, s.len), s.len);
 }
 
-struct change_guard *library_trial(struct resp_worker *w, const struct slice *codes, uint32_t count,
+struct change_guard *library_check(struct resp_worker *w, const struct slice *codes, uint32_t count,
                                    enum library_policy policy, struct buf *why)
 {
     const struct functions *now = functions_now(w);
-    struct trial *t = mem_alloc(sizeof(*t));
+    struct check *t = mem_alloc(sizeof(*t));
 
-    *t = (struct trial){.guard = {put_guard, trial_free}, .w = w, .policy = policy, .count = count};
+    *t = (struct check){.guard = {put_guard, check_free}, .w = w, .policy = policy, .count = count};
     t->codes = mem_calloc((size_t)count + 1, sizeof(*t->codes));
     t->digests = mem_calloc((size_t)count + 1, sizeof(*t->digests));
     t->names = mem_calloc((size_t)count + now->libraries_count + 1, sizeof(*t->names));
@@ -144,6 +144,6 @@ struct change_guard *library_trial(struct resp_worker *w, const struct slice *co
             t->names[t->name_count++] = copy_of(LIST_ENTRY(node, struct library, node)->name);
     if (run(t, 0, why))
         return &t->guard;
-    trial_free(&t->guard);
+    check_free(&t->guard);
     return NULL;
 }

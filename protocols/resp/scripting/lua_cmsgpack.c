@@ -1,12 +1,12 @@
-/* The library `cmsgpack` of scripts: Lua values as MessagePack,
- * https://github.com/msgpack/msgpack/blob/master/spec.md. */
+/* The `cmsgpack` library of Lua scripts: converts Lua values to and from MessagePack
+ * (https://github.com/msgpack/msgpack/blob/master/spec.md). */
 #include <lauxlib.h>
 #include <limits.h>
 
 #include "protocols/resp/scripting/lua_state.h"
 
 #define NESTED_MAX 16 /* deeper tables are written as nil */
-#define HEAD_MAX 9    /* bytes of a number, or in front of a string or table */
+#define HEAD_MAX 9    /* size of a number, or of a string or table header */
 
 /* ---- packing ---- */
 
@@ -73,7 +73,8 @@ static void pack_string(struct buf *b, struct slice s)
     buf_put_slice(b, s);
 }
 
-/* `small`: the mark of up to 15 elements; `mark` that of a count of 16 bits, followed by that of 32. */
+/* `small` is the type byte for up to 15 elements, `mark` for a 16-bit count, and mark + 1 for a 32-bit
+ * count. */
 static void pack_count(struct buf *b, uint8_t small, uint8_t mark, size_t n)
 {
     if (n < 16)
@@ -114,14 +115,14 @@ static void pack_table(lua_State *L, struct buf *b, int depth)
     }
 }
 
-/* The value on top, which is taken off. */
+/* Packs and pops the value on top of the stack. */
 static void pack_value(lua_State *L, struct buf *b, int depth)
 {
     size_t len, room = HEAD_MAX + (lua_type(L, -1) == LUA_TSTRING ? lua_objlen(L, -1) : 0);
     const char *s;
 
     luaL_checkstack(L, 6, "in function mp_encode_lua_type");
-    if (b->cap - b->len < room) /* one table may stand in many places */
+    if (b->cap - b->len < room) /* a table may be referenced many times */
         lua_claim(L, 2 * b->len + room);
     switch (lua_type(L, -1)) {
     case LUA_TSTRING:
@@ -148,7 +149,7 @@ static void pack_value(lua_State *L, struct buf *b, int depth)
 
 static int pack(lua_State *L)
 {
-    struct buf *b = &lua_home_of(L)->out;
+    struct buf *b = &lua_vm_of(L)->out;
     int n = lua_gettop(L);
 
     if (n == 0)
@@ -200,7 +201,7 @@ static void unpack_string(lua_State *L, struct input *in, uint64_t n)
 
 static void unpack_array(lua_State *L, struct input *in, uint64_t n)
 {
-    lua_newtable(L); /* grows with what is there, not with what is announced */
+    lua_newtable(L); /* not preallocated from the declared length */
     for (uint64_t i = 1; i <= n; i++) {
         unpack_value(L, in);
         lua_rawseti(L, -2, (int)i);
@@ -297,7 +298,8 @@ static void unpack_value(lua_State *L, struct input *in)
         luaL_error(L, "Bad data format in input.");
 }
 
-/* At most `limit` values from byte `offset` on; limit 0: all, and no offset in front of them. */
+/* Returns the next offset and up to `limit` values from byte `offset`. Limit 0 returns all values and no
+ * offset. */
 static int unpack_some(lua_State *L, lua_Integer limit, lua_Integer offset)
 {
     size_t len;

@@ -1,4 +1,4 @@
-/* The table `redis` of scripts. */
+/* The `redis` API of Lua scripts: redis.call, redis.pcall and their helpers. */
 #include <lauxlib.h>
 #include <stdio.h>
 
@@ -39,7 +39,7 @@ static int fail(lua_State *L, bool raise, const char *text)
 
 #define COUNTED "ignore_error_stats_update" /* a field of errors, as Redis names it */
 
-/* Returns or raises the error on top, which a command was answered with. */
+/* Returns or raises a command's error reply, which is on top of the stack. */
 static int pass_on(lua_State *L, bool raise)
 {
     lua_pushboolean(L, true);
@@ -67,7 +67,7 @@ bool lua_error_is_counted(lua_State *L)
 }
 
 /* Fills h->argv from the arguments on the stack, which keeps them alive. */
-static bool take_arguments(struct lua_home *h, lua_State *L, uint32_t n)
+static bool take_arguments(struct lua_vm *h, lua_State *L, uint32_t n)
 {
     if (n > h->argv_cap) {
         h->argv_cap = MAX_OF(n, 16u);
@@ -92,15 +92,15 @@ static bool take_arguments(struct lua_home *h, lua_State *L, uint32_t n)
     return true;
 }
 
-/* In a cluster a script changes one partition, and no other node's. */
-static const char *refuse_place(struct lua_home *h, struct exec *x)
+/* In a cluster, a script may write to only one partition, on this node. */
+static const char *refuse_keys(struct lua_vm *h, struct exec *x)
 {
     struct command_keys keys;
     uint32_t index;
 
     if (!cluster_on(h->w->front) && (x->cmd->flags & CMD_SPAN) &&
         h->held < partitions_count(h->w->front->o.partitions))
-        return "This Redis command is not allowed from script"; /* script_keeps_to_keys knows better */
+        return "This Redis command is not allowed from script"; /* script_keeps_to_keys should prevent this */
     if (!command_keys(x->cmd, x->argv, x->argc, &keys))
         return NULL;
     if (h->held == partitions_count(h->w->front->o.partitions))
@@ -121,13 +121,13 @@ static const char *refuse_place(struct lua_home *h, struct exec *x)
     return exec_lacks_replicas(x, h->wrote_to) ? "-NOREPLICAS Not enough good replicas to write." : NULL;
 }
 
-/* The home is that of the first key that the script was given; without one, where it writes. */
-static const char *refuse_home(struct lua_home *h, struct exec *x, struct outbox_visit *v)
+/* The outbox is in the partition of the script's first key or, without keys, in the one that it writes. */
+static const char *refuse_outbox(struct lua_vm *h, struct exec *x, struct outbox_scope *v)
 {
     uint32_t home = h->home_key.data != NULL ? exec_index_of_key(x, h->home_key) : h->wrote_to;
 
     v->home = home != OUTBOX_NO_HOME ? exec_held(x, home) : outbox_any_held(x);
-    v->overdraws = __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE;
+    v->must_accept = __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) == LUA_WROTE;
     if (v->home == NULL || v->home->stale)
         return "-CLUSTERDOWN Hash slot not served";
     home = partition_index(v->home->p);
@@ -139,8 +139,8 @@ static const char *refuse_home(struct lua_home *h, struct exec *x, struct outbox
     return exec_lacks_replicas(x, home) ? "-NOREPLICAS Not enough good replicas to write." : NULL;
 }
 
-/* A script that has written goes on to its end, also when memory or disk are short. */
-static const char *refuse_growth(struct lua_home *h)
+/* A script that has written runs to completion, even if memory or disk is short. */
+static const char *refuse_growth(struct lua_vm *h)
 {
     const struct log_store *store = h->w->front->o.store;
 
@@ -155,14 +155,14 @@ static const char *refuse_growth(struct lua_home *h)
     return (const char *)h->out.data;
 }
 
-/* Before its first write all keys that the script has named are asked for, so that it is not refused half way. */
-static const char *refuse_captured(struct lua_home *h, struct exec *x)
+/* Checks all declared keys before the first write, so that the script is not rejected halfway. */
+static const char *refuse_captured(struct lua_vm *h, struct exec *x)
 {
     static __thread char text[512];
     bool first = __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE;
     struct buf why = {0};
-    bool refused = (first && captured_refusal(x, h->x->cmd, h->x->argv, h->x->argc, &why)) ||
-                   captured_refusal(x, x->cmd, x->argv, x->argc, &why);
+    bool refused = (first && cdc_error(x, h->x->cmd, h->x->argv, h->x->argc, &why)) ||
+                   cdc_error(x, x->cmd, x->argv, x->argc, &why);
 
     if (refused)
         snprintf(text, sizeof(text), "%.*s", (int)why.len, (const char *)why.data);
@@ -170,7 +170,7 @@ static const char *refuse_captured(struct lua_home *h, struct exec *x)
     return refused ? text : NULL;
 }
 
-static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visit *visit)
+static const char *refuse(struct lua_vm *h, struct exec *x, struct outbox_scope *scope)
 {
     const struct command *c = x->cmd;
     const char *why;
@@ -183,7 +183,7 @@ static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visi
     if ((c->flags & (CMD_NOSCRIPT | CMD_WALKS)) &&
         !(c->id == COMMAND_DEBUG && __atomic_load_n(&h->w->front->debug_in_scripts, __ATOMIC_RELAXED)))
         return "This Redis command is not allowed from script";
-    if (GM_UNLIKELY(x->s->restricted) && (why = acl_refuse_called(x)) != NULL)
+    if (GM_UNLIKELY(x->s->restricted) && (why = acl_script_error(x)) != NULL)
         return why;
     if ((c->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && h->readonly)
         return "Write commands are not allowed from read-only scripts.";
@@ -192,7 +192,7 @@ static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visi
     if ((c->flags & CMD_WRITE) && __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&
         exec_all_lack_followers(x))
         return "-NOREPLICAS Not enough good replicas to write.";
-    why = GM_UNLIKELY(c->flags & CMD_OUTBOX) ? refuse_home(h, x, visit) : refuse_place(h, x);
+    why = GM_UNLIKELY(c->flags & CMD_OUTBOX) ? refuse_outbox(h, x, scope) : refuse_keys(h, x);
     if (why != NULL || !(c->flags & CMD_WRITE))
         return why;
     if (kv_taps_exist() && (why = refuse_captured(h, x)) != NULL)
@@ -206,9 +206,9 @@ static const char *refuse(struct lua_home *h, struct exec *x, struct outbox_visi
 
 static int call(lua_State *L, bool raise)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
     uint32_t n = (uint32_t)lua_gettop(L);
-    struct outbox_visit visit = {0};
+    struct outbox_scope scope = {0};
     struct exec x;
     const char *why;
 
@@ -219,9 +219,9 @@ static int call(lua_State *L, bool raise)
     if (!take_arguments(h, L, n))
         return fail(L, raise, "Lua redis lib command arguments must be strings or integers");
     script_acquire_worker(h);
-    if (h->calls++ != 0) /* slow commands take few instructions, so the hook would come late */
-        busy_look(h);
-    if (GM_UNLIKELY(h->long_run != NULL) && !busy_hold(h))
+    if (h->calls++ != 0) /* slow commands use few instructions, so the hook would fire late */
+        busy_poll(h);
+    if (GM_UNLIKELY(h->long_run != NULL) && !busy_reacquire(h))
         return fail(L, true, busy_why_killed(h));
     buf_clear(&h->out);
     x = (struct exec){.s = h->x->s,
@@ -233,15 +233,15 @@ static int call(lua_State *L, bool raise)
                       .guards = h->x->guards,
                       .guards_count = h->x->guards_count,
                       .slot = h->x->slot,
-                      .outbox = &visit,
+                      .outbox = &scope,
                       .in_exec = true,
                       .in_script = true};
     if (GM_UNLIKELY(h->debugger != NULL))
-        debugger_note_command(h->debugger, h->argv, n);
-    why = refuse(h, &x, &visit);
+        debugger_log_command(h->debugger, h->argv, n);
+    why = refuse(h, &x, &scope);
     if (why != NULL) {
         if (h->debugger != NULL)
-            debugger_note_refusal(h->debugger, why);
+            debugger_log_error(h->debugger, why);
         if (x.cmd != NULL)
             metrics_count(h->w->front->rejected, x.cmd->id, 1);
         lua_push_error(L, why, strlen(why));
@@ -250,15 +250,15 @@ static int call(lua_State *L, bool raise)
         script_release_worker(h);
         return pass_on(L, raise);
     }
-    if (!exec_refuse_large(&x) && (GM_LIKELY(h->debugger == NULL) || !debugger_answers(h->debugger, &x)))
+    if (!exec_refuse_large(&x) && (GM_LIKELY(h->debugger == NULL) || !debugger_intercept(h->debugger, &x)))
         exec_call(&x, clock_ticks());
     CHECK(x.outcome == EXEC_DONE);
     if (GM_UNLIKELY(h->debugger != NULL))
-        debugger_note_reply(h->debugger, buf_slice(&h->out));
+        debugger_log_reply(h->debugger, buf_slice(&h->out));
     script_release_worker(h);
     if (h->out.len == 0)
         return 0;
-    lua_settop(L, 0); /* as many arguments as Lua allows leave no room for the answer */
+    lua_settop(L, 0); /* the arguments could fill the stack and leave no room for the reply */
     lua_push_reply(L, &h->out);
     return h->out.data[0] == '-' ? pass_on(L, raise) : 1;
 }
@@ -273,7 +273,7 @@ static int redis_pcall(lua_State *L)
     return call(L, false);
 }
 
-/* ---- the others ---- */
+/* ---- helper functions ---- */
 
 static int redis_error_reply(lua_State *L)
 {
@@ -283,7 +283,7 @@ static int redis_error_reply(lua_State *L)
     if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
         return fail(L, false, "wrong number or type of arguments");
     s = lua_tolstring(L, 1, &len);
-    /* With a blank in it, the first word is the code. */
+    /* If the text contains a space, its first word is the error code. */
     if (s[0] != '-' && memchr(s, ' ', len) != NULL) {
         lua_createtable(L, 0, 1);
         lua_pushvalue(L, 1);
@@ -355,19 +355,19 @@ static int redis_setresp(lua_State *L)
         return fail(L, true, "redis.setresp() requires one argument.");
     if (v != 2 && v != 3)
         return fail(L, true, "RESP version must be 2 or 3.");
-    lua_home_of(L)->proto = (uint8_t)v;
+    lua_vm_of(L)->proto = (uint8_t)v;
     return 0;
 }
 
-/* Effects are what is replicated, always. */
+/* Scripts are always replicated as effects. */
 static int redis_replicate_commands(lua_State *L)
 {
     lua_pushboolean(L, true);
     return 1;
 }
 
-/* What a script changed is in the log for all replicas; anything else would make them differ. */
-/* Redis saves itself work by it. Here every change is in the log all the same: replicas hold one state. */
+/* A script's changes are logged for all replicas; otherwise they would diverge. */
+/* So redis.set_repl, an optimization in Redis, only validates its argument. */
 static int redis_set_repl(lua_State *L)
 {
     if (lua_gettop(L) != 1)
@@ -379,7 +379,7 @@ static int redis_set_repl(lua_State *L)
 
 static int redis_breakpoint(lua_State *L)
 {
-    struct debugger *d = lua_home_of(L)->debugger;
+    struct debugger *d = lua_vm_of(L)->debugger;
 
     if (d != NULL)
         debugger_break(d);
@@ -389,16 +389,16 @@ static int redis_breakpoint(lua_State *L)
 
 static int redis_debug(lua_State *L)
 {
-    struct debugger *d = lua_home_of(L)->debugger;
+    struct debugger *d = lua_vm_of(L)->debugger;
 
     if (d != NULL)
-        debugger_note_values(d, L);
+        debugger_log_values(d, L);
     return 0;
 }
 
 static int redis_acl_check_cmd(lua_State *L)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
     uint32_t n = (uint32_t)lua_gettop(L), at;
     const struct command *c;
 

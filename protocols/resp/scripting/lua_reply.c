@@ -1,4 +1,4 @@
-/* Replies to Lua values and back, as https://redis.io/docs/interact/programmability/lua-api has it. */
+/* Converts RESP replies to Lua values and back (https://redis.io/docs/interact/programmability/lua-api). */
 #include <lauxlib.h>
 #include <stdlib.h>
 
@@ -8,7 +8,7 @@ struct cursor {
     const uint8_t *at, *end;
 };
 
-/* The rest of the line, behind its mark. */
+/* The rest of the line after its type byte. */
 static struct slice take_line(struct cursor *c)
 {
     const uint8_t *from = c->at, *cr = memchr(from, '\r', (size_t)(c->end - from));
@@ -39,7 +39,7 @@ static void push_slice(lua_State *L, struct slice s)
     lua_pushlstring(L, (const char *)s.data, s.len);
 }
 
-/* A table with one field, whose value is on top. */
+/* Wraps the value on top of the stack in a table with one field. */
 static void wrap(lua_State *L, const char *field)
 {
     lua_createtable(L, 0, 1);
@@ -58,7 +58,7 @@ static void push_pairs(lua_State *L, struct cursor *c, int64_t n, bool values)
             push_value(L, c);
         else
             lua_pushboolean(L, true);
-        if (lua_isnil(L, -2)) /* a null is no key of a table */
+        if (lua_isnil(L, -2)) /* nil cannot be a table key */
             lua_pop(L, 2);
         else
             lua_rawset(L, -3);
@@ -120,7 +120,7 @@ static void push_value(lua_State *L, struct cursor *c)
         break;
     case ',':
         s = take_line(c);
-        lua_pushnumber(L, strtod((const char *)s.data, NULL)); /* ends at the line's */
+        lua_pushnumber(L, strtod((const char *)s.data, NULL)); /* stops at the CR */
         wrap(L, "double");
         break;
     case '=':
@@ -137,7 +137,7 @@ static void push_value(lua_State *L, struct cursor *c)
         push_slice(L, take_line(c));
         wrap(L, "big_number");
         break;
-    case '|': /* what an attribute says of the reply behind it scripts do not see */
+    case '|': /* scripts do not see attributes */
         for (n = take_number(c) * 2; n > 0; n--) {
             push_value(L, c);
             lua_pop(L, 1);
@@ -176,7 +176,7 @@ static struct slice to_slice(lua_State *L)
     return slice_of(s, len);
 }
 
-/* "+words" and "-words" are lines: what would end one becomes a blank. */
+/* Writes a simple string or an error. CR and LF become spaces. */
 static void write_line(struct reply *r, char mark, struct slice s)
 {
     uint8_t *p;
@@ -191,7 +191,7 @@ static void write_line(struct reply *r, char mark, struct slice s)
     buf_advance(r->out, s.len + 3);
 }
 
-/* The table on top, whose field `map` or `set` is above it. */
+/* Writes and pops the value of the `map` or `set` field, which is on top of the stack. */
 static void write_members(lua_State *L, struct reply *r, bool map)
 {
     size_t at = reply_deferred_begin(r), n = 0;
@@ -290,11 +290,10 @@ static void write_table(lua_State *L, struct reply *r)
     }
 }
 
-/* One table may stand in many places, or within itself: so none is entered once the stack or the memory has
- * run out. */
+/* Tables can be shared or cyclic, so no table is entered once the stack or memory has run out. */
 static void write_value(lua_State *L, struct reply *r)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
 
     if (GM_UNLIKELY(reply_starves(r, 0))) {
         lua_pop(L, 1);
@@ -332,6 +331,6 @@ static void write_value(lua_State *L, struct reply *r)
 
 void lua_write_reply(lua_State *L, struct reply *r)
 {
-    lua_home_of(L)->too_deep = false;
+    lua_vm_of(L)->too_deep = false;
     write_value(L, r);
 }

@@ -14,10 +14,10 @@
 #define HOOK_EVERY 1000 /* instructions */
 #define GARBAGE_MAX (16u << 20)
 #define CLAIM_EVERY (1u << 20)
-#define TELL_EVERY (16u << 10) /* bytes; all workers write the one sum */
+#define REPORT_EVERY (16u << 10) /* bytes; limits writes to the shared counter */
 #define PATTERN_DEPTH_MAX 5000
-#define JSON_BYTES_MAX (256u << 20) /* escapes make at most six times as many, which cjson counts in an int */
-#define JSON_USUAL_MAX 1000         /* up to this depth, and so many holes in an array, no setting is asked */
+#define JSON_BYTES_MAX (256u << 20) /* escaping can multiply this by six, and cjson counts in an int */
+#define JSON_USUAL_MAX 1000         /* depth and array holes that need no lookup of settings */
 
 int luaopen_cjson(lua_State *L); /* Debian's packages have no headers */
 int luaopen_bit(lua_State *L);
@@ -26,10 +26,10 @@ int luaopen_bit(lua_State *L);
 
 static size_t memory_of_all[2]; /* atomic; of scripts, and of functions */
 
-static void tell_memory(struct lua_home *h)
+static void report_memory(struct lua_vm *h)
 {
-    __atomic_add_fetch(&memory_of_all[h->functions != NULL], h->memory - h->told, __ATOMIC_RELAXED);
-    h->told = h->memory;
+    __atomic_add_fetch(&memory_of_all[h->functions != NULL], h->memory - h->reported, __ATOMIC_RELAXED);
+    h->reported = h->memory;
 }
 
 size_t lua_memory_used(bool functions)
@@ -37,8 +37,8 @@ size_t lua_memory_used(bool functions)
     return __atomic_load_n(&memory_of_all[functions], __ATOMIC_RELAXED);
 }
 
-/* A script may grow by so much: neither beyond its own bound nor beyond the node's budget. */
-static bool may_grow(struct lua_home *h, size_t by)
+/* Whether `by` more bytes fit both the interpreter's limit and the node's budget. */
+static bool may_grow(struct lua_vm *h, size_t by)
 {
     if (h->memory + by > LUA_MEMORY_MAX)
         return false;
@@ -52,7 +52,7 @@ static bool may_grow(struct lua_home *h, size_t by)
 
 static void *allocate(void *arg, void *p, size_t old, size_t size)
 {
-    struct lua_home *h = arg;
+    struct lua_vm *h = arg;
 
     if (size == 0) {
         mem_free(p);
@@ -67,17 +67,17 @@ static void *allocate(void *arg, void *p, size_t old, size_t size)
     return mem_realloc(p, size);
 }
 
-struct lua_home *lua_home_of(lua_State *L)
+struct lua_vm *lua_vm_of(lua_State *L)
 {
-    void *home;
+    void *vm;
 
-    lua_getallocf(L, &home);
-    return home;
+    lua_getallocf(L, &vm);
+    return vm;
 }
 
 void lua_claim(lua_State *L, size_t bytes)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
 
     if (may_grow(h, bytes))
         return;
@@ -85,25 +85,25 @@ void lua_claim(lua_State *L, size_t bytes)
     luaL_error(L, "not enough memory");
 }
 
-static bool is_killed(const struct lua_home *h)
+static bool is_killed(const struct lua_vm *h)
 {
     return h->x != NULL && __atomic_load_n(&h->w->script_phase, __ATOMIC_ACQUIRE) == LUA_KILLED;
 }
 
 static void hook(lua_State *L, lua_Debug *ar)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
 
     (void)ar;
     if (h->x == NULL) {
-        if (h->functions != NULL && functions_overdue(h->functions))
+        if (h->functions != NULL && functions_timed_out(h->functions))
             luaL_error(L, "FUNCTION LOAD timeout");
         return;
     }
     script_acquire_worker(h);
-    busy_look(h);
+    busy_poll(h);
     if (is_killed(h)) {
-        /* Behind a pcall it would go on: from now on every line fails. */
+        /* A pcall could catch the error, so raise it at every line from now on. */
         lua_sethook(L, hook, LUA_MASKLINE | LUA_MASKCOUNT, 1);
         h->spent = true;
         luaL_error(L, "%s", busy_why_killed(h));
@@ -126,7 +126,7 @@ static int is_readonly(lua_State *L)
     return luaL_error(L, "Attempt to modify a readonly table");
 }
 
-/* What getmetatable answers for a protected table: an empty one that cannot be written either. */
+/* Pushes getmetatable's result for a protected table: an empty, read-only table. */
 static void push_sealed(lua_State *L)
 {
     lua_newtable(L);
@@ -138,7 +138,7 @@ static void push_sealed(lua_State *L)
     lua_setmetatable(L, -2);
 }
 
-/* Replaces the table on top by an empty one that reads from it and cannot be written. */
+/* Replaces the table on top with a read-only proxy. */
 static void protect(lua_State *L)
 {
     lua_newtable(L);
@@ -153,7 +153,7 @@ static void protect(lua_State *L)
     lua_remove(L, -2);
 }
 
-/* Of the first argument; raises an error if that is no table. */
+/* Tests the first argument. Raises an error if it is not a table. */
 static bool is_protected(lua_State *L)
 {
     bool is;
@@ -166,7 +166,7 @@ static bool is_protected(lua_State *L)
     return is;
 }
 
-/* Raises an error if the first argument is no table, or a protected one. */
+/* Raises an error unless the first argument is a writable table. */
 static void check_writable(lua_State *L)
 {
     if (is_protected(L)) {
@@ -175,8 +175,8 @@ static void check_writable(lua_State *L)
     }
 }
 
-/* Replaces a protected first argument by the table that it reads from, which no script may get. */
-static void look_behind(lua_State *L)
+/* Replaces a proxy in the first argument with its target, which must never reach the script. */
+static void unwrap_proxy(lua_State *L)
 {
     if (is_protected(L) && luaL_getmetafield(L, 1, "__index"))
         lua_replace(L, 1);
@@ -184,7 +184,7 @@ static void look_behind(lua_State *L)
 
 static int safe_rawget(lua_State *L)
 {
-    look_behind(L);
+    unwrap_proxy(L);
     luaL_checkany(L, 2);
     lua_settop(L, 2);
     lua_rawget(L, 1);
@@ -193,7 +193,7 @@ static int safe_rawget(lua_State *L)
 
 static int safe_next(lua_State *L)
 {
-    look_behind(L);
+    unwrap_proxy(L);
     lua_settop(L, 2);
     if (lua_next(L, 1))
         return 2;
@@ -221,7 +221,7 @@ static int safe_rawset(lua_State *L)
     return 1;
 }
 
-/* Compiled code could do anything to the interpreter: only text is loaded. */
+/* Loads only source text, because bytecode could corrupt the interpreter. */
 static int safe_loadstring(lua_State *L)
 {
     size_t len;
@@ -267,7 +267,7 @@ static int safe_load(lua_State *L)
     return safe_loadstring(L);
 }
 
-/* A script's pcall gets the words of an error reply, not the table it is raised as. */
+/* A script's pcall gets the text of an error reply, not the raised table. */
 static int safe_pcall(lua_State *L)
 {
     luaL_checkany(L, 1);
@@ -284,11 +284,11 @@ static int safe_pcall(lua_State *L)
     return 2;
 }
 
-/* In front of a script's handler of errors (upvalue 1). The error of a script that is killed comes from
- * within the hook, where Lua calls no hook: nothing could end a handler that ran there. */
+/* Wraps a script's error handler (upvalue 1). A kill raises its error inside the hook, where Lua calls no
+ * hooks, so nothing could interrupt a handler there. */
 static int handle_unless_killed(lua_State *L)
 {
-    const struct lua_home *h = lua_home_of(L);
+    const struct lua_vm *h = lua_vm_of(L);
 
     lua_settop(L, 1);
     if (is_killed(h) || (h->debugger != NULL && debugger_is_raising(h->debugger)))
@@ -315,8 +315,8 @@ static int safe_xpcall(lua_State *L)
     return lua_gettop(L);
 }
 
-/* bit.tohex(x, digits) of the library (upvalue 1) writes far behind its text for the one number of digits
- * that has no opposite, -2^31. Upvalue 2 is bit.tobit, by which it reads numbers. */
+/* The library's bit.tohex(x, digits) (upvalue 1) overflows its buffer if digits is -2^31, which cannot be
+ * negated. Upvalue 2 is bit.tobit, the conversion that it applies to numbers. */
 static int safe_tohex(lua_State *L)
 {
     if (lua_gettop(L) >= 2) {
@@ -339,13 +339,13 @@ static int safe_tohex(lua_State *L)
 
 static int math_randomseed(lua_State *L)
 {
-    srand48_r((uint32_t)luaL_checkinteger(L, 1), &lua_home_of(L)->random);
+    srand48_r((uint32_t)luaL_checkinteger(L, 1), &lua_vm_of(L)->random);
     return 0;
 }
 
 static int math_random(lua_State *L)
 {
-    struct lua_home *h = lua_home_of(L);
+    struct lua_vm *h = lua_vm_of(L);
     int argc = lua_gettop(L);
     double fraction, least, most;
     long number;
@@ -365,10 +365,10 @@ static int math_random(lua_State *L)
     return 1;
 }
 
-/* ---- guards in front of functions of the libraries ---- */
+/* ---- checking wrappers for library functions ---- */
 
-/* Puts `fn` in the place of a function of the table on top. Upvalue 1 is that function's own, if it has one;
- * 2 is the function, 3 the table. */
+/* Replaces a function of the table on top with `fn`. Upvalue 1 is the original's first upvalue, if any; 2 is
+ * the original function, 3 the table. */
 static void guard(lua_State *L, const char *name, lua_CFunction fn)
 {
     lua_getfield(L, -1, name);
@@ -380,7 +380,7 @@ static void guard(lua_State *L, const char *name, lua_CFunction fn)
     lua_setfield(L, -2, name);
 }
 
-/* In the guard's own frame, so that its errors name the function and the line as ever. */
+/* Calls the original in the wrapper's frame, so that errors still name the right function and line. */
 static int call_guarded(lua_State *L)
 {
     return lua_tocfunction(L, lua_upvalueindex(2))(L);
@@ -409,14 +409,14 @@ static int safe_pairs(lua_State *L)
     return 3;
 }
 
-/* It writes past __newindex, as rawset does. */
+/* table.insert bypasses __newindex, like rawset. */
 static int safe_insert(lua_State *L)
 {
     check_writable(L);
     return call_guarded(L);
 }
 
-/* The matcher calls itself for each repetition and capture of a pattern, without a bound. */
+/* The matcher recurses without limit, once for each repetition and capture in a pattern. */
 static int safe_match(lua_State *L)
 {
     size_t len = 0, depth = 0;
@@ -431,10 +431,10 @@ static int safe_match(lua_State *L)
 
 static int safe_find(lua_State *L)
 {
-    return lua_toboolean(L, 4) ? call_guarded(L) : safe_match(L); /* 4: the text is no pattern */
+    return lua_toboolean(L, 4) ? call_guarded(L) : safe_match(L); /* argument 4: plain search */
 }
 
-/* The nth of the values that a setting of cjson has. */
+/* The nth value of a cjson setting. */
 static int64_t json_setting(lua_State *L, const char *name, int nth)
 {
     int64_t value;
@@ -459,8 +459,8 @@ static size_t json_holes(lua_State *L, int64_t n, int64_t highest)
     return (size_t)(highest - n);
 }
 
-/* Adds to *bytes about what the text of the value at `at` takes. One table may stand in many places. */
-static void json_weigh(lua_State *L, int at, int depth, size_t *bytes)
+/* Adds the estimated JSON size of the value at `at` to *bytes. A table may be referenced many times. */
+static void json_estimate(lua_State *L, int at, int depth, size_t *bytes)
 {
     int type = lua_type(L, at), key = lua_gettop(L) + 1;
     int64_t n = 0, highest = 0;
@@ -477,7 +477,7 @@ static void json_weigh(lua_State *L, int at, int depth, size_t *bytes)
                 *bytes += lua_objlen(L, key);
             else if (lua_tonumber(L, key) > (double)highest)
                 highest = (int64_t)MIN_OF(lua_tonumber(L, key), (double)INT32_MAX);
-            json_weigh(L, key + 1, depth + 1, bytes);
+            json_estimate(L, key + 1, depth + 1, bytes);
         }
         *bytes += json_holes(L, n, highest) * strlen("null,");
     }
@@ -485,13 +485,13 @@ static void json_weigh(lua_State *L, int at, int depth, size_t *bytes)
         luaL_error(L, "Cannot serialise, the text would be longer than %d bytes", JSON_BYTES_MAX);
 }
 
-/* cjson takes its memory behind the interpreter's back, and exits when it gets none. */
+/* cjson allocates outside the interpreter's allocator, and exits the process if that fails. */
 static int safe_encode(lua_State *L)
 {
     size_t bytes = 0;
 
     if (lua_gettop(L) == 1)
-        json_weigh(L, 1, 1, &bytes);
+        json_estimate(L, 1, 1, &bytes);
     if (bytes >= BUDGET_LARGE)
         lua_claim(L, 2 * bytes); /* its buffer doubles */
     return call_guarded(L);
@@ -525,7 +525,7 @@ static void guard_libraries(lua_State *L)
 
 /* ---- the interpreter ---- */
 
-/* What a script's error becomes: a table that also says where it happened. */
+/* Converts a script's error to a table that includes the source location. */
 static int error_handler(lua_State *L)
 {
     lua_Debug where;
@@ -629,7 +629,7 @@ static void open_all(lua_State *L)
         protect(L);
         lua_setglobal(L, libraries[i]);
     }
-    /* ("x"):upper() finds its method behind the protected table, too. */
+    /* String methods such as ("x"):upper() also go through the proxy. */
     lua_pushliteral(L, "");
     lua_getmetatable(L, -1);
     lua_getglobal(L, "string");
@@ -639,18 +639,18 @@ static void open_all(lua_State *L)
     lua_pop(L, 2);
 }
 
-struct lua_home *lua_home_new(struct resp_worker *w, struct functions *functions)
+struct lua_vm *lua_vm_new(struct resp_worker *w, struct functions *functions)
 {
-    struct lua_home *h = mem_zalloc(sizeof(*h));
+    struct lua_vm *h = mem_zalloc(sizeof(*h));
     lua_State *L;
 
     h->w = w;
     h->functions = functions;
-    srand48_r((uint32_t)rand_u64(&w->rand), &h->random); /* no two workers or nodes draw alike */
+    srand48_r((uint32_t)rand_u64(&w->rand), &h->random); /* differs for each worker and node */
     h->L = L = lua_newstate(allocate, h);
     CHECK(L != NULL);
     open_all(L);
-    /* The real globals stay at the bottom of the stack; scripts get a table in front of them. */
+    /* The real globals stay at the bottom of the stack; scripts get a proxy. */
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     lua_createtable(L, 0, 1);
     lua_pushcfunction(L, no_such_global);
@@ -666,22 +666,22 @@ struct lua_home *lua_home_new(struct resp_worker *w, struct functions *functions
     lua_replace(L, LUA_GLOBALSINDEX);
     CHECK(lua_gettop(L) == LUA_AT_HANDLER);
     lua_sethook(L, hook, LUA_MASKCOUNT, HOOK_EVERY);
-    tell_memory(h);
+    report_memory(h);
     return h;
 }
 
-void lua_home_collect(struct lua_home *h)
+void lua_vm_collect(struct lua_vm *h)
 {
     if (GM_UNLIKELY(h->memory >= h->kept + GARBAGE_MAX))
         lua_gc(h->L, LUA_GCCOLLECT, 0);
 }
 
-void lua_home_tidy(struct lua_home *h)
+void lua_vm_cleanup(struct lua_vm *h)
 {
     static const char *const arguments[] = {"KEYS", "ARGV"};
 
-    if (h->memory > h->told + TELL_EVERY || h->told > h->memory + TELL_EVERY)
-        tell_memory(h);
+    if (h->memory > h->reported + REPORT_EVERY || h->reported > h->memory + REPORT_EVERY)
+        report_memory(h);
     h->kept = MIN_OF(h->kept, h->memory);
     if (GM_LIKELY(h->memory - h->kept < GARBAGE_MAX))
         return;
@@ -690,13 +690,13 @@ void lua_home_tidy(struct lua_home *h)
         lua_pushnil(h->L);
         lua_rawset(h->L, LUA_AT_GLOBALS);
     }
-    lua_home_collect(h);
+    lua_vm_collect(h);
     h->kept = h->memory;
-    tell_memory(h);
+    report_memory(h);
 }
 
-/* In front of the table on top: what is not in it is an error. */
-static void miss_nothing(lua_State *L)
+/* Makes reading a missing key of the table on top an error. */
+static void make_strict(lua_State *L)
 {
     lua_createtable(L, 0, 1);
     lua_pushcfunction(L, no_such_global);
@@ -704,7 +704,7 @@ static void miss_nothing(lua_State *L)
     lua_setmetatable(L, -2);
 }
 
-/* The globals of a library's text (function_lua.c, luaEngineInitEngine). */
+/* The globals visible while a library loads (function_lua.c, luaEngineInitEngine). */
 static void push_load_globals(lua_State *L)
 {
     static const char *const kept[] = {"log",         "LOG_DEBUG",     "LOG_VERBOSE",      "LOG_NOTICE",
@@ -719,14 +719,14 @@ static void push_load_globals(lua_State *L)
     }
     lua_pushcfunction(L, lua_register_function);
     lua_setfield(L, -2, "register_function");
-    miss_nothing(L);
+    make_strict(L);
     protect(L);
     lua_setfield(L, -3, "redis");
     lua_pop(L, 1);
-    miss_nothing(L);
+    make_strict(L);
 }
 
-void lua_home_loads(struct lua_home *h, bool loads)
+void lua_vm_set_loading(struct lua_vm *h, bool loads)
 {
     lua_State *L = h->L;
 
@@ -737,17 +737,17 @@ void lua_home_loads(struct lua_home *h, bool loads)
         lua_pushvalue(L, LUA_AT_GLOBALS);
     lua_setfield(L, -2, "__index");
     lua_pop(L, 1);
-    tell_memory(h);
+    report_memory(h);
 }
 
-void lua_home_free(struct lua_home *h)
+void lua_vm_free(struct lua_vm *h)
 {
     if (h == NULL)
         return;
     script_watchdog_free(h->watchdog);
     h->limited = false;
     lua_close(h->L);
-    tell_memory(h);
+    report_memory(h);
     buf_fini(&h->out);
     mem_free(h->argv);
     map_fini(&h->compiled);

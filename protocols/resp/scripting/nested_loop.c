@@ -12,9 +12,9 @@
 
 enum { SLEEP_STEP_MS = 10 };
 
-/* What the worker has only one of, and the long command still needs. */
-struct away {
-    struct request_parser *parser; /* owned: its arguments lie there */
+/* Per-worker state that the long command still needs, saved during the nested loop. */
+struct nested_loop {
+    struct request_parser *parser; /* owned: holds the command's arguments */
     struct request batch[REQUEST_BATCH];
     struct partition_guard *guards; /* owned */
     uint32_t *indexes;              /* owned */
@@ -26,10 +26,10 @@ struct away {
 void nested_loop_begin(struct exec *x)
 {
     struct resp_worker *w = x->w;
-    struct away *a = mem_zalloc(sizeof(*a));
+    struct nested_loop *a = mem_zalloc(sizeof(*a));
 
-    CHECK(w->away == NULL);
-    w->away = a;
+    CHECK(w->nested_loop == NULL);
+    w->nested_loop = a;
     a->deferred_end = &a->deferred;
     a->keys.keeps_locks = getenv("GOMSG_FAILPOINT_SCRIPT_LOCKS") != NULL;
     a->parser = w->parser;
@@ -42,13 +42,13 @@ void nested_loop_begin(struct exec *x)
     w->indexes = NULL;
     w->guards_cap = 0;
     conn_step_away(x->s->c);
-    __atomic_add_fetch(&w->front->away, 1, __ATOMIC_SEQ_CST);
+    __atomic_add_fetch(&w->front->nested_loop, 1, __ATOMIC_SEQ_CST);
 }
 
 void nested_loop_end(struct exec *x)
 {
     struct resp_worker *w = x->w;
-    struct away *a = w->away;
+    struct nested_loop *a = w->nested_loop;
 
     reservation_end(&a->keys);
     request_parser_free(w->parser);
@@ -59,10 +59,10 @@ void nested_loop_end(struct exec *x)
     w->indexes = a->indexes;
     w->guards_cap = a->guards_cap;
     memcpy(w->batch, a->batch, sizeof(a->batch));
-    w->away = NULL;
-    w->hears_busy = busy_is_on(w->front); /* the rest of its batch, for another worker's script */
+    w->nested_loop = NULL;
+    w->hears_busy = busy_is_on(w->front); /* for the rest of the batch: another worker may be busy */
     conn_come_back(x->s->c);
-    __atomic_sub_fetch(&w->front->away, 1, __ATOMIC_SEQ_CST);
+    __atomic_sub_fetch(&w->front->nested_loop, 1, __ATOMIC_SEQ_CST);
     while (a->deferred != NULL) {
         struct mail *m = a->deferred;
 
@@ -73,19 +73,19 @@ void nested_loop_end(struct exec *x)
     pause_wake_all(w->front);
 }
 
-void away_lock(struct exec *x)
+void nested_loop_lock(struct exec *x)
 {
-    reservation_resume(&x->w->away->keys);
+    reservation_resume(&x->w->nested_loop->keys);
 }
 
-int away_leave(struct exec *x)
+int nested_loop_leave(struct exec *x)
 {
-    reservation_end(&x->w->away->keys);
+    reservation_end(&x->w->nested_loop->keys);
     return exec_leave(x);
 }
 
-/* The rules of users may have been read again, and a connection that has ended is not told so. */
-static void find_rules_again(struct session *s)
+/* ACL rules may have been reloaded, and the reload skips closed connections. */
+static void refresh_acl(struct session *s)
 {
     static const struct acl_rules nothing;
 
@@ -105,12 +105,12 @@ void nested_loop_serve(struct exec *x, unsigned wait_ms)
 
     w->hold = NULL;
     w->current = NULL;
-    reservation_suspend(&w->away->keys, x->guards, x->guards_count);
+    reservation_suspend(&w->nested_loop->keys, x->guards, x->guards_count);
     worker_serve_others(w->worker, wait_ms);
     w->hold = hold;
     w->current = current;
     w->current_len = current_len;
-    find_rules_again(x->s);
+    refresh_acl(x->s);
 }
 
 void nested_loop_sleep(struct exec *x, uint64_t us)
@@ -129,21 +129,21 @@ void nested_loop_sleep(struct exec *x, uint64_t us)
 enum nested_loop_verdict nested_loop_verdict(const struct session *s)
 {
     const struct resp_front *f = s->w->front;
-    bool begun = transaction_in_pieces(s) || s->migration != NULL; /* cannot be refused any more */
+    bool begun = transaction_in_pieces(s) || s->migration != NULL; /* too late to reject */
 
     if (busy_is_on(f))
         return begun ? NESTED_LOOP_WAIT : NESTED_LOOP_BUSY;
-    if (s->w->away != NULL || (__atomic_load_n(&f->sleepers, __ATOMIC_RELAXED) != 0 && !s->ctl))
+    if (s->w->nested_loop != NULL || (__atomic_load_n(&f->sleepers, __ATOMIC_RELAXED) != 0 && !s->ctl))
         return NESTED_LOOP_WAIT;
     return NESTED_LOOP_RUN;
 }
 
 bool nested_loop_defers(struct resp_worker *w, struct mail *m)
 {
-    if (w->away == NULL)
+    if (w->nested_loop == NULL)
         return false;
     m->next = NULL;
-    *w->away->deferred_end = m;
-    w->away->deferred_end = &m->next;
+    *w->nested_loop->deferred_end = m;
+    w->nested_loop->deferred_end = &m->next;
     return true;
 }

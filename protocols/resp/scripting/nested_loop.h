@@ -1,9 +1,9 @@
-/* A command that takes long on its worker: a script, or DEBUG SLEEP. It cannot be put down and taken up
- * again, so the worker's loop turns from within it (worker_serve_others).
+/* Runs the worker's event loop (worker_serve_others) from inside a long command that cannot be suspended: a
+ * script or DEBUG SLEEP.
  *
- * Clients of other protocols are served in those turns. Commands of RESP on that worker wait, since they would
- * need what the long one has in hand; once a script is busy (busy.h) those of the whole node are looked at and
- * mostly refused. So a worker is away with one command at most. On the session's worker. */
+ * The nested loop serves clients of other protocols. RESP commands on that worker wait, because they need
+ * state that the long command is using. Once a script is busy (busy.h), the whole node reads RESP commands
+ * and rejects most of them. A worker therefore runs at most one nested loop. Call on the session's worker. */
 #ifndef GM_RESP_SCRIPTING_NESTED_LOOP_H
 #define GM_RESP_SCRIPTING_NESTED_LOOP_H
 
@@ -11,22 +11,22 @@
 
 /* x has all partitions that its session holds. */
 void nested_loop_begin(struct exec *x);
-/* A turn for the others, which waits so long for something to do. From then on the command has only the
- * keys of its partitions (partition/key_reservation.h); each of the next three takes their locks again. */
+/* Runs one iteration, waiting up to wait_ms for events. Afterwards the command holds only a reservation on
+ * its partitions' keys (partition/key_reservation.h). Each of the next three functions retakes the locks. */
 void nested_loop_serve(struct exec *x, unsigned wait_ms);
-void away_lock(struct exec *x);
-int away_leave(struct exec *x); /* as exec_leave */
+void nested_loop_lock(struct exec *x);
+int nested_loop_leave(struct exec *x); /* as exec_leave */
 void nested_loop_end(struct exec *x);
 
 /* DEBUG SLEEP outside of scripts: commands of the whole node wait meanwhile. */
 void nested_loop_sleep(struct exec *x, uint64_t us);
 
-/* What becomes of a session's next commands while some worker is away. */
+/* How to handle a session's next commands while any worker is in a nested loop. */
 enum nested_loop_verdict { NESTED_LOOP_RUN, NESTED_LOOP_WAIT, NESTED_LOOP_BUSY };
 enum nested_loop_verdict nested_loop_verdict(const struct session *s);
 
-/* For mail whose delivery is taken to mean that no command runs on the worker. True: one does, and the mail
- * comes again behind it. */
+/* For mail that assumes no command is running on the worker. If one is, returns true and redelivers the mail
+ * after it. */
 bool nested_loop_defers(struct resp_worker *w, struct mail *m);
 
 #endif

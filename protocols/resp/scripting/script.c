@@ -23,13 +23,13 @@
 #include "protocols/resp/transaction.h"
 
 #define EVAL_KEPT_MAX                                                                                        \
-    500u /* texts that came by EVAL alone: programs that paste values into them make a new one each time */
-#define EVAL_SHARE 64      /* together they take at most this part of the node's memory */
-#define COMPILED_MAX 2000u /* of one interpreter: then it begins anew */
+    500u /* scripts cached only by EVAL: applications that inline values send a new one each time */
+#define EVAL_SHARE 64      /* they use at most 1/N of the node's memory */
+#define COMPILED_MAX 2000u /* per interpreter; it is then recreated */
 
 struct script {
     struct strnode node;
-    struct list order; /* of those that came by EVAL */
+    struct list order; /* in scripts.by_eval */
     bool loaded;       /* by SCRIPT LOAD: kept until SCRIPT FLUSH */
     char sha[SHA1_HEX + 1];
     size_t len;
@@ -45,7 +45,7 @@ struct scripts {
     uint64_t evicted GUARDED_BY(mutex);
     uint64_t stale_bytes GUARDED_BY(mutex); /* of evicted texts that interpreters may still have compiled */
     uint64_t additions;                     /* atomic; written under the mutex */
-    uint64_t flushes;                       /* atomic: when it changes, interpreters begin again */
+    uint64_t flushes;                       /* atomic: interpreters are recreated when it changes */
 };
 
 void sha1_hex(struct slice text, char ret[SHA1_HEX + 1])
@@ -61,7 +61,7 @@ void sha1_hex(struct slice text, char ret[SHA1_HEX + 1])
     ret[SHA1_HEX] = '\0';
 }
 
-/* ---- what the node knows ---- */
+/* ---- the node's script cache ---- */
 
 struct scripts *scripts_new(void)
 {
@@ -109,21 +109,22 @@ struct scripts_totals scripts_totals(struct scripts *s)
     return t;
 }
 
-static struct script *find_known(struct scripts *s, const char *sha) REQUIRES(s->mutex)
+static struct script *cache_find(struct scripts *s, const char *sha) REQUIRES(s->mutex)
 {
     struct strnode *n = strmap_find(&s->known, slice_of(sha, SHA1_HEX));
 
     return n != NULL ? CONTAINER_OF(n, struct script, node) : NULL;
 }
 
-static void leave_order(struct scripts *s, struct script *k) REQUIRES(s->mutex)
+static void lru_remove(struct scripts *s, struct script *k) REQUIRES(s->mutex)
 {
     list_remove(&k->order);
     s->by_eval_count--;
     s->by_eval_bytes -= k->len;
 }
 
-/* The newest stays, however long it is. An interpreter gives up what it has compiled only as a whole. */
+/* Always keeps the newest script, whatever its size. An interpreter can only drop all compiled scripts at
+ * once. */
 static void evict(struct scripts *s) REQUIRES(s->mutex)
 {
     uint64_t bytes_max = budget_limit() == 0 ? UINT64_MAX : budget_limit() / EVAL_SHARE;
@@ -131,7 +132,7 @@ static void evict(struct scripts *s) REQUIRES(s->mutex)
     while (s->by_eval_count > EVAL_KEPT_MAX || (s->by_eval_count > 1 && s->by_eval_bytes > bytes_max)) {
         struct script *k = LIST_ENTRY(s->by_eval.next, struct script, order);
 
-        leave_order(s, k);
+        lru_remove(s, k);
         strmap_remove(&s->known, &k->node);
         s->bytes -= k->len;
         s->stale_bytes += k->len;
@@ -144,12 +145,12 @@ static void evict(struct scripts *s) REQUIRES(s->mutex)
     }
 }
 
-static void know(struct scripts *s, const char *sha, struct slice text, bool loaded)
+static void cache_add(struct scripts *s, const char *sha, struct slice text, bool loaded)
 {
     struct script *k;
 
     mutex_lock(&s->mutex);
-    k = find_known(s, sha);
+    k = cache_find(s, sha);
     if (k == NULL) {
         k = mem_alloc(sizeof(*k) + text.len);
         k->loaded = loaded;
@@ -168,14 +169,14 @@ static void know(struct scripts *s, const char *sha, struct slice text, bool loa
         }
     } else if (loaded && !k->loaded) {
         k->loaded = true;
-        leave_order(s, k);
+        lru_remove(s, k);
     }
     mutex_unlock(&s->mutex);
 }
 
-/* Notes a use; false: the script was evicted. The order matters only when a script is added, so a worker takes
- * the mutex only for the first use behind that. */
-static bool use(struct scripts *s, struct lua_compiled *c)
+/* Updates the LRU order, or returns false if the script was evicted. The order matters only when a script is
+ * added, so a worker takes the mutex only for the first use after that. */
+static bool touch(struct scripts *s, struct lua_compiled *c)
 {
     uint64_t additions = __atomic_load_n(&s->additions, __ATOMIC_RELAXED);
     struct script *k;
@@ -183,7 +184,7 @@ static bool use(struct scripts *s, struct lua_compiled *c)
     if (GM_LIKELY(c->used_at == additions))
         return true;
     mutex_lock(&s->mutex);
-    k = find_known(s, c->sha);
+    k = cache_find(s, c->sha);
     if (k != NULL && !k->loaded) {
         list_remove(&k->order);
         list_push_back(&s->by_eval, &k->order);
@@ -194,7 +195,7 @@ static bool use(struct scripts *s, struct lua_compiled *c)
     return k != NULL;
 }
 
-/* ---- what an interpreter has compiled ---- */
+/* ---- an interpreter's compiled scripts ---- */
 
 enum {
     FLAG_NO_WRITES = 1 << 0,
@@ -202,7 +203,7 @@ enum {
     FLAG_ALLOW_STALE = 1 << 2,
     FLAG_NO_CLUSTER = 1 << 3,
     FLAG_CROSS_SLOT = 1 << 4,
-    FLAG_OWN_KEYS = 1 << 6, /* uses no key but those it is given */
+    FLAG_OWN_KEYS = 1 << 6, /* uses only its declared keys */
     FLAG_SHEBANG = SCRIPT_SHEBANG,
 };
 
@@ -222,8 +223,8 @@ const char *script_flag_name(unsigned bit)
     return bit < ARRAY_LEN(flag_names) ? flag_names[bit] : NULL;
 }
 
-/* "#!lua flags=no-writes,allow-oom" in front of a script; *ret_len: its bytes without the line's end. False:
- * an error was written. */
+/* Parses a first line such as "#!lua flags=no-writes,allow-oom". *ret_len is its length without the newline.
+ * Returns false after writing an error. */
 static bool read_shebang(struct reply *r, struct slice text, uint32_t *ret_flags, size_t *ret_len)
 {
     const uint8_t *at, *end;
@@ -275,38 +276,38 @@ static bool read_shebang(struct reply *r, struct slice text, uint32_t *ret_flags
     return true;
 }
 
-static bool says_no_writes(struct slice text)
+static bool has_no_writes(struct slice text)
 {
     struct buf error = {0};
     struct reply r = {.out = &error, .proto = 2};
     uint32_t flags;
     size_t len;
-    bool says = read_shebang(&r, text, &flags, &len) && (flags & FLAG_NO_WRITES);
+    bool no_writes = read_shebang(&r, text, &flags, &len) && (flags & FLAG_NO_WRITES);
 
     buf_fini(&error);
-    return says;
+    return no_writes;
 }
 
 uint32_t script_command_flags(struct resp_worker *w, const struct command *c, const struct slice *argv)
 {
     struct scripts *s = w->front->scripts;
     const struct function *f;
-    bool says = false;
+    bool no_writes = false;
 
     if (c->id == COMMAND_EVAL) {
-        says = says_no_writes(argv[1]);
+        no_writes = has_no_writes(argv[1]);
     } else if (c->id == COMMAND_EVALSHA && argv[1].len == SHA1_HEX) {
         struct script *k;
 
         mutex_lock(&s->mutex);
-        k = find_known(s, (const char *)argv[1].data);
-        says = k != NULL && says_no_writes(slice_of(k->text, k->len));
+        k = cache_find(s, (const char *)argv[1].data);
+        no_writes = k != NULL && has_no_writes(slice_of(k->text, k->len));
         mutex_unlock(&s->mutex);
     } else if (c->id == COMMAND_FCALL) {
         f = function_find(functions_now(w), argv[1]);
-        says = f != NULL && (f->flags & FLAG_NO_WRITES);
+        no_writes = f != NULL && (f->flags & FLAG_NO_WRITES);
     }
-    return says ? c->flags & ~(uint32_t)CMD_MAY_REPLICATE : c->flags;
+    return no_writes ? c->flags & ~(uint32_t)CMD_MAY_REPLICATE : c->flags;
 }
 
 /* Leaves the function on the stack; false: an error was written. */
@@ -325,7 +326,7 @@ static bool compile(lua_State *L, struct reply *r, struct slice text, uint32_t *
     err = luaL_loadbuffer(L, (const char *)text.data, text.len, "@user_script");
     if (err == 0) {
         *ret_flags |= script_keeps_to_keys(text) ? FLAG_OWN_KEYS : 0;
-        *ret_flags |= outbox_is_named(text) ? SCRIPT_POSTS : 0;
+        *ret_flags |= outbox_is_named(text) ? SCRIPT_OUTBOX : 0;
         return true;
     }
     reply_errorf(r, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
@@ -338,7 +339,7 @@ static uint64_t first_key_of(const char *sha)
     return hash_bytes(sha, 16) >> 1;
 }
 
-static struct lua_compiled *find_compiled(struct lua_home *h, const char *sha)
+static struct lua_compiled *find_compiled(struct lua_vm *h, const char *sha)
 {
     for (uint64_t key = first_key_of(sha);; key++) {
         struct lua_compiled *c = map_lookup(&h->compiled, key);
@@ -348,8 +349,8 @@ static struct lua_compiled *find_compiled(struct lua_home *h, const char *sha)
     }
 }
 
-/* The function on top of the stack. */
-static struct lua_compiled *keep_compiled(struct lua_home *h, const char *sha, uint32_t flags)
+/* Caches the function on top of the stack. */
+static struct lua_compiled *keep_compiled(struct lua_vm *h, const char *sha, uint32_t flags)
 {
     uint64_t key = first_key_of(sha);
     struct lua_compiled *c;
@@ -363,27 +364,27 @@ static struct lua_compiled *keep_compiled(struct lua_home *h, const char *sha, u
     return c;
 }
 
-static void drop_home(struct resp_worker *w)
+static void drop_vm(struct resp_worker *w)
 {
-    lua_home_free(w->lua);
+    lua_vm_free(w->lua);
     w->lua = NULL;
 }
 
-static struct lua_home *home_of(struct resp_worker *w)
+static struct lua_vm *vm_of(struct resp_worker *w)
 {
     uint64_t flushes = __atomic_load_n(&w->front->scripts->flushes, __ATOMIC_ACQUIRE);
 
     if (w->lua != NULL && (GM_UNLIKELY(w->lua->flushes != flushes) || w->lua->compiled.count >= COMPILED_MAX))
-        drop_home(w);
+        drop_vm(w);
     if (w->lua == NULL) {
-        w->lua = lua_home_new(w, NULL);
+        w->lua = lua_vm_new(w, NULL);
         w->lua->flushes = flushes;
     }
     return w->lua;
 }
 
 /* EVALSHA's script; NULL: an error was written. */
-static struct lua_compiled *by_sha(struct exec *x, struct lua_home *h, struct slice arg)
+static struct lua_compiled *by_sha(struct exec *x, struct lua_vm *h, struct slice arg)
 {
     struct scripts *s = x->w->front->scripts;
     struct lua_compiled *c;
@@ -399,7 +400,7 @@ static struct lua_compiled *by_sha(struct exec *x, struct lua_home *h, struct sl
         c = find_compiled(h, sha);
         if (GM_UNLIKELY(c == NULL)) {
             mutex_lock(&s->mutex);
-            k = find_known(s, sha);
+            k = cache_find(s, sha);
             if (k != NULL)
                 ok = compile(h->L, &x->r, slice_of(k->text, k->len), &flags);
             mutex_unlock(&s->mutex);
@@ -408,15 +409,15 @@ static struct lua_compiled *by_sha(struct exec *x, struct lua_home *h, struct sl
             else if (k != NULL)
                 return NULL;
         }
-        if (GM_LIKELY(c != NULL && use(s, c)))
+        if (GM_LIKELY(c != NULL && touch(s, c)))
             return c;
     }
     reply_error(&x->r, "NOSCRIPT No matching script. Please use EVAL.");
     return NULL;
 }
 
-/* EVAL's. A short one is never refused for memory: it may be what deletes keys. */
-static struct lua_compiled *by_text(struct exec *x, struct lua_home *h, struct slice text)
+/* EVAL's script. A short one is never rejected for lack of memory, because it may delete keys. */
+static struct lua_compiled *by_text(struct exec *x, struct lua_vm *h, struct slice text)
 {
     struct scripts *s = x->w->front->scripts;
     struct lua_compiled *c;
@@ -425,18 +426,18 @@ static struct lua_compiled *by_text(struct exec *x, struct lua_home *h, struct s
 
     sha1_hex(text, sha);
     c = find_compiled(h, sha);
-    if (c != NULL && use(s, c))
+    if (c != NULL && touch(s, c))
         return c;
     if (!exec_claim(x, text.len) || (c == NULL && !compile(h->L, &x->r, text, &flags)))
         return NULL;
-    know(s, sha, text, false);
+    cache_add(s, sha, text, false);
     return c != NULL ? c : keep_compiled(h, sha, flags);
 }
 
 /* ---- running ---- */
 
-/* In a cluster a script has the partition of its keys; on a standalone node all of them, unless it surely needs
- * only some. Who debugs it may ask for any. */
+/* In a cluster, locks the partition of the script's keys. A standalone node locks all partitions, unless the
+ * script provably needs only some and is not being debugged. */
 static bool enter(struct exec *x, const struct script_entry *c, uint32_t keys)
 {
     uint32_t n = 0;
@@ -444,7 +445,7 @@ static bool enter(struct exec *x, const struct script_entry *c, uint32_t keys)
     if (cluster_on(x->w->front) && keys > 0)
         return exec_enter_keys(x, &(struct command_keys){.first = 3, .last = 2 + keys, .step = 1});
     if (cluster_on(x->w->front) || !(c->flags & FLAG_OWN_KEYS) || x->s->debug != DEBUG_OFF ||
-        (keys == 0 && (c->flags & SCRIPT_POSTS)))
+        (keys == 0 && (c->flags & SCRIPT_OUTBOX)))
         return exec_enter_all(x);
     for (uint32_t i = 0; i < keys; i++)
         n = exec_index_add(x, n, exec_index_of_key(x, x->argv[3 + i]));
@@ -474,8 +475,8 @@ static void push_field(lua_State *L, int table, const char *name)
     lua_rawget(L, table - 1);
 }
 
-/* What a script raised stands on top. */
-static void reply_raised(struct lua_home *h, struct reply *r, const char *name)
+/* Replies with the raised error on top of the stack. */
+static void reply_raised(struct lua_vm *h, struct reply *r, const char *name)
 {
     const char *err, *source;
     lua_State *L = h->L;
@@ -501,21 +502,22 @@ static void reply_raised(struct lua_home *h, struct reply *r, const char *name)
     lua_pop(L, 4);
 }
 
-/* The value on top. One that there is no memory for is left out; what the script has written stays, as behind any other error. */
-static void reply_value(struct lua_home *h, struct reply *r, bool wrote)
+/* Replies with the value on top, or with an error if memory is short. As after any error, the script's writes
+ * remain. */
+static void reply_value(struct lua_vm *h, struct reply *r, bool wrote)
 {
     size_t mark = r->out->len;
 
     r->refusable = true;
     lua_write_reply(h->L, r);
     if (GM_LIKELY(!r->starved || !wrote))
-        return; /* the caller answers for what changed nothing */
+        return; /* without writes, the caller reports the error */
     r->starved = false;
     r->out->len = mark;
     reply_error(r, "OOM the script has run and written, but there is no memory for its reply");
 }
 
-static void run(struct exec *x, struct lua_home *h, const struct script_entry *c, uint32_t keys)
+static void run(struct exec *x, struct lua_vm *h, const struct script_entry *c, uint32_t keys)
 {
     struct resp_front *f = x->w->front;
     int64_t *exec_time_us = x->in_exec ? transaction_time_us(x->s) : NULL;
@@ -548,7 +550,7 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
     script_release_worker(h);
     err = lua_pcall(h->L, c->is_function ? 2 : 0, 1, LUA_AT_HANDLER);
     h->limited = false;
-    lua_home_collect(h);
+    lua_vm_collect(h);
     script_acquire_worker(h);
     lost = GM_UNLIKELY(h->long_run != NULL) && !busy_end(h);
     wrote = __atomic_exchange_n(&x->w->script_phase, LUA_IDLE, __ATOMIC_ACQ_REL) == LUA_WROTE;
@@ -565,10 +567,10 @@ static void run(struct exec *x, struct lua_home *h, const struct script_entry *c
         reply_value(h, &x->r, wrote);
     }
     h->x = NULL;
-    lua_home_tidy(h);
+    lua_vm_cleanup(h);
 }
 
-/* What is refused before a script runs; true: an error was written. */
+/* Checks the shebang flags before the script runs. Returns true after writing an error. */
 static bool refuse_script(struct exec *x, const struct script_entry *c)
 {
     const struct resp_front *f = x->w->front;
@@ -607,8 +609,9 @@ bool script_keys_ok(struct exec *x, int64_t keys)
     return false;
 }
 
-/* Once it has written it cannot be stopped, and nobody knows before where it will publish. True: an error was written. */
-static bool refuse_posting(struct exec *x, const struct script_entry *e, uint32_t keys)
+/* Rejects the script if any outbox backlog is full: its targets are unknown, and it cannot be stopped once it
+ * has written. Returns true after writing an error. */
+static bool refuse_outbox(struct exec *x, const struct script_entry *e, uint32_t keys)
 {
     const struct partition_guard *home =
         keys != 0 ? exec_held(x, exec_index_of_key(x, x->argv[3])) : outbox_any_held(x);
@@ -621,13 +624,13 @@ static bool refuse_posting(struct exec *x, const struct script_entry *e, uint32_
     return true;
 }
 
-void script_execute(struct exec *x, struct lua_home *h, const struct script_entry *e, uint32_t keys)
+void script_execute(struct exec *x, struct lua_vm *h, const struct script_entry *e, uint32_t keys)
 {
     if (refuse_script(x, e) || (!x->in_exec && !enter(x, e, keys)))
         return;
-    if (GM_UNLIKELY(e->flags & SCRIPT_POSTS) && refuse_posting(x, e, keys))
+    if (GM_UNLIKELY(e->flags & SCRIPT_OUTBOX) && refuse_outbox(x, e, keys))
         return;
-    if (monitor_wanted(x->w->front)) /* in front of its commands */
+    if (monitor_wanted(x->w->front)) /* before its commands */
         monitor_show(x);
     if (GM_LIKELY(x->s->debug == DEBUG_OFF) || e->is_function) {
         run(x, h, e, keys);
@@ -638,21 +641,21 @@ void script_execute(struct exec *x, struct lua_home *h, const struct script_entr
 }
 
 static void eval(struct exec *x,
-                 struct lua_compiled *(*find)(struct exec *x, struct lua_home *h, struct slice arg))
+                 struct lua_compiled *(*find)(struct exec *x, struct lua_vm *h, struct slice arg))
 {
     struct lua_compiled *c;
-    struct lua_home *h;
+    struct lua_vm *h;
     int64_t keys;
 
     if (!exec_arg_int(x, 2, &keys) || !script_keys_ok(x, keys))
         return;
-    h = home_of(x->w);
+    h = vm_of(x->w);
     c = find(x, h, x->argv[1]);
     if (c == NULL)
         return;
     script_execute(x, h, &(struct script_entry){c->sha, c->flags, c->ref, false}, (uint32_t)keys);
     if (GM_UNLIKELY(h->spent))
-        drop_home(x->w);
+        drop_vm(x->w);
 }
 
 static void eval_text(struct exec *x)
@@ -674,13 +677,13 @@ void cmd_evalsha(struct exec *x)
         debugger_eval(x, eval_text); /* which refuses it */
     else if (x->argv[1].len == SHA1_HEX)
         eval(x, by_sha);
-    else /* before the number of keys is looked at */
+    else /* fails before numkeys is checked */
         by_sha(x, NULL, x->argv[1]);
 }
 
 bool script_sleep(struct resp_worker *w, uint64_t us)
 {
-    struct lua_home *h = w->lua != NULL && w->lua->x != NULL ? w->lua : w->functions->home;
+    struct lua_vm *h = w->lua != NULL && w->lua->x != NULL ? w->lua : w->functions->home;
     uint64_t until = clock_mono_us() + us;
 
     while (clock_mono_us() < until && __atomic_load_n(&w->script_phase, __ATOMIC_RELAXED) != LUA_KILLED) {
@@ -688,9 +691,9 @@ bool script_sleep(struct resp_worker *w, uint64_t us)
             busy_serve(h, 1);
         else
             thread_sleep_ms(1);
-        busy_look(h);
+        busy_poll(h);
     }
-    return h->long_run == NULL || busy_hold(h);
+    return h->long_run == NULL || busy_reacquire(h);
 }
 
 /* ---- SCRIPT ---- */
@@ -701,7 +704,7 @@ static bool is_loaded(struct scripts *s, const char *sha)
     bool loaded;
 
     mutex_lock(&s->mutex);
-    k = find_known(s, sha);
+    k = cache_find(s, sha);
     loaded = k != NULL && k->loaded;
     mutex_unlock(&s->mutex);
     return loaded;
@@ -709,7 +712,7 @@ static bool is_loaded(struct scripts *s, const char *sha)
 
 void cmd_script_load(struct exec *x)
 {
-    struct lua_home *h = home_of(x->w);
+    struct lua_vm *h = vm_of(x->w);
     char sha[SHA1_HEX + 1];
     uint32_t flags;
 
@@ -727,7 +730,7 @@ void cmd_script_load(struct exec *x)
             return;
         keep_compiled(h, sha, flags);
     }
-    know(x->w->front->scripts, sha, x->argv[2], true);
+    cache_add(x->w->front->scripts, sha, x->argv[2], true);
     reply_bulk_str(&x->r, sha);
 }
 
@@ -738,7 +741,7 @@ void cmd_script_exists(struct exec *x)
     reply_array(&x->r, x->argc - 2);
     mutex_lock(&s->mutex);
     for (uint32_t i = 2; i < x->argc; i++)
-        reply_int(&x->r, x->argv[i].len == SHA1_HEX && find_known(s, (const char *)x->argv[i].data) != NULL);
+        reply_int(&x->r, x->argv[i].len == SHA1_HEX && cache_find(s, (const char *)x->argv[i].data) != NULL);
     mutex_unlock(&s->mutex);
 }
 

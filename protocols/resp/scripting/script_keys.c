@@ -1,31 +1,31 @@
-/* Whether a script can only use keys that it is given.
+/* Static analysis that proves that a script uses only its declared keys.
  *
- * Most scripts of lock libraries and rate limiters call `redis.call('get', KEYS[1], …)` and nothing else:
- * they need no partition but those of their keys. The words of the script are looked at, one after another,
- * and whatever is not surely of that kind makes the answer "no", which costs speed and never correctness:
+ * Most scripts of lock libraries and rate limiters only make calls like `redis.call('get', KEYS[1], …)`, so
+ * they need only the partitions of their keys. The check scans the tokens and is conservative: anything
+ * unrecognized gives "no", which costs speed but never correctness. It accepts:
  *
- *   redis    only as `redis.name`, and call and pcall only with a command in quotes and with keys from KEYS
- *            behind it
- *   KEYS     only as `KEYS[number]`, read
- *   a name   stands for a key when it was declared by `local name = KEYS[number]` and is given no other value
- *   function, load, loadstring, _G: none */
+ *   redis     only as `redis.name`; call and pcall need a quoted command followed by keys from KEYS
+ *   KEYS      only reads of `KEYS[number]`
+ *   an alias  declared by `local name = KEYS[number]` and never reassigned
+ *
+ * It rejects any use of function, load, loadstring or _G. */
 #include "protocols/resp/command.h"
 #include "protocols/resp/scripting/script.h"
 
-#define WORDS_MAX 2000u
+#define TOKENS_MAX 2000u
 #define NAMES_MAX 16u
 
-enum kind { END, NAME, NUMBER, STRING, SIGN };
+enum kind { END, NAME, NUMBER, STRING, PUNCT };
 
-struct word {
+struct token {
     enum kind kind;
-    struct slice text; /* of a string what is between its quotes */
+    struct slice text; /* for a string, without the quotes */
 };
 
 struct text {
-    struct word words[WORDS_MAX + 4]; /* ends with several END */
+    struct token tokens[TOKENS_MAX + 4]; /* ends with several END */
     uint32_t count;
-    struct slice names[NAMES_MAX]; /* that stand for keys */
+    struct slice names[NAMES_MAX]; /* key aliases */
     uint32_t names_count;
 };
 
@@ -39,7 +39,7 @@ static bool is_digit(uint8_t c)
     return c >= '0' && c <= '9';
 }
 
-/* The end of "[[ … ]]" or "[=[ … ]=]" that begins at p; NULL: none does, or it does not end. */
+/* Returns the end of the "[[ … ]]" or "[=[ … ]=]" at p, or NULL if there is none or it is unterminated. */
 static const uint8_t *skip_long(const uint8_t *p, const uint8_t *end)
 {
     size_t level = 0;
@@ -61,34 +61,34 @@ static const uint8_t *skip_long(const uint8_t *p, const uint8_t *end)
     return NULL;
 }
 
-/* One word from p on; where it ends, or NULL for what is not understood. */
-static const uint8_t *take_word(const uint8_t *p, const uint8_t *end, struct word *ret)
+/* Reads the token at p. Returns its end, or NULL if it is invalid. */
+static const uint8_t *next_token(const uint8_t *p, const uint8_t *end, struct token *ret)
 {
     const uint8_t *from = p;
 
     if (is_letter(*p)) {
         while (p < end && (is_letter(*p) || is_digit(*p)))
             p++;
-        *ret = (struct word){NAME, slice_of(from, (size_t)(p - from))};
+        *ret = (struct token){NAME, slice_of(from, (size_t)(p - from))};
     } else if (is_digit(*p)) {
         while (p < end && (is_letter(*p) || is_digit(*p) || *p == '.'))
             p++;
-        *ret = (struct word){NUMBER, slice_of(from, (size_t)(p - from))};
+        *ret = (struct token){NUMBER, slice_of(from, (size_t)(p - from))};
     } else if (*p == '"' || *p == '\'') {
         for (p++; p < end && *p != *from; p++)
             p += *p == '\\';
         if (p >= end)
             return NULL;
-        *ret = (struct word){STRING, slice_of(from + 1, (size_t)(p - from) - 1)};
+        *ret = (struct token){STRING, slice_of(from + 1, (size_t)(p - from) - 1)};
         p++;
     } else {
         p += p + 1 < end && p[1] == '=' && (*p == '=' || *p == '~' || *p == '<' || *p == '>') ? 2 : 1;
-        *ret = (struct word){SIGN, slice_of(from, (size_t)(p - from))};
+        *ret = (struct token){PUNCT, slice_of(from, (size_t)(p - from))};
     }
     return p;
 }
 
-static bool cut_up(struct slice script, struct text *t)
+static bool tokenize(struct slice script, struct text *t)
 {
     const uint8_t *p = script.data, *end = p + script.len;
 
@@ -106,30 +106,30 @@ static bool cut_up(struct slice script, struct text *t)
         } else if (*p == '[' && skip_long(p, end) != NULL) {
             return false; /* a long string: rare */
         } else {
-            if (t->count == WORDS_MAX)
+            if (t->count == TOKENS_MAX)
                 return false;
-            p = take_word(p, end, &t->words[t->count++]);
+            p = next_token(p, end, &t->tokens[t->count++]);
             if (p == NULL)
                 return false;
         }
     }
     for (uint32_t i = 0; i < 4; i++)
-        t->words[t->count + i] = (struct word){0};
+        t->tokens[t->count + i] = (struct token){0};
     return true;
 }
 
-static bool is(const struct word *w, const char *text)
+static bool is(const struct token *w, const char *text)
 {
     return w->kind != STRING && slice_eq(w->text, slice_str(text));
 }
 
 /* "KEYS[number]" */
-static bool is_key(const struct word *w)
+static bool is_key(const struct token *w)
 {
     return is(w, "KEYS") && is(w + 1, "[") && w[2].kind == NUMBER && is(w + 3, "]");
 }
 
-static bool stands_for_key(const struct text *t, const struct word *w)
+static bool is_key_alias(const struct text *t, const struct token *w)
 {
     for (uint32_t i = 0; i < t->names_count; i++)
         if (w->kind == NAME && slice_eq(w->text, t->names[i]))
@@ -137,20 +137,21 @@ static bool stands_for_key(const struct text *t, const struct word *w)
     return false;
 }
 
-/* An argument that is a key, up to the comma or bracket behind it; NULL: it may be something else. */
-static const struct word *skip_key(const struct text *t, const struct word *w)
+/* Skips a key argument and returns the comma or parenthesis after it. Returns NULL if it may not be a
+ * declared key. */
+static const struct token *skip_key(const struct text *t, const struct token *w)
 {
     if (is_key(w))
         w += 4;
-    else if (stands_for_key(t, w))
+    else if (is_key_alias(t, w))
         w++;
     else
         return NULL;
     return is(w, ",") || is(w, ")") ? w : NULL;
 }
 
-/* What follows "redis.call": the command in quotes, and its keys. */
-static bool call_keeps(const struct text *t, const struct word *w)
+/* Checks the tokens after "redis.call": the quoted command and its keys. */
+static bool call_is_safe(const struct text *t, const struct token *w)
 {
     const struct command *c;
 
@@ -175,18 +176,18 @@ static bool call_keeps(const struct text *t, const struct word *w)
 }
 
 /* Fills t->names from "local name = KEYS[number]". */
-static void find_names(struct text *t)
+static void find_aliases(struct text *t)
 {
     t->names_count = 0;
-    for (const struct word *w = t->words; w->kind != END; w++)
+    for (const struct token *w = t->tokens; w->kind != END; w++)
         if (is(w, "local") && w[1].kind == NAME && is(w + 2, "=") && is_key(w + 3) && !is(w + 7, ",") &&
             t->names_count < NAMES_MAX)
             t->names[t->names_count++] = w[1].text;
 }
 
-/* `w` is a name that stands for a key: only its declaration gives it a value, and what follows that is no
- * part of it. */
-static bool name_keeps(const struct word *first, const struct word *w, unsigned depth)
+/* Checks a use of the alias `w`: only its declaration may assign it, with exactly KEYS[number] as the
+ * value. */
+static bool alias_is_safe(const struct token *first, const struct token *w, unsigned depth)
 {
     static const char *const more[] = {"..", ".", ":",  "[",  "and", "or", "+",  "-",  "*", "/",
                                        "%",  "^", "==", "~=", "<",   ">",  "<=", ">=", "("};
@@ -209,10 +210,10 @@ bool script_keeps_to_keys(struct slice script)
     struct text t;
     unsigned depth = 0;
 
-    if (!cut_up(script, &t))
+    if (!tokenize(script, &t))
         return false;
-    find_names(&t);
-    for (const struct word *w = t.words; w->kind != END; w++) {
+    find_aliases(&t);
+    for (const struct token *w = t.tokens; w->kind != END; w++) {
         if (is(w, "(") || is(w, "{"))
             depth++;
         if ((is(w, ")") || is(w, "}")) && depth > 0)
@@ -225,13 +226,13 @@ bool script_keeps_to_keys(struct slice script)
         if (is(w, "redis")) {
             if (!is(w + 1, ".") || w[2].kind != NAME)
                 return false;
-            if ((is(w + 2, "call") || is(w + 2, "pcall")) && !call_keeps(&t, w + 3))
+            if ((is(w + 2, "call") || is(w + 2, "pcall")) && !call_is_safe(&t, w + 3))
                 return false;
         }
         if (is(w, "KEYS") && (!is_key(w) || is(w + 4, "=") ||
-                              (depth == 0 && (is(w + 4, ",") || (w > t.words && is(w - 1, ","))))))
+                              (depth == 0 && (is(w + 4, ",") || (w > t.tokens && is(w - 1, ","))))))
             return false;
-        if (stands_for_key(&t, w) && !name_keeps(t.words, w, depth))
+        if (is_key_alias(&t, w) && !alias_is_safe(t.tokens, w, depth))
             return false;
     }
     return true;

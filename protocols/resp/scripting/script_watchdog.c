@@ -14,12 +14,12 @@ enum { TICK_MS = 1, IDLE_TICKS = 5 };
 
 struct script_watchdog {
     struct futex_lock worker;     /* held by the thread that acts as the worker */
-    bool released;                /* of the script's thread */
+    bool released;                /* used only by the script's thread */
     bool wanted;                  /* atomic: the script's thread waits for the worker */
     bool asleep;                  /* atomic: the watchdog needs a wakeup */
     unsigned idle_ticks;          /* of the watchdog thread */
     uint64_t releases;            /* atomic: shows that scripts make progress */
-    struct lua_home *home;        /* borrowed: its owner */
+    struct lua_vm *home;          /* borrowed: its owner */
     struct metrics_slot *metrics; /* borrowed: the worker's */
     struct service_thread thread;
 };
@@ -55,7 +55,7 @@ static uint64_t tick(void *arg)
     return SERVICE_AGAIN;
 }
 
-static struct script_watchdog *watchdog_new(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
+static struct script_watchdog *watchdog_new(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
 {
     struct script_watchdog *d = mem_zalloc(sizeof(*d));
 
@@ -69,7 +69,7 @@ static struct script_watchdog *watchdog_new(struct lua_home *h) NO_THREAD_SAFETY
     return d;
 }
 
-void script_release_worker(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
+void script_release_worker(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
 {
     struct script_watchdog *d = h->watchdog;
 
@@ -88,7 +88,7 @@ void script_release_worker(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
     }
 }
 
-void script_acquire_worker(struct lua_home *h) NO_THREAD_SAFETY_ANALYSIS
+void script_acquire_worker(struct lua_vm *h) NO_THREAD_SAFETY_ANALYSIS
 {
     struct script_watchdog *d = h->watchdog;
 

@@ -9,13 +9,13 @@
 #ifndef GM_RESP_SCRIPTING_SCRIPT_WATCHDOG_H
 #define GM_RESP_SCRIPTING_SCRIPT_WATCHDOG_H
 
-struct lua_home;
+struct lua_vm;
 struct script_watchdog;
 
 /* Both are idempotent, since a Lua error may skip a call. The first release starts the thread. */
-void script_release_worker(struct lua_home *h);
-void script_acquire_worker(struct lua_home *h);
-/* No script runs. NULL is allowed. */
+void script_release_worker(struct lua_vm *h);
+void script_acquire_worker(struct lua_vm *h);
+/* No script may be running. NULL is allowed. */
 void script_watchdog_free(struct script_watchdog *d);
 
 #endif

@@ -1,5 +1,5 @@
-/* Streams: their entries. https://redis.io/commands/?group=stream
- * Reading and waiting is in cmd_xread.c, groups are in cmd_xgroup.c and cmd_xpending.c, XINFO is in
+/* Commands that add, trim, delete and list stream entries (https://redis.io/commands/?group=stream). XREAD is
+ * in cmd_xread.c, consumer groups are in cmd_xgroup.c and cmd_xpending_xclaim.c, and XINFO is in
  * cmd_xinfo.c. */
 #include "base/err.h"
 #include "base/mem.h"
@@ -13,10 +13,11 @@
 struct options {
     struct kv_stream_add add;
     bool limited;
-    uint32_t next; /* the first argument behind them */
+    uint32_t next; /* the first argument after the options */
 };
 
-/* "MAXLEN [= | ~] threshold" and its like at argv[i]; where it ends, 0: an error was written. */
+/* Parses "MAXLEN [= | ~] threshold" or MINID at argv[i]. Returns its last index, or 0 after writing an
+ * error. */
 static uint32_t parse_threshold(struct exec *x, uint32_t i, struct kv_stream_trim *t)
 {
     bool by_length = exec_arg_is(x, i, "maxlen");
@@ -29,7 +30,7 @@ static uint32_t parse_threshold(struct exec *x, uint32_t i, struct kv_stream_tri
     t->by = by_length ? KV_TRIM_LENGTH : KV_TRIM_ID;
     i++;
     if (i + 1 < x->argc && (exec_arg_is(x, i, "~") || exec_arg_is(x, i, "="))) {
-        t->about = x->argv[i].data[0] == '~';
+        t->approx = x->argv[i].data[0] == '~';
         i++;
     }
     if (!by_length)
@@ -121,7 +122,7 @@ static bool parse_options(struct exec *x, bool adds, struct options *o)
         reply_error(&x->r, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
     else if (!adds && t->by == KV_TRIM_NONE)
         reply_error(&x->r, "ERR syntax error, XTRIM must be called with a trimming strategy");
-    else if (o->limited && !t->about)
+    else if (o->limited && !t->approx)
         reply_error(&x->r, "ERR syntax error, LIMIT cannot be used without the special ~ option");
     else
         return true;
@@ -163,7 +164,7 @@ void cmd_xadd(struct exec *x)
     }
     if (!exec_has_level(x, EFFECT_KV_STREAM_ADD))
         return;
-    if (o.add.trim.about && !o.limited)
+    if (o.add.trim.approx && !o.limited)
         o.add.trim.limit = default_limit(x);
     if (topic_key_used(x)) {
         topic_key_add(x, &o.add, o.next);
@@ -181,7 +182,7 @@ void cmd_xadd(struct exec *x)
         notify(x->w->front, kv, NOTIFY_STREAM, "xtrim", x->argv[1]);
 }
 
-/* How many went: 0 of a missing key. */
+/* Replies with the number of removed entries, 0 for a missing key. */
 static void reply_removed(struct exec *x, struct kv_ctx *kv, int err, uint64_t n, const char *event)
 {
     if (n != 0)
@@ -201,7 +202,7 @@ void cmd_xtrim(struct exec *x)
 
     if (!parse_options(x, false, &o))
         return;
-    if (o.add.trim.about && !o.limited)
+    if (o.add.trim.approx && !o.limited)
         o.add.trim.limit = default_limit(x);
     if (topic_key_used(x)) {
         topic_key_trim(x, &o.add.trim);
@@ -211,7 +212,7 @@ void cmd_xtrim(struct exec *x)
     reply_removed(x, kv, err, n, "xtrim");
 }
 
-/* ---- the others ---- */
+/* ---- XDEL, XLEN, XRANGE ---- */
 
 void cmd_xdel(struct exec *x)
 {
@@ -288,7 +289,7 @@ void cmd_xrevrange(struct exec *x)
 
 struct setid {
     struct kv_stream_id last, max_deleted;
-    int64_t added; /* -1: stays */
+    int64_t added; /* -1: unchanged */
 };
 
 static bool parse_setid(struct exec *x, struct setid *o)
@@ -320,7 +321,7 @@ static bool parse_setid(struct exec *x, struct setid *o)
     return true;
 }
 
-/* What does not go with the entries that are there; NULL: all does. */
+/* Returns an error message if the arguments conflict with the existing entries, else NULL. */
 static const char *setid_wrong(const struct setid *o, const struct kv_stream_info *info)
 {
     if (kv_stream_id_cmp(o->last, info->max_deleted) < 0)

@@ -1,5 +1,5 @@
-/* Entries of a stream that go with what is pending of them: https://redis.io/commands/xdelex,
- * https://redis.io/commands/xackdel */
+/* XDELEX and XACKDEL, which delete stream entries and handle their pending references:
+ * https://redis.io/commands/xdelex, https://redis.io/commands/xackdel */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
@@ -33,7 +33,7 @@ static bool parse_ids(struct exec *x, uint32_t i, struct options *o)
     return true;
 }
 
-/* From argv[i] on: one word about what is pending, and the ids, in any order. */
+/* Parses KEEPREF, DELREF or ACKED, and IDS, in any order from argv[i]. */
 static bool parse_options(struct exec *x, uint32_t i, struct options *o)
 {
     bool has_refs = false;

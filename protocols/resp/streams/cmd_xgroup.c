@@ -1,11 +1,11 @@
-/* Groups of consumers: https://redis.io/commands/xgroup, https://redis.io/commands/xack */
+/* Consumer group commands: https://redis.io/commands/xgroup, https://redis.io/commands/xack */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/notify.h"
 #include "protocols/resp/streams/streams.h"
 
-/* Of XGROUP the key is argv[2], the group argv[3]. */
+/* In XGROUP, argv[2] is the key and argv[3] the group. */
 static void reply_missing(struct exec *x, struct kv_ctx *kv, int err)
 {
     if (err == ERR_NOT_FOUND && kv_key_type(kv, x->argv[2]) == KV_NONE)
@@ -70,7 +70,7 @@ void cmd_xgroup_create(struct exec *x)
         return;
     if (!exec_has_level(x, EFFECT_KV_STREAM_GROUP))
         return;
-    err = kv_group_make(kv, x->argv[2], x->argv[3], id, o.entries_read);
+    err = kv_group_create(kv, x->argv[2], x->argv[3], id, o.entries_read);
     if (err == ERR_EXISTS) {
         reply_error(&x->r, "BUSYGROUP Consumer Group name already exists");
     } else if (err != 0) {
@@ -123,7 +123,7 @@ void cmd_xgroup_createconsumer(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[2]);
     bool made;
-    int err = kv_consumer_make(kv, x->argv[2], x->argv[3], x->argv[4], &made);
+    int err = kv_consumer_create(kv, x->argv[2], x->argv[3], x->argv[4], &made);
 
     if (err != 0) {
         reply_missing(x, kv, err);

@@ -1,5 +1,4 @@
-/* What is known of a stream, its groups and their consumers:
- * https://redis.io/commands/?group=stream&name=xinfo */
+/* XINFO STREAM, GROUPS and CONSUMERS: https://redis.io/commands/?group=stream&name=xinfo */
 #include "base/err.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/streams/streams.h"
@@ -8,8 +7,8 @@
 struct full {
     struct exec *x;
     struct kv_ctx *kv;
-    uint64_t count;     /* of pending entries told of a group or consumer */
-    struct slice group; /* whose consumers these are */
+    uint64_t count;     /* limit on pending entries per group or consumer */
+    struct slice group; /* the group being listed */
     uint64_t n;
     bool of_consumer;
 };

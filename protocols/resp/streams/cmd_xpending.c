@@ -1,4 +1,5 @@
-/* What was delivered and not acknowledged: https://redis.io/commands/xpending, xclaim, xautoclaim */
+/* XPENDING, XCLAIM and XAUTOCLAIM: list and claim delivered but unacknowledged entries
+ * (https://redis.io/commands/xpending). */
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
@@ -35,7 +36,7 @@ static bool parse_query(struct exec *x, struct query *q)
     return true;
 }
 
-struct answer {
+struct output {
     struct reply *r;
     const struct query *q;
     int64_t now_ms;
@@ -44,7 +45,7 @@ struct answer {
 
 static bool put_pending(const struct kv_pending_info *p, void *arg)
 {
-    struct answer *a = arg;
+    struct output *a = arg;
     int64_t idle = kv_ms_since(p->delivered_ms, a->now_ms);
 
     if (a->q->idle_ms != 0 && idle < a->q->idle_ms)
@@ -57,9 +58,9 @@ static bool put_pending(const struct kv_pending_info *p, void *arg)
     return ++a->n < a->q->count;
 }
 
-static void put_share(const struct kv_consumer_info *c, void *arg)
+static void put_consumer(const struct kv_consumer_info *c, void *arg)
 {
-    struct answer *a = arg;
+    struct output *a = arg;
 
     if (c->pending == 0)
         return;
@@ -71,7 +72,7 @@ static void put_share(const struct kv_consumer_info *c, void *arg)
 
 static void summary(struct exec *x, struct kv_ctx *kv, const struct kv_group_info *g)
 {
-    struct answer a = {.r = &x->r};
+    struct output a = {.r = &x->r};
     size_t at;
 
     reply_array(&x->r, 4);
@@ -85,7 +86,7 @@ static void summary(struct exec *x, struct kv_ctx *kv, const struct kv_group_inf
     reply_stream_id(&x->r, g->first_pending);
     reply_stream_id(&x->r, g->last_pending);
     at = reply_deferred_begin(&x->r);
-    kv_consumer_each(kv, x->argv[1], x->argv[2], put_share, &a);
+    kv_consumer_each(kv, x->argv[1], x->argv[2], put_consumer, &a);
     reply_deferred_array(&x->r, at, (size_t)a.n);
 }
 
@@ -93,7 +94,7 @@ void cmd_xpending(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     struct query q = {.count = 0};
-    struct answer a = {.r = &x->r, .q = &q, .now_ms = kv->now_ms};
+    struct output a = {.r = &x->r, .q = &q, .now_ms = kv->now_ms};
     struct kv_group_info g;
     size_t at;
     int err;
@@ -171,17 +172,17 @@ static bool parse_claim(struct exec *x, uint32_t i, int64_t now_ms, struct kv_cl
             return false;
         }
     }
-    /* Clients compute times; one that cannot be is now. */
+    /* Clients compute these times, so replace an impossible one with now. */
     if (c->delivered_ms < 0 || c->delivered_ms > now_ms)
         c->delivered_ms = now_ms;
     return true;
 }
 
-/* Up to n entries are about to be answered, and belong to another consumer then; false: an error was written.
- */
+/* Reserves memory for a reply of up to n entries before they change owner. Returns false after writing an
+ * error. */
 static bool may_claim(struct exec *x, struct kv_ctx *kv, uint64_t n, bool just_ids)
 {
-    enum { COPIES = 3 }; /* the reply, which moves while it grows; XAUTOCLAIM puts them together first */
+    enum { COPIES = 3 }; /* the reply, its reallocation, and XAUTOCLAIM's staging buffer */
     struct kv_stream_info info;
 
     return just_ids || kv_stream_info(kv, x->argv[1], &info) != 0 ||
@@ -225,7 +226,7 @@ void cmd_xclaim(struct exec *x)
 struct claimed {
     struct reply *r;
     bool just_ids;
-    struct buf gone; /* ids as they are answered */
+    struct buf gone; /* encoded ids of deleted entries */
     uint64_t gone_n;
 };
 
@@ -236,7 +237,7 @@ static void put_claimed(struct kv_stream_entry *e, void *arg)
     (c->just_ids ? reply_stream_entry_id : reply_stream_entry)(e, c->r);
 }
 
-static void note_gone(struct kv_stream_id id, void *arg)
+static void put_deleted(struct kv_stream_id id, void *arg)
 {
     struct claimed *c = arg;
 
@@ -252,7 +253,7 @@ void cmd_xautoclaim(struct exec *x)
     struct claimed out = {.r = &x->r};
     struct kv_stream_id from;
     struct kv_group_info group;
-    struct buf entries = {0}, *answer = x->r.out;
+    struct buf entries = {0}, *output = x->r.out;
     int64_t count = 100;
     uint64_t n;
     bool made;
@@ -281,19 +282,19 @@ void cmd_xautoclaim(struct exec *x)
     if (topic_key_used(x) && !topic_key_for_claim_any(x, x->argv[1], &c, from, (uint64_t)count))
         return;
     out.just_ids = c.just_ids;
-    x->r.out = &entries; /* the id to go on from stands in front of them */
-    err = kv_stream_claim_any(kv, x->argv[1], &c, &from, (uint64_t)count, put_claimed, note_gone, &out, &n,
+    x->r.out = &entries; /* the next cursor precedes the entries */
+    err = kv_stream_autoclaim(kv, x->argv[1], &c, &from, (uint64_t)count, put_claimed, put_deleted, &out, &n,
                               &made);
-    x->r.out = answer;
+    x->r.out = output;
     if (err != 0) {
         reply_err(&x->r, err);
     } else {
         reply_array(&x->r, 3);
         reply_stream_id(&x->r, from);
         reply_array(&x->r, n);
-        buf_put_slice(answer, buf_slice(&entries));
+        buf_put_slice(output, buf_slice(&entries));
         reply_array(&x->r, out.gone_n);
-        buf_put_slice(answer, buf_slice(&out.gone));
+        buf_put_slice(output, buf_slice(&out.gone));
         stream_notify_consumer(x->w->front, kv, x->argv[1], made);
     }
     buf_fini(&entries);

@@ -1,9 +1,9 @@
 /* XREAD and XREADGROUP: https://redis.io/commands/xread, https://redis.io/commands/xreadgroup
  *
- * A client that waits is served under the lock of the partition whose stream got an entry, in order of
- * arrival (blocked.h), with what there is in all its streams of that partition. One that reads for a group
- * hears, too, that its stream or group has gone: the command is answered then as if it had come only now. One
- * that claims what others have had for long is asked again when the oldest of that is old enough. */
+ * Blocked clients are served in arrival order (blocked.h), under the lock of the partition that got an entry,
+ * from all their streams in that partition. A blocked XREADGROUP also wakes when its stream or group is
+ * deleted, and gets the reply that a new command would. With CLAIM, it is rechecked when the oldest pending
+ * entry reaches the idle time. */
 #include "base/budget.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -16,9 +16,9 @@
 struct source {
     struct slice key;
     uint32_t index;            /* partition */
-    bool again;                /* of a group: what the consumer has pending behind `after` */
-    bool claims;               /* CLAIM: in front of what is new, what has been pending for idle_ms */
-    struct kv_stream_id after; /* not of a group that is asked for what is new */
+    bool again;                /* XREADGROUP: reread the consumer's pending entries after `after` */
+    bool claims;               /* CLAIM: entries idle for idle_ms precede new ones */
+    struct kv_stream_id after; /* unused for XREADGROUP with ">" */
 };
 
 struct reading {
@@ -31,25 +31,25 @@ struct reading {
     struct source from[];
 };
 
-/* Whether there is something for it; errors as kv_stream_news. */
-static int look(const struct reading *g, const struct source *s, struct kv_ctx *kv, bool *ret_news)
+/* Whether the stream has entries for this reader. Errors as in kv_stream_has_new. */
+static int check_ready(const struct reading *g, const struct source *s, struct kv_ctx *kv, bool *ret_ready)
 {
-    int err = kv_stream_news(kv, s->key, g->group, s->after, ret_news);
+    int err = kv_stream_has_new(kv, s->key, g->group, s->after, ret_ready);
     int64_t next_ms;
     uint64_t n;
 
-    if (err == 0 && !*ret_news && s->claims) {
+    if (err == 0 && !*ret_ready && s->claims) {
         err = kv_stream_idle(kv, s->key, g->group, g->idle_ms, 1, &n, &next_ms);
-        *ret_news = n != 0;
+        *ret_ready = n != 0;
     }
     return err;
 }
 
-/* What it asks for is not there: the answer to the command, true when it was written. */
+/* Writes an error and returns true if the key has another type or the group is missing. */
 static bool refuse(const struct reading *g, const struct source *s, struct kv_ctx *kv, struct reply *r)
 {
-    bool news;
-    int err = kv_stream_news(kv, s->key, g->group, s->after, &news);
+    bool ready;
+    int err = kv_stream_has_new(kv, s->key, g->group, s->after, &ready);
 
     if (err == ERR_WRONG_TYPE)
         reply_err(r, err);
@@ -60,31 +60,31 @@ static bool refuse(const struct reading *g, const struct source *s, struct kv_ct
     return true;
 }
 
-/* The stream's share of the answer; false: it has none. */
+/* Writes one stream's part of the reply. Returns false if it has none. */
 static bool read_one(const struct reading *g, const struct source *s, struct kv_ctx *kv, struct reply *r)
 {
     struct kv_stream_id from = s->after;
-    bool news, made;
+    bool ready, made;
     size_t at;
     uint64_t n = 0;
 
-    if (look(g, s, kv, &news) != 0 || (!news && g->group.data == NULL))
+    if (check_ready(g, s, kv, &ready) != 0 || (!ready && g->group.data == NULL))
         return false;
-    news = news || s->again;
-    if (news) {
+    ready = ready || s->again;
+    if (ready) {
         if (r->proto == 2)
             reply_array(r, 2);
         reply_bulk(r, s->key);
     }
     at = reply_deferred_begin(r);
     if (g->group.data != NULL) {
-        /* With nothing to read the consumer is made all the same. */
+        /* The consumer is created even if there is nothing to read. */
         struct kv_deliver how = {.group = g->group,
                                  .consumer = g->consumer,
-                                 .again = s->again,
+                                 .history = s->again,
                                  .after = s->after,
                                  .no_ack = g->no_ack,
-                                 .count = news ? g->count : 0,
+                                 .count = ready ? g->count : 0,
                                  .claim = s->claims,
                                  .idle_ms = g->idle_ms};
         int err = kv_stream_deliver(kv, s->key, &how, how.claim ? reply_stream_claimed : reply_stream_entry,
@@ -96,14 +96,14 @@ static bool read_one(const struct reading *g, const struct source *s, struct kv_
         kv_stream_id_next(&from);
         kv_stream_range(kv, s->key, from, KV_STREAM_ID_MAX, g->count, false, reply_stream_entry, r, &n);
     }
-    if (news)
+    if (ready)
         reply_deferred_array(r, at, n);
-    return news;
+    return ready;
 }
 
-/* ---- memory: what a group has been given cannot be taken back ---- */
+/* ---- memory checks: a delivery to a group cannot be undone ---- */
 
-enum { COPIES = 2 };         /* the reply moves while it grows */
+enum { COPIES = 2 };         /* the reply is reallocated as it grows */
 enum { ENTRY_FRAMING = 32 }; /* bytes of an entry's id and headers in a reply */
 
 static void add_bytes(struct kv_stream_entry *e, void *arg)
@@ -130,9 +130,9 @@ static bool count_one(const struct kv_pending_info *p, void *arg)
     return ++t->n < t->max;
 }
 
-/* Of at most `count` entries that the group has not been given yet. */
-static uint64_t bytes_of_news(const struct reading *g, const struct source *s, struct kv_ctx *kv,
-                              uint64_t count)
+/* Size of up to `count` entries not yet delivered to the group. */
+static uint64_t bytes_of_new(const struct reading *g, const struct source *s, struct kv_ctx *kv,
+                             uint64_t count)
 {
     struct kv_group_info group;
     uint64_t bytes = 0, n = 0;
@@ -142,7 +142,7 @@ static uint64_t bytes_of_news(const struct reading *g, const struct source *s, s
     return bytes + n * ENTRY_FRAMING;
 }
 
-/* Of the entries that are told again, if they are as long as the others. */
+/* Estimated size of the redelivered entries, from the average entry size. */
 static uint64_t bytes_of_pending(const struct reading *g, const struct source *s, struct kv_ctx *kv)
 {
     struct tally pending = {.max = g->count};
@@ -159,14 +159,14 @@ static uint64_t bytes_of_pending(const struct reading *g, const struct source *s
     return pending.n * (all / MAX_OF(info.length, pending.n) + ENTRY_FRAMING);
 }
 
-/* For the streams of one partition. One entry may end the waits of many groups at once. */
+/* Checks the streams of one partition. A single entry may wake many groups at once. */
 static bool has_memory_to_serve(const struct reading *g, uint32_t index, struct kv_ctx *kv)
 {
     uint64_t bytes = 0;
 
     for (uint32_t i = 0; i < g->n && bytes < budget_limit(); i++)
         if (g->from[i].index == index)
-            bytes += bytes_of_pending(g, &g->from[i], kv) + bytes_of_news(g, &g->from[i], kv, g->count);
+            bytes += bytes_of_pending(g, &g->from[i], kv) + bytes_of_new(g, &g->from[i], kv, g->count);
     return COPIES * bytes < BUDGET_LARGE || budget_claim(COPIES * bytes);
 }
 
@@ -186,15 +186,15 @@ static bool wants(const struct blocked_pop *p, struct kv_ctx *kv, struct slice k
 
     /* A stream may be named several times, with other ids. */
     for (const struct source *s = g->from; s < g->from + g->n; s++) {
-        bool news;
+        bool ready;
 
-        if (slice_eq(s->key, key) && (look(g, s, kv, &news) == 0 ? news : g->group.data != NULL))
+        if (slice_eq(s->key, key) && (check_ready(g, s, kv, &ready) == 0 ? ready : g->group.data != NULL))
             return true;
     }
     return false;
 }
 
-/* What is not pending yet may be so from the next moment on. */
+/* The time of the next check. An entry can become pending at any moment. */
 static int64_t due(const struct blocked_pop *p, struct kv_ctx *kv, struct slice key)
 {
     enum { LEAST_MS = 100 };
@@ -233,7 +233,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     return true;
 }
 
-/* XREAD with the ids that "$" and "+" stood for. */
+/* Rewrites the XREAD with "$" and "+" resolved to ids. */
 static void reword(const struct blocked_pop *p, uint64_t timeout_ms, struct reply *r)
 {
     const struct reading *g = p->request;
@@ -263,8 +263,8 @@ static struct slice keep(uint8_t **to, struct slice s)
     return slice_of(at, s.len);
 }
 
-/* The same with memory of its own, which argv has not for long. */
-static struct reading *reading_kept(const struct reading *g)
+/* Makes a deep copy, because argv does not outlive the call. */
+static struct reading *reading_dup(const struct reading *g)
 {
     size_t size = sizeof(*g) + sizeof(g->from[0]) * g->n, names = g->group.len + g->consumer.len;
     struct reading *kept;
@@ -366,10 +366,10 @@ static bool parse_options(struct exec *x, bool group, struct options *o)
     return false;
 }
 
-/* The id in front of the last entry; 0-0 without entries. */
+/* The id before the last entry; 0-0 if there are no entries. */
 static struct kv_stream_id before_last(const struct kv_stream_info *info)
 {
-    /* A topic has lent no entries yet, and its last id is that of an entry. */
+    /* A topic-backed stream has no entries loaded yet, and its last id always belongs to an entry. */
     bool unread = info->length != 0 && kv_stream_id_cmp(info->last, KV_STREAM_ID_MIN) == 0;
     struct kv_stream_id id = unread ? info->last_id : info->last;
 
@@ -377,7 +377,7 @@ static struct kv_stream_id before_last(const struct kv_stream_info *info)
     return id;
 }
 
-/* "$" and ">" stand for what comes from now on, "+" for the last entry (Redis 7.4). */
+/* "$" and ">" mean new entries, "+" the last entry (Redis 7.4). */
 static bool parse_id(struct exec *x, uint32_t i, bool group, struct kv_ctx *kv, struct source *s)
 {
     bool last = slice_eq(x->argv[i], SLICE_LIT("+"));
@@ -404,7 +404,7 @@ static bool parse_id(struct exec *x, uint32_t i, bool group, struct kv_ctx *kv, 
     }
     if (!stream_arg_id(x, i, &s->after))
         return false;
-    s->again = group && kv_stream_id_cmp(s->after, KV_STREAM_ID_MAX) != 0; /* which is ">" to Redis */
+    s->again = group && kv_stream_id_cmp(s->after, KV_STREAM_ID_MAX) != 0; /* Redis treats that id as ">" */
     return true;
 }
 
@@ -423,18 +423,18 @@ static bool parse_sources(struct exec *x, const struct options *o, struct readin
             return false;
         if (topic_key_used(x))
             topic_key_keep_id(x, i, &s->after);
-        claims = claims && !s->again; /* nor do those behind it claim in Redis */
+        claims = claims && !s->again; /* as in Redis, later streams do not claim either */
         s->claims = claims;
     }
     return true;
 }
 
-/* ---- memory of a command that does not wait ---- */
+/* ---- memory checks for an immediate reply ---- */
 
-/* False: an error was written. Looks at the entries only where there may be many. */
+/* Returns false after writing an error. Scans the entries only if the reply may be large. */
 static bool has_memory(struct exec *x, const struct reading *g, const struct source *s)
 {
-    enum { LOOK_FROM = 1 << 20 };
+    enum { SCAN_FROM = 1 << 20 };
     struct kv_ctx *kv = exec_kv(x, s->key);
     struct tally pending = {.max = g->count};
     struct kv_stream_info info;
@@ -442,7 +442,7 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
     int64_t next_ms;
 
     if (kv_stream_info(kv, s->key, &info) != 0 || info.length == 0 || kv_key_bytes(kv, s->key, &all) != 0 ||
-        (double)all / (double)info.length * (double)MIN_OF(g->count, info.length) < LOOK_FROM)
+        (double)all / (double)info.length * (double)MIN_OF(g->count, info.length) < SCAN_FROM)
         return true;
     if (s->again) {
         kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one, &pending);
@@ -453,10 +453,10 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
         if (!exec_may_take(&x->r, kv, s->key, idle, info.length, COPIES))
             return false;
     }
-    return exec_claim(x, COPIES * bytes_of_news(g, s, kv, g->count - idle));
+    return exec_claim(x, COPIES * bytes_of_new(g, s, kv, g->count - idle));
 }
 
-/* What is pending is told again each time its stream is named, so small shares add up. */
+/* A stream that is listed several times returns its pending entries each time, so small parts add up. */
 static bool has_memory_for_pending(struct exec *x, const struct reading *g)
 {
     uint64_t bytes = 0;
@@ -467,12 +467,12 @@ static bool has_memory_for_pending(struct exec *x, const struct reading *g)
 }
 
 /* False: an error was written, or the command is parked. */
-static bool has_entries_of_topics(struct exec *x, const struct reading *g)
+static bool load_topic_entries(struct exec *x, const struct reading *g)
 {
     for (const struct source *s = g->from; s < g->from + g->n; s++) {
         struct kv_deliver how = {.group = g->group,
                                  .consumer = g->consumer,
-                                 .again = s->again,
+                                 .history = s->again,
                                  .after = s->after,
                                  .count = g->count,
                                  .claim = s->claims};
@@ -488,7 +488,7 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
     struct command_keys keys;
     size_t at, n = 0;
 
-    if (topic_key_used(x) && !has_entries_of_topics(x, g))
+    if (topic_key_used(x) && !load_topic_entries(x, g))
         return;
     for (uint32_t i = 0; i < g->n && g->group.data != NULL; i++)
         if (!has_memory(x, g, &g->from[i]))
@@ -513,7 +513,7 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
                                   .due = o->claims ? due : NULL,
                                   .reword = g->group.data == NULL ? reword : NULL,
                                   .when_gone = g->group.data != NULL,
-                                  .request = reading_kept(g)};
+                                  .request = reading_dup(g)};
 
         CHECK(command_keys(x->cmd, x->argv, x->argc, &keys));
         blocked_wait(x, &keys, &pop, o->timeout_ms);

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "protocols/resp/notify.h"
 
-/* What strtoull takes, but for a sign in front of a number (string2ull in Redis' util.c). */
+/* Like strtoull, but rejects a leading minus sign (string2ull in Redis' util.c). */
 static bool parse_number(const char *text, uint64_t *ret)
 {
     char *end;

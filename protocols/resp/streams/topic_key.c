@@ -9,9 +9,9 @@
 
 enum { USES_KEPT = 16 };
 
-/* What a command does with a topic. The others are refused. */
+/* The permission and log access that each command needs. Unlisted commands are rejected. */
 static const struct need {
-    uint32_t operation; /* of the topic's rules */
+    uint32_t operation; /* checked against the topic's ACLs */
     enum { NO_LOG, APPENDS, READS, READS_EDGES } log;
 } needs[COMMANDS] = {
     [COMMAND_TYPE] = {MAY_DESCRIBE, NO_LOG},
@@ -44,7 +44,7 @@ void resp_front_set_streams(struct resp_front *f, struct stream_table *streams)
     f->streams = streams;
 }
 
-/* ---- what a session keeps ---- */
+/* ---- session state ---- */
 
 struct topic_keys *topic_keys_of(struct session *s)
 {
@@ -181,9 +181,9 @@ static bool refuse_command(struct exec *x, struct slice key, const char *where)
     return false;
 }
 
-/* An append to another log cannot be taken back with the keys, and a read may have to wait. `queued`: it is
- * part of a transaction or a script. False: an error was written. */
-static bool is_possible(struct exec *x, struct slice key, bool queued)
+/* An append to a topic's log cannot be rolled back with the keys, and a read may block. `queued` means inside
+ * a transaction or script. Returns false after writing an error. */
+static bool is_supported(struct exec *x, struct slice key, bool queued)
 {
     const struct need *need = &needs[x->cmd->id];
 
@@ -203,12 +203,12 @@ bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t oper
     const struct topology *v = topology_view(x->w->front->o.topology);
     struct topic_keys *all = topic_keys_of(x->s);
     const char *user = acl_name(x->s);
-    struct access_question q = {.kind = RULE_TOPIC,
-                                .operations = operation,
-                                .name = t->name,
-                                .host = x->s->host,
-                                .local = session_is_trusted(x->s),
-                                .by_redis = true};
+    struct access_request q = {.kind = RULE_TOPIC,
+                               .operations = operation,
+                               .name = t->name,
+                               .host = x->s->host,
+                               .local = session_is_trusted(x->s),
+                               .by_redis = true};
 
     if (x->s->ctl)
         return true;
@@ -237,27 +237,28 @@ bool topic_key_fail(struct exec *x, int err)
                      ENTRIES_BYTES_MAX >> 20);
     else if (err != ERR_BUSY && err != ERR_NOT_FOUND)
         reply_err(&x->r, err);
-    else if (x->in_exec || !cluster_retry_later(x)) /* the topic is being deleted, made again or taken over */
+    else if (x->in_exec || !cluster_retry_later(x)) /* the topic is being deleted or recreated, or is changing
+                                                     * leader */
         reply_error(&x->r, "TRYAGAIN the topic is not ready");
     return false;
 }
 
-/* ---- which keys ---- */
+/* ---- finding topic keys ---- */
 
-static bool keys_to_look_at(const struct exec *x, struct command_keys *ret)
+static bool keys_to_check(const struct exec *x, struct command_keys *ret)
 {
     const struct resp_front *f = x->w->front;
 
-    /* A script's commands are looked at one by one. */
+    /* A script's commands are checked individually. */
     return f->streams != NULL && x->cmd->first != 0 && !(x->cmd->flags & CMD_NOT_KEY) &&
            !(x->cmd->acl & ACL_SCRIPTING) && command_keys(x->cmd, x->argv, x->argc, ret);
 }
 
-static bool is_suspected(const struct exec *x)
+static bool may_use_topic(const struct exec *x)
 {
     struct command_keys keys;
 
-    if (!topo_has_redis_streams() || !keys_to_look_at(x, &keys))
+    if (!topo_has_redis_streams() || !keys_to_check(x, &keys))
         return false;
     EACH_KEY(i, &keys)
     if (topo_may_be_redis_stream(x->argv[i]))
@@ -265,22 +266,22 @@ static bool is_suspected(const struct exec *x)
     return false;
 }
 
-/* A key that was there before its topic stays what it is. */
+/* An ordinary key that predates the topic hides it. */
 static const struct topo_topic *topic_of(struct exec *x, const struct topology *v, struct slice key)
 {
     const struct topo_topic *t = topo_may_be_redis_stream(key) ? topo_topic_find(v, key) : NULL;
 
     if (!topo_is_redis_stream(t) || x->s->db != database_of(x->w->front, 0))
         return NULL;
-    return x->guards_count == 0 || kv_lent_may(exec_kv(x, key), key) ? t : NULL;
+    return x->guards_count == 0 || kv_lent_allowed(exec_kv(x, key), key) ? t : NULL;
 }
 
-/* Of a command that is suspected: the first key that is a topic; data NULL: none. */
+/* The first key that is a topic, or NULL data. Requires may_use_topic. */
 static struct slice first_topic(struct exec *x, const struct topology *v)
 {
     struct command_keys keys;
 
-    CHECK(keys_to_look_at(x, &keys));
+    CHECK(keys_to_check(x, &keys));
     EACH_KEY(i, &keys)
     if (topic_of(x, v, x->argv[i]) != NULL)
         return x->argv[i];
@@ -289,17 +290,17 @@ static struct slice first_topic(struct exec *x, const struct topology *v)
 
 bool topic_key_is_named(const struct exec *x)
 {
-    struct exec look = *x;
+    struct exec probe = *x;
 
-    return is_suspected(x) && first_topic(&look, topology_view(x->w->front->o.topology)).data != NULL;
+    return may_use_topic(x) && first_topic(&probe, topology_view(x->w->front->o.topology)).data != NULL;
 }
 
 /* True: an error was written. */
-static bool refuse_impossible(struct exec *x, const struct topology *v, bool queued)
+static bool refuse_unsupported(struct exec *x, const struct topology *v, bool queued)
 {
     struct slice key = first_topic(x, v);
 
-    return key.data != NULL && !is_possible(x, key, queued);
+    return key.data != NULL && !is_supported(x, key, queued);
 }
 
 bool topic_key_refuse_target(struct exec *x, struct kv_ctx *to, struct slice key)
@@ -311,7 +312,7 @@ bool topic_key_refuse_target(struct exec *x, struct kv_ctx *to, struct slice key
         return false;
     is_topic = topo_is_redis_stream(topo_topic_find(topology_pin(f->o.topology), key));
     topology_unpin(f->o.topology);
-    return is_topic && kv_lent_may(to, key) && !refuse_command(x, key, "");
+    return is_topic && kv_lent_allowed(to, key) && !refuse_command(x, key, "");
 }
 
 /* Only its partition knows whether an ordinary key hides the topic. */
@@ -321,14 +322,14 @@ static bool refuse_queued_topic(struct exec *x, bool is_first)
     struct command_keys keys;
     bool refused = false;
 
-    CHECK(keys_to_look_at(x, &keys));
+    CHECK(keys_to_check(x, &keys));
     if (!exec_enter_keys(x, &keys))
         return true;
     if (is_first && x->cmd->id == COMMAND_XADD)
         topic_multi_begin(x->s, first_topic(x, v));
     else
-        refused = refuse_impossible(x, v, true);
-    (void)exec_leave(x); /* EXEC meets the same */
+        refused = refuse_unsupported(x, v, true);
+    (void)exec_leave(x); /* EXEC will get the same error */
     return refused;
 }
 
@@ -350,7 +351,7 @@ bool topic_key_is_exec(const struct session *s)
 
 /* ---- running ---- */
 
-static bool asks_for_the_last(const struct exec *x)
+static bool needs_last_id(const struct exec *x)
 {
     for (uint32_t i = 1; x->cmd->id == COMMAND_XREAD && i < x->argc; i++)
         if (slice_eq(x->argv[i], SLICE_LIT("$")) || slice_eq(x->argv[i], SLICE_LIT("+")))
@@ -358,7 +359,7 @@ static bool asks_for_the_last(const struct exec *x)
     return false;
 }
 
-/* A new leader does not know yet how much of its log is committed. A client reads what it has added. */
+/* Waits until a new leader knows its high watermark, and until the client can read its own writes. */
 static bool is_readable(struct exec *x, const struct topic_use *u)
 {
     struct log *l = stream_log(u->stream);
@@ -373,7 +374,7 @@ static bool is_readable(struct exec *x, const struct topic_use *u)
 
 static bool find_log(struct exec *x, struct topic_use *u, const struct need *need)
 {
-    if (x->guards[0].stale) { /* a replica does not follow transactions until it is asked to */
+    if (x->guards[0].stale) { /* a follower tracks transactions only on demand */
         cluster_refuse(x, x->slot, ERR_NOT_LEADER, false);
         return false;
     }
@@ -386,15 +387,15 @@ static bool find_log(struct exec *x, struct topic_use *u, const struct need *nee
         u->lent.start = MIN_OF((uint64_t)stream_start(u->stream), u->lent.end);
         u->bounded = true;
     }
-    /* At level quorum no entry is shown that a power cut could take back. */
+    /* At ack level quorum, never return an entry that a power failure could lose. */
     if (need->log != APPENDS && x->w->hold != NULL)
         hold_note(x->w, stream_log(u->stream), (int64_t)u->lent.end, false);
-    return (need->log != READS_EDGES && !asks_for_the_last(x)) ||
-           topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_EDGES});
+    return (need->log != READS_EDGES && !needs_last_id(x)) ||
+           topic_use_fetch(x, u, &(struct entries_query){.kind = ENTRIES_EDGES});
 }
 
 /* False: an error was written, or the command is parked. */
-static bool lend(struct exec *x, const struct topo_topic *t, struct slice key)
+static bool attach(struct exec *x, const struct topo_topic *t, struct slice key)
 {
     const struct need *need = &needs[x->cmd->id];
     struct topic_keys *all = topic_keys_of(x->s);
@@ -403,30 +404,30 @@ static bool lend(struct exec *x, const struct topo_topic *t, struct slice key)
     all->running = all->recent = true;
     all->topics++;
     u->topic = t;
-    u->wished = false;
+    u->requested = false;
     u->lent.key = key;
     u->lent.topic_id = t->id;
     u->lent.window = NULL;
     if (!topic_key_permits(x, t, need->operation) || (need->log != NO_LOG && !find_log(x, u, need)))
         return false;
-    u->lends = need->log != APPENDS;
-    if (!u->lends)
+    u->attached = need->log != APPENDS;
+    if (!u->attached)
         return true;
     kv_lent_begin(exec_kv(x, key), &u->lent,
                   x->cmd->id == COMMAND_XGROUP_CREATE ? KV_LEND_NEW_GROUP
                   : x->cmd->flags & CMD_WRITE         ? KV_LEND_WRITE
                                                       : KV_LEND_READ);
     if (u->entries.has_edges)
-        kv_lent_edges(&u->lent, u->entries.first, u->entries.last);
+        kv_lent_bounds(&u->lent, u->entries.first, u->entries.last);
     return true;
 }
 
-static bool lend_all(struct exec *x, const struct topology *v)
+static bool attach_all(struct exec *x, const struct topology *v)
 {
     struct command_keys keys;
     uint32_t others = 0;
 
-    CHECK(keys_to_look_at(x, &keys));
+    CHECK(keys_to_check(x, &keys));
     EACH_KEY(i, &keys)
     {
         const struct topo_topic *t;
@@ -435,7 +436,7 @@ static bool lend_all(struct exec *x, const struct topology *v)
             continue;
         t = topic_of(x, v, x->argv[i]);
         others += t == NULL;
-        if (t != NULL && !lend(x, t, x->argv[i]))
+        if (t != NULL && !attach(x, t, x->argv[i]))
             return false;
     }
     if (topic_key_used(x))
@@ -443,14 +444,14 @@ static bool lend_all(struct exec *x, const struct topology *v)
     return true;
 }
 
-static void take_back_all(struct exec *x)
+static void detach_all(struct exec *x)
 {
     LIST_FOREACH (n, &x->s->topic_keys->uses) {
         struct topic_use *u = LIST_ENTRY(n, struct topic_use, node);
 
-        if (u->lends)
+        if (u->attached)
             kv_lent_end(exec_kv(x, u->lent.key), &u->lent);
-        u->lends = false;
+        u->attached = false;
         u->topic = NULL;
     }
     x->s->topic_keys->topics = 0;
@@ -458,18 +459,18 @@ static void take_back_all(struct exec *x)
 
 bool topic_key_try(struct exec *x, bool *ret_has_topics)
 {
-    bool ok = lend_all(x, topology_view(x->w->front->o.topology));
+    bool ok = attach_all(x, topology_view(x->w->front->o.topology));
 
     *ret_has_topics = topic_key_used(x);
     if (*ret_has_topics)
-        take_back_all(x);
+        detach_all(x);
     return ok;
 }
 
 static void call_offload(struct exec *x)
 {
     struct topology_store *store = x->w->front->o.topology;
-    bool refused = refuse_impossible(x, topology_pin(store), true);
+    bool refused = refuse_unsupported(x, topology_pin(store), true);
 
     topology_unpin(store);
     if (!refused)
@@ -479,25 +480,25 @@ static void call_offload(struct exec *x)
 static void call_with_topics(struct exec *x)
 {
     const struct topology *v = topology_view(x->w->front->o.topology);
-    bool tells_ttl = x->cmd->id == COMMAND_TTL || x->cmd->id == COMMAND_PTTL;
+    bool is_ttl = x->cmd->id == COMMAND_TTL || x->cmd->id == COMMAND_PTTL;
     bool queued = (x->in_exec || x->in_script) && !topic_key_is_exec(x->s);
     bool may_be_refused = queued || needs[x->cmd->id].operation == 0 || x->s->track != NULL;
 
-    if ((!may_be_refused || !refuse_impossible(x, v, queued)) && lend_all(x, v)) {
-        if (tells_ttl && topic_key_used(x))
+    if ((!may_be_refused || !refuse_unsupported(x, v, queued)) && attach_all(x, v)) {
+        if (is_ttl && topic_key_used(x))
             reply_int(&x->r, -1);
         else
             x->cmd->handler(x);
     }
     if (topic_key_used(x))
-        take_back_all(x);
+        detach_all(x);
 }
 
 void topic_key_call(struct exec *x)
 {
     if (x->cmd->id == COMMAND_EXEC && topic_multi_is_queued(x->s))
         topic_multi_exec(x);
-    else if (GM_LIKELY(!is_suspected(x)))
+    else if (GM_LIKELY(!may_use_topic(x)))
         x->cmd->handler(x);
     else if (x->s->c == NULL)
         call_offload(x);

@@ -1,5 +1,5 @@
-/* XADD and XTRIM of a topic. The XADDs of a pipeline are one batch. In a replicated log the reply waits for
- * the commit whatever kv.ack says: readers get nothing before it. */
+/* XADD and XTRIM on a topic-backed stream. Pipelined XADDs form one batch. In a replicated log the reply
+ * waits for the commit regardless of kv.ack, because readers see nothing before it. */
 #include "config/config.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/streams/streams.h"
@@ -7,13 +7,13 @@
 #include "protocols/resp/wait.h"
 
 enum {
-    ABOUT = 100,             /* MAXLEN ~ moves the start by at least so many */
-    FOLLOWER_MAX = 64 << 10, /* bytes of a request that joins another */
+    TRIM_MIN = 100,           /* MAXLEN ~ trims at least this many entries */
+    PIPELINED_MAX = 64 << 10, /* size limit of a request that joins a batch */
 };
 
-void topic_key_offer(struct session *s, const struct request *behind, uint32_t n)
+void topic_key_offer(struct session *s, const struct request *pipelined, uint32_t n)
 {
-    s->topic_keys->behind = behind;
+    s->topic_keys->pipelined = pipelined;
     s->topic_keys->offered = n;
 }
 
@@ -35,32 +35,32 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
     if (how->by == KV_TRIM_ID && x->in_exec) /* finding the id may have to wait for the disk */
         return topic_key_refuse(x, x->argv[1], "MINID in a transaction");
     if (how->by == KV_TRIM_ID)
-        return topic_use_wish(x, u, &(struct entries_wish){.kind = ENTRIES_SEEK, .from = how->id});
-    /* Their markers and aborted records have offsets, so fewer entries would stay than were asked for. */
+        return topic_use_fetch(x, u, &(struct entries_query){.kind = ENTRIES_SEEK, .from = how->id});
+    /* Transaction markers and aborted records use offsets, so fewer entries than requested would remain. */
     if (how->length != 0 && stream_has_transactions(u->stream))
         return topic_key_refuse(x, x->argv[1], "MAXLEN together with Kafka transactions");
     return true;
 }
 
-/* No batch says where a log starts: the next sync round stores it, as it would one more record. */
+/* A log's start offset is not in any batch. The next sync round stores it, so wait as for one more record. */
 static void hold_for_start(struct exec *x, struct log *l)
 {
     if (x->w->hold != NULL && !log_replicated(l))
         hold_note(x->w, l, log_end(l) + 1, true);
 }
 
-static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_gone)
+static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim *how, int64_t *ret_count)
 {
     int64_t start = stream_start(u->stream), end = stream_last_stable(u->stream);
     int64_t to = how->by == KV_TRIM_ID ? u->entries.sought : end - (int64_t)how->length;
     int err;
 
-    *ret_gone = to <= start || (how->about && to - start < ABOUT) ? 0 : to - start;
+    *ret_count = to <= start || (how->approx && to - start < TRIM_MIN) ? 0 : to - start;
     if (how->limit != 0)
-        *ret_gone = MIN_OF(*ret_gone, (int64_t)how->limit);
-    if (*ret_gone == 0)
+        *ret_count = MIN_OF(*ret_count, (int64_t)how->limit);
+    if (*ret_count == 0)
         return 0;
-    err = entries_trim(u->stream, start + *ret_gone, &start);
+    err = entries_trim(u->stream, start + *ret_count, &start);
     if (err == 0)
         hold_for_start(x, stream_log(u->stream));
     return err;
@@ -69,16 +69,16 @@ static int trim(struct exec *x, struct topic_use *u, const struct kv_stream_trim
 void topic_key_trim(struct exec *x, const struct kv_stream_trim *how)
 {
     struct topic_use *u = topic_use_of(x, x->argv[1]);
-    int64_t gone;
+    int64_t trimmed;
     int err;
 
     if (!prepare_trim(x, u, how))
         return;
-    err = trim(x, u, how, &gone);
+    err = trim(x, u, how, &trimmed);
     if (err != 0)
         topic_key_fail(x, err);
     else
-        reply_int(&x->r, gone);
+        reply_int(&x->r, trimmed);
 }
 
 /* ---- adding ---- */
@@ -94,10 +94,10 @@ static bool has_enough_replicas(const struct exec *x, const struct topic_use *u)
                                                 (int64_t)record->replica_count));
 }
 
-/* With the same words in front of its pairs it would pass the same checks. */
-static bool is_alike(const struct exec *x, const struct request *q, uint32_t at)
+/* A request with the same arguments before its fields would pass the same checks. */
+static bool can_join(const struct exec *x, const struct request *q, uint32_t at)
 {
-    if (q->argc < at + 2 || (q->argc - at) % 2 != 0 || q->size >= FOLLOWER_MAX)
+    if (q->argc < at + 2 || (q->argc - at) % 2 != 0 || q->size >= PIPELINED_MAX)
         return false;
     for (uint32_t i = 0; i < at; i++)
         if (!slice_eq(q->argv[i], x->argv[i]))
@@ -105,8 +105,8 @@ static bool is_alike(const struct exec *x, const struct request *q, uint32_t at)
     return true;
 }
 
-/* Returns how many of the requests behind were added. Monitors are to see each command in its turn. */
-static uint32_t add_followers(const struct exec *x, struct topic_keys *all, uint32_t at, size_t max)
+/* Returns how many pipelined requests were added. Adds none during MONITOR, which must see each command. */
+static uint32_t add_pipelined(const struct exec *x, struct topic_keys *all, uint32_t at, size_t max)
 {
     enum { FRAMING = 128 }; /* a record is longer than its request by less than this */
     uint32_t n = 0;
@@ -114,9 +114,9 @@ static uint32_t add_followers(const struct exec *x, struct topic_keys *all, uint
     if (x->s->reply_off || x->s->reply_skip || __atomic_load_n(&x->w->front->look_ns, __ATOMIC_RELAXED) == 0)
         return 0;
     for (; n < all->offered; n++) {
-        const struct request *q = &all->behind[n];
+        const struct request *q = &all->pipelined[n];
 
-        if (!is_alike(x, q, at) || all->batch.bytes.len + q->size + FRAMING > max)
+        if (!can_join(x, q, at) || all->batch.bytes.len + q->size + FRAMING > max)
             break;
         stream_entry_add(&all->batch, q->argv + at, (q->argc - at) / 2);
     }
@@ -139,7 +139,7 @@ static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_
     err = stream_append(u->stream, u->all->batch.bytes.data, &h, exec_now_ms(x), NULL, &done);
     if (err != 0)
         return err;
-    x->unknown = true; /* should the partition refuse to be left, no error may say that it was not done */
+    x->unknown = true; /* if unlocking the partition fails, the error must not imply "not done" */
     if (x->w->hold != NULL)
         hold_note(x->w, l, done.next, true);
     if (flushes)
@@ -154,18 +154,18 @@ static int append(struct exec *x, struct topic_use *u, struct kv_stream_id *ret_
     return 0;
 }
 
-static void answer_followers(struct exec *x, struct topic_keys *all, uint32_t n, struct kv_stream_id id)
+static void reply_pipelined(struct exec *x, struct topic_keys *all, uint32_t n, struct kv_stream_id id)
 {
-    struct exec follower = *x;
+    struct exec other = *x;
 
     for (; all->taken < n; all->taken++) {
         size_t mark = x->r.out->len;
 
         id.seq++;
         reply_stream_id(&x->r, id);
-        follower.argv = all->behind[all->taken].argv;
-        follower.argc = all->behind[all->taken].argc;
-        exec_count(&follower, 0, mark);
+        other.argv = all->pipelined[all->taken].argv;
+        other.argc = all->pipelined[all->taken].argc;
+        exec_count(&other, 0, mark);
     }
     __atomic_store_n(&x->w->commands, x->w->commands + n, __ATOMIC_RELAXED);
 }
@@ -206,7 +206,7 @@ static bool add_entry(struct exec *x, struct batch_builder *b, uint32_t at, size
     return false;
 }
 
-/* The trim that leaves fewest entries stands for all of a transaction's. */
+/* A transaction applies only the trim that leaves the fewest entries. */
 static void note_trim(struct topic_multi *m, struct kv_stream_trim how)
 {
     how.length = MIN_OF(how.length + m->left, (uint64_t)INT64_MAX);
@@ -214,14 +214,14 @@ static void note_trim(struct topic_multi *m, struct kv_stream_trim how)
         m->trim = how;
 }
 
-/* topic_key_multi.c. After one has failed, `left` does not come down to 0. */
+/* One XADD of a transaction (topic_key_multi.c). After a failure, `left` never reaches 0. */
 static void add_queued(struct exec *x, struct topic_use *u, const struct kv_stream_add *how, uint32_t at,
                        size_t max)
 {
     struct topic_multi *m = &u->all->multi;
     struct batch_builder *b = &u->all->batch;
     struct kv_stream_id id;
-    int64_t gone;
+    int64_t trimmed;
     int err;
 
     if (!m->began)
@@ -242,7 +242,7 @@ static void add_queued(struct exec *x, struct topic_use *u, const struct kv_stre
     for (; id.seq < (uint64_t)u->wrote; id.seq++)
         reply_stream_id(&x->r, id);
     if (m->trim.by != KV_TRIM_NONE)
-        (void)trim(x, u, &m->trim, &gone);
+        (void)trim(x, u, &m->trim, &trimmed);
 }
 
 void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
@@ -252,8 +252,8 @@ void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
     size_t max = (size_t)topo_topic_number(u->topic, "max.message.bytes",
                                            CONFIG_GET(x->w->front->o.config, kafka_message_max_bytes));
     struct kv_stream_id id;
-    uint32_t followers;
-    int64_t gone;
+    uint32_t joined;
+    int64_t trimmed;
     int err;
 
     if (x->in_exec) {
@@ -263,14 +263,14 @@ void topic_key_add(struct exec *x, const struct kv_stream_add *how, uint32_t at)
     batch_begin(b, exec_now_ms(x));
     if (!may_add(x, u, how) || !add_entry(x, b, at, max))
         return;
-    followers = add_followers(x, u->all, at, max);
+    joined = add_pipelined(x, u->all, at, max);
     err = append(x, u, &id);
     if (err != 0) {
         topic_key_fail(x, err);
         return;
     }
     reply_stream_id(&x->r, id);
-    answer_followers(x, u->all, followers, id);
+    reply_pipelined(x, u->all, joined, id);
     if (how->trim.by != KV_TRIM_NONE)
-        (void)trim(x, u, &how->trim, &gone); /* the entry is there; the next one trims again */
+        (void)trim(x, u, &how->trim, &trimmed); /* the entry is stored; the next XADD retries the trim */
 }

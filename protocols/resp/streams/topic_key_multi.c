@@ -1,7 +1,7 @@
-/* A transaction of nothing but XADDs to one topic, which is what many clients make of a pipeline. It is one
- * batch, and so atomic. EXEC runs it as any other, with its watches and rules: each XADD adds to the batch,
- * and the last one appends it and answers for all (topic_key_add.c). So an XADD that fails discards them all.
- * Nothing may wait within EXEC, so the log is opened before. */
+/* Transactions that contain only XADDs to one topic, as many clients send for a pipeline. They form one batch
+ * and are therefore atomic. EXEC applies WATCH and ACLs as usual. Each XADD adds to the batch, and the last
+ * one appends it and writes all replies (topic_key_add.c), so one failed XADD discards them all. EXEC cannot
+ * block, so the log is opened first. */
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/streams/topic_key_private.h"
 #include "protocols/resp/transaction.h"
@@ -43,12 +43,12 @@ static bool open_log(struct exec *x, bool *ret_is_topic)
     add.argc = ARRAY_LEN(argv);
     ok = exec_enter_keys(&add, &(struct command_keys){.first = 1, .last = 1, .step = 1}) &&
          topic_key_try(&add, ret_is_topic);
-    (void)exec_leave(&add); /* EXEC meets the same */
+    (void)exec_leave(&add); /* EXEC will get the same error */
     x->outcome = add.outcome;
     return ok;
 }
 
-/* Of EXEC's array, the first error becomes the whole reply. */
+/* Replaces EXEC's reply array with its first error. */
 static void discard(struct exec *x, size_t mark)
 {
     struct buf *out = x->r.out;
@@ -74,7 +74,7 @@ void topic_multi_exec(struct exec *x)
     }
     *m = (struct topic_multi){.key = m->key, .left = is_topic ? (uint32_t)transaction_count(x->s) : 0};
     x->cmd->handler(x);
-    if (m->appended && x->r.out->data[mark] == '-') /* no error may say that it was not done */
+    if (m->appended && x->r.out->data[mark] == '-') /* an error reply would imply "not done" */
         conn_abort(x->s->c, ERR_IO);
     else if (m->began && !m->appended && x->r.out->data[mark] == '*')
         discard(x, mark);

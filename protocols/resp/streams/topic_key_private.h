@@ -1,4 +1,4 @@
-/* What the files of keys that are topics share. */
+/* State and functions shared by the files for topic-backed streams. */
 #ifndef GM_RESP_STREAMS_TOPIC_KEY_PRIVATE_H
 #define GM_RESP_STREAMS_TOPIC_KEY_PRIVATE_H
 
@@ -13,40 +13,40 @@ struct topic_use {
     struct topic_keys *all;
     uint64_t topic_id;
     struct entries entries;
-    int64_t wrote; /* the log's end behind its last XADD */
-    /* of the command, until topic_key_done */
-    struct stream *stream; /* counted; NULL: it needs no log */
-    bool bounded;          /* lent.start and lent.end stay while it reads, or it would never catch up */
-    int failed;            /* in the background */
+    int64_t wrote; /* the log's end after the session's last XADD */
+    /* per command, until topic_key_done */
+    struct stream *stream; /* reference; NULL if no log is needed */
+    bool bounded;          /* lent.start and lent.end are fixed, or a read would never catch up */
+    int failed;            /* the background job's error */
     struct stream_waiter waiter;
-    uint64_t group; /* not 0: `entries` go back to the worker, for this group's next consumer */
-    /* of one run of it */
-    const struct topo_topic *topic; /* borrowed from the view; NULL: not of this run */
+    uint64_t group; /* if not 0, the worker caches `entries` for this group's next consumer */
+    /* per run of the command */
+    const struct topo_topic *topic; /* borrowed from the view; NULL if unused in this run */
     struct kv_lent lent;
-    bool lends, wished;
+    bool attached, requested;
 };
 
 struct topic_multi {
     struct buf key; /* the topic to which the transaction's first command adds; empty: none */
-    /* of its EXEC */
+    /* during EXEC */
     uint32_t left; /* XADDs that are not in the batch yet */
     struct kv_stream_trim trim;
     bool began, appended;
 };
 
 struct topic_keys {
-    struct session *s; /* NULL: it has gone, and this waits for its job or mail */
+    struct session *s; /* NULL once closed, while a job or mail is pending */
     struct worker *worker;
     struct list uses;             /* owned, the latest first */
     bool running;                 /* a command is under way, perhaps parked */
-    bool recent;                  /* one was since the last tick */
-    uint32_t topics, others;      /* keys of the run */
-    struct access_rights *rights; /* owned: of this user, as of this index */
+    bool recent;                  /* a command ran since the last tick */
+    uint32_t topics, others;      /* key counts of this run */
+    struct access_rights *rights; /* owned: cached for `user` at rights_index */
     char *user;
     uint64_t rights_index;
-    struct topic_job *job; /* owned; NULL mostly */
+    struct topic_job *job; /* owned; usually NULL */
     /* topic_key_add.c */
-    const struct request *behind; /* borrowed during one command */
+    const struct request *pipelined; /* borrowed during one command */
     uint32_t offered, taken;
     struct batch_builder batch;
     struct topic_multi multi;
@@ -61,33 +61,32 @@ struct topic_keys {
 };
 
 /* ---- topic_key.c ---- */
-struct topic_keys *topic_keys_of(struct session *s); /* made when it has none */
-/* All that precedes the handler. False: an error was written, or the command is parked. */
+struct topic_keys *topic_keys_of(struct session *s); /* created on first use */
+/* Runs all steps before the handler. Returns false if an error was written or the command is parked. */
 bool topic_key_try(struct exec *x, bool *ret_has_topics);
 struct topic_use *topic_use_of(const struct exec *x, struct slice key); /* NULL: an ordinary key */
 /* "ERR `what` is not supported: …"; returns false. */
 bool topic_key_refuse(struct exec *x, struct slice key, const char *what);
 /* False: an error was written. */
 bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t operation);
-/* Answers an error of the log, or parks the command when it will pass; returns false. */
+/* Replies with a log error, or parks the command if the error is transient. Returns false. */
 bool topic_key_fail(struct exec *x, int err);
-void topic_keys_release(
-    struct topic_keys *all); /* of a session that has gone: frees it if nothing is under way */
+void topic_keys_release(struct topic_keys *all); /* after close: frees it unless work is pending */
 
 /* ---- topic_key_multi.c ---- */
-/* The first command of a transaction adds to this topic, or (empty) to none. */
+/* Records the topic that a transaction's first command appends to; empty for none. */
 void topic_multi_begin(struct session *s, struct slice key);
 bool topic_multi_is_queued(const struct session *s);
-/* These two while it is. True: an error was written. */
+/* The next two require topic_multi_is_queued. True: an error was written. */
 bool topic_multi_refuse_other(struct exec *x);
 void topic_multi_exec(struct exec *x); /* in place of the handler */
 
 /* ---- topic_key_read.c ---- */
-/* Both as topic_key_for_range. */
+/* Both return the same as topic_key_for_range. */
 bool topic_use_open(struct exec *x, struct topic_use *u);
-bool topic_use_wish(struct exec *x, struct topic_use *u, const struct entries_wish *w);
+bool topic_use_fetch(struct exec *x, struct topic_use *u, const struct entries_query *w);
 void topic_use_drop_window(struct topic_use *u);
-/* The command is over: what was read ahead is kept where the next one will look. */
+/* After a command, caches its read-ahead for the next one. */
 void topic_use_keep_window(struct resp_worker *w, struct topic_use *u);
 
 #endif

@@ -1,5 +1,5 @@
-/* Gets the entries that a handler is about to use. The worker tries first; what it may not wait for is a job,
- * during which the connection's input is paused. */
+/* Loads the topic entries that a handler needs. The worker tries first. A read that would block becomes a
+ * background job, during which the connection's input is paused. */
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -9,19 +9,19 @@
 
 enum { GROUP_WINDOWS = 16, WINDOW_KEPT = 4 << 20 };
 
-/* The consumers of a group take turns, so what one has read ahead is another's. */
+/* A group's consumers read in turn, so they share one read-ahead window. */
 struct group_window {
-    uint64_t topic_id, group; /* a hash of its name; any window of the topic would be right */
+    uint64_t topic_id, group; /* hash of its name; collisions are harmless */
     struct entries entries;
 };
 
 struct topic_job {
     struct bg_job bg;
-    struct topic_use *use; /* the job's alone until it is done */
+    struct topic_use *use; /* used only by the job until it is done */
     struct stream_table *streams;
     struct stream_place place; /* to open */
     char topic[TOPO_STREAM_NAME_MAX];
-    struct entries_wish wish; /* to read, with `ids` */
+    struct entries_query wish; /* to read, with `ids` */
     int64_t end;
     struct buf ids;
 };
@@ -95,9 +95,9 @@ bool topic_use_open(struct exec *x, struct topic_use *u)
     return park_for(x, j, BG_FREE, open_run);
 }
 
-bool topic_use_wish(struct exec *x, struct topic_use *u, const struct entries_wish *w)
+bool topic_use_fetch(struct exec *x, struct topic_use *u, const struct entries_query *w)
 {
-    /* An id behind an earlier end may be pending by now, and must not be taken for gone. */
+    /* An id past the earlier end may be pending by now, and must not be treated as deleted. */
     int64_t end = w->kind == ENTRIES_IDS ? stream_last_stable(u->stream) : (int64_t)u->lent.end;
     struct topic_job *j;
     int err;
@@ -144,7 +144,7 @@ void topic_use_keep_window(struct resp_worker *w, struct topic_use *u)
 {
     struct group_window *g;
 
-    if (u->entries.has != ENTRIES_AHEAD || u->entries.window.items.cap > WINDOW_KEPT)
+    if (u->entries.has != ENTRIES_FORWARD || u->entries.window.items.cap > WINDOW_KEPT)
         topic_use_drop_window(u);
     if (u->group == 0)
         return;
@@ -162,16 +162,16 @@ void topic_key_free_windows(struct resp_worker *w)
     mem_free(w->group_windows);
 }
 
-/* ---- what handlers need ---- */
+/* ---- loading entries for handlers ---- */
 
-static bool lend_entries(struct exec *x, struct topic_use *u, const struct entries_wish *w)
+static bool load_entries(struct exec *x, struct topic_use *u, const struct entries_query *w)
 {
-    if (u->wished)
+    if (u->requested)
         return topic_key_refuse(x, u->lent.key, "naming it twice");
-    u->wished = true;
+    u->requested = true;
     if (w->kind == ENTRIES_IDS ? w->n == 0 : w->count == 0 || kv_stream_id_cmp(w->from, w->to) > 0)
         return true;
-    if (!topic_use_wish(x, u, w))
+    if (!topic_use_fetch(x, u, w))
         return false;
     u->lent.window = &u->entries.window;
     return true;
@@ -180,9 +180,9 @@ static bool lend_entries(struct exec *x, struct topic_use *u, const struct entri
 bool topic_key_for_range(struct exec *x, struct slice key, struct kv_stream_id from, struct kv_stream_id to,
                          uint64_t count, bool back)
 {
-    struct entries_wish w = {.kind = ENTRIES_RANGE, .from = from, .to = to, .count = count, .back = back};
+    struct entries_query w = {.kind = ENTRIES_RANGE, .from = from, .to = to, .count = count, .back = back};
 
-    return lend_entries(x, topic_use_of(x, key), &w);
+    return load_entries(x, topic_use_of(x, key), &w);
 }
 
 static int compare_ids(const void *a, const void *b)
@@ -193,7 +193,7 @@ static int compare_ids(const void *a, const void *b)
 bool topic_key_for_claim(struct exec *x, struct slice key, const struct kv_stream_id *ids, size_t n)
 {
     struct kv_stream_id *sorted = mem_calloc(n + 1, sizeof(*sorted));
-    struct entries_wish w = {.kind = ENTRIES_IDS, .ids = sorted};
+    struct entries_query w = {.kind = ENTRIES_IDS, .ids = sorted};
     bool ok;
 
     for (size_t i = 0; i < n; i++)
@@ -202,7 +202,7 @@ bool topic_key_for_claim(struct exec *x, struct slice key, const struct kv_strea
     for (size_t i = 0; i < n; i++)
         if (w.n == 0 || kv_stream_id_cmp(sorted[w.n - 1], sorted[i]) != 0)
             sorted[w.n++] = sorted[i];
-    ok = lend_entries(x, topic_use_of(x, key), &w);
+    ok = load_entries(x, topic_use_of(x, key), &w);
     mem_free(sorted);
     return ok;
 }
@@ -214,29 +214,29 @@ bool topic_key_for_ends(struct exec *x, struct slice key)
     return topic_key_for_claim(x, key, (struct kv_stream_id[]){e->first, e->last}, 2);
 }
 
-struct gathering {
+struct id_scan {
     struct buf ids;
-    uint64_t count, looks;
+    uint64_t count, attempts;
     int64_t now_ms, idle_ms;
 };
 
-static bool gather(const struct kv_pending_info *p, void *arg)
+static bool collect(const struct kv_pending_info *p, void *arg)
 {
-    struct gathering *g = arg;
+    struct id_scan *g = arg;
 
     if (g->idle_ms == 0 || kv_ms_since(p->delivered_ms, g->now_ms) >= g->idle_ms) {
         buf_put(&g->ids, &p->id, sizeof(p->id));
         g->count--;
     }
-    return g->count != 0 && --g->looks != 0;
+    return g->count != 0 && --g->attempts != 0;
 }
 
-static bool lend_pending(struct exec *x, struct slice key, struct slice group, struct slice consumer,
-                         struct kv_stream_id from, struct gathering *g)
+static bool load_pending(struct exec *x, struct slice key, struct slice group, struct slice consumer,
+                         struct kv_stream_id from, struct id_scan *g)
 {
     bool ok;
 
-    kv_pending_each(exec_kv(x, key), key, group, consumer, from, KV_STREAM_ID_MAX, gather, g);
+    kv_pending_each(exec_kv(x, key), key, group, consumer, from, KV_STREAM_ID_MAX, collect, g);
     ok = topic_key_for_claim(x, key, (const void *)g->ids.data, g->ids.len / sizeof(from));
     buf_fini(&g->ids);
     return ok;
@@ -245,18 +245,21 @@ static bool lend_pending(struct exec *x, struct slice key, struct slice group, s
 bool topic_key_for_claim_any(struct exec *x, struct slice key, const struct kv_claim *how,
                              struct kv_stream_id from, uint64_t count)
 {
-    struct gathering g = {.count = count,
-                          .looks = count * KV_CLAIM_LOOKS,
-                          .now_ms = exec_kv(x, key)->now_ms,
-                          .idle_ms = how->idle_ms};
+    struct id_scan g = {.count = count,
+                        .attempts = count * KV_CLAIM_ATTEMPTS,
+                        .now_ms = exec_kv(x, key)->now_ms,
+                        .idle_ms = how->idle_ms};
 
-    return lend_pending(x, key, how->group, SLICE_NONE, from, &g);
+    return load_pending(x, key, how->group, SLICE_NONE, from, &g);
 }
 
 bool topic_key_for_read(struct exec *x, struct slice key, const struct kv_deliver *how)
 {
-    struct entries_wish w = {
-        .kind = ENTRIES_RANGE, .from = how->after, .to = KV_STREAM_ID_MAX, .count = how->count, .some = true};
+    struct entries_query w = {.kind = ENTRIES_RANGE,
+                              .from = how->after,
+                              .to = KV_STREAM_ID_MAX,
+                              .count = how->count,
+                              .partial_ok = true};
     struct topic_use *u = topic_use_of(x, key);
     struct kv_group_info group;
 
@@ -264,7 +267,7 @@ bool topic_key_for_read(struct exec *x, struct slice key, const struct kv_delive
         return true;
     if (how->claim)
         return topic_key_refuse(x, key, "XREADGROUP with CLAIM");
-    if (how->group.data != NULL && !how->again) {
+    if (how->group.data != NULL && !how->history) {
         CHECK(kv_group_info(exec_kv(x, key), key, how->group, &group) == 0);
         w.from = group.last_id;
         if (u->group == 0)
@@ -272,8 +275,8 @@ bool topic_key_for_read(struct exec *x, struct slice key, const struct kv_delive
     }
     if (!kv_stream_id_next(&w.from))
         w.count = 0;
-    if (!how->again || w.count == 0)
-        return lend_entries(x, u, &w);
-    return lend_pending(x, key, how->group, how->consumer, w.from,
-                        &(struct gathering){.count = how->count, .looks = how->count});
+    if (!how->history || w.count == 0)
+        return load_entries(x, u, &w);
+    return load_pending(x, key, how->group, how->consumer, w.from,
+                        &(struct id_scan){.count = how->count, .attempts = how->count});
 }

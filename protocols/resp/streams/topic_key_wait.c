@@ -1,15 +1,15 @@
-/* XREAD and XREADGROUP that wait for a topic. Its log grows without the partition's lock, so nobody can serve
- * them there as blocked.h has it. The command stays in the input instead, and runs again whenever the topic
- * has news, and now and then for all else: its group may have gone, or the user's rights. To CLIENT LIST and
- * CLIENT UNBLOCK the session is a blocked one. */
+/* Blocking XREAD and XREADGROUP on a topic-backed stream. A topic's log grows without the partition lock, so
+ * the writer cannot serve blocked clients as in blocked.h. The command stays in the input instead. It runs
+ * again when the topic changes, and periodically to detect a deleted group or revoked permissions. CLIENT
+ * LIST and CLIENT UNBLOCK treat the session as blocked. */
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/streams/topic_key_private.h"
 #include "protocols/resp/streams/topic_streams.h"
 
 enum {
-    LOOK_MS = 1000,
-    LOOK_AT_OTHERS_MS = 10, /* ordinary streams among its keys wake nobody */
+    POLL_MS = 1000,
+    POLL_OTHERS_MS = 10, /* ordinary streams among its keys do not wake it */
 };
 
 void topic_key_keep_id(struct exec *x, uint32_t nth, struct kv_stream_id *id)
@@ -30,13 +30,13 @@ static void run_again(struct topic_keys *all)
     blocked_end(all->s, false);
 }
 
-static void look_again(struct worker *w, struct io_timer *t)
+static void on_timer(struct worker *w, struct io_timer *t)
 {
     (void)w;
     run_again(CONTAINER_OF(t, struct topic_keys, timer));
 }
 
-static void mail_came(struct worker *w, struct mail *m)
+static void on_mail(struct worker *w, struct mail *m)
 {
     struct topic_keys *all = CONTAINER_OF(m, struct topic_keys, mail);
 
@@ -55,11 +55,11 @@ static void notified(struct stream_waiter *w)
 
     if (__atomic_exchange_n(&all->mailed, true, __ATOMIC_ACQ_REL))
         return;
-    all->mail.deliver = mail_came;
+    all->mail.deliver = on_mail;
     worker_post(all->worker, &all->mail);
 }
 
-/* The next run answers. */
+/* The command's next run writes the reply. */
 static void ended(struct blocked_condition *c, struct reply *r)
 {
     struct topic_keys *all = CONTAINER_OF(c, struct topic_keys, condition);
@@ -91,14 +91,14 @@ static void listen_to(struct topic_use *u)
     stream_wait(u->stream, &u->waiter);
     if ((uint64_t)stream_last_stable(u->stream) != u->lent.end || stream_is_closed(u->stream) ||
         stream_is_deleted(u->stream))
-        notified(&u->waiter); /* it happened in between */
+        notified(&u->waiter); /* it changed before the waiter was registered */
 }
 
 void topic_key_wait(struct exec *x, uint64_t timeout_ms)
 {
     struct topic_keys *all = x->s->topic_keys;
     uint64_t now_ms = worker_now_us(all->worker) / 1000;
-    uint64_t look_ms = all->others != 0 ? LOOK_AT_OTHERS_MS : LOOK_MS;
+    uint64_t poll_ms = all->others != 0 ? POLL_OTHERS_MS : POLL_MS;
 
     if (all->until_ms == 0)
         all->until_ms = timeout_ms == 0 ? UINT64_MAX : now_ms + timeout_ms + 1;
@@ -113,15 +113,15 @@ void topic_key_wait(struct exec *x, uint64_t timeout_ms)
     LIST_FOREACH (n, &all->uses)
         if (LIST_ENTRY(n, struct topic_use, node)->topic != NULL)
             listen_to(LIST_ENTRY(n, struct topic_use, node));
-    io_timer_init(&all->timer, look_again);
-    io_timer_start(all->worker, &all->timer, MIN_OF(all->until_ms - now_ms, look_ms), 0);
+    io_timer_init(&all->timer, on_timer);
+    io_timer_start(all->worker, &all->timer, MIN_OF(all->until_ms - now_ms, poll_ms), 0);
     all->condition = (struct blocked_condition){.reply = ended, .release = release, .interrupt = interrupted};
     blocked_on_condition(x, 0, &all->condition);
     cluster_retry_end(x->s);
     x->outcome = EXEC_PARKED;
 }
 
-/* ---- those that began to wait before the topic was there ---- */
+/* ---- clients that blocked before the topic was created ---- */
 
 struct creation {
     struct mail mail;
@@ -129,32 +129,32 @@ struct creation {
     struct buf name;
 };
 
-static void tell_session(struct conn *c, void *arg)
+static void wake_session(struct conn *c, void *arg)
 {
-    const struct creation *news = arg;
-    struct session *s = session_find(news->w, c->id);
+    const struct creation *event = arg;
+    struct session *s = session_find(event->w, c->id);
 
     if (s != NULL)
-        blocked_run_again(s, buf_slice(&news->name));
+        blocked_run_again(s, buf_slice(&event->name));
 }
 
-static void hear_creation(struct worker *w, struct mail *m)
+static void on_creation(struct worker *w, struct mail *m)
 {
-    struct creation *news = CONTAINER_OF(m, struct creation, mail);
+    struct creation *event = CONTAINER_OF(m, struct creation, mail);
 
-    if (__atomic_load_n(&news->w->blocked_now, __ATOMIC_RELAXED) != 0)
-        worker_each_conn(w, tell_session, news);
-    buf_fini(&news->name);
-    mem_free(news);
+    if (__atomic_load_n(&event->w->blocked_now, __ATOMIC_RELAXED) != 0)
+        worker_each_conn(w, wake_session, event);
+    buf_fini(&event->name);
+    mem_free(event);
 }
 
 void resp_front_stream_created(struct resp_front *f, struct slice name)
 {
     for (unsigned i = 0; i < f->workers_count; i++) {
-        struct creation *news = mem_alloc(sizeof(*news));
+        struct creation *event = mem_alloc(sizeof(*event));
 
-        *news = (struct creation){.mail.deliver = hear_creation, .w = &f->workers[i]};
-        buf_put_slice(&news->name, name);
-        worker_post(news->w->worker, &news->mail);
+        *event = (struct creation){.mail.deliver = on_creation, .w = &f->workers[i]};
+        buf_put_slice(&event->name, name);
+        worker_post(event->w->worker, &event->mail);
     }
 }

@@ -1,4 +1,4 @@
-/* What the server tells the RESP front end of topics. */
+/* Calls from the server that connect topics to the RESP front end. */
 #ifndef GM_RESP_STREAMS_TOPIC_STREAMS_H
 #define GM_RESP_STREAMS_TOPIC_STREAMS_H
 
@@ -9,8 +9,8 @@ struct stream_table;
 
 /* Borrowed; before workers_start. Without it no key is a topic. */
 void resp_front_set_streams(struct resp_front *f, struct stream_table *streams);
-/* A topic that is a Redis stream was created: who waits for its key waits for the topic. Any thread, while the
- * workers run. */
+/* Reports a new topic-backed stream, so that clients blocked on its key wait for the topic. Any thread, while
+ * the workers run. */
 void resp_front_stream_created(struct resp_front *f, struct slice name);
 
 #endif

@@ -1,4 +1,4 @@
-/* The run of a benchmark and its report. See bench.h. */
+/* Runs a benchmark and prints its report. See bench.h. */
 #include "ctl/bench/bench.h"
 
 #include <hiredis/hiredis.h>
@@ -14,15 +14,15 @@
 
 enum {
     BATCH_BYTES = 1000000,
-    UNDER_WAY_BYTES = 256 << 20,
+    IN_FLIGHT_BYTES = 256 << 20,
     OVERHEAD = 64,
-    PATIENCE_MS = 30000,
-    LOOK_NS = 100000000
+    TIMEOUT_MS = 30000,
+    POLL_NS = 100000000
 };
 
 static volatile sig_atomic_t interrupted;
 
-static void hear(int number)
+static void on_signal(int number)
 {
     (void)number;
     interrupted = 1;
@@ -31,26 +31,27 @@ static void hear(int number)
 struct run {
     struct bench *b;
     const struct bench_protocol *protocol;
-    char *address;       /* owned: the one that the node told */
-    uint64_t sent, most; /* requests */
-    uint64_t began_ns, end_ns, heard_ns;
-    unsigned turn;
+    char *address;        /* owned; as reported by the node */
+    uint64_t sent, limit; /* requests */
+    uint64_t began_ns, end_ns, last_reply_ns;
+    unsigned next_lane;
 };
 
-/* ---- where to ---- */
+/* ---- target address ---- */
 
-/* Also bounds the run, which must not fill the disk that others write to. */
-static bool ask_node(struct run *r)
+/* Also limits the number of requests, so that the run cannot fill a disk that others write to. */
+static bool query_node(struct run *r)
 {
     struct bench *b = r->b;
     json_t *status = client_status(&b->options, &b->code);
     char key[16];
-    json_int_t room = json_integer_value(json_object_get(json_object_get(status, "log"), "disk_free_bytes"));
+    json_int_t disk_free =
+        json_integer_value(json_object_get(json_object_get(status, "log"), "disk_free_bytes"));
 
     snprintf(key, sizeof(key), "%s%s", r->protocol->name, b->options.tls ? "_tls" : "");
     b->address = r->address = client_listener(status, key, &b->options);
-    if (room > 0)
-        r->most = (uint64_t)room / 4 / ((uint64_t)(b->size + OVERHEAD) * (uint64_t)b->batch);
+    if (disk_free > 0)
+        r->limit = (uint64_t)disk_free / 4 / ((uint64_t)(b->size + OVERHEAD) * (uint64_t)b->batch);
     json_decref(status);
     return b->code == EXIT_DONE &&
            (b->address != NULL ||
@@ -59,29 +60,29 @@ static bool ask_node(struct run *r)
 
 /* ---- the run ---- */
 
-static uint64_t under_way(const struct bench_lane *lane)
+static uint64_t in_flight(const struct bench_lane *lane)
 {
     return lane->sent - (lane->reader.c == NULL ? lane->answered : MIN_OF(lane->answered, lane->received));
 }
 
-static bool sends(const struct run *r, uint64_t now_ns)
+static bool should_send(const struct run *r, uint64_t now_ns)
 {
-    return !interrupted && r->b->first_error == NULL && now_ns < r->end_ns && r->sent < r->most;
+    return !interrupted && r->b->first_error == NULL && now_ns < r->end_ns && r->sent < r->limit;
 }
 
-/* Returns how long it is until the next request is due. */
+/* Returns the time until the next request is due. */
 static uint64_t send_due(struct run *r, uint64_t now_ns)
 {
     struct bench *b = r->b;
 
-    for (unsigned full = 0; full < b->lane_count && sends(r, now_ns); r->turn++) {
-        struct bench_lane *lane = &b->lanes[r->turn % b->lane_count];
+    for (unsigned full = 0; full < b->lane_count && should_send(r, now_ns); r->next_lane++) {
+        struct bench_lane *lane = &b->lanes[r->next_lane % b->lane_count];
         uint64_t due_ns =
             b->rate == 0 ? now_ns : r->began_ns + (uint64_t)((double)r->sent * b->batch * 1e9 / b->rate);
 
         if (due_ns > now_ns)
-            return MIN_OF(due_ns - now_ns, (uint64_t)LOOK_NS);
-        full = under_way(lane) >= (uint64_t)b->depth ? full + 1 : 0;
+            return MIN_OF(due_ns - now_ns, (uint64_t)POLL_NS);
+        full = in_flight(lane) >= (uint64_t)b->depth ? full + 1 : 0;
         if (full != 0)
             continue;
         lane->due_ns[lane->sent % (uint64_t)b->depth] = due_ns;
@@ -89,7 +90,7 @@ static uint64_t send_due(struct run *r, uint64_t now_ns)
         lane->sent++;
         r->sent++;
     }
-    return LOOK_NS;
+    return POLL_NS;
 }
 
 static struct wire *link_at(struct bench *b, unsigned i)
@@ -97,7 +98,7 @@ static struct wire *link_at(struct bench *b, unsigned i)
     return i % 2 == 0 ? &b->lanes[i / 2].writer : &b->lanes[i / 2].reader;
 }
 
-static void exchange(struct run *r, uint64_t wait_ns)
+static void poll_io(struct run *r, uint64_t wait_ns)
 {
     struct pollfd fds[2 * BENCH_LANES_MAX];
     struct bench *b = r->b;
@@ -115,45 +116,45 @@ static void exchange(struct run *r, uint64_t wait_ns)
     for (unsigned i = 0; i < count && b->code == EXIT_DONE; i++) {
         struct bench_lane *lane = &b->lanes[i / 2];
         struct wire *link = link_at(b, i);
-        uint64_t before = under_way(lane);
+        uint64_t before = in_flight(lane);
 
         if ((fds[i].revents & ~POLLOUT) != 0 && bench_transfer(b, link, true))
             buf_consume(&link->in, r->protocol->take(b, lane, link));
-        if (under_way(lane) != before)
-            r->heard_ns = clock_mono_ns();
+        if (in_flight(lane) != before)
+            r->last_reply_ns = clock_mono_ns();
     }
 }
 
 static bool is_idle(const struct bench *b)
 {
     for (unsigned i = 0; i < b->lane_count; i++)
-        if (under_way(&b->lanes[i]) != 0)
+        if (in_flight(&b->lanes[i]) != 0)
             return false;
     return true;
 }
 
-/* Returns the seconds that it took. */
+/* Returns the elapsed seconds. */
 static double run(struct run *r)
 {
     struct bench *b = r->b;
-    uint64_t now_ns = r->began_ns = r->heard_ns = clock_mono_ns();
+    uint64_t now_ns = r->began_ns = r->last_reply_ns = clock_mono_ns();
     struct progress progress;
 
     r->end_ns = now_ns + (uint64_t)b->time_ms * 1000000;
     for (unsigned i = 0; i < b->lane_count; i++)
         b->lanes[i].due_ns = mem_calloc((size_t)b->depth, sizeof(uint64_t));
     progress_begin(&progress, "bench", r->end_ns - now_ns);
-    for (; b->code == EXIT_DONE && b->first_error == NULL && (sends(r, now_ns) || !is_idle(b));
+    for (; b->code == EXIT_DONE && b->first_error == NULL && (should_send(r, now_ns) || !is_idle(b));
          now_ns = clock_mono_ns()) {
         if (is_idle(b))
-            r->heard_ns = now_ns;
-        if (now_ns > r->heard_ns + (interrupted ? 1000 : (uint64_t)b->options.timeout_ms) * 1000000)
+            r->last_reply_ns = now_ns;
+        if (now_ns > r->last_reply_ns + (interrupted ? 1000 : (uint64_t)b->options.timeout_ms) * 1000000)
             (void)bench_fail(b, "requests timed out; see gomsgctl why");
-        exchange(r, send_due(r, now_ns));
-        progress_look(&progress, now_ns - r->began_ns, 0);
+        poll_io(r, send_due(r, now_ns));
+        progress_update(&progress, now_ns - r->began_ns, 0);
     }
     progress_end(&progress);
-    if (r->sent >= r->most)
+    if (r->sent >= r->limit)
         fprintf(stderr, "gomsgctl: stopped early after writing a quarter of the node's free disk space\n");
     return (double)(now_ns - r->began_ns) / 1e9;
 }
@@ -185,9 +186,9 @@ static void report(const struct run *r, const struct verb *v, double seconds)
     json_decref(rows);
 }
 
-/* ---- the verb ---- */
+/* ---- the subcommand ---- */
 
-static bool read_line(const struct ctl_line *l, const struct verb *v, struct run *r)
+static bool parse_args(const struct ctl_line *l, const struct verb *v, struct run *r)
 {
     struct bench *b = r->b;
     const struct flag flags[] = {
@@ -202,10 +203,10 @@ static bool read_line(const struct ctl_line *l, const struct verb *v, struct run
         b->batch =
             r->protocol != &bench_kafka ? 1 : MAX_OF(1, MIN_OF(100, BATCH_BYTES / (b->size + OVERHEAD)));
     if (b->depth == 0)
-        b->depth = MIN_OF(r->protocol->depth, MAX_OF(1, UNDER_WAY_BYTES / 16 / b->clients / b->size));
+        b->depth = MIN_OF(r->protocol->depth, MAX_OF(1, IN_FLIGHT_BYTES / 16 / b->clients / b->size));
     if (strlen(b->vhost) > UINT8_MAX)
         fprintf(stderr, "gomsgctl: a virtual host name must be at most 255 bytes\n");
-    else if ((int64_t)b->size * b->batch * b->depth * b->clients > UNDER_WAY_BYTES)
+    else if ((int64_t)b->size * b->batch * b->depth * b->clients > IN_FLIGHT_BYTES)
         fprintf(stderr,
                 "gomsgctl: more than 256 MiB would be in flight: lower --size, --depth or --clients\n");
     else
@@ -216,25 +217,25 @@ static bool read_line(const struct ctl_line *l, const struct verb *v, struct run
 static void prepare(struct bench *b)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
-    uint64_t chance;
+    uint64_t nonce;
 
-    rand_secure(&chance, sizeof(chance));
-    snprintf(b->name, sizeof(b->name), "gomsg-bench-%016llx", (unsigned long long)chance);
+    rand_secure(&nonce, sizeof(nonce));
+    snprintf(b->name, sizeof(b->name), "gomsg-bench-%016llx", (unsigned long long)nonce);
     rand_secure(buf_reserve(&b->value, (size_t)b->size), (size_t)b->size);
     buf_advance(&b->value, (size_t)b->size);
     for (unsigned i = 0; i < BENCH_LANES_MAX; i++)
         b->lanes[i].index = i;
     if (b->options.user != NULL) /* while Ctrl-C still ends the program */
         (void)client_password(&b->options);
-    /* A second signal does not wait for the cleaning. */
+    /* A second signal exits without waiting for cleanup. */
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
         sigaction(signals[i],
-                  &(struct sigaction){.sa_handler = hear, .sa_flags = (int)(SA_RESTART | SA_RESETHAND)},
+                  &(struct sigaction){.sa_handler = on_signal, .sa_flags = (int)(SA_RESTART | SA_RESETHAND)},
                   NULL);
     signal(SIGPIPE, SIG_IGN);
 }
 
-/* The exit code. */
+/* Cleans up and returns the exit code. */
 static int finish(struct run *r)
 {
     struct bench *b = r->b;
@@ -246,7 +247,7 @@ static int finish(struct run *r)
     for (unsigned i = 0; i < 2 * BENCH_LANES_MAX; i++)
         wire_close(link_at(b, i));
     b->code = EXIT_DONE;
-    if (b->made && !r->protocol->close(b)) {
+    if (b->created && !r->protocol->close(b)) {
         fprintf(stderr, "gomsgctl: cannot delete the benchmark data %s*\n", b->name);
         code = EXIT_REFUSED;
     }
@@ -265,20 +266,20 @@ int bench_main(const struct ctl_line *l, const struct verb *v)
 {
     const char *name = strchr(v->words, ' ') + 1;
     struct bench *b = mem_zalloc(sizeof(*b));
-    struct run r = {.b = b, .most = UINT64_MAX};
+    struct run r = {.b = b, .limit = UINT64_MAX};
 
     r.protocol = strcmp(name, "resp") == 0    ? &bench_resp
                  : strcmp(name, "kafka") == 0 ? &bench_kafka
                                               : &bench_amqp;
     b->options = l->options;
-    b->options.timeout_ms = l->options.timeout_ms != 0 ? l->options.timeout_ms : PATIENCE_MS;
+    b->options.timeout_ms = l->options.timeout_ms != 0 ? l->options.timeout_ms : TIMEOUT_MS;
     b->vhost = "/";
     b->time_ms = 5000;
     b->size = 100;
     b->clients = 4;
-    if (!read_line(l, v, &r)) {
+    if (!parse_args(l, v, &r)) {
         b->code = EXIT_USAGE;
-    } else if (b->address != NULL || ask_node(&r)) {
+    } else if (b->address != NULL || query_node(&r)) {
         prepare(b);
         if (r.protocol->open(b) && !interrupted)
             report(&r, v, run(&r));

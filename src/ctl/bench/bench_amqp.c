@@ -13,7 +13,7 @@ static struct slice queue_of(const struct bench *b, unsigned index, char text[QU
 static bool report_failure(struct bench *b, const struct amqp_link *link)
 {
     if (link->code == 0 || link->code == AMQP_UNEXPECTED_FRAME)
-        return bench_broke(b, &link->wire);
+        return bench_io_error(b, &link->wire);
     return bench_fail(b, "server error: %s", link->wire.why);
 }
 
@@ -24,12 +24,12 @@ static bool expect(struct bench *b, struct amqp_link *link, uint32_t id)
 
 static bool enter(struct bench *b, struct amqp_link *link)
 {
-    struct amqp_door login = {.user = "guest", .password = "guest"};
+    struct amqp_endpoint login = {.user = "guest", .password = "guest"};
 
     if (!bench_dial(b, b->address, &link->wire))
         return false;
     if (b->options.user != NULL)
-        login = (struct amqp_door){.user = b->options.user, .password = client_password(&b->options)};
+        login = (struct amqp_endpoint){.user = b->options.user, .password = client_password(&b->options)};
     return amqp_link_handshake(link, &login, b->vhost, "gomsgctl bench") || report_failure(b, link);
 }
 
@@ -44,7 +44,7 @@ static bool open_lane(struct bench *b, struct bench_lane *lane)
 
     if (!enter(b, &lane->publisher) || !enter(b, reader))
         return false;
-    amqp_table_put_i32(&arguments, "x-expires", BENCH_LIFE_MS);
+    amqp_table_put_i32(&arguments, "x-expires", BENCH_TTL_MS);
     amqp_table_put_str(&arguments, "x-queue-type", SLICE_LIT("classic"));
     amqp_put_queue_declare(
         &reader->wire.out, CHANNEL,
@@ -52,7 +52,7 @@ static bool open_lane(struct bench *b, struct bench_lane *lane)
     buf_fini(&arguments);
     if (!expect(b, reader, AMQP_ID_queue_declare_ok))
         return false;
-    b->made = true;
+    b->created = true;
     b->lane_count++;
     amqp_put_basic_consume(&reader->wire.out, CHANNEL,
                            &(struct amqp_basic_consume){.queue = queue, .exclusive = true});
@@ -98,7 +98,7 @@ static void publish(struct bench *b, struct bench_lane *lane)
 }
 
 /* A lane has one queue, so confirms and deliveries come in the order of publishing. */
-static void take_method(struct bench *b, struct bench_lane *lane, const struct amqp_heard *m)
+static void take_method(struct bench *b, struct bench_lane *lane, const struct amqp_received *m)
 {
     struct amqp_connection_blocked blocked;
     struct amqp_basic_deliver delivery;
@@ -106,15 +106,15 @@ static void take_method(struct bench *b, struct bench_lane *lane, const struct a
 
     if (m->id == AMQP_ID_basic_ack && amqp_get_basic_ack(m->fields, &ack) == 0) {
         while (lane->answered < MIN_OF(ack.delivery_tag, lane->sent))
-            bench_note(b, 0, bench_answered(b, lane), 1);
+            bench_record(b, 0, bench_answered(b, lane), 1);
     } else if (m->id == AMQP_ID_basic_deliver && amqp_get_basic_deliver(m->fields, &delivery) == 0) {
         lane->position = (int64_t)delivery.delivery_tag;
         if (lane->received < lane->sent)
-            bench_note(b, 1, lane->due_ns[lane->received++ % (uint64_t)b->depth], 1);
+            bench_record(b, 1, lane->due_ns[lane->received++ % (uint64_t)b->depth], 1);
     } else if (m->id == AMQP_ID_basic_nack) {
-        bench_note_error(b, 0, SLICE_LIT("basic.nack; see gomsgctl why"));
+        bench_record_error(b, 0, SLICE_LIT("basic.nack; see gomsgctl why"));
     } else if (m->id == AMQP_ID_connection_blocked && amqp_get_connection_blocked(m->fields, &blocked) == 0) {
-        bench_note_error(b, 0, blocked.reason);
+        bench_record_error(b, 0, blocked.reason);
     }
 }
 
@@ -122,7 +122,7 @@ static size_t take_frames(struct bench *b, struct bench_lane *lane, struct wire 
 {
     struct amqp_link *link = wire == &lane->writer ? &lane->publisher : &lane->consumer;
     int64_t acknowledged = lane->position;
-    struct amqp_heard m;
+    struct amqp_received m;
 
     while ((amqp_link_next_buffered(link, &m) || report_failure(b, link)) && m.id != 0)
         take_method(b, lane, &m);

@@ -1,5 +1,5 @@
-/* bench kafka: a topic with a partition a lane, and a producer (acks=all) and a consumer at its
- * leader. */
+/* bench kafka: uses one topic with one partition per lane. Each lane connects a producer (acks=all) and a
+ * consumer to its partition's leader. */
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -10,36 +10,36 @@
 #include "ctl/client/kafka.h"
 #include "log/batch.h"
 
-enum { FETCH_BYTES = 4 << 20, FETCH_WAIT_MS = 500, AGAIN_US = 50000, BROKERS_MAX = 256 };
+enum { FETCH_BYTES = 4 << 20, FETCH_WAIT_MS = 500, RETRY_US = 50000, BROKERS_MAX = 256 };
 
-static const struct link_api erase = LINK_API(DELETE_TOPICS, delete_topics, 3, "Responses", NULL);
+static const struct link_api delete_api = LINK_API(DELETE_TOPICS, delete_topics, 3, "Responses", NULL);
 
-/* ---- requests and answers ---- */
+/* ---- requests and responses ---- */
 
-/* Ends the request and waits. The answer holds until the link is used again. */
-static bool ask(struct bench *b, struct wire *link, struct link_request *r, struct kin *ret)
+/* Sends the request and waits. The response is valid until the connection is used again. */
+static bool round_trip(struct bench *b, struct wire *link, struct link_request *r, struct kin *ret)
 {
     link_end(r);
-    return link_await(link, r->api, ret) || bench_broke(b, link);
+    return link_await(link, r->api, ret) || bench_io_error(b, link);
 }
 
-static bool is_fine(struct bench *b, int16_t code, const char *what)
+static bool check_code(struct bench *b, int16_t code, const char *what)
 {
     return code == 0 || bench_fail(b, "%s: %s (%s)", what, kafka_error_text(code), kafka_error_name(code));
 }
 
-static bool enter(struct bench *b, const char *address, struct wire *link)
+static bool open_conn(struct bench *b, const char *address, struct wire *link)
 {
     struct link_login login = {SASL_PLAIN, b->options.user, NULL};
 
     if (login.user != NULL)
         login.password = client_password(&b->options);
-    return bench_dial(b, address, link) && (link_log_in(link, &login) == 0 || bench_broke(b, link));
+    return bench_dial(b, address, link) && (link_log_in(link, &login) == 0 || bench_io_error(b, link));
 }
 
 /* ---- the topic ---- */
 
-static bool make_topic(struct bench *b, struct wire *link)
+static bool create_topic(struct bench *b, struct wire *link)
 {
     static const struct link_setting settings[] = {
         {"retention.ms", "600000"}, {"retention.bytes", "268435456"}, {"segment.bytes", "67108864"}};
@@ -49,11 +49,11 @@ static bool make_topic(struct bench *b, struct wire *link)
 
     link_put_create(link_begin(&r, &link->out, &link_create_topics), b->name, b->clients, settings,
                     ARRAY_LEN(settings), b->options.timeout_ms);
-    if (!ask(b, link, &r, &in))
+    if (!round_trip(b, link, &r, &in))
         return false;
     code = link_code(r.api, &in);
-    b->made = code == 0 || code == KAFKA_ERR_REQUEST_TIMED_OUT;
-    return is_fine(b, code, "cannot create the topic");
+    b->created = code == 0 || code == KAFKA_ERR_REQUEST_TIMED_OUT;
+    return check_code(b, code, "cannot create the topic");
 }
 
 struct broker {
@@ -77,7 +77,7 @@ static unsigned read_brokers(struct kin *in, struct broker *brokers)
 }
 
 /* Connects the lanes whose partitions have a leader by now. */
-static void join_leaders(struct bench *b, struct kin *in)
+static void connect_leaders(struct bench *b, struct kin *in)
 {
     struct broker *brokers = mem_calloc(BROKERS_MAX, sizeof(*brokers));
     unsigned count = read_brokers(in, brokers);
@@ -93,7 +93,8 @@ static void join_leaders(struct bench *b, struct kin *in)
                 const char *address = count == 1 ? b->address : brokers[i].address;
 
                 if (brokers[i].id == leader && lane->writer.c == NULL)
-                    b->lane_count += enter(b, address, &lane->writer) && enter(b, address, &lane->reader);
+                    b->lane_count +=
+                        open_conn(b, address, &lane->writer) && open_conn(b, address, &lane->reader);
             }
         }
     }
@@ -106,8 +107,8 @@ static bool find_leaders(struct bench *b, struct wire *link)
     struct kin in;
 
     link_put_metadata(link_begin(&r, &link->out, &link_metadata), b->name);
-    if (ask(b, link, &r, &in))
-        join_leaders(b, &in);
+    if (round_trip(b, link, &r, &in))
+        connect_leaders(b, &in);
     return b->code == EXIT_DONE;
 }
 
@@ -118,16 +119,16 @@ static bool delete_topic(struct bench *b)
     struct kout *o;
     struct kin in;
 
-    if (enter(b, b->address, &link)) {
-        o = link_begin(&r, &link.out, &erase);
+    if (open_conn(b, b->address, &link)) {
+        o = link_begin(&r, &link.out, &delete_api);
         kout_array(o, "Topics");
         kout_array_end(o);
         kout_list(o, "TopicNames");
         kout_elem_string(o, slice_str(b->name));
         kout_list_end(o);
         kout_i32(o, "TimeoutMs", b->options.timeout_ms);
-        if (ask(b, &link, &r, &in))
-            (void)is_fine(b, link_code(&erase, &in), "cannot delete the topic");
+        if (round_trip(b, &link, &r, &in))
+            (void)check_code(b, link_code(&delete_api, &in), "cannot delete the topic");
     }
     wire_close(&link);
     return b->code == EXIT_DONE;
@@ -147,7 +148,7 @@ static void put_fetch(struct bench *b, struct bench_lane *lane, struct link_requ
     link_put_fetch_tail(o);
 }
 
-/* Of the one partition that an answer to Produce or Fetch has. */
+/* Returns the error code of the only partition in a Produce or Fetch response. */
 static int16_t partition_code(struct kin *in, const char *partitions)
 {
     if (kin_array(in, "Responses") <= 0 || !kin_item(in) || kin_array(in, partitions) <= 0 || !kin_item(in))
@@ -155,7 +156,7 @@ static int16_t partition_code(struct kin *in, const char *partitions)
     return kin_i16(in, "ErrorCode", 0);
 }
 
-/* A leader may hear of the topic later than the node that was asked. */
+/* Retries, because a leader may learn of the topic later than the node that created it. */
 static bool start_reading(struct bench *b, struct bench_lane *lane, uint64_t until_us)
 {
     int16_t code = KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
@@ -164,31 +165,31 @@ static bool start_reading(struct bench *b, struct bench_lane *lane, uint64_t unt
 
     while (code == KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION && clock_mono_us() < until_us) {
         put_fetch(b, lane, &r, 0);
-        if (!ask(b, &lane->reader, &r, &in))
+        if (!round_trip(b, &lane->reader, &r, &in))
             return false;
         code = partition_code(&in, "Partitions");
         if (code != 0)
-            usleep(AGAIN_US);
+            usleep(RETRY_US);
     }
     put_fetch(b, lane, &r, FETCH_WAIT_MS);
     link_end(&r);
-    return is_fine(b, code, "the topic cannot be read");
+    return check_code(b, code, "the topic cannot be read");
 }
 
 static bool open_lanes(struct bench *b)
 {
     uint64_t until_us = clock_mono_us() + (uint64_t)b->options.timeout_ms * 1000;
     struct wire link = {0};
-    bool fine = enter(b, b->address, &link) && make_topic(b, &link);
+    bool ok = open_conn(b, b->address, &link) && create_topic(b, &link);
 
-    while (fine && (fine = find_leaders(b, &link)) && b->lane_count < (unsigned)b->clients) {
-        fine = clock_mono_us() < until_us || bench_fail(b, "a partition has no leader; see gomsgctl why");
-        usleep(AGAIN_US);
+    while (ok && (ok = find_leaders(b, &link)) && b->lane_count < (unsigned)b->clients) {
+        ok = clock_mono_us() < until_us || bench_fail(b, "a partition has no leader; see gomsgctl why");
+        usleep(RETRY_US);
     }
     wire_close(&link);
-    for (unsigned i = 0; fine && i < b->lane_count; i++)
-        fine = start_reading(b, &b->lanes[i], until_us);
-    return fine;
+    for (unsigned i = 0; ok && i < b->lane_count; i++)
+        ok = start_reading(b, &b->lanes[i], until_us);
+    return ok;
 }
 
 static void send_batch(struct bench *b, struct bench_lane *lane)
@@ -216,13 +217,13 @@ static void read_batches(struct bench *b, struct bench_lane *lane, struct slice 
 
     while (batch_header_read(bytes.data, bytes.len, &h) == 0 && h.length <= bytes.len &&
            lane->received < lane->sent) {
-        bench_note(b, 1, lane->due_ns[lane->received++ % (uint64_t)b->depth], (uint64_t)h.record_count);
+        bench_record(b, 1, lane->due_ns[lane->received++ % (uint64_t)b->depth], (uint64_t)h.record_count);
         lane->position = h.base_offset + h.last_offset_delta + 1;
         bytes = slice_of(bytes.data + h.length, bytes.len - h.length);
     }
 }
 
-static size_t take_answers(struct bench *b, struct bench_lane *lane, struct wire *link)
+static size_t on_responses(struct bench *b, struct bench_lane *lane, struct wire *link)
 {
     bool reads = link == &lane->reader;
     struct link_request r;
@@ -230,23 +231,23 @@ static size_t take_answers(struct bench *b, struct bench_lane *lane, struct wire
     size_t at = 0;
     int err;
 
-    while ((err = link_answer(link, &at, reads ? &link_fetch : &link_produce, &in)) == 0) {
+    while ((err = link_response(link, &at, reads ? &link_fetch : &link_produce, &in)) == 0) {
         int16_t code = partition_code(&in, reads ? "Partitions" : "PartitionResponses");
 
         if (code != 0) {
-            bench_note_error(b, reads, slice_str(kafka_error_text(code)));
+            bench_record_error(b, reads, slice_str(kafka_error_text(code)));
         } else if (reads) {
             read_batches(b, lane, kin_bytes(&in, "Records"));
             put_fetch(b, lane, &r, FETCH_WAIT_MS);
             link_end(&r);
         } else if (lane->answered < lane->sent) {
-            bench_note(b, 0, bench_answered(b, lane), (uint64_t)b->batch);
+            bench_record(b, 0, bench_answered(b, lane), (uint64_t)b->batch);
         }
     }
     if (err != ERR_MORE)
-        (void)bench_broke(b, link);
+        (void)bench_io_error(b, link);
     return at;
 }
 
 const struct bench_protocol bench_kafka = {"kafka",    {"produce", "consume"}, 5,           open_lanes,
-                                           send_batch, take_answers,           delete_topic};
+                                           send_batch, on_responses,           delete_topic};

@@ -1,4 +1,4 @@
-/* What the protocols of bench share: connections and counting. See bench.h. */
+/* Connection and latency-recording helpers shared by the benchmark protocols. See bench.h. */
 #include <stdarg.h>
 
 #include "base/clock.h"
@@ -28,41 +28,41 @@ bool bench_dial(struct bench *b, const char *address, struct wire *link)
     struct ctl_options o = b->options;
 
     o.server = address;
-    o.user = NULL; /* so nothing is said in Redis' protocol */
+    o.user = NULL; /* so that no Redis AUTH is sent */
     link->c = client_connect(&o, false, &b->code);
     link->timeout_ms = o.timeout_ms;
     return link->c != NULL;
 }
 
-bool bench_broke(struct bench *b, const struct wire *link)
+bool bench_io_error(struct bench *b, const struct wire *link)
 {
     bool closed = strstr(link->why, "closed") != NULL, silent = strstr(link->why, "no answer") != NULL;
 
     return bench_fail(b, "%s%s", link->why,
                       silent ? "; see gomsgctl why"
-                      : closed && !b->made && b->options.user == NULL
+                      : closed && !b->created && b->options.user == NULL
                           ? "; does it require authentication (-u NAME)?"
                           : "");
 }
 
 bool bench_transfer(struct bench *b, struct wire *link, bool readable)
 {
-    return (readable ? wire_receive(link) : wire_send(link)) || bench_broke(b, link);
+    return (readable ? wire_receive(link) : wire_send(link)) || bench_io_error(b, link);
 }
 
 bool bench_await(struct bench *b, struct wire *link)
 {
-    return wire_await(link) || bench_broke(b, link);
+    return wire_await(link) || bench_io_error(b, link);
 }
 
-void bench_note(struct bench *b, unsigned measure, uint64_t due_ns, uint64_t count)
+void bench_record(struct bench *b, unsigned measure, uint64_t due_ns, uint64_t count)
 {
     uint64_t now_ns = clock_mono_ns();
 
     metrics_hist_add(&b->measures[measure].latency, now_ns - MIN_OF(now_ns, due_ns), count);
 }
 
-void bench_note_error(struct bench *b, unsigned measure, struct slice text)
+void bench_record_error(struct bench *b, unsigned measure, struct slice text)
 {
     b->measures[measure].errors++;
     if (b->first_error == NULL)

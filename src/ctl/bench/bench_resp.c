@@ -1,4 +1,4 @@
-/* bench resp: SET and GET in turn. Each leader gets clients of its own, with keys that it leads. */
+/* bench resp: alternates SET and GET. Each leader gets its own clients, which use keys in its slots. */
 #include <hiredis/hiredis.h>
 #include <stdlib.h>
 
@@ -29,36 +29,36 @@ static long long info_number(const char *info, const char *field)
     return at == NULL ? 0 : strtoll(at + strlen(field), NULL, 10);
 }
 
-/* Keys of the benchmark must not push others out. */
-static bool has_room(struct bench *b, redisContext *c)
+/* The benchmark's keys must not cause other keys to be evicted. */
+static bool has_memory(struct bench *b, redisContext *c)
 {
     redisReply *r = redisCommand(c, "INFO memory");
-    bool told = r != NULL && r->type == REDIS_REPLY_STRING;
-    long long most = told ? info_number(r->str, "\nmaxmemory:") : 0;
+    bool valid = r != NULL && r->type == REDIS_REPLY_STRING;
+    long long limit = valid ? info_number(r->str, "\nmaxmemory:") : 0;
     long long needed = SPARE_BYTES + 2LL * b->size * b->depth * b->clients;
-    bool room = most == 0 || info_number(r->str, "\nused_memory:") + needed < most;
+    bool fits = limit == 0 || info_number(r->str, "\nused_memory:") + needed < limit;
 
-    if (!told)
+    if (!valid)
         (void)bench_fail(b, "cannot read memory usage from INFO: %s",
                          r == NULL                      ? c->errstr
                          : r->type == REDIS_REPLY_ERROR ? r->str
                                                         : "the reply is not a string");
-    else if (!room)
+    else if (!fits)
         (void)bench_fail(b,
                          "a node is within %lld MiB of kv.maxmemory: other keys could be evicted or refused",
                          needed >> 20);
     freeReplyObject(r);
-    return told && room;
+    return valid && fits;
 }
 
-struct opening {
+struct setup {
     struct bench *b;
-    const struct ctl_options *leaders[BENCH_LANES_MAX]; /* of each lane */
+    const struct ctl_options *leaders[BENCH_LANES_MAX]; /* per lane */
 };
 
 static bool add_lanes(void *arg, const struct ctl_options *leader)
 {
-    struct opening *o = arg;
+    struct setup *o = arg;
     struct bench *b = o->b;
 
     for (int i = 0; i < b->clients; i++) {
@@ -67,14 +67,14 @@ static bool add_lanes(void *arg, const struct ctl_options *leader)
         if (b->lane_count == BENCH_LANES_MAX)
             return bench_fail(b, "more than %d clients in total: lower --clients", BENCH_LANES_MAX);
         lane->writer.c = client_connect(leader, false, &b->code);
-        if (lane->writer.c == NULL || (i == 0 && !has_room(b, lane->writer.c)))
+        if (lane->writer.c == NULL || (i == 0 && !has_memory(b, lane->writer.c)))
             return false;
         o->leaders[b->lane_count++] = leader;
     }
     return true;
 }
 
-static bool choose_keys(struct opening *o, struct nodes *nodes)
+static bool choose_keys(struct setup *o, struct nodes *nodes)
 {
     struct bench *b = o->b;
     size_t each =
@@ -92,7 +92,7 @@ static bool choose_keys(struct opening *o, struct nodes *nodes)
     return true;
 }
 
-static void note_refusal(void *b, const struct nodes_answer *answer)
+static void check_reply(void *b, const struct nodes_reply *answer)
 {
     if (answer->error != NULL)
         (void)bench_fail(b, "%s", answer->error);
@@ -101,14 +101,14 @@ static void note_refusal(void *b, const struct nodes_answer *answer)
 static bool open_lanes(struct bench *b)
 {
     struct ctl_options options = options_of(b);
-    struct nodes *nodes = nodes_open(&options, note_refusal, b, &b->code);
-    struct opening o = {.b = b};
+    struct nodes *nodes = nodes_open(&options, check_reply, b, &b->code);
+    struct setup o = {.b = b};
 
     if (nodes == NULL)
         return false;
-    b->made = nodes_each_leader(nodes, add_lanes, &o) && b->lane_count != 0 && choose_keys(&o, nodes);
+    b->created = nodes_each_leader(nodes, add_lanes, &o) && b->lane_count != 0 && choose_keys(&o, nodes);
     nodes_free(nodes);
-    return b->made || bench_fail(b, "no node serves any slots");
+    return b->created || bench_fail(b, "no node serves any slots");
 }
 
 static void send_command(struct bench *b, struct bench_lane *lane)
@@ -123,10 +123,10 @@ static void send_command(struct bench *b, struct bench_lane *lane)
     }
     buf_printf(out, "*5\r\n$3\r\nSET\r\n$%zu\r\n%s\r\n$%d\r\n", key.len, text, b->size);
     buf_put_slice(out, buf_slice(&b->value));
-    buf_printf(out, "\r\n$2\r\nPX\r\n$6\r\n%d\r\n", BENCH_LIFE_MS);
+    buf_printf(out, "\r\n$2\r\nPX\r\n$6\r\n%d\r\n", BENCH_TTL_MS);
 }
 
-static size_t take_replies(struct bench *b, struct bench_lane *lane, struct wire *link)
+static size_t on_replies(struct bench *b, struct bench_lane *lane, struct wire *link)
 {
     const uint8_t *at = link->in.data, *end = at + link->in.len, *eol;
 
@@ -140,10 +140,10 @@ static size_t take_replies(struct bench *b, struct bench_lane *lane, struct wire
         if (whole > (size_t)(end - at))
             break;
         if (measure == 0 ? *at == '+' : has_value)
-            bench_note(b, measure, bench_answered(b, lane), 1);
+            bench_record(b, measure, bench_answered(b, lane), 1);
         else
-            bench_note_error(b, measure,
-                             *at == '-' ? line : SLICE_LIT("GET did not return the value that was set"));
+            bench_record_error(b, measure,
+                               *at == '-' ? line : SLICE_LIT("GET did not return the value that was set"));
         at += whole;
         if (b->first_error != NULL)
             break;
@@ -154,7 +154,7 @@ static size_t take_replies(struct bench *b, struct bench_lane *lane, struct wire
 static bool delete_keys(struct bench *b)
 {
     struct ctl_options options = options_of(b);
-    struct nodes *nodes = nodes_open(&options, note_refusal, b, &b->code);
+    struct nodes *nodes = nodes_open(&options, check_reply, b, &b->code);
     bool done = nodes != NULL;
     char text[KEY_MAX];
 
@@ -170,4 +170,4 @@ static bool delete_keys(struct bench *b)
 }
 
 const struct bench_protocol bench_resp = {"resp",       {"set", "get"}, 16,         open_lanes,
-                                          send_command, take_replies,   delete_keys};
+                                          send_command, on_replies,     delete_keys};

@@ -7,10 +7,10 @@
 #include "base/mem.h"
 
 enum {
-    USUAL_PORT = 5672,
+    DEFAULT_PORT = 5672,
     TLS_PORT = 5671,
-    BODY_MAX = 512 << 20,     /* RabbitMQ's bound */
-    FRAME_READ_MAX = 4 << 20, /* servers send headers whole, also beyond the size agreed on */
+    BODY_MAX = 512 << 20,     /* RabbitMQ's limit */
+    FRAME_READ_MAX = 4 << 20, /* servers do not split headers that exceed the negotiated size */
     CLOSE_MS = 2000
 };
 
@@ -39,7 +39,7 @@ static uint64_t deadline(const struct amqp_link *l, int ms)
     return clock_mono_us() + (uint64_t)(ms < 0 ? l->wire.timeout_ms : ms) * 1000;
 }
 
-/* The next frame that is no heartbeat; of type 0 when the time is up. */
+/* Reads the next frame, skipping heartbeats. Its type is 0 on timeout. */
 static bool next_frame(struct amqp_link *l, uint64_t until_us, struct amqp_frame *ret)
 {
     struct buf *in = &l->wire.in;
@@ -69,14 +69,14 @@ static bool next_frame(struct amqp_link *l, uint64_t until_us, struct amqp_frame
     }
 }
 
-static bool too_late(struct amqp_link *l)
+static bool fail_timeout(struct amqp_link *l)
 {
     return l->open = wire_timed_out(&l->wire);
 }
 
-static bool take_close(struct amqp_link *l, const struct amqp_heard *m)
+static bool handle_close(struct amqp_link *l, const struct amqp_received *m)
 {
-    struct amqp_channel_close why; /* that of a connection has the same fields */
+    struct amqp_channel_close why; /* connection.close has the same fields */
 
     if (m->id == AMQP_ID_connection_close) {
         amqp_put_connection_close_ok(&l->wire.out, 0, &(struct amqp_connection_close_ok){});
@@ -89,39 +89,40 @@ static bool take_close(struct amqp_link *l, const struct amqp_heard *m)
     return amqp_link_fail(l, "%.*s", (int)why.reply_text.len, (const char *)why.reply_text.data);
 }
 
-static bool read_method(struct amqp_link *l, const struct amqp_frame *f, struct amqp_heard *ret)
+static bool read_method(struct amqp_link *l, const struct amqp_frame *f, struct amqp_received *ret)
 {
     if (f->type != AMQP_FRAME_METHOD || f->payload.len < 4 || be32_get(f->payload.data) == 0)
         return amqp_link_fail(l, "expected a method frame");
-    *ret = (struct amqp_heard){be32_get(f->payload.data), slice_of(f->payload.data + 4, f->payload.len - 4)};
-    return (ret->id != AMQP_ID_connection_close && ret->id != AMQP_ID_channel_close) || take_close(l, ret);
+    *ret =
+        (struct amqp_received){be32_get(f->payload.data), slice_of(f->payload.data + 4, f->payload.len - 4)};
+    return (ret->id != AMQP_ID_connection_close && ret->id != AMQP_ID_channel_close) || handle_close(l, ret);
 }
 
-bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_heard *ret)
+bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_received *ret)
 {
     struct amqp_frame f;
 
-    *ret = (struct amqp_heard){0};
+    *ret = (struct amqp_received){0};
     while (next_frame(l, 0, &f))
         if (f.type == 0 || f.type == AMQP_FRAME_METHOD)
             return f.type == 0 || read_method(l, &f, ret);
     return false;
 }
 
-bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
+bool amqp_link_recv(struct amqp_link *l, int ms, struct amqp_received *ret)
 {
     uint64_t until_us = deadline(l, ms);
-    struct amqp_heard m = {0};
+    struct amqp_received m = {0};
     struct amqp_frame f;
 
-    *ret = (struct amqp_heard){0};
+    *ret = (struct amqp_received){0};
     while (next_frame(l, until_us, &f)) {
-        if (f.type == 0 && ms < 0 && l->blocked) { /* an alarm lasts as long as it likes */
+        if (f.type == 0 && ms < 0 && l->blocked) { /* an alarm can last indefinitely */
             until_us = deadline(l, ms);
             continue;
         }
         if (f.type == 0)
-            return ms >= 0 || too_late(l);
+            return ms >= 0 || fail_timeout(l);
         if (!read_method(l, &f, &m))
             return false;
         if (m.id != AMQP_ID_connection_blocked && m.id != AMQP_ID_connection_unblocked) {
@@ -137,9 +138,9 @@ bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret)
 
 bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret)
 {
-    struct amqp_heard m;
+    struct amqp_received m;
 
-    if (!amqp_link_hear(l, -1, &m))
+    if (!amqp_link_recv(l, -1, &m))
         return false;
     if (ret != NULL)
         *ret = m.fields;
@@ -155,7 +156,7 @@ static bool content_frame(struct amqp_link *l, uint8_t type, struct slice *ret)
         return false;
     *ret = f.payload;
     if (f.type == 0)
-        return too_late(l);
+        return fail_timeout(l);
     if (f.type == type && f.payload.len != 0)
         return true;
     snprintf(l->wire.why, sizeof(l->wire.why), "a message is truncated"); /* as when the server stops */
@@ -202,15 +203,15 @@ static void put_login(struct buf *out, const char *product, struct slice plain)
 
 static uint32_t put_tune(struct buf *out, const struct amqp_connection_tune *offer)
 {
-    uint32_t most = AMQP_LINK_FRAME_MAX;
+    uint32_t limit = AMQP_LINK_FRAME_MAX;
     uint32_t size =
-        offer->frame_max == 0 ? most : MAX_OF(MIN_OF(offer->frame_max, most), (uint32_t)AMQP_FRAME_MIN);
+        offer->frame_max == 0 ? limit : MAX_OF(MIN_OF(offer->frame_max, limit), (uint32_t)AMQP_FRAME_MIN);
 
     amqp_put_connection_tune_ok(out, 0, &(struct amqp_connection_tune_ok){AMQP_LINK_CHANNEL, size, 0});
     return size;
 }
 
-bool amqp_link_handshake(struct amqp_link *l, const struct amqp_door *door, const char *vhost,
+bool amqp_link_handshake(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost,
                          const char *product)
 {
     struct amqp_connection_tune tune;
@@ -237,11 +238,11 @@ bool amqp_link_handshake(struct amqp_link *l, const struct amqp_door *door, cons
     return amqp_link_expect(l, AMQP_ID_channel_open_ok, NULL);
 }
 
-bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost)
+bool amqp_link_open(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost)
 {
     amqp_link_close(l);
     l->code = 0;
-    return wire_dial(&l->wire, door->options, door->address, door->options->tls ? TLS_PORT : USUAL_PORT) &&
+    return wire_dial(&l->wire, door->options, door->address, door->options->tls ? TLS_PORT : DEFAULT_PORT) &&
            amqp_link_handshake(l, door, vhost, "gomsgctl");
 }
 

@@ -1,6 +1,6 @@
-/* A client's connection of AMQP 0-9-1 with one channel. Nothing is printed but that the server blocks
- * publishers: a call that returns false leaves the reason in wire.why, and the link is good only for
- * amqp_link_close then. One thread. */
+/* An AMQP 0-9-1 client connection with one channel. A call that returns false stores the reason in wire.why;
+ * after that only amqp_link_close is valid. Nothing is printed, except a notice when the server blocks
+ * publishers. Single-threaded. */
 #ifndef GM_CTL_CLIENT_AMQP_H
 #define GM_CTL_CLIENT_AMQP_H
 
@@ -9,42 +9,42 @@
 
 enum { AMQP_LINK_CHANNEL = 1, AMQP_LINK_FRAME_MAX = 131072 };
 
-/* Where a server is, and who logs in there. All is borrowed. */
-struct amqp_door {
+/* A server's address and credentials. All fields are borrowed. */
+struct amqp_endpoint {
     const struct ctl_options *options; /* for TLS and the timeout */
     const char *address, *user, *password;
 };
 
 struct amqp_link { /* zero-initialised: closed */
     struct wire wire;
-    size_t at; /* of wire.in, so much was handed out */
+    size_t at; /* bytes of wire.in already consumed */
     uint32_t frame_max;
-    uint16_t code; /* with which the server closed the channel or the connection; 0: it did not */
+    uint16_t code; /* reply code if the server closed the channel or connection, else 0 */
     bool open, blocked;
 };
 
-struct amqp_heard {
-    uint32_t id;         /* of the method; 0: none came in time */
+struct amqp_received {
+    uint32_t id;         /* method id; 0 on timeout */
     struct slice fields; /* borrowed until the link is used again */
 };
 
-bool amqp_link_open(struct amqp_link *l, const struct amqp_door *door, const char *vhost);
+bool amqp_link_open(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost);
 /* The same on a wire that the caller has connected. `product` is the client's name. */
-bool amqp_link_handshake(struct amqp_link *l, const struct amqp_door *door, const char *vhost,
+bool amqp_link_handshake(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost,
                          const char *product);
-/* In good order if it can, so that the server has given back what the link held. */
+/* Closes gracefully if possible, so that the server has released the connection's resources on return. */
 void amqp_link_close(struct amqp_link *l);
 bool amqp_link_fail(struct amqp_link *l, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Whether the failure is one that a new connection may not meet. */
+/* Whether reconnecting may fix the failure. */
 bool amqp_link_may_recover(const struct amqp_link *l);
 
-/* Sends wire.out, and waits `ms` for a method; below 0, it is a failure when none comes. */
-bool amqp_link_hear(struct amqp_link *l, int ms, struct amqp_heard *ret);
-/* The next method has to be this one. `ret` may be NULL. */
+/* Sends wire.out and waits `ms` for a method. If `ms` is negative, a timeout is an error. */
+bool amqp_link_recv(struct amqp_link *l, int ms, struct amqp_received *ret);
+/* Fails unless the next method is `id`. `ret` may be NULL. */
 bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret);
 /* Appends the properties and the body that follow a delivery to the two buffers. */
 bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *body);
 /* The next method that is already in wire.in, skipping message content. Does not wait. */
-bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_heard *ret);
+bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_received *ret);
 
 #endif

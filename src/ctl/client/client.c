@@ -18,7 +18,7 @@
 #include "ctl/migrate/transfer.h"
 #include "ctl/client/tls.h"
 
-enum { CONNECT_MS = 5000, USUAL_PORT = 6379, PASSWORD_MAX = 1024 };
+enum { CONNECT_MS = 5000, DEFAULT_PORT = 6379, PASSWORD_MAX = 1024 };
 #define SERVICE_DIR "/var/lib/gomsg"
 
 static struct timeval time_of(int ms)
@@ -30,11 +30,11 @@ static struct timeval time_of(int ms)
 
 struct search {
     const struct ctl_options *options;
-    struct buf tried; /* a line a place */
+    struct buf tried; /* one line per location */
     bool denied;
 };
 
-static void note(struct search *s, const char *where, const char *why)
+static void add_failure(struct search *s, const char *where, const char *why)
 {
     buf_printf(&s->tried, "  %s: %s\n", where, why);
 }
@@ -46,22 +46,22 @@ static redisContext *try_socket(struct search *s, const char *dir)
     redisContext *c = NULL;
     int fd = -1;
 
-    /* A path beyond what a socket's address holds is reached through its directory. */
+    /* A path too long for sun_path is reached through a descriptor of its directory. */
     if (strlen(path) >= sizeof(((struct sockaddr_un *)NULL)->sun_path)) {
         fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
         shorter = mem_printf("/proc/self/fd/%d/ctl.sock", fd);
     }
     if (access(path, F_OK) < 0) {
         s->denied |= errno == EACCES;
-        note(s, path, errno == ENOENT ? "no node is running here" : strerror(errno));
+        add_failure(s, path, errno == ENOENT ? "no node is running here" : strerror(errno));
     } else {
         c = redisConnectUnixWithTimeout(shorter != NULL ? shorter : path, time_of(ms));
         if (c == NULL || c->err != 0) {
             s->denied |= errno == EACCES;
-            note(s, path,
-                 c == NULL               ? "out of memory"
-                 : errno == ECONNREFUSED ? "the node is not running"
-                                         : c->errstr);
+            add_failure(s, path,
+                        c == NULL               ? "out of memory"
+                        : errno == ECONNREFUSED ? "the node is not running"
+                                                : c->errstr);
             redisFree(c);
             c = NULL;
         }
@@ -77,7 +77,7 @@ static redisContext *try_address(struct search *s)
 {
     int ms = s->options->timeout_ms != 0 ? s->options->timeout_ms : CONNECT_MS;
     const char *text = s->options->server;
-    char *full = mem_printf("%s:%d", text, USUAL_PORT), *why = NULL;
+    char *full = mem_printf("%s:%d", text, DEFAULT_PORT), *why = NULL;
     struct address a;
     redisContext *c;
 
@@ -93,13 +93,13 @@ static redisContext *try_address(struct search *s)
         why = tunnel_open(s->options, c->fd, a.is_unix || a.host[0] == '\0' ? "localhost" : a.host, ms);
     if (c != NULL && c->err == 0 && why == NULL)
         return c;
-    note(s, text, why != NULL ? why : c == NULL ? "out of memory" : c->errstr);
+    add_failure(s, text, why != NULL ? why : c == NULL ? "out of memory" : c->errstr);
     mem_free(why);
     redisFree(c);
     return NULL;
 }
 
-static bool is_there(const char *path)
+static bool path_exists(const char *path)
 {
     return access(path, F_OK) == 0 || errno == EACCES;
 }
@@ -111,25 +111,25 @@ static redisContext *try_dev(struct search *s, const char *dir)
     for (unsigned node = 1; c == NULL && !s->denied && node <= DEV_NODES_MAX; node++) {
         char *data = mem_printf("%s/n%u/data", dir, node);
 
-        if (is_there(data))
+        if (path_exists(data))
             c = try_socket(s, data);
         mem_free(data);
     }
     return c;
 }
 
-/* The nearest place that has been a node's, when nobody said which. One whose node does not run ends the
- * search: a verb must not reach another cluster than the one that was meant. */
-static redisContext *look_around(struct search *s)
+/* Tries the default locations when no node was specified. The search ends at the first one that a node has
+ * used, even if that node is down, so that a subcommand never reaches the wrong cluster. */
+static redisContext *try_defaults(struct search *s)
 {
     redisContext *c;
     char *dir;
 
-    if (is_there("./data/gomsgd.pid"))
+    if (path_exists("./data/gomsgd.pid"))
         return try_socket(s, "./data");
-    note(s, "./data", "no node has run here");
+    add_failure(s, "./data", "no node has run here");
     dir = dev_find(false);
-    if (dir == NULL && is_there(SERVICE_DIR))
+    if (dir == NULL && path_exists(SERVICE_DIR))
         return try_socket(s, SERVICE_DIR);
     if (dir == NULL)
         dir = dev_find(true);
@@ -138,13 +138,13 @@ static redisContext *look_around(struct search *s)
     return c;
 }
 
-static redisContext *reach(const struct ctl_options *o, bool quiet)
+static redisContext *connect_node(const struct ctl_options *o, bool quiet)
 {
     struct search s = {.options = o};
     const char *dir = o->data_dir != NULL ? o->data_dir : getenv("GOMSG_DATA_DIR");
     redisContext *c = o->server != NULL ? try_address(&s)
                       : dir != NULL     ? try_socket(&s, dir)
-                                        : look_around(&s);
+                                        : try_defaults(&s);
 
     if (c == NULL && !quiet) {
         fprintf(stderr, "gomsgctl: cannot reach a server:\n%.*s", (int)s.tried.len,
@@ -185,7 +185,7 @@ char *client_listener(const json_t *status, const char *protocol, const struct c
 
 /* ---- passwords ---- */
 
-/* A file's first line (owned), without the byte-order mark of some editors; NULL: it has none. */
+/* Returns the file's first line (owned) without a byte-order mark, or NULL if there is none. */
 static char *first_line(FILE *f)
 {
     char line[PASSWORD_MAX + 2];
@@ -199,20 +199,20 @@ static char *first_line(FILE *f)
 }
 
 static int terminal_fd = -1;
-static struct termios terminal_was;
+static struct termios saved_termios;
 
-/* Ctrl-C while a password is typed: the terminal shows again what is typed. */
-static void give_up(int number)
+/* Handles Ctrl-C at a password prompt: restores terminal echo and exits. */
+static void on_interrupt(int number)
 {
-    tcsetattr(terminal_fd, TCSAFLUSH, &terminal_was);
+    tcsetattr(terminal_fd, TCSAFLUSH, &saved_termios);
     _exit(128 + number);
 }
 
-/* Typed on the terminal, wherever standard input comes from, without being shown. NULL: nothing was, or there
- * is no terminal, which *ret_terminal says. */
+/* Reads a password from the terminal without echo, even if stdin is redirected. Returns NULL if it is empty
+ * or there is no terminal; *ret_terminal distinguishes the two. */
 static char *ask_password(const char *prompt, const char *user, bool *ret_terminal)
 {
-    const struct sigaction act = {.sa_handler = give_up};
+    const struct sigaction act = {.sa_handler = on_interrupt};
     struct sigaction old_int, old_term;
     struct termios quiet;
     FILE *f;
@@ -220,10 +220,10 @@ static char *ask_password(const char *prompt, const char *user, bool *ret_termin
 
     terminal_fd = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
     f = terminal_fd < 0 ? NULL : fdopen(terminal_fd, "r");
-    *ret_terminal = f != NULL && tcgetattr(terminal_fd, &terminal_was) == 0;
+    *ret_terminal = f != NULL && tcgetattr(terminal_fd, &saved_termios) == 0;
     if (!*ret_terminal)
         return NULL;
-    quiet = terminal_was;
+    quiet = saved_termios;
     quiet.c_lflag &= ~(tcflag_t)ECHO;
     sigaction(SIGINT, &act, &old_int);
     sigaction(SIGTERM, &act, &old_term);
@@ -231,7 +231,7 @@ static char *ask_password(const char *prompt, const char *user, bool *ret_termin
     dprintf(terminal_fd, "%s %s: ", prompt, user);
     typed = first_line(f);
     dprintf(terminal_fd, "\n");
-    tcsetattr(terminal_fd, TCSAFLUSH, &terminal_was);
+    tcsetattr(terminal_fd, TCSAFLUSH, &saved_termios);
     sigaction(SIGINT, &old_int, NULL);
     sigaction(SIGTERM, &old_term, NULL);
     fclose(f);
@@ -265,7 +265,7 @@ char *client_new_password(const char *user)
 const char *client_password(const struct ctl_options *o)
 {
     static char *password;
-    bool terminal = true; /* it was asked for there, or need not be */
+    bool terminal = true; /* false only if a prompt found no terminal */
 
     if (password != NULL)
         return password;
@@ -293,33 +293,33 @@ const char *client_password(const struct ctl_options *o)
     return password;
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
-/* Without the code in front, which is for programs: "ERR ", "NOPERM ". */
-static const char *words_of(const char *error)
+/* Skips the leading error code, such as "ERR " or "NOPERM ". */
+static const char *skip_code(const char *error)
 {
     size_t code = strspn(error, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
 
     return code > 1 && error[code] == ' ' ? error + code + 1 : error;
 }
 
-char *client_refusal(const char *error)
+char *client_format_error(const char *error)
 {
-    /* The first release sends its user to a help that lists the verb. */
+    /* The first release's error refers the user to a help text that does list the subcommand. */
     if (strstr(error, "ERR unknown GOMSG verb;") == error)
         error = "this server does not support the subcommand: it is older than gomsgctl";
-    return render_name(slice_str(words_of(error))); /* it may hold a name that somebody else chose */
+    return render_name(slice_str(skip_code(error))); /* it may contain an untrusted name */
 }
 
-static void say_refusal(const char *error)
+static void print_error(const char *error)
 {
-    char *text = client_refusal(error);
+    char *text = client_format_error(error);
 
     fprintf(stderr, "gomsgctl: %s\n", text);
     mem_free(text);
 }
 
-static int said_error(const redisContext *c, const redisReply *r, int ms)
+static int report_failure(const redisContext *c, const redisReply *r, int ms)
 {
     if (r == NULL && (errno == EAGAIN || errno == ETIMEDOUT))
         fprintf(stderr, "gomsgctl: no answer within %g s; use --timeout to wait longer\n", ms / 1000.0);
@@ -327,24 +327,24 @@ static int said_error(const redisContext *c, const redisReply *r, int ms)
         fprintf(stderr, "gomsgctl: %s%s\n", c->errstr,
                 c->connection_type == REDIS_CONN_TCP ? "; -s must be a node's Redis port (resp.listen)" : "");
     else if (r->type == REDIS_REPLY_ERROR && strstr(r->str, "nknown command") == NULL)
-        say_refusal(r->str);
+        print_error(r->str);
     else
         fprintf(stderr, "gomsgctl: the server is not GoMsg\n");
     return r == NULL ? EXIT_UNREACHABLE : EXIT_REFUSED;
 }
 
-/* Of a Redis that keys move from or to; NULL: none. */
+/* Returns the password of the Redis server in a migration, or NULL. */
 static const char *peer_password(void)
 {
     return getenv(TRANSFER_PASSWORD) != NULL ? getenv(TRANSFER_PASSWORD) : getenv("REDISCLI_AUTH");
 }
 
-static __thread char wrong_password[400]; /* the answer to a quiet login; empty: none was refused so */
+static __thread char wrong_password[400]; /* WRONGPASS reply to a quiet login, or empty */
 
-bool client_tell_wrong_password(void)
+bool client_report_wrong_password(void)
 {
     if (wrong_password[0] != '\0')
-        say_refusal(wrong_password);
+        print_error(wrong_password);
     return wrong_password[0] != '\0';
 }
 
@@ -359,7 +359,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
         fprintf(stderr, "gomsgctl: TLS requires -s HOST:PORT; the control socket does not use TLS\n");
         exit(EXIT_USAGE);
     }
-    c = reach(o, quiet);
+    c = connect_node(o, quiet);
     *ret_code = c == NULL ? EXIT_UNREACHABLE : EXIT_DONE;
     if (c == NULL)
         return NULL;
@@ -372,7 +372,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     if (r == NULL || r->type == REDIS_REPLY_ERROR) {
         if (quiet && r != NULL && strncmp(r->str, "WRONGPASS ", 10) == 0)
             snprintf(wrong_password, sizeof(wrong_password), "%s", r->str);
-        *ret_code = quiet ? EXIT_REFUSED : said_error(c, r, ms);
+        *ret_code = quiet ? EXIT_REFUSED : report_failure(c, r, ms);
         redisFree(c);
         c = NULL;
     }
@@ -380,7 +380,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     return c;
 }
 
-char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
     redisContext *c = client_connect(o, quiet, ret_code);
@@ -400,7 +400,7 @@ char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool 
         *ret_code = EXIT_DONE;
         text = mem_strdup_slice(slice_of(r->str, r->len));
     } else {
-        *ret_code = quiet ? EXIT_REFUSED : said_error(c, r, ms);
+        *ret_code = quiet ? EXIT_REFUSED : report_failure(c, r, ms);
     }
     freeReplyObject(r);
     redisFree(c);
@@ -409,7 +409,7 @@ char *client_ask(const struct ctl_options *o, int argc, char *const *argv, bool 
 
 json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
 {
-    char *text = client_ask(o, argc, argv, quiet, ret_code);
+    char *text = client_call(o, argc, argv, quiet, ret_code);
     json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL);
 
     if (text != NULL && answer == NULL) {

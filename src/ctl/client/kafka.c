@@ -13,7 +13,7 @@ const struct link_api link_create_topics = LINK_API(CREATE_TOPICS, create_topics
 static const struct link_api handshake = LINK_API(SASL_HANDSHAKE, sasl_handshake, 1, NULL, NULL);
 static const struct link_api authenticate = LINK_API(SASL_AUTHENTICATE, sasl_authenticate, 0, NULL, NULL);
 
-/* ---- requests and answers ---- */
+/* ---- requests and responses ---- */
 
 struct kout *link_begin(struct link_request *r, struct buf *to, const struct link_api *api)
 {
@@ -22,7 +22,7 @@ struct kout *link_begin(struct link_request *r, struct buf *to, const struct lin
     buf_put_be32(to, 0);
     buf_put_be16(to, (uint16_t)api->key);
     buf_put_be16(to, (uint16_t)api->version);
-    buf_put_be32(to, 0); /* answers come in order, so they need no number */
+    buf_put_be32(to, 0); /* correlation id: unused, as responses arrive in order */
     kafka_put_string(to, SLICE_LIT("gomsgctl"), false);
     if (kafka_is_flexible(api->request, api->version))
         buf_put_u8(to, 0); /* no tags */
@@ -36,7 +36,7 @@ void link_end(struct link_request *r)
     be32_put(r->out.b->data + r->at, (uint32_t)(r->out.b->len - r->at - 4));
 }
 
-int link_answer(struct wire *w, size_t *at, const struct link_api *api, struct kin *ret)
+int link_response(struct wire *w, size_t *at, const struct link_api *api, struct kin *ret)
 {
     struct reader all = reader_of(buf_slice(&w->in)), r;
     struct slice body;
@@ -65,7 +65,7 @@ bool link_await(struct wire *w, const struct link_api *api, struct kin *ret)
     size_t at = 0;
     int err;
 
-    while ((err = link_answer(w, &at, api, ret)) == ERR_MORE)
+    while ((err = link_response(w, &at, api, ret)) == ERR_MORE)
         if (!wire_await(w))
             return false;
     buf_clear(&w->in);
@@ -100,7 +100,7 @@ static int refused(struct wire *w, const char *what, const char *why)
     return ERR_INVALID;
 }
 
-static int offer(struct wire *w, enum sasl_mechanism mechanism)
+static int send_handshake(struct wire *w, enum sasl_mechanism mechanism)
 {
     struct link_request r;
     struct kin in;
@@ -119,7 +119,7 @@ static int offer(struct wire *w, enum sasl_mechanism mechanism)
 }
 
 /* Sends `message`, and leaves it empty. */
-static int say(struct wire *w, struct buf *message, struct slice *ret_answer)
+static int sasl_step(struct wire *w, struct buf *message, struct slice *ret_answer)
 {
     struct link_request r;
     struct kin in;
@@ -135,23 +135,23 @@ static int say(struct wire *w, struct buf *message, struct slice *ret_answer)
     return code == 0 ? 0 : refused(w, "the login was refused", kafka_error_text(code));
 }
 
-static int prove(struct wire *w, const struct link_login *login)
+static int scram_log_in(struct wire *w, const struct link_login *login)
 {
     struct scram_exchange x = {.mechanism = login->mechanism};
     struct buf message = {0}, nonce = {0};
     struct slice answer;
-    uint8_t chance[18];
+    uint8_t entropy[18];
     int err;
 
-    rand_secure(chance, sizeof(chance));
-    base64_put(&nonce, slice_of(chance, sizeof(chance)));
+    rand_secure(entropy, sizeof(entropy));
+    base64_put(&nonce, slice_of(entropy, sizeof(entropy)));
     scram_client_first(&x, slice_str(login->user), buf_slice(&nonce), &message);
-    err = say(w, &message, &answer);
+    err = sasl_step(w, &message, &answer);
     if (err == 0 && !scram_client_final(&x, answer, slice_str(login->password), &message))
         err = refused(w, "authentication failed", "the server's challenge is not valid");
     if (err == 0)
-        err = say(w, &message, &answer);
-    if (err == 0 && !scram_client_trusts(&x, answer))
+        err = sasl_step(w, &message, &answer);
+    if (err == 0 && !scram_client_verify(&x, answer))
         err = refused(w, "authentication failed", "the server's SCRAM signature is not valid");
     scram_exchange_fini(&x);
     buf_fini(&nonce);
@@ -160,19 +160,19 @@ static int prove(struct wire *w, const struct link_login *login)
 
 int link_log_in(struct wire *w, const struct link_login *login)
 {
-    int err = login->user == NULL ? 0 : offer(w, login->mechanism);
+    int err = login->user == NULL ? 0 : send_handshake(w, login->mechanism);
     struct buf message = {0};
     struct slice answer;
 
     if (err != 0 || login->user == NULL)
         return err;
     if (login->mechanism != SASL_PLAIN)
-        return prove(w, login);
+        return scram_log_in(w, login);
     buf_printf(&message, "%c%s%c%s", 0, login->user, 0, login->password); /* RFC 4616 */
-    return say(w, &message, &answer);
+    return sasl_step(w, &message, &answer);
 }
 
-/* ---- parts of requests and answers ---- */
+/* ---- request and response fields ---- */
 
 void link_put_create(struct kout *o, const char *topic, int32_t partitions,
                      const struct link_setting *settings, size_t count, int32_t timeout_ms)

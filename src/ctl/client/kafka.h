@@ -1,5 +1,5 @@
-/* Kafka's protocol as a client speaks it on one connection. The server's tables of messages make and read the
- * requests, in versions that Kafka serves from 2.4 on. One thread. */
+/* The client side of the Kafka protocol on one connection. It encodes and decodes with the server's message
+ * tables, in versions that Kafka 2.4 and later support. Single-threaded. */
 #ifndef GM_CTL_CLIENT_KAFKA_H
 #define GM_CTL_CLIENT_KAFKA_H
 
@@ -7,12 +7,12 @@
 #include "protocols/kafka/api.h"
 #include "sasl/sasl.h"
 
-enum { KAFKA_USUAL_PORT = 9092, KAFKA_ADDRESS_MAX = 280, KAFKA_BROKERS_MAX = 1024 };
+enum { KAFKA_DEFAULT_PORT = 9092, KAFKA_ADDRESS_MAX = 280, KAFKA_BROKERS_MAX = 1024 };
 
 struct link_api {
     int16_t key, version;
     const struct kafka_message *request, *response;
-    const char *path[2]; /* the arrays of the answer whose elements have the ErrorCode */
+    const char *path[2]; /* the nested response arrays whose elements have the ErrorCode */
 };
 #define LINK_API(NAME, base, version, outer, inner)                                                          \
     {                                                                                                        \
@@ -28,37 +28,38 @@ struct link_request {
     struct kout out;
     size_t at;
 };
-/* A request at the end of `to`: link_begin, its fields, link_end. */
+/* To append a request to `to`, call link_begin, write the fields and call link_end. */
 struct kout *link_begin(struct link_request *r, struct buf *to, const struct link_api *api);
 void link_end(struct link_request *r);
 
-/* The answer at *at in w->in, which moves behind it. ERR_MORE; ERR_MALFORMED, with w->why. */
-int link_answer(struct wire *w, size_t *at, const struct link_api *api, struct kin *ret);
-/* Sends w->out and waits for its one answer, which holds until the wire is used again. False: w->why. */
+/* Parses the response at *at in w->in and advances *at. Errors: ERR_MORE, or ERR_MALFORMED with w->why
+ * set. */
+int link_response(struct wire *w, size_t *at, const struct link_api *api, struct kin *ret);
+/* Sends w->out and waits for one response, which is valid until `w` is used again. Sets w->why on failure. */
 bool link_await(struct wire *w, const struct link_api *api, struct kin *ret);
-/* The first error of an answer that was not read yet, or 0. */
+/* Returns the first error code in an unread response, or 0. */
 int16_t link_code(const struct link_api *api, const struct kin *answer);
 
 struct link_login {
-    enum sasl_mechanism mechanism; /* PLAIN or a SCRAM */
-    const char *user, *password;   /* borrowed; no user: no login */
+    enum sasl_mechanism mechanism; /* PLAIN or SCRAM */
+    const char *user, *password;   /* borrowed; a NULL user skips authentication */
 };
 /* ERR_CLOSED: the connection broke; ERR_INVALID: the login was refused. Both with w->why. */
 int link_log_in(struct wire *w, const struct link_login *login);
 
-/* ---- parts of requests and answers ---- */
+/* ---- request and response fields ---- */
 
 struct link_setting {
     const char *name, *value;
 };
 void link_put_create(struct kout *o, const char *topic, int32_t partitions,
                      const struct link_setting *settings, size_t count, int32_t timeout_ms);
-void link_put_metadata(struct kout *o, const char *topic); /* NULL: of all topics */
-/* Of the broker whose Host and Port are the next fields. */
+void link_put_metadata(struct kout *o, const char *topic); /* NULL: all topics */
+/* Reads a broker address from the next fields, Host and Port. */
 void link_read_address(struct kin *in, char ret[KAFKA_ADDRESS_MAX]);
 
-/* Produce and Fetch: a head; for each topic a topic, its partitions and kout_array_end; then kout_array_end,
- * and for Fetch its tail. */
+/* To encode Produce or Fetch, write the head; for each topic, the topic, its partitions and kout_array_end;
+ * one more kout_array_end; and for Fetch, the tail. */
 void link_put_produce_head(struct kout *o, int32_t timeout_ms);
 void link_put_produce_topic(struct kout *o, const char *topic);
 void link_put_produce_partition(struct kout *o, int32_t index, struct slice batch);

@@ -8,16 +8,16 @@
 #include "base/err.h"
 #include "base/mem.h"
 
-enum { AGAIN_MS = 100, TOPIC_NAME_MAX = 249, CLUSTER_ID_MAX = 255 };
+enum { RETRY_MS = 100, TOPIC_NAME_MAX = 249, CLUSTER_ID_MAX = 255 };
 
 static const struct link_api versions = LINK_API(API_VERSIONS, api_versions, 0, NULL, NULL);
 static const struct link_api metadata_with_ids = LINK_API(METADATA, metadata, 10, "Topics", NULL);
 static const struct link_api find_coordinator = LINK_API(FIND_COORDINATOR, find_coordinator, 2, NULL, NULL);
 static const struct link_api list_offsets = LINK_API(LIST_OFFSETS, list_offsets, 5, "Topics", "Partitions");
 
-/* ---- troubles and failures ---- */
+/* ---- transient and fatal errors ---- */
 
-static void say(const struct side *s, const char *text)
+static void print_error(const struct side *s, const char *text)
 {
     char *safe = render_name(slice_str(text));
 
@@ -27,7 +27,7 @@ static void say(const struct side *s, const char *text)
 
 static bool give_up(struct side *s, int code)
 {
-    say(s, s->why);
+    print_error(s, s->why);
     s->code = code;
     return false;
 }
@@ -40,7 +40,7 @@ void side_warn(const struct side *s, const char *format, ...)
     va_start(ap, format);
     vsnprintf(text, sizeof(text), format, ap);
     va_end(ap);
-    say(s, text);
+    print_error(s, text);
 }
 
 bool side_fail(struct side *s, const char *format, ...)
@@ -55,38 +55,38 @@ bool side_fail(struct side *s, const char *format, ...)
     return give_up(s, EXIT_REFUSED);
 }
 
-bool side_trouble(struct side *s, const char *format, ...)
+bool side_transient(struct side *s, const char *format, ...)
 {
     va_list ap;
 
     va_start(ap, format);
     vsnprintf(s->why, sizeof(s->why), format, ap);
     va_end(ap);
-    if (s->troubled_us == 0)
-        s->troubled_us = clock_mono_us();
+    if (s->error_since_us == 0)
+        s->error_since_us = clock_mono_us();
     return false;
 }
 
-void side_calm(struct side *s)
+void side_recovered(struct side *s)
 {
-    s->troubled_us = 0;
+    s->error_since_us = 0;
 }
 
 bool side_retry(struct side *s)
 {
     if (s->code != EXIT_DONE)
         return false;
-    if (s->troubled_us != 0 && clock_mono_us() - s->troubled_us > (uint64_t)s->patience_ms * 1000)
+    if (s->error_since_us != 0 && clock_mono_us() - s->error_since_us > (uint64_t)s->retry_limit_ms * 1000)
         return give_up(s, EXIT_UNREACHABLE);
-    (void)poll(NULL, 0, AGAIN_MS);
+    (void)poll(NULL, 0, RETRY_MS);
     (void)side_refresh(s);
     return s->code == EXIT_DONE;
 }
 
-static bool may_pass(int16_t code)
+static bool is_retriable(int16_t code)
 {
     switch (code) {
-    case KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION: /* a broker may hear of a topic later than another */
+    case KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION: /* metadata may not have propagated yet */
     case KAFKA_ERR_LEADER_NOT_AVAILABLE:
     case KAFKA_ERR_NOT_LEADER_OR_FOLLOWER:
     case KAFKA_ERR_REQUEST_TIMED_OUT:
@@ -101,7 +101,7 @@ static bool may_pass(int16_t code)
     case KAFKA_ERR_FENCED_LEADER_EPOCH:
     case KAFKA_ERR_UNKNOWN_LEADER_EPOCH:
     case KAFKA_ERR_OFFSET_NOT_AVAILABLE:
-    case KAFKA_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER: /* an earlier batch has arrived after all */
+    case KAFKA_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER: /* an earlier batch was appended after all */
     case KAFKA_ERR_DUPLICATE_SEQUENCE_NUMBER:
         return true;
     default:
@@ -109,14 +109,14 @@ static bool may_pass(int16_t code)
     }
 }
 
-bool side_part_is_fine(struct side *s, const struct side_part *p, int16_t code)
+bool side_check_part(struct side *s, const struct side_part *p, int16_t code)
 {
-    return code == 0 || (may_pass(code) ? side_trouble : side_fail)(
+    return code == 0 || (is_retriable(code) ? side_transient : side_fail)(
                             s, "topic %s, partition %d: %s (%s)", p->topic->name, p->index,
                             kafka_error_text(code), kafka_error_name(code));
 }
 
-bool side_is_fine(struct side *s, int16_t code, const char *what, const char *name)
+bool side_check(struct side *s, int16_t code, const char *what, const char *name)
 {
     return code == 0 ||
            side_fail(s, "%s%s: %s (%s)", what, name, kafka_error_text(code), kafka_error_name(code));
@@ -124,40 +124,41 @@ bool side_is_fine(struct side *s, int16_t code, const char *what, const char *na
 
 /* ---- connections ---- */
 
-static bool broke(struct side *s, struct wire *w, const char *address)
+static bool conn_failed(struct side *s, struct wire *w, const char *address)
 {
     wire_close(w);
-    return address == s->options.server ? side_trouble(s, "%s", w->why)
-                                        : side_trouble(s, "broker %s: %s", address, w->why);
+    return address == s->options.server ? side_transient(s, "%s", w->why)
+                                        : side_transient(s, "broker %s: %s", address, w->why);
 }
 
-static bool enter(struct side *s, struct wire *w, const char *address)
+static bool ensure_conn(struct side *s, struct wire *w, const char *address)
 {
     int err;
 
     if (w->c != NULL)
         return true;
-    err = wire_dial(w, &s->options, address, KAFKA_USUAL_PORT) ? link_log_in(w, &s->login) : ERR_CLOSED;
+    err = wire_dial(w, &s->options, address, KAFKA_DEFAULT_PORT) ? link_log_in(w, &s->login) : ERR_CLOSED;
     if (err == ERR_INVALID)
         (void)side_fail(s, "%s", w->why);
-    return err == 0 || broke(s, w, address);
+    return err == 0 || conn_failed(s, w, address);
 }
 
-static bool post(struct side *s, struct wire *w, const char *address, const struct buf *request)
+static bool send_request(struct side *s, struct wire *w, const char *address, const struct buf *request)
 {
-    if (!enter(s, w, address))
+    if (!ensure_conn(s, w, address))
         return false;
     buf_put_slice(&w->out, buf_slice(request));
-    return wire_send(w) || broke(s, w, address);
+    return wire_send(w) || conn_failed(s, w, address);
 }
 
-static bool converse(struct side *s, struct wire *w, const char *address, const struct link_request *r,
-                     struct kin *ret)
+static bool round_trip(struct side *s, struct wire *w, const char *address, const struct link_request *r,
+                       struct kin *ret)
 {
-    return post(s, w, address, r->out.b) && (link_await(w, r->api, ret) || broke(s, w, address));
+    return send_request(s, w, address, r->out.b) &&
+           (link_await(w, r->api, ret) || conn_failed(s, w, address));
 }
 
-/* A single broker is reached as the user reached it, whatever it calls itself. */
+/* With a single broker, uses the address that the user gave instead of the advertised one. */
 static const char *address_of(const struct side *s, const struct side_broker *b)
 {
     return s->broker_count == 1 ? s->options.server : b->address;
@@ -195,20 +196,20 @@ static void drop_brokers(struct side *s)
 
 static void read_brokers(struct side *s, struct kin *in)
 {
-    int64_t told = kin_array(in, "Brokers");
-    size_t room = (size_t)MIN_OF(told, (int64_t)KAFKA_BROKERS_MAX), count = 0;
-    struct side_broker *brokers = mem_calloc(room + 1, sizeof(*brokers));
+    int64_t declared = kin_array(in, "Brokers");
+    size_t cap = (size_t)MIN_OF(declared, (int64_t)KAFKA_BROKERS_MAX), count = 0;
+    struct side_broker *brokers = mem_calloc(cap + 1, sizeof(*brokers));
 
     while (kin_item(in)) {
         struct side_broker *b = &brokers[count], *known;
 
-        if (count == room)
+        if (count == cap)
             continue;
         b->id = kin_i32(in, "NodeId", -1);
         link_read_address(in, b->address);
         known = broker_of(s, b->id);
         if (known != NULL && strcmp(known->address, b->address) == 0 &&
-            (room == 1) == (s->broker_count == 1)) {
+            (cap == 1) == (s->broker_count == 1)) {
             b->wire = known->wire;
             known->wire = (struct wire){0};
         }
@@ -232,7 +233,7 @@ static struct side_topic *add_topic(struct side *s, struct slice name)
     }
     t = mem_zalloc(sizeof(*t));
     t->name = text;
-    t->place = s->topic_count;
+    t->index = s->topic_count;
     json_object_set_new(s->topic_index, text, json_integer((json_int_t)s->topic_count));
     s->topics = mem_realloc(s->topics, (s->topic_count + 1) * sizeof(struct side_topic *));
     return s->topics[s->topic_count++] = t;
@@ -265,7 +266,7 @@ static bool read_topic(struct side *s, struct kin *in)
     bool internal = kin_bool(in, "IsInternal", false);
     struct kin ahead = *in;
 
-    if (kin_array(&ahead, "Partitions") <= 0) /* it is being made or deleted */
+    if (kin_array(&ahead, "Partitions") <= 0) /* being created or deleted */
         return true;
     if (t == NULL && (t = add_topic(s, name)) == NULL)
         return false;
@@ -296,33 +297,33 @@ static bool read_metadata(struct side *s, struct kin *in)
     while (kin_item(in))
         if (!read_topic(s, in))
             return false;
-    return s->broker_count != 0 || side_trouble(s, "its metadata lists no broker");
+    return s->broker_count != 0 || side_transient(s, "its metadata lists no broker");
 }
 
-/* On `seed`, whose answer stays while the list of brokers changes. After a trouble the brokers take turns at
- * it, so that one that is cut off from the others is not believed for long. */
-static bool converse_with_any(struct side *s, const struct link_request *r, struct kin *ret)
+/* Uses `seed`, so that the response stays valid while the broker list changes. After an error, `seed` rotates
+ * among the brokers, so that stale metadata from an isolated broker is not used for long. */
+static bool round_trip_any(struct side *s, const struct link_request *r, struct kin *ret)
 {
-    size_t turn = s->troubled_us == 0 ? s->broker_count : s->turn++ % (s->broker_count + 1);
+    size_t turn = s->error_since_us == 0 ? s->broker_count : s->next_seed++ % (s->broker_count + 1);
 
-    if (s->troubled_us != 0)
+    if (s->error_since_us != 0)
         wire_close(&s->seed);
-    return converse(s, &s->seed,
-                    turn == s->broker_count ? s->options.server : address_of(s, &s->brokers[turn]), r, ret);
+    return round_trip(s, &s->seed,
+                      turn == s->broker_count ? s->options.server : address_of(s, &s->brokers[turn]), r, ret);
 }
 
 bool side_refresh(struct side *s)
 {
-    struct buf request = {0}; /* another may wait in s->request to be sent again */
+    struct buf request = {0}; /* s->request may hold a request awaiting a retry */
     struct link_request r;
     struct kin in;
-    bool fine;
+    bool ok;
 
     link_put_metadata(link_begin(&r, &request, s->metadata), NULL);
     link_end(&r);
-    fine = converse_with_any(s, &r, &in) && read_metadata(s, &in);
+    ok = round_trip_any(s, &r, &in) && read_metadata(s, &in);
     buf_fini(&request);
-    return fine;
+    return ok;
 }
 
 static bool agree_on_versions(struct side *s)
@@ -333,14 +334,14 @@ static bool agree_on_versions(struct side *s)
 
     (void)side_begin(s, &r, &versions);
     link_end(&r);
-    if (!converse_with_any(s, &r, &in))
+    if (!round_trip_any(s, &r, &in))
         return false;
     (void)kin_array(&in, "ApiKeys");
     while (kin_item(&in)) {
-        int16_t key = kin_i16(&in, "ApiKey", -1), most = kin_i16(&in, "MaxVersion", -1);
+        int16_t key = kin_i16(&in, "ApiKey", -1), max = kin_i16(&in, "MaxVersion", -1);
 
-        recent |= key == link_create_topics.key && most >= link_create_topics.version;
-        if (key == metadata_with_ids.key && most >= metadata_with_ids.version)
+        recent |= key == link_create_topics.key && max >= link_create_topics.version;
+        if (key == metadata_with_ids.key && max >= metadata_with_ids.version)
             s->metadata = &metadata_with_ids;
     }
     return recent || side_fail(s, "not a broker of Kafka 2.4 or later");
@@ -386,35 +387,36 @@ struct kout *side_begin(struct side *s, struct link_request *r, const struct lin
     return link_begin(r, &s->request, api);
 }
 
-bool side_ask_once(struct side *s, int32_t broker, const struct link_request *r, struct kin *ret,
-                   int16_t *ret_code)
+bool side_call_once(struct side *s, int32_t broker, const struct link_request *r, struct kin *ret,
+                    int16_t *ret_code)
 {
     struct side_broker *b = broker_of(s, broker == SIDE_CONTROLLER ? s->controller : broker);
 
     if (b == NULL && broker == SIDE_CONTROLLER && s->broker_count != 0)
-        b = &s->brokers[s->turn % s->broker_count];
+        b = &s->brokers[s->next_seed % s->broker_count];
     if (b == NULL)
-        return side_trouble(s, "broker %d is not available", broker);
-    if (!converse(s, &b->wire, address_of(s, b), r, ret))
+        return side_transient(s, "broker %d is not available", broker);
+    if (!round_trip(s, &b->wire, address_of(s, b), r, ret))
         return false;
     *ret_code = link_code(r->api, ret);
-    return !may_pass(*ret_code) || side_trouble(s, "%s: %s (%s)", r->api->request->name,
-                                                kafka_error_text(*ret_code), kafka_error_name(*ret_code));
+    return !is_retriable(*ret_code) ||
+           side_transient(s, "%s: %s (%s)", r->api->request->name, kafka_error_text(*ret_code),
+                          kafka_error_name(*ret_code));
 }
 
-int16_t side_ask(struct side *s, int32_t broker, struct link_request *r, struct kin *ret)
+int16_t side_call(struct side *s, int32_t broker, struct link_request *r, struct kin *ret)
 {
     int16_t code = 0;
 
     link_end(r);
-    while (!side_ask_once(s, broker, r, ret, &code))
+    while (!side_call_once(s, broker, r, ret, &code))
         if (!side_retry(s))
             return SIDE_FAILED;
-    side_calm(s);
+    side_recovered(s);
     return code;
 }
 
-int16_t side_ask_coordinator(struct side *s, struct slice group, struct link_request *r, struct kin *ret)
+int16_t side_call_coordinator(struct side *s, struct slice group, struct link_request *r, struct kin *ret)
 {
     struct buf request = {0};
     struct link_request find;
@@ -427,21 +429,21 @@ int16_t side_ask_coordinator(struct side *s, struct slice group, struct link_req
     kout_list_end(o);
     link_end(&find);
     link_end(r);
-    while (!side_ask_once(s, SIDE_CONTROLLER, &find, ret, &code) ||
-           (code == 0 && !side_ask_once(s, kin_i32(ret, "NodeId", -1), r, ret, &code))) {
+    while (!side_call_once(s, SIDE_CONTROLLER, &find, ret, &code) ||
+           (code == 0 && !side_call_once(s, kin_i32(ret, "NodeId", -1), r, ret, &code))) {
         if (!side_retry(s)) {
             code = SIDE_FAILED;
             break;
         }
     }
-    side_calm(s);
+    side_recovered(s);
     buf_fini(&request);
     return code;
 }
 
 /* ---- a request to each leader ---- */
 
-/* Into s->request. False: the broker leads none that is wanted. */
+/* Encodes the request into s->request. Returns false if the broker leads no wanted partition. */
 static bool put_parts(struct side *s, const struct side_exchange *x, int32_t broker,
                       struct side_part *const *parts, size_t count, void *arg)
 {
@@ -453,7 +455,7 @@ static bool put_parts(struct side *s, const struct side_exchange *x, int32_t bro
     for (size_t i = 0; i < count; i++) {
         struct side_part *p = parts[i];
 
-        if (!p->wanted || p->asked || p->leader != broker)
+        if (!p->wanted || p->in_flight || p->leader != broker)
             continue;
         if (open != NULL && open != p->topic)
             kout_array_end(o);
@@ -461,7 +463,7 @@ static bool put_parts(struct side *s, const struct side_exchange *x, int32_t bro
             x->topic(o, p->topic->name);
         open = p->topic;
         x->part(o, p, arg);
-        p->asked = true;
+        p->in_flight = true;
     }
     if (open != NULL)
         kout_array_end(o);
@@ -472,9 +474,9 @@ static bool put_parts(struct side *s, const struct side_exchange *x, int32_t bro
     return open != NULL;
 }
 
-static bool take_parts(struct side *s, const struct side_exchange *x, int32_t broker, struct kin *in)
+static bool read_parts(struct side *s, const struct side_exchange *x, int32_t broker, struct kin *in)
 {
-    bool fine = true;
+    bool ok = true;
 
     (void)kin_array(in, x->api->path[0]);
     while (kin_item(in)) {
@@ -484,43 +486,43 @@ static bool take_parts(struct side *s, const struct side_exchange *x, int32_t br
         while (kin_item(in)) {
             struct side_part *p = side_part(t, kin_i32(in, x->index, -1));
 
-            if (p == NULL || !p->asked || p->leader != broker)
+            if (p == NULL || !p->in_flight || p->leader != broker)
                 continue;
-            p->asked = false;
+            p->in_flight = false;
             p->wanted = !x->take(s, in, p, kin_i16(in, "ErrorCode", 0));
-            fine &= !p->wanted;
+            ok &= !p->wanted;
         }
     }
-    return fine;
+    return ok;
 }
 
 bool side_send(struct side *s, const struct side_exchange *x, struct side_part *const *parts, size_t count,
                void *arg)
 {
-    bool posted[KAFKA_BROKERS_MAX] = {0}, fine = true;
+    bool posted[KAFKA_BROKERS_MAX] = {0}, ok = true;
     struct kin in;
 
-    /* All are asked before one is waited for. */
+    /* Send to all brokers before waiting for any. */
     for (size_t i = 0; i < s->broker_count && s->code == EXIT_DONE; i++) {
         struct side_broker *b = &s->brokers[i];
 
         if (put_parts(s, x, b->id, parts, count, arg))
-            fine &= posted[i] = post(s, &b->wire, address_of(s, b), &s->request);
+            ok &= posted[i] = send_request(s, &b->wire, address_of(s, b), &s->request);
     }
     for (size_t i = 0; i < s->broker_count; i++) {
         struct side_broker *b = &s->brokers[i];
 
         if (posted[i])
-            fine &= link_await(&b->wire, x->api, &in) ? take_parts(s, x, b->id, &in)
-                                                      : broke(s, &b->wire, address_of(s, b));
+            ok &= link_await(&b->wire, x->api, &in) ? read_parts(s, x, b->id, &in)
+                                                    : conn_failed(s, &b->wire, address_of(s, b));
     }
     for (size_t i = 0; i < count; i++) {
-        if (fine && parts[i]->wanted)
-            fine = side_trouble(s, "topic %s, partition %d: no leader answers for it", parts[i]->topic->name,
+        if (ok && parts[i]->wanted)
+            ok = side_transient(s, "topic %s, partition %d: no leader answers for it", parts[i]->topic->name,
                                 parts[i]->index);
-        parts[i]->asked = false;
+        parts[i]->in_flight = false;
     }
-    return fine && s->code == EXIT_DONE;
+    return ok && s->code == EXIT_DONE;
 }
 
 static void put_offsets_head(struct kout *o, void *arg)
@@ -559,25 +561,25 @@ static bool is_offset(struct side *s, const struct side_part *p)
                      p->index);
 }
 
-static bool take_offset(struct side *s, struct kin *in, struct side_part *p, int16_t code)
+static bool on_offset(struct side *s, struct kin *in, struct side_part *p, int16_t code)
 {
     p->offset = kin_i64(in, "Offset", -1);
-    return side_part_is_fine(s, p, code) && is_offset(s, p);
+    return side_check_part(s, p, code) && is_offset(s, p);
 }
 
 bool side_offsets(struct side *s, struct side_part *const *parts, size_t count, enum side_which which)
 {
     static const struct side_exchange x = {
         &list_offsets,     "Name",           "PartitionIndex", put_offsets_head,
-        put_offsets_topic, put_offsets_part, put_offsets_tail, take_offset};
-    uint64_t troubled_us = s->troubled_us; /* by something else, which may not be over */
+        put_offsets_topic, put_offsets_part, put_offsets_tail, on_offset};
+    uint64_t since_us = s->error_since_us; /* an unrelated error may still be pending */
 
     for (size_t i = 0; i < count; i++)
         parts[i]->wanted = true;
     while (!side_send(s, &x, parts, count, &which))
         if (!side_retry(s))
             return false;
-    s->troubled_us = troubled_us;
+    s->error_since_us = since_us;
     return true;
 }
 
@@ -592,17 +594,17 @@ static void put_produce_part(struct kout *o, const struct side_part *p, void *ar
     link_put_produce_partition(o, p->index, p->batch);
 }
 
-static bool take_produced(struct side *s, struct kin *in, struct side_part *p, int16_t code)
+static bool on_produced(struct side *s, struct kin *in, struct side_part *p, int16_t code)
 {
     p->offset = kin_i64(in, "BaseOffset", -1);
-    return side_part_is_fine(s, p, code) && is_offset(s, p);
+    return side_check_part(s, p, code) && is_offset(s, p);
 }
 
 bool side_produce(struct side *s, struct side_part *const *parts, size_t count)
 {
     static const struct side_exchange x = {
         &link_produce,          "Name",           "Index", put_produce_head,
-        link_put_produce_topic, put_produce_part, NULL,    take_produced};
+        link_put_produce_topic, put_produce_part, NULL,    on_produced};
 
     return side_send(s, &x, parts, count, s);
 }

@@ -10,7 +10,7 @@ enum { PARTITION_BYTES = 2 << 20, PLAIN_MAX = 256 << 20 };
 
 struct aborted {
     int64_t producer, first;
-    bool over; /* its marker has been passed */
+    bool over; /* its abort marker was read */
 };
 
 void cursor_seek(struct cursor *c, int64_t offset)
@@ -19,7 +19,7 @@ void cursor_seek(struct cursor *c, int64_t offset)
     buf_fini(&c->plain);
     buf_fini(&c->aborted);
     c->at = 0;
-    c->open = c->held = false;
+    c->open = c->peeked = false;
     c->next = offset;
 }
 
@@ -53,12 +53,12 @@ static struct aborted *aborted_of(const struct cursor *c)
     return low != 0 && all[low - 1].producer == key.producer && !all[low - 1].over ? &all[low - 1] : NULL;
 }
 
-static void note_marker(struct cursor *c)
+static void apply_marker(struct cursor *c)
 {
     struct aborted *a = aborted_of(c);
     struct record r;
 
-    /* The key is a version and a type, of which 0 is the abort. */
+    /* The key holds a version and a type; type 0 means abort. */
     if (a != NULL && record_iter_next(&c->records, &r) == 1 && r.key.len >= 4 &&
         be16_get(r.key.data + 2) == 0)
         a->over = true;
@@ -70,7 +70,7 @@ static void leave_batch(struct cursor *c)
     c->open = false;
 }
 
-/* ERR_MORE: no whole one is left. */
+/* Returns ERR_MORE if no complete batch is left. */
 static int open_batch(struct cursor *c)
 {
     struct batch_header *h = &c->header;
@@ -98,14 +98,14 @@ static int open_batch(struct cursor *c)
     record_iter_init(&c->records, h, records);
     c->open = true;
     if (h->attributes & BATCH_ATTR_CONTROL)
-        note_marker(c);
+        apply_marker(c);
     if ((h->attributes & BATCH_ATTR_CONTROL) ||
         ((h->attributes & BATCH_ATTR_TRANSACTIONAL) && aborted_of(c) != NULL))
         leave_batch(c);
     return 0;
 }
 
-/* To the next record, or past what is none. */
+/* Advances by one record or batch boundary. */
 static int step(struct cursor *c)
 {
     int got;
@@ -118,17 +118,17 @@ static int step(struct cursor *c)
     else if (got == 1 && c->record.offset >= c->end)
         c->next = c->end;
     else if (got == 1)
-        c->held = c->record.offset >= c->next;
+        c->peeked = c->record.offset >= c->next;
     return MIN_OF(got, 0);
 }
 
-const struct record *cursor_look(struct side *s, struct cursor *c)
+const struct record *cursor_peek(struct side *s, struct cursor *c)
 {
     int err = 0;
 
-    while (!c->held && err == 0 && c->next < c->end)
+    while (!c->peeked && err == 0 && c->next < c->end)
         err = step(c);
-    if (c->held)
+    if (c->peeked)
         return &c->record;
     if (err != 0 && err != ERR_MORE)
         (void)side_fail(s, "topic %s, partition %d, at offset %lld: %s", c->part->topic->name, c->part->index,
@@ -139,10 +139,10 @@ const struct record *cursor_look(struct side *s, struct cursor *c)
     return NULL;
 }
 
-void cursor_pass(struct cursor *c)
+void cursor_consume(struct cursor *c)
 {
     c->next = c->record.offset + 1;
-    c->held = false;
+    c->peeked = false;
 }
 
 /* ---- fetching ---- */
@@ -158,13 +158,13 @@ static void put_part(struct kout *o, const struct side_part *p, void *arg)
                              MIN_OF(*(int32_t *)arg, (int32_t)PARTITION_BYTES));
 }
 
-static bool take(struct side *s, struct kin *in, struct side_part *p, int16_t code)
+static bool on_fetched(struct side *s, struct kin *in, struct side_part *p, int16_t code)
 {
     struct cursor *c = p->user;
 
-    c->outside = code == KAFKA_ERR_OFFSET_OUT_OF_RANGE;
+    c->out_of_range = code == KAFKA_ERR_OFFSET_OUT_OF_RANGE;
     if (code != 0)
-        return c->outside || side_part_is_fine(s, p, code);
+        return c->out_of_range || side_check_part(s, p, code);
     (void)kin_array(in, "AbortedTransactions");
     while (kin_item(in)) {
         struct aborted a = {.producer = kin_i64(in, "ProducerId", -1)};
@@ -180,12 +180,12 @@ static bool take(struct side *s, struct kin *in, struct side_part *p, int16_t co
 
 static bool find_start(struct side *s, struct cursor *c)
 {
-    c->outside = false;
+    c->out_of_range = false;
     if (!side_offsets(s, &c->part, 1, SIDE_START))
         return false;
     if (c->part->offset <= c->next)
-        return side_trouble(s, "topic %s, partition %d: its log no longer reaches offset %lld",
-                            c->part->topic->name, c->part->index, (long long)c->next);
+        return side_transient(s, "topic %s, partition %d: its log no longer reaches offset %lld",
+                              c->part->topic->name, c->part->index, (long long)c->next);
     side_warn(s, "topic %s, partition %d: offsets %lld to %lld were deleted before they were read",
               c->part->topic->name, c->part->index, (long long)c->next, (long long)c->part->offset - 1);
     c->next = MIN_OF(c->part->offset, c->end);
@@ -195,12 +195,12 @@ static bool find_start(struct side *s, struct cursor *c)
 bool cursors_fetch(struct side *s, struct cursor *const *cursors, size_t count, int32_t bytes)
 {
     static const struct side_exchange x = {&link_fetch,          "Topic",  "PartitionIndex",    put_head,
-                                           link_put_fetch_topic, put_part, link_put_fetch_tail, take};
+                                           link_put_fetch_topic, put_part, link_put_fetch_tail, on_fetched};
     struct side_part **parts = mem_calloc(count + 1, sizeof(struct side_part *));
     size_t first = count == 0 ? 0 : s->fetches++ % count;
-    bool fine;
+    bool ok;
 
-    /* A broker fills its answer from the front, so the partitions take turns there. */
+    /* A broker fills its response in request order, so rotate the partitions for fairness. */
     for (size_t i = 0; i < count; i++) {
         struct cursor *c = cursors[(first + i) % count];
 
@@ -209,44 +209,44 @@ bool cursors_fetch(struct side *s, struct cursor *const *cursors, size_t count, 
         c->part->user = c;
         c->part->wanted = c->next < c->end;
     }
-    fine = side_send(s, &x, parts, count, &bytes);
+    ok = side_send(s, &x, parts, count, &bytes);
     mem_free(parts);
     for (size_t i = 0; i < count && s->code == EXIT_DONE; i++)
-        if (cursors[i]->outside)
-            fine &= find_start(s, cursors[i]);
-    return fine;
+        if (cursors[i]->out_of_range)
+            ok &= find_start(s, cursors[i]);
+    return ok;
 }
 
 bool cursors_read(struct side *s, struct cursor *const *cursors, size_t count, int32_t bytes,
                   void (*fn)(void *arg, size_t which, const struct record *r), void *arg)
 {
     for (;;) {
-        const struct cursor *behind = NULL;
-        bool fine = cursors_fetch(s, cursors, count, bytes), moved = false;
+        const struct cursor *lagging = NULL;
+        bool ok = cursors_fetch(s, cursors, count, bytes), moved = false;
 
         for (size_t i = 0; i < count; i++) {
             struct cursor *c = cursors[i];
             int64_t before = c->next;
 
-            for (const struct record *r; (r = cursor_look(s, c)) != NULL; cursor_pass(c))
+            for (const struct record *r; (r = cursor_peek(s, c)) != NULL; cursor_consume(c))
                 fn(arg, i, r);
             moved |= c->next != before;
-            behind = c->next < c->end ? c : behind;
+            lagging = c->next < c->end ? c : lagging;
         }
-        if (moved || behind == NULL)
-            side_calm(s);
-        if (behind == NULL || s->code != EXIT_DONE)
+        if (moved || lagging == NULL)
+            side_recovered(s);
+        if (lagging == NULL || s->code != EXIT_DONE)
             return s->code == EXIT_DONE;
-        if (fine && !moved)
-            fine = cursor_note_stuck(s, behind);
-        if (!fine && !side_retry(s))
+        if (ok && !moved)
+            ok = cursor_stalled(s, lagging);
+        if (!ok && !side_retry(s))
             return false;
     }
 }
 
-bool cursor_note_stuck(struct side *s, const struct cursor *c)
+bool cursor_stalled(struct side *s, const struct cursor *c)
 {
-    return side_trouble(
+    return side_transient(
         s, "topic %s, partition %d: fetches return nothing from offset %lld; is a transaction open?",
         c->part->topic->name, c->part->index, (long long)c->next);
 }

@@ -1,5 +1,5 @@
-/* The committed records of a topic partition, in order, as a consumer with read_committed gets them (KIP-98):
- * without markers and without what was aborted. One thread. */
+/* Reads a topic partition's records in order, like a read_committed consumer (KIP-98): control markers and
+ * aborted records are skipped. Single-threaded. */
 #ifndef GM_CTL_CLIENT_KAFKA_READER_H
 #define GM_CTL_CLIENT_KAFKA_READER_H
 
@@ -8,30 +8,32 @@
 
 enum { CURSOR_FETCH_BYTES = 8 << 20 };
 
-struct cursor {             /* zero-initialised, with the first three */
+struct cursor {             /* zero-initialise and set the first three fields */
     struct side_part *part; /* borrowed */
-    int64_t next, end;      /* what lies in front of `next` is read; nothing is read from `end` on */
-    bool outside;           /* the last fetch found `next` outside of the log */
-    bool open;              /* `records` goes through a batch */
+    int64_t next, end;      /* the offsets left to read: [next, end) */
+    bool out_of_range;      /* the last fetch got OFFSET_OUT_OF_RANGE */
+    bool open;              /* `records` is iterating over a batch */
     struct buf fetched, plain, aborted;
     size_t at; /* of the next batch in `fetched` */
     struct batch_header header;
     struct record_iter records;
     struct record record;
-    bool held; /* `record` was looked at, and not passed */
+    bool peeked; /* `record` was peeked but not consumed */
 };
 
-/* Forgets what was fetched, and frees it. */
+/* Moves to `offset` and frees the fetched data. */
 void cursor_seek(struct cursor *c, int64_t offset);
-/* The next record of what was fetched, valid until cursor_pass. NULL: there is none, or the side has failed. */
-const struct record *cursor_look(struct side *s, struct cursor *c);
-void cursor_pass(struct cursor *c);
-bool cursor_note_stuck(struct side *s, const struct cursor *c); /* as a trouble; returns false */
+/* Returns the next fetched record, valid until cursor_consume. Returns NULL if there is none or after a fatal
+ * error. */
+const struct record *cursor_peek(struct side *s, struct cursor *c);
+void cursor_consume(struct cursor *c);
+bool cursor_stalled(struct side *s, const struct cursor *c); /* transient error; returns false */
 
-/* One fetch of some `bytes` a broker, for those that are not at their end; cursors of a topic stand together.
- * A cursor that retention has overtaken goes on at the log's start. False: a trouble or a failure. */
+/* Fetches about `bytes` from each broker for the unfinished cursors, which must be grouped by topic. A cursor
+ * whose offset was deleted by retention resumes at the log start. Returns false on any error. */
 bool cursors_fetch(struct side *s, struct cursor *const *cursors, size_t count, int32_t bytes);
-/* Calls `fn` with each record up to the cursors' ends, and with the place of its cursor. Insists. */
+/* Calls `fn` for each record up to the cursors' ends; `which` is the cursor's index. Retries transient
+ * errors. */
 bool cursors_read(struct side *s, struct cursor *const *cursors, size_t count, int32_t bytes,
                   void (*fn)(void *arg, size_t which, const struct record *r), void *arg);
 

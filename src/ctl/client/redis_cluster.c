@@ -18,22 +18,22 @@
 enum {
     SLOTS = 16384,
     LEADERS_MAX = 64,
-    SHARE_BYTES = 256 << 10,
-    SHARE_COMMANDS = 4096,
+    PIPELINE_BYTES = 256 << 10,
+    PIPELINE_COMMANDS = 4096,
     GIVE_UP_MS = 60000,
-    NAP_MS = 50,
+    RETRY_MS = 50,
 };
 
 struct sent {
-    size_t at, len;         /* in the share's bytes */
-    size_t key_at, key_len; /* in the command's */
+    size_t at, len;         /* within the pipeline's bytes */
+    size_t key_at, key_len; /* within the command */
     uint32_t db;
     unsigned tag;
     bool select, repeated;
 };
 
-/* Commands as they are sent, and what is needed to send one of them again. */
-struct share {
+/* A batch of encoded commands, with the data needed to resend each one. */
+struct pipeline {
     struct buf bytes;
     struct sent *sent; /* owned array */
     size_t n, cap;
@@ -42,49 +42,49 @@ struct share {
 struct leader {
     struct ctl_options options; /* how to reach it; its address is owned */
     redisContext *c;            /* owned; NULL: not connected */
-    uint32_t db;                /* the last one that the next share selects */
-    struct share next, under_way;
+    uint32_t db;                /* last database selected in `next` */
+    struct pipeline next, in_flight;
 };
 
 struct nodes {
     const struct ctl_options *options;
-    nodes_answer_fn *fn;
+    nodes_reply_fn *fn;
     void *arg;
     bool cluster, ordered;
-    bool stale; /* the map is, or a node is away */
+    bool stale; /* the slot map is outdated, or a node is unreachable */
     struct leader leaders[LEADERS_MAX];
     unsigned count;
     uint8_t of_slot[SLOTS]; /* index of its leader */
-    struct share again;
-    uint64_t stuck_since_us; /* 0: all is well */
-    char *why;               /* owned: the last refusal */
+    struct pipeline retries;
+    uint64_t stuck_since_us; /* 0 while making progress */
+    char *why;               /* owned; the last error */
 };
 
-/* ---- shares ---- */
+/* ---- pipelines ---- */
 
-static void share_fini(struct share *s)
+static void pipeline_fini(struct pipeline *s)
 {
     buf_fini(&s->bytes);
     mem_free(s->sent);
-    *s = (struct share){0};
+    *s = (struct pipeline){0};
 }
 
-static void share_clear(struct share *s)
+static void pipeline_clear(struct pipeline *s)
 {
     s->n = 0;
-    if (s->bytes.cap > 4 * SHARE_BYTES) /* a large value was in it */
+    if (s->bytes.cap > 4 * PIPELINE_BYTES) /* a large value was in it */
         buf_fini(&s->bytes);
     buf_clear(&s->bytes);
 }
 
-static struct sent *share_add(struct share *s)
+static struct sent *pipeline_add(struct pipeline *s)
 {
     VEC_RESERVE(s->sent, s->n, s->cap, 256);
     s->sent[s->n] = (struct sent){.at = s->bytes.len};
     return &s->sent[s->n++];
 }
 
-static struct slice key_in(const struct share *s, const struct sent *command)
+static struct slice key_in(const struct pipeline *s, const struct sent *command)
 {
     return slice_of(s->bytes.data + command->at + command->key_at, command->key_len);
 }
@@ -96,9 +96,9 @@ static void put_argument(struct buf *b, struct slice argument)
     buf_put(b, "\r\n", 2);
 }
 
-static void put_select(struct share *s, uint32_t db)
+static void put_select(struct pipeline *s, uint32_t db)
 {
-    struct sent *command = share_add(s);
+    struct sent *command = pipeline_add(s);
     char digits[16];
     int len = snprintf(digits, sizeof(digits), "%u", db);
 
@@ -108,8 +108,8 @@ static void put_select(struct share *s, uint32_t db)
     command->len = s->bytes.len - command->at;
 }
 
-/* A command that stands in another share, for the leader. */
-static void put_copy(struct leader *l, const struct share *from, const struct sent *command)
+/* Copies a command from another pipeline to the leader's next one. */
+static void put_copy(struct leader *l, const struct pipeline *from, const struct sent *command)
 {
     struct sent *copy;
     size_t at;
@@ -117,23 +117,23 @@ static void put_copy(struct leader *l, const struct share *from, const struct se
     if (l->db != command->db)
         put_select(&l->next, command->db);
     l->db = command->db;
-    copy = share_add(&l->next);
+    copy = pipeline_add(&l->next);
     at = copy->at;
     *copy = *command;
     copy->at = at;
     buf_put(&l->next.bytes, from->bytes.data + command->at, command->len);
 }
 
-/* ---- the map of the cluster ---- */
+/* ---- slot map ---- */
 
-static void forget(struct leader *l)
+static void disconnect(struct leader *l)
 {
     redisFree(l->c);
     l->c = NULL;
     l->db = 0;
 }
 
-/* The leader at an address, NULL: there are too many. */
+/* Finds or adds the leader with this address. Returns NULL if there are too many. */
 static struct leader *leader_at(struct nodes *n, const char *host, long long port)
 {
     char *address = mem_printf(strchr(host, ':') != NULL ? "[%s]:%lld" : "%s:%lld", host, port);
@@ -174,8 +174,8 @@ static bool read_map(struct nodes *n, const redisReply *map)
     return true;
 }
 
-/* Asks the node that the options name, else any leader that was known. */
-static bool look(struct nodes *n)
+/* Fetches the slot map from the configured node, or else from any known leader. */
+static bool refresh_map(struct nodes *n)
 {
     bool found = false;
 
@@ -191,8 +191,8 @@ static bool look(struct nodes *n)
     return found;
 }
 
-/* A node without a port of the kind that we came by is listed without a host. */
-static void say_no_map(const redisReply *map)
+/* A node is listed without a host if it lacks the kind of listener that we connected to. */
+static void print_map_error(const redisReply *map)
 {
     for (size_t i = 0; i < map->elements; i++) {
         const redisReply *node = map->element[i]->elements < 3 ? NULL : map->element[i]->element[2];
@@ -206,8 +206,9 @@ static void say_no_map(const redisReply *map)
     fprintf(stderr, "gomsgctl: the cluster has no leaders yet; see gomsgctl cluster health\n");
 }
 
-/* Asked before anything is sent: a node takes a stranger's long value for a protocol error. */
-static bool lets_in(void *unused, const struct ctl_options *o)
+/* Checks authentication up front, because a node treats a large value from an unauthenticated client as a
+ * protocol error. */
+static bool check_auth(void *unused, const struct ctl_options *o)
 {
     int code;
     redisContext *c = client_connect(o, true, &code);
@@ -223,7 +224,7 @@ static bool lets_in(void *unused, const struct ctl_options *o)
     return !refused;
 }
 
-struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void *arg, int *ret_code)
+struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *arg, int *ret_code)
 {
     redisContext *c = client_connect(o, false, ret_code);
     redisReply *map;
@@ -245,11 +246,11 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void 
         redisFree(c);
     }
     if (n->cluster && !read_map(n, map)) {
-        say_no_map(map);
+        print_map_error(map);
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;
-    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, lets_in, NULL)) {
+    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, check_auth, NULL)) {
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;
@@ -265,13 +266,13 @@ void nodes_free(struct nodes *n)
     for (unsigned i = 0; i < n->count; i++) {
         struct leader *l = &n->leaders[i];
 
-        forget(l);
-        share_fini(&l->next);
-        share_fini(&l->under_way);
+        disconnect(l);
+        pipeline_fini(&l->next);
+        pipeline_fini(&l->in_flight);
         if (n->cluster)
             mem_free((char *)l->options.server);
     }
-    share_fini(&n->again);
+    pipeline_fini(&n->retries);
     mem_free(n->why);
     mem_free(n);
 }
@@ -281,7 +282,7 @@ bool nodes_are_cluster(const struct nodes *n)
     return n->cluster;
 }
 
-void nodes_hold_order(struct nodes *n, bool hold)
+void nodes_set_ordered(struct nodes *n, bool hold)
 {
     n->ordered = hold;
 }
@@ -298,10 +299,10 @@ bool nodes_each_leader(struct nodes *n, bool (*fn)(void *arg, const struct ctl_o
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Refused for a while, or by the wrong node: the same command may be taken later, or by another. */
-static bool may_pass(const char *error)
+/* Whether the command may succeed later or on another node. */
+static bool is_retriable(const char *error)
 {
     static const char *const codes[] = {"MOVED ",      "ASK ",        "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ",
                                         "MASTERDOWN ", "NOREPLICAS ", "READONLY ", "BUSY "};
@@ -312,21 +313,22 @@ static bool may_pass(const char *error)
     return false;
 }
 
-static void tell(struct nodes *n, const struct share *s, const struct sent *command, const char *error,
-                 bool lost)
+static void deliver_reply(struct nodes *n, const struct pipeline *s, const struct sent *command,
+                          const char *error, bool lost)
 {
-    struct nodes_answer a = {.tag = command->tag,
-                             .db = command->db,
-                             .key = key_in(s, command),
-                             .error = error,
-                             .repeated = command->repeated,
-                             .lost = lost};
+    struct nodes_reply a = {.tag = command->tag,
+                            .db = command->db,
+                            .key = key_in(s, command),
+                            .error = error,
+                            .repeated = command->repeated,
+                            .lost = lost};
 
     n->fn(n->arg, &a);
 }
 
-/* A command that is to be sent once more. `broke`: it may have been done. */
-static void put_off(struct nodes *n, const struct share *s, struct sent *command, const char *why, bool broke)
+/* Queues a command to be resent. `broke` means that it may already have executed. */
+static void queue_retry(struct nodes *n, const struct pipeline *s, struct sent *command, const char *why,
+                        bool broke)
 {
     struct sent *copy;
 
@@ -337,49 +339,49 @@ static void put_off(struct nodes *n, const struct share *s, struct sent *command
     command->repeated |= broke;
     n->stale = true;
     if (n->ordered) {
-        tell(n, s, command, why, true);
+        deliver_reply(n, s, command, why, true);
         return;
     }
-    copy = share_add(&n->again);
+    copy = pipeline_add(&n->retries);
     *copy = *command;
-    copy->at = n->again.bytes.len;
-    buf_put(&n->again.bytes, s->bytes.data + command->at, command->len);
+    copy->at = n->retries.bytes.len;
+    buf_put(&n->retries.bytes, s->bytes.data + command->at, command->len);
 }
 
-static void break_off(struct nodes *n, struct leader *l, const char *why, size_t answered)
+static void conn_failed(struct nodes *n, struct leader *l, const char *why, size_t answered)
 {
-    for (size_t i = answered; i < l->under_way.n; i++)
-        put_off(n, &l->under_way, &l->under_way.sent[i], why, true);
+    for (size_t i = answered; i < l->in_flight.n; i++)
+        queue_retry(n, &l->in_flight, &l->in_flight.sent[i], why, true);
     for (size_t i = 0; i < l->next.n; i++)
-        put_off(n, &l->next, &l->next.sent[i], why, true);
-    share_clear(&l->under_way);
-    share_clear(&l->next);
-    forget(l);
+        queue_retry(n, &l->next, &l->next.sent[i], why, true);
+    pipeline_clear(&l->in_flight);
+    pipeline_clear(&l->next);
+    disconnect(l);
 }
 
-/* All of the share that is under way. False: the connection broke. */
-static bool take_answers(struct nodes *n, struct leader *l)
+/* Reads all replies to the in-flight pipeline. Returns false if the connection broke. */
+static bool read_replies(struct nodes *n, struct leader *l)
 {
-    struct share *s = &l->under_way;
+    struct pipeline *s = &l->in_flight;
 
     for (size_t i = 0; i < s->n; i++) {
         redisReply *r = NULL;
         bool refused;
 
         if (redisGetReply(l->c, (void **)&r) != REDIS_OK) {
-            break_off(n, l, l->c->errstr, i);
+            conn_failed(n, l, l->c->errstr, i);
             return false;
         }
         refused = r->type == REDIS_REPLY_ERROR;
-        if (refused && may_pass(r->str)) {
-            put_off(n, s, &s->sent[i], r->str, false);
+        if (refused && is_retriable(r->str)) {
+            queue_retry(n, s, &s->sent[i], r->str, false);
         } else if (!s->sent[i].select) {
             n->stuck_since_us = 0;
-            tell(n, s, &s->sent[i], refused ? r->str : NULL, false);
+            deliver_reply(n, s, &s->sent[i], refused ? r->str : NULL, false);
         }
         freeReplyObject(r);
     }
-    share_clear(s);
+    pipeline_clear(s);
     return true;
 }
 
@@ -397,22 +399,22 @@ static bool write_all(redisContext *c, struct slice s)
     return true;
 }
 
-/* Sends the next share and takes the answers to the one before. */
-static void take_turn(struct nodes *n, struct leader *l)
+/* Sends the next pipeline and reads the replies to the previous one. */
+static void flush_leader(struct nodes *n, struct leader *l)
 {
-    struct share empty;
+    struct pipeline empty;
     int code;
 
     if (l->c == NULL)
         l->c = client_connect(&l->options, true, &code);
     if (l->c == NULL || !write_all(l->c, buf_slice(&l->next.bytes))) {
-        break_off(n, l, l->c == NULL ? "a node cannot be reached" : strerror(errno), 0);
+        conn_failed(n, l, l->c == NULL ? "a node cannot be reached" : strerror(errno), 0);
         return;
     }
-    if (!take_answers(n, l))
+    if (!read_replies(n, l))
         return;
-    empty = l->under_way;
-    l->under_way = l->next;
+    empty = l->in_flight;
+    l->in_flight = l->next;
     l->next = empty;
 }
 
@@ -428,18 +430,18 @@ const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key)
     return &leader_of(n, key)->options;
 }
 
-/* Behind a refusal: waits a moment and finds out who leads now. */
-static void look_again(struct nodes *n)
+/* Backs off after an error and refreshes the slot map. */
+static void back_off(struct nodes *n)
 {
-    thread_sleep_ms(NAP_MS);
+    thread_sleep_ms(RETRY_MS);
     if (n->cluster)
-        look(n);
+        refresh_map(n);
     n->stale = false;
 }
 
-static bool send_again(struct nodes *n)
+static bool resend(struct nodes *n)
 {
-    struct share again = n->again;
+    struct pipeline retries = n->retries;
     uint64_t now = clock_mono_us();
 
     if (n->stuck_since_us == 0)
@@ -448,11 +450,11 @@ static bool send_again(struct nodes *n)
         fprintf(stderr, "gomsgctl: no command was accepted for a minute: %s\n", n->why);
         return false;
     }
-    look_again(n);
-    n->again = (struct share){0};
-    for (size_t i = 0; i < again.n; i++)
-        put_copy(leader_of(n, key_in(&again, &again.sent[i])), &again, &again.sent[i]);
-    share_fini(&again);
+    back_off(n);
+    n->retries = (struct pipeline){0};
+    for (size_t i = 0; i < retries.n; i++)
+        put_copy(leader_of(n, key_in(&retries, &retries.sent[i])), &retries, &retries.sent[i]);
+    pipeline_fini(&retries);
     return true;
 }
 
@@ -462,16 +464,16 @@ bool nodes_send(struct nodes *n, uint32_t db, unsigned tag, const struct slice *
     struct sent *command;
     struct buf *b;
 
-    if (GM_UNLIKELY(n->again.n != 0) && !send_again(n))
+    if (GM_UNLIKELY(n->retries.n != 0) && !resend(n))
         return false;
     if (GM_UNLIKELY(n->stale))
-        look_again(n);
+        back_off(n);
     l = leader_of(n, argv[1]);
     b = &l->next.bytes;
     if (l->db != db)
         put_select(&l->next, db);
     l->db = db;
-    command = share_add(&l->next);
+    command = pipeline_add(&l->next);
     command->db = db;
     command->tag = tag;
     command->key_len = argv[1].len;
@@ -482,8 +484,8 @@ bool nodes_send(struct nodes *n, uint32_t db, unsigned tag, const struct slice *
             command->key_at = b->len - argv[i].len - 2 - command->at;
     }
     command->len = b->len - command->at;
-    if (b->len >= SHARE_BYTES || l->next.n >= SHARE_COMMANDS)
-        take_turn(n, l);
+    if (b->len >= PIPELINE_BYTES || l->next.n >= PIPELINE_COMMANDS)
+        flush_leader(n, l);
     return true;
 }
 
@@ -494,13 +496,13 @@ bool nodes_finish(struct nodes *n)
         for (unsigned i = 0; i < n->count; i++) {
             struct leader *l = &n->leaders[i];
 
-            if (l->next.n + l->under_way.n != 0) {
-                take_turn(n, l);
+            if (l->next.n + l->in_flight.n != 0) {
+                flush_leader(n, l);
                 busy = true;
             }
         }
-        if (n->again.n != 0) {
-            if (!send_again(n))
+        if (n->retries.n != 0) {
+            if (!resend(n))
                 return false;
             busy = true;
         }

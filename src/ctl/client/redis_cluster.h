@@ -1,9 +1,9 @@
-/* Redis commands to the nodes that lead their keys, many at once.
+/* A pipelining Redis Cluster client: routes each command to the node that leads its key. It also works with a
+ * standalone node. Single-threaded.
  *
- * A standalone node takes them all, of a cluster each its own. Commands gather by node, and a node is sent a share
- * while it answers the one before. What a node refuses since it does not lead the key any more, or what was
- * under way on a connection that broke, goes to the leader of now, until nothing was answered for a minute.
- * One thread. */
+ * Commands are batched per node, and the next batch is sent while the node answers the previous one. Commands
+ * that were redirected, or were in flight on a broken connection, are resent to the current leader. The
+ * client gives up after a minute without progress. */
 #ifndef GM_CTL_CLIENT_REDIS_CLUSTER_H
 #define GM_CTL_CLIENT_REDIS_CLUSTER_H
 
@@ -12,32 +12,33 @@
 
 struct nodes;
 
-struct nodes_answer {
-    unsigned tag; /* as it was given */
+struct nodes_reply {
+    unsigned tag; /* as passed to nodes_send */
     uint32_t db;
-    struct slice key;  /* of the command: argument 1 */
-    const char *error; /* without its line end; NULL: done */
-    bool repeated;     /* it was sent twice, and may have been done the first time */
-    bool lost;         /* with nodes_hold_order: it was not done, or nobody knows */
+    struct slice key;  /* the command's argv[1] */
+    const char *error; /* without CRLF; NULL on success */
+    bool repeated;     /* resent; the first attempt may have executed */
+    bool lost;         /* in ordered mode: not executed, or outcome unknown */
 };
-/* `answer` may not send. */
-typedef void nodes_answer_fn(void *arg, const struct nodes_answer *answer);
+/* The callback must not send commands. */
+typedef void nodes_reply_fn(void *arg, const struct nodes_reply *answer);
 
-/* NULL: it was said why, and *ret_code is the exit code. The options are borrowed. */
-struct nodes *nodes_open(const struct ctl_options *o, nodes_answer_fn *fn, void *arg, int *ret_code);
+/* The options are borrowed. On failure, prints the error, stores the exit code in *ret_code and returns
+ * NULL. */
+struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *arg, int *ret_code);
 void nodes_free(struct nodes *n);
 bool nodes_are_cluster(const struct nodes *n);
-/* Commands depend on those before them: none is sent again, and `lost` is told instead. Nothing is under way.
- */
-void nodes_hold_order(struct nodes *n, bool hold);
-/* argv[1] is the key. False, from this and nodes_finish: given up, which was said. */
+/* Sets ordered mode, for commands that depend on earlier ones: they are reported as `lost` instead of being
+ * resent. No command may be in flight. */
+void nodes_set_ordered(struct nodes *n, bool hold);
+/* argv[1] is the key. This and nodes_finish print an error and return false when they give up. */
 bool nodes_send(struct nodes *n, uint32_t db, unsigned tag, const struct slice *argv, size_t argc);
-/* Waits until everything was answered. */
+/* Waits for all replies. */
 bool nodes_finish(struct nodes *n);
 
-/* Where to find the leaders: calls fn with options that lead to each of them, until it returns false. */
+/* Calls `fn` with the connection options of each leader, until it returns false. */
 bool nodes_each_leader(struct nodes *n, bool (*fn)(void *arg, const struct ctl_options *o), void *arg);
-/* Options that lead to the leader of a key, as far as it is known; borrowed. */
+/* Returns the connection options (borrowed) of the key's last known leader. */
 const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key);
 
 #endif

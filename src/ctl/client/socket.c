@@ -65,7 +65,7 @@ static int wire_fd(const struct wire *w)
     return w->c == NULL ? -1 : w->c->fd;
 }
 
-static bool went(struct wire *w, ssize_t result)
+static bool check_io(struct wire *w, ssize_t result)
 {
     return result > 0 || (result < 0 && (errno == EAGAIN || errno == EINTR)) ||
            fail(w, "the server closed the connection");
@@ -80,7 +80,7 @@ bool wire_send(struct wire *w)
     n = send(wire_fd(w), w->out.data, w->out.len, MSG_DONTWAIT | MSG_NOSIGNAL);
     if (n > 0)
         buf_consume(&w->out, (size_t)n);
-    return went(w, n);
+    return check_io(w, n);
 }
 
 bool wire_receive(struct wire *w)
@@ -92,7 +92,7 @@ bool wire_receive(struct wire *w)
     n = recv(wire_fd(w), buf_reserve(&w->in, READ_BYTES), READ_BYTES, MSG_DONTWAIT);
     if (n > 0)
         buf_advance(&w->in, (size_t)n);
-    return went(w, n);
+    return check_io(w, n);
 }
 
 bool wire_poll(struct wire *w, int ms)

@@ -15,8 +15,8 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-/* Bytes on their way in one direction. */
-struct piece {
+/* Buffer for one direction. */
+struct pipe_buf {
     size_t at, len;
     uint8_t data[16384];
 };
@@ -24,7 +24,7 @@ struct piece {
 struct tunnel {
     SSL *ssl;
     int outer, inner; /* to the node; to the program */
-    struct piece up, down;
+    struct pipe_buf up, down;
     bool up_failed;
 };
 
@@ -37,7 +37,7 @@ static const char *last_reason(void)
     return reason != NULL ? reason : "the connection was closed";
 }
 
-static void need(const struct ctl_options *o, int done, const char *option, const char *file)
+static void check_loaded(const struct ctl_options *o, int done, const char *option, const char *file)
 {
     if (done == 1)
         return;
@@ -53,30 +53,31 @@ void tunnel_configure(SSL_CTX *ctx, const struct ctl_options *o)
     SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
     if (o->cacert != NULL)
-        need(o, SSL_CTX_load_verify_file(ctx, o->cacert), "cacert", o->cacert);
+        check_loaded(o, SSL_CTX_load_verify_file(ctx, o->cacert), "cacert", o->cacert);
     else
         SSL_CTX_set_default_verify_paths(ctx);
     if (o->cert != NULL)
-        need(o, SSL_CTX_use_certificate_chain_file(ctx, o->cert), "cert", o->cert);
+        check_loaded(o, SSL_CTX_use_certificate_chain_file(ctx, o->cert), "cert", o->cert);
     if (key != NULL)
-        need(o, SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), "key", key);
+        check_loaded(o, SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), "key", key);
 }
 
 static SSL_CTX *context_of(const struct ctl_options *o)
 {
-    static SSL_CTX *made[2]; /* for GoMsg, and for a peer */
+    static SSL_CTX *contexts[2]; /* for GoMsg, and for a peer */
 
-    if (made[o->is_peer] == NULL) {
-        OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL); /* threads may be in it when the program ends */
-        made[o->is_peer] = SSL_CTX_new(TLS_client_method());
-        CHECK(made[o->is_peer] != NULL);
-        tunnel_configure(made[o->is_peer], o);
+    if (contexts[o->is_peer] == NULL) {
+        OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL); /* threads may still use OpenSSL at exit */
+        contexts[o->is_peer] = SSL_CTX_new(TLS_client_method());
+        CHECK(contexts[o->is_peer] != NULL);
+        tunnel_configure(contexts[o->is_peer], o);
     }
-    return made[o->is_peer];
+    return contexts[o->is_peer];
 }
 
-/* What a call that came to `result` waits for on the node's socket; 0: it failed. */
-static short wanted(const SSL *ssl, int result)
+/* Returns the poll events that an SSL call with this `result` needs on the node's socket, or 0 if it
+ * failed. */
+static short ssl_events(const SSL *ssl, int result)
 {
     int why = SSL_get_error(ssl, result);
 
@@ -87,10 +88,10 @@ static short wanted(const SSL *ssl, int result)
 
 enum { OUTER, INNER };
 
-/* Each moves bytes until it has to wait, and adds to `fds` for what. False: the tunnel ends. */
+/* Each forwards bytes until it would block, and adds the events it needs to `fds`. False ends the tunnel. */
 static bool move_up(struct tunnel *t, struct pollfd fds[2])
 {
-    struct piece *p = &t->up;
+    struct pipe_buf *p = &t->up;
 
     while (!t->up_failed) {
         ssize_t n = p->len != 0 ? (ssize_t)p->len : recv(t->inner, p->data, sizeof(p->data), 0);
@@ -103,8 +104,8 @@ static bool move_up(struct tunnel *t, struct pollfd fds[2])
         p->len = (size_t)n;
         result = SSL_write(t->ssl, p->data, (int)n);
         if (result <= 0) {
-            fds[OUTER].events |= wanted(t->ssl, result);
-            t->up_failed = wanted(t->ssl, result) == 0; /* the node's last words may say why */
+            fds[OUTER].events |= ssl_events(t->ssl, result);
+            t->up_failed = ssl_events(t->ssl, result) == 0; /* the remaining input may explain why */
             ERR_clear_error();
             break;
         }
@@ -115,7 +116,7 @@ static bool move_up(struct tunnel *t, struct pollfd fds[2])
 
 static bool move_down(struct tunnel *t, struct pollfd fds[2])
 {
-    struct piece *p = &t->down;
+    struct pipe_buf *p = &t->down;
 
     for (;;) {
         ssize_t n;
@@ -129,8 +130,8 @@ static bool move_down(struct tunnel *t, struct pollfd fds[2])
                 return false;
             }
             if (result <= 0) {
-                fds[OUTER].events |= wanted(t->ssl, result);
-                return wanted(t->ssl, result) != 0;
+                fds[OUTER].events |= ssl_events(t->ssl, result);
+                return ssl_events(t->ssl, result) != 0;
             }
             p->at = 0;
             p->len = (size_t)result;
@@ -154,7 +155,7 @@ static void tunnel_free(struct tunnel *t)
     mem_free(t);
 }
 
-static void *carry(void *arg)
+static void *tunnel_main(void *arg)
 {
     struct tunnel *t = arg;
 
@@ -164,10 +165,10 @@ static void *carry(void *arg)
         if (!move_up(t, fds) || !move_down(t, fds))
             break;
         for (int i = OUTER; i <= INNER; i++)
-            fds[i].fd = fds[i].events == 0 ? -1 : fds[i].fd; /* its end would be told at once */
+            fds[i].fd = fds[i].events == 0 ? -1 : fds[i].fd; /* else a hangup makes poll spin */
         poll(fds, 2, -1);
     }
-    /* The program is to read the end, and not to die of SIGPIPE when it writes first. */
+    /* Let the program read EOF, and drain its writes so that it gets no SIGPIPE. */
     shutdown(t->inner, SHUT_WR);
     fcntl(t->inner, F_SETFL, 0);
     while (recv(t->inner, t->up.data, sizeof(t->up.data), 0) > 0)
@@ -176,9 +177,9 @@ static void *carry(void *arg)
     return NULL;
 }
 
-/* ---- beginning ---- */
+/* ---- setup ---- */
 
-static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms, bool is_peer)
+static char *handshake(struct tunnel *t, const char *host, int timeout_ms, bool is_peer)
 {
     uint64_t until = clock_mono_us() + (uint64_t)timeout_ms * 1000;
     int result;
@@ -188,7 +189,7 @@ static char *shake_hands(struct tunnel *t, const char *host, int timeout_ms, boo
         return mem_printf("TLS: %s", last_reason());
     ERR_clear_error();
     while ((result = SSL_connect(t->ssl)) != 1) {
-        struct pollfd p = {.fd = t->outer, .events = wanted(t->ssl, result)};
+        struct pollfd p = {.fd = t->outer, .events = ssl_events(t->ssl, result)};
         long verdict = SSL_get_verify_result(t->ssl);
         uint64_t now = clock_mono_us();
 
@@ -214,7 +215,7 @@ static char *start_thread(struct tunnel *t, int fd)
     t->inner = pair[0];
     CHECK(fcntl(t->inner, F_SETFL, O_NONBLOCK) == 0 && dup3(pair[1], fd, O_CLOEXEC) == fd);
     close(pair[1]);
-    err = pthread_create(&thread, NULL, carry, t);
+    err = pthread_create(&thread, NULL, tunnel_main, t);
     if (err != 0)
         return mem_strdup(strerror(err));
     pthread_detach(thread);
@@ -237,7 +238,7 @@ char *tunnel_open(const struct ctl_options *o, int fd, const char *host, int tim
     if (why == NULL) {
         sighandler_t before = signal(SIGPIPE, SIG_IGN);
 
-        why = shake_hands(t, host, timeout_ms, o->is_peer);
+        why = handshake(t, host, timeout_ms, o->is_peer);
         signal(SIGPIPE, before);
     }
     /* Signals are for the main thread. */

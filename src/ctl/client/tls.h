@@ -1,5 +1,5 @@
-/* TLS for gomsgctl. hiredis 0.14 has none, and import and export use its socket themselves. So a
- * thread stands between: the descriptor stays what it was to its users, and carries plain text. */
+/* TLS for gomsgctl. hiredis 0.14 has no TLS, and import and export use its socket directly, so a proxy thread
+ * does the encryption. Callers keep the same descriptor, which carries plaintext. */
 #ifndef GM_CTL_CLIENT_TLS_H
 #define GM_CTL_CLIENT_TLS_H
 
@@ -9,8 +9,8 @@
 
 #define TUNNEL_UNTRUSTED "its certificate is not trusted: %s; specify the CA with --%scacert"
 
-/* `fd` is connected to `host` and blocks. NULL: done, and closing `fd` ends the thread. Else the
- * reason (owned). A file of the options that cannot be used is said, and ends the program. */
+/* `fd` is a blocking socket connected to `host`. Returns NULL on success, else the error (owned). Closing
+ * `fd` ends the thread. An unusable certificate or key file prints an error and exits. */
 char *tunnel_open(const struct ctl_options *o, int fd, const char *host, int timeout_ms);
 void tunnel_configure(SSL_CTX *ctx, const struct ctl_options *o); /* applies the TLS options */
 

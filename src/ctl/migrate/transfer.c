@@ -9,7 +9,8 @@
 
 enum { SHARED_FLAGS = 7, OWN_FLAGS_MAX = 8, BURST_US = 100000, DELAY_MS_MAX = 60000 };
 
-bool transfer_read(struct transfer *t, const struct ctl_line *l, const struct verb *v, const struct flag *own)
+bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct verb *v,
+                    const struct flag *own)
 {
     struct ctl_options *p = &t->peer;
     struct flag flags[SHARED_FLAGS + OWN_FLAGS_MAX + 1] = {
@@ -46,13 +47,13 @@ void transfer_count(struct transfer *t, uint64_t bytes)
 
     if (t->rate == 0)
         return;
-    /* Idle time is saved up only for a moment. */
+    /* Idle time earns at most BURST_US of credit. */
     now_us = clock_mono_us();
     t->due_us = MAX_OF(t->due_us + BURST_US, now_us) - BURST_US;
     t->due_us += (uint64_t)((double)bytes * 1e6 / (double)t->rate);
 }
 
-/* Until more may be moved. */
+/* Returns the time until the rate limit allows more. */
 static int transfer_delay_ms(const struct transfer *t)
 {
     uint64_t now_us = t->rate == 0 ? 0 : clock_mono_us();
@@ -60,7 +61,7 @@ static int transfer_delay_ms(const struct transfer *t)
     return t->due_us <= now_us ? 0 : (int)MIN_OF((t->due_us - now_us) / 1000, (uint64_t)DELAY_MS_MAX);
 }
 
-void transfer_pace(struct transfer *t, uint64_t bytes)
+void transfer_throttle(struct transfer *t, uint64_t bytes)
 {
     transfer_count(t, bytes);
     for (int ms; (ms = transfer_delay_ms(t)) != 0;)

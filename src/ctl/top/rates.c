@@ -27,7 +27,7 @@ static void copy(json_t *to, const json_t *from, const char *key)
         json_object_set(to, key, json_object_get(from, key));
 }
 
-/* By how much the counter grew in `per` milliseconds. */
+/* Returns the counter's increase per `per` milliseconds. */
 static json_int_t rate(const json_t *before, const json_t *now, const char *key, json_int_t span_ms,
                        double per)
 {
@@ -36,9 +36,9 @@ static json_int_t rate(const json_t *before, const json_t *now, const char *key,
 
 /* ---- nodes and protocols ---- */
 
-/* The node's former row, and *ret_span_ms; NULL: there is nothing to compare with. */
-static const json_t *former(const json_t *before, const json_t *now, const json_t *node,
-                            json_int_t *ret_span_ms)
+/* Returns the node's previous row and sets *ret_span_ms, or returns NULL if there is no comparable row. */
+static const json_t *previous(const json_t *before, const json_t *now, const json_t *node,
+                              json_int_t *ret_span_ms)
 {
     json_t *was;
     size_t i;
@@ -79,7 +79,7 @@ static json_t *protocol_row(const json_t *before, const json_t *now, const char 
     json_array_foreach (json_object_get(now, "nodes"), i, node) {
         json_int_t span_ms;
         const json_t *is = protocol_of(node, name),
-                     *was = protocol_of(former(before, now, node, &span_ms), name);
+                     *was = protocol_of(previous(before, now, node, &span_ms), name);
 
         add(row, "connections", number(is, "connections"));
         if (was == NULL)
@@ -122,7 +122,7 @@ static json_t *node_row(const json_t *before, const json_t *now, const json_t *n
                                        "keys", "memory_bytes", "disk_free_bytes"};
     json_t *row = json_pack("{s:o}", "alarms", alarms_of(node));
     json_int_t span_ms;
-    const json_t *was = former(before, now, node, &span_ms);
+    const json_t *was = previous(before, now, node, &span_ms);
 
     for (size_t i = 0; i < ARRAY_LEN(kept); i++)
         copy(row, node, kept[i]);
@@ -148,7 +148,7 @@ static int busier_first(const void *a, const void *b)
                   json_string_value(json_object_get(y, "name")));
 }
 
-static json_t *topic_rows(const json_t *before, const json_t *now, size_t most)
+static json_t *topic_rows(const json_t *before, const json_t *now, size_t limit)
 {
     json_t *was = json_object(), *rows = json_array(), *topic;
     json_t **all = mem_calloc(json_array_size(json_object_get(now, "topics")) + 1, sizeof(json_t *));
@@ -172,7 +172,7 @@ static json_t *topic_rows(const json_t *before, const json_t *now, size_t most)
     }
     qsort(all, count, sizeof(json_t *), busier_first);
     for (i = 0; i < count; i++) {
-        if (i < most)
+        if (i < limit)
             json_array_append(rows, all[i]);
         json_decref(all[i]);
     }
@@ -181,7 +181,7 @@ static json_t *topic_rows(const json_t *before, const json_t *now, size_t most)
     return rows;
 }
 
-/* ---- the whole ---- */
+/* ---- totals ---- */
 
 static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *protocol_rows)
 {
@@ -199,7 +199,7 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
         add(t, "keys", number(row, "keys"));
         add(t, "memory_bytes", number(row, "memory_bytes"));
     }
-    if (led < number(now, "partitions")) /* a part of the keys would look like a loss */
+    if (led < number(now, "partitions")) /* a partial count would look like data loss */
         json_object_del(t, "keys");
     json_array_foreach (protocol_rows, i, row) {
         add(t, "connections", number(row, "connections"));
@@ -218,16 +218,16 @@ static json_t *totals_of(const json_t *now, const json_t *nodes, const json_t *p
 
 json_t *rates_of(const json_t *before, const json_t *now, size_t rows)
 {
-    json_t *nodes = json_array(), *protocol_rows = json_array(), *picture, *node;
+    json_t *nodes = json_array(), *protocol_rows = json_array(), *result, *node;
     size_t i;
 
     json_array_foreach (json_object_get(now, "nodes"), i, node)
         json_array_append_new(nodes, node_row(before, now, node));
     for (i = 0; i < ARRAY_LEN(protocols); i++)
         json_array_append_new(protocol_rows, protocol_row(before, now, protocols[i]));
-    picture = json_pack("{s:o, s:o, s:o, s:o}", "totals", totals_of(now, nodes, protocol_rows), "nodes",
-                        nodes, "protocols", protocol_rows, "topics", topic_rows(before, now, rows));
-    copy(picture, now, "queues");
-    copy(picture, now, "groups");
-    return picture;
+    result = json_pack("{s:o, s:o, s:o, s:o}", "totals", totals_of(now, nodes, protocol_rows), "nodes", nodes,
+                       "protocols", protocol_rows, "topics", topic_rows(before, now, rows));
+    copy(result, now, "queues");
+    copy(result, now, "groups");
+    return result;
 }

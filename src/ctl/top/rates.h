@@ -1,7 +1,7 @@
-/* What top and stat show: two answers to `GOMSG top` made into rates. Pure.
+/* Computes the rates that top and stat show from two `GOMSG top` replies. No I/O.
  *
- * A rate is of the nodes that told both times and were not restarted between. What is not known is
- * null or left out, never 0. schema.def names the members. */
+ * A rate covers the nodes that appear in both replies and did not restart in between. Unknown values are null
+ * or omitted, never 0. schema.def lists the members. */
 #ifndef GM_CTL_TOP_RATES_H
 #define GM_CTL_TOP_RATES_H
 

@@ -12,21 +12,21 @@
 #include "base/buf.h"
 #include "base/check.h"
 
-/* A signal may come just before poll, or to the thread of a TLS tunnel. */
-enum { LOOK_MS = 200 };
+/* Limits each wait, because a signal may arrive just before poll or on a TLS tunnel thread. */
+enum { POLL_MS = 200 };
 
 static bool is_open;
-static struct termios as_found;
+static struct termios saved_termios;
 static volatile sig_atomic_t ended, resized, suspended;
 
-bool screen_is_there(void)
+bool screen_available(void)
 {
     const char *term = getenv("TERM");
 
     return isatty(STDIN_FILENO) && isatty(STDOUT_FILENO) && term != NULL && strcmp(term, "dumb") != 0;
 }
 
-static void hear(int number)
+static void on_signal(int number)
 {
     if (number == SIGWINCH)
         resized = 1;
@@ -42,9 +42,9 @@ void screen_open(void)
     struct termios keys;
 
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
-        sigaction(signals[i], &(struct sigaction){.sa_handler = hear, .sa_flags = SA_RESTART}, NULL);
-    tcgetattr(STDIN_FILENO, &as_found);
-    keys = as_found;
+        sigaction(signals[i], &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, NULL);
+    tcgetattr(STDIN_FILENO, &saved_termios);
+    keys = saved_termios;
     keys.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
     keys.c_cc[VMIN] = 1;
     keys.c_cc[VTIME] = 0;
@@ -59,7 +59,7 @@ void screen_close(void)
         return;
     fputs("\033[?25h\033[?1049l", stdout);
     fflush(stdout);
-    tcsetattr(STDIN_FILENO, TCSAFLUSH, &as_found);
+    tcsetattr(STDIN_FILENO, TCSAFLUSH, &saved_termios);
     is_open = false;
 }
 
@@ -77,7 +77,7 @@ unsigned screen_height(void)
     return size_of_screen().ws_row;
 }
 
-static void put_line(struct buf *out, const char *line, size_t len, int room)
+static void put_line(struct buf *out, const char *line, size_t len, int columns)
 {
     bool inverted = len != 0 && line[0] == '\1';
     mbstate_t state = {0};
@@ -88,15 +88,15 @@ static void put_line(struct buf *out, const char *line, size_t len, int room)
         size_t n = mbrtowc(&c, line + at, len - at, &state);
         int width = n > len || n == 0 ? -1 : wcwidth(c);
 
-        if (width < 0 || width > room)
+        if (width < 0 || width > columns)
             break;
         buf_put(out, line + at, n);
-        room -= width;
+        columns -= width;
         at += n;
     }
     if (inverted)
-        buf_printf(out, "%*s\033[m", room, "");
-    else if (room > 0) /* in the last column it would take the last character away */
+        buf_printf(out, "%*s\033[m", columns, "");
+    else if (columns > 0) /* in the last column this would erase the last character */
         buf_put_str(out, "\033[K");
 }
 
@@ -123,7 +123,7 @@ int screen_wait(int fd, int ms)
                            {.fd = fd, .events = POLLIN}};
     unsigned char key;
 
-    (void)poll(fds, ARRAY_LEN(fds), MIN_OF(ms, (int)LOOK_MS));
+    (void)poll(fds, ARRAY_LEN(fds), MIN_OF(ms, (int)POLL_MS));
     if (ended)
         return SCREEN_QUIT;
     if (suspended) {

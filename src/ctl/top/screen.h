@@ -1,4 +1,4 @@
-/* The whole terminal, for top: its alternate screen, and keys as they are typed. One thread. */
+/* Full-screen terminal I/O for top: the alternate screen and unbuffered key presses. Single-threaded. */
 #ifndef GM_CTL_TOP_SCREEN_H
 #define GM_CTL_TOP_SCREEN_H
 
@@ -6,14 +6,15 @@
 
 enum { SCREEN_NOTHING = -1, SCREEN_QUIT = -2, SCREEN_REDRAW = -3, SCREEN_READABLE = -4 };
 
-bool screen_is_there(void);
+bool screen_available(void);
 void screen_open(void);
 void screen_close(void);
 unsigned screen_height(void);
-/* Replaces what is shown; what does not fit is cut off. A line that begins with \1 is inverted. */
+/* Redraws the screen, clipping text that does not fit. A line that starts with \1 is shown in reverse
+ * video. */
 void screen_show(const char *text);
-/* Waits for a key, which is returned, for a signal, or for `fd` unless that is -1. Also without
- * screen_open, where there are neither keys nor signals. */
+/* Waits for a key (which it returns), a signal, or input on `fd` unless that is -1. Without screen_open it
+ * still works, but ignores keys and signals. */
 int screen_wait(int fd, int ms);
 
 #endif

@@ -14,18 +14,18 @@
 #include "ctl/top/rates.h"
 #include "ctl/top/screen.h"
 
-enum { PLAIN_ROWS = 20, SCREEN_ROWS = 200, NAME_BYTES = 36, PATIENCE_MS = 10000 };
+enum { PLAIN_ROWS = 20, SCREEN_ROWS = 200, NAME_BYTES = 36, TIMEOUT_MS = 10000 };
 
 struct watch {
     struct ctl_options options;
-    int interval_ms, count; /* count 0: without end */
-    int rows;               /* of a table at most; 0: this is stat */
+    int interval_ms, count; /* count 0: unlimited */
+    int rows;               /* maximum per table; 0 for stat */
     bool on_screen, quit;
-    int only;                 /* the one table that is shown, from 1; 0: all */
-    redisContext *c;          /* owned; NULL: not connected */
-    json_t *answer, *picture; /* owned: the last */
-    char *trouble;            /* owned: why the last question had no answer; NULL: it had */
-    unsigned lines;           /* that stat has printed */
+    int only;               /* the only table shown, 1-based; 0: all */
+    redisContext *c;        /* owned; NULL: not connected */
+    json_t *answer, *rates; /* owned; the latest reply and its rates */
+    char *error;            /* owned; why the last query failed, or NULL */
+    unsigned lines;         /* printed so far */
 };
 
 /* ---- top ---- */
@@ -46,7 +46,7 @@ static const struct table {
 };
 enum { TABLES = ARRAY_LEN(tables) };
 
-/* The end of a long name tells more than its middle. Takes the row. */
+/* Elides the middle of a long name, because its end is more informative. Takes ownership of the row. */
 static json_t *with_short_name(json_t *row)
 {
     const char *name = json_string_value(json_object_get(row, "name"));
@@ -68,21 +68,21 @@ static json_t *with_short_name(json_t *row)
     return row;
 }
 
-/* Deals the lines of the screen out to the tables, one to each in turn. */
-static void deal_rows(const struct watch *w, size_t shown[TABLES])
+/* Distributes the screen's lines among the tables round-robin. */
+static void allocate_rows(const struct watch *w, size_t shown[TABLES])
 {
-    size_t room = w->on_screen ? screen_height() - MIN_OF(screen_height(), 2u) : SIZE_MAX;
+    size_t lines_left = w->on_screen ? screen_height() - MIN_OF(screen_height(), 2u) : SIZE_MAX;
 
     for (bool dealt = true; dealt;) {
         dealt = false;
         for (int i = 0; i < TABLES; i++) {
             size_t cost = shown[i] == 0 ? 2 : 1; /* with its header */
 
-            if ((w->only != 0 && w->only != i + 1) || room < cost ||
-                shown[i] == json_array_size(json_object_get(w->picture, tables[i].key)))
+            if ((w->only != 0 && w->only != i + 1) || lines_left < cost ||
+                shown[i] == json_array_size(json_object_get(w->rates, tables[i].key)))
                 continue;
             shown[i]++;
-            room -= cost;
+            lines_left -= cost;
             dealt = true;
         }
     }
@@ -90,7 +90,7 @@ static void deal_rows(const struct watch *w, size_t shown[TABLES])
 
 static char *cell(const struct watch *w, const char *key, char how)
 {
-    const json_t *value = json_object_get(json_object_get(w->picture, "totals"), key);
+    const json_t *value = json_object_get(json_object_get(w->rates, "totals"), key);
 
     return value == NULL ? mem_strdup("-") : render_value(value, how);
 }
@@ -124,12 +124,12 @@ static void print_tables(const struct watch *w, FILE *out)
     size_t shown[TABLES] = {0};
 
     style.out = out;
-    deal_rows(w, shown);
+    allocate_rows(w, shown);
     for (int i = 0; i < TABLES; i++) {
         json_t *rows = json_array();
 
         for (size_t k = 0; k < shown[i]; k++) {
-            json_t *row = json_copy(json_array_get(json_object_get(w->picture, tables[i].key), k));
+            json_t *row = json_copy(json_array_get(json_object_get(w->rates, tables[i].key), k));
 
             json_array_append_new(rows, w->on_screen && !style.wide ? with_short_name(row) : row);
         }
@@ -149,8 +149,8 @@ static void draw(const struct watch *w)
 
     CHECK(out != NULL);
     print_summary(w, out);
-    if (w->trouble != NULL)
-        fprintf(out, "\1OUT OF DATE: %s\n", w->trouble);
+    if (w->error != NULL)
+        fprintf(out, "\1OUT OF DATE: %s\n", w->error);
     else
         fputs("q quits; show: 1 nodes, 2 protocols, 3 topics, 4 queues, 5 groups, 0 all\n", out);
     print_tables(w, out);
@@ -177,7 +177,7 @@ static void print_stat_line(struct watch *w, bool titles)
         char *text = titles ? mem_strdup(columns[i].title) : cell(w, columns[i].key, columns[i].how);
         char *blank = strchr(text, ' ');
 
-        if (blank != NULL) /* a field a column, for awk */
+        if (blank != NULL) /* one field per column, for awk */
             memmove(blank, blank + 1, strlen(blank));
         printf("%s%*s", i == 0 ? "" : " ", columns[i].width, text);
         mem_free(text);
@@ -191,10 +191,10 @@ static void show(struct watch *w)
 
     if (w->on_screen) {
         draw(w);
-    } else if (w->trouble != NULL) {
-        fprintf(stderr, "gomsgctl: %s\n", w->trouble);
+    } else if (w->error != NULL) {
+        fprintf(stderr, "gomsgctl: %s\n", w->error);
     } else if (w->options.json) {
-        render_as_json(w->rows == 0 ? json_object_get(w->picture, "totals") : w->picture);
+        render_as_json(w->rows == 0 ? json_object_get(w->rates, "totals") : w->rates);
     } else if (w->rows == 0) {
         if (titles && !w->options.style.bare)
             print_stat_line(w, true);
@@ -208,9 +208,9 @@ static void show(struct watch *w)
     w->quit = w->quit || fflush(stdout) != 0;
 }
 
-/* ---- asking ---- */
+/* ---- polling ---- */
 
-/* Serves the keyboard meanwhile. True: `fd` can be read. */
+/* Waits while handling key presses. Returns true if `fd` is readable. */
 static bool wait_for(struct watch *w, int fd, uint64_t until_us)
 {
     for (uint64_t now_us; !w->quit && (now_us = clock_mono_us()) < until_us;) {
@@ -227,8 +227,8 @@ static bool wait_for(struct watch *w, int fd, uint64_t until_us)
     return false;
 }
 
-/* NULL: the connection broke, or the time is up. */
-static redisReply *ask(struct watch *w)
+/* Returns NULL on a connection error or timeout. */
+static redisReply *query(struct watch *w)
 {
     uint64_t until_us = clock_mono_us() + (uint64_t)w->options.timeout_ms * 1000;
     void *reply = NULL;
@@ -243,8 +243,8 @@ static redisReply *ask(struct watch *w)
     return reply;
 }
 
-/* The exit code, if this were the end. */
-static int look(struct watch *w)
+/* Polls the node once. Returns the exit code to use if this poll is the last. */
+static int refresh(struct watch *w)
 {
     redisReply *reply = NULL;
     json_t *answer = NULL;
@@ -253,19 +253,18 @@ static int look(struct watch *w)
     if (w->c == NULL)
         w->c = client_connect(&w->options, true, &code);
     if (w->c != NULL)
-        reply = ask(w);
+        reply = query(w);
     if (reply != NULL && reply->type == REDIS_REPLY_STRING)
         answer = json_loadb(reply->str, reply->len, JSON_ALLOW_NUL, NULL);
-    mem_free(w->trouble);
-    w->trouble = NULL;
+    mem_free(w->error);
+    w->error = NULL;
     code = answer != NULL ? EXIT_DONE : reply != NULL ? EXIT_REFUSED : EXIT_UNREACHABLE;
     if (answer != NULL) {
-        json_decref(w->picture);
-        w->picture = rates_of(w->answer, answer, (size_t)w->rows);
+        json_decref(w->rates);
+        w->rates = rates_of(w->answer, answer, (size_t)w->rows);
     } else {
-        w->trouble = reply != NULL && reply->type == REDIS_REPLY_ERROR
-                         ? client_refusal(reply->str)
-                         : mem_strdup("the node does not answer");
+        w->error = reply != NULL && reply->type == REDIS_REPLY_ERROR ? client_format_error(reply->str)
+                                                                     : mem_strdup("the node does not answer");
         redisFree(w->c);
         w->c = NULL;
     }
@@ -275,7 +274,7 @@ static int look(struct watch *w)
     return code;
 }
 
-static int keep_looking(struct watch *w)
+static int poll_loop(struct watch *w)
 {
     uint64_t due_us = clock_mono_us();
     int code = EXIT_DONE;
@@ -285,12 +284,12 @@ static int keep_looking(struct watch *w)
         draw(w);
     }
     for (int n = 0; !w->quit && (w->count == 0 || n < w->count); n += w->count != 0) {
-        /* After a slow answer the node still gets a rest. */
+        /* Wait at least half an interval, even after a slow reply. */
         due_us = MAX_OF(due_us + (uint64_t)w->interval_ms * 1000,
                         clock_mono_us() + (uint64_t)w->interval_ms * 500);
         (void)wait_for(w, -1, due_us);
         if (!w->quit)
-            code = look(w);
+            code = refresh(w);
         if (!w->quit)
             show(w);
     }
@@ -310,22 +309,22 @@ int watch_main(const struct ctl_line *l, const struct verb *v)
     if (!flags_read(l, v, 1, flags, NULL))
         return EXIT_USAGE;
     signal(SIGPIPE, SIG_IGN);
-    w.on_screen = top && !w.options.json && screen_is_there();
+    w.on_screen = top && !w.options.json && screen_available();
     w.rows = !top ? 0 : w.on_screen ? SCREEN_ROWS : PLAIN_ROWS;
     if (top && !w.on_screen && w.count == 0)
         w.count = 1;
     if (w.options.timeout_ms == 0)
-        w.options.timeout_ms = PATIENCE_MS;
+        w.options.timeout_ms = TIMEOUT_MS;
     w.c = client_connect(&w.options, false, &code);
     if (w.c != NULL)
-        code = look(&w);
-    if (w.trouble != NULL)
-        fprintf(stderr, "gomsgctl: %s\n", w.trouble);
+        code = refresh(&w);
+    if (w.error != NULL)
+        fprintf(stderr, "gomsgctl: %s\n", w.error);
     if (code == EXIT_DONE)
-        code = keep_looking(&w);
+        code = poll_loop(&w);
     redisFree(w.c);
     json_decref(w.answer);
-    json_decref(w.picture);
-    mem_free(w.trouble);
+    json_decref(w.rates);
+    mem_free(w.error);
     return code;
 }

@@ -1,11 +1,11 @@
-/* gomsgctl top and stat: they ask a node at intervals how the whole cluster is. A node that goes
- * away meanwhile is asked until it is back. */
+/* gomsgctl top and stat: periodically poll one node for cluster-wide statistics. If the node becomes
+ * unreachable, they retry until it returns. */
 #ifndef GM_CTL_TOP_WATCH_H
 #define GM_CTL_TOP_WATCH_H
 
 #include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
-int watch_main(const struct ctl_line *l, const struct verb *v); /* the exit code */
+int watch_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
 
 #endif

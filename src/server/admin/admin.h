@@ -25,7 +25,7 @@ admin_handler admin_cluster_moves, admin_cluster_plan;
 /* admin_jobs.c */
 admin_handler admin_cluster_decommission, admin_cluster_replace, admin_cluster_forget;
 admin_handler admin_cluster_rebalance, admin_cluster_cancel_moves, admin_cluster_throttle_moves;
-/* A node that was to retire is not removed after all. 0 also where it was not. */
+/* Cancels a node's retirement. Also returns 0 if it was not retiring. */
 int admin_end_retirement(struct server *s, uint32_t node);
 
 /* These append findings of `gomsgctl doctor`. */
@@ -34,9 +34,10 @@ void doctor_check_access(struct server *s, json_t *out); /* users with fewer rig
 
 /* ---- admin_backup.c ---- */
 struct backups *backups_new(struct server *s);
-/* Ends those under way; while partitions and logs are there, and no step runs. NULL is fine. */
+/* Aborts backups in progress. Call before partitions and logs close, while no step runs. Accepts NULL. */
 void backups_free(struct backups *b);
-/* On one thread, which may block. argv[0] is the step. `answer` gets the bytes, or the error's text. */
+/* Call from a single thread that may block. argv[0] names the step. `answer` gets the result or error
+ * text. */
 int backups_step(struct backups *b, unsigned argc, const struct slice *argv, struct buf *answer);
 
 #endif

@@ -1,6 +1,6 @@
-/* GOMSG acl, and RabbitMQ's topic permissions: all rules as one list, wherever they are kept. A rule
- * is written into Redis' line or RabbitMQ's permission where that has words for it, else into the
- * table. On the admin thread. */
+/* GOMSG acl and RabbitMQ topic permissions. All rules appear as one list, wherever they are stored. A rule is
+ * stored in the user's Redis ACL or RabbitMQ permission if that can express it, otherwise in the rule table.
+ * Runs on the admin thread. */
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -12,24 +12,24 @@
 #include "server/admin/admin.h"
 
 #define EVERYTHING SLICE_LIT(".*")
-/* An empty pattern of topics, which RabbitMQ reads as ^$. A rule needs a name, and tools such as Terraform
- * want to read back which of the two they gave. */
-#define NOTHING "(^$)"
+/* Stands for an empty topic pattern, which RabbitMQ treats as ^$. A rule needs a nonempty name, and tools
+ * such as Terraform must read back the spelling they wrote. */
+#define EMPTY_PATTERN "(^$)"
 #define NO_SUCH_RULE "there is no such rule; acl list shows the existing rules"
 
-/* Proposes the command unless `wrong` says why not, and frees it. */
-static json_t *carry_out(struct server *s, struct topology_proposal *p, const char *wrong, struct buf *why)
+/* Proposes the command unless `error` is set, and frees it. */
+static json_t *propose(struct server *s, struct topology_proposal *p, const char *error, struct buf *why)
 {
-    int err = wrong != NULL || p->command.len == 0 ? 0 : topology_propose_wait(s->topology, p);
+    int err = error != NULL || p->command.len == 0 ? 0 : topology_propose_wait(s->topology, p);
 
     buf_fini(&p->command);
     if (err == ERR_MISMATCH)
-        wrong = "the user was changed concurrently: try again";
+        error = "the user was changed concurrently: try again";
     else if (err < 0)
-        wrong = topology_answer_text(err);
-    if (wrong == NULL)
+        error = topology_answer_text(err);
+    if (error == NULL)
         return json_pack("{s:b}", "ok", 1);
-    buf_put_str(why, wrong);
+    buf_put_str(why, error);
     return NULL;
 }
 
@@ -66,7 +66,7 @@ static bool add_row(const struct topo_rule *r, void *arg)
     return true;
 }
 
-static void add_row_of_line(const struct topo_rule *r, uint32_t selector, void *arg)
+static void add_redis_row(const struct topo_rule *r, uint32_t selector, void *arg)
 {
     struct listing l = *(struct listing *)arg;
     char *kept = selector == 1 ? mem_strdup("redis") : mem_printf("redis selector %u", selector - 1);
@@ -76,21 +76,21 @@ static void add_row_of_line(const struct topo_rule *r, uint32_t selector, void *
     mem_free(kept);
 }
 
-static void list_line(struct listing *l, struct slice user)
+static void list_redis_acl(struct listing *l, struct slice user)
 {
     struct acl_rules line;
 
     if (l->user.data != NULL && !slice_eq(user, l->user))
         return;
     (void)acl_rules_of(&line, l->view, user);
-    acl_rules_each(&line, user, add_row_of_line, l);
+    acl_rules_each(&line, user, add_redis_row, l);
     acl_rules_fini(&line);
 }
 
 static bool list_user(const struct topo_user *u, void *arg)
 {
-    if (!slice_eq(u->name, ACCESS_NOBODY_OF_REDIS))
-        list_line(arg, u->name);
+    if (!slice_eq(u->name, ACCESS_REDIS_ANONYMOUS))
+        list_redis_acl(arg, u->name);
     return true;
 }
 
@@ -106,7 +106,7 @@ json_t *admin_acl_list(struct server *s, unsigned argc, const struct slice *argv
 
     (void)why;
     topo_each_rule(l.view, add_row, &l);
-    list_line(&l, ACCESS_NOBODY_OF_REDIS);
+    list_redis_acl(&l, ACCESS_REDIS_ANONYMOUS);
     topo_each_user(l.view, list_user, &l);
     l.kept = "rabbitmq";
     topo_each_permission(l.view, list_permission, &l);
@@ -114,7 +114,7 @@ json_t *admin_acl_list(struct server *s, unsigned argc, const struct slice *argv
     return l.rows;
 }
 
-/* ---- acl add, acl delete: each edit_ writes a command, or says what is wrong ---- */
+/* ---- acl add, acl delete: each edit_ function builds a command or returns an error ---- */
 
 /* The table has a rule for each operation. */
 static bool table_has(const struct topology *v, const struct topo_rule *rule)
@@ -141,27 +141,27 @@ static const char *edit_table(bool add, const struct topo_rule *rule, struct buf
     return NULL;
 }
 
-static const char *edit_line(const struct topology *v, bool add, const struct topo_rule *rule,
-                             struct buf *command)
+static const char *edit_redis_acl(const struct topology *v, bool add, const struct topo_rule *rule,
+                                  struct buf *command)
 {
     const struct topo_user *u = topo_user_find(v, rule->user);
     struct acl_rules line;
     struct buf text = {0};
-    const char *wrong =
+    const char *error =
         acl_rules_of(&line, v, rule->user) ? acl_rules_edit(&line, add, rule) : "no such user";
 
     acl_rules_write(&line, &text);
-    if (wrong == NULL && text.len > ACL_TEXT_MAX)
-        wrong = "the rules of this user are longer than 256 KiB";
-    if (wrong == NULL)
+    if (error == NULL && text.len > ACL_TEXT_MAX)
+        error = "the rules of this user are longer than 256 KiB";
+    if (error == NULL)
         topo_cmd_user_rules(command, rule->user, u == NULL ? SLICE_NONE : u->rules, buf_slice(&text),
                             line.keeps_password);
     buf_fini(&text);
     acl_rules_fini(&line);
-    return wrong;
+    return error;
 }
 
-static bool is_for_permission(const struct topo_rule *r)
+static bool fits_permission(const struct topo_rule *r)
 {
     return !r->deny && !slice_eq(r->user, RULE_ANY) && slice_eq(r->host, RULE_ANY);
 }
@@ -176,9 +176,9 @@ static void put_permission(const struct topology *v, const struct topo_permissio
     buf_fini(&key);
 }
 
-/* "use" lets the user in, and "all" gives it every queue and exchange there, too. */
-static const char *edit_entry(const struct topology *v, bool add, const struct topo_rule *rule,
-                              struct buf *command)
+/* "use" grants access to the vhost; "all" also grants all its queues and exchanges. */
+static const char *edit_vhost_access(const struct topology *v, bool add, const struct topo_rule *rule,
+                                     struct buf *command)
 {
     struct slice pattern = rule->operations & MAY_ALL ? EVERYTHING : SLICE_NONE;
     bool has = topo_permission_find(v, rule->user, rule->name) != NULL;
@@ -197,7 +197,7 @@ static const char *edit_entry(const struct topology *v, bool add, const struct t
     return NULL;
 }
 
-/* One pattern of a permission is the rule for queues and that for exchanges, so both go. */
+/* A permission pattern covers both queues and exchanges, so both rules are deleted. */
 static const char *delete_from_permission(const struct topology *v, const struct topo_rule *rule,
                                           struct buf *command)
 {
@@ -225,24 +225,25 @@ static const char *edit(const struct topology *v, bool add, const struct topo_ru
 {
     if (!add && table_has(v, r))
         return edit_table(false, r, command);
-    if (acl_has_words_for(r))
-        return edit_line(v, add, r, command);
+    if (acl_can_express(r))
+        return edit_redis_acl(v, add, r, command);
     if (r->kind == RULE_COMMAND)
         return "command rules belong to one user's Redis ACL and apply to all hosts";
-    if (r->kind == RULE_VHOST && is_for_permission(r) && r->form == RULE_LITERAL &&
+    if (r->kind == RULE_VHOST && fits_permission(r) && r->form == RULE_LITERAL &&
         !slice_eq(r->name, RULE_ANY))
-        return edit_entry(v, add, r, command);
+        return edit_vhost_access(v, add, r, command);
     if (add)
         return edit_table(true, r, command);
-    if ((r->kind == RULE_QUEUE || r->kind == RULE_EXCHANGE) && is_for_permission(r))
+    if ((r->kind == RULE_QUEUE || r->kind == RULE_EXCHANGE) && fits_permission(r))
         return delete_from_permission(v, r, command);
     return NO_SUCH_RULE;
 }
 
-/* A rule that never applies is a mistake, and a denial of that kind a dangerous one. */
-static bool makes_sense(const struct server *s, const struct topo_rule *r, uint32_t besides, struct buf *why)
+/* Rejects a rule that can never match. That is a mistake, and a dangerous one in a deny rule. */
+static bool validate_rule(const struct server *s, const struct topo_rule *r, uint32_t extra_ops,
+                          struct buf *why)
 {
-    uint32_t known = rule_kinds[r->kind].operations | besides;
+    uint32_t known = rule_kinds[r->kind].operations | extra_ops;
     struct rule_hosts hosts;
 
     if (r->operations & ~known) {
@@ -268,13 +269,13 @@ static json_t *change(struct server *s, bool add, unsigned argc, const struct sl
     if (argc - deny < 3) {
         buf_put_str(why, "a rule is USER OPERATION RESOURCE");
     } else if (rule_parse(argv + deny, argc - deny, false, &space, &rule, why) &&
-               (!add || makes_sense(s, &rule, MAY_ALL, why))) {
-        const char *wrong;
+               (!add || validate_rule(s, &rule, MAY_ALL, why))) {
+        const char *error;
 
         rule.deny = deny;
-        wrong = edit(topology_pin(s->topology), add, &rule, &p.command);
+        error = edit(topology_pin(s->topology), add, &rule, &p.command);
         topology_unpin(s->topology);
-        answer = carry_out(s, &p, wrong, why);
+        answer = propose(s, &p, error, why);
     }
     buf_fini(&space);
     return answer;
@@ -292,11 +293,11 @@ json_t *admin_acl_delete(struct server *s, unsigned argc, const struct slice *ar
 
 /* ---- acl explain ---- */
 
-/* As the protocols ask: Redis selector by selector, AMQP for the virtual host first. */
+/* Checks in the protocols' order: Redis selector by selector, AMQP the virtual host first. */
 static struct access_verdict decide(const struct topology *v, const struct acl_rules *line,
-                                    struct access_question *q)
+                                    struct access_request *q)
 {
-    struct access_question entry = {
+    struct access_request entry = {
         .kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = q->host};
     struct access_verdict d = {0};
 
@@ -318,7 +319,7 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
 json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct topology *v;
-    struct access_question q;
+    struct access_request q;
     struct access_verdict d;
     struct rule_hosts hosts;
     struct acl_rules line;
@@ -326,16 +327,16 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
     struct topo_rule r;
     json_t *answer;
 
-    if (!rule_parse(argv, argc, true, NULL, &r, why) || !makes_sense(s, &r, 0, why))
+    if (!rule_parse(argv, argc, true, NULL, &r, why) || !validate_rule(s, &r, 0, why))
         return NULL;
-    /* Without "from" the client is on some other machine, which no rule names. */
+    /* Without "from", assume a remote host that no rule names. */
     (void)rule_hosts_read(slice_eq(r.host, RULE_ANY) ? SLICE_LIT("::") : r.host, &hosts);
-    q = (struct access_question){.kind = r.kind,
-                                 .operations = r.operations,
-                                 .name = r.name,
-                                 .vhost = r.vhost,
-                                 .exchange = r.exchange,
-                                 .host = hosts.address};
+    q = (struct access_request){.kind = r.kind,
+                                .operations = r.operations,
+                                .name = r.name,
+                                .vhost = r.vhost,
+                                .exchange = r.exchange,
+                                .host = hosts.address};
     q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
     if (r.kind == RULE_VERB)
         (void)s->ops->has_subcommand(r.name, false, &q.verb);
@@ -358,13 +359,13 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
 
 struct topics {
     struct slice user, vhost, exchange; /* data NULL: all */
-    struct buf *command;                /* that removes them, or ... */
-    json_t *rows;                       /* ... an object of the rows that show them */
+    struct buf *command;                /* output: a command that removes them, or ... */
+    json_t *rows;                       /* ... an object with their rows */
 };
 
-static bool is_chosen(const struct topics *t, const struct topo_rule *r)
+static bool matches(const struct topics *t, const struct topo_rule *r)
 {
-    return r->kind == RULE_ROUTING_KEY && is_for_permission(r) &&
+    return r->kind == RULE_ROUTING_KEY && fits_permission(r) &&
            (t->user.data == NULL || slice_eq(t->user, r->user)) &&
            (t->vhost.data == NULL || slice_eq(t->vhost, r->vhost)) &&
            (t->exchange.data == NULL || slice_eq(t->exchange, r->exchange));
@@ -374,7 +375,7 @@ static bool remove_topic_rule(const struct topo_rule *r, void *arg)
 {
     const struct topics *t = arg;
 
-    if (is_chosen(t, r))
+    if (matches(t, r))
         topo_cmd_rules_change(t->command, false, r);
     return true;
 }
@@ -396,7 +397,7 @@ static bool show_topic_rule(const struct topo_rule *r, void *arg)
     json_t *row, *id;
     char *key;
 
-    if (!is_chosen(t, r))
+    if (!matches(t, r))
         return true;
     id = json_pack("{s:o, s:o, s:o, s:s, s:s}", "user", admin_json_slice(r->user), "vhost",
                    admin_json_slice(r->vhost), "exchange", admin_json_slice(r->exchange), "write", "", "read",
@@ -415,12 +416,12 @@ static bool show_topic_rule(const struct topo_rule *r, void *arg)
     return true;
 }
 
-static json_t *as_given(json_t *row)
+static json_t *restore_empty(json_t *row)
 {
     static const char *const columns[] = {"write", "read"};
 
     for (size_t i = 0; i < ARRAY_LEN(columns); i++)
-        if (strcmp(json_string_value(json_object_get(row, columns[i])), NOTHING) == 0)
+        if (strcmp(json_string_value(json_object_get(row, columns[i])), EMPTY_PATTERN) == 0)
             json_object_set_new(row, columns[i], json_string(""));
     return row;
 }
@@ -435,24 +436,24 @@ json_t *admin_permission_list_topic(struct server *s, unsigned argc, const struc
     topo_each_rule(topology_pin(s->topology), show_topic_rule, &t);
     topology_unpin(s->topology);
     for (void *at = json_object_iter(t.rows); at != NULL; at = json_object_iter_next(t.rows, at))
-        json_array_append(rows, as_given(json_object_iter_value(at)));
+        json_array_append(rows, restore_empty(json_object_iter_value(at)));
     json_decref(t.rows);
     return rows;
 }
 
-/* Begins the command that takes the topic permissions away. NULL, or what is wrong. */
+/* Starts a command that removes the topic permissions. Returns NULL or an error message. */
 static const char *clear_topics(struct server *s, unsigned argc, const struct slice *argv,
                                 struct buf *command)
 {
     const struct topology *v = topology_pin(s->topology);
-    const char *wrong = topo_user_find(v, argv[0]) == NULL    ? "no such user"
+    const char *error = topo_user_find(v, argv[0]) == NULL    ? "no such user"
                         : topo_vhost_find(v, argv[1]) == NULL ? "no such virtual host"
                                                               : NULL;
 
     topo_each_rule(v, remove_topic_rule,
                    &(struct topics){argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, command, NULL});
     topology_unpin(s->topology);
-    return wrong;
+    return error;
 }
 
 json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -464,24 +465,24 @@ json_t *admin_permission_set_topic(struct server *s, unsigned argc, const struct
                           .kind = RULE_ROUTING_KEY,
                           .form = RULE_REGEX};
     struct topology_proposal p = {0};
-    const char *wrong;
+    const char *error;
 
     if (!rule_regex_check(argv[3], why) || !rule_regex_check(argv[4], why))
         return NULL;
-    wrong = clear_topics(s, argc, argv, &p.command);
-    for (unsigned i = 3; i < 5 && wrong == NULL; i++) {
+    error = clear_topics(s, argc, argv, &p.command);
+    for (unsigned i = 3; i < 5 && error == NULL; i++) {
         r.operations = i == 3 ? MAY_WRITE : MAY_READ;
-        r.name = argv[i].len == 0 ? SLICE_LIT(NOTHING) : argv[i];
-        wrong = edit_table(true, &r, &p.command);
+        r.name = argv[i].len == 0 ? SLICE_LIT(EMPTY_PATTERN) : argv[i];
+        error = edit_table(true, &r, &p.command);
     }
-    return carry_out(s, &p, wrong, why);
+    return propose(s, &p, error, why);
 }
 
 json_t *admin_permission_clear_topic(struct server *s, unsigned argc, const struct slice *argv,
                                      struct buf *why)
 {
     struct topology_proposal p = {0};
-    const char *wrong = clear_topics(s, argc, argv, &p.command);
+    const char *error = clear_topics(s, argc, argv, &p.command);
 
-    return carry_out(s, &p, wrong, why);
+    return propose(s, &p, error, why);
 }

@@ -20,15 +20,15 @@
 
 #define BACKUPS_MAGIC 0x42414b53u
 
-enum { SESSIONS = 4, NUMBERS_MAX = 5, LOCKS_MS = 100, LOOK_MS = 1000 };
+enum { SESSIONS = 4, NUMBERS_MAX = 5, LOCKS_MS = 100, CHECK_MS = 1000 };
 
 enum phase { FREE, BEGUN, HELD, CUT, RESUMED, FINISHED, ANY_PHASE };
 
 struct session {
     enum phase phase;
     uint64_t handle, used_us;
-    bool had_room;          /* the disk, at the beginning */
-    struct backup_cut *cut; /* owned */
+    bool had_space;           /* the disk was not full at the start */
+    struct backup_point *cut; /* owned */
     struct buf listing;
 };
 
@@ -38,20 +38,20 @@ struct backups {
     struct mutex steps;
     struct session sessions[SESSIONS];
     struct mutex watch;
-    struct backup_cut *holder GUARDED_BY(watch); /* borrowed; NULL: nothing is held */
+    struct backup_point *holder GUARDED_BY(watch); /* borrowed; NULL: writes are not paused */
     uint64_t hold_until_us GUARDED_BY(watch);
     struct service_thread thread; /* starts with the first backup */
 };
 
-/* False: it held nothing any more. */
-static bool let_go(struct backups *b, struct backup_cut *cut)
+/* Returns false if the pause had already ended. */
+static bool resume_writes(struct backups *b, struct backup_point *cut)
 {
     bool held;
 
     mutex_lock(&b->watch);
     held = b->holder == cut;
     if (held) {
-        backup_cut_let_go(cut);
+        backup_point_resume(cut);
         b->holder = NULL;
     }
     mutex_unlock(&b->watch);
@@ -62,22 +62,22 @@ static void end_session(struct backups *b, struct session *s)
 {
     if (s->phase == FREE)
         return;
-    (void)let_go(b, s->cut);
-    backup_cut_free(s->cut);
+    (void)resume_writes(b, s->cut);
+    backup_point_free(s->cut);
     buf_fini(&s->listing);
     *s = (struct session){0};
 }
 
-/* ---- watching ---- */
+/* ---- watchdog ---- */
 
-static void end_forsaken(struct backups *b)
+static void end_abandoned(struct backups *b)
 {
     if (!mutex_trylock(&b->steps))
         return;
     for (struct session *s = b->sessions; s < b->sessions + SESSIONS; s++) {
         bool idle = clock_mono_us() - s->used_us > (uint64_t)BACKUP_IDLE_MS * 1000;
 
-        if (s->phase == FREE || (!idle && (!s->had_room || log_store_may_grow(b->server->logs))))
+        if (s->phase == FREE || (!idle && (!s->had_space || log_store_may_grow(b->server->logs))))
             continue;
         diag_warn("backup aborted", "why=\"%s\"", idle ? "gomsgctl disconnected" : "the disk is full");
         end_session(b, s);
@@ -93,15 +93,15 @@ static uint64_t enforce_timeouts(void *arg)
     MAGIC_CHECK(b, BACKUPS_MAGIC);
     mutex_lock(&b->watch);
     if (b->holder != NULL && clock_mono_us() >= b->hold_until_us) {
-        backup_cut_let_go(b->holder);
+        backup_point_resume(b->holder);
         b->holder = NULL;
     }
     until_us = b->holder != NULL ? b->hold_until_us : 0;
     mutex_unlock(&b->watch);
     if (until_us != 0)
         return until_us;
-    end_forsaken(b);
-    return clock_mono_us() + (uint64_t)LOOK_MS * 1000;
+    end_abandoned(b);
+    return clock_mono_us() + (uint64_t)CHECK_MS * 1000;
 }
 
 struct backups *backups_new(struct server *s)
@@ -163,7 +163,7 @@ static bool put_leader(const struct topo_node *n, void *arg)
     return true;
 }
 
-static void introduce(struct server *s, bool tls, struct buf *out)
+static void put_cluster_info(struct server *s, bool tls, struct buf *out)
 {
     const struct topology *v = topology_pin(s->topology);
 
@@ -174,7 +174,7 @@ static void introduce(struct server *s, bool tls, struct buf *out)
     topology_unpin(s->topology);
 }
 
-/* Where there are too many, the one that was not used for the longest time has most likely been killed. */
+/* If all sessions are taken, reuses the least recently used, whose client was most likely killed. */
 static int begin(struct backups *b, bool tls, struct buf *answer)
 {
     struct session *s = b->sessions;
@@ -185,15 +185,15 @@ static int begin(struct backups *b, bool tls, struct buf *answer)
     end_session(b, s);
     rand_secure(&s->handle, sizeof(s->handle));
     s->handle >>= 1;
-    err = backup_cut_new(b->server, s->handle, answer, &s->cut);
+    err = backup_point_new(b->server, s->handle, answer, &s->cut);
     if (err != 0)
         return err;
     s->phase = BEGUN;
     s->used_us = clock_mono_us();
-    s->had_room = log_store_may_grow(b->server->logs);
+    s->had_space = log_store_may_grow(b->server->logs);
     CHECK(service_thread_wake(&b->thread));
     buf_put_be64(answer, s->handle);
-    introduce(b->server, tls, answer);
+    put_cluster_info(b->server, tls, answer);
     return 0;
 }
 
@@ -202,22 +202,22 @@ static int begin(struct backups *b, bool tls, struct buf *answer)
 struct step_call {
     struct backups *backups;
     struct session *session;
-    const uint64_t *numbers; /* behind the handle */
+    const uint64_t *numbers; /* arguments after the handle */
     struct buf *answer;
 };
 
 static int step_hold(const struct step_call *c)
 {
     struct backups *b = c->backups;
-    int err = backup_cut_advance(c->session->cut, c->answer);
+    int err = backup_point_advance(c->session->cut, c->answer);
 
     if (err != 0)
         return err;
-    if (!backup_cut_hold(c->session->cut, LOCKS_MS))
+    if (!backup_point_pause(c->session->cut, LOCKS_MS))
         return refuse(c->answer, ERR_BUSY, "a partition is busy with a long command or another backup");
     mutex_lock(&b->watch);
-    if (b->holder != NULL) /* of other partitions, so one of the two is out of date */
-        backup_cut_let_go(b->holder);
+    if (b->holder != NULL) /* for other partitions, so one of the two is stale */
+        backup_point_resume(b->holder);
     b->holder = c->session->cut;
     b->hold_until_us = clock_mono_us() + (uint64_t)BACKUP_HOLD_MS * 1000;
     mutex_unlock(&b->watch);
@@ -227,12 +227,12 @@ static int step_hold(const struct step_call *c)
 
 static int step_cut(const struct step_call *c)
 {
-    return backup_cut_advance(c->session->cut, c->answer);
+    return backup_point_advance(c->session->cut, c->answer);
 }
 
 static int step_resume(const struct step_call *c)
 {
-    if (!let_go(c->backups, c->session->cut))
+    if (!resume_writes(c->backups, c->session->cut))
         return refuse(c->answer, ERR_TIMEOUT, "the nodes took too long to pause for the backup");
     return 0;
 }
@@ -240,7 +240,7 @@ static int step_resume(const struct step_call *c)
 static int step_finish(const struct step_call *c)
 {
     uint64_t index = 0;
-    int err = backup_cut_finish(c->session->cut, c->answer, &c->session->listing, &index);
+    int err = backup_point_finish(c->session->cut, c->answer, &c->session->listing, &index);
 
     if (err != 0)
         return err;
@@ -265,19 +265,19 @@ static int step_read(const struct step_call *c)
     uint64_t file = c->numbers[0], pos = c->numbers[1], len = c->numbers[2];
     int err = len > BACKUP_RANGE_MAX
                   ? ERR_RANGE
-                  : log_keep_read(backup_cut_files(c->session->cut), file, pos, len, c->answer);
+                  : log_pins_read(backup_point_files(c->session->cut), file, pos, len, c->answer);
 
     if (err != 0)
         buf_printf(c->answer, "a file of the backup cannot be read: %s",
                    err_text(err == ERR_MORE ? ERR_RANGE : err));
     if (err == ERR_MORE || err == ERR_IO)
-        (void)backup_cut_check(c->session->cut, file);
+        (void)backup_point_check(c->session->cut, file);
     return err;
 }
 
 static int step_check(const struct step_call *c)
 {
-    buf_put_u8(c->answer, backup_cut_check(c->session->cut, c->numbers[0]));
+    buf_put_u8(c->answer, backup_point_check(c->session->cut, c->numbers[0]));
     return 0;
 }
 
@@ -296,7 +296,7 @@ static int step_sum(const struct step_call *c)
 
 static const struct step {
     const char *name;
-    unsigned numbers; /* behind the handle */
+    unsigned numbers; /* arguments after the handle */
     enum phase from, to;
     int (*run)(const struct step_call *c); /* may be NULL */
 } steps[] = {
@@ -307,7 +307,7 @@ static const struct step {
     {"check", 1, FINISHED, FINISHED, step_check}, {"end", 0, ANY_PHASE, FREE, NULL},
 };
 
-/* NULL: there is none with such arguments. */
+/* Returns NULL if no step matches the arguments. */
 static const struct step *parse(unsigned argc, const struct slice *argv, uint64_t ret[NUMBERS_MAX])
 {
     for (const struct step *step = steps; step < steps + ARRAY_LEN(steps); step++) {

@@ -1,5 +1,5 @@
-/* GOMSG cluster decommission, replace, forget, rebalance, cancel-moves and throttle-moves. Each only writes
- * what is wanted into the topology (topology/moves.h); whichever node is the controller carries it out. */
+/* GOMSG cluster decommission, replace, forget, rebalance, cancel-moves and throttle-moves. Each only records
+ * the request in the topology (topology/moves.h); the controller executes it. */
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
@@ -12,7 +12,7 @@
 
 enum { THROTTLE_MIN = 64 << 10 };
 
-/* Takes the command. What is to be deleted may be missing already. */
+/* Proposes and frees the command. Deleting something that is already gone succeeds. */
 static int propose(struct server *s, struct buf *command)
 {
     struct topology_proposal p = {.command = *command};
@@ -23,15 +23,15 @@ static int propose(struct server *s, struct buf *command)
     return err == ERR_NOT_FOUND ? 0 : err;
 }
 
-static bool is_done(int err, struct buf *why)
+static bool succeeded(int err, struct buf *why)
 {
     if (err != 0)
         buf_put_str(why, topology_answer_text(err));
     return err == 0;
 }
 
-/* An older build keeps the settings, but as controller or leader would not follow them. */
-static bool all_know_moves(struct server *s, struct buf *why)
+/* An older build stores the settings, but would ignore them as controller or leader. */
+static bool moves_supported(struct server *s, struct buf *why)
 {
     uint32_t level = topology_pin(s->topology)->level;
 
@@ -57,7 +57,7 @@ static bool node_arg(const struct topology *v, struct slice arg, const struct to
     return *ret != NULL;
 }
 
-/* ---- nodes that go ---- */
+/* ---- removing nodes ---- */
 
 static void note_retirement(uint32_t node, void *sought)
 {
@@ -83,16 +83,16 @@ static bool stays(const struct topo_node *n)
     return n != NULL && n->state != TOPO_NODE_JOINING && !topo_node_leaves(n);
 }
 
-/* Other nodes that have the setting and are about to be drained. */
-struct rivals {
+/* Counts other nodes that are marked for retirement but not yet draining. */
+struct retiring {
     const struct topology *v;
     uint32_t of;
     unsigned count;
 };
 
-static void count_rival(uint32_t node, void *arg)
+static void count_retiring(uint32_t node, void *arg)
 {
-    struct rivals *r = arg;
+    struct retiring *r = arg;
 
     r->count += node != r->of && stays(topo_node_find(r->v, node));
 }
@@ -101,10 +101,10 @@ static bool may_retire(const struct topology *v, const struct topo_node *n, stru
 {
     unsigned factor = topo_effective_factor(v, v->replication_factor);
     unsigned staying = topo_effective_factor(v, UINT32_MAX);
-    struct rivals rivals = {.v = v, .of = n->id};
+    struct retiring retiring = {.v = v, .of = n->id};
 
-    topo_each_retirement(v, count_rival, &rivals);
-    if (!stays(n) || staying > factor + rivals.count)
+    topo_each_retirement(v, count_retiring, &retiring);
+    if (!stays(n) || staying > factor + retiring.count)
         return true;
     buf_printf(
         why, "without node %u too few are left for %u replicas of each partition; start another node first%s",
@@ -112,7 +112,7 @@ static bool may_retire(const struct topology *v, const struct topo_node *n, stru
     return false;
 }
 
-static bool may_succeed(const struct topo_node *n, const struct topo_node *successor, struct buf *why)
+static bool may_replace(const struct topo_node *n, const struct topo_node *successor, struct buf *why)
 {
     if (successor == n)
         buf_put_str(why, "a node cannot replace itself; started with an empty directory it gets a new id");
@@ -123,7 +123,8 @@ static bool may_succeed(const struct topo_node *n, const struct topo_node *succe
     return false;
 }
 
-/* Asked again when the node's setting is in the topology: of two requests at once, the later sees the other. */
+/* Rechecks once the node's setting is in the topology, so the later of two concurrent requests sees the
+ * other. */
 static bool may_still_retire(struct server *s, uint32_t node, struct buf *why)
 {
     const struct topology *v = topology_pin(s->topology);
@@ -140,18 +141,18 @@ static json_t *retire(struct server *s, unsigned argc, const struct slice *argv,
     const struct topology *v = topology_pin(s->topology);
     const struct topo_node *n = NULL, *next = NULL;
     bool may = node_arg(v, argv[0], &n, why) &&
-               (argc == 1 || (node_arg(v, argv[1], &next, why) && may_succeed(n, next, why))) &&
+               (argc == 1 || (node_arg(v, argv[1], &next, why) && may_replace(n, next, why))) &&
                may_retire(v, n, why);
     uint32_t node = may ? n->id : 0, successor = may && next != NULL ? next->id : 0;
     struct buf command = {0};
     int err;
 
     topology_unpin(s->topology);
-    if (!may || !all_know_moves(s, why))
+    if (!may || !moves_supported(s, why))
         return NULL;
-    /* First where its replicas go, then that they go. The setting alone does nothing. */
+    /* Record the successor first, then start the drain. The setting alone has no effect. */
     topo_cmd_retire(&command, node, successor);
-    if (!is_done(propose(s, &command), why))
+    if (!succeeded(propose(s, &command), why))
         return NULL;
     if (!may_still_retire(s, node, why)) {
         (void)admin_end_retirement(s, node);
@@ -164,7 +165,7 @@ static json_t *retire(struct server *s, unsigned argc, const struct slice *argv,
         buf_printf(why, "no node but %u is active: no other node can take over", node);
         return NULL;
     }
-    return is_done(err, why) ? admin_cluster_moves(s, 0, NULL, why) : NULL;
+    return succeeded(err, why) ? admin_cluster_moves(s, 0, NULL, why) : NULL;
 }
 
 json_t *admin_cluster_decommission(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -177,8 +178,8 @@ json_t *admin_cluster_replace(struct server *s, unsigned argc, const struct slic
     return retire(s, argc, argv, why);
 }
 
-/* Why a node cannot be forgotten; false: it can. */
-static bool is_missed(const struct topology *v, const struct topo_node *n, struct buf *why)
+/* Returns true, with a reason, if the node cannot be forgotten. */
+static bool is_still_needed(const struct topology *v, const struct topo_node *n, struct buf *why)
 {
     if (topo_node_alive(n)) {
         buf_printf(why, "node %u is running; gomsgctl cluster decommission %u removes it", n->id, n->id);
@@ -201,7 +202,7 @@ json_t *admin_cluster_forget(struct server *s, unsigned argc, const struct slice
 {
     const struct topology *v = topology_pin(s->topology);
     const struct topo_node *n;
-    bool may = node_arg(v, argv[0], &n, why) && !is_missed(v, n, why);
+    bool may = node_arg(v, argv[0], &n, why) && !is_still_needed(v, n, why);
 
     topology_unpin(s->topology);
     return may ? s->ops->cluster_remove(s, argc, argv, why) : NULL;
@@ -214,7 +215,7 @@ json_t *admin_cluster_rebalance(struct server *s, unsigned argc, const struct sl
     struct buf command = {0};
 
     topo_cmd_hold_release(&command);
-    return is_done(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
+    return succeeded(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
 }
 
 static bool rate_arg(struct slice arg, int64_t *ret, struct buf *why)
@@ -244,31 +245,31 @@ json_t *admin_cluster_throttle_moves(struct server *s, unsigned argc, const stru
     struct buf command = {0};
     int64_t rate;
 
-    if (!rate_arg(argv[0], &rate, why) || !all_know_moves(s, why))
+    if (!rate_arg(argv[0], &rate, why) || !moves_supported(s, why))
         return NULL;
     topo_cmd_throttle(&command, (uint64_t)rate);
-    return is_done(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
+    return succeeded(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
 }
 
 /* ---- cancelling ---- */
 
-/* A reassignment that is under way goes back to where it began, as when a Kafka client cancels it. */
-static int cancel_wish(struct server *s, uint32_t partition)
+/* Reverts a running reassignment to its original replicas, as when a Kafka client cancels it. */
+static int cancel_reassignment(struct server *s, uint32_t partition)
 {
     const struct topology *v = topology_pin(s->topology);
     const struct topo_partition *p = topo_partition_at(v, partition);
     struct buf command = {0};
-    struct topo_reassignment wish;
+    struct topo_reassignment target;
     bool moving =
         p != NULL &&
-        topo_reassignment_get(v, partition, topo_effective_factor(v, v->replication_factor), &wish) &&
-        !topo_reassignment_is_met(&wish, p);
+        topo_reassignment_get(v, partition, topo_effective_factor(v, v->replication_factor), &target) &&
+        !topo_reassignment_is_met(&target, p);
 
     topology_unpin(s->topology);
     if (!moving)
         return 0;
-    wish.replicas = wish.origin;
-    topo_cmd_reassignment(&command, partition, &wish);
+    target.replicas = target.origin;
+    topo_cmd_reassignment(&command, partition, &target);
     return propose(s, &command);
 }
 
@@ -279,7 +280,7 @@ static bool add_leaving(const struct topo_node *n, void *ids)
     return true;
 }
 
-/* Nodes that are being emptied stay; those that are drained for maintenance remain so. */
+/* Stops draining replicas from nodes. Maintenance drains remain in effect. */
 static int cancel_all(struct server *s)
 {
     struct buf ids = {0}, command = {0};
@@ -296,11 +297,11 @@ static int cancel_all(struct server *s)
     }
     buf_fini(&ids);
     for (uint32_t i = 0; i < partitions_count(s->partitions) && err == 0; i++)
-        err = cancel_wish(s, i);
+        err = cancel_reassignment(s, i);
     return err;
 }
 
-/* A partition whose move may be cancelled alone. */
+/* Parses a partition number, and checks that its move can be cancelled individually. */
 static bool cancel_arg(const struct topology *v, struct slice arg, uint32_t *ret, struct buf *why)
 {
     const struct topo_partition *p = NULL;
@@ -333,7 +334,7 @@ json_t *admin_cluster_cancel_moves(struct server *s, unsigned argc, const struct
     int err = ERR_MISMATCH;
     bool may;
 
-    if (!all_know_moves(s, why))
+    if (!moves_supported(s, why))
         return NULL;
     for (unsigned i = 0; i < TOPO_GUARD_TRIES && err == ERR_MISMATCH; i++) {
         v = topology_pin(s->topology);
@@ -346,6 +347,6 @@ json_t *admin_cluster_cancel_moves(struct server *s, unsigned argc, const struct
         err = propose(s, &command);
     }
     if (err == 0)
-        err = argc == 0 ? cancel_all(s) : cancel_wish(s, partition);
-    return is_done(err, why) ? admin_cluster_moves(s, 0, NULL, why) : NULL;
+        err = argc == 0 ? cancel_all(s) : cancel_reassignment(s, partition);
+    return succeeded(err, why) ? admin_cluster_moves(s, 0, NULL, why) : NULL;
 }

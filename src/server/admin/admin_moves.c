@@ -1,5 +1,5 @@
-/* GOMSG cluster moves and plan: what moves and what will, as any node works it out from its view. The leaders
- * are asked how far the copies are. */
+/* GOMSG cluster moves and plan: list running and planned reassignments, computed from this node's view. Copy
+ * progress is queried from the leaders. */
 #include "server/admin/admin.h"
 
 #include "base/mem.h"
@@ -48,11 +48,11 @@ static const char *reason_of(const struct topology *v, const struct move *m)
 {
     const struct topo_node *from = topo_node_find(v, m->from);
     uint32_t successor;
-    struct topo_reassignment wish;
+    struct topo_reassignment target;
 
     if (from != NULL && (topo_node_leaves(from) || (m->leadership && from->drain != TOPO_DRAIN_NONE)))
         return job_of(v, from, &successor);
-    if (topo_reassignment_get(v, m->partition, topo_effective_factor(v, v->replication_factor), &wish))
+    if (topo_reassignment_get(v, m->partition, topo_effective_factor(v, v->replication_factor), &target))
         return "reassignment";
     return from == NULL || !topo_node_alive(from) ? "repair" : "balance";
 }
@@ -86,7 +86,7 @@ static uint32_t number_of(const json_t *row, const char *name)
     return (uint32_t)json_integer_value(json_object_get(row, name));
 }
 
-/* Each leader is asked once. Where one does not answer, its rows stay without figures. */
+/* Queries each leader once. If a leader does not respond, its rows show no progress. */
 static void add_progress(struct server *s, const struct forecast *f, json_t *rows)
 {
     bool *asked = mem_calloc(f->count + 1, sizeof(bool));

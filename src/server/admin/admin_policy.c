@@ -6,8 +6,8 @@
 #include "protocols/amqp/policy.h"
 #include "server/admin/admin.h"
 
-/* RabbitMQ's text has a heading and blank lines. */
-static void keep_reason(struct buf *why)
+/* Strips the heading and blank lines from a RabbitMQ-style validation error. */
+static void trim_error(struct buf *why)
 {
     const uint8_t *line;
 
@@ -21,28 +21,28 @@ static void keep_reason(struct buf *why)
     memmove(why->data, line + 2, why->len);
 }
 
-/* `made`: there is a command. */
-static int propose(struct server *s, struct topology_proposal *p, bool made)
+/* `built`: the command was built successfully. */
+static int propose(struct server *s, struct topology_proposal *p, bool built)
 {
-    int err = made ? topology_propose_wait(s->topology, p) : ERR_INVALID;
+    int err = built ? topology_propose_wait(s->topology, p) : ERR_INVALID;
 
     buf_fini(&p->command);
     return err;
 }
 
-/* Unless a command was `made`, `why` has the reason. `missing`: the words for ERR_NOT_FOUND. */
-static json_t *answer_change(int err, bool made, const char *missing, struct buf *why)
+/* If the command was not `built`, `why` already has the reason. `missing` is the text for ERR_NOT_FOUND. */
+static json_t *answer_change(int err, bool built, const char *missing, struct buf *why)
 {
     if (err == 0)
         return json_pack("{s:b}", "ok", 1);
-    if (made)
+    if (built)
         buf_put_str(why, err == ERR_NOT_FOUND ? missing : topology_answer_text(err));
     else
-        keep_reason(why);
+        trim_error(why);
     return NULL;
 }
 
-/* A word that is no JSON is a string, and refused as such where a number has to be. */
+/* An argument that is not valid JSON becomes a string, which is rejected where a number is required. */
 static json_t *value_of(struct slice word)
 {
     json_t *value = json_loadb((const char *)word.data, word.len, JSON_DECODE_ANY, NULL);
@@ -96,7 +96,7 @@ static json_t *set(struct server *s, struct slice component, unsigned argc, cons
 {
     json_t *definition = value_of(argv[3]), *policy;
     struct topology_proposal p = {0};
-    bool made;
+    bool built;
 
     if (!json_is_object(definition)) {
         buf_put_str(why, "the definition must be a JSON object, such as '{\"max-length\": 1000}'");
@@ -106,9 +106,9 @@ static json_t *set(struct server *s, struct slice component, unsigned argc, cons
     policy = json_pack("{s:o, s:o, s:o?, s:o?}", "pattern", admin_json_slice(argv[2]), "definition",
                        definition, "priority", argc > 4 ? value_of(argv[4]) : NULL, "apply-to",
                        argc > 5 ? admin_json_slice(argv[5]) : NULL);
-    made = parameter_put(&p.command, component, argv[0], argv[1], policy, why);
+    built = parameter_put(&p.command, component, argv[0], argv[1], policy, why);
     json_decref(policy);
-    return answer_change(propose(s, &p, made), made, "no such virtual host", why);
+    return answer_change(propose(s, &p, built), built, "no such virtual host", why);
 }
 
 static json_t *clear(struct server *s, struct slice component, const struct slice *argv, struct buf *why)
@@ -152,7 +152,7 @@ json_t *admin_operator_policy_clear(struct server *s, unsigned argc, const struc
     return clear(s, PARAMETER_OPERATOR_POLICY, argv, why);
 }
 
-static json_t *explained(struct policies p)
+static json_t *explanation_json(struct policies p)
 {
     json_t *definition = policies_definition(&p);
     json_t *answer =
@@ -175,9 +175,9 @@ json_t *admin_policy_explain(struct server *s, unsigned argc, const struct slice
 
     (void)argc;
     if (slice_ieq(argv[1], "queue") && q != NULL)
-        answer = explained(amqp_queue_policies(v, q));
+        answer = explanation_json(amqp_queue_policies(v, q));
     else if (slice_ieq(argv[1], "exchange") && x != NULL)
-        answer = explained(amqp_exchange_policies(v, x));
+        answer = explanation_json(amqp_exchange_policies(v, x));
     else if (slice_ieq(argv[1], "queue") || slice_ieq(argv[1], "exchange"))
         buf_put_str(why, "there is none of that name in that virtual host");
     else
@@ -217,25 +217,25 @@ json_t *admin_limit_list(struct server *s, unsigned argc, const struct slice *ar
     return rows;
 }
 
-/* Takes the value. */
+/* Takes ownership of `value`. */
 static json_t *put_member(struct server *s, struct slice component, struct slice scope, const char *member,
                           json_t *value, struct buf *why)
 {
     const char *missing =
         slice_eq(component, PARAMETER_USER_LIMITS) ? "no such user" : "no such virtual host";
     int err = ERR_MISMATCH;
-    bool made = false;
+    bool built = false;
 
     for (unsigned i = 0; i < TOPO_GUARD_TRIES && err == ERR_MISMATCH; i++) {
         const struct topology *v = topology_pin(s->topology);
         struct topology_proposal p = {0};
 
-        made = parameter_put_member(&p.command, v, component, scope, member, value, why);
+        built = parameter_put_member(&p.command, v, component, scope, member, value, why);
         topology_unpin(s->topology);
-        err = propose(s, &p, made);
+        err = propose(s, &p, built);
     }
     json_decref(value);
-    return answer_change(err, made, missing, why);
+    return answer_change(err, built, missing, why);
 }
 
 /* vhost|user NAME LIMIT [VALUE] */

@@ -1,5 +1,5 @@
-/* GOMSG cluster recover: a majority of the nodes is lost for good, and one that is left goes on. Without
- * --accept-loss it only tells what would be lost. On the admin thread. */
+/* GOMSG cluster recover: lets a surviving node take over after a majority of the nodes is permanently lost.
+ * Without --accept-loss it only reports what would be lost. Runs on the admin thread. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,9 +12,9 @@
 #include "cluster/topology/commands.h"
 #include "server/admin/admin.h"
 
-enum { STEP_MS = 100, PATIENCE_MS = 20000 };
+enum { POLL_MS = 100, TIMEOUT_MS = 20000 };
 
-static json_t *tell(const struct server *s, const struct topology_take_over *t)
+static json_t *result_json(const struct server *s, const struct topology_take_over *t)
 {
     json_t *lost = json_array(), *answer;
 
@@ -34,13 +34,13 @@ static bool wait_until_leading(const struct server *s, uint64_t until_us)
            !partitions_lease_ok(s->partitions)) {
         if (clock_mono_us() > until_us)
             return false;
-        thread_sleep_ms(STEP_MS);
+        thread_sleep_ms(POLL_MS);
     }
     return true;
 }
 
-/* Refused while the controller still takes the node for active, and while it holds the last copy of a
- * partition. */
+/* Retries, because removal fails while the controller considers the node active, and while the node holds a
+ * partition's last replica. */
 static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
 {
     uint32_t recovered, left;
@@ -49,21 +49,22 @@ static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
     do {
         struct topology_proposal p = {0};
 
-        /* What lost nodes led is free when they are fenced; one can go when others have what it had. */
+        /* A lost node's partitions can be recovered once it is fenced; it can be removed once others hold
+         * them. */
         (void)member_recover(s->member, UINT32_MAX, &recovered, &left);
         topo_cmd_node_remove(&p.command, node);
         err = topology_propose_wait(s->topology, &p);
         buf_fini(&p.command);
         if (err == 0 || err == ERR_NOT_FOUND)
             return true;
-        thread_sleep_ms(STEP_MS);
+        thread_sleep_ms(POLL_MS);
     } while (clock_mono_us() < until_us);
     return false;
 }
 
-static json_t *go_on(struct server *s, const struct topology_take_over *t, struct buf *why)
+static json_t *finish_takeover(struct server *s, const struct topology_take_over *t, struct buf *why)
 {
-    uint64_t until = clock_mono_us() + PATIENCE_MS * 1000ull;
+    uint64_t until = clock_mono_us() + TIMEOUT_MS * 1000ull;
     json_t *answer, *kept = json_array();
 
     if (!wait_until_leading(s, until)) {
@@ -76,12 +77,12 @@ static json_t *go_on(struct server *s, const struct topology_take_over *t, struc
     for (unsigned i = 0; i < t->lost_count; i++)
         if (!remove_node(s, t->lost[i], until))
             json_array_append_new(kept, json_integer(t->lost[i]));
-    answer = tell(s, t);
+    answer = result_json(s, t);
     json_object_set_new(answer, "not_removed", kept);
     return answer;
 }
 
-/* A node that refuses this one is not lost: this one would go on beside it, as a second cluster. */
+/* A node that rejects this one is not lost; taking over would create a second cluster. */
 static bool is_refused(const struct server *s, struct buf *why)
 {
     struct bus_peer_info peers[64];
@@ -113,7 +114,7 @@ json_t *admin_cluster_recover(struct server *s, unsigned argc, const struct slic
     err = topology_take_over(s->topology, accept, &t);
     switch (err) {
     case 0:
-        return accept ? go_on(s, &t, why) : tell(s, &t);
+        return accept ? finish_takeover(s, &t, why) : result_json(s, &t);
     case ERR_EXISTS:
         buf_put_str(why, "a majority of the voters is available: nothing is lost. gomsgctl partitions "
                          "recover opens single partitions, gomsgctl cluster remove removes a lost node");

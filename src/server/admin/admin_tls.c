@@ -1,4 +1,4 @@
-/* GOMSG CHECK CERTIFICATES, and what the doctor says of TLS. On an admin thread. */
+/* GOMSG CHECK CERTIFICATES and the TLS checks of `doctor`. Runs on an admin thread. */
 #include <stdarg.h>
 #include <string.h>
 #include <time.h>
@@ -42,7 +42,7 @@ static json_t *list_certificates(struct server *s, int64_t days)
         return l.rows;
     tls_each_certificate(s->tls, add_row, &l);
     tls_get_stats(s->tls, &stats);
-    /* The node would not start with the files that it refused. */
+    /* A restart would fail on the files that the reload rejected. */
     if (stats.stale &&
         strcmp(json_string_value(json_object_get(json_array_get(l.rows, 0), "state")), "ok") == 0)
         json_object_set_new(json_array_get(l.rows, 0), "state", json_string("reload failed"));
@@ -62,8 +62,8 @@ json_t *admin_check_certificates(struct server *s, unsigned argc, const struct s
 
 /* ---- the doctor ---- */
 
-__attribute__((format(printf, 4, 5))) static void find(json_t *out, const char *level, const char *advice,
-                                                       const char *fmt, ...)
+__attribute__((format(printf, 4, 5))) static void add_finding(json_t *out, const char *level,
+                                                              const char *advice, const char *fmt, ...)
 {
     char text[800];
     va_list ap;
@@ -89,14 +89,14 @@ static void check_expiry(struct server *s, json_t *out)
         const char *state = text_of(row, "state");
 
         if (strcmp(state, "reload failed") == 0)
-            find(out, "bad", "the server log names the file; fix it before the node restarts",
-                 "the last reload of the certificates failed, the previous ones are in use");
+            add_finding(out, "bad", "the server log names the file; fix it before the node restarts",
+                        "the last reload of the certificates failed, the previous ones are in use");
         else if (strcmp(state, "ok") != 0)
-            find(out, strcmp(state, "expires soon") == 0 ? "warn" : "bad",
-                 "renew it, then SIGHUP (systemctl reload gomsgd)", "%s in %s: %s (until %s)",
-                 text_of(row, "subject"), text_of(row, "file"), state, text_of(row, "expires"));
+            add_finding(out, strcmp(state, "expires soon") == 0 ? "warn" : "bad",
+                        "renew it, then SIGHUP (systemctl reload gomsgd)", "%s in %s: %s (until %s)",
+                        text_of(row, "subject"), text_of(row, "file"), state, text_of(row, "expires"));
         else if (i == 0)
-            find(out, "ok", "", "the node's certificate is valid until %s", text_of(row, "expires"));
+            add_finding(out, "ok", "", "the node's certificate is valid until %s", text_of(row, "expires"));
     }
     json_decref(rows);
 }
@@ -115,9 +115,9 @@ static bool check_ports(const struct topo_node *n, void *arg)
         enum topo_listener l = redirecting[i];
 
         if (walk->me->endpoints[l].port != 0 && n->endpoints[l].port == 0)
-            find(walk->out, "warn", "give every node the same listeners",
-                 "node %u has no %s.tls_listen: clients with TLS cannot be sent there", n->id,
-                 l == TOPO_RESP_TLS ? "resp" : "kafka");
+            add_finding(walk->out, "warn", "give every node the same listeners",
+                        "node %u has no %s.tls_listen: clients with TLS cannot be sent there", n->id,
+                        l == TOPO_RESP_TLS ? "resp" : "kafka");
     }
     return true;
 }
@@ -126,17 +126,17 @@ static void check_addresses(struct server *s, json_t *out)
 {
     const struct topology *v = topology_pin(s->topology);
     struct node_walk walk = {out, topo_node_find(v, topology_node_id(s->topology))};
-    char host[256], told[256] = "";
+    char host[256], reported[256] = "";
     uint16_t port;
 
     for (unsigned l = s->config->cluster_tls != CONFIG_BUS_TLS_OFF ? TOPO_BUS : TOPO_RESP_TLS;
          walk.me != NULL && l < TOPO_LISTENERS; l++) {
         if (!topo_node_address(walk.me, (enum topo_listener)l, host, sizeof(host), &port) ||
-            strcmp(host, told) == 0 || tls_names_host(s->tls, host, l != TOPO_BUS))
+            strcmp(host, reported) == 0 || tls_names_host(s->tls, host, l != TOPO_BUS))
             continue;
-        find(out, "bad", "issue one that names it (gomsgctl tls node), or advertise another host",
-             "this node is advertised as %s, which its certificate does not name", host);
-        memcpy(told, host, sizeof(told));
+        add_finding(out, "bad", "issue one that names it (gomsgctl tls node), or advertise another host",
+                    "this node is advertised as %s, which its certificate does not name", host);
+        memcpy(reported, host, sizeof(reported));
     }
     if (walk.me != NULL)
         topo_each_node(v, check_ports, &walk);
@@ -152,10 +152,11 @@ static void check_bus(struct server *s, json_t *out)
     for (unsigned i = 0; i < count; i++)
         plain += !links[i].tls;
     if (s->config->cluster_tls != CONFIG_BUS_TLS_REQUIRED)
-        find(out, "warn",
-             "set cluster.tls to optional on one node at a time; when all connections use TLS, set it to "
-             "required",
-             "nodes may connect without TLS; %u of %u connections are without it", plain, count);
+        add_finding(
+            out, "warn",
+            "set cluster.tls to optional on one node at a time; when all connections use TLS, set it to "
+            "required",
+            "nodes may connect without TLS; %u of %u connections are without it", plain, count);
 }
 
 void server_check_tls(struct server *s, json_t *out)

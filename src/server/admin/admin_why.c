@@ -1,6 +1,6 @@
-/* GOMSG why: what holds clients up at this moment, anywhere in the cluster, and what to do about
- * it. `doctor` looks at how a node is set up; this looks at what is happening. Causes stand before
- * their effects. */
+/* GOMSG why: diagnoses what is blocking or slowing clients right now, anywhere in the cluster, and gives
+ * advice. `doctor` checks a node's setup; this checks runtime state. Causes are listed before their
+ * effects. */
 #include <stdarg.h>
 
 #include "cluster/bus/bus.h"
@@ -10,12 +10,12 @@
 #include "server/status/status.h"
 
 enum {
-    NAMED_MAX = 5,  /* groups, and queues */
-    BACKLOG = 1000, /* below it, consumers that run count as keeping up */
+    NAMED_MAX = 5,  /* most groups, and most queues, to list */
+    BACKLOG = 1000, /* below this, active consumers count as keeping up */
     OUTBOX_SLOW_S = 5,
 };
 
-struct inquiry {
+struct diagnosis {
     struct server *server;
     json_t *rows;
     const char *subject; /* of the findings that are being added */
@@ -23,8 +23,8 @@ struct inquiry {
     bool one_subject;
 };
 
-__attribute__((format(printf, 4, 5))) static void tell(struct inquiry *q, const char *level,
-                                                       const char *advice, const char *format, ...)
+__attribute__((format(printf, 4, 5))) static void report(struct diagnosis *q, const char *level,
+                                                         const char *advice, const char *format, ...)
 {
     char text[1000];
     va_list ap;
@@ -43,7 +43,7 @@ static long long mib(const json_t *row, const char *key)
 
 /* ---- nodes and partitions ---- */
 
-static void look_at_nodes(struct inquiry *q)
+static void check_nodes(struct diagnosis *q)
 {
     json_t *n;
     size_t i;
@@ -53,33 +53,33 @@ static void look_at_nodes(struct inquiry *q)
         long long id = node_stats_number(n, "node"), other = node_stats_cut_from(q->nodes, n);
 
         if (other != 0)
-            tell(q, "bad", "check that each node can reach the cluster.listen port of every other",
-                 "node %lld (%s) has no connection to node %lld, though both are running", id, name, other);
+            report(q, "bad", "check that each node can reach the cluster.listen port of every other",
+                   "node %lld (%s) has no connection to node %lld, though both are running", id, name, other);
         if (strcmp(state, "away") == 0)
-            tell(q, "bad", "start it, or run gomsgctl doctor to see why it is unreachable",
-                 "node %lld (%s) is down", id, name);
+            report(q, "bad", "start it, or run gomsgctl doctor to see why it is unreachable",
+                   "node %lld (%s) is down", id, name);
         else if (strcmp(state, "silent") == 0)
-            tell(q, "warn",
-                 "query that node directly; it may be starting, stuck, unreachable, or running an older "
-                 "release",
-                 "node %lld (%s) does not answer, so this list may be incomplete", id, name);
+            report(q, "warn",
+                   "query that node directly; it may be starting, stuck, unreachable, or running an older "
+                   "release",
+                   "node %lld (%s) does not answer, so this list may be incomplete", id, name);
         else if (strcmp(state, "leaving") == 0)
-            tell(q, "note", "gomsgctl cluster moves shows the progress; cluster undrain keeps the node",
-                 "node %lld (%s) is being drained, and then leaves the cluster permanently", id, name);
+            report(q, "note", "gomsgctl cluster moves shows the progress; cluster undrain keeps the node",
+                   "node %lld (%s) is being drained, and then leaves the cluster permanently", id, name);
         else if (strcmp(state, "drained") == 0)
-            tell(q, "note", "gomsgctl cluster undrain returns it to service", "node %lld (%s) is drained", id,
-                 name);
+            report(q, "note", "gomsgctl cluster undrain returns it to service", "node %lld (%s) is drained",
+                   id, name);
     }
 }
 
-static void tell_damage(void *q, const char *what)
+static void report_corruption(void *q, const char *what)
 {
-    if (json_array_size(((struct inquiry *)q)->rows) < 50)
-        tell(q, "bad", "the server log names the files; put them back and restart, or restore a backup", "%s",
-             what);
+    if (json_array_size(((struct diagnosis *)q)->rows) < 50)
+        report(q, "bad", "the server log names the files; put them back and restart, or restore a backup",
+               "%s", what);
 }
 
-static void look_at_writes(struct inquiry *q)
+static void check_writes(struct diagnosis *q)
 {
     json_t *findings = q->server->ops->doctor(q->server, 0, NULL, NULL), *row;
     size_t i;
@@ -89,18 +89,18 @@ static void look_at_writes(struct inquiry *q)
 
         if (strcmp(level, "ok") != 0 && (strcmp(check, "cluster") == 0 || strcmp(check, "majority") == 0 ||
                                          strcmp(check, "partitions") == 0))
-            tell(q, level, node_stats_text(row, "advice"), "%s", node_stats_text(row, "finding"));
+            report(q, level, node_stats_text(row, "advice"), "%s", node_stats_text(row, "finding"));
     }
     json_decref(findings);
-    (void)server_damage(q->server, topology_pin(q->server->topology), tell_damage, q);
+    (void)server_damage(q->server, topology_pin(q->server->topology), report_corruption, q);
     topology_unpin(q->server->topology);
     json_array_foreach (q->nodes, i, row)
         if (node_stats_flag(row, "paused"))
-            tell(q, "warn", "CLIENT UNPAUSE on that node ends it",
-                 "Redis clients of node %lld are paused by CLIENT PAUSE", node_stats_number(row, "node"));
+            report(q, "warn", "CLIENT UNPAUSE on that node ends it",
+                   "Redis clients of node %lld are paused by CLIENT PAUSE", node_stats_number(row, "node"));
 }
 
-/* ---- room ---- */
+/* ---- memory, disk and connection limits ---- */
 
 static bool is_exhausted(const json_t *node, enum engine e, enum engine_resource r)
 {
@@ -108,7 +108,7 @@ static bool is_exhausted(const json_t *node, enum engine e, enum engine_resource
 }
 
 /* Exhausted budgets, and the usage of each engine if one is exhausted or the subject was asked for. */
-static void report_budgets(struct inquiry *q, const json_t *node, enum engine_resource r)
+static void report_budgets(struct diagnosis *q, const json_t *node, enum engine_resource r)
 {
     static const char *const effects[ENGINES][ENGINE_RESOURCES] = {
         {"Redis writes get OOM", "Redis writes get MISCONF"},
@@ -136,17 +136,17 @@ static void report_budgets(struct inquiry *q, const json_t *node, enum engine_re
             continue;
         snprintf(advice, sizeof(advice), "%s; or raise %s if it is set, else %s", remedies[e][r],
                  budgets_option(e, r), r == ENGINE_MEMORY ? "node.memory_limit" : "add disk space");
-        tell(q, "bad", advice, "%s have exhausted their %s budget on node %lld: %s", engine_name(e),
-             engine_resource_name(r), id, effects[e][r]);
+        report(q, "bad", advice, "%s have exhausted their %s budget on node %lld: %s", engine_name(e),
+               engine_resource_name(r), id, effects[e][r]);
         show_usage = true;
     }
     if (show_usage)
-        tell(q, "ok", "", "%s usage on node %lld: %.*s", engine_resource_name(r), id, (int)usage.len,
-             (const char *)usage.data);
+        report(q, "ok", "", "%s usage on node %lld: %.*s", engine_resource_name(r), id, (int)usage.len,
+               (const char *)usage.data);
     buf_fini(&usage);
 }
 
-static void look_at_memory(struct inquiry *q)
+static void check_memory(struct diagnosis *q)
 {
     static const char advice[] = "delete keys, let consumers empty queues, or raise node.memory_limit";
     json_t *n;
@@ -157,21 +157,21 @@ static void look_at_memory(struct inquiry *q)
                   limit = mib(n, "memory_limit_bytes");
 
         if (node_stats_flag(n, "memory_short"))
-            tell(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses writes that add data", id,
-                 used, limit);
+            report(q, "bad", advice, "node %lld uses %lld of %lld MiB: it refuses writes that add data", id,
+                   used, limit);
         else if (node_stats_flag(n, "keys_refused") && !is_exhausted(n, ENGINE_KEYS, ENGINE_MEMORY))
-            tell(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
-                 "node %lld is above kv.maxmemory (%lld MiB) and cannot evict keys: Redis writes get OOM", id,
-                 mib(n, "maxmemory_bytes"));
+            report(q, "bad", "delete keys, raise kv.maxmemory, or let kv.maxmemory_policy evict",
+                   "node %lld is above kv.maxmemory (%lld MiB) and cannot evict keys: Redis writes get OOM",
+                   id, mib(n, "maxmemory_bytes"));
         else if (used > limit / 4 * 3)
-            tell(q, "warn", advice,
-                 "node %lld uses %lld of %lld MiB, and will soon refuse writes that add data", id, used,
-                 limit);
+            report(q, "warn", advice,
+                   "node %lld uses %lld of %lld MiB, and will soon refuse writes that add data", id, used,
+                   limit);
         report_budgets(q, n, ENGINE_MEMORY);
     }
 }
 
-static void look_at_disks(struct inquiry *q)
+static void check_disks(struct diagnosis *q)
 {
     static const char advice[] = "free disk space there, delete topics or queues, or shorten their retention";
     json_t *n;
@@ -182,24 +182,24 @@ static void look_at_disks(struct inquiry *q)
                   reserve = mib(n, "disk_reserve_bytes");
 
         if (node_stats_flag(n, "disk_failed"))
-            tell(q, "bad", "replace the disk and restart the node",
-                 "node %lld is read-only: an fsync of its disk failed", id);
+            report(q, "bad", "replace the disk and restart the node",
+                   "node %lld is read-only: an fsync of its disk failed", id);
         else if (node_stats_flag(n, "disk_full"))
-            tell(q, "bad", advice,
-                 "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
-                 "%lld MiB",
-                 id, left, reserve);
+            report(q, "bad", advice,
+                   "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
+                   "%lld MiB",
+                   id, left, reserve);
         else if (node_stats_flag(n, "no_inodes"))
-            tell(q, "bad", "delete files there, or topics and queues; df -i counts them",
-                 "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
+            report(q, "bad", "delete files there, or topics and queues; df -i counts them",
+                   "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
         else if (left != 0 && left < 4 * reserve)
-            tell(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
-                 reserve);
+            report(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
+                   reserve);
         report_budgets(q, n, ENGINE_DISK);
     }
 }
 
-static void look_at_connections(struct inquiry *q)
+static void check_connections(struct diagnosis *q)
 {
     json_t *n, *protocol;
     const char *name;
@@ -209,33 +209,33 @@ static void look_at_connections(struct inquiry *q)
         long long id = node_stats_number(n, "node");
 
         if (node_stats_flag(n, "no_descriptors"))
-            tell(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
-                 "node %lld refuses new clients: it has no file descriptors left for them", id);
+            report(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
+                   "node %lld refuses new clients: it has no file descriptors left for them", id);
         json_object_foreach (json_object_get(n, "protocols"), name, protocol)
             if (node_stats_flag(protocol, "full"))
-                tell(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
-                     "node %lld refuses new clients: %s.max_connections is reached", id, name);
+                report(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
+                       "node %lld refuses new clients: %s.max_connections is reached", id, name);
     }
 }
 
 /* ---- AMQP ---- */
 
-/* Clients that did not ask for connection.blocked are not among them. */
+/* Does not count clients without the connection.blocked capability. */
 static unsigned count_blocked(struct server *s)
 {
     struct api_reports reports;
-    struct buf question = {0};
+    struct buf query = {0};
     unsigned blocked = 0;
 
-    buf_put_u8(&question, API_ASK_CENSUS);
-    buf_put_u8(&question, AMQP_CLIENT_LIST_CONNECTIONS);
-    buf_put_lslice(&question, SLICE_NONE);
-    buf_put_lslice(&question, SLICE_NONE);
-    api_ask_nodes(s, &question, &reports);
+    buf_put_u8(&query, API_QUERY_CLIENTS);
+    buf_put_u8(&query, AMQP_CLIENT_LIST_CONNECTIONS);
+    buf_put_lslice(&query, SLICE_NONE);
+    buf_put_lslice(&query, SLICE_NONE);
+    api_query_nodes(s, &query, &reports);
     for (unsigned i = 0; i < reports.count; i++) {
         struct reader r = reader_of(buf_slice(&reports.of[i].bytes));
         struct amqp_client_list_record record;
-        struct amqp_seen_connection c;
+        struct amqp_connection_info c;
 
         while (amqp_client_list_next(&r, &record)) {
             amqp_client_list_connection(record.bytes, &c);
@@ -253,7 +253,7 @@ static bool has_memory_alarm(const json_t *node)
     return node_stats_flag(node, has_budgets ? "queue_memory_alarm" : "memory_short");
 }
 
-static void look_at_publishers(struct inquiry *q)
+static void check_publishers(struct diagnosis *q)
 {
     unsigned blocked = count_blocked(q->server);
     json_t *n;
@@ -264,30 +264,30 @@ static void look_at_publishers(struct inquiry *q)
                     node_stats_number(n, "leads") != 0,
              memory = !disk;
 
-        /* A full node that leads nothing passes on what is published (amqp/alarm.c). */
+        /* A node with a full disk that leads nothing still forwards publishes (amqp/alarm.c). */
         if (!disk && !has_memory_alarm(n))
             continue;
-        tell(q, "bad",
-             "they resume automatically when that node has free space; consumers are served meanwhile",
-             "AMQP publishers%s are blocked, as node %lld is low on %s; connections notified: %u",
-             memory ? " whose messages stay in memory" : "", node_stats_number(n, "node"),
-             memory ? "memory" : "disk", blocked);
+        report(q, "bad",
+               "they resume automatically when that node has free space; consumers are served meanwhile",
+               "AMQP publishers%s are blocked, as node %lld is low on %s; connections notified: %u",
+               memory ? " whose messages stay in memory" : "", node_stats_number(n, "node"),
+               memory ? "memory" : "disk", blocked);
         return;
     }
     if (!server_has_majority(q->server))
-        tell(q, "bad", "they resume automatically when it reaches a majority; see gomsgctl why writes",
-             "AMQP publishers are blocked, as this node is cut off; connections notified: %u", blocked);
+        report(q, "bad", "they resume automatically when it reaches a majority; see gomsgctl why writes",
+               "AMQP publishers are blocked, as this node is cut off; connections notified: %u", blocked);
     else if (blocked != 0)
-        tell(q, "warn", "try again: the cause may just have ended", "AMQP connections that are blocked: %u",
-             blocked);
+        report(q, "warn", "try again: the cause may just have ended", "AMQP connections that are blocked: %u",
+               blocked);
 }
 
-static double how_stuck(const struct api_count *c)
+static double backlog_score(const struct api_count *c)
 {
     return c->stream || (c->consumers != 0 && c->now.ready < BACKLOG) ? 0 : (double)c->now.ready;
 }
 
-static void explain_queue(struct inquiry *q, const json_t *queue)
+static void explain_queue(struct diagnosis *q, const json_t *queue)
 {
     long long ready = node_stats_number(queue, "ready"), in = node_stats_number(queue, "in"),
               out = node_stats_number(queue, "out");
@@ -296,34 +296,34 @@ static void explain_queue(struct inquiry *q, const json_t *queue)
     snprintf(what, sizeof(what), "queue %s of virtual host %s has %lld ready", node_stats_text(queue, "name"),
              node_stats_text(queue, "vhost"), ready);
     if (node_stats_number(queue, "consumers") == 0 && out == 0)
-        tell(q, ready < BACKLOG ? "note" : "warn",
-             "start a consumer, or limit the queue's length with a policy", "%s and no consumer", what);
+        report(q, ready < BACKLOG ? "note" : "warn",
+               "start a consumer, or limit the queue's length with a policy", "%s and no consumer", what);
     else if (json_is_null(json_object_get(queue, "out")))
-        tell(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
+        report(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
     else if (out == 0)
-        tell(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
-             "%s; its consumers hold %lld and acknowledge none", what, node_stats_number(queue, "unacked"));
+        report(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
+               "%s; its consumers hold %lld and acknowledge none", what, node_stats_number(queue, "unacked"));
     else if (in >= out)
-        tell(q, "warn", "add consumers, or raise their prefetch",
-             "%s; %lld messages per second arrive and %lld leave", what, in, out);
+        report(q, "warn", "add consumers, or raise their prefetch",
+               "%s; %lld messages per second arrive and %lld leave", what, in, out);
     else
-        tell(q, "note", "wait, or add consumers", "%s, and will be empty in about %lld s", what,
-             ready / (out - in));
+        report(q, "note", "wait, or add consumers", "%s, and will be empty in about %lld s", what,
+               ready / (out - in));
 }
 
-static void look_at_queues(struct inquiry *q)
+static void check_queues(struct diagnosis *q)
 {
     struct api_counts counts;
     json_t *queues, *queue;
     size_t i;
 
     api_counts_ask(q->server, NULL, 0, &counts);
-    queues = server_heaviest_queues(q->server, &counts, how_stuck, NAMED_MAX + 1);
+    queues = server_heaviest_queues(q->server, &counts, backlog_score, NAMED_MAX + 1);
     json_array_foreach (queues, i, queue) {
         if (i < NAMED_MAX)
             explain_queue(q, queue);
         else
-            tell(q, "note", "gomsgctl top shows more", "further queues have messages waiting");
+            report(q, "note", "gomsgctl top shows more", "further queues have messages waiting");
     }
     json_decref(queues);
     api_counts_fini(&counts);
@@ -331,7 +331,7 @@ static void look_at_queues(struct inquiry *q)
 
 /* ---- outboxes ---- */
 
-static void look_at_outboxes(struct inquiry *q)
+static void check_outboxes(struct diagnosis *q)
 {
     const char *advice =
         "check whether the target is full or has no leader; gomsgctl outbox on that node lists all";
@@ -343,38 +343,39 @@ static void look_at_outboxes(struct inquiry *q)
         bool full = node_stats_number(outbox, "full") != 0;
 
         if (full || node_stats_number(worst, "age") >= OUTBOX_SLOW_S)
-            tell(q, full ? "bad" : "warn", advice,
-                 "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
-                 node_stats_text(worst, "kind"), node_stats_text(worst, "target"),
-                 full ? "is full" : "is behind", node_stats_number(n, "node"),
-                 node_stats_number(worst, "waiting"), node_stats_number(worst, "age"));
+            report(q, full ? "bad" : "warn", advice,
+                   "the outbox for %s %s %s on node %lld; waiting there: %lld, for %lld s",
+                   node_stats_text(worst, "kind"), node_stats_text(worst, "target"),
+                   full ? "is full" : "is behind", node_stats_number(n, "node"),
+                   node_stats_number(worst, "waiting"), node_stats_number(worst, "age"));
     }
 }
 
 /* ---- Kafka ---- */
 
-static void explain_running_group(struct inquiry *q, const json_t *group, const json_t *worst,
+static void explain_running_group(struct diagnosis *q, const json_t *group, const json_t *worst,
                                   const char *what)
 {
     size_t members = json_array_size(json_object_get(group, "members")),
            partitions = json_array_size(json_object_get(group, "partitions"));
-    bool shares = strcmp(node_stats_text(group, "type"), "share") == 0;
+    bool is_share = strcmp(node_stats_text(group, "type"), "share") == 0;
 
     if (strcmp(node_stats_text(group, "state"), "Stable") != 0)
-        tell(q, "warn", "if that lasts, look for a member that restarts or polls too seldom",
-             "%s and rebalances (%s)", what, node_stats_text(group, "state"));
+        report(q, "warn", "if that lasts, look for a member that restarts or polls too seldom",
+               "%s and rebalances (%s)", what, node_stats_text(group, "state"));
     else if (partitions > 1 && node_stats_number(worst, "lag") > node_stats_number(group, "lag") / 4 * 3)
-        tell(q, "warn", "look for a hot key or a stuck member; gomsgctl groups lag names the member",
-             "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
-             node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
+        report(q, "warn", "look for a hot key or a stuck member; gomsgctl groups lag names the member",
+               "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
+               node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
     else
-        tell(q, "warn",
-             shares || members < partitions ? "if the lag grows, add consumers"
-                                            : "if the lag grows, add partitions or make the consumers faster",
-             "%s; members: %zu, partitions: %zu", what, members, partitions);
+        report(q, "warn",
+               is_share || members < partitions
+                   ? "if the lag grows, add consumers"
+                   : "if the lag grows, add partitions or make the consumers faster",
+               "%s; members: %zu, partitions: %zu", what, members, partitions);
 }
 
-static void explain_group(struct inquiry *q, const json_t *group)
+static void explain_group(struct diagnosis *q, const json_t *group)
 {
     long long lag = node_stats_number(group, "lag"), missed = 0;
     json_t *p, *worst = NULL;
@@ -390,19 +391,19 @@ static void explain_group(struct inquiry *q, const json_t *group)
     snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
-        tell(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
-             "%s; %lld of them were deleted before it read them", what, missed);
+        report(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
+               "%s; %lld of them were deleted before it read them", what, missed);
     else if (json_array_size(json_object_get(group, "members")) == 0)
-        tell(q, lag < BACKLOG ? "note" : "warn",
-             "start its consumers, or gomsgctl groups delete if it is no longer used",
-             "%s and has no members", what);
+        report(q, lag < BACKLOG ? "note" : "warn",
+               "start its consumers, or gomsgctl groups delete if it is no longer used",
+               "%s and has no members", what);
     else if (lag >= BACKLOG)
         explain_running_group(q, group, worst, what);
 }
 
-static void look_at_lag(struct inquiry *q)
+static void check_lag(struct diagnosis *q)
 {
-    json_t *survey = server_groups(q->server, SLICE_NONE), *groups = server_laggards(survey, UINT32_MAX),
+    json_t *result = server_groups(q->server, SLICE_NONE), *groups = server_laggards(result, UINT32_MAX),
            *group;
     size_t i, before = json_array_size(q->rows);
 
@@ -410,27 +411,27 @@ static void look_at_lag(struct inquiry *q)
         if (node_stats_number(group, "lag") == 0)
             break;
         if (json_array_size(q->rows) - before == NAMED_MAX) {
-            tell(q, "note", "gomsgctl groups lists them", "further groups are behind");
+            report(q, "note", "gomsgctl groups lists them", "further groups are behind");
             break;
         }
         explain_group(q, group);
     }
-    if (!node_stats_flag(survey, "whole"))
-        tell(q, "warn", "see gomsgctl why writes",
-             "the lag of some groups is not known: a leader does not answer");
+    if (!node_stats_flag(result, "whole"))
+        report(q, "warn", "see gomsgctl why writes",
+               "the lag of some groups is not known: a leader does not answer");
     json_decref(groups);
-    json_decref(survey);
+    json_decref(result);
 }
 
-/* ---- the verb ---- */
+/* ---- the subcommand ---- */
 
 static const struct {
     const char *name;
-    void (*look)(struct inquiry *q);
+    void (*check)(struct diagnosis *q);
 } subjects[] = {
-    {"nodes", look_at_nodes},   {"writes", look_at_writes},           {"memory", look_at_memory},
-    {"disk", look_at_disks},    {"connections", look_at_connections}, {"publishers", look_at_publishers},
-    {"queues", look_at_queues}, {"outbox", look_at_outboxes},         {"lag", look_at_lag},
+    {"nodes", check_nodes},   {"writes", check_writes},           {"memory", check_memory},
+    {"disk", check_disks},    {"connections", check_connections}, {"publishers", check_publishers},
+    {"queues", check_queues}, {"outbox", check_outboxes},         {"lag", check_lag},
 };
 
 static bool has_refusal(struct server *s)
@@ -444,27 +445,27 @@ static bool has_refusal(struct server *s)
     return false;
 }
 
-static void tell_not_ready(struct inquiry *q)
+static void report_not_ready(struct diagnosis *q)
 {
     struct server *s = q->server;
     json_t *health = s->ops->cluster_health(s, 0, NULL, NULL), *reason;
     size_t i;
 
     q->subject = "nodes";
-    tell(q, "bad",
-         has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
-                        : "wait; gomsgctl status shows the progress",
-         "this node is %s and serves no clients; partitions recovered: %u", s->ops->state_text(s),
-         __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
+    report(q, "bad",
+           has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
+                          : "wait; gomsgctl status shows the progress",
+           "this node is %s and serves no clients; partitions recovered: %u", s->ops->state_text(s),
+           __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
     json_array_foreach (json_object_get(health, "reasons"), i, reason)
-        tell(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",
-             json_string_value(reason));
+        report(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",
+               json_string_value(reason));
     json_decref(health);
 }
 
 json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    struct inquiry q = {.server = s, .one_subject = argc != 0};
+    struct diagnosis q = {.server = s, .one_subject = argc != 0};
     size_t first = 0, end = ARRAY_LEN(subjects);
 
     while (argc != 0 && first < end && !slice_ieq(argv[0], subjects[first].name))
@@ -477,17 +478,17 @@ json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, str
     }
     q.rows = json_array();
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY) {
-        tell_not_ready(&q);
+        report_not_ready(&q);
         return q.rows;
     }
     q.nodes = server_node_stats(s);
     for (size_t i = first; i < (argc == 0 ? end : first + 1); i++) {
         q.subject = subjects[i].name;
-        subjects[i].look(&q);
+        subjects[i].check(&q);
     }
     q.subject = argc == 0 ? "all" : q.subject;
     if (json_array_size(q.rows) == 0)
-        tell(&q, "ok", "", "nothing is blocking clients");
+        report(&q, "ok", "", "nothing is blocking clients");
     json_decref(q.nodes);
     return q.rows;
 }

@@ -60,7 +60,7 @@ static bool check_user(const struct topo_user *u, void *arg)
 
 void doctor_check_access(struct server *s, json_t *out)
 {
-    const struct slice implicit[] = {ACCESS_NOBODY_OF_REDIS, ACCESS_NOBODY_OF_KAFKA, USER_OF_LETTERS};
+    const struct slice implicit[] = {ACCESS_REDIS_ANONYMOUS, ACCESS_KAFKA_ANONYMOUS, USER_RELAY};
     struct report r = {.view = topology_pin(s->topology), .rows = out};
 
     r.has_bridges = key_bridge_exists(r.view);

@@ -1,4 +1,5 @@
-/* RabbitMQ's management HTTP API (docs/rabbitmq/management.md): what the rest of src/server wires. */
+/* The interface that src/server uses to run the RabbitMQ management HTTP API
+ * (docs/rabbitmq/management.md). */
 #ifndef GM_SERVER_API_API_H
 #define GM_SERVER_API_API_H
 
@@ -12,7 +13,7 @@ int console_report(struct server *s, struct reader *question, struct buf *out); 
 bool api_admit(void *arg, struct http_call *call);
 void api_serve(void *arg, struct http_call *call);
 
-/* Verbs of gomsgctl that the API answers. */
+/* gomsgctl subcommands that the API implements. */
 admin_handler admin_consumers, admin_definitions_export, admin_definitions_import;
 
 #endif

@@ -1,5 +1,5 @@
-/* /api/bindings, and those of one queue or exchange. A binding is told from the others between the
- * same two ends by its properties_key: the routing key, and behind a ~ a hash of its arguments. */
+/* Handlers for /api/bindings and the bindings of one queue or exchange. Bindings with the same source and
+ * destination differ in their properties_key: the routing key, then ~ and a hash of the arguments. */
 #include <ctype.h>
 
 #include "base/hash.h"
@@ -64,13 +64,13 @@ static void put_with_key(struct row *row, const struct topology *v, const struct
 
 /* ---- finding ---- */
 
-/* The bindings that a path names. The default exchange's are not stored: they are made here. */
+/* Finds the bindings that a path selects. Default exchange bindings are not stored, so they are generated. */
 struct search {
     const struct topology *view;
     const struct api_path *path;
     void (*fn)(const struct topo_binding *b, bool stored, void *arg);
     void *arg;
-    const struct topo_exchange *source, *nameless;
+    const struct topo_exchange *source, *default_exchange;
 };
 
 static bool found(const struct topo_binding *b, void *arg)
@@ -86,9 +86,9 @@ static bool found_default(const struct topo_queue *q, void *arg)
 {
     struct search *s = arg;
 
-    if (s->nameless != NULL && (s->source == NULL || s->source == s->nameless))
-        s->fn(&(struct topo_binding){s->nameless->id, TOPO_TO_QUEUE, q->id, q->name, SLICE_NONE}, false,
-              s->arg);
+    if (s->default_exchange != NULL && (s->source == NULL || s->source == s->default_exchange))
+        s->fn(&(struct topo_binding){s->default_exchange->id, TOPO_TO_QUEUE, q->id, q->name, SLICE_NONE},
+              false, s->arg);
     return true;
 }
 
@@ -108,7 +108,7 @@ static void search_vhost(struct slice vhost, void *arg)
     const struct topo_exchange *to =
         p->destination.data == NULL ? NULL : topo_exchange_find(s->view, vhost, p->destination);
 
-    s->nameless = topo_exchange_find(s->view, vhost, SLICE_LIT(""));
+    s->default_exchange = topo_exchange_find(s->view, vhost, SLICE_LIT(""));
     s->source = p->exchange.data == NULL ? NULL : topo_exchange_find(s->view, vhost, p->exchange);
     if (p->exchange.data != NULL && s->source == NULL)
         return;
@@ -119,7 +119,7 @@ static void search_vhost(struct slice vhost, void *arg)
         topo_bindings_to(s->view, TOPO_TO_EXCHANGE, to->id, found, s);
     } else if (p->queue.data != NULL || p->destination.data != NULL) {
         return;
-    } else if (s->source != NULL && s->source != s->nameless) {
+    } else if (s->source != NULL && s->source != s->default_exchange) {
         (void)search_exchange(s->source, s);
     } else {
         topo_each_queue(s->view, vhost, found_default, s);
@@ -130,12 +130,12 @@ static void search_vhost(struct slice vhost, void *arg)
 
 /* ---- listing ---- */
 
-enum { MADE_A_BLOCK = 1024 };
+enum { BLOCK_BINDINGS = 1024 };
 
 struct bindings {
     struct listing listing;
     const struct topology *view;
-    struct buf blocks; /* pointers to those that were made: the listing borrows its items */
+    struct buf blocks; /* blocks of generated bindings, which the listing borrows */
     struct topo_binding *block;
     size_t made;
 };
@@ -150,11 +150,11 @@ static void add_binding(const struct topo_binding *b, bool stored, void *arg)
     struct bindings *bs = arg;
 
     if (!stored) {
-        if (bs->made % MADE_A_BLOCK == 0) {
-            bs->block = mem_calloc(MADE_A_BLOCK, sizeof(*bs->block));
+        if (bs->made % BLOCK_BINDINGS == 0) {
+            bs->block = mem_calloc(BLOCK_BINDINGS, sizeof(*bs->block));
             buf_put(&bs->blocks, &bs->block, sizeof(void *));
         }
-        b = memcpy(&bs->block[bs->made++ % MADE_A_BLOCK], b, sizeof(*b));
+        b = memcpy(&bs->block[bs->made++ % BLOCK_BINDINGS], b, sizeof(*b));
     }
     listing_add(&bs->listing, b->routing_key, b);
 }
@@ -233,7 +233,7 @@ void api_binding_get(struct api_request *r)
 {
     struct by_key k = find_by_key(r);
 
-    api_answer_row(r, k.object);
+    api_reply_row(r, k.object);
     buf_fini(&k.unbind);
 }
 
@@ -244,58 +244,60 @@ void api_binding_delete(struct api_request *r)
     if (k.object == NULL)
         api_not_found(r);
     else if (api_amqp(r, &k.unbind))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
     json_decref(k.object);
 }
 
-/* The first bytes that `known` was given with this meaning. */
-static struct slice first_spelling(json_t *known, struct slice arguments)
+/* Returns the first encoding of equivalent arguments recorded in `known`; records this one if there is
+ * none. */
+static struct slice first_encoding(json_t *known, struct slice arguments)
 {
     json_t *table = api_table_json(arguments), *bytes;
-    struct buf meaning = {0};
+    struct buf canonical = {0};
 
-    json_dump_callback(table, admin_json_write, &meaning, JSON_COMPACT | JSON_SORT_KEYS);
-    bytes = json_object_getn(known, (const char *)meaning.data, meaning.len);
+    json_dump_callback(table, admin_json_write, &canonical, JSON_COMPACT | JSON_SORT_KEYS);
+    bytes = json_object_getn(known, (const char *)canonical.data, canonical.len);
     if (bytes == NULL) {
         bytes = json_stringn_nocheck((const char *)arguments.data, arguments.len);
-        json_object_setn_new_nocheck(known, (const char *)meaning.data, meaning.len, bytes);
+        json_object_setn_new_nocheck(known, (const char *)canonical.data, canonical.len, bytes);
     }
     json_decref(table);
-    buf_fini(&meaning);
+    buf_fini(&canonical);
     return api_slice(bytes);
 }
 
-static bool note_spelling(const struct topo_binding *b, void *known)
+static bool record_encoding(const struct topo_binding *b, void *known)
 {
     if (b->args.len != 0)
-        (void)first_spelling(known, b->args);
+        (void)first_encoding(known, b->args);
     return true;
 }
 
-/* Of the bindings that differ from `like` in their arguments alone. A request reads them once. */
-static json_t *spellings_of(struct api_request *r, const struct topology *v, const struct topo_binding *like)
+/* Returns the argument encodings of bindings that differ from `like` only in arguments. Cached per
+ * request. */
+static json_t *encodings_of(struct api_request *r, const struct topology *v, const struct topo_binding *like)
 {
     struct buf key = {0};
     json_t *known;
 
-    if (r->meanings == NULL)
-        r->meanings = json_object();
+    if (r->binding_args == NULL)
+        r->binding_args = json_object();
     buf_printf(&key, "%llu %d %llu ", (unsigned long long)like->source_id, (int)like->kind,
                (unsigned long long)like->destination_id);
     put_escaped(&key, like->routing_key);
-    known = json_object_getn(r->meanings, (const char *)key.data, key.len);
+    known = json_object_getn(r->binding_args, (const char *)key.data, key.len);
     if (known == NULL) {
         known = json_object();
-        json_object_setn_new_nocheck(r->meanings, (const char *)key.data, key.len, known);
-        topo_match_like(v, like, note_spelling, known);
+        json_object_setn_new_nocheck(r->binding_args, (const char *)key.data, key.len, known);
+        topo_match_like(v, like, record_encoding, known);
     }
     buf_fini(&key);
     return known;
 }
 
-/* The same arguments have other bytes when a client wrote them; they must not bind a second time. */
-static struct slice as_bound(struct api_request *r, const struct api_path *ends, struct slice routing_key,
-                             struct slice arguments)
+/* An AMQP client may have encoded the same arguments differently. Reusing its bytes avoids a duplicate. */
+static struct slice existing_arguments(struct api_request *r, const struct api_path *ends,
+                                       struct slice routing_key, struct slice arguments)
 {
     const struct topology *v = api_pin(r);
     bool to_queue = ends->queue.data != NULL;
@@ -307,7 +309,7 @@ static struct slice as_bound(struct api_request *r, const struct api_path *ends,
         struct topo_binding like = {source->id, to_queue ? TOPO_TO_QUEUE : TOPO_TO_EXCHANGE,
                                     q != NULL ? q->id : x->id, routing_key, SLICE_NONE};
 
-        arguments = first_spelling(spellings_of(r, v, &like), arguments);
+        arguments = first_encoding(encodings_of(r, v, &like), arguments);
     }
     api_unpin(r);
     return arguments;
@@ -318,13 +320,13 @@ bool api_binding_method(struct api_request *r, const struct api_path *ends, cons
 {
     struct buf arguments = {0};
     struct slice routing_key = SLICE_NONE;
-    bool good = api_is_name(r, ends->exchange) && api_is_name(r, ends->queue) &&
-                api_is_name(r, ends->destination) &&
+    bool good = api_check_name(r, ends->exchange) && api_check_name(r, ends->queue) &&
+                api_check_name(r, ends->destination) &&
                 api_member_name(r, definition, "routing_key", &routing_key) &&
                 api_table_of(r, json_object_get(definition, "arguments"), &arguments);
 
     if (good) {
-        struct slice bytes = as_bound(r, ends, routing_key, buf_slice(&arguments));
+        struct slice bytes = existing_arguments(r, ends, routing_key, buf_slice(&arguments));
 
         put_method(out, true, ends, routing_key, bytes);
         if (ret_key != NULL)
@@ -339,13 +341,13 @@ void api_binding_post(struct api_request *r)
     struct buf method = {0}, key = {0}, location = {0};
 
     if (api_binding_method(r, &r->path, r->body, &method, &key) && api_amqp(r, &method)) {
-        const char *last = strrchr(r->call->path, '/') + 1; /* the destination, as it was escaped */
+        const char *last = strrchr(r->call->path, '/') + 1; /* the destination, still escaped */
 
         buf_printf(&location, "%s%s", last, *last == '\0' ? "" : "/");
         for (size_t i = 0; i < key.len; i++)
             buf_printf(&location, key.data[i] == '%' || key.data[i] == '+' ? "%%%02X" : "%c", key.data[i]);
         http_call_put_header(r->call, "Location", buf_slice(&location));
-        api_answer(r, 201, NULL);
+        api_reply(r, 201, NULL);
     }
     buf_fini(&key);
     buf_fini(&location);

@@ -1,5 +1,6 @@
-/* /api/connections, /api/channels and /api/consumers: the censuses of all nodes. Users without the
- * tag monitoring see their own connections and channels; consumers are seen by vhost. */
+/* Handlers for /api/connections, /api/channels and /api/consumers, which merge the client lists of all nodes.
+ * Users without the monitoring tag see only their own connections and channels. Consumers are visible by
+ * vhost. */
 #include <stdio.h>
 
 #include "base/address.h"
@@ -10,12 +11,12 @@
 
 enum { NAME_MAX_BYTES = 300 };
 
-/* The records of a consumer, of its channel and of its connection, as far as the item has them. */
+/* One item's connection record and, where applicable, its channel and consumer records. */
 struct client {
     struct slice connection, channel, consumer;
 };
 
-struct census {
+struct client_list {
     struct api_request *request;
     const struct topology *view;
     enum amqp_client_list_depth depth;
@@ -24,32 +25,32 @@ struct census {
     size_t count, cap;
 };
 
-static void ask(struct api_request *r, enum api_question kind, enum amqp_client_list_depth depth,
-                const struct amqp_choice *which, struct slice reason, struct api_reports *ret)
+static void query_nodes(struct api_request *r, enum api_query kind, enum amqp_client_list_depth depth,
+                        const struct amqp_conn_filter *which, struct slice reason, struct api_reports *ret)
 {
-    struct buf question = {0};
+    struct buf query = {0};
 
-    buf_put_u8(&question, (uint8_t)kind);
-    if (kind == API_ASK_CENSUS)
-        buf_put_u8(&question, (uint8_t)depth);
-    buf_put_lslice(&question, which->name);
-    buf_put_lslice(&question, which->user);
-    buf_put_lslice(&question, reason);
-    api_ask_nodes(r->server, &question, ret);
+    buf_put_u8(&query, (uint8_t)kind);
+    if (kind == API_QUERY_CLIENTS)
+        buf_put_u8(&query, (uint8_t)depth);
+    buf_put_lslice(&query, which->name);
+    buf_put_lslice(&query, which->user);
+    buf_put_lslice(&query, reason);
+    api_query_nodes(r->server, &query, ret);
 }
 
-static bool is_shown(const struct census *c, const struct amqp_seen_connection *seen)
+static bool is_shown(const struct client_list *c, const struct amqp_connection_info *seen)
 {
     const struct api_request *r = c->request;
 
     if (r->path.vhost.data != NULL && !slice_eq(seen->vhost, r->path.vhost))
         return false;
     if (c->depth == AMQP_CLIENT_LIST_CONSUMERS)
-        return api_sees(r, c->view, seen->vhost);
+        return api_can_access(r, c->view, seen->vhost);
     return (r->tags & API_MONITORING) || slice_eq(seen->user, r->user);
 }
 
-static void read_report(struct census *c, struct slice bytes)
+static void read_report(struct client_list *c, struct slice bytes)
 {
     struct reader in = reader_of(bytes);
     struct amqp_client_list_record record;
@@ -58,7 +59,7 @@ static void read_report(struct census *c, struct slice bytes)
 
     while (amqp_client_list_next(&in, &record)) {
         if (record.kind == AMQP_CLIENT_LIST_CONNECTIONS) {
-            struct amqp_seen_connection seen;
+            struct amqp_connection_info seen;
 
             amqp_client_list_connection(client.connection = record.bytes, &seen);
             shown = is_shown(c, &seen);
@@ -73,18 +74,18 @@ static void read_report(struct census *c, struct slice bytes)
     }
 }
 
-/* The view stays pinned until census_end. */
-static void census_take(struct census *c, struct api_request *r, enum amqp_client_list_depth depth)
+/* The view stays pinned until clients_fini. */
+static void clients_fetch(struct client_list *c, struct api_request *r, enum amqp_client_list_depth depth)
 {
-    *c = (struct census){.request = r, .depth = depth};
-    ask(r, API_ASK_CENSUS, depth, &(struct amqp_choice){r->path.connection, r->path.user}, SLICE_NONE,
-        &c->reports);
+    *c = (struct client_list){.request = r, .depth = depth};
+    query_nodes(r, API_QUERY_CLIENTS, depth, &(struct amqp_conn_filter){r->path.connection, r->path.user},
+                SLICE_NONE, &c->reports);
     c->view = api_pin(r);
     for (unsigned i = 0; i < c->reports.count; i++)
         read_report(c, buf_slice(&c->reports.of[i].bytes));
 }
 
-static void census_end(struct census *c)
+static void clients_fini(struct client_list *c)
 {
     api_unpin(c->request);
     api_reports_fini(&c->reports);
@@ -93,8 +94,8 @@ static void census_end(struct census *c)
 
 /* ---- rows ---- */
 
-/* Of a channel with `number`, else of the connection. */
-static struct slice name_of(const struct amqp_seen_connection *c, int64_t number, char text[NAME_MAX_BYTES])
+/* Formats the name of channel `number`, or of the connection if it is 0. */
+static struct slice name_of(const struct amqp_connection_info *c, int64_t number, char text[NAME_MAX_BYTES])
 {
     snprintf(text, NAME_MAX_BYTES, number == 0 ? "%.*s -> %.*s" : "%.*s -> %.*s (%d)", SHOWN(c->peer),
              SHOWN(c->local), (int)number);
@@ -116,15 +117,16 @@ static void put_address(struct row *row, struct slice text, const char *host, co
     mem_free(copy);
 }
 
-static void put_owner(struct row *row, const struct census *census, const struct amqp_seen_connection *c)
+static void put_owner(struct row *row, const struct client_list *client_list,
+                      const struct amqp_connection_info *c)
 {
-    ROW(row, "node", api_node_name(census->view, (uint32_t)c->node));
+    ROW(row, "node", api_node_name(client_list->view, (uint32_t)c->node));
     ROW(row, "user", api_text(c->user));
 }
 
 static void fill_connection(struct row *row, const void *item, void *arg)
 {
-    struct amqp_seen_connection c;
+    struct amqp_connection_info c;
     struct amqp_value given;
     char name[NAME_MAX_BYTES];
 
@@ -163,7 +165,8 @@ static void fill_connection(struct row *row, const void *item, void *arg)
 }
 
 /* connection_details of a channel; with its `number`, channel_details of a consumer. */
-static json_t *details_of(const struct census *census, const struct amqp_seen_connection *c, int64_t number)
+static json_t *details_of(const struct client_list *client_list, const struct amqp_connection_info *c,
+                          int64_t number)
 {
     struct row row = {.object = json_object()};
     char name[NAME_MAX_BYTES];
@@ -173,12 +176,12 @@ static json_t *details_of(const struct census *census, const struct amqp_seen_co
     if (number != 0) {
         ROW(&row, "connection_name", api_text(name_of(c, 0, name)));
         ROW_NUMBER(&row, "number", number);
-        put_owner(&row, census, c);
+        put_owner(&row, client_list, c);
     }
     return row.object;
 }
 
-static void put_events(struct row *row, const struct amqp_seen_channel *ch)
+static void put_events(struct row *row, const struct amqp_channel_info *ch)
 {
     uint64_t now[AMQP_EVENTS], before[AMQP_EVENTS];
     struct api_events events = {0};
@@ -192,8 +195,8 @@ static void put_events(struct row *row, const struct amqp_seen_channel *ch)
 static void fill_channel(struct row *row, const void *item, void *arg)
 {
     const struct client *client = item;
-    struct amqp_seen_connection c;
-    struct amqp_seen_channel ch;
+    struct amqp_connection_info c;
+    struct amqp_channel_info ch;
     char name[NAME_MAX_BYTES];
 
     amqp_client_list_connection(client->connection, &c);
@@ -210,14 +213,14 @@ static void fill_channel(struct row *row, const void *item, void *arg)
     ROW_NUMBER(row, "global_prefetch_count", ch.prefetch_global);
     ROW_NUMBER(row, "consumer_count", ch.consumers);
     ROW_NUMBER(row, "messages_unacknowledged", ch.unacked);
-    if (ch.unconfirmed_plus_one != 0) /* else its node has an earlier release */
+    if (ch.unconfirmed_plus_one != 0) /* 0: the node runs an older release */
         ROW_NUMBER(row, "messages_unconfirmed", ch.unconfirmed_plus_one - 1);
     ROW_NUMBER(row, "messages_uncommitted", ch.tx_publishes);
     ROW_NUMBER(row, "acks_uncommitted", ch.tx_settles);
     put_events(row, &ch);
 }
 
-static int64_t timeout_ms_of(const struct topology *v, const struct amqp_seen_consumer *s)
+static int64_t timeout_ms_of(const struct topology *v, const struct amqp_consumer_info *s)
 {
     int64_t ms =
         s->own_timeout_ms != 0 ? s->own_timeout_ms : amqp_queue_consumer_timeout_ms(v, (uint64_t)s->queue_id);
@@ -228,36 +231,36 @@ static int64_t timeout_ms_of(const struct topology *v, const struct amqp_seen_co
 static void fill_consumer(struct row *row, const void *item, void *arg)
 {
     const struct client *client = item;
-    const struct census *census = arg;
-    struct amqp_seen_connection c;
-    struct amqp_seen_channel ch;
-    struct amqp_seen_consumer s;
+    const struct client_list *client_list = arg;
+    struct amqp_connection_info c;
+    struct amqp_channel_info ch;
+    struct amqp_consumer_info s;
     const struct topo_queue *q;
     struct amqp_value single;
 
     amqp_client_list_connection(client->connection, &c);
     amqp_client_list_channel(client->channel, &ch);
     amqp_client_list_consumer(client->consumer, &s);
-    q = topo_queue_by_id(census->view, (uint64_t)s.queue_id);
+    q = topo_queue_by_id(client_list->view, (uint64_t)s.queue_id);
     ROW(row, "consumer_tag", api_text(s.tag));
     ROW(row, "queue",
         json_pack("{s:o, s:o}", "name", api_text(q == NULL ? SLICE_NONE : q->name), "vhost",
                   api_text(c.vhost)));
-    ROW(row, "channel_details", details_of(census, &c, ch.number));
+    ROW(row, "channel_details", details_of(client_list, &c, ch.number));
     ROW(row, "ack_required", json_boolean(!s.no_ack));
     ROW(row, "exclusive", json_boolean(s.exclusive));
     ROW(row, "arguments",
         s.priority == 0 ? json_object() : json_pack("{s:I}", "x-priority", (json_int_t)s.priority));
     ROW_NUMBER(row, "prefetch_count", s.prefetch);
-    ROW_NUMBER(row, "consumer_timeout", timeout_ms_of(census->view, &s));
-    /* Whose turn it is among single active consumers, only the queue knows. */
+    ROW_NUMBER(row, "consumer_timeout", timeout_ms_of(client_list->view, &s));
+    /* Only the queue knows which of its single active consumers is active. */
     if (q != NULL && !(amqp_table_find(q->args, "x-single-active-consumer", &single) && single.i != 0)) {
         ROW(row, "active", json_true());
         ROW(row, "activity_status", json_string("up"));
     }
 }
 
-static json_t *object_of(struct census *c, listing_fill *fill, const struct client *client)
+static json_t *object_of(struct client_list *c, listing_fill *fill, const struct client *client)
 {
     struct row row = {.object = json_object()};
 
@@ -267,8 +270,8 @@ static json_t *object_of(struct census *c, listing_fill *fill, const struct clie
 
 static struct slice name_of_client(const struct client *client, char text[NAME_MAX_BYTES])
 {
-    struct amqp_seen_connection c;
-    struct amqp_seen_channel ch;
+    struct amqp_connection_info c;
+    struct amqp_channel_info ch;
 
     amqp_client_list_connection(client->connection, &c);
     amqp_client_list_channel(client->channel, &ch);
@@ -281,15 +284,15 @@ static void list(struct api_request *r, enum amqp_client_list_depth depth, listi
 {
     char name[NAME_MAX_BYTES];
     struct listing l;
-    struct census c;
+    struct client_list c;
 
     if (listing_begin(&l, r, fill, &c)) {
-        census_take(&c, r, depth);
+        clients_fetch(&c, r, depth);
         for (size_t i = 0; i < c.count; i++)
             listing_add(&l, l.name.len == 0 ? SLICE_NONE : name_of_client(&c.clients[i], name),
                         &c.clients[i]);
         listing_write(&l);
-        census_end(&c);
+        clients_fini(&c);
     }
     listing_fini(&l);
 }
@@ -309,23 +312,23 @@ void api_consumers(struct api_request *r)
     list(r, AMQP_CLIENT_LIST_CONSUMERS, fill_consumer);
 }
 
-/* Those of a queue, or with id 0 of the channel with this name. */
+/* Lists a queue's consumers or, if queue_id is 0, those of the named channel. */
 static json_t *consumers_of(struct api_request *r, uint64_t queue_id, struct slice channel)
 {
     json_t *rows = json_array();
     char name[NAME_MAX_BYTES];
-    struct census c;
+    struct client_list c;
 
-    census_take(&c, r, AMQP_CLIENT_LIST_CONSUMERS);
+    clients_fetch(&c, r, AMQP_CLIENT_LIST_CONSUMERS);
     for (size_t i = 0; i < c.count; i++) {
-        struct amqp_seen_consumer s;
+        struct amqp_consumer_info s;
 
         amqp_client_list_consumer(c.clients[i].consumer, &s);
         if (queue_id != 0 ? (uint64_t)s.queue_id == queue_id
                           : slice_eq(channel, name_of_client(&c.clients[i], name)))
             json_array_append_new(rows, object_of(&c, fill_consumer, &c.clients[i]));
     }
-    census_end(&c);
+    clients_fini(&c);
     return rows;
 }
 
@@ -337,11 +340,11 @@ json_t *api_consumers_of(struct api_request *r, uint64_t queue_id)
 void api_count_clients(struct api_request *r, json_t *totals)
 {
     json_int_t channels = 0, consumers = 0;
-    struct census c;
+    struct client_list c;
 
-    census_take(&c, r, AMQP_CLIENT_LIST_COUNTS);
+    clients_fetch(&c, r, AMQP_CLIENT_LIST_COUNTS);
     for (size_t i = 0; i < c.count; i++) {
-        struct amqp_seen_connection seen;
+        struct amqp_connection_info seen;
 
         amqp_client_list_connection(c.clients[i].connection, &seen);
         channels += seen.channels;
@@ -350,29 +353,29 @@ void api_count_clients(struct api_request *r, json_t *totals)
     if (c.reports.whole)
         json_object_update_new(totals, json_pack("{s:I, s:I, s:I}", "connections", (json_int_t)c.count,
                                                  "channels", channels, "consumers", consumers));
-    census_end(&c);
+    clients_fini(&c);
 }
 
-/* ---- single ones ---- */
+/* ---- single connections and channels ---- */
 
 static json_t *find(struct api_request *r, enum amqp_client_list_depth depth, listing_fill *fill,
                     struct slice name)
 {
     char text[NAME_MAX_BYTES];
     json_t *object = NULL;
-    struct census c;
+    struct client_list c;
 
-    census_take(&c, r, depth);
+    clients_fetch(&c, r, depth);
     for (size_t i = 0; i < c.count && object == NULL; i++)
         if (slice_eq(name, name_of_client(&c.clients[i], text)))
             object = object_of(&c, fill, &c.clients[i]);
-    census_end(&c);
+    clients_fini(&c);
     return object;
 }
 
 void api_connection_get(struct api_request *r)
 {
-    api_answer_row(r, find(r, AMQP_CLIENT_LIST_CONNECTIONS, fill_connection, r->path.connection));
+    api_reply_row(r, find(r, AMQP_CLIENT_LIST_CONNECTIONS, fill_connection, r->path.connection));
 }
 
 void api_channel_get(struct api_request *r)
@@ -384,16 +387,17 @@ void api_channel_get(struct api_request *r)
     channel = find(r, AMQP_CLIENT_LIST_CHANNELS, fill_channel, r->path.name);
     if (channel != NULL)
         json_object_set_new(channel, "consumer_details", consumers_of(r, 0, r->path.name));
-    api_answer_row(r, channel);
+    api_reply_row(r, channel);
 }
 
-/* Whose connections may be closed; false: none. An empty name in the path must not stand for all. */
-static bool choose_to_close(struct api_request *r, struct amqp_choice *ret)
+/* Selects the connections to close and checks permission; false on error. An empty name must not match
+ * all. */
+static bool choose_to_close(struct api_request *r, struct amqp_conn_filter *ret)
 {
     json_t *connection = NULL;
     bool own;
 
-    *ret = (struct amqp_choice){r->path.connection, r->path.user};
+    *ret = (struct amqp_conn_filter){r->path.connection, r->path.user};
     if (ret->name.len + ret->user.len == 0)
         return api_not_found(r);
     if (r->tags & API_ADMINISTRATOR)
@@ -410,15 +414,15 @@ static bool choose_to_close(struct api_request *r, struct amqp_choice *ret)
 void api_connections_close(struct api_request *r)
 {
     struct slice reason = http_call_header(r->call, "X-Reason");
-    struct audit_who who = api_who(r);
+    struct audit_actor who = api_who(r);
     struct api_reports reports;
-    struct amqp_choice which;
+    struct amqp_conn_filter which;
     uint64_t closed = 0;
 
     if (!choose_to_close(r, &which))
         return;
-    ask(r, API_ASK_CLOSE, AMQP_CLIENT_LIST_COUNTS, &which,
-        reason.len != 0 ? reason : SLICE_LIT("Closed via management plugin"), &reports);
+    query_nodes(r, API_QUERY_CLOSE, AMQP_CLIENT_LIST_COUNTS, &which,
+                reason.len != 0 ? reason : SLICE_LIT("Closed via management plugin"), &reports);
     for (unsigned i = 0; i < reports.count; i++) {
         struct reader in = reader_of(buf_slice(&reports.of[i].bytes));
 
@@ -431,7 +435,7 @@ void api_connections_close(struct api_request *r)
     else if (closed == 0 && which.name.len != 0)
         api_not_found(r);
     else
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
     api_reports_fini(&reports);
 }
 
@@ -456,15 +460,15 @@ json_t *admin_consumers(struct server *s, unsigned argc, const struct slice *arg
 {
     struct api_request r = {.server = s, .path.vhost = argc > 0 ? argv[0] : SLICE_NONE};
     json_t *rows = NULL;
-    struct census c;
+    struct client_list c;
 
-    census_take(&c, &r, AMQP_CLIENT_LIST_CONSUMERS);
+    clients_fetch(&c, &r, AMQP_CLIENT_LIST_CONSUMERS);
     if (argc > 0 && topo_vhost_find(c.view, argv[0]) == NULL)
         buf_put_str(why, "no such virtual host");
     else
         rows = json_array();
     for (size_t i = 0; rows != NULL && i < c.count; i++)
         json_array_append_new(rows, flat_row(object_of(&c, fill_consumer, &c.clients[i])));
-    census_end(&c);
+    clients_fini(&c);
     return rows;
 }

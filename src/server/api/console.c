@@ -1,4 +1,4 @@
-/* /api/console: who asks and what it may, the verbs that only look, and questions to other nodes. */
+/* /api/console: authorization, read-only subcommands, and queries to other nodes. */
 #include "server/api/console.h"
 
 #include <semaphore.h>
@@ -6,7 +6,7 @@
 #include "protocols/resp/databases.h"
 #include "sasl/base64.h"
 
-/* ---- who asks ---- */
+/* ---- authorization ---- */
 
 bool console_is_local(const struct api_request *r)
 {
@@ -15,7 +15,7 @@ bool console_is_local(const struct api_request *r)
 
 struct slice console_redis_user(const struct api_request *r)
 {
-    return r->user.data == NULL ? ACCESS_NOBODY_OF_REDIS : r->user;
+    return r->user.data == NULL ? ACCESS_REDIS_ANONYMOUS : r->user;
 }
 
 void console_rules(struct server *s, struct slice user, struct acl_rules *ret)
@@ -36,28 +36,28 @@ bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, con
     return acl_rules_check(rules, host, command_find(argv[0]), argv, ARRAY_LEN(argv), &at) == ACL_ALLOWED;
 }
 
-/* The user "default" without a password is nobody, too, whatever was given as one. No dialog of the
- * browser is asked for: the page has its own form. */
+/* If user "default" has no password, logging in as it counts as anonymous, whatever password is sent. No
+ * browser login dialog is requested, because the page has its own form. */
 bool console_admits(struct api_request *r, struct slice user)
 {
     struct acl_rules rules;
     bool on, nopass;
 
-    if (user.data != NULL && !slice_eq(user, ACCESS_NOBODY_OF_REDIS))
+    if (user.data != NULL && !slice_eq(user, ACCESS_REDIS_ANONYMOUS))
         return true;
-    console_rules(r->server, ACCESS_NOBODY_OF_REDIS, &rules);
+    console_rules(r->server, ACCESS_REDIS_ANONYMOUS, &rules);
     on = rules.on;
     nopass = rules.nopass;
     acl_rules_fini(&rules);
     if (user.data != NULL && !nopass)
         return true;
-    if (on && nopass && api_is_to_own_name(r) &&
+    if (on && nopass && api_host_is_trusted(r) &&
         (console_is_local(r) || CONFIG_GET(r->server->config, security_allow_unauthenticated) != 0))
         return true;
     return api_fail(r, 401, "not_authorized", "Log in to continue");
 }
 
-static bool may_send_verbs(const struct api_request *r)
+static bool may_run_gomsg(const struct api_request *r)
 {
     struct acl_rules rules;
     bool allowed;
@@ -68,21 +68,21 @@ static bool may_send_verbs(const struct api_request *r)
     return allowed;
 }
 
-static bool may_look(const struct api_request *r, const char *verb)
+static bool may_run_readonly(const struct api_request *r, const char *verb)
 {
-    struct access_question q = {.kind = RULE_VERB,
-                                .operations = MAY_RUN,
-                                .name = slice_str(verb),
-                                .host = r->host,
-                                .local = console_is_local(r),
-                                .verb = ACCESS_LOOKS};
+    struct access_request q = {.kind = RULE_VERB,
+                               .operations = MAY_RUN,
+                               .name = slice_str(verb),
+                               .host = r->host,
+                               .local = console_is_local(r),
+                               .verb = ACCESS_READS};
     const struct topology *v = api_pin(r);
     struct access_rights *rights = access_rights_new(v, console_redis_user(r));
     bool allowed = access_decide(rights, v, &q).allowed;
 
     api_unpin(r);
     access_rights_free(rights);
-    return allowed && may_send_verbs(r);
+    return allowed && may_run_gomsg(r);
 }
 
 bool console_require_verb(struct api_request *r, const char *verb)
@@ -90,27 +90,27 @@ bool console_require_verb(struct api_request *r, const char *verb)
     char reason[128];
 
     snprintf(reason, sizeof(reason), "This needs the tag monitoring, and no rule against verb:%s", verb);
-    return may_look(r, verb) || api_refuse(r, reason);
+    return may_run_readonly(r, verb) || api_refuse(r, reason);
 }
 
 void api_console_session(struct api_request *r)
 {
     json_t *may =
-        json_pack("{s:b, s:b, s:b}", "monitor", may_look(r, "status"), "manage",
+        json_pack("{s:b, s:b, s:b}", "monitor", may_run_readonly(r, "status"), "manage",
                   (r->tags & API_MANAGEMENT) != 0, "administer", (r->tags & API_ADMINISTRATOR) != 0);
 
-    api_answer(r, 200,
-               json_pack("{s:o, s:o, s:s, s:b, s:i, s:o}", "user",
-                         r->user.data == NULL ? json_null() : api_text(r->user), "node",
-                         api_text(slice_str(r->server->config->node_name)), "version", PACKAGE_VERSION,
-                         "clustered", server_is_clustered(r->server), "databases",
-                         (int)databases_count(r->server->resp), "may", may));
+    api_reply(r, 200,
+              json_pack("{s:o, s:o, s:s, s:b, s:i, s:o}", "user",
+                        r->user.data == NULL ? json_null() : api_text(r->user), "node",
+                        api_text(slice_str(r->server->config->node_name)), "version", PACKAGE_VERSION,
+                        "clustered", server_is_clustered(r->server), "databases",
+                        (int)databases_count(r->server->resp), "may", may));
 }
 
-/* ---- verbs ---- */
+/* ---- subcommands ---- */
 
-/* Those that the pages show. Others that only look may list all queues, or hold partitions for long.
- * An argument is taken only where it cannot make another verb of the words. */
+/* Only the subcommands that the console shows; other read-only ones may list all queues or lock partitions
+ * for long. An argument is allowed only where it cannot form a different subcommand. */
 static const struct verb {
     const char *name;
     bool takes_argument;
@@ -158,7 +158,7 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
     sem_destroy(&v.done);
     if (v.call.err == 0) {
         buf_put_slice(&r->call->out, buf_slice(&v.call.answer));
-        api_answer(r, 200, NULL);
+        api_reply(r, 200, NULL);
     } else {
         api_bad(r, "%.*s", SHOWN(buf_slice(&v.call.answer)));
     }
@@ -171,7 +171,7 @@ static const struct verb *find_verb(const struct server *s, struct slice name)
 
     for (const struct verb *v = verbs; v < verbs + ARRAY_LEN(verbs); v++)
         if (slice_eq(name, slice_str(v->name)))
-            return s->ops->has_subcommand(name, false, &kind) && kind == ACCESS_LOOKS ? v : NULL;
+            return s->ops->has_subcommand(name, false, &kind) && kind == ACCESS_READS ? v : NULL;
     return NULL;
 }
 
@@ -198,7 +198,7 @@ void api_console_verb(struct api_request *r)
         run_verb(r, argv, argc);
 }
 
-/* ---- queues, for those without a tag of the management API ---- */
+/* ---- queue list for users without a management API tag ---- */
 
 static void put_parameter(struct buf *query, const char *name, struct slice value)
 {
@@ -208,7 +208,7 @@ static void put_parameter(struct buf *query, const char *name, struct slice valu
     buf_put_lslice(query, value);
 }
 
-/* A page of what the verb `queues` tells: the query is written again, so that it asks for no more. */
+/* Returns one page of what the `queues` subcommand shows. The query is rebuilt so it cannot request more. */
 void api_console_queues(struct api_request *r)
 {
     static const char *const passed[] = {"page", "page_size", "name", "sort_reverse"};
@@ -222,7 +222,7 @@ void api_console_queues(struct api_request *r)
                             "messages_unacknowledged,consumers"));
     for (size_t i = 0; i < ARRAY_LEN(passed); i++)
         put_parameter(&query, passed[i], http_call_parameter(r->call, passed[i]));
-    put_parameter(&query, "page", SLICE_LIT("1")); /* the first of a name counts */
+    put_parameter(&query, "page", SLICE_LIT("1")); /* a default: the first value wins */
     if (slice_ieq(sort, "messages_ready") || slice_ieq(sort, "messages_unacknowledged") ||
         slice_ieq(sort, "consumers") || slice_ieq(sort, "name"))
         put_parameter(&query, "sort", sort);
@@ -233,7 +233,7 @@ void api_console_queues(struct api_request *r)
     api_queues(r);
 }
 
-/* ---- what handlers share ---- */
+/* ---- handler helpers ---- */
 
 bool console_number(struct api_request *r, const char *name, int64_t max, int64_t *ret)
 {
@@ -261,15 +261,15 @@ json_t *console_bytes(struct slice bytes, size_t max)
     return object;
 }
 
-/* ---- questions ---- */
+/* ---- queries to nodes ---- */
 
-struct buf console_question(enum console_question kind)
+struct buf console_query(enum console_query kind)
 {
-    struct buf question = {0};
+    struct buf request = {0};
 
-    buf_put_u8(&question, API_ASK_CONSOLE);
-    buf_put_u8(&question, (uint8_t)kind);
-    return question;
+    buf_put_u8(&request, API_QUERY_CONSOLE);
+    buf_put_u8(&request, (uint8_t)kind);
+    return request;
 }
 
 /* 0: none. */
@@ -278,8 +278,8 @@ static uint32_t leader_of(const struct server *s, const struct topology *v, uint
     return api_node_of_queue(s, v, &(struct topo_queue){.partition = partition});
 }
 
-/* Takes the reports. */
-static json_t *answers_of(struct api_reports *reports)
+/* Frees the reports. */
+static json_t *parse_responses(struct api_reports *reports)
 {
     json_t *all = json_array();
 
@@ -290,7 +290,7 @@ static json_t *answers_of(struct api_reports *reports)
     return all;
 }
 
-json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *question)
+json_t *console_query_leader(struct server *s, uint32_t partition, struct buf *request)
 {
     uint32_t node = leader_of(s, topology_pin(s->topology), partition);
     struct api_reports reports;
@@ -298,26 +298,26 @@ json_t *console_ask_leader(struct server *s, uint32_t partition, struct buf *que
 
     topology_unpin(s->topology);
     if (node == 0) {
-        buf_fini(question);
+        buf_fini(request);
         return NULL;
     }
-    api_ask_node(s, node, question, &reports);
-    all = answers_of(&reports);
+    api_query_node(s, node, request, &reports);
+    all = parse_responses(&reports);
     answer = json_incref(json_array_get(all, 0));
     json_decref(all);
     return answer;
 }
 
-json_t *console_ask_all(struct server *s, struct buf *question, bool *ret_whole)
+json_t *console_query_all(struct server *s, struct buf *request, bool *ret_whole)
 {
     struct api_reports reports;
 
-    api_ask_nodes(s, question, &reports);
+    api_query_nodes(s, request, &reports);
     *ret_whole = reports.whole;
-    return answers_of(&reports);
+    return parse_responses(&reports);
 }
 
-void console_pass_on(struct api_request *r, json_t *answer)
+void console_forward(struct api_request *r, json_t *answer)
 {
     const char *refused = json_string_value(json_object_get(answer, "refused"));
     const char *failed = json_string_value(json_object_get(answer, "failed"));
@@ -331,23 +331,23 @@ void console_pass_on(struct api_request *r, json_t *answer)
     else if (json_object_get(answer, "absent") != NULL)
         api_not_found(r);
     else
-        api_answer(r, 200, json_incref(answer));
+        api_reply(r, 200, json_incref(answer));
     json_decref(answer);
 }
 
-int console_report(struct server *s, struct reader *question, struct buf *out)
+int console_report(struct server *s, struct reader *request, struct buf *out)
 {
     static console_reporter *const reporters[] = {
         [CONSOLE_KEYS] = console_report_keys,   [CONSOLE_VALUE] = console_report_value,
         [CONSOLE_SIZES] = console_report_sizes, [CONSOLE_MESSAGES] = console_report_messages,
-        [CONSOLE_PULSE] = console_report_pulse,
+        [CONSOLE_STATS] = console_report_stats,
     };
-    unsigned kind = reader_u8(question);
+    unsigned kind = reader_u8(request);
     json_t *answer;
 
     if (kind == 0 || kind >= ARRAY_LEN(reporters))
         return ERR_UNSUPPORTED;
-    answer = reporters[kind](s, question);
+    answer = reporters[kind](s, request);
     if (answer == NULL)
         return ERR_NOT_LEADER;
     node_query_put_json(out, answer);

@@ -1,10 +1,10 @@
-/* Keys for the console: those with a prefix, folded at the next colon, and a window of one value.
+/* The console's key browser: lists keys by prefix, grouped at the next colon, and shows a page of one value.
  *
- * Both questions: user, host, name (lslices), database, partition, two numbers that say where to go
- * on (uvarints). The name is the prefix, or the key.
+ * Both queries contain user, host and name (lslices), then database, partition and a two-number cursor
+ * (uvarints). The name is the prefix or the key.
  *
- * The leader asks the user's rules for the Redis command that would tell the same. Looking is no use
- * of a key, so eviction does not notice it. */
+ * The leader checks the user's ACL for the equivalent Redis command. Browsing does not count as key access
+ * for eviction. */
 #include <math.h>
 
 #include "base/clock.h"
@@ -15,19 +15,19 @@
 
 enum {
     NAME_SHOWN = 1024,
-    KEYS_A_PAGE = 100,
-    FOLDERS_A_PAGE = 200,
-    SCAN_STEP = 16,      /* keys between two looks at the lock's waiters */
-    HOLD_US = 1000,      /* of the lock, though no worker waits */
-    QUESTION_US = 50000, /* other questions wait meanwhile */
-    REQUEST_US = 150000, /* then the page hears how far it got */
+    PAGE_KEYS = 100,
+    PAGE_FOLDERS = 200,
+    SCAN_STEP = 16,      /* keys between checks for lock waiters */
+    HOLD_US = 1000,      /* longest lock hold, even without waiters */
+    QUERY_US = 50000,    /* per query; other queries wait meanwhile */
+    REQUEST_US = 150000, /* then a partial page is returned */
     STRING_SHOWN = 64 << 10,
-    ITEMS_A_PAGE = 100,
-    ITEMS_MAX = 1000, /* a compact value comes all at once */
-    PAIRS_SHOWN = 32, /* of an entry of a stream */
+    PAGE_ITEMS = 100,
+    ITEMS_MAX = 1000, /* a compact value is scanned in one step */
+    PAIRS_SHOWN = 32, /* per stream entry */
     ITEM_SHOWN = 4 << 10,
-    ITEMS_SHOWN = 256 << 10, /* behind so many bytes, of each item only the next */
-    ITEM_GLIMPSE = 48,
+    ITEMS_SHOWN = 256 << 10, /* beyond this total, items are cut to ITEM_PREVIEW */
+    ITEM_PREVIEW = 48,
 };
 
 static const struct {
@@ -37,39 +37,39 @@ static const struct {
     [KV_ZSET] = {"zcard", "zrange"}, [KV_HASH] = {"hlen", "hgetall"}, [KV_STREAM] = {"xlen", "xrange"},
 };
 
-struct asked {
+struct params {
     struct slice user, host, name;
     uint64_t database, partition, from[2];
 };
 
 /* ---- on the leader ---- */
 
-struct look {
-    struct asked asked;
+struct browser {
+    struct params params;
     struct partition *partition;
     struct partition_guard guard;
     struct acl_rules rules;
     bool may_all;
     uint32_t db;
     json_t *items;
-    json_t *folders; /* counts by the bytes of a name */
+    json_t *folders; /* key counts by raw folder name */
     size_t shown;
-    bool cut;
+    bool truncated;
     struct kv_stream_id last;
 };
 
-static bool look_begin(struct look *l, struct server *s, struct reader *question)
+static bool browser_init(struct browser *l, struct server *s, struct reader *query)
 {
-    struct asked *a = &l->asked;
+    struct params *a = &l->params;
 
-    a->user = reader_lslice(question);
-    a->host = reader_lslice(question);
-    a->name = reader_lslice(question);
-    a->database = reader_uvarint(question);
-    a->partition = reader_uvarint(question);
-    a->from[0] = reader_uvarint(question);
-    a->from[1] = reader_uvarint(question);
-    if (question->bad || a->host.len != 16 || a->database >= KV_DATABASES ||
+    a->user = reader_lslice(query);
+    a->host = reader_lslice(query);
+    a->name = reader_lslice(query);
+    a->database = reader_uvarint(query);
+    a->partition = reader_uvarint(query);
+    a->from[0] = reader_uvarint(query);
+    a->from[1] = reader_uvarint(query);
+    if (query->bad || a->host.len != 16 || a->database >= KV_DATABASES ||
         a->partition >= partitions_count(s->partitions))
         return false;
     l->partition = partitions_get(s->partitions, (uint32_t)a->partition);
@@ -81,7 +81,7 @@ static bool look_begin(struct look *l, struct server *s, struct reader *question
     return true;
 }
 
-static void look_end(struct look *l)
+static void browser_fini(struct browser *l)
 {
     acl_rules_fini(&l->rules);
     json_decref(l->items);
@@ -91,7 +91,7 @@ static void look_end(struct look *l)
 /* The same thread reports on queues and groups, which must not wait for a long script. */
 enum { SCRIPT_WAIT_MS = 250 };
 
-static bool enter(struct look *l, struct server *s)
+static bool enter(struct browser *l, struct server *s)
 {
     if (partition_state(l->partition) != PARTITION_OPEN ||
         !partition_enter_within(l->partition, l->db, SCRIPT_WAIT_MS, &l->guard))
@@ -103,9 +103,9 @@ static bool enter(struct look *l, struct server *s)
     return false;
 }
 
-static bool may(const struct look *l, const char *command, struct slice key)
+static bool may(const struct browser *l, const char *command, struct slice key)
 {
-    return l->may_all || console_rules_allow(&l->rules, l->asked.host.data, command, key);
+    return l->may_all || console_rules_allow(&l->rules, l->params.host.data, command, key);
 }
 
 static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
@@ -124,7 +124,7 @@ static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
     return length;
 }
 
-static json_t *describe(struct look *l, struct slice key, enum kv_type type)
+static json_t *describe(struct browser *l, struct slice key, enum kv_type type)
 {
     struct kv_ctx *c = &l->guard.kv;
     json_t *row = json_pack("{s:o, s:s}", "name", console_bytes(key, NAME_SHOWN), "type", kv_type_name(type));
@@ -147,10 +147,10 @@ static void count_in(json_t *counts, struct slice name, json_int_t more)
         json_object_setn_new_nocheck(counts, (const char *)name.data, name.len, json_integer(more));
 }
 
-static void note_key(struct slice key, enum kv_type type, void *arg)
+static void add_key(struct slice key, enum kv_type type, void *arg)
 {
-    struct look *l = arg;
-    struct slice prefix = l->asked.name;
+    struct browser *l = arg;
+    struct slice prefix = l->params.name;
     size_t shown = MIN_OF(key.len, (size_t)NAME_SHOWN);
     const uint8_t *colon;
 
@@ -165,13 +165,13 @@ static void note_key(struct slice key, enum kv_type type, void *arg)
 
 static bool has_room(const json_t *keys, size_t room, const json_t *folders)
 {
-    return json_array_size(keys) < room && json_object_size(folders) < FOLDERS_A_PAGE;
+    return json_array_size(keys) < room && json_object_size(folders) < PAGE_FOLDERS;
 }
 
 /* from[0] is the cursor, from[1] how many keys are wanted. False: the partition is not available. */
-static bool scan(struct look *l, struct server *s)
+static bool scan(struct browser *l, struct server *s)
 {
-    uint64_t *cursor = &l->asked.from[0], until_us = clock_mono_us() + QUESTION_US;
+    uint64_t *cursor = &l->params.from[0], until_us = clock_mono_us() + QUERY_US;
     bool more;
 
     do {
@@ -181,15 +181,15 @@ static bool scan(struct look *l, struct server *s)
             return false;
         leave_us = clock_mono_us() + HOLD_US;
         do {
-            *cursor = kv_scan(&l->guard.kv, *cursor, SCAN_STEP, note_key, l);
-            more = *cursor != 0 && has_room(l->items, l->asked.from[1], l->folders);
+            *cursor = kv_scan(&l->guard.kv, *cursor, SCAN_STEP, add_key, l);
+            more = *cursor != 0 && has_room(l->items, l->params.from[1], l->folders);
         } while (more && !partition_is_wanted(l->partition) && clock_mono_us() < leave_us);
         (void)partition_leave(&l->guard);
     } while (more && clock_mono_us() < until_us);
     return true;
 }
 
-/* The same counts by the base64 of each name. */
+/* Returns the same counts, keyed by base64 names. */
 static json_t *encoded(json_t *folders)
 {
     json_t *all = json_object();
@@ -209,62 +209,62 @@ static json_t *refusal(const char *command)
     return json_pack("{s:o}", "refused", json_sprintf("The user's rules do not allow %s here", command));
 }
 
-/* NULL: it is allowed, and so is its database. */
-static json_t *refusal_of(const struct look *l, const char *command, struct slice argument)
+/* Returns NULL if the command and its database are allowed. */
+static json_t *refusal_of(const struct browser *l, const char *command, struct slice argument)
 {
-    if (l->asked.database != 0 && !may(l, "select", SLICE_LIT("1")))
+    if (l->params.database != 0 && !may(l, "select", SLICE_LIT("1")))
         return refusal("select");
     return may(l, command, argument) ? NULL : refusal(command);
 }
 
-json_t *console_report_keys(struct server *s, struct reader *question)
+json_t *console_report_keys(struct server *s, struct reader *query)
 {
-    struct look l = {0};
+    struct browser l = {0};
     json_t *answer;
 
-    if (!look_begin(&l, s, question))
+    if (!browser_init(&l, s, query))
         return NULL;
     answer = refusal_of(&l, "scan", SLICE_LIT("0"));
     if (answer == NULL && scan(&l, s))
         answer = json_pack("{s:O, s:o, s:I}", "keys", l.items, "folders", encoded(l.folders), "cursor",
-                           (json_int_t)l.asked.from[0]);
-    look_end(&l);
+                           (json_int_t)l.params.from[0]);
+    browser_fini(&l);
     return answer;
 }
 
 /* ---- a value ---- */
 
-static json_t *item_bytes(struct look *l, struct slice bytes)
+static json_t *item_bytes(struct browser *l, struct slice bytes)
 {
-    size_t max = l->shown < ITEMS_SHOWN ? ITEM_SHOWN : ITEM_GLIMPSE;
+    size_t max = l->shown < ITEMS_SHOWN ? ITEM_SHOWN : ITEM_PREVIEW;
 
     l->shown += MIN_OF(bytes.len, max);
     return console_bytes(bytes.data == NULL ? SLICE_LIT("") : bytes, max);
 }
 
-static bool takes_item(struct look *l)
+static bool takes_item(struct browser *l)
 {
-    l->cut = json_array_size(l->items) == ITEMS_MAX;
-    return !l->cut;
+    l->truncated = json_array_size(l->items) == ITEMS_MAX;
+    return !l->truncated;
 }
 
-static void note_value(struct slice value, void *arg)
+static void add_value(struct slice value, void *arg)
 {
-    struct look *l = arg;
+    struct browser *l = arg;
 
     if (takes_item(l))
         json_array_append_new(l->items, json_pack("{s:o}", "value", item_bytes(l, value)));
 }
 
-static void note_member(struct slice name, struct slice value, void *arg)
+static void add_member(struct slice name, struct slice value, void *arg)
 {
     (void)value;
-    note_value(name, arg);
+    add_value(name, arg);
 }
 
-static void note_field(struct slice name, struct slice value, void *arg)
+static void add_field(struct slice name, struct slice value, void *arg)
 {
-    struct look *l = arg;
+    struct browser *l = arg;
 
     if (takes_item(l))
         json_array_append_new(
@@ -272,9 +272,9 @@ static void note_field(struct slice name, struct slice value, void *arg)
 }
 
 /* JSON has no number for an infinite score. */
-static void note_scored(struct slice member, double score, void *arg)
+static void add_scored(struct slice member, double score, void *arg)
 {
-    struct look *l = arg;
+    struct browser *l = arg;
     json_t *number = isinf(score) ? json_string(score < 0 ? "-inf" : "inf") : json_real(score);
 
     json_array_append_new(l->items, json_pack("{s:o, s:o}", "score", number, "value", item_bytes(l, member)));
@@ -285,9 +285,9 @@ static json_t *pair_text(uint64_t first, uint64_t second)
     return json_sprintf("%llu-%llu", (unsigned long long)first, (unsigned long long)second);
 }
 
-static void note_entry(struct kv_stream_entry *e, void *arg)
+static void add_entry(struct kv_stream_entry *e, void *arg)
 {
-    struct look *l = arg;
+    struct browser *l = arg;
     json_t *fields = json_array();
     uint64_t pairs = e->pairs;
 
@@ -302,50 +302,50 @@ static void note_entry(struct kv_stream_entry *e, void *arg)
                                               "fields", fields, "field_count", (json_int_t)pairs));
 }
 
-/* These return where the next window begins; NULL: there is none. */
-static json_t *read_string(struct look *l)
+/* These return the cursor of the next page, or NULL at the end. */
+static json_t *read_string(struct browser *l)
 {
     struct slice value = SLICE_NONE;
     uint64_t from;
 
-    (void)kv_string_get(&l->guard.kv, l->asked.name, &value);
-    from = MIN_OF(l->asked.from[0], (uint64_t)value.len);
+    (void)kv_string_get(&l->guard.kv, l->params.name, &value);
+    from = MIN_OF(l->params.from[0], (uint64_t)value.len);
     value = value.len == 0 ? SLICE_LIT("") : slice_of(value.data + from, value.len - from);
     json_array_append_new(l->items, json_pack("{s:o}", "value", console_bytes(value, STRING_SHOWN)));
     return value.len > STRING_SHOWN ? pair_text(from + STRING_SHOWN, 0) : NULL;
 }
 
-static json_t *read_stream(struct look *l)
+static json_t *read_stream(struct browser *l)
 {
-    struct kv_stream_id from = {l->asked.from[0], l->asked.from[1]};
+    struct kv_stream_id from = {l->params.from[0], l->params.from[1]};
     struct kv_stream_info info = {0};
     uint64_t count = 0;
 
-    (void)kv_stream_info(&l->guard.kv, l->asked.name, &info);
-    (void)kv_stream_range(&l->guard.kv, l->asked.name, from, KV_STREAM_ID_MAX, ITEMS_A_PAGE, false,
-                          note_entry, l, &count);
+    (void)kv_stream_info(&l->guard.kv, l->params.name, &info);
+    (void)kv_stream_range(&l->guard.kv, l->params.name, from, KV_STREAM_ID_MAX, PAGE_ITEMS, false, add_entry,
+                          l, &count);
     if (count == 0 || kv_stream_id_cmp(l->last, info.last) >= 0 || !kv_stream_id_next(&l->last))
         return NULL;
     return pair_text(l->last.ms, l->last.seq);
 }
 
-static json_t *read_ordered(struct look *l, enum kv_type type)
+static json_t *read_ordered(struct browser *l, enum kv_type type)
 {
     struct kv_ctx *c = &l->guard.kv;
-    uint64_t from = l->asked.from[0], length = length_of(c, l->asked.name, type), count;
+    uint64_t from = l->params.from[0], length = length_of(c, l->params.name, type), count;
 
     if (from >= length)
         return NULL;
-    count = MIN_OF(length - from, (uint64_t)ITEMS_A_PAGE);
+    count = MIN_OF(length - from, (uint64_t)PAGE_ITEMS);
     if (type == KV_ZSET)
-        (void)kv_zset_walk(c, l->asked.name, from, count, false, note_scored, l);
+        (void)kv_zset_walk(c, l->params.name, from, count, false, add_scored, l);
     else
-        (void)kv_list_range(c, l->asked.name, (int64_t)from, (int64_t)(from + count - 1), note_value, l,
+        (void)kv_list_range(c, l->params.name, (int64_t)from, (int64_t)(from + count - 1), add_value, l,
                             &count);
     return from + count < length ? pair_text(from + count, 0) : NULL;
 }
 
-static json_t *read_window(struct look *l, enum kv_type type)
+static json_t *read_window(struct browser *l, enum kv_type type)
 {
     uint64_t cursor;
 
@@ -355,14 +355,14 @@ static json_t *read_window(struct look *l, enum kv_type type)
         return read_stream(l);
     if (type == KV_LIST || type == KV_ZSET)
         return read_ordered(l, type);
-    cursor = kv_elements_scan(&l->guard.kv, l->asked.name, type, l->asked.from[0], ITEMS_A_PAGE,
-                              type == KV_HASH ? note_field : note_member, l);
+    cursor = kv_elements_scan(&l->guard.kv, l->params.name, type, l->params.from[0], PAGE_ITEMS,
+                              type == KV_HASH ? add_field : add_member, l);
     return cursor == 0 ? NULL : pair_text(cursor, 0);
 }
 
-static json_t *read_key(struct look *l)
+static json_t *read_key(struct browser *l)
 {
-    struct slice key = l->asked.name;
+    struct slice key = l->params.name;
     enum kv_type type = kv_key_type(&l->guard.kv, key);
     json_t *answer, *next;
 
@@ -373,27 +373,27 @@ static json_t *read_key(struct look *l)
     answer = describe(l, key, type);
     next = read_window(l, type);
     json_object_update_new(answer, json_pack("{s:O, s:o?, s:b, s:I}", "items", l->items, "next", next, "cut",
-                                             l->cut, "partition", (json_int_t)l->asked.partition));
+                                             l->truncated, "partition", (json_int_t)l->params.partition));
     return answer;
 }
 
-json_t *console_report_value(struct server *s, struct reader *question)
+json_t *console_report_value(struct server *s, struct reader *query)
 {
-    struct look l = {0};
+    struct browser l = {0};
     json_t *answer;
 
-    if (!look_begin(&l, s, question))
+    if (!browser_init(&l, s, query))
         return NULL;
-    answer = refusal_of(&l, "type", l.asked.name);
+    answer = refusal_of(&l, "type", l.params.name);
     if (answer == NULL && enter(&l, s)) {
         answer = read_key(&l);
         (void)partition_leave(&l.guard);
     }
-    look_end(&l);
+    browser_fini(&l);
     return answer;
 }
 
-/* ---- on the node that was asked ---- */
+/* ---- on the node that serves the request ---- */
 
 static bool read_digits(struct slice *text, uint64_t *ret)
 {
@@ -414,17 +414,17 @@ static bool read_pair(struct slice text, uint64_t ret[2])
     return read_digits(&text, &ret[1]) && text.len == 0;
 }
 
-static bool read_request(struct api_request *r, const char *name, struct asked *ret)
+static bool read_request(struct api_request *r, const char *name, struct params *ret)
 {
     struct slice from = http_call_parameter(r->call, "from");
     int64_t database = 0;
 
-    *ret = (struct asked){console_redis_user(r),
-                          slice_of(r->host, sizeof(r->host)),
-                          http_call_parameter(r->call, name),
-                          0,
-                          0,
-                          {0, 0}};
+    *ret = (struct params){console_redis_user(r),
+                           slice_of(r->host, sizeof(r->host)),
+                           http_call_parameter(r->call, name),
+                           0,
+                           0,
+                           {0, 0}};
     if (!console_number(r, "db", (int64_t)databases_count(r->server->resp) - 1, &database))
         return false;
     ret->database = (uint64_t)database;
@@ -432,22 +432,22 @@ static bool read_request(struct api_request *r, const char *name, struct asked *
            api_bad(r, "from must be the `next` of an earlier answer");
 }
 
-static json_t *ask(struct server *s, enum console_question kind, const struct asked *a)
+static json_t *query_leader(struct server *s, enum console_query kind, const struct params *a)
 {
-    struct buf question = console_question(kind);
+    struct buf query = console_query(kind);
 
-    buf_put_lslice(&question, a->user);
-    buf_put_lslice(&question, a->host);
-    buf_put_lslice(&question, a->name);
-    buf_put_uvarint(&question, a->database);
-    buf_put_uvarint(&question, a->partition);
-    buf_put_uvarint(&question, a->from[0]);
-    buf_put_uvarint(&question, a->from[1]);
-    return console_ask_leader(s, (uint32_t)a->partition, &question);
+    buf_put_lslice(&query, a->user);
+    buf_put_lslice(&query, a->host);
+    buf_put_lslice(&query, a->name);
+    buf_put_uvarint(&query, a->database);
+    buf_put_uvarint(&query, a->partition);
+    buf_put_uvarint(&query, a->from[0]);
+    buf_put_uvarint(&query, a->from[1]);
+    return console_query_leader(s, (uint32_t)a->partition, &query);
 }
 
-/* Takes a leader's answer into the page, and moves on. A partition without one is passed over. */
-static void gather(json_t *page, json_t *answer, struct asked *a)
+/* Merges a leader's response into the page and advances the cursor. Skips a partition without a response. */
+static void merge_response(json_t *page, json_t *answer, struct params *a)
 {
     json_t *folders = json_object_get(answer, "folders");
 
@@ -468,7 +468,7 @@ void api_console_keys(struct api_request *r)
 {
     uint64_t partitions = partitions_count(r->server->partitions), until_us = clock_mono_us() + REQUEST_US;
     json_t *page, *keys;
-    struct asked a;
+    struct params a;
 
     if (!read_request(r, "prefix", &a))
         return;
@@ -477,20 +477,20 @@ void api_console_keys(struct api_request *r)
     page = json_pack("{s:[], s:{}, s:[], s:I}", "keys", "folders", "missing", "partitions",
                      (json_int_t)partitions);
     keys = json_object_get(page, "keys");
-    while (a.partition < partitions && has_room(keys, KEYS_A_PAGE, json_object_get(page, "folders"))) {
-        a.from[1] = KEYS_A_PAGE - json_array_size(keys);
-        gather(page, ask(r->server, CONSOLE_KEYS, &a), &a);
+    while (a.partition < partitions && has_room(keys, PAGE_KEYS, json_object_get(page, "folders"))) {
+        a.from[1] = PAGE_KEYS - json_array_size(keys);
+        merge_response(page, query_leader(r->server, CONSOLE_KEYS, &a), &a);
         if (json_object_get(page, "refused") != NULL || clock_mono_us() >= until_us)
             break;
     }
     json_object_set_new(page, "next",
                         a.partition < partitions ? pair_text(a.partition, a.from[0]) : json_null());
-    console_pass_on(r, page);
+    console_forward(r, page);
 }
 
 void api_console_key(struct api_request *r)
 {
-    struct asked a;
+    struct params a;
 
     if (!read_request(r, "name", &a))
         return;
@@ -499,5 +499,5 @@ void api_console_key(struct api_request *r)
         return;
     }
     a.partition = placement_of_key(a.name, partitions_count(r->server->partitions));
-    console_pass_on(r, ask(r->server, CONSOLE_VALUE, &a));
+    console_forward(r, query_leader(r->server, CONSOLE_VALUE, &a));
 }

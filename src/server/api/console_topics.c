@@ -1,8 +1,8 @@
-/* Topics for the console: a page of them with their sizes, and some messages of one partition, as a
- * consumer with read_committed gets them.
+/* The console's topic browser: lists a page of topics with their sizes, and reads messages of one partition
+ * as a read_committed consumer would. Queries:
  *
  *   CONSOLE_SIZES     names (lslices); each node sums the partitions that it leads
- *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the last ones) */
+ *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the latest) */
 #include "base/clock.h"
 #include "cluster/topology/redis_stream.h"
 #include "cluster/topology/topic_place.h"
@@ -10,18 +10,12 @@
 #include "server/api/listing.h"
 #include "stream/scan.h"
 
-enum {
-    QUESTION_US = 200000,
-    MESSAGES_A_PAGE = 25,
-    HEADERS_SHOWN = 32,
-    VALUE_SHOWN = 16 << 10,
-    NAME_SHOWN = 512
-};
+enum { QUERY_US = 200000, PAGE_MESSAGES = 25, HEADERS_SHOWN = 32, VALUE_SHOWN = 16 << 10, NAME_SHOWN = 512 };
 
 /* ---- on the leader ---- */
 
 /* ERR_NOT_FOUND: there is no such partition. ERR_NOT_LEADER. The view is not pinned while the disk is read. */
-static int open_led(struct server *s, struct slice name, uint64_t index, struct stream **ret)
+static int open_if_leader(struct server *s, struct slice name, uint64_t index, struct stream **ret)
 {
     const struct topo_topic *t = topo_topic_find(topology_pin(s->topology), name);
     bool exists = t != NULL && index < t->partitions;
@@ -38,7 +32,7 @@ static int open_led(struct server *s, struct slice name, uint64_t index, struct 
     return stream_open(s->streams, &place, ret);
 }
 
-/* Partitions that were counted, their offsets, their bytes. */
+/* Returns [partitions counted, total offsets, total bytes]. */
 static json_t *size_of(struct server *s, struct slice name, uint64_t until_us)
 {
     json_int_t counted = 0, records = 0, bytes = 0;
@@ -47,7 +41,7 @@ static json_t *size_of(struct server *s, struct slice name, uint64_t until_us)
     for (uint64_t i = 0; err != ERR_NOT_FOUND && clock_mono_us() < until_us; i++) {
         struct stream *stream;
 
-        err = open_led(s, name, i, &stream);
+        err = open_if_leader(s, name, i, &stream);
         if (err < 0)
             continue;
         counted++;
@@ -58,13 +52,13 @@ static json_t *size_of(struct server *s, struct slice name, uint64_t until_us)
     return json_pack("[I, I, I]", counted, records, bytes);
 }
 
-json_t *console_report_sizes(struct server *s, struct reader *question)
+json_t *console_report_sizes(struct server *s, struct reader *query)
 {
-    uint64_t until_us = clock_mono_us() + QUESTION_US;
+    uint64_t until_us = clock_mono_us() + QUERY_US;
     json_t *sizes = json_array();
 
-    while (reader_left(question) > 0 && !question->bad)
-        json_array_append_new(sizes, size_of(s, reader_lslice(question), until_us));
+    while (reader_left(query) > 0 && !query->bad)
+        json_array_append_new(sizes, size_of(s, reader_lslice(query), until_us));
     return json_pack("{s:o}", "sizes", sizes);
 }
 
@@ -85,7 +79,7 @@ static json_t *message_json(const struct record *m)
 static bool add_message(const struct record *m, const struct batch_header *batch, void *messages)
 {
     (void)batch;
-    if (json_array_size(messages) == MESSAGES_A_PAGE)
+    if (json_array_size(messages) == PAGE_MESSAGES)
         return false;
     json_array_append_new(messages, message_json(m));
     return true;
@@ -99,12 +93,12 @@ static json_t *failure(int err)
 static json_t *read_messages(struct stream *stream, int64_t offset)
 {
     int64_t start = stream_start(stream), end = stream_last_stable(stream);
-    int64_t first = MAX_OF(offset < 0 ? end - MESSAGES_A_PAGE : MIN_OF(offset, end), start), next = first;
-    uint64_t until_us = clock_mono_us() + QUESTION_US;
+    int64_t first = MAX_OF(offset < 0 ? end - PAGE_MESSAGES : MIN_OF(offset, end), start), next = first;
+    uint64_t until_us = clock_mono_us() + QUERY_US;
     json_t *messages = json_array();
     int err = 0;
 
-    while (err == 0 && next < end && json_array_size(messages) < MESSAGES_A_PAGE) {
+    while (err == 0 && next < end && json_array_size(messages) < PAGE_MESSAGES) {
         err = stream_scan(stream, &next, true, add_message, messages);
         if (clock_mono_us() >= until_us)
             break;
@@ -118,13 +112,13 @@ static json_t *read_messages(struct stream *stream, int64_t offset)
                      "messages", messages);
 }
 
-json_t *console_report_messages(struct server *s, struct reader *question)
+json_t *console_report_messages(struct server *s, struct reader *query)
 {
-    struct slice name = reader_lslice(question);
-    uint64_t index = reader_uvarint(question);
-    int64_t offset = reader_varint(question);
+    struct slice name = reader_lslice(query);
+    uint64_t index = reader_uvarint(query);
+    int64_t offset = reader_varint(query);
     struct stream *stream;
-    int err = question->bad ? ERR_MALFORMED : open_led(s, name, index, &stream);
+    int err = query->bad ? ERR_MALFORMED : open_if_leader(s, name, index, &stream);
     json_t *answer;
 
     if (err < 0)
@@ -134,7 +128,7 @@ json_t *console_report_messages(struct server *s, struct reader *question)
     return answer;
 }
 
-/* ---- on the node that was asked ---- */
+/* ---- on the node that serves the request ---- */
 
 struct topics {
     struct listing listing;
@@ -144,11 +138,11 @@ struct topics {
 
 static bool may(const struct api_request *r, const struct topics *ts, struct slice name, uint32_t operation)
 {
-    struct access_question q = {.kind = RULE_TOPIC,
-                                .operations = operation,
-                                .name = name,
-                                .host = r->host,
-                                .local = console_is_local(r)};
+    struct access_request q = {.kind = RULE_TOPIC,
+                               .operations = operation,
+                               .name = name,
+                               .host = r->host,
+                               .local = console_is_local(r)};
 
     return access_decide(ts->rights, ts->view, &q).allowed;
 }
@@ -156,7 +150,7 @@ static bool may(const struct api_request *r, const struct topics *ts, struct sli
 static void topics_pin(const struct api_request *r, struct topics *ts)
 {
     ts->view = api_pin(r);
-    ts->rights = access_rights_new(ts->view, r->user.data == NULL ? ACCESS_NOBODY_OF_KAFKA : r->user);
+    ts->rights = access_rights_new(ts->view, r->user.data == NULL ? ACCESS_KAFKA_ANONYMOUS : r->user);
 }
 
 static void topics_unpin(const struct api_request *r, struct topics *ts)
@@ -183,7 +177,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
     return true;
 }
 
-/* A sum that lacks a partition is left out. */
+/* Omits the size unless every partition was counted. */
 static void put_size(json_t *row, size_t place, const json_t *answers)
 {
     json_int_t sums[3] = {0};
@@ -198,16 +192,16 @@ static void put_size(json_t *row, size_t place, const json_t *answers)
         json_object_update_new(row, json_pack("{s:I, s:I}", "records", sums[1], "bytes", sums[2]));
 }
 
-/* Takes the rows. */
+/* Takes ownership of `rows`. */
 static void write_with_sizes(struct listing *l, json_t *rows)
 {
-    struct buf question = console_question(CONSOLE_SIZES);
+    struct buf query = console_query(CONSOLE_SIZES);
     json_t *answers;
     bool whole;
 
     for (size_t i = 0; i < json_array_size(rows); i++)
-        buf_put_lslice(&question, api_slice(json_object_get(json_array_get(rows, i), "name")));
-    answers = console_ask_all(l->request->server, &question, &whole);
+        buf_put_lslice(&query, api_slice(json_object_get(json_array_get(rows, i), "name")));
+    answers = console_query_all(l->request->server, &query, &whole);
     for (size_t i = 0; i < json_array_size(rows); i++) {
         put_size(json_array_get(rows, i), i, answers);
         buf_put_str(&l->request->call->out, l->written++ == 0 ? "" : ",");
@@ -218,7 +212,7 @@ static void write_with_sizes(struct listing *l, json_t *rows)
     json_decref(rows);
 }
 
-/* The rows of the page; NULL: the request was answered. */
+/* Returns the page's rows, or NULL after an error response. */
 static json_t *choose_rows(struct api_request *r, struct topics *ts)
 {
     struct listing *l = &ts->listing;
@@ -252,8 +246,8 @@ void api_console_topics(struct api_request *r)
     listing_fini(&ts.listing);
 }
 
-/* How many partitions the topic has; 0: the request was answered. No Redis command reads a topic, so
- * a client that has not logged in gets no message. */
+/* Returns the topic's partition count, or 0 after an error response. No Redis command reads a topic, so an
+ * unauthenticated client gets no messages. */
 static uint32_t readable_partitions(struct api_request *r, struct slice name)
 {
     struct topics ts = {0};
@@ -278,20 +272,20 @@ void api_console_messages(struct api_request *r)
     struct slice name = r->path.name;
     uint32_t partitions = readable_partitions(r, name);
     int64_t index = 0, offset = -1;
-    struct buf question;
+    struct buf query;
     json_t *answer;
 
     if (partitions == 0 || !console_number(r, "partition", partitions - 1, &index) ||
         !console_number(r, "offset", INT64_MAX, &offset))
         return;
-    question = console_question(CONSOLE_MESSAGES);
-    buf_put_lslice(&question, name);
-    buf_put_uvarint(&question, (uint64_t)index);
-    buf_put_varint(&question, offset);
-    answer = console_ask_leader(r->server,
-                                topo_topic_home_by_name(r->server->topology, name, (uint32_t)index,
-                                                        partitions_count(r->server->partitions)),
-                                &question);
+    query = console_query(CONSOLE_MESSAGES);
+    buf_put_lslice(&query, name);
+    buf_put_uvarint(&query, (uint64_t)index);
+    buf_put_varint(&query, offset);
+    answer = console_query_leader(r->server,
+                                  topo_topic_home_by_name(r->server->topology, name, (uint32_t)index,
+                                                          partitions_count(r->server->partitions)),
+                                  &query);
     json_object_set_new(answer, "partitions", json_integer(partitions));
-    console_pass_on(r, answer);
+    console_forward(r, answer);
 }

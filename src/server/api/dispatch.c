@@ -1,15 +1,16 @@
-/* From a request's head to its handler: the route, the login, the tags, the vhost, the body. */
+/* Dispatches management API requests: matches the route, authenticates, checks tags and vhost access, parses
+ * the body and calls the handler. */
 #include <netinet/in.h>
 
 #include "base/budget.h"
 #include "server/api/console.h"
 
-enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_A_BYTE = 4 };
-/* Of values in memory, without their texts: in any body, and in definitions. */
-enum { VALUES_MAX = 16 << 20, DEFINED_VALUES_MAX = 768 << 20 };
+enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_PER_BYTE = 4 };
+/* Memory limits for parsed JSON, excluding string contents: for ordinary bodies and for definitions. */
+enum { VALUES_MAX = 16 << 20, DEFINITIONS_VALUES_MAX = 768 << 20 };
 
-/* OBSERVER is MANAGEMENT, but monitoring does in the place of being let into the vhost. A VISITOR
- * needs no tag, and no login where the Redis port asks for none: its handler asks the rules. */
+/* OBSERVER is like MANAGEMENT, but the monitoring tag can replace vhost access. VISITOR needs no tag, and no
+ * login if the Redis port needs none; its handler checks the access rules. */
 enum who { ANYBODY, VISITOR, MANAGEMENT, OBSERVER, POLICYMAKER, MONITORING, ADMINISTRATOR };
 
 static const struct {
@@ -34,14 +35,14 @@ static const struct route {
 #undef ROUTE
 };
 
-/* What api_admit leaves for api_serve. */
+/* State passed from api_admit to api_serve. */
 struct admitted {
     const struct route *route;
     struct api_path path;
-    struct login_proved login;
+    struct login_identity login;
     struct slice words[WORDS_MAX];
-    unsigned word_count; /* above WORDS_MAX: no route has so many */
-    uint8_t bytes[];     /* of the words */
+    unsigned word_count; /* above WORDS_MAX: matches no route */
+    uint8_t bytes[];     /* storage for the path segments */
 };
 
 /* ---- routes ---- */
@@ -63,7 +64,7 @@ static struct admitted *split(const char *path)
     return a;
 }
 
-static void name_word(struct api_path *p, struct slice member, struct slice word)
+static void bind_segment(struct api_path *p, struct slice member, struct slice word)
 {
     static const struct {
         const char *name;
@@ -86,7 +87,7 @@ static void name_word(struct api_path *p, struct slice member, struct slice word
     }
 }
 
-static bool fits(const struct route *route, const struct admitted *a, struct api_path *ret)
+static bool route_matches(const struct route *route, const struct admitted *a, struct api_path *ret)
 {
     const char *at = route->path;
     unsigned i = 0;
@@ -96,7 +97,7 @@ static bool fits(const struct route *route, const struct admitted *a, struct api
         struct slice word = slice_of(at + 1, strcspn(at + 1, "/#"));
 
         if (word.data[0] == ':')
-            name_word(ret, word, a->words[i]);
+            bind_segment(ret, word, a->words[i]);
         else if (!slice_eq(word, a->words[i]))
             return false;
         at += 1 + word.len;
@@ -110,11 +111,11 @@ static bool fits(const struct route *route, const struct admitted *a, struct api
 
 static bool find_route(struct api_request *r, struct admitted *a)
 {
-    const char *method = api_is(r, "HEAD") ? "GET" : r->call->method;
+    const char *method = api_method_is(r, "HEAD") ? "GET" : r->call->method;
     struct buf allow = {0};
 
     for (const struct route *route = routes; route < routes + ARRAY_LEN(routes); route++) {
-        if (!fits(route, a, &a->path))
+        if (!route_matches(route, a, &a->path))
             continue;
         if (strcmp(route->method, method) == 0) {
             a->route = route;
@@ -127,15 +128,15 @@ static bool find_route(struct api_request *r, struct admitted *a)
     } else if (a->route == NULL) {
         buf_put_str(&allow, "OPTIONS");
         http_call_put_header(r->call, "Allow", buf_slice(&allow));
-        api_answer(r, api_is(r, "OPTIONS") ? 200 : 405, NULL);
+        api_reply(r, api_method_is(r, "OPTIONS") ? 200 : 405, NULL);
     }
     buf_fini(&allow);
     return a->route != NULL;
 }
 
-/* ---- who asks ---- */
+/* ---- authentication and authorization ---- */
 
-/* guest with the password that everybody knows monitors, as with gomsgctl (topo_user_rights). */
+/* With its default password, guest has only monitoring rights, as in gomsgctl (topo_user_rights). */
 static unsigned tags_of(const struct topo_user *u)
 {
     enum topo_rights rights = topo_user_rights(u);
@@ -147,23 +148,23 @@ static unsigned tags_of(const struct topo_user *u)
            (topo_user_has_tag(u, "management") ? API_MANAGEMENT : 0);
 }
 
-/* Asked again when the body has come, which may take long. */
+/* Checked again after the body has arrived, which may take long. */
 static bool has_tag(struct api_request *r, const struct admitted *a)
 {
     const struct topology *v = api_pin(r);
     const struct topo_user *u;
-    bool held_back;
+    bool restricted;
 
     r->user = slice_str(a->login.user);
     u = topo_user_barred(v, r->user, true) == NULL ? topo_user_find(v, r->user) : NULL;
     r->tags = u == NULL ? 0 : tags_of(u);
-    held_back = u != NULL && topo_tags_administer(u->tags);
+    restricted = u != NULL && topo_tags_administer(u->tags);
     api_unpin(r);
     if (a->route->who == VISITOR && u != NULL)
         return true;
     if (r->tags & needs[a->route->who].tag)
         return true;
-    if (held_back)
+    if (restricted)
         return api_refuse(r, "Not administrator user: guest needs another password for this "
                              "(gomsgctl user password guest)");
     return api_refuse(r, needs[r->tags == 0 ? MANAGEMENT : a->route->who].refusal);
@@ -173,14 +174,15 @@ static bool log_in(struct api_request *r, struct admitted *a)
 {
     const struct http_call *call = r->call;
 
-    switch (logins_prove(r->server->logins, call->peer, call->from_loopback, call->user, call->password,
-                         &a->login)) {
+    switch (logins_verify(r->server->logins, call->peer, call->from_loopback, call->user, call->password,
+                          &a->login)) {
     case LOGIN_OK:
         break;
     case LOGIN_WAIT:
         return api_fail(r, 429, "too_many_requests", "too many logins from this address have failed");
     default:
-        /* With wrong credentials RabbitMQ asks for none, so that a page is not covered by a dialog. */
+        /* Like RabbitMQ, send no challenge for wrong credentials, so that no browser dialog covers the
+         * page. */
         if (call->user.data == NULL)
             http_call_put_header(r->call, "WWW-Authenticate",
                                  SLICE_LIT("Basic realm=\"RabbitMQ Management\""));
@@ -189,23 +191,23 @@ static bool log_in(struct api_request *r, struct admitted *a)
     return has_tag(r, a);
 }
 
-static bool let_in(struct api_request *r, struct admitted *a)
+static bool authorize(struct api_request *r, struct admitted *a)
 {
     struct http_call *call = r->call;
-    bool visits = a->route->who == VISITOR;
+    bool is_console = a->route->who == VISITOR;
 
-    /* A stranger's page whose name leads here is not on this machine, though its browser is. */
-    if ((visits || http_call_header(call, "Origin").len != 0) && !api_is_to_own_name(r))
+    /* DNS rebinding: a foreign page whose name resolves to this node is not local, even if the browser is. */
+    if ((is_console || http_call_header(call, "Origin").len != 0) && !api_host_is_trusted(r))
         call->from_loopback = false;
     /* By default nginx adds no forwarding header, but it speaks HTTP/1.0, which no browser does. */
-    if (visits && call->is_http_1_0)
+    if (is_console && call->is_http_1_0)
         call->from_loopback = false;
-    if (visits && !console_admits(r, call->user))
+    if (is_console && !console_admits(r, call->user))
         return false;
-    if (a->route->who != ANYBODY && !(visits && call->user.data == NULL) && !log_in(r, a))
+    if (a->route->who != ANYBODY && !(is_console && call->user.data == NULL) && !log_in(r, a))
         return false;
-    /* A browser sends the credentials that it remembers with the forms of any page. */
-    if ((visits || !api_is(r, "GET")) && api_is_from_other_site(r))
+    /* CSRF: browsers send cached credentials with forms from any page. */
+    if ((is_console || !api_method_is(r, "GET")) && api_is_cross_site(r))
         return api_refuse(r, "Pages of other sites may not change anything, or use the console");
     return true;
 }
@@ -217,7 +219,7 @@ static bool admit(struct api_request *r, struct admitted *a)
     r->route = a->route->path;
     if (__atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
         return api_fail(r, 503, "service_unavailable", "the node is starting or stopping");
-    if (!let_in(r, a))
+    if (!authorize(r, a))
         return false;
     r->call->body_max = a->route->handler == api_definitions_post || a->route->handler == api_publish
                             ? LONG_BODY_MAX
@@ -249,7 +251,7 @@ static void read_host(const struct sockaddr_storage *address, uint8_t ret[16])
         memcpy(ret, &((const struct sockaddr_in6 *)address)->sin6_addr, 16);
 }
 
-static bool may_enter(struct api_request *r, enum who who)
+static bool check_vhost(struct api_request *r, enum who who)
 {
     const struct topology *v;
     bool exists, allowed;
@@ -258,15 +260,16 @@ static bool may_enter(struct api_request *r, enum who who)
         return true;
     v = api_pin(r);
     exists = topo_vhost_find(v, r->path.vhost) != NULL;
-    allowed = api_sees(r, v, r->path.vhost) || (who == OBSERVER && (r->tags & API_MONITORING));
+    allowed = api_can_access(r, v, r->path.vhost) || (who == OBSERVER && (r->tags & API_MONITORING));
     api_unpin(r);
     if (!exists)
-        return api_is(r, "PUT") || api_is(r, "POST") ? api_fail(r, 404, "not_found", "vhost_not_found")
-                                                     : api_not_found(r);
+        return api_method_is(r, "PUT") || api_method_is(r, "POST")
+                   ? api_fail(r, 404, "not_found", "vhost_not_found")
+                   : api_not_found(r);
     return allowed || api_refuse(r, "User not authorised to access virtual host");
 }
 
-/* A form's upload (RFC 7578): the part that is named "file". Any other body is itself. */
+/* Returns the part named "file" of a form upload (RFC 7578), or else the whole body. */
 static struct slice uploaded(const struct http_call *call)
 {
     struct slice type = http_call_header(call, "Content-Type"), body = buf_slice(&call->body);
@@ -283,7 +286,7 @@ static struct slice uploaded(const struct http_call *call)
     return next == NULL ? body : slice_of(part, (size_t)(next - part));
 }
 
-/* About what jansson allocates for them: the three bytes of "{}," become some two hundred. */
+/* Estimates jansson's allocations for the values: the three bytes "{}," take about two hundred. */
 static size_t size_of_values(struct slice text)
 {
     bool quoted = false;
@@ -304,9 +307,9 @@ static size_t size_of_values(struct slice text)
 
 static bool read_body(struct api_request *r, struct slice text, bool of_definitions)
 {
-    size_t values = size_of_values(text), size = values + text.len * PARSED_A_BYTE;
+    size_t values = size_of_values(text), size = values + text.len * PARSED_PER_BYTE;
 
-    if (values > (of_definitions ? DEFINED_VALUES_MAX : VALUES_MAX))
+    if (values > (of_definitions ? DEFINITIONS_VALUES_MAX : VALUES_MAX))
         return api_bad(r, "the body has too many values");
     if (size > BUDGET_LARGE && !budget_claim(size))
         return api_fail(r, 503, "service_unavailable", "there is no memory for the request now");
@@ -319,23 +322,23 @@ static void request_fini(struct api_request *r)
 {
     access_rights_free(r->rights);
     json_decref(r->body);
-    json_decref(r->meanings);
+    json_decref(r->binding_args);
     buf_fini(&r->reason);
 }
 
 static void serve(struct api_request *r, const struct admitted *a)
 {
-    bool is_nobody = a->route->who == ANYBODY || (a->route->who == VISITOR && a->login.user[0] == '\0');
+    bool anonymous = a->route->who == ANYBODY || (a->route->who == VISITOR && a->login.user[0] == '\0');
 
-    if (!is_nobody && !has_tag(r, a))
+    if (!anonymous && !has_tag(r, a))
         return;
     read_host(&r->call->address, r->host);
     if (!(r->tags & API_ADMINISTRATOR)) {
         r->rights = access_rights_new(api_pin(r), r->user);
         api_unpin(r);
     }
-    if (may_enter(r, a->route->who) && read_body(r, r->call->body.len == 0 ? SLICE_NONE : uploaded(r->call),
-                                                 a->route->handler == api_definitions_post))
+    if (check_vhost(r, a->route->who) && read_body(r, r->call->body.len == 0 ? SLICE_NONE : uploaded(r->call),
+                                                   a->route->handler == api_definitions_post))
         a->route->handler(r);
 }
 
@@ -349,14 +352,14 @@ void api_serve(void *arg, struct http_call *call)
     request_fini(&r);
 }
 
-json_t *api_run_verb(struct server *s, void (*handler)(struct api_request *r), struct slice vhost,
-                     struct slice body, struct buf *why)
+json_t *api_run_for_ctl(struct server *s, void (*handler)(struct api_request *r), struct slice vhost,
+                        struct slice body, struct buf *why)
 {
     struct http_call call = {.method = "GET"};
     struct api_request r = {.server = s, .call = &call, .path.vhost = vhost, .tags = ~0u};
     json_t *text = NULL;
 
-    if (!may_enter(&r, ADMINISTRATOR))
+    if (!check_vhost(&r, ADMINISTRATOR))
         buf_put_str(why, "no such virtual host");
     else if (read_body(&r, body, true))
         handler(&r);

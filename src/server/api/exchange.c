@@ -1,4 +1,4 @@
-/* /api/exchanges. */
+/* Handlers for /api/exchanges. */
 #include "protocols/amqp/policy.h"
 #include "server/api/listing.h"
 
@@ -8,7 +8,7 @@ struct exchanges {
     struct api_flows flows;
 };
 
-static void ask_flows(struct api_request *r, struct exchanges *xs)
+static void query_stats(struct api_request *r, struct exchanges *xs)
 {
     if (!api_flag(r, "disable_stats"))
         api_flows_ask(r->server, &xs->flows);
@@ -53,7 +53,7 @@ void api_exchanges(struct api_request *r)
     struct exchanges xs = {0};
 
     if (listing_begin(&xs.listing, r, fill_exchange, &xs)) {
-        ask_flows(r, &xs);
+        query_stats(r, &xs);
         xs.view = api_pin(r);
         api_each_vhost(r, xs.view, add_vhost, &xs);
         listing_write(&xs.listing);
@@ -63,7 +63,7 @@ void api_exchanges(struct api_request *r)
     buf_fini(&xs.flows.sums);
 }
 
-/* What waits in a delayed-message exchange is in a hidden queue. */
+/* A delayed-message exchange keeps its pending messages in a hidden queue. */
 static void add_delayed(struct api_request *r, struct row *row, uint64_t queue_id)
 {
     struct api_count count;
@@ -82,7 +82,7 @@ void api_exchange_get(struct api_request *r)
     struct row row = {0};
     uint64_t delays_id = 0;
 
-    ask_flows(r, &xs);
+    query_stats(r, &xs);
     xs.view = api_pin(r);
     x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
     if (x != NULL) {
@@ -96,7 +96,7 @@ void api_exchange_get(struct api_request *r)
     buf_fini(&xs.flows.sums);
     if (delays_id != 0)
         add_delayed(r, &row, delays_id);
-    api_answer_row(r, row.object);
+    api_reply_row(r, row.object);
 }
 
 bool api_exchange_exists(struct api_request *r)
@@ -111,7 +111,7 @@ bool api_exchange_method(struct api_request *r, struct slice name, const json_t 
 {
     struct amqp_exchange_declare m = {.exchange = name, .type = SLICE_LIT("direct")};
     struct buf arguments = {0};
-    bool good = api_is_name(r, name) && api_member_name(r, definition, "type", &m.type) &&
+    bool good = api_check_name(r, name) && api_member_name(r, definition, "type", &m.type) &&
                 api_member_flag(r, definition, "durable", &m.durable) &&
                 api_member_flag(r, definition, "auto_delete", &m.auto_delete) &&
                 api_member_flag(r, definition, "internal", &m.internal) &&
@@ -130,7 +130,7 @@ void api_exchange_put(struct api_request *r)
     struct buf method = {0};
 
     if (api_exchange_method(r, r->path.exchange, r->body, &method) && api_amqp(r, &method))
-        api_answer_put(r, existed);
+        api_reply_put(r, existed);
 }
 
 void api_exchange_delete(struct api_request *r)
@@ -145,5 +145,5 @@ void api_exchange_delete(struct api_request *r)
         &method, AMQP_INTERNAL_SESSION_CHANNEL,
         &(struct amqp_exchange_delete){.exchange = r->path.exchange, .if_unused = api_flag(r, "if-unused")});
     if (api_amqp(r, &method))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }

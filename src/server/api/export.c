@@ -1,39 +1,39 @@
-/* GET /api/definitions: RabbitMQ's file, of one version of the topology. It has no exclusive queues,
- * and none of the exchanges that every vhost has. That of one vhost does not name it. */
+/* GET /api/definitions: exports one topology view as a RabbitMQ definitions file. Exclusive queues and
+ * predeclared exchanges are omitted. In a single-vhost export, items have no vhost member. */
 #include "cluster/topology/policy/parameter.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
 #include "server/api/request.h"
 
-struct exporting {
+struct exporter {
     struct api_request *request;
     const struct topology *view;
     struct slice vhost; /* data NULL: all */
     bool first;
-    struct buf arguments; /* of the queue in hand */
+    struct buf arguments; /* of the current queue */
 };
 
-static void put_member(struct exporting *e, const char *name, json_t *value)
+static void put_member(struct exporter *e, const char *name, json_t *value)
 {
     buf_printf(&e->request->call->out, ",\"%s\":", name);
     api_write(e->request, value);
 }
 
-/* Ends the list before it, if there is one. */
-static void begin_list(struct exporting *e, const char *name, bool behind_another)
+/* Also closes the previous list, if any. */
+static void begin_list(struct exporter *e, const char *name, bool close_previous)
 {
-    buf_printf(&e->request->call->out, "%s,\"%s\":[", behind_another ? "]" : "", name);
+    buf_printf(&e->request->call->out, "%s,\"%s\":[", close_previous ? "]" : "", name);
     e->first = true;
 }
 
-static struct buf *begin_item(struct exporting *e)
+static struct buf *begin_item(struct exporter *e)
 {
     buf_put_str(&e->request->call->out, e->first ? "\n" : ",\n");
     e->first = false;
     return &e->request->call->out;
 }
 
-static bool put_item(struct exporting *e, json_t *item)
+static bool put_item(struct exporter *e, json_t *item)
 {
     if (e->vhost.data != NULL)
         json_object_del(item, "vhost");
@@ -42,8 +42,8 @@ static bool put_item(struct exporting *e, json_t *item)
     return true;
 }
 
-/* Items of which there may be very many are written as text. */
-static struct row open_row(struct exporting *e)
+/* Item types that can be very numerous are written directly as text. */
+static struct row open_row(struct exporter *e)
 {
     struct row row = {.text = begin_item(e)};
 
@@ -51,7 +51,7 @@ static struct row open_row(struct exporting *e)
     return row;
 }
 
-static bool close_row(struct exporting *e, struct row *row)
+static bool close_row(struct exporter *e, struct row *row)
 {
     row_close(row, '}');
     http_call_spill(e->request->call);
@@ -60,12 +60,12 @@ static bool close_row(struct exporting *e, struct row *row)
 
 static bool put_user(const struct topo_user *u, void *arg)
 {
-    return put_item(arg, api_user_json(((struct exporting *)arg)->view, u));
+    return put_item(arg, api_user_json(((struct exporter *)arg)->view, u));
 }
 
 static bool put_vhost(const struct topo_vhost *vhost, void *arg)
 {
-    return put_item(arg, api_vhost_json(((struct exporting *)arg)->view, vhost->name));
+    return put_item(arg, api_vhost_json(((struct exporter *)arg)->view, vhost->name));
 }
 
 static bool put_permission(const struct topo_permission *p, void *arg)
@@ -73,24 +73,24 @@ static bool put_permission(const struct topo_permission *p, void *arg)
     return put_item(arg, api_permission_json(p));
 }
 
-static bool put_in_own_form(const struct topo_parameter *p, void *arg)
+static bool put_native(const struct topo_parameter *p, void *arg)
 {
     return put_item(arg, api_parameter_json(p, true));
 }
 
 static bool put_parameter(const struct topo_parameter *p, void *arg)
 {
-    const struct exporting *e = arg;
+    const struct exporter *e = arg;
 
     if (!parameter_is_listed(p->component) || (e->vhost.data != NULL && !slice_eq(p->scope, e->vhost)))
         return true;
     return put_item(arg, api_parameter_json(p, false));
 }
 
-/* With its type, which an import would take from the vhost otherwise. */
+/* Includes the queue type; otherwise an import would use the vhost's default. */
 static bool put_queue(const struct topo_queue *q, void *arg)
 {
-    struct exporting *e = arg;
+    struct exporter *e = arg;
     struct row row;
 
     if (q->exclusive)
@@ -119,7 +119,7 @@ static bool put_exchange(const struct topo_exchange *x, void *arg)
 
 static bool put_binding(const struct topo_binding *b, void *arg)
 {
-    struct exporting *e = arg;
+    struct exporter *e = arg;
     struct row row;
 
     if (b->kind == TOPO_TO_QUEUE && topo_queue_by_id(e->view, b->destination_id)->exclusive)
@@ -131,11 +131,11 @@ static bool put_binding(const struct topo_binding *b, void *arg)
 
 static bool put_bindings_of(const struct topo_exchange *x, void *arg)
 {
-    topo_match_all(((struct exporting *)arg)->view, x->id, put_binding, arg);
+    topo_match_all(((struct exporter *)arg)->view, x->id, put_binding, arg);
     return true;
 }
 
-static void put_of_cluster(struct exporting *e, const json_t *topic_permissions)
+static void put_cluster_items(struct exporter *e, const json_t *topic_permissions)
 {
     put_member(e, "rabbitmq_definition_format", json_string("cluster"));
     put_member(e, "original_cluster_name", api_cluster_name(e->view));
@@ -149,10 +149,10 @@ static void put_of_cluster(struct exporting *e, const json_t *topic_permissions)
     for (size_t i = 0; i < json_array_size(topic_permissions); i++)
         put_item(e, json_incref(json_array_get(topic_permissions, i)));
     begin_list(e, "global_parameters", true);
-    topo_each_parameter(e->view, PARAMETER_GLOBAL, SLICE_NONE, put_in_own_form, e);
+    topo_each_parameter(e->view, PARAMETER_GLOBAL, SLICE_NONE, put_native, e);
 }
 
-static void put_of_vhost(struct exporting *e)
+static void put_vhost_header(struct exporter *e)
 {
     json_t *vhost = api_vhost_json(e->view, e->vhost);
 
@@ -166,20 +166,20 @@ void api_definitions_get(struct api_request *r)
 {
     json_t *topic_permissions = admin_permission_list_topic(r->server, 0, NULL, NULL);
     struct slice version = amqp_front_version(r->server->amqp);
-    struct exporting e = {.request = r, .view = api_pin(r), .vhost = r->path.vhost};
-    struct audit_who who = api_who(r);
+    struct exporter e = {.request = r, .view = api_pin(r), .vhost = r->path.vhost};
+    struct audit_actor who = api_who(r);
 
     buf_put_str(&r->call->out, "{\"product_name\":\"GoMsg\",\"product_version\":\"" PACKAGE_VERSION "\"");
     put_member(&e, "rabbit_version", api_text(version));
     put_member(&e, "rabbitmq_version", api_text(version));
     if (e.vhost.data == NULL)
-        put_of_cluster(&e, topic_permissions);
+        put_cluster_items(&e, topic_permissions);
     else
-        put_of_vhost(&e);
+        put_vhost_header(&e);
     begin_list(&e, "parameters", e.vhost.data == NULL);
     topo_each_parameter(e.view, SLICE_NONE, SLICE_NONE, put_parameter, &e);
     begin_list(&e, "policies", true);
-    topo_each_parameter(e.view, PARAMETER_POLICY, e.vhost, put_in_own_form, &e);
+    topo_each_parameter(e.view, PARAMETER_POLICY, e.vhost, put_native, &e);
     begin_list(&e, "queues", true);
     topo_each_queue(e.view, e.vhost, put_queue, &e);
     begin_list(&e, "exchanges", true);
@@ -190,14 +190,14 @@ void api_definitions_get(struct api_request *r)
     api_unpin(r);
     buf_fini(&e.arguments);
     json_decref(topic_permissions);
-    if (r->route != NULL) /* it holds the hashes of passwords; a verb is told by itself */
+    if (r->route != NULL) /* exposes password hashes; subcommands are audited elsewhere */
         audit_verb(&who, "definitions.export", e.vhost, 0);
-    api_answer(r, 200, NULL);
+    api_reply(r, 200, NULL);
 }
 
 json_t *admin_definitions_export(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *text = api_run_verb(s, api_definitions_get, argc > 0 ? argv[0] : SLICE_NONE, SLICE_NONE, why);
+    json_t *text = api_run_for_ctl(s, api_definitions_get, argc > 0 ? argv[0] : SLICE_NONE, SLICE_NONE, why);
 
     return text == NULL ? NULL : json_pack("{s:o}", "text", text);
 }

@@ -1,4 +1,4 @@
-/* AMQP's field tables as JSON and back. Whole numbers become 64 bits wide, as in RabbitMQ. */
+/* Converts AMQP field tables to and from JSON. Integers become 64 bits wide, as in RabbitMQ. */
 #include <math.h>
 
 #include "server/api/request.h"
@@ -53,14 +53,14 @@ json_t *api_table_json(struct slice table)
     for (amqp_table_iter_init(&it, table); amqp_table_next(&it, &name, &v);) {
         json_t *key = api_text(name);
 
-        if (json_object_get(object, json_string_value(key)) == NULL) /* the first counts */
+        if (json_object_get(object, json_string_value(key)) == NULL) /* the first one wins */
             json_object_set_new(object, json_string_value(key), value_json(&v));
         json_decref(key);
     }
     return object;
 }
 
-/* Arguments mostly are: few, and their names need no escaping. */
+/* The common case for arguments: few entries, whose names need no escaping. */
 static bool is_plain(struct slice table)
 {
     struct amqp_table_iter it;
@@ -132,7 +132,7 @@ static bool put_value(struct api_request *r, const json_t *value, unsigned depth
         buf_put_be64(out, bits);
         return true;
     }
-    if (json_is_null(value)) { /* a headers exchange binds by the presence of a name so */
+    if (json_is_null(value)) { /* void: a headers binding then matches on presence */
         buf_put_u8(out, 'V');
         return true;
     }
@@ -158,7 +158,7 @@ static bool put_members(struct api_request *r, const json_t *container, unsigned
     for (void *at = json_object_iter(object); at != NULL; at = json_object_iter_next(object, at)) {
         struct slice name = slice_str(json_object_iter_key(at));
 
-        if (!api_is_name(r, name))
+        if (!api_check_name(r, name))
             return false;
         buf_put_u8(out, (uint8_t)name.len);
         buf_put_slice(out, name);
@@ -170,7 +170,7 @@ static bool put_members(struct api_request *r, const json_t *container, unsigned
 
 bool api_table_of(struct api_request *r, const json_t *object, struct buf *out)
 {
-    /* Erlang has written an empty object as an empty list. */
+    /* Erlang may encode an empty object as an empty list. */
     if (object == NULL || json_is_null(object) || (json_is_array(object) && json_array_size(object) == 0))
         return true;
     if (!json_is_object(object))

@@ -5,13 +5,13 @@
 #include "server/admin/admin.h"
 #include "server/api/request.h"
 
-/* `failure` NULL: it passes. Takes `more`, which may be NULL. */
-static void verdict(struct api_request *r, const char *failure, json_t *more)
+/* The check passes if `failure` is NULL. Takes ownership of `more`, which may be NULL. */
+static void respond(struct api_request *r, const char *failure, json_t *more)
 {
     json_t *body = json_pack("{s:s, s:s*}", "status", failure == NULL ? "ok" : "failed", "reason", failure);
 
     json_object_update_new(body, more);
-    api_answer(r, failure == NULL ? 200 : 503, body);
+    api_reply(r, failure == NULL ? 200 : 503, body);
 }
 
 static const char *why_not_serving(const struct api_request *r)
@@ -23,7 +23,7 @@ static const char *why_not_serving(const struct api_request *r)
 
 void api_check_serves(struct api_request *r)
 {
-    verdict(r, why_not_serving(r), NULL);
+    respond(r, why_not_serving(r), NULL);
 }
 
 void api_check_in_service(struct api_request *r)
@@ -32,10 +32,10 @@ void api_check_in_service(struct api_request *r)
     bool drained = n != NULL && n->drain != TOPO_DRAIN_NONE;
 
     api_unpin(r);
-    verdict(r, drained ? "this node is drained" : why_not_serving(r), NULL);
+    respond(r, drained ? "this node is drained" : why_not_serving(r), NULL);
 }
 
-/* A worker answers an AMQP method in the vhost. Nothing is declared, as in RabbitMQ 4. */
+/* Checks that a worker responds to an AMQP method in the vhost. Declares nothing, as in RabbitMQ 4. */
 void api_aliveness(struct api_request *r)
 {
     struct buf method = {0};
@@ -47,8 +47,9 @@ void api_aliveness(struct api_request *r)
 
 /* ---- alarms ---- */
 
-/* Takes the nodes; the first is this one. Another whose disk failed is fenced, and not among them. */
-static void judge_alarms(struct api_request *r, json_t *nodes, const char *failure)
+/* Takes ownership of `nodes`, which starts with this node. Other nodes with a failed disk are fenced and
+ * absent. */
+static void report_alarms(struct api_request *r, json_t *nodes, const char *failure)
 {
     static const char *const resources[][2] = {{"mem_alarm", "memory"}, {"disk_free_alarm", "disk"}};
     json_t *alarms = json_array();
@@ -62,9 +63,9 @@ static void judge_alarms(struct api_request *r, json_t *nodes, const char *failu
                                                         json_object_get(json_array_get(nodes, i), "name"),
                                                         "resource", resources[k][1]));
     if (json_array_size(alarms) == 0)
-        verdict(r, NULL, NULL);
+        respond(r, NULL, NULL);
     else
-        verdict(r, failure, json_pack("{s:O}", "alarms", alarms));
+        respond(r, failure, json_pack("{s:O}", "alarms", alarms));
     json_decref(alarms);
     json_decref(nodes);
 }
@@ -73,7 +74,7 @@ void api_check_alarms(struct api_request *r)
 {
     bool whole;
 
-    judge_alarms(r, api_nodes_facts(r->server, &whole), "There are alarms in effect in the cluster");
+    report_alarms(r, api_nodes_facts(r->server, &whole), "There are alarms in effect in the cluster");
 }
 
 void api_check_local_alarms(struct api_request *r)
@@ -82,13 +83,13 @@ void api_check_local_alarms(struct api_request *r)
 
     json_object_set_new(facts, "name", api_node_name(api_pin(r), topology_node_id(r->server->topology)));
     api_unpin(r);
-    judge_alarms(r, json_pack("[o]", facts), "There are alarms in effect on the node");
+    report_alarms(r, json_pack("[o]", facts), "There are alarms in effect on the node");
 }
 
 /* ---- listeners ---- */
 
-/* That member of each of this node's listeners. */
-static json_t *of_listeners(struct api_request *r, const char *member)
+/* Collects one member from each of this node's listeners. */
+static json_t *listener_values(struct api_request *r, const char *member)
 {
     json_t *facts = api_node_facts(r->server), *listeners = json_object_get(facts, "listeners");
     json_t *list = json_array();
@@ -109,25 +110,25 @@ void api_check_port(struct api_request *r)
         api_bad(r, "Invalid port");
         return;
     }
-    ports = of_listeners(r, "port");
+    ports = listener_values(r, "port");
     for (size_t i = 0; i < json_array_size(ports); i++)
         found = found || json_integer_value(json_array_get(ports, i)) == port;
     if (found)
-        verdict(r, NULL, json_pack("{s:I}", "port", (json_int_t)port));
+        respond(r, NULL, json_pack("{s:I}", "port", (json_int_t)port));
     else
-        verdict(r, "No active listener",
+        respond(r, "No active listener",
                 json_pack("{s:I, s:O}", "missing", (json_int_t)port, "ports", ports));
     json_decref(ports);
 }
 
 static bool listens(const json_t *protocols, struct slice asked)
 {
-    static const char *const others[][2] = {
+    static const char *const aliases[][2] = {
         {"amqp091", "amqp"}, {"amqp0-9-1", "amqp"}, {"amqps", "amqp/ssl"}};
 
-    for (size_t i = 0; i < ARRAY_LEN(others); i++)
-        if (slice_ieq(asked, others[i][0]))
-            asked = slice_str(others[i][1]);
+    for (size_t i = 0; i < ARRAY_LEN(aliases); i++)
+        if (slice_ieq(asked, aliases[i][0]))
+            asked = slice_str(aliases[i][1]);
     for (size_t i = 0; i < json_array_size(protocols); i++)
         if (slice_ieq(asked, json_string_value(json_array_get(protocols, i))))
             return true;
@@ -137,14 +138,14 @@ static bool listens(const json_t *protocols, struct slice asked)
 void api_check_protocol(struct api_request *r)
 {
     json_t *text = api_text(r->path.name), *asked = api_tags_of(text), *missing = json_array();
-    json_t *protocols = of_listeners(r, "protocol"), *more = json_pack("{s:o}", "protocols", protocols);
+    json_t *protocols = listener_values(r, "protocol"), *more = json_pack("{s:o}", "protocols", protocols);
 
     for (size_t i = 0; i < json_array_size(asked); i++)
         if (!listens(protocols, api_slice(json_array_get(asked, i))))
             json_array_append(missing, json_array_get(asked, i));
     if (json_array_size(missing) != 0)
         json_object_set(more, "missing", missing);
-    verdict(r, json_array_size(missing) == 0 ? NULL : "No active listener", more);
+    respond(r, json_array_size(missing) == 0 ? NULL : "No active listener", more);
     json_decref(text);
     json_decref(asked);
     json_decref(missing);
@@ -191,23 +192,23 @@ void api_check_certificates(struct api_request *r)
     if (r->server->tls != NULL)
         tls_each_certificate(r->server->tls, note_expiring, &e);
     if (json_array_size(e.rows) == 0)
-        verdict(r, NULL, NULL);
+        respond(r, NULL, NULL);
     else
-        verdict(r, "Certificates expiring", json_pack("{s:O}", "expired", e.rows));
+        respond(r, "Certificates expiring", json_pack("{s:O}", "expired", e.rows));
     json_decref(e.rows);
 }
 
-/* ---- may this node be stopped? ---- */
+/* ---- quorum-critical check ---- */
 
-/* The in-sync sets do not show a node that has just died, nor the loss of a majority. */
-static void judge_as_the_verb(struct api_request *r)
+/* The ISRs show neither a node that just died nor a lost majority, so this runs the subcommand's check. */
+static void run_quorum_check(struct api_request *r)
 {
     json_t *rows = admin_check_quorum_critical(r->server, 0, NULL, NULL), *row = json_array_get(rows, 0);
 
     if (strcmp(node_stats_text(row, "state"), "ok") == 0)
-        verdict(r, NULL, NULL);
+        respond(r, NULL, NULL);
     else
-        verdict(r, node_stats_text(row, "finding"), json_pack("{s:[]}", "partitions"));
+        respond(r, node_stats_text(row, "finding"), json_pack("{s:[]}", "partitions"));
     json_decref(rows);
 }
 
@@ -216,21 +217,21 @@ void api_check_quorum_critical(struct api_request *r)
     json_t *critical;
 
     if (!server_is_clustered(r->server)) {
-        verdict(r, NULL, json_pack("{s:s}", "reason", "single node cluster"));
+        respond(r, NULL, json_pack("{s:s}", "reason", "single node cluster"));
         return;
     }
     critical = api_critical_partitions(r->server);
     if (json_array_size(critical) == 0)
-        judge_as_the_verb(r);
+        run_quorum_check(r);
     else
-        verdict(r, "There are partitions that would lose their quorum if the target node is shut down",
+        respond(r, "There are partitions that would lose their quorum if the target node is shut down",
                 json_pack("{s:O}", "partitions", critical));
     json_decref(critical);
 }
 
-/* ---- could a client come in? ---- */
+/* ---- readiness for clients ---- */
 
-/* Each AMQP listener has the limit to itself, so the fullest one decides. */
+/* The limit applies per AMQP listener, so the fullest one decides. */
 void api_check_connection_limit(struct api_request *r)
 {
     const struct server *s = r->server;
@@ -238,11 +239,11 @@ void api_check_connection_limit(struct api_request *r)
     json_int_t limit = s->config->amqp_max_connections, most = 0;
 
     for (unsigned i = 0; i < count; i++) {
-        json_int_t taken = listener_places_taken(s->listeners[i].listener);
+        json_int_t taken = listener_slots_used(s->listeners[i].listener);
 
         most = MAX_OF(most, taken);
     }
-    verdict(r, most < limit ? NULL : "node connection limit is reached",
+    respond(r, most < limit ? NULL : "node connection limit is reached",
             json_pack("{s:I, s:I}", "limit", limit, "connections", most));
 }
 
@@ -251,5 +252,5 @@ void api_check_has_vhost(struct api_request *r)
     bool empty = api_pin(r)->vhosts.count == 0;
 
     api_unpin(r);
-    verdict(r, empty ? "the metadata store has no virtual host" : why_not_serving(r), NULL);
+    respond(r, empty ? "the metadata store has no virtual host" : why_not_serving(r), NULL);
 }

@@ -1,13 +1,13 @@
-/* POST /api/definitions. As in RabbitMQ an import adds: queues and exchanges that exist stay as they
- * are, other things are replaced, nothing is deleted. It stops at the first error and keeps what it
- * did before; so a file may be mended and imported again.
+/* POST /api/definitions: imports a RabbitMQ definitions file. As in RabbitMQ, existing queues and exchanges
+ * are kept, other objects are replaced, and nothing is deleted. The import stops at the first error without
+ * rolling back, so a corrected file can be imported again.
  *
- * A change waits for a sync, so many are under way at once: proposals by api_changes_begin, and
- * declarations on several visits, which take them in turn. */
+ * Each change waits for an fsync, so many run concurrently: proposals through api_changes_begin, and
+ * declarations round-robin over several internal AMQP sessions. */
 #include "cluster/topology/policy/parameter.h"
 #include "server/api/request.h"
 
-enum { VISITS = 32 };
+enum { SESSIONS = 32 };
 
 static struct slice text_of(const json_t *item, const char *name)
 {
@@ -30,14 +30,14 @@ static bool vhost_exists(struct api_request *r, struct slice vhost)
            api_bad(r, "Please create virtual host \"%.*s\" prior to importing definitions.", SHOWN(vhost));
 }
 
-static bool goes_on(struct api_request *r)
+static bool may_continue(struct api_request *r)
 {
     return __atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) == SERVER_READY
                ? !api_has_failed(r)
                : api_fail(r, 503, "service_unavailable", "the node is stopping");
 }
 
-/* ---- what is proposed ---- */
+/* ---- objects imported by topology proposals ---- */
 
 static bool import_user(struct api_request *r, const json_t *item)
 {
@@ -69,7 +69,7 @@ static bool import_global(struct api_request *r, const json_t *item)
 }
 
 /* rabbitmqctl of 3.10 writes the definition of an operator policy as a list of pairs. */
-static void mend_definition(json_t *value)
+static void normalize_definition(json_t *value)
 {
     const json_t *pairs = json_object_get(value, "definition");
     json_t *object;
@@ -96,7 +96,7 @@ static bool import_parameter(struct api_request *r, const json_t *item)
     if (!parameter_is_listed(component) && !slice_eq(component, PARAMETER_POLICY))
         return api_bad(r, "Validation failed\n\ncomponent %.*s not found\n", SHOWN(component));
     if (slice_eq(component, PARAMETER_OPERATOR_POLICY))
-        mend_definition(json_object_get(item, "value"));
+        normalize_definition(json_object_get(item, "value"));
     return vhost_exists(r, vhost_of(r, item)) &&
            api_put_parameter(r, component, vhost_of(r, item), text_of(item, "name"),
                              json_object_get(item, "value"));
@@ -108,7 +108,7 @@ static bool import_policy(struct api_request *r, const json_t *item)
            api_put_policy(r, PARAMETER_POLICY, vhost_of(r, item), text_of(item, "name"), item);
 }
 
-/* ---- what is declared: each appends its method, or none when there is nothing to do ---- */
+/* ---- objects declared over AMQP: each function appends a method if one is needed ---- */
 
 static bool declare_queue(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out)
 {
@@ -150,10 +150,10 @@ static bool declare_binding(struct api_request *r, struct slice vhost, const jso
     return left_out || api_binding_method(r, &ends, item, out, NULL);
 }
 
-/* In the order in which they need each other. */
+/* In dependency order. */
 static const struct kind {
     const char *name;
-    bool of_cluster; /* not imported into one vhost */
+    bool of_cluster; /* skipped in a single-vhost import */
     bool (*propose)(struct api_request *r, const json_t *item);
     bool (*declare)(struct api_request *r, struct slice vhost, const json_t *item, struct buf *out);
 } kinds[] = {
@@ -172,7 +172,7 @@ static const struct kind {
 static void propose_all(struct api_request *r, const struct kind *kind, const json_t *items)
 {
     api_changes_begin(r);
-    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++) {
+    for (size_t i = 0; i < json_array_size(items) && may_continue(r); i++) {
         r->item = json_array_get(items, i);
         (void)kind->propose(r, r->item);
     }
@@ -182,7 +182,7 @@ static void propose_all(struct api_request *r, const struct kind *kind, const js
 
 static void await_answer(struct api_request *r, struct amqp_internal_session *v, const json_t *item)
 {
-    if (amqp_internal_session_hear(v))
+    if (amqp_internal_session_recv(v))
         return;
     r->item = item;
     if (v->code == AMQP_INTERNAL_ERROR || v->code == AMQP_RESOURCE_ERROR)
@@ -194,36 +194,36 @@ static void await_answer(struct api_request *r, struct amqp_internal_session *v,
 static void declare_in(struct api_request *r, const struct kind *kind, struct slice vhost,
                        const json_t *items)
 {
-    struct amqp_internal_session *visits = mem_calloc(VISITS, sizeof(*visits));
-    const json_t *asked[VISITS] = {0};
+    struct amqp_internal_session *sessions = mem_calloc(SESSIONS, sizeof(*sessions));
+    const json_t *in_flight[SESSIONS] = {0};
     struct buf method = {0};
     size_t sent = 0;
 
-    for (size_t i = 0; i < json_array_size(items) && goes_on(r); i++) {
-        struct amqp_internal_session *v = &visits[sent % VISITS];
+    for (size_t i = 0; i < json_array_size(items) && may_continue(r); i++) {
+        struct amqp_internal_session *v = &sessions[sent % SESSIONS];
 
         buf_clear(&method);
         r->item = json_array_get(items, i);
         if (!kind->declare(r, vhost, r->item, &method) || method.len == 0)
             continue;
-        if (sent++ < VISITS)
+        if (sent++ < SESSIONS)
             api_internal_session(r, vhost, true, v);
         else
-            await_answer(r, v, asked[v - visits]);
-        asked[v - visits] = json_array_get(items, i);
+            await_answer(r, v, in_flight[v - sessions]);
+        in_flight[v - sessions] = json_array_get(items, i);
         buf_put_slice(&v->out, buf_slice(&method));
         amqp_internal_session_send(v);
     }
-    for (size_t i = 0; i < MIN_OF(sent, (size_t)VISITS); i++) {
-        await_answer(r, &visits[i], asked[i]);
-        amqp_internal_session_end(&visits[i]);
+    for (size_t i = 0; i < MIN_OF(sent, (size_t)SESSIONS); i++) {
+        await_answer(r, &sessions[i], in_flight[i]);
+        amqp_internal_session_end(&sessions[i]);
     }
     r->item = NULL;
     buf_fini(&method);
-    mem_free(visits);
+    mem_free(sessions);
 }
 
-/* A visit is in one vhost, and a file has its items in any order. */
+/* Groups the items by vhost, because an internal session belongs to one vhost. */
 static void declare_all(struct api_request *r, const struct kind *kind, const json_t *items)
 {
     json_t *by_vhost = json_object();
@@ -247,7 +247,7 @@ static void declare_all(struct api_request *r, const struct kind *kind, const js
 
 void api_definitions_post(struct api_request *r)
 {
-    for (const struct kind *kind = kinds; kind < kinds + ARRAY_LEN(kinds) && goes_on(r); kind++) {
+    for (const struct kind *kind = kinds; kind < kinds + ARRAY_LEN(kinds) && may_continue(r); kind++) {
         const json_t *items = json_object_get(r->body, kind->name);
 
         if (items == NULL || json_is_null(items) || (kind->of_cluster && r->path.vhost.data != NULL))
@@ -260,12 +260,12 @@ void api_definitions_post(struct api_request *r)
             declare_all(r, kind, items);
     }
     if (!api_has_failed(r))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 json_t *admin_definitions_import(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *text = api_run_verb(s, api_definitions_post, argc > 1 ? argv[1] : SLICE_NONE, argv[0], why);
+    json_t *text = api_run_for_ctl(s, api_definitions_post, argc > 1 ? argv[1] : SLICE_NONE, argv[0], why);
 
     if (text == NULL)
         return NULL;

@@ -10,7 +10,7 @@ enum { PAGE_SIZE_DEFAULT = 100, PAGE_SIZE_MAX = 500, COLUMNS_MAX = 2048, STEPS_M
 
 /* ---- columns ---- */
 
-static json_t *follow(json_t *object, struct slice path)
+static json_t *get_path(json_t *object, struct slice path)
 {
     while (object != NULL && path.len != 0) {
         struct slice name = slice_cut(&path, '.');
@@ -22,7 +22,7 @@ static json_t *follow(json_t *object, struct slice path)
 
 static void copy_column(json_t *to, json_t *from, struct slice path)
 {
-    json_t *value = path.len == 0 ? NULL : follow(from, path);
+    json_t *value = path.len == 0 ? NULL : get_path(from, path);
 
     while (value != NULL) {
         struct slice name = slice_cut(&path, '.');
@@ -51,8 +51,8 @@ static struct row blank_row(struct slice columns)
     return (struct row){.columns = columns, .ruled_out = row_rule_out(columns)};
 }
 
-/* Takes the object. */
-static json_t *pick(json_t *object, struct slice columns)
+/* Takes ownership of `object`. */
+static json_t *select_columns(json_t *object, struct slice columns)
 {
     json_t *picked;
 
@@ -65,7 +65,7 @@ static json_t *pick(json_t *object, struct slice columns)
     return picked;
 }
 
-/* ---- choosing ---- */
+/* ---- filtering and sorting ---- */
 
 static bool read_pages(struct listing *l)
 {
@@ -105,7 +105,7 @@ bool listing_begin(struct listing *l, struct api_request *r, listing_fill *fill,
     return read_pages(l);
 }
 
-static bool holds(struct slice text, struct slice part)
+static bool contains_nocase(struct slice text, struct slice part)
 {
     for (size_t at = 0; at + part.len <= text.len; at++) {
         size_t same = 0;
@@ -118,13 +118,13 @@ static bool holds(struct slice text, struct slice part)
     return false;
 }
 
-/* A pattern that gives up on one name would take as long for each. */
-static bool name_fits(struct listing *l, struct slice name)
+/* Fails the request if the regex hits its step limit, because other names would take as long. */
+static bool name_matches(struct listing *l, struct slice name)
 {
     enum pattern_result result;
 
     if (l->pattern == NULL)
-        return holds(name, l->name);
+        return contains_nocase(name, l->name);
     if (api_has_failed(l->request))
         return false;
     result = pattern_match_counted(l->pattern, name, &l->steps);
@@ -133,8 +133,8 @@ static bool name_fits(struct listing *l, struct slice name)
     return result == PATTERN_MATCHES;
 }
 
-/* Most long lists are sorted by a count, and text is far quicker than an object. False: the row is
- * neither empty nor {"SORT":123. */
+/* Fast path: most long lists are sorted by a count, and text is much faster than an object. Returns false if
+ * the row is neither empty nor {"SORT":123. */
 static bool key_from_text(struct listing *l, struct listing_entry *e)
 {
     struct row row = l->blank;
@@ -164,7 +164,7 @@ static void key_from_object(struct listing *l, struct listing_entry *e)
         l->scratch = json_object();
     row.object = l->scratch;
     l->fill(&row, e->item, l->arg);
-    key = follow(row.object, l->sort);
+    key = get_path(row.object, l->sort);
     if (json_is_number(key)) {
         e->rank = LISTING_NUMBER;
         e->number = json_number_value(key);
@@ -188,7 +188,7 @@ static void find_key(struct listing *l, struct listing_entry *e)
 void listing_add(struct listing *l, struct slice name, const void *item)
 {
     l->total++;
-    if (!name_fits(l, name))
+    if (!name_matches(l, name))
         return;
     VEC_RESERVE(l->entries, l->count, l->cap, 64);
     l->entries[l->count] = (struct listing_entry){.item = item, .place = (uint32_t)l->count};
@@ -209,7 +209,7 @@ static int compare_entries(const void *left, const void *right)
     return order != 0 ? order : (a->place > b->place) - (a->place < b->place);
 }
 
-/* Items mostly come in the order of their names, which is the order that is mostly asked for. */
+/* Items usually arrive sorted by name, which is also the most common requested order. */
 static void sort_entries(struct listing *l)
 {
     for (size_t i = 1; l->sort.len != 0 && i < l->count; i++) {
@@ -240,7 +240,7 @@ bool listing_open(struct listing *l)
     sort_entries(l);
     l->blank = blank_row(columns);
     if (columns.len != 0 && memchr(columns.data, '.', columns.len) != NULL)
-        l->as_text = false; /* parts of members are picked from an object */
+        l->as_text = false; /* nested columns need an object */
     l->first = l->page == 0 ? 0 : (size_t)((l->page - 1) * l->page_size);
     l->end = l->page == 0 ? l->count : MIN_OF(l->first + (size_t)l->page_size, l->count);
     if (l->first > l->count)
@@ -268,7 +268,7 @@ void listing_put(struct listing *l, const void *item)
     }
     row.object = json_object();
     l->fill(&row, item, l->arg);
-    api_write(l->request, pick(row.object, row.columns));
+    api_write(l->request, select_columns(row.object, row.columns));
 }
 
 void listing_close(struct listing *l)
@@ -282,7 +282,7 @@ void listing_close(struct listing *l)
                    ",\"filtered_count\":%zu,\"item_count\":%zu,\"page\":%lld,\"page_count\":%zu,"
                    "\"page_size\":%zu,\"total_count\":%zu}",
                    l->count, l->written, (long long)l->page, (l->count + size - 1) / size, size, l->total);
-    api_answer(l->request, 200, NULL);
+    api_reply(l->request, 200, NULL);
 }
 
 void listing_write(struct listing *l)
@@ -311,7 +311,7 @@ static void copy_row(struct row *row, const void *item, void *arg)
     json_object_update(row->object, (json_t *)item);
 }
 
-void api_answer_rows(struct api_request *r, json_t *rows)
+void api_reply_rows(struct api_request *r, json_t *rows)
 {
     struct listing l;
 
@@ -327,10 +327,10 @@ void api_answer_rows(struct api_request *r, json_t *rows)
     json_decref(rows);
 }
 
-void api_answer_row(struct api_request *r, json_t *object)
+void api_reply_row(struct api_request *r, json_t *object)
 {
     if (object == NULL)
         api_not_found(r);
     else
-        api_answer(r, 200, pick(object, columns_of(r)));
+        api_reply(r, 200, select_columns(object, columns_of(r)));
 }

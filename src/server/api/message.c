@@ -1,13 +1,13 @@
-/* Publishing one message and getting some, as a client with confirms and acknowledgements does. */
+/* Handlers that publish one message and get messages, acting as an AMQP client with confirms and acks. */
 #include <ctype.h>
 
 #include "sasl/base64.h"
 #include "server/api/request.h"
 
-/* No more are got in one request, whatever its count. */
-enum { GOT_BYTES_MAX = 256 << 20 };
+/* Limit per get request, regardless of its count. */
+enum { GET_BYTES_MAX = 256 << 20 };
 
-/* ---- properties, by the rows of properties.def ---- */
+/* ---- message properties, generated from properties.def ---- */
 
 static bool read_shortstr(struct api_request *r, const json_t *all, const char *name, struct buf *space,
                           struct slice *ret)
@@ -62,7 +62,7 @@ static bool write_properties(struct api_request *r, const json_t *all, struct bu
     return good;
 }
 
-/* RabbitMQ writes none as an empty list. */
+/* RabbitMQ encodes empty properties as an empty list. */
 static json_t *properties_json(struct slice raw)
 {
     struct amqp_properties p;
@@ -85,7 +85,7 @@ static json_t *properties_json(struct slice raw)
 
 /* ---- publish ---- */
 
-/* base64(1) and MIME break lines; RabbitMQ passes over white space. */
+/* base64(1) and MIME wrap lines, and RabbitMQ ignores whitespace. */
 static bool read_base64(struct buf *out, struct slice text)
 {
     struct buf dense = {0};
@@ -129,7 +129,7 @@ static void publish(struct api_request *r, struct slice key, struct slice proper
         &(struct amqp_basic_publish){.exchange = r->path.exchange, .routing_key = key, .mandatory = true});
     amqp_put_content(&v.out, AMQP_INTERNAL_SESSION_CHANNEL, AMQP_INTERNAL_SESSION_FRAME_MAX, properties,
                      payload);
-    while (amqp_internal_session_hear(&v) && v.method == AMQP_ID_basic_return)
+    while (amqp_internal_session_recv(&v) && v.method == AMQP_ID_basic_return)
         routed = false;
     if (v.code == AMQP_PRECONDITION_FAILED)
         api_bad(r, "406 PRECONDITION_FAILED - %s", v.text);
@@ -138,7 +138,7 @@ static void publish(struct api_request *r, struct slice key, struct slice proper
     else if (v.method != AMQP_ID_basic_ack)
         api_bad(r, "Unable to publish message. Check queue limits.");
     else
-        api_answer(r, 200, json_pack("{s:b}", "routed", routed));
+        api_reply(r, 200, json_pack("{s:b}", "routed", routed));
     amqp_internal_session_end(&v);
 }
 
@@ -167,13 +167,13 @@ static const struct ackmode {
                 {"reject_requeue_true", false, true},
                 {"reject_requeue_false", false, false}};
 
-struct getting {
+struct get_options {
     const struct ackmode *mode;
     int64_t count, truncate;
     bool base64;
 };
 
-static bool read_getting(struct api_request *r, struct getting *g)
+static bool read_get_options(struct api_request *r, struct get_options *g)
 {
     struct slice mode = api_slice(json_object_get(r->body, "ackmode"));
     struct slice encoding = api_slice(json_object_get(r->body, "encoding"));
@@ -195,13 +195,13 @@ static bool read_getting(struct api_request *r, struct getting *g)
 }
 
 /* Returns its delivery tag. */
-static uint64_t write_message(struct api_request *r, const struct getting *g,
+static uint64_t write_message(struct api_request *r, const struct get_options *g,
                               const struct amqp_internal_session *v)
 {
     struct slice body = slice_of(v->body.data, MIN_OF(v->body.len, (size_t)g->truncate));
     json_t *payload = g->base64 ? NULL : json_stringn(body.len == 0 ? "" : (const char *)body.data, body.len);
     const char *encoding = payload != NULL ? "string" : "base64";
-    struct reader fields = reader_of(v->fields); /* a routing key need not be UTF-8, as the codec wants */
+    struct reader fields = reader_of(v->fields); /* not the codec, which requires a UTF-8 routing key */
     uint64_t tag = reader_be64(&fields);
     bool redelivered = reader_u8(&fields) & 1;
     struct slice exchange = reader_slice(&fields, reader_u8(&fields));
@@ -223,17 +223,17 @@ static uint64_t write_message(struct api_request *r, const struct getting *g,
     return tag;
 }
 
-/* Messages are settled when all of the answer is written: one that cannot be given takes none away. */
-static void get(struct api_request *r, const struct getting *g, struct amqp_internal_session *v)
+/* Settles only after the whole response is buffered, so a failure to build it loses no message. */
+static void get(struct api_request *r, const struct get_options *g, struct amqp_internal_session *v)
 {
     struct http_call *call = r->call;
     uint64_t last = 0;
 
     buf_put_u8(&call->out, '[');
-    for (int64_t i = 0; i < g->count && call->spilled < GOT_BYTES_MAX && call->spill_err == 0; i++) {
+    for (int64_t i = 0; i < g->count && call->spilled < GET_BYTES_MAX && call->spill_err == 0; i++) {
         amqp_put_basic_get(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
                            &(struct amqp_basic_get){.queue = r->path.queue});
-        if (!amqp_internal_session_hear(v) || v->method != AMQP_ID_basic_get_ok)
+        if (!amqp_internal_session_recv(v) || v->method != AMQP_ID_basic_get_ok)
             break;
         buf_put_str(&call->out, i == 0 ? "" : ",");
         last = write_message(r, g, v);
@@ -247,19 +247,19 @@ static void get(struct api_request *r, const struct getting *g, struct amqp_inte
         amqp_put_basic_nack(&v->out, AMQP_INTERNAL_SESSION_CHANNEL,
                             &(struct amqp_basic_nack){last, true, g->mode->requeue});
     if (amqp_internal_session_settle(v))
-        api_answer(r, 200, NULL);
+        api_reply(r, 200, NULL);
     else
         api_internal_session_failed(r, v);
 }
 
 void api_get_messages(struct api_request *r)
 {
-    struct getting g = {.truncate = INT64_MAX};
+    struct get_options g = {.truncate = INT64_MAX};
     struct amqp_internal_session v;
 
     if (api_queue_id(r) == 0) {
         api_fail(r, 404, "not_found", "queue_not_found");
-    } else if (read_getting(r, &g)) {
+    } else if (read_get_options(r, &g)) {
         api_internal_session(r, r->path.vhost, false, &v);
         get(r, &g, &v);
         amqp_internal_session_end(&v);

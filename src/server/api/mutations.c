@@ -1,11 +1,11 @@
-/* The ways in which a request changes something. What AMQP has a method for goes by a visit, so that
- * its checks exist once; vhosts, users and parameters are proposed to the topology. */
+/* Executes the changes that API requests make. Operations with an AMQP method use an internal AMQP session,
+ * so their validation exists only once. Vhosts, users and parameters are proposed to the topology. */
 #include <semaphore.h>
 
 #include "cluster/topology/precondition.h"
 #include "server/api/request.h"
 
-enum { TOGETHER_MAX = 128 };
+enum { IN_FLIGHT_MAX = 128 };
 
 struct api_changes {
     sem_t answers;
@@ -13,20 +13,20 @@ struct api_changes {
     struct change {
         struct topology_proposal proposal;
         sem_t *answers;
-        const json_t *item;         /* the request's, when it was proposed */
+        const json_t *item;         /* r->item at the time of the proposal */
         struct api_guarded guarded; /* all zero: it has no guard */
-    } all[TOGETHER_MAX];
+    } all[IN_FLIGHT_MAX];
 };
 
-static bool judge(struct api_request *r, struct topology_proposal *p)
+static bool check_result(struct api_request *r, struct topology_proposal *p)
 {
     buf_fini(&p->command);
     switch (p->err) {
     case 0:
-    case ERR_EXISTS: /* another request made the vhost meanwhile */
+    case ERR_EXISTS: /* a concurrent request created the vhost */
         return true;
     case ERR_NOT_FOUND:
-        return api_is(r, "DELETE") ? api_not_found(r) : api_bad(r, "vhost_or_user_not_found");
+        return api_method_is(r, "DELETE") ? api_not_found(r) : api_bad(r, "vhost_or_user_not_found");
     case ERR_UNSUPPORTED:
     case ERR_INVALID:
     case ERR_LIMIT:
@@ -37,7 +37,7 @@ static bool judge(struct api_request *r, struct topology_proposal *p)
     }
 }
 
-static void answered(struct topology_proposal *p)
+static void proposal_done(struct topology_proposal *p)
 {
     sem_post(CONTAINER_OF(p, struct change, proposal)->answers);
 }
@@ -47,7 +47,7 @@ static void prepare(struct api_request *r, struct buf *command, struct change *c
     c->proposal = (struct topology_proposal){.command = *command};
     *command = (struct buf){0};
     if (audit_is_on()) {
-        struct audit_who who = api_who(r);
+        struct audit_actor who = api_who(r);
 
         audit_proposal_of(&c->proposal, api_pin(r), &who);
         api_unpin(r);
@@ -62,8 +62,8 @@ static bool make(struct api_request *r, const struct api_guarded *g, struct buf 
     return false;
 }
 
-/* Of a change that was answered. */
-static bool conclude(struct api_request *r, struct change *c)
+/* Handles a completed proposal, and retries it if its guard failed. */
+static bool finish_change(struct api_request *r, struct change *c)
 {
     for (unsigned i = 1; i < TOPO_GUARD_TRIES && c->proposal.err == ERR_MISMATCH && c->guarded.make != NULL;
          i++) {
@@ -77,7 +77,7 @@ static bool conclude(struct api_request *r, struct change *c)
         prepare(r, &command, c);
         c->proposal.err = topology_propose_wait(r->server->topology, &c->proposal);
     }
-    return judge(r, &c->proposal);
+    return check_result(r, &c->proposal);
 }
 
 static bool await_all(struct api_request *r)
@@ -89,7 +89,7 @@ static bool await_all(struct api_request *r)
             continue;
     for (unsigned i = 0; i < c->count; i++) {
         r->item = c->all[i].item;
-        (void)conclude(r, &c->all[i]);
+        (void)finish_change(r, &c->all[i]);
     }
     c->count = 0;
     return !api_has_failed(r);
@@ -97,19 +97,19 @@ static bool await_all(struct api_request *r)
 
 static bool propose(struct api_request *r, struct buf *command, struct api_guarded g)
 {
-    struct change alone, *c = r->changes == NULL ? &alone : &r->changes->all[r->changes->count++];
+    struct change single, *c = r->changes == NULL ? &single : &r->changes->all[r->changes->count++];
 
     prepare(r, command, c);
     c->guarded = g;
     c->item = r->item;
     if (r->changes == NULL) {
         c->proposal.err = topology_propose_wait(r->server->topology, &c->proposal);
-        return conclude(r, c);
+        return finish_change(r, c);
     }
     c->answers = &r->changes->answers;
-    c->proposal.done = answered;
+    c->proposal.done = proposal_done;
     topology_propose(r->server->topology, &c->proposal);
-    return r->changes->count < TOGETHER_MAX || await_all(r);
+    return r->changes->count < IN_FLIGHT_MAX || await_all(r);
 }
 
 bool api_propose(struct api_request *r, struct buf *command)
@@ -140,10 +140,10 @@ bool api_changes_end(struct api_request *r)
     return done;
 }
 
-bool api_verb(struct api_request *r, const char *name, admin_handler *handler, unsigned argc,
-              const struct slice *argv)
+bool api_subcommand(struct api_request *r, const char *name, admin_handler *handler, unsigned argc,
+                    const struct slice *argv)
 {
-    struct audit_who who = api_who(r);
+    struct audit_actor who = api_who(r);
     struct buf why = {0}, arguments = {0};
     json_t *answer = handler(r->server, argc, argv, &why);
     bool done = answer != NULL;
@@ -198,7 +198,7 @@ bool api_amqp(struct api_request *r, struct buf *method)
     api_internal_session(r, r->path.vhost, false, &v);
     v.out = *method;
     *method = (struct buf){0};
-    done = amqp_internal_session_hear(&v) || api_internal_session_failed(r, &v);
+    done = amqp_internal_session_recv(&v) || api_internal_session_failed(r, &v);
     amqp_internal_session_end(&v);
     return done;
 }

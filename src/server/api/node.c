@@ -3,12 +3,12 @@
 
 struct nodes {
     const struct topology *view;
-    json_t *facts, *rows;
-    bool majority; /* without one nobody is fenced */
+    json_t *info, *rows;
+    bool majority; /* fencing needs one */
 };
 
-/* "partitions" are those of the network, which RabbitMQ's nodes may live on in; these cannot.
- * Older releases of the Rust client refuse a node without enabled_plugins, run_queue and proc_total. */
+/* "partitions" lists network partitions, in which RabbitMQ nodes can keep serving but GoMsg nodes cannot.
+ * Older releases of the Rust client reject a node without enabled_plugins, run_queue and proc_total. */
 static bool add_node(const struct topo_node *n, void *arg)
 {
     struct nodes *ns = arg;
@@ -18,9 +18,9 @@ static bool add_node(const struct topo_node *n, void *arg)
                   n->drain != TOPO_DRAIN_NONE, "partitions", "rates_mode", "basic", "enabled_plugins",
                   "rabbitmq_management", "run_queue", 0, "proc_total", 0);
 
-    for (size_t i = 0; i < json_array_size(ns->facts); i++)
-        if (json_integer_value(json_object_get(json_array_get(ns->facts, i), "id")) == n->id)
-            json_object_update(row, json_array_get(ns->facts, i));
+    for (size_t i = 0; i < json_array_size(ns->info); i++)
+        if (json_integer_value(json_object_get(json_array_get(ns->info, i), "id")) == n->id)
+            json_object_update(row, json_array_get(ns->info, i));
     if (!ns->majority)
         json_object_set_new(row, "running", json_boolean(json_object_get(row, "id") != NULL));
     json_array_append_new(ns->rows, row);
@@ -30,7 +30,7 @@ static bool add_node(const struct topo_node *n, void *arg)
 void api_nodes(struct api_request *r)
 {
     bool whole;
-    struct nodes ns = {.facts = api_nodes_facts(r->server, &whole), .rows = json_array()};
+    struct nodes ns = {.info = api_nodes_facts(r->server, &whole), .rows = json_array()};
     json_t *named = NULL;
 
     ns.majority = server_has_majority(r->server);
@@ -41,9 +41,9 @@ void api_nodes(struct api_request *r)
         if (slice_eq(r->path.name, api_slice(json_object_get(json_array_get(ns.rows, i), "name"))))
             named = json_array_get(ns.rows, i);
     if (r->path.name.data == NULL)
-        api_answer_rows(r, json_incref(ns.rows));
+        api_reply_rows(r, json_incref(ns.rows));
     else
-        api_answer_row(r, json_incref(named));
+        api_reply_row(r, json_incref(named));
     json_decref(ns.rows);
-    json_decref(ns.facts);
+    json_decref(ns.info);
 }

@@ -1,5 +1,5 @@
-/* A browser on a trusted machine also runs the pages of strangers. Such a page can send forms to this
- * node, and by DNS rebinding it can make its own name lead here and read the answers. */
+/* Protects against CSRF and DNS rebinding. A browser on a trusted machine also runs untrusted pages. These
+ * can submit forms to this node or, by pointing their own name at it, read its responses. */
 #include <arpa/inet.h>
 
 #include "server/api/console.h"
@@ -28,7 +28,7 @@ static bool is_address(struct slice host)
     return inet_pton(AF_INET, text, &unused) == 1 || inet_pton(AF_INET6, text, &unused) == 1;
 }
 
-bool api_is_to_own_name(const struct api_request *r)
+bool api_host_is_trusted(const struct api_request *r)
 {
     struct slice host = host_of(http_call_header(r->call, "Host"));
     struct slice advertised = host_of(slice_str(r->server->config->http_advertise));
@@ -38,9 +38,9 @@ bool api_is_to_own_name(const struct api_request *r)
     return host.len == 0 || is_address(host) || slice_ieq(host, "localhost") || slice_ieq(host, name);
 }
 
-/* Browsers send Sec-Fetch-Site only over TLS and to loopback, but Origin with every change. Behind a
- * proxy Host may be another one; a page of another site cannot add a header without being asked to. */
-bool api_is_from_other_site(const struct api_request *r)
+/* Browsers send Sec-Fetch-Site only over TLS and to loopback, but send Origin with every state-changing
+ * request. A proxy may rewrite Host. A cross-site page cannot add custom headers without CORS permission. */
+bool api_is_cross_site(const struct api_request *r)
 {
     struct slice site = http_call_header(r->call, "Sec-Fetch-Site");
     struct slice origin = http_call_header(r->call, "Origin"), host = http_call_header(r->call, "Host");

@@ -1,4 +1,4 @@
-/* /api/overview, and the small routes by which tools find out what they talk to. */
+/* Handlers for /api/overview and the discovery routes: version, auth and feature flags. */
 #include "base/features.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/listing.h"
@@ -67,8 +67,8 @@ static void add_totals(struct api_request *r, struct row *row)
     json_object_set_new(row->object, "object_totals", objects);
 }
 
-/* Nodes count messages as a whole, not by vhost: so only monitoring is told. */
-static void add_of_nodes(struct api_request *r, json_t *overview)
+/* Message counters are per node, not per vhost, so only monitoring users see them. */
+static void add_node_stats(struct api_request *r, json_t *overview)
 {
     bool whole = false;
     json_t *nodes = r->tags & API_MONITORING ? api_nodes_facts(r->server, &whole) : NULL;
@@ -111,24 +111,24 @@ void api_overview(struct api_request *r)
     if (row_wants(&row, "queue_totals") || row_wants(&row, "object_totals"))
         add_totals(r, &row);
     if (row_wants(&row, "message_stats") || row_wants(&row, "listeners") || row_wants(&row, "churn_rates"))
-        add_of_nodes(r, row.object);
-    api_answer_row(r, row.object);
+        add_node_stats(r, row.object);
+    api_reply_row(r, row.object);
 }
 
 void api_version(struct api_request *r)
 {
-    api_answer(r, 200, api_text(amqp_front_version(r->server->amqp)));
+    api_reply(r, 200, api_text(amqp_front_version(r->server->amqp)));
 }
 
-/* Tokens come in the place of the password; no page sends anybody to fetch one. */
+/* Tokens are passed as passwords; there is no OAuth login flow. */
 void api_auth(struct api_request *r)
 {
-    api_answer(r, 200, json_pack("{s:b}", "oauth_enabled", 0));
+    api_reply(r, 200, json_pack("{s:b}", "oauth_enabled", 0));
 }
 
 void api_none(struct api_request *r)
 {
-    api_answer(r, 200, json_array());
+    api_reply(r, 200, json_array());
 }
 
 static json_t *flag_take(json_t *name, const char *description, bool enabled)
@@ -138,7 +138,7 @@ static json_t *flag_take(json_t *name, const char *description, bool enabled)
                      "gomsg");
 }
 
-/* Feature levels are what this server has in their place; they rise by themselves (rule 10, levels). */
+/* GoMsg has feature levels instead of feature flags, and raises them automatically (rule 10, levels). */
 static json_t *feature_flags(struct api_request *r)
 {
     uint32_t reached = api_pin(r)->level;
@@ -157,10 +157,10 @@ static json_t *feature_flags(struct api_request *r)
 
 void api_feature_flags(struct api_request *r)
 {
-    api_answer_rows(r, feature_flags(r));
+    api_reply_rows(r, feature_flags(r));
 }
 
-/* Tools enable all that they have listed. A level that is not reached cannot be hurried. */
+/* Tools enable every flag they list. A level that has not been reached cannot be forced. */
 void api_feature_flag_enable(struct api_request *r)
 {
     json_t *flags = feature_flags(r);
@@ -174,7 +174,7 @@ void api_feature_flag_enable(struct api_request *r)
     }
     json_decref(flags);
     if (enabled)
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
     else
         api_bad(r, "unsupported");
 }

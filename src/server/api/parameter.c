@@ -1,5 +1,5 @@
-/* Policies, operator policies, limits, parameters and global parameters: all are parameters of the
- * topology (cluster/topology/policy/parameter.h), and each has its own form in JSON. */
+/* Handlers for policies, operator policies, limits, parameters and global parameters. All are stored as
+ * topology parameters (cluster/topology/policy/parameter.h), but each has its own JSON format. */
 #include "cluster/topology/policy/parameter.h"
 
 #include "cluster/topology/policy/policy.h"
@@ -45,7 +45,7 @@ static bool is_shown(const struct parameters *ps, const struct topo_parameter *p
         return true;
     if (slice_eq(p->component, PARAMETER_USER_LIMITS))
         return (r->tags & API_MONITORING) || slice_eq(p->scope, r->user);
-    return api_sees(r, ps->view, p->scope);
+    return api_can_access(r, ps->view, p->scope);
 }
 
 static bool add_parameter(const struct topo_parameter *p, void *arg)
@@ -67,7 +67,7 @@ void api_parameters(struct api_request *r)
 
     topo_each_parameter(ps.view, r->path.component, scope_of(r), add_parameter, &ps);
     api_unpin(r);
-    api_answer_rows(r, ps.rows);
+    api_reply_rows(r, ps.rows);
 }
 
 static json_t *find(struct api_request *r)
@@ -83,7 +83,7 @@ static json_t *find(struct api_request *r)
 
 void api_parameter_get(struct api_request *r)
 {
-    api_answer_row(r, find(r));
+    api_reply_row(r, find(r));
 }
 
 /* ---- changing ---- */
@@ -115,7 +115,7 @@ bool api_put_policy(struct api_request *r, struct slice component, struct slice 
     return done;
 }
 
-/* /api/parameters is no way around the routes that ask for an administrator. */
+/* Keeps /api/parameters from bypassing the routes that require an administrator. */
 static bool may_change(struct api_request *r)
 {
     struct slice component = r->path.component;
@@ -144,7 +144,7 @@ void api_parameter_put(struct api_request *r)
     json_t *old = find(r);
 
     if (may_change(r) && put(r))
-        api_answer_put(r, old != NULL);
+        api_reply_put(r, old != NULL);
     json_decref(old);
 }
 
@@ -156,12 +156,12 @@ void api_parameter_delete(struct api_request *r)
         return;
     topo_cmd_parameter_delete(&command, r->path.component, scope_of(r), r->path.name);
     if (api_propose(r, &command))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 static bool put_limit(struct api_request *r, const struct api_guarded *g, struct buf *out)
 {
-    const json_t *value = api_is(r, "PUT") ? json_object_get(r->body, "value") : NULL;
+    const json_t *value = api_method_is(r, "PUT") ? json_object_get(r->body, "value") : NULL;
     char *limit = mem_strdup_slice(g->name);
     struct buf why = {0};
     bool good = parameter_put_member(out, api_pin(r), r->path.component, scope_of(r), limit, value, &why);
@@ -173,9 +173,9 @@ static bool put_limit(struct api_request *r, const struct api_guarded *g, struct
 
 void api_limit_change(struct api_request *r)
 {
-    if ((!api_is(r, "PUT") || api_require(r, r->body, "value")) &&
+    if ((!api_method_is(r, "PUT") || api_require(r, r->body, "value")) &&
         api_propose_guarded(r, (struct api_guarded){.make = put_limit, .name = r->path.name}))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 /* ---- the cluster's name ---- */
@@ -185,7 +185,7 @@ void api_cluster_name_get(struct api_request *r)
     json_t *name = api_cluster_name(api_pin(r));
 
     api_unpin(r);
-    api_answer(r, 200, json_pack("{s:o}", "name", name));
+    api_reply(r, 200, json_pack("{s:o}", "name", name));
 }
 
 void api_cluster_name_put(struct api_request *r)
@@ -194,5 +194,5 @@ void api_cluster_name_put(struct api_request *r)
 
     if (api_require(r, r->body, "name") && api_member_name(r, r->body, "name", &name) &&
         api_put_parameter(r, PARAMETER_GLOBAL, SLICE_LIT(""), CLUSTER_NAME, json_object_get(r->body, "name")))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }

@@ -1,5 +1,5 @@
-/* /api/permissions and /api/topic-permissions. The latter are rules of the table (docs/security/authorization.md),
- * which the verbs of gomsgctl read and write. */
+/* Handlers for /api/permissions and /api/topic-permissions. Topic permissions are stored in the rule table
+ * (docs/security/authorization.md) and accessed through the gomsgctl subcommand handlers. */
 #include "cluster/topology/commands.h"
 #include "server/admin/admin.h"
 #include "server/api/listing.h"
@@ -11,9 +11,9 @@ json_t *api_permission_json(const struct topo_permission *p)
                      api_text(p->read));
 }
 
-static bool fits(struct slice asked, struct slice name)
+static bool matches(struct slice filter, struct slice name)
 {
-    return asked.data == NULL || slice_eq(asked, name);
+    return filter.data == NULL || slice_eq(filter, name);
 }
 
 static bool user_is_known(struct api_request *r)
@@ -30,7 +30,7 @@ static bool add_permission(const struct topo_permission *p, void *arg)
 {
     struct permissions *ps = arg;
 
-    if (fits(ps->path->user, p->user) && fits(ps->path->vhost, p->vhost))
+    if (matches(ps->path->user, p->user) && matches(ps->path->vhost, p->vhost))
         json_array_append_new(ps->rows, api_permission_json(p));
     return true;
 }
@@ -44,7 +44,7 @@ void api_permissions(struct api_request *r)
     ps.rows = json_array();
     topo_each_permission(api_pin(r), add_permission, &ps);
     api_unpin(r);
-    api_answer_rows(r, ps.rows);
+    api_reply_rows(r, ps.rows);
 }
 
 static json_t *find(struct api_request *r)
@@ -58,7 +58,7 @@ static json_t *find(struct api_request *r)
 
 void api_permission_get(struct api_request *r)
 {
-    api_answer_row(r, find(r));
+    api_reply_row(r, find(r));
 }
 
 static bool both_exist(struct api_request *r, struct slice vhost, struct slice user)
@@ -97,7 +97,7 @@ void api_permission_put(struct api_request *r)
     json_t *old = find(r);
 
     if (api_put_permission(r, r->path.vhost, r->path.user, r->body))
-        api_answer_put(r, old != NULL);
+        api_reply_put(r, old != NULL);
     json_decref(old);
 }
 
@@ -107,10 +107,10 @@ void api_permission_delete(struct api_request *r)
 
     topo_cmd_permission_delete(&command, r->path.user, r->path.vhost);
     if (api_propose(r, &command))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
-/* ---- of topics ---- */
+/* ---- topic permissions ---- */
 
 static json_t *topic_rows(struct api_request *r, struct slice exchange)
 {
@@ -120,8 +120,8 @@ static json_t *topic_rows(struct api_request *r, struct slice exchange)
     for (size_t i = 0; i < json_array_size(all); i++) {
         json_t *row = json_array_get(all, i);
 
-        if (fits(r->path.vhost, api_slice(json_object_get(row, "vhost"))) &&
-            fits(exchange, api_slice(json_object_get(row, "exchange"))))
+        if (matches(r->path.vhost, api_slice(json_object_get(row, "vhost"))) &&
+            matches(exchange, api_slice(json_object_get(row, "exchange"))))
             json_array_append(rows, row);
     }
     json_decref(all);
@@ -142,19 +142,19 @@ void api_topic_permissions(struct api_request *r)
     if (r->path.user.data != NULL && r->path.vhost.data != NULL && !has_topic_rows(r, r->path.name))
         api_not_found(r);
     else if (user_is_known(r))
-        api_answer_rows(r, topic_rows(r, r->path.name));
+        api_reply_rows(r, topic_rows(r, r->path.name));
 }
 
 bool api_put_topic_permission(struct api_request *r, struct slice vhost, struct slice user,
                               const json_t *definition)
 {
-    struct slice words[5] = {user, vhost};
+    struct slice args[5] = {user, vhost};
 
     return both_exist(r, vhost, user) && api_require(r, definition, "exchange,write,read") &&
-           api_member_name(r, definition, "exchange", &words[2]) &&
-           api_member_text(r, definition, "write", &words[3]) &&
-           api_member_text(r, definition, "read", &words[4]) &&
-           api_verb(r, "permission.set-topic", admin_permission_set_topic, ARRAY_LEN(words), words);
+           api_member_name(r, definition, "exchange", &args[2]) &&
+           api_member_text(r, definition, "write", &args[3]) &&
+           api_member_text(r, definition, "read", &args[4]) &&
+           api_subcommand(r, "permission.set-topic", admin_permission_set_topic, ARRAY_LEN(args), args);
 }
 
 void api_topic_permission_put(struct api_request *r)
@@ -162,16 +162,16 @@ void api_topic_permission_put(struct api_request *r)
     bool existed = has_topic_rows(r, SLICE_NONE);
 
     if (api_put_topic_permission(r, r->path.vhost, r->path.user, r->body))
-        api_answer_put(r, existed);
+        api_reply_put(r, existed);
 }
 
 void api_topic_permission_delete(struct api_request *r)
 {
-    const struct slice words[3] = {r->path.user, r->path.vhost, r->path.name};
+    const struct slice args[3] = {r->path.user, r->path.vhost, r->path.name};
 
     if (!has_topic_rows(r, r->path.name))
         api_not_found(r);
-    else if (api_verb(r, "permission.clear-topic", admin_permission_clear_topic,
-                      2 + (r->path.name.data != NULL), words))
-        api_answer(r, 204, NULL);
+    else if (api_subcommand(r, "permission.clear-topic", admin_permission_clear_topic,
+                            2 + (r->path.name.data != NULL), args))
+        api_reply(r, 204, NULL);
 }

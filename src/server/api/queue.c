@@ -1,13 +1,19 @@
-/* /api/queues. */
+/* Handlers for /api/queues. */
 #include "base/clock.h"
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
 #include "server/api/listing.h"
 #include "server/api/policy_cache.h"
 
-enum { AHEAD = PMAP_AT_ONCE, ROWS_A_PIN = 32 * AHEAD, NAME_AHEAD = 64, NODES_KEPT = 16, PLACES_KEPT = 256 };
+enum {
+    PREFETCH = PMAP_AT_ONCE,
+    ROWS_PER_PIN = 32 * PREFETCH,
+    NAME_PREFETCH = 64,
+    NODES_KEPT = 16,
+    PLACES_KEPT = 256
+};
 
-/* Some members of a row as they were last written, and all that they depend on. */
+/* Cached text of some row members, keyed by all their inputs. */
 struct memo {
     struct buf key, text;
 };
@@ -19,13 +25,13 @@ struct queues {
     uint64_t listed_index; /* of the view that the items of the listing belong to */
     struct api_counts counts;
     const struct api_count *count; /* borrowed; of the queue whose row is filled next */
-    struct api_matches *matches;   /* owned; NULL: of a single queue */
-    /* What many rows share is made once. */
-    struct memo declaration, numbers, places[PLACES_KEPT]; /* the last by the low bits of partitions */
+    struct policy_cache *matches;  /* owned; NULL for a single-queue request */
+    /* Caches for text that many rows share. */
+    struct memo declaration, numbers, places[PLACES_KEPT]; /* places: by the partition's low bits */
     struct buf key;                                        /* of a declaration */
     struct buf node_names[NODES_KEPT];                     /* as JSON, by the low bits of ids */
     uint32_t nodes[NODES_KEPT];
-    struct policies defined; /* what `definition` is of */
+    struct policies defined; /* the source of `definition` */
     struct buf definition;
     uint64_t idle_since_ms;
     char idle_since[CLOCK_TEXT + sizeof("+00:00")];
@@ -35,7 +41,7 @@ static void pin(struct queues *qs)
 {
     qs->view = api_pin(qs->listing.request);
     if (qs->matches != NULL)
-        api_matches_use(qs->matches, qs->view);
+        policy_cache_use(qs->matches, qs->view);
     buf_clear(&qs->definition);
 }
 
@@ -83,24 +89,24 @@ static void put_nodes(struct row *row, const char *name, struct queues *qs, stru
 }
 
 /* Every durable queue has the replicas of its partition. */
-static void fill_place(struct row *row, struct queues *qs, const struct topo_queue *q)
+static void fill_placement(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
     const struct server *s = qs->listing.request->server;
     const struct topo_partition *p =
         server_is_clustered(s) ? topo_partition_at(qs->view, q->partition) : NULL;
-    struct topo_replica_set alone = {1, {api_node_of_queue(s, qs->view, q)}};
+    struct topo_replica_set single = {1, {api_node_of_queue(s, qs->view, q)}};
 
-    ROW_AS(row_put_json, row, "node", node_name(qs, alone.nodes[0]));
+    ROW_AS(row_put_json, row, "node", node_name(qs, single.nodes[0]));
     ROW_TEXT(row, "state",
-             slice_str(alone.nodes[0] == 0      ? "down"
+             slice_str(single.nodes[0] == 0     ? "down"
                        : qs->count->failed      ? "crashed"
                        : server_has_majority(s) ? "running"
                                                 : "minority"));
     if (!q->durable)
         return;
-    ROW_AS(row_put_json, row, "leader", node_name(qs, alone.nodes[0]));
-    put_nodes(row, "members", qs, p == NULL ? alone : topo_replicas(p));
-    put_nodes(row, "online", qs, p == NULL ? alone : topo_insync(p));
+    ROW_AS(row_put_json, row, "leader", node_name(qs, single.nodes[0]));
+    put_nodes(row, "members", qs, p == NULL ? single : topo_replicas(p));
+    put_nodes(row, "online", qs, p == NULL ? single : topo_insync(p));
 }
 
 static struct slice definition_of(struct queues *qs, struct policies p)
@@ -121,7 +127,7 @@ static void fill_policies(struct row *row, struct queues *qs, const struct topo_
     if (!row_wants(row, "policy") && !row_wants(row, "operator_policy") &&
         !row_wants(row, "effective_policy_definition"))
         return;
-    p = qs->matches != NULL ? api_matches_of(qs->matches, q) : amqp_queue_policies(qs->view, q);
+    p = qs->matches != NULL ? policy_cache_get(qs->matches, q) : amqp_queue_policies(qs->view, q);
     if (p.policy != NULL)
         ROW_TEXT(row, "policy", p.policy->name);
     if (p.operator_policy != NULL)
@@ -129,7 +135,7 @@ static void fill_policies(struct row *row, struct queues *qs, const struct topo_
     ROW_AS(row_put_json, row, "effective_policy_definition", definition_of(qs, p));
 }
 
-/* NServiceBus takes a queue without this member for one without a limit, and then does not raise it. */
+/* If this member is missing, NServiceBus assumes there is no limit and does not raise it. */
 static void fill_delivery_limit(struct row *row, const struct topology *v, const struct topo_queue *q)
 {
     struct buf space = {0};
@@ -144,7 +150,7 @@ static void fill_delivery_limit(struct row *row, const struct topology *v, const
         ROW_TEXT(row, "delivery_limit", SLICE_LIT("unlimited"));
 }
 
-/* The sizes of unacknowledged messages are known to their channels alone. */
+/* Only the channels know the sizes of unacknowledged messages. */
 static void fill_bytes(struct row *row, const struct api_count *c)
 {
     uint64_t ready = c->now.ready == 0 ? 0 : c->ready_bytes - 1;
@@ -221,7 +227,7 @@ static void fill_or_copy(struct row *row, struct queues *qs, const struct topo_q
     buf_put(&memo->text, row->text->data + from, row->text->len - from);
 }
 
-/* Of very many queues, most are declared alike and most are idle. */
+/* With very many queues, most have identical declarations and are idle, so cached text usually matches. */
 static void fill_by_memos(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
     const uint64_t declaration[] = {q->vhost_id, q->stream, q->durable, q->auto_delete, q->exclusive};
@@ -237,7 +243,7 @@ static void fill_by_memos(struct row *row, struct queues *qs, const struct topo_
     buf_put_slice(&qs->key, q->args);
     fill_or_copy(row, qs, q, fill_declaration, &qs->declaration, buf_slice(&qs->key));
     fill_or_copy(row, qs, q, fill_counts, &qs->numbers, slice_of(&numbers, sizeof(numbers)));
-    fill_or_copy(row, qs, q, fill_place, &qs->places[q->partition % PLACES_KEPT],
+    fill_or_copy(row, qs, q, fill_placement, &qs->places[q->partition % PLACES_KEPT],
                  slice_of(place, sizeof(place)));
 }
 
@@ -252,7 +258,7 @@ static void fill_queue(struct row *row, const void *item, void *arg)
     } else {
         fill_declaration(row, qs, q);
         fill_counts(row, qs, q);
-        fill_place(row, qs, q);
+        fill_placement(row, qs, q);
     }
     fill_policies(row, qs, q);
 }
@@ -281,7 +287,7 @@ static void add_vhost(struct slice vhost, void *arg)
         api_counts_each(&qs->counts, qs->view, vhost, add_counted_queue, qs);
 }
 
-/* Those of the page, which outlive the view; NULL: it was answered. */
+/* Returns the page's queue ids, which outlive the view, or NULL after an error response. */
 static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
 {
     struct listing *l = &qs->listing;
@@ -301,19 +307,19 @@ static uint64_t *choose_ids(struct queues *qs, size_t *ret_count)
     return ids;
 }
 
-/* With very many queues, most of the time goes into waiting for memory. */
-static void write_some(struct queues *qs, const struct listing_entry *entries, const uint64_t *ids,
-                       size_t count)
+/* Prefetches, because cache misses dominate with very many queues. */
+static void write_batch(struct queues *qs, const struct listing_entry *entries, const uint64_t *ids,
+                        size_t count)
 {
-    const void *some[AHEAD];
+    const void *some[PREFETCH];
     struct api_count found;
 
     for (size_t i = 0; i < count; i++)
         some[i] = entries[i].item;
-    if (qs->view->index != qs->listed_index) /* those may have been freed */
+    if (qs->view->index != qs->listed_index) /* the items may have been freed */
         topo_queues_by_ids(qs->view, ids, count, some);
     for (size_t i = 0; i < count; i++)
-        mem_foresee(some[i], sizeof(struct topo_queue) + NAME_AHEAD);
+        mem_foresee(some[i], sizeof(struct topo_queue) + NAME_PREFETCH);
     api_counts_foresee(&qs->counts, ids, count);
     qs->count = &found;
     for (size_t i = 0; i < count; i++) {
@@ -328,15 +334,15 @@ static void write_rows(struct queues *qs, const uint64_t *ids, size_t count)
 {
     for (size_t i = 0; i < count;) {
         pin(qs);
-        for (size_t end = MIN_OF(count, i + ROWS_A_PIN); i < end; i += AHEAD)
-            write_some(qs, qs->listing.entries + qs->listing.first + i, ids + i,
-                       MIN_OF(end - i, (size_t)AHEAD));
+        for (size_t end = MIN_OF(count, i + ROWS_PER_PIN); i < end; i += PREFETCH)
+            write_batch(qs, qs->listing.entries + qs->listing.first + i, ids + i,
+                        MIN_OF(end - i, (size_t)PREFETCH));
         api_unpin(qs->listing.request);
     }
     listing_close(&qs->listing);
 }
 
-/* These members come from the queue's count; of `state`, "crashed" does. */
+/* These members come from the queue's counters, as does the "crashed" value of `state`. */
 static bool needs_counts(struct slice sort)
 {
     static const char *const members[] = {"message*", "memory", "consumer*", "idle_since", "state"};
@@ -356,7 +362,7 @@ void api_queues(struct api_request *r)
     size_t count = 0;
 
     if (qs.matches == NULL)
-        qs.matches = api_matches_new();
+        qs.matches = policy_cache_new();
     if (listing_begin(&qs.listing, r, fill_queue, &qs)) {
         qs.listing.as_text = true;
         by_counts = needs_counts(qs.listing.sort);
@@ -364,14 +370,14 @@ void api_queues(struct api_request *r)
             api_counts_ask(r->server, NULL, 0, &qs.counts);
         ids = choose_ids(&qs, &count);
         if (ids != NULL && counted && !by_counts)
-            api_counts_ask(r->server, count > ROWS_A_PIN && count > qs.total / 2 ? NULL : ids, count,
+            api_counts_ask(r->server, count > ROWS_PER_PIN && count > qs.total / 2 ? NULL : ids, count,
                            &qs.counts);
         if (ids != NULL)
             write_rows(&qs, ids, count);
     }
     mem_free(ids);
     listing_fini(&qs.listing);
-    api_matches_free(__atomic_exchange_n(&r->server->policy_cache, qs.matches, __ATOMIC_ACQ_REL));
+    policy_cache_free(__atomic_exchange_n(&r->server->policy_cache, qs.matches, __ATOMIC_ACQ_REL));
     queues_fini(&qs);
 }
 
@@ -406,7 +412,7 @@ void api_queue_get(struct api_request *r)
     if (row.object != NULL)
         ROW(&row, "consumer_details",
             known && !count.stream && count.consumers == 0 ? json_array() : api_consumers_of(r, id));
-    api_answer_row(r, row.object);
+    api_reply_row(r, row.object);
     queues_fini(&qs);
 }
 
@@ -416,13 +422,13 @@ bool api_queue_method(struct api_request *r, struct slice name, const json_t *de
     struct slice type = SLICE_NONE;
     struct amqp_value given;
     struct buf arguments = {0};
-    bool good = api_is_name(r, name) && (name.len != 0 || api_bad(r, "a queue needs a name")) &&
+    bool good = api_check_name(r, name) && (name.len != 0 || api_bad(r, "a queue needs a name")) &&
                 api_member_flag(r, definition, "durable", &m.durable) &&
                 api_member_flag(r, definition, "auto_delete", &m.auto_delete) &&
                 api_member_name(r, definition, "type", &type) &&
                 api_table_of(r, json_object_get(definition, "arguments"), &arguments);
 
-    /* Some releases export the type beside the arguments. */
+    /* Some releases export the type outside the arguments. */
     if (good && type.len != 0 && !amqp_table_find(buf_slice(&arguments), "x-queue-type", &given))
         amqp_table_put_str(&arguments, "x-queue-type", type);
     m.arguments = buf_slice(&arguments);
@@ -438,7 +444,7 @@ void api_queue_put(struct api_request *r)
     struct buf method = {0};
 
     if (api_queue_method(r, r->path.queue, r->body, &method) && api_amqp(r, &method))
-        api_answer_put(r, existed);
+        api_reply_put(r, existed);
 }
 
 void api_queue_delete(struct api_request *r)
@@ -454,7 +460,7 @@ void api_queue_delete(struct api_request *r)
                                                       .if_unused = api_flag(r, "if-unused"),
                                                       .if_empty = api_flag(r, "if-empty")});
     if (api_amqp(r, &method))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 void api_queue_purge(struct api_request *r)
@@ -468,10 +474,10 @@ void api_queue_purge(struct api_request *r)
     amqp_put_queue_purge(&method, AMQP_INTERNAL_SESSION_CHANNEL,
                          &(struct amqp_queue_purge){.queue = r->path.queue});
     if (api_amqp(r, &method))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 void api_fini(struct server *s)
 {
-    api_matches_free(s->policy_cache);
+    policy_cache_free(s->policy_cache);
 }

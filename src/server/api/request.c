@@ -1,10 +1,10 @@
-/* Answers and errors in RabbitMQ's form, and the members of a body. */
+/* Helpers for API handlers: vhost access checks, RabbitMQ-style responses and errors, and body parsing. */
 #include "server/api/request.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
-bool api_is(const struct api_request *r, const char *method)
+bool api_method_is(const struct api_request *r, const char *method)
 {
     return strcmp(r->call->method, method) == 0;
 }
@@ -14,9 +14,9 @@ bool api_flag(const struct api_request *r, const char *parameter)
     return slice_ieq(http_call_parameter(r->call, parameter), "true");
 }
 
-bool api_sees(const struct api_request *r, const struct topology *v, struct slice vhost)
+bool api_can_access(const struct api_request *r, const struct topology *v, struct slice vhost)
 {
-    struct access_question q = {.kind = RULE_VHOST, .operations = MAY_USE, .name = vhost, .host = r->host};
+    struct access_request q = {.kind = RULE_VHOST, .operations = MAY_USE, .name = vhost, .host = r->host};
 
     return r->rights == NULL || access_decide(r->rights, v, &q).allowed;
 }
@@ -32,7 +32,7 @@ static bool visit_vhost(const struct topo_vhost *vhost, void *arg)
 {
     const struct vhost_walk *w = arg;
 
-    if (api_sees(w->request, w->view, vhost->name))
+    if (api_can_access(w->request, w->view, vhost->name))
         w->fn(vhost->name, w->arg);
     return true;
 }
@@ -46,15 +46,15 @@ void api_each_vhost(const struct api_request *r, const struct topology *v,
         topo_each_vhost(v, visit_vhost, &(struct vhost_walk){r, v, fn, arg});
 }
 
-struct audit_who api_who(const struct api_request *r)
+struct audit_actor api_who(const struct api_request *r)
 {
-    struct audit_who who = {.protocol = r->route == NULL ? "ctl" : "http", .user = r->user};
+    struct audit_actor who = {.protocol = r->route == NULL ? "ctl" : "http", .user = r->user};
 
     snprintf(who.peer, sizeof(who.peer), "%s", r->call->peer);
     return who;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 void api_write(struct api_request *r, json_t *value)
 {
@@ -62,16 +62,16 @@ void api_write(struct api_request *r, json_t *value)
     http_call_spill(r->call);
 }
 
-void api_answer(struct api_request *r, unsigned status, json_t *value)
+void api_reply(struct api_request *r, unsigned status, json_t *value)
 {
     r->call->status = status;
     if (value != NULL)
         api_write(r, value);
 }
 
-void api_answer_put(struct api_request *r, bool existed)
+void api_reply_put(struct api_request *r, bool existed)
 {
-    api_answer(r, existed ? 204 : 201, NULL);
+    api_reply(r, existed ? 204 : 201, NULL);
 }
 
 bool api_has_failed(const struct api_request *r)
@@ -79,7 +79,7 @@ bool api_has_failed(const struct api_request *r)
     return r->call->status >= 400;
 }
 
-/* Only the members that tell it from others: an item may hold a password. */
+/* Prints only identifying members, because an item may contain a password. */
 static void name_item(struct api_request *r)
 {
     static const char *const members[] = {"vhost", "name", "user", "exchange", "source", "destination"};
@@ -117,8 +117,8 @@ bool api_fail(struct api_request *r, unsigned status, const char *error, const c
     buf_put_str(&r->reason, text);
     if (r->item != NULL)
         name_item(r);
-    http_call_take_back(r->call);
-    api_answer(r, status, json_pack("{s:s, s:o}", "error", error, "reason", api_text(buf_slice(&r->reason))));
+    http_call_discard(r->call);
+    api_reply(r, status, json_pack("{s:s, s:o}", "error", error, "reason", api_text(buf_slice(&r->reason))));
     return false;
 }
 
@@ -135,10 +135,10 @@ bool api_not_found(struct api_request *r)
     return api_fail(r, 404, "Object Not Found", "Not Found");
 }
 
-/* The route is told, not the path: one route has a password there. */
+/* Audits the route pattern, not the path, because one route has a password in its path. */
 bool api_refuse(struct api_request *r, const char *reason)
 {
-    struct audit_who who = api_who(r);
+    struct audit_actor who = api_who(r);
     struct buf what = {0};
 
     buf_printf(&what, "%s /api%.*s", r->call->method, (int)strcspn(r->route, "#"), r->route);
@@ -185,14 +185,14 @@ bool api_member_text(struct api_request *r, const json_t *object, const char *na
     return value == NULL || json_is_string(value) || api_bad(r, "%s must be a string", name);
 }
 
-bool api_is_name(struct api_request *r, struct slice name)
+bool api_check_name(struct api_request *r, struct slice name)
 {
     return name.len <= 255 || api_bad(r, "'%.40s...' is longer than 255 bytes", (const char *)name.data);
 }
 
 bool api_member_name(struct api_request *r, const json_t *object, const char *name, struct slice *ret)
 {
-    return api_member_text(r, object, name, ret) && api_is_name(r, *ret);
+    return api_member_text(r, object, name, ret) && api_check_name(r, *ret);
 }
 
 /* Forms and rabbitmqadmin send flags and numbers as text. */

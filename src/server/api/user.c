@@ -1,4 +1,5 @@
-/* /api/users. A password_hash is RabbitMQ's: four bytes of salt and a digest of salt + password. */
+/* Handlers for /api/users. password_hash has RabbitMQ's format: 4 salt bytes and a digest of salt +
+ * password. */
 #include "base/rand.h"
 #include "cluster/login/verifiers.h"
 #include "cluster/topology/commands.h"
@@ -8,7 +9,7 @@
 
 #define HASHING "rabbit_password_hashing_"
 
-/* RabbitMQ's name of the algorithm whose digests have this length; NULL: it has none. */
+/* Returns RabbitMQ's name for the algorithm with this digest length, or NULL. */
 static const char *algorithm_of(size_t digest_bytes)
 {
     switch (digest_bytes) {
@@ -74,8 +75,8 @@ void api_whoami(struct api_request *r)
     json_t *tags = tags_json(topo_user_find(api_pin(r), r->user));
 
     api_unpin(r);
-    api_answer(r, 200,
-               json_pack("{s:o, s:o, s:b}", "name", api_text(r->user), "tags", tags, "is_internal_user", 1));
+    api_reply(r, 200,
+              json_pack("{s:o, s:o, s:b}", "name", api_text(r->user), "tags", tags, "is_internal_user", 1));
 }
 
 struct users {
@@ -107,7 +108,7 @@ static void list(struct api_request *r, bool all)
     topo_each_user(us.view, add_user, &us);
     api_unpin(r);
     json_decref(us.left_out);
-    api_answer_rows(r, us.rows);
+    api_reply_rows(r, us.rows);
 }
 
 void api_users(struct api_request *r)
@@ -127,7 +128,7 @@ void api_user_get(struct api_request *r)
     json_t *object = u == NULL ? NULL : api_user_json(v, u);
 
     api_unpin(r);
-    api_answer_row(r, object);
+    api_reply_row(r, object);
 }
 
 bool api_user_exists(struct api_request *r, struct slice name)
@@ -151,7 +152,7 @@ void api_hash_password(struct api_request *r)
     struct topo_user u = {0};
 
     hash_password(r->path.name, &u);
-    api_answer(r, 200, json_pack("{s:o}", "ok", hash_json(&u)));
+    api_reply(r, 200, json_pack("{s:o}", "ok", hash_json(&u)));
 }
 
 /* Files from before RabbitMQ 3.6 have MD5 and name no algorithm. u->foreign_hash borrows from `bytes`. */
@@ -178,7 +179,8 @@ static bool read_hash(struct api_request *r, const json_t *definition, struct sl
     return true;
 }
 
-/* A user that has no hash, and gets none, keeps its salt: so its passwords of Redis and Kafka stay. */
+/* If no hash is given, the user keeps its salt, so the Redis and Kafka passwords of a hashless user stay
+ * valid. */
 static void keep_salt(struct api_request *r, struct topo_user *u)
 {
     const struct topo_user *old = topo_user_find(api_pin(r), u->name);
@@ -234,12 +236,12 @@ static bool put_verifiers(struct api_request *r, const struct topo_user *u, stru
     return api_propose(r, &command);
 }
 
-/* These names have the rights of clients that do not log in, which cannot be confined. */
-static bool may_be_made(struct api_request *r, const struct topo_user *u)
+/* These names have the rights of unauthenticated clients, which cannot be confined. */
+static bool may_create(struct api_request *r, const struct topo_user *u)
 {
-    bool is_nobody = slice_eq(u->name, ACCESS_NOBODY_OF_REDIS) || slice_eq(u->name, ACCESS_NOBODY_OF_KAFKA);
+    bool anonymous = slice_eq(u->name, ACCESS_REDIS_ANONYMOUS) || slice_eq(u->name, ACCESS_KAFKA_ANONYMOUS);
 
-    return !is_nobody || !has_hash(u) || api_user_exists(r, u->name) ||
+    return !anonymous || !has_hash(u) || api_user_exists(r, u->name) ||
            api_bad(r,
                    "the user '%.*s' would have the rights of Redis or Kafka clients that do not log in: "
                    "rename it, or create it first with gomsgctl user add",
@@ -257,7 +259,7 @@ bool api_put_user(struct api_request *r, struct slice name, const json_t *defini
     if (name.len == 0 || name.len > 255 || memchr(name.data, 0, name.len) != NULL)
         return api_bad(r, "a user name must have 1 to 255 bytes, none of them NUL");
     good = read_tags(r, definition, &tags) && read_password(r, definition, &u, &hash, &password) &&
-           may_be_made(r, &u);
+           may_create(r, &u);
     if (good) {
         u.tags = buf_slice(&tags);
         topo_cmd_user_put(&command, &u);
@@ -274,15 +276,15 @@ void api_user_put(struct api_request *r)
     bool existed = api_user_exists(r, r->path.user);
 
     if (api_put_user(r, r->path.user, r->body))
-        api_answer_put(r, existed);
+        api_reply_put(r, existed);
 }
 
 void api_user_delete(struct api_request *r)
 {
     if (!api_user_exists(r, r->path.user))
         api_not_found(r);
-    else if (api_verb(r, "user.delete", r->server->ops->user_delete, 1, &r->path.user))
-        api_answer(r, 204, NULL);
+    else if (api_subcommand(r, "user.delete", r->server->ops->user_delete, 1, &r->path.user))
+        api_reply(r, 204, NULL);
 }
 
 void api_users_delete(struct api_request *r)
@@ -294,8 +296,9 @@ void api_users_delete(struct api_request *r)
     for (size_t i = 0; i < json_array_size(names); i++) {
         struct slice name = api_slice(json_array_get(names, i));
 
-        if (api_user_exists(r, name) && !api_verb(r, "user.delete", r->server->ops->user_delete, 1, &name))
+        if (api_user_exists(r, name) &&
+            !api_subcommand(r, "user.delete", r->server->ops->user_delete, 1, &name))
             return;
     }
-    api_answer(r, 204, NULL);
+    api_reply(r, 204, NULL);
 }

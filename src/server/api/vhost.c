@@ -1,4 +1,4 @@
-/* /api/vhosts. Description, tags and the default type of queues are a parameter of the vhost. */
+/* Handlers for /api/vhosts. Description, tags and default queue type are stored in a vhost parameter. */
 #include "cluster/topology/commands.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/policy/parameter.h"
@@ -58,7 +58,7 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
     json_t *row;
 
     if (r->path.vhost.data != NULL ? !slice_eq(vhost->name, r->path.vhost)
-                                   : !(r->tags & API_MONITORING) && !api_sees(r, vs->view, vhost->name))
+                                   : !(r->tags & API_MONITORING) && !api_can_access(r, vs->view, vhost->name))
         return true;
     row = api_vhost_json(vs->view, vhost->name);
     json_object_set_new(row, PROTECTED, json_boolean(is_protected(vs->view, vhost->name)));
@@ -84,15 +84,15 @@ void api_vhosts(struct api_request *r)
     topo_each_vhost(vs.view, add_vhost, &vs);
     api_unpin(r);
     if (r->path.vhost.data == NULL)
-        api_answer_rows(r, json_incref(vs.rows));
+        api_reply_rows(r, json_incref(vs.rows));
     else
-        api_answer_row(r, json_incref(json_array_get(vs.rows, 0)));
+        api_reply_row(r, json_incref(json_array_get(vs.rows, 0)));
     json_decref(vs.rows);
     json_decref(vs.states);
     api_counts_fini(&vs.counts);
 }
 
-/* Definitions have the members under "metadata", a PUT beside the name. What is not given stays. */
+/* Definitions nest the members under "metadata"; a PUT has them at the top level. Omitted ones are kept. */
 static bool merge_metadata(struct api_request *r, json_t *metadata, const json_t *given)
 {
     static const char *const texts[] = {"description", "default_queue_type"};
@@ -153,9 +153,9 @@ bool api_put_vhost(struct api_request *r, struct slice name, const json_t *defin
     struct buf command = {0};
 
     api_unpin(r);
-    good = api_is_name(r, name) && (name.len != 0 || api_bad(r, "a virtual host needs a name"));
+    good = api_check_name(r, name) && (name.len != 0 || api_bad(r, "a virtual host needs a name"));
     if (good && !exists) {
-        good = put_metadata(r, &describe, &command); /* a wrong definition makes no vhost */
+        good = put_metadata(r, &describe, &command); /* validate before creating the vhost */
         buf_clear(&command);
         topo_cmd_vhost_add(&command, name);
         good = good && api_propose(r, &command);
@@ -177,7 +177,7 @@ static bool put_tracing(struct api_request *r, bool on)
     return api_propose(r, &command);
 }
 
-/* As in RabbitMQ, the administrator that makes a vhost may do everything in it. */
+/* As in RabbitMQ, the administrator who creates a vhost gets full permissions in it. */
 void api_vhost_put(struct api_request *r)
 {
     bool existed = topo_vhost_find(api_pin(r), r->path.name) != NULL, tracing = false;
@@ -191,7 +191,7 @@ void api_vhost_put(struct api_request *r)
     if (!existed)
         topo_cmd_permission_put(&command, &(struct topo_permission){r->user, r->path.name, all, all, all});
     if (existed || api_propose(r, &command))
-        api_answer_put(r, existed);
+        api_reply_put(r, existed);
 }
 
 static bool put_deletion(struct api_request *r, const struct api_guarded *g, struct buf *out)
@@ -211,14 +211,14 @@ static bool put_deletion(struct api_request *r, const struct api_guarded *g, str
 void api_vhost_delete(struct api_request *r)
 {
     if (api_propose_guarded(r, (struct api_guarded){.make = put_deletion, .name = r->path.vhost}))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
 }
 
 void api_vhost_protect(struct api_request *r)
 {
-    json_t *definition = json_pack("{s:b}", PROTECTED, api_is(r, "POST"));
+    json_t *definition = json_pack("{s:b}", PROTECTED, api_method_is(r, "POST"));
 
     if (api_put_vhost(r, r->path.vhost, definition))
-        api_answer(r, 204, NULL);
+        api_reply(r, 204, NULL);
     json_decref(definition);
 }

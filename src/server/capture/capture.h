@@ -1,27 +1,27 @@
-/* Change data capture: each change of a matching key becomes a record in the outbox of the key's partition,
- * in the batch of the change itself. So it is committed, replicated and lost with that change and never
- * alone, and the outbox's relay carries it once (partition/outbox.h). docs/bridges/cdc.md has the format.
+/* Change data capture (CDC). Each change to a matching key adds a record to its partition's outbox, in the
+ * same batch as the change. Both are therefore committed, replicated or lost together, and the outbox relay
+ * delivers the record once (partition/outbox.h). See docs/bridges/cdc.md for the format.
  *
- *   manager.c    follows the topology's captures; a thread for their targets and snapshots
- *   tap.c       which keys a visit of a partition changes, and what they held
- *   record.c    the envelope, and its way into the outbox
- *   image.c     values as JSON
- *   deltas.c     changes of large values, by element
- *   snapshot.c  the keys that were there before
- *   subcommands.c     GOMSG cdc, and the option kv.captures */
+ *   manager.c           tracks the topology's captures; runs a thread for targets and snapshots
+ *   keyspace_hook.c     detects changed keys and saves their previous values
+ *   envelope.c          builds the envelope and adds it to the outbox
+ *   value_json.c        encodes values as JSON
+ *   deltas.c            per-element changes of large values
+ *   initial_snapshot.c  emits the keys that existed before the capture
+ *   subcommands.c       GOMSG cdc and the option kv.captures */
 #ifndef GM_SERVER_CAPTURE_CAPTURE_H
 #define GM_SERVER_CAPTURE_CAPTURE_H
 
 #include "server/common/context.h"
 
-/* When there are topology and partitions, before these are recovered. ERR_INVALID, and says why: the option
- * is wrong. */
+/* Call once topology and partitions exist, before partition recovery. Logs an error and returns ERR_INVALID
+ * if kv.captures is invalid. */
 int captures_open(struct server *s);
-/* The topology may have other captures. In force for every visit that begins afterwards. Any thread. */
-void captures_follow(struct server *s);
+/* Reloads the captures from the topology. They apply from the next partition_enter on. Any thread. */
+void captures_reload(struct server *s);
 void captures_start(struct server *s); /* the node is ready */
-void captures_stop(struct server *s);  /* while the topology answers */
-void captures_free(struct server *s);  /* when no partition is visited any more */
+void captures_stop(struct server *s);  /* while the topology still runs */
+void captures_free(struct server *s);  /* after the last partition access */
 
 admin_handler admin_cdc_enable, admin_cdc_list, admin_cdc_disable;
 

@@ -1,34 +1,34 @@
-/* A change of a large value as steps. Like the effects that they are made of (kinds.def), steps say
- * absolutely what an element is now. So the snapshot may tell a value bit by bit while it is being changed,
- * and whoever does all steps in order has the value. */
+/* Encodes a change to a large value as a list of deltas. Like the effects they come from (kinds.def), deltas
+ * are absolute: each gives an element's current state. The snapshot can therefore emit a value in parts while
+ * it is being modified, and applying all deltas in order reproduces the value. */
 #include "server/capture/private.h"
 
 enum {
     PIECE_BYTES = 32 << 10,
-    STEPS_BYTES = 192 << 10, /* of a record, and one step more */
+    DELTAS_BYTES = 192 << 10, /* per record, plus at most one delta */
     ELEMENTS_AT_ONCE = 16,
 };
 
-static void open_step(struct change *ch, const char *what)
+static void open_delta(struct change *ch, const char *what)
 {
-    if (ch->steps.len > STEPS_BYTES)
-        record_stage_steps(ch, true);
-    buf_put_str(&ch->steps, ch->steps.len == 0 ? "{\"do\":\"" : ",{\"do\":\"");
-    buf_put_str(&ch->steps, what);
-    buf_put_u8(&ch->steps, '"');
+    if (ch->deltas.len > DELTAS_BYTES)
+        record_stage_deltas(ch, true);
+    buf_put_str(&ch->deltas, ch->deltas.len == 0 ? "{\"do\":\"" : ",{\"do\":\"");
+    buf_put_str(&ch->deltas, what);
+    buf_put_u8(&ch->deltas, '"');
 }
 
-static void close_step(struct change *ch)
+static void close_delta(struct change *ch)
 {
-    buf_put_u8(&ch->steps, '}');
+    buf_put_u8(&ch->deltas, '}');
 }
 
 static struct buf *member(struct change *ch, const char *name)
 {
-    buf_put_str(&ch->steps, ",\"");
-    buf_put_str(&ch->steps, name);
-    buf_put_str(&ch->steps, "\":");
-    return &ch->steps;
+    buf_put_str(&ch->deltas, ",\"");
+    buf_put_str(&ch->deltas, name);
+    buf_put_str(&ch->deltas, "\":");
+    return &ch->deltas;
 }
 
 static struct slice piece_at(struct slice bytes, size_t at)
@@ -36,13 +36,13 @@ static struct slice piece_at(struct slice bytes, size_t at)
     return slice_of(bytes.data + at, MIN_OF(bytes.len - at, (size_t)PIECE_BYTES));
 }
 
-/* Bytes that might not fit into a record go ahead of their step. */
+/* Data that might not fit in a record is sent in pieces before its delta. */
 static void send_pieces(struct change *ch, struct slice bytes)
 {
     for (size_t at = 0; bytes.len > PIECE_BYTES && at < bytes.len; at += PIECE_BYTES) {
-        open_step(ch, "piece");
+        open_delta(ch, "piece");
         image_put_bytes(member(ch, "value"), piece_at(bytes, at));
-        close_step(ch);
+        close_delta(ch);
     }
 }
 
@@ -54,11 +54,11 @@ static void put_bytes(struct change *ch, const char *name, struct slice bytes)
         buf_printf(member(ch, name), "{\"pieces\":%zu}", (bytes.len + PIECE_BYTES - 1) / PIECE_BYTES);
 }
 
-/* A step whose first member are bytes. */
+/* Opens a delta whose first member is a byte string. */
 static void open_named(struct change *ch, const char *what, const char *name, struct slice bytes)
 {
     send_pieces(ch, bytes);
-    open_step(ch, what);
+    open_delta(ch, what);
     put_bytes(ch, name, bytes);
 }
 
@@ -66,17 +66,17 @@ static void open_pair(struct change *ch, struct slice field, struct slice value)
 {
     send_pieces(ch, field);
     send_pieces(ch, value);
-    open_step(ch, "put");
+    open_delta(ch, "put");
     put_bytes(ch, "field", field);
     put_bytes(ch, "value", value);
 }
 
-/* ---- the steps ---- */
+/* ---- delta types ---- */
 
 static void clear(struct change *ch)
 {
-    open_step(ch, "clear");
-    close_step(ch);
+    open_delta(ch, "clear");
+    close_delta(ch);
 }
 
 static void write_string(struct change *ch, uint64_t offset, struct slice bytes)
@@ -84,7 +84,7 @@ static void write_string(struct change *ch, uint64_t offset, struct slice bytes)
     for (size_t at = 0; at < bytes.len; at += PIECE_BYTES) {
         open_named(ch, "put", "value", piece_at(bytes, at));
         image_put_int(member(ch, "offset"), (int64_t)(offset + at));
-        close_step(ch);
+        close_delta(ch);
     }
 }
 
@@ -96,7 +96,7 @@ static void put_element(struct change *ch, enum kv_type type, struct slice name,
         open_named(ch, "put", "member", name);
     if (type == KV_ZSET)
         image_put_score(member(ch, "score"), value);
-    close_step(ch);
+    close_delta(ch);
 }
 
 static void expire_field(struct change *ch, struct slice field, int64_t at_ms)
@@ -106,21 +106,21 @@ static void expire_field(struct change *ch, struct slice field, int64_t at_ms)
         buf_put_str(member(ch, "at"), "null");
     else
         image_put_int(member(ch, "at"), at_ms);
-    close_step(ch);
+    close_delta(ch);
 }
 
 static void put_item(struct change *ch, int64_t index, struct slice value)
 {
     open_named(ch, "put", "value", value);
     image_put_int(member(ch, "index"), index);
-    close_step(ch);
+    close_delta(ch);
 }
 
 static void remove_items(struct change *ch, const char *which, int64_t index)
 {
-    open_step(ch, "remove");
+    open_delta(ch, "remove");
     image_put_int(member(ch, which), index);
-    close_step(ch);
+    close_delta(ch);
 }
 
 static void put_pair(struct change *ch, struct kv_stream_id id, uint64_t index, struct slice field,
@@ -129,27 +129,27 @@ static void put_pair(struct change *ch, struct kv_stream_id id, uint64_t index, 
     open_pair(ch, field, value);
     image_put_id(member(ch, "id"), id);
     image_put_int(member(ch, "index"), (int64_t)index);
-    close_step(ch);
+    close_delta(ch);
 }
 
 static void remove_entries(struct change *ch, const char *which, struct kv_stream_id id)
 {
-    open_step(ch, "remove");
+    open_delta(ch, "remove");
     image_put_id(member(ch, which), id);
-    close_step(ch);
+    close_delta(ch);
 }
 
-void steps_begin(struct change *ch, bool from_nothing)
+void deltas_begin(struct change *ch, bool from_nothing)
 {
     if (ch->key.len > KEY_MAX) {
         open_named(ch, "name", "value", ch->key);
-        close_step(ch);
+        close_delta(ch);
     }
     if (from_nothing)
         clear(ch);
 }
 
-/* ---- of effects, which this thread has made a moment ago ---- */
+/* ---- deltas from effects that this thread just wrote ---- */
 
 static struct slice rest_of(struct reader *r)
 {
@@ -169,7 +169,7 @@ static void read_removed(struct change *ch, const char *name, struct reader *r)
 {
     while (reader_left(r) != 0) {
         open_named(ch, "remove", name, reader_lslice(r));
-        close_step(ch);
+        close_delta(ch);
     }
 }
 
@@ -184,7 +184,7 @@ static void read_times(struct change *ch, struct reader *r)
 
 static void read_entries(struct change *ch, struct reader *r)
 {
-    (void)reader_uvarint(r); /* how many were ever added */
+    (void)reader_uvarint(r); /* entries-added */
     while (reader_left(r) != 0) {
         struct kv_stream_id id = kv_stream_id_read(r);
 
@@ -205,7 +205,7 @@ static void read_listed_ids(struct change *ch, struct reader *r)
     }
 }
 
-void steps_of_effect(struct change *ch, const struct effect *e)
+void deltas_of_effect(struct change *ch, const struct effect *e)
 {
     struct reader r = reader_of(e->value);
     uint64_t offset;
@@ -215,7 +215,7 @@ void steps_of_effect(struct change *ch, const struct effect *e)
         clear(ch);
         break;
     case EFFECT_KV_STRING_SET:
-        (void)reader_varint(&r); /* the time to live, which the image has */
+        (void)reader_varint(&r); /* the TTL, which is in the image */
         clear(ch);
         write_string(ch, 0, rest_of(&r));
         break;
@@ -264,17 +264,17 @@ void steps_of_effect(struct change *ch, const struct effect *e)
     }
 }
 
-/* ---- of what is there ---- */
+/* ---- deltas from an existing value ---- */
 
-struct reading {
+struct value_reader {
     struct change *ch;
     struct kv_ctx *kv;
-    struct steps_cursor *c;
+    struct deltas_cursor *c;
 };
 
-static void tell_element(struct slice name, struct slice value, void *arg)
+static void emit_element(struct slice name, struct slice value, void *arg)
 {
-    const struct reading *r = arg;
+    const struct value_reader *r = arg;
     int64_t at_ms = r->c->type == KV_HASH ? kv_field_expire_time(r->kv, r->ch->key, name) : -1;
 
     put_element(r->ch, r->c->type, name, value);
@@ -282,16 +282,16 @@ static void tell_element(struct slice name, struct slice value, void *arg)
         expire_field(r->ch, name, at_ms);
 }
 
-static void tell_item(struct slice value, void *arg)
+static void emit_item(struct slice value, void *arg)
 {
-    const struct reading *r = arg;
+    const struct value_reader *r = arg;
 
     put_item(r->ch, r->c->at++, value);
 }
 
-static void tell_entry(struct kv_stream_entry *e, void *arg)
+static void emit_entry(struct kv_stream_entry *e, void *arg)
 {
-    const struct reading *r = arg;
+    const struct value_reader *r = arg;
     struct slice field, value;
 
     for (uint64_t i = 0; e->pairs != 0; i++) {
@@ -301,7 +301,7 @@ static void tell_entry(struct kv_stream_entry *e, void *arg)
     r->c->id = e->id;
 }
 
-static bool tell_string(struct reading *r)
+static bool emit_string(struct value_reader *r)
 {
     struct slice all, piece;
 
@@ -313,54 +313,54 @@ static bool tell_string(struct reading *r)
     return r->c->at < r->c->end;
 }
 
-static bool tell_list(struct reading *r)
+static bool emit_list(struct value_reader *r)
 {
     int64_t first = kv_list_first_index(r->kv, r->ch->key), place;
     uint64_t n;
 
     r->c->at = MAX_OF(r->c->at, first);
     place = r->c->at - first;
-    (void)kv_list_range(r->kv, r->ch->key, place, place + ELEMENTS_AT_ONCE - 1, tell_item, r, &n);
+    (void)kv_list_range(r->kv, r->ch->key, place, place + ELEMENTS_AT_ONCE - 1, emit_item, r, &n);
     return n != 0 && r->c->at < r->c->end;
 }
 
-static bool tell_stream(struct reading *r)
+static bool emit_stream(struct value_reader *r)
 {
     uint64_t n;
 
-    (void)kv_stream_range(r->kv, r->ch->key, r->c->id, r->c->last_id, ELEMENTS_AT_ONCE, false, tell_entry, r,
+    (void)kv_stream_range(r->kv, r->ch->key, r->c->id, r->c->last_id, ELEMENTS_AT_ONCE, false, emit_entry, r,
                           &n);
     return n == ELEMENTS_AT_ONCE && kv_stream_id_next(&r->c->id);
 }
 
-/* What comes to lie behind the end is told by the write that puts it there. */
-static void note_ends(struct reading *r)
+/* Elements added after this end are emitted by the write that adds them. */
+static void init_cursor(struct value_reader *r)
 {
     struct kv_stream_info info;
 
-    *r->c = (struct steps_cursor){.type = r->ch->now.type, .at = kv_list_first_index(r->kv, r->ch->key)};
+    *r->c = (struct deltas_cursor){.type = r->ch->now.type, .at = kv_list_first_index(r->kv, r->ch->key)};
     r->c->end = r->c->at + (int64_t)r->ch->now.length;
     if (kv_stream_info(r->kv, r->ch->key, &info) == 0)
         r->c->last_id = info.last;
 }
 
-bool steps_of_value(struct change *ch, struct kv_ctx *kv, struct steps_cursor *c)
+bool deltas_of_value(struct change *ch, struct kv_ctx *kv, struct deltas_cursor *c)
 {
-    struct reading r = {ch, kv, c};
+    struct value_reader r = {ch, kv, c};
 
     if (c->type != ch->now.type) {
-        note_ends(&r);
-        steps_begin(ch, true);
+        init_cursor(&r);
+        deltas_begin(ch, true);
     }
     switch (c->type) {
     case KV_STRING:
-        return tell_string(&r);
+        return emit_string(&r);
     case KV_LIST:
-        return tell_list(&r);
+        return emit_list(&r);
     case KV_STREAM:
-        return tell_stream(&r);
+        return emit_stream(&r);
     default:
-        c->scan = kv_elements_scan(kv, ch->key, c->type, c->scan, ELEMENTS_AT_ONCE, tell_element, &r);
+        c->scan = kv_elements_scan(kv, ch->key, c->type, c->scan, ELEMENTS_AT_ONCE, emit_element, &r);
         return c->scan != 0;
     }
 }

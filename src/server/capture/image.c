@@ -1,4 +1,4 @@
-/* Keys and values as JSON. Any bytes come out as they went in: what is no plain text is base64. */
+/* Encodes keys and values as JSON images for CDC records. The encoding is lossless: binary data is base64. */
 #include <math.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -9,9 +9,9 @@
 #include "sasl/base64.h"
 #include "server/capture/private.h"
 
-struct outline outline_of(struct kv_ctx *kv, struct slice key)
+struct key_summary key_summary_of(struct kv_ctx *kv, struct slice key)
 {
-    struct outline o = {.type = kv_key_type(kv, key)};
+    struct key_summary o = {.type = kv_key_type(kv, key)};
     struct kv_stream_info info;
 
     if (o.type == KV_NONE)
@@ -128,7 +128,7 @@ void image_put_id(struct buf *out, struct kv_stream_id id)
     buf_printf(out, "\"%llu-%llu\"", (unsigned long long)id.ms, (unsigned long long)id.seq);
 }
 
-void image_put_open(struct buf *out, struct slice key, const struct outline *o)
+void image_put_open(struct buf *out, struct slice key, const struct key_summary *o)
 {
     buf_put_str(out, "{\"key\":");
     image_put_key(out, key);
@@ -145,16 +145,16 @@ void image_put_open(struct buf *out, struct slice key, const struct outline *o)
 
 /* ---- whole values ---- */
 
-struct listing {
+struct encoder {
     struct buf *out;
     size_t end_max;
     struct kv_ctx *kv;
     struct slice key;
-    bool in_pairs; /* of a hash with a field that cannot name a member of an object */
+    bool in_pairs; /* a hash field is not a valid JSON member name */
 };
 
-/* False: there is too much already. */
-static bool next_item(struct listing *l)
+/* Returns false once the size limit is exceeded. */
+static bool next_item(struct encoder *l)
 {
     uint8_t last = l->out->data[l->out->len - 1];
 
@@ -167,7 +167,7 @@ static bool next_item(struct listing *l)
 
 static void put_item(struct slice value, void *arg)
 {
-    struct listing *l = arg;
+    struct encoder *l = arg;
 
     if (next_item(l))
         image_put_bytes(l->out, value);
@@ -181,7 +181,7 @@ static void put_member(struct slice member, struct slice value, void *arg)
 
 static void put_scored(struct slice member, struct slice score, void *arg)
 {
-    struct listing *l = arg;
+    struct encoder *l = arg;
 
     if (!next_item(l))
         return;
@@ -194,7 +194,7 @@ static void put_scored(struct slice member, struct slice score, void *arg)
 
 static void put_entry(struct kv_stream_entry *e, void *arg)
 {
-    struct listing *l = arg;
+    struct encoder *l = arg;
     struct slice name, value;
 
     if (!next_item(l))
@@ -213,10 +213,10 @@ static void put_entry(struct kv_stream_entry *e, void *arg)
 static void note_binary_field(struct slice field, struct slice value, void *arg)
 {
     (void)value;
-    ((struct listing *)arg)->in_pairs |= !is_text(field);
+    ((struct encoder *)arg)->in_pairs |= !is_text(field);
 }
 
-static bool open_field(struct listing *l, struct slice field)
+static bool open_field(struct encoder *l, struct slice field)
 {
     if (!next_item(l))
         return false;
@@ -228,7 +228,7 @@ static bool open_field(struct listing *l, struct slice field)
 
 static void put_field(struct slice field, struct slice value, void *arg)
 {
-    struct listing *l = arg;
+    struct encoder *l = arg;
 
     if (!open_field(l, field))
         return;
@@ -238,7 +238,7 @@ static void put_field(struct slice field, struct slice value, void *arg)
 
 static void put_field_time(struct slice field, struct slice value, void *arg)
 {
-    struct listing *l = arg;
+    struct encoder *l = arg;
     int64_t at_ms = kv_field_expire_time(l->kv, l->key, field);
 
     (void)value;
@@ -248,14 +248,14 @@ static void put_field_time(struct slice field, struct slice value, void *arg)
     buf_put_str(l->out, l->in_pairs ? "]" : "");
 }
 
-static void put_fields(struct listing *l, kv_element_fn *fn)
+static void put_fields(struct encoder *l, kv_element_fn *fn)
 {
     buf_put_u8(l->out, l->in_pairs ? '[' : '{');
     (void)kv_hash_each(l->kv, l->key, fn, l);
     buf_put_u8(l->out, l->in_pairs ? ']' : '}');
 }
 
-static void put_hash(struct listing *l)
+static void put_hash(struct encoder *l)
 {
     (void)kv_hash_each(l->kv, l->key, note_binary_field, l);
     put_fields(l, put_field);
@@ -265,7 +265,7 @@ static void put_hash(struct listing *l)
     put_fields(l, put_field_time);
 }
 
-static void put_array(struct listing *l, enum kv_type type)
+static void put_array(struct encoder *l, enum kv_type type)
 {
     uint64_t n;
 
@@ -280,10 +280,10 @@ static void put_array(struct listing *l, enum kv_type type)
     buf_put_u8(l->out, ']');
 }
 
-bool image_put_whole(struct buf *out, struct kv_ctx *kv, struct slice key, const struct outline *o)
+bool image_put_whole(struct buf *out, struct kv_ctx *kv, struct slice key, const struct key_summary *o)
 {
     size_t from = out->len;
-    struct listing l = {.out = out, .end_max = from + IMAGE_TEXT_MAX, .kv = kv, .key = key};
+    struct encoder l = {.out = out, .end_max = from + IMAGE_TEXT_MAX, .kv = kv, .key = key};
     struct slice string;
 
     image_put_open(out, key, o);

@@ -1,5 +1,5 @@
-/* The captures in force on this node, and their thread: it enables those of the configuration, makes targets
- * again that were deleted, and takes the snapshots. A node that never had a capture has no such thread. */
+/* Maintains this node's active captures and their thread, which enables configured captures, recreates
+ * deleted targets and takes snapshots. The thread starts with the first capture. */
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
@@ -8,7 +8,7 @@
 #include "protocols/resp/databases.h"
 #include "server/capture/private.h"
 
-enum { REST_MS = 200, WAIT_MS = 2, UPKEEP_US = 1000000 };
+enum { IDLE_MS = 200, WAIT_MS = 2, TARGET_CHECK_US = 1000000 };
 
 /* ---- sets ---- */
 
@@ -58,7 +58,7 @@ static void list_capture(const struct topo_capture *c, void *arg)
     buf_fini(&setting);
 }
 
-/* Takes the listing's bytes. */
+/* Takes ownership of l->bytes. */
 static struct capture_set *set_new(struct listing *l, const struct capture_set *former)
 {
     struct capture_set *set = mem_zalloc(sizeof(*set) + l->count * sizeof(set->all[0]));
@@ -87,8 +87,8 @@ static struct capture_set *set_new(struct listing *l, const struct capture_set *
 
 /* ---- targets ---- */
 
-/* Each captured write asks, and few topics have settings. */
-bool capture_topic_is_narrow(const struct server *s, const struct topo_topic *t)
+/* Runs for every captured write; the fast path covers the many topics without settings. */
+bool capture_topic_too_small(const struct server *s, const struct topo_topic *t)
 {
     if (topo_topic_is_plain(t))
         return CONFIG_GET(s->config, kafka_message_max_bytes) < RECORD_MAX;
@@ -103,7 +103,7 @@ bool capture_lacks_target(const struct server *s, const struct topology *v, cons
 
     if (c->topic.len != 0 && topic == NULL)
         buf_put_str(why, "its topic is missing");
-    else if (topic != NULL && capture_topic_is_narrow(s, topic))
+    else if (topic != NULL && capture_topic_too_small(s, topic))
         buf_printf(why, "its topic's max.message.bytes is below %d", RECORD_MAX);
     else if (c->exchange.len != 0 && topo_exchange_find(v, c->vhost, c->exchange) == NULL)
         buf_put_str(why, "its exchange is missing");
@@ -112,8 +112,8 @@ bool capture_lacks_target(const struct server *s, const struct topology *v, cons
     return why->len != before;
 }
 
-/* Another node may have been quicker. */
-static bool make(struct server *s, struct topology_proposal *p, struct buf *why)
+/* Succeeds also if another node created the target first. */
+static bool propose_create(struct server *s, struct topology_proposal *p, struct buf *why)
 {
     int err = p->command.len == 0 ? 0 : topology_propose_wait(s->topology, p);
 
@@ -145,23 +145,23 @@ bool capture_make_targets(struct server *s, const struct topo_capture *c, struct
         topo_cmd_topic_create(&topic.command, &t);
     }
     topology_unpin(s->topology);
-    made = make(s, &exchange, why) && make(s, &topic, why);
+    made = propose_create(s, &exchange, why) && propose_create(s, &topic, why);
     buf_fini(&topic.command);
     return made;
 }
 
 /* ---- the thread ---- */
 
-struct keeper {
+struct manager {
     struct captures *all;
-    struct capture_set *set;             /* counted */
-    struct capture_snapshot **snapshots; /* owned, as the captures of the set; NULL: it wants none */
+    struct capture_set *set;             /* a reference */
+    struct capture_snapshot **snapshots; /* owned; one per capture, NULL if it needs none */
     bool declared;
-    uint64_t upkeep_us;
+    uint64_t check_us;
 };
 
-/* The snapshots of captures that stay go on. */
-static void take_set(struct keeper *k, struct capture_set *set)
+/* Switches to a new set, keeping the snapshots of captures that remain. */
+static void switch_set(struct manager *k, struct capture_set *set)
 {
     struct capture_snapshot **snapshots = set == NULL ? NULL : mem_calloc(set->count + 1, sizeof(void *));
 
@@ -182,7 +182,7 @@ static void take_set(struct keeper *k, struct capture_set *set)
     k->set = set;
 }
 
-static void keep_up(struct keeper *k)
+static void ensure_targets(struct manager *k)
 {
     struct server *s = k->all->server;
     struct buf why = {0};
@@ -199,29 +199,28 @@ static void keep_up(struct keeper *k)
 
 static uint64_t step(void *arg)
 {
-    struct keeper *k = arg;
-    enum snapshot_pace pace = SNAPSHOT_RESTS;
+    struct manager *k = arg;
+    enum capture_pace pace = CAPTURE_IDLE;
 
     if (k->set != __atomic_load_n(&k->all->set, __ATOMIC_ACQUIRE)) {
-        take_set(k, capture_set_ref(k->all));
+        switch_set(k, capture_set_ref(k->all));
         capture_snapshots_sweep(k->all);
     }
-    if (clock_mono_us() >= k->upkeep_us && server_has_majority(k->all->server)) {
-        keep_up(k);
-        k->upkeep_us = clock_mono_us() + UPKEEP_US;
+    if (clock_mono_us() >= k->check_us && server_has_majority(k->all->server)) {
+        ensure_targets(k);
+        k->check_us = clock_mono_us() + TARGET_CHECK_US;
     }
     for (uint32_t i = 0; i < k->set->count; i++) {
-        enum snapshot_pace own = k->snapshots[i] == NULL
-                                     ? SNAPSHOT_RESTS
-                                     : capture_snapshot_turn(k->snapshots[i], &k->set->all[i]);
+        enum capture_pace own =
+            k->snapshots[i] == NULL ? CAPTURE_IDLE : capture_snapshot_step(k->snapshots[i], &k->set->all[i]);
 
         pace = MAX_OF(pace, own);
     }
-    if (pace == SNAPSHOT_GOES_ON)
+    if (pace == CAPTURE_CONTINUE)
         return SERVICE_AGAIN;
     if (k->set->count == 0 && k->declared)
         return SERVICE_IDLE;
-    return clock_mono_us() + (uint64_t)(pace == SNAPSHOT_WAITS ? WAIT_MS : REST_MS) * 1000;
+    return clock_mono_us() + (uint64_t)(pace == CAPTURE_WAIT ? WAIT_MS : IDLE_MS) * 1000;
 }
 
 static void wake(struct captures *all) REQUIRES(all->lock)
@@ -231,7 +230,7 @@ static void wake(struct captures *all) REQUIRES(all->lock)
         diag_error("cannot take snapshots for captures", "reason=\"no thread can be started\"");
 }
 
-/* ---- the server's ---- */
+/* ---- server interface ---- */
 
 static void replace_set(struct captures *all, struct listing *l) REQUIRES(all->lock)
 {
@@ -244,7 +243,7 @@ static void replace_set(struct captures *all, struct listing *l) REQUIRES(all->l
     wake(all);
 }
 
-void captures_follow(struct server *s)
+void captures_reload(struct server *s)
 {
     struct captures *all = __atomic_load_n(&s->captures, __ATOMIC_ACQUIRE);
     struct listing l = {0};
@@ -275,7 +274,7 @@ int captures_open(struct server *s)
         return ERR_INVALID;
     }
     all = mem_zalloc(sizeof(*all));
-    all->tapper.visiting = capture_visiting;
+    all->tapper.on_enter = capture_on_enter;
     all->server = s;
     all->tap_count = partitions_count(s->partitions);
     all->taps = mem_calloc(all->tap_count, sizeof(void *));
@@ -285,7 +284,7 @@ int captures_open(struct server *s)
     all->keeper->all = all;
     service_thread_init(&all->thread, "captures", step, all->keeper);
     __atomic_store_n(&s->captures, all, __ATOMIC_RELEASE);
-    captures_follow(s);
+    captures_reload(s);
     return 0;
 }
 
@@ -304,7 +303,7 @@ void captures_stop(struct server *s)
     if (s->captures == NULL)
         return;
     service_thread_stop(&s->captures->thread);
-    take_set(s->captures->keeper, NULL);
+    switch_set(s->captures->keeper, NULL);
 }
 
 void captures_free(struct server *s)

@@ -1,8 +1,10 @@
-/* Records in Debezium's envelope (https://debezium.io/documentation/reference/stable/connectors/
- * postgresql.html#postgresql-events). They are made in the midst of the keyspace's functions, where no
- * outbox may be written, and wait in the tap until the partition is left:
+/* Builds CDC records in Debezium's envelope and adds them to the outbox. The format is described at
+ *   https://debezium.io/documentation/reference/stable/connectors/postgresql.html#postgresql-events
  *
- *   uvarint place of the capture in the set | u8 op | lslice routing key | lslice key | lslice value */
+ * Records are built inside keyspace functions, which must not write the outbox, so they are staged in the tap
+ * until partition_leave:
+ *
+ *   uvarint index of the capture in the set | u8 op | lslice routing key | lslice key | lslice value */
 #include "base/diag.h"
 #include "cluster/topology/stream_queue.h"
 #include "protocols/amqp/route.h"
@@ -11,7 +13,7 @@
 enum {
     ROUTING_KEY_MAX = 255,
     STAGED_KEPT = 64 << 10,
-    STAGED_MAX = 256 << 20, /* of a visit: a script without end must not take all memory */
+    STAGED_MAX = 256 << 20, /* per lock hold: bounds an endless script's memory */
 };
 
 static void put_routing_key(struct buf *out, const char *event, struct slice key)
@@ -21,7 +23,7 @@ static void put_routing_key(struct buf *out, const char *event, struct slice key
     buf_put_str(out, event);
     buf_put_u8(out, '.');
     len = MIN_OF(key.len, ROUTING_KEY_MAX - (out->len - from));
-    while (len < key.len && len != 0 && (key.data[len] & 0xc0) == 0x80) /* not within a character */
+    while (len < key.len && len != 0 && (key.data[len] & 0xc0) == 0x80) /* UTF-8 boundary */
         len--;
     for (size_t i = 0; i < len; i++)
         buf_put_u8(out, key.data[i] == ':' ? '.' : key.data[i]);
@@ -100,17 +102,17 @@ bool record_stage_whole(const struct change *ch, struct kv_ctx *kv)
     return fits;
 }
 
-void record_stage_steps(struct change *ch, bool more)
+void record_stage_deltas(struct change *ch, bool more)
 {
     struct buf after = {0};
 
     image_put_open(&after, ch->key, &ch->now);
     buf_put_str(&after, ",\"changes\":[");
-    buf_put_slice(&after, buf_slice(&ch->steps));
+    buf_put_slice(&after, buf_slice(&ch->deltas));
     buf_put_str(&after, more ? "],\"more\":true}" : "]}");
     record_stage(ch, buf_slice(&after));
     buf_fini(&after);
-    buf_fini(&ch->steps);
+    buf_fini(&ch->deltas);
     ch->before = SLICE_NONE;
     if (ch->op == 'c')
         ch->op = 'u';
@@ -118,7 +120,7 @@ void record_stage_steps(struct change *ch, bool more)
 
 /* ---- into the outbox ---- */
 
-/* A sink skips records with a header of this prefix, or they could be changes again, without end. */
+/* Sinks skip records with this redis- header, which prevents an endless capture loop. */
 static int draft_message(const struct capture_tap *t, const struct topology *v, const struct capture *c,
                          struct slice routing_key, struct slice body, struct outbox_draft *d)
 {
@@ -136,8 +138,8 @@ static int draft_message(const struct capture_tap *t, const struct topology *v, 
     return outbox_draft_message(t->all->server->partitions, v, &m, d);
 }
 
-/* A target that is gone has taken its readers along, and the keeper makes it again. Writers are refused
- * before any other error can occur, but expiry cannot be. */
+/* A deleted target has no consumers left, and the captures thread recreates it. Writes are rejected before
+ * any other error can occur, but expiry cannot be rejected. */
 static void add(struct capture_tap *t, struct capture *c, int err, const struct outbox_draft *d)
 {
     if (err == 0) {
@@ -164,7 +166,7 @@ static void send_next(struct capture_tap *t, const struct topology *v, struct re
     if (c->spec.topic.len == 0)
         return;
     add(t, c, outbox_draft_record(ps, v, &r, d), d);
-    r.value = SLICE_NONE; /* a tombstone, by which compaction forgets the key */
+    r.value = SLICE_NONE; /* a tombstone, so that compaction drops the key */
     if (deleted)
         add(t, c, outbox_draft_record(ps, v, &r, d), d);
 }
@@ -189,7 +191,7 @@ void records_send(struct capture_tap *t)
         buf_fini(&t->part);
 }
 
-/* ---- refusals ---- */
+/* ---- rejecting writes ---- */
 
 uint32_t records_copies(const struct capture_tap *t, const struct capture *c, struct slice key)
 {
@@ -214,26 +216,26 @@ struct search {
     bool found;
 };
 
-static bool look_for_narrow(const struct topo_topic *topic, void *arg)
+static bool find_small_limit(const struct topo_topic *topic, void *arg)
 {
     struct search *s = arg;
 
-    s->found = capture_topic_is_narrow(s->server, topic);
+    s->found = capture_topic_too_small(s->server, topic);
     return !s->found;
 }
 
-/* Without such a topic no write has to be routed beforehand. The topics of a view are looked at once. */
-static bool may_have_narrow_topic(struct captures *all, const struct topology *v)
+/* Writes need routing in advance only if some topic's size limit is too small. Cached per view. */
+static bool may_have_small_limit(struct captures *all, const struct topology *v)
 {
-    uint64_t known = __atomic_load_n(&all->narrow, __ATOMIC_RELAXED);
+    uint64_t known = __atomic_load_n(&all->limit_cache, __ATOMIC_RELAXED);
     struct search s = {all->server, false};
 
     if (CONFIG_GET(all->server->config, kafka_message_max_bytes) < RECORD_MAX)
         return true;
     if (known / 2 == v->index)
         return known % 2 != 0;
-    topo_each_topic(v, look_for_narrow, &s);
-    __atomic_store_n(&all->narrow, 2 * v->index + s.found, __ATOMIC_RELAXED);
+    topo_each_topic(v, find_small_limit, &s);
+    __atomic_store_n(&all->limit_cache, 2 * v->index + s.found, __ATOMIC_RELAXED);
     return s.found;
 }
 
@@ -241,8 +243,8 @@ typedef bool route_test(struct capture_tap *t, const struct topology *v, const s
                         struct slice routing_key);
 
 /* A message that one stream queue refuses goes to no queue at all. */
-static bool has_narrow_stream(struct capture_tap *t, const struct topology *v, const struct capture *c,
-                              struct slice routing_key)
+static bool has_small_stream(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                             struct slice routing_key)
 {
     const struct server *s = t->all->server;
     struct amqp_routed m = {.vhost = c->spec.vhost,
@@ -252,18 +254,18 @@ static bool has_narrow_stream(struct capture_tap *t, const struct topology *v, c
                             .node = topology_node_id(s->topology),
                             .inside = true};
     struct amqp_route *route;
-    bool narrow = false;
+    bool too_small = false;
 
     if (amqp_route_message(v, &m, &route) != 0)
         return false;
-    for (const struct amqp_target *q = route->targets; q < route->targets + route->count && !narrow; q++) {
+    for (const struct amqp_target *q = route->targets; q < route->targets + route->count && !too_small; q++) {
         const struct topo_topic *topic =
             q->stream ? topo_stream_topic(v, topo_queue_by_id(v, q->queue_id)) : NULL;
 
-        narrow = topic != NULL && capture_topic_is_narrow(s, topic);
+        too_small = topic != NULL && capture_topic_too_small(s, topic);
     }
     amqp_route_free(route);
-    return narrow;
+    return too_small;
 }
 
 static bool has_full_queue(struct capture_tap *t, const struct topology *v, const struct capture *c,
@@ -277,8 +279,8 @@ static bool has_full_queue(struct capture_tap *t, const struct topology *v, cons
 }
 
 /* Only the queues that a change of this key would go to count. */
-static bool some_route(route_test *test, struct capture_tap *t, const struct topology *v,
-                       const struct capture *c, struct slice key)
+static bool any_route(route_test *test, struct capture_tap *t, const struct topology *v,
+                      const struct capture *c, struct slice key)
 {
     static const char *const events[] = {"set", "del", "expired", "evicted"};
     struct buf routing_key = {0};
@@ -293,8 +295,8 @@ static bool some_route(route_test *test, struct capture_tap *t, const struct top
     return found;
 }
 
-static bool has_no_room(struct capture_tap *t, const struct topology *v, const struct capture *c,
-                        struct slice key, struct buf *why)
+static bool cannot_accept(struct capture_tap *t, const struct topology *v, const struct capture *c,
+                          struct slice key, struct buf *why)
 {
     bool routed = c->spec.exchange.len != 0;
 
@@ -302,9 +304,9 @@ static bool has_no_room(struct capture_tap *t, const struct topology *v, const s
         buf_printf(why, "a script or pipeline has produced %d MiB of records", STAGED_MAX >> 20);
     else if (c->spec.topic.len != 0 && outbox_is_full(t->g, topo_topic_find(v, c->spec.topic)->id))
         buf_put_str(why, "its topic is too far behind (kv.outbox_max_bytes)");
-    else if (routed && outbox_has_full_lane(t->g) && some_route(has_full_queue, t, v, c, key))
+    else if (routed && outbox_has_full_lane(t->g) && any_route(has_full_queue, t, v, c, key))
         buf_put_str(why, "a queue of its exchange is too far behind (kv.outbox_max_bytes)");
-    else if (routed && may_have_narrow_topic(t->all, v) && some_route(has_narrow_stream, t, v, c, key))
+    else if (routed && may_have_small_limit(t->all, v) && any_route(has_small_stream, t, v, c, key))
         buf_printf(why, "a stream queue of its exchange has a max.message.bytes below %d", RECORD_MAX);
     return why->len != 0;
 }
@@ -314,7 +316,7 @@ bool records_refused(struct capture_tap *t, const struct capture *c, struct slic
     const struct server *s = t->all->server;
     const struct topology *v = topology_pin(s->topology);
     struct buf reason = {0};
-    bool refused = capture_lacks_target(s, v, &c->spec, &reason) || has_no_room(t, v, c, key, &reason);
+    bool refused = capture_lacks_target(s, v, &c->spec, &reason) || cannot_accept(t, v, c, key, &reason);
 
     topology_unpin(s->topology);
     if (refused)

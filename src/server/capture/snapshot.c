@@ -1,12 +1,12 @@
-/* The keys that were there before a capture, a partition at a time.
+/* A capture's initial snapshot: emits the existing keys, one partition at a time.
  *
- *   1  The names of the matching keys are gathered, in short holds of the lock, and sorted. A keyspace's own
- *      order is another one in each process, and would be of no use to the next leader.
- *   2  A few keys in each hold are told as they are then, through the outbox of the live changes: so both
- *      are in order. The same batch notes the last name.
+ *   1  Collect the matching key names, holding the lock briefly each time, and sort them. The hash
+ *      table's order differs per process, so the next leader could not resume from it.
+ *   2  Emit the current values, a few per lock hold, through the same outbox as live changes, which
+ *      keeps both in order. The same batch records the last name as the progress.
  *
- * A key that comes after step 1 has begun is told by the write that makes it. A large value takes several
- * holds, and begins again with a new leader. The notes are the fields of a hash in KV_DB_INTERNAL:
+ * A key created after step 1 began is emitted by its own write. A large value takes several lock holds, and
+ * restarts after a leader change. Progress is stored in a hash in KV_DB_INTERNAL:
  *
  *   captures   be64 id of the capture -> be64 id of its topic | u8 done | the last name */
 #include <stdlib.h>
@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "server/capture/private.h"
 
-#define NOTES SLICE_LIT("captures")
+#define PROGRESS_KEY SLICE_LIT("captures")
 
 enum {
     HOLD_US = 1000,
@@ -26,34 +26,34 @@ enum {
     BACKLOG_SCANS = 4,
 };
 
-struct note {
+struct progress {
     bool begun, done;
     struct slice last; /* borrowed from the keyspace */
 };
 
-/* While it is the same, what this node has read of a partition holds. */
+/* Data read from a partition is valid as long as its stamp is unchanged. */
 struct stamp {
-    uint64_t topic_id; /* a topic that is made again needs all keys again */
+    uint64_t topic_id; /* a recreated topic needs a new snapshot */
     int32_t epoch;
-    uint32_t cuts;
+    uint32_t truncations;
 };
 
 struct capture_snapshot {
     struct captures *all; /* borrowed */
     uint64_t id;
     struct stamp *done; /* owned, by partition */
-    /* of the partition that is under way */
+    /* state of the current partition */
     uint32_t index;
-    enum { IDLE, GATHERING, TELLING } phase;
+    enum { IDLE, COLLECTING, EMITTING } phase;
     struct stamp stamp;
     uint64_t scan;
     struct buf names;     /* lslices */
     struct slice *sorted; /* owned; they borrow from `names` */
     size_t count, next;
-    struct steps_cursor within; /* sorted[next] */
+    struct deltas_cursor within; /* position in sorted[next] */
 };
 
-static void begin_anew(struct capture_snapshot *s)
+static void reset(struct capture_snapshot *s)
 {
     buf_fini(&s->names);
     mem_free(s->sorted);
@@ -72,33 +72,33 @@ struct capture_snapshot *capture_snapshot_new(struct captures *all, uint64_t id)
 
 void capture_snapshot_free(struct capture_snapshot *s)
 {
-    begin_anew(s);
+    reset(s);
     mem_free(s->done);
     mem_free(s);
 }
 
-/* ---- notes ---- */
+/* ---- progress entries ---- */
 
-static struct note read_note(struct kv *kv, uint64_t id, uint64_t topic_id)
+static struct progress read_progress(struct kv *kv, uint64_t id, uint64_t topic_id)
 {
-    struct kv_ctx c = kv_onlooker(kv, KV_DB_INTERNAL);
-    struct note note = {.begun = true};
+    struct kv_ctx c = kv_peek_ctx(kv, KV_DB_INTERNAL);
+    struct progress progress = {.begun = true};
     struct slice value;
     struct reader r;
     uint8_t field[8];
 
     be64_put(field, id);
-    if (kv_hash_get(&c, NOTES, slice_of(field, sizeof(field)), &value) != 0)
-        return (struct note){0};
+    if (kv_hash_get(&c, PROGRESS_KEY, slice_of(field, sizeof(field)), &value) != 0)
+        return (struct progress){0};
     r = reader_of(value);
     if (reader_be64(&r) != topic_id)
-        return (struct note){0};
-    note.done = reader_u8(&r) != 0;
-    note.last = reader_slice(&r, reader_left(&r));
-    return note;
+        return (struct progress){0};
+    progress.done = reader_u8(&r) != 0;
+    progress.last = reader_slice(&r, reader_left(&r));
+    return progress;
 }
 
-static void write_note(const struct capture_snapshot *s, struct partition_guard *g)
+static void write_progress(const struct capture_snapshot *s, struct partition_guard *g)
 {
     bool done = s->next == s->count;
     struct buf value = {0};
@@ -110,12 +110,12 @@ static void write_note(const struct capture_snapshot *s, struct partition_guard 
     buf_put_u8(&value, done);
     if (!done)
         buf_put_slice(&value, s->sorted[s->next - 1]);
-    (void)kv_hash_set(&g->kv, NOTES, (struct slice[]){slice_of(field, sizeof(field)), buf_slice(&value)}, 1,
-                      &added);
+    (void)kv_hash_set(&g->kv, PROGRESS_KEY,
+                      (struct slice[]){slice_of(field, sizeof(field)), buf_slice(&value)}, 1, &added);
     buf_fini(&value);
 }
 
-/* 0 without a topic. False: the capture lacks a target. */
+/* *ret_id is 0 if the capture has no topic. Returns false if a target is missing. */
 static bool find_topic(const struct server *server, const struct capture *c, uint64_t *ret_id)
 {
     const struct topology *v = topology_pin(server->topology);
@@ -146,7 +146,7 @@ uint32_t capture_snapshot_count(struct captures *all, const struct capture *c, u
         if (partition_state(p) != PARTITION_OPEN)
             continue;
         partition_enter_background(p, KV_DB_INTERNAL, &g);
-        done += read_note(g.kv.kv, c->spec.id, topic_id).done;
+        done += read_progress(g.kv.kv, c->spec.id, topic_id).done;
         (void)partition_leave(&g);
     }
     return done;
@@ -169,7 +169,7 @@ struct sweep {
     struct buf gone; /* fields */
 };
 
-static void note_gone(struct slice field, struct slice value, void *arg)
+static void collect_removed(struct slice field, struct slice value, void *arg)
 {
     struct sweep *s = arg;
 
@@ -191,29 +191,29 @@ void capture_snapshots_sweep(struct captures *all)
         partition_enter_background(p, KV_DB_INTERNAL, &g);
         if (all->taps[i] != NULL) {
             s.set = all->taps[i]->set;
-            (void)kv_hash_each(&g.kv, NOTES, note_gone, &s);
+            (void)kv_hash_each(&g.kv, PROGRESS_KEY, collect_removed, &s);
         }
         for (size_t at = 0; at < s.gone.len && may_write(all, &g); at += 8)
-            (void)kv_hash_del(&g.kv, NOTES, &(struct slice){s.gone.data + at, 8}, 1, &removed);
+            (void)kv_hash_del(&g.kv, PROGRESS_KEY, &(struct slice){s.gone.data + at, 8}, 1, &removed);
         (void)partition_leave(&g);
         buf_fini(&s.gone);
     }
 }
 
-/* ---- gathering ---- */
+/* ---- collecting names ---- */
 
-struct gathering {
+struct collector {
     struct capture_snapshot *s;
     const struct capture *c;
-    struct note note;
+    struct progress progress;
 };
 
-static void gather_name(struct slice key, enum kv_type type, void *arg)
+static void collect_name(struct slice key, enum kv_type type, void *arg)
 {
-    struct gathering *w = arg;
+    struct collector *w = arg;
 
     (void)type;
-    if (!capture_matches(w->c, w->c->db, key) || (w->note.begun && slice_cmp(key, w->note.last) <= 0))
+    if (!capture_matches(w->c, w->c->db, key) || (w->progress.begun && slice_cmp(key, w->progress.last) <= 0))
         return;
     buf_put_lslice(&w->s->names, key);
     w->s->count++;
@@ -224,14 +224,14 @@ static bool may_hold(const struct partition_guard *g, uint64_t since_us)
     return !partition_is_wanted(g->p) && clock_mono_us() - since_us < HOLD_US;
 }
 
-/* True: these are all. */
-static bool gather(struct gathering *w, const struct partition_guard *g)
+/* Returns true when the scan is complete. */
+static bool collect(struct collector *w, const struct partition_guard *g)
 {
-    struct kv_ctx kv = kv_onlooker(g->kv.kv, w->c->db);
+    struct kv_ctx kv = kv_peek_ctx(g->kv.kv, w->c->db);
     uint64_t since_us = clock_mono_us();
 
     do
-        w->s->scan = kv_scan(&kv, w->s->scan, SCAN_KEYS, gather_name, w);
+        w->s->scan = kv_scan(&kv, w->s->scan, SCAN_KEYS, collect_name, w);
     while (w->s->scan != 0 && may_hold(g, since_us));
     return w->s->scan == 0;
 }
@@ -250,26 +250,27 @@ static void sort_names(struct capture_snapshot *s)
         if (distinct == 0 || !slice_eq(s->sorted[i], s->sorted[distinct - 1]))
             s->sorted[distinct++] = s->sorted[i];
     s->count = distinct;
-    s->phase = TELLING;
+    s->phase = EMITTING;
 }
 
-/* ---- telling ---- */
+/* ---- emitting values ---- */
 
 struct backlog {
     const struct capture *c;
     uint64_t topic_id, bytes;
 };
 
-static void add_lane(const struct outbox_backlog *lane, void *arg)
+static void add_backlog(const struct outbox_backlog *lane, void *arg)
 {
     struct backlog *b = arg;
 
-    /* An exchange may lead to any lane: a stream queue has that of its topic. */
+    /* An exchange can route to any backlog, because a stream queue uses its topic's. */
     if (b->c->spec.exchange.len != 0 || lane->lane.id == b->topic_id)
         b->bytes = MAX_OF(b->bytes, lane->bytes);
 }
 
-/* How much may be told now. The snapshot keeps far from the outbox's bound, where writers are refused. */
+/* Bytes that may be emitted now. The snapshot stays well below the outbox limit, at which writes are
+ * rejected. */
 static size_t allowance(const struct capture_snapshot *s, const struct capture *c,
                         const struct partition_guard *g)
 {
@@ -278,24 +279,24 @@ static size_t allowance(const struct capture_snapshot *s, const struct capture *
     int scans = 0;
 
     do
-        cursor = outbox_scan(g, cursor, add_lane, &b);
+        cursor = outbox_scan(g, cursor, add_backlog, &b);
     while (cursor != 0 && ++scans < BACKLOG_SCANS);
     return b.bytes > MIN_OF(share, (uint64_t)BACKLOG_BYTES) ? 0 : MIN_OF(share, (uint64_t)SLICE_BYTES);
 }
 
-/* True: the key is through. */
-static bool tell_key(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
+/* Returns true once the whole value has been emitted. */
+static bool emit_key(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
 {
-    struct kv_ctx kv = kv_onlooker(t->g->kv.kv, c->db);
-    struct change ch = {t, c, s->sorted[s->next], 'r', "set", .now = outline_of(&kv, s->sorted[s->next])};
+    struct kv_ctx kv = kv_peek_ctx(t->g->kv.kv, c->db);
+    struct change ch = {t, c, s->sorted[s->next], 'r', "set", .now = key_summary_of(&kv, s->sorted[s->next])};
     bool more;
 
     if (ch.now.type == KV_NONE || (ch.now.bytes <= VALUE_MAX_NEW && record_stage_whole(&ch, &kv)))
         return true;
     do
-        more = steps_of_value(&ch, &kv, &s->within);
-    while (more && t->staged.len + ch.steps.len < room);
-    record_stage_steps(&ch, more);
+        more = deltas_of_value(&ch, &kv, &s->within);
+    while (more && t->staged.len + ch.deltas.len < room);
+    record_stage_deltas(&ch, more);
     return !more;
 }
 
@@ -309,7 +310,7 @@ static bool is_refused(struct capture_tap *t, const struct capture *c, struct sl
 }
 
 /* False: the next key has to wait. */
-static bool tell(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
+static bool emit_keys(struct capture_snapshot *s, struct capture_tap *t, const struct capture *c, size_t room)
 {
     uint64_t since_us = clock_mono_us();
     size_t from = s->next;
@@ -317,20 +318,20 @@ static bool tell(struct capture_snapshot *s, struct capture_tap *t, const struct
 
     while (s->next < s->count) {
         refused = is_refused(t, c, s->sorted[s->next]);
-        if (refused || !tell_key(s, t, c, room))
+        if (refused || !emit_key(s, t, c, room))
             break;
         s->next++;
-        s->within = (struct steps_cursor){0};
+        s->within = (struct deltas_cursor){0};
         if (t->staged.len >= room || !may_hold(t->g, since_us))
             break;
     }
     if (s->next != from || s->count == 0)
-        write_note(s, t->g);
+        write_progress(s, t->g);
     records_send(t);
     return !refused;
 }
 
-/* ---- turns ---- */
+/* ---- scheduling ---- */
 
 static struct stamp stamp_of(const struct partition *p, uint64_t topic_id)
 {
@@ -339,10 +340,10 @@ static struct stamp stamp_of(const struct partition *p, uint64_t topic_id)
 
 static bool stamp_is(struct stamp a, struct stamp b)
 {
-    return a.topic_id == b.topic_id && a.epoch == b.epoch && a.cuts == b.cuts;
+    return a.topic_id == b.topic_id && a.epoch == b.epoch && a.truncations == b.truncations;
 }
 
-/* The next one behind that which had its turn last, so that one that cannot be written holds up no other. */
+/* Round-robin, so that an unwritable partition does not block the others. */
 static bool choose_partition(struct capture_snapshot *s, uint64_t topic_id)
 {
     struct partitions *ps = s->all->server->partitions;
@@ -354,60 +355,60 @@ static bool choose_partition(struct capture_snapshot *s, uint64_t topic_id)
         p = partitions_get(ps, s->index);
         s->stamp = stamp_of(p, topic_id);
         if (is_led_here(p) && partition_quorum_ok(p) && !stamp_is(s->stamp, s->done[s->index])) {
-            s->phase = GATHERING;
+            s->phase = COLLECTING;
             return true;
         }
     }
     return false;
 }
 
-static enum snapshot_pace hold(struct capture_snapshot *s, struct partition_guard *g, uint64_t topic_id,
-                               bool *ret_gathered)
+static enum capture_pace step_locked(struct capture_snapshot *s, struct partition_guard *g, uint64_t topic_id,
+                                     bool *ret_collected)
 {
     struct capture_tap *t = s->all->taps[s->index];
     const struct capture *c = capture_set_find(t->set, s->id);
-    struct note note = read_note(g->kv.kv, s->id, topic_id);
+    struct progress progress = read_progress(g->kv.kv, s->id, topic_id);
     size_t room;
 
     if (c == NULL || !is_led_here(g->p) || !stamp_is(s->stamp, stamp_of(g->p, topic_id))) {
-        begin_anew(s);
-        return SNAPSHOT_WAITS;
+        reset(s);
+        return CAPTURE_WAIT;
     }
-    if (note.done) {
+    if (progress.done) {
         s->done[s->index] = s->stamp;
-        begin_anew(s);
-        return SNAPSHOT_GOES_ON;
+        reset(s);
+        return CAPTURE_CONTINUE;
     }
-    if (s->phase == GATHERING) {
-        *ret_gathered = gather(&(struct gathering){s, c, note}, g);
-        return SNAPSHOT_GOES_ON;
+    if (s->phase == COLLECTING) {
+        *ret_collected = collect(&(struct collector){s, c, progress}, g);
+        return CAPTURE_CONTINUE;
     }
     if (!may_write(s->all, g)) {
-        begin_anew(s);
-        return SNAPSHOT_RESTS;
+        reset(s);
+        return CAPTURE_IDLE;
     }
     room = allowance(s, c, g);
     if (room == 0)
-        return SNAPSHOT_WAITS;
-    return tell(s, t, c, room) ? SNAPSHOT_GOES_ON : SNAPSHOT_RESTS;
+        return CAPTURE_WAIT;
+    return emit_keys(s, t, c, room) ? CAPTURE_CONTINUE : CAPTURE_IDLE;
 }
 
-enum snapshot_pace capture_snapshot_turn(struct capture_snapshot *s, const struct capture *c)
+enum capture_pace capture_snapshot_step(struct capture_snapshot *s, const struct capture *c)
 {
     struct partition_guard g;
-    enum snapshot_pace pace;
-    bool gathered = false;
+    enum capture_pace pace;
+    bool collected = false;
     uint64_t topic_id;
 
     if (!find_topic(s->all->server, c, &topic_id) || (s->phase == IDLE && !choose_partition(s, topic_id)))
-        return SNAPSHOT_RESTS;
+        return CAPTURE_IDLE;
     partition_enter_background(partitions_get(s->all->server->partitions, s->index), KV_DB_INTERNAL, &g);
-    pace = hold(s, &g, topic_id, &gathered);
+    pace = step_locked(s, &g, topic_id, &collected);
     if (partition_leave(&g) != 0) {
-        begin_anew(s);
-        return SNAPSHOT_RESTS;
+        reset(s);
+        return CAPTURE_IDLE;
     }
-    if (gathered)
+    if (collected)
         sort_names(s);
     return pace;
 }

@@ -1,4 +1,5 @@
-/* GOMSG cdc enable, list and disable, on the admin threads; kv.captures has the words of the first. */
+/* GOMSG cdc enable, list and disable, on the admin threads. kv.captures takes the same arguments as
+ * enable. */
 #include "base/diag.h"
 #include "base/utf8.h"
 #include "cluster/topology/precondition.h"
@@ -15,14 +16,14 @@ static bool refuse(struct buf *why, const char *text)
     return false;
 }
 
-/* ---- words ---- */
+/* ---- arguments ---- */
 
-struct words {
+struct args {
     const struct slice *argv;
     unsigned argc, at;
 };
 
-static bool take_flag(struct words *w, const char *name)
+static bool take_flag(struct args *w, const char *name)
 {
     bool is = slice_eq(w->argv[w->at], slice_str(name));
 
@@ -31,7 +32,7 @@ static bool take_flag(struct words *w, const char *name)
 }
 
 /* "--name VALUE" or "--name=VALUE" */
-static bool take_value(struct words *w, const char *name, struct slice *ret)
+static bool take_value(struct args *w, const char *name, struct slice *ret)
 {
     struct slice word = w->argv[w->at];
     size_t len = strlen(name);
@@ -79,7 +80,7 @@ static bool check(const struct topo_capture *c, struct buf *why)
     return true;
 }
 
-static bool parse(struct words *w, struct topo_capture *c, struct buf *why)
+static bool parse(struct args *w, struct topo_capture *c, struct buf *why)
 {
     struct slice database = SLICE_NONE, value_max = SLICE_NONE;
 
@@ -112,7 +113,7 @@ static bool parse(struct words *w, struct topo_capture *c, struct buf *why)
 struct others {
     const struct topo_capture *c;
     uint32_t count;
-    enum { ABSENT, ALIKE, OTHER } namesake;
+    enum { ABSENT, ALIKE, OTHER } same_name;
 };
 
 static void compare(const struct topo_capture *other, void *arg)
@@ -121,7 +122,7 @@ static void compare(const struct topo_capture *other, void *arg)
 
     o->count++;
     if (slice_eq(other->name, o->c->name))
-        o->namesake = topo_captures_are_alike(other, o->c) ? ALIKE : OTHER;
+        o->same_name = topo_captures_equal(other, o->c) ? ALIKE : OTHER;
 }
 
 static struct others others_of(struct server *s, const struct topo_capture *c)
@@ -165,12 +166,12 @@ static bool prepare_targets(struct server *s, const struct topo_capture *c, stru
     return good;
 }
 
-static bool is_done(int err, struct buf *why)
+static bool succeeded(int err, struct buf *why)
 {
     return err == 0 || refuse(why, err == ERR_NOT_FOUND ? "no such capture" : topology_answer_text(err));
 }
 
-/* Leaves ERR_MISMATCH in the proposal when the captures have changed since they were looked at. */
+/* Leaves ERR_MISMATCH in the proposal if the captures changed concurrently. */
 static bool try_enabling(struct server *s, struct topo_capture *c, struct topology_proposal *p,
                          struct buf *why)
 {
@@ -179,9 +180,9 @@ static bool try_enabling(struct server *s, struct topo_capture *c, struct topolo
     topo_cmd_guard_captures(&p->command, topology_pin(s->topology));
     topology_unpin(s->topology);
     others = others_of(s, c);
-    if (others.namesake == ALIKE)
+    if (others.same_name == ALIKE)
         return true;
-    if (others.namesake == OTHER)
+    if (others.same_name == OTHER)
         return refuse(why, "another capture has this name: disable it, or give this one --name");
     if (others.count >= CAPTURES_MAX)
         return refuse(why, "a cluster may have 32 captures at most");
@@ -206,7 +207,7 @@ static bool enable(struct server *s, struct topo_capture *c, struct buf *why)
             return false;
         err = p.err;
     }
-    return is_done(err, why);
+    return succeeded(err, why);
 }
 
 static json_t *answer(bool done)
@@ -218,7 +219,7 @@ json_t *admin_cdc_enable(struct server *s, unsigned argc, const struct slice *ar
 {
     struct topo_capture c;
 
-    if (!parse(&(struct words){argv, argc, 0}, &c, why))
+    if (!parse(&(struct args){argv, argc, 0}, &c, why))
         return NULL;
     if (c.database >= databases_count(s->resp))
         return answer(refuse(why, "the cluster has no such database (resp.cluster_databases)"));
@@ -234,12 +235,12 @@ json_t *admin_cdc_disable(struct server *s, unsigned argc, const struct slice *a
     topo_cmd_capture_delete(&p.command, argv[0]);
     err = topology_propose_wait(s->topology, &p);
     buf_fini(&p.command);
-    return answer(is_done(err, why));
+    return answer(succeeded(err, why));
 }
 
 /* ---- the option ---- */
 
-/* Up to the next semicolon, and behind it. */
+/* Splits the text up to the next semicolon into arguments, and advances past it. */
 static unsigned split(const char **text, struct slice argv[WORDS_MAX])
 {
     const char *p = *text;
@@ -256,10 +257,10 @@ static unsigned split(const char **text, struct slice argv[WORDS_MAX])
     return argc;
 }
 
-/* What the cluster has counts, as with every option that all nodes share. */
+/* The cluster's definition wins, as with every cluster-wide option. */
 static bool declare(struct server *s, struct topo_capture *c, struct buf *why)
 {
-    if (others_of(s, c).namesake != OTHER)
+    if (others_of(s, c).same_name != OTHER)
         return enable(s, c, why);
     diag_warn("kv.captures entry ignored: the cluster's capture of the same name overrides it",
               "name=\"%.*s\"", (int)c->name.len, (const char *)c->name.data);
@@ -270,7 +271,7 @@ bool captures_declare(struct server *s, bool enabling, struct buf *why)
 {
     for (const char *text = s->config->kv_captures; *text != '\0';) {
         struct slice argv[WORDS_MAX];
-        struct words w = {argv, split(&text, argv), 0};
+        struct args w = {argv, split(&text, argv), 0};
         struct topo_capture c;
 
         if (w.argc > WORDS_MAX)

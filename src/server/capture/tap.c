@@ -1,14 +1,14 @@
-/* Which captured keys a visit changes. A key is *open* from its first write within a command, when what it
- * holds is noted. It is closed before the next command writes a captured key, or when the partition is left:
- * the effects in the batch say whether it has changed, and the keyspace still has what it became. */
+/* The keyspace hook that detects changes to captured keys. A key is *open* from its first write in a command,
+ * when its old value is saved. It is closed before the next command writes a captured key, or at
+ * partition_leave. The batch's effects then show whether it changed, and the keyspace holds its new value. */
 #include "base/hash.h"
 #include "base/mem.h"
 #include "protocols/resp/replication/propagate.h"
 #include "server/capture/private.h"
 
-/* Of a visit. Beyond it records repeat nothing that was not written, or a long transaction on one key would
- * take that key's size times its commands. */
-#define STAGED_AMPLE (32u << 20)
+/* Per lock hold. Beyond this, records contain only the written data. Otherwise a long transaction on one key
+ * would stage that key's size once per command. */
+#define STAGED_SOFT_MAX (32u << 20)
 
 enum { SCAN_KEYS = 1024 };
 
@@ -19,11 +19,11 @@ struct name {
 
 struct open_key {
     struct list node;
-    struct name name; /* its bytes stand behind */
-    bool by_time;     /* fields of it expire */
-    bool replaced;    /* nothing is left of what it held */
-    struct outline was;
-    struct buf image;   /* owned: what it held, where a capture wants that */
+    struct name name; /* the bytes follow the struct */
+    bool by_time;     /* opened by field expiry */
+    bool replaced;    /* the old value was replaced entirely */
+    struct key_summary was;
+    struct buf image;   /* owned: the old value, if a capture needs it */
     struct buf effects; /* owned: of struct effect, while it is being closed */
 };
 
@@ -42,7 +42,7 @@ bool capture_matches(const struct capture *c, uint32_t db, struct slice key)
     return (c->prefix + 1 == match.len && match.data[c->prefix] == '*') || slice_glob(match, key, false);
 }
 
-/* The next capture of a key behind `after`, or the first; NULL: no more. */
+/* Returns the key's next matching capture after `after` (NULL: the first), or NULL. */
 static const struct capture *next_capture(const struct capture_tap *t, const struct capture *after,
                                           struct name name)
 {
@@ -82,15 +82,15 @@ static struct open_key *find_open(const struct capture_tap *t, struct name name)
 
 static uint64_t value_max(const struct capture_tap *t, const struct capture *c)
 {
-    return t->staged.len < STAGED_AMPLE ? c->spec.value_max : 0;
+    return t->staged.len < STAGED_SOFT_MAX ? c->spec.value_max : 0;
 }
 
-static void note_image(const struct capture_tap *t, struct open_key *k)
+static void save_old_value(const struct capture_tap *t, struct open_key *k)
 {
-    struct kv_ctx kv = kv_onlooker(t->g->kv.kv, k->name.db);
+    struct kv_ctx kv = kv_peek_ctx(t->g->kv.kv, k->name.db);
     bool wanted = false;
 
-    k->was = outline_of(&kv, k->name.key);
+    k->was = key_summary_of(&kv, k->name.key);
     EACH_CAPTURE(c, t, k->name)
     wanted |= c->spec.before && k->was.bytes <= value_max(t, c);
     if (wanted && k->was.type != KV_NONE)
@@ -104,7 +104,7 @@ static struct open_key *open_key(struct capture_tap *t, struct name name)
     *k = (struct open_key){.name = {name.db, slice_of(k + 1, name.key.len)}};
     if (name.key.len != 0)
         memcpy(k + 1, name.key.data, name.key.len);
-    note_image(t, k);
+    save_old_value(t, k);
     if (list_empty(&t->open))
         t->effects_from = t->g->fx.batch->bytes.len;
     list_push_back(&t->open, &k->node);
@@ -128,13 +128,13 @@ static void forget_open_keys(struct capture_tap *t)
 
 /* ---- closing them ---- */
 
-/* The groups of a stream are its readers' state, and no part of its value. */
+/* A stream's consumer groups are not part of its value. */
 static bool changes_value(enum effect_kind kind)
 {
     return kind != EFFECT_KV_DEL_MANY && kind != EFFECT_KV_FLUSH && kind < EFFECT_KV_STREAM_GROUP;
 }
 
-static void deal_effects(struct capture_tap *t)
+static void assign_effects(struct capture_tap *t)
 {
     struct effect_walk walk = effect_walk_from(t->g, t->effects_from);
     struct effect e;
@@ -152,7 +152,7 @@ static void deal_effects(struct capture_tap *t)
     }
 }
 
-/* A deletion says which key it was even without `before`, as Debezium's does. */
+/* As in Debezium, a deletion identifies its key even without the `before` option. */
 static struct slice before_of(const struct change *ch, const struct open_key *k, struct buf *space)
 {
     const struct topo_capture *spec = &ch->capture->spec;
@@ -166,7 +166,7 @@ static struct slice before_of(const struct change *ch, const struct open_key *k,
     return buf_slice(space);
 }
 
-static void tell_deletion(struct capture_tap *t, const struct open_key *k, const char *event)
+static void emit_deletion(struct capture_tap *t, const struct open_key *k, const char *event)
 {
     EACH_CAPTURE(c, t, k->name)
     {
@@ -179,21 +179,21 @@ static void tell_deletion(struct capture_tap *t, const struct open_key *k, const
     }
 }
 
-static void tell_steps(struct change *ch, const struct open_key *k)
+static void emit_deltas(struct change *ch, const struct open_key *k)
 {
     struct effect e;
 
-    steps_begin(ch, k->was.type == KV_NONE && !k->replaced);
+    deltas_begin(ch, k->was.type == KV_NONE && !k->replaced);
     for (size_t at = 0; at < k->effects.len; at += sizeof(e)) {
         memcpy(&e, k->effects.data + at, sizeof(e));
-        steps_of_effect(ch, &e);
+        deltas_of_effect(ch, &e);
     }
-    record_stage_steps(ch, false);
+    record_stage_deltas(ch, false);
 }
 
-static void tell_write(struct capture_tap *t, const struct open_key *k, const struct outline *now)
+static void emit_write(struct capture_tap *t, const struct open_key *k, const struct key_summary *now)
 {
-    struct kv_ctx kv = kv_onlooker(t->g->kv.kv, k->name.db);
+    struct kv_ctx kv = kv_peek_ctx(t->g->kv.kv, k->name.db);
     bool is_new = k->was.type == KV_NONE;
 
     EACH_CAPTURE(c, t, k->name)
@@ -204,30 +204,30 @@ static void tell_write(struct capture_tap *t, const struct open_key *k, const st
         ch.before = before_of(&ch, k, &space);
         if (now->bytes > (is_new || k->replaced ? VALUE_MAX_NEW : value_max(t, c)) ||
             !record_stage_whole(&ch, &kv))
-            tell_steps(&ch, k);
+            emit_deltas(&ch, k);
         buf_fini(&space);
     }
 }
 
 static void close_key(struct capture_tap *t, const struct open_key *k)
 {
-    struct kv_ctx kv = kv_onlooker(t->g->kv.kv, k->name.db);
-    struct outline now = outline_of(&kv, k->name.key);
+    struct kv_ctx kv = kv_peek_ctx(t->g->kv.kv, k->name.db);
+    struct key_summary now = key_summary_of(&kv, k->name.key);
 
     if (now.type != KV_NONE)
-        tell_write(t, k, &now);
+        emit_write(t, k, &now);
     else if (k->was.type != KV_NONE)
-        tell_deletion(t, k, k->by_time ? "expired" : "del");
+        emit_deletion(t, k, k->by_time ? "expired" : "del");
 }
 
-static void settle(struct kv_tap *tap)
+static void close_open_keys(struct kv_tap *tap)
 {
     struct capture_tap *t = tap_of(tap);
 
     t->command = 0;
     if (list_empty(&t->open))
         return;
-    deal_effects(t);
+    assign_effects(t);
     LIST_FOREACH (node, &t->open) {
         const struct open_key *k = LIST_ENTRY(node, struct open_key, node);
 
@@ -237,7 +237,7 @@ static void settle(struct kv_tap *tap)
     forget_open_keys(t);
 }
 
-/* ---- what the keyspace tells ---- */
+/* ---- keyspace callbacks ---- */
 
 static bool wants(const struct kv_tap *tap, uint32_t db, struct slice key)
 {
@@ -255,30 +255,30 @@ static uint32_t copies(const struct kv_tap *tap, uint32_t db, struct slice key)
     return n;
 }
 
-static void writing(struct kv_tap *tap, uint32_t db, struct slice key)
+static void on_write(struct kv_tap *tap, uint32_t db, struct slice key)
 {
     struct capture_tap *t = tap_of(tap);
     uint64_t command = kv_tap_command();
 
     if (command == 0 || command != t->command)
-        settle(tap);
+        close_open_keys(tap);
     t->command = command;
     if (find_open(t, (struct name){db, key}) == NULL)
         (void)open_key(t, (struct name){db, key});
 }
 
-static void lapsing(struct kv_tap *tap, uint32_t db, struct slice key, enum kv_lapse how)
+static void on_expire(struct kv_tap *tap, uint32_t db, struct slice key, enum kv_lapse how)
 {
     struct capture_tap *t = tap_of(tap);
     struct open_key k = {.name = {db, key}};
 
-    settle(tap);
+    close_open_keys(tap);
     if (how == KV_LAPSE_FIELDS) {
         open_key(t, k.name)->by_time = true;
         return;
     }
-    note_image(t, &k);
-    tell_deletion(t, &k, how == KV_LAPSE_EVICTED ? "evicted" : "expired");
+    save_old_value(t, &k);
+    emit_deletion(t, &k, how == KV_LAPSE_EVICTED ? "evicted" : "expired");
     buf_fini(&k.image);
 }
 
@@ -287,7 +287,7 @@ struct flush {
     struct kv_ctx kv;
 };
 
-/* Without its value: the cost of a flush is bounded by the number of keys. */
+/* Omits the value, so the cost of a flush depends only on the number of keys. */
 static void flush_key(struct slice key, enum kv_type type, void *arg)
 {
     struct flush *f = arg;
@@ -296,20 +296,20 @@ static void flush_key(struct slice key, enum kv_type type, void *arg)
     (void)type;
     if (!wants(&f->t->tap, f->kv.db, key))
         return;
-    k.was = outline_of(&f->kv, key);
-    tell_deletion(f->t, &k, "del");
+    k.was = key_summary_of(&f->kv, key);
+    emit_deletion(f->t, &k, "del");
 }
 
-static void flushing(struct kv_tap *tap, uint32_t db)
+static void on_flush(struct kv_tap *tap, uint32_t db)
 {
     struct capture_tap *t = tap_of(tap);
-    struct flush f = {t, kv_onlooker(t->g->kv.kv, db)};
+    struct flush f = {t, kv_peek_ctx(t->g->kv.kv, db)};
     struct kv_walk walk = {0};
     bool captured = false;
 
     for (uint32_t i = 0; i < t->set->count; i++)
         captured |= t->set->all[i].db == db;
-    settle(tap);
+    close_open_keys(tap);
     while (captured && kv_walk_keys(&f.kv, &walk, SCAN_KEYS, flush_key, &f) != KV_WALK_END)
         continue;
 }
@@ -325,37 +325,37 @@ static bool refuses(struct kv_tap *tap, uint32_t db, struct slice key, struct bu
     return false;
 }
 
-static void leaving(struct kv_tap *tap)
+static void on_leave(struct kv_tap *tap)
 {
     struct capture_tap *t = tap_of(tap);
 
     if (list_empty(&t->open) && t->staged.len == 0)
         return;
-    settle(tap);
+    close_open_keys(tap);
     records_send(t);
 }
 
-/* ---- visits ---- */
+/* ---- attaching the hook ---- */
 
 static struct capture_tap *tap_new(struct captures *all)
 {
     struct capture_tap *t = mem_zalloc(sizeof(*t));
 
-    t->tap = (struct kv_tap){NULL, wants, copies, writing, lapsing, refuses, flushing, leaving};
+    t->tap = (struct kv_tap){NULL, wants, copies, on_write, on_expire, refuses, on_flush, on_leave};
     t->all = all;
     list_init(&t->open);
     table_init(&t->open_by_name, hash_of);
     return t;
 }
 
-void capture_visiting(struct partition_tapper *tapper, struct partition_guard *g)
+void capture_on_enter(struct partition_tapper *tapper, struct partition_guard *g)
 {
     struct captures *all = CONTAINER_OF(tapper, struct captures, tapper);
     struct capture_tap **place = &all->taps[partition_index(g->p)], *t = *place;
 
     if (t == NULL)
         t = *place = tap_new(all);
-    /* What is left is of a visit that appended nothing. */
+    /* Discard leftovers from a lock hold that appended nothing. */
     if (!list_empty(&t->open))
         forget_open_keys(t);
     buf_clear(&t->staged);

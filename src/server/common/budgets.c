@@ -51,7 +51,7 @@ static uint64_t total_usage(enum engine_resource r)
     return bytes;
 }
 
-/* Below the node-wide limit. */
+/* Free space below the node-wide limit. */
 static uint64_t free_bytes(const struct server *s, enum engine_resource r)
 {
     return r == ENGINE_DISK ? minus(log_store_disk_capacity(s->logs), total_usage(r))
@@ -66,7 +66,7 @@ static uint64_t steady_free_memory(struct server *s)
 
     if (free_bytes(s, ENGINE_MEMORY) < ENGINES * b->reserves[ENGINE_MEMORY].share + PURGE_MARGIN) {
         mem_give_back();
-        budget_look();
+        budget_sample();
     }
     used = total_usage(ENGINE_MEMORY);
     b->overheads[b->updates++ % ARRAY_LEN(b->overheads)] = minus(budget_used(), used);
@@ -99,8 +99,8 @@ static void log_change(struct server *s, enum engine e, enum engine_resource r)
                    engine_name(e), engine_resource_name(r), used_mib);
 }
 
-/* The log of keys can only be truncated after a snapshot, so the keys hold the disk space for one in advance.
- * Returns it, and takes it from *available. */
+/* A main log can be truncated only after a snapshot, so disk space for one is reserved in advance. Returns
+ * its size and deducts the unwritten part from *available. */
 static uint64_t hold_snapshot_workspace(const struct server *s, int64_t *available)
 {
     uint64_t written, needed = partitions_snapshot_workspace(s->partitions, &written);
@@ -146,8 +146,8 @@ static uint64_t reserve_lost_to_keys(const struct reserve *reserve, unsigned per
     return fragmentation > buffers ? excess : 0;
 }
 
-/* Eviction runs beside the writes, so it starts below the budget. The target lies inside the keys' own share
- * of the reserve: the growth of another engine evicts no key. */
+/* Eviction runs concurrently with writes, so it starts below the budget. The target is inside the keys' own
+ * share of the reserve, so another engine's growth evicts no key. */
 static uint64_t eviction_target(const struct server *s, unsigned percent)
 {
     const struct reserve *reserve = &s->budgets.reserves[ENGINE_MEMORY];

@@ -8,10 +8,10 @@
 
 struct server;
 
-/* The first worker's. */
+/* Owned by the first worker. */
 struct server_budgets {
     struct reserve reserves[ENGINE_RESOURCES];
-    uint64_t overheads[3]; /* resident memory of no engine, at the last updates */
+    uint64_t overheads[3]; /* recent samples of non-engine resident memory */
     unsigned updates;
     bool exhausted[ENGINES][ENGINE_RESOURCES]; /* as last logged */
 };
@@ -19,7 +19,7 @@ struct server_budgets {
 /* Ten times a second, on the first worker, while the server is ready. */
 void budgets_update(struct server *s);
 
-/* The rest on any thread. */
+/* The functions below run on any thread. */
 const char *budgets_option(enum engine e, enum engine_resource r);
 /* {"keys": {"memory": {"used_bytes", "budget_bytes", "exhausted"}, "disk": ...}, "queues": ...}. Owned. */
 json_t *budgets_json(struct server *s);

@@ -63,8 +63,8 @@ struct server {
     /* Each of these is opaque outside its own module. */
     struct server_internal *internal;
     struct admin *admin;
-    struct api_matches *policy_cache; /* atomic; NULL while a request uses it */
-    struct captures *captures;        /* atomic */
+    struct policy_cache *policy_cache; /* atomic; NULL while a request uses it */
+    struct captures *captures;         /* atomic */
     struct monitor *monitor;
     struct node_queries *queries;
     struct sinks *sinks;

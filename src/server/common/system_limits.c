@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/fileio.h"
 
-/* A file's first number; UINT64_MAX: it has none. */
+/* Returns the first number in a file, or UINT64_MAX. */
 static uint64_t number_in(const char *path)
 {
     struct buf b = {0};
@@ -28,7 +28,7 @@ bool limits_lack_inodes(const struct config *config)
     enum { INODES_MIN = 16 }; /* a new log takes several */
     struct statvfs st;
 
-    /* File systems without a fixed number, as btrfs, say that they have none at all. */
+    /* File systems without a fixed inode count, such as btrfs, report a total of 0. */
     return statvfs(config->node_data_dir, &st) == 0 && st.f_files != 0 && st.f_favail < INODES_MIN;
 }
 

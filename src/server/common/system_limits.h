@@ -1,13 +1,13 @@
-/* What the system gives against what the options ask for. Any thread. */
+/* Checks the operating system's limits against the configuration. Any thread. */
 #ifndef GM_SERVER_COMMON_SYSTEM_LIMITS_H
 #define GM_SERVER_COMMON_SYSTEM_LIMITS_H
 
 #include "config/config.h"
 
-/* Calls `say` for each limit that is too low, with what to do about it; returns how many there were. */
+/* Calls `say` with a finding and advice for each limit that is too low. Returns their number. */
 unsigned limits_check(const struct config *config,
                       void (*say)(void *arg, const char *finding, const char *advice), void *arg);
-/* The data directory's file system has next to no inodes left, however many bytes are free. */
+/* Whether the data directory's file system is almost out of inodes. */
 bool limits_lack_inodes(const struct config *config);
 
 #endif

@@ -1,23 +1,23 @@
-/* A scrape asks for a survey and waits a short while for it. A survey may take any time, since it waits
- * for partitions, the disk and other nodes: then scrapes show the last one and its age. The first scrape
- * starts the thread. */
+/* The thread that collects slow metrics. A scrape requests a collection and waits briefly for it. Collection
+ * can take arbitrarily long, because it waits for partitions, the disk and other nodes; scrapes then show the
+ * previous result and its age. The first scrape starts the thread. */
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "metrics/text.h"
 #include "server/monitor/monitor.h"
 
-enum { WAIT_US = 700000, SHOWN_US = 300000000, AGAIN_US = 100000 };
+enum { WAIT_US = 700000, MAX_AGE_US = 300000000, RETRY_US = 100000 };
 
 struct monitor {
     struct server *server;
     struct service_thread thread;
     struct mutex lock;
-    struct buf text GUARDED_BY(lock);   /* of the last one */
-    uint64_t begun_us GUARDED_BY(lock); /* the same; before the first, when it was asked for */
+    struct buf text GUARDED_BY(lock);   /* the last result */
+    uint64_t begun_us GUARDED_BY(lock); /* its start; initially the first request's time */
 };
 
-static void put_omitted(struct monitor_findings *f)
+static void put_omitted(struct monitor_result *f)
 {
     static const char name[] = "gomsg_metrics_objects_omitted";
     static const char *const kinds[] = {
@@ -33,13 +33,13 @@ static void put_omitted(struct monitor_findings *f)
         metrics_put_series(&f->text, name, slice_str(kinds[i]), (double)f->omitted[i]);
 }
 
-static void take_survey(struct server *s, struct monitor_findings *ret)
+static void take_survey(struct server *s, struct monitor_result *ret)
 {
-    *ret = (struct monitor_findings){.objects_max = (uint64_t)CONFIG_GET(s->config, http_metrics_objects)};
-    monitor_survey_redis(s, ret);
-    monitor_survey_rabbitmq(s, ret);
-    monitor_survey_kafka(s, ret);
-    monitor_survey_groups(s, ret);
+    *ret = (struct monitor_result){.objects_max = (uint64_t)CONFIG_GET(s->config, http_metrics_objects)};
+    monitor_collect_redis(s, ret);
+    monitor_collect_rabbitmq(s, ret);
+    monitor_collect_kafka(s, ret);
+    monitor_collect_groups(s, ret);
     if (ret->objects_max != 0)
         put_omitted(ret);
 }
@@ -47,7 +47,7 @@ static void take_survey(struct server *s, struct monitor_findings *ret)
 static uint64_t collect(void *arg)
 {
     struct monitor *v = arg;
-    struct monitor_findings found;
+    struct monitor_result found;
     uint64_t begun_us = clock_mono_us();
 
     take_survey(v->server, &found);
@@ -56,10 +56,10 @@ static uint64_t collect(void *arg)
     v->text = found.text;
     v->begun_us = begun_us;
     mutex_unlock(&v->lock);
-    return found.unfinished ? clock_mono_us() + AGAIN_US : SERVICE_IDLE;
+    return found.unfinished ? clock_mono_us() + RETRY_US : SERVICE_IDLE;
 }
 
-static struct monitor *survey_new(struct server *s)
+static struct monitor *collector_new(struct server *s)
 {
     struct monitor *v = mem_alloc(sizeof(*v));
 
@@ -69,11 +69,11 @@ static struct monitor *survey_new(struct server *s)
     return v;
 }
 
-void monitor_survey(struct server *s, struct buf *out)
+void monitor_put_collected(struct server *s, struct buf *out)
 {
-    struct metrics_figure age = {"gomsg_metrics_survey_age_seconds",
+    struct metrics_scalar age = {"gomsg_metrics_survey_age_seconds",
                                  "Age of the statistics of databases, queues, topics and groups", 0};
-    struct monitor *v = s->monitor != NULL ? s->monitor : survey_new(s);
+    struct monitor *v = s->monitor != NULL ? s->monitor : collector_new(s);
     uint64_t age_us;
 
     s->monitor = v;
@@ -84,11 +84,11 @@ void monitor_survey(struct server *s, struct buf *out)
     }
     mutex_lock(&v->lock);
     age_us = clock_mono_us() - v->begun_us;
-    if (age_us < SHOWN_US)
+    if (age_us < MAX_AGE_US)
         buf_put_slice(out, buf_slice(&v->text));
     mutex_unlock(&v->lock);
     age.value = (double)age_us / 1e6;
-    metrics_put_figures(out, &age, 1);
+    metrics_put_scalars(out, &age, 1);
 }
 
 void monitor_stop(struct server *s)

@@ -1,5 +1,5 @@
-/* kafka_*: the names of kafka_exporter, and some that the JMX exporter gives to a broker's figures.
- * A leader tells of its topic partitions; the controller of the nodes, the topics, and what has no leader. */
+/* kafka_* metrics, named as in kafka_exporter and, for some broker metrics, the JMX exporter. A leader
+ * reports its topic partitions. The controller reports nodes, topics and leaderless partitions. */
 #include "cluster/topology/redis_stream.h"
 #include "metrics/metrics.h"
 #include "metrics/text.h"
@@ -18,8 +18,8 @@ static bool count_broker(const struct topo_node *n, void *arg)
 
 void monitor_put_kafka(struct server *s, struct buf *out)
 {
-    struct metrics_figure brokers = {"kafka_brokers", "Active nodes; reported by the controller", 0};
-    const struct metrics_figure figures[] = {
+    struct metrics_scalar brokers = {"kafka_brokers", "Active nodes; reported by the controller", 0};
+    const struct metrics_scalar figures[] = {
         {"kafka_server_brokertopicmetrics_messagesin_total", "Records produced to topics",
          (double)metrics_read(METRIC_STREAM_MESSAGES_IN)},
         {"kafka_server_brokertopicmetrics_bytesin_total", "Bytes of record batches produced to topics",
@@ -29,15 +29,15 @@ void monitor_put_kafka(struct server *s, struct buf *out)
         {"kafka_controller_kafkacontroller_activecontrollercount", "1 on the controller", is_controller(s)},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
     if (!is_controller(s))
         return;
     topo_each_node(topology_pin(s->topology), count_broker, &brokers.value);
     topology_unpin(s->topology);
-    metrics_put_figures(out, &brokers, 1);
+    metrics_put_scalars(out, &brokers, 1);
 }
 
-/* ---- the survey ---- */
+/* ---- on the collector thread ---- */
 
 enum { CURRENT, OLDEST, LEADER, PREFERRED, REPLICAS, IN_SYNC, UNDER_REPLICATED, COLUMNS };
 
@@ -132,7 +132,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
 
 static void put_sums(const struct topics *all, struct buf *out)
 {
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"kafka_server_replicamanager_partitioncount", "Topic partitions with a replica here",
          (double)all->held},
         {"kafka_server_replicamanager_leadercount", "Topic partitions led here", (double)all->led},
@@ -142,10 +142,10 @@ static void put_sums(const struct topics *all, struct buf *out)
          "On the controller: topic partitions without a leader", (double)all->offline},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
-void monitor_survey_kafka(struct server *s, struct monitor_findings *f)
+void monitor_collect_kafka(struct server *s, struct monitor_result *f)
 {
     struct topics all = {
         .server = s,

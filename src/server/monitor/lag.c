@@ -1,5 +1,6 @@
-/* kafka_consumergroup_*: a node tells of the groups that it coordinates (protocols/kafka/coordinator/group_list.h),
- * and asks the leaders of their topic partitions where those end. */
+/* kafka_consumergroup_* metrics. A node reports the groups that it coordinates
+ * (protocols/kafka/coordinator/group_list.h), and queries the leaders of their topic partitions for end
+ * offsets. */
 #include <stdlib.h>
 
 #include "metrics/text.h"
@@ -22,34 +23,34 @@ static const struct metrics_column sum_columns[] = {
 
 struct lags {
     struct metrics_table members, offsets, sums;
-    struct buf places; /* struct groups_place: by group, topic and index */
+    struct buf parts;  /* struct groups_partition: by group, topic and index */
     struct buf owners; /* struct slice: the group of each */
 };
 
-static int by_place(const void *left, const void *right)
+static int by_partition(const void *left, const void *right)
 {
-    const struct groups_place *a = left, *b = right;
+    const struct groups_partition *a = left, *b = right;
 
     if (a->topic_id != b->topic_id)
         return a->topic_id < b->topic_id ? -1 : 1;
     return (a->index > b->index) - (a->index < b->index);
 }
 
-/* All of a group or none, since its sums need them all. */
-static void keep_places(struct lags *all, struct slice group, struct buf *found)
+/* Keeps all of a group's partitions or none, because its sums need them all. */
+static void keep_partitions(struct lags *all, struct slice group, struct buf *found)
 {
-    struct groups_place *places = (void *)found->data;
-    size_t count = found->len / sizeof(*places);
-    bool room = all->places.len / sizeof(*places) < all->offsets.rows_max;
+    struct groups_partition *parts = (void *)found->data;
+    size_t count = found->len / sizeof(*parts);
+    bool room = all->parts.len / sizeof(*parts) < all->offsets.rows_max;
 
     if (count != 0)
-        qsort(places, count, sizeof(*places), by_place);
+        qsort(parts, count, sizeof(*parts), by_partition);
     for (size_t i = 0; i < count; i++) {
-        if (i != 0 && by_place(&places[i - 1], &places[i]) == 0)
+        if (i != 0 && by_partition(&parts[i - 1], &parts[i]) == 0)
             continue;
         all->offsets.omitted += !room;
         if (room) {
-            buf_put(&all->places, &places[i], sizeof(*places));
+            buf_put(&all->parts, &parts[i], sizeof(*parts));
             buf_put(&all->owners, &group, sizeof(group));
         }
     }
@@ -65,14 +66,14 @@ static void read_group(struct lags *all, struct reader *r, const struct groups_h
         metrics_put_label(&all->members.labels, "consumergroup", group->id);
         metrics_table_add(&all->members, &members);
     }
-    for (struct groups_place p; groups_read_place(r, group, &p, &member);)
+    for (struct groups_partition p; groups_read_partition(r, group, &p, &member);)
         if (p.share_group.len != 0 || p.committed >= 0)
             buf_put(&found, &p, sizeof(p));
-    keep_places(all, group->id, &found);
+    keep_partitions(all, group->id, &found);
     buf_fini(&found);
 }
 
-/* A sum with a part that is not known is not known. */
+/* The sum is unknown if any part is. */
 static int64_t add_known(int64_t sum, int64_t part)
 {
     if (sum == METRICS_NO_VALUE || part == METRICS_NO_VALUE)
@@ -80,12 +81,13 @@ static int64_t add_known(int64_t sum, int64_t part)
     return part > INT64_MAX - sum ? INT64_MAX : sum + part;
 }
 
-/* The places of one group in one topic. */
-static void add_topic(struct lags *all, struct slice group, const struct groups_place *places, size_t count)
+/* Adds one group's partitions of one topic. */
+static void add_topic(struct lags *all, struct slice group, const struct groups_partition *parts,
+                      size_t count)
 {
     int64_t sums[COLUMNS] = {0};
 
-    for (const struct groups_place *p = places; p < places + count; p++) {
+    for (const struct groups_partition *p = parts; p < parts + count; p++) {
         int64_t row[COLUMNS] = {[COMMITTED] = p->committed < 0 ? METRICS_NO_VALUE : p->committed,
                                 [LAG] = p->lag < 0 ? METRICS_NO_VALUE : p->lag};
 
@@ -100,39 +102,39 @@ static void add_topic(struct lags *all, struct slice group, const struct groups_
     }
     if (metrics_table_has_room(&all->sums)) {
         metrics_put_label(&all->sums.labels, "consumergroup", group);
-        metrics_put_label(&all->sums.labels, "topic", places->topic);
+        metrics_put_label(&all->sums.labels, "topic", parts->topic);
         metrics_table_add(&all->sums, sums);
     }
 }
 
 static void add_offsets(struct server *s, struct lags *all)
 {
-    struct groups_place *places = (void *)all->places.data;
+    struct groups_partition *parts = (void *)all->parts.data;
     const struct slice *owners = (const void *)all->owners.data;
-    size_t count = all->places.len / sizeof(*places);
+    size_t count = all->parts.len / sizeof(*parts);
 
-    (void)server_groups_measure(s, places, count, -1); /* what is not told stays unknown */
+    (void)server_groups_offsets(s, parts, count, -1); /* unanswered ones stay unknown */
     for (size_t first = 0, end = 0; first < count; first = end) {
         while (end < count && owners[end].data == owners[first].data &&
-               places[end].topic_id == places[first].topic_id)
+               parts[end].topic_id == parts[first].topic_id)
             end++;
-        add_topic(all, owners[first], places + first, end - first);
+        add_topic(all, owners[first], parts + first, end - first);
     }
 }
 
-void monitor_survey_groups(struct server *s, struct monitor_findings *f)
+void monitor_collect_groups(struct server *s, struct monitor_result *f)
 {
     struct lags all = {
         .members = {.columns = &members_column, .column_count = 1, .rows_max = f->objects_max},
         .offsets = {.columns = offset_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
         .sums = {.columns = sum_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
     };
-    struct buf census = {0};
+    struct buf group_list = {0};
 
     if (f->objects_max == 0)
         return;
-    kafka_group_list(s->kafka, SLICE_NONE, &census);
-    for (struct reader r = reader_of(buf_slice(&census)); reader_left(&r) != 0;) {
+    kafka_group_list(s->kafka, SLICE_NONE, &group_list);
+    for (struct reader r = reader_of(buf_slice(&group_list)); reader_left(&r) != 0;) {
         (void)reader_uvarint(&r); /* the partition */
         for (struct groups_head group; groups_read_head(&r, &group);)
             read_group(&all, &r, &group);
@@ -143,7 +145,7 @@ void monitor_survey_groups(struct server *s, struct monitor_findings *f)
     metrics_table_put(&all.members, &f->text);
     metrics_table_put(&all.offsets, &f->text);
     metrics_table_put(&all.sums, &f->text);
-    buf_fini(&all.places);
+    buf_fini(&all.parts);
     buf_fini(&all.owners);
-    buf_fini(&census);
+    buf_fini(&group_list);
 }

@@ -1,25 +1,27 @@
-/* The page /metrics (docs/operate/monitoring.md): the registry's gomsg_*, and the names of other systems' exporters.
+/* Renders /metrics (docs/operate/monitoring.md): the registry's gomsg_* metrics, and metrics named as in
+ * other systems' exporters.
  *
- * The page's thread (protocols/http/scrapes.h) writes what can be read without waiting. A node in trouble
- * must have a page, too, so it takes no partition's lock, reads no disk and asks no node: that is the work
- * of a survey, on a thread of its own.
+ * The metrics thread (protocols/http/scrapes.h) writes the values that it can read without blocking. An
+ * unhealthy node must still respond, so this thread takes no partition lock, reads no disk and queries no
+ * node. A separate collector thread ("survey") does that.
  *
- * Every object is told of by one node, so that sums over the nodes of a cluster are right. */
+ * Exactly one node reports each object, so sums over a cluster are correct. */
 #ifndef GM_SERVER_MONITOR_MONITOR_H
 #define GM_SERVER_MONITOR_MONITOR_H
 
 #include "server/common/context.h"
 
-/* ---- page.c ---- */
+/* ---- render.c ---- */
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */
 
 /* ---- collector.c ---- */
-/* Appends a survey: a new one if it is through in time, else the last. On the page's thread. */
-void monitor_survey(struct server *s, struct buf *out);
-/* Behind http_stop, before the management API's. */
+/* Appends the collector's result: a fresh one if it is ready in time, else the last. On the metrics
+ * thread. */
+void monitor_put_collected(struct server *s, struct buf *out);
+/* Call after http_stop and before api_stop. */
 void monitor_stop(struct server *s);
 
-/* ---- a file a system: monitor_put_* on the page's thread, monitor_survey_* on the survey's ---- */
+/* One file per system. monitor_put_* run on the metrics thread, monitor_collect_* on the collector thread. */
 enum monitor_kind {
     MONITOR_QUEUES,
     MONITOR_TOPICS,
@@ -29,11 +31,11 @@ enum monitor_kind {
     MONITOR_KINDS
 };
 
-struct monitor_findings {
-    uint64_t objects_max; /* of each kind that get series of their own */
+struct monitor_result {
+    uint64_t objects_max; /* per kind: objects with their own series */
     uint64_t omitted[MONITOR_KINDS];
     struct buf text;
-    bool unfinished; /* queues are left to open: the next survey follows at once */
+    bool unfinished; /* queues are still opening: collect again soon */
 };
 
 static inline bool monitor_is_serving(const struct server *s)
@@ -41,7 +43,7 @@ static inline bool monitor_is_serving(const struct server *s)
     return __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY;
 }
 
-/* A node without a majority leads nothing: another may do so by now. */
+/* A node without a majority does not count as leader, because another may have taken over. */
 static inline bool monitor_leads(struct server *s, uint32_t partition)
 {
     return partition_role(partitions_get(s->partitions, partition)) >= PARTITION_LEADER &&
@@ -51,9 +53,9 @@ static inline bool monitor_leads(struct server *s, uint32_t partition)
 void monitor_put_redis(struct server *s, struct buf *out);
 void monitor_put_kafka(struct server *s, struct buf *out);
 void monitor_put_rabbitmq(struct server *s, struct buf *out);
-void monitor_survey_redis(struct server *s, struct monitor_findings *f);
-void monitor_survey_kafka(struct server *s, struct monitor_findings *f);
-void monitor_survey_groups(struct server *s, struct monitor_findings *f);
-void monitor_survey_rabbitmq(struct server *s, struct monitor_findings *f);
+void monitor_collect_redis(struct server *s, struct monitor_result *f);
+void monitor_collect_kafka(struct server *s, struct monitor_result *f);
+void monitor_collect_groups(struct server *s, struct monitor_result *f);
+void monitor_collect_rabbitmq(struct server *s, struct monitor_result *f);
 
 #endif

@@ -7,12 +7,12 @@ void monitor_render(void *arg, struct buf *out)
     enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
 
     metrics_render(out);
-    if (state != SERVER_RECOVERING && state != SERVER_READY) /* its parts are being made, or ended */
+    if (state != SERVER_RECOVERING && state != SERVER_READY) /* starting or stopping */
         return;
     monitor_put_redis(s, out);
     if (state != SERVER_READY)
         return;
     monitor_put_kafka(s, out);
     monitor_put_rabbitmq(s, out);
-    monitor_survey(s, out);
+    monitor_put_collected(s, out);
 }

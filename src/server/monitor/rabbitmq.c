@@ -1,5 +1,5 @@
-/* rabbitmq_*: the names of RabbitMQ's plugin rabbitmq_prometheus. Messages are counted at the node of their
- * client, queues at the node that leads them. */
+/* rabbitmq_* metrics, named as in the rabbitmq_prometheus plugin. Messages are counted on their client's
+ * node, and queues on their leader. */
 #include "base/budget.h"
 #include "base/clock.h"
 #include "cluster/topology/identity.h"
@@ -14,7 +14,7 @@ static double counted(enum metric id)
     return (double)metrics_read(id);
 }
 
-/* Ends are read first, so that the difference is not below zero. */
+/* Reads the closed count first, so that the difference is not negative. */
 static double still_open(enum metric opened, enum metric closed)
 {
     double ended = counted(closed), begun = counted(opened);
@@ -48,7 +48,7 @@ static void put_identity(struct server *s, struct buf *out)
 
 static void put_node(struct server *s, const struct log_store_stats *logs, struct buf *out)
 {
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"rabbitmq_erlang_uptime_seconds", "Time since the process started",
          (double)(clock_mono_us() - s->started_us) / 1e6},
         {"rabbitmq_process_resident_memory_bytes", "Memory that counts against the limit",
@@ -65,12 +65,12 @@ static void put_node(struct server *s, const struct log_store_stats *logs, struc
          !log_store_engine_may_grow(s->logs, ENGINE_QUEUES)},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static void put_clients(const struct amqp_front_stats *front, struct buf *out)
 {
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"rabbitmq_connections", "Open connections", (double)front->connections},
         {"rabbitmq_channels", "Open channels", (double)front->channels},
         {"rabbitmq_global_consumers", "Consumers", (double)front->consumers},
@@ -78,7 +78,7 @@ static void put_clients(const struct amqp_front_stats *front, struct buf *out)
          still_open(METRIC_AMQP_PUBLISHERS_OPENED, METRIC_AMQP_PUBLISHERS_CLOSED)},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static void put_counters(struct buf *out)
@@ -86,7 +86,7 @@ static void put_counters(struct buf *out)
     static const struct {
         const char *name;
         enum metric id;
-    } twins[] = {
+    } aliases[] = {
         {"rabbitmq_connections_opened_total", METRIC_AMQP_CONNECTIONS_OPENED},
         {"rabbitmq_connections_closed_total", METRIC_AMQP_CONNECTIONS_CLOSED},
         {"rabbitmq_channels_opened_total", METRIC_AMQP_CHANNELS_OPENED},
@@ -98,9 +98,9 @@ static void put_counters(struct buf *out)
         {"rabbitmq_global_messages_routed_total", METRIC_AMQP_ROUTED},
     };
 
-    for (size_t i = 0; i < ARRAY_LEN(twins); i++) {
-        metrics_put_head(out, twins[i].name, metrics_name(twins[i].id));
-        metrics_put_series(out, twins[i].name, SLICE_NONE, counted(twins[i].id));
+    for (size_t i = 0; i < ARRAY_LEN(aliases); i++) {
+        metrics_put_head(out, aliases[i].name, metrics_name(aliases[i].id));
+        metrics_put_series(out, aliases[i].name, SLICE_NONE, counted(aliases[i].id));
     }
 }
 
@@ -108,7 +108,7 @@ static void put_events(const uint64_t events[AMQP_EVENTS], struct buf *out)
 {
 #define NAME(text) "rabbitmq_global_messages_" text "_total"
 #define OF(event) (double)events[AMQP_EVENT_##event]
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {NAME("received"), "Messages published", OF(PUBLISH)},
         {NAME("confirmed"), "Messages confirmed to publishers", OF(CONFIRM)},
         {NAME("unroutable_dropped"), "Unroutable messages that were dropped", OF(DROP)},
@@ -127,7 +127,7 @@ static void put_events(const uint64_t events[AMQP_EVENTS], struct buf *out)
 #undef NAME
 #undef OF
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static void put_sizes(struct buf *out)
@@ -162,7 +162,7 @@ void monitor_put_rabbitmq(struct server *s, struct buf *out)
     put_sizes(out);
 }
 
-/* ---- the survey ---- */
+/* ---- on the collector thread ---- */
 
 enum { READY, UNACKED, MESSAGES, CONSUMERS, COLUMNS };
 
@@ -171,8 +171,8 @@ struct queues {
     const struct topology *view;
     struct api_counts counts;
     struct metrics_table table;
-    uint64_t led, failed, opening, letters;
-    int64_t rest[COLUMNS]; /* of those that have no row */
+    uint64_t led, failed, opening, dead_letters;
+    int64_t rest[COLUMNS]; /* sums of the queues without their own row */
 };
 
 static void add_count(struct queues *all, const struct topo_queue *q, const struct api_count *count)
@@ -196,14 +196,14 @@ static void add_queue(const struct topo_queue *q, const struct api_count *count,
 {
     struct queues *all = arg;
     struct server *s = all->server;
-    bool told = count->id != 0;
+    bool reported = count->id != 0;
     bool led = api_node_of_queue(s, all->view, q) == topology_node_id(s->topology);
 
     all->led += led;
-    all->letters += count->letters;
-    if (told && !count->failed)
+    all->dead_letters += count->letters;
+    if (reported && !count->failed)
         add_count(all, q, count);
-    else if (told ||
+    else if (reported ||
              (led && partition_state(partitions_get(s->partitions, q->partition)) == PARTITION_FAILED))
         all->failed++;
     else if (led && !q->stream && q->id < all->counts.next_id)
@@ -212,32 +212,33 @@ static void add_queue(const struct topo_queue *q, const struct api_count *count,
 
 static void put_queue_counts(const struct queues *all, struct buf *out)
 {
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"rabbitmq_queues", "Queues that this node leads", (double)all->led},
         {"gomsg_queues_failed", "Queues led here that cannot be opened or have stopped", (double)all->failed},
         {"gomsg_queues_opening", "Queues led here whose messages are not counted yet", (double)all->opening},
-        {"gomsg_amqp_letters_pending", "Dead letters that wait in queues led here", (double)all->letters},
+        {"gomsg_amqp_letters_pending", "Dead letters that wait in queues led here",
+         (double)all->dead_letters},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static void put_descriptors(struct server *s, struct buf *out)
 {
     json_t *facts = api_node_facts(s), *used = json_object_get(facts, "fd_used");
     json_t *most = json_object_get(facts, "fd_total");
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"rabbitmq_process_open_fds", "Open file descriptors", json_number_value(used)},
         {"rabbitmq_process_max_fds", "The limit of file descriptors", json_number_value(most)},
     };
 
     if (used != NULL && most != NULL)
-        metrics_put_figures(out, figures, ARRAY_LEN(figures));
+        metrics_put_scalars(out, figures, ARRAY_LEN(figures));
     json_decref(facts);
 }
 
-/* The series without labels has the queues that have none of their own, so a sum is that of all. */
-void monitor_survey_rabbitmq(struct server *s, struct monitor_findings *f)
+/* The unlabelled series covers the queues without their own series, so a sum includes all queues. */
+void monitor_collect_rabbitmq(struct server *s, struct monitor_result *f)
 {
     static const struct metrics_column columns[] = {
         [READY] = {"rabbitmq_queue_messages_ready", "Messages that wait for a consumer"},

@@ -1,4 +1,4 @@
-/* redis_*: the names that redis_exporter gives to the fields of INFO. */
+/* redis_* metrics, named as redis_exporter names the INFO fields. */
 #include "base/budget.h"
 #include "base/clock.h"
 #include "base/mem.h"
@@ -32,9 +32,9 @@ static void put_commands(struct buf *out)
     buf_fini(&labels);
 }
 
-static void put_lapsed(struct server *s, struct buf *out)
+static void put_removed_keys(struct server *s, struct buf *out)
 {
-    struct metrics_figure figures[] = {
+    struct metrics_scalar figures[] = {
         {"redis_expired_keys_total", "Keys removed because they expired", 0},
         {"redis_evicted_keys_total", "Keys evicted to free memory", 0},
     };
@@ -46,7 +46,7 @@ static void put_lapsed(struct server *s, struct buf *out)
         figures[0].value += (double)info.expired_total;
         figures[1].value += (double)info.evicted_total;
     }
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static uint64_t refused_connections(struct server *s)
@@ -59,12 +59,12 @@ static uint64_t refused_connections(struct server *s)
     return sum;
 }
 
-/* Redis without maxmemory says 0 and has no limit. This node has one in any case. */
+/* Without maxmemory, Redis reports 0 for "unlimited". A GoMsg node always has a limit. */
 static void put_memory(struct server *s, struct buf *out)
 {
     uint64_t maxmemory = (uint64_t)CONFIG_GET(s->config, kv_maxmemory);
     double used = (double)maxmemory_usage(s->resp).used, resident = (double)mem_rss();
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"redis_memory_used_bytes", "Memory that counts against kv.maxmemory", used},
         {"redis_memory_used_rss_bytes", "Resident memory of the process", resident},
         {"redis_memory_max_bytes", "kv.maxmemory, or without one the memory at which writes are refused",
@@ -74,12 +74,12 @@ static void put_memory(struct server *s, struct buf *out)
          resident / (double)mem_allocated()},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 static void put_front(struct server *s, const struct resp_stats *front, struct buf *out)
 {
-    const struct metrics_figure figures[] = {
+    const struct metrics_scalar figures[] = {
         {"redis_up", "1 when commands are served", monitor_is_serving(s) && server_has_majority(s)},
         {"redis_uptime_in_seconds", "Time since the process started",
          (double)(clock_mono_us() - s->started_us) / 1e6},
@@ -97,7 +97,7 @@ static void put_front(struct server *s, const struct resp_stats *front, struct b
          (double)metrics_read(METRIC_KEYSPACE_MISSES)},
     };
 
-    metrics_put_figures(out, figures, ARRAY_LEN(figures));
+    metrics_put_scalars(out, figures, ARRAY_LEN(figures));
 }
 
 void monitor_put_redis(struct server *s, struct buf *out)
@@ -108,10 +108,10 @@ void monitor_put_redis(struct server *s, struct buf *out)
     metrics_put_label(&labels, "redis_version", SLICE_LIT(RESP_REDIS_VERSION));
     metrics_put_label(&labels, "role", SLICE_LIT("master"));
     metrics_put_info(out, "redis_instance_info", "As reported by INFO", &labels);
-    resp_front_figures(s->resp, &front);
+    resp_front_stats(s->resp, &front);
     put_front(s, &front, out);
     put_memory(s, out);
-    put_lapsed(s, out);
+    put_removed_keys(s, out);
     put_commands(out);
 }
 
@@ -129,7 +129,7 @@ static void count_keys(struct partition *p, int64_t counts[KV_DATABASES][COLUMNS
     (void)partition_leave(&g); /* nothing was written */
 }
 
-void monitor_survey_redis(struct server *s, struct monitor_findings *f)
+void monitor_collect_redis(struct server *s, struct monitor_result *f)
 {
     static const struct metrics_column columns[] = {
         [KEYS] = {"redis_db_keys", "Keys of a database, in the partitions that this node leads"},
@@ -142,7 +142,7 @@ void monitor_survey_redis(struct server *s, struct monitor_findings *f)
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++)
         if (monitor_leads(s, i) && partition_state(partitions_get(s->partitions, i)) == PARTITION_OPEN)
             count_keys(partitions_get(s->partitions, i), counts);
-    resp_front_figures(s->resp, &front);
+    resp_front_stats(s->resp, &front);
     for (uint32_t i = 0; i < KV_DATABASES; i++) {
         if (i != 0 && counts[front.databases[i]][KEYS] == 0)
             continue;

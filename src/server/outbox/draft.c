@@ -40,7 +40,7 @@ static int check_level(const struct topology *v, struct outbox_draft *d)
     return refuse(d, ERR_LEVEL, "the outbox needs a newer version on all nodes of the cluster");
 }
 
-static bool may(const struct outbox_sender *s, struct access_question q)
+static bool may(const struct outbox_sender *s, struct access_request q)
 {
     return s->may == NULL || s->may(s->arg, &q);
 }
@@ -77,7 +77,7 @@ static int add_record(const struct amqp_front *f, const struct topo_topic *t, ui
     buf_put_lslice(&d->payloads, p->value);
     buf_put_slice(&d->payloads, p->headers);
     memcpy(lane.uuid, t->uuid, sizeof(lane.uuid));
-    outbox_draft_stop(d, lane, 0, from);
+    outbox_draft_target(d, lane, 0, from);
     return 0;
 }
 
@@ -106,7 +106,7 @@ int relays_draft_record(void *relays, const struct topology *v, const struct out
     if (err != 0)
         return err;
     if (!may(&r->sender,
-             (struct access_question){.kind = RULE_TOPIC, .operations = MAY_WRITE, .name = r->topic}))
+             (struct access_request){.kind = RULE_TOPIC, .operations = MAY_WRITE, .name = r->topic}))
         return refuse(d, ERR_ACCESS, "write access to topic '%.*s' refused", NAME_FMT(r->topic));
     if (t == NULL)
         return refuse(d, ERR_NOT_FOUND, "no topic '%.*s'", NAME_FMT(r->topic));
@@ -239,15 +239,15 @@ static int check_sender(const struct sending *s)
 {
     const struct outbox_message *m = s->m;
     const struct topo_exchange *x = topo_exchange_find(s->view, m->vhost, m->exchange);
-    struct access_question q = {.kind = RULE_VHOST, .operations = MAY_USE, .name = m->vhost};
+    struct access_request q = {.kind = RULE_VHOST, .operations = MAY_USE, .name = m->vhost};
 
     if (!may(&m->sender, q))
         return refuse(s->d, ERR_ACCESS, "access to vhost '%.*s' refused for user '%.*s'", NAME_FMT(m->vhost),
                       NAME_FMT(m->sender.user));
-    q = (struct access_question){.kind = RULE_EXCHANGE,
-                                 .operations = MAY_WRITE,
-                                 .name = m->exchange.len == 0 ? SLICE_LIT("amq.default") : m->exchange,
-                                 .vhost = m->vhost};
+    q = (struct access_request){.kind = RULE_EXCHANGE,
+                                .operations = MAY_WRITE,
+                                .name = m->exchange.len == 0 ? SLICE_LIT("amq.default") : m->exchange,
+                                .vhost = m->vhost};
     if (!may(&m->sender, q))
         return refuse(s->d, ERR_ACCESS, "write access to exchange '%.*s' refused", NAME_FMT(q.name));
     q.kind = RULE_ROUTING_KEY;
@@ -327,8 +327,8 @@ static void add_to_queues(const struct sending *s)
         buf_put_slice(&s->d->payloads, parts[i]);
     for (const struct amqp_target *t = s->route->targets; t < s->route->targets + s->route->count; t++)
         if (!t->stream)
-            outbox_draft_stop(s->d, (struct outbox_lane){.id = t->queue_id, .index = OUTBOX_QUEUE}, t->filter,
-                              0);
+            outbox_draft_target(s->d, (struct outbox_lane){.id = t->queue_id, .index = OUTBOX_QUEUE},
+                                t->filter, 0);
 }
 
 /* It goes into the lane of the topic: that knows one sequence of each outbox. */
@@ -340,7 +340,7 @@ static int add_to_stream(const struct sending *s, const struct topo_topic *t)
     struct buf headers = {0}, scratch = {0};
     int err;
 
-    if (!may(&m->sender, (struct access_question){
+    if (!may(&m->sender, (struct access_request){
                              .kind = RULE_TOPIC, .operations = MAY_WRITE, .name = t->name, .by_queue = true}))
         return refuse(s->d, ERR_ACCESS, "write access to topic '%.*s' refused", NAME_FMT(t->name));
     p.key = stream_record_prepare(&message, &headers, &scratch);

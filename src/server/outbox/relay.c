@@ -356,7 +356,7 @@ static void route_dead_letters(struct relay_task *task, struct queue *q, struct 
     bool idle;
 
     task->read_cold = false;
-    while ((target = queue_lane_adopt(q)) != 0) {
+    while ((target = queue_backlog_adopt(q)) != 0) {
         struct relay_task *lane =
             task_new(relay, task->partition, task->source, task->opened, task->exclusive);
 
@@ -364,13 +364,13 @@ static void route_dead_letters(struct relay_task *task, struct queue *q, struct 
         make_ready(lane);
     }
     /* Routing also drives expiry, so the task ends only after a step that found nothing. */
-    idle = err == 0 && r.count == 0 && queue_letters_rest(q);
+    idle = err == 0 && r.count == 0 && queue_relay_try_idle(q);
     (void)partition_leave(g); /* what it appended is sent only when it is committed */
     if (idle) {
         task_free(task);
     } else if (err == ERR_AGAIN) {
         amqp_warm(relay->front, relay->worker, &r.cold, cold_read_done, task);
-    } else if (err != 0 || (r.put_off && r.count == 0)) {
+    } else if (err != 0 || (r.deferred && r.count == 0)) {
         retry_later(task);
     } else {
         task->failures = 0;
@@ -424,7 +424,7 @@ static void scan_outbox(struct relay_task *task, struct partition_guard *g)
 /* Returns false if another task was first. This ends a duplicate task that a scan started. */
 static bool ack_outbox_batch(struct relay_task *task, struct partition_guard *g)
 {
-    uint64_t count = outbox_message_batch_done(g, task->lane, task->acked_end);
+    uint64_t count = outbox_batch_done(g, task->lane, task->acked_end);
 
     metrics_add(task->acked_end == INT64_MAX ? METRIC_OUTBOX_DROPPED : METRIC_OUTBOX_CARRIED, count);
     task->batch_max = MIN_OF(2 * task->batch_max + 1, (size_t)BATCH_BYTES);
@@ -440,9 +440,9 @@ static void deliver_from_outbox(struct relay_task *task, struct partition_guard 
     if (task->rejected) /* a topic rejects a partly duplicate batch; halving finds the boundary */
         task->batch_max /= 2;
     amqp_message_batch_begin(&task->request, task->target, task->source, false);
-    more = more && outbox_message_batch_read(g, task->lane,
-                                             relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : task->batch_max,
-                                             &task->request);
+    more =
+        more && outbox_batch_read(g, task->lane, relay->in_flight_bytes > IN_FLIGHT_MAX ? 1 : task->batch_max,
+                                  &task->request);
     log_commit_init(&task->commit, relay->worker, send_batch);
     if (more)
         log_commit_add(&task->commit, g->main, log_end(g->main));

@@ -19,7 +19,8 @@ static void next_batch(struct batch_builder *b, struct buf *out, uint64_t source
                        (int32_t)(offset & INT32_MAX));
 }
 
-/* A batch for each run of offsets. A request is for one topic partition, and ends where that changes. */
+/* One batch per run of consecutive offsets. A request covers one topic partition and ends where the partition
+ * changes. */
 int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
                                   const struct topo_queue *target, uint64_t source, struct slice letters)
 {
@@ -27,11 +28,11 @@ int64_t topic_append_dead_letters(struct stream_call *c, struct amqp_worker *aw,
     struct reader r = reader_of(letters);
     struct batch_builder batch = {0};
     struct buf headers = {0}, scratch = {0};
-    struct queue_letter l;
+    struct queue_dead_letter l;
     uint32_t index = 0;
     int64_t end = 0;
 
-    while (queue_letter_next(&r, &l)) {
+    while (queue_dead_letter_next(&r, &l)) {
         struct stream_message m = {l.m.exchange, l.m.routing_key, l.m.properties, l.m.body};
         struct slice key = stream_record_prepare(&m, &headers, &scratch);
         uint32_t its = stream_record_partition(key, t == NULL ? 1 : t->partitions);

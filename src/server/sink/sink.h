@@ -1,17 +1,17 @@
 /* Sinks: topics whose committed records set keys (docs/bridges/sinks.md). Private to src/server.
  *
- * The leader of a topic partition runs a *pump*. It reads a *window* of records as read_committed does, cuts
- * it into one *share* for each partition of keys, and hands those to their leaders. A leader applies what
- * lies behind its *mark* of that topic partition, and moves the mark in the same batch of its main log.
- * When all shares are committed, the pump notes its *progress* and reads on; else it reads the window again.
- * So a record is applied once, and none before an earlier one of its topic partition and key.
+ * The leader of a topic partition runs a *reader* (struct pump). It reads a *window* of records with
+ * read_committed isolation, splits it into one *batch* per key partition, and sends these to their leaders.
+ * Each leader applies the records after its *mark* for that topic partition, and advances the mark atomically
+ * in its main log. When all batches are committed, the reader stores its *progress* and continues; otherwise
+ * it rereads the window. Each record is thus applied once, in order per topic partition and key.
  *
- *   sinks.c         the settings in the topology; which pumps run here
- *   sink_reader.c     the life of a window
- *   sink_window.c   records into shares
- *   sink_apply.c    a share at the leader of its keys
- *   sink_store.c    marks, progress and counts in the internal database
- *   sink_admin.c    the verbs */
+ *   sink_manager.c   settings in the topology; starts and stops this node's readers
+ *   sink_reader.c    reads and delivers windows
+ *   sink_batch.c     converts records to batches
+ *   sink_apply.c     applies a batch on the leader of its keys
+ *   sink_progress.c  marks, progress and counters in the internal database
+ *   sink_admin.c     subcommands */
 #ifndef GM_SERVER_SINK_H
 #define GM_SERVER_SINK_H
 
@@ -23,7 +23,7 @@ void sinks_start(struct sinks *all);       /* the node is ready */
 void sinks_stop(struct sinks *all);        /* while the workers run, before bus_close; NULL is fine */
 void sinks_free(struct sinks *all);        /* after workers_stop; NULL is fine */
 
-/* This node's answer to API_ASK_SINKS. On a thread that may block. */
+/* Handles API_QUERY_SINKS for this node. On a thread that may block. */
 int sinks_report(struct server *s, struct reader *question, struct buf *out);
 
 bool topic_is_sink(const struct topology *v, struct slice name); /* any thread */

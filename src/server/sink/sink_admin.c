@@ -1,9 +1,9 @@
-/* GOMSG keys sink, unsink, sinks and lag. What is shown is asked of all nodes:
+/* GOMSG keys sink, unsink, sinks and lag. The status is queried from all nodes:
  *
- *   question   be64 topic id, for each sink in ascending order
- *   answer     for each of them: uvarint partitions counted | struct sink_counts, their sum; then for each
- *              pump: be64 topic id | uvarint topic partition | varints next, end | uvarint lost |
- *              lslice why it waits */
+ *   query      be64 topic id, for each sink in ascending order
+ *   response   per sink: uvarint partitions counted | their summed struct sink_counts; then per
+ *              reader: be64 topic id | uvarint topic partition | varints next, end | uvarint lost |
+ *              lslice error text */
 #include <inttypes.h>
 
 #include "cluster/topology/capture.h"
@@ -47,7 +47,7 @@ static void report_counts(struct server *s, struct slice ids, struct buf *out)
     mem_free(sums);
 }
 
-struct pump_report {
+struct reader_report {
     struct sinks *all;
     struct reader ids;
     struct buf *out;
@@ -56,11 +56,11 @@ struct pump_report {
 static void report_sink(const struct sink *k, struct buf *out)
 {
     for (uint32_t i = 0; i < k->count; i++) {
-        struct pump_state state;
+        struct sink_reader_state state;
 
-        if (k->pumps[i] == NULL)
+        if (k->readers[i] == NULL)
             continue;
-        state = pump_state(k->pumps[i]);
+        state = sink_reader_state(k->readers[i]);
         buf_put_be64(out, k->setting.topic_id);
         buf_put_uvarint(out, i);
         buf_put_varint(out, state.next);
@@ -70,9 +70,9 @@ static void report_sink(const struct sink *k, struct buf *out)
     }
 }
 
-static void report_pumps(struct worker *w, void *arg)
+static void report_readers(struct worker *w, void *arg)
 {
-    struct pump_report *r = arg;
+    struct reader_report *r = arg;
     uint64_t wanted = reader_be64(&r->ids);
 
     (void)w;
@@ -86,31 +86,31 @@ static void report_pumps(struct worker *w, void *arg)
     }
 }
 
-int sinks_report(struct server *s, struct reader *question, struct buf *out)
+int sinks_report(struct server *s, struct reader *query, struct buf *out)
 {
-    struct slice ids = reader_slice(question, reader_left(question));
+    struct slice ids = reader_slice(query, reader_left(query));
 
     report_counts(s, ids, out);
-    worker_run(s->sinks->worker, report_pumps, &(struct pump_report){s->sinks, reader_of(ids), out});
+    worker_run(s->sinks->worker, report_readers, &(struct reader_report){s->sinks, reader_of(ids), out});
     return 0;
 }
 
-/* ---- all nodes' ---- */
+/* ---- merging all nodes' reports ---- */
 
-struct shown {
+struct sink_status {
     uint64_t topic_id, counted;
     struct sink_counts counts;
     json_t *sink, *partitions; /* owned: a row of `keys sinks`, the rows of `keys lag` */
 };
 
-struct survey {
-    struct shown *of; /* owned, by topic id */
+struct summary {
+    struct sink_status *of; /* owned, by topic id */
     size_t count;
 };
 
-static void survey_add(struct survey *x, const struct sink_setting *setting, uint32_t partitions)
+static void summary_add(struct summary *x, const struct sink_setting *setting, uint32_t partitions)
 {
-    struct shown *k = &x->of[x->count++];
+    struct sink_status *k = &x->of[x->count++];
 
     k->topic_id = setting->topic_id;
     k->sink = json_pack("{s:o, s:o, s:I}", "topic", admin_json_slice(setting->topic), "pattern",
@@ -122,7 +122,7 @@ static void survey_add(struct survey *x, const struct sink_setting *setting, uin
                                         "end", "lag", "lost", "error", "waits: no leader has reported"));
 }
 
-static void read_pump(struct reader *r, const struct shown *k)
+static void parse_reader(struct reader *r, const struct sink_status *k)
 {
     json_t *row = json_array_get(k->partitions, reader_uvarint(r));
     int64_t next = reader_varint(r), end = reader_varint(r);
@@ -143,7 +143,7 @@ static void read_pump(struct reader *r, const struct shown *k)
     json_object_set_new(row, "lost", json_integer((json_int_t)lost));
 }
 
-static void read_report(struct survey *x, struct slice bytes)
+static void read_report(struct summary *x, struct slice bytes)
 {
     struct reader r = reader_of(bytes);
     size_t at = 0;
@@ -159,42 +159,42 @@ static void read_report(struct survey *x, struct slice bytes)
             at++;
         if (at == x->count)
             return;
-        read_pump(&r, &x->of[at]);
+        parse_reader(&r, &x->of[at]);
     }
 }
 
-/* `only` with data: that topic's. */
-static struct survey survey_take(struct server *s, struct slice only)
+/* If only.data is set, queries only that topic's sink. */
+static struct summary summary_fetch(struct server *s, struct slice only)
 {
     const struct topology *v = topology_pin(s->topology);
-    struct buf settings = {0}, question = {0};
+    struct buf settings = {0}, query = {0};
     struct api_reports reports = {0};
-    struct survey x = {0};
+    struct summary x = {0};
 
     sink_settings(v, &settings);
     x.of = mem_calloc(settings.len / sizeof(struct sink_setting) + 1, sizeof(*x.of));
-    buf_put_u8(&question, API_ASK_SINKS);
+    buf_put_u8(&query, API_QUERY_SINKS);
     for (size_t at = 0; at < settings.len; at += sizeof(struct sink_setting)) {
         const struct sink_setting *setting = (const void *)(settings.data + at);
         const struct topo_topic *t = sink_topic(v, setting->topic_id, setting->topic);
 
         if (t == NULL || (only.data != NULL && !slice_eq(only, t->name)))
             continue;
-        survey_add(&x, setting, t->partitions);
-        buf_put_be64(&question, t->id);
+        summary_add(&x, setting, t->partitions);
+        buf_put_be64(&query, t->id);
     }
     topology_unpin(s->topology);
     if (x.count != 0)
-        api_ask_nodes(s, &question, &reports);
+        api_query_nodes(s, &query, &reports);
     for (unsigned i = 0; i < reports.count; i++)
         read_report(&x, buf_slice(&reports.of[i].bytes));
     api_reports_fini(&reports);
-    buf_fini(&question);
+    buf_fini(&query);
     buf_fini(&settings);
     return x;
 }
 
-static void survey_fini(struct survey *x)
+static void summary_fini(struct summary *x)
 {
     for (size_t i = 0; i < x->count; i++) {
         json_decref(x->of[i].sink);
@@ -203,7 +203,7 @@ static void survey_fini(struct survey *x)
     mem_free(x->of);
 }
 
-/* Null when one is not known. */
+/* Returns JSON null if any value is unknown. */
 static json_t *sum_of(const json_t *rows, const char *member)
 {
     json_int_t sum = 0;
@@ -218,7 +218,7 @@ static json_t *sum_of(const json_t *rows, const char *member)
     return json_integer(sum);
 }
 
-static json_t *notes_of(const struct shown *k)
+static json_t *error_of(const struct sink_status *k)
 {
     const struct sink_counts *c = &k->counts;
 
@@ -236,11 +236,11 @@ static json_t *notes_of(const struct shown *k)
 
 json_t *admin_keys_sinks(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    struct survey x = survey_take(s, SLICE_NONE);
+    struct summary x = summary_fetch(s, SLICE_NONE);
     json_t *rows = json_array();
 
     (void)argc, (void)argv, (void)why;
-    for (const struct shown *k = x.of; k < x.of + x.count; k++) {
+    for (const struct sink_status *k = x.of; k < x.of + x.count; k++) {
         bool whole = k->counted == partitions_count(s->partitions);
 
         json_object_set_new(k->sink, "lag", sum_of(k->partitions, "lag"));
@@ -249,10 +249,10 @@ json_t *admin_keys_sinks(struct server *s, unsigned argc, const struct slice *ar
         json_object_set_new(k->sink, "skipped",
                             whole ? json_integer((json_int_t)k->counts.skipped) : json_null());
         json_object_set_new(k->sink, "lost", sum_of(k->partitions, "lost"));
-        json_object_set_new(k->sink, "error", notes_of(k));
+        json_object_set_new(k->sink, "error", error_of(k));
         json_array_append(rows, k->sink);
     }
-    survey_fini(&x);
+    summary_fini(&x);
     return rows;
 }
 
@@ -260,13 +260,13 @@ json_t *admin_keys_sinks(struct server *s, unsigned argc, const struct slice *ar
 
 json_t *admin_keys_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    struct survey x = survey_take(s, argv[0].len == 0 ? SLICE_LIT("") : argv[0]);
+    struct summary x = summary_fetch(s, argv[0].len == 0 ? SLICE_LIT("") : argv[0]);
     json_t *rows = x.count == 0 ? NULL : json_incref(x.of[0].partitions);
 
     (void)argc;
     if (rows == NULL)
         buf_put_str(why, NO_SINK);
-    survey_fini(&x);
+    summary_fini(&x);
     return rows;
 }
 
@@ -283,7 +283,7 @@ static json_t *propose(struct server *s, struct topology_proposal *p, struct buf
     return NULL;
 }
 
-/* 0, and the reason, when there can be no sink of it. */
+/* Returns 0, with a reason, if the topic cannot be a sink. */
 static uint64_t topic_id_of(struct server *s, struct slice name, struct buf *why)
 {
     const struct topology *v = topology_pin(s->topology);
@@ -299,7 +299,7 @@ static uint64_t topic_id_of(struct server *s, struct slice name, struct buf *why
     return id;
 }
 
-static bool gets_changes(struct server *s, struct slice topic)
+static bool is_capture_target(struct server *s, struct slice topic)
 {
     bool found = topo_is_capture_target(topology_pin(s->topology), topic);
 
@@ -315,7 +315,7 @@ json_t *admin_keys_sink(struct server *s, unsigned argc, const struct slice *arg
 
     if (setting.topic_id == 0)
         return NULL;
-    if (gets_changes(s, setting.topic)) {
+    if (is_capture_target(s, setting.topic)) {
         buf_put_str(why, "a capture writes to this topic: a sink would create an endless loop");
         return NULL;
     }

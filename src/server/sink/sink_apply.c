@@ -1,32 +1,32 @@
-/* A share at the leader of its keys: short visits of the partition, each with its keys and the mark behind
- * them in one batch; then the commit. A share that came before changes nothing, but its commit is waited
- * for all the same. */
+/* Applies a sink batch on the leader of its keys, then waits for the commit. Each short step locks the
+ * partition and logs its key changes atomically with the new mark. A duplicate batch changes nothing, but
+ * still waits for the commit. */
 #include <inttypes.h>
 
 #include "base/diag.h"
 #include "server/sink/sink_private.h"
 
 enum {
-    VISIT_RECORDS = 256,
-    VISIT_BYTES = 256 << 10,
-    APPLYING_MAX = 64 << 20, /* of shares that wait here; other nodes send theirs again */
+    STEP_RECORDS = 256,
+    STEP_BYTES = 256 << 10,
+    APPLYING_MAX = 64 << 20, /* pending batch bytes; beyond it, senders retry */
 };
 
 struct applying {
     struct list node;
     struct sinks *all;
     struct buf bytes;
-    struct share_head head; /* borrows from `bytes`, as the next */
+    struct sink_batch_head head; /* this and `rest` borrow from `bytes` */
     struct reader rest;
-    struct bus_request *request; /* NULL: of this node */
+    struct bus_request *request; /* NULL: a local batch */
     void (*done)(void *arg, int err);
     void *arg;
     struct io_timer next;
     struct partition_park park;
     struct log_commit commit;
-    uint32_t cuts;
-    int32_t epoch; /* of the first visit, as `cuts` */
-    bool visited;
+    uint32_t truncations;
+    int32_t epoch; /* like `truncations`, as of the first step */
+    bool begun;
 };
 
 void sink_apply_cancel(struct applying *a)
@@ -60,14 +60,14 @@ static void committed(struct log_commit *commit, int err)
 static enum sink_fault fault_of(int err)
 {
     if (err == 0)
-        return SINK_FINE;
+        return SINK_OK;
     return err == ERR_WRONG_TYPE ? SINK_WRONG_TYPE : err == ERR_TOO_LARGE ? SINK_TOO_LARGE : SINK_NOT_INTEGER;
 }
 
-static void count(const struct applying *a, const struct share_item *item, int64_t now_ms,
+static void count(const struct applying *a, const struct sink_item *item, int64_t now_ms,
                   struct sink_counts *counts)
 {
-    if (item->fault == SINK_FINE) {
+    if (item->fault == SINK_OK) {
         counts->applied++;
         return;
     }
@@ -81,22 +81,22 @@ static void count(const struct applying *a, const struct share_item *item, int64
                sink_fault_text(item->fault));
 }
 
-/* Stops in front of a record that has to wait. */
+/* Stops before a record that cannot be applied yet. */
 static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *mark,
                        struct sink_counts *counts)
 {
     const uint8_t *began = a->rest.p;
 
-    for (unsigned n = 0; n < VISIT_RECORDS && a->rest.p - began < VISIT_BYTES; n++) {
-        struct share_item item;
+    for (unsigned n = 0; n < STEP_RECORDS && a->rest.p - began < STEP_BYTES; n++) {
+        struct sink_item item;
 
         if (reader_left(&a->rest) == 0)
             break;
-        if (!share_item_get(&a->rest, &item))
+        if (!sink_item_get(&a->rest, &item))
             return ERR_MALFORMED;
         if (!sink_mark_before(*mark, item.mark))
             continue;
-        if (item.fault == SINK_FINE) {
+        if (item.fault == SINK_OK) {
             int err = key_write_apply(a->all->server->resp, kv, &item.write);
 
             if (err == ERR_NOMEM || err == ERR_NOSPACE || err == ERR_BUSY)
@@ -109,19 +109,19 @@ static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *
     return 0;
 }
 
-static int visit(struct applying *a, struct partition_guard *g)
+static int apply_locked(struct applying *a, struct partition_guard *g)
 {
-    const struct share_head *h = &a->head;
+    const struct sink_batch_head *h = &a->head;
     struct resp_front *resp = a->all->server->resp;
     struct sink_mark before = sink_store_mark(&g->kv, h->topic_id, h->index), mark = before;
     struct sink_counts was = sink_store_counts(&g->kv, h->topic_id), counts = was;
     int err;
 
-    /* What the visits before have done may be undone: the mark must not pass it. */
-    if (a->visited && (a->cuts != partition_cuts(g->p) || a->epoch != partition_epoch(g->p)))
+    /* Earlier steps may have been rolled back, and the mark must not skip their records. */
+    if (a->begun && (a->truncations != partition_cuts(g->p) || a->epoch != partition_epoch(g->p)))
         return ERR_NOT_LEADER;
-    a->visited = true;
-    a->cuts = partition_cuts(g->p);
+    a->begun = true;
+    a->truncations = partition_cuts(g->p);
     a->epoch = partition_epoch(g->p);
     if (!partition_quorum_ok(g->p))
         return ERR_NO_REPLICAS;
@@ -133,13 +133,13 @@ static int visit(struct applying *a, struct partition_guard *g)
     if (sink_mark_before(before, mark)) {
         sink_store_set_mark(&g->kv, h->topic_id, h->index, mark);
         sink_store_set_counts(&g->kv, h->topic_id, h->topic, &counts);
-        __atomic_fetch_add(&a->all->figures.applied, counts.applied - was.applied, __ATOMIC_RELAXED);
-        __atomic_fetch_add(&a->all->figures.skipped, counts.skipped - was.skipped, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&a->all->metrics.applied, counts.applied - was.applied, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&a->all->metrics.skipped, counts.skipped - was.skipped, __ATOMIC_RELAXED);
     }
     return err;
 }
 
-static void go_on(struct applying *a)
+static void apply_step(struct applying *a)
 {
     struct partitions *partitions = a->all->server->partitions;
     struct partition_guard g;
@@ -150,7 +150,7 @@ static void go_on(struct applying *a)
     if (err == ERR_PARKED)
         return;
     if (err == 0) {
-        err = visit(a, &g);
+        err = apply_locked(a, &g);
         left = partition_leave(&g);
         err = left != 0 ? left : err;
     }
@@ -166,38 +166,39 @@ static void go_on(struct applying *a)
     }
 }
 
-static void next_turn(struct worker *w, struct io_timer *t)
+static void on_timer(struct worker *w, struct io_timer *t)
 {
     (void)w;
-    go_on(CONTAINER_OF(t, struct applying, next));
+    apply_step(CONTAINER_OF(t, struct applying, next));
 }
 
 static void unparked(struct worker *w, struct partition_park *park)
 {
     (void)w;
-    go_on(CONTAINER_OF(park, struct applying, park));
+    apply_step(CONTAINER_OF(park, struct applying, park));
 }
 
-struct applying *sink_apply(struct sinks *all, struct slice share, void (*done)(void *arg, int err),
+struct applying *sink_apply(struct sinks *all, struct slice batch, void (*done)(void *arg, int err),
                             void *arg)
 {
     struct applying *a = mem_alloc(sizeof(*a));
 
     *a = (struct applying){
         .all = all, .done = done, .arg = arg, .park = {.worker = all->worker, .retry = unparked}};
-    buf_put_slice(&a->bytes, share);
+    buf_put_slice(&a->bytes, batch);
     a->rest = reader_of(buf_slice(&a->bytes));
-    if (!share_head_get(&a->rest, &a->head))
+    if (!sink_batch_head_get(&a->rest, &a->head))
         a->head.partition = UINT32_MAX;
-    all->applying_bytes += share.len;
+    all->applying_bytes += batch.len;
     list_push_back(&all->applying, &a->node);
     log_commit_init(&a->commit, all->worker, committed);
-    io_timer_init(&a->next, next_turn);
+    io_timer_init(&a->next, on_timer);
     io_timer_start(all->worker, &a->next, 0, 0);
     return a;
 }
 
-static void hear(void *arg, const struct bus_peer *from, struct bus_request *request, struct slice payload)
+static void on_request(void *arg, const struct bus_peer *from, struct bus_request *request,
+                       struct slice payload)
 {
     struct sinks *all = arg;
 
@@ -212,7 +213,7 @@ static void hear(void *arg, const struct bus_peer *from, struct bus_request *req
 
 void sink_apply_listen(struct sinks *all)
 {
-    bus_handle(all->bus, BUS_SINK_APPLY, hear, all);
+    bus_handle(all->bus, BUS_SINK_APPLY, on_request, all);
 }
 
 void sink_apply_stop(struct sinks *all)

@@ -128,7 +128,7 @@ static void advance(struct pump *p)
         back_off(p, err);
         return;
     }
-    __atomic_fetch_add(&p->all->figures.lost, lost, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&p->all->metrics.lost, lost, __ATOMIC_RELAXED);
     if (lost != 0)
         DIAG_EVERY(DIAG_ERROR, "records were deleted before their sink had applied them",
                    "topic=%s index=%u offsets=%" PRIu64, p->topic, p->place.index, lost);
@@ -192,7 +192,7 @@ static void send_share(struct pump *p, uint32_t partition)
 
     *d = (struct delivery){.pump = p, .partition = partition};
     leader_call_init(&d->call, &ops, p->all->worker, p->all->bus, BUS_SINK_APPLY,
-                     &p->window.shares[partition]);
+                     &p->window.batches[partition]);
     leader_call_start(&d->call);
 }
 
@@ -210,11 +210,11 @@ static void deliver(struct pump *p)
         return;
     }
     for (uint32_t i = 0; i < w->partitions; i++)
-        count += w->shares[i].len != 0;
+        count += w->batches[i].len != 0;
     p->delivering_us = worker_now_us(p->all->worker);
     p->deliveries = mem_calloc(count + 1, sizeof(*p->deliveries));
     for (uint32_t i = 0; i < w->partitions; i++)
-        if (w->shares[i].len != 0)
+        if (w->batches[i].len != 0)
             send_share(p, i);
     window_drop(w);
     p->undelivered = p->delivery_count;
@@ -362,7 +362,7 @@ static void woken(struct worker *w, struct mail *m)
         begin(w, &p->timer);
 }
 
-struct pump *pump_new(struct sinks *all, const struct sink_setting *setting, uint32_t index)
+struct pump *sink_reader_new(struct sinks *all, const struct sink_setting *setting, uint32_t index)
 {
     struct pump *p = mem_zalloc(sizeof(*p));
     uint32_t partitions = partitions_count(all->server->partitions);
@@ -384,7 +384,7 @@ struct pump *pump_new(struct sinks *all, const struct sink_setting *setting, uin
     return p;
 }
 
-void pump_end(struct pump *p)
+void sink_reader_stop(struct pump *p)
 {
     p->ended = true;
     io_timer_stop(p->all->worker, &p->timer);
@@ -395,12 +395,12 @@ void pump_end(struct pump *p)
     free_when_unused(p);
 }
 
-struct pump_state pump_state(const struct pump *p)
+struct sink_reader_state sink_reader_state(const struct pump *p)
 {
-    struct pump_state state = {.next = -1, .end = -1, .lost = p->progress.lost, .waits = p->waits};
+    struct sink_reader_state state = {.next = -1, .end = -1, .lost = p->progress.lost, .waits = p->waits};
 
     if (!is_stale(p)) {
-        state.next = p->placed ? p->progress.next.offset : sink_place_in_log(p->stream, p->progress.next);
+        state.next = p->placed ? p->progress.next.offset : sink_resume_offset(p->stream, p->progress.next);
         state.end = log_end(stream_log(p->stream));
     }
     return state;

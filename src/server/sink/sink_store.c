@@ -1,10 +1,10 @@
-/* What a partition keeps of sinks, as hashes of its internal database:
+/* Stores a partition's sink state as hashes in its internal database:
  *
  *   "sinks"                 be64 topic id -> lslice topic | uvarints: struct sink_counts
  *   "sink:" be64 topic id   'm' be32 topic partition -> varints epoch, offset: the mark
- *                           'p' be32 topic partition -> varints epoch, offset | uvarint lost: the progress
+ *                           'p' be32 topic partition -> varints epoch, offset | uvarint lost: progress
  *
- * All of it stays as long as the topic does, so that a sink that is made again repeats nothing. */
+ * The state lives as long as the topic, so a re-enabled sink applies no record twice. */
 #include "server/sink/sink_private.h"
 
 #define INDEX SLICE_LIT("sinks")
@@ -140,7 +140,7 @@ void sink_store_set_progress(struct kv_ctx *c, uint64_t topic_id, struct slice t
     struct names n;
 
     name(&n, topic_id, 'p', index);
-    if (kv_hash_get(c, INDEX, n.id, &unused) != 0) /* the sweep finds it by that */
+    if (kv_hash_get(c, INDEX, n.id, &unused) != 0) /* the sweep needs this entry */
         sink_store_set_counts(c, topic_id, topic, &(struct sink_counts){0});
     put_mark(&value, progress->next);
     buf_put_uvarint(&value, progress->lost);
@@ -152,13 +152,13 @@ struct sweep {
     struct buf gone; /* be64 each */
 };
 
-static void note_if_gone(struct slice field, struct slice value, void *arg)
+static void collect_deleted(struct slice field, struct slice value, void *arg)
 {
     struct sweep *s = arg;
     struct reader id = reader_of(field), r = reader_of(value);
     uint64_t topic_id = reader_be64(&id);
 
-    /* A later id is one that this node has not heard of yet. */
+    /* A higher id belongs to a topic that this node's view does not have yet. */
     if (topic_id < s->view->next_id && sink_topic(s->view, topic_id, reader_lslice(&r)) == NULL)
         buf_put_be64(&s->gone, topic_id);
 }
@@ -167,7 +167,7 @@ void sink_store_sweep(struct kv_ctx *c, const struct topology *v)
 {
     struct sweep s = {.view = v};
 
-    (void)kv_hash_each(c, INDEX, note_if_gone, &s);
+    (void)kv_hash_each(c, INDEX, collect_deleted, &s);
     for (struct reader r = reader_of(buf_slice(&s.gone)); reader_left(&r) != 0;) {
         uint64_t removed;
         struct names n;
@@ -182,9 +182,9 @@ void sink_store_sweep(struct kv_ctx *c, const struct topology *v)
 const char *sink_fault_text(uint64_t fault)
 {
     static const char *const texts[SINK_FAULTS] = {
-        [SINK_FINE] = "",
+        [SINK_OK] = "",
         [SINK_NO_KEY] = "it has no key",
-        [SINK_OUTSIDE] = "its key does not match the pattern",
+        [SINK_NO_MATCH] = "its key does not match the pattern",
         [SINK_BAD_HEADER] = "a header that begins with redis- is not understood",
         [SINK_UNREADABLE] = "its batch cannot be decoded",
         [SINK_WRONG_TYPE] = "its key holds another type",

@@ -1,10 +1,10 @@
-/* Records of a topic partition become shares: what each means, and which partition has its key. A record
- * that means nothing travels all the same, so that it is counted once. */
+/* Reads a window of topic records, converts them to key writes, and groups these into one batch per key
+ * partition. Invalid records are sent too, so that each is counted exactly once. */
 #include "server/sink/sink_private.h"
 #include "stream/scan.h"
 
 #define HEADER_PREFIX "redis-"
-#define TTL_MAX_MS (INT64_MAX / 4) /* the time of day can be added */
+#define TTL_MAX_MS (INT64_MAX / 4) /* adding the current time cannot overflow */
 
 enum {
     WINDOW_BYTES = 1 << 20,
@@ -13,7 +13,7 @@ enum {
     RECORD_OVERHEAD = 12,
 };
 
-/* ---- what a record means ---- */
+/* ---- parsing records ---- */
 
 static bool read_op(struct slice word, enum key_write_op *ret)
 {
@@ -53,22 +53,22 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
     if (r->key.data == NULL)
         return SINK_NO_KEY;
     if (!slice_eq(pattern, SLICE_LIT("*")) && !slice_glob(pattern, r->key, false))
-        return SINK_OUTSIDE;
+        return SINK_NO_MATCH;
     while (stream_record_next_header(&headers, &name, &value))
         if (!read_header(name, value, ret))
             return SINK_BAD_HEADER;
     if (ret->op == KEY_WRITE_SET && r->value.data == NULL) /* a tombstone, also with redis-op: set */
         ret->op = KEY_WRITE_DEL;
-    return headers.bad ? SINK_BAD_HEADER : SINK_FINE;
+    return headers.bad ? SINK_BAD_HEADER : SINK_OK;
 }
 
-/* ---- shares ---- */
+/* ---- batches ---- */
 
-static void add_item(struct window *w, const struct share_item *item)
+static void add_item(struct window *w, const struct sink_item *item)
 {
     const struct key_write *write = &item->write;
     uint32_t to = write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->partitions);
-    struct buf *out = &w->shares[to];
+    struct buf *out = &w->batches[to];
 
     if (out->len == 0) {
         buf_put_be32(out, to);
@@ -79,7 +79,7 @@ static void add_item(struct window *w, const struct share_item *item)
     buf_put_varint(out, item->mark.epoch);
     buf_put_uvarint(out, (uint64_t)item->mark.offset);
     buf_put_u8(out, (uint8_t)item->fault);
-    if (item->fault != SINK_FINE)
+    if (item->fault != SINK_OK)
         return;
     buf_put_u8(out, (uint8_t)write->op);
     buf_put_u8(out, write->field.data != NULL);
@@ -89,7 +89,7 @@ static void add_item(struct window *w, const struct share_item *item)
     buf_put_lslice(out, write->op == KEY_WRITE_DEL ? SLICE_NONE : write->value);
 }
 
-bool share_head_get(struct reader *r, struct share_head *ret)
+bool sink_batch_head_get(struct reader *r, struct sink_batch_head *ret)
 {
     ret->partition = reader_be32(r);
     ret->topic_id = reader_be64(r);
@@ -98,15 +98,15 @@ bool share_head_get(struct reader *r, struct share_head *ret)
     return !r->bad && ret->topic.len <= TOPO_STREAM_NAME_MAX;
 }
 
-bool share_item_get(struct reader *r, struct share_item *ret)
+bool sink_item_get(struct reader *r, struct sink_item *ret)
 {
     struct key_write *write = &ret->write;
     bool has_field;
 
-    *ret = (struct share_item){.mark.epoch = reader_varint(r)};
+    *ret = (struct sink_item){.mark.epoch = reader_varint(r)};
     ret->mark.offset = (int64_t)reader_uvarint(r);
     ret->fault = reader_u8(r);
-    if (ret->fault != SINK_FINE)
+    if (ret->fault != SINK_OK)
         return !r->bad;
     write->op = reader_u8(r);
     has_field = reader_u8(r) != 0;
@@ -121,10 +121,10 @@ bool share_item_get(struct reader *r, struct share_item *ret)
 
 void window_drop(struct window *w)
 {
-    for (uint32_t i = 0; w->shares != NULL && i < w->partitions; i++)
-        buf_fini(&w->shares[i]);
-    mem_free(w->shares);
-    w->shares = NULL;
+    for (uint32_t i = 0; w->batches != NULL && i < w->partitions; i++)
+        buf_fini(&w->batches[i]);
+    mem_free(w->batches);
+    w->batches = NULL;
 }
 
 /* ---- reading ---- */
@@ -143,7 +143,7 @@ struct window_scan {
 static bool add_record(const struct record *r, const struct batch_header *batch, void *arg)
 {
     struct window_scan *scan = arg;
-    struct share_item item = {.mark = mark_at(scan->stream, r->offset)};
+    struct sink_item item = {.mark = mark_at(scan->stream, r->offset)};
 
     (void)batch;
     if (scan->bytes >= WINDOW_BYTES_MAX)
@@ -154,9 +154,9 @@ static bool add_record(const struct record *r, const struct batch_header *batch,
     return true;
 }
 
-/* Nobody has looked into a producer's compressed batch. One that is as it was written and cannot be
- * decoded never will be: it is passed. One that the disk has damaged is waited for. */
-static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int why)
+/* A producer's compressed batch may never have been validated. If its CRC is correct but it cannot be
+ * decoded, it is skipped for good. A batch that is corrupt on disk is retried. */
+static int skip_bad_batch(struct window *w, struct stream *s, int64_t *offset, int why)
 {
     struct log_span span = {.fd = -1};
     struct buf bytes = {0};
@@ -168,7 +168,7 @@ static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int w
         log_span_copy(&span, &bytes) == 0 && batch_header_read(bytes.data, bytes.len, &h) == 0 &&
         h.length <= bytes.len && batch_crc_ok(bytes.data, &h) && h.base_offset <= *offset &&
         *offset <= h.base_offset + h.last_offset_delta) {
-        add_item(w, &(struct share_item){.mark = mark_at(s, *offset), .fault = SINK_UNREADABLE});
+        add_item(w, &(struct sink_item){.mark = mark_at(s, *offset), .fault = SINK_UNREADABLE});
         *offset = h.base_offset + h.last_offset_delta + 1;
         why = 0;
     }
@@ -177,7 +177,7 @@ static int pass_batch(struct window *w, struct stream *s, int64_t *offset, int w
     return why;
 }
 
-/* What stands before an error is a window by itself. */
+/* The records before an error form a window of their own. */
 static int scan(struct window *w, struct stream *s, int64_t *offset)
 {
     struct window_scan scanned = {w, s, 0};
@@ -190,13 +190,13 @@ static int scan(struct window *w, struct stream *s, int64_t *offset)
             break;
         err = stream_scan(s, offset, true, add_record, &scanned);
         if (err != 0)
-            err = pass_batch(w, s, offset, err);
+            err = skip_bad_batch(w, s, offset, err);
     }
     w->full = i == WINDOW_SCANS || scanned.bytes >= WINDOW_BYTES;
     return *offset > from ? 0 : err;
 }
 
-int64_t sink_place_in_log(struct stream *s, struct sink_mark next)
+int64_t sink_resume_offset(struct stream *s, struct sink_mark next)
 {
     int32_t epoch;
     int64_t end;
@@ -208,15 +208,15 @@ int64_t sink_place_in_log(struct stream *s, struct sink_mark next)
 
 int window_read(struct window *w, struct stream *s)
 {
-    int64_t start = stream_start(s), from = MAX_OF(sink_place_in_log(s, w->progress.next), start),
+    int64_t start = stream_start(s), from = MAX_OF(sink_resume_offset(s, w->progress.next), start),
             offset = from;
     struct sink_mark next;
     int err;
 
-    w->shares = mem_calloc(w->partitions, sizeof(*w->shares));
+    w->batches = mem_calloc(w->partitions, sizeof(*w->batches));
     err = scan(w, s, &offset);
     next = (struct sink_mark){mark_at(s, MAX_OF(offset - 1, start)).epoch, offset};
-    /* Retention has come between: records may be missing uncounted, and epochs be wrong. */
+    /* Retention ran concurrently: records may be missing without being counted, and epochs may be wrong. */
     if (err == 0 && stream_start(s) > from)
         err = ERR_AGAIN;
     if (err != 0) {

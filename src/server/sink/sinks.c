@@ -1,6 +1,7 @@
-/* Which topics are sinks, and a pump for each of their partitions that this node leads.
+/* Tracks which topics are sinks, and runs a reader for each of their partitions that this node leads.
  *
- * A setting: "keys.sink." and the topic's id in 16 hex digits -> be64 topic id | lslices topic, pattern. */
+ * Setting format: "keys.sink." and the topic id in 16 hex digits -> be64 topic id | lslices topic,
+ * pattern. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -9,7 +10,7 @@
 #include "metrics/metrics.h"
 #include "server/sink/sink_private.h"
 
-enum { NAME_BYTES = sizeof(TOPO_SINK_SETTING) + 16, LOOK_MS = 100, SWEEP_PARTITIONS = 4 /* at each look */ };
+enum { NAME_BYTES = sizeof(TOPO_SINK_SETTING) + 16, TICK_MS = 100, SWEEP_PARTITIONS = 4 /* per tick */ };
 
 /* ---- settings ---- */
 
@@ -86,7 +87,7 @@ const struct topo_topic *sink_topic(const struct topology *v, uint64_t topic_id,
     return t != NULL && t->id == topic_id ? t : NULL;
 }
 
-/* ---- pumps ---- */
+/* ---- readers ---- */
 
 static struct sink *sink_new(const struct sink_setting *setting)
 {
@@ -102,48 +103,49 @@ static void sink_free(struct sink *k)
 {
     list_remove(&k->node);
     for (uint32_t i = 0; i < k->count; i++)
-        if (k->pumps[i] != NULL)
-            pump_end(k->pumps[i]);
-    mem_free(k->pumps);
+        if (k->readers[i] != NULL)
+            sink_reader_stop(k->readers[i]);
+    mem_free(k->readers);
     mem_free(k);
 }
 
-static void follow_leaders(struct sinks *all, struct sink *k, const struct topology *v,
+static void update_readers(struct sinks *all, struct sink *k, const struct topology *v,
                            const struct topo_topic *t)
 {
     uint32_t count = t->partitions;
 
     if (count > k->count)
-        k->pumps = mem_realloc(k->pumps, count * sizeof(struct pump *));
+        k->readers = mem_realloc(k->readers, count * sizeof(struct pump *));
     while (k->count < count)
-        k->pumps[k->count++] = NULL;
+        k->readers[k->count++] = NULL;
     for (uint32_t i = 0; i < k->count; i++) {
         uint32_t partition = topo_topic_home(t, i, v->total_partitions);
         bool here = leader_of_partition(all->server->topology, all->bus, partition).node == LEADER_LOCAL;
 
-        if (k->pumps[i] == NULL) {
-            k->pumps[i] = here ? pump_new(all, &k->setting, i) : NULL;
+        if (k->readers[i] == NULL) {
+            k->readers[i] = here ? sink_reader_new(all, &k->setting, i) : NULL;
         } else if (!here) {
-            pump_end(k->pumps[i]);
-            k->pumps[i] = NULL;
+            sink_reader_stop(k->readers[i]);
+            k->readers[i] = NULL;
         }
     }
 }
 
-static void forget(struct sinks *all, uint64_t topic_id)
+static void delete_setting(struct sinks *all, uint64_t topic_id)
 {
     struct topology_proposal *p;
 
     if (all->bus != NULL && !topology_is_leading(all->server->topology))
         return;
     p = mem_zalloc(sizeof(*p));
-    /* When it fails, the next change of the topology brings another attempt. */
+    /* On failure, the next topology change triggers a retry. */
     p->done = topology_proposal_free;
     sink_setting_delete(&p->command, topic_id);
     topology_propose(all->server->topology, p);
 }
 
-/* The sink that has this setting, out of `before`, of which those in front of it end; else a new one. */
+/* Removes the sink with this setting from `before` and returns it, or creates one. Frees the sinks preceding
+ * it. */
 static struct sink *take_sink(struct list *before, const struct sink_setting *setting)
 {
     LIST_FOREACH_SAFE (n, before) {
@@ -166,7 +168,7 @@ static void end_sinks(struct list *sinks)
         sink_free(LIST_ENTRY(n, struct sink, node));
 }
 
-static void follow(struct sinks *all, const struct topology *v)
+static void apply_view(struct sinks *all, const struct topology *v)
 {
     struct buf settings = {0};
     struct list before;
@@ -180,12 +182,12 @@ static void follow(struct sinks *all, const struct topology *v)
         struct sink *k;
 
         if (t == NULL) {
-            forget(all, setting->topic_id);
+            delete_setting(all, setting->topic_id);
             continue;
         }
         k = take_sink(&before, setting);
         list_push_back(&all->list, &k->node);
-        follow_leaders(all, k, v, t);
+        update_readers(all, k, v, t);
     }
     end_sinks(&before);
     buf_fini(&settings);
@@ -201,7 +203,7 @@ static void sweep(struct sinks *all, const struct topology *v)
         all->sweep_left--;
         all->sweep_at = (all->sweep_at + 1) % partitions_count(partitions);
         if (partition_enter(partitions_get(partitions, all->sweep_at), KV_DB_INTERNAL, NULL, &g) != 0)
-            continue; /* its leader does it, or the next sweep */
+            continue; /* left to its leader or the next sweep */
         sink_store_sweep(&g.kv, v);
         (void)partition_leave(&g);
     }
@@ -218,38 +220,39 @@ static void measure(struct sinks *all)
         const struct sink *k = LIST_ENTRY(n, struct sink, node);
 
         for (uint32_t i = 0; i < k->count; i++) {
-            struct pump_state state = k->pumps[i] == NULL ? (struct pump_state){0} : pump_state(k->pumps[i]);
+            struct sink_reader_state state =
+                k->readers[i] == NULL ? (struct sink_reader_state){0} : sink_reader_state(k->readers[i]);
 
             lag += (uint64_t)MAX_OF(state.end - state.next, (int64_t)0);
             waiting += state.waits != 0;
         }
     }
-    __atomic_store_n(&all->figures.lag, lag, __ATOMIC_RELAXED);
-    __atomic_store_n(&all->figures.waiting, waiting, __ATOMIC_RELAXED);
+    __atomic_store_n(&all->metrics.lag, lag, __ATOMIC_RELAXED);
+    __atomic_store_n(&all->metrics.waiting, waiting, __ATOMIC_RELAXED);
 }
 
-static double read_figure(void *figure)
+static double read_metric(void *counter)
 {
-    return (double)__atomic_load_n((uint64_t *)figure, __ATOMIC_RELAXED);
+    return (double)__atomic_load_n((uint64_t *)counter, __ATOMIC_RELAXED);
 }
 
-static void register_metrics(struct sink_figures *f)
+static void register_metrics(struct sink_metrics *f)
 {
     metrics_gauge_register("gomsg_sink_lag_records", "Sink lag in offsets, for topics led here", NULL, 0,
-                           read_figure, &f->lag);
+                           read_metric, &f->lag);
     metrics_gauge_register("gomsg_sink_waiting", "Topic partitions of sinks that are blocked by an error",
-                           NULL, 0, read_figure, &f->waiting);
+                           NULL, 0, read_metric, &f->waiting);
     metrics_gauge_register("gomsg_sink_applied_total", "Records that sinks have applied to keys", NULL, 1,
-                           read_figure, &f->applied);
+                           read_metric, &f->applied);
     metrics_gauge_register("gomsg_sink_skipped_total", "Records that sinks have skipped", NULL, 1,
-                           read_figure, &f->skipped);
+                           read_metric, &f->skipped);
     metrics_gauge_register("gomsg_sink_lost_total", "Offsets that were deleted before their sink read them",
-                           NULL, 1, read_figure, &f->lost);
+                           NULL, 1, read_metric, &f->lost);
 }
 
 /* ---- start and stop ---- */
 
-static void look(struct worker *w, struct io_timer *t)
+static void tick(struct worker *w, struct io_timer *t)
 {
     struct sinks *all = CONTAINER_OF(t, struct sinks, timer);
     const struct topology *v = topology_view(all->server->topology);
@@ -258,7 +261,7 @@ static void look(struct worker *w, struct io_timer *t)
     if (v->index != all->view_index && v->level >= SINK_LEVEL) {
         all->view_index = v->index;
         all->sweep_left = partitions_count(all->server->partitions);
-        follow(all, v);
+        apply_view(all, v);
     }
     sweep(all, v);
     measure(all);
@@ -270,14 +273,14 @@ struct sinks *sinks_new(struct server *s)
 
     all->server = s;
     all->bus = s->bus;
-    /* In a cluster the data worker, where the shares of other nodes arrive. */
+    /* In a cluster, use the data worker, which receives other nodes' batches. */
     all->worker = s->bus != NULL ? workers_extra(s->workers, 1)
                                  : workers_get(s->workers, workers_client_count(s->workers) - 1);
     list_init(&all->list);
     list_init(&all->waiting);
     list_init(&all->applying);
-    io_timer_init(&all->timer, look);
-    register_metrics(&all->figures);
+    io_timer_init(&all->timer, tick);
+    register_metrics(&all->metrics);
     if (all->bus != NULL)
         sink_apply_listen(all);
     return all;
@@ -288,7 +291,7 @@ static void start(struct worker *w, void *arg)
     struct sinks *all = arg;
 
     all->started = true;
-    io_timer_start(w, &all->timer, 0, LOOK_MS);
+    io_timer_start(w, &all->timer, 0, TICK_MS);
 }
 
 void sinks_start(struct sinks *all)

@@ -1,44 +1,43 @@
-/* `message_stats` of exchanges: the sums over all nodes and their workers. A node's report is the age
- * of its note in ms (uvarint; 0: it has none), then as lslices what amqp_front_flows said at that time
- * and what it says now. */
+/* Sums the `message_stats` of exchanges over all nodes and workers. A node's report is the age of its sample
+ * in ms (uvarint; 0: none), then two lslices: the output of amqp_front_flows at that time and now. */
 #include <stdlib.h>
 
 #include "server/status/status.h"
 
-struct flow {
+struct counters {
     uint64_t exchange_id, in, out;
     double in_rate, out_rate;
 };
 
 static int compare_ids(const void *left, const void *right)
 {
-    const struct flow *a = left, *b = right;
+    const struct counters *a = left, *b = right;
 
     return (a->exchange_id > b->exchange_id) - (a->exchange_id < b->exchange_id);
 }
 
-/* What was counted before takes from the rate, and is in no count. */
-static void take(struct buf *all, struct slice bytes, uint64_t span_ms, bool before)
+/* The earlier sample is subtracted from the rates and does not affect the counts. */
+static void add_sample(struct buf *all, struct slice bytes, uint64_t span_ms, bool before)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0 && !r.bad;) {
         uint64_t id = reader_uvarint(&r), in = reader_uvarint(&r), out = reader_uvarint(&r);
-        struct flow f = {id, in, out, api_rate(in, 0, span_ms), api_rate(out, 0, span_ms)};
+        struct counters f = {id, in, out, api_rate(in, 0, span_ms), api_rate(out, 0, span_ms)};
 
         if (before)
-            f = (struct flow){id, 0, 0, -f.in_rate, -f.out_rate};
+            f = (struct counters){id, 0, 0, -f.in_rate, -f.out_rate};
         buf_put(all, &f, sizeof(f));
     }
 }
 
 static void add_up(struct buf *all)
 {
-    struct flow *flows = (struct flow *)(void *)all->data, *sum = flows;
-    size_t count = all->len / sizeof(*flows);
+    struct counters *stats = (struct counters *)(void *)all->data, *sum = stats;
+    size_t count = all->len / sizeof(*stats);
 
     if (count == 0)
         return;
-    qsort(flows, count, sizeof(*flows), compare_ids);
-    for (const struct flow *f = flows + 1; f < flows + count; f++) {
+    qsort(stats, count, sizeof(*stats), compare_ids);
+    for (const struct counters *f = stats + 1; f < stats + count; f++) {
         if (f->exchange_id != sum->exchange_id) {
             *++sum = *f;
             continue;
@@ -48,40 +47,40 @@ static void add_up(struct buf *all)
         sum->in_rate += f->in_rate;
         sum->out_rate += f->out_rate;
     }
-    all->len = (size_t)(sum + 1 - flows) * sizeof(*flows);
+    all->len = (size_t)(sum + 1 - stats) * sizeof(*stats);
 }
 
 void api_flows_ask(struct server *s, struct api_flows *ret)
 {
     struct api_reports reports;
-    struct buf question = {0};
+    struct buf query = {0};
 
     *ret = (struct api_flows){0};
-    buf_put_u8(&question, API_ASK_FLOWS);
-    api_ask_nodes(s, &question, &reports);
+    buf_put_u8(&query, API_QUERY_EXCHANGES);
+    api_query_nodes(s, &query, &reports);
     for (unsigned i = 0; reports.whole && i < reports.count; i++) {
         struct reader r = reader_of(buf_slice(&reports.of[i].bytes));
         uint64_t span_ms = reader_uvarint(&r);
 
         ret->unrated |= span_ms == 0;
-        take(&ret->sums, reader_lslice(&r), span_ms, true);
-        take(&ret->sums, reader_lslice(&r), span_ms, false);
+        add_sample(&ret->sums, reader_lslice(&r), span_ms, true);
+        add_sample(&ret->sums, reader_lslice(&r), span_ms, false);
     }
     api_reports_fini(&reports);
     add_up(&ret->sums);
 }
 
-void api_flows_put(const struct api_flows *flows, uint64_t exchange_id, struct row *row)
+void api_flows_put(const struct api_flows *stats, uint64_t exchange_id, struct row *row)
 {
-    size_t count = flows->sums.len / sizeof(struct flow);
-    const struct flow key = {.exchange_id = exchange_id}, *f = NULL;
+    size_t count = stats->sums.len / sizeof(struct counters);
+    const struct counters key = {.exchange_id = exchange_id}, *f = NULL;
 
     if (count != 0)
-        f = bsearch(&key, flows->sums.data, count, sizeof(key), compare_ids);
+        f = bsearch(&key, stats->sums.data, count, sizeof(key), compare_ids);
     if (f == NULL)
         return;
     ROW(row, "message_stats",
         json_pack("{s:I, s:I, s:o*, s:o*}", "publish_in", (json_int_t)f->in, "publish_out",
-                  (json_int_t)f->out, "publish_in_details", flows->unrated ? NULL : api_rate_json(f->in_rate),
-                  "publish_out_details", flows->unrated ? NULL : api_rate_json(f->out_rate)));
+                  (json_int_t)f->out, "publish_in_details", stats->unrated ? NULL : api_rate_json(f->in_rate),
+                  "publish_out_details", stats->unrated ? NULL : api_rate_json(f->out_rate)));
 }

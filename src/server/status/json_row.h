@@ -1,5 +1,5 @@
-/* A JSON object that gets only the members that are wanted. It is built in memory, or written as text at
- * once, which is ten times quicker but cannot be looked into afterwards. */
+/* Builds a JSON object with only the requested members. A row is either a jansson object or is written
+ * directly as text, which is ten times faster but cannot be inspected afterwards. */
 #ifndef GM_SERVER_STATUS_JSON_ROW_H
 #define GM_SERVER_STATUS_JSON_ROW_H
 
@@ -9,11 +9,11 @@
 struct row {
     json_t *object;
     struct slice columns; /* "name,message_stats.ack"; empty: all */
-    struct buf *text;     /* borrowed; not NULL: members go there, behind a "{", and there is no object */
-    uint64_t ruled_out;   /* 0, or row_rule_out(columns), which spares most searches among them */
+    struct buf *text;     /* borrowed; if set, members are appended after a "{" and `object` is unused */
+    uint64_t ruled_out;   /* 0, or row_rule_out(columns) to skip most lookups */
 };
 
-/* What writes text is inline, so that the length of a name is a constant: a list may have millions. */
+/* The text writers are inline so that name lengths are constants; a list may have millions of members. */
 #define ROW_INLINE static inline __attribute__((always_inline))
 
 /* Several names share a bit. */
@@ -22,7 +22,7 @@ ROW_INLINE uint64_t row_bit_of(const char *name, size_t len)
     return len == 0 ? 0 : (uint64_t)1 << ((size_t)name[0] * 7 + len) % 64;
 }
 
-uint64_t row_rule_out(struct slice columns); /* the bits that none of them has */
+uint64_t row_rule_out(struct slice columns); /* bits that match no column */
 bool row_has_column(const struct row *row, const char *name, size_t len);
 
 ROW_INLINE bool row_wants(const struct row *row, const char *name)
@@ -31,7 +31,7 @@ ROW_INLINE bool row_wants(const struct row *row, const char *name)
                                      row_has_column(row, name, strlen(name)));
 }
 
-/* Of text: writes what stands before the value, which is `room` bytes at most, and returns its place. */
+/* Text mode: writes the separator and name, reserves `room` bytes, and returns the value's position. */
 ROW_INLINE uint8_t *row_begin_member(const struct row *row, const char *name, size_t room)
 {
     size_t len = name == NULL ? 0 : strlen(name);
@@ -52,9 +52,9 @@ ROW_INLINE void row_end_member(const struct row *row, const uint8_t *end)
 
 bool row_text_is_plain(struct slice text); /* it needs no escaping */
 
-/* Names need no escaping. NULL: the row is an array. */
-void row_put(struct row *row, const char *name, json_t *value);            /* takes it */
-void row_put_table(struct row *row, const char *name, struct slice table); /* of AMQP: field_tables.c */
+/* `name` must not need escaping. Pass NULL if the row is an array. */
+void row_put(struct row *row, const char *name, json_t *value);            /* takes ownership */
+void row_put_table(struct row *row, const char *name, struct slice table); /* an AMQP field table */
 void row_put_hundredths(struct row *row, const char *name, int64_t hundredths);
 
 ROW_INLINE void row_put_json(struct row *row, const char *name, struct slice json)
@@ -103,7 +103,7 @@ ROW_INLINE void row_put_flag(struct row *row, const char *name, bool flag)
         row_put_json(row, name, SLICE_LIT("false"));
 }
 
-/* A member that has members or items itself. Nothing else is put into `row` until it is closed. */
+/* Opens a nested object or array. Add nothing else to `row` until it is closed. */
 ROW_INLINE struct row row_open(struct row *row, const char *name, uint8_t bracket)
 {
     struct row inner = {.text = row->text};
@@ -131,6 +131,6 @@ ROW_INLINE void row_close(struct row *inner, uint8_t bracket)
 #define ROW_TABLE(row, name, table) ROW_AS(row_put_table, row, name, table)
 #define ROW_FLAG(row, name, flag) ROW_AS(row_put_flag, row, name, flag)
 
-void api_json_append(struct buf *out, json_t *value); /* as text; takes it */
+void api_json_append(struct buf *out, json_t *value); /* serializes and releases it */
 
 #endif

@@ -113,8 +113,8 @@ json_t *api_nodes_facts(struct server *s, bool *ret_whole)
     struct api_reports reports;
     struct buf question = {0};
 
-    buf_put_u8(&question, API_ASK_NODE);
-    api_ask_nodes(s, &question, &reports);
+    buf_put_u8(&question, API_QUERY_NODE);
+    api_query_nodes(s, &question, &reports);
     for (unsigned i = 0; i < reports.count; i++) {
         const struct buf *text = &reports.of[i].bytes;
         json_t *facts = json_loadb((const char *)text->data, text->len, 0, NULL);

@@ -1,6 +1,6 @@
-/* Asking the other nodes, and answering them. Answers are made on a thread of their own, since
- * they wait for workers and for partitions; it also opens the queues that a report had no time for,
- * and makes the notes for rates. */
+/* Sends queries to other nodes and responds to theirs. Responses are built on a dedicated thread, because
+ * they wait for workers and partitions. That thread also opens the queues that a report had no time for, and
+ * samples counters for rates. */
 #include "server/status/node_query.h"
 
 #include <semaphore.h>
@@ -13,19 +13,19 @@
 #include "server/status/groups.h"
 #include "server/status/status.h"
 
-enum { ANSWER_MS = 1000, QUESTIONS_MAX = 64, READY_AGAIN_US = 500000 };
+enum { TIMEOUT_MS = 1000, QUERIES_MAX = 64, READY_POLL_US = 500000 };
 
 struct node_queries {
     struct server *server;
     struct bus *bus; /* NULL: a standalone node */
     node_query_fn *handlers[API_QUESTIONS];
     struct mutex lock;
-    struct list questions GUARDED_BY(lock);
+    struct list queries GUARDED_BY(lock);
     unsigned waiting GUARDED_BY(lock);
     bool opens; /* atomic: a report left queues unopened */
     struct service_thread thread;
-    struct api_notes *notes; /* owned */
-    uint64_t note_due_us;    /* the thread's own */
+    struct api_notes *sampler; /* owned */
+    uint64_t sample_due_us;    /* reports thread only */
 };
 
 struct question {
@@ -43,10 +43,10 @@ static struct worker *data_worker(const struct server *s)
 
 struct api_notes *api_notes_of(const struct server *s)
 {
-    return s->queries->notes;
+    return s->queries->sampler;
 }
 
-/* ---- answering ---- */
+/* ---- responding ---- */
 
 void node_query_put_json(struct buf *out, json_t *answer)
 {
@@ -72,7 +72,7 @@ static int report_clients(struct server *s, struct reader *question, struct buf 
 
     if (question->bad)
         return ERR_MALFORMED;
-    amqp_client_list_take(s->amqp, &(struct amqp_choice){.name = name, .user = user}, depth, out);
+    amqp_client_list_take(s->amqp, &(struct amqp_conn_filter){.name = name, .user = user}, depth, out);
     return 0;
 }
 
@@ -82,8 +82,9 @@ static int close_clients(struct server *s, struct reader *question, struct buf *
 
     if (question->bad)
         return ERR_MALFORMED;
-    buf_put_uvarint(out, amqp_client_list_close(s->amqp, &(struct amqp_choice){.name = name, .user = user},
-                                                reader_lslice(question)));
+    buf_put_uvarint(out,
+                    amqp_client_list_close(s->amqp, &(struct amqp_conn_filter){.name = name, .user = user},
+                                           reader_lslice(question)));
     return 0;
 }
 
@@ -104,7 +105,7 @@ static int report_node_stats(struct server *s, struct reader *question, struct b
 static int report_exchanges(struct server *s, struct reader *question, struct buf *out)
 {
     (void)question;
-    api_notes_of_flows(s->queries->notes, s, out);
+    api_notes_of_flows(s->queries->sampler, s, out);
     return 0;
 }
 
@@ -135,7 +136,7 @@ static bool answer_next(struct node_queries *a)
 
     mutex_lock(&a->lock);
     if (a->waiting != 0) {
-        q = CONTAINER_OF(list_pop_front(&a->questions), struct question, node);
+        q = CONTAINER_OF(list_pop_front(&a->queries), struct question, node);
         a->waiting--;
     }
     mutex_unlock(&a->lock);
@@ -151,33 +152,33 @@ static bool answer_next(struct node_queries *a)
 }
 
 /* Returns when the next one is due. */
-static uint64_t note_if_due(struct node_queries *a)
+static uint64_t sample_if_due(struct node_queries *a)
 {
-    if (clock_mono_us() >= a->note_due_us) {
+    if (clock_mono_us() >= a->sample_due_us) {
         bool ready = __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY;
-        uint64_t rest_us = ready ? api_notes_take(a->notes, a->server) : READY_AGAIN_US;
+        uint64_t rest_us = ready ? api_notes_take(a->sampler, a->server) : READY_POLL_US;
 
-        a->note_due_us = clock_mono_us() + rest_us;
+        a->sample_due_us = clock_mono_us() + rest_us;
     }
-    return a->note_due_us;
+    return a->sample_due_us;
 }
 
 static uint64_t step(void *arg)
 {
     struct node_queries *a = arg;
-    uint64_t due_us = note_if_due(a);
+    uint64_t due_us = sample_if_due(a);
     struct buf unused = {0};
 
     if (answer_next(a))
         return SERVICE_AGAIN;
     if (__atomic_exchange_n(&a->opens, false, __ATOMIC_RELAXED))
-        (void)report(a, slice_of(&(uint8_t){API_ASK_COUNTS}, 1), &unused);
+        (void)report(a, slice_of(&(uint8_t){API_QUERY_COUNTS}, 1), &unused);
     buf_fini(&unused);
     return due_us;
 }
 
-static void hear_question(void *arg, const struct bus_peer *from, struct bus_request *request,
-                          struct slice payload)
+static void on_query(void *arg, const struct bus_peer *from, struct bus_request *request,
+                     struct slice payload)
 {
     struct node_queries *a = arg;
     struct question *q = NULL;
@@ -186,13 +187,13 @@ static void hear_question(void *arg, const struct bus_peer *from, struct bus_req
     if (request == NULL)
         return;
     mutex_lock(&a->lock);
-    if (!service_thread_is_stopping(&a->thread) && a->waiting < QUESTIONS_MAX &&
+    if (!service_thread_is_stopping(&a->thread) && a->waiting < QUERIES_MAX &&
         __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
         q = mem_zalloc(sizeof(*q));
         q->bus = a->bus;
         q->request = request;
         buf_put_slice(&q->bytes, payload);
-        list_push_back(&a->questions, &q->node);
+        list_push_back(&a->queries, &q->node);
         a->waiting++;
         (void)service_thread_wake(&a->thread);
     }
@@ -206,25 +207,25 @@ struct node_queries *node_queries_new(struct server *s)
     struct node_queries *a = mem_zalloc(sizeof(*a));
 
     a->server = s;
-    a->notes = api_notes_new();
+    a->sampler = api_notes_new();
     a->bus = s->bus;
-    node_queries_register(a, API_ASK_COUNTS, report_counts);
-    node_queries_register(a, API_ASK_CENSUS, report_clients);
-    node_queries_register(a, API_ASK_CLOSE, close_clients);
-    node_queries_register(a, API_ASK_NODE, report_node);
-    node_queries_register(a, API_ASK_FLOWS, report_exchanges);
-    node_queries_register(a, API_ASK_GROUPS, server_groups_report);
-    node_queries_register(a, API_ASK_NODE_STATS, report_node_stats);
+    node_queries_register(a, API_QUERY_COUNTS, report_counts);
+    node_queries_register(a, API_QUERY_CLIENTS, report_clients);
+    node_queries_register(a, API_QUERY_CLOSE, close_clients);
+    node_queries_register(a, API_QUERY_NODE, report_node);
+    node_queries_register(a, API_QUERY_EXCHANGES, report_exchanges);
+    node_queries_register(a, API_QUERY_GROUPS, server_groups_report);
+    node_queries_register(a, API_QUERY_NODE_STATS, report_node_stats);
     mutex_init(&a->lock);
-    list_init(&a->questions);
+    list_init(&a->queries);
     service_thread_init(&a->thread, "reports", step, a);
     CHECK(service_thread_wake(&a->thread));
     if (a->bus != NULL)
-        bus_handle(a->bus, BUS_REPORT, hear_question, a);
+        bus_handle(a->bus, BUS_REPORT, on_query, a);
     return a;
 }
 
-void node_queries_register(struct node_queries *a, enum api_question kind, node_query_fn *handler)
+void node_queries_register(struct node_queries *a, enum api_query kind, node_query_fn *handler)
 {
     CHECK(a->handlers[kind] == NULL);
     a->handlers[kind] = handler;
@@ -243,13 +244,13 @@ void node_queries_free(struct node_queries *a)
 {
     if (a == NULL)
         return;
-    api_notes_free(a->notes);
+    api_notes_free(a->sampler);
     service_thread_fini(&a->thread);
     mutex_fini(&a->lock);
     mem_free(a);
 }
 
-/* ---- asking ---- */
+/* ---- querying ---- */
 
 struct query {
     struct broadcast broadcast;
@@ -266,17 +267,17 @@ static void query_send(struct worker *w, void *broadcast)
     (void)broadcast_send(broadcast, w);
 }
 
-void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
+void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
 {
     struct query q = {.broadcast = {.bus = s->queries->bus,
                                     .type = BUS_REPORT,
                                     .request = *question,
-                                    .timeout_ms = ANSWER_MS,
+                                    .timeout_ms = TIMEOUT_MS,
                                     .done = query_done}};
     struct broadcast *b = &q.broadcast;
     uint32_t self = topology_node_id(s->topology);
     const struct topology *v = topology_pin(s->topology);
-    bool others_can = v->level >= REPORT_LEVEL;
+    bool supported = v->level >= REPORT_LEVEL;
     const struct topo_node *only = topo_node_find(v, node);
 
     *question = (struct buf){0};
@@ -288,11 +289,11 @@ void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct 
     *ret = (struct api_reports){.of = mem_calloc(b->count + 1, sizeof(*ret->of)), .count = b->count + 1};
     ret->of[0].node = self;
     CHECK(sem_init(&q.done, 0, 0) == 0);
-    if (others_can && b->count != 0)
+    if (supported && b->count != 0)
         worker_run(data_worker(s), query_send, b);
     if (node == 0 || node == self)
         ret->whole = ret->of[0].answered = report(s->queries, buf_slice(&b->request), &ret->of[0].bytes) == 0;
-    while (others_can && b->count != 0 && sem_wait(&q.done) < 0)
+    while (supported && b->count != 0 && sem_wait(&q.done) < 0)
         continue;
     for (unsigned i = 0; i < b->count; i++) {
         struct broadcast_target *t = &b->targets[i];
@@ -305,9 +306,9 @@ void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct 
     broadcast_fini(b);
 }
 
-void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret)
+void api_query_nodes(struct server *s, struct buf *question, struct api_reports *ret)
 {
-    api_ask_node(s, 0, question, ret);
+    api_query_node(s, 0, question, ret);
 }
 
 void api_reports_fini(struct api_reports *reports)

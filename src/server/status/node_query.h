@@ -2,30 +2,30 @@
  * The node that was asked by HTTP puts one question to all that are not fenced, itself included.
  *
  *   question                                         answer
- *   API_ASK_COUNTS   ids (uvarints); none: all       queue_counts.c
- *   API_ASK_CENSUS   depth u8, name, user (lslices)  protocols/amqp/stats/client_list.h
- *   API_ASK_CLOSE    name, user, reason (lslices)    how many (uvarint)
- *   API_ASK_NODE                                     JSON: node_info.c
- *   API_ASK_FLOWS                                    exchange_stats.c
- *   API_ASK_GROUPS   groups.c                        protocols/kafka/coordinator/group_list.h
- *   API_ASK_NODE_STATS                               JSON: node_stats.c
- *   API_ASK_SINKS    server/sink/sink_admin.c        the same
- *   API_ASK_CONSOLE  console.h                       JSON */
+ *   API_QUERY_COUNTS   ids (uvarints); none: all       queue_counts.c
+ *   API_QUERY_CLIENTS   depth u8, name, user (lslices)  protocols/amqp/stats/client_list.h
+ *   API_QUERY_CLOSE    name, user, reason (lslices)    how many (uvarint)
+ *   API_QUERY_NODE                                     JSON: node_info.c
+ *   API_QUERY_EXCHANGES                                    exchange_stats.c
+ *   API_QUERY_GROUPS   groups.c                        protocols/kafka/coordinator/group_list.h
+ *   API_QUERY_NODE_STATS                               JSON: node_stats.c
+ *   API_QUERY_SINKS    server/sink/sink_admin.c        the same
+ *   API_QUERY_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
 
 #include "server/common/context.h"
 
-enum api_question {
-    API_ASK_COUNTS = 1,
-    API_ASK_CENSUS,
-    API_ASK_CLOSE,
-    API_ASK_NODE,
-    API_ASK_FLOWS,
-    API_ASK_GROUPS,
-    API_ASK_NODE_STATS,
-    API_ASK_CONSOLE,
-    API_ASK_SINKS,
+enum api_query {
+    API_QUERY_COUNTS = 1,
+    API_QUERY_CLIENTS,
+    API_QUERY_CLOSE,
+    API_QUERY_NODE,
+    API_QUERY_EXCHANGES,
+    API_QUERY_GROUPS,
+    API_QUERY_NODE_STATS,
+    API_QUERY_CONSOLE,
+    API_QUERY_SINKS,
     API_QUESTIONS
 };
 
@@ -36,7 +36,7 @@ void node_query_put_json(struct buf *out, json_t *answer); /* takes it */
 /* On the main thread. Create it and register the handlers of other folders before bus_start. Stop it
  * after the last request, while the workers and the bus run; free it after they stop. NULL is fine. */
 struct node_queries *node_queries_new(struct server *s);
-void node_queries_register(struct node_queries *a, enum api_question kind, node_query_fn *handler);
+void node_queries_register(struct node_queries *a, enum api_query kind, node_query_fn *handler);
 void node_queries_stop(struct node_queries *a);
 void node_queries_free(struct node_queries *a);
 
@@ -50,10 +50,10 @@ struct api_reports {
     bool whole; /* all have answered */
 };
 
-/* Waits a second at most for the others. Takes the question. */
-void api_ask_nodes(struct server *s, struct buf *question, struct api_reports *ret);
-/* The same of one node; the reports of others are not answered. */
-void api_ask_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
+/* Waits at most a second for the other nodes. Frees the query buffer. */
+void api_query_nodes(struct server *s, struct buf *question, struct api_reports *ret);
+/* The same for one node; other nodes' reports have `answered` false. */
+void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
 void api_reports_fini(struct api_reports *reports);
 
 #endif

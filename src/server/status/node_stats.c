@@ -17,13 +17,13 @@ enum { ROWS_MAX = 1000 };
 
 /* ---- this node ---- */
 
-/* "latency" has a bucket of struct hist and its count in turn, for those that are not empty. */
+/* "latency" alternates bucket index and count for the nonempty buckets of struct hist. */
 static json_t *protocol_json(struct server *s, const char *protocol)
 {
     json_t *latency = json_array();
     struct metrics_totals t;
 
-    metrics_protocol_totals(protocol, "gomsg", &t); /* watching is no traffic */
+    metrics_protocol_totals(protocol, "gomsg", &t); /* exclude monitoring commands */
     for (unsigned i = 0; i < HIST_BUCKETS; i++) {
         if (t.latency.buckets[i] == 0)
             continue;
@@ -124,7 +124,7 @@ json_t *server_own_node_stats(struct server *s)
 
 /* ---- all nodes ---- */
 
-struct roll {
+struct merge {
     const struct topology *view;
     struct api_reports reports;
     json_t *rows;
@@ -132,39 +132,39 @@ struct roll {
 
 static bool add_node(const struct topo_node *n, void *arg)
 {
-    struct roll *roll = arg;
+    struct merge *merge = arg;
     const char *state = n->state == TOPO_NODE_FENCED ? "away" : "silent";
     json_t *row = NULL;
     uint32_t successor;
 
-    for (const struct api_report *r = roll->reports.of; r < roll->reports.of + roll->reports.count; r++)
+    for (const struct api_report *r = merge->reports.of; r < merge->reports.of + merge->reports.count; r++)
         if (r->node == n->id && r->answered)
             row = json_loadb((const char *)r->bytes.data, r->bytes.len, 0, NULL);
     if (row == NULL)
         row = json_object();
     else if (n->state != TOPO_NODE_FENCED)
-        state = topo_retires(roll->view, n->id, &successor) ? "leaving"
-                : n->drain != TOPO_DRAIN_NONE               ? "drained"
-                                                            : "active";
+        state = topo_retires(merge->view, n->id, &successor) ? "leaving"
+                : n->drain != TOPO_DRAIN_NONE                ? "drained"
+                                                             : "active";
     set_number(row, "node", n->id);
     json_object_set_new(row, "name", admin_json_slice(n->name));
     json_object_set_new(row, "state", json_string(state));
-    json_array_append_new(roll->rows, row);
+    json_array_append_new(merge->rows, row);
     return true;
 }
 
 json_t *server_node_stats(struct server *s)
 {
-    struct roll roll = {.rows = json_array()};
-    struct buf question = {0};
+    struct merge merge = {.rows = json_array()};
+    struct buf query = {0};
 
-    buf_put_u8(&question, API_ASK_NODE_STATS);
-    api_ask_nodes(s, &question, &roll.reports);
-    roll.view = topology_pin(s->topology);
-    topo_each_node(roll.view, add_node, &roll);
+    buf_put_u8(&query, API_QUERY_NODE_STATS);
+    api_query_nodes(s, &query, &merge.reports);
+    merge.view = topology_pin(s->topology);
+    topo_each_node(merge.view, add_node, &merge);
     topology_unpin(s->topology);
-    api_reports_fini(&roll.reports);
-    return roll.rows;
+    api_reports_fini(&merge.reports);
+    return merge.rows;
 }
 
 long long node_stats_cut_from(const json_t *nodes, const json_t *row)
@@ -179,11 +179,11 @@ long long node_stats_cut_from(const json_t *nodes, const json_t *row)
     return 0;
 }
 
-/* ---- the few that matter of many ---- */
+/* ---- top-N rankings ---- */
 
 struct ranked {
     double weight;
-    size_t place; /* among those of equal weight */
+    size_t order; /* tie-breaker */
     const void *item;
 };
 
@@ -200,11 +200,11 @@ static int heavier_first(const void *a, const void *b)
 
     if (x->weight != y->weight)
         return x->weight < y->weight ? 1 : -1;
-    return (x->place > y->place) - (x->place < y->place);
+    return (x->order > y->order) - (x->order < y->order);
 }
 
-/* Sorts it; how many of the first count. */
-static size_t settle(struct buf *ranking, unsigned most)
+/* Sorts the ranking and returns the number of entries to show. */
+static size_t sort_ranking(struct buf *ranking, unsigned most)
 {
     size_t count = ranking->len / sizeof(struct ranked);
 
@@ -218,15 +218,15 @@ static const void *ranked_at(const struct buf *ranking, size_t i)
     return ((const struct ranked *)(const void *)ranking->data)[i].item;
 }
 
-json_t *server_laggards(const json_t *survey, unsigned most)
+json_t *server_laggards(const json_t *report, unsigned most)
 {
     json_t *rows = json_array(), *group;
     struct buf ranking = {0};
     size_t i, count;
 
-    json_array_foreach (json_object_get(survey, "groups"), i, group)
+    json_array_foreach (json_object_get(report, "groups"), i, group)
         rank(&ranking, (double)node_stats_number(group, "lag"), group);
-    count = settle(&ranking, most);
+    count = sort_ranking(&ranking, most);
     for (i = 0; i < count; i++)
         json_array_append(rows, (json_t *)ranked_at(&ranking, i));
     buf_fini(&ranking);
@@ -249,7 +249,7 @@ static json_t *rate_json(const struct api_count *c, double rate)
     return c->span_ms == 0 ? json_null() : json_integer((json_int_t)(rate + 0.5));
 }
 
-struct weighing {
+struct queue_ranking {
     const struct api_counts *counts;
     node_stats_weigh_fn *weigh;
     struct buf ranking;
@@ -257,7 +257,7 @@ struct weighing {
 
 static bool weigh_queue(const struct topo_queue *q, void *arg)
 {
-    struct weighing *w = arg;
+    struct queue_ranking *w = arg;
     struct api_count c;
 
     if (api_counts_find(w->counts, q->id, &c) && !c.failed && w->weigh(&c) > 0)
@@ -268,12 +268,12 @@ static bool weigh_queue(const struct topo_queue *q, void *arg)
 json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most)
 {
-    struct weighing w = {.counts = counts, .weigh = weigh};
+    struct queue_ranking w = {.counts = counts, .weigh = weigh};
     json_t *rows = json_array();
     size_t count;
 
     topo_each_queue(topology_pin(s->topology), SLICE_NONE, weigh_queue, &w);
-    count = settle(&w.ranking, most);
+    count = sort_ranking(&w.ranking, most);
     for (size_t i = 0; i < count; i++) {
         const struct topo_queue *q = ranked_at(&w.ranking, i);
         struct api_count c;
@@ -293,7 +293,7 @@ json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts
 
 /* ---- GOMSG top ---- */
 
-static double how_busy(const struct api_count *c)
+static double activity_score(const struct api_count *c)
 {
     return 1 + (double)(c->now.ready + c->now.unacked) +
            60 * (event_rate(c, AMQP_EVENT_PUBLISH) + rate_out(c));
@@ -311,59 +311,60 @@ static void add_queues(struct server *s, json_t *answer, unsigned rows)
     if (sum.unknown == 0)
         set_number(answer, "queued", sum.ready + sum.unacked);
     if (rows != 0)
-        json_object_set_new(answer, "queues", server_heaviest_queues(s, &counts, how_busy, rows));
+        json_object_set_new(answer, "queues", server_heaviest_queues(s, &counts, activity_score, rows));
     api_counts_fini(&counts);
 }
 
 static void add_groups(struct server *s, json_t *answer, unsigned rows)
 {
-    json_t *survey = server_groups(s, SLICE_NONE), *shown = server_laggards(survey, rows), *group;
+    json_t *report = server_groups(s, SLICE_NONE), *shown = server_laggards(report, rows), *group;
     uint64_t lag = 0;
     size_t i;
 
-    json_array_foreach (json_object_get(survey, "groups"), i, group)
+    json_array_foreach (json_object_get(report, "groups"), i, group)
         lag += (uint64_t)node_stats_number(group, "lag");
     set_number(answer, "group_count", i);
-    if (node_stats_flag(survey, "whole"))
+    if (node_stats_flag(report, "whole"))
         set_number(answer, "lag", lag);
     json_array_foreach (shown, i, group) {
         set_number(group, "members", json_array_size(json_object_get(group, "members")));
         set_number(group, "partitions", json_array_size(json_object_get(group, "partitions")));
     }
     json_object_set_new(answer, "groups", shown);
-    json_decref(survey);
+    json_decref(report);
 }
 
 struct topics {
     json_t *rows;
-    struct buf places; /* struct groups_place; the names are those of the rows */
+    struct buf parts; /* struct groups_partition; names borrow from the rows */
 };
 
 static bool add_topic(const struct topo_topic *t, void *arg)
 {
     struct topics *x = arg;
     json_t *name = admin_json_slice(t->name);
-    struct groups_place p = {.topic_id = t->id, .topic = api_slice(name), .committed = -1};
+    struct groups_partition p = {.topic_id = t->id, .topic = api_slice(name), .committed = -1};
 
     json_array_append_new(x->rows,
                           json_pack("{s:o, s:I}", "name", name, "partitions", (json_int_t)t->partitions));
     for (; p.index < t->partitions; p.index++)
-        buf_put(&x->places, &p, sizeof(p));
+        buf_put(&x->parts, &p, sizeof(p));
     return true;
 }
 
-/* All of them, for only two answers tell which are busy. "written" sums the ends of a topic. */
+/* Lists all topics, because finding the busy ones takes two responses. "written" sums a topic's end
+ * offsets. */
 static json_t *topics_json(struct server *s)
 {
     struct topics x = {.rows = json_array()};
-    struct groups_place *p;
+    struct groups_partition *p;
     json_t *row;
     size_t i;
 
     topo_each_topic(topology_pin(s->topology), add_topic, &x);
     topology_unpin(s->topology);
-    p = (void *)x.places.data;
-    (void)server_groups_measure(s, p, x.places.len / sizeof(*p), -1);
+    p = (void *)x.parts.data;
+    (void)server_groups_offsets(s, p, x.parts.len / sizeof(*p), -1);
     json_array_foreach (x.rows, i, row) {
         uint64_t written = 0, records = 0;
         bool known = true;
@@ -378,12 +379,11 @@ static json_t *topics_json(struct server *s)
             set_number(row, "records", records);
         }
     }
-    buf_fini(&x.places);
+    buf_fini(&x.parts);
     return x.rows;
 }
 
-/* top ROWS: with so many queues and groups; with 0 without topics, too. Sums that lack a part are
- * left out. */
+/* top ROWS: lists up to ROWS queues and groups; 0 also omits topics. Incomplete sums are omitted. */
 json_t *admin_top(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     json_t *answer;

@@ -5,41 +5,41 @@
 #include "metrics/metrics.h"
 #include "partition/outbox.h"
 
-enum { TRIES_MAX = 100 /* of a whole survey; each waits half a millisecond */, ROWS_MAX = 10000 };
+enum { TRIES_MAX = 100 /* per scan; each waits half a millisecond */, ROWS_MAX = 10000 };
 
-struct seen {
+struct backlog_row {
     struct outbox_backlog backlog;
     uint32_t partition;
 };
 
-struct survey {
-    uint32_t partition; /* that is being looked at */
+struct scan {
+    uint32_t partition; /* currently scanned */
     uint64_t waiting, bytes, full;
-    struct seen worst;
+    struct backlog_row worst;
     int64_t oldest_ms;
-    struct buf *lanes; /* borrowed: gets a struct seen for each; may be NULL */
+    struct buf *backlogs; /* borrowed; collects struct backlog_row; may be NULL */
 };
 
-static void count_lane(const struct outbox_backlog *b, void *arg)
+static void count_backlog(const struct outbox_backlog *b, void *arg)
 {
-    struct survey *s = arg;
+    struct scan *s = arg;
     const struct outbox_backlog *worst = &s->worst.backlog;
-    struct seen seen = {*b, s->partition};
+    struct backlog_row backlog_row = {*b, s->partition};
 
     if (s->waiting == 0 || (b->full != worst->full ? b->full : b->oldest_ms < worst->oldest_ms))
-        s->worst = seen;
+        s->worst = backlog_row;
     if (s->waiting == 0 || b->oldest_ms < s->oldest_ms)
         s->oldest_ms = b->oldest_ms;
     s->waiting += b->intents;
     s->bytes += b->bytes;
     s->full += b->full;
-    if (s->lanes != NULL && s->lanes->len < ROWS_MAX * sizeof(seen))
-        buf_put(s->lanes, &seen, sizeof(seen));
+    if (s->backlogs != NULL && s->backlogs->len < ROWS_MAX * sizeof(backlog_row))
+        buf_put(s->backlogs, &backlog_row, sizeof(backlog_row));
 }
 
-static struct survey survey(struct server *server, struct buf *lanes)
+static struct scan scan(struct server *server, struct buf *backlogs)
 {
-    struct survey s = {.lanes = lanes};
+    struct scan s = {.backlogs = backlogs};
     unsigned tries = 0;
 
     for (; partitions_ready(server->partitions) && s.partition < partitions_count(server->partitions);
@@ -53,7 +53,7 @@ static struct survey survey(struct server *server, struct buf *lanes)
             int err = partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
 
             if (err == 0) {
-                cursor = outbox_scan(&g, cursor, count_lane, &s);
+                cursor = outbox_scan(&g, cursor, count_backlog, &s);
                 (void)partition_leave(&g);
             }
             more = err == 0 ? cursor != 0 : err == ERR_BUSY && tries++ < TRIES_MAX;
@@ -67,15 +67,15 @@ static int64_t age_s(int64_t since_ms)
     return MAX_OF(clock_wall_ms() - since_ms, (int64_t)0) / 1000;
 }
 
-static json_t *lane_json(const struct topology *v, const struct seen *seen)
+static json_t *backlog_json(const struct topology *v, const struct backlog_row *backlog_row)
 {
-    const struct outbox_backlog *b = &seen->backlog;
+    const struct outbox_backlog *b = &backlog_row->backlog;
     bool to_queue = b->lane.index == OUTBOX_QUEUE;
     const struct topo_queue *q = to_queue ? topo_queue_by_id(v, b->lane.id) : NULL;
     const struct topo_topic *t = to_queue ? NULL : topo_topic_by_uuid(v, b->lane.uuid);
     struct slice name = q != NULL ? q->name : t != NULL ? t->name : SLICE_LIT("");
     json_t *row = json_pack(
-        "{s:I, s:s, s:o, s:o, s:I, s:I, s:I, s:s}", "partition", (json_int_t)seen->partition, "kind",
+        "{s:I, s:s, s:o, s:o, s:I, s:I, s:I, s:s}", "partition", (json_int_t)backlog_row->partition, "kind",
         to_queue ? "queue" : "topic", "vhost", admin_json_slice(q != NULL ? q->vhost : SLICE_LIT("")),
         "target", admin_json_slice(name), "waiting", (json_int_t)b->intents, "bytes", (json_int_t)b->bytes,
         "age", (json_int_t)age_s(b->oldest_ms), "state", b->full ? "full" : "open");
@@ -88,32 +88,32 @@ static json_t *lane_json(const struct topology *v, const struct seen *seen)
 json_t *admin_outbox(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     json_t *rows = json_array();
-    struct buf lanes = {0};
+    struct buf backlogs = {0};
     const struct topology *v;
-    struct seen seen;
+    struct backlog_row backlog_row;
 
     (void)argc;
     (void)argv;
     (void)why;
-    (void)survey(s, &lanes);
+    (void)scan(s, &backlogs);
     v = topology_pin(s->topology);
-    for (size_t at = 0; at < lanes.len; at += sizeof(seen)) {
-        memcpy(&seen, lanes.data + at, sizeof(seen));
-        json_array_append_new(rows, lane_json(v, &seen));
+    for (size_t at = 0; at < backlogs.len; at += sizeof(backlog_row)) {
+        memcpy(&backlog_row, backlogs.data + at, sizeof(backlog_row));
+        json_array_append_new(rows, backlog_json(v, &backlog_row));
     }
     topology_unpin(s->topology);
-    buf_fini(&lanes);
+    buf_fini(&backlogs);
     return rows;
 }
 
 json_t *server_outbox_summary(struct server *s)
 {
-    struct survey all = survey(s, NULL);
+    struct scan all = scan(s, NULL);
     json_t *summary = json_pack("{s:I, s:I, s:I}", "waiting", (json_int_t)all.waiting, "bytes",
                                 (json_int_t)all.bytes, "full", (json_int_t)all.full);
 
     if (all.waiting != 0) {
-        json_object_set_new(summary, "worst", lane_json(topology_pin(s->topology), &all.worst));
+        json_object_set_new(summary, "worst", backlog_json(topology_pin(s->topology), &all.worst));
         topology_unpin(s->topology);
     }
     return summary;
@@ -121,12 +121,12 @@ json_t *server_outbox_summary(struct server *s)
 
 static double waiting(void *server)
 {
-    return (double)survey(server, NULL).waiting;
+    return (double)scan(server, NULL).waiting;
 }
 
 static double oldest(void *server)
 {
-    struct survey all = survey(server, NULL);
+    struct scan all = scan(server, NULL);
 
     return all.waiting == 0 ? 0 : (double)age_s(all.oldest_ms);
 }

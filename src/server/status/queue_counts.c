@@ -1,9 +1,9 @@
-/* The counts of queues, each from the node that leads it. A report is a record a queue: a lslice of
- * uvarints: the first members of struct api_count, then each level as it is and as it was, then the
- * other members.
+/* Collects each queue's counters from its leader. A report has one record per queue, an lslice of uvarints:
+ * the leading members of struct api_count, then each value of `now` paired with that of `before`, then the
+ * rest.
  *
- * Queues open on first use, so after a start a report has to open them. It does so for a short
- * while; what is not open by then has no counts in that report. */
+ * Queues open on first use, so after startup a report has to open them. It spends a limited time on that, and
+ * omits the queues that are still not open. */
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -11,11 +11,11 @@
 #include "protocols/amqp/table.h"
 #include "server/status/status.h"
 
-enum { OPEN_FOR_US = 100000, AGAIN_US = 2000, AHEAD = 32, IDLE_MS = 1000 };
+enum { OPEN_FOR_US = 100000, RETRY_US = 2000, PREFETCH = 32, IDLE_MS = 1000 };
 enum {
     MEMBERS = sizeof(struct api_count) / sizeof(uint64_t),
     SINGLES = offsetof(struct api_count, now) / sizeof(uint64_t),
-    LEVELS = sizeof(struct api_levels) / sizeof(uint64_t)
+    VALUES = sizeof(struct api_levels) / sizeof(uint64_t)
 };
 
 struct slice api_queue_type(const struct topo_queue *q)
@@ -29,7 +29,7 @@ struct slice api_queue_type(const struct topo_queue *q)
                : SLICE_LIT("classic");
 }
 
-/* An exclusive queue lives with its connection (rule 18, queues in memory). */
+/* An exclusive queue is on its connection's node (rule 18, queues in memory). */
 uint32_t api_node_of_queue(const struct server *s, const struct topology *v, const struct topo_queue *q)
 {
     const struct topo_partition *p = topo_partition_at(v, q->partition);
@@ -41,31 +41,31 @@ uint32_t api_node_of_queue(const struct server *s, const struct topology *v, con
     return p == NULL ? 0 : p->leader;
 }
 
-/* ---- this node's ---- */
+/* ---- this node ---- */
 
-struct counting {
+struct collector {
     struct server *server;
     const struct topology *view; /* while the queues are chosen */
     uint32_t node;
-    struct buf *ids; /* a partition: those whose counts are still to come */
+    struct buf *ids; /* per partition: queues still to count */
     struct buf *out;
     struct api_samples past; /* while a partition is entered */
     int64_t now_ms;
     uint64_t opening_us; /* spent so far */
     bool out_of_time;
-    bool noting; /* for api_counts_note */
+    bool sampling; /* for api_counts_sample */
 };
 
-/* Which member stands at this place of a record. Other releases read it, so no place changes. A loop
- * over the places is unrolled, which makes this a constant. */
-static inline size_t member_at(size_t place)
+/* Maps a record position to a struct member. Other releases read the format, so positions must not change.
+ * Loops over the positions are unrolled, which makes the result a constant. */
+static inline size_t member_at(size_t pos)
 {
-    if (place >= SINGLES + 2 * LEVELS)
-        return place;
-    return place < SINGLES ? place : SINGLES + (place - SINGLES) / 2 + (place - SINGLES) % 2 * LEVELS;
+    if (pos >= SINGLES + 2 * VALUES)
+        return pos;
+    return pos < SINGLES ? pos : SINGLES + (pos - SINGLES) / 2 + (pos - SINGLES) % 2 * VALUES;
 }
 
-static void put_count(struct counting *c, const struct api_count *count)
+static void put_count(struct collector *c, const struct api_count *count)
 {
     uint8_t record[MEMBERS * VARINT_MAX];
     size_t len = 0, least = 0;
@@ -78,48 +78,48 @@ static void put_count(struct counting *c, const struct api_count *count)
         len += uvarint_put(record + len, member);
         least = i < SINGLES ? len : least;
     }
-    while (len > least && record[len - 1] == 0) /* what a record lacks is read as 0 */
+    while (len > least && record[len - 1] == 0) /* omitted fields read as 0 */
         len--;
     buf_put_lslice(c->out, slice_of(record, len));
 }
 
-/* To the engine a delivery without acknowledgement is acknowledged at once; to RabbitMQ it never is. */
-static void put_open_queue(struct counting *c, const struct queue *q)
+/* The engine counts a no-ack delivery as acknowledged; RabbitMQ does not. */
+static void put_open_queue(struct collector *c, const struct queue *q)
 {
-    struct api_noted noted;
+    struct api_noted sample;
     struct api_count count;
     struct queue_info i;
 
     queue_info(q, &i);
-    noted = (struct api_noted){i.id,
-                               queue_opened(q),
-                               {i.ready,
-                                i.unacked,
-                                {
-                                    [AMQP_EVENT_PUBLISH] = i.published,
-                                    [AMQP_EVENT_DELIVER] = i.taken[0][0],
-                                    [AMQP_EVENT_DELIVER_NO_ACK] = i.taken[0][1],
-                                    [AMQP_EVENT_GET] = i.taken[1][0],
-                                    [AMQP_EVENT_GET_NO_ACK] = i.taken[1][1],
-                                    [AMQP_EVENT_REDELIVER] = i.redelivered,
-                                    [AMQP_EVENT_ACK] = i.acked - i.taken[0][1] - i.taken[1][1],
-                                }},
-                               0};
-    count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = noted.levels};
-    count.span_ms = api_samples_recall(&c->past, &noted, &count.before);
-    if (c->noting) {
-        noted.since_ms = noted.since_ms != 0 ? noted.since_ms : c->now_ms;
-        buf_put(c->out, &noted, sizeof(noted));
+    sample = (struct api_noted){i.id,
+                                queue_opened(q),
+                                {i.ready,
+                                 i.unacked,
+                                 {
+                                     [AMQP_EVENT_PUBLISH] = i.published,
+                                     [AMQP_EVENT_DELIVER] = i.taken[0][0],
+                                     [AMQP_EVENT_DELIVER_NO_ACK] = i.taken[0][1],
+                                     [AMQP_EVENT_GET] = i.taken[1][0],
+                                     [AMQP_EVENT_GET_NO_ACK] = i.taken[1][1],
+                                     [AMQP_EVENT_REDELIVER] = i.redelivered,
+                                     [AMQP_EVENT_ACK] = i.acked - i.taken[0][1] - i.taken[1][1],
+                                 }},
+                                0};
+    count = (struct api_count){i.id, i.failed != 0, i.consumers, i.memory_bytes, .now = sample.levels};
+    count.span_ms = api_samples_recall(&c->past, &sample, &count.before);
+    if (c->sampling) {
+        sample.since_ms = sample.since_ms != 0 ? sample.since_ms : c->now_ms;
+        buf_put(c->out, &sample, sizeof(sample));
         return;
     }
     count.ready_bytes = i.ready == 0 ? 0 : (uint64_t)(queue_ready_bytes(q) + 1);
     count.letters = i.letters;
-    count.idle_since_ms = noted.since_ms + IDLE_MS <= c->now_ms ? (uint64_t)noted.since_ms : 0;
+    count.idle_since_ms = sample.since_ms + IDLE_MS <= c->now_ms ? (uint64_t)sample.since_ms : 0;
     put_count(c, &count);
 }
 
-/* Of a stream, the node tells that leads all partitions of its topic. */
-static void count_stream(struct counting *c, const struct topo_queue *q)
+/* A stream queue is reported by the node that leads all partitions of its topic. */
+static void count_stream(struct collector *c, const struct topo_queue *q)
 {
     struct api_count count = {.id = q->id, .stream = 1};
     uint64_t bytes;
@@ -130,17 +130,17 @@ static void count_stream(struct counting *c, const struct topo_queue *q)
 
 static bool choose(const struct topo_queue *q, void *arg)
 {
-    struct counting *c = arg;
+    struct collector *c = arg;
 
-    if (q != NULL && q->stream && !c->noting)
+    if (q != NULL && q->stream && !c->sampling)
         count_stream(c, q);
     else if (q != NULL && !q->stream && api_node_of_queue(c->server, c->view, q) == c->node)
         buf_put(&c->ids[q->partition], &q->id, sizeof(q->id));
     return true;
 }
 
-/* By the newest view, so that a queue that was deleted meanwhile does not come to life again. */
-static int open_queue(struct counting *c, struct partition *p, uint64_t id, struct queue **ret)
+/* Uses the newest view, so that a queue deleted in the meantime is not recreated. */
+static int open_queue(struct collector *c, struct partition *p, uint64_t id, struct queue **ret)
 {
     const struct topology *v = topology_view(c->server->topology);
     const struct topo_queue *q;
@@ -159,11 +159,11 @@ static int open_queue(struct counting *c, struct partition *p, uint64_t id, stru
     return err;
 }
 
-/* Under the lock. False: it is being opened, or waits to hear who holds its messages. */
-static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
+/* Under the lock. Returns false if the queue is still opening or waits for claims on its messages. */
+static bool count_queue(struct collector *c, struct partition *p, uint64_t id)
 {
     struct queue *q = queue_find(partition_queues(p), id);
-    int err = q != NULL ? 0 : c->noting ? ERR_NOT_FOUND : open_queue(c, p, id, &q);
+    int err = q != NULL ? 0 : c->sampling ? ERR_NOT_FOUND : open_queue(c, p, id, &q);
 
     if (err == ERR_AGAIN || (err == 0 && queue_awaits_claims(q)))
         return false;
@@ -174,8 +174,8 @@ static bool count_queue(struct counting *c, struct partition *p, uint64_t id)
     return true;
 }
 
-/* False: some are left in its ids. */
-static bool count_partition(struct counting *c, uint32_t index)
+/* Returns false if some queues remain to be counted. */
+static bool count_partition(struct collector *c, uint32_t index)
 {
     struct partition *p = partitions_get(c->server->partitions, index);
     uint64_t *ids = (uint64_t *)(void *)c->ids[index].data;
@@ -188,8 +188,8 @@ static bool count_partition(struct counting *c, uint32_t index)
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
         api_samples_init(&c->past, api_notes_of(c->server));
         do {
-            if (i % AHEAD == 0) /* with very many queues, most of the time goes into waiting for memory */
-                queue_foresee(partition_queues(p), ids + i, MIN_OF(count - i, (size_t)AHEAD));
+            if (i % PREFETCH == 0) /* cache misses dominate with very many queues */
+                queue_foresee(partition_queues(p), ids + i, MIN_OF(count - i, (size_t)PREFETCH));
             if (!count_queue(c, p, ids[i]))
                 ids[left++] = ids[i];
         } while (++i < count && !partition_is_wanted(p));
@@ -202,7 +202,7 @@ static bool count_partition(struct counting *c, uint32_t index)
 }
 
 /* Returns the id that the next queue gets. */
-static uint64_t count_all(struct counting *c, struct reader *ids)
+static uint64_t count_all(struct collector *c, struct reader *ids)
 {
     struct server *s = c->server;
     uint32_t partitions = partitions_count(s->partitions);
@@ -220,12 +220,12 @@ static uint64_t count_all(struct counting *c, struct reader *ids)
     while (reader_left(ids) > 0)
         (void)choose(topo_queue_by_id(c->view, reader_uvarint(ids)), c);
     topology_unpin(s->topology);
-    for (uint64_t until_us = clock_mono_us() + OPEN_FOR_US;; usleep(AGAIN_US)) {
+    for (uint64_t until_us = clock_mono_us() + OPEN_FOR_US;; usleep(RETRY_US)) {
         bool done = true;
 
         for (uint32_t i = 0; i < partitions; i++)
             done = count_partition(c, i) && done;
-        if (done || c->noting || clock_mono_us() > until_us)
+        if (done || c->sampling || clock_mono_us() > until_us)
             break;
     }
     for (uint32_t i = 0; i < partitions; i++)
@@ -236,7 +236,7 @@ static uint64_t count_all(struct counting *c, struct reader *ids)
 
 bool api_counts_report(struct server *s, struct reader *ids, struct buf *out)
 {
-    struct counting c = {.server = s, .out = out};
+    struct collector c = {.server = s, .out = out};
 
     (void)count_all(&c, ids);
     return c.out_of_time;
@@ -246,10 +246,10 @@ uint64_t api_counts_note(struct server *s, struct buf *out)
 {
     struct reader all = reader_of(SLICE_LIT(""));
 
-    return count_all(&(struct counting){.server = s, .out = out, .noting = true}, &all);
+    return count_all(&(struct collector){.server = s, .out = out, .sampling = true}, &all);
 }
 
-/* ---- all nodes' ---- */
+/* ---- all nodes ---- */
 
 static uint64_t id_in(struct slice record)
 {
@@ -258,7 +258,7 @@ static uint64_t id_in(struct slice record)
     return reader_uvarint(&r);
 }
 
-static void take_report(struct api_counts *c, struct slice bytes)
+static void index_report(struct api_counts *c, struct slice bytes)
 {
     for (struct reader r = reader_of(bytes); reader_left(&r) > 0;) {
         struct slice record = reader_lslice(&r);
@@ -267,7 +267,7 @@ static void take_report(struct api_counts *c, struct slice bytes)
     }
 }
 
-static void take_reports(struct api_counts *c)
+static void index_reports(struct api_counts *c)
 {
     const struct api_reports *reports = &c->reports;
     size_t records = 0;
@@ -277,23 +277,23 @@ static void take_reports(struct api_counts *c)
             (void)reader_lslice(&r);
     api_by_id_init(&c->records, records);
     for (unsigned i = 0; i < reports->count; i++)
-        take_report(c, buf_slice(&reports->of[i].bytes));
+        index_report(c, buf_slice(&reports->of[i].bytes));
 }
 
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret)
 {
-    struct buf question = {0};
+    struct buf query = {0};
 
     *ret = (struct api_counts){0};
     if (ids != NULL && count == 0)
         return;
     ret->next_id = topology_pin(s->topology)->next_id;
     topology_unpin(s->topology);
-    buf_put_u8(&question, API_ASK_COUNTS);
+    buf_put_u8(&query, API_QUERY_COUNTS);
     for (size_t i = 0; ids != NULL && i < count; i++)
-        buf_put_uvarint(&question, ids[i]);
-    api_ask_nodes(s, &question, &ret->reports);
-    take_reports(ret);
+        buf_put_uvarint(&query, ids[i]);
+    api_query_nodes(s, &query, &ret->reports);
+    index_reports(ret);
 }
 
 bool api_counts_here(struct server *s, struct api_counts *ret)
@@ -305,11 +305,11 @@ bool api_counts_here(struct server *s, struct api_counts *ret)
     ret->next_id = topology_pin(s->topology)->next_id;
     topology_unpin(s->topology);
     out_of_time = api_counts_report(s, &all, &ret->reports.of->bytes);
-    take_reports(ret);
+    index_reports(ret);
     return out_of_time;
 }
 
-/* Flat, so that the reader stays in registers. */
+/* Flattened, so that the reader stays in registers. */
 __attribute__((flatten)) bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret)
 {
     struct reader r = reader_of(api_by_id_find(&c->records, id));
@@ -325,7 +325,7 @@ __attribute__((flatten)) bool api_counts_find(const struct api_counts *c, uint64
 
 void api_counts_foresee(const struct api_counts *c, const uint64_t *ids, size_t count)
 {
-    api_by_id_foresee(&c->records, ids, count);
+    api_by_id_prefetch(&c->records, ids, count);
 }
 
 void api_counts_fini(struct api_counts *c)
@@ -334,16 +334,16 @@ void api_counts_fini(struct api_counts *c)
     api_reports_fini(&c->reports);
 }
 
-struct pairing {
+struct lookup_batch {
     const struct api_counts *counts;
     api_count_fn *fn;
     void *arg;
-    const struct topo_queue *queues[AHEAD]; /* still to be passed on */
-    uint64_t ids[AHEAD];
+    const struct topo_queue *queues[PREFETCH]; /* still to be passed on */
+    uint64_t ids[PREFETCH];
     size_t count;
 };
 
-static void pass_on(struct pairing *p)
+static void flush_batch(struct lookup_batch *p)
 {
     api_counts_foresee(p->counts, p->ids, p->count);
     for (size_t i = 0; i < p->count; i++) {
@@ -357,22 +357,22 @@ static void pass_on(struct pairing *p)
 
 static bool take_queue(const struct topo_queue *q, void *arg)
 {
-    struct pairing *p = arg;
+    struct lookup_batch *p = arg;
 
     p->queues[p->count] = q;
     p->ids[p->count] = q->id;
-    if (++p->count == AHEAD)
-        pass_on(p);
+    if (++p->count == PREFETCH)
+        flush_batch(p);
     return true;
 }
 
 void api_counts_each(const struct api_counts *c, const struct topology *v, struct slice vhost,
                      api_count_fn *fn, void *arg)
 {
-    struct pairing p = {.counts = c, .fn = fn, .arg = arg};
+    struct lookup_batch p = {.counts = c, .fn = fn, .arg = arg};
 
     topo_each_queue(v, vhost, take_queue, &p);
-    pass_on(&p);
+    flush_batch(&p);
 }
 
 /* ---- sums ---- */
@@ -383,8 +383,8 @@ struct summing {
     struct api_totals *sum;
 };
 
-/* A Kafka topic of several partitions that is read as a stream may have no node that tells of it. */
-static bool has_teller(const struct topology *v, const struct topo_queue *q)
+/* A multi-partition Kafka topic used as a stream queue may have no node that reports it. */
+static bool has_reporter(const struct topology *v, const struct topo_queue *q)
 {
     const struct topo_topic *topic = topo_stream_topic(v, q);
 
@@ -409,7 +409,7 @@ static void add_queue(const struct topo_queue *q, const struct api_count *count,
     s->sum->queues++;
     if (count->id != 0 && !count->failed)
         api_totals_add(s->sum, count);
-    else if (q->id < s->next_id && has_teller(s->view, q))
+    else if (q->id < s->next_id && has_reporter(s->view, q))
         s->sum->unknown++;
 }
 
@@ -433,7 +433,8 @@ void api_totals_put(const struct api_totals *sum, struct row *row)
     api_rate_put(row, "messages_unacknowledged_details", sum->unacked_rate);
 }
 
-/* As in RabbitMQ, there are none before the first message; that keeps lists of idle queues short. */
+/* As in RabbitMQ, message_stats is omitted before the first message, which keeps lists of idle queues
+ * short. */
 void api_totals_put_events(const struct api_totals *sum, struct row *row)
 {
     struct row stats;

@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 
-struct api_place {
+struct api_by_id_entry {
     uint64_t id;
     const uint8_t *record;
     uint32_t len, next;
@@ -43,7 +43,7 @@ void api_by_id_put(struct api_by_id *t, uint64_t id, struct slice record)
 
     if (id == 0)
         return;
-    t->places[++t->count] = (struct api_place){id, record.data, (uint32_t)record.len, *chain};
+    t->places[++t->count] = (struct api_by_id_entry){id, record.data, (uint32_t)record.len, *chain};
     *chain = t->count;
 }
 
@@ -55,7 +55,7 @@ struct slice api_by_id_find(const struct api_by_id *t, uint64_t id)
     return SLICE_NONE;
 }
 
-void api_by_id_foresee(const struct api_by_id *t, const uint64_t *ids, size_t count)
+void api_by_id_prefetch(const struct api_by_id *t, const uint64_t *ids, size_t count)
 {
     if (t->count == 0)
         return;

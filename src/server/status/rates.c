@@ -1,4 +1,4 @@
-/* `message_stats` and the `…_details` of RabbitMQ's answers. */
+/* Formats the `message_stats` and `…_details` members of RabbitMQ API responses. */
 #include "server/status/rates.h"
 
 static const char *const names[AMQP_EVENTS] = {

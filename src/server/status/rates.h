@@ -1,15 +1,15 @@
-/* Counters with their rates a second (protocols/amqp/stats/rates.h). Pure. */
+/* Message counters and their per-second rates (protocols/amqp/stats/rates.h). Pure. */
 #ifndef GM_SERVER_STATUS_RATES_H
 #define GM_SERVER_STATUS_RATES_H
 
 #include "protocols/amqp/amqp.h"
 #include "server/status/json_row.h"
 
-/* Of a channel, a queue, a node, or a sum of such. */
+/* Counters of a channel, queue or node, or a sum of them. */
 struct api_events {
     uint64_t counts[AMQP_EVENTS];
     double rates[AMQP_EVENTS];
-    bool unrated; /* some part has no past yet */
+    bool unrated; /* some part has no earlier sample yet */
 };
 
 enum {
@@ -21,12 +21,12 @@ enum {
 double api_rate(uint64_t now, uint64_t before, uint64_t span_ms);
 json_t *api_rate_json(double rate);
 void api_rate_put_any(struct row *row, const char *name, double rate);
-/* If it is wanted. */
+/* Writes the rate if its column is requested. */
 ROW_INLINE void api_rate_put(struct row *row, const char *name, double rate)
 {
     if (!row_wants(row, name))
         return;
-    if (rate == 0 && row->text != NULL) /* most are */
+    if (rate == 0 && row->text != NULL) /* the common case */
         row_put_json(row, name, SLICE_LIT("{\"rate\":0.0}"));
     else
         api_rate_put_any(row, name, rate);

@@ -1,51 +1,52 @@
-/* The past of this node's counters and of the queues that it leads (protocols/amqp/stats/rates.h). The
- * reports thread makes the notes; any thread reads them. A note has only queues that are open. */
+/* Periodic samples of the counters of this node and the queues it leads, for computing rates
+ * (protocols/amqp/stats/rates.h). The reports thread takes them; any thread reads them. Only open queues are
+ * sampled. */
 #include "base/clock.h"
 #include "protocols/amqp/stats/rates.h"
 #include "server/status/status.h"
 
-/* Very many queues are noted less often, so that it takes a 500th of the time. */
-enum { REST_FACTOR = 500, REST_MAX_US = 60000000 };
+/* With very many queues the interval grows, so that sampling takes 1/500 of the time. */
+enum { INTERVAL_FACTOR = 500, INTERVAL_MAX_US = 60000000 };
 
-/* It does not change once it is made. */
+/* Immutable once published. */
 struct api_note {
     unsigned refs; /* atomic */
     uint64_t at_us;
-    uint64_t next_id;  /* queues from this one on were declared later */
-    struct buf queues; /* struct api_noted */
+    uint64_t next_id;  /* queues from this id on were declared later */
+    struct buf queues; /* struct api_queue_sample */
     struct api_by_id by_id;
     struct buf flows; /* of amqp_front_flows */
 };
 
 struct api_notes {
-    struct mutex lock;                          /* taken under a partition's */
-    struct api_note *of[2] GUARDED_BY(lock);    /* counted; the latest first */
+    struct mutex lock;                          /* taken after a partition lock */
+    struct api_note *of[2] GUARDED_BY(lock);    /* references; the latest first */
     struct amqp_samples *node GUARDED_BY(lock); /* owned */
 };
 
-static struct api_note *note_new(uint64_t at_us)
+static struct api_note *sample_new(uint64_t at_us)
 {
-    struct api_note *note = mem_alloc(sizeof(*note));
+    struct api_note *sample = mem_alloc(sizeof(*sample));
 
-    *note = (struct api_note){.refs = 1, .at_us = at_us};
-    return note;
+    *sample = (struct api_note){.refs = 1, .at_us = at_us};
+    return sample;
 }
 
-static void note_unref(struct api_note *note)
+static void sample_unref(struct api_note *sample)
 {
-    if (__atomic_sub_fetch(&note->refs, 1, __ATOMIC_ACQ_REL) != 0)
+    if (__atomic_sub_fetch(&sample->refs, 1, __ATOMIC_ACQ_REL) != 0)
         return;
-    buf_fini(&note->queues);
-    api_by_id_fini(&note->by_id);
-    buf_fini(&note->flows);
-    mem_free(note);
+    buf_fini(&sample->queues);
+    api_by_id_fini(&sample->by_id);
+    buf_fini(&sample->flows);
+    mem_free(sample);
 }
 
 struct api_notes *api_notes_new(void)
 {
     struct api_notes *n = mem_alloc(sizeof(*n));
 
-    *n = (struct api_notes){.of = {note_new(0), note_new(0)}};
+    *n = (struct api_notes){.of = {sample_new(0), sample_new(0)}};
     mutex_init(&n->lock);
     return n;
 }
@@ -53,42 +54,42 @@ struct api_notes *api_notes_new(void)
 void api_notes_free(struct api_notes *n)
 {
     mutex_lock(&n->lock);
-    note_unref(n->of[0]);
-    note_unref(n->of[1]);
+    sample_unref(n->of[0]);
+    sample_unref(n->of[1]);
     mem_free(n->node);
     mutex_unlock(&n->lock);
     mutex_fini(&n->lock);
     mem_free(n);
 }
 
-static void place_queues(struct api_note *note)
+static void index_queues(struct api_note *sample)
 {
-    const struct api_noted *queues = (const struct api_noted *)(void *)note->queues.data;
-    size_t count = note->queues.len / sizeof(*queues);
+    const struct api_noted *queues = (const struct api_noted *)(void *)sample->queues.data;
+    size_t count = sample->queues.len / sizeof(*queues);
 
-    api_by_id_init(&note->by_id, count);
+    api_by_id_init(&sample->by_id, count);
     for (size_t i = 0; i < count; i++)
-        api_by_id_put(&note->by_id, queues[i].id, slice_of(&queues[i], sizeof(*queues)));
+        api_by_id_put(&sample->by_id, queues[i].id, slice_of(&queues[i], sizeof(*queues)));
 }
 
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
 {
-    struct api_note *note = note_new(clock_mono_us()), *oldest;
-    uint64_t events[AMQP_EVENTS], rest_us;
+    struct api_note *sample = sample_new(clock_mono_us()), *oldest;
+    uint64_t events[AMQP_EVENTS], wait_us;
 
     amqp_front_events(s->amqp, events);
-    amqp_front_flows(s->amqp, &note->flows);
-    note->next_id = api_counts_note(s, &note->queues);
-    place_queues(note);
+    amqp_front_flows(s->amqp, &sample->flows);
+    sample->next_id = api_counts_note(s, &sample->queues);
+    index_queues(sample);
     mutex_lock(&n->lock);
-    amqp_samples_note(&n->node, note->at_us, events, AMQP_EVENTS);
+    amqp_samples_add(&n->node, sample->at_us, events, AMQP_EVENTS);
     oldest = n->of[1];
     n->of[1] = n->of[0];
-    n->of[0] = note;
+    n->of[0] = sample;
     mutex_unlock(&n->lock);
-    note_unref(oldest);
-    rest_us = MIN_OF((clock_mono_us() - note->at_us) * REST_FACTOR, (uint64_t)REST_MAX_US);
-    return MAX_OF(rest_us, (uint64_t)AMQP_NOTE_EVERY_US);
+    sample_unref(oldest);
+    wait_us = MIN_OF((clock_mono_us() - sample->at_us) * INTERVAL_FACTOR, (uint64_t)INTERVAL_MAX_US);
+    return MAX_OF(wait_us, (uint64_t)AMQP_SAMPLE_US);
 }
 
 void api_samples_init(struct api_samples *past, struct api_notes *n)
@@ -97,12 +98,12 @@ void api_samples_init(struct api_samples *past, struct api_notes *n)
 
     mutex_lock(&n->lock);
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++) {
-        struct api_note *note = n->of[i];
+        struct api_note *sample = n->of[i];
 
-        __atomic_add_fetch(&note->refs, 1, __ATOMIC_RELAXED);
-        past->of[i] = (struct api_bookmark){.note = note};
-        if (amqp_note_is_older(note->at_us, now_us, AMQP_SPAN_MIN_US))
-            past->of[i].age_ms = (now_us - note->at_us) / 1000;
+        __atomic_add_fetch(&sample->refs, 1, __ATOMIC_RELAXED);
+        past->of[i] = (struct api_bookmark){.note = sample};
+        if (amqp_sample_is_older(sample->at_us, now_us, AMQP_SPAN_MIN_US))
+            past->of[i].age_ms = (now_us - sample->at_us) / 1000;
     }
     mutex_unlock(&n->lock);
 }
@@ -110,7 +111,7 @@ void api_samples_init(struct api_samples *past, struct api_notes *n)
 void api_samples_fini(struct api_samples *past)
 {
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++)
-        note_unref(past->of[i].note);
+        sample_unref(past->of[i].note);
 }
 
 static const struct api_noted *look_up(struct api_bookmark *b, uint64_t id)
@@ -133,7 +134,7 @@ static bool is_unchanged(const struct api_noted *then, const struct api_noted *n
            memcmp(&then->levels, &now->levels, sizeof(now->levels)) == 0;
 }
 
-/* A queue that was opened again has begun to count again. One that is new began at nothing. */
+/* A reopened queue has restarted its counters, so its sample is ignored. A new queue started at zero. */
 uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, struct api_levels *ret)
 {
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++) {
@@ -156,7 +157,7 @@ json_t *api_notes_of_node(struct api_notes *n, struct server *s)
     struct api_events events = {0};
 
     mutex_lock(&n->lock);
-    span_ms = amqp_samples_recall(n->node, clock_mono_us(), before, AMQP_EVENTS);
+    span_ms = amqp_samples_get(n->node, clock_mono_us(), before, AMQP_EVENTS);
     mutex_unlock(&n->lock);
     amqp_front_events(s->amqp, now);
     api_events_add(&events, now, before, span_ms);
@@ -171,7 +172,7 @@ void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out)
 
     mutex_lock(&n->lock);
     for (size_t i = 0; i < 2 && then == NULL; i++)
-        if (amqp_note_is_older(n->of[i]->at_us, now_us, AMQP_SPAN_MIN_US))
+        if (amqp_sample_is_older(n->of[i]->at_us, now_us, AMQP_SPAN_MIN_US))
             then = n->of[i];
     buf_put_uvarint(out, then == NULL ? 0 : (now_us - then->at_us) / 1000);
     buf_put_lslice(out, then == NULL ? SLICE_NONE : buf_slice(&then->flows));

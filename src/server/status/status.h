@@ -16,7 +16,7 @@ struct api_levels {
 struct api_count {
     uint64_t id, failed, consumers, memory;
     uint64_t stream;  /* not 0: only `ready` is known */
-    uint64_t span_ms; /* from `before` to `now`; 0: its past is not known */
+    uint64_t span_ms; /* from `before` to `now`; 0: no earlier sample */
     struct api_levels now, before;
     uint64_t ready_bytes;   /* plus one; 0: not known, or nothing is ready */
     uint64_t idle_since_ms; /* 0: it is busy, or that is not known */
@@ -25,14 +25,14 @@ struct api_count {
 struct api_counts {
     struct api_reports reports;
     struct api_by_id records; /* in the reports */
-    uint64_t next_id;         /* queues from this one on were declared after the question */
+    uint64_t next_id;         /* queues from this id on are newer than the query */
 };
 /* `ids` NULL: of all queues. */
 void api_counts_ask(struct server *s, const uint64_t *ids, size_t count, struct api_counts *ret);
 bool api_counts_here(struct server *s, struct api_counts *ret); /* of this node; as api_counts_report */
 bool api_counts_find(const struct api_counts *c, uint64_t id, struct api_count *ret);   /* false: zeros */
 void api_counts_foresee(const struct api_counts *c, const uint64_t *ids, size_t count); /* are found next */
-/* As topo_each_queue, with what api_counts_find says of each; quicker than one by one. */
+/* Like topo_each_queue, but also passes each queue's counters. Faster than api_counts_find per queue. */
 typedef void api_count_fn(const struct topo_queue *q, const struct api_count *count, void *arg);
 void api_counts_each(const struct api_counts *c, const struct topology *v, struct slice vhost,
                      api_count_fn *fn, void *arg);
@@ -55,9 +55,9 @@ struct api_noted {
     struct api_levels levels;
     int64_t since_ms; /* the time of the first note with these levels */
 };
-/* Appends a struct api_noted for each open queue that this node leads; returns the next queue's id. */
+/* Appends a struct api_queue_sample for each open queue that this node leads. Returns the next queue id. */
 uint64_t api_counts_note(struct server *s, struct buf *out);
-/* This node's answer. True: there was no time to open all queues that were asked for. */
+/* Writes this node's response. Returns true if there was no time to open all requested queues. */
 bool api_counts_report(struct server *s, struct reader *ids, struct buf *out);
 uint32_t api_node_of_queue(const struct server *s, const struct topology *v, const struct topo_queue *q);
 struct slice api_queue_type(const struct topo_queue *q);
@@ -75,8 +75,7 @@ struct api_notes *api_notes_of(const struct server *s);
 struct api_notes *api_notes_new(void);
 void api_notes_free(struct api_notes *n);
 uint64_t api_notes_take(struct api_notes *n, struct server *s); /* returns the us until the next is due */
-/* The notes as they are at one moment, to be read without a lock. That is quickest in the order in
- * which the queues were noted. */
+/* References to the current samples, readable without a lock. Lookups are fastest in sampling order. */
 struct api_samples {
     struct api_bookmark {
         struct api_note *note; /* counted */
@@ -86,8 +85,8 @@ struct api_samples {
 };
 void api_samples_init(struct api_samples *past, struct api_notes *n);
 void api_samples_fini(struct api_samples *past);
-/* Sets now->since_ms, to 0 if the queue has changed. Returns how many ms ago it was as *ret says; 0: that
- * is not known. */
+/* Sets now->since_ms (0 if the queue has changed) and puts its earlier values in *ret. Returns their age in
+ * ms, or 0 if there are none. */
 uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, struct api_levels *ret);
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */
 void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out); /* its report */
@@ -98,30 +97,29 @@ json_t *api_cluster_name(const struct topology *v);
 json_t *api_node_name(const struct topology *v, uint32_t node); /* JSON's null: there is none */
 json_t *api_critical_partitions(struct server *s); /* those that lose their quorum without this node */
 json_t *api_node_facts(struct server *s);
-/* The facts of all nodes that answered, each with "id". */
+/* Returns api_node_info of every node that responded, each with "id". */
 json_t *api_nodes_facts(struct server *s, bool *ret_whole);
-/* Of these, the sums of connections, channels and queues that came and went. */
+/* Sums the connection, channel and queue churn in that list. */
 json_t *api_nodes_churn(const json_t *facts);
 
 /* ---- node_stats.c ---- */
-/* A row for each node: "node", "name" and "state", which is "away" (fenced), "silent", "leaving" (for
- * good), "drained" or "active". Those that answered have "uptime_ms" and all else that node_stats.c gathers.
- * Owned. */
+/* Returns one row per node with "node", "name" and "state": "away" (fenced), "silent" (unresponsive),
+ * "leaving" (permanently), "drained" or "active". Nodes that responded also have "uptime_ms" and the other
+ * fields from node_stats.c. Owned. */
 json_t *server_node_stats(struct server *s);
 json_t *server_own_node_stats(struct server *s); /* this node's row, without name and state */
 
-/* The ids of the nodes that count as alive, and to which this one has no connection. Owned; any
- * thread. */
+/* Returns the ids of live nodes that this node has no connection to. Owned; any thread. */
 json_t *server_unreached(struct server *s);
-/* Of the rows of server_node_stats: a node that answered, though `row`'s does not reach it; 0: none. */
+/* Given the rows of server_node_stats, returns a responding node that `row`'s node cannot reach, or 0. */
 long long node_stats_cut_from(const json_t *nodes, const json_t *row);
 
-/* The `most` queues of the greatest weight above 0, the greatest first: "vhost", "name", "ready",
- * "unacked", "consumers", and "in" and "out" a second, null until they are known. Owned. */
+/* Returns up to `most` queues with a positive weight, highest first: "vhost", "name", "ready", "unacked",
+ * "consumers", and "in" and "out" per second (null until known). Owned. */
 typedef double node_stats_weigh_fn(const struct api_count *count);
 json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most);
-/* Of the answer of server_groups, the `most` groups with the greatest lag. Owned. */
+/* Returns the `most` groups with the highest lag from a server_groups result. Owned. */
 json_t *server_laggards(const json_t *survey, unsigned most);
 
 static inline long long node_stats_number(const json_t *row, const char *key)
@@ -143,8 +141,8 @@ admin_handler admin_top;
 
 /* ---- outbox_stats.c: in any state; partitions that stay busy are omitted ---- */
 admin_handler admin_outbox; /* a row a lane */
-/* For the node's statistics: "waiting", "bytes", "full" (lanes), and "worst", the row of a lane that is full or
- * else has waited longest. Owned. */
+/* For node statistics: "waiting", "bytes", "full" (number of backlogs), and "worst", the row of a full
+ * backlog or else the oldest one. Owned. */
 json_t *server_outbox_summary(struct server *s);
 void server_outbox_gauges(struct server *s);
 

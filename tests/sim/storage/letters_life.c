@@ -100,7 +100,7 @@ static void do_carry(struct run *r, struct letters_model *m, size_t max_bytes, b
     struct queue_receipt receipt = {.source = SOURCE};
     int err;
 
-    lane = lane || queue_lane_adopt(source) != 0;
+    lane = lane || queue_backlog_adopt(source) != 0;
     err = lane ? queue_message_batch_read(source, TARGET, &message_batch) : ERR_NOT_FOUND;
     lane = err != ERR_NOT_FOUND;
     if (!lane)
@@ -138,7 +138,7 @@ static void check(struct run *r, struct letters_model *m)
     static uint8_t seen[MESSAGES_MAX];
     struct log_span cold;
 
-    for (unsigned i = 0; queue_ready(source) != 0 || queue_has_letters(source); i++) {
+    for (unsigned i = 0; queue_ready(source) != 0 || queue_has_dead_letters(source); i++) {
         if (i == MESSAGES_MAX)
             violation(r, "letters: some never leave");
         do_tick(m, 40000);

@@ -33,14 +33,14 @@ Test(budget, memory_counts_while_it_is_held)
     budget_set(budget_used() + 64 * MIB);
     data = mem_alloc(70 * MIB);
     memset(data, 1, 70 * MIB);
-    budget_look();
+    budget_sample();
     cr_assert(budget_is_short());
     cr_assert(!budget_claim(1));
     cr_assert_eq(data[MIB], 1);
     mem_free(data);
 #ifndef GM_SANITIZE /* those keep what is freed */
     cr_assert(budget_claim(MIB), "what the allocator kept is given back first");
-    budget_look();
+    budget_sample();
     cr_assert(!budget_is_short());
 #else
     fputs("skip return of freed memory - sanitized build: memory use is not representative\n", stderr);

@@ -232,23 +232,23 @@ Test(stranger, is_known_by_its_first_bytes)
     static const struct {
         const char *bytes;
         size_t n;
-        enum speech speech;
+        enum sniffed speech;
     } cases[] = {
-        {"\x16\x03\x01\x02\x00", 5, SPEECH_TLS},
-        {"AMQP\x00\x00\x09\x01", 8, SPEECH_AMQP},
-        {"\0\0\0\x0e\0\x12\0\0", 8, SPEECH_KAFKA},
-        {"GET / HTTP/1.1\r\nHost: x\r\n", 25, SPEECH_HTTP},
-        {"POST /x HTTP/1.0\n", 17, SPEECH_HTTP},
-        {"*1\r\n$4\r\nPING\r\n", 14, SPEECH_RESP},
-        {"ping\r\n", 6, SPEECH_RESP},
-        {"GET key\r\n", 9, SPEECH_UNKNOWN},
-        {"GET key\r\nSET a \"x HTTP/1.1\"\r\n", 30, SPEECH_UNKNOWN},
-        {"APPEND a", 8, SPEECH_UNKNOWN},
-        {"", 0, SPEECH_UNKNOWN},
+        {"\x16\x03\x01\x02\x00", 5, SNIFF_TLS},
+        {"AMQP\x00\x00\x09\x01", 8, SNIFF_AMQP},
+        {"\0\0\0\x0e\0\x12\0\0", 8, SNIFF_KAFKA},
+        {"GET / HTTP/1.1\r\nHost: x\r\n", 25, SNIFF_HTTP},
+        {"POST /x HTTP/1.0\n", 17, SNIFF_HTTP},
+        {"*1\r\n$4\r\nPING\r\n", 14, SNIFF_RESP},
+        {"ping\r\n", 6, SNIFF_RESP},
+        {"GET key\r\n", 9, SNIFF_UNKNOWN},
+        {"GET key\r\nSET a \"x HTTP/1.1\"\r\n", 30, SNIFF_UNKNOWN},
+        {"APPEND a", 8, SNIFF_UNKNOWN},
+        {"", 0, SNIFF_UNKNOWN},
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        cr_assert_eq(speech_of((const uint8_t *)cases[i].bytes, cases[i].n), cases[i].speech, "case %zu", i);
+        cr_assert_eq(sniff_protocol((const uint8_t *)cases[i].bytes, cases[i].n), cases[i].speech, "case %zu", i);
 }
 
 /* The clients are another process: each side has its own table of descriptors. Says on `ready` when all are

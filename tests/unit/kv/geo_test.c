@@ -7,12 +7,12 @@
 #include "kv/geo.h"
 #include "kv/number.h"
 
-static const struct geo_place palermo = {13.361389, 38.115556}, catania = {15.087269, 37.502669};
+static const struct geo_point palermo = {13.361389, 38.115556}, catania = {15.087269, 37.502669};
 
 Test(geo, scores_and_hashes_are_those_of_redis)
 {
     static const struct {
-        struct geo_place place;
+        struct geo_point place;
         double score;
         const char *hash;
     } known[] = {{{13.361389, 38.115556}, 3479099956230698, "sqc8b49rny0"},
@@ -24,10 +24,10 @@ Test(geo, scores_and_hashes_are_those_of_redis)
         double score = geo_score(known[i].place);
 
         cr_assert_eq(score, known[i].score);
-        geo_hash(geo_place_of(score), hash);
+        geo_hash(geo_point_of(score), hash);
         cr_assert(slice_eq(slice_of(hash, sizeof(hash)), slice_str(known[i].hash)));
     }
-    cr_assert_float_eq(geo_distance(geo_place_of(known[0].score), geo_place_of(known[1].score)), 166274.1516,
+    cr_assert_float_eq(geo_distance(geo_point_of(known[0].score), geo_point_of(known[1].score)), 166274.1516,
                        0.0001);
 }
 
@@ -37,7 +37,7 @@ Test(geo, any_score_is_some_place)
     static const double scores[] = {0, -1, 1.5, 0x1p52, 0x1p63, 0x1p64, 1e300, -1e300, INFINITY, -INFINITY};
 
     for (size_t i = 0; i < sizeof(scores) / sizeof(scores[0]); i++)
-        cr_assert(geo_place_ok(geo_place_of(scores[i])));
+        cr_assert(geo_point_ok(geo_point_of(scores[i])));
     cr_assert_eq(number_to_u64(-1), UINT64_MAX);
     cr_assert_eq(number_to_u64(0x1p63), UINT64_C(1) << 63);
     cr_assert_eq(number_to_u64(0x1p64), 0);
@@ -69,16 +69,16 @@ Test(geo, what_is_within_an_area_is_in_exactly_one_range)
 
         for (int i = 0; i < 10; i++) {
             double reach = size / 100, in = 0; /* degrees: a little further than the area goes */
-            struct geo_place p = {a.center.longitude +
+            struct geo_point p = {a.center.longitude +
                                       between(&r, -reach, reach) / cos(a.center.latitude / 57.3),
                                   a.center.latitude + between(&r, -reach, reach)};
             double score;
 
             p.longitude -= p.longitude > 180 ? 360 : p.longitude < -180 ? -360 : 0;
-            if (!geo_place_ok(p) || fabs(p.latitude) > 70)
+            if (!geo_point_ok(p) || fabs(p.latitude) > 70)
                 continue;
             score = geo_score(p);
-            if (!geo_is_within(&a, geo_place_of(score), &distance))
+            if (!geo_is_within(&a, geo_point_of(score), &distance))
                 continue;
             hits++;
             for (unsigned k = 0; k < n; k++)

@@ -14,7 +14,7 @@ static void add(struct hll *h, const char *format, int i)
     char text[32];
     int n = snprintf(text, sizeof(text), format, i);
 
-    cr_assert_geq(hll_raise(h, hll_mark_of(slice_of(text, (size_t)n)), SPARSE_MAX), 0);
+    cr_assert_geq(hll_raise(h, hll_update_of(slice_of(text, (size_t)n)), SPARSE_MAX), 0);
 }
 
 /* Redis 7.2 has these after PFADD of a, b and c. */
@@ -68,7 +68,7 @@ Test(hll, both_forms_hold_the_same_registers)
         hll_init(&h);
         for (uint32_t i = 0; i < n; i++) {
             /* Close to each other, so that runs of equal registers join and part. */
-            struct hll_mark m = {near + (uint32_t)rand_below(&r, 700), (uint8_t)(1 + rand_below(&r, 3))};
+            struct hll_update m = {near + (uint32_t)rand_below(&r, 700), (uint8_t)(1 + rand_below(&r, 3))};
 
             cr_assert_eq(hll_register(hll_slice(&h), m.index), model[m.index]);
             cr_assert_eq(hll_raise(&h, m, SPARSE_MAX), m.value > model[m.index]);
@@ -104,13 +104,14 @@ Test(hll, damage_is_an_error_and_nothing_worse)
         own = malloc(h.len); /* to the byte, for sanitizers */
         memcpy(own, h.bytes, h.len);
         s = slice_of(own, h.len);
-        cr_assert(hll_is_one(s));
+        cr_assert(hll_header_ok(s));
         memset(registers, 0, sizeof(registers));
         cr_assert_eq(hll_count(s, &count), hll_merge(s, registers));
         found += !hll_count(s, &count);
         cr_assert(hll_load(&copy, s));
         for (uint32_t i = 0; i < 40; i++) {
-            struct hll_mark m = {(uint32_t)rand_below(&r, HLL_REGISTERS), (uint8_t)(1 + rand_below(&r, 40))};
+            struct hll_update m = {(uint32_t)rand_below(&r, HLL_REGISTERS),
+                                   (uint8_t)(1 + rand_below(&r, 40))};
 
             hll_register(s, m.index);
             hll_raise(&copy, m, SPARSE_MAX);
@@ -118,7 +119,8 @@ Test(hll, damage_is_an_error_and_nothing_worse)
         free(own);
     }
     cr_assert_gt(found, 2000);
-    cr_assert_not(hll_is_one(SLICE_LIT("HYLL")));
-    cr_assert_not(hll_is_one(SLICE_LIT("HYLL\2\0\0\0\0\0\0\0\0\0\0\0\0")));
-    cr_assert_not(hll_is_one(SLICE_LIT("HYLL\0\0\0\0\0\0\0\0\0\0\0\0\0"))); /* dense ones have one length */
+    cr_assert_not(hll_header_ok(SLICE_LIT("HYLL")));
+    cr_assert_not(hll_header_ok(SLICE_LIT("HYLL\2\0\0\0\0\0\0\0\0\0\0\0\0")));
+    cr_assert_not(
+        hll_header_ok(SLICE_LIT("HYLL\0\0\0\0\0\0\0\0\0\0\0\0\0"))); /* dense ones have one length */
 }

@@ -602,7 +602,7 @@ Test(blocked, a_stream_that_goes_is_told_to_those_who_ask)
         struct fixture f;
 
         fixture_init(&f, NULL);
-        cr_assert_eq(kv_group_make(&f.c, S("s"), S("g"), KV_STREAM_ID_MIN, 0), 0);
+        cr_assert_eq(kv_group_create(&f.c, S("s"), S("g"), KV_STREAM_ID_MIN, 0), 0);
         kv_blocked_add(&f.c, &w[0].b, S("s"));
         kv_blocked_add(&f.c, &w[1].b, S("s"));
         if (how == 0)
@@ -656,7 +656,7 @@ Test(order, stays_sound)
             if (i % 997 == 0 && i != 2 * N - 1) {
                 kv_ref_find(f.kv, 0, S("z"), &r);
                 if (entry_encoding(r.e) == ENC_TABLE)
-                    cr_assert(order_is_sound(((struct members *)entry_object(r.e))->order, elements_count(r.e)));
+                    cr_assert(order_is_valid(((struct members *)entry_object(r.e))->order, elements_count(r.e)));
             }
             batch_begin(&f.batch, 0);
         }

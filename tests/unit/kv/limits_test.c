@@ -166,7 +166,7 @@ static int stream_group(struct kv_ctx *c, struct slice key, size_t len)
     struct slice pair[2] = {SLICE_LIT("a"), SLICE_LIT("b")};
     uint64_t n;
     bool made;
-    int err = kv_group_make(c, key, all.group, KV_STREAM_ID_MIN, INT64_MAX);
+    int err = kv_group_create(c, key, all.group, KV_STREAM_ID_MIN, INT64_MAX);
 
     for (unsigned i = 0; i < COUNT && err == 0; i++) {
         how.id = ids[i] =
@@ -177,7 +177,7 @@ static int stream_group(struct kv_ctx *c, struct slice key, size_t len)
         return err;
     cr_assert_eq(kv_stream_claim(c, key, &claim, ids, COUNT, ignore, NULL, &n, &made), 0);
     cr_assert_eq(kv_stream_ack(c, key, all.group, ids, COUNT, &n), 0);
-    return kv_consumer_make(c, key, all.group, SLICE_LIT("another"), &made);
+    return kv_consumer_create(c, key, all.group, SLICE_LIT("another"), &made);
 }
 
 /* Changes in the midst of a list, which write others again. */

@@ -453,7 +453,7 @@ static void fields_pass(struct model *m, struct fixture *f, struct rand *r)
             clear(k);
     }
     for (f->c.db = 0; f->c.db < 2; f->c.db++)
-        while (kv_times_expire(&f->c, 1 + (uint32_t)rand_below(r, 20)) != 0)
+        while (kv_ttls_expire(&f->c, 1 + (uint32_t)rand_below(r, 20)) != 0)
             ;
 }
 

@@ -46,11 +46,11 @@ Test(stream_load, replay_makes_the_same_of_it)
             cr_assert_eq(kv_stream_load_consumer(l, slice_of("abc", c), 500, c == 0 ? -1 : 400), 0);
             for (uint64_t ms = 1; ms <= PENDING; ms++)
                 if (ms % 3 == c)
-                    cr_assert_eq(kv_stream_load_share(l, at(ms)), 0);
+                    cr_assert_eq(kv_stream_load_assign(l, at(ms)), 0);
         }
     }
     cr_assert_eq(kv_stream_load_end(l), 0);
-    kv_stream_load_place(l, &f.c, S("k"));
+    kv_stream_load_store(l, &f.c, S("k"));
     kv_stream_load_free(l);
     fixture_commit(&f);
     fixture_replay(&f, 0, copy);
@@ -78,7 +78,7 @@ Test(stream_load, how_far_a_group_has_read_follows_from_its_last_id)
         cr_assert_eq(kv_stream_load_state(l, at(3), at(0), 3), 0);
         cr_assert_eq(kv_stream_load_group(l, S("g"), at(ms), KV_ENTRIES_GUESS), 0);
         kv_key_del(&f.c, S("k"));
-        kv_stream_load_place(l, &f.c, S("k"));
+        kv_stream_load_store(l, &f.c, S("k"));
         kv_stream_load_free(l);
         cr_assert_eq(kv_group_info(&f.c, S("k"), S("g"), &g), 0);
         cr_expect_eq(g.entries_read, read[ms]);
@@ -99,16 +99,16 @@ Test(stream_load, parts_that_do_not_go_together_are_refused)
     cr_expect_eq(kv_stream_load_pending(l, at(5), 0, 1), ERR_MALFORMED, "without a group");
     cr_expect_eq(kv_stream_load_consumer(l, S("c"), 0, 0), ERR_MALFORMED, "the same");
     cr_expect_eq(kv_stream_load_group(l, S("g"), at(5), -1), 0);
-    cr_expect_eq(kv_stream_load_share(l, at(5)), ERR_MALFORMED, "without a consumer");
+    cr_expect_eq(kv_stream_load_assign(l, at(5)), ERR_MALFORMED, "without a consumer");
     cr_expect_eq(kv_stream_load_pending(l, at(5), 0, 1), 0);
     cr_expect_eq(kv_stream_load_pending(l, at(5), 0, 1), ERR_MALFORMED, "twice");
     cr_expect_eq(kv_stream_load_end(l), ERR_MALFORMED, "pending for nobody");
     cr_expect_eq(kv_stream_load_group(l, S("h"), at(5), -1), ERR_MALFORMED, "the same");
     cr_expect_eq(kv_stream_load_consumer(l, S("c"), 0, 0), 0);
     cr_expect_eq(kv_stream_load_consumer(l, S("c"), 0, 0), ERR_MALFORMED, "twice");
-    cr_expect_eq(kv_stream_load_share(l, at(6)), ERR_MALFORMED, "not pending in the group");
-    cr_expect_eq(kv_stream_load_share(l, at(5)), 0);
-    cr_expect_eq(kv_stream_load_share(l, at(5)), ERR_MALFORMED, "twice");
+    cr_expect_eq(kv_stream_load_assign(l, at(6)), ERR_MALFORMED, "not pending in the group");
+    cr_expect_eq(kv_stream_load_assign(l, at(5)), 0);
+    cr_expect_eq(kv_stream_load_assign(l, at(5)), ERR_MALFORMED, "twice");
     cr_expect_eq(kv_stream_load_end(l), 0);
     cr_expect_eq(kv_stream_load_group(l, S("g"), at(5), -1), ERR_MALFORMED, "twice");
     kv_stream_load_free(l);

@@ -137,17 +137,17 @@ static int release_one(struct model *m, struct mgroup *g, enum kv_refs refs, str
 
         at = other->there ? find_pending(other, id) : -1;
         if (refs == KV_REFS_ACKED && other->there && (at >= 0 || kv_stream_id_cmp(id, other->last) > 0))
-            return KV_RELEASE_STAYS;
+            return KV_RELEASE_KEPT;
         if (refs == KV_REFS_DROP && at >= 0)
             drop_pending(other, (unsigned)at);
     }
     at = find_entry(m, id);
     if (at < 0)
-        return g != NULL ? KV_RELEASE_GONE : KV_RELEASE_MISSING;
+        return g != NULL ? KV_RELEASE_DELETED : KV_RELEASE_MISSING;
     cut(m, (unsigned)at, 1);
     m->deleted = kv_stream_id_cmp(id, m->deleted) > 0 ? id : m->deleted;
     ++*removed;
-    return KV_RELEASE_GONE;
+    return KV_RELEASE_DELETED;
 }
 
 /* Entries come in this order. */
@@ -254,7 +254,7 @@ static void trim_with_refs(struct model *m, struct fixture *f, struct rand *r, s
     cr_assert_eq(kv_stream_trim(&f->c, key, how, &removed), m->there ? 0 : ERR_NOT_FOUND);
     while (at < m->n &&
            (how->by == KV_TRIM_LENGTH ? m->n > how->length : kv_stream_id_cmp(m->e[at].id, how->id) < 0))
-        at += release_one(m, NULL, how->refs, m->e[at].id, &want) == KV_RELEASE_STAYS;
+        at += release_one(m, NULL, how->refs, m->e[at].id, &want) == KV_RELEASE_KEPT;
     m->deleted = deleted;
     cr_assert_eq(removed, want);
 }
@@ -262,7 +262,7 @@ static void trim_with_refs(struct model *m, struct fixture *f, struct rand *r, s
 static void trim(struct model *m, struct fixture *f, struct rand *r, struct slice key)
 {
     struct kv_stream_trim how = {.by = 1 + rand_below(r, 2),
-                                 .about = rand_below(r, 2) == 0,
+                                 .approx = rand_below(r, 2) == 0,
                                  .length = m->n - rand_below(r, m->n / 4 + 1),
                                  .id = m->n == 0 ? some_id(m, r) : m->e[rand_below(r, m->n / 4 + 1)].id};
     uint64_t removed, want = how.by == KV_TRIM_LENGTH ? m->n - how.length : 0;
@@ -274,7 +274,7 @@ static void trim(struct model *m, struct fixture *f, struct rand *r, struct slic
         return;
     }
     cr_assert_eq(kv_stream_trim(&f->c, key, &how, &removed), m->there ? 0 : ERR_NOT_FOUND);
-    cr_assert(how.about ? removed <= want : removed == want);
+    cr_assert(how.approx ? removed <= want : removed == want);
     cut(m, 0, (unsigned)removed);
 }
 
@@ -285,7 +285,7 @@ static void deliver(struct model *m, struct fixture *f, struct rand *r, struct s
     int ci = (int)rand_below(r, CONSUMERS);
     struct kv_deliver how = {.group = G(gi),
                              .consumer = C(ci),
-                             .again = rand_below(r, 4) == 0,
+                             .history = rand_below(r, 4) == 0,
                              .after = some_id(m, r),
                              .no_ack = rand_below(r, 8) == 0,
                              .count = rand_below(r, 3) == 0 ? UINT64_MAX : 1 + rand_below(r, 20)};
@@ -294,7 +294,7 @@ static void deliver(struct model *m, struct fixture *f, struct rand *r, struct s
 
     x.m = m;
     x.n = x.at = 0;
-    for (unsigned i = 0; g->there && how.again && i < g->n && x.n < how.count; i++)
+    for (unsigned i = 0; g->there && how.history && i < g->n && x.n < how.count; i++)
         if (g->pending[i].consumer == ci && kv_stream_id_cmp(g->pending[i].id, how.after) > 0) {
             x.ids[x.n++] = g->pending[i].id;
             if (find_entry(m, g->pending[i].id) >= 0) {
@@ -302,7 +302,7 @@ static void deliver(struct model *m, struct fixture *f, struct rand *r, struct s
                 g->pending[i].deliveries++;
             }
         }
-    for (unsigned i = 0; g->there && !how.again && i < m->n && x.n < how.count; i++) {
+    for (unsigned i = 0; g->there && !how.history && i < m->n && x.n < how.count; i++) {
         if (kv_stream_id_cmp(m->e[i].id, g->last) <= 0)
             continue;
         x.ids[x.n++] = g->last = m->e[i].id;
@@ -439,7 +439,7 @@ static void claim(struct model *m, struct fixture *f, struct rand *r, struct sli
                     how.deliveries >= 0 ? (uint64_t)how.deliveries : was + !how.just_ids);
     }
     cr_assert_eq(
-        any ? kv_stream_claim_any(&f->c, key, &how, &from, count, check_entry, note_gone, &x, &n, &made)
+        any ? kv_stream_autoclaim(&f->c, key, &how, &from, count, check_entry, note_gone, &x, &n, &made)
             : kv_stream_claim(&f->c, key, &how, ids, 5, check_entry, &x, &n, &made),
         g->there ? 0 : ERR_NOT_FOUND);
     cr_assert_eq(x.at, x.n);
@@ -457,7 +457,7 @@ static void step(struct model *m, struct fixture *f, struct rand *r, struct slic
     f->c.now_ms += (int64_t)rand_below(r, 3);
     switch (rand_below(r, 61)) {
     case 0:
-        cr_assert_eq(kv_group_make(&f->c, key, G(gi), id, KV_ENTRIES_UNKNOWN), g->there ? ERR_EXISTS : 0);
+        cr_assert_eq(kv_group_create(&f->c, key, G(gi), id, KV_ENTRIES_UNKNOWN), g->there ? ERR_EXISTS : 0);
         m->there = true;
         if (!g->there) {
             memset(g, 0, sizeof(*g));
@@ -476,7 +476,7 @@ static void step(struct model *m, struct fixture *f, struct rand *r, struct slic
         g->there = false;
         break;
     case 3:
-        cr_assert_eq(kv_consumer_make(&f->c, key, G(gi), C(ci), &was), g->there ? 0 : ERR_NOT_FOUND);
+        cr_assert_eq(kv_consumer_create(&f->c, key, G(gi), C(ci), &was), g->there ? 0 : ERR_NOT_FOUND);
         cr_assert_eq(was, g->there && !g->has[ci]);
         g->has[ci] = true;
         break;
@@ -635,23 +635,23 @@ static void check_sound(struct fixture *f, struct slice key)
 
     if (stream_read(&f->c, key, &s) != 0)
         return;
-    cr_assert(ids_is_sound(&s->blocks));
+    cr_assert(ids_is_valid(&s->blocks));
     for (uint32_t i = 0; i < s->groups.n; i++) {
         const struct kv_group *g = s->groups.v[i];
 
-        cr_assert(ids_is_sound(&g->pending));
+        cr_assert(ids_is_valid(&g->pending));
         if (g->last_age != 0) {
-            struct ids_place at = {0, 0};
+            struct ids_pos at = {0, 0};
             const struct pending *p;
             uint64_t n = 0;
 
             for (; (p = ids_at(&g->pending, at)) != NULL; ids_next(&g->pending, &at))
                 n += p->age != 0;
-            cr_assert(ids_is_sound(&g->ages));
+            cr_assert(ids_is_valid(&g->ages));
             cr_assert_eq(g->ages.count, n);
         }
         for (uint32_t k = 0; k < g->consumers.n; k++)
-            cr_assert(ids_is_sound(&((const struct kv_consumer *)g->consumers.v[k])->pending));
+            cr_assert(ids_is_valid(&((const struct kv_consumer *)g->consumers.v[k])->pending));
     }
 }
 
@@ -739,7 +739,7 @@ Test(stream, an_entry_that_comes_back_is_claimed_again)
     bool made;
 
     fixture_init(&f, NULL);
-    cr_assert_eq(kv_group_make(&f.c, S("s"), S("g"), KV_STREAM_ID_MIN, 0), 0);
+    cr_assert_eq(kv_group_create(&f.c, S("s"), S("g"), KV_STREAM_ID_MIN, 0), 0);
     for (unsigned round = 0; round < 4; round++) {
         if (round != 1)
             cr_assert_eq(kv_stream_add(&f.c, S("s"), &one, pair, 1, &id, &n), round == 3 ? ERR_RANGE : 0);
@@ -813,7 +813,7 @@ Test(stream, entries_are_put_in_any_order)
         while (order.next < IDS && !there[order.next])
             order.next++;
         cr_assert_eq(order.next, IDS);
-        cr_assert(ids_is_sound(&s->blocks));
+        cr_assert(ids_is_valid(&s->blocks));
         stream_cut(s, KV_STREAM_ID_MAX);
         cr_assert_eq(s->length, 0);
         buf_fini(&pair);

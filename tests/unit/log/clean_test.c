@@ -254,7 +254,7 @@ Test(clean, nothing_above_the_high_watermark_counts)
     seal();
     put("a");
     seal();
-    rules.follows = true;
+    rules.follower = true;
     cr_assert_not(clean(), "its leader has not told it yet");
     log_set_replicated(l, true, 1);
     cr_assert(clean());

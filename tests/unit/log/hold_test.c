@@ -107,7 +107,7 @@ Test(hold, a_failed_commit_ends_the_connection_unless_the_reply_is_corrected, .i
 {
     struct log_hold *h = next_record();
 
-    h->settle = settle;
+    h->patch = settle;
     cr_assert(log_hold_arm(h));
     log_fail_commits(l, ERR_NOT_LEADER);
     fake_deliver();

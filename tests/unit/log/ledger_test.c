@@ -247,7 +247,7 @@ static void synced_then_a_sender(struct rig *r)
 
     many_logs(r);
     l = rig_log(r, LOG_MAIN, "p-0007/main", 8);
-    log_senders_note(l, &(struct log_sender){.id = 1, .end = 3});
+    log_senders_set(l, &(struct log_sender){.id = 1, .end = 3});
     log_senders_save(l, 3);
     cr_assert_eq(log_store_sync(r->s), 0);
 }

@@ -11,7 +11,7 @@
 
 static void turn(struct rig *r)
 {
-    deleted_files_turn(&(struct deleted_files){.due_us = 1}, r->s);
+    deleted_files_check(&(struct deleted_files){.due_us = 1}, r->s);
 }
 
 Test(lookout, a_sealed_segment_makes_its_log_suspect_and_the_active_one_fails_it)

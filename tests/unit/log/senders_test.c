@@ -28,7 +28,7 @@ TestSuite(senders, .init = begin, .fini = end);
 
 static void note(struct log *in, int64_t position, int64_t behind)
 {
-    log_senders_note(in, &(struct log_sender){.id = 3, .position = position, .end = behind});
+    log_senders_set(in, &(struct log_sender){.id = 3, .position = position, .end = behind});
 }
 
 /* -1: the sender is not known. */
@@ -99,7 +99,7 @@ Test(senders, what_another_copy_has_told_is_kept)
     note(leader, 10, 5);
     log_senders_put(leader, 5, &told);
     log_close(leader);
-    log_senders_take(l, buf_slice(&told));
+    log_senders_import(l, buf_slice(&told));
     buf_fini(&told);
     shut();
     open_again();

@@ -17,7 +17,7 @@ static void add(struct partition_guard *g, struct outbox_lane to, unsigned count
     struct outbox_draft d = {0};
 
     buf_put(&d.payloads, payload, sizeof(payload));
-    outbox_draft_stop(&d, to, 0, 0);
+    outbox_draft_target(&d, to, 0, 0);
     while (count-- > 0)
         outbox_add(g, &d);
     outbox_draft_fini(&d);
@@ -30,7 +30,7 @@ static int64_t read_message_batch(const struct partition_guard *g, size_t max_by
     struct outbox_intent i;
     int64_t first = -1, n = 0;
 
-    (void)outbox_message_batch_read(g, lane, max_bytes, &message_batch);
+    (void)outbox_batch_read(g, lane, max_bytes, &message_batch);
     for (struct reader in = reader_of(buf_slice(&message_batch)); outbox_intent_next(&in, &i); n++) {
         first = n == 0 ? i.offset : first;
         cr_assert_eq(i.offset, first + n);
@@ -56,11 +56,11 @@ Test(outbox, offsets_never_go_back_though_an_empty_lane_leaves_nothing)
             add(&g, lane, 50);
             first = read_message_batch(&g, 1, 1);
             cr_assert_geq(first, end);
-            cr_assert_eq(outbox_message_batch_done(&g, lane, first + 20), 20);
-            cr_assert_eq(outbox_message_batch_done(&g, lane, first + 20), 0);
+            cr_assert_eq(outbox_batch_done(&g, lane, first + 20), 20);
+            cr_assert_eq(outbox_batch_done(&g, lane, first + 20), 0);
             cr_assert_eq(read_message_batch(&g, 1 << 20, 30), first + 20);
             end = first + 50;
-            cr_assert_eq(outbox_message_batch_done(&g, lane, end), 30);
+            cr_assert_eq(outbox_batch_done(&g, lane, end), 30);
             cr_assert_eq(kv_db_size(g.kv.kv, KV_DB_INTERNAL), 0);
         }
         cr_assert_eq(partition_leave(&g), 0);
@@ -80,7 +80,7 @@ Test(outbox, a_lane_is_full_by_itself_until_it_has_shrunk)
     add(&g, other, 1);
     add(&g, lane, 100);
     cr_assert(outbox_is_full(&g, lane.id) && !outbox_is_full(&g, 9));
-    cr_assert_eq(outbox_message_batch_done(&g, lane, read_message_batch(&g, 1, 1) + 90), 90);
+    cr_assert_eq(outbox_batch_done(&g, lane, read_message_batch(&g, 1, 1) + 90), 90);
     cr_assert_not(outbox_has_full_lane(&g));
     cr_assert_eq(partition_leave(&g), 0);
     rig_close(&r);
@@ -105,7 +105,7 @@ Test(outbox, each_topic_partition_has_a_lane_that_is_found_while_something_is_le
     partition_enter_background(partitions_get(r.ps, 0), 0, &g);
     add(&g, lane, 3);
     add(&g, (struct outbox_lane){.id = lane.id, .index = lane.index + 1}, 2);
-    cr_assert_eq(outbox_message_batch_done(&g, lane, read_message_batch(&g, 1 << 20, 3) + 1), 1);
+    cr_assert_eq(outbox_batch_done(&g, lane, read_message_batch(&g, 1 << 20, 3) + 1), 1);
     cr_assert_eq(outbox_scan(&g, 0, count_lane, &lanes), 0);
     cr_assert_eq(lanes, 2);
     cr_assert_eq(partition_leave(&g), 0);
@@ -124,7 +124,7 @@ Test(outbox, a_short_intent_does_not_overtake_one_that_the_parcel_has_no_room_fo
     partition_enter_background(partitions_get(r.ps, 0), 0, &g);
     add(&g, lane, 2);
     buf_put_u8(&d.payloads, 0);
-    outbox_draft_stop(&d, lane, 0, 0);
+    outbox_draft_target(&d, lane, 0, 0);
     outbox_add(&g, &d);
     outbox_draft_fini(&d);
     (void)read_message_batch(&g, 1500, 1);

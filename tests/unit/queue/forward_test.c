@@ -424,19 +424,19 @@ Test(forward, a_queue_that_is_spared_ends_later_unless_a_consumer_came)
         q = open_with(&spec);
         taster_init(&t, &f);
         cr_assert_eq(queue_consumer_add(q, &t.c, f.now_ms), 0);
-        queue_spare(q, steady_ms);
+        queue_start_grace(q, steady_ms);
         queue_consumer_remove(&t.c, f.now_ms);
         f.now_ms += 3600000; /* the wall clock steps */
-        steady_ms += QUEUE_SPARED_MS - 1;
-        queue_table_end_sparing(f.table, steady_ms);
+        steady_ms += QUEUE_GRACE_MS - 1;
+        queue_table_end_grace(f.table, steady_ms);
         queue_table_tick(f.table, f.now_ms);
         cr_assert_eq(f.ended_count, i);
         if (i == 2) {
             cr_assert_eq(queue_consumer_add(q, &t.c, f.now_ms), 0);
             queue_consumer_remove(&t.c, f.now_ms);
         } else {
-            cr_assert_leq(queue_table_spared_until(f.table), steady_ms + 1000);
-            queue_table_end_sparing(f.table, queue_table_spared_until(f.table));
+            cr_assert_leq(queue_table_grace_until(f.table), steady_ms + 1000);
+            queue_table_end_grace(f.table, queue_table_grace_until(f.table));
             cr_assert_leq(queue_table_next_tick(f.table), f.now_ms);
             queue_table_tick(f.table, f.now_ms);
         }
@@ -491,7 +491,7 @@ Test(forward, a_queue_that_was_bequeathed_ends_unless_it_is_in_use)
         queue_take_handoff(q, 0);
         if (use == DECLARED_AFTER)
             queue_touch(q, f.now_ms);
-        queue_table_end_sparing(f.table, QUEUE_SPARED_MS);
+        queue_table_end_grace(f.table, QUEUE_GRACE_MS);
         cr_assert_eq(f.ended_count, 0u, "other nodes have not told of their consumers");
         if (use == CLAIMED)
             cr_assert_eq(queue_consumer_add(q, &t.c, f.now_ms), 0);

@@ -154,10 +154,10 @@ Test(gather, an_append_that_fails_leaves_the_originals)
     f.failpoint = "append:1:enospc";
     fixture_open(&f);
     end = log_end(queue_log(queue()));
-    queue_gather_earn(queue(), 1 << 20);
+    queue_compact_earn(queue(), 1 << 20);
     f.now_ms += 5000;
-    queue_gather(queue(), f.now_ms);
-    cr_assert_gt(queue()->extra->gather_at, 0, "it has tried");
+    queue_compact(queue(), f.now_ms);
+    cr_assert_gt(queue()->extra->compact_at, 0, "it has tried");
     (void)queue_table_flush(f.table, NULL);
     cr_assert_eq(log_end(queue_log(queue())), end);
     f.failpoint = NULL;

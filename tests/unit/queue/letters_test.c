@@ -87,10 +87,10 @@ static int take(uint64_t target, uint64_t from, struct slice letters, int64_t *r
 
 static int read_message_batch(struct queue *q, uint64_t target, size_t max_bytes, struct buf *out)
 {
-    while (queue_lane_adopt(q) != 0)
+    while (queue_backlog_adopt(q) != 0)
         ;
-    for (uint32_t i = 0; i < q->extra->lane_count; i++) {
-        if (q->extra->lanes[i].target == target)
+    for (uint32_t i = 0; i < q->extra->backlog_count; i++) {
+        if (q->extra->backlogs[i].target == target)
             return queue_message_batch_read(
                 q, target,
                 &(struct queue_message_batch){.max_bytes = max_bytes, .read_cold = true, .out = out});
@@ -256,7 +256,7 @@ Test(letters, once_each_through_crashes_and_lost_answers)
             seen[n]++;
         cr_assert_arr_eq(seen, dead, sizeof(dead));
     }
-    cr_assert(!queue_has_letters(source()));
+    cr_assert(!queue_has_dead_letters(source()));
     tick(2000);
     cr_assert_lt(log_bytes(queue_log(source())), 4 * f.segment_bytes, "what has arrived is let go");
 }
@@ -486,7 +486,7 @@ static void route_what_can(struct queue *q)
     do {
         r = (struct queue_routing){.route = but_each_third, .read_cold = true, .version = 1};
         cr_assert_eq(queue_route_dead(q, &r, f.now_ms), 0);
-    } while (!r.put_off);
+    } while (!r.deferred);
 }
 
 Test(letters, those_without_a_route_are_passed_and_keep_their_order)
@@ -551,16 +551,16 @@ Test(letters, a_parcel_waits_for_its_last_intent_and_stays_while_its_target_is_d
 {
     struct buf letters = {0};
     struct queue_message_batch p = {.max_bytes = 1 << 16, .read_cold = true, .out = &letters};
-    struct queue_letter l;
+    struct queue_dead_letter l;
 
     reject_n(source(), 0, 3);
     route(source());
-    cr_assert_eq(queue_lane_adopt(source()), FIRST);
+    cr_assert_eq(queue_backlog_adopt(source()), FIRST);
     cr_assert_eq(queue_message_batch_read(source(), FIRST, &p), 0);
-    for (struct reader in = reader_of(buf_slice(&letters)); queue_letter_next(&in, &l);)
+    for (struct reader in = reader_of(buf_slice(&letters)); queue_dead_letter_next(&in, &l);)
         cr_assert_lt(l.offset, p.end);
     queue_message_batch_failed(source(), FIRST);
-    cr_assert(queue_has_letters(source()) && !queue_letters_move(source()));
+    cr_assert(queue_has_dead_letters(source()) && !queue_relay_can_progress(source()));
     buf_fini(&letters);
 }
 

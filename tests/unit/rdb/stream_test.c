@@ -33,7 +33,7 @@ static int tell(const struct rdb_stream_part *p, void *arg)
     case RDB_CONSUMER:
         buf_printf(b, "consumer %.*s seen %ld", (int)p->name.len, (const char *)p->name.data, p->seen_ms);
         break;
-    case RDB_SHARE:
+    case RDB_CONSUMER_PENDING:
         buf_printf(b, "has %lu-%lu", p->id.ms, p->id.seq);
         break;
     }
@@ -73,14 +73,14 @@ static void make_stream(struct buf *b)
     rdb_put_id(b, (struct rdb_id){5, 8});
     rdb_put_count(b, (uint64_t)-1);
     rdb_put_count(b, 1);
-    rdb_put_id_whole(b, (struct rdb_id){5, 7});
+    rdb_put_raw_id(b, (struct rdb_id){5, 7});
     rdb_put_time(b, 1700000000000);
     rdb_put_count(b, 3);
     rdb_put_count(b, 1);
     rdb_put_string(b, slice_str("42"));
     rdb_put_time(b, 1700000000001);
     rdb_put_count(b, 1);
-    rdb_put_id_whole(b, (struct rdb_id){5, 7});
+    rdb_put_raw_id(b, (struct rdb_id){5, 7});
 }
 
 Test(rdb_stream, what_is_written_reads_back)

@@ -42,7 +42,7 @@ static char ask(struct acl_rules *r, const char *line)
     acl_rules_bind(r, NULL, SLICE_LIT("ada"));
     c = command_resolve(argv, argc);
     answer = acl_rules_check(r, NULL, c, argv, argc, &at);
-    cr_assert(answer == ACL_ALLOWED || !acl_rules_allow_at_once(r, c, argv, argc), "%s", line);
+    cr_assert(answer == ACL_ALLOWED || !acl_rules_allow_fast(r, c, argv, argc), "%s", line);
     return "ACKLP"[answer];
 }
 

@@ -144,7 +144,7 @@ Test(aside, a_command_that_had_not_begun_waits_for_who_holds_all)
     cr_assert(pause_hold(r.front));
     give_back();
     cr_assert_str_empty(rig_hear(&r, 100), "it was written meanwhile");
-    pause_let_go(r.front);
+    pause_release(r.front);
     cr_assert_str_eq(rig_hear(&r, 10000), "+OK\r\n");
     rig_stop(&r);
 }

@@ -107,14 +107,14 @@ Test(growth, a_script_takes_no_more_than_there_is_and_leaves_nothing)
     rig_init(&r);
     rig_start(&r);
     expect(&r, greedy[0], ":60000000\r\n");
-    budget_look();
+    budget_sample();
     cr_assert_lt(budget_used(), 60 * (uint64_t)MIB, "%" PRIu64, budget_used());
     budget_set(budget_used() + 64 * MIB);
     for (size_t i = 0; i < sizeof(greedy) / sizeof(greedy[0]); i++) {
         rig_say(&r, greedy[i]);
         cr_assert_not_null(strstr(rig_hear(&r, 20000), "not enough memory"), "%s", greedy[i]);
         for (int ms = 0; ms < 10000; ms += 100) { /* it is seen at the next look */
-            budget_look();
+            budget_sample();
             rig_say(&r, "SET k v\r\n");
             reply = rig_hear(&r, 10000);
             if (strcmp(reply, "+OK\r\n") == 0)
@@ -159,7 +159,7 @@ Test(growth, many_small_elements_are_looked_at_too)
     expect(&r, greedy[4], ":60000\r\n");
     expect(&r, "DEL k\r\n", ":1\r\n");
     mem_give_back(); /* or it is found when the first one asks */
-    budget_look();
+    budget_sample();
     budget_set(budget_used() / 7 * 8 + MIB); /* an eighth is not for data */
     for (size_t i = 0; i < sizeof(greedy) / sizeof(greedy[0]); i++)
         expect(&r, greedy[i], refused);
@@ -197,7 +197,7 @@ Test(growth, what_is_taken_away_is_there_until_it_can_be_answered)
         "return #redis.call('xreadgroup', 'group', 'all', 'c', 'streams', 'x', '>')\" 0\r\n",
         ":1\r\n");
     mem_give_back();
-    budget_look();
+    budget_sample();
     budget_set(budget_used() + 5 * MIB);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         expect(&r, rows[i][0], refused);

@@ -61,8 +61,8 @@ Test(scram, the_exchange_of_rfc_7677)
     scram_write_first(&x, &v, SLICE_LIT(OURS), &out);
     cr_assert(wrote("r=" NONCE ",s=" SALT ",i=4096"));
     cr_assert(scram_read_final(&x, SLICE_LIT("c=biws,r=" NONCE ",p=" PROOF)));
-    cr_assert(scram_proves(&x, &v));
-    cr_assert_not(scram_proves(&x, &other));
+    cr_assert(scram_proof_ok(&x, &v));
+    cr_assert_not(scram_proof_ok(&x, &other));
     scram_write_final(&x, &v, &out);
     cr_assert(wrote("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
     cr_assert(scram_password_ok(&v, SLICE_LIT("pencil")));
@@ -90,12 +90,12 @@ Test(scram, the_messages_of_rfc_5802)
 
     cr_assert(PKCS5_PBKDF2_HMAC_SHA1("pencil", -1, v.salt, (int)v.salt_len, 4096, sizeof(salted), salted));
     sign_by_sha1(salted, SLICE_LIT("Client Key"), key);
-    sign_by_sha1(SHA1(key, sizeof(key), stored), buf_slice(&x.said), signature);
+    sign_by_sha1(SHA1(key, sizeof(key), stored), buf_slice(&x.auth_message), signature);
     for (size_t i = 0; i < sizeof(key); i++)
         key[i] ^= signature[i];
     cr_assert(slice_eq(buf_slice(&x.proof), slice_of(key, sizeof(key))));
     sign_by_sha1(salted, SLICE_LIT("Server Key"), key);
-    sign_by_sha1(key, buf_slice(&x.said), signature);
+    sign_by_sha1(key, buf_slice(&x.auth_message), signature);
     base64_put(&out, slice_of(signature, sizeof(signature)));
     cr_assert(wrote("rmF9pqV8S7suAoZWja4dJRkFsKQ="));
 }

@@ -17,7 +17,7 @@ struct client {
     int32_t epoch;
     unsigned subscription;
     enum consumer_assignor assignor;
-    struct shares told, owned; /* `owned` is what it consumes; it follows `told` in its own time */
+    struct tp_set told, owned; /* `owned` is what it consumes; it follows `told` in its own time */
 };
 
 static const struct {
@@ -95,8 +95,8 @@ static void begin(uint64_t seed)
 
 static void stop(struct client *c)
 {
-    shares_fini(&c->told);
-    shares_fini(&c->owned);
+    tp_set_fini(&c->told);
+    tp_set_fini(&c->owned);
     *c = (struct client){0};
 }
 
@@ -126,11 +126,11 @@ static void restart(void)
     groups_fini(&gs);
 }
 
-static void copy(struct shares *to, const struct shares *from)
+static void copy(struct tp_set *to, const struct tp_set *from)
 {
     to->count = 0;
     for (uint32_t i = 0; i < from->count; i++)
-        shares_push(to, from->keys[i]);
+        tp_set_push(to, from->keys[i]);
 }
 
 static struct client *start(unsigned i, unsigned subscription, const char *instance)
@@ -143,7 +143,7 @@ static struct client *start(unsigned i, unsigned subscription, const char *insta
     return c;
 }
 
-static struct consumer_answer answer;
+static struct consumer_response answer;
 
 static enum group_error send_as(struct client *c, int32_t epoch, bool lost)
 {
@@ -160,16 +160,16 @@ static enum group_error send_as(struct client *c, int32_t epoch, bool lost)
         .assignor = c->assignor,
         .topics = &world,
     };
-    struct shares existing = {0};
+    struct tp_set existing = {0};
     struct buf text = {0};
     enum group_error err;
 
     for (uint32_t i = 0; i < c->owned.count; i++)
         for (unsigned t = 0; t < TOPICS; t++)
-            if (share_topic(c->owned.keys[i]) == topics[t].id)
-                shares_push(&existing, c->owned.keys[i]);
+            if (tp_topic(c->owned.keys[i]) == topics[t].id)
+                tp_set_push(&existing, c->owned.keys[i]);
     /* Clients say what they own when they have done what they were told. */
-    if (c->full || (c->owned.count == c->told.count && shares_common(&c->owned, &c->told) == c->told.count))
+    if (c->full || (c->owned.count == c->told.count && tp_set_common(&c->owned, &c->told) == c->told.count))
         h.owned = &existing;
     if (c->full) {
         h.names = consumer_names(&name, name.data != NULL, &text);
@@ -183,7 +183,7 @@ static enum group_error send_as(struct client *c, int32_t epoch, bool lost)
             copy(&c->told, answer.assignment);
     }
     save();
-    shares_fini(&existing);
+    tp_set_fini(&existing);
     buf_fini(&text);
     return err;
 }
@@ -205,8 +205,8 @@ static void check_nobody_shares(void)
         for (unsigned k = 0; k < i; k++)
             for (uint32_t p = 0; p < clients[i].owned.count; p++)
                 for (unsigned t = 0; t < TOPICS; t++)
-                    CHECK(share_topic(clients[i].owned.keys[p]) != topics[t].id ||
-                          !shares_has(&clients[k].owned, clients[i].owned.keys[p]));
+                    CHECK(tp_topic(clients[i].owned.keys[p]) != topics[t].id ||
+                          !tp_set_has(&clients[k].owned, clients[i].owned.keys[p]));
 }
 
 static void beat_or_rejoin(struct client *c, bool lost)
@@ -218,8 +218,8 @@ static void beat_or_rejoin(struct client *c, bool lost)
         c->owned.count = c->told.count = (uint32_t)(c->epoch = 0);
     /* It takes up new partitions at once, and is slow to give up others. */
     for (uint32_t i = 0; i < c->told.count; i++)
-        shares_push(&c->owned, c->told.keys[i]);
-    shares_sort(&c->owned);
+        tp_set_push(&c->owned, c->told.keys[i]);
+    tp_set_sort(&c->owned);
 }
 
 static void settle(void)
@@ -314,7 +314,7 @@ Test(consumer_group, who_keeps_partitions_too_long_or_falls_silent_is_out)
 
 Test(consumer_group, a_static_member_finds_its_partitions_waiting)
 {
-    struct shares had = {0};
+    struct tp_set had = {0};
     struct client *a;
     int32_t epoch;
 
@@ -325,15 +325,15 @@ Test(consumer_group, a_static_member_finds_its_partitions_waiting)
     copy(&had, &a->owned);
     epoch = group()->generation;
     cr_assert_eq(beat(start(2, 0, "one")), GROUP_ERR_UNRELEASED_INSTANCE);
-    cr_assert_eq(send_as(a, CONSUMER_EPOCH_AWAY, false), GROUP_OK);
+    cr_assert_eq(send_as(a, CONSUMER_EPOCH_LEAVE_STATIC, false), GROUP_OK);
     restart();
     cr_assert(beat(&clients[1]) == GROUP_OK && clients[1].told.count == 6);
     cr_assert_eq(beat(&clients[2]), GROUP_OK);
-    cr_assert(had.count == 6 && shares_common(&had, &clients[2].told) == 6);
+    cr_assert(had.count == 6 && tp_set_common(&had, &clients[2].told) == 6);
     restart();
     cr_assert(group()->generation == epoch && group()->member_count == 2);
     cr_assert_eq(send_as(a, epoch, false), GROUP_ERR_FENCED_INSTANCE);
-    shares_fini(&had);
+    tp_set_fini(&had);
     end();
 }
 

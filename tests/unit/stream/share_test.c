@@ -52,9 +52,12 @@ static void acquire(struct share_state *s, const struct share_actor *a)
         if (model[i].state == SHARE_AVAILABLE && skips) {
             model[i].state = SHARE_DONE;
         } else if (model[i].state == SHARE_AVAILABLE) {
-            model[i] = (struct share_run){0,          0,
-                                          SHARE_HELD, (int16_t)(model[i].deliveries + 1),
-                                          a->member,  a->now_ms + (uint64_t)a->lock_ms};
+            model[i] = (struct share_run){0,
+                                          0,
+                                          SHARE_ACQUIRED,
+                                          (int16_t)(model[i].deliveries + 1),
+                                          a->member,
+                                          a->now_ms + (uint64_t)a->lock_ms};
             n++;
         }
     }
@@ -75,11 +78,11 @@ static bool acknowledge(struct share_state *s, const struct share_actor *a)
 
     for (int64_t i = 0; i < n; i++) {
         verdicts[i] = (uint8_t)below(SHARE_RENEW + 1);
-        good = good && model[first + i].state == SHARE_HELD && model[first + i].member == a->member;
+        good = good && model[first + i].state == SHARE_ACQUIRED && model[first + i].member == a->member;
     }
     cr_assert_eq(share_acknowledge(s, a, &ack) == 0, good);
     for (int64_t i = 0; good && i < n; i++) {
-        uint8_t verdict = verdicts[ack.verdicts.len == 1 ? 0 : i];
+        uint8_t verdict = verdicts[ack.types.len == 1 ? 0 : i];
 
         if (verdict == SHARE_RELEASE)
             give_back(&model[first + i]);
@@ -108,7 +111,7 @@ static void compare(const struct share_state *s)
         }
         r += i == r->end;
         same = same && r->state == m->state && (m->state == SHARE_DONE || r->deliveries == m->deliveries) &&
-               (m->state != SHARE_HELD || (r->member == m->member && r->deadline_ms == m->deadline_ms));
+               (m->state != SHARE_ACQUIRED || (r->member == m->member && r->deadline_ms == m->deadline_ms));
     }
     cr_assert(same);
     cr_assert_eq(share_lag(s, RECORDS), lag);
@@ -125,12 +128,12 @@ static bool step(struct share_actor *a)
     compare(&s);
     a->now_ms += (uint64_t)below(3);
     a->member = 1 + (uint64_t)below(2);
-    a->reign += what == 0;
+    a->term += what == 0;
     share_expire(&s, a);
     for (int64_t i = 0; i < RECORDS; i++) {
-        if (model[i].state == SHARE_HELD && what == 0)
+        if (model[i].state == SHARE_ACQUIRED && what == 0)
             model[i].state = SHARE_AVAILABLE;
-        else if (model[i].state == SHARE_HELD &&
+        else if (model[i].state == SHARE_ACQUIRED &&
                  (model[i].deadline_ms <= a->now_ms || (what == 1 && model[i].member == a->member)))
             give_back(&model[i]);
     }
@@ -140,7 +143,7 @@ static bool step(struct share_actor *a)
     } else if (what == 2) {
         int64_t start = MIN_OF(s.start + 3, (int64_t)RECORDS);
 
-        share_follow_log(&s, start, RECORDS);
+        share_clamp_to_log(&s, start, RECORDS);
         while (start > 0)
             model[--start].state = SHARE_DONE;
     } else if (what < 12) {
@@ -159,7 +162,7 @@ static bool step(struct share_actor *a)
 Test(share, runs_say_of_each_record_what_happened_to_it)
 {
     for (int round = 0; round < 10; round++) {
-        struct share_actor a = {.reign = 1, .lock_ms = 40, .delivery_limit = LIMIT, .max_open = RECORDS + 1};
+        struct share_actor a = {.term = 1, .lock_ms = 40, .delivery_limit = LIMIT, .max_open = RECORDS + 1};
         struct share_state s;
 
         memset(model, 0, sizeof(model));
@@ -177,9 +180,9 @@ Test(share, offsets_that_the_log_has_lost_are_delivered_when_they_come_again)
 
     share_state_init(&s, 10);
     share_skip(&s, 10, 20);
-    share_follow_log(&s, 0, 15);
+    share_clamp_to_log(&s, 0, 15);
     cr_assert_eq(share_next(&s, &a), 15);
-    share_follow_log(&s, 0, 5);
+    share_clamp_to_log(&s, 0, 5);
     cr_assert(share_next(&s, &a) == 5 && s.start == 5 && s.count == 0);
     share_state_fini(&s);
 }

@@ -100,12 +100,12 @@ Test(txn, an_idle_id_is_forgotten_but_not_with_a_transaction)
 
     cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_OK);
     f.c.fx->now_ms += 2 * IDLE_MS;
-    cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
+    cr_assert_eq(txn_expire_ids(&f.c, 0, IDLE_MS), 0);
     cr_assert_eq(txn_end(&f.c, loaded(), p, false, false, &ids), TXN_OK);
     txn_complete(&f.c, loaded(), f.c.fx->now_ms);
     f.c.fx->now_ms += 2 * IDLE_MS;
     cr_assert_eq(txn_begin(&f.c, loaded(), p, false), TXN_ERR_UNKNOWN_PRODUCER);
-    cr_assert_eq(txn_forget(&f.c, 0, IDLE_MS), 0);
+    cr_assert_eq(txn_expire_ids(&f.c, 0, IDLE_MS), 0);
     cr_assert_not(txn_load(&f.c, S("id"), INT64_MAX, &t));
 }
 
@@ -124,11 +124,11 @@ Test(txn, a_late_marker_leaves_the_offsets_of_the_next_transaction_waiting)
     cr_assert_not(group_offset_get(&f.c, S("g"), S("t"), 0, &got));
 
     group_offset_put(&f.c, S("g"), S("t"), 0, &(struct group_offset){.offset = 9, .commit_ms = 2});
-    txn_offsets_outdate(&f.c, S("g"), S("t"), 0);
+    txn_offsets_invalidate(&f.c, S("g"), S("t"), 0);
     txn_offsets_end(&f.c, S("g"), 3, 101, true);
     cr_assert_not(txn_offsets_unstable(&f.c, S("g"), S("t"), 0));
     cr_assert(group_offset_get(&f.c, S("g"), S("t"), 0, &got) && got.offset == 9, "the newer one stays");
-    cr_assert_eq(txn_offsets_forget(&f.c, 0, 101), 0);
+    cr_assert_eq(txn_offsets_expire(&f.c, 0, 101), 0);
     cr_assert(!txn_offsets_vouched(&f.c, S("g"), 3, 0) && txn_offsets_vouched(&f.c, S("g"), 4, 0));
 }
 

@@ -17,7 +17,7 @@ static void apply(int64_t wall_ms)
 
     cr_assert_eq(topo_state_apply(&s, buf_slice(&command), &result), 0);
     cr_assert_eq(result.err, 0);
-    topo_events_note(&(struct topo_entry){&before, &s.v, s.changes, 0, s.change_count, wall_ms});
+    topo_events_record(&(struct topo_entry){&before, &s.v, s.changes, 0, s.change_count, wall_ms});
     buf_clear(&command);
     topo_state_clear_changes(&s);
     topo_retired_free(&s.retired);

@@ -46,7 +46,7 @@ static int add(struct topo_state *s, struct topo_rule r)
 
 static bool may_read(struct access_cache *c, const struct topology *v, const char *user)
 {
-    const struct access_question q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = SLICE_LIT("t")};
+    const struct access_request q = {.kind = RULE_TOPIC, .operations = MAY_READ, .name = SLICE_LIT("t")};
 
     return access_decide(access_cache_get(c, v, slice_str(user)), v, &q).allowed;
 }
@@ -140,15 +140,15 @@ Test(rule, patterns_of_the_first_release_keep_their_meaning_beside_those_of_rabb
 Test(rule, a_denial_holds_where_its_pattern_gives_up)
 {
     struct access_rights *rights = access_rights_new(NULL, SLICE_LIT("ada"));
-    struct access_question q = {.kind = RULE_QUEUE, .operations = MAY_READ};
+    struct access_request q = {.kind = RULE_QUEUE, .operations = MAY_READ};
     struct topo_rule r = on_topic("*");
 
     r.kind = RULE_QUEUE;
-    access_rights_give(rights, &r, 0);
+    access_rights_add(rights, &r, 0);
     r.deny = true;
     r.form = RULE_REGEX;
     r.name = SLICE_LIT("^(\\w+)+$");
-    access_rights_give(rights, &r, 0);
+    access_rights_add(rights, &r, 0);
     q.name = SLICE_LIT("a-");
     cr_assert(access_decide(rights, NULL, &q).allowed);
     q.name = SLICE_LIT("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa-");

@@ -1,8 +1,9 @@
-/* Reads a topic from both sides again. A record's hash covers its partition, its offset at the target, time,
- * key, value and headers; a side's checksum is their sum.
+/* Verifies a migration by rereading each topic from source and target. A record's hash covers its partition,
+ * target offset, timestamp, key, value and headers. A side's checksum is the sum of the hashes.
  *
- * The two sides delete and compact at times of their own. So what has expired on one side is passed over on
- * both, and of a compacted topic only the last record of each key counts, unless that is a tombstone. */
+ * The two sides apply retention and compaction at different times. Records that have expired on one side are
+ * therefore skipped on both. In a compacted topic only the last record of each key counts, unless it is a
+ * tombstone. */
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -64,8 +65,8 @@ static int by_key(const void *a, const void *b)
     return x->offset > y->offset ? -1 : x->offset < y->offset;
 }
 
-/* Drops those that have a later one, and sums up the rest. */
-static struct move_sum thin_out(struct lasts *l)
+/* Drops superseded records and sums the rest. */
+static struct move_sum keep_latest(struct lasts *l)
 {
     struct last *all = (struct last *)(void *)l->all.data;
     size_t count = l->all.len / sizeof(*all), kept = 0;
@@ -88,7 +89,7 @@ static void add_last(struct lasts *l, struct last last)
 {
     buf_put(&l->all, &last, sizeof(last));
     if (l->all.len > 2 * l->sorted_bytes + KEYS_UNSORTED * sizeof(last))
-        (void)thin_out(l);
+        (void)keep_latest(l);
 }
 
 /* ---- one side of a topic ---- */
@@ -99,10 +100,10 @@ struct scan {
     struct progress progress;
     uint64_t read; /* records, of all topics */
     bool of_source;
-    int64_t expired_before_ms; /* the target may have deleted such records */
-    uint64_t expired;          /* how many of them it has deleted that the source has not */
-    uint64_t keyless;          /* records of the source, if the topic is compacted */
-    /* Owned arrays with an element a partition. */
+    int64_t expired_before_ms; /* the target may have deleted older records */
+    uint64_t expired;          /* records expired at the target but not at the source */
+    uint64_t keyless;          /* source records without a key, if compacted */
+    /* Owned arrays with one element per partition. */
     struct cursor *cursors, **each;
     struct side_part **parts;
     int64_t *source_starts, *target_starts;
@@ -118,8 +119,8 @@ static void add_record(void *arg, size_t which, const struct record *r)
     uint64_t key = move_hash(which, r->key),
              hash = move_hash_number(move_hash_number(key, offset), r->timestamp);
 
-    transfer_pace(&c->m->transfer, r->key.len + r->value.len + r->headers.len);
-    progress_look(&c->progress, c->read++, 0);
+    transfer_throttle(&c->m->transfer, r->key.len + r->value.len + r->headers.len);
+    progress_update(&c->progress, c->read++, 0);
     if (offset < c->target_starts[which] && r->timestamp < c->expired_before_ms) {
         c->expired++;
         return;
@@ -130,24 +131,24 @@ static void add_record(void *arg, size_t which, const struct record *r)
         c->sum.sum += hash;
     } else if (r->key.data != NULL) {
         add_last(&c->lasts, (struct last){key, r->value.data == NULL ? 0 : hash | 1, offset});
-    } else { /* a cleaner drops it */
+    } else { /* compaction drops it */
         c->keyless += c->of_source;
     }
 }
 
-static bool ask_offsets(struct scan *c, bool of_source, enum side_which which)
+static bool query_offsets(struct scan *c, bool of_source, enum side_which which)
 {
     for (int32_t i = 0; i < c->topic->count; i++)
         c->parts[i] = (of_source ? c->topic->from : c->topic->to)->parts[i];
     return side_offsets(of_source ? &c->m->source : &c->m->target, c->parts, (size_t)c->topic->count, which);
 }
 
-/* *ret_moved: they are not what they were. */
-static bool ask_starts(struct scan *c, bool of_source, bool *ret_moved)
+/* Refreshes the log start offsets. Sets *ret_moved if any changed. */
+static bool query_starts(struct scan *c, bool of_source, bool *ret_moved)
 {
     int64_t *starts = of_source ? c->source_starts : c->target_starts;
 
-    if (!ask_offsets(c, of_source, SIDE_START))
+    if (!query_offsets(c, of_source, SIDE_START))
         return false;
     for (int32_t i = 0; i < c->topic->count; i++) {
         *ret_moved |= starts[i] != c->parts[i]->offset;
@@ -159,7 +160,7 @@ static bool ask_starts(struct scan *c, bool of_source, bool *ret_moved)
 static bool sum_up(struct scan *c, bool of_source, struct move_sum *ret)
 {
     const struct move_topic *t = c->topic;
-    bool fine = of_source || ask_offsets(c, false, SIDE_END);
+    bool ok = of_source || query_offsets(c, false, SIDE_END);
 
     for (int32_t i = 0; i < t->count; i++) {
         const struct lane *lane = t->lanes[i];
@@ -175,33 +176,33 @@ static bool sum_up(struct scan *c, bool of_source, struct move_sum *ret)
     }
     c->of_source = of_source;
     c->sum = (struct move_sum){0};
-    fine = fine && cursors_read(of_source ? &c->m->source : &c->m->target, c->each, (size_t)t->count,
-                                move_fetch_bytes(c->m), add_record, c);
-    *ret = t->compacted ? thin_out(&c->lasts) : c->sum;
+    ok = ok && cursors_read(of_source ? &c->m->source : &c->m->target, c->each, (size_t)t->count,
+                            move_fetch_bytes(c->m), add_record, c);
+    *ret = t->compacted ? keep_latest(&c->lasts) : c->sum;
     buf_fini(&c->lasts.all);
     c->lasts.sorted_bytes = 0;
     for (int32_t i = 0; i < t->count; i++)
         cursor_seek(&c->cursors[i], 0);
-    return fine;
+    return ok;
 }
 
 /* ---- topics ---- */
 
-/* Again when retention has moved a start under the reading. */
+/* Retries if retention advanced a log start during the read. */
 static bool sum_up_both(struct scan *c, struct move_sum *ret_source, struct move_sum *ret_target)
 {
-    int64_t kept_ms = move_setting(c->topic, "retention.ms", -1);
+    int64_t retention_ms = move_setting(c->topic, "retention.ms", -1);
 
     for (int tries = 0; tries < TRIES; tries++) {
         bool moved = tries == 0;
 
-        if (!ask_starts(c, true, &moved) || !ask_starts(c, false, &moved))
+        if (!query_starts(c, true, &moved) || !query_starts(c, false, &moved))
             return false;
         if (!moved)
             break;
         c->expired_before_ms = move_setting(c->topic, "retention.bytes", -1) >= 0 ? INT64_MAX
-                               : kept_ms >= 0                                     ? clock_wall_ms() - kept_ms
-                                                                                  : INT64_MIN;
+                               : retention_ms >= 0 ? clock_wall_ms() - retention_ms
+                                                   : INT64_MIN;
         c->expired = c->keyless = 0;
         if (!sum_up(c, true, ret_source) || !sum_up(c, false, ret_target))
             return false;
@@ -215,7 +216,7 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
 {
     struct move_sum source = {0}, target = {0};
     size_t n = (size_t)t->count;
-    bool fine, same = true;
+    bool ok, same = true;
 
     c->topic = t;
     c->cursors = mem_calloc(n, sizeof(struct cursor));
@@ -223,27 +224,27 @@ static bool compare_topic(struct scan *c, const struct move_topic *t, json_t *ro
     c->parts = mem_calloc(n, sizeof(struct side_part *));
     c->source_starts = mem_calloc(n, sizeof(int64_t));
     c->target_starts = mem_calloc(n, sizeof(int64_t));
-    fine = sum_up_both(c, &source, &target);
+    ok = sum_up_both(c, &source, &target);
     for (size_t i = 0; i < n; i++)
         same &= offset_map_keeps_offsets(&t->lanes[i]->offset_map);
-    if (fine && c->expired != 0)
+    if (ok && c->expired != 0)
         side_warn(&c->m->target, "topic %s: retention has deleted %llu records that %s still has",
                   t->from->name, (unsigned long long)c->expired, c->m->source.options.server);
-    if (fine && c->keyless != 0)
+    if (ok && c->keyless != 0)
         side_warn(&c->m->source, "topic %s is compacted, so its %llu records without a key are skipped",
                   t->from->name, (unsigned long long)c->keyless);
-    if (fine)
+    if (ok)
         json_array_append_new(rows, move_row(c->m, "topic", slice_str(t->from->name), source, target, same));
     mem_free(c->cursors);
     mem_free(c->each);
     mem_free(c->parts);
     mem_free(c->source_starts);
     mem_free(c->target_starts);
-    return fine;
+    return ok;
 }
 
-/* The sums end where the copy ended, so they cannot show a producer that has not stopped. */
-static bool note_latecomers(struct move *m, json_t *rows)
+/* Detects producers that are still writing. The checksums cannot, because they end where the copy ended. */
+static bool check_late_writes(struct move *m, json_t *rows)
 {
     if (!side_offsets(&m->source, m->source_parts, m->count, SIDE_END))
         return false;
@@ -270,14 +271,14 @@ bool move_compare(struct move *m, json_t *rows)
 {
     struct scan c = {.m = m};
     uint64_t total = 0;
-    bool fine = true;
+    bool ok = true;
 
     for (size_t i = 0; i < m->count; i++)
         total += 2 * (uint64_t)(m->lanes[i]->offset_map.target -
                                 offset_map_translate(&m->lanes[i]->offset_map, 0));
     progress_begin(&c.progress, "compare", total);
-    for (size_t i = 0; fine && i < m->topic_count; i++)
-        fine = m->topics[i] == NULL || compare_topic(&c, m->topics[i], rows);
+    for (size_t i = 0; ok && i < m->topic_count; i++)
+        ok = m->topics[i] == NULL || compare_topic(&c, m->topics[i], rows);
     progress_end(&c.progress);
-    return fine && note_latecomers(m, rows);
+    return ok && check_late_writes(m, rows);
 }

@@ -1,17 +1,17 @@
-/* The records' way. A round fetches once, and then appends until all of that is at the target: a batch a lane
- * at a time, each behind its entry in the journal.
+/* Copies records from source to target. A round fetches once and then produces everything it fetched, one
+ * batch per lane at a time. Each batch is sent after its journal entry.
  *
- * A batch's sequence number is the offset that it is meant for. The target's check of idempotent producers
- * (KIP-98) then refuses a batch whose place is taken, be it by one that a killed run left on its way. */
+ * A batch's sequence number is its intended target offset. The target's idempotent producer check (KIP-98)
+ * therefore rejects a batch whose offset is taken, even by a batch that a killed run left in flight. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/migrate/kafka/kafka_move.h"
 
-enum { BATCH_BYTES = 1 << 20, RUNS_BYTES = 64 << 10, RECORD_OVERHEAD = 40, TURNS_A_SECOND = 8 };
+enum { BATCH_BYTES = 1 << 20, RUNS_BYTES = 64 << 10, RECORD_OVERHEAD = 40, SENDS_PER_SECOND = 8 };
 
-/* ---- where the lanes stand ---- */
+/* ---- lane positions ---- */
 
-static bool refuse(struct move *m, const struct lane *lane, int64_t end)
+static bool fail_mismatch(struct move *m, const struct lane *lane, int64_t end)
 {
     const char *topic = lane->to->topic->name;
 
@@ -20,7 +20,7 @@ static bool refuse(struct move *m, const struct lane *lane, int64_t end)
                          "topic %s, partition %d: it ends at offset %lld, but %lld were copied to it; delete "
                          "the target topic to start over",
                          topic, lane->to->index, (long long)end, (long long)lane->offset_map.target);
-    if (lane->returns)
+    if (lane->reversed)
         return side_fail(
             &m->target,
             "topic %s, partition %d received records after it was copied to %s (it ends at offset %lld, not "
@@ -35,18 +35,18 @@ static bool refuse(struct move *m, const struct lane *lane, int64_t end)
                      (long long)lane->offset_map.target);
 }
 
-static bool settle(struct move *m, struct lane *lane)
+static bool reconcile(struct move *m, struct lane *lane)
 {
     int64_t end = lane->to->offset, before = lane->offset_map.target;
 
-    if (!lane->offset_map.begun && end != 0) { /* it may be empty all the same */
+    if (!lane->offset_map.begun && end != 0) { /* it may still be empty */
         if (!side_offsets(&m->target, &lane->to, 1, SIDE_START))
             return false;
         if (lane->to->offset == end)
             lane->offset_map.target = end;
     }
-    if (!offset_map_settle(&lane->offset_map, end))
-        return refuse(m, lane, end);
+    if (!offset_map_resolve(&lane->offset_map, end))
+        return fail_mismatch(m, lane, end);
     m->copied += lane->fresh ? 0 : (uint64_t)(end - before);
     if (lane->unsure || end != before)
         cursor_seek(&lane->from, lane->offset_map.source);
@@ -54,26 +54,27 @@ static bool settle(struct move *m, struct lane *lane)
     return true;
 }
 
-/* A lane is also looked at before it appends what it has fetched, so that nothing goes behind foreign records. */
-static bool is_due(const struct lane *lane)
+/* A lane is also checked before it produces newly fetched data, so that it never appends after foreign
+ * records. */
+static bool needs_check(const struct lane *lane)
 {
     return lane->unsure || (lane->from.fetched.len != 0 && lane->from.at == 0);
 }
 
-bool move_settle(struct move *m)
+bool move_reconcile(struct move *m)
 {
     struct side_part **parts = mem_calloc(m->count + 1, sizeof(struct side_part *));
     size_t n = 0;
-    bool fine;
+    bool ok;
 
     for (size_t i = 0; i < m->count; i++)
-        if (is_due(m->lanes[i]))
+        if (needs_check(m->lanes[i]))
             parts[n++] = m->lanes[i]->to;
-    fine = side_offsets(&m->target, parts, n, SIDE_END);
-    for (size_t i = 0; fine && i < m->count; i++)
-        fine = !is_due(m->lanes[i]) || settle(m, m->lanes[i]);
+    ok = side_offsets(&m->target, parts, n, SIDE_END);
+    for (size_t i = 0; ok && i < m->count; i++)
+        ok = !needs_check(m->lanes[i]) || reconcile(m, m->lanes[i]);
     mem_free(parts);
-    return fine;
+    return ok;
 }
 
 /* ---- batches ---- */
@@ -99,7 +100,7 @@ static void add_record(struct batch_builder *b, const struct record *r, struct b
     b->max_timestamp = MAX_OF(b->max_timestamp, r->timestamp);
 }
 
-/* The builder's batch becomes the lane's, in the codec that its records came in. */
+/* Moves the builder's batch to the lane, compressed with the source batch's codec. */
 static bool pack(struct move *m, struct lane *lane, enum batch_codec codec)
 {
     struct slice plain;
@@ -118,39 +119,39 @@ static bool pack(struct move *m, struct lane *lane, enum batch_codec codec)
                      lane->to->topic->name, lane->to->index, (long long)lane->from.next);
 }
 
-/* A topic may hold records without a key from before it was compacted; no target takes those. */
-static const struct record *look(struct move *m, struct lane *lane)
+/* Skips keyless records from before the topic became compacted, because no target accepts them. */
+static const struct record *peek_record(struct move *m, struct lane *lane)
 {
     const struct record *r;
 
-    while ((r = cursor_look(&m->source, &lane->from)) != NULL && r->key.data == NULL &&
+    while ((r = cursor_peek(&m->source, &lane->from)) != NULL && r->key.data == NULL &&
            lane->topic->compacted)
-        cursor_pass(&lane->from);
+        cursor_consume(&lane->from);
     return r;
 }
 
-/* Of at least one record, if the lane has any, and else at most `room` bytes. */
-static bool make_batch(struct move *m, struct lane *lane, size_t room)
+/* Builds a batch of at most `space` bytes, but with at least one record if the lane has any. */
+static bool make_batch(struct move *m, struct lane *lane, size_t space)
 {
-    const struct record *r = look(m, lane);
+    const struct record *r = peek_record(m, lane);
     uint16_t codec = lane->from.header.attributes & BATCH_ATTR_CODEC;
     struct offset_map_draft draft = {0};
     struct buf body = {0};
 
     if (r == NULL)
         return m->source.code == EXIT_DONE;
-    /* A codec may make bytes longer. */
-    room = MIN_OF(room, (size_t)MIN_OF(move_setting(lane->topic, "max.message.bytes", BATCH_BYTES),
-                                       (int64_t)BATCH_BYTES) /
-                            8 * 7);
+    /* Compression can expand the data. */
+    space = MIN_OF(space, (size_t)MIN_OF(move_setting(lane->topic, "max.message.bytes", BATCH_BYTES),
+                                         (int64_t)BATCH_BYTES) /
+                              8 * 7);
     batch_begin(&m->builder, r->timestamp);
     do {
         add_record(&m->builder, r, &body);
         offset_map_draft_add(&draft, r->offset);
-        cursor_pass(&lane->from);
-        r = look(m, lane);
+        cursor_consume(&lane->from);
+        r = peek_record(m, lane);
     } while (r != NULL && draft.runs.len < RUNS_BYTES &&
-             m->builder.bytes.len + RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len <= room);
+             m->builder.bytes.len + RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len <= space);
     buf_fini(&body);
     move_add_entry(m, lane, &draft);
     return m->source.code == EXIT_DONE && pack(m, lane, (enum batch_codec)codec);
@@ -166,14 +167,14 @@ int32_t move_fetch_bytes(const struct move *m)
 
 static bool make_batches(struct move *m, size_t *ret_bytes)
 {
-    size_t room = CURSOR_FETCH_BYTES, bytes = 0;
+    size_t space = CURSOR_FETCH_BYTES, bytes = 0;
 
     if (m->transfer.rate != 0)
-        room = MIN_OF(room, (size_t)m->transfer.rate / TURNS_A_SECOND + 1);
+        space = MIN_OF(space, (size_t)m->transfer.rate / SENDS_PER_SECOND + 1);
     for (size_t i = 0; i < m->count; i++) {
         struct lane *lane = m->lanes[i];
 
-        if (bytes < room && !move_entries_are_full(m) && !make_batch(m, lane, room - bytes))
+        if (bytes < space && !move_entries_are_full(m) && !make_batch(m, lane, space - bytes))
             return false;
         lane->to->batch = buf_slice(&lane->batch);
         lane->to->wanted = lane->batch.len != 0;
@@ -183,7 +184,7 @@ static bool make_batches(struct move *m, size_t *ret_bytes)
     return true;
 }
 
-static bool take_outcome(struct move *m, struct lane *lane)
+static bool on_produced(struct move *m, struct lane *lane)
 {
     int64_t end = lane->to->offset + lane->batch_records;
 
@@ -193,24 +194,24 @@ static bool take_outcome(struct move *m, struct lane *lane)
         return true;
     }
     m->copied += (uint64_t)lane->batch_records;
-    return (lane->to->offset == lane->offset_map.target && offset_map_settle(&lane->offset_map, end)) ||
-           refuse(m, lane, end);
+    return (lane->to->offset == lane->offset_map.target && offset_map_resolve(&lane->offset_map, end)) ||
+           fail_mismatch(m, lane, end);
 }
 
 static bool append(struct move *m)
 {
-    bool fine = side_produce(&m->target, m->target_parts, m->count);
+    bool ok = side_produce(&m->target, m->target_parts, m->count);
     uint64_t all = m->copied;
 
     for (size_t i = 0; i < m->count && m->target.code == EXIT_DONE; i++) {
         all += m->lanes[i]->batch.len == 0 ? 0 : (uint64_t)m->lanes[i]->batch_records;
-        if (m->lanes[i]->batch.len != 0 && !take_outcome(m, m->lanes[i]))
+        if (m->lanes[i]->batch.len != 0 && !on_produced(m, m->lanes[i]))
             return false;
     }
-    if (!fine && !(side_retry(&m->target) && move_settle(m)))
+    if (!ok && !(side_retry(&m->target) && move_reconcile(m)))
         return false;
     if (m->copied >= all)
-        side_calm(&m->target);
+        side_recovered(&m->target);
     return true;
 }
 
@@ -219,12 +220,12 @@ bool move_round(struct move *m, bool *ret_fine)
     size_t bytes;
 
     *ret_fine = cursors_fetch(&m->source, m->cursors, m->count, move_fetch_bytes(m));
-    if (m->source.code != EXIT_DONE || !move_settle(m))
+    if (m->source.code != EXIT_DONE || !move_reconcile(m))
         return false;
     while (make_batches(m, &bytes)) {
         if (bytes == 0)
             return true;
-        transfer_pace(&m->transfer, bytes);
+        transfer_throttle(&m->transfer, bytes);
         if (!move_write_entries(m) || !append(m))
             return false;
     }

@@ -1,5 +1,5 @@
-/* The committed offsets of consumer groups, translated by the offset maps. An offset that is further at the target
- * stays: its consumers have gone on there. */
+/* Migrates the committed offsets of consumer groups, translated through the offset maps. A higher offset at
+ * the target is kept, because consumers have already progressed there. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/migrate/kafka/kafka_move.h"
@@ -11,16 +11,16 @@ static const struct link_api fetch = LINK_API(OFFSET_FETCH, offset_fetch, 5, NUL
 static const struct link_api commit = LINK_API(OFFSET_COMMIT, offset_commit, 7, "Topics", "Partitions");
 
 struct offset {
-    struct lane *lane;      /* borrowed */
-    int64_t wanted, theirs; /* at the target; -1: none */
+    struct lane *lane;       /* borrowed */
+    int64_t wanted, current; /* at the target; -1: none */
     struct buf metadata;
 };
 
 struct group {
     struct slice name;
-    struct buf offsets; /* struct offset; each lane knows the place of its own */
+    struct buf offsets; /* array of struct offset, indexed by lane.in_group */
     size_t count;
-    bool same;    /* no offset changes */
+    bool same;    /* translation changes no offset */
     int16_t code; /* the first error about one of its offsets */
 };
 
@@ -36,31 +36,31 @@ static struct offset *offset_of(const struct group *g, const struct lane *lane)
                : NULL;
 }
 
-static bool is_fine(struct side *s, const struct group *g, int16_t code)
+static bool check_code(struct side *s, const struct group *g, int16_t code)
 {
     char *name = render_name(g->name);
-    bool fine = side_is_fine(s, code, "the offsets of group ", name);
+    bool ok = side_check(s, code, "the offsets of group ", name);
 
     mem_free(name);
-    return fine;
+    return ok;
 }
 
 /* ---- reading ---- */
 
-static void take_offset(struct group *g, struct lane *lane, struct kin *in, bool of_source)
+static void read_offset(struct group *g, struct lane *lane, struct kin *in, bool of_source)
 {
     int64_t committed = kin_i64(in, "CommittedOffset", -1);
     struct slice metadata = kin_string(in, "Metadata");
-    struct offset *known = offset_of(g, lane), added = {.lane = lane, .theirs = -1};
+    struct offset *known = offset_of(g, lane), added = {.lane = lane, .current = -1};
 
     if (g->code == 0)
         g->code = kin_i16(in, "ErrorCode", 0);
     if (!of_source && known != NULL)
-        known->theirs = committed;
+        known->current = committed;
     if (!of_source || known != NULL || committed < 0)
         return;
     added.wanted = offset_map_translate(&lane->offset_map, committed);
-    /* In front of the log's start a consumer would be reset, by default to its end. */
+    /* An offset below the log start would reset the consumer, by default to the log end. */
     added.wanted = MAX_OF(added.wanted, lane->to->offset);
     buf_put_slice(&added.metadata, metadata);
     buf_put(&g->offsets, &added, sizeof(added));
@@ -80,9 +80,9 @@ static bool read_offsets(struct move *m, struct side *s, struct group *g)
     kout_array(o, "Groups");
     kout_array_end(o);
     kout_bool(o, "RequireStable", false);
-    code = side_ask_coordinator(s, g->name, &r, &in);
+    code = side_call_coordinator(s, g->name, &r, &in);
     if (code != 0)
-        return code == KAFKA_ERR_GROUP_ID_NOT_FOUND || is_fine(s, g, code);
+        return code == KAFKA_ERR_GROUP_ID_NOT_FOUND || check_code(s, g, code);
     (void)kin_array(&in, "Topics");
     while (kin_item(&in)) {
         const struct move_topic *t = move_topic_named(m, kin_string(&in, "Name"));
@@ -92,15 +92,15 @@ static bool read_offsets(struct move *m, struct side *s, struct group *g)
             struct lane *lane = move_lane(t, kin_i32(&in, "PartitionIndex", -1));
 
             if (lane != NULL)
-                take_offset(g, lane, &in, s == &m->source);
+                read_offset(g, lane, &in, s == &m->source);
         }
     }
-    return is_fine(s, g, g->code);
+    return check_code(s, g, g->code);
 }
 
 /* ---- writing ---- */
 
-/* False: the target has them all. */
+/* Returns false if the target already has all offsets. */
 static bool put_offsets(struct kout *o, const struct group *g)
 {
     const struct move_topic *open = NULL;
@@ -109,7 +109,7 @@ static bool put_offsets(struct kout *o, const struct group *g)
     for (size_t i = 0; i < g->count; i++) {
         const struct offset *x = offset_at(g, i);
 
-        if (x->theirs >= x->wanted)
+        if (x->current >= x->wanted)
             continue;
         if (open != x->lane->topic) {
             if (open != NULL)
@@ -148,8 +148,8 @@ static bool write_offsets(struct move *m, struct group *g)
     kout_i64(o, "RetentionTimeMs", -1);
     if (!put_offsets(o, g))
         return true;
-    code = side_ask_coordinator(s, g->name, &r, &in);
-    /* The other groups go on; the table shows this one as different. */
+    code = side_call_coordinator(s, g->name, &r, &in);
+    /* Continue with the other groups; the summary shows this one as different. */
     if (code != 0 && code != SIDE_FAILED)
         side_warn(s, "cannot commit offsets for group %.*s: %s (%s)", (int)g->name.len,
                   (const char *)g->name.data,
@@ -170,37 +170,37 @@ static void add_offset(struct move_sum *sum, const struct lane *lane, int64_t of
 static json_t *row_of(struct move *m, const struct group *g)
 {
     struct move_sum source = {0}, target = {0};
-    size_t further = 0;
+    size_t ahead = 0;
 
     for (size_t i = 0; i < g->count; i++) {
         const struct offset *x = offset_at(g, i);
 
         add_offset(&source, x->lane, x->wanted);
-        if (x->theirs >= 0)
-            add_offset(&target, x->lane, MIN_OF(x->theirs, x->wanted));
-        further += x->theirs > x->wanted;
+        if (x->current >= 0)
+            add_offset(&target, x->lane, MIN_OF(x->current, x->wanted));
+        ahead += x->current > x->wanted;
     }
-    if (further != 0)
+    if (ahead != 0)
         side_warn(&m->target, "group %.*s is ahead of the source in %zu partitions; keeping those offsets",
-                  (int)g->name.len, (const char *)g->name.data, further);
+                  (int)g->name.len, (const char *)g->name.data, ahead);
     return move_row(m, "group", g->name, source, target, g->same);
 }
 
 static bool move_group(struct move *m, struct slice name, json_t *rows)
 {
     struct group g = {.name = name, .same = true};
-    bool fine = read_offsets(m, &m->source, &g) &&
-                (g.count == 0 || (read_offsets(m, &m->target, &g) && write_offsets(m, &g)));
+    bool ok = read_offsets(m, &m->source, &g) &&
+              (g.count == 0 || (read_offsets(m, &m->target, &g) && write_offsets(m, &g)));
 
-    if (fine && g.count != 0)
+    if (ok && g.count != 0)
         json_array_append_new(rows, row_of(m, &g));
     for (size_t i = 0; i < g.count; i++)
         buf_fini(&offset_at(&g, i)->metadata);
     buf_fini(&g.offsets);
-    return fine;
+    return ok;
 }
 
-/* Adds those that one broker coordinates to `names`: true for a share group. */
+/* Adds the groups that one broker coordinates to `names`. The value is true for a share group. */
 static bool list_groups(struct move *m, int32_t broker, json_t *names)
 {
     struct link_request r;
@@ -213,8 +213,8 @@ static bool list_groups(struct move *m, int32_t broker, json_t *names)
     kout_list(o, "TypesFilter");
     kout_list_end(o);
     link_end(&r);
-    if (!side_ask_once(&m->source, broker, &r, &in, &code) ||
-        !side_is_fine(&m->source, code, "the groups cannot be listed", ""))
+    if (!side_call_once(&m->source, broker, &r, &in, &code) ||
+        !side_check(&m->source, code, "the groups cannot be listed", ""))
         return false;
     (void)kin_array(&in, "Groups");
     while (kin_item(&in)) {
@@ -235,40 +235,40 @@ static bool has_all_coordinators(struct side *s)
 
     for (int32_t i = 0; t != NULL && t->listed && i < t->count; i++)
         if (t->parts[i]->leader < 0)
-            return side_trouble(s, "not all groups can be listed: partition %d of %s has no leader", i,
-                                t->name);
+            return side_transient(s, "not all groups can be listed: partition %d of %s has no leader", i,
+                                  t->name);
     return true;
 }
 
-/* A group may move to a broker that has been asked already. So all are asked until that brings no news. */
+/* A group may move to a broker that was already queried, so repeat until a pass finds no new group. */
 static bool list_all_groups(struct move *m, json_t *names)
 {
     for (int passes = 0; passes < PASSES_MAX;) {
         size_t before = json_object_size(names);
-        bool fine = side_refresh(&m->source) && has_all_coordinators(&m->source);
+        bool ok = side_refresh(&m->source) && has_all_coordinators(&m->source);
 
-        for (size_t i = 0; fine && i < m->source.broker_count; i++)
-            fine = list_groups(m, m->source.brokers[i].id, names);
-        if (!fine && !side_retry(&m->source))
+        for (size_t i = 0; ok && i < m->source.broker_count; i++)
+            ok = list_groups(m, m->source.brokers[i].id, names);
+        if (!ok && !side_retry(&m->source))
             return false;
-        if (fine && passes++ != 0 && json_object_size(names) == before)
+        if (ok && passes++ != 0 && json_object_size(names) == before)
             break;
     }
-    side_calm(&m->source);
+    side_recovered(&m->source);
     return true;
 }
 
 bool move_groups(struct move *m, json_t *rows)
 {
     json_t *names = json_object();
-    bool fine = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START);
+    bool ok = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START);
 
-    for (void *at = json_object_iter(names); fine && at != NULL; at = json_object_iter_next(names, at)) {
+    for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at)) {
         if (json_is_true(json_object_iter_value(at)))
             side_warn(&m->source, "share group %s is skipped", json_object_iter_key(at));
         else
-            fine = move_group(m, slice_of(json_object_iter_key(at), json_object_iter_key_len(at)), rows);
+            ok = move_group(m, slice_of(json_object_iter_key(at), json_object_iter_key_len(at)), rows);
     }
     json_decref(names);
-    return fine;
+    return ok;
 }

@@ -1,4 +1,4 @@
-/* The course of a move. See kafka_move.h. */
+/* The main sequence of a Kafka migration. See kafka_migrate.h. */
 #include "ctl/migrate/kafka/kafka_move.h"
 
 #include <poll.h>
@@ -10,7 +10,7 @@
 #include "ctl/client/client.h"
 #include "ctl/progress.h"
 
-enum { NAP_MS = 100, LOOK_AROUND_US = 5000000, TRIES_IN_PATIENCE = 6 };
+enum { IDLE_MS = 100, REFRESH_US = 5000000, TRIES_PER_TIMEOUT = 6 };
 
 /* ---- copying ---- */
 
@@ -23,7 +23,7 @@ static uint64_t positions(const struct move *m)
     return sum;
 }
 
-static const struct cursor *first_behind(const struct move *m)
+static const struct cursor *first_lagging(const struct move *m)
 {
     for (size_t i = 0; i < m->count; i++)
         if (m->cursors[i]->next < m->cursors[i]->end)
@@ -31,35 +31,35 @@ static const struct cursor *first_behind(const struct move *m)
     return NULL;
 }
 
-/* With `to_end`, a round that brings nothing is a trouble. */
+/* With `to_end`, a round without progress is a transient error. */
 static bool step(struct move *m, bool to_end)
 {
     uint64_t before = positions(m);
-    bool fine;
+    bool ok;
 
-    if (!move_round(m, &fine))
+    if (!move_round(m, &ok))
         return false;
-    if (positions(m) != before || (fine && !to_end))
-        side_calm(&m->source);
-    if (fine && positions(m) == before && m->target.troubled_us == 0) {
-        if (to_end && first_behind(m) != NULL)
-            fine = cursor_note_stuck(&m->source, first_behind(m));
+    if (positions(m) != before || (ok && !to_end))
+        side_recovered(&m->source);
+    if (ok && positions(m) == before && m->target.error_since_us == 0) {
+        if (to_end && first_lagging(m) != NULL)
+            ok = cursor_stalled(&m->source, first_lagging(m));
         else
-            (void)poll(NULL, 0, NAP_MS);
+            (void)poll(NULL, 0, IDLE_MS);
     }
-    return fine || side_retry(&m->source);
+    return ok || side_retry(&m->source);
 }
 
-static bool look_around(struct move *m)
+static bool refresh_topics(struct move *m)
 {
     while (!side_refresh(&m->source))
         if (!side_retry(&m->source))
             return false;
-    side_calm(&m->source);
-    return move_take_topics(m);
+    side_recovered(&m->source);
+    return move_add_topics(m);
 }
 
-/* Gives each cursor the end that its partition has now. Returns the offsets that are left, or -1. */
+/* Sets each cursor's end to its partition's end offset. Returns the number of offsets left, or -1. */
 static int64_t set_ends(struct move *m)
 {
     uint64_t left = 0;
@@ -81,27 +81,27 @@ static int64_t set_ends(struct move *m)
     return (int64_t)(left & INT64_MAX);
 }
 
-/* Copies what the source has now. That includes transactions that are open, so it waits for their ends. */
+/* Copies up to the source's current end offsets. This waits for open transactions to finish. */
 static bool catch_up(struct move *m)
 {
-    int64_t left = look_around(m) ? set_ends(m) : -1;
+    int64_t left = refresh_topics(m) ? set_ends(m) : -1;
     uint64_t began = positions(m);
     struct progress progress;
-    bool fine = left >= 0;
+    bool ok = left >= 0;
 
     progress_begin(&progress, "copy", (uint64_t)left);
-    while (fine && first_behind(m) != NULL) {
-        fine = step(m, true);
-        progress_look(&progress, positions(m) - began, 0);
+    while (ok && first_lagging(m) != NULL) {
+        ok = step(m, true);
+        progress_update(&progress, positions(m) - began, 0);
     }
     progress_end(&progress);
-    return fine;
+    return ok;
 }
 
 static bool follow(struct move *m)
 {
-    uint64_t looked_us = clock_mono_us();
-    bool fine = true;
+    uint64_t refreshed_us = clock_mono_us();
+    bool ok = true;
 
     transfer_catch_stop();
     fprintf(stderr,
@@ -110,37 +110,37 @@ static bool follow(struct move *m)
             m->source.options.server, m->target.options.server, (int)getpid());
     for (size_t i = 0; i < m->count; i++)
         m->cursors[i]->end = SIDE_OFFSET_MAX;
-    while (fine && !transfer_is_stopping()) {
-        fine = step(m, false);
-        if (fine && clock_mono_us() - looked_us > LOOK_AROUND_US) {
-            fine = look_around(m);
-            looked_us = clock_mono_us();
+    while (ok && !transfer_is_stopping()) {
+        ok = step(m, false);
+        if (ok && clock_mono_us() - refreshed_us > REFRESH_US) {
+            ok = refresh_topics(m);
+            refreshed_us = clock_mono_us();
         }
     }
     transfer_release_stop();
-    return fine && catch_up(m);
+    return ok && catch_up(m);
 }
 
-/* ---- the whole ---- */
+/* ---- top level ---- */
 
 static bool finish(struct move *m, const struct ctl_options *o, const struct verb *v)
 {
     json_t *rows = json_array(), *groups = json_array();
-    bool fine = move_write_positions(m, false) && move_groups(m, groups) && move_finish_topics(m);
+    bool ok = move_write_positions(m, false) && move_groups(m, groups) && move_finish_topics(m);
 
-    if (fine)
+    if (ok)
         fprintf(stderr,
                 "gomsgctl: all data is in %s, %llu records copied in this run; comparing both sides\n",
                 m->target.options.server, (unsigned long long)m->copied);
-    fine = fine && move_compare(m, rows);
+    ok = ok && move_compare(m, rows);
     json_array_extend(rows, groups);
-    if (fine && o->json)
+    if (ok && o->json)
         render_as_json(rows);
-    else if (fine)
+    else if (ok)
         render_table(rows, v->columns, o->style);
     json_decref(groups);
     json_decref(rows);
-    return fine;
+    return ok;
 }
 
 static bool run(struct move *m, const struct ctl_options *o, const struct verb *v)
@@ -151,7 +151,7 @@ static bool run(struct move *m, const struct ctl_options *o, const struct verb *
         return side_fail(&m->target, "that is the same cluster as %s", m->source.options.server);
     if (!catch_up(m))
         return false;
-    move_name_idle_patterns(m);
+    move_warn_unmatched(m);
     return (m->transfer.once || follow(m)) && finish(m, o, v);
 }
 
@@ -159,13 +159,13 @@ static void prepare(struct side *s, const struct ctl_options *o, struct link_log
 {
     s->options = *o;
     s->login = login;
-    s->patience_ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
-    /* A broker that is silent is given up early enough to try its successor. */
-    s->options.timeout_ms = MAX_OF(s->patience_ms / TRIES_IN_PATIENCE, MIN_OF(s->patience_ms, 2000));
+    s->retry_limit_ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
+    /* Time out an unresponsive broker early enough to try its successor. */
+    s->options.timeout_ms = MAX_OF(s->retry_limit_ms / TRIES_PER_TIMEOUT, MIN_OF(s->retry_limit_ms, 2000));
 }
 
-static bool read_line(struct move *m, const struct ctl_line *l, const struct verb *v,
-                      const char **ret_address, enum sasl_mechanism *ret_mechanism)
+static bool parse_args(struct move *m, const struct ctl_line *l, const struct verb *v,
+                       const char **ret_address, enum sasl_mechanism *ret_mechanism)
 {
     const char *mechanism = "PLAIN";
     const struct flag own[] = {{"--topics", FLAG_TEXT, 0, 0, &m->topic_patterns},
@@ -174,7 +174,7 @@ static bool read_line(struct move *m, const struct ctl_line *l, const struct ver
                                {"--address", FLAG_TEXT, 0, 0, ret_address},
                                {0}};
 
-    if (!transfer_read(&m->transfer, l, v, own))
+    if (!transfer_parse(&m->transfer, l, v, own))
         return false;
     *ret_mechanism = sasl_find(slice_str(mechanism));
     if (*ret_mechanism <= SASL_SCRAM_SHA_512)
@@ -184,7 +184,7 @@ static bool read_line(struct move *m, const struct ctl_line *l, const struct ver
     return false;
 }
 
-/* Owned; NULL: why was said. */
+/* Returns the node's Kafka address (owned), or prints an error and returns NULL. */
 static char *own_address(const struct ctl_options *o, int *ret_code)
 {
     const char *listener = o->tls ? "kafka_tls" : "kafka";
@@ -202,16 +202,16 @@ static char *own_address(const struct ctl_options *o, int *ret_code)
 int move_kafka_main(const struct ctl_line *l, const struct verb *v)
 {
     struct move m = {.topic_patterns = "*", .group_patterns = "*"};
-    bool imports = verb_is_of(v, "import");
+    bool imports = verb_in_group(v, "import");
     struct ctl_options here = l->options;
     enum sasl_mechanism mechanism;
     const char *address = NULL;
-    char *told = NULL;
+    char *reported = NULL;
     int code = EXIT_DONE;
 
-    if (!read_line(&m, l, v, &address, &mechanism))
+    if (!parse_args(&m, l, v, &address, &mechanism))
         return EXIT_USAGE;
-    if (address == NULL && (address = told = own_address(&l->options, &code)) == NULL)
+    if (address == NULL && (address = reported = own_address(&l->options, &code)) == NULL)
         return code;
     here.server = address;
     prepare(imports ? &m.target : &m.source, &here,
@@ -227,6 +227,6 @@ int move_kafka_main(const struct ctl_line *l, const struct verb *v)
     batch_builder_fini(&m.entries);
     side_close(&m.source);
     side_close(&m.target);
-    mem_free(told);
+    mem_free(reported);
     return code;
 }

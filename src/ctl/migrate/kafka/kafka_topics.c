@@ -1,5 +1,5 @@
-/* Which topics are copied, and their partitions and settings at the target. A topic that is there already is
- * changed only when it is known to hold nothing foreign. */
+/* Selects the topics to copy and creates their partitions and configs at the target. An existing topic is
+ * changed only once it is known to hold no foreign records. */
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/migrate/kafka/kafka_move.h"
@@ -11,13 +11,13 @@ static const struct link_api alter =
     LINK_API(INCREMENTAL_ALTER_CONFIGS, incremental_alter_configs, 0, "Responses", NULL);
 static const struct link_api grow = LINK_API(CREATE_PARTITIONS, create_partitions, 1, "Results", NULL);
 
-/* These decide what is kept, so they go along even where they are a broker's defaults. */
+/* These determine which records are kept, so they are copied even when they are broker defaults. */
 static const char *const vital[] = {"cleanup.policy",    "retention.ms",        "retention.bytes",
                                     "max.message.bytes", "delete.retention.ms", "min.compaction.lag.ms"};
-/* These are about the source's brokers. */
+/* These are specific to the source's brokers and are not copied. */
 static const char *const local[] = {"min.insync.replicas", "leader.replication.throttled.replicas",
                                     "follower.replication.throttled.replicas"};
-/* While records are copied, the target has to take their times as they are. */
+/* During the copy, the target must accept the records' original timestamps. */
 static const struct link_setting lenient[] = {{"message.timestamp.type", "CreateTime"},
                                               {"message.timestamp.before.max.ms", "9223372036854775807"},
                                               {"message.timestamp.after.max.ms", "9223372036854775807"},
@@ -25,7 +25,7 @@ static const struct link_setting lenient[] = {{"message.timestamp.type", "Create
 
 /* ---- looking up ---- */
 
-/* The first of the `patterns`. */
+/* Matches `name` against the first of the `patterns`. */
 static bool first_matches(const char *patterns, struct slice name)
 {
     bool hidden = name.len >= 2 && memcmp(name.data, "__", 2) == 0 && strncmp(patterns, "__", 2) != 0;
@@ -48,7 +48,7 @@ bool move_matches(const char *patterns, struct slice name)
     return false;
 }
 
-void move_name_idle_patterns(const struct move *m)
+void move_warn_unmatched(const struct move *m)
 {
     for (const char *p = m->topic_patterns; p != NULL; p = rest_of(p)) {
         bool used = false;
@@ -64,7 +64,7 @@ struct move_topic *move_topic_named(const struct move *m, struct slice name)
 {
     const struct side_topic *t = side_topic(&m->source, name);
 
-    return t != NULL && t->place < m->topic_count ? m->topics[t->place] : NULL;
+    return t != NULL && t->index < m->topic_count ? m->topics[t->index] : NULL;
 }
 
 struct lane *move_lane(const struct move_topic *t, int64_t index)
@@ -98,7 +98,7 @@ static const char *lenient_value(struct slice name)
     return NULL;
 }
 
-/* All of them, or those that go along. Owned; NULL: the side has failed. */
+/* Returns all configs of the topic, or only those to copy (owned). Returns NULL after a fatal error. */
 static json_t *settings_of(struct side *s, const char *topic, bool all)
 {
     struct link_request r;
@@ -114,7 +114,7 @@ static json_t *settings_of(struct side *s, const char *topic, bool all)
     kout_array_end(o);
     kout_bool(o, "IncludeSynonyms", false);
     kout_bool(o, "IncludeDocumentation", false);
-    if (!side_is_fine(s, side_ask(s, SIDE_CONTROLLER, &r, &in), "cannot read the settings of topic ", topic))
+    if (!side_check(s, side_call(s, SIDE_CONTROLLER, &r, &in), "cannot read the settings of topic ", topic))
         return NULL;
     settings = json_object();
     (void)kin_array(&in, "Results");
@@ -132,9 +132,9 @@ static json_t *settings_of(struct side *s, const char *topic, bool all)
     return settings;
 }
 
-/* As side_is_fine, with the broker's own words, which name what it does not take. */
-static bool is_taken(struct side *s, int16_t code, const struct link_api *api, struct kin *in,
-                     const char *what, const char *topic)
+/* Like side_check, but prints the broker's error message, which names what it rejected. */
+static bool check_result(struct side *s, int16_t code, const struct link_api *api, struct kin *in,
+                         const char *what, const char *topic)
 {
     struct slice why;
 
@@ -167,13 +167,13 @@ static bool set(struct side *s, const char *topic, const char *name, const char 
     kout_array_end(o);
     kout_array_end(o);
     kout_bool(o, "ValidateOnly", false);
-    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
+    code = side_call(s, SIDE_CONTROLLER, &r, &in);
     if ((code != KAFKA_ERR_INVALID_CONFIG && code != KAFKA_ERR_POLICY_VIOLATION) ||
         is_among(slice_str(name), vital, ARRAY_LEN(vital))) {
         char what[200];
 
         snprintf(what, sizeof(what), "the setting %s=%s was rejected", name, value);
-        return is_taken(s, code, &alter, &in, what, topic);
+        return check_result(s, code, &alter, &in, what, topic);
     }
     if (!quiet)
         side_warn(s, "topic %s: the setting %s=%s was rejected and is skipped", topic, name, value);
@@ -184,24 +184,24 @@ static bool apply_settings(struct move *m, const struct move_topic *t, bool copy
 {
     json_t *has = settings_of(&m->target, t->from->name, true), *value;
     const char *name;
-    bool fine = has != NULL;
+    bool ok = has != NULL;
 
     json_object_foreach (has, name, value) {
         const char *wanted = lenient_value(slice_str(name));
 
-        if (fine && copying && wanted != NULL && strcmp(wanted, json_string_value(value)) != 0)
-            fine = set(&m->target, t->from->name, name, wanted, false);
+        if (ok && copying && wanted != NULL && strcmp(wanted, json_string_value(value)) != 0)
+            ok = set(&m->target, t->from->name, name, wanted, false);
     }
     json_object_foreach (t->settings, name, value) {
-        bool of_time = lenient_value(slice_str(name)) != NULL;
+        bool is_timestamp = lenient_value(slice_str(name)) != NULL;
 
-        /* The releases of Kafka differ in those that they have about times. */
-        if (fine && !json_equal(value, json_object_get(has, name)) &&
-            !(of_time && (copying || json_object_get(has, name) == NULL)))
-            fine = set(&m->target, t->from->name, name, json_string_value(value), copying);
+        /* Kafka releases differ in which timestamp configs they have. */
+        if (ok && !json_equal(value, json_object_get(has, name)) &&
+            !(is_timestamp && (copying || json_object_get(has, name) == NULL)))
+            ok = set(&m->target, t->from->name, name, json_string_value(value), copying);
     }
     json_decref(has);
-    return fine;
+    return ok;
 }
 
 static bool read_settings(struct move *m, struct move_topic *t)
@@ -238,11 +238,11 @@ static bool await_partitions(struct side *s, const char *topic, int32_t count)
     if (partitions_at(s, topic) < count)
         (void)side_refresh(s);
     while (partitions_at(s, topic) < count) {
-        (void)side_trouble(s, "topic %s still does not have %d partitions", topic, count);
+        (void)side_transient(s, "topic %s still does not have %d partitions", topic, count);
         if (!side_retry(s))
             return false;
     }
-    side_calm(s);
+    side_recovered(s);
     side_topic(s, slice_str(topic))->used = true;
     return s->code == EXIT_DONE;
 }
@@ -258,12 +258,12 @@ static bool create(struct side *s, const char *topic, int32_t partitions, const 
         return true;
     link_put_create(side_begin(s, &r, &link_create_topics), topic, partitions, settings, count,
                     s->options.timeout_ms / 2);
-    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
+    code = side_call(s, SIDE_CONTROLLER, &r, &in);
     return code == KAFKA_ERR_TOPIC_ALREADY_EXISTS ||
-           is_taken(s, code, &link_create_topics, &in, "cannot create it", topic);
+           check_result(s, code, &link_create_topics, &in, "cannot create it", topic);
 }
 
-/* With the settings that must be in force before the first record comes. */
+/* Creates the topic with the configs that must apply before the first record. */
 static bool create_topic(struct move *m, const struct move_topic *t)
 {
     struct link_setting settings[ARRAY_LEN(vital) + 1] = {lenient[0]};
@@ -302,10 +302,10 @@ static bool add_partitions(struct side *s, const char *topic, int32_t count)
     kout_array_end(o);
     kout_i32(o, "TimeoutMs", s->options.timeout_ms / 2);
     kout_bool(o, "ValidateOnly", false);
-    code = side_ask(s, SIDE_CONTROLLER, &r, &in);
-    /* It has them already if the request was sent twice. */
+    code = side_call(s, SIDE_CONTROLLER, &r, &in);
+    /* The partitions already exist if the request was sent twice. */
     return (code == KAFKA_ERR_INVALID_PARTITIONS ||
-            is_taken(s, code, &grow, &in, "cannot add partitions", topic)) &&
+            check_result(s, code, &grow, &in, "cannot add partitions", topic)) &&
            await_partitions(s, topic, count);
 }
 
@@ -346,11 +346,11 @@ static void list_lanes(struct move *m)
     }
 }
 
-/* Finds where the fresh lanes stand. */
+/* Finds the starting positions of the fresh lanes. */
 static bool start_lanes(struct move *m)
 {
     list_lanes(m);
-    if (!move_read_journals(m) || !move_settle(m) ||
+    if (!move_read_journals(m) || !move_reconcile(m) ||
         !side_offsets(&m->source, m->source_parts, m->count, SIDE_START))
         return false;
     for (size_t i = 0; i < m->count; i++)
@@ -363,7 +363,7 @@ static bool start_lanes(struct move *m)
     return true;
 }
 
-/* ---- taking topics up ---- */
+/* ---- adding topics ---- */
 
 static bool choose_topics(struct move *m)
 {
@@ -392,7 +392,7 @@ static bool lacks_lanes(const struct move_topic *t)
     return t != NULL && t->count < t->from->count;
 }
 
-/* Gives lanes to the partitions that both sides have. */
+/* Creates lanes for the partitions that exist on both sides. */
 static bool join_topics(struct move *m)
 {
     size_t before = m->count;
@@ -415,24 +415,24 @@ static bool join_topics(struct move *m)
     return m->count == before || start_lanes(m);
 }
 
-/* Makes what the target lacks. */
-static bool complete_topics(struct move *m)
+/* Creates the topics and partitions that the target lacks. */
+static bool create_missing(struct move *m)
 {
-    bool fine = true;
+    bool ok = true;
 
-    for (size_t i = 0; fine && i < m->topic_count; i++) {
+    for (size_t i = 0; ok && i < m->topic_count; i++) {
         const struct move_topic *t = m->topics[i];
 
         if (lacks_lanes(t))
-            fine = t->to == NULL ? create_topic(m, t)
-                                 : add_partitions(&m->target, t->from->name, t->from->count);
+            ok = t->to == NULL ? create_topic(m, t)
+                               : add_partitions(&m->target, t->from->name, t->from->count);
     }
-    for (size_t i = 0; fine && i < m->topic_count; i++)
-        fine = !lacks_lanes(m->topics[i]) || await_partitions(&m->target, m->topics[i]->from->name, 1);
-    return fine;
+    for (size_t i = 0; ok && i < m->topic_count; i++)
+        ok = !lacks_lanes(m->topics[i]) || await_partitions(&m->target, m->topics[i]->from->name, 1);
+    return ok;
 }
 
-static bool lack_lanes(const struct move *m)
+static bool any_lacks_lanes(const struct move *m)
 {
     for (size_t i = 0; i < m->topic_count; i++)
         if (lacks_lanes(m->topics[i]))
@@ -440,12 +440,12 @@ static bool lack_lanes(const struct move *m)
     return false;
 }
 
-bool move_take_topics(struct move *m)
+bool move_add_topics(struct move *m)
 {
     if (!choose_topics(m) || !join_topics(m))
         return false;
-    while (lack_lanes(m))
-        if (!complete_topics(m) || !join_topics(m))
+    while (any_lacks_lanes(m))
+        if (!create_missing(m) || !join_topics(m))
             return false;
     for (size_t i = 0; i < m->topic_count; i++) {
         struct move_topic *t = m->topics[i];

@@ -25,7 +25,7 @@ static struct run *runs_of(const struct offset_map *l, size_t *ret_count)
 void offset_map_fini(struct offset_map *l)
 {
     buf_fini(&l->runs);
-    buf_fini(&l->doubts);
+    buf_fini(&l->pending);
 }
 
 /* ---- entries ---- */
@@ -62,7 +62,7 @@ static bool read_entry(struct slice bytes, struct entry *ret)
 {
     struct reader r = reader_of(bytes);
     uint8_t format = reader_u8(&r);
-    uint64_t target = reader_uvarint(&r), source_next = reader_uvarint(&r), behind = 0, records = 0;
+    uint64_t target = reader_uvarint(&r), source_next = reader_uvarint(&r), prev_end = 0, records = 0;
 
     if (format != FORMAT || target > OFFSET_MAX || source_next > OFFSET_MAX)
         return false;
@@ -70,9 +70,9 @@ static bool read_entry(struct slice bytes, struct entry *ret)
     while (reader_left(&r) != 0) {
         uint64_t first = reader_uvarint(&r), count = reader_uvarint(&r);
 
-        if (first < behind || first >= source_next || count == 0 || count > source_next - first)
+        if (first < prev_end || first >= source_next || count == 0 || count > source_next - first)
             return false;
-        behind = first + count;
+        prev_end = first + count;
         records += count;
     }
     ret->target = (int64_t)target;
@@ -99,44 +99,44 @@ static void adopt(struct offset_map *l, struct entry *e)
     l->source = e->source_next;
 }
 
-bool offset_map_settle(struct offset_map *l, int64_t end)
+bool offset_map_resolve(struct offset_map *l, int64_t end)
 {
-    struct reader doubts = reader_of(buf_slice(&l->doubts));
+    struct reader entries = reader_of(buf_slice(&l->pending));
     struct entry e, arrived = {.target_next = -1};
 
-    /* The doubts stay: a batch may still be on its way. */
+    /* Keep the pending entries: a batch may still be in flight. */
     if (end == l->target)
         return true;
-    while (reader_left(&doubts) != 0)
-        if (read_entry(reader_lslice(&doubts), &e) && e.target_next == end)
+    while (reader_left(&entries) != 0)
+        if (read_entry(reader_lslice(&entries), &e) && e.target_next == end)
             arrived = e;
     if (arrived.target_next != end)
         return false;
     adopt(l, &arrived);
-    buf_fini(&l->doubts);
+    buf_fini(&l->pending);
     return true;
 }
 
-bool offset_map_note(struct offset_map *l, struct slice entry)
+bool offset_map_apply(struct offset_map *l, struct slice entry)
 {
     struct entry e;
 
     if (!read_entry(entry, &e))
         return false;
-    if (e.target < l->target) /* it was sent again, or by a run that had been killed */
+    if (e.target < l->target) /* a retry, or from a killed run */
         return true;
-    if (!offset_map_settle(l, e.target)) {
-        /* Only an entry without runs may jump: at the beginning, and behind what went the other way. */
+    if (!offset_map_resolve(l, e.target)) {
+        /* Only an entry without runs may skip ahead: at the start, or after a reverse migration. */
         if (e.target_next != e.target)
             return false;
-        buf_fini(&l->doubts);
+        buf_fini(&l->pending);
         l->target = e.target;
     }
     l->begun = true;
     if (e.target_next == e.target)
         l->source = MAX_OF(l->source, e.source_next);
     else
-        buf_put_lslice(&l->doubts, entry);
+        buf_put_lslice(&l->pending, entry);
     return true;
 }
 
@@ -160,7 +160,7 @@ void offset_map_add_reverse(struct offset_map *l, const struct offset_map *rever
     if (n != 0)
         qsort(runs, n, sizeof(*runs), by_source);
     if (reverse->begun && reverse->source > l->target) {
-        buf_fini(&l->doubts);
+        buf_fini(&l->pending);
         l->source = reverse->target;
         l->target = reverse->source;
         l->begun = true;

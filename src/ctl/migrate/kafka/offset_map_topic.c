@@ -1,9 +1,9 @@
-/* The topic at the target that holds the entries of all offset maps. A record's key names what is copied:
+/* The migration journal: a topic at the target that stores the entries of all offset maps. A record's key is:
  *
- *   lslice topic, uvarint partition, lslice the source's cluster id, the topic's ids at source and target
+ *   lslice topic, uvarint partition, lslice source cluster id, topic ids at source and target
  *
- * So a topic that was deleted and made again has no past. The source may have a journal, too, of a move the
- * other way: what came from the target need not go back to it. */
+ * A deleted and re-created topic therefore has no history. The source may also have a journal, from a reverse
+ * migration: records that came from the target are not copied back. */
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
@@ -51,7 +51,7 @@ static void replay_entry(void *arg, size_t which, const struct record *r)
     buf_clear(&p->key);
     put_key(&p->key, p->m, lane, reverse);
     if (slice_eq(r->key, buf_slice(&p->key)) &&
-        !offset_map_note(reverse ? &lane->reverse : &lane->offset_map, r->value))
+        !offset_map_apply(reverse ? &lane->reverse : &lane->offset_map, r->value))
         (void)side_fail(p->side, "topic " MOVE_JOURNAL " is corrupt at offset %lld", (long long)r->offset);
 }
 
@@ -59,22 +59,23 @@ static bool replay(struct move *m, struct side *s)
 {
     struct cursor c = {.part = journal_of(s)}, *cursors = &c;
     struct replay p = {m, s, {0}};
-    bool fine;
+    bool ok;
 
     if (c.part == NULL)
         return true;
     if (!side_offsets(s, &c.part, 1, SIDE_END))
         return false;
     c.end = c.part->offset;
-    fine = cursors_read(s, &cursors, 1, CURSOR_FETCH_BYTES, replay_entry, &p);
+    ok = cursors_read(s, &cursors, 1, CURSOR_FETCH_BYTES, replay_entry, &p);
     cursor_seek(&c, 0);
     buf_fini(&p.key);
-    return fine;
+    return ok;
 }
 
 bool move_read_journals(struct move *m)
 {
-    /* No broker gives out ids as high as this; all runs have it, so each fences the others (kafka_copy.c). */
+    /* No broker assigns producer ids this high. All runs use the same id, so each fences the others
+     * (kafka_copy.c). */
     const int64_t producers = INT64_C(0x676d) << 32;
 
     if (!replay(m, &m->target) || !replay(m, &m->source))
@@ -84,9 +85,9 @@ bool move_read_journals(struct move *m)
 
         if (!lane->fresh)
             continue;
-        /* Others have written in between if it went the other way, so the sequence begins again. */
+        /* After a reverse migration other producers have written, so a new id restarts the sequence. */
         lane->producer = producers + (lane->reverse.source & UINT32_MAX);
-        lane->returns = lane->reverse.begun;
+        lane->reversed = lane->reverse.begun;
         offset_map_add_reverse(&lane->offset_map, &lane->reverse);
         offset_map_fini(&lane->reverse);
     }
@@ -101,7 +102,7 @@ void move_add_entry(struct move *m, struct lane *lane, struct offset_map_draft *
 
     put_key(&key, m, lane, false);
     offset_map_draft_finish(draft, &lane->offset_map, lane->from.next, &entry);
-    CHECK(offset_map_note(&lane->offset_map, buf_slice(&entry)));
+    CHECK(offset_map_apply(&lane->offset_map, buf_slice(&entry)));
     if (batch_is_empty(&m->entries))
         batch_begin(&m->entries, clock_wall_ms());
     batch_add(&m->entries, m->entries.base_timestamp, buf_slice(&key), buf_slice(&entry));
@@ -117,7 +118,7 @@ bool move_entries_are_full(const struct move *m)
 bool move_write_entries(struct move *m)
 {
     struct side_part *journal = side_part(side_topic(&m->target, SLICE_LIT(MOVE_JOURNAL)), 0);
-    uint64_t troubled_us = m->target.troubled_us; /* by a batch of records, which has not arrived yet */
+    uint64_t since_us = m->target.error_since_us; /* a data batch may still be failing */
 
     if (batch_is_empty(&m->entries))
         return true;
@@ -126,7 +127,7 @@ bool move_write_entries(struct move *m)
     while (!side_produce(&m->target, &journal, 1))
         if (!side_retry(&m->target))
             return false;
-    m->target.troubled_us = troubled_us;
+    m->target.error_since_us = since_us;
     batch_begin(&m->entries, 0);
     return true;
 }

@@ -1,11 +1,12 @@
-/* The file is a row of records, of which the last one of each name counts:
+/* The journal file is a sequence of records; the last record for each name wins:
  *
  *   record:  length u32 | SipHash-1-3 of the rest u64 | name | page
- *   page:    mark, moved, bytes, sum, maybe_twice, next_offset, target_depth | flags u8 | count | entries
+ *   page:    mark, moved, bytes, sum, maybe_twice, next_offset, target_depth |
+ *            flags u8 | count | entries
  *   entry:   hash u64 | id u64 | confirmed u8
  *
- * Numbers without a width are varints, and a name has one for its length. The first record has no page; its
- * name is that of the two servers. A torn record ends the file. It is written again when it has grown. */
+ * Numbers without a width are varints, and a name has a varint length prefix. The first record has no page
+ * and names the two servers. A torn record ends the file. The file is rewritten when it grows too large. */
 #include "ctl/migrate/rabbitmq/journal.h"
 
 #include <errno.h>
@@ -22,18 +23,18 @@
 #include "base/vec.h"
 
 enum { HEAD = 12, SLACK = 4 << 20, FILE_MAX = 1 << 30 };
-enum { ACKING = 1, TARGET_HAD = 2 };
+enum { ACKING = 1, TARGET_NONEMPTY = 2 };
 
 struct journal {
     char *path, *whose; /* owned */
     int fd;
     uint64_t size, size_max;
-    json_t *places;              /* owned object: a name's index in `pages` */
-    struct journal_page **pages; /* owned, and each */
+    json_t *index;               /* owned object: a name's index in `pages` */
+    struct journal_page **pages; /* owned, including the elements */
     size_t count, cap;
 };
 
-static bool said(const struct journal *j, const char *why)
+static bool fail(const struct journal *j, const char *why)
 {
     fprintf(stderr, "gomsgctl: the journal %s: %s\n", j->path, why);
     return false;
@@ -41,12 +42,12 @@ static bool said(const struct journal *j, const char *why)
 
 struct journal_page *journal_page(struct journal *j, const char *name)
 {
-    const json_t *place = json_object_get(j->places, name);
+    const json_t *place = json_object_get(j->index, name);
 
     if (place != NULL)
         return j->pages[json_integer_value(place)];
     VEC_RESERVE(j->pages, j->count, j->cap, 64);
-    json_object_set_new_nocheck(j->places, name, json_integer((json_int_t)j->count));
+    json_object_set_new_nocheck(j->index, name, json_integer((json_int_t)j->count));
     return j->pages[j->count++] = mem_zalloc(sizeof(struct journal_page));
 }
 
@@ -59,12 +60,12 @@ static void put_page(struct buf *out, const struct journal_page *p)
 
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         buf_put_uvarint(out, numbers[i]);
-    buf_put_u8(out, (uint8_t)(p->acking * ACKING | p->target_had * TARGET_HAD));
+    buf_put_u8(out, (uint8_t)(p->acking * ACKING | p->target_nonempty * TARGET_NONEMPTY));
     buf_put_uvarint(out, p->n);
     for (size_t i = 0; i < p->n; i++) {
-        buf_put_be64(out, p->flight[i].hash);
-        buf_put_be64(out, p->flight[i].id);
-        buf_put_u8(out, p->flight[i].confirmed);
+        buf_put_be64(out, p->in_flight[i].hash);
+        buf_put_be64(out, p->in_flight[i].id);
+        buf_put_u8(out, p->in_flight[i].confirmed);
     }
 }
 
@@ -90,7 +91,7 @@ static bool rewrite(struct journal *j)
     int fd = -1, err;
 
     put_record(&all, j->whose, NULL);
-    json_object_foreach (j->places, name, place)
+    json_object_foreach (j->index, name, place)
         if (j->pages[json_integer_value(place)]->mark != 0)
             put_record(&all, name, j->pages[json_integer_value(place)]);
     err = file_replace_keep(j->path, all.data, all.len, &fd);
@@ -98,7 +99,7 @@ static bool rewrite(struct journal *j)
     j->size_max = 2 * j->size + SLACK;
     buf_fini(&all);
     if (err != 0)
-        return said(j, strerror(errno));
+        return fail(j, strerror(errno));
     (void)flock(fd, LOCK_EX | LOCK_NB);
     close(j->fd);
     j->fd = fd;
@@ -114,9 +115,9 @@ bool journal_write(struct journal *j, const char *name, bool sync)
         return rewrite(j);
     put_record(&record, name, journal_page(j, name));
     ok = file_pwrite_all(j->fd, record.data, record.len, j->size) == 0 && (!sync || fdatasync(j->fd) == 0);
-    j->size += ok ? record.len : 0; /* a hole would hide the records behind it */
+    j->size += ok ? record.len : 0; /* a hole would hide later records */
     buf_fini(&record);
-    return ok || said(j, strerror(errno));
+    return ok || fail(j, strerror(errno));
 }
 
 /* ---- reading ---- */
@@ -145,16 +146,16 @@ static bool read_page(struct reader *r, struct journal_page *p)
         *numbers[i] = reader_uvarint(r);
     flags = reader_u8(r);
     p->acking = flags & ACKING;
-    p->target_had = flags & TARGET_HAD;
+    p->target_nonempty = flags & TARGET_NONEMPTY;
     n = reader_uvarint(r);
-    if (n > JOURNAL_FLIGHT_MAX)
+    if (n > JOURNAL_BATCH_MAX)
         return false;
-    mem_free(p->flight);
-    p->flight = mem_calloc(n + 1, sizeof(p->flight[0]));
+    mem_free(p->in_flight);
+    p->in_flight = mem_calloc(n + 1, sizeof(p->in_flight[0]));
     for (p->n = 0; p->n < n; p->n++) {
-        p->flight[p->n].hash = reader_be64(r);
-        p->flight[p->n].id = reader_be64(r);
-        p->flight[p->n].confirmed = reader_u8(r) != 0;
+        p->in_flight[p->n].hash = reader_be64(r);
+        p->in_flight[p->n].id = reader_be64(r);
+        p->in_flight[p->n].confirmed = reader_u8(r) != 0;
     }
     return !r->bad;
 }
@@ -168,14 +169,14 @@ static bool read_records(struct journal *j, struct slice bytes)
     if (bytes.len == 0)
         return true;
     if (!next_record(&file, &name, &page))
-        return said(j, "it is corrupt or not a journal");
+        return fail(j, "it is corrupt or not a journal");
     if (!slice_eq(name, slice_str(j->whose)))
-        return said(j,
+        return fail(j,
                     "it belongs to a migration between other servers; specify another file with --journal");
     while (ok && next_record(&file, &name, &page)) {
         char *text = mem_strdup_slice(name);
 
-        ok = read_page(&page, journal_page(j, text)) || said(j, "it is corrupt");
+        ok = read_page(&page, journal_page(j, text)) || fail(j, "it is corrupt");
         mem_free(text);
     }
     return ok;
@@ -189,11 +190,11 @@ static bool load(struct journal *j)
 
     j->fd = open(j->path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (j->fd < 0)
-        return said(j, strerror(errno));
+        return fail(j, strerror(errno));
     if (flock(j->fd, LOCK_EX | LOCK_NB) < 0)
-        return said(j, "another gomsgctl is using it");
+        return fail(j, "another gomsgctl is using it");
     err = file_read(j->path, FILE_MAX, &bytes);
-    ok = err == 0 ? read_records(j, buf_slice(&bytes)) : said(j, err_text(err));
+    ok = err == 0 ? read_records(j, buf_slice(&bytes)) : fail(j, err_text(err));
     buf_fini(&bytes);
     return ok;
 }
@@ -204,7 +205,7 @@ struct journal *journal_open(const char *path, const char *whose)
 
     j->path = mem_strdup(path);
     j->whose = mem_strdup(whose);
-    j->places = json_object();
+    j->index = json_object();
     if (load(j) && rewrite(j))
         return j;
     journal_close(j, false);
@@ -235,11 +236,11 @@ void journal_close(struct journal *j, bool done)
     if (j->fd >= 0)
         close(j->fd);
     for (size_t i = 0; i < j->count; i++) {
-        mem_free(j->pages[i]->flight);
+        mem_free(j->pages[i]->in_flight);
         mem_free(j->pages[i]);
     }
     mem_free(j->pages);
-    json_decref(j->places);
+    json_decref(j->index);
     mem_free(j->path);
     mem_free(j->whose);
     mem_free(j);

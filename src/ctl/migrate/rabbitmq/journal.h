@@ -1,5 +1,5 @@
-/* The journal of a move between two AMQP servers: for each queue what was moved, and which messages are
- * in flight. A later run reads it to know the messages that the source delivers again. One thread. */
+/* The journal of a migration between two AMQP servers. It records each queue's progress and in-flight
+ * messages, so that a later run recognizes the messages that the source redelivers. Single-threaded. */
 #ifndef GM_CTL_MIGRATE_RABBITMQ_JOURNAL_H
 #define GM_CTL_MIGRATE_RABBITMQ_JOURNAL_H
 
@@ -7,33 +7,36 @@
 
 #include "base/buf.h"
 
-enum { JOURNAL_FLIGHT_MAX = 1000 };
+enum { JOURNAL_BATCH_MAX = 1000 };
 
 struct journal_entry {
     uint64_t hash;  /* of the message */
-    uint64_t id;    /* that it carries to the target */
+    uint64_t id;    /* deduplication id sent to the target */
     bool confirmed; /* by the target, and counted */
 };
 
-/* One queue. Zero: nothing was moved yet. */
+/* The state of one queue. All zero until something is moved. */
 struct journal_page {
-    uint64_t mark; /* random; tells this move's messages from others at the target */
+    uint64_t mark; /* random; identifies this migration's messages at the target */
     uint64_t moved, bytes, sum, maybe_twice;
-    uint64_t next_offset;         /* of a stream: the first one that is not wholly done */
-    uint64_t target_depth;        /* before the flight */
-    bool acking;                  /* the source may have been told to drop the flight */
-    bool target_had;              /* messages, before the first was moved */
-    struct journal_entry *flight; /* owned array */
+    uint64_t next_offset;            /* streams: first offset not fully migrated */
+    uint64_t target_depth;           /* before the in-flight batch */
+    bool acking;                     /* the in-flight batch may have been acked at the source */
+    bool target_nonempty;            /* the target had messages before the migration */
+    struct journal_entry *in_flight; /* owned array */
     size_t n;
 };
 
-/* `whose` names the two servers; the journal of others is refused. NULL: it was said why. */
+/* `whose` names the two servers; a journal for other servers is rejected. Prints the error and returns NULL
+ * on failure. */
 struct journal *journal_open(const char *path, const char *whose);
-/* The page of that name, a new one if need be; borrowed until journal_close. */
+/* Finds or creates the named page. It is borrowed until journal_close. */
 struct journal_page *journal_page(struct journal *j, const char *name);
-/* Writes the page; with `sync` it outlives the machine, else the process. False: it was said why. */
+/* Writes the page. It survives a process crash, and with `sync` a machine crash. Prints the error on
+ * failure. */
 bool journal_write(struct journal *j, const char *name, bool sync);
-/* `done`: the move has ended well, so only the places in streams are kept; without any the file goes. */
+/* `done` means that the migration succeeded: only stream offsets are kept, and without any the file is
+ * deleted. */
 void journal_close(struct journal *j, bool done);
 
 #endif

@@ -13,7 +13,7 @@ enum { USUAL_PORT = 15672, TLS_PORT = 15671, REASON_MAX = 300 };
 
 /* ---- the management API ---- */
 
-static void say_status(const struct amqp_door *door, int status, const json_t *answer)
+static void say_status(const struct amqp_endpoint *door, int status, const json_t *answer)
 {
     const char *reason = json_string_value(json_object_get(answer, "reason"));
     char *text = render_name(reason == NULL ? SLICE_LIT("no reason is given")
@@ -25,7 +25,7 @@ static void say_status(const struct amqp_door *door, int status, const json_t *a
 }
 
 /* *ret_answer is owned, and may be NULL. */
-static int request(const struct amqp_door *door, const char *body, json_t **ret_answer)
+static int request(const struct amqp_endpoint *door, const char *body, json_t **ret_answer)
 {
     struct wire w = {0};
     int port = door->options->tls ? TLS_PORT : USUAL_PORT;
@@ -55,7 +55,7 @@ static json_t *get_here(const struct ctl_options *o, int *ret_code)
     return definitions;
 }
 
-json_t *management_get(const struct amqp_door *door, int *ret_code)
+json_t *management_get(const struct amqp_endpoint *door, int *ret_code)
 {
     json_t *definitions = NULL;
 
@@ -74,14 +74,14 @@ json_t *management_get(const struct amqp_door *door, int *ret_code)
     return NULL;
 }
 
-bool management_add(const struct amqp_door *door, const json_t *definitions, int *ret_code)
+bool management_add(const struct amqp_endpoint *door, const json_t *definitions, int *ret_code)
 {
     char *words[] = {(char[]){"definitions"}, (char[]){"import"}, json_dumps(definitions, JSON_COMPACT)};
     json_t *answer = NULL;
 
     CHECK(words[2] != NULL);
     if (door->address == NULL)
-        mem_free(client_ask(door->options, 3, words, false, ret_code));
+        mem_free(client_call(door->options, 3, words, false, ret_code));
     else
         *ret_code = request(door, words[2], &answer);
     json_decref(answer);

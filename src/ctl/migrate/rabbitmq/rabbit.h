@@ -1,11 +1,11 @@
-/* `gomsgctl import rabbitmq` and `export rabbitmq`: definitions and messages move between this cluster and
- * a running RabbitMQ. One thread. */
+/* `gomsgctl import rabbitmq` and `export rabbitmq`: migrates definitions and messages between this cluster
+ * and a running RabbitMQ. Single-threaded. */
 #ifndef GM_CTL_MIGRATE_RABBITMQ_RABBIT_H
 #define GM_CTL_MIGRATE_RABBITMQ_RABBIT_H
 
 #include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
-int rabbit_main(const struct ctl_line *l, const struct verb *v); /* the exit code */
+int rabbit_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
 
 #endif

@@ -1,11 +1,11 @@
-/* Many keys are read at once on both sides, in rounds: the first asks for type and time to live, each further
- * one for the next page of every value that has more. Only one answer is in memory at a time.
+/* Reads many keys from both sides in pipelined rounds. The first round fetches type and TTL, and each later
+ * round the next page of every unfinished value. Only one reply is in memory at a time.
  *
- * A sum covers database, name, type, whether there is a time to live, and the value. Elements in an order are
- * chained and those of sets and hashes added up, so neither encodings nor the ends of pages matter.
+ * A checksum covers database, name, type, presence of a TTL, and value. Hashes of ordered elements are
+ * chained, and those of set and hash elements are added, so encodings and page boundaries do not matter.
  *
- * A key that differs is read again: it or a field may have expired between two answers, and a scan may give
- * an element twice. */
+ * A key that differs is reread: it or a field may have expired between two replies, and a scan may return an
+ * element twice. */
 #include "ctl/migrate/redis/checksum.h"
 
 #include <hiredis/hiredis.h>
@@ -17,7 +17,7 @@
 #include "ctl/client/client.h"
 
 enum { PAGE_BYTES = 64 << 10, PAGE_ELEMENTS = 256, ATTEMPTS = 3, FAILURES_MAX = 5 };
-enum { NO_KEY = -2 /* of PTTL */, EXPIRING_MS = 2000 /* the two clocks may differ by this */ };
+enum { NO_KEY = -2 /* PTTL reply */, EXPIRING_MS = 2000 /* allowed clock skew */ };
 
 enum step { HEAD, STRING, LIST, SET, HASH, ZSET, STREAM, DONE };
 
@@ -43,50 +43,51 @@ struct checksum {
     const char *target;    /* borrowed */
     struct link *links;    /* owned */
     size_t links_count;
-    struct reading readings[2 * CHECKSUM_KEYS_MAX]; /* there and here, key after key */
-    const struct reading *failed;                   /* borrowed: one of them */
+    struct reading readings[2 * CHECKSUM_KEYS_MAX]; /* source, then target, for each key */
+    const struct reading *failed;                   /* borrowed; points into `readings` */
     char why[200];
 };
 
 /* ---- sums ---- */
 
-static uint64_t with_bytes(uint64_t sum, const void *data, size_t len)
+static uint64_t mix_bytes(uint64_t sum, const void *data, size_t len)
 {
     return siphash13(data, len, sum, 0);
 }
 
-static uint64_t with_number(uint64_t sum, uint64_t n)
+static uint64_t mix_number(uint64_t sum, uint64_t n)
 {
     uint8_t bytes[8];
 
     be64_put(bytes, n);
-    return with_bytes(sum, bytes, sizeof(bytes));
+    return mix_bytes(sum, bytes, sizeof(bytes));
 }
 
-static uint64_t with_reply(uint64_t sum, const redisReply *r)
+static uint64_t mix_reply(uint64_t sum, const redisReply *r)
 {
     if (r->type != REDIS_REPLY_ARRAY)
-        return with_bytes(sum, r->str != NULL ? r->str : "", r->len);
-    sum = with_number(sum, r->elements);
+        return mix_bytes(sum, r->str != NULL ? r->str : "", r->len);
+    sum = mix_number(sum, r->elements);
     for (size_t i = 0; i < r->elements; i++)
-        sum = with_reply(sum, r->element[i]);
+        sum = mix_reply(sum, r->element[i]);
     return sum;
 }
 
-/* As a number: versions of Redis spell a score differently, and some encodings lose the sign of 0. */
-static uint64_t with_score(uint64_t sum, const redisReply *r)
+/* Hashes the numeric value: Redis versions format scores differently, and some encodings lose the sign of
+ * 0. */
+static uint64_t mix_score(uint64_t sum, const redisReply *r)
 {
     double score = r->str != NULL ? strtod(r->str, NULL) : 0;
     uint64_t bits = 0;
 
     if (score != 0)
         memcpy(&bits, &score, sizeof(bits));
-    return with_number(sum, bits);
+    return mix_number(sum, bits);
 }
 
 /* ---- one key ---- */
 
-static void ask(const struct reading *g)
+static void request_page(const struct reading *g)
 {
     const uint8_t *key = g->key.data;
     size_t len = g->key.len;
@@ -120,8 +121,8 @@ static void ask(const struct reading *g)
     }
 }
 
-/* These return false for an answer of another shape than expected. */
-static bool take_head(struct reading *g, const redisReply *type, const redisReply *ttl)
+/* These return false if the reply has an unexpected shape. */
+static bool on_head(struct reading *g, const redisReply *type, const redisReply *ttl)
 {
     static const char *const types[] = {[STRING] = "string", [LIST] = "list", [SET] = "set",
                                         [HASH] = "hash",     [ZSET] = "zset", [STREAM] = "stream"};
@@ -129,23 +130,23 @@ static bool take_head(struct reading *g, const redisReply *type, const redisRepl
     if (type->type != REDIS_REPLY_STATUS || ttl->type != REDIS_REPLY_INTEGER)
         return false;
     g->ttl_ms = ttl->integer;
-    g->sum = with_number(with_reply(g->sum, type), g->ttl_ms >= 0);
+    g->sum = mix_number(mix_reply(g->sum, type), g->ttl_ms >= 0);
     g->step = STRING;
     while (g->step < DONE && strcmp(type->str, types[g->step]) != 0)
         g->step++;
     return true;
 }
 
-static bool take_bytes(struct reading *g, const redisReply *r)
+static bool on_bytes(struct reading *g, const redisReply *r)
 {
-    g->sum = with_reply(g->sum, r);
+    g->sum = mix_reply(g->sum, r);
     g->at += PAGE_BYTES;
     if (r->len < PAGE_BYTES)
         g->step = DONE;
     return r->type == REDIS_REPLY_STRING;
 }
 
-static bool take_scan(struct reading *g, const redisReply *r)
+static bool on_scan(struct reading *g, const redisReply *r)
 {
     size_t width = g->step == HASH ? 2 : 1;
     const redisReply *page;
@@ -154,9 +155,9 @@ static bool take_scan(struct reading *g, const redisReply *r)
         return false;
     page = r->element[1];
     for (size_t i = 0; i + width <= page->elements; i += width) {
-        uint64_t one = with_reply(0, page->element[i]);
+        uint64_t one = mix_reply(0, page->element[i]);
 
-        g->sum += width == 2 ? with_reply(one, page->element[i + 1]) : one;
+        g->sum += width == 2 ? mix_reply(one, page->element[i + 1]) : one;
     }
     g->at = strtoull(r->element[0]->str, NULL, 10);
     if (g->at == 0)
@@ -164,8 +165,8 @@ static bool take_scan(struct reading *g, const redisReply *r)
     return true;
 }
 
-/* Redis before 6.2 has no range that leaves its start out. */
-static bool go_behind(struct reading *g, const redisReply *entry)
+/* Redis before 6.2 has no exclusive ranges, so compute the next id. */
+static bool seek_after(struct reading *g, const redisReply *entry)
 {
     char *end;
 
@@ -180,17 +181,17 @@ static bool go_behind(struct reading *g, const redisReply *entry)
     return true;
 }
 
-static bool take_range(struct reading *g, const redisReply *r)
+static bool on_range(struct reading *g, const redisReply *r)
 {
     bool scored = g->step == ZSET;
 
     for (size_t i = 0; i < r->elements; i++)
-        g->sum = scored && i % 2 == 1 ? with_score(g->sum, r->element[i]) : with_reply(g->sum, r->element[i]);
+        g->sum = scored && i % 2 == 1 ? mix_score(g->sum, r->element[i]) : mix_reply(g->sum, r->element[i]);
     g->at += PAGE_ELEMENTS;
     if (r->elements < PAGE_ELEMENTS * (scored ? 2U : 1U))
         g->step = DONE;
     else if (g->step == STREAM)
-        return go_behind(g, r->element[r->elements - 1]);
+        return seek_after(g, r->element[r->elements - 1]);
     return r->type == REDIS_REPLY_ARRAY;
 }
 
@@ -201,7 +202,7 @@ static bool fail(struct checksum *s, const struct reading *g, const char *why)
     return false;
 }
 
-static bool take(struct checksum *s, struct reading *g)
+static bool read_reply(struct checksum *s, struct reading *g)
 {
     redisReply *r = NULL, *ttl = NULL;
     bool ok = true;
@@ -215,10 +216,10 @@ static bool take(struct checksum *s, struct reading *g)
         ok = fail(s, g, r->str);
     else if (ttl != NULL && ttl->type == REDIS_REPLY_ERROR)
         ok = fail(s, g, ttl->str);
-    else if (!(ttl != NULL                         ? take_head(g, r, ttl)
-               : g->step == STRING                 ? take_bytes(g, r)
-               : g->step == SET || g->step == HASH ? take_scan(g, r)
-                                                   : take_range(g, r)))
+    else if (!(ttl != NULL                         ? on_head(g, r, ttl)
+               : g->step == STRING                 ? on_bytes(g, r)
+               : g->step == SET || g->step == HASH ? on_scan(g, r)
+                                                   : on_range(g, r)))
         ok = fail(s, g, "unexpected reply");
     freeReplyObject(r);
     freeReplyObject(ttl);
@@ -233,7 +234,7 @@ static void drop_links(struct checksum *s)
         redisFree(s->links[--s->links_count].c);
 }
 
-static bool link_up(struct checksum *s, struct reading *g, uint32_t db)
+static bool connect_leader(struct checksum *s, struct reading *g, uint32_t db)
 {
     const struct ctl_options *leader = nodes_leader_of(s->loader->nodes, g->key);
     struct link *l;
@@ -265,7 +266,7 @@ static bool link_up(struct checksum *s, struct reading *g, uint32_t db)
 
 /* ---- many keys ---- */
 
-/* So that all servers work at the same time. An error shows when the answer is read. */
+/* Flushing first lets all servers work in parallel. Errors surface when the reply is read. */
 static void flush(redisContext *c)
 {
     int done = 0;
@@ -274,7 +275,7 @@ static void flush(redisContext *c)
         ;
 }
 
-/* After a failure here the Redis' answers are still taken, so that its connection stays of use. */
+/* After a target failure, the source's replies are still read, so that its connection stays usable. */
 static void read_all(struct checksum *s, redisContext *redis, size_t n)
 {
     bool more = true;
@@ -282,7 +283,7 @@ static void read_all(struct checksum *s, redisContext *redis, size_t n)
     while (more && s->failed == NULL) {
         more = false;
         for (size_t i = 0; i < n; i++)
-            ask(&s->readings[i]);
+            request_page(&s->readings[i]);
         flush(redis);
         for (size_t i = 0; i < s->links_count; i++)
             flush(s->links[i].c);
@@ -291,7 +292,7 @@ static void read_all(struct checksum *s, redisContext *redis, size_t n)
 
             if (g->step == DONE || (s->failed != NULL && g->c != redis))
                 continue;
-            if (!take(s, g) && g->c == redis)
+            if (!read_reply(s, g) && g->c == redis)
                 return;
             more |= g->step != DONE;
         }
@@ -305,11 +306,11 @@ static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, cons
         s->failed = NULL;
         for (size_t i = 0; i < n && s->failed == NULL; i++) {
             struct reading g = {.key = keys[i].name,
-                                .sum = with_bytes(db, keys[i].name.data, keys[i].name.len)};
+                                .sum = mix_bytes(db, keys[i].name.data, keys[i].name.len)};
 
             s->readings[2 * i] = s->readings[2 * i + 1] = g;
             s->readings[2 * i].c = redis;
-            link_up(s, &s->readings[2 * i + 1], db);
+            connect_leader(s, &s->readings[2 * i + 1], db);
         }
         read_all(s, redis, 2 * n);
         if (s->failed == NULL)
@@ -327,7 +328,7 @@ static bool read_keys(struct checksum *s, redisContext *redis, uint32_t db, cons
 
 static uint64_t sum_of(const struct reading *g)
 {
-    return g->ttl_ms == NO_KEY ? 0 : with_number(g->sum, 0);
+    return g->ttl_ms == NO_KEY ? 0 : mix_number(g->sum, 0);
 }
 
 static bool expires(const struct reading *g)
@@ -344,13 +345,13 @@ bool checksum_keys(struct checksum *s, redisContext *redis, uint32_t db, struct 
         if (!read_keys(s, redis, db, keys, n))
             return false;
         for (size_t i = 0; i < n; i++) {
-            const struct reading *there = &s->readings[2 * i];
-            struct checksum_key k = {keys[i].name, sum_of(there), sum_of(there + 1)};
+            const struct reading *src = &s->readings[2 * i];
+            struct checksum_key k = {keys[i].name, sum_of(src), sum_of(src + 1)};
 
-            if (k.there != k.here && expires(there))
-                k.there = k.here = 0;
+            if (k.source != k.target && expires(src))
+                k.source = k.target = 0;
             keys[i] = k;
-            if (k.there != k.here) {
+            if (k.source != k.target) {
                 keys[i] = keys[differing];
                 keys[differing++] = k;
             }

@@ -1,6 +1,5 @@
-/* Each leader answers SYNC with a file of the keys that it leads; what stands between their heads and ends
- * becomes one file. When a partition changes its leader meanwhile, its keys may be missing or there twice,
- * and the file is given up. */
+/* Each leader answers SYNC with an RDB file of its keys; their bodies are concatenated into one file. A
+ * leader change during the export could lose or duplicate keys, so it discards the file. */
 #include "ctl/migrate/redis/export.h"
 
 #include <errno.h>
@@ -22,7 +21,7 @@
 #include "rdb/crc64.h"
 #include "rdb/rdb.h"
 
-enum { HEAD = 9, END = 9 }; /* bytes: magic and version; mark and checksum */
+enum { HEAD = 9, END = 9 }; /* bytes: magic and version; EOF opcode and checksum */
 
 struct writer {
     int fd;
@@ -30,51 +29,53 @@ struct writer {
     struct tally written;
 };
 
-static bool said(const char *what, const char *why)
+static bool fail(const char *what, const char *why)
 {
     fprintf(stderr, "gomsgctl: %s: %s\n", what, why);
     return false;
 }
 
-static bool take_file(struct writer *w, int socket)
+static bool receive_rdb(struct writer *w, int socket)
 {
-    uint64_t len, skip = w->bytes == 0 ? 0 : HEAD; /* the head of the first is that of all */
+    uint64_t len, skip = w->bytes == 0 ? 0 : HEAD; /* keep only the first header */
     char line[256];
 
     if (!fetch_line(socket, line, sizeof(line)))
-        return said("SYNC", "connection lost");
+        return fail("SYNC", "connection lost");
     len = line[0] == '$' ? strtoull(line + 1, NULL, 10) : 0;
     if (len < HEAD + END)
-        return said("SYNC", line[0] == '-' ? line + 1 : "unexpected reply");
+        return fail("SYNC", line[0] == '-' ? line + 1 : "unexpected reply");
     errno = 0;
     if (!fetch_bytes(socket, -1, skip, "exporting") ||
         !fetch_bytes(socket, w->fd, len - skip - END, "exporting") ||
         !fetch_bytes(socket, -1, END, "exporting"))
-        return said("the file", errno != 0 ? strerror(errno) : "connection lost");
+        return fail("the file", errno != 0 ? strerror(errno) : "connection lost");
     w->bytes += len - skip - END;
     return true;
 }
 
-static bool take_node(void *arg, const struct ctl_options *o)
+static bool export_node(void *arg, const struct ctl_options *o)
 {
-    static const char ask[] = "SYNC\r\n";
+    static const char request[] = "SYNC\r\n";
     int code;
     redisContext *c = client_connect(o, false, &code);
     const struct writer *w = arg;
-    /* The functions are the same everywhere. */
+    /* All nodes have the same functions, so only the first sends them. */
     redisReply *r = c == NULL ? NULL : redisCommand(c, "REPLCONF rdb-only %s", w->bytes == 0 ? "1" : "keys");
     bool ok = r != NULL && r->type == REDIS_REPLY_STATUS;
 
     if (c != NULL && !ok)
-        said("REPLCONF", r == NULL ? c->errstr : r->str);
-    ok = ok && (write(c->fd, ask, sizeof(ask) - 1) == sizeof(ask) - 1 || said("SYNC", strerror(errno))) &&
-         take_file(arg, c->fd);
+        fail("REPLCONF", r == NULL ? c->errstr : r->str);
+    ok = ok &&
+         (write(c->fd, request, sizeof(request) - 1) == sizeof(request) - 1 ||
+          fail("SYNC", strerror(errno))) &&
+         receive_rdb(arg, c->fd);
     freeReplyObject(r);
     redisFree(c);
     return ok;
 }
 
-/* Counts what was written, and puts the end behind it. */
+/* Counts the keys written and appends the trailer. */
 static bool end_file(struct writer *w)
 {
     void *p = mmap(NULL, w->bytes, PROT_READ, MAP_SHARED, w->fd, 0);
@@ -86,7 +87,7 @@ static bool end_file(struct writer *w)
     bool ok;
 
     if (p == MAP_FAILED)
-        return said("the file", strerror(errno));
+        return fail("the file", strerror(errno));
     ok = rdb_file_open(&f, all) == 0;
     while (ok && reader_left(&f.r) > 0) {
         ok = rdb_file_next(&f, &item) == 1;
@@ -100,24 +101,24 @@ static bool end_file(struct writer *w)
     rdb_file_close(&f);
     rdb_put_end(&end, crc64(0, all.data, all.len));
     munmap(p, w->bytes);
-    ok = ok ? write(w->fd, end.data, end.len) == (ssize_t)end.len || said("the file", strerror(errno))
-            : said("the file", "the received data is corrupt");
+    ok = ok ? write(w->fd, end.data, end.len) == (ssize_t)end.len || fail("the file", strerror(errno))
+            : fail("the file", "the received data is corrupt");
     w->bytes += end.len;
     buf_fini(&end);
     return ok;
 }
 
-/* ---- the whole ---- */
+/* ---- top level ---- */
 
-/* Who leads what, since when (owned); NULL: no answer, which was said. */
-static char *ask_leaders(const struct ctl_options *o)
+/* Returns each partition's leader and epoch as text (owned), or prints an error and returns NULL. */
+static char *query_leaders(const struct ctl_options *o)
 {
     char *words[] = {(char[]){"cluster"}, (char[]){"partitions"}};
     struct buf text = {0};
     json_t *rows, *row;
     size_t i;
     int code;
-    char *answer = client_ask(o, 2, words, false, &code);
+    char *answer = client_call(o, 2, words, false, &code);
 
     if (answer == NULL)
         return NULL;
@@ -131,13 +132,13 @@ static char *ask_leaders(const struct ctl_options *o)
     return (char *)text.data;
 }
 
-static bool take_all(struct writer *w, const struct ctl_options *o, struct nodes *nodes)
+static bool export_all(struct writer *w, const struct ctl_options *o, struct nodes *nodes)
 {
-    char *before = ask_leaders(o), *after = NULL;
-    bool ok = before != NULL && nodes_each_leader(nodes, take_node, w) && end_file(w);
+    char *before = query_leaders(o), *after = NULL;
+    bool ok = before != NULL && nodes_each_leader(nodes, export_node, w) && end_file(w);
 
     if (ok)
-        after = ask_leaders(o);
+        after = query_leaders(o);
     ok = after != NULL;
     if (ok && strcmp(before, after) != 0) {
         fprintf(stderr,
@@ -149,9 +150,9 @@ static bool take_all(struct writer *w, const struct ctl_options *o, struct nodes
     return ok;
 }
 
-static void tell_end(const struct writer *w, const struct ctl_options *o)
+static void print_summary(const struct writer *w, const struct ctl_options *o)
 {
-    json_t *end = tally_facts(&w->written);
+    json_t *end = tally_to_json(&w->written);
 
     json_object_set_new(end, "file_bytes", json_integer((json_int_t)w->bytes));
     if (o->json)
@@ -170,9 +171,9 @@ int export_rdb_main(const struct ctl_options *o, const char *file)
 
     if (nodes != NULL)
         code =
-            (w.fd >= 0 || said(part, strerror(errno))) && take_all(&w, o, nodes) ? EXIT_DONE : EXIT_REFUSED;
+            (w.fd >= 0 || fail(part, strerror(errno))) && export_all(&w, o, nodes) ? EXIT_DONE : EXIT_REFUSED;
     if (w.fd >= 0 && code == EXIT_DONE && (fsync(w.fd) < 0 || rename(part, file) < 0)) {
-        said(file, strerror(errno));
+        fail(file, strerror(errno));
         code = EXIT_REFUSED;
     }
     if (w.fd >= 0 && code != EXIT_DONE)
@@ -180,7 +181,7 @@ int export_rdb_main(const struct ctl_options *o, const char *file)
     if (w.fd >= 0)
         close(w.fd);
     if (nodes != NULL && code == EXIT_DONE)
-        tell_end(&w, o);
+        print_summary(&w, o);
     nodes_free(nodes);
     mem_free(part);
     return code;

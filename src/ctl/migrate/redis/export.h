@@ -1,4 +1,4 @@
-/* `gomsgctl export`: the keys of this server or cluster as a file that Redis loads. One thread. */
+/* `gomsgctl export`: writes the keys of this server or cluster to an RDB file. Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_EXPORT_H
 #define GM_CTL_MIGRATE_REDIS_EXPORT_H
 

@@ -1,10 +1,10 @@
-/* The Redis sends its file as it would to a replica; its keys are imported. Meanwhile and from then on it
- * tells what it writes: each key that changed is copied again, whole, which needs no command to be understood
- * and is right however often it is done. When the applications have stopped writing there, the last changes
- * are copied, and both sides are compared: the numbers of their keys, and checksums.
+/* Live key migration. Redis sends its RDB file as it would to a replica, and the keys are imported. The
+ * replication stream then shows which keys change, and each is copied again in full. That is idempotent and
+ * needs no knowledge of the commands. After the applications stop writing to the source, the last changes are
+ * copied, and key counts and checksums are compared.
  *
- * An export is the same with the sides swapped, and with each leading node as a source. When a source breaks
- * off, all begin again with new files, and the keys that those no longer have are deleted at the target. */
+ * An export swaps the sides, and each leader node is a source. If a source disconnects, all sources do a full
+ * resync, and keys missing from the new RDB files are deleted at the target. */
 #include "ctl/migrate/redis/follow.h"
 
 #include <errno.h>
@@ -32,9 +32,9 @@
 #include "kv/kv.h"
 
 enum {
-    AT_ONCE = 200,
-    NAP_MS = 20,
-    AGAIN_MS = 300,
+    PIPELINE_DEPTH = 200,
+    IDLE_MS = 20,
+    RETRY_MS = 300,
     SOURCES_MAX = 64,
     FAMILIES_MAX = 1000,
     FAMILIES_SHOWN = 40,
@@ -46,11 +46,11 @@ struct source {
     struct follow *follow;             /* borrowed */
     const struct ctl_options *options; /* borrowed */
     struct replica *replica;           /* owned */
-    redisContext *redis;               /* owned: for what is asked here */
+    redisContext *redis;               /* owned; for queries */
     struct import_file file;
-    uint32_t db;   /* that is selected there */
-    bool absolute; /* it knows PEXPIRETIME */
-    bool done;     /* all up to its mark is copied */
+    uint32_t db;   /* selected on `redis` */
+    bool absolute; /* supports PEXPIRETIME */
+    bool done;     /* copied up to the cut-over mark */
 };
 
 struct follow {
@@ -60,13 +60,13 @@ struct follow {
     struct source sources[SOURCES_MAX];
     size_t count;
     struct loader loader;
-    /* The keys that the target was given are in these files of the last beginning, or in `sent`. */
+    /* Every key sent to the target is in these RDB files from the last full sync, or in `sent`. */
     struct slice files[SOURCES_MAX];
     size_t file_count;
     struct names sent;
     bool exporting, no_checksum;
-    bool hopeless;   /* to begin again */
-    uint64_t copied; /* keys that changed */
+    bool unrecoverable; /* a resync cannot help */
+    uint64_t copied;    /* keys that changed */
 };
 
 static const char *source_name(const struct follow *f)
@@ -79,7 +79,7 @@ static const char *target_name(const struct follow *f)
     return f->exporting ? f->transfer.peer.server : "this server";
 }
 
-static bool said(const struct source *s, const redisReply *r)
+static bool fail(const struct source *s, const redisReply *r)
 {
     fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options),
             r == NULL        ? s->redis->errstr
@@ -90,7 +90,7 @@ static bool said(const struct source *s, const redisReply *r)
 
 /* ---- keys that changed ---- */
 
-static void ask(struct source *s, uint32_t db, struct slice key)
+static void request_dump(struct source *s, uint32_t db, struct slice key)
 {
     if (db != s->db)
         redisAppendCommand(s->redis, "SELECT %d", (int)db);
@@ -99,7 +99,7 @@ static void ask(struct source *s, uint32_t db, struct slice key)
     redisAppendCommand(s->redis, "DUMP %b", key.data, key.len);
 }
 
-static bool place(struct source *s, uint32_t db, struct slice key, int64_t time, struct slice payload)
+static bool restore_key(struct source *s, uint32_t db, struct slice key, int64_t time, struct slice payload)
 {
     struct rdb_item item = {.what = RDB_KEY, .db = db, .key = key};
     struct reader r, ahead;
@@ -112,11 +112,11 @@ static bool place(struct source *s, uint32_t db, struct slice key, int64_t time,
         if (rdb_value_skip(&ahead, item.type, &item.value_bytes) == 0)
             return loader_key(&s->follow->loader, &item);
     }
-    loader_leave_out(&s->follow->loader, db, key, "unknown value encoding");
+    loader_skip(&s->follow->loader, db, key, "unknown value encoding");
     return true;
 }
 
-static bool take_answer(struct source *s, uint32_t db, struct slice key)
+static bool read_dump(struct source *s, uint32_t db, struct slice key)
 {
     redisReply *time = NULL, *value = NULL;
     bool ok;
@@ -124,7 +124,7 @@ static bool take_answer(struct source *s, uint32_t db, struct slice key)
     if (db != s->db) {
         ok = redisGetReply(s->redis, (void **)&value) == REDIS_OK && value->type == REDIS_REPLY_STATUS;
         if (!ok)
-            said(s, value);
+            fail(s, value);
         freeReplyObject(value);
         if (!ok)
             return false;
@@ -132,24 +132,24 @@ static bool take_answer(struct source *s, uint32_t db, struct slice key)
     }
     s->db = db;
     if (redisGetReply(s->redis, (void **)&time) != REDIS_OK || time->type != REDIS_REPLY_INTEGER)
-        ok = said(s, time);
+        ok = fail(s, time);
     else if (redisGetReply(s->redis, (void **)&value) != REDIS_OK ||
              (value->type != REDIS_REPLY_STRING && value->type != REDIS_REPLY_NIL))
-        ok = said(s, value);
+        ok = fail(s, value);
     else
         ok = value->type == REDIS_REPLY_NIL
                  ? loader_delete(&s->follow->loader, db, key)
-                 : place(s, db, key, time->integer, slice_of(value->str, value->len));
+                 : restore_key(s, db, key, time->integer, slice_of(value->str, value->len));
     freeReplyObject(time);
     freeReplyObject(value);
     s->follow->copied++;
     return ok;
 }
 
-/* The connection for questions may have been idle for long. */
-static bool renew(struct source *s)
+/* The query connection may have been closed while idle. */
+static bool reconnect(struct source *s)
 {
-    int renewed = replica_renew(s->options, &s->redis);
+    int renewed = replica_reconnect(s->options, &s->redis);
 
     if (renewed > 0)
         s->db = 0;
@@ -158,23 +158,23 @@ static bool renew(struct source *s)
 
 static bool copy(struct source *s, const struct names *changed)
 {
-    struct reader asked = reader_of(buf_slice(&changed->all)), told = asked;
+    struct reader asked = reader_of(buf_slice(&changed->all)), answered = asked;
     uint32_t db, selected;
     struct slice key;
 
-    if (!renew(s))
+    if (!reconnect(s))
         return false;
-    while (reader_left(&told) > 0) {
+    while (reader_left(&answered) > 0) {
         selected = s->db;
-        for (int i = 0; i < AT_ONCE && reader_left(&asked) > 0; i++) {
+        for (int i = 0; i < PIPELINE_DEPTH && reader_left(&asked) > 0; i++) {
             names_split_key(reader_lslice(&asked), &db, &key);
             names_add_key(&s->follow->sent, db, key);
-            ask(s, db, key);
+            request_dump(s, db, key);
         }
-        s->db = selected; /* the answers go the same way */
-        while (told.p < asked.p) {
-            names_split_key(reader_lslice(&told), &db, &key);
-            if (!take_answer(s, db, key))
+        s->db = selected; /* the replies repeat the same SELECTs */
+        while (answered.p < asked.p) {
+            names_split_key(reader_lslice(&answered), &db, &key);
+            if (!read_dump(s, db, key))
                 return false;
         }
     }
@@ -185,22 +185,22 @@ static bool mark(struct source *s)
 {
     const struct follow *f = s->follow;
     char key[48];
-    uint64_t chance;
+    uint64_t nonce;
 
-    do { /* until the source leads it */
-        rand_secure(&chance, sizeof(chance));
-        snprintf(key, sizeof(key), "gomsg-cut-over-%016llx", (unsigned long long)chance);
+    do { /* until the key belongs to this source */
+        rand_secure(&nonce, sizeof(nonce));
+        snprintf(key, sizeof(key), "gomsg-cut-over-%016llx", (unsigned long long)nonce);
     } while (f->exporting && nodes_leader_of(f->leaders, slice_str(key)) != s->options);
-    return renew(s) && replica_mark(s->replica, s->redis, key);
+    return reconnect(s) && replica_mark(s->replica, s->redis, key);
 }
 
-static bool take_changes(struct source *s, struct names *changed, bool *busy)
+static bool copy_changes(struct source *s, struct names *changed, bool *busy)
 {
     bool reached = replica_take(s->replica, changed), ok;
 
-    if (replica_trouble(s->replica) != NULL) {
-        fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options), replica_trouble(s->replica));
-        s->follow->hopeless |= replica_was_emptied(s->replica);
+    if (replica_error(s->replica) != NULL) {
+        fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options), replica_error(s->replica));
+        s->follow->unrecoverable |= replica_was_emptied(s->replica);
         return false;
     }
     ok = changed->index.count == 0 || copy(s, changed);
@@ -226,11 +226,11 @@ static bool follow(struct follow *f)
         }
         done = true;
         for (size_t i = 0; i < f->count && ok; i++) {
-            ok = take_changes(&f->sources[i], &changed, &busy);
+            ok = copy_changes(&f->sources[i], &changed, &busy);
             done &= f->sources[i].done;
         }
         if (!busy && !done)
-            (void)poll(NULL, 0, NAP_MS);
+            (void)poll(NULL, 0, IDLE_MS);
     }
     names_fini(&changed);
     return ok;
@@ -238,17 +238,17 @@ static bool follow(struct follow *f)
 
 /* ---- comparing ---- */
 
-/* There is the source, here the target. */
-enum { THERE, HERE, SUM_THERE, SUM_HERE, DIFFERING, FIGURES };
+/* Indexes of the statistics kept for each key prefix. */
+enum { SOURCE, TARGET, SUM_SOURCE, SUM_TARGET, DIFFERING, STATS };
 
-/* Keys by what stands in front of their first colon. */
+/* Key statistics grouped by family: the prefix up to the first colon. */
 struct families {
-    json_t *counts; /* name: an array of FIGURES */
-    size_t side;    /* that is counted now */
+    json_t *counts; /* maps a prefix to an array of STATS numbers */
+    size_t side;    /* the side being counted */
     unsigned databases;
     struct checksum *checksum;   /* owned; NULL: values are not read now */
     uint64_t differing;          /* keys */
-    struct buf named;            /* the first of them */
+    struct buf named;            /* names of the first differing keys */
     const struct follow *follow; /* borrowed */
     uint64_t counted[2];         /* by side */
     struct progress bar;
@@ -272,14 +272,14 @@ static json_t *family_of(struct families *s, struct slice key)
     return counts;
 }
 
-static uint64_t figure(const json_t *family, size_t which)
+static uint64_t stat_of(const json_t *family, size_t which)
 {
     return (uint64_t)json_integer_value(json_array_get(family, which));
 }
 
 static void add(json_t *family, size_t which, uint64_t n)
 {
-    json_integer_set(json_array_get(family, which), (json_int_t)(figure(family, which) + n));
+    json_integer_set(json_array_get(family, which), (json_int_t)(stat_of(family, which) + n));
 }
 
 static void count_key(struct families *s, unsigned db, const struct checksum_key *k)
@@ -289,11 +289,11 @@ static void count_key(struct families *s, unsigned db, const struct checksum_key
 
     add(family, s->side, 1);
     s->counted[s->side]++;
-    if (s->side == THERE)
-        progress_look(&s->bar, s->counted[THERE], s->counted[THERE]);
-    add(family, SUM_THERE, k->there);
-    add(family, SUM_HERE, k->here);
-    if (k->there == k->here)
+    if (s->side == SOURCE)
+        progress_update(&s->bar, s->counted[SOURCE], s->counted[SOURCE]);
+    add(family, SUM_SOURCE, k->source);
+    add(family, SUM_TARGET, k->target);
+    if (k->source == k->target)
         return;
     add(family, DIFFERING, 1);
     if (s->differing++ >= KEYS_NAMED)
@@ -332,8 +332,8 @@ static bool select_database(redisContext *c, unsigned db)
     return ok;
 }
 
-/* False: it was said why. */
-static bool count_keys(struct families *s, redisContext *c, const char *whose)
+/* Prints the error on failure. */
+static bool count_keys(struct families *s, redisContext *c, const char *label)
 {
     char *cursor = mem_strdup("0");
     bool ok = true;
@@ -344,7 +344,7 @@ static bool count_keys(struct families *s, redisContext *c, const char *whose)
 
             ok = r != NULL && r->type == REDIS_REPLY_ARRAY && r->elements == 2 && r->element[0]->str != NULL;
             if (!ok)
-                fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", whose,
+                fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", label,
                         r == NULL        ? c->errstr
                         : r->str != NULL ? r->str
                                          : "unexpected reply");
@@ -356,11 +356,11 @@ static bool count_keys(struct families *s, redisContext *c, const char *whose)
     }
     mem_free(cursor);
     if (ok && c->err != 0)
-        fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", whose, c->errstr);
+        fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", label, c->errstr);
     return ok && c->err == 0;
 }
 
-static bool count_here(void *arg, const struct ctl_options *o)
+static bool count_target(void *arg, const struct ctl_options *o)
 {
     struct families *s = arg;
     int code;
@@ -381,21 +381,21 @@ static int by_count(const void *a, const void *b)
 
 static json_t *row_of(const struct families *s, const char *name, const json_t *family)
 {
-    size_t redis = s->follow->exporting ? HERE : THERE, node = s->follow->exporting ? THERE : HERE;
+    size_t redis = s->follow->exporting ? TARGET : SOURCE, node = s->follow->exporting ? SOURCE : TARGET;
     json_t *row = json_pack("{s:s, s:O, s:O}", "family", name, "there", json_array_get(family, redis), "here",
                             json_array_get(family, node));
 
     if (s->checksum == NULL)
         return row;
     json_object_set_new(row, "there_checksum",
-                        json_sprintf("%016llx", (unsigned long long)figure(family, SUM_THERE + redis)));
+                        json_sprintf("%016llx", (unsigned long long)stat_of(family, SUM_SOURCE + redis)));
     json_object_set_new(row, "here_checksum",
-                        json_sprintf("%016llx", (unsigned long long)figure(family, SUM_THERE + node)));
+                        json_sprintf("%016llx", (unsigned long long)stat_of(family, SUM_SOURCE + node)));
     json_object_set(row, "differing", json_array_get(family, DIFFERING));
     return row;
 }
 
-/* The families with the most keys, those that differ, and all together. */
+/* Returns rows for the largest families, those that differ, and the total. */
 static json_t *rows_of(const struct families *s, bool *ret_missing)
 {
     json_t **all = mem_calloc(json_object_size(s->counts) + 1, sizeof(json_t *)), *rows = json_array(),
@@ -404,8 +404,8 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
     size_t n = 0;
 
     json_object_foreach (s->counts, name, counts) {
-        for (size_t i = 0; i < FIGURES; i++)
-            add(total, i, figure(counts, i));
+        for (size_t i = 0; i < STATS; i++)
+            add(total, i, stat_of(counts, i));
         all[n++] = row_of(s, name, counts);
     }
     qsort(all, n, sizeof(all[0]), by_count);
@@ -416,7 +416,7 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
     }
     json_array_append_new(rows, row_of(s, "all keys", total));
     mem_free(all);
-    *ret_missing = figure(total, HERE) < figure(total, THERE);
+    *ret_missing = stat_of(total, TARGET) < stat_of(total, SOURCE);
     json_decref(total);
     return rows;
 }
@@ -424,23 +424,23 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
 #define COUNTS "family:FAMILY:s|there:REDIS:n|here:HERE:n"
 #define CHECKSUMS "|there_checksum:REDIS-SUM:s|here_checksum:HERE-SUM:s|differing:DIFFERING:n"
 
-/* False: here are fewer keys than there, or some differ, or they could not be read, which was said.
+/* Prints an error and returns false if the target has fewer keys, or keys differ or cannot be read.
  *
- * The Redis is counted last, so that a key that expires in between is not missed here. The checksums are of
- * its keys on both sides: others may be here rightly, as those of another master. */
+ * The source is counted last, so that a key that expires in between is not reported as missing. Checksums
+ * cover only the source's keys, because the target may have others, for example from another master. */
 static bool compare(struct follow *f, const struct ctl_options *o)
 {
     bool cluster = nodes_are_cluster(f->loader.nodes) || (f->exporting && nodes_are_cluster(f->leaders));
     struct families s = {
-        .counts = json_object(), .side = HERE, .databases = cluster ? 1 : KV_DATABASES, .follow = f};
-    bool ok = nodes_each_leader(f->loader.nodes, count_here, &s), missing = false;
+        .counts = json_object(), .side = TARGET, .databases = cluster ? 1 : KV_DATABASES, .follow = f};
+    bool ok = nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
     json_t *rows;
 
-    s.side = THERE;
+    s.side = SOURCE;
     s.checksum = f->no_checksum ? NULL : checksum_new(&f->loader, source_name(f), target_name(f));
-    progress_begin(&s.bar, "comparing", s.counted[HERE]);
+    progress_begin(&s.bar, "comparing", s.counted[TARGET]);
     for (struct source *from = f->sources; ok && from < f->sources + f->count; from++)
-        ok = renew(from) && count_keys(&s, from->redis, replica_name(from->options));
+        ok = reconnect(from) && count_keys(&s, from->redis, replica_name(from->options));
     progress_end(&s.bar);
     if (ok) {
         rows = rows_of(&s, &missing);
@@ -462,7 +462,7 @@ static bool compare(struct follow *f, const struct ctl_options *o)
     return ok && !missing && s.differing == 0;
 }
 
-/* ---- beginning, and beginning again ---- */
+/* ---- full sync and resync ---- */
 
 static void unmap(struct slice file)
 {
@@ -524,8 +524,8 @@ static void add_keys(struct names *to, struct slice bytes)
     rdb_file_close(&file);
 }
 
-/* What the target got before and the new files lack was deleted while nobody listened. A source that comes
- * back without any key has more likely lost them, and the target has the only copy. */
+/* Deletes keys that were sent earlier but are not in the new files: they were deleted while disconnected. A
+ * source that returns empty has more likely lost its data, so the target keeps the only copy. */
 static bool delete_gone(struct follow *f)
 {
     struct names now = {0};
@@ -541,7 +541,7 @@ static bool delete_gone(struct follow *f)
     if (now.index.count == 0 && f->sent.index.count != 0) {
         fprintf(stderr, "gomsgctl: %s is empty after reconnecting; %s keeps its keys\n", source_name(f),
                 target_name(f));
-        f->hopeless = true;
+        f->unrecoverable = true;
         return false;
     }
     for (before = reader_of(buf_slice(&f->sent.all)); ok && reader_left(&before) > 0;) {
@@ -559,7 +559,7 @@ static void forget_sent(struct follow *f)
     names_fini(&f->sent);
 }
 
-/* A failure in here is the target's, which was waited for. */
+/* A failure here is a target failure that was already retried. */
 static bool send_files(struct follow *f)
 {
     bool ok = delete_gone(f);
@@ -570,22 +570,22 @@ static bool send_files(struct follow *f)
         f->files[f->file_count++] = s->file.bytes;
         s->file.bytes = SLICE_NONE;
     }
-    f->hopeless |= !ok;
+    f->unrecoverable |= !ok;
     return ok;
 }
 
-/* After a source broke off. */
-static bool begin_again(struct follow *f)
+/* Does a full resync after a source disconnected. */
+static bool resync(struct follow *f)
 {
     uint64_t until_us =
         clock_mono_us() + (uint64_t)(f->options->timeout_ms != 0 ? f->options->timeout_ms : ANSWER_MS) * 1000;
 
     if (f->loader.fatal != NULL)
         fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->loader.fatal);
-    if (f->hopeless || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes))
+    if (f->unrecoverable || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes))
         return false;
     fprintf(stderr, "gomsgctl: starting a full resync from %s\n", source_name(f));
-    for (int ms = AGAIN_MS; clock_mono_us() < until_us; ms += ms / 2) {
+    for (int ms = RETRY_MS; clock_mono_us() < until_us; ms += ms / 2) {
         close_sources(f);
         (void)poll(NULL, 0, ms);
         if (open_sources(f))
@@ -594,9 +594,9 @@ static bool begin_again(struct follow *f)
     return false;
 }
 
-/* ---- the whole ---- */
+/* ---- top level ---- */
 
-static void say_following(const struct follow *f)
+static void print_synced(const struct follow *f)
 {
     if (!f->transfer.once && !transfer_is_stopping())
         fprintf(stderr,
@@ -611,13 +611,13 @@ static void say_following(const struct follow *f)
 static bool move(struct follow *f)
 {
     const char *where = f->exporting ? "there" : "here";
-    bool news = false;
+    bool new_functions = false;
 
     if (!open_sources(f) || !send_files(f))
         return false;
     transfer_catch_stop();
-    for (say_following(f); !follow(f); say_following(f))
-        if (!begin_again(f))
+    for (print_synced(f); !follow(f); print_synced(f))
+        if (!resync(f))
             return false;
     transfer_release_stop();
     fprintf(stderr, "gomsgctl: all data is %s, including %llu changes: %s\n", where,
@@ -626,14 +626,15 @@ static bool move(struct follow *f)
                 ? "the applications may resume; counting keys on both sides"
                 : "comparing values on both sides; keys written during the comparison will differ");
     for (size_t i = 0; i < f->count; i++)
-        news |= replica_has_news(f->sources[i].replica);
-    if (news)
+        new_functions |= replica_functions_changed(f->sources[i].replica);
+    if (new_functions)
         fprintf(stderr, "gomsgctl: functions changed in %s during the migration: load them %s, too\n",
                 source_name(f), where);
     return compare(f, f->options);
 }
 
-/* A control socket feeds no follower. Owned; NULL: it was said why. */
+/* The control socket cannot serve a replica, so find the Redis listener. Returns its address (owned), or
+ * prints an error and returns NULL. */
 static char *find_port(const struct ctl_options *o, int *ret_code)
 {
     json_t *status = client_status(o, ret_code);
@@ -647,16 +648,16 @@ static char *find_port(const struct ctl_options *o, int *ret_code)
     return address;
 }
 
-int follow_main(const struct ctl_line *l, const struct verb *v)
+int live_migrate_main(const struct ctl_line *l, const struct verb *v)
 {
     struct ctl_options here = l->options;
-    struct follow f = {.options = &here, .exporting = verb_is_of(v, "export")};
+    struct follow f = {.options = &here, .exporting = verb_in_group(v, "export")};
     const struct flag flags[] = {{"--no-checksum", FLAG_SWITCH, 0, 0, &f.no_checksum}, {0}};
     int code = EXIT_UNREACHABLE;
     char *port = NULL;
     redisContext *c;
 
-    if (!transfer_read(&f.transfer, l, v, flags))
+    if (!transfer_parse(&f.transfer, l, v, flags))
         return EXIT_USAGE;
     c = replica_connect(&f.transfer.peer, false);
     if (c == NULL)
@@ -666,9 +667,9 @@ int follow_main(const struct ctl_line *l, const struct verb *v)
         return code;
     if (loader_open(&f.loader, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
         f.loader.pace = &f.transfer;
-        f.loader.times = f.exporting ? LOADER_TIMES_TRIED : LOADER_TIMES_SENT;
+        f.loader.ttls = f.exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
         code = move(&f) && f.loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-        loader_tell_left_out(&f.loader);
+        loader_report_skipped(&f.loader);
         loader_close(&f.loader);
     }
     close_sources(&f);

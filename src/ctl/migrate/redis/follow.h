@@ -1,10 +1,11 @@
-/* `gomsgctl import redis` and `export redis`: keys move between this cluster and a running Redis. One thread. */
+/* `gomsgctl import redis` and `export redis`: live migration of keys between this cluster and a running
+ * Redis. Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_FOLLOW_H
 #define GM_CTL_MIGRATE_REDIS_FOLLOW_H
 
 #include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
-int follow_main(const struct ctl_line *l, const struct verb *v); /* the exit code */
+int live_migrate_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
 
 #endif

@@ -1,5 +1,4 @@
-/* A file is looked at whole before anything is sent, so that one that is damaged or cut short changes
- * nothing. */
+/* Imports an RDB file. The whole file is verified first, so a corrupt or truncated one changes nothing. */
 #include "ctl/migrate/redis/import.h"
 
 #include <errno.h>
@@ -54,11 +53,11 @@ bool import_map(int fd, const char *name, struct import_file *ret)
     return true;
 }
 
-/* A file and its checksum behind it come to 0. Without a checksum, which Redis writes with `rdbchecksum no`,
- * there are eight zeros. */
+/* The CRC over a file including its trailing checksum is 0. With `rdbchecksum no`, Redis writes eight zero
+ * bytes instead. */
 bool import_check(const struct import_file *s)
 {
-    enum { PIECE = 4 << 20 };
+    enum { CHUNK = 4 << 20 };
     struct progress progress;
     uint64_t crc = 0, stored = 0;
     struct rdb_file f;
@@ -76,9 +75,9 @@ bool import_check(const struct import_file *s)
     }
     memcpy(&stored, s->bytes.data + s->bytes.len - MIN_OF(s->bytes.len, sizeof(stored)), sizeof(stored));
     progress_begin(&progress, "checking", s->bytes.len);
-    for (size_t at = 0; at < s->bytes.len && stored != 0; at += PIECE) {
-        crc = crc64(crc, s->bytes.data + at, MIN_OF((size_t)PIECE, s->bytes.len - at));
-        progress_look(&progress, at, 0);
+    for (size_t at = 0; at < s->bytes.len && stored != 0; at += CHUNK) {
+        crc = crc64(crc, s->bytes.data + at, MIN_OF((size_t)CHUNK, s->bytes.len - at));
+        progress_update(&progress, at, 0);
     }
     progress_end(&progress);
     if (crc != 0)
@@ -87,7 +86,7 @@ bool import_check(const struct import_file *s)
     return crc == 0;
 }
 
-static void say_unknown(const struct import_file *s, const struct rdb_item *item)
+static void print_unknown_type(const struct import_file *s, const struct rdb_item *item)
 {
     char *name = render_name(item->key);
 
@@ -112,15 +111,15 @@ bool import_send(struct loader *m, const struct import_file *s)
         else if (item.what == RDB_FUNCTION)
             ok = loader_library(m, item.value);
         else
-            loader_leave_out(m, 0, SLICE_NONE, "module data");
-        progress_look(&progress, (uint64_t)(f.r.p - s->bytes.data), tally_keys(&m->taken));
+            loader_skip(m, 0, SLICE_NONE, "module data");
+        progress_update(&progress, (uint64_t)(f.r.p - s->bytes.data), tally_keys(&m->loaded));
     }
     ok = ok && nodes_finish(m->nodes);
     progress_end(&progress);
     if (m->fatal != NULL)
         fprintf(stderr, "gomsgctl: the server refuses further writes: %s\n", m->fatal);
     if (err == ERR_UNSUPPORTED)
-        say_unknown(s, &item);
+        print_unknown_type(s, &item);
     else if (err != 0)
         fprintf(stderr, "gomsgctl: %s is corrupt\n", s->name);
     rdb_file_close(&f);
@@ -139,7 +138,7 @@ int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv)
     if (!loader_open(&m, o, strcmp(argv[0], "--replace") == 0, &code))
         return code;
     code = import_send(&m, &file) && m.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-    loader_tell(&m, o);
+    loader_report(&m, o);
     loader_close(&m);
     return code;
 }

@@ -1,4 +1,4 @@
-/* `gomsgctl import`: the keys of a Redis become keys of this server or cluster. One thread. */
+/* `gomsgctl import`: loads the keys of an RDB file into this server or cluster. Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_IMPORT_H
 #define GM_CTL_MIGRATE_REDIS_IMPORT_H
 
@@ -6,15 +6,15 @@
 
 struct import_file {
     const char *name;   /* borrowed */
-    struct slice bytes; /* mapped, to the end of the process */
+    struct slice bytes; /* mapped until the process exits */
 };
-/* Of these, false: it was said why. */
+/* These print the error before returning false. */
 bool import_map(int fd, const char *name,
                 struct import_file *ret);       /* takes fd, which may be -1 with errno set */
-bool import_check(const struct import_file *f); /* that it is whole, and of a known version */
-bool import_send(struct loader *m, const struct import_file *f); /* and was all of it read */
+bool import_check(const struct import_file *f); /* verifies checksum and version */
+bool import_send(struct loader *m, const struct import_file *f); /* true if the whole file was read */
 
-/* argv behind "import rdb": a file, and --replace. Returns the exit code. */
+/* argv follows "import rdb": a file and optionally --replace. Returns the exit code. */
 int import_rdb_main(const struct ctl_options *o, int argc, char *const *argv);
 
 #endif

@@ -9,7 +9,7 @@ uint64_t tally_keys(const struct tally *t)
     return n;
 }
 
-json_t *tally_facts(const struct tally *t)
+json_t *tally_to_json(const struct tally *t)
 {
     json_t *facts = json_pack("{s:I}", "keys", (json_int_t)tally_keys(t));
 

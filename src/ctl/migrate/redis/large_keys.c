@@ -8,18 +8,18 @@
 
 enum { PART_BYTES = 128 << 10, PART_ELEMENTS = 512, ATTEMPTS = 1000 };
 
-bool parts_are_for(const struct rdb_item *item)
+bool parts_needed(const struct rdb_item *item)
 {
     enum rdb_kind kind;
 
-    return item->value_bytes >= PARTS_LEAST && !rdb_has_field_times(item->type) &&
+    return item->value_bytes >= PARTS_MIN_BYTES && !rdb_has_field_times(item->type) &&
            rdb_kind_of(item->type, &kind) == 0 && kind >= RDB_LIST && kind <= RDB_HASH;
 }
 
-void parts_answer(struct parts *p, const struct nodes_answer *a)
+void parts_on_reply(struct parts *p, const struct nodes_reply *a)
 {
     p->lost |= a->lost;
-    p->there |= a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
+    p->exists |= a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
     if (a->error != NULL && p->error == NULL)
         p->error = mem_strdup(a->error);
 }
@@ -31,7 +31,7 @@ void parts_fini(struct parts *p)
     p->error = NULL;
 }
 
-/* The elements that were gathered, as a value of their own. */
+/* Sends the buffered elements as a RESTORE payload. */
 static bool send_first(struct parts *p)
 {
     static const uint8_t plain[] = {[RDB_LIST] = RDB_PUT_LIST,
@@ -85,7 +85,7 @@ static bool send_next(struct parts *p)
     return nodes_send(p->nodes, p->item->db, p->tag, argv, n);
 }
 
-/* ERR_CANCELLED: there is no use in going on. */
+/* Returns ERR_CANCELLED if sending should stop. */
 static int send_part(struct parts *p)
 {
     bool ok = p->elements == 0 || (p->begun ? send_next(p) : send_first(p));
@@ -96,7 +96,7 @@ static int send_part(struct parts *p)
     return ok && p->error == NULL ? 0 : ERR_CANCELLED;
 }
 
-static int gather(const struct rdb_element *e, void *arg)
+static int add_element(const struct rdb_element *e, void *arg)
 {
     struct parts *p = arg;
 
@@ -109,7 +109,7 @@ static int gather(const struct rdb_element *e, void *arg)
     return p->part.len < PART_BYTES && p->elements < PART_ELEMENTS ? 0 : send_part(p);
 }
 
-static bool send_time(struct parts *p)
+static bool send_expiry(struct parts *p)
 {
     char at[24];
     int len = snprintf(at, sizeof(at), "%lld", (long long)p->item->expire_at_ms);
@@ -118,7 +118,7 @@ static bool send_time(struct parts *p)
     return p->item->expire_at_ms == 0 || nodes_send(p->nodes, p->item->db, p->tag, argv, 3);
 }
 
-/* False: no node takes anything, which was said. */
+/* Returns false if no node accepts commands; the error was printed. */
 static bool send_all(struct parts *p)
 {
     struct reader r = reader_of(p->item->value);
@@ -126,14 +126,14 @@ static bool send_all(struct parts *p)
 
     mem_free(p->error);
     p->error = NULL;
-    p->begun = p->there = p->lost = false;
+    p->begun = p->exists = p->lost = false;
     p->elements = 0;
     buf_clear(&p->part);
-    err = rdb_value_each(&r, p->item->type, gather, p);
+    err = rdb_value_each(&r, p->item->type, add_element, p);
     if (err == 0)
         err = send_part(p);
     if (err == 0)
-        err = send_time(p) ? 0 : ERR_CANCELLED;
+        err = send_expiry(p) ? 0 : ERR_CANCELLED;
     if (!nodes_finish(p->nodes) || (err == ERR_CANCELLED && p->error == NULL))
         return false;
     if (err != 0 && p->error == NULL)
@@ -141,9 +141,9 @@ static bool send_all(struct parts *p)
     return true;
 }
 
-/* A part that was lost with a leader, or came before another took over, would be missing or stand in the
- * wrong place, so the key begins again; it is replaced when it was made by the attempt before. */
-enum parts_end parts_send(struct parts *p, const struct rdb_item *item, bool replace, char **ret_why)
+/* A leader change can lose or reorder parts, so the key is then resent from the start. It is replaced if an
+ * earlier attempt created it. */
+enum parts_result parts_send(struct parts *p, const struct rdb_item *item, bool replace, char **ret_why)
 {
     bool ok = nodes_finish(p->nodes);
 
@@ -151,15 +151,15 @@ enum parts_end parts_send(struct parts *p, const struct rdb_item *item, bool rep
     p->replace = replace;
     p->ours = false;
     CHECK(rdb_kind_of(item->type, &p->kind) == 0);
-    nodes_hold_order(p->nodes, true);
+    nodes_set_ordered(p->nodes, true);
     for (int i = 0; ok && i < ATTEMPTS && (i == 0 || p->lost); i++)
         ok = send_all(p);
-    nodes_hold_order(p->nodes, false);
+    nodes_set_ordered(p->nodes, false);
     if (!ok)
-        return PARTS_GIVEN_UP;
-    if (p->there)
-        return PARTS_THERE;
+        return PARTS_ABORTED;
+    if (p->exists)
+        return PARTS_EXISTS;
     *ret_why = p->error;
     p->error = NULL;
-    return *ret_why == NULL ? PARTS_TAKEN : PARTS_LEFT_OUT;
+    return *ret_why == NULL ? PARTS_LOADED : PARTS_SKIPPED;
 }

@@ -1,36 +1,36 @@
-/* A large collection goes to its node in parts, so that nobody waits for long: the first by RESTORE, which
- * finds out whether the key is there already, the others by the command that adds elements; its time to live
- * comes last. One thread. */
+/* Sends a large collection in parts, so that it does not stall other clients. The first part uses RESTORE,
+ * which detects an existing key; the others use the type's add command. The TTL is set last.
+ * Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_LARGE_KEYS_H
 #define GM_CTL_MIGRATE_REDIS_LARGE_KEYS_H
 
 #include "ctl/client/redis_cluster.h"
 #include "rdb/rdb.h"
 
-enum { PARTS_LEAST = 1 << 20 }; /* bytes of a collection that is worth it */
+enum { PARTS_MIN_BYTES = 1 << 20 }; /* smallest collection to split */
 
 struct parts {
     struct nodes *nodes; /* borrowed */
-    unsigned tag;        /* of its commands: their answers are for parts_answer */
-    /* private: the collection that is sent now */
+    unsigned tag;        /* pass replies with this tag to parts_on_reply */
+    /* private: the collection being sent */
     const struct rdb_item *item;
     enum rdb_kind kind;
     struct buf part; /* lslices: names, and values or the bytes of scores */
     uint64_t elements;
-    bool replace, begun, ours, there, lost;
+    bool replace, begun, ours, exists, lost;
     char *error; /* owned: the first one */
 };
 
-enum parts_end {
-    PARTS_TAKEN,
-    PARTS_THERE,    /* the key exists, and was not to be replaced */
-    PARTS_LEFT_OUT, /* *ret_why, owned by the caller: why; the key may be there in part */
-    PARTS_GIVEN_UP, /* which was said: no node takes anything */
+enum parts_result {
+    PARTS_LOADED,
+    PARTS_EXISTS,  /* the key exists, and was not to be replaced */
+    PARTS_SKIPPED, /* *ret_why (owned) has the reason; the key may be incomplete */
+    PARTS_ABORTED, /* no node accepts commands; the error was printed */
 };
 
-bool parts_are_for(const struct rdb_item *item);
-enum parts_end parts_send(struct parts *p, const struct rdb_item *item, bool replace, char **ret_why);
-void parts_answer(struct parts *p, const struct nodes_answer *a);
+bool parts_needed(const struct rdb_item *item);
+enum parts_result parts_send(struct parts *p, const struct rdb_item *item, bool replace, char **ret_why);
+void parts_on_reply(struct parts *p, const struct nodes_reply *a);
 void parts_fini(struct parts *p);
 
 #endif

@@ -11,9 +11,9 @@
 #include "ctl/migrate/transfer.h"
 #include "kv/kv.h"
 
-enum { NAMES_MAX = 10 /* keys that are named for each reason */, NAME_MAX_BYTES = 200 };
+enum { NAMES_MAX = 10 /* keys listed per reason */, NAME_MAX_BYTES = 200 };
 
-/* ---- what became of keys ---- */
+/* ---- outcomes ---- */
 
 static struct loader_reason *reason_of(struct loader *m, const char *text)
 {
@@ -31,12 +31,12 @@ static struct loader_reason *reason_of(struct loader *m, const char *text)
     return r;
 }
 
-void loader_leave_out(struct loader *m, uint32_t db, struct slice key, const char *why)
+void loader_skip(struct loader *m, uint32_t db, struct slice key, const char *why)
 {
     struct loader_reason *r;
     char *name;
 
-    if (key.data != NULL && !names_add_key(&m->left_out, db, key)) /* it changed since, and came again */
+    if (key.data != NULL && !names_add_key(&m->skipped, db, key)) /* already counted; resent after a change */
         return;
     r = reason_of(m, why);
     r->keys++;
@@ -47,8 +47,8 @@ void loader_leave_out(struct loader *m, uint32_t db, struct slice key, const cha
     mem_free(name);
 }
 
-/* Errors that the next key would meet, too. */
-static bool ends_all(const char *error)
+/* Whether the error would also affect all later keys. */
+static bool is_fatal(const char *error)
 {
     static const char *const codes[] = {"OOM ",    "MISCONF ", "NOPERM ",
                                         "NOAUTH ", "DENIED ",  "ERR unknown command"};
@@ -59,52 +59,53 @@ static bool ends_all(const char *error)
     return false;
 }
 
-static const char *words_of(const char *error)
+static const char *error_text(const char *error)
 {
     return strncmp(error, "ERR ", 4) == 0 ? error + 4 : error;
 }
 
-/* Tags beside the kinds: of collections in parts, of DEL, FUNCTION and EXISTS; of a hash on trial. */
-enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND, TRIAL };
+/* Reply tags in addition to the RDB kinds: a collection part, DEL, FUNCTION, EXISTS, and the field TTL
+ * probe. */
+enum { PARTS = RDB_KINDS, DELETED, LIBRARY, FOUND, PROBE };
 
-static void judge_trial(struct loader *m, const struct nodes_answer *a)
+static void on_probe_reply(struct loader *m, const struct nodes_reply *a)
 {
     if (a->error == NULL) {
-        m->times = LOADER_TIMES_SENT;
-        m->taken.kinds[RDB_HASH]++;
+        m->ttls = LOADER_TTLS_SEND;
+        m->loaded.kinds[RDB_HASH]++;
     } else if (strstr(a->error, "DUMP payload version") != NULL ||
                strstr(a->error, "Bad data format") != NULL) {
-        m->times = LOADER_TIMES_DROPPED;
+        m->ttls = LOADER_TTLS_DROP;
         fprintf(stderr, "\ngomsgctl: the target refuses hash field TTLs, which need Redis 7.4: copying "
                         "hashes without them\n");
     } else {
-        loader_leave_out(m, a->db, a->key, words_of(a->error));
+        loader_skip(m, a->db, a->key, error_text(a->error));
     }
 }
 
-static void take_answer(void *arg, const struct nodes_answer *a)
+static void on_reply(void *arg, const struct nodes_reply *a)
 {
     struct loader *m = arg;
-    bool there = a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
+    bool exists = a->error != NULL && strncmp(a->error, "BUSYKEY ", 8) == 0;
 
-    if (a->error != NULL && !a->lost && ends_all(a->error) && m->fatal == NULL)
-        m->fatal = mem_strdup(words_of(a->error));
+    if (a->error != NULL && !a->lost && is_fatal(a->error) && m->fatal == NULL)
+        m->fatal = mem_strdup(error_text(a->error));
     if (a->tag == PARTS)
-        parts_answer(&m->parts, a);
-    else if (a->tag == TRIAL)
-        judge_trial(m, a);
+        parts_on_reply(&m->parts, a);
+    else if (a->tag == PROBE)
+        on_probe_reply(m, a);
     else if (a->tag == FOUND || (a->tag == DELETED && a->error == NULL))
         return;
     else if (a->tag == LIBRARY && a->error == NULL)
-        m->taken.libraries++;
+        m->loaded.libraries++;
     else if (a->tag == LIBRARY)
-        loader_leave_out(m, 0, SLICE_NONE, words_of(a->error));
-    else if (a->error == NULL || (there && a->repeated))
-        m->taken.kinds[a->tag]++;
-    else if (there)
+        loader_skip(m, 0, SLICE_NONE, error_text(a->error));
+    else if (a->error == NULL || (exists && a->repeated))
+        m->loaded.kinds[a->tag]++;
+    else if (exists)
         m->existing++;
     else
-        loader_leave_out(m, a->db, a->key, words_of(a->error));
+        loader_skip(m, a->db, a->key, error_text(a->error));
 }
 
 /* ---- sending ---- */
@@ -129,17 +130,17 @@ static bool send_in_parts(struct loader *m, const struct rdb_item *item, enum rd
     char *why = NULL;
 
     switch (parts_send(&m->parts, item, m->replace, &why)) {
-    case PARTS_TAKEN:
-        m->taken.kinds[kind]++;
+    case PARTS_LOADED:
+        m->loaded.kinds[kind]++;
         break;
-    case PARTS_THERE:
+    case PARTS_EXISTS:
         m->existing++;
         break;
-    case PARTS_LEFT_OUT:
-        loader_leave_out(m, item->db, item->key, words_of(why));
+    case PARTS_SKIPPED:
+        loader_skip(m, item->db, item->key, error_text(why));
         mem_free(why);
         break;
-    case PARTS_GIVEN_UP:
+    case PARTS_ABORTED:
         return false;
     }
     return true;
@@ -147,7 +148,7 @@ static bool send_in_parts(struct loader *m, const struct rdb_item *item, enum rd
 
 static bool send_value(struct loader *m, const struct rdb_item *item, enum rdb_kind kind)
 {
-    return parts_are_for(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
+    return parts_needed(item) ? send_in_parts(m, item, kind) : send_whole(m, item, kind);
 }
 
 static int count_field(const struct rdb_element *e, void *count)
@@ -164,7 +165,7 @@ static int put_field(const struct rdb_element *e, void *out)
     return 0;
 }
 
-static bool send_untimed(struct loader *m, const struct rdb_item *item)
+static bool send_without_ttls(struct loader *m, const struct rdb_item *item)
 {
     struct reader r = reader_of(item->value), ahead = r;
     struct rdb_item plain = *item;
@@ -173,14 +174,14 @@ static bool send_untimed(struct loader *m, const struct rdb_item *item)
     bool ok;
 
     if (rdb_value_each(&ahead, item->type, count_field, &count) != 0) {
-        loader_leave_out(m, item->db, item->key, "Bad data format");
+        loader_skip(m, item->db, item->key, "Bad data format");
         return true;
     }
     rdb_put_count(&value, count);
     CHECK(rdb_value_each(&r, item->type, put_field, &value) == 0);
     plain.type = RDB_PUT_HASH;
     plain.value = buf_slice(&value);
-    names_add_key(&m->untimed, item->db, item->key);
+    names_add_key(&m->ttls_dropped, item->db, item->key);
     ok = send_value(m, &plain, RDB_HASH);
     buf_fini(&value);
     return ok;
@@ -200,21 +201,20 @@ bool loader_key(struct loader *m, const struct rdb_item *item)
         return true;
     }
     if (!has_database(m, item->db)) {
-        loader_leave_out(m, item->db, item->key,
-                         item->db < KV_DATABASES ? "a cluster has database 0 only"
-                                                 : "the databases are 0 to 15");
+        loader_skip(m, item->db, item->key,
+                    item->db < KV_DATABASES ? "a cluster has database 0 only" : "the databases are 0 to 15");
         return true;
     }
     CHECK(rdb_kind_of(item->type, &kind) == 0);
     if (item->annotated)
-        loader_leave_out(m, 0, SLICE_NONE, "module data");
+        loader_skip(m, 0, SLICE_NONE, "module data");
     if (m->pace != NULL)
-        transfer_pace(m->pace, item->key.len + item->value.len);
-    if (m->times == LOADER_TIMES_SENT || !rdb_has_field_times(item->type))
+        transfer_throttle(m->pace, item->key.len + item->value.len);
+    if (m->ttls == LOADER_TTLS_SEND || !rdb_has_field_times(item->type))
         return send_value(m, item, kind);
-    if (m->times == LOADER_TIMES_TRIED && !(send_whole(m, item, TRIAL) && nodes_finish(m->nodes)))
+    if (m->ttls == LOADER_TTLS_PROBE && !(send_whole(m, item, PROBE) && nodes_finish(m->nodes)))
         return false;
-    return m->times != LOADER_TIMES_DROPPED || send_untimed(m, item);
+    return m->ttls != LOADER_TTLS_DROP || send_without_ttls(m, item);
 }
 
 bool loader_delete(struct loader *m, uint32_t db, struct slice key)
@@ -240,9 +240,9 @@ bool loader_library(struct loader *m, struct slice code)
     return nodes_send(m->nodes, 0, LIBRARY, argv, m->replace ? 4 : 3);
 }
 
-/* ---- the end ---- */
+/* ---- reporting ---- */
 
-static void tell_untimed(const struct names *hashes)
+static void report_dropped_ttls(const struct names *hashes)
 {
     struct reader r = reader_of(buf_slice(&hashes->all));
 
@@ -261,10 +261,10 @@ static void tell_untimed(const struct names *hashes)
     fprintf(stderr, reader_left(&r) > 0 ? " ...\n" : "\n");
 }
 
-void loader_tell_left_out(const struct loader *m)
+void loader_report_skipped(const struct loader *m)
 {
-    if (m->untimed.index.count != 0)
-        tell_untimed(&m->untimed);
+    if (m->ttls_dropped.index.count != 0)
+        report_dropped_ttls(&m->ttls_dropped);
     for (unsigned i = 0; i < m->reasons_count; i++) {
         const struct loader_reason *r = &m->reasons[i];
         const json_t *name;
@@ -277,9 +277,9 @@ void loader_tell_left_out(const struct loader *m)
     }
 }
 
-void loader_tell(const struct loader *m, const struct ctl_options *o)
+void loader_report(const struct loader *m, const struct ctl_options *o)
 {
-    json_t *end = tally_facts(&m->taken), *left_out = json_array();
+    json_t *end = tally_to_json(&m->loaded), *left_out = json_array();
 
     json_object_set_new(end, "expired", json_integer((json_int_t)m->expired));
     json_object_set_new(end, "there_already", json_integer((json_int_t)m->existing));
@@ -293,7 +293,7 @@ void loader_tell(const struct loader *m, const struct ctl_options *o)
     } else {
         render_object(end);
     }
-    loader_tell_left_out(m);
+    loader_report_skipped(m);
     json_decref(left_out);
     json_decref(end);
 }
@@ -301,7 +301,7 @@ void loader_tell(const struct loader *m, const struct ctl_options *o)
 bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code)
 {
     *m = (struct loader){.replace = replace};
-    m->nodes = nodes_open(o, take_answer, m, ret_code);
+    m->nodes = nodes_open(o, on_reply, m, ret_code);
     m->parts = (struct parts){.nodes = m->nodes, .tag = PARTS};
     return m->nodes != NULL;
 }
@@ -311,8 +311,8 @@ void loader_close(struct loader *m)
     nodes_free(m->nodes);
     parts_fini(&m->parts);
     buf_fini(&m->payload);
-    names_fini(&m->left_out);
-    names_fini(&m->untimed);
+    names_fini(&m->skipped);
+    names_fini(&m->ttls_dropped);
     mem_free(m->fatal);
     for (unsigned i = 0; i < m->reasons_count; i++) {
         mem_free(m->reasons[i].text);

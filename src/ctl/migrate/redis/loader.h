@@ -1,8 +1,7 @@
-/* Keys that are taken over from a Redis: they go to the nodes that lead them, and what became of them is
- * counted.
+/* Writes migrated keys to their leaders and counts the outcomes.
  *
- * A value goes as Redis wrote it, in one RESTORE, and the server reads it; a large collection in parts
- * (large_keys.h). One thread. */
+ * A value is sent in its RDB encoding in one RESTORE; a large collection is sent in parts (large_keys.h).
+ * Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_LOADER_H
 #define GM_CTL_MIGRATE_REDIS_LOADER_H
 
@@ -14,45 +13,46 @@
 
 enum { LOADER_REASONS = 32 };
 
-/* What becomes of the times to live of hash fields. */
-enum loader_times {
-    LOADER_TIMES_SENT,
-    LOADER_TIMES_TRIED,   /* the first hash that has some shows whether the target reads them */
-    LOADER_TIMES_DROPPED, /* it does not */
+/* How hash field TTLs are handled. */
+enum loader_ttls {
+    LOADER_TTLS_SEND,
+    LOADER_TTLS_PROBE, /* the first hash with field TTLs tests target support */
+    LOADER_TTLS_DROP,  /* the target does not support them */
 };
 
 struct loader {
     struct nodes *nodes;   /* owned */
-    bool replace;          /* keys that are here already, too */
-    struct transfer *pace; /* borrowed: its rate holds; NULL: none */
-    struct tally taken;
+    bool replace;          /* overwrite existing keys */
+    struct transfer *pace; /* borrowed; the rate limit, or NULL */
+    struct tally loaded;
     uint64_t expired, existing;
-    struct names left_out; /* of keys */
-    struct loader_reason { /* why they were */
+    struct names skipped;  /* keys */
+    struct loader_reason { /* why keys were skipped */
         char *text;        /* owned */
         uint64_t keys;
-        json_t *names; /* owned array: the first of them */
+        json_t *names; /* owned array: the first key names */
     } reasons[LOADER_REASONS];
     unsigned reasons_count;
-    char *fatal; /* owned: no further key can be taken */
-    enum loader_times times;
-    struct names untimed; /* of hashes that went without them */
+    char *fatal; /* owned; an error that stops the load */
+    enum loader_ttls ttls;
+    struct names ttls_dropped; /* hashes sent without their field TTLs */
     struct parts parts;
     struct buf payload;
 };
 
-/* False: it was said why, and *ret_code is the exit code. */
+/* On failure, prints the error and stores the exit code in *ret_code. */
 bool loader_open(struct loader *m, const struct ctl_options *o, bool replace, int *ret_code);
 void loader_close(struct loader *m);
-/* False, of these three: no further key can be sent, which was said. Answers may come later: nodes_finish. */
+/* These three print an error and return false if no more keys can be sent. nodes_finish waits for the
+ * replies. */
 bool loader_key(struct loader *m, const struct rdb_item *item);
 bool loader_delete(struct loader *m, uint32_t db, struct slice key);
-bool loader_library(struct loader *m, struct slice code); /* of functions */
-/* Waits until a leader answers for the key, which nodes_leader_of knows then. False: given up, as was said. */
+bool loader_library(struct loader *m, struct slice code); /* a function library */
+/* Waits until a leader answers for the key, which updates nodes_leader_of. Prints an error if it gives up. */
 bool loader_find(struct loader *m, uint32_t db, struct slice key);
-void loader_leave_out(struct loader *m, uint32_t db, struct slice key, const char *why);
-/* Facts on standard output, and what was left out on standard error. */
-void loader_tell(const struct loader *m, const struct ctl_options *o);
-void loader_tell_left_out(const struct loader *m); /* the latter only */
+void loader_skip(struct loader *m, uint32_t db, struct slice key, const char *why);
+/* Prints the summary to stdout and the skipped keys to stderr. */
+void loader_report(const struct loader *m, const struct ctl_options *o);
+void loader_report_skipped(const struct loader *m); /* the latter only */
 
 #endif

@@ -6,11 +6,11 @@
 #include "base/map.h"
 
 struct names {
-    struct buf all; /* lslices, in the order in which they came */
+    struct buf all; /* lslices in insertion order */
     struct map index;
 };
 
-/* Names that are keys of databases: the number (uvarint) and the key. */
+/* A key is stored as its database number (uvarint) followed by its name. */
 bool names_add_key(struct names *s, uint32_t db, struct slice key);
 void names_split_key(struct slice name, uint32_t *ret_db, struct slice *ret_key);
 void names_clear(struct names *s);

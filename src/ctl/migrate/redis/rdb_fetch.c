@@ -39,7 +39,7 @@ bool fetch_bytes(int socket, int file, uint64_t len, const char *what)
         errno = n == 0 ? 0 : errno;
         ok = n > 0 && (file < 0 || write(file, piece, (size_t)n) == n);
         done += ok ? (uint64_t)n : 0;
-        progress_look(&progress, done, 0);
+        progress_update(&progress, done, 0);
     }
     progress_end(&progress);
     mem_free(piece);

@@ -1,5 +1,5 @@
-/* Files that a server sends in answer to SYNC and PSYNC: a length and the bytes, without an end. One thread.
- */
+/* Receives the RDB file of a SYNC or PSYNC reply: a length and the bytes, with no trailing CRLF.
+ * Single-threaded. */
 #ifndef GM_CTL_MIGRATE_REDIS_RDB_FETCH_H
 #define GM_CTL_MIGRATE_REDIS_RDB_FETCH_H
 
@@ -7,11 +7,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A line of the answer without its end; empty ones say that there will be one. False: the connection broke.
- */
+/* Reads a line without its terminator, skipping empty keepalive lines. Returns false if the connection
+ * broke. */
 bool fetch_line(int socket, char *line, size_t size);
-/* Copies `len` bytes to where `file` stands; -1: nowhere. `what` is what the progress is called. False:
- * errno, 0 when the connection ended. */
+/* Copies `len` bytes to `file` at its current position, or discards them if it is -1. `what` labels the
+ * progress bar. On failure errno is set, to 0 for EOF. */
 bool fetch_bytes(int socket, int file, uint64_t len, const char *what);
 
 #endif

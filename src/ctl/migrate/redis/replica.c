@@ -20,41 +20,41 @@
 #include "ctl/client/client.h"
 #include "ctl/migrate/redis/rdb_fetch.h"
 
-enum { ACK_US = 1000000, PIECE = 256 << 10, RESUME_MS = 200, SILENCE_S = 60, ID_BYTES = 40 };
+enum { ACK_US = 1000000, CHUNK = 256 << 10, RESUME_MS = 200, SILENCE_S = 60, ID_BYTES = 40 };
 
-/* Where the keys of a command are, as COMMAND tells. */
+/* A command's key positions, from COMMAND. */
 struct command {
     char *name; /* owned */
     int first, last, step;
-    bool ask; /* COMMAND GETKEYS knows */
+    bool getkeys; /* needs COMMAND GETKEYS */
 };
 
 struct replica {
     const struct ctl_options *options; /* borrowed */
-    char id[ID_BYTES + 1];             /* of the history that a Redis sends */
-    redisContext *stream, *asked;
-    struct command *commands; /* owned array, by name */
+    char id[ID_BYTES + 1];             /* Redis replication id */
+    redisContext *stream, *query;
+    struct command *commands; /* owned array, sorted by name */
     size_t commands_count;
     uint32_t db;
     uint64_t acked_us;
     pthread_t thread;
-    bool runs;
-    int end[2]; /* a pipe: closed, the thread ends */
+    bool running;
+    int end[2]; /* pipe; closing it stops the thread */
     pthread_mutex_t lock;
     /* under the lock */
     struct names changed;
     int64_t offset;
-    char *trouble; /* owned */
+    char *error; /* owned */
     bool functions, emptied;
-    int64_t mark_offset; /* of a Redis, if `marked` */
-    char *mark_key;      /* of a node; owned */
-    unsigned mark_pings; /* of a node that takes no write: so many more signs of life */
+    int64_t mark_offset; /* for Redis, if `marked` */
+    char *mark_key;      /* for GoMsg; owned */
+    unsigned mark_pings; /* if GoMsg rejected the mark key: PINGs left to wait for */
     bool marked, reached;
 };
 
 /* ---- connecting ---- */
 
-static bool said(const char *address, const char *why)
+static bool fail(const char *address, const char *why)
 {
     fprintf(stderr, "gomsgctl: %s: %s\n", address, why);
     return false;
@@ -72,13 +72,13 @@ redisContext *replica_connect(const struct ctl_options *o, bool quiet)
     redisReply *r;
     bool ok;
 
-    /* A Redis that prepares its file is silent for seconds, however short the timeout is meant to be. */
+    /* Redis is silent for seconds while it writes its RDB file, so enforce a minimum timeout. */
     if (c != NULL && o->timeout_ms < SILENCE_S * 1000)
         redisSetTimeout(c, (struct timeval){SILENCE_S, 0});
     r = c == NULL ? NULL : redisCommand(c, "PING");
     ok = r != NULL && r->type != REDIS_REPLY_ERROR;
     if (c != NULL && !ok && !quiet)
-        said(replica_name(o), r != NULL ? r->str : c->errstr);
+        fail(replica_name(o), r != NULL ? r->str : c->errstr);
     freeReplyObject(r);
     if (ok)
         return c;
@@ -86,7 +86,7 @@ redisContext *replica_connect(const struct ctl_options *o, bool quiet)
     return NULL;
 }
 
-int replica_renew(const struct ctl_options *o, redisContext **c)
+int replica_reconnect(const struct ctl_options *o, redisContext **c)
 {
     redisReply *r = redisCommand(*c, "PING");
     redisContext *other;
@@ -108,12 +108,12 @@ static int by_name(const void *a, const void *b)
     return strcasecmp(((const struct command *)a)->name, ((const struct command *)b)->name);
 }
 
-static bool ask_commands(struct replica *r, const char *address)
+static bool load_commands(struct replica *r, const char *address)
 {
-    redisReply *all = redisCommand(r->asked, "COMMAND");
+    redisReply *all = redisCommand(r->query, "COMMAND");
 
     if (all == NULL || all->type != REDIS_REPLY_ARRAY) {
-        said(address, all == NULL ? r->asked->errstr : "COMMAND is refused");
+        fail(address, all == NULL ? r->query->errstr : "COMMAND is refused");
         freeReplyObject(all);
         return false;
     }
@@ -128,9 +128,9 @@ static bool ask_commands(struct replica *r, const char *address)
                               .first = (int)row->element[3]->integer,
                               .last = (int)row->element[4]->integer,
                               .step = (int)row->element[5]->integer};
-        c->ask = c->first <= 0 || c->step <= 0;
+        c->getkeys = c->first <= 0 || c->step <= 0;
         for (size_t k = 0; k < row->element[2]->elements; k++)
-            c->ask |= strcmp(row->element[2]->element[k]->str, "movablekeys") == 0;
+            c->getkeys |= strcmp(row->element[2]->element[k]->str, "movablekeys") == 0;
         r->commands_count++;
     }
     freeReplyObject(all);
@@ -140,18 +140,19 @@ static bool ask_commands(struct replica *r, const char *address)
 
 /* ---- the file ---- */
 
-static bool ask_to_sync(int fd, const char *ask, char *line, size_t size)
+static bool send_inline(int fd, const char *request, char *line, size_t size)
 {
-    return send(fd, ask, strlen(ask), MSG_NOSIGNAL) >= 0 && (line == NULL || fetch_line(fd, line, size));
+    return send(fd, request, strlen(request), MSG_NOSIGNAL) >= 0 &&
+           (line == NULL || fetch_line(fd, line, size));
 }
 
 /* A user may be allowed SYNC and not REPLCONF. */
-static bool ask_for_field_times(int fd, const char *address)
+static bool request_field_ttls(int fd, const char *address)
 {
     char line[1024];
 
-    if (!ask_to_sync(fd, "REPLCONF capa field-times\r\n", line, sizeof(line)))
-        return said(address, "connection lost");
+    if (!send_inline(fd, "REPLCONF capa field-times\r\n", line, sizeof(line)))
+        return fail(address, "connection lost");
     if (line[0] == '-')
         fprintf(stderr, "gomsgctl: %s: hash field TTLs may be missing or out of date: %s\n", address,
                 line + 1);
@@ -164,19 +165,19 @@ static bool receive(struct replica *r, const char *address, int file)
     int fd = r->stream->fd;
     char line[256];
 
-    if (!redis && !ask_for_field_times(fd, address))
+    if (!redis && !request_field_ttls(fd, address))
         return false;
-    if (!ask_to_sync(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
-        return said(address, "connection lost");
+    if (!send_inline(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
+        return fail(address, "connection lost");
     if (redis && sscanf(line, "+FULLRESYNC %40s %" SCNd64, r->id, &r->offset) != 2)
-        return said(address, line[0] == '-' ? line + 1 : "it does not support PSYNC");
+        return fail(address, line[0] == '-' ? line + 1 : "it does not support PSYNC");
     fprintf(stderr, "gomsgctl: waiting for %s to write its RDB file\n", address);
     if (!fetch_line(fd, line, sizeof(line)))
-        return said(address, "connection lost");
+        return fail(address, "connection lost");
     if (line[0] != '$' || !isdigit((unsigned char)line[1]))
-        return said(address, line[0] == '-' ? line + 1 : "it sent no RDB file");
+        return fail(address, line[0] == '-' ? line + 1 : "it sent no RDB file");
     if (!fetch_bytes(fd, file, strtoull(line + 1, NULL, 10), "receiving"))
-        return said(address, errno != 0 ? strerror(errno) : "connection lost");
+        return fail(address, errno != 0 ? strerror(errno) : "connection lost");
     return true;
 }
 
@@ -190,8 +191,8 @@ struct replica *replica_open(const struct ctl_options *o, int *ret_file)
     r->options = o;
     *ret_file = file_open_unnamed(dir);
     if (*ret_file < 0)
-        said(dir, err_text(*ret_file));
-    if (*ret_file >= 0 && (r->asked = replica_connect(o, false)) != NULL && ask_commands(r, address) &&
+        fail(dir, err_text(*ret_file));
+    if (*ret_file >= 0 && (r->query = replica_connect(o, false)) != NULL && load_commands(r, address) &&
         (r->stream = replica_connect(o, false)) != NULL && receive(r, address, *ret_file))
         return r;
     if (*ret_file >= 0)
@@ -205,12 +206,12 @@ struct replica *replica_open(const struct ctl_options *o, int *ret_file)
 static void give_up(struct replica *r, const char *why)
 {
     pthread_mutex_lock(&r->lock);
-    if (r->trouble == NULL)
-        r->trouble = mem_strdup(why);
+    if (r->error == NULL)
+        r->error = mem_strdup(why);
     pthread_mutex_unlock(&r->lock);
 }
 
-static void note(struct replica *r, uint32_t db, const redisReply *key)
+static void mark_changed(struct replica *r, uint32_t db, const redisReply *key)
 {
     pthread_mutex_lock(&r->lock);
     if (r->mark_key != NULL && slice_eq(slice_of(key->str, key->len), slice_str(r->mark_key)))
@@ -220,7 +221,7 @@ static void note(struct replica *r, uint32_t db, const redisReply *key)
     pthread_mutex_unlock(&r->lock);
 }
 
-static void note_asked(struct replica *r, const redisReply *command)
+static void mark_by_getkeys(struct replica *r, const redisReply *command)
 {
     size_t n = command->elements + 2;
     const char **argv = mem_calloc(n, sizeof(argv[0]));
@@ -234,13 +235,13 @@ static void note_asked(struct replica *r, const redisReply *command)
         argv[i + 2] = command->element[i]->str;
         lens[i + 2] = command->element[i]->len;
     }
-    keys = redisCommandArgv(r->asked, (int)n, argv, lens);
-    if (keys == NULL && replica_renew(r->options, &r->asked) > 0)
-        keys = redisCommandArgv(r->asked, (int)n, argv, lens);
+    keys = redisCommandArgv(r->query, (int)n, argv, lens);
+    if (keys == NULL && replica_reconnect(r->options, &r->query) > 0)
+        keys = redisCommandArgv(r->query, (int)n, argv, lens);
     if (keys == NULL)
-        give_up(r, r->asked->errstr);
+        give_up(r, r->query->errstr);
     for (size_t i = 0; keys != NULL && keys->type == REDIS_REPLY_ARRAY && i < keys->elements; i++)
-        note(r, r->db, keys->element[i]);
+        mark_changed(r, r->db, keys->element[i]);
     freeReplyObject(keys);
     mem_free(argv);
     mem_free(lens);
@@ -256,8 +257,8 @@ static bool is_one_of(const char *name, const char *words)
     return false;
 }
 
-/* What a Redis sends its replicas are writes, and a few others. */
-static void hear(struct replica *r, const redisReply *c)
+/* Handles one command of the replication stream: a write or one of a few control commands. */
+static void on_command(struct replica *r, const redisReply *c)
 {
     const struct command *row, wanted = {.name = c->elements == 0 ? NULL : c->element[0]->str};
     int last;
@@ -291,22 +292,22 @@ static void hear(struct replica *r, const redisReply *c)
         return;
     }
     row = bsearch(&wanted, r->commands, r->commands_count, sizeof(wanted), by_name);
-    if (row == NULL || row->ask) {
-        note_asked(r, c);
+    if (row == NULL || row->getkeys) {
+        mark_by_getkeys(r, c);
         return;
     }
     last = row->last < 0 ? (int)c->elements + row->last : row->last;
     for (int i = row->first; i <= last && i < (int)c->elements; i += row->step)
-        note(r, r->db, c->element[i]);
+        mark_changed(r, r->db, c->element[i]);
     if (strcasecmp(wanted.name, "move") == 0 && c->elements == 3)
-        note(r, (uint32_t)strtoul(c->element[2]->str, NULL, 10), c->element[1]);
+        mark_changed(r, (uint32_t)strtoul(c->element[2]->str, NULL, 10), c->element[1]);
     if (strcasecmp(wanted.name, "copy") == 0)
         for (size_t i = 3; i + 1 < c->elements; i++)
             if (strcasecmp(c->element[i]->str, "db") == 0)
-                note(r, (uint32_t)strtoul(c->element[i + 1]->str, NULL, 10), c->element[2]);
+                mark_changed(r, (uint32_t)strtoul(c->element[i + 1]->str, NULL, 10), c->element[2]);
 }
 
-/* Without a sign of life the Redis ends the connection. */
+/* Redis disconnects a replica that sends no acks. */
 static void acknowledge(struct replica *r)
 {
     char text[128], digits[24];
@@ -318,25 +319,25 @@ static void acknowledge(struct replica *r)
     r->acked_us = now;
     n = snprintf(digits, sizeof(digits), "%lld", (long long)r->offset);
     n = snprintf(text, sizeof(text), "*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n", n, digits);
-    (void)send(r->stream->fd, text, (size_t)n, MSG_NOSIGNAL); /* a broken one shows when it is read */
+    (void)send(r->stream->fd, text, (size_t)n, MSG_NOSIGNAL); /* the next read detects errors */
 }
 
-/* A Redis that still has what was missed in its backlog goes on at that byte. */
+/* Tries a partial resync, which works if the missed bytes are still in Redis's backlog. */
 static bool resume(struct replica *r)
 {
     uint64_t until_us =
         clock_mono_us() + (uint64_t)(r->options->timeout_ms != 0 ? r->options->timeout_ms : ANSWER_MS) * 1000;
     struct pollfd end = {.fd = r->end[0], .events = POLLIN};
     redisContext *c;
-    char ask[128], line[256];
+    char request[128], line[256];
 
     while ((c = replica_connect(r->options, true)) == NULL)
         if (clock_mono_us() > until_us || poll(&end, 1, RESUME_MS) > 0)
             return false;
     redisFree(r->stream);
     r->stream = c;
-    snprintf(ask, sizeof(ask), "PSYNC %s %lld\r\n", r->id, (long long)r->offset + 1);
-    if (!ask_to_sync(c->fd, ask, line, sizeof(line)) || strncmp(line, "+CONTINUE", 9) != 0)
+    snprintf(request, sizeof(request), "PSYNC %s %lld\r\n", r->id, (long long)r->offset + 1);
+    if (!send_inline(c->fd, request, line, sizeof(line)) || strncmp(line, "+CONTINUE", 9) != 0)
         return false;
     fprintf(stderr, "gomsgctl: %s: connection lost; resuming at the same offset\n", replica_name(r->options));
     return true;
@@ -347,10 +348,10 @@ static void *run(void *arg)
     struct replica *r = arg;
     redisReader *reader = redisReaderCreate();
     struct pollfd fds[] = {{.fd = r->stream->fd, .events = POLLIN}, {.fd = r->end[0], .events = POLLIN}};
-    char *piece = mem_alloc(PIECE);
+    char *chunk = mem_alloc(CHUNK);
     void *command = NULL;
 
-    while (replica_trouble(r) == NULL) {
+    while (replica_error(r) == NULL) {
         ssize_t n;
 
         acknowledge(r);
@@ -358,7 +359,7 @@ static void *run(void *arg)
             continue;
         if (fds[1].revents != 0)
             break;
-        n = recv(r->stream->fd, piece, PIECE, 0);
+        n = recv(r->stream->fd, chunk, CHUNK, 0);
         if (n <= 0 && r->options->is_peer && resume(r)) {
             fds[0].fd = r->stream->fd;
             continue;
@@ -367,9 +368,9 @@ static void *run(void *arg)
             give_up(r, "connection lost");
             break;
         }
-        redisReaderFeed(reader, piece, (size_t)n);
+        redisReaderFeed(reader, chunk, (size_t)n);
         while (redisReaderGetReply(reader, &command) == REDIS_OK && command != NULL) {
-            hear(r, command);
+            on_command(r, command);
             freeReplyObject(command);
         }
         if (reader->err != 0)
@@ -379,15 +380,15 @@ static void *run(void *arg)
         pthread_mutex_unlock(&r->lock);
     }
     redisReaderFree(reader);
-    mem_free(piece);
+    mem_free(chunk);
     return NULL;
 }
 
 bool replica_follow(struct replica *r)
 {
     if (pipe2(r->end, O_CLOEXEC) < 0 || pthread_create(&r->thread, NULL, run, r) != 0)
-        return said("cannot start the replication thread", strerror(errno));
-    r->runs = true;
+        return fail("cannot start the replication thread", strerror(errno));
+    r->running = true;
     return true;
 }
 
@@ -397,7 +398,7 @@ static bool mark_offset(struct replica *r, redisContext *c)
     const char *at = info == NULL || info->str == NULL ? NULL : strstr(info->str, "master_repl_offset:");
 
     if (at == NULL)
-        said(replica_name(r->options),
+        fail(replica_name(r->options),
              info == NULL ? c->errstr : "INFO does not report the replication offset");
     pthread_mutex_lock(&r->lock);
     r->marked = at != NULL;
@@ -407,7 +408,7 @@ static bool mark_offset(struct replica *r, redisContext *c)
     return at != NULL;
 }
 
-/* A node that is full, or a user who may only read: the first sign of life may be an old one. */
+/* If SET fails (node full, or read-only user), waits for two PINGs instead, because the first may be old. */
 static bool mark_by_key(struct replica *r, redisContext *c, const char *key)
 {
     redisReply *set;
@@ -426,7 +427,7 @@ static bool mark_by_key(struct replica *r, redisContext *c, const char *key)
     freeReplyObject(set);
     if (answered)
         freeReplyObject(redisCommand(c, "DEL %s", key));
-    return answered || said(replica_name(r->options), c->errstr);
+    return answered || fail(replica_name(r->options), c->errstr);
 }
 
 bool replica_mark(struct replica *r, redisContext *c, const char *key)
@@ -453,17 +454,17 @@ bool replica_was_emptied(struct replica *r)
     return __atomic_load_n(&r->emptied, __ATOMIC_RELAXED);
 }
 
-const char *replica_trouble(struct replica *r)
+const char *replica_error(struct replica *r)
 {
     const char *why;
 
     pthread_mutex_lock(&r->lock);
-    why = r->trouble;
+    why = r->error;
     pthread_mutex_unlock(&r->lock);
     return why;
 }
 
-bool replica_has_news(struct replica *r)
+bool replica_functions_changed(struct replica *r)
 {
     bool news;
 
@@ -477,19 +478,19 @@ void replica_free(struct replica *r)
 {
     if (r == NULL)
         return;
-    if (r->runs) {
+    if (r->running) {
         close(r->end[1]);
         pthread_join(r->thread, NULL);
         close(r->end[0]);
     }
     redisFree(r->stream);
-    redisFree(r->asked);
+    redisFree(r->query);
     for (size_t i = 0; i < r->commands_count; i++)
         mem_free(r->commands[i].name);
     mem_free(r->commands);
     names_fini(&r->changed);
     pthread_mutex_destroy(&r->lock);
-    mem_free(r->trouble);
+    mem_free(r->error);
     mem_free(r->mark_key);
     mem_free(r);
 }

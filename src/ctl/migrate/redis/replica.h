@@ -1,8 +1,8 @@
-/* A replica of a running Redis or of a node, as far as moving its keys needs one: it gets their file, and then
- * hears which of them change. What a key becomes is asked by DUMP, so no command has to be known here.
+/* A minimal replica of a Redis server or GoMsg node, for migration. It receives the RDB file and then tracks
+ * which keys change. The caller fetches new values with DUMP, so no command is interpreted here.
  *
- * Life: replica_open (the file is there), replica_follow (a thread of its own reads the stream), replica_take
- * now and then, replica_mark and replica_take until that is reached, replica_free. */
+ * Call order: replica_open (downloads the file), replica_follow (starts a thread that reads the stream),
+ * replica_take periodically, replica_mark, replica_take until the mark is reached, replica_free. */
 #ifndef GM_CTL_MIGRATE_REDIS_REPLICA_H
 #define GM_CTL_MIGRATE_REDIS_REPLICA_H
 
@@ -12,28 +12,29 @@
 struct replica;
 struct redisContext;
 
-/* What the server of these options is called in messages. */
+/* Returns the server's name for messages. */
 const char *replica_name(const struct ctl_options *o);
-/* A connection that is logged in and answers; owned. NULL: it was said why, unless `quiet`. */
+/* Returns an authenticated, responsive connection (owned). On failure, prints the error unless `quiet` and
+ * returns NULL. */
 struct redisContext *replica_connect(const struct ctl_options *o, bool quiet);
 
-/* Before it is used after a while: makes a new one in its place when the Redis has closed it, as its
- * `timeout` wants. 1: it did; 0: there was no need; below: it was said why not. */
-int replica_renew(const struct ctl_options *o, struct redisContext **c);
+/* Replaces an idle connection that Redis has closed because of its `timeout`. Returns 1 if it reconnected, 0
+ * if there was no need, or a negative value after printing the error. */
+int replica_reconnect(const struct ctl_options *o, struct redisContext **c);
 
-/* The options are borrowed; those of a peer lead to a Redis, others to a node. *ret_file: what it holds, an
- * RDB file without a name; owned. NULL: it was said why. */
+/* The options are borrowed; peer options select a Redis server, others a GoMsg node. *ret_file (owned) is an
+ * unnamed temporary RDB file. On failure, prints the error and returns NULL. */
 struct replica *replica_open(const struct ctl_options *o, int *ret_file);
-bool replica_follow(struct replica *r); /* false: it was said why */
-/* Marks the present in the stream, by `c`. A node has no offsets: there `key`, which it leads and which does
- * not exist, is set and deleted. False: it was said why. */
+bool replica_follow(struct replica *r); /* prints the error on failure */
+/* Marks the current position of the stream, using `c`. A GoMsg node has no replication offsets, so `key` is
+ * set and deleted instead; it must be an unused key that the node leads. Prints the error on failure. */
 bool replica_mark(struct replica *r, struct redisContext *c, const char *key);
-/* Moves the keys that changed since the last call into *changed, which is empty. Returns whether that is all
- * up to the mark. */
+/* Moves the keys changed since the last call into *changed, which must be empty. Returns whether the mark was
+ * reached. */
 bool replica_take(struct replica *r, struct names *changed);
-const char *replica_trouble(struct replica *r); /* NULL: none; it does not go on */
-bool replica_was_emptied(struct replica *r);    /* that is the trouble */
-bool replica_has_news(struct replica *r); /* functions were loaded or deleted there since it was opened */
+const char *replica_error(struct replica *r);      /* the error that stopped it, or NULL */
+bool replica_was_emptied(struct replica *r);       /* the error was a flush or SWAPDB */
+bool replica_functions_changed(struct replica *r); /* since replica_open */
 void replica_free(struct replica *r);
 
 #endif
