@@ -10,7 +10,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/word_wrap.h"
 #include "config/config.h"
 #include "server/server.h"
 

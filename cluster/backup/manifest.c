@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/vec.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "log/effect.h"
 
 #define MAGIC "GMBACKUP"

@@ -37,7 +37,7 @@ struct backup_piece {
     uint32_t crc;
     /* its source, while it is still on a node */
     bool has_crc;  /* `crc` is known */
-    uint64_t file; /* log/pin.h */
+    uint64_t file; /* log/backup_pin.h */
 };
 
 struct backup_log {

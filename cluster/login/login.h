@@ -17,7 +17,7 @@
 #include "cluster/topology/topology.h"
 #include "io/conn.h"
 #include "sasl/sasl.h"
-#include "sasl/token.h"
+#include "sasl/jwt.h"
 
 struct logins;
 

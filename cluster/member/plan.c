@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
-#include "cluster/topology/moves.h"
+#include "cluster/topology/move_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 

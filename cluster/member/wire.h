@@ -8,7 +8,7 @@
  *   ASK_CONTROLLER  u8 version | u8 question | by question
  *     NODES         -            answer: u count, count x: u node | v heard ms ago | u sync age | u replication age | v clock skew ms; then count x: u records that memory lacks | u free bytes
  *     RECOVER       be32 partition (UINT32_MAX: all without a leader)      answer: u how many were recovered, u how many not
- *     SEEDS         -            of any node; answer: as replicate/catchup_progress.h has it */
+ *     SEEDS         -            of any node; answer: as replicate/catchup_throttle.h has it */
 #ifndef GM_CLUSTER_MEMBER_WIRE_H
 #define GM_CLUSTER_MEMBER_WIRE_H
 

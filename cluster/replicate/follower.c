@@ -14,7 +14,7 @@
 #include "log/trimmed_producers.h"
 #include "log/queue_compaction.h"
 #include "metrics/metrics.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 #include "queue/queue.h"
 
 #define BACKOFF_US 20000

@@ -8,7 +8,7 @@
  * The log is busy meanwhile: what the leader sends for it is dropped, and its position is told when it is done. A broken transfer goes on where it was if the leader still has the same snapshot, and begins anew otherwise. At most
  * two at a time. Whoever follows another leader meanwhile gives up.
  *
- * In cache mode a follower gets the leader's keys in the same way, from memory to memory; its log stays as it is (partition/cache.h).
+ * In cache mode a follower gets the leader's keys in the same way, from memory to memory; its log stays as it is (partition/cache_mode.h).
  *
  * An elected replica gets checkpoints from the others in the same way (pull.c). Its partition is
  * closed meanwhile, so it waits for no other transfer, and the pull decides about another try. */
@@ -24,7 +24,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "metrics/metrics.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 #include "queue/queue.h"
 
 #define CHUNK (256u << 10)

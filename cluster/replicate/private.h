@@ -59,7 +59,7 @@ struct follower {
     uint64_t caught_us; /* R21, over all logs; 0: never */
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
-    uint64_t sync_look_us; /* move_sync.c: when it was last found not to have synced; 0: no sync_goal is set */
+    uint64_t sync_look_us; /* replica_fsync.c: when it was last found not to have synced; 0: no sync_goal is set */
     /* any thread */
     uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
     int64_t main_end, main_durable; /* atomic; -1: unknown */
@@ -127,7 +127,7 @@ struct rpart {
     struct repair *repair;  /* owned; NULL: this copy is whole */
     uint64_t suspect_not_before_us; /* a suspect log's leader tries again to hand over */
     bool damaged;           /* atomic: the same for other threads */
-    /* discard.c */
+    /* delete_old_replica.c */
     uint64_t spare_us;      /* since when the partition is whole without this node; 0: it is not */
     bool discards;          /* the step under way deletes this copy */
     bool discarded;         /* nothing is left here since it was last a member */
@@ -151,11 +151,11 @@ struct rpos {
     bool cold;          /* its range is being read */
     bool read_cold;     /* ... was read */
     bool held;          /* by the throttle: `ready` stands in seed.held */
-    bool owes;          /* catchup_progress.c: `owed` was set, */
+    bool owes;          /* catchup_throttle.c: `owed` was set, */
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
-    int64_t sync_goal;  /* move_sync.c: the high watermark when it first caught up */
+    int64_t sync_goal;  /* replica_fsync.c: the high watermark when it first caught up */
     int64_t ask_end;
     int32_t ask_epoch;
     int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
@@ -286,7 +286,7 @@ struct replication {
     /* the topology changed */
     struct mail topology_mail;
     bool topology_posted; /* atomic */
-    struct mail count_mail; /* wait_topics.c */
+    struct mail count_mail; /* redis_wait_topics.c */
     bool count_posted;      /* atomic */
     uint32_t topic_waiters; /* atomic; those with goals */
     struct mail start_mail, stop_mail;
@@ -327,7 +327,7 @@ struct replication {
         struct list held; /* of struct rpos */
     } seed;
     uint64_t discard_after_us; /* atomic */
-    bool seeds_sync, single_copies; /* move_sync.c */
+    bool seeds_sync, single_copies; /* replica_fsync.c */
 };
 
 static inline bool rpart_leads(const struct rpart *part)
@@ -419,9 +419,9 @@ void ships_measure(const struct rpart *part, uint32_t node, uint64_t *bytes, uin
 
 /* The next batch of a log for a follower, in pieces that it asks for by SNAPSHOT_READ. Takes the span, which holds that batch alone; `epoch` of who leads, -1: nobody does. */
 uint64_t ship_batch(struct replication *r, uint32_t node, const struct log_key *key, int32_t epoch, struct log_span *span, struct buf *ret_header);
-void ship_throttle(struct replication *r, uint64_t handle, uint32_t node); /* its pieces are paid for (catchup_progress.c) */
+void ship_throttle(struct replication *r, uint64_t handle, uint32_t node); /* its pieces are paid for (catchup_throttle.c) */
 
-/* catchup_progress.c */
+/* catchup_throttle.c */
 bool seed_is(const struct rpart *part, uint32_t node); /* it is being added, and not about to join the in-sync set */
 bool seed_must_wait(const struct replication *r);
 void seed_pay(struct replication *r, uint64_t bytes);
@@ -436,7 +436,7 @@ void seed_sent(struct rpos *pos, int64_t records, uint64_t bytes);
 void seed_scan(struct rpart *part);
 void seeds_soon(struct replication *r);
 
-/* move_sync.c */
+/* replica_fsync.c */
 void synced_follow_topology(struct replication *r);
 void synced_request(struct rlog *l); /* following: the leader may wait for this log's sync */
 void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds for this copy, too */
@@ -446,7 +446,7 @@ bool synced_is_promised(const struct rlog *l); /* its answers wait for a sync */
 bool synced_lacks(struct rpart *part, uint32_t node); /* leading: its disk may lack what was answered as synced */
 bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing until insync_vouch is through */
 
-/* discard.c */
+/* delete_old_replica.c */
 void discard_look(struct rpart *part, uint64_t now);
 void discard_run(struct rpart *part); /* within a step */
 void discard_done(struct rpart *part);
@@ -515,7 +515,7 @@ void handovers_free(struct replication *r);
 bool leave_is_under_way(const struct replication *r); /* the node stops, and still begins handovers */
 void leave_note_held_up(struct rpart *part);          /* its handover is given up for now */
 
-/* queue_transfer.c: the successor's part of queues in memory */
+/* handover_queues.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2, CARRY_SYNC = 4 };
@@ -563,7 +563,7 @@ void repair_done(struct rpart *part, int err);
 void repair_suspects(struct rpart *part, uint64_t now);
 void repairs_free(struct replication *r);
 
-/* wait_topics.c */
+/* redis_wait_topics.c */
 void waiters_count_topics(struct replication *r); /* soon, if anybody has goals; any thread */
 
 /* wait.c */

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/fence.h"
+#include "base/memory_barrier.h"
 #include "base/mem.h"
 #include "base/thread.h"
 #include "cluster/replicate/private.h"

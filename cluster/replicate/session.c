@@ -13,10 +13,10 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "log/trimmed_producers.h"
 #include "metrics/metrics.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
 

@@ -19,7 +19,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 
 #define SHIPS_MAX 16
 #define IDLE_US 60000000
@@ -35,7 +35,7 @@ struct ship {
     int64_t start;
     uint64_t size, used_us;
     unsigned reading; /* background jobs that use fd */
-    bool paid;        /* its reads are throttled while its node is being added (catchup_progress.c) */
+    bool paid;        /* its reads are throttled while its node is being added (catchup_throttle.c) */
     uint64_t read_to;
     /* a batch */
     bool batch;

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/partition.h"
-#include "log/pin.h"
+#include "log/backup_pin.h"
 
 static enum partition_role wanted(const struct replication *r, const struct part_record *rec)
 {

@@ -11,7 +11,7 @@
 
 #include "cluster/replicate/private.h"
 #include "cluster/topology/partition.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 
 bool tail_recovery_is_due(const struct rpart *part)
 {

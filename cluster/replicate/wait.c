@@ -1,5 +1,5 @@
 /* What other threads see of followers: WAIT, WAITAOF, and people. */
-#include "base/fence.h"
+#include "base/memory_barrier.h"
 #include "base/list.h"
 #include "cluster/replicate/private.h"
 

@@ -3,8 +3,8 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "cluster/replicate/private.h"
-#include "log/clean.h"
-#include "log/discard.h"
+#include "log/topic_compaction.h"
+#include "log/delete_replica.h"
 #include "queue/queue.h"
 #include "stream/stream.h"
 

@@ -15,7 +15,7 @@
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/private.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
 void host_fail(struct topology_store *t, int err, const char *what)

@@ -18,7 +18,7 @@ struct slice topo_key_id(uint8_t space[8], uint64_t id);
 void topo_retire_object(struct topo_state *s, void *object);
 struct topology_change *topo_add_change(struct topo_state *s, enum topology_change_kind kind, struct slice name);
 
-/* state_vhost.c */
+/* state_amqp_users.c */
 void topo_add_queue_deleted(struct topo_state *s, const struct topo_queue *q); /* the change alone */
 int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 /* Removes the queues, and of exchanges those, that `gone` names; with what hangs on them. */
@@ -51,7 +51,7 @@ void topo_parameter_free(struct topo_parameter *p);
 bool topo_vhost_is_full(const struct topology *v, const struct topo_vhost *vhost); /* by max-queues */
 void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct slice vhost); /* as of rules */
 
-/* state_verifier.c */
+/* state_scram.c */
 /* Inserts the user with those of the verifiers whose passwords it has, and tells of the change. `keep_given`:
  * and with those that Kafka gave. */
 void topo_put_user(struct topo_state *s, const struct topo_user *u, struct slice verifiers, bool keep_given);

@@ -1,6 +1,6 @@
 /* Applies topology commands for topics, producer id blocks and named cluster settings. */
 #include "base/err.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue.h"
 

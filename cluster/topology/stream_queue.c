@@ -2,7 +2,7 @@
 
 #include "base/err.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
 #define PREFIX "amq."

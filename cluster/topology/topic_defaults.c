@@ -6,9 +6,9 @@
 
 #include "base/check.h"
 #include "cluster/topology/acl/audit.h"
-#include "cluster/topology/capture.h"
+#include "cluster/topology/cdc_config.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue.h"
 

@@ -1,7 +1,7 @@
 #ifndef GM_TOPOLOGY_TOPIC_PLACE_H
 #define GM_TOPOLOGY_TOPIC_PLACE_H
 
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/stream_queue.h"
 #include "partition/partition.h"
 #include "stream/stream.h"

@@ -2,7 +2,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/channel_close.h"
-#include "protocols/amqp/limits.h"
+#include "protocols/amqp/connection_limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 

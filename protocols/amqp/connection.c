@@ -4,7 +4,7 @@
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/channel_close.h"
-#include "protocols/amqp/limits.h"
+#include "protocols/amqp/connection_limits.h"
 #include "protocols/amqp/methods.h"
 
 enum { CLIENT_PROPERTIES_MAX = 4096 }; /* longer ones are not kept */

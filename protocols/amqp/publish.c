@@ -1,9 +1,9 @@
 /* basic.publish: method, header and body frames become one gathered publish (content.h, batch.h). */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
-#include "protocols/amqp/backpressure/body_room.h"
+#include "protocols/amqp/backpressure/body_memory.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/stats/exchange_counters.h"

@@ -1,7 +1,7 @@
 /* Queues led elsewhere: their numbered publishes, and what wakes all of it. */
 #include "protocols/amqp/remote_private.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/diag.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 

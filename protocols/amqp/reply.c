@@ -1,6 +1,6 @@
 #include "protocols/amqp/reply.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/bus/bus.h"

@@ -2,7 +2,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "protocols/amqp/unacked_claims.h"
+#include "protocols/amqp/unacked_failover.h"
 #include "protocols/amqp/served.h"
 #include "queue/consumer_grace.h"
 

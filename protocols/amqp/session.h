@@ -16,12 +16,12 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_spec publish_counters stats forward ids hash_random route unacked
- *     session    alarm exchange_counters session_wait block_publisher name exceptions access limits consumer_timeout queue_type channels exclusive content tx hint trace
- *     delivery   publish_backpressure reply confirm_burst confirm_round consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_claims offload
- *     streams    stream_record stream_scan stream_leader stream_call stream_write stream_read stream_retention
- *     batches    body_room batch deliver trace_send recent_history event_exchange
- *     methods    channel_close queues queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
+ *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
+ *     session    alarm exchange_counters session_wait block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type channel_table exclusive_queues publish_buffer tx hint trace
+ *     delivery   publish_backpressure reply confirm_burst publisher_confirms consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_failover publish_offload
+ *     streams    stream_record stream_scan stream_leader stream_call stream_write stream_consumer stream_retention
+ *     batches    body_memory batch deliver trace_send recent_history event_exchange
+ *     methods    channel_close bind_and_lookup queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
  *     letters    letter_route letter_receive
  *     node       session loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
@@ -115,7 +115,7 @@ struct amqp_worker {
     bool has_flows;               /* atomic; any thread may read it */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
-    struct list tellings;         /* leaders that ask what its clients hold: unacked_claims.c */
+    struct list tellings;         /* leaders that ask what its clients hold: unacked_failover.c */
     struct amqp_counters count;
     uint64_t events[AMQP_EVENTS];
     struct amqp_tally tally; /* of this read event */
@@ -147,9 +147,9 @@ struct amqp_front {
         struct buf seen;    /* ids that belonged to nobody at the last look */
         uint64_t until_us;  /* atomic, as the next: looks end then */
         uint64_t next_us;
-    } unowned; /* exclusive.c */
+    } unowned; /* exclusive_queues.c */
     struct amqp_ids replies;      /* direct reply-to */
-    struct amqp_usage *usage;     /* owned: limits.h */
+    struct amqp_usage *usage;     /* owned: connection_limits.h */
     struct amqp_serve *serve;     /* for the gateways of other nodes; NULL: a node alone */
     struct amqp_claims *claims;   /* the same */
     struct amqp_alarms *alarms;   /* the same */
@@ -237,7 +237,7 @@ struct amqp_block {
     uint64_t held;     /* its part of amqp_front.blocked_bytes */
 };
 
-/* Room that is reserved for a large message: body_room.c. */
+/* Room that is reserved for a large message: body_memory.c. */
 struct amqp_room {
     uint64_t bytes;    /* its part of amqp_front.reserved_bytes */
     uint64_t received; /* amqp_session.content_bytes at `progress_us` */
@@ -286,7 +286,7 @@ struct amqp_session {
     struct partition_park park;
     struct mail rest; /* to its own worker */
     struct amqp_wait *wait;
-    struct amqp_admission *admission; /* owned: limits.h; NULL: it does not count */
+    struct amqp_admission *admission; /* owned: connection_limits.h; NULL: it does not count */
     uint64_t ended_queue;   /* the last auto-delete queue that went with a channel; 0: none */
     uint32_t ending;        /* deletions of exclusive queues that a connection.close waits for */
     struct buf exclusive;   /* u64 ids of exclusive queues declared here; some may be gone */

@@ -1,5 +1,5 @@
 /* What a transactional channel keeps until its commit; see tx_commit.c. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/content.h"

@@ -16,7 +16,7 @@
  * dies), only some publishes may remain. RabbitMQ does the same and calls it a partial tx completion. */
 #include <stdlib.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/amqp/batch.h"

@@ -3,7 +3,7 @@
  * own limit refused.
  *
  * What a peer can cost: http_connection_limit connections of 32 KiB each, 10 s of silence, one rendered body a request. Bodies
- * of requests are refused unread, but for those under /api (calls.c). At the limit, a new one takes the place of the one whose last request,
+ * of requests are refused unread, but for those under /api (api_thread_pool.c). At the limit, a new one takes the place of the one whose last request,
  * or none, began longest ago: connections that are held open, or read slowly, do not keep a probe out.
  * A request that waits for its answer keeps its connection.
  *
@@ -30,13 +30,13 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "base/peer.h"
+#include "base/local_peer.h"
 #include "base/thread.h"
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
-#include "protocols/http/calls.h"
+#include "protocols/http/api_thread_pool.h"
 #include "protocols/http/console.h"
-#include "protocols/http/scrapes.h"
+#include "protocols/http/metrics_thread.h"
 #include "protocols/http/https.h"
 
 /* Holds a request's head and a copy of its cookies: a browser sends those of all ports of the host. */

@@ -1,5 +1,5 @@
 /* HTTP for monitoring: /metrics (Prometheus), /healthz (the process lives), /readyz (it can serve).
- * The console's files are at / (console.h). What comes for /api is handed to whoever serves that (call.h).
+ * The console's files are at / (console.h). What comes for /api is handed to whoever serves that (api_request.h).
  *
  * A thread of its own, none of the workers', accepts and serves, so that the node can be asked
  * while it recovers and however busy the workers are. Opens before recovery. Any thread may call; start and

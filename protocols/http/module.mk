@@ -1,6 +1,6 @@
 noinst_LIBRARIES += libhttp.a
-libhttp_a_SOURCES = %D%/call.c %D%/call.h %D%/calls.c %D%/calls.h %D%/http.c %D%/http.h %D%/https.c %D%/https.h
-libhttp_a_SOURCES += %D%/scrapes.c %D%/scrapes.h
+libhttp_a_SOURCES = %D%/api_request.c %D%/api_request.h %D%/api_thread_pool.c %D%/api_thread_pool.h %D%/http.c %D%/http.h %D%/https.c %D%/https.h
+libhttp_a_SOURCES += %D%/metrics_thread.c %D%/metrics_thread.h
 libhttp_a_CFLAGS = $(AM_CFLAGS) $(MICROHTTPD_CFLAGS)
 
 # The assembler reads the console's files. The object's name is in a variable: automake would take a

@@ -5,8 +5,8 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/acl/key_bridge.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/acl/key_exposure.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };

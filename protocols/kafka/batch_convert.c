@@ -11,10 +11,10 @@
  * streams, which Kafka stores unchanged but which stops librdkafka consumers. */
 #include "protocols/kafka/batch_convert.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "log/message_set.h"
+#include "log/legacy_message_set.h"
 #include "protocols/kafka/config_table.h"
 
 #define KEYLESS_MAX 1000       /* keyless records listed in the response, per batch */

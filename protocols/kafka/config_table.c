@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "protocols/kafka/session.h"
 
 static const struct kafka_config_row rows[] = {

@@ -1,8 +1,8 @@
 /* DescribeConfigs 1-4, AlterConfigs 0-2 and IncrementalAlterConfigs 0-1 (KIP-339). Topics are served here,
- * groups and brokers by group_configs.c and broker_configs.c. */
+ * groups and brokers by group_configs.c and dynamic_broker_configs.c. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/admin/broker_configs.h"
+#include "protocols/kafka/admin/dynamic_broker_configs.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/time_slicing.h"
 
@@ -14,7 +14,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/precondition.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };
 

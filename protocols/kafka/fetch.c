@@ -12,9 +12,9 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
-#include "log/clean.h"
-#include "log/message_set.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "log/topic_compaction.h"
+#include "log/legacy_message_set.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/quotas.h"
 

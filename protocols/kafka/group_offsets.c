@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/kafka/memory.h"
+#include "protocols/kafka/memory_limits.h"
 #include "stream/group_consumer.h"
 #include "stream/txn_offsets.h"
 

@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "protocols/kafka/memory.h"
+#include "protocols/kafka/memory_limits.h"
 #include "stream/group_consumer.h"
 
 struct kafka_group_wait {

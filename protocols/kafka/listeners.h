@@ -2,7 +2,7 @@
 #ifndef GM_KAFKA_LISTENERS_H
 #define GM_KAFKA_LISTENERS_H
 
-#include "config/listeners.h"
+#include "config/kafka_listeners.h"
 #include "protocols/kafka/session.h"
 
 #define KAFKA_LISTENER_MAGIC 0x4b4c534eu

@@ -8,7 +8,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 /* Pending auto-creations. The request reruns when all have succeeded or failed. */
 struct auto_create {

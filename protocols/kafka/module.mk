@@ -1,20 +1,20 @@
 noinst_LIBRARIES += libkafka.a
 libkafka_a_SOURCES = \
 	%D%/access.c %D%/access.h %D%/admin/acls.c %D%/messages/create_acls.c %D%/messages/delete_acls.c %D%/messages/describe_acls.c \
-	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cluster.c %D%/topic_collision.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/admin/credentials.c %D%/cut_off.c \
+	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cluster.c %D%/topic_collision.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/admin/scram_credentials.c %D%/cut_off.c \
 	%D%/describe_producers.c %D%/discovery.c %D%/errors.c %D%/errors.def %D%/fetch.c %D%/fetch.h %D%/fetch_answer.c %D%/fetch_session.c %D%/front.c %D%/front.h \
-	%D%/admin/config_resources.c %D%/admin/describe_partitions.c %D%/admin/elect_leaders.c %D%/listeners.c %D%/listeners.h %D%/admin/log_dirs.c \
-	%D%/admin/node_configs.c %D%/admin/node_configs.h %D%/admin/quorum.c %D%/admin/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/admin/reassignments.c \
+	%D%/admin/list_config_resources.c %D%/admin/describe_partitions.c %D%/admin/elect_leaders.c %D%/listeners.c %D%/listeners.h %D%/admin/log_dirs.c \
+	%D%/admin/readonly_broker_configs.c %D%/admin/readonly_broker_configs.h %D%/admin/describe_quorum.c %D%/admin/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/admin/reassignments.c \
 	%D%/messages/alter_partition_reassignments.c %D%/messages/describe_log_dirs.c %D%/messages/describe_quorum.c \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
 	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \
-	%D%/admin/group_configs.c %D%/admin/group_configs.h %D%/coordinator/group_consumers.c %D%/coordinator/group_expiry.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
-	%D%/admin/broker_configs.c %D%/admin/broker_configs.h %D%/coordinator/group_list.c %D%/coordinator/group_list.h %D%/coordinator/group_reset.c \
-	%D%/coordinator/share.h %D%/coordinator/share_rpc.c %D%/coordinator/share_offsets.c %D%/coordinator/share_requests.c %D%/coordinator/share_serve.c %D%/coordinator/share_session.h \
+	%D%/admin/group_configs.c %D%/admin/group_configs.h %D%/coordinator/group_heartbeat_describe.c %D%/coordinator/group_expiry.c %D%/messages/consumer_group_describe.c %D%/messages/consumer_group_heartbeat.c \
+	%D%/admin/dynamic_broker_configs.c %D%/admin/dynamic_broker_configs.h %D%/coordinator/group_status.c %D%/coordinator/group_status.h %D%/coordinator/group_reset.c \
+	%D%/coordinator/share.h %D%/coordinator/share_rpc.c %D%/coordinator/share_offsets.c %D%/coordinator/share_requests.c %D%/coordinator/share_fetch_ack.c %D%/coordinator/share_session.h \
 	%D%/messages/share_group_heartbeat.c %D%/messages/share_group_describe.c %D%/messages/share_fetch.c \
 	%D%/messages/share_acknowledge.c %D%/messages/describe_share_group_offsets.c \
 	%D%/messages/alter_share_group_offsets.c %D%/messages/delete_share_group_offsets.c \
-	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/memory.h %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
+	%D%/group_admin.c %D%/group_offsets.c %D%/group_requests.c %D%/memory_limits.h %D%/message.c %D%/message.h %D%/metadata.c %D%/offsets.c %D%/produce.c \
 	%D%/producer_ids.c %D%/batch_convert.c %D%/batch_convert.h %D%/sasl.c %D%/session.c %D%/session.h %D%/topic_access.c %D%/topic_configs.def %D%/topics.c %D%/time_slicing.c %D%/time_slicing.h %D%/upkeep.c %D%/partition_iter.c %D%/partition_iter.h \
 	%D%/messages/alter_configs.c %D%/messages/api_versions.c %D%/messages/create_partitions.c %D%/messages/create_topics.c \
 	%D%/messages/delete_groups.c %D%/messages/delete_records.c %D%/messages/delete_topics.c %D%/messages/describe_cluster.c \

@@ -9,7 +9,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/cleanup.h"
+#include "cluster/topology/topic_cleanup_policy.h"
 
 /* Timestamps of ListOffsets that are places (KIP-79, KIP-734, KIP-405, KIP-1005, KIP-1023). */
 enum {

@@ -14,7 +14,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 #define LONG_REQUEST (1u << 20) /* from here on a background thread writes it */
 #define HANDOVER_LOOK_MS 5

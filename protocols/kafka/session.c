@@ -10,7 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 /* Kafka's rule: 1 to 249 of [a-zA-Z0-9._-], neither "." nor "..". */
 bool kafka_topic_name_ok(struct slice name)

@@ -2,7 +2,7 @@
  * own, never the whole request's. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/admin/broker_configs.h"
+#include "protocols/kafka/admin/dynamic_broker_configs.h"
 
 #include <stdlib.h>
 
@@ -12,7 +12,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_defaults.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 #define PARTITIONS_MAX 100000
 

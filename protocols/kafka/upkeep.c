@@ -6,7 +6,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/cleanup.h"
+#include "cluster/topology/topic_cleanup_policy.h"
 #include "protocols/kafka/config_table.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */

@@ -10,7 +10,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/slowlog.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/wait.h"
 
 enum wait_state { WAITING, COMES, MOVES, SERVED, ENDED };

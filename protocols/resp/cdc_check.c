@@ -1,7 +1,7 @@
 #include "protocols/resp/cdc_check.h"
 
-#include "cluster/topology/capture.h"
-#include "protocols/resp/databases.h"
+#include "cluster/topology/cdc_config.h"
+#include "protocols/resp/swapdb.h"
 
 enum {
     FLUSH_KEYS_MAX = 100000, /* their records are built with all partitions locked */

@@ -1,10 +1,10 @@
-/* Checks commands that write keys under change data capture (kv/tap.h). If a capture cannot accept a change,
+/* Checks commands that write keys under change data capture (kv/change_hook.h). If a capture cannot accept a change,
  * the command is rejected before it runs. Call these functions only if kv_taps_exist, with the partitions
  * locked. */
 #ifndef GM_RESP_CDC_CHECK_H
 #define GM_RESP_CDC_CHECK_H
 
-#include "kv/tap.h"
+#include "kv/change_hook.h"
 #include "protocols/resp/streams/topic_key.h"
 
 /* Checks a command that x runs now or later. Returns true if it appended an error to `why`. */

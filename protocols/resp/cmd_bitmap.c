@@ -4,10 +4,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/patch.h"
+#include "kv/store_diff.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 /* Gets the key's string, empty if missing. For another type, writes an error and returns false. */
 static bool string_of(struct exec *x, struct slice key, struct slice *ret)

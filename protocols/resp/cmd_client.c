@@ -5,13 +5,13 @@
 #include "base/mem.h"
 #include "cluster/topology/topology.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/admin/pause.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/transaction.h"
 
 /* The letters of CLIENT LIST, in Redis' order. */

@@ -1,4 +1,4 @@
-/* CONFIG GET, SET, REWRITE: https://redis.io/commands/config-get. parameters.def has the names; RESETSTAT is in
+/* CONFIG GET, SET, REWRITE: https://redis.io/commands/config-get. config_parameters.def has the names; RESETSTAT is in
  * info.c. */
 #include <stdio.h>
 
@@ -8,7 +8,7 @@
 #include "cluster/topology/acl/audit.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/admin/parameters.h"
+#include "protocols/resp/admin/config_parameters.h"
 
 /* ---- GET ---- */
 

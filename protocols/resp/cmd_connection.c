@@ -4,11 +4,11 @@
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/pubsub.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/transaction.h"
 
 void cmd_ping(struct exec *x)

@@ -9,9 +9,9 @@
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 
 void cmd_del(struct exec *x)
 {

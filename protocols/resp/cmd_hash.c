@@ -6,7 +6,7 @@
 #include "kv/number.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 /* 0 and ERR_NOT_FOUND pass; another error is written (false). */
 static bool found_or_missing(struct exec *x, int err)

@@ -5,7 +5,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 #define AT_MAX_MS ((INT64_C(1) << 46) - 1) /* Redis' maximum field expiry time */
 

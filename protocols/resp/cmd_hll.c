@@ -6,7 +6,7 @@
 #include "kv/hll.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 /* Gets the key's HyperLogLog, empty if missing. For any other value, writes an error and returns false. */
 static bool find(struct exec *x, struct slice key, struct slice *ret)

@@ -2,7 +2,7 @@
 #include "base/err.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
 
 static const char *push_event(enum kv_end end)

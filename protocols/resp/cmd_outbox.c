@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"

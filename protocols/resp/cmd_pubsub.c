@@ -3,7 +3,7 @@
  * In a cluster a classic message goes to every node, whichever was asked (cluster bus of Redis: the same). A
  * shard channel belongs to a slot: who subscribes or publishes is sent to its leader; replicas serve
  * subscribers too. The number PUBLISH answers counts this node's subscribers, as Redis has it. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "cluster/topology/events/events.h"
 #include "protocols/resp/cluster.h"

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
 
 static void reply_count(struct exec *x, int err, uint64_t n)

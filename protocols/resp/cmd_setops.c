@@ -5,10 +5,10 @@
  * members of earlier sets. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/patch.h"
+#include "kv/store_diff.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 enum operation { INTER, UNION, DIFF };
 

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 struct row {
     struct slice element;

@@ -7,10 +7,10 @@
 #include "base/mem.h"
 #include "kv/number.h"
 #include "protocols/resp/offload.h"
-#include "protocols/resp/compare.h"
+#include "protocols/resp/cmd_compare_and_set.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 /* Answers a string key: bulk, null, or WRONGTYPE (false). Who changes the key does it afterwards, and not at all when there is no
  * memory for the reply (false, too). */

@@ -1,9 +1,9 @@
-/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO; see tracking.h. Errors and their order match
+/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO; see client_tracking.h. Errors and their order match
  * clientCommand in Redis' networking.c. */
 #include "base/mem.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 
 struct track_args {
     unsigned options;

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 
 struct query {
     struct kv_zrange range;

@@ -14,14 +14,14 @@ libresp_a_SOURCES = \
 	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \
 	%D%/blocked.h \
-	%D%/scripting/script_watchdog.c %D%/scripting/script_watchdog.h %D%/scripting/busy.c \
-	%D%/scripting/busy.h \
-	%D%/topology_change.c \
-	%D%/topology_change.h \
+	%D%/scripting/script_watchdog.c %D%/scripting/script_watchdog.h %D%/scripting/busy_script.c \
+	%D%/scripting/busy_script.h \
+	%D%/topology_propose.c \
+	%D%/topology_propose.h \
 	%D%/cluster.c \
 	%D%/cluster.h \
 	%D%/acl/cmd_acl.c \
-	%D%/admin/cmd_admin.c \
+	%D%/admin/cmd_gomsg.c \
 	%D%/cmd_outbox.c %D%/cmd_outbox.h \
 	%D%/cdc_check.c \
 	%D%/cdc_check.h \
@@ -29,13 +29,13 @@ libresp_a_SOURCES = \
 	%D%/cmd_client.c \
 	%D%/cmd_cluster.c \
 	%D%/cmd_command.c \
-	%D%/cmd_compare.c \
+	%D%/cmd_compare_and_set.c \
 	%D%/cmd_config.c \
 	%D%/cmd_connection.c \
-	%D%/cmd_copy.c \
+	%D%/cmd_copy_rename.c \
 	%D%/admin/cmd_debug.c \
 	%D%/replication/cmd_dump.c \
-	%D%/cmd_elements.c \
+	%D%/cmd_scan_random.c \
 	%D%/scripting/cmd_function.c \
 	%D%/cmd_generic.c \
 	%D%/cmd_geo.c \
@@ -60,7 +60,7 @@ libresp_a_SOURCES = \
 	%D%/streams/cmd_xdelex.c \
 	%D%/streams/cmd_xgroup.c \
 	%D%/streams/cmd_xinfo.c \
-	%D%/streams/cmd_xpending.c \
+	%D%/streams/cmd_xpending_xclaim.c \
 	%D%/streams/cmd_xread.c \
 	%D%/cmd_zrange.c \
 	%D%/cmd_zset.c \
@@ -69,10 +69,10 @@ libresp_a_SOURCES = \
 	%D%/command.h \
 	%D%/command_syntax.c \
 	%D%/command_syntax.h \
-	%D%/compare.h \
+	%D%/cmd_compare_and_set.h \
 	%D%/commands.def \
-	%D%/databases.c \
-	%D%/databases.h \
+	%D%/swapdb.c \
+	%D%/swapdb.h \
 	%D%/scripting/debugger.c \
 	%D%/scripting/debugger.h \
 	%D%/scripting/debugger_commands.c \
@@ -80,8 +80,8 @@ libresp_a_SOURCES = \
 	%D%/scripting/debugger_private.h \
 	%D%/scripting/debugger_print.c \
 	%D%/scripting/debugger_wire.c \
-	%D%/replication/dump.h \
-	%D%/replication/dump_stream.c \
+	%D%/replication/rdb_serialize.h \
+	%D%/replication/rdb_stream_type.c \
 	%D%/error.c \
 	%D%/errors.def \
 	%D%/admin/topology_events.c \
@@ -101,7 +101,7 @@ libresp_a_SOURCES = \
 	%D%/gather.c \
 	%D%/gather.h \
 	%D%/handlers.h \
-	%D%/hold.c %D%/admin/write_status.c %D%/admin/write_status.h \
+	%D%/hold.c %D%/admin/write_blockers.c %D%/admin/write_blockers.h \
 	%D%/info.c \
 	%D%/info.h \
 	%D%/keys.h \
@@ -110,18 +110,18 @@ libresp_a_SOURCES = \
 	%D%/scripting/lua_cmsgpack.c \
 	%D%/scripting/lua_redis.c \
 	%D%/scripting/lua_reply.c \
-	%D%/scripting/lua_state.c \
-	%D%/scripting/lua_state.h \
+	%D%/scripting/lua_sandbox.c \
+	%D%/scripting/lua_sandbox.h \
 	%D%/scripting/lua_struct.c \
 	%D%/admin/maint_notifications.c \
 	%D%/replication/migrate.h \
 	%D%/admin/maxmemory.c %D%/admin/maxmemory.h %D%/admin/monitor.c \
 	%D%/admin/monitor.h \
-	%D%/notify.c \
-	%D%/notify.h \
-	%D%/admin/parameters.c \
-	%D%/admin/parameters.def \
-	%D%/admin/parameters.h \
+	%D%/keyspace_events.c \
+	%D%/keyspace_events.h \
+	%D%/admin/config_parameters.c \
+	%D%/admin/config_parameters.def \
+	%D%/admin/config_parameters.h \
 	%D%/sink_write.c \
 	%D%/sink_write.h \
 	%D%/admin/pause.c \
@@ -142,17 +142,17 @@ libresp_a_SOURCES = \
 	%D%/replication/role.h \
 	%D%/size_limits.c \
 	%D%/run.h \
-	%D%/admin/saves.c \
-	%D%/admin/saves.h \
+	%D%/admin/bgsave.c \
+	%D%/admin/bgsave.h \
 	%D%/scripting/script.c \
 	%D%/scripting/script.h \
-	%D%/scripting/script_keys.c \
+	%D%/scripting/script_key_analysis.c \
 	%D%/session.c \
 	%D%/session.h \
 	%D%/slowlog.c \
 	%D%/slowlog.h \
-	%D%/streams/streams.c \
-	%D%/streams/streams.h \
+	%D%/streams/stream_args_replies.c \
+	%D%/streams/stream_args_replies.h \
 	%D%/strmap.c \
 	%D%/strmap.h \
 	%D%/streams/topic_key.c \
@@ -162,9 +162,9 @@ libresp_a_SOURCES = \
 	%D%/streams/topic_key_private.h \
 	%D%/streams/topic_key_read.c \
 	%D%/streams/topic_key_wait.c \
-	%D%/streams/topic_streams.h \
-	%D%/tracking.c \
-	%D%/tracking.h \
+	%D%/streams/topic_key_hooks.h \
+	%D%/client_tracking.c \
+	%D%/client_tracking.h \
 	%D%/transaction.c \
 	%D%/transaction.h \
 	%D%/replication/write_throttle.c %D%/replication/write_throttle.h %D%/wait.c \

@@ -4,9 +4,9 @@
 
 #include "base/err.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/admin/write_status.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/decimal.h"
 #include "base/mem.h"
 

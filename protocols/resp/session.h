@@ -140,12 +140,12 @@ struct resp_worker {
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
     struct nested_loop *nested_loop;            /* owned: the loop turns within a long command; NULL mostly */
     bool hears_busy;              /* the commands in hand came while a script was busy */
-    uint64_t busy_heard;          /* atomic; busy.c */
+    uint64_t busy_heard;          /* atomic; busy_script.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */
     uint32_t monitors_now;        /* atomic */
     struct io_timer pause_timer;
     struct rand rand;
-    uint32_t first_db; /* what sessions have that are opened here; databases.c */
+    uint32_t first_db; /* what sessions have that are opened here; swapdb.c */
     struct lua_vm *lua;  /* owned: the interpreter of scripts; NULL until one runs */
     struct functions *functions; /* owned: FCALL's; the same */
     struct group_window *group_windows; /* owned array: topic_key_read.c; NULL mostly */
@@ -197,11 +197,11 @@ struct resp_front {
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
     uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
     uint32_t nested_loop, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (nested_loop.h) */
-    uint32_t busy_count;               /* atomic; busy.h */
+    uint32_t busy_count;               /* atomic; busy_script.h */
     uint32_t debug_children;           /* atomic; debugger_fork.c */
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */
     bool stopping;                     /* atomic; resp_front_stop */
-    uint8_t databases[KV_DATABASES];   /* atomic; databases.h */
+    uint8_t databases[KV_DATABASES];   /* atomic; swapdb.h */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */

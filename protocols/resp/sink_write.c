@@ -1,14 +1,14 @@
 #include "protocols/resp/sink_write.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/decimal.h"
-#include "cluster/topology/redis_stream.h"
-#include "kv/stream_lent.h"
-#include "kv/tap.h"
-#include "protocols/resp/scripting/busy.h"
-#include "protocols/resp/databases.h"
-#include "protocols/resp/admin/write_status.h"
-#include "protocols/resp/notify.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "kv/stream_topic_backed.h"
+#include "kv/change_hook.h"
+#include "protocols/resp/scripting/busy_script.h"
+#include "protocols/resp/swapdb.h"
+#include "protocols/resp/admin/write_blockers.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/admin/pause.h"
 
 bool key_write_may_begin(const struct resp_front *f)

@@ -1,11 +1,11 @@
 /* Checks that a command fits in one batch of a partition's log and in the memory budget. exec.h documents the
  * functions that handlers call. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "config/config.h"
 #include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/run.h"
 
 #define TOO_LARGE_TEXT "ERR the command is larger than the limit for one write"

@@ -1,6 +1,6 @@
 #include "protocols/resp/transaction.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -9,7 +9,7 @@
 #include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/pause.h"

@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/replicate.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"

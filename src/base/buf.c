@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/check.h"
 #include "base/mem.h"
 

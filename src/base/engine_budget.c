@@ -1,6 +1,6 @@
 #include "base/engine_budget.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 
 static struct account {
     _Alignas(64) int64_t used; /* atomic; briefly negative when a release is reported first */

@@ -1,7 +1,7 @@
 /* Memory and disk budgets of the three engines, so that only the engine that exhausts its budget is refused.
  *
  * Engines report their usage here and check their budget before they grow. The server sets the limits
- * (server/common/budgets.c). The node-wide limits (budget.h, log.disk_reserve) apply in addition.
+ * (server/common/engine_budgets.c). The node-wide limits (memory_budget.h, log.disk_reserve) apply in addition.
  *
  * Any thread. */
 #ifndef GM_BASE_ENGINE_BUDGET_H

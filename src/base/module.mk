@@ -1,12 +1,12 @@
 noinst_LIBRARIES += libbase.a
 libbase_a_SOURCES = \
-	%D%/address.c %D%/address.h %D%/budget.c %D%/budget.h %D%/buf.c %D%/buf.h %D%/bytes.h %D%/check.c %D%/check.h %D%/clock.c %D%/clock.h \
+	%D%/address.c %D%/address.h %D%/memory_budget.c %D%/memory_budget.h %D%/buf.c %D%/buf.h %D%/bytes.h %D%/check.c %D%/check.h %D%/clock.c %D%/clock.h \
 	%D%/avx.h %D%/crc32c.c %D%/crc32c.h %D%/decimal.h %D%/diag.c %D%/diag.h %D%/engine_budget.c %D%/engine_budget.h %D%/err.c %D%/err.def %D%/err.h \
 	%D%/regex.c %D%/regex.h \
 	%D%/features.def %D%/features.h \
 	%D%/utf8.c %D%/utf8.h \
 	%D%/vec.h \
 	%D%/map.c %D%/map.h \
-	%D%/fence.h %D%/fileio.c %D%/fileio.h %D%/futex_lock.c %D%/futex_lock.h %D%/hash.c %D%/hash.h %D%/list.h %D%/mem.c %D%/mem.h %D%/mutex.h %D%/suggest.c %D%/suggest.h %D%/port_holder.c %D%/port_holder.h \
-	%D%/peer.c %D%/peer.h %D%/rand.c %D%/rand.h %D%/engine_reserve.c %D%/engine_reserve.h %D%/service_thread.c %D%/service_thread.h %D%/slice.c %D%/slice.h \
-	%D%/terminal.c %D%/terminal.h %D%/thread.c %D%/thread.h %D%/thread_annotations.h
+	%D%/memory_barrier.h %D%/fileio.c %D%/fileio.h %D%/futex_lock.c %D%/futex_lock.h %D%/hash.c %D%/hash.h %D%/list.h %D%/mem.c %D%/mem.h %D%/mutex.h %D%/suggest.c %D%/suggest.h %D%/port_holder.c %D%/port_holder.h \
+	%D%/local_peer.c %D%/local_peer.h %D%/rand.c %D%/rand.h %D%/engine_reserve.c %D%/engine_reserve.h %D%/service_thread.c %D%/service_thread.h %D%/slice.c %D%/slice.h \
+	%D%/word_wrap.c %D%/word_wrap.h %D%/thread.c %D%/thread.h %D%/thread_annotations.h

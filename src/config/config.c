@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "config/internal.h"
-#include "config/listeners.h"
+#include "config/kafka_listeners.h"
 
 /* Held over a change and what follows from it, so that two changes are taken over in their order; taken before any other lock. */
 static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};

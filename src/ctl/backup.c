@@ -15,9 +15,9 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "cluster/backup/restore.h"
-#include "cluster/backup/steps.h"
-#include "ctl/backup_nodes.h"
-#include "ctl/client/client.h"
+#include "cluster/backup/protocol.h"
+#include "ctl/backup_client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/progress.h"
 
 #define MIB (1024.0 * 1024.0)

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 
 static int print_errno(const char *file)
 {

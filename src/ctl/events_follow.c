@@ -6,7 +6,7 @@
 
 #include "base/features.h"
 #include "cluster/topology/events/events.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/render.h"
 
 static int print_events(redisContext *c)

@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/terminal.h"
+#include "base/word_wrap.h"
 
 static char *text_of_bytes(double n)
 {

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 
 enum { POLL_US = 20000 };
 

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/suggest.h"
-#include "base/terminal.h"
+#include "base/word_wrap.h"
 #include "ctl/command_line.h"
 
 static const struct verb verbs[] = {

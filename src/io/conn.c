@@ -22,11 +22,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/peer.h"
+#include "base/local_peer.h"
 #include "io/internal.h"
 
 enum {

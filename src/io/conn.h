@@ -48,7 +48,7 @@ struct conn_ops {
      * (conn_abort). Without it the connection ends when input resumes and what was sent before is consumed.
      */
     void (*hangup)(struct conn *c);
-    /* There is no memory for the message that is coming (base/budget.h): what the client is told before the
+    /* There is no memory for the message that is coming (base/memory_budget.h): what the client is told before the
      * connection ends; may be NULL. */
     void (*starved)(struct conn *c);
     /* Output has drained below the low-water mark after conn_output_full was true; may be NULL. */

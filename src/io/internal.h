@@ -139,7 +139,7 @@ struct ahead {
     size_t len;
 };
 
-/* coalesce.c */
+/* read_coalesce.c */
 struct nap {
     unsigned oneway; /* messages of this turn */
     bool replied;

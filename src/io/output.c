@@ -14,7 +14,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"

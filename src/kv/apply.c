@@ -1,11 +1,11 @@
 /* From an effect to the state it stands for: recovery, followers and the snapshot reader. Everything is checked, since a record that passed its CRC may still have been
  * written by a faulty program: ERR_CORRUPT stops the partition.
  *
- * Effects are absolute and idempotent an element (P17), except those that move data (snapshot_origins.h). During replay over a fuzzy snapshot an effect may meet a key of another type: a later state of
+ * Effects are absolute and idempotent an element (P17), except those that move data (snapshot_moved_keys.h). During replay over a fuzzy snapshot an effect may meet a key of another type: a later state of
  * the key was copied, and the log goes on to say how it came about, so the effect is ignored (P18). Removing elements never removes the key here; commands
  * say so with KV_DEL. */
 #include "base/err.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 static bool is_other(const struct kv_ref *r, enum kv_type type)
 {

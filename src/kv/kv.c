@@ -2,8 +2,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/snapshot_origins.h"
-#include "kv/stream_state.h"
+#include "kv/snapshot_moved_keys.h"
+#include "kv/stream_private.h"
 
 const char *kv_type_name(enum kv_type t)
 {

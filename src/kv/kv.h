@@ -145,7 +145,7 @@ int kv_string_append(struct kv_ctx *c, struct slice key, struct slice tail, uint
 int kv_string_set_range(struct kv_ctx *c, struct slice key, uint64_t offset, struct slice part, uint64_t *ret_len);
 int kv_string_len(struct kv_ctx *c, struct slice key, uint64_t *ret); /* 0 for a missing key */
 
-/* ---- hashes, sets and sorted sets: kv/elements.c -------------------------------------------------------------------- */
+/* ---- hashes, sets and sorted sets: kv/collections.c -------------------------------------------------------------------- */
 /* Elements of a hash are fields with values, those of a set members without, those of a sorted set members with scores. ERR_WRONG_TYPE when the key holds another type
  * than `type`. */
 typedef void kv_element_fn(struct slice name, struct slice value, void *arg);
@@ -293,7 +293,7 @@ int kv_list_trim(struct kv_ctx *c, struct slice key, int64_t first, int64_t last
 /* Takes one element off and puts it into a list, the same one perhaps, or one of another partition: whole or not at all. *out has it. Errors as kv_list_pop, and
  * of the other key as kv_list_push. */
 int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_ctx *to, struct slice to_key, enum kv_end to_end, struct buf *out);
-/* kv/list_edit.c. ERR_TOO_LARGE: the effects would take more than `room` bytes. ERR_NOMEM. */
+/* kv/list_insert_remove.c. ERR_TOO_LARGE: the effects would take more than `room` bytes. ERR_NOMEM. */
 /* Removes elements equal to `value`: the first `count`, the last ones when it is negative, all when it is 0. */
 int kv_list_remove(struct kv_ctx *c, struct slice key, int64_t count, struct slice value, size_t room, uint64_t *ret_removed);
 /* Beside the first element equal to `pivot`. *ret_len: 0 without the key, -1 without the pivot. */

@@ -5,7 +5,7 @@
  *     length (uvarint) | bytes | size of both before (uvarint, reversed: read from its end)
  *
  * so that a chunk is walked from either side, and filled from either side while it has room there. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/zset_order.h"
+#include "kv/zset_btree.h"
 #include "kv/state.h"
 
 static struct slice element_name(const void *element, bool pairs, struct slice *ret_value)

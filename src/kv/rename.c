@@ -1,6 +1,6 @@
 /* RENAME and MOVE. Within a keyspace the value stays where it is in memory and the log gets the two names
- * (KV_RENAME). Otherwise the value is copied (copy.c). */
-#include "kv/snapshot_origins.h"
+ * (KV_RENAME). Otherwise the value is copied (copy_key.c). */
+#include "kv/snapshot_moved_keys.h"
 
 /* A new entry that takes over the value, TTL and access statistics of `old`. */
 static struct kv_entry *entry_renamed(const struct kv_entry *old, struct slice key)

@@ -3,7 +3,7 @@
  * The walk goes over each database's buckets in families (table_visit_family) so that what is there from S to E is seen at least once however the table splits, and copies entries as the effects that
  * make them. What is larger than 64 KiB is only noted in its bucket and copied afterwards in slices, found again by name after each time the lock was given up: if it was replaced meanwhile, everything about
  * it stands in the log behind S, and whatever was copied is corrected by the replay. A single field or member above 64 KiB is pinned instead (pin.c) and copied without the lock.
- * Keys that are renamed and list elements that shift meanwhile are written where they were at S (snapshot_origins.h).
+ * Keys that are renamed and list elements that shift meanwhile are written where they were at S (snapshot_moved_keys.h).
  *
  * The lock is given up when somebody waits, after 200 us, or when a block is full; encoding is the copying itself, CRC and write happen outside. */
 #include "kv/snapshot.h"
@@ -21,8 +21,8 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "kv/snapshot_origins.h"
-#include "kv/stream_state.h"
+#include "kv/snapshot_moved_keys.h"
+#include "kv/stream_private.h"
 
 #define HOLD_US 200
 #define SLICE (32u << 10)        /* of a value larger than this, copied in one hold */

@@ -1,5 +1,5 @@
 /* Fuzzy snapshots (P17, P18): a walk from log offset S to E copies raw bytes bucket by bucket under short holds of the partition's lock and encodes, CRCs and writes outside it.
- * Replaying S..E over the snapshot converges because effects are idempotent, and data that moves is stored where it was at S (snapshot_origins.h).
+ * Replaying S..E over the snapshot converges because effects are idempotent, and data that moves is stored where it was at S (snapshot_moved_keys.h).
  *
  * File, big endian: header (magic "GMSNAP01", cluster id, partition, level, S, time, CRC32C), blocks of at most 64 KiB (length, CRC32C, payload), a footer (E, key count, block count, CRC of
  * the block CRCs, CRC). A payload is a run of effects: kind u8, database uvarint, name lslice, value lslice; the reader applies them like those of a log, so there is one encoding of

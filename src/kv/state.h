@@ -1,6 +1,6 @@
 /* Inside of src/kv: what its files share. Nothing outside includes this but its tests.
  *
- * A command (string.c, elements.c, …) looks a key up for reading or for writing, changes the object and adds the effect; apply.c looks up
+ * A command (string.c, collections.c, …) looks a key up for reading or for writing, changes the object and adds the effect; apply.c looks up
  * and changes through the same functions. A look-up for writing first removes a key that has expired, with its effect. */
 #ifndef GM_KV_STATE_H
 #define GM_KV_STATE_H
@@ -11,7 +11,7 @@
 #include "kv/entry.h"
 #include "kv/kv.h"
 #include "kv/table.h"
-#include "kv/tap.h"
+#include "kv/change_hook.h"
 #include "kv/field_ttl.h"
 
 #define KV_DB_COUNT (KV_DATABASES + 1)
@@ -44,7 +44,7 @@ struct kv {
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
     uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
-    /* memory.c */
+    /* memory_usage.c */
     uint32_t other_dbs;      /* a bit for each database but 0 that was ever used */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
     uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */
@@ -53,7 +53,7 @@ struct kv {
     const void **pins; /* owned array of elements */
     uint32_t pins_count, pins_cap;
     struct let_go *let_go; /* owned */
-    struct kv_lent *lent;  /* borrowed list, during one command (stream_lent.h); NULL mostly */
+    struct kv_lent *lent;  /* borrowed list, during one command (stream_topic_backed.h); NULL mostly */
     /* watch.c */
     struct table watched; /* struct kv_name, owned */
     /* blocked.c */
@@ -146,7 +146,7 @@ struct kv_ref {
     struct kv_entry *e; /* NULL: missing */
     uint32_t clock;     /* of a command: what an entry that it makes knows of its use; else 0 */
 };
-/* The value of kv->bytes for a key outside database 0: memory.c. */
+/* The value of kv->bytes for a key outside database 0: memory_usage.c. */
 uint64_t *kv_byte_counter(struct kv *kv, uint32_t db, struct slice key);
 /* Finds whatever is there, expired or not. */
 void kv_ref_find(struct kv *kv, uint32_t db, struct slice key, struct kv_ref *ret);
@@ -205,7 +205,7 @@ void kv_touched_all(struct kv *kv, uint32_t db);                            /* w
 void kv_blocked_ready(struct kv *kv, uint32_t db, struct slice key); /* blocked.c: it got elements */
 void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key);  /* blocked.c: a stream or one of its groups has gone */
 void kv_blocked_gone_all(struct kv *kv, uint32_t db);                /* blocked.c: a flush */
-/* tap.c; called while there is a tap */
+/* change_hook.c; called while there is a tap */
 void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key);
 void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how);
 void kv_watch_fini(struct kv *kv);
@@ -249,7 +249,7 @@ bool members_del(struct kv *kv, struct members *m, struct slice name);
 void members_element_parts(const void *element, bool pairs, struct slice *ret_name, struct slice *ret_value);
 void members_parts(const struct members *m, const void *element, struct slice *ret_name, struct slice *ret_value);
 
-/* elements.c */
+/* collections.c */
 /* A hash with fields that have a time to live: see field_ttl.h. */
 static inline bool elements_timed(const struct kv_entry *e)
 {

@@ -1,6 +1,6 @@
 /* A hash over what the keyspace means, whatever its layout: keys, types, TTLs and elements; order counts in lists only. Fixed keys, so that two
  * processes agree. */
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 static uint64_t h(uint64_t seed, struct slice s)
 {

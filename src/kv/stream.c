@@ -1,7 +1,7 @@
 /* Adds, deletes, trims and reads stream entries. An add logs one effect with the chosen id, and a trim one
  * with the last removed id. */
 #include "base/err.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 /* ERR_OVERFLOW, ERR_RANGE. */
 static int choose_id(const struct kv_stream_add *how, struct kv_stream_id last, int64_t now_ms,

@@ -9,7 +9,7 @@
  *
  * Deleting an entry leaves no hole, so a block shrinks with its contents. */
 #include "base/mem.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 struct block_item {
     struct kv_stream_id first; /* base for id deltas; no entry is below it */

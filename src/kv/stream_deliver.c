@@ -1,7 +1,7 @@
 /* Delivers, claims and acknowledges stream entries in a consumer group. Each delivery is logged with its time
  * and count, so the pending entry list survives the loss of the node. */
 #include "base/err.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 int kv_stream_has_new(struct kv_ctx *c, struct slice key, struct slice group, struct kv_stream_id after,
                       bool *ret)

@@ -4,7 +4,7 @@
  * Each effect holds absolute state. One for a missing group or consumer is ignored: replay over a fuzzy
  * snapshot can see a later state, which later log records account for (P18). */
 #include "base/err.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 #define LIST_BYTES (64u << 10) /* of ids per effect, plus one id */
 

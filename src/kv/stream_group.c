@@ -5,7 +5,7 @@
  * is deleted. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 /* ---- names ---- */
 

@@ -4,7 +4,7 @@
  * The index (`ages`) is built on first use; other groups pay one word per entry. The id of a deleted entry is
  * dropped from the index when a scan first finds it. */
 #include "base/err.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 struct idle_item {
     struct kv_stream_id key; /* the time mapped to unsigned order, then pending.age */

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/zset_order.h"
+#include "kv/zset_btree.h"
 #include "kv/state.h"
 
 /* ---- scores: the 8 bytes of a double, big endian ---- */

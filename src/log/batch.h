@@ -38,7 +38,7 @@ enum {
     BATCH_ATTR_TRANSACTIONAL = 16,
     BATCH_ATTR_CONTROL = 32,
     BATCH_ATTR_DELETE_HORIZON = 64,
-    BATCH_ATTR_PURGED = 1 << 14, /* ours, which clients do not look at: clean.h */
+    BATCH_ATTR_PURGED = 1 << 14, /* ours, which clients do not look at: topic_compaction.h */
 };
 
 struct batch_header {

@@ -9,7 +9,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/fileio.h"
-#include "log/pin.h"
+#include "log/backup_pin.h"
 #include "log/private.h"
 
 enum {

@@ -21,7 +21,7 @@
  *
  * Zeros are written ahead, so that a frame's sync changes no metadata of the file. A frame that does not check out ends the ledger when it is a write that was torn, with only zeros behind it: it was
  * never acknowledged. Everything else is damage, in the first frame too, which was whole before it got its name. Nothing of a damaged ledger is believed: it is kept as ledger.damaged, and the logs are
- * found and scanned without it (salvage.c). */
+ * found and scanned without it (manifest_rebuild.c). */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

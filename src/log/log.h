@@ -216,7 +216,7 @@ struct log_span {
     const uint8_t *data; /* memory logs and mapped tails: the bytes; may be NULL */
     int64_t base, next;  /* offsets covered: the first batch holds `base` or begins after the asked offset (holes) */
     int64_t segment;     /* base of the segment; (segment, pos) is the place of the first batch */
-    int64_t empty_to;    /* where the first batch ends if it has no records (clean.h); else 0 */
+    int64_t empty_to;    /* where the first batch ends if it has no records (topic_compaction.h); else 0 */
     bool warm;           /* private */
     void *ref;           /* private */
 };

@@ -7,7 +7,7 @@
  *      any lock of its log.
  *   3. paged: replaced by a segfile for the disk copy. Current readers keep the resident one.
  *   4. released: the thread frees its disk space, so that no worker waits for the file system. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -16,7 +16,7 @@
 
 #include <pthread.h>
 
-#include "base/fence.h"
+#include "base/memory_barrier.h"
 #include "base/mutex.h"
 #include "log/log.h"
 #include "log/ref.h"
@@ -74,7 +74,7 @@ struct log_index {
 };
 
 enum { SEG_SEALED = 1, SEG_SUMMED = 2, SEG_LISTED = 4 /* the ledger knows it */, SEG_GOING = 8 /* being cut off or replaced: not to be listed any more */ };
-/* Of sealed segments of a compacted log (clean.c), in the ledger too. */
+/* Of sealed segments of a compacted log (topic_compaction.c), in the ledger too. */
 enum {
     SEG_REWRITTEN = 16, /* the cleaner made it, in place of all that had its offsets */
     SEG_CLEANED = 32,   /* its keys were applied to it and to all in front of it */
@@ -154,7 +154,7 @@ struct log {
     uint32_t small_since_ms;
     uint32_t index_pos;     /* position of the active segment's last index entry */
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
-    uint32_t reported_blocks; /* atomic: usage.c */
+    uint32_t reported_blocks; /* atomic: disk_usage.c */
     bool low_rate;          /* atomic: periodic rounds cooled it; it needs HOT_APPENDS_PERIODIC to become hot */
     uint64_t written_back;  /* write-back was started up to here */
 
@@ -170,7 +170,7 @@ struct log {
     uint32_t rewrites; /* atomic: how often the cleaner replaced some; what was known of their bytes before is wrong */
 
     /* compaction */
-    uint32_t purges, purges_from_s; /* atomics: clean.h */
+    uint32_t purges, purges_from_s; /* atomics: topic_compaction.h */
     struct cleaning *cleaning;      /* owned; the cleaner's. NULL: it never looked */
 
     /* the ledger's view: the sync thread's, and recovery's before it is ready */
@@ -329,7 +329,7 @@ struct log_store {
     bool fp_any;
 };
 
-/* usage.c */
+/* disk_usage.c */
 void log_usage_update(struct log *l);      /* after its size changed */
 void log_usage_from_ledger(struct log *l); /* at the start, before it is recovered */
 void log_usage_release(struct log *l);
@@ -491,7 +491,7 @@ int ledger_now(struct log_store *s, const struct buf *entries);
 /* janitor.c */
 void segment_write_index(struct log *l, struct segfile *f, uint64_t bytes);
 
-/* clean_swap.c: finishes or removes what the cleaner left in the log's directory */
+/* compaction_swap.c: finishes or removes what the cleaner left in the log's directory */
 int swaps_settle(struct log *l, int dirfd);
 
 /* hot.c */
@@ -532,7 +532,7 @@ static inline int log_told(struct log *l)
 }
 int log_scan_unlisted(struct log *l); /* without a ledger: 0 or ERR_CORRUPT, and what the next ledger says of it is set; or ERR_* */
 
-/* salvage.c */
+/* manifest_rebuild.c */
 int salvage_logs(struct log_store *s); /* into an empty table, before there are threads */
 /* Power was lost: directories that the ledger does not know were made behind the last round, so nothing of them was promised. They go before the ledger is of this boot: later nobody could tell
  * them from what a killed process made: an error when one stays. */

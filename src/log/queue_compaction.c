@@ -5,7 +5,7 @@
  * Segments are never merged, because the queue drops them by base offsets that it recorded earlier. */
 #include "log/queue_compaction.h"
 
-#include "log/clean_private.h"
+#include "log/compaction_private.h"
 
 enum { PASS_SEGMENTS = 4 };
 

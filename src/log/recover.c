@@ -18,7 +18,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "log/private.h"
 
 #define SCAN_BLOCK (1u << 20)
@@ -33,7 +33,7 @@ struct scan {
     bool first;         /* no batch was seen yet */
     bool cut;           /* ends at the mark */
     bool killed;        /* at worst: nothing but the last write may be torn */
-    bool purged;        /* a batch says so (clean.h) */
+    bool purged;        /* a batch says so (topic_compaction.h) */
     int64_t hole;       /* begins in front of the next file; -1: none does */
     int64_t follows;    /* without a ledger: the base of the next file, which says that this one was sealed; -1 */
     const char *why;

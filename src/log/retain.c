@@ -12,7 +12,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "log/effect.h"
-#include "log/discard.h"
+#include "log/delete_replica.h"
 #include "log/private.h"
 
 #define ROLL_EMPTY (1u << 20) /* a log emptied by log_advance_start keeps at most this much of dead active segment */

@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "metrics/registry.h"
-#include "metrics/text.h"
+#include "metrics/prometheus_format.h"
 
 /* Upper bounds of the histogram shown, ns: 1, 2.5 and 5 a decade, from 1 us to 10 s. */
 static const uint64_t bounds_ns[] = {

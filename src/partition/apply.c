@@ -10,8 +10,8 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
-#include "log/discard.h"
-#include "partition/discard.h"
+#include "log/delete_replica.h"
+#include "partition/delete_replica.h"
 #include "partition/private.h"
 
 #define WINDOW (64u << 10)

@@ -1,5 +1,5 @@
 /* Splits batches into stubs and payloads, and recombines them for followers. See cache_mode.h. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "partition/private.h"
 
 #define BACKLOG_SHARE 16 /* of the node's memory */

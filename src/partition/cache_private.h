@@ -3,8 +3,8 @@
 #ifndef GM_PARTITION_CACHE_PRIVATE_H
 #define GM_PARTITION_CACHE_PRIVATE_H
 
-#include "partition/backlog.h"
-#include "partition/cache.h"
+#include "partition/cache_repl_backlog.h"
+#include "partition/cache_mode.h"
 
 enum cache_batch { CACHE_STUB = -2, CACHE_PAYLOAD = -3, CACHE_RESET = -4 };
 
@@ -37,7 +37,7 @@ int cache_append_replica(struct partition *p, struct slice batches, int64_t *ret
 /* Trims the backlog to the node's limit, but keeps batches at or after `keep_from`. Any thread. */
 void cache_limit_backlog(struct partition *p, int64_t keep_from);
 
-/* ---- cache.c: the state of a replica ---- */
+/* ---- cache_mode.c: the state of a replica ---- */
 
 /* Call after the state was loaded from the snapshot at `start`, or started empty. */
 void cache_on_loaded(struct partition *p, int64_t start);

@@ -4,7 +4,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/diag.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"

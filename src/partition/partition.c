@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
-#include "kv/tap.h"
+#include "kv/change_hook.h"
 #include "partition/memory_accounting.h"
 #include "partition/private.h"
 

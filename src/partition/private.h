@@ -13,7 +13,7 @@
 #include "partition/partition.h"
 #include "partition/queues.h"
 #include "partition/replay.h"
-#include "partition/tap.h"
+#include "partition/change_hook.h"
 
 #define PARTITION_MAGIC 0x70617274u
 #define PARTITIONS_MAGIC 0x70617273u
@@ -163,7 +163,7 @@ struct partitions {
     uint32_t jobs; /* background jobs under way */
     struct freeing *freeing; /* counted: what is freed in the background may outlive this */
 
-    /* cache.c; both atomic */
+    /* cache_mode.c; both atomic */
     bool cache_wanted;
     uint64_t backlog_bytes;
 

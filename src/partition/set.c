@@ -7,7 +7,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/tap.h"
+#include "kv/change_hook.h"
 #include "partition/private.h"
 
 int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park,

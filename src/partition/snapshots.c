@@ -34,7 +34,7 @@ static bool walk_wanted(void *arg)
     return partition_is_wanted(arg);
 }
 
-/* A snapshot would hold keys, but those in memory are not the log's (cache.h). */
+/* A snapshot would hold keys, but those in memory are not the log's (cache_mode.h). */
 static bool keys_are_unfit(const struct partition *p)
 {
     return !ALOADX(&p->cache.on) && !partition_keys_are_current(p);

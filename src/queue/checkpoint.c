@@ -22,7 +22,7 @@
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
  *       dead letters, counts of returns, times of expiry: optional_state.c
- *       the keys of filters, if there are any (duplicates.c)
+ *       the keys of filters, if there are any (deduplication.c)
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
  * lost. */

@@ -1,7 +1,7 @@
 /* Consumers: who is granted what. A grant is only a count; it makes the round robin exact (one message to
  * each in turn, as RabbitMQ deals them) without deciding which message, and it wakes no more consumers than
  * there are messages. */
-#include "base/fence.h"
+#include "base/memory_barrier.h"
 #include "queue/optional_state.h"
 
 static uint32_t room_of(const struct queue_consumer *c)

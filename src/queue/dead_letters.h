@@ -4,7 +4,7 @@
  *      and adds its offset to the *dead list*, without reading it (dead_letter_pending.c).
  *   2  The host routes it (queue_route_dead). One batch removes it from the dead list and adds an
  *      *intent*: the outgoing message and its target ids. Each target has a *backlog*, with one bit
- *      per undelivered intent (target_backlog.c).
+ *      per undelivered intent (dead_letter_backlog.c).
  *   3  The first intents of a backlog are read as a *message batch*. Once they are committed, the host
  *      sends it to the target, which logs the messages and its position in this source in one batch
  *      (dead_letter_receive.c).

@@ -271,7 +271,7 @@ int queue_lacks_room(const struct queue *q);
 int64_t queue_reserve_exact(const struct queue *q);
 void queue_reserve(struct queue *q); /* logs a reservation when the last one runs out */
 
-/* copy.c: the bytes when they are a copy of the span, else NULL */
+/* span_copy.c: the bytes when they are a copy of the span, else NULL */
 const uint8_t *queue_copy_of(const struct queue_copy *c, const struct log_span *span);
 
 /* reader.c */
@@ -305,7 +305,7 @@ void queue_expiry_stopped(struct queue *q, int err, const struct log_span *cold)
 /* Rebuilds what is ready from the live offsets, all of which are ready: after recovery. */
 int queue_rebuild_ready(struct queue *q);
 
-/* duplicates.c */
+/* deduplication.c */
 bool queue_drops_duplicate(struct queue *q, const struct queue_message *m); /* true: it is one, and counts as taken */
 void queue_note_keys(struct queue *q, const struct queue_message *m, int64_t offset); /* it was added last */
 void queue_note_live_key(struct queue *q, struct slice properties, int64_t offset); /* in order of offsets */

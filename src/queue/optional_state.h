@@ -7,7 +7,7 @@
 #include "base/map.h"
 #include "queue/internal.h"
 #include "queue/dead_letters.h"
-#include "queue/timers.h"
+#include "queue/timer_heap.h"
 
 struct queue_target_backlog {
     uint64_t target;
@@ -41,7 +41,7 @@ struct queue_extra {
     const void *declared;   /* leader only; borrowed: queue_relay_before_delete */
     bool notified;          /* leader only: the host was notified and is not idle yet */
     bool delete_deferred;   /* leader only: deletion waits for dead letters */
-    /* target_backlog.c: by target */
+    /* dead_letter_backlog.c: by target */
     struct queue_target_backlog *backlogs; /* owned */
     uint32_t backlog_count, backlog_cap;
     /* dead_letter_receive.c: by id */
@@ -50,7 +50,7 @@ struct queue_extra {
     /* delivery_count.c: queue_returns by offset; entries of settled messages go when the table is rebuilt */
     struct map returns;
     struct queue_timers retries; /* leader only: delayed offsets, counted as unacked */
-    /* expiry.c */
+    /* message_expiry.c */
     struct queue_timers spans;
     struct queue_timer open_span; /* `what` 0: none */
     uint64_t open_bytes;
@@ -77,7 +77,7 @@ static inline bool queue_relay_may_use_reserve(const struct queue *q)
 {
     return log_store_may_copy(q->table->options.store, 0);
 }
-bool queue_may_route(const struct queue *q); /* target_backlog.c */
+bool queue_may_route(const struct queue *q); /* dead_letter_backlog.c */
 
 /* optional_state.c */
 struct queue_extra *queue_extra(struct queue *q); /* allocated on demand */
@@ -117,7 +117,7 @@ uint64_t queue_dead_within(const struct queue_extra *x, int64_t from, int64_t to
 void queue_dead_purge(struct queue *q); /* drops those waiting for a route or for space */
 void queue_dead_trim(struct queue_extra *x, int64_t start, int64_t end);
 
-/* target_backlog.c */
+/* dead_letter_backlog.c */
 struct queue_target_backlog *queue_backlog_get(struct queue *q, uint64_t target,
                                                int64_t first); /* created on demand */
 int queue_backlogs_apply_intent(struct queue *q, struct slice value, int64_t offset);
@@ -146,7 +146,7 @@ uint64_t queue_retries_purge(struct queue *q);
 void queue_compact_earn(struct queue *q, size_t size); /* a message of this body size became due */
 void queue_compact(struct queue *q, int64_t now_ms);   /* one step, if one is due */
 
-/* expiry.c */
+/* message_expiry.c */
 void queue_note_expiry(struct queue *q, int64_t offset, int64_t at_ms, size_t size);
 void queue_review_expiry(struct queue *q);          /* messages may be due earlier than recorded */
 void queue_expire(struct queue *q, int64_t now_ms); /* expires due messages, within a budget */

@@ -269,9 +269,9 @@ struct log *queue_log(const struct queue *q);
 /* Adds a message. ERR_LIMIT: full, overflow is reject-publish (nack, or silence without confirms).
  * ERR_NOSPACE: the disk is nearly full. ERR_IO, ERR_CORRUPT: the queue has failed. On error nothing was
  * added. *ret_offset (may be NULL) is its offset; it is committed with the next queue_table_flush. A duplicate
- * (duplicates.c) counts as taken, and has no offset. */
+ * (deduplication.c) counts as taken, and has no offset. */
 int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms, int64_t *ret_offset);
-/* Deduplication (duplicates.c): whether this message (NULL: some message) brings a key for which there is no memory. Between a
+/* Deduplication (deduplication.c): whether this message (NULL: some message) brings a key for which there is no memory. Between a
  * begin and an end queue_publish does not ask; else it says ERR_NOMEM. */
 bool queue_lacks_room_for_keys(const struct queue *q, const struct queue_message *m);
 /* The sizes of the bodies of some messages. */

@@ -8,11 +8,11 @@
  *
  *   piece   u64 queue id | u8 what | lslice
  *             1 whole log batches, continuing the previous piece, or starting later if the log's start
- *               was trimmed; a filler (log/clean.h) covers settled messages removed from the middle
+ *               was trimmed; a filler (log/topic_compaction.h) covers settled messages removed from the middle
  *             2 a checkpoint (checkpoint.c): live offsets, possibly delivered offsets, and the
  *               sequence numbers of forwarding nodes */
 #include "base/diag.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "log/pager.h"
 #include "queue/internal.h"
 

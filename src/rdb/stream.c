@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "rdb/form.h"
+#include "rdb/decode.h"
 
 enum { DELETED = 1, SAME_FIELDS = 2 }; /* flags of an entry */
 enum { NODE_ENTRIES = 100, NODE_BYTES = 4096 };

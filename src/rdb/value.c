@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "rdb/crc64.h"
-#include "rdb/form.h"
+#include "rdb/decode.h"
 #include "rdb/lzf.h"
 
 /* ---- types ---- */
@@ -17,7 +17,7 @@ enum layout {
     ONE_STRING,    /* a string */
     TEXT_SCORES,   /* count N, then N members with text scores */
     BINARY_SCORES, /* the same with scores of 8 bytes */
-    PACKED,        /* a string that packed.c reads */
+    PACKED,        /* a string that packed_encodings.c reads */
     NODES,         /* count N, then N ziplists */
     TAGGED_NODES,  /* the same with a tag each: 1 string, 2 listpack */
     STREAM,

@@ -1,2 +1,2 @@
 noinst_LIBRARIES += libsasl.a
-libsasl_a_SOURCES = %D%/base64.c %D%/base64.h %D%/sasl.c %D%/sasl.h %D%/scram.c %D%/scram.h %D%/token.c %D%/token.h
+libsasl_a_SOURCES = %D%/base64.c %D%/base64.h %D%/sasl.c %D%/sasl.h %D%/scram.c %D%/scram.h %D%/jwt.c %D%/jwt.h

@@ -16,7 +16,7 @@
 #include "server/api/api.h"
 #include "server/capture/capture.h"
 #include "server/internal.h"
-#include "server/redis_streams.h"
+#include "server/topic_backed_streams.h"
 #include "server/sink/sink.h"
 
 #define ADMIN_MAGIC 0x41444d4eu

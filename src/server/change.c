@@ -16,7 +16,7 @@
 #include "server/internal.h"
 #include "server/monitor/monitor.h"
 #include "server/outbox/outbox.h"
-#include "server/redis_streams.h"
+#include "server/topic_backed_streams.h"
 
 #define LETTERS_WAIT_US 1000000
 

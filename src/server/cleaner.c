@@ -1,6 +1,6 @@
 /* The log cleaner (nice 10). Compacts this node's replicas of compacted topics one at a time, then sleeps. A
  * rate-limited pass may take minutes, so it has its own thread. Each replica cleans its own log
- * (src/log/clean.h). */
+ * (src/log/topic_compaction.h). */
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -9,8 +9,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
-#include "cluster/topology/cleanup.h"
-#include "log/clean.h"
+#include "cluster/topology/topic_cleanup_policy.h"
+#include "log/topic_compaction.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
 #include "server/internal.h"

@@ -21,9 +21,9 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
-#include "cluster/replicate/catchup_progress.h"
+#include "cluster/replicate/catchup_throttle.h"
 #include "cluster/topology/identity.h"
-#include "cluster/topology/moves.h"
+#include "cluster/topology/move_settings.h"
 #include "log/effect.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"
@@ -31,10 +31,10 @@
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
 #include "server/capture/capture.h"
-#include "server/events.h"
+#include "server/events_push.h"
 #include "server/internal.h"
 #include "server/notify.h"
-#include "server/snapshot_sizes.h"
+#include "server/snapshot_thresholds.h"
 
 enum { GIVE_UP_MS = 1000, HAND_OVER_MS = 2000, UNAPPLIED_FEW = 10000, RECORD_BYTES = 2048 };
 

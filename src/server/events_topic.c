@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "server/events.h"
+#include "server/events_push.h"
 
 enum { AHEAD_US = 10000000 }; /* upper bound on a serving node's topology lag */
 

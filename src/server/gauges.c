@@ -1,5 +1,5 @@
 /* Gauges of the whole node, read at each scrape. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 #include "base/clock.h"
 #include "cluster/replicate/replicate.h"

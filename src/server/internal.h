@@ -66,7 +66,7 @@ void server_cluster_leading(void *arg, bool leading, uint64_t term);
 struct cleaner *cleaner_start(struct server *s);
 void cleaner_stop(struct cleaner *c); /* aborts a running pass; NULL is fine */
 
-/* ---- policies.c ---------------------------------------------------------------------------------------------------------- */
+/* ---- policy_apply.c ---------------------------------------------------------------------------------------------------------- */
 struct server_policies *server_policies_new(struct server *s);
 void server_policies_changed(struct server_policies *p); /* on the thread that tells changes */
 void server_policies_stop(struct server_policies *p);    /* while partitions and topology are there */
@@ -74,7 +74,7 @@ void server_policies_free(struct server_policies *p);    /* when no change is to
 /* queues.c: opens a queue that has to expire, if this node leads it. Pinned and entered. */
 void server_open_expiring(struct server *s, struct partition *p, uint64_t id);
 
-/* ---- security.c ---------------------------------------------------------------------------------------------------------- */
+/* ---- login_setup.c ---------------------------------------------------------------------------------------------------------- */
 int server_open_logins(struct server *s);     /* says what is wrong, as the next */
 int server_read_token_keys(struct server *s); /* on an error the keys stay as they were */
 void server_set_logins(struct server *s);     /* of the configuration; any thread */
@@ -91,7 +91,7 @@ void server_sweep_logs(struct log_store *logs, struct topology_store *topology);
 /* ERR_CORRUPT, and says why: the topology is this node's alone, and there are logs of queues or topics that it has not seen yet. In a cluster's only node: as soon as it is a member. */
 int server_check_topology(struct server *s);
 
-/* ---- audit.c: writes the audit stream; on the main thread ------------------------------------------------------------ */
+/* ---- audit_writer.c: writes the audit stream; on the main thread ------------------------------------------------------------ */
 int server_audit_start(struct server *s); /* before there are other threads */
 void server_audit_reopen(struct server *s);
 void server_audit_leave(struct server *s); /* the topic gets no more: before the partitions stop */
@@ -168,7 +168,7 @@ void server_leads(struct server *s, uint32_t partition);
 /* Says so, with who has the port where that can be told. */
 void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
 
-/* ---- tls.c ---------------------------------------------------------------------------------------------------------------- */
+/* ---- tls_certificates.c ---------------------------------------------------------------------------------------------------------------- */
 int server_open_tls(struct server *s);
 void server_reload_tls(struct server *s);
 void server_register_tls_gauges(struct server *s);

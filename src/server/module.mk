@@ -2,46 +2,46 @@ noinst_LIBRARIES += libserver.a
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
-	%D%/admin_show.c %D%/audit.c %D%/change.c %D%/cleaner.c %D%/cluster.c %D%/cluster_options.c \
-	%D%/events.c %D%/events.h %D%/events_leaders.c %D%/events_topic.c %D%/gauges.c %D%/internal.h \
-	%D%/notify.c %D%/notify.h %D%/policies.c %D%/queues.c %D%/redis_streams.c %D%/redis_streams.h \
-	%D%/security.c %D%/server.c %D%/server.h %D%/snapshot_sizes.c %D%/snapshot_sizes.h %D%/sweep.c \
-	%D%/tls.c
+	%D%/admin_show.c %D%/audit_writer.c %D%/change.c %D%/cleaner.c %D%/cluster.c %D%/cluster_options.c \
+	%D%/events_push.c %D%/events_push.h %D%/events_redis_leaders.c %D%/events_topic.c %D%/gauges.c %D%/internal.h \
+	%D%/notify.c %D%/notify.h %D%/policy_apply.c %D%/queues.c %D%/topic_backed_streams.c %D%/topic_backed_streams.h \
+	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/sweep.c \
+	%D%/tls_certificates.c
 libserver_a_SOURCES += \
-	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_check.c \
-	%D%/admin/admin_groups.c %D%/admin/admin_jobs.c %D%/admin/admin_moves.c %D%/admin/admin_policy.c \
-	%D%/admin/admin_recover.c %D%/admin/admin_tls.c %D%/admin/admin_why.c %D%/admin/backup_point.c \
+	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
+	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_moves.c %D%/admin/admin_policy.c \
+	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_point.c \
 	%D%/admin/backup_point.h %D%/admin/doctor_access.c
 libserver_a_SOURCES += \
-	%D%/api/api.h %D%/api/binding.c %D%/api/clients.c %D%/api/console.c %D%/api/console.h \
+	%D%/api/api.h %D%/api/binding.c %D%/api/connections.c %D%/api/console.c %D%/api/console.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
-	%D%/api/exchange.c %D%/api/export.c %D%/api/field_tables.c %D%/api/health.c %D%/api/import.c \
-	%D%/api/listing.c %D%/api/listing.h %D%/api/message.c %D%/api/mutations.c %D%/api/node.c \
-	%D%/api/origin_check.c %D%/api/overview.c %D%/api/parameter.c %D%/api/permission.c \
-	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/request.c %D%/api/request.h \
+	%D%/api/exchange.c %D%/api/definitions_export.c %D%/api/field_table_json.c %D%/api/health.c %D%/api/definitions_import.c \
+	%D%/api/pagination.c %D%/api/pagination.h %D%/api/publish_get.c %D%/api/mutations.c %D%/api/node.c \
+	%D%/api/origin_check.c %D%/api/overview.c %D%/api/policies_parameters.c %D%/api/permission.c \
+	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/handler_util.c %D%/api/handler_util.h \
 	%D%/api/routes.def %D%/api/user.c %D%/api/vhost.c
 libserver_a_SOURCES += \
-	%D%/capture/capture.h %D%/capture/deltas.c %D%/capture/image.c %D%/capture/manager.c \
-	%D%/capture/private.h %D%/capture/record.c %D%/capture/snapshot.c %D%/capture/subcommands.c \
-	%D%/capture/tap.c
+	%D%/capture/capture.h %D%/capture/deltas.c %D%/capture/value_json.c %D%/capture/manager.c \
+	%D%/capture/private.h %D%/capture/envelope.c %D%/capture/initial_snapshot.c %D%/capture/subcommands.c \
+	%D%/capture/keyspace_hook.c
 libserver_a_SOURCES += \
-	%D%/common/budgets.c %D%/common/budgets.h %D%/common/context.c %D%/common/context.h \
+	%D%/common/engine_budgets.c %D%/common/engine_budgets.h %D%/common/context.c %D%/common/context.h \
 	%D%/common/json.c %D%/common/system_limits.c %D%/common/system_limits.h
 libserver_a_SOURCES += \
-	%D%/monitor/collector.c %D%/monitor/kafka.c %D%/monitor/lag.c %D%/monitor/monitor.h \
-	%D%/monitor/page.c %D%/monitor/rabbitmq.c %D%/monitor/redis.c
+	%D%/monitor/collector.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
+	%D%/monitor/render.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
 libserver_a_SOURCES += \
 	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
 	%D%/outbox/topic_append.c
 libserver_a_SOURCES += \
 	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
-	%D%/sink/sink_reader.c %D%/sink/sink_store.c %D%/sink/sink_window.c %D%/sink/sinks.c
+	%D%/sink/sink_reader.c %D%/sink/sink_progress.c %D%/sink/sink_batch.c %D%/sink/sink_manager.c
 libserver_a_SOURCES += \
-	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/groups.c %D%/status/groups.h \
+	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/kafka_groups.c %D%/status/kafka_groups.h \
 	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_info.c %D%/status/node_query.c \
 	%D%/status/node_query.h %D%/status/node_stats.c %D%/status/outbox_stats.c %D%/status/queue_counts.c \
-	%D%/status/queue_index.c %D%/status/queue_index.h %D%/status/rates.c %D%/status/rates.h \
-	%D%/status/samples.c %D%/status/status.h
+	%D%/status/queue_id_map.c %D%/status/queue_id_map.h %D%/status/rates.c %D%/status/rates.h \
+	%D%/status/rate_samples.c %D%/status/status.h
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

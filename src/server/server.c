@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/address.h"
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/diag.h"
@@ -29,24 +29,24 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/identity.h"
 #include "metrics/metrics.h"
-#include "partition/cache.h"
+#include "partition/cache_mode.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/resp.h"
-#include "protocols/resp/streams/topic_streams.h"
+#include "protocols/resp/streams/topic_key_hooks.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
-#include "server/events.h"
+#include "server/events_push.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
 #include "server/sink/sink.h"
-#include "server/redis_streams.h"
-#include "server/snapshot_sizes.h"
+#include "server/topic_backed_streams.h"
+#include "server/snapshot_thresholds.h"
 #include "server/status/status.h"
 
 static const char *state_name(enum server_state state)
@@ -321,7 +321,7 @@ enum { MEMORY_LOOK_MS = 100 };
 
 #define MIB(bytes) ((unsigned long long)(bytes) >> 20)
 
-/* What is refused when, is in base/budget.h. Data that does not fit at the start can only end in the kernel's killer, which says nothing: a node that may
+/* What is refused when, is in base/memory_budget.h. Data that does not fit at the start can only end in the kernel's killer, which says nothing: a node that may
  * not take more says so first. */
 static void look_at_memory(struct worker *w, struct io_timer *t)
 {

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "stream/pattern.h"
+#include "stream/topic_regex.h"
 
 /* Regex search budget per heartbeat: about half a millisecond, but at least one name. */
 enum { SEARCH_STEPS = 100000, LOOKUP_STEPS = 50 };

@@ -6,8 +6,8 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "log/clean.h"
-#include "stream/entries.h"
+#include "log/topic_compaction.h"
+#include "stream/redis_entries.h"
 
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)

@@ -2,7 +2,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "stream/read.h"
+#include "stream/read_committed.h"
 
 enum { SCAN_BYTES = 128 << 10 };
 

@@ -20,13 +20,13 @@ struct stream {
     uint32_t index, partition;
     char *topic;
     struct log *log; /* owned */
-    bool has_ids;    /* it is a Redis stream too: entries.h */
+    bool has_ids;    /* it is a Redis stream too: redis_entries.h */
     _Atomic bool deleted, closed;
     struct log_watch hw_watch;
     struct mutex mu;
     struct producers producers GUARDED_BY(mu);
     int64_t producers_end GUARDED_BY(mu); /* they are known up to here; a follower's log grows without them */
-    struct buf arrivals GUARDED_BY(mu);   /* outboxes.c */
+    struct buf arrivals GUARDED_BY(mu);   /* outbox_dedup.c */
     struct mutex txn_mu; /* behind mu, and never held while the disk is used: readers take it */
     struct txn_index txns GUARDED_BY(txn_mu);
     _Atomic bool transactional; /* it has met a transaction */
@@ -55,7 +55,7 @@ int stream_append_txn_batch(struct stream *s, uint8_t *data, const struct batch_
 /* Writes the snapshot now, if anything was appended since the last. */
 int stream_save_producers(struct stream *s);
 
-/* outboxes.c: producers_note and log_advance_start, and with them what the log is to remember. */
+/* outbox_dedup.c: producers_note and log_advance_start, and with them what the log is to remember. */
 void stream_note_batch(struct stream *s, const struct batch_header *h, int64_t now_ms) REQUIRES(s->mu);
 int stream_advance_start(struct stream *s, int64_t start) REQUIRES(s->mu);
 /* Between the snapshot and the log behind it: the producers and the log tell each other what they know. */

@@ -10,7 +10,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "stream/entries.h"
+#include "stream/redis_entries.h"
 
 #define STRIPES 64
 #define GONE_MAX 1024

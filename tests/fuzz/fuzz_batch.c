@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "log/message_set.h"
+#include "log/legacy_message_set.h"
 
 #define PLAIN_MAX (256u * 1024)
 

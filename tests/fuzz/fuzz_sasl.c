@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "sasl/base64.h"
 #include "sasl/scram.h"
-#include "sasl/token.h"
+#include "sasl/jwt.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,9 +5,9 @@
 #include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/acl/key_bridge.h"
+#include "cluster/topology/acl/key_exposure.h"
 #include "cluster/topology/object.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/stream_queue.h"
 #include "cluster/topology/acl/user_scope.h"
 

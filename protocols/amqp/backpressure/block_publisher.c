@@ -1,6 +1,6 @@
 #include "protocols/amqp/backpressure/block_publisher.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "protocols/amqp/batch.h"
 
 enum { DELAY_MS_MAX = 256, CATCH_UP_US = 5000000 };

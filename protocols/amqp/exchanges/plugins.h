@@ -1,7 +1,7 @@
 /* Interprets the arguments, bindings and headers of RabbitMQ's plugin exchange types. Any thread.
  *
  *   x-consistent-hash, x-modulus-hash, x-random, x-local-random   route to one binding (hash_random.c)
- *   x-message-deduplication   fanout; each target queue drops duplicates (queue/duplicates.c)
+ *   x-message-deduplication   fanout; each target queue drops duplicates (queue/deduplication.c)
  *   x-recent-history          fanout, plus a hidden queue that new bindings read (recent_history.c)
  *   x-jms-topic               to the bindings whose selectors match the headers (jms_selector.h)
  *   x-delayed-message         to a hidden queue (letters.h); without a delay, as its x-delayed-type */

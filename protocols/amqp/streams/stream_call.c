@@ -1,4 +1,4 @@
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "protocols/amqp/streams/stream_private.h"
 
 enum { RETRY_MS = 20, WATCH_MS = 100 };

@@ -5,7 +5,7 @@
  *        -> do the work, in the background if it is slow or needs the disk
  *        -> an append waits for its commit, a read for records (then mail again) -> reply */
 #include "base/clock.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/streams/stream_private.h"
 

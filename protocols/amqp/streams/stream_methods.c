@@ -3,7 +3,7 @@
 
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/streams/stream_private.h"

@@ -67,7 +67,7 @@ void stream_jobs_fini(struct amqp_streams *all);
 void stream_calls_stop(struct amqp_streams *all);   /* before the bus closes */
 void stream_calls_detach(struct amqp_streams *all); /* after the workers have stopped */
 
-/* ---- stream_write.c, stream_read.c ---- */
+/* ---- stream_write.c, stream_consumer.c ---- */
 void stream_writers_fini(struct amqp_streams *all);
 /* The consumer reads all topic partitions from `first` on, or only that one if `alone` is set. */
 struct amqp_stream_consumer *stream_consumer_new(struct amqp_worker *aw, uint64_t queue_id, uint32_t first,

@@ -1,6 +1,6 @@
 /* Background work for stream queues: retention, size statistics, startup and shutdown. */
 #include "base/clock.h"
-#include "cluster/topology/cleanup.h"
+#include "cluster/topology/topic_cleanup_policy.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/streams/stream_private.h"
 

@@ -1,6 +1,6 @@
 /* A stream consumer's reads on the leader: its start offset, and the records that pass its filter. */
 #include "protocols/amqp/streams/stream_private.h"
-#include "stream/read.h"
+#include "stream/read_committed.h"
 #include "stream/scan.h"
 
 enum {

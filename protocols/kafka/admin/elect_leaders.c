@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 
 enum { ELECT_PREFERRED, ELECT_UNCLEAN };
 enum { POLL_MS = 50, RESEND_POLLS = 10, WAIT_MAX_MS = 60000 };

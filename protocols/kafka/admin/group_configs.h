@@ -5,7 +5,7 @@
 #define GM_KAFKA_ADMIN_GROUP_CONFIGS_H
 
 #include "protocols/kafka/admin.h"
-#include "protocols/kafka/admin/node_configs.h"
+#include "protocols/kafka/admin/readonly_broker_configs.h"
 
 #define KAFKA_GROUP_SETTING "kafka_group."
 

@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/reassignment.h"
 
 unsigned kafka_replication_factor(const struct kafka_session *s)

@@ -10,7 +10,7 @@
 #define GM_KAFKA_COORDINATOR_RPC_H
 
 #include "protocols/kafka/session.h"
-#include "stream/txn.h"
+#include "stream/txn_coordinator.h"
 
 #define RPC_RETRY_FOR_MS 2000 /* how long a rejected RPC is retried */
 

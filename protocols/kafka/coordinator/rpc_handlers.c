@@ -4,7 +4,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/txn_offsets.h"

@@ -1,4 +1,4 @@
-/* Share groups (KIP-932), from level 3 on. The coordinator tracks members (group_consumers.c). The leader of
+/* Share groups (KIP-932), from level 3 on. The coordinator tracks members (group_heartbeat_describe.c). The leader of
  * each topic partition keeps the record state (stream/share_state.h) and serves share sessions
  * (share_session.h). RPCs connect the two:
  *

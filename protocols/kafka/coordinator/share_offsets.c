@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 #include "stream/group_consumer.h"

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/quotas.h"
 

@@ -2,7 +2,7 @@
  * ShareFetch or ShareAcknowledge. A connection has one, which ends with the connection.
  *
  *   1. The request updates the session's partitions (share_requests.c). Input is paused from here on.
- *   2. Its acknowledgements are applied, one partition at a time (share_serve.c).
+ *   2. Its acknowledgements are applied, one partition at a time (share_fetch_ack.c).
  *   3. Each changed partition is polled. Batches are read outside the partition lock; the records
  *      that are still available are then acquired under it.
  *   4. With nothing to return, it waits for an append, a release or a lock expiry, then repeats 3.
@@ -76,7 +76,7 @@ struct share_session {
     atomic_bool posted;
 };
 
-/* ---- share_serve.c ---- */
+/* ---- share_fetch_ack.c ---- */
 struct share_session *share_session_new(struct kafka_session *s);
 /* Steps 2 to 5. */
 void share_session_serve(struct share_session *ss);

@@ -1,4 +1,4 @@
-/* Transactions in the Kafka front end. The coordinator (stream/txn.h) keeps only each partition's next
+/* Transactions in the Kafka front end. The coordinator (stream/txn_coordinator.h) keeps only each partition's next
  * deadline in memory, so its successor needs only the log. On a worker unless noted otherwise. */
 #ifndef GM_KAFKA_COORDINATOR_TXN_H
 #define GM_KAFKA_COORDINATOR_TXN_H

@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include "stream/pattern.h"
+#include "stream/topic_regex.h"
 
 /* An id may be requested repeatedly, so entries beyond this response size are refused. */
 #define ANSWER_MAX (16u << 20)

@@ -3,7 +3,7 @@
  * block the group's consumers forever. From version 5, that call adds the group to the transaction
  * (KIP-890). */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/memory.h"
+#include "protocols/kafka/memory_limits.h"
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "stream/group_consumer.h"

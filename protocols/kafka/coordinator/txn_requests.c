@@ -5,7 +5,7 @@
  * EndTxn also waits for the markers to commit, unless that takes seconds. The producer's next transaction is
  * then not rejected, and consumers see this one immediately. */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/memory.h"
+#include "protocols/kafka/memory_limits.h"
 #include "protocols/kafka/coordinator/txn.h"
 
 #include "base/err.h"

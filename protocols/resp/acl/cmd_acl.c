@@ -11,7 +11,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/topology_change.h"
+#include "protocols/resp/topology_propose.h"
 #include "protocols/resp/handlers.h"
 
 enum { NAME_MAX_BYTES = 255 };

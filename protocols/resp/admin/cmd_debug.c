@@ -9,11 +9,11 @@
 #include "config/config.h"
 #include "kv/number.h"
 #include "protocols/resp/scripting/nested_loop.h"
-#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/scripting/functions.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/admin/saves.h"
+#include "protocols/resp/admin/bgsave.h"
 #include "protocols/resp/scripting/script.h"
 
 static bool debug_allowed(const struct exec *x)

@@ -1,7 +1,7 @@
 /* Node-wide MEMORY subcommands: https://redis.io/commands/memory-stats */
 #include <stdio.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 #include "config/config.h"
 #include "protocols/resp/cluster.h"

@@ -2,14 +2,14 @@
  * those keys, and the lowest applies. */
 #include "protocols/resp/admin/maxmemory.h"
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/engine_budget.h"
 #include "config/config.h"
 #include "partition/memory_accounting.h"
-#include "protocols/resp/admin/write_status.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/session.h"
-#include "protocols/resp/tracking.h"
+#include "protocols/resp/client_tracking.h"
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)

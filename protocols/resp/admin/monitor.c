@@ -2,9 +2,9 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 #include "protocols/resp/slowlog.h"
 
 #define SHOWN_MAX (16u << 20) /* argument bytes; the rest is only counted */

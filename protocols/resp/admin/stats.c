@@ -1,6 +1,6 @@
 #include "protocols/resp/admin/stats.h"
 
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 
 void resp_front_stats(const struct resp_front *f, struct resp_stats *ret)
 {

@@ -1,12 +1,12 @@
 /* DUMP and RESTORE, in the RDB value format that Redis servers exchange. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/offload.h"
-#include "protocols/resp/replication/dump.h"
+#include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "rdb/rdb.h"
 
 /* ---- DUMP ---- */

@@ -10,14 +10,14 @@
 #include <pthread.h>
 #include <stdio.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/databases.h"
-#include "protocols/resp/replication/dump.h"
+#include "protocols/resp/swapdb.h"
+#include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/transaction.h"
 #include "rdb/rdb.h"

@@ -2,11 +2,11 @@
 
 #include <stdio.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/decimal.h"
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/replication/dump.h"
+#include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "rdb/rdb.h"
 

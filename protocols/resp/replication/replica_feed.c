@@ -7,7 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/scripting/functions.h"
 #include "rdb/rdb.h"
 

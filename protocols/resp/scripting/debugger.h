@@ -2,7 +2,7 @@
  *
  *   1. SCRIPT DEBUG YES or SYNC marks the connection. Its next EVAL starts a debugging session.
  *   2. With YES, the process forks after locking the script's partitions. The child has the connection
- *      and a copy of the keys, and never appends. With SYNC, it is a long-running script (busy.h).
+ *      and a copy of the keys, and never appends. With SYNC, it is a long-running script (busy_script.h).
  *   3. The script stops in a line hook. The reply to each debugger command is one array of lines.
  *   4. The line <endsession> and the script's reply follow, and the connection closes.
  *
@@ -10,7 +10,7 @@
 #ifndef GM_RESP_SCRIPTING_DEBUGGER_H
 #define GM_RESP_SCRIPTING_DEBUGGER_H
 
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 
 enum debug_mode { DEBUG_OFF, DEBUG_FORKED, DEBUG_SYNC, DEBUG_REFUSED };
 

@@ -19,7 +19,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "io/direct.h"
+#include "io/conn_unbuffered.h"
 #include "protocols/resp/scripting/debugger_private.h"
 
 #define CHILDREN_MAX 4u

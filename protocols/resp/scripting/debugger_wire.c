@@ -4,8 +4,8 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "config/config.h"
-#include "io/direct.h"
-#include "protocols/resp/scripting/busy.h"
+#include "io/conn_unbuffered.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/scripting/debugger_private.h"
 
 enum { IDLE_MAX_MS = 5 * 60 * 1000, ARGS_MAX = 1024, READ_BYTES = 16384 };

@@ -7,7 +7,7 @@
 #ifndef GM_RESP_SCRIPTING_FUNCTIONS_H
 #define GM_RESP_SCRIPTING_FUNCTIONS_H
 
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 #include "protocols/resp/strmap.h"
 
 #define FUNCTION_SETTING "function:"

@@ -4,7 +4,7 @@
 #ifndef GM_RESP_SCRIPTING_LIBRARY_CHECK_H
 #define GM_RESP_SCRIPTING_LIBRARY_CHECK_H
 
-#include "protocols/resp/topology_change.h"
+#include "protocols/resp/topology_propose.h"
 
 /* The policies of FUNCTION RESTORE. */
 enum library_policy { LIBRARIES_APPEND, LIBRARIES_REPLACE, LIBRARIES_FLUSH };

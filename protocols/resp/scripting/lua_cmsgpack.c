@@ -3,7 +3,7 @@
 #include <lauxlib.h>
 #include <limits.h>
 
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 
 #define NESTED_MAX 16 /* deeper tables are written as nil */
 #define HEAD_MAX 9    /* size of a number, or of a string or table header */

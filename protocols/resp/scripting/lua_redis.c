@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"

@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "kv/number.h"
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 
 enum { ARG_FORMAT = 1, ARG_DATA, ARG_POSITION };
 enum { INTEGER_WIDTH_MAX = 32, DEFAULT_ALIGNMENT = 8 };

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "partition/key_reservation.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/scripting/busy.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/transaction.h"
 

@@ -2,7 +2,7 @@
  * script or DEBUG SLEEP.
  *
  * The nested loop serves clients of other protocols. RESP commands on that worker wait, because they need
- * state that the long command is using. Once a script is busy (busy.h), the whole node reads RESP commands
+ * state that the long command is using. Once a script is busy (busy_script.h), the whole node reads RESP commands
  * and rejects most of them. A worker therefore runs at most one nested loop. Call on the session's worker. */
 #ifndef GM_RESP_SCRIPTING_NESTED_LOOP_H
 #define GM_RESP_SCRIPTING_NESTED_LOOP_H

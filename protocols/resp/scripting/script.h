@@ -38,7 +38,7 @@ bool script_keys_ok(struct exec *x, int64_t keys);
 /* Locks the partitions, runs the script and replies, unless it is rejected or parked. Check h->spent
  * afterwards. */
 void script_execute(struct exec *x, struct lua_vm *h, const struct script_entry *e, uint32_t keys);
-/* DEBUG SLEEP within the script that runs. False: it has lost its partitions meanwhile (busy.h). */
+/* DEBUG SLEEP within the script that runs. False: it has lost its partitions meanwhile (busy_script.h). */
 bool script_sleep(struct resp_worker *w, uint64_t us);
 
 struct scripts *scripts_new(void);
@@ -48,7 +48,7 @@ struct scripts_totals {
     uint64_t evicted;
 };
 struct scripts_totals scripts_totals(struct scripts *s);
-/* Whether the script provably uses only its declared keys (script_keys.c). */
+/* Whether the script provably uses only its declared keys (script_key_analysis.c). */
 bool script_keeps_to_keys(struct slice text);
 /* A command's CMD_… flags. A call of a script or function with no-writes counts as changing nothing. */
 uint32_t script_command_flags(struct resp_worker *w, const struct command *c, const struct slice *argv);

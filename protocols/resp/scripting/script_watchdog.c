@@ -7,8 +7,8 @@
 #include "base/thread.h"
 #include "io/blocking.h"
 #include "metrics/metrics.h"
-#include "protocols/resp/scripting/busy.h"
-#include "protocols/resp/scripting/lua_state.h"
+#include "protocols/resp/scripting/busy_script.h"
+#include "protocols/resp/scripting/lua_sandbox.h"
 
 enum { TICK_MS = 1, IDLE_TICKS = 5 };
 

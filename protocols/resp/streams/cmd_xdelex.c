@@ -3,8 +3,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
-#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/streams/stream_args_replies.h"
 
 struct options {
     enum kv_refs refs;

@@ -2,8 +2,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
-#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/streams/stream_args_replies.h"
 
 /* In XGROUP, argv[2] is the key and argv[3] the group. */
 static void reply_missing(struct exec *x, struct kv_ctx *kv, int err)

@@ -1,7 +1,7 @@
 /* XINFO STREAM, GROUPS and CONSUMERS: https://redis.io/commands/?group=stream&name=xinfo */
 #include "base/err.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
 struct full {

@@ -4,13 +4,13 @@
  * from all their streams in that partition. A blocked XREADGROUP also wakes when its stream or group is
  * deleted, and gets the reply that a new command would. With CLAIM, it is rechecked when the oldest pending
  * entry reaches the idle time. */
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/notify.h"
-#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
 struct source {

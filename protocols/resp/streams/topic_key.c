@@ -2,9 +2,9 @@
 #include "cluster/topology/acl/audit.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/streams/topic_key_private.h"
-#include "protocols/resp/streams/topic_streams.h"
+#include "protocols/resp/streams/topic_key_hooks.h"
 #include "protocols/resp/transaction.h"
 
 enum { USES_KEPT = 16 };

@@ -1,5 +1,5 @@
 /* Topic-backed streams: Kafka topics used as Redis stream keys (docs/bridges/streams.md). The ordinary stream
- * handlers serve them from entries that are loaded into the keyspace for one command (kv/stream_lent.h). A
+ * handlers serve them from entries that are loaded into the keyspace for one command (kv/stream_topic_backed.h). A
  * handler must therefore declare the entries it needs, after parsing and before any change. If they are
  * uncached or compressed, the command is parked and runs again once a background thread has read them.
  *
@@ -13,7 +13,7 @@
 #ifndef GM_RESP_STREAMS_TOPIC_KEY_H
 #define GM_RESP_STREAMS_TOPIC_KEY_H
 
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "kv/stream.h"
 #include "protocols/resp/exec.h"
 

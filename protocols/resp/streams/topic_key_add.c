@@ -2,7 +2,7 @@
  * waits for the commit regardless of kv.ack, because readers see nothing before it. */
 #include "config/config.h"
 #include "protocols/resp/cluster.h"
-#include "protocols/resp/streams/streams.h"
+#include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key_private.h"
 #include "protocols/resp/wait.h"
 

@@ -5,7 +5,7 @@
 #include "cluster/topology/acl/access.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/streams/topic_key.h"
-#include "stream/entries.h"
+#include "stream/redis_entries.h"
 
 /* A topic that a session has used lately. */
 struct topic_use {

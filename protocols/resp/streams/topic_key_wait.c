@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/streams/topic_key_private.h"
-#include "protocols/resp/streams/topic_streams.h"
+#include "protocols/resp/streams/topic_key_hooks.h"
 
 enum {
     POLL_MS = 1000,

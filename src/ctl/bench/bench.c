@@ -8,8 +8,8 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "ctl/client/client.h"
-#include "ctl/flags.h"
+#include "ctl/client/admin_client.h"
+#include "ctl/subcommand_options.h"
 #include "ctl/progress.h"
 
 enum {

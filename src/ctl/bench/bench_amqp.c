@@ -1,7 +1,7 @@
 /* bench amqp: a durable queue a lane, a publisher of persistent messages with confirms, and a
  * consumer that acknowledges. */
 #include "ctl/bench/bench.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 
 enum { CHANNEL = AMQP_LINK_CHANNEL, QUEUE_MAX = 48 };
 

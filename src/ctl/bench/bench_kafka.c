@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "ctl/bench/bench.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/client/kafka.h"
 #include "log/batch.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "ctl/bench/bench.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/client/redis_cluster.h"
 
 enum { KEYS_MAX = 1000, KEYS_BYTES = 16 << 20, KEY_MAX = 64, TRIES_MAX = 1000000, SPARE_BYTES = 64 << 20 };

@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "base/vec.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "partition/partition.h"
 
 enum {

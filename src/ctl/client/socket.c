@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/client/tls.h"
 
 enum { CONNECT_MS = 5000, READ_BYTES = 256 << 10 };

@@ -11,18 +11,18 @@ admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_per
 admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
 admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
 admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
-/* admin_groups.c */
+/* admin_kafka_groups.c */
 admin_handler admin_groups, admin_groups_members, admin_groups_lag, admin_groups_reset, admin_groups_delete;
 admin_handler admin_why; /* admin_why.c */
-/* admin_check.c */
+/* admin_health_check.c */
 admin_handler admin_check_alive, admin_check_ready, admin_check_in_service, admin_check_healthy;
 admin_handler admin_check_alarms, admin_check_local_alarms, admin_check_quorum_critical;
 admin_handler admin_check_data, admin_check_listener, admin_check_lag, admin_check_backlog;
-admin_handler admin_cluster_recover;    /* admin_recover.c */
-admin_handler admin_check_certificates; /* admin_tls.c */
+admin_handler admin_cluster_recover;    /* admin_quorum_recovery.c */
+admin_handler admin_check_certificates; /* admin_tls_check.c */
 /* admin_moves.c */
 admin_handler admin_cluster_moves, admin_cluster_plan;
-/* admin_jobs.c */
+/* admin_rebalance.c */
 admin_handler admin_cluster_decommission, admin_cluster_replace, admin_cluster_forget;
 admin_handler admin_cluster_rebalance, admin_cluster_cancel_moves, admin_cluster_throttle_moves;
 /* Cancels a node's retirement. Also returns 0 if it was not retiring. */

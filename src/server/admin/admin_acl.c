@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/peer.h"
+#include "base/local_peer.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/state.h"

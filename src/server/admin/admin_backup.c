@@ -1,4 +1,4 @@
-/* `GOMSG backup`: the steps of cluster/backup/steps.h, and the backups in progress on this node.
+/* `GOMSG backup`: the steps of cluster/backup/protocol.h, and the backups in progress on this node.
  *
  *     begun --hold--> held --cut--> cut --resume--> resumed --finish--> finished
  *
@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "base/service_thread.h"
-#include "cluster/backup/steps.h"
+#include "cluster/backup/protocol.h"
 #include "server/admin/backup_point.h"
 
 #define BACKUPS_MAGIC 0x42414b53u

@@ -5,8 +5,8 @@
 #include "base/mem.h"
 #include "cluster/member/move_forecast.h"
 #include "cluster/member/member.h"
-#include "cluster/replicate/catchup_progress.h"
-#include "cluster/topology/moves.h"
+#include "cluster/replicate/catchup_throttle.h"
+#include "cluster/topology/move_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 

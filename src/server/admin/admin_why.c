@@ -6,7 +6,7 @@
 #include "cluster/bus/bus.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
-#include "server/status/groups.h"
+#include "server/status/kafka_groups.h"
 #include "server/status/status.h"
 
 enum {

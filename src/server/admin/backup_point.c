@@ -15,10 +15,10 @@
 #include "base/vec.h"
 #include "cluster/backup/folder.h"
 #include "cluster/topology/partition.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state.h"
 #include "log/trimmed_producers.h"
-#include "partition/quiesce.h"
+#include "partition/backup_pause.h"
 
 enum { TAKE_TRIES = 16, COMMIT_MS = 10000, COMMIT_POLL_US = 2000, HANDOVER_MS = 3000, RENEW_MS = 10000 };
 

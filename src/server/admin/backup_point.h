@@ -1,10 +1,10 @@
 /* This node's part of a backup point: pins the logs of the partitions it leads, up to their end offsets at
- * one instant. See cluster/backup/steps.h for the call order. Use from one background thread at a time.
+ * one instant. See cluster/backup/protocol.h for the call order. Use from one background thread at a time.
  * Errors append a reason to `why`. */
 #ifndef GM_SERVER_ADMIN_BACKUP_POINT_H
 #define GM_SERVER_ADMIN_BACKUP_POINT_H
 
-#include "log/pin.h"
+#include "log/backup_pin.h"
 #include "server/common/context.h"
 
 struct backup_point;

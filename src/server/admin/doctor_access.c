@@ -1,6 +1,6 @@
 #include "server/admin/admin.h"
 
-#include "cluster/topology/acl/key_bridge.h"
+#include "cluster/topology/acl/key_exposure.h"
 #include "cluster/topology/acl/user_scope.h"
 
 struct report {

@@ -3,7 +3,7 @@
 #ifndef GM_SERVER_API_API_H
 #define GM_SERVER_API_API_H
 
-#include "protocols/http/call.h"
+#include "protocols/http/api_request.h"
 #include "server/common/context.h"
 
 void api_fini(struct server *s);                                                /* after the last request */

@@ -4,7 +4,7 @@
 
 #include "base/hash.h"
 #include "cluster/topology/match.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 static void put_escaped(struct buf *out, struct slice text)
 {

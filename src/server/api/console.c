@@ -3,7 +3,7 @@
 
 #include <semaphore.h>
 
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "sasl/base64.h"
 
 /* ---- authorization ---- */

@@ -12,7 +12,7 @@
 #define GM_SERVER_API_CONSOLE_H
 
 #include "protocols/resp/acl/acl_rules.h"
-#include "server/api/request.h"
+#include "server/api/handler_util.h"
 
 /* ---- origin_check.c ---- */
 /* Returns false if Host is a name that a third party's DNS could point at this node. */

@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "partition/key_reservation.h"
 #include "kv/stream.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "server/api/console.h"
 
 enum {

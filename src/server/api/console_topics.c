@@ -4,10 +4,10 @@
  *   CONSOLE_SIZES     names (lslices); each node sums the partitions that it leads
  *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the latest) */
 #include "base/clock.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
 #include "server/api/console.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 #include "stream/scan.h"
 
 enum { QUERY_US = 200000, PAGE_MESSAGES = 25, HEADERS_SHOWN = 32, VALUE_SHOWN = 16 << 10, NAME_SHOWN = 512 };

@@ -2,7 +2,7 @@
  * the body and calls the handler. */
 #include <netinet/in.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "server/api/console.h"
 
 enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_PER_BYTE = 4 };

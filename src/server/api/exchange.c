@@ -1,6 +1,6 @@
 /* Handlers for /api/exchanges. */
 #include "protocols/amqp/policy.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 struct exchanges {
     struct listing listing;

@@ -3,7 +3,7 @@
 #include "io/connection_limit.h"
 #include "io/tls.h"
 #include "server/admin/admin.h"
-#include "server/api/request.h"
+#include "server/api/handler_util.h"
 
 /* The check passes if `failure` is NULL. Takes ownership of `more`, which may be NULL. */
 static void respond(struct api_request *r, const char *failure, json_t *more)

@@ -3,7 +3,7 @@
 #include <semaphore.h>
 
 #include "cluster/topology/precondition.h"
-#include "server/api/request.h"
+#include "server/api/handler_util.h"
 
 enum { IN_FLIGHT_MAX = 128 };
 

@@ -1,5 +1,5 @@
 /* /api/nodes. */
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 struct nodes {
     const struct topology *view;

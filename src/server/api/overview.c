@@ -1,7 +1,7 @@
 /* Handlers for /api/overview and the discovery routes: version, auth and feature flags. */
 #include "base/features.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 /* RabbitMQ's flags for features that clients see: NServiceBus does not start without stream_queue. */
 static const char *const rabbitmq_flags[] = {

@@ -2,7 +2,7 @@
  * (docs/security/authorization.md) and accessed through the gomsgctl subcommand handlers. */
 #include "cluster/topology/commands.h"
 #include "server/admin/admin.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 json_t *api_permission_json(const struct topo_permission *p)
 {

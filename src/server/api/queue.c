@@ -2,7 +2,7 @@
 #include "base/clock.h"
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 #include "server/api/policy_cache.h"
 
 enum {

@@ -5,7 +5,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
 #include "sasl/base64.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 #define HASHING "rabbit_password_hashing_"
 

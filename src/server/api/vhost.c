@@ -2,7 +2,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/precondition.h"
 #include "cluster/topology/policy/parameter.h"
-#include "server/api/listing.h"
+#include "server/api/pagination.h"
 
 #define PROTECTED "protected_from_deletion"
 

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/session.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "server/capture/private.h"
 
 enum { IDLE_MS = 200, WAIT_MS = 2, TARGET_CHECK_US = 1000000 };

@@ -4,12 +4,12 @@
 #define GM_SERVER_CAPTURE_PRIVATE_H
 
 #include "base/service_thread.h"
-#include "cluster/topology/capture.h"
+#include "cluster/topology/cdc_config.h"
 #include "kv/stream.h"
 #include "kv/table.h"
-#include "kv/tap.h"
+#include "kv/change_hook.h"
 #include "partition/outbox.h"
-#include "partition/tap.h"
+#include "partition/change_hook.h"
 #include "server/capture/capture.h"
 
 enum {

@@ -4,7 +4,7 @@
 #include "base/utf8.h"
 #include "cluster/topology/precondition.h"
 #include "protocols/kafka/session.h"
-#include "protocols/resp/databases.h"
+#include "protocols/resp/swapdb.h"
 #include "server/capture/private.h"
 #include "server/sink/sink.h"
 

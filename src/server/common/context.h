@@ -13,7 +13,7 @@
 #include "log/log.h"
 #include "partition/partition.h"
 #include "protocols/resp/admin.h"
-#include "server/common/budgets.h"
+#include "server/common/engine_budgets.h"
 #include "stream/stream.h"
 
 #define SERVER_LISTENERS_MAX 128

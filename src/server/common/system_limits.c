@@ -4,7 +4,7 @@
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/buf.h"
 #include "base/fileio.h"
 

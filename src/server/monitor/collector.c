@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
-#include "metrics/text.h"
+#include "metrics/prometheus_format.h"
 #include "server/monitor/monitor.h"
 
 enum { WAIT_US = 700000, MAX_AGE_US = 300000000, RETRY_US = 100000 };

@@ -1,7 +1,7 @@
 /* Renders /metrics (docs/operate/monitoring.md): the registry's gomsg_* metrics, and metrics named as in
  * other systems' exporters.
  *
- * The metrics thread (protocols/http/scrapes.h) writes the values that it can read without blocking. An
+ * The metrics thread (protocols/http/metrics_thread.h) writes the values that it can read without blocking. An
  * unhealthy node must still respond, so this thread takes no partition lock, reads no disk and queries no
  * node. A separate collector thread ("survey") does that.
  *

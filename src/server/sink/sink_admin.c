@@ -6,7 +6,7 @@
  *              lslice error text */
 #include <inttypes.h>
 
-#include "cluster/topology/capture.h"
+#include "cluster/topology/cdc_config.h"
 #include "server/status/node_query.h"
 #include "server/sink/sink_private.h"
 

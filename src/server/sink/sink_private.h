@@ -5,7 +5,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/stream_queue.h"
 #include "protocols/resp/sink_write.h"
 #include "server/sink/sink.h"

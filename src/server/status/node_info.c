@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/address.h"
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/clock.h"
 #include "cluster/topology/policy/parameter.h"
 #include "metrics/metrics.h"

@@ -10,7 +10,7 @@
 #include "base/service_thread.h"
 #include "cluster/rpc/broadcast.h"
 #include "protocols/amqp/stats/client_list.h"
-#include "server/status/groups.h"
+#include "server/status/kafka_groups.h"
 #include "server/status/status.h"
 
 enum { TIMEOUT_MS = 1000, QUERIES_MAX = 64, READY_POLL_US = 500000 };

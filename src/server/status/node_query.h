@@ -7,7 +7,7 @@
  *   API_QUERY_CLOSE    name, user, reason (lslices)    how many (uvarint)
  *   API_QUERY_NODE                                     JSON: node_info.c
  *   API_QUERY_EXCHANGES                                    exchange_stats.c
- *   API_QUERY_GROUPS   groups.c                        protocols/kafka/coordinator/group_list.h
+ *   API_QUERY_GROUPS   kafka_groups.c                        protocols/kafka/coordinator/group_status.h
  *   API_QUERY_NODE_STATS                               JSON: node_stats.c
  *   API_QUERY_SINKS    server/sink/sink_admin.c        the same
  *   API_QUERY_CONSOLE  console.h                       JSON */

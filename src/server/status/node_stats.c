@@ -4,13 +4,13 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/clock.h"
-#include "cluster/topology/moves.h"
+#include "cluster/topology/move_settings.h"
 #include "io/connection_limit.h"
-#include "metrics/totals.h"
-#include "protocols/resp/admin/write_status.h"
-#include "server/status/groups.h"
+#include "metrics/protocol_totals.h"
+#include "protocols/resp/admin/write_blockers.h"
+#include "server/status/kafka_groups.h"
 #include "server/common/system_limits.h"
 
 enum { ROWS_MAX = 1000 };

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "server/status/node_query.h"
-#include "server/status/queue_index.h"
+#include "server/status/queue_id_map.h"
 #include "server/status/rates.h"
 
 /* ---- queue_counts.c ---- */
@@ -70,7 +70,7 @@ struct api_flows {
 void api_flows_ask(struct server *s, struct api_flows *ret);
 void api_flows_put(const struct api_flows *flows, uint64_t exchange_id, struct row *row);
 
-/* ---- samples.c ---- */
+/* ---- rate_samples.c ---- */
 struct api_notes *api_notes_of(const struct server *s);
 struct api_notes *api_notes_new(void);
 void api_notes_free(struct api_notes *n);

@@ -1,14 +1,14 @@
 /* A simulator of a node's storage: the real code over a disk that forgets (../os/disk.h).
  *
  *   storage_sim.c   the command line, seeds, lives and what happens between them
- *   log_life.c      logs: what a process does with a store, and what it may expect to find
+ *   log_workload.c      logs: what a process does with a store, and what it may expect to find
  *   log_model.c     what a log holds, may hold and must hold
- *   clean_life.c    a compacted log, beside its cleaner
- *   queue_life.c    a queue: messages, acknowledgements, checkpoints
- *   letters_life.c  two queues, and dead letters from one to the other
- *   kv_life.c       keys in partitions: main logs, snapshots, commands over several
- *   raft_life.c     the Raft store: log, vote, snapshots
- *   identity_life.c node.id
+ *   compaction_workload.c    a compacted log, beside its cleaner
+ *   queue_workload.c    a queue: messages, acknowledgements, checkpoints
+ *   dead_letter_workload.c  two queues, and dead letters from one to the other
+ *   kv_workload.c       keys in partitions: main logs, snapshots, commands over several
+ *   raft_workload.c     the Raft store: log, vote, snapshots
+ *   identity_workload.c node.id
  *   background.c    threads for parts that want workers
  *
  * One seed is a run: a disk, and a few lives of a process that uses it. Each life first holds what

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/mem.h"
 
 enum { MIB = 1 << 20 };

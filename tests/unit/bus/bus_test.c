@@ -2,7 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"

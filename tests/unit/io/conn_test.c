@@ -7,7 +7,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "log/message_set.h"
+#include "log/legacy_message_set.h"
 #include "node.h"
 
 static struct node n;

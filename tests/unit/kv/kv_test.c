@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "kv/zset_order.h"
+#include "kv/zset_btree.h"
 #include "kv/state.h"
 #include "kv/stream.h"
 #include "model.h"

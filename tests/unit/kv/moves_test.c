@@ -1,4 +1,4 @@
-/* Effects that move data (kv/snapshot_origins.h), by seed: a snapshot and the log from its start give the leader's state,
+/* Effects that move data (kv/snapshot_moved_keys.h), by seed: a snapshot and the log from its start give the leader's state,
  * whether the leader took it, a follower, or a follower that had itself just loaded one. */
 #include <criterion/criterion.h>
 #include <stdio.h>

@@ -7,7 +7,7 @@
 #include "base/fileio.h"
 #include "fixture.h"
 #include "kv/snapshot.h"
-#include "kv/stream_state.h"
+#include "kv/stream_private.h"
 
 enum { ENTRIES = 6000, GROUPS = 3, CONSUMERS = 4, PENDING = 3000 };
 

@@ -4,7 +4,7 @@
 #include <zlib.h>
 
 #include "base/err.h"
-#include "log/message_set.h"
+#include "log/legacy_message_set.h"
 
 static struct batch_builder builder;
 

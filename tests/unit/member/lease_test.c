@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "cluster/topology/moves.h"
+#include "cluster/topology/move_settings.h"
 #include "surroundings.h"
 
 enum { LEASE_US = 1000000 };

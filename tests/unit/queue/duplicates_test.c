@@ -1,7 +1,7 @@
 /* Keys of filters and of live messages: through checkpoints, crashes and appends that fail. */
 #include <criterion/criterion.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/rand.h"
 #include "fixture.h"
 #include "queue/internal.h"

@@ -1,7 +1,7 @@
 /* What a queue does, once over a log in memory and once over one on disk. */
 #include <criterion/criterion.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/err.h"
 #include "fixture.h"
 #include "queue/internal.h"

@@ -5,8 +5,8 @@ check_PROGRAMS += unit-replicate
 TESTS += unit-replicate
 unit_replicate_SOURCES = %D%/codec_test.c %D%/data_test.c %D%/fakes.c %D%/fakes.h %D%/random.c %D%/random.h %D%/replicate_test.c %D%/session_test.c %D%/sim.c %D%/sim.h
 unit_replicate_SOURCES += tests/unit/log/warm_files.c tests/unit/log/warm_files.h
-unit_replicate_SOURCES += %D%/glean_test.c %D%/power_test.c %D%/synced_test.c
-unit_replicate_SOURCES += %D%/data.c %D%/data.h %D%/logs_test.c %D%/loss_test.c %D%/pieces_test.c %D%/pull_test.c
+unit_replicate_SOURCES += %D%/tail_recovery_test.c %D%/power_loss_test.c %D%/synced_test.c
+unit_replicate_SOURCES += %D%/data.c %D%/data.h %D%/logs_test.c %D%/accept_loss_test.c %D%/chunked_fetch_test.c %D%/pull_test.c
 unit_replicate_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/replicate
 unit_replicate_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_replicate_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=preadv2

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "data.h"
 #include "fakes.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "queue/queue.h"
 
 static void elect_last_known(uint32_t chosen)

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/budget.h"
+#include "base/memory_budget.h"
 #include "base/buf.h"
 #include "rdb/rdb.h"
 #include "rig.h"

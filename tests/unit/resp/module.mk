@@ -1,6 +1,6 @@
 check_PROGRAMS += unit-resp
 TESTS += unit-resp
-unit_resp_SOURCES = %D%/acl_test.c %D%/answers_test.c %D%/aside_test.c %D%/dump_test.c %D%/evict_test.c %D%/exec_test.c %D%/growth_test.c %D%/publish_test.c %D%/reply_test.c \
+unit_resp_SOURCES = %D%/acl_test.c %D%/exact_replies_test.c %D%/offload_test.c %D%/dump_test.c %D%/evict_test.c %D%/exec_test.c %D%/memory_growth_test.c %D%/publish_test.c %D%/reply_test.c \
 	%D%/request_test.c \
 	%D%/rig.c %D%/rig.h %D%/script_test.c %D%/table_test.c %D%/tracking_test.c
 unit_resp_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)

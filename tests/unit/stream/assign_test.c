@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "stream/group_assign.h"
+#include "stream/group_assignors.h"
 
 enum { MEMBERS = 1001, PARTITIONS = 10000, TOPICS = 10 };
 

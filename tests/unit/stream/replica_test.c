@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "fake_workers.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "rig.h"
 #include "stream/producers.h"
 #include "stream/stream.h"

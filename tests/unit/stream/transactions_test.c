@@ -9,7 +9,7 @@
 #include "base/fileio.h"
 #include "base/hash.h"
 #include "fake_workers.h"
-#include "log/clean.h"
+#include "log/topic_compaction.h"
 #include "rig.h"
 #include "stream/stream.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/hash.h"
 #include "tests/unit/kv/fixture.h"
-#include "stream/txn.h"
+#include "stream/txn_coordinator.h"
 #include "stream/txn_offsets.h"
 
 #define IDLE_MS 1000

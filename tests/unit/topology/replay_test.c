@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/partition.h"
-#include "cluster/topology/redis_stream.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/rule.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue.h"

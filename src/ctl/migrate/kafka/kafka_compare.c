@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "ctl/migrate/kafka/kafka_move.h"
+#include "ctl/migrate/kafka/kafka_migrate.h"
 #include "ctl/progress.h"
 
 enum { TRIES = 3, KEYS_UNSORTED = 4096 };

@@ -5,7 +5,7 @@
  * therefore rejects a batch whose offset is taken, even by a batch that a killed run left in flight. */
 #include "base/check.h"
 #include "base/mem.h"
-#include "ctl/migrate/kafka/kafka_move.h"
+#include "ctl/migrate/kafka/kafka_migrate.h"
 
 enum { BATCH_BYTES = 1 << 20, RUNS_BYTES = 64 << 10, RECORD_OVERHEAD = 40, SENDS_PER_SECOND = 8 };
 

@@ -2,7 +2,7 @@
  * the target is kept, because consumers have already progressed there. */
 #include "base/check.h"
 #include "base/mem.h"
-#include "ctl/migrate/kafka/kafka_move.h"
+#include "ctl/migrate/kafka/kafka_migrate.h"
 
 enum { PASSES_MAX = 5 };
 

@@ -2,7 +2,7 @@
  * changed only once it is known to hold no foreign records. */
 #include "base/check.h"
 #include "base/mem.h"
-#include "ctl/migrate/kafka/kafka_move.h"
+#include "ctl/migrate/kafka/kafka_migrate.h"
 
 enum { RESOURCE_TOPIC = 2, SOURCE_TOPIC = 1, SETTINGS_MAX = 256 };
 

@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
-#include "ctl/migrate/kafka/kafka_move.h"
+#include "ctl/migrate/kafka/kafka_migrate.h"
 
 enum { ENTRIES_BYTES = 256 << 10 };
 

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/regex.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/client/http.h"
 #include "ctl/migrate/rabbitmq/shovel.h"
 

@@ -26,7 +26,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 
 enum {
     CHANNEL = AMQP_LINK_CHANNEL,

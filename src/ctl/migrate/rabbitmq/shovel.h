@@ -5,7 +5,7 @@
 #include "ctl/migrate/rabbitmq/journal.h"
 #include "ctl/migrate/rabbitmq/management.h"
 #include "ctl/migrate/rabbitmq/message_batch.h"
-#include "ctl/migrate/transfer.h"
+#include "ctl/migrate/migrate_common.h"
 
 /* Name prefix of everything that a migration declares on the servers. */
 #define SHOVEL_PREFIX "gomsg.moving."

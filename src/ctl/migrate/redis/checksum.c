@@ -14,7 +14,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 
 enum { PAGE_BYTES = 64 << 10, PAGE_ELEMENTS = 256, ATTEMPTS = 3, FAILURES_MAX = 5 };
 enum { NO_KEY = -2 /* PTTL reply */, EXPIRING_MS = 2000 /* allowed clock skew */ };

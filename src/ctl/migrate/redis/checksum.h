@@ -3,7 +3,7 @@
 #ifndef GM_CTL_MIGRATE_REDIS_CHECKSUM_H
 #define GM_CTL_MIGRATE_REDIS_CHECKSUM_H
 
-#include "ctl/migrate/redis/loader.h"
+#include "ctl/migrate/redis/key_writer.h"
 
 enum { CHECKSUM_KEYS_MAX = 200 };
 

@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "ctl/client/client.h"
+#include "ctl/client/admin_client.h"
 #include "ctl/migrate/redis/rdb_fetch.h"
 
 enum { ACK_US = 1000000, CHUNK = 256 << 10, RESUME_MS = 200, SILENCE_S = 60, ID_BYTES = 40 };

@@ -1,0 +1,36 @@
+/* The protocol that gomsgctl uses to take a backup: `GOMSG backup STEP ...`, with decimal numbers.
+ *
+ * A backup is a consistent cut of all logs in the cluster, as if all nodes lost power at once without losing
+ * data. Every cross-partition action (a dead letter, a marker, the end of a transaction) has its cause or its
+ * effect in a main log or a queue. The cut is therefore consistent if all end offsets are read while those
+ * two kinds of log are paused on all nodes. Each step completes on every leader before the next starts on
+ * any:
+ *
+ *   begin plain|tls   hard-links the files of the partitions that the node leads (log/backup_pin.h).
+ *                     Reply: be64 handle, 16 cluster id, be32 partitions, be32 node, and all leaders
+ *                     as n x (be32 node, lslice HOST:PORT)
+ *   hold H            pauses those partitions, for at most BACKUP_HOLD_MS
+ *   cut H             reads their end offsets and the topology
+ *   resume H          resumes them; an error means that the pause had already ended
+ *   finish H          waits until the whole cut is committed. Reply: be64 topology index, be64 size
+ *                     of the cut, which is a manifest with sources (manifest.h)
+ *   list H POS LEN    returns a range of that manifest
+ *   read H FILE POS LEN       returns a range of a pinned file
+ *   sum H FILE POS LEN CRC    be32: the CRC32C extended over such a range
+ *   check H FILE      verifies a file that arrived corrupt. Reply: u8, 1 if the node's file is corrupt
+ *                     too. A segment's log then becomes suspect and is replaced if another replica
+ *                     exists; a snapshot or checkpoint is rewritten
+ *   touch H           keeps the handle alive; it expires after BACKUP_IDLE_MS without use
+ *   end H
+ *
+ * Replies are binary, not JSON. After any error, gomsgctl takes a new cut and fetches the missing pieces. */
+#ifndef GM_CLUSTER_BACKUP_PROTOCOL_H
+#define GM_CLUSTER_BACKUP_PROTOCOL_H
+
+enum {
+    BACKUP_HOLD_MS = 1000,
+    BACKUP_IDLE_MS = 60000,
+    BACKUP_RANGE_MAX = 1 << 20,
+};
+
+#endif

@@ -1,0 +1,54 @@
+/* Topics that are also Redis streams, created with redis.stream=true (docs/bridges/streams.md).
+ *
+ * Such a topic has one partition, colocated with the key of the same name, so the node that serves the key
+ * also has the log. The setting is therefore immutable. Any thread. */
+#ifndef GM_CLUSTER_TOPOLOGY_REDIS_STREAM_TOPIC_H
+#define GM_CLUSTER_TOPOLOGY_REDIS_STREAM_TOPIC_H
+
+#include "base/features.h"
+#include "cluster/topology/topology.h"
+
+#define TOPO_REDIS_STREAM "redis.stream"
+
+bool topo_is_redis_stream(const struct topo_topic *t); /* NULL is fine */
+/* Returns why the topic is invalid, or NULL. `was` is its previous version, or NULL on creation. */
+const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t,
+                                      const struct topo_topic *was);
+
+/* Such a topic takes over a key name for all Redis users and receives their writes. Its creator must be
+ * allowed to alter the cluster, or to use all keys like a user with an unmodified Redis ACL (access.c). */
+struct access_rights;
+bool access_allows_redis_stream(const struct access_rights *r, const struct topology *v, struct slice name,
+                                const uint8_t *host, bool local);
+#define TOPO_REDIS_STREAM_DENIED                                                                             \
+    "a Redis stream can be created only by an administrator or a user who may use all keys"
+
+/* The partition that owns a topic partition. placement_of_topic is right for other topics only. */
+uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions);
+
+/* Every Redis command checks whether its keys are topics, so the process keeps a filter of all such names
+ * that it has seen. A name is added before the view with its topic is published, and is never removed. */
+extern bool topo_redis_streams_seen; /* atomic */
+static inline bool topo_has_redis_streams(void)
+{
+    return __atomic_load_n(&topo_redis_streams_seen, __ATOMIC_RELAXED);
+}
+bool topo_may_be_redis_stream(struct slice name);
+void topo_note_redis_stream(const struct topo_topic *t);
+
+/* topo_topic_home by the latest view, for callers that have only the name. */
+static inline uint32_t topo_topic_home_by_name(struct topology_store *store, struct slice name,
+                                               uint32_t index, uint32_t partitions)
+{
+    const struct topo_topic plain = {.name = name}, *t;
+    uint32_t home;
+
+    if (!topo_may_be_redis_stream(name))
+        return topo_topic_home(&plain, index, partitions);
+    t = topo_topic_find(topology_pin(store), name);
+    home = topo_topic_home(t != NULL ? t : &plain, index, partitions);
+    topology_unpin(store);
+    return home;
+}
+
+#endif

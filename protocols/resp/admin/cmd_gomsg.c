@@ -1,0 +1,111 @@
+/* Passes GOMSG subcommands and SHUTDOWN, which is one of them, to the server's admin threads (admin.h). */
+#include "base/err.h"
+#include "base/mem.h"
+#include "protocols/resp/exec.h"
+#include "protocols/resp/handlers.h"
+#include "protocols/resp/admin/bgsave.h"
+
+struct admin_wait {
+    struct resp_admin_call call;
+    struct resp_worker *w;
+    uint64_t conn_id;
+    bool ends; /* on success the node exits without a reply */
+};
+
+static void admin_done(struct resp_admin_call *call)
+{
+    struct admin_wait *a = CONTAINER_OF(call, struct admin_wait, call);
+    struct session *s = session_find(a->w, a->conn_id);
+
+    if (s != NULL && !(a->ends && call->err == 0)) {
+        struct reply r = session_answer(s);
+
+        if (call->err == 0)
+            reply_bulk(&r, buf_slice(&call->answer));
+        else
+            reply_errorf(&r, "%s %.*s", call->err == ERR_ACCESS ? "NOPERM" : "ERR",
+                         (int)MIN_OF(call->answer.len, (size_t)400), (const char *)call->answer.data);
+        session_unblock(s);
+    }
+    buf_fini(&call->answer);
+    mem_free(call->argv);
+    mem_free(a);
+}
+
+/* Copies the arguments. */
+static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool ends)
+{
+    const struct resp_options *o = &x->w->front->o;
+    struct admin_wait *a;
+    const char *user = x->s->user;
+    size_t bytes = sizeof(struct slice) * argc + (user == NULL ? 0 : strlen(user));
+    uint8_t *p;
+
+    if (o->admin == NULL) {
+        reply_error(&x->r, "ERR administration is off on this server");
+        return;
+    }
+    for (uint32_t i = 0; i < argc; i++)
+        bytes += argv[i].len;
+    a = mem_zalloc(sizeof(*a));
+    a->w = x->w;
+    a->conn_id = x->s->c->id;
+    a->ends = ends;
+    a->call.worker = x->w->worker;
+    a->call.done = admin_done;
+    a->call.ctl = x->s->ctl;
+    a->call.from_loopback = session_is_trusted(x->s);
+    a->call.by_redis_command = x->cmd->id != COMMAND_GOMSG;
+    conn_peer_ip(x->s->c, a->call.host);
+    a->call.by = audit_actor_of(x->s->c, SLICE_NONE);
+    a->call.argc = argc;
+    a->call.argv = mem_alloc(bytes);
+    p = (uint8_t *)(a->call.argv + argc);
+    for (uint32_t i = 0; i < argc; i++) {
+        if (argv[i].len != 0)
+            memcpy(p, argv[i].data, argv[i].len);
+        a->call.argv[i] = slice_of(p, argv[i].len);
+        p += argv[i].len;
+    }
+    if (user != NULL) {
+        a->call.user = slice_of(p, strlen(user));
+        memcpy(p, user, a->call.user.len);
+    }
+    session_block(x->s);
+    x->outcome = EXEC_BLOCKED;
+    o->admin(o->admin_arg, &a->call);
+}
+
+void cmd_gomsg(struct exec *x)
+{
+    submit(x, x->argv + 1, x->argc - 1, false);
+}
+
+/* All acknowledged writes are in the logs, so NOSAVE loses nothing and only SAVE takes a snapshot. NOW and
+ * FORCE skip waits that this server does not have. As with SIGTERM, the node first hands over its
+ * leaderships, for a few seconds at most. */
+void cmd_shutdown(struct exec *x)
+{
+    static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
+    enum { NOSAVE = 1, SAVE = 2, FORCE = 8, ABORT = 16 };
+    const struct slice argv[2] = {SLICE_LIT("shutdown"), SLICE_LIT("--snapshot")};
+    unsigned options = 0;
+
+    for (uint32_t i = 1; i < x->argc; i++) {
+        unsigned k = 0;
+
+        while (k < ARRAY_LEN(words) && !exec_arg_is(x, i, words[k]))
+            k++;
+        if (k == ARRAY_LEN(words)) {
+            exec_syntax_error(x);
+            return;
+        }
+        options |= 1u << k;
+    }
+    if (((options & ABORT) && options != ABORT) || ((options & NOSAVE) && (options & SAVE)))
+        exec_syntax_error(x);
+    else if (options & ABORT)
+        reply_error(&x->r, "ERR No shutdown in progress.");
+    else if ((options & (SAVE | FORCE)) != SAVE || !save_refused_in_cache_mode(x))
+        submit(x, argv, options & SAVE ? 2 : 1, true);
+}

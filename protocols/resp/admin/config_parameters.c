@@ -1,0 +1,809 @@
+/* Getters and setters for the CONFIG parameters, and the option resp.parameters, which persists them across
+ * restarts. */
+#include "protocols/resp/admin/config_parameters.h"
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+
+#include "base/address.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/topology.h"
+#include "config/config.h"
+#include "kv/number.h"
+#include "partition/cache_mode.h"
+#include "protocols/resp/acl/acl.h"
+#include "protocols/resp/exec.h"
+#include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/slowlog.h"
+#include "protocols/resp/client_tracking.h"
+
+#define NOT_A_NUMBER "argument couldn't be parsed into an integer"
+#define NOT_MEMORY "argument must be a memory value"
+#define OUT_OF_RANGE "argument is out of range"
+#define IMMUTABLE "can't set immutable config"
+
+/* ---- parameters that take effect ---- */
+
+static const struct config *config_of(const struct exec *x)
+{
+    return x->w->front->o.config;
+}
+
+/* Returns an error message or NULL. */
+static const char *parse_between(struct slice value, int64_t min, int64_t max, int64_t *ret)
+{
+    if (!slice_to_i64(value, ret))
+        return NOT_A_NUMBER;
+    return *ret < min || *ret > max ? OUT_OF_RANGE : NULL;
+}
+
+static void get_slow(struct exec *x, char *text, size_t size)
+{
+    uint64_t us = __atomic_load_n(&x->w->front->slow_us, __ATOMIC_RELAXED);
+
+    snprintf(text, size, "%lld", us == UINT64_MAX ? -1LL : (long long)us);
+}
+
+static const char *set_slow(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, -1, INT64_MAX, &v);
+
+    if (wrong != NULL)
+        return wrong;
+    if (apply)
+        __atomic_store_n(&x->w->front->slow_us, v < 0 ? UINT64_MAX : (uint64_t)v, __ATOMIC_SEQ_CST);
+    front_set_look(x->w->front);
+    return NULL;
+}
+
+static void get_latency(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%llu",
+             (unsigned long long)__atomic_load_n(&x->w->front->latency_ms, __ATOMIC_RELAXED));
+}
+
+static const char *set_latency(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, INT64_MAX / 1000, &v);
+
+    if (wrong != NULL)
+        return wrong;
+    if (apply)
+        __atomic_store_n(&x->w->front->latency_ms, (uint64_t)v, __ATOMIC_SEQ_CST);
+    front_set_look(x->w->front);
+    return NULL;
+}
+
+static void get_tracking_max(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%llu", (unsigned long long)tracking_max(x->w->front));
+}
+
+static const char *set_tracking_max(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, INT64_MAX, &v);
+
+    if (wrong == NULL && apply)
+        tracking_set_max(x->w->front, (uint64_t)v);
+    return wrong;
+}
+
+static void get_acl_log_max(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", acl_log_max(x->w->front->acl_log));
+}
+
+static const char *set_acl_log_max(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, 100000, &v);
+
+    if (wrong == NULL && apply)
+        acl_log_set_max(x->w->front->acl_log, (uint32_t)v);
+    return wrong;
+}
+
+static void get_slow_max(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", slowlog_max(x->w->front->slowlog));
+}
+
+static const char *set_slow_max(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, 1000000, &v);
+
+    if (wrong == NULL && apply)
+        slowlog_set_max(x->w->front->slowlog, (uint32_t)v);
+    return wrong;
+}
+
+#define GET_OPTION(name, field, unit)                                                                        \
+    static void name(struct exec *x, char *text, size_t size)                                                \
+    {                                                                                                        \
+        snprintf(text, size, "%lld",                                                                         \
+                 config_of(x) == NULL ? 0LL : (long long)CONFIG_GET(config_of(x), field) / (unit));          \
+    }
+GET_OPTION(get_max_clients, resp_max_connections, 1)
+GET_OPTION(get_timeout, resp_idle_timeout_ms, 1000)
+GET_OPTION(get_bulk_max, resp_max_bulk_bytes, 1)
+GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
+GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
+GET_OPTION(get_maxmemory, kv_maxmemory, 1)
+
+/* One hard output limit applies to all client classes. There is no soft limit. */
+static void get_output_limit(struct exec *x, char *text, size_t size)
+{
+    long long max = config_of(x) == NULL ? 0 : (long long)config_of(x)->resp_output_max_bytes;
+
+    snprintf(text, size, "normal %lld 0 0 slave %lld 0 0 pubsub %lld 0 0", max, max, max);
+}
+
+static void get_appendfsync(struct exec *x, char *text, size_t size)
+{
+    static const char *const words[] = {"everysec", "always", "no"};
+
+    snprintf(text, size, "%s", words[config_of(x) == NULL ? 0 : CONFIG_GET(config_of(x), log_fsync)]);
+}
+
+static void get_port(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", x->w->front->o.tcp_port);
+}
+
+static void get_tls_port(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", x->w->front->o.tls_port);
+}
+
+#define GET_TEXT(name, of_cfg)                                                                               \
+    static void name(struct exec *x, char *text, size_t size)                                                \
+    {                                                                                                        \
+        const struct config *cfg = config_of(x);                                                             \
+                                                                                                             \
+        snprintf(text, size, "%s", cfg == NULL ? "" : (of_cfg));                                             \
+    }
+GET_TEXT(get_dir, cfg->node_data_dir)
+GET_TEXT(get_tls_certificate, cfg->tls_certificate)
+GET_TEXT(get_tls_key, cfg->tls_key)
+GET_TEXT(get_tls_ca, cfg->tls_ca)
+GET_TEXT(get_tls_ciphers, cfg->tls_ciphers)
+GET_TEXT(get_tls_cluster, cfg->cluster_tls ? "yes" : "no")
+GET_TEXT(get_tls_protocols, cfg->tls_min_version == 0 ? "TLSv1.2 TLSv1.3" : "TLSv1.3")
+GET_TEXT(get_tls_clients, ((const char *[]){"no", "optional", "yes"})[cfg->tls_client_certificates])
+
+static const char *set_port(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    (void)apply;
+    if (!slice_to_i64(value, &v))
+        return NOT_A_NUMBER;
+    return v == x->w->front->o.tcp_port ? NULL
+                                        : "Unable to listen on this port: only a restart changes resp.listen";
+}
+
+/* The hosts of resp.listen, or its unix sockets. */
+static void put_listeners(const struct exec *x, bool is_unix, char *text, size_t size)
+{
+    const struct config *cfg = config_of(x);
+    size_t n = 0;
+
+    text[0] = '\0';
+    for (unsigned i = 0; cfg != NULL && i < cfg->resp_listen.count && n < size; i++) {
+        struct address a;
+
+        if (address_parse(cfg->resp_listen.items[i], &a) == 0 && a.is_unix == is_unix)
+            n += (size_t)snprintf(text + n, size - n, "%s%s", n == 0 ? "" : " ",
+                                  a.host[0] != '\0' ? a.host : "*");
+    }
+}
+
+static void get_bind(struct exec *x, char *text, size_t size)
+{
+    put_listeners(x, false, text, size);
+}
+
+static void get_unixsocket(struct exec *x, char *text, size_t size)
+{
+    put_listeners(x, true, text, size);
+}
+
+static void get_zero(struct exec *x, char *text, size_t size)
+{
+    (void)x;
+    snprintf(text, size, "0");
+}
+
+/* Bytes, or percent of maxmemory. */
+static const char *set_clients_memory(struct exec *x, struct slice value, bool apply)
+{
+    bool percent = value.len > 1 && value.data[value.len - 1] == '%';
+    uint64_t v;
+
+    (void)x;
+    (void)apply;
+    if (!number_parse_memory(slice_of(value.data, value.len - percent), &v))
+        return "argument must be a memory or percent value";
+    if (percent && v > 100)
+        return "percentage argument must be less or equal to 100";
+    return v == 0 ? NULL : "each client's output is limited separately: resp.output_max_bytes";
+}
+
+/* protected-mode is "no" if remote clients are admitted without a password. */
+static void get_protected(struct exec *x, char *text, size_t size)
+{
+    bool open = config_of(x) != NULL && CONFIG_GET(config_of(x), security_allow_unauthenticated);
+
+    snprintf(text, size, "%s", open ? "no" : "yes");
+}
+
+static void get_cluster(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%s", x->w->front->o.cluster_mode ? "yes" : "no");
+}
+
+static void get_cluster_databases(struct exec *x, char *text, size_t size)
+{
+    const struct config *cfg = x->w->front->o.config;
+
+    snprintf(text, size, "%lld", cfg == NULL ? 1ll : (long long)CONFIG_GET(cfg, resp_cluster_databases));
+}
+
+static void get_debug(struct exec *x, char *text, size_t size)
+{
+    static const char *const words[] = {"no", "local", "yes"};
+
+    snprintf(
+        text, size, "%s",
+        words[config_of(x) == NULL ? CONFIG_DEBUG_YES : CONFIG_GET(config_of(x), resp_enable_debug_command)]);
+}
+
+static void get_keepalive(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->keepalive_s, __ATOMIC_RELAXED));
+}
+
+/* As in Redis, applies only to new connections. */
+static const char *set_keepalive(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, 32767, &v); /* the range of TCP_KEEPIDLE */
+
+    if (wrong == NULL && apply)
+        __atomic_store_n(&x->w->front->keepalive_s, (uint32_t)v, __ATOMIC_RELAXED);
+    return wrong;
+}
+
+static void get_ping_period(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->ping_follower_s, __ATOMIC_RELAXED));
+}
+
+static const char *set_ping_period(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 1, INT32_MAX, &v);
+
+    if (wrong == NULL && apply)
+        __atomic_store_n(&x->w->front->ping_follower_s, (uint32_t)v, __ATOMIC_RELAXED);
+    return wrong;
+}
+
+/* Affects only propagation to Redis replicas. Here, large values are always freed in the background. */
+static void get_followers_unlink(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%s",
+             __atomic_load_n(&x->w->front->followers_unlink, __ATOMIC_RELAXED) ? "yes" : "no");
+}
+
+static const char *set_followers_unlink(struct exec *x, struct slice value, bool apply)
+{
+    if (!slice_ieq(value, "yes") && !slice_ieq(value, "no"))
+        return "argument must be 'yes' or 'no'";
+    if (apply)
+        __atomic_store_n(&x->w->front->followers_unlink, slice_ieq(value, "yes"), __ATOMIC_RELAXED);
+    return NULL;
+}
+
+/* Limits for a type's compact encoding. As in Redis, existing values are not converted. */
+#define FORM(name, field)                                                                                    \
+    static void get_##name(struct exec *x, char *text, size_t size)                                          \
+    {                                                                                                        \
+        snprintf(text, size, "%u", __atomic_load_n(&x->w->front->o.forms->field, __ATOMIC_RELAXED));         \
+    }                                                                                                        \
+    static const char *set_##name(struct exec *x, struct slice value, bool apply)                            \
+    {                                                                                                        \
+        return set_form(&x->w->front->o.forms->field, value, apply);                                         \
+    }
+
+static const char *set_form(uint32_t *at, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, 0, INT32_MAX, &v);
+
+    if (wrong == NULL && apply)
+        __atomic_store_n(at, (uint32_t)v, __ATOMIC_RELAXED);
+    return wrong;
+}
+
+FORM(hash_entries, hash_listpack_max_entries)
+FORM(hash_value, hash_listpack_max_value)
+FORM(intset_entries, set_intset_max_entries)
+FORM(set_entries, set_listpack_max_entries)
+FORM(set_value, set_listpack_max_value)
+FORM(zset_entries, zset_listpack_max_entries)
+FORM(zset_value, zset_listpack_max_value)
+FORM(stream_entries, stream_node_max_entries)
+FORM(stream_bytes, stream_node_max_bytes)
+FORM(lfu_factor, lfu_log_factor)
+FORM(lfu_decay, lfu_decay_minutes)
+
+static void get_min_replicas(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->min_replicas, __ATOMIC_RELAXED));
+}
+
+static const char *set_min_replicas(struct exec *x, struct slice value, bool apply)
+{
+    return set_form(&x->w->front->min_replicas, value, apply);
+}
+
+static void get_save_delay(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", partitions_snapshot_delay(x->w->front->o.partitions));
+}
+
+static const char *set_save_delay(struct exec *x, struct slice value, bool apply)
+{
+    uint32_t us = 0;
+    const char *wrong = set_form(&us, value, true);
+
+    if (wrong == NULL && apply)
+        partitions_set_snapshot_delay(x->w->front->o.partitions, us);
+    return wrong;
+}
+
+static void get_list_size(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%d", __atomic_load_n(&x->w->front->o.forms->list_listpack_size, __ATOMIC_RELAXED));
+}
+
+static const char *set_list_size(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+    const char *wrong = parse_between(value, INT32_MIN, INT32_MAX, &v);
+
+    if (wrong == NULL && apply)
+        __atomic_store_n(&x->w->front->o.forms->list_listpack_size, (int32_t)v, __ATOMIC_RELAXED);
+    return wrong;
+}
+
+static void get_samples(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", __atomic_load_n(&x->w->front->o.forms->evict_samples, __ATOMIC_RELAXED));
+}
+
+static const char *set_samples(struct exec *x, struct slice value, bool apply)
+{
+    int64_t v;
+
+    if (slice_to_i64(value, &v) && v < 1)
+        return "argument must be between 1 and 2147483647 inclusive";
+    return set_form(&x->w->front->o.forms->evict_samples, value, apply);
+}
+
+static void get_notify(struct exec *x, char *text, size_t size)
+{
+    char letters[24];
+
+    notify_text(__atomic_load_n(&x->w->front->notify, __ATOMIC_RELAXED), letters);
+    snprintf(text, size, "%s", letters);
+}
+
+static const char *set_notify(struct exec *x, struct slice value, bool apply)
+{
+    uint32_t kinds;
+    const char *wrong = notify_parse(value, &kinds);
+
+    if (wrong == NULL && apply) {
+        __atomic_store_n(&x->w->front->notify, kinds, __ATOMIC_RELAXED);
+        __atomic_store_n(&x->w->front->o.forms->tell_created, kinds & NOTIFY_NEW, __ATOMIC_RELAXED);
+    }
+    return wrong;
+}
+
+void parameters_keepalive(int fd, uint32_t seconds)
+{
+    int on = seconds != 0, idle = (int)seconds, every = MAX_OF(idle / 3, 1), tries = 3;
+
+    /* Accepted sockets inherit the default. Unix sockets neither support nor need keepalive. */
+    if (seconds == KEEPALIVE_DEFAULT_S || setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
+        !on || setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof(idle)) != 0)
+        return;
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &every, sizeof(every));
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &tries, sizeof(tries));
+}
+
+static const char *set_option(struct exec *x, const char *name, const char *text)
+{
+    struct buf errors = {0};
+    int err =
+        x->w->front->o.config == NULL ? ERR_INVALID : config_set(x->w->front->o.config, name, text, &errors);
+
+    buf_fini(&errors);
+    return err == 0 ? NULL : OUT_OF_RANGE;
+}
+
+/* The password itself is not stored. GET returns its hash as in ACL LIST, and setting that hash is a
+ * no-op. */
+static void get_password(struct exec *x, char *text, size_t size)
+{
+    const struct buf *all = &acl_find(x->w, SLICE_LIT("default"))->passwords;
+
+    snprintf(text, size, "%.*s", (int)MIN_OF(all->len, (size_t)TOPO_PASSWORD_WORD), (const char *)all->data);
+}
+
+bool parameters_is_password(struct exec *x, struct slice value)
+{
+    char text[TOPO_PASSWORD_WORD + 1];
+
+    get_password(x, text, sizeof(text));
+    return value.len == 0 ? acl_find(x->w, SLICE_LIT("default"))->nopass : slice_eq(value, slice_str(text));
+}
+
+/* cmd_config_set proposes it when the others are set. */
+static const char *set_password(struct exec *x, struct slice value, bool apply)
+{
+    (void)value;
+    (void)apply;
+    return x->in_exec ? "not inside a transaction" : NULL;
+}
+
+static void get_hll_sparse(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%llu",
+             (unsigned long long)__atomic_load_n(&x->w->front->hll_sparse_max, __ATOMIC_RELAXED));
+}
+
+static const char *set_hll_sparse(struct exec *x, struct slice value, bool apply)
+{
+    uint64_t v;
+
+    if (!number_parse_memory(value, &v))
+        return NOT_MEMORY;
+    if (apply)
+        __atomic_store_n(&x->w->front->hll_sparse_max, v, __ATOMIC_RELAXED);
+    return NULL;
+}
+
+static const char *set_maxmemory(struct exec *x, struct slice value, bool apply)
+{
+    char text[32];
+    const char *err;
+    uint64_t v;
+
+    if (!number_parse_memory(value, &v))
+        return NOT_MEMORY;
+    if (!apply)
+        return NULL;
+    snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
+    err = set_option(x, "kv.maxmemory", text);
+    maxmemory_enforce(x->w->front); /* so that it applies to the next command */
+    return err;
+}
+
+static void get_policy(struct exec *x, char *text, size_t size)
+{
+    front_policy(x->w->front, text, size);
+}
+
+static const char *set_policy(struct exec *x, struct slice value, bool apply)
+{
+    static const char *const words[] = {"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
+                                        "allkeys-lru",  "allkeys-lfu",  "allkeys-random",  "noeviction"};
+    const char *err;
+
+    for (size_t i = 0; i < ARRAY_LEN(words); i++) {
+        if (!slice_ieq(value, words[i]))
+            continue;
+        if (!apply)
+            return NULL;
+        err = set_option(x, "kv.maxmemory_policy", words[i]);
+        maxmemory_enforce(x->w->front); /* as above */
+        return err;
+    }
+    return "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "
+           "volatile-ttl, "
+           "allkeys-lru, allkeys-lfu, allkeys-random, noeviction";
+}
+
+static const char *set_bulk_max(struct exec *x, struct slice value, bool apply)
+{
+    char text[32];
+    uint64_t v;
+
+    if (!number_parse_memory(value, &v))
+        return NOT_MEMORY;
+    if (v < 1024 * 1024 || v > REQUEST_BULK_MAX)
+        return "argument must be between 1048576 and 536870912 inclusive";
+    snprintf(text, sizeof(text), "%llu", (unsigned long long)v);
+    return apply ? set_option(x, "resp.max_bulk_bytes", text) : NULL;
+}
+
+/* Sets a duration option. `unit` is "s" or "ms". */
+static const char *set_duration(struct exec *x, const char *option, struct slice value, const char *unit,
+                                int64_t min, int64_t max, bool apply)
+{
+    char text[32];
+    int64_t v;
+    const char *wrong = parse_between(value, min, max, &v);
+
+    if (wrong != NULL)
+        return wrong;
+    snprintf(text, sizeof(text), "%lld%s", (long long)v, unit);
+    return apply ? set_option(x, option, text) : NULL;
+}
+
+static const char *set_timeout(struct exec *x, struct slice value, bool apply)
+{
+    return set_duration(x, "resp.idle_timeout", value, "s", 0, 31536000, apply);
+}
+
+static const char *set_busy(struct exec *x, struct slice value, bool apply)
+{
+    return set_duration(x, "resp.busy_reply_threshold", value, "ms", 1, 3600000, apply);
+}
+
+static const char *set_appendfsync(struct exec *x, struct slice value, bool apply)
+{
+    const char *word = slice_ieq(value, "everysec") ? "interval"
+                       : slice_ieq(value, "always") ? "always"
+                       : slice_ieq(value, "no")     ? "never"
+                                                    : NULL;
+
+    if (word == NULL)
+        return "argument(s) must be one of the following: everysec, always, no";
+    if (acl_restrictions(x->s) != 0 && !acl_may_set_option(x->s, SLICE_LIT("log.fsync")))
+        return "it applies to topics and queues too: it needs the tag administrator, or a rule for "
+               "verb:config.set";
+    return apply ? set_option(x, "log.fsync", word) : NULL;
+}
+
+static void get_loglevel(struct exec *x, char *text, size_t size)
+{
+    static const char *const words[] = {"debug", "notice", "warning", "nothing"};
+
+    snprintf(text, size, "%s",
+             words[config_of(x) == NULL ? DIAG_INFO : CONFIG_GET(config_of(x), diag_level)]);
+}
+
+/* Errors are always logged. */
+static const char *set_loglevel(struct exec *x, struct slice value, bool apply)
+{
+    static const char *const words[][2] = {{"debug", "debug"},
+                                           {"verbose", "debug"},
+                                           {"notice", "info"},
+                                           {"warning", "warn"},
+                                           {"nothing", "error"}};
+
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        if (slice_ieq(value, words[i][0]))
+            return apply ? set_option(x, "diag.level", words[i][1]) : NULL;
+    return "argument(s) must be one of the following: debug, verbose, notice, warning, nothing";
+}
+
+/* ---- the table ---- */
+
+static const struct parameter parameters[] = {
+#define LIVE(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, false, false},
+#define KEPT(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, true, false},
+#define HIDDEN(name, get, set) {name, NULL, get, set, NULL, NULL, IMMUTABLE, false, true},
+#define FIXED(name, old, value, why) {name, old, NULL, NULL, value, NULL, why, false, false},
+#define ONCE(name, value, why) FIXED(name, NULL, value, IMMUTABLE ": " why)
+#define TAKEN(name, old, values, value, why) {name, old, NULL, NULL, value, values, why, false, false},
+#include "protocols/resp/admin/config_parameters.def"
+#undef LIVE
+#undef KEPT
+#undef HIDDEN
+#undef FIXED
+#undef ONCE
+#undef TAKEN
+};
+
+/* The values that clients set for TAKEN parameters. */
+struct parameters {
+    struct mutex mutex;
+    char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
+    char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
+};
+
+struct parameters *parameters_new(void)
+{
+    struct parameters *p = mem_zalloc(sizeof(*p));
+
+    mutex_init(&p->mutex);
+    return p;
+}
+
+void parameters_free(struct parameters *p)
+{
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        mem_free(p->taken[i]);
+        mem_free(p->first[i]);
+    }
+    mutex_fini(&p->mutex);
+    mem_free(p);
+}
+
+const struct parameter *parameter_at(size_t i)
+{
+    return i < ARRAY_LEN(parameters) ? &parameters[i] : NULL;
+}
+
+const struct parameter *parameter_find(struct slice name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++)
+        if (slice_ieq(name, parameters[i].name) ||
+            (parameters[i].old != NULL && slice_ieq(name, parameters[i].old)))
+            return &parameters[i];
+    return NULL;
+}
+
+static void stored_text(struct exec *x, const struct parameter *p, char *text, size_t size)
+{
+    struct parameters *all = x->w->front->parameters;
+    const char *taken;
+
+    if (p->get != NULL) {
+        p->get(x, text, size);
+        return;
+    }
+    mutex_lock(&all->mutex);
+    taken = all->taken[p - parameters];
+    snprintf(text, size, "%s", taken != NULL ? taken : p->value);
+    mutex_unlock(&all->mutex);
+}
+
+void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size)
+{
+    if (strcmp(p->name, "appendonly") == 0 && partitions_in_cache_mode(x->w->front->o.partitions))
+        snprintf(text, size, "no");
+    else
+        stored_text(x, p, text, size);
+}
+
+/* `words` is space-separated. */
+static bool is_one_of(struct slice value, const char *words)
+{
+    for (size_t len; *words != '\0'; words += len + (words[len] == ' ')) {
+        char word[32];
+
+        len = strcspn(words, " ");
+        snprintf(word, sizeof(word), "%.*s", (int)len, words);
+        if (slice_ieq(value, word))
+            return true;
+    }
+    return false;
+}
+
+/* Validates a TAKEN parameter's value as Redis would. */
+static const char *check_taken(const struct parameter *p, struct slice value)
+{
+    uint64_t bytes;
+    int64_t number;
+
+    if (value.len >= PARAMETER_TEXT_MAX || (value.len != 0 && memchr(value.data, '\0', value.len) != NULL))
+        return OUT_OF_RANGE;
+    if (strcmp(p->values, "*") == 0)
+        return NULL;
+    if (strcmp(p->values, "#") == 0)
+        return slice_to_i64(value, &number) ? NULL : NOT_A_NUMBER;
+    if (strcmp(p->values, "B") == 0)
+        return number_parse_memory(value, &bytes) ? NULL : NOT_MEMORY;
+    if (is_one_of(value, p->values))
+        return NULL;
+    return strcmp(p->values, "yes no") == 0 ? "argument must be 'yes' or 'no'"
+                                            : "argument(s) must be one of the values that Redis accepts";
+}
+
+static const char *set_taken(struct exec *x, const struct parameter *p, struct slice value, bool apply)
+{
+    struct parameters *all = x->w->front->parameters;
+    const char *wrong = check_taken(p, value);
+    char **at = &all->taken[p - parameters];
+
+    if (wrong != NULL || !apply)
+        return wrong;
+    mutex_lock(&all->mutex);
+    mem_free(*at);
+    *at = mem_strdup_slice(value);
+    mutex_unlock(&all->mutex);
+    return NULL;
+}
+
+const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply)
+{
+    char text[PARAMETER_TEXT_MAX];
+
+    if (p->set != NULL)
+        return p->set(x, value, apply);
+    if (p->values != NULL)
+        return set_taken(x, p, value, apply);
+    parameter_text(x, p, text, sizeof(text));
+    return slice_eq(value, slice_str(text)) ? NULL : p->why;
+}
+
+/* ---- resp.parameters ---- */
+
+static bool is_in_option(const struct parameter *p)
+{
+    return p->values != NULL || (p->set != NULL && !p->kept && !p->hidden && p->set != set_port);
+}
+
+/* Applies one "name value" entry, which ends at a semicolon. Returns an error message or NULL. */
+static const char *apply_pair(struct exec *x, const char *pair, size_t len)
+{
+    size_t name_len = MIN_OF(strcspn(pair, " "), len), from = name_len + strspn(pair + name_len, " ");
+    const struct parameter *p = parameter_find(slice_of(pair, name_len));
+
+    while (len > from && pair[len - 1] == ' ')
+        len--;
+    if (p == NULL)
+        return "there is no such parameter";
+    if (p->kept)
+        return "it is an option under another name, or kept with the users";
+    return parameter_set(x, p, slice_of(pair + from, len - from), true);
+}
+
+int resp_front_configure(struct resp_front *f)
+{
+    struct exec x = {.w = &f->workers[0]};
+    const char *at = f->o.config != NULL ? f->o.config->resp_parameters : "";
+    char text[PARAMETER_TEXT_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        if (!is_in_option(&parameters[i]))
+            continue;
+        stored_text(&x, &parameters[i], text, sizeof(text));
+        f->parameters->first[i] = mem_strdup(text);
+    }
+    for (size_t len; *(at += strspn(at, "; ")) != '\0'; at += len) {
+        const char *wrong = apply_pair(&x, at, len = strcspn(at, ";"));
+
+        if (wrong != NULL) {
+            diag_error("resp.parameters is invalid", "parameter=\"%.*s\" why=\"%s\"", (int)len, at, wrong);
+            return ERR_INVALID;
+        }
+    }
+    return 0;
+}
+
+bool parameters_put_changed(struct exec *x, struct buf *out)
+{
+    char text[PARAMETER_TEXT_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        const char *first = x->w->front->parameters->first[i];
+
+        if (first == NULL)
+            continue;
+        stored_text(x, &parameters[i], text, sizeof(text));
+        if (strcmp(text, first) == 0)
+            continue;
+        if (strpbrk(text, ";\r\n") != NULL) {
+            reply_errorf(&x->r, "ERR Rewriting config file: the value of %s has a semicolon or a line break",
+                         parameters[i].name);
+            return false;
+        }
+        buf_printf(out, "%s%s %s", out->len == 0 ? "" : "; ", parameters[i].name, text);
+    }
+    buf_put_u8(out, 0);
+    return true;
+}

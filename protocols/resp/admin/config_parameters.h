@@ -1,0 +1,39 @@
+/* Redis' CONFIG parameters (config_parameters.def), and storage for those that are not server options. Any
+ * worker. */
+#ifndef GM_RESP_ADMIN_CONFIG_PARAMETERS_H
+#define GM_RESP_ADMIN_CONFIG_PARAMETERS_H
+
+#include "base/buf.h"
+
+enum { PARAMETER_TEXT_MAX = 4200 };
+
+struct exec;
+struct parameters;
+
+struct parameter {
+    const char *name, *old;
+    void (*get)(struct exec *x, char *text, size_t size);               /* NULL: `value` */
+    const char *(*set)(struct exec *x, struct slice value, bool apply); /* as parameter_set; or NULL */
+    const char *value, *values, *why;
+    bool kept, hidden; /* config_parameters.def */
+};
+
+struct parameters *parameters_new(void);
+void parameters_free(struct parameters *p);
+
+const struct parameter *parameter_at(size_t i);            /* NULL past the end */
+const struct parameter *parameter_find(struct slice name); /* by either name; NULL: there is none */
+void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size);
+/* Validates a value, and sets it if `apply` is true. Returns an error message or NULL. */
+const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply);
+/* Whether `value` is the current requirepass: the text that GET returns, or empty if there is no password. */
+bool parameters_is_password(struct exec *x, struct slice value);
+/* Appends the NUL-terminated value of resp.parameters: all parameters that differ from their defaults.
+ * Returns false after writing an error. */
+bool parameters_put_changed(struct exec *x, struct buf *out);
+
+#define KEEPALIVE_DEFAULT_S 300 /* Redis' default of tcp-keepalive */
+/* Sends TCP keepalive probes after this many idle seconds; 0 disables them. */
+void parameters_keepalive(int fd, uint32_t seconds);
+
+#endif

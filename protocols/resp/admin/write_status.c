@@ -1,9 +1,0 @@
-#include "protocols/resp/admin/write_status.h"
-
-#include "protocols/resp/admin/pause.h"
-#include "protocols/resp/session.h"
-
-bool resp_is_paused(const struct resp_front *f)
-{
-    return pause_by_client(f);
-}

@@ -1,0 +1,683 @@
+#include "protocols/resp/client_tracking.h"
+
+#include <stdlib.h>
+
+#include "base/memory_budget.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/vec.h"
+#include "protocols/resp/blocked.h"
+#include "protocols/resp/strmap.h"
+
+enum { STRIPES = 64, WORKER_BITS = 10 };
+#define MAX_KEYS 1000000u     /* Redis' default of tracking-table-max-keys */
+#define MEMORY_SHARE 16       /* the table uses at most 1/N of the node's memory */
+#define INBOX_MAX (16u << 20) /* bytes of pending invalidations per worker */
+
+/* A key and the connections that read it since its last change. Some may have closed. */
+struct tracked {
+    struct strnode node;
+    struct list order; /* in its stripe, oldest first */
+    uint32_t count, cap;
+    uint64_t *readers; /* owned: connection id and worker, ascending */
+    uint8_t key[];
+};
+
+struct stripe {
+    struct mutex mu;
+    struct strmap keys;
+    struct list order;
+} __attribute__((aligned(64)));
+
+enum inval_kind {
+    INVAL_KEY,     /* to one connection: a key it read */
+    INVAL_BCAST,   /* to all with BCAST: a key */
+    INVAL_ALL,     /* to all: everything has changed */
+    INVAL_FORWARD, /* to a redirect target: keys, or all */
+    INVAL_BROKEN,  /* to one connection: its redirect target closed */
+};
+
+/* Entry format: u8 kind, be64 recipient, be64 writing or forwarding connection, be32 that connection's
+ * worker, lslice payload. */
+struct inbox {
+    struct mutex mu;
+    struct buf pending;
+    bool posted;
+    struct mail mail;
+    struct tracking *t;
+    unsigned worker;
+    uint32_t tracks, bcasts; /* atomic: tracking sessions, and those with BCAST */
+} __attribute__((aligned(64)));
+
+struct tracking {
+    struct resp_front *f;
+    struct stripe stripes[STRIPES];
+    struct inbox *inboxes;          /* owned: one per worker */
+    uint64_t keys, items, prefixes; /* atomic */
+    uint64_t key_bytes;             /* atomic */
+    uint64_t max;                   /* atomic */
+    uint32_t evicts_from;           /* atomic: the next stripe to evict from */
+};
+
+static void deliver(struct worker *worker, struct mail *mail);
+
+struct tracking *tracking_new(struct resp_front *f)
+{
+    struct tracking *t = aligned_alloc(64, sizeof(*t));
+
+    CHECK(t != NULL);
+    memset(t, 0, sizeof(*t));
+    t->f = f;
+    t->max = MAX_KEYS;
+    for (int i = 0; i < STRIPES; i++) {
+        mutex_init(&t->stripes[i].mu);
+        list_init(&t->stripes[i].order);
+    }
+    t->inboxes = aligned_alloc(64, sizeof(t->inboxes[0]) * f->workers_count);
+    CHECK(t->inboxes != NULL);
+    memset(t->inboxes, 0, sizeof(t->inboxes[0]) * f->workers_count);
+    for (unsigned i = 0; i < f->workers_count; i++) {
+        mutex_init(&t->inboxes[i].mu);
+        t->inboxes[i].mail.deliver = deliver;
+        t->inboxes[i].t = t;
+        t->inboxes[i].worker = i;
+    }
+    return t;
+}
+
+static void add(uint64_t *counter, int64_t by)
+{
+    __atomic_add_fetch(counter, (uint64_t)by, __ATOMIC_RELAXED);
+}
+
+static uint64_t read_counter(const uint64_t *counter)
+{
+    return __atomic_load_n(counter, __ATOMIC_RELAXED);
+}
+
+/* Removes a key, under its stripe's mutex. The caller frees it. */
+static void remove_key(struct tracking *t, struct stripe *st, struct tracked *k)
+{
+    strmap_remove(&st->keys, &k->node);
+    list_remove(&k->order);
+    add(&t->keys, -1);
+    add(&t->key_bytes, -(int64_t)(sizeof(*k) + k->node.key.len));
+    add(&t->items, -(int64_t)k->count);
+}
+
+static void tracked_free(struct tracked *k)
+{
+    mem_free(k->readers);
+    mem_free(k);
+}
+
+static void forget_all(struct tracking *t)
+{
+    for (int i = 0; i < STRIPES; i++) {
+        struct stripe *st = &t->stripes[i];
+
+        mutex_lock(&st->mu);
+        while (!list_empty(&st->order)) {
+            struct tracked *k = LIST_ENTRY(st->order.next, struct tracked, order);
+
+            remove_key(t, st, k);
+            tracked_free(k);
+        }
+        mutex_unlock(&st->mu);
+    }
+}
+
+void tracking_free(struct tracking *t)
+{
+    if (t == NULL)
+        return;
+    forget_all(t);
+    for (int i = 0; i < STRIPES; i++) {
+        strmap_fini(&t->stripes[i].keys);
+        mutex_fini(&t->stripes[i].mu);
+    }
+    for (unsigned i = 0; i < t->f->workers_count; i++) {
+        buf_fini(&t->inboxes[i].pending);
+        mutex_fini(&t->inboxes[i].mu);
+    }
+    free(t->inboxes);
+    free(t);
+}
+
+/* ---- invalidations ---- */
+
+static void enqueue(struct tracking *t, unsigned worker, enum inval_kind kind, uint64_t to, uint64_t by,
+                    unsigned by_worker, struct slice what)
+{
+    struct inbox *b = &t->inboxes[worker];
+    bool post, too_long;
+
+    mutex_lock(&b->mu);
+    too_long = b->pending.len > INBOX_MAX && kind != INVAL_ALL;
+    if (b->pending.len > INBOX_MAX)
+        buf_clear(&b->pending);
+    if (!too_long) {
+        buf_put_u8(&b->pending, (uint8_t)kind);
+        buf_put_be64(&b->pending, to);
+        buf_put_be64(&b->pending, by);
+        buf_put_be32(&b->pending, by_worker);
+        buf_put_lslice(&b->pending, what);
+    }
+    post = !b->posted;
+    b->posted = true;
+    mutex_unlock(&b->mu);
+    if (post)
+        worker_post(t->f->workers[worker].worker, &b->mail);
+    if (too_long)
+        tracking_flushed(t->f);
+}
+
+/* Keys as an array, or null: everything. `keys` are lslices. */
+static void write_keys(struct reply *r, struct slice keys)
+{
+    struct reader rd = reader_of(keys);
+    size_t at = reply_deferred_begin(r), n = 0;
+
+    if (keys.len == 0) {
+        reply_null(r);
+        return;
+    }
+    for (; reader_left(&rd) > 0; n++)
+        reply_bulk(r, reader_lslice(&rd));
+    reply_deferred_array(r, at, n);
+}
+
+/* Writes only to a RESP3 connection or a subscribed redirect target. */
+static void write_invalidation(struct session *s, struct slice keys, bool forwarded)
+{
+    struct reply r;
+
+    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !conn_may_push(s->c))
+        return;
+    r = session_reply(s);
+    if (s->proto >= 3) {
+        reply_push(&r, 2);
+        reply_bulk(&r, SLICE_LIT("invalidate"));
+    } else {
+        reply_array(&r, 3);
+        reply_bulk(&r, SLICE_LIT("message"));
+        reply_bulk(&r, SLICE_LIT("__redis__:invalidate"));
+    }
+    write_keys(&r, keys);
+}
+
+static void invalidate(struct track *tr, struct slice keys)
+{
+    struct session *s = tr->s;
+
+    if (tr->redirect == 0 && blocked_is_served(s))
+        buf_put_lslice(&tr->late, keys);
+    else if (tr->redirect == 0)
+        write_invalidation(s, keys, false);
+    else
+        enqueue(s->w->front->tracking, tr->redirect_worker, INVAL_FORWARD, tr->redirect, s->c->id,
+                worker_index(s->w->worker), keys);
+}
+
+void tracking_unblocked(struct session *s)
+{
+    struct buf late = s->track->late;
+    struct reader r = reader_of(buf_slice(&late));
+
+    s->track->late = (struct buf){0};
+    while (reader_left(&r) > 0)
+        write_invalidation(s, reader_lslice(&r), false);
+    buf_fini(&late);
+}
+
+static void send_broken(struct session *s)
+{
+    struct reply r;
+
+    if (s->track == NULL)
+        return;
+    s->track->broken = true;
+    if (s->proto < 3 || !conn_may_push(s->c))
+        return;
+    r = session_reply(s);
+    reply_push(&r, 2);
+    reply_bulk(&r, SLICE_LIT("tracking-redir-broken"));
+    reply_int(&r, (int64_t)s->track->redirect);
+}
+
+static void invalidate_all(struct resp_worker *w)
+{
+    LIST_FOREACH_SAFE (n, &w->tracks)
+        invalidate(LIST_ENTRY(n, struct track, node), SLICE_NONE);
+}
+
+/* ---- BCAST: changed keys, sorted and deduplicated ---- */
+
+struct changed {
+    struct slice key;
+    uint64_t by; /* the last writer */
+    uint32_t seq;
+};
+
+struct changes {
+    struct changed *all; /* owned */
+    uint32_t count, cap;
+};
+
+static void changes_add(struct changes *c, struct slice key, uint64_t by)
+{
+    VEC_RESERVE(c->all, c->count, c->cap, 16);
+    c->all[c->count] = (struct changed){key, by, c->count};
+    c->count++;
+}
+
+static int by_key(const void *a, const void *b)
+{
+    const struct changed *x = a, *y = b;
+    int c = slice_cmp(x->key, y->key);
+
+    return c != 0 ? c : x->seq < y->seq ? 1 : -1;
+}
+
+static void changes_sort(struct changes *c)
+{
+    uint32_t n = 0;
+
+    qsort(c->all, c->count, sizeof(c->all[0]), by_key);
+    for (uint32_t i = 0; i < c->count; i++)
+        if (n == 0 || !slice_eq(c->all[n - 1].key, c->all[i].key))
+            c->all[n++] = c->all[i];
+    c->count = n;
+}
+
+static void send_prefix(struct track *tr, struct slice prefix, const struct changes *c, struct buf *keys)
+{
+    buf_clear(keys);
+    for (uint32_t i = 0; i < c->count; i++)
+        if (slice_begins_with(c->all[i].key, prefix) &&
+            !((tr->options & TRACK_NOLOOP) && c->all[i].by == tr->s->c->id))
+            buf_put_lslice(keys, c->all[i].key);
+    if (keys->len != 0)
+        invalidate(tr, buf_slice(keys));
+}
+
+static void broadcast(struct resp_worker *w, struct changes *c)
+{
+    struct buf keys = {0};
+
+    changes_sort(c);
+    LIST_FOREACH_SAFE (n, &w->tracks) {
+        struct track *tr = LIST_ENTRY(n, struct track, node);
+
+        for (uint32_t i = 0; (tr->options & TRACK_BCAST) && i < tr->prefixes_count; i++)
+            send_prefix(tr, tr->prefixes[i], c, &keys);
+    }
+    buf_fini(&keys);
+}
+
+/* ---- draining the inbox ---- */
+
+static void send_key(struct resp_worker *w, uint64_t to, uint64_t by, struct slice key)
+{
+    struct session *s = session_find(w, to);
+    struct buf keys = {0};
+
+    if (s == NULL || s->track == NULL || (s->track->options & TRACK_BCAST) ||
+        ((s->track->options & TRACK_NOLOOP) && by == to))
+        return;
+    buf_put_lslice(&keys, key);
+    invalidate(s->track, buf_slice(&keys));
+    buf_fini(&keys);
+}
+
+static void send_forwarded(struct tracking *t, struct resp_worker *w, uint64_t to, uint64_t from,
+                           unsigned from_worker, struct slice keys)
+{
+    struct session *s = session_find(w, to);
+
+    if (s != NULL)
+        write_invalidation(s, keys, true);
+    else
+        enqueue(t, from_worker, INVAL_BROKEN, from, 0, 0, SLICE_NONE);
+}
+
+static void drain_inbox(struct inbox *b, bool by_mail)
+{
+    struct resp_worker *w = &b->t->f->workers[b->worker];
+    struct changes changes = {0};
+    struct buf entries;
+    struct reader r;
+
+    mutex_lock(&b->mu);
+    entries = b->pending;
+    b->pending = (struct buf){0};
+    b->posted = b->posted && !by_mail;
+    mutex_unlock(&b->mu);
+    r = reader_of(buf_slice(&entries));
+    while (reader_left(&r) > 0) {
+        enum inval_kind kind = reader_u8(&r);
+        uint64_t to = reader_be64(&r), by = reader_be64(&r);
+        unsigned by_worker = reader_be32(&r);
+        struct slice what = reader_lslice(&r);
+
+        switch (kind) {
+        case INVAL_KEY:
+            send_key(w, to, by, what);
+            break;
+        case INVAL_BCAST:
+            changes_add(&changes, what, by);
+            break;
+        case INVAL_ALL:
+            invalidate_all(w);
+            break;
+        case INVAL_FORWARD:
+            send_forwarded(b->t, w, to, by, by_worker, what);
+            break;
+        case INVAL_BROKEN:
+            if (session_find(w, to) != NULL)
+                send_broken(session_find(w, to));
+            break;
+        }
+    }
+    CHECK(!r.bad);
+    if (changes.count != 0)
+        broadcast(w, &changes);
+    mem_free(changes.all);
+    buf_fini(&entries);
+}
+
+static void deliver(struct worker *worker, struct mail *mail)
+{
+    (void)worker;
+    drain_inbox(CONTAINER_OF(mail, struct inbox, mail), true);
+}
+
+void tracking_catch_up(struct session *s)
+{
+    drain_inbox(&s->w->front->tracking->inboxes[worker_index(s->w->worker)], false);
+}
+
+/* ---- changes ---- */
+
+static _Thread_local bool on_behalf;
+
+void tracking_on_behalf(bool on)
+{
+    on_behalf = on;
+}
+
+/* The connection whose command this thread runs; 0: none. */
+static uint64_t current_writer(const struct resp_front *f)
+{
+    struct worker *w = worker_current();
+    const struct session *s = w == NULL ? NULL : f->workers[worker_index(w)].current;
+
+    return s == NULL || on_behalf ? 0 : s->c->id;
+}
+
+static void notify_readers(struct tracking *t, struct tracked *k, uint64_t by)
+{
+    for (uint32_t i = 0; i < k->count; i++)
+        enqueue(t, k->readers[i] & ((1u << WORKER_BITS) - 1), INVAL_KEY, k->readers[i] >> WORKER_BITS, by, 0,
+                k->node.key);
+    tracked_free(k);
+}
+
+static struct stripe *stripe_of(struct tracking *t, struct slice key)
+{
+    return &t->stripes[hash_bytes(key.data, key.len) >> 58];
+}
+
+void tracking_flushed(struct resp_front *f)
+{
+    struct tracking *t = f->tracking;
+
+    if (read_counter(&t->keys) != 0) /* includes keys of clients that stopped tracking */
+        forget_all(t);
+    for (unsigned i = 0; i < f->workers_count; i++)
+        if (__atomic_load_n(&t->inboxes[i].tracks, __ATOMIC_ACQUIRE) != 0)
+            enqueue(t, i, INVAL_ALL, 0, 0, 0, SLICE_NONE);
+}
+
+void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed)
+{
+    struct tracking *t = f->tracking;
+    struct tracked *k = NULL;
+    struct strnode *n;
+    struct stripe *st;
+    uint64_t by;
+
+    if (db >= KV_DATABASES)
+        return;
+    if (key.data == NULL) {
+        tracking_flushed(f);
+        return;
+    }
+    by = lapsed ? 0 : current_writer(f); /* NOLOOP does not hide an expiry that the client triggered */
+    st = stripe_of(t, key);
+    mutex_lock(&st->mu);
+    n = strmap_find(&st->keys, key);
+    if (n != NULL) {
+        k = CONTAINER_OF(n, struct tracked, node);
+        remove_key(t, st, k);
+    }
+    mutex_unlock(&st->mu);
+    if (k != NULL)
+        notify_readers(t, k, by);
+    for (unsigned i = 0; i < f->workers_count; i++)
+        if (__atomic_load_n(&t->inboxes[i].bcasts, __ATOMIC_ACQUIRE) != 0)
+            enqueue(t, i, INVAL_BCAST, 0, by, 0, key);
+}
+
+/* ---- reading ---- */
+
+uint64_t tracking_bytes(const struct resp_front *f)
+{
+    return read_counter(&f->tracking->key_bytes) + read_counter(&f->tracking->items) * sizeof(uint64_t);
+}
+
+/* A key stays until it changes, even if its readers have closed. Without a byte limit the table could fill
+ * the memory, and the writes that would empty it would be rejected. */
+static bool is_too_large(const struct tracking *t)
+{
+    uint64_t max = tracking_max(t->f), room = budget_limit() / MEMORY_SHARE;
+
+    return (max != 0 && read_counter(&t->keys) > max) || (room != 0 && tracking_bytes(t->f) > room);
+}
+
+/* While over the limit, evicts and invalidates the oldest key of each stripe in turn. */
+static void evict_excess(struct tracking *t)
+{
+    for (int tries = 0; is_too_large(t) && tries < STRIPES; tries++) {
+        struct stripe *st = &t->stripes[__atomic_fetch_add(&t->evicts_from, 1, __ATOMIC_RELAXED) % STRIPES];
+        struct tracked *k = NULL;
+
+        mutex_lock(&st->mu);
+        if (!list_empty(&st->order)) {
+            k = LIST_ENTRY(st->order.next, struct tracked, order);
+            remove_key(t, st, k);
+            tries = -1; /* allow another full round of the stripes */
+        }
+        mutex_unlock(&st->mu);
+        if (k != NULL)
+            notify_readers(t, k, 0);
+    }
+}
+
+/* Returns false if the reader was already listed. */
+static bool add_reader(struct tracked *k, uint64_t reader)
+{
+    uint32_t low = 0, high = k->count;
+
+    while (low < high) {
+        uint32_t mid = (low + high) / 2;
+
+        if (k->readers[mid] < reader)
+            low = mid + 1;
+        else
+            high = mid;
+    }
+    if (low < k->count && k->readers[low] == reader)
+        return false;
+    VEC_RESERVE(k->readers, k->count, k->cap, 1);
+    memmove(k->readers + low + 1, k->readers + low, sizeof(k->readers[0]) * (k->count - low));
+    k->readers[low] = reader;
+    k->count++;
+    return true;
+}
+
+static void remember(struct tracking *t, struct slice key, uint64_t reader)
+{
+    struct stripe *st = stripe_of(t, key);
+    struct tracked *k;
+    struct strnode *n;
+
+    mutex_lock(&st->mu);
+    n = strmap_find(&st->keys, key);
+    if (n != NULL) {
+        k = CONTAINER_OF(n, struct tracked, node);
+    } else {
+        k = mem_zalloc(sizeof(*k) + key.len);
+        if (key.len != 0)
+            memcpy(k->key, key.data, key.len);
+        k->node.key = slice_of(k->key, key.len);
+        strmap_add(&st->keys, &k->node);
+        list_push_back(&st->order, &k->order);
+        add(&t->keys, 1);
+        add(&t->key_bytes, (int64_t)(sizeof(*k) + key.len));
+    }
+    if (add_reader(k, reader))
+        add(&t->items, 1);
+    mutex_unlock(&st->mu);
+}
+
+/* Records the keys of a read-only command, subject to OPTIN and OPTOUT. */
+static void remember_keys(struct exec *x)
+{
+    const struct track *tr = x->s->track;
+    struct tracking *t = x->w->front->tracking;
+    uint64_t reader = x->s->c->id << WORKER_BITS | worker_index(x->w->worker);
+    struct command_keys keys;
+
+    if (!(x->cmd->flags & CMD_READONLY) || (x->cmd->acl & (ACL_SCRIPTING | ACL_PUBSUB)) ||
+        (tr->options & TRACK_BCAST) || ((tr->options & TRACK_OPTIN) && !tr->caching) ||
+        ((tr->options & TRACK_OPTOUT) && tr->caching))
+        return;
+    if (!command_keys(x->cmd, x->argv, x->argc, &keys))
+        return;
+    EACH_KEY(i, &keys)
+    remember(t, x->argv[i], reader);
+    evict_excess(t);
+}
+
+/* CLIENT CACHING is for one command, or for one transaction (resetClient in networking.c). */
+void tracking_end_caching(struct exec *x)
+{
+    struct session *s = x->s;
+
+    if (s->track != NULL && !x->in_exec && !s->in_multi &&
+        (x->cmd == NULL || x->cmd->container != COMMAND_CLIENT))
+        s->track->caching = false;
+}
+
+void tracking_record(struct exec *x)
+{
+    if (x->s->track == NULL)
+        return;
+    remember_keys(x);
+    tracking_end_caching(x);
+}
+
+/* ---- tracking sessions ---- */
+
+static void count_session(struct session *s, int by, unsigned options)
+{
+    struct inbox *b = &s->w->front->tracking->inboxes[worker_index(s->w->worker)];
+
+    __atomic_add_fetch(&b->tracks, (uint32_t)by, __ATOMIC_SEQ_CST);
+    if (options & TRACK_BCAST)
+        __atomic_add_fetch(&b->bcasts, (uint32_t)by, __ATOMIC_SEQ_CST);
+    __atomic_add_fetch(s->w->front->o.heeded, (uint32_t)by, __ATOMIC_SEQ_CST);
+    front_set_look(s->w->front);
+}
+
+static void add_prefix(struct session *s, struct slice prefix)
+{
+    struct track *tr = s->track;
+    uint32_t at = 0;
+    uint8_t *copy;
+
+    while (at < tr->prefixes_count && slice_cmp(tr->prefixes[at], prefix) < 0)
+        at++;
+    if (at < tr->prefixes_count && slice_eq(tr->prefixes[at], prefix))
+        return;
+    copy = mem_alloc(prefix.len + 1);
+    if (prefix.len != 0)
+        memcpy(copy, prefix.data, prefix.len);
+    tr->prefixes = mem_realloc(tr->prefixes, sizeof(tr->prefixes[0]) * (tr->prefixes_count + 1));
+    memmove(tr->prefixes + at + 1, tr->prefixes + at, sizeof(tr->prefixes[0]) * (tr->prefixes_count - at));
+    tr->prefixes[at] = slice_of(copy, prefix.len);
+    tr->prefixes_count++;
+    add(&s->w->front->tracking->prefixes, 1);
+}
+
+void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsigned redirect_worker,
+                    const struct slice *prefixes, uint32_t n)
+{
+    struct track *tr = s->track;
+
+    if (tr == NULL) {
+        tr = s->track = mem_zalloc(sizeof(*tr));
+        tr->s = s;
+        list_push_back(&s->w->tracks, &tr->node);
+        count_session(s, 1, options);
+    }
+    tr->options = options;
+    tr->broken = false;
+    tr->redirect = redirect;
+    tr->redirect_worker = redirect_worker;
+    if ((options & TRACK_BCAST) && n == 0)
+        add_prefix(s, SLICE_LIT(""));
+    for (uint32_t i = 0; i < n; i++)
+        add_prefix(s, prefixes[i]);
+}
+
+void tracking_end(struct session *s)
+{
+    struct track *tr = s->track;
+
+    if (tr == NULL)
+        return;
+    count_session(s, -1, tr->options);
+    list_remove(&tr->node);
+    for (uint32_t i = 0; i < tr->prefixes_count; i++)
+        mem_free((void *)tr->prefixes[i].data);
+    add(&s->w->front->tracking->prefixes, -(int64_t)tr->prefixes_count);
+    mem_free(tr->prefixes);
+    buf_fini(&tr->late);
+    mem_free(tr);
+    s->track = NULL;
+}
+
+void tracking_totals(const struct resp_front *f, struct tracking_totals *ret)
+{
+    const struct tracking *t = f->tracking;
+
+    *ret = (struct tracking_totals){
+        .clients = __atomic_load_n(f->o.heeded, __ATOMIC_RELAXED),
+        .keys = read_counter(&t->keys),
+        .items = read_counter(&t->items),
+        .prefixes = read_counter(&t->prefixes),
+    };
+}
+
+uint64_t tracking_max(const struct resp_front *f)
+{
+    return read_counter(&f->tracking->max);
+}
+
+void tracking_set_max(struct resp_front *f, uint64_t max)
+{
+    __atomic_store_n(&f->tracking->max, max, __ATOMIC_RELAXED);
+    evict_excess(f->tracking);
+}

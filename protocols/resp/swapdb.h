@@ -1,0 +1,28 @@
+/* Maps SELECT indexes to keyspace databases, and implements SWAPDB. The mapping is the identity until SWAPDB
+ * exchanges two entries. The topology stores it, and a session stores the mapped database (session.db).
+ *
+ * SWAPDB pauses commands on all workers, like CLIENT PAUSE, proposes the new mapping, remaps every session,
+ * and resumes. The topology's mapping is authoritative, even if the proposal's response was lost or the
+ * mapping predates this node's cluster membership; see databases_sync. */
+#ifndef GM_RESP_SWAPDB_H
+#define GM_RESP_SWAPDB_H
+
+#include "protocols/resp/session.h"
+
+/* Gets the database of each index from a view, which may be NULL. */
+void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES]);
+/* After the topology was loaded, before the first session. */
+void databases_load(struct resp_front *f);
+/* Adopts the topology's mapping if it differs from the one in use. Any thread. */
+void databases_sync(struct resp_front *f);
+static inline uint32_t database_of(const struct resp_front *f, uint32_t index)
+{
+    return __atomic_load_n(&f->databases[index], __ATOMIC_RELAXED);
+}
+/* The number of selectable databases. In a cluster it is resp.cluster_databases (like Valkey's
+ * cluster-databases), by default one. */
+uint32_t databases_count(const struct resp_front *f);
+/* The index of a database. */
+uint32_t database_index(const struct resp_front *f, uint32_t db);
+
+#endif

@@ -1,0 +1,100 @@
+/* `gomsgctl import kafka` and `export kafka`: migrates topics and groups between two Kafka-protocol clusters.
+ * Single-threaded.
+ *
+ *   1. kafka_topics.c creates the target topics; offset_map_topic.c finds where the last run stopped.
+ *   2. kafka_copy.c copies in rounds until the cut-over; offset_map.h explains deduplication.
+ *   3. kafka_groups.c copies the groups' offsets; kafka_compare.c verifies both sides.
+ *
+ * When a function returns false, one side has had a fatal error and printed it. */
+#ifndef GM_CTL_MIGRATE_KAFKA_KAFKA_MIGRATE_H
+#define GM_CTL_MIGRATE_KAFKA_KAFKA_MIGRATE_H
+
+#include "ctl/migrate/kafka/offset_map.h"
+#include "ctl/client/kafka_reader.h"
+#include "ctl/migrate/migrate_common.h"
+
+#define MOVE_JOURNAL "__gomsg_move"
+
+/* A lane is the copy state of one topic partition. */
+struct lane {
+    struct move_topic *topic; /* borrowed */
+    struct cursor from;
+    struct side_part *to; /* borrowed */
+    struct offset_map offset_map;
+    struct offset_map reverse; /* while the journals are read */
+    int64_t producer;
+    struct buf batch; /* the batch in flight */
+    int32_t batch_records;
+    size_t in_group; /* kafka_groups.c */
+    bool fresh;      /* the journal has not been read for it */
+    bool unsure;     /* the outcome of its last batch is unknown */
+    bool reversed;   /* previously copied in the opposite direction */
+};
+
+struct move_topic {
+    struct side_topic *from, *to; /* borrowed */
+    json_t *settings;             /* owned; configs for the target, as strings */
+    bool compacted;               /* according to `settings` */
+    bool lenient;                 /* the target has the temporary configs for copying */
+    struct lane **lanes;          /* owned, by partition */
+    int32_t count;
+};
+
+struct move {
+    struct transfer transfer;
+    struct side source, target;
+    const char *topic_patterns, *group_patterns;
+    struct move_topic **topics; /* owned; indexed like source.topics; NULL if not copied */
+    size_t topic_count;
+    /* Owned arrays with one element per lane, grouped by topic. */
+    struct lane **lanes;
+    struct cursor **cursors;
+    struct side_part **source_parts, **target_parts;
+    size_t count;
+    struct batch_builder builder, entries;
+    uint64_t copied; /* records, by this run */
+    bool differs;    /* a mismatch was reported */
+};
+
+int move_kafka_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
+
+/* kafka_topics.c */
+bool move_matches(const char *patterns, struct slice name); /* comma-separated globs */
+void move_warn_unmatched(const struct move *m);             /* --topics patterns that match nothing */
+/* Adds lanes for the topics and partitions in the source's metadata that have none yet. */
+bool move_add_topics(struct move *m);
+/* Applies the source's current configs to the target, including those that would have hindered the copy. */
+bool move_finish_topics(struct move *m);
+void move_free_topics(struct move *m);
+struct move_topic *move_topic_named(const struct move *m, struct slice name); /* or NULL */
+struct lane *move_lane(const struct move_topic *t, int64_t index);            /* `t` may be NULL */
+int64_t move_setting(const struct move_topic *t, const char *name, int64_t otherwise);
+
+/* offset_map_topic.c */
+bool move_read_journals(struct move *m); /* into the offset maps of the fresh lanes */
+/* Adds the lane's entry to its offset map and to m->entries; frees the draft. */
+void move_add_entry(struct move *m, struct lane *lane, struct offset_map_draft *draft);
+bool move_entries_are_full(const struct move *m);
+bool move_write_entries(struct move *m);
+bool move_write_positions(struct move *m, bool only_fresh); /* the lanes must not be `unsure` */
+
+/* kafka_copy.c */
+bool move_reconcile(struct move *m); /* resolves `unsure` from the target's end offsets */
+/* Copies the result of one fetch. *ret_fine is false if the source had a transient error. */
+bool move_round(struct move *m, bool *ret_fine);
+int32_t move_fetch_bytes(const struct move *m);
+
+/* kafka_groups.c, kafka_compare.c: each appends its rows to the summary table. */
+bool move_groups(struct move *m, json_t *rows);
+bool move_compare(struct move *m, json_t *rows);
+
+struct move_sum {
+    uint64_t count, sum;
+};
+/* Builds a summary row. Also records and prints a mismatch. */
+json_t *move_row(struct move *m, const char *kind, struct slice name, struct move_sum source,
+                 struct move_sum target, bool same_offsets);
+uint64_t move_hash(uint64_t so_far, struct slice bytes); /* null and empty differ */
+uint64_t move_hash_number(uint64_t so_far, int64_t n);
+
+#endif

@@ -1,0 +1,679 @@
+/* Live key migration. Redis sends its RDB file as it would to a replica, and the keys are imported. The
+ * replication stream then shows which keys change, and each is copied again in full. That is idempotent and
+ * needs no knowledge of the commands. After the applications stop writing to the source, the last changes are
+ * copied, and key counts and checksums are compared.
+ *
+ * An export swaps the sides, and each leader node is a source. If a source disconnects, all sources do a full
+ * resync, and keys missing from the new RDB files are deleted at the target. */
+#include "ctl/migrate/redis/live_migrate.h"
+
+#include <errno.h>
+#include <hiredis/hiredis.h>
+#include <jansson.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/rand.h"
+#include "ctl/migrate/redis/checksum.h"
+#include "ctl/client/admin_client.h"
+#include "ctl/migrate/redis/rdb_import.h"
+#include "ctl/progress.h"
+#include "ctl/render.h"
+#include "ctl/migrate/redis/replica.h"
+#include "ctl/migrate/migrate_common.h"
+#include "kv/kv.h"
+
+enum {
+    PIPELINE_DEPTH = 200,
+    IDLE_MS = 20,
+    RETRY_MS = 300,
+    SOURCES_MAX = 64,
+    FAMILIES_MAX = 1000,
+    FAMILIES_SHOWN = 40,
+    KEYS_NAMED = 10,
+    NAME_MAX_BYTES = 200
+};
+
+struct source {
+    struct follow *follow;             /* borrowed */
+    const struct ctl_options *options; /* borrowed */
+    struct replica *replica;           /* owned */
+    redisContext *redis;               /* owned; for queries */
+    struct import_file file;
+    uint32_t db;   /* selected on `redis` */
+    bool absolute; /* supports PEXPIRETIME */
+    bool done;     /* copied up to the cut-over mark */
+};
+
+struct follow {
+    const struct ctl_options *options;
+    struct transfer transfer;
+    struct nodes *leaders; /* owned: the sources of an export */
+    struct source sources[SOURCES_MAX];
+    size_t count;
+    struct loader loader;
+    /* Every key sent to the target is in these RDB files from the last full sync, or in `sent`. */
+    struct slice files[SOURCES_MAX];
+    size_t file_count;
+    struct names sent;
+    bool exporting, no_checksum;
+    bool unrecoverable; /* a resync cannot help */
+    uint64_t copied;    /* keys that changed */
+};
+
+static const char *source_name(const struct follow *f)
+{
+    return f->exporting ? "this server" : f->transfer.peer.server;
+}
+
+static const char *target_name(const struct follow *f)
+{
+    return f->exporting ? f->transfer.peer.server : "this server";
+}
+
+static bool fail(const struct source *s, const redisReply *r)
+{
+    fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options),
+            r == NULL        ? s->redis->errstr
+            : r->str != NULL ? r->str
+                             : "unexpected reply");
+    return false;
+}
+
+/* ---- keys that changed ---- */
+
+static void request_dump(struct source *s, uint32_t db, struct slice key)
+{
+    if (db != s->db)
+        redisAppendCommand(s->redis, "SELECT %d", (int)db);
+    s->db = db;
+    redisAppendCommand(s->redis, s->absolute ? "PEXPIRETIME %b" : "PTTL %b", key.data, key.len);
+    redisAppendCommand(s->redis, "DUMP %b", key.data, key.len);
+}
+
+static bool restore_key(struct source *s, uint32_t db, struct slice key, int64_t time, struct slice payload)
+{
+    struct rdb_item item = {.what = RDB_KEY, .db = db, .key = key};
+    struct reader r, ahead;
+
+    if (rdb_payload_open(payload, &item.type, &r) == 0) {
+        ahead = r;
+        item.value = slice_of(r.p, reader_left(&r));
+        if (time >= 0)
+            item.expire_at_ms = s->absolute ? time : time + clock_wall_ms();
+        if (rdb_value_skip(&ahead, item.type, &item.value_bytes) == 0)
+            return loader_key(&s->follow->loader, &item);
+    }
+    loader_skip(&s->follow->loader, db, key, "unknown value encoding");
+    return true;
+}
+
+static bool read_dump(struct source *s, uint32_t db, struct slice key)
+{
+    redisReply *time = NULL, *value = NULL;
+    bool ok;
+
+    if (db != s->db) {
+        ok = redisGetReply(s->redis, (void **)&value) == REDIS_OK && value->type == REDIS_REPLY_STATUS;
+        if (!ok)
+            fail(s, value);
+        freeReplyObject(value);
+        if (!ok)
+            return false;
+        value = NULL;
+    }
+    s->db = db;
+    if (redisGetReply(s->redis, (void **)&time) != REDIS_OK || time->type != REDIS_REPLY_INTEGER)
+        ok = fail(s, time);
+    else if (redisGetReply(s->redis, (void **)&value) != REDIS_OK ||
+             (value->type != REDIS_REPLY_STRING && value->type != REDIS_REPLY_NIL))
+        ok = fail(s, value);
+    else
+        ok = value->type == REDIS_REPLY_NIL
+                 ? loader_delete(&s->follow->loader, db, key)
+                 : restore_key(s, db, key, time->integer, slice_of(value->str, value->len));
+    freeReplyObject(time);
+    freeReplyObject(value);
+    s->follow->copied++;
+    return ok;
+}
+
+/* The query connection may have been closed while idle. */
+static bool reconnect(struct source *s)
+{
+    int renewed = replica_reconnect(s->options, &s->redis);
+
+    if (renewed > 0)
+        s->db = 0;
+    return renewed >= 0;
+}
+
+static bool copy(struct source *s, const struct names *changed)
+{
+    struct reader asked = reader_of(buf_slice(&changed->all)), answered = asked;
+    uint32_t db, selected;
+    struct slice key;
+
+    if (!reconnect(s))
+        return false;
+    while (reader_left(&answered) > 0) {
+        selected = s->db;
+        for (int i = 0; i < PIPELINE_DEPTH && reader_left(&asked) > 0; i++) {
+            names_split_key(reader_lslice(&asked), &db, &key);
+            names_add_key(&s->follow->sent, db, key);
+            request_dump(s, db, key);
+        }
+        s->db = selected; /* the replies repeat the same SELECTs */
+        while (answered.p < asked.p) {
+            names_split_key(reader_lslice(&answered), &db, &key);
+            if (!read_dump(s, db, key))
+                return false;
+        }
+    }
+    return nodes_finish(s->follow->loader.nodes) && s->follow->loader.fatal == NULL;
+}
+
+static bool mark(struct source *s)
+{
+    const struct follow *f = s->follow;
+    char key[48];
+    uint64_t nonce;
+
+    do { /* until the key belongs to this source */
+        rand_secure(&nonce, sizeof(nonce));
+        snprintf(key, sizeof(key), "gomsg-cut-over-%016llx", (unsigned long long)nonce);
+    } while (f->exporting && nodes_leader_of(f->leaders, slice_str(key)) != s->options);
+    return reconnect(s) && replica_mark(s->replica, s->redis, key);
+}
+
+static bool copy_changes(struct source *s, struct names *changed, bool *busy)
+{
+    bool reached = replica_take(s->replica, changed), ok;
+
+    if (replica_error(s->replica) != NULL) {
+        fprintf(stderr, "\ngomsgctl: %s: %s\n", replica_name(s->options), replica_error(s->replica));
+        s->follow->unrecoverable |= replica_was_emptied(s->replica);
+        return false;
+    }
+    ok = changed->index.count == 0 || copy(s, changed);
+    *busy |= changed->index.count != 0;
+    s->done = reached;
+    if (changed->index.count != 0)
+        names_clear(changed);
+    return ok;
+}
+
+static bool follow(struct follow *f)
+{
+    struct names changed = {0};
+    bool ok = true, marked = false, done = false;
+
+    while (ok && !done) {
+        bool busy = false;
+
+        if (!marked && (f->transfer.once || transfer_is_stopping())) {
+            for (size_t i = 0; i < f->count && ok; i++)
+                ok = mark(&f->sources[i]);
+            marked = true;
+        }
+        done = true;
+        for (size_t i = 0; i < f->count && ok; i++) {
+            ok = copy_changes(&f->sources[i], &changed, &busy);
+            done &= f->sources[i].done;
+        }
+        if (!busy && !done)
+            (void)poll(NULL, 0, IDLE_MS);
+    }
+    names_fini(&changed);
+    return ok;
+}
+
+/* ---- comparing ---- */
+
+/* Indexes of the statistics kept for each key prefix. */
+enum { SOURCE, TARGET, SUM_SOURCE, SUM_TARGET, DIFFERING, STATS };
+
+/* Key statistics grouped by family: the prefix up to the first colon. */
+struct families {
+    json_t *counts; /* maps a prefix to an array of STATS numbers */
+    size_t side;    /* the side being counted */
+    unsigned databases;
+    struct checksum *checksum;   /* owned; NULL: values are not read now */
+    uint64_t differing;          /* keys */
+    struct buf named;            /* names of the first differing keys */
+    const struct follow *follow; /* borrowed */
+    uint64_t counted[2];         /* by side */
+    struct progress bar;
+};
+
+static json_t *family_of(struct families *s, struct slice key)
+{
+    const uint8_t *colon = memchr(key.data, ':', key.len);
+    char *name = colon == NULL ? mem_strdup("(no colon)")
+                               : render_name(slice_of(key.data, (size_t)(colon - key.data) + 1));
+    json_t *counts = json_object_get(s->counts, name);
+
+    if (counts == NULL && json_object_size(s->counts) >= FAMILIES_MAX)
+        counts = json_object_get(s->counts, "(others)");
+    if (counts == NULL) {
+        counts = json_pack("[i, i, i, i, i]", 0, 0, 0, 0, 0);
+        json_object_set_new(s->counts, json_object_size(s->counts) >= FAMILIES_MAX ? "(others)" : name,
+                            counts);
+    }
+    mem_free(name);
+    return counts;
+}
+
+static uint64_t stat_of(const json_t *family, size_t which)
+{
+    return (uint64_t)json_integer_value(json_array_get(family, which));
+}
+
+static void add(json_t *family, size_t which, uint64_t n)
+{
+    json_integer_set(json_array_get(family, which), (json_int_t)(stat_of(family, which) + n));
+}
+
+static void count_key(struct families *s, unsigned db, const struct checksum_key *k)
+{
+    json_t *family = family_of(s, k->name);
+    char *name;
+
+    add(family, s->side, 1);
+    s->counted[s->side]++;
+    if (s->side == SOURCE)
+        progress_update(&s->bar, s->counted[SOURCE], s->counted[SOURCE]);
+    add(family, SUM_SOURCE, k->source);
+    add(family, SUM_TARGET, k->target);
+    if (k->source == k->target)
+        return;
+    add(family, DIFFERING, 1);
+    if (s->differing++ >= KEYS_NAMED)
+        return;
+    name = render_name(slice_of(k->name.data, MIN_OF(k->name.len, (size_t)NAME_MAX_BYTES)));
+    buf_printf(&s->named, " %s", name);
+    if (db != 0)
+        buf_printf(&s->named, " (database %u)", db);
+    mem_free(name);
+}
+
+static bool count_page(struct families *s, redisContext *c, unsigned db, const redisReply *page)
+{
+    struct checksum_key keys[CHECKSUM_KEYS_MAX];
+
+    for (size_t at = 0; at < page->elements; at += ARRAY_LEN(keys)) {
+        size_t n = MIN_OF(page->elements - at, ARRAY_LEN(keys));
+
+        for (size_t i = 0; i < n; i++)
+            keys[i] = (struct checksum_key){
+                .name = slice_of(page->element[at + i]->str, page->element[at + i]->len)};
+        if (s->checksum != NULL && !checksum_keys(s->checksum, c, db, keys, n))
+            return false;
+        for (size_t i = 0; i < n; i++)
+            count_key(s, db, &keys[i]);
+    }
+    return true;
+}
+
+static bool select_database(redisContext *c, unsigned db)
+{
+    redisReply *r = redisCommand(c, "SELECT %u", db);
+    bool ok = r != NULL && r->type == REDIS_REPLY_STATUS;
+
+    freeReplyObject(r);
+    return ok;
+}
+
+/* Prints the error on failure. */
+static bool count_keys(struct families *s, redisContext *c, const char *label)
+{
+    char *cursor = mem_strdup("0");
+    bool ok = true;
+
+    for (unsigned db = 0; db < s->databases && ok && select_database(c, db); db++) {
+        do {
+            redisReply *r = redisCommand(c, "SCAN %s COUNT 1000", cursor);
+
+            ok = r != NULL && r->type == REDIS_REPLY_ARRAY && r->elements == 2 && r->element[0]->str != NULL;
+            if (!ok)
+                fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", label,
+                        r == NULL        ? c->errstr
+                        : r->str != NULL ? r->str
+                                         : "unexpected reply");
+            ok = ok && count_page(s, c, db, r->element[1]);
+            mem_free(cursor);
+            cursor = mem_strdup(ok ? r->element[0]->str : "0");
+            freeReplyObject(r);
+        } while (ok && strcmp(cursor, "0") != 0);
+    }
+    mem_free(cursor);
+    if (ok && c->err != 0)
+        fprintf(stderr, "gomsgctl: the keys of %s cannot be counted: %s\n", label, c->errstr);
+    return ok && c->err == 0;
+}
+
+static bool count_target(void *arg, const struct ctl_options *o)
+{
+    struct families *s = arg;
+    int code;
+    redisContext *c = client_connect(o, false, &code);
+    bool ok = c != NULL && count_keys(s, c, target_name(s->follow));
+
+    redisFree(c);
+    return ok;
+}
+
+static int by_count(const void *a, const void *b)
+{
+    json_int_t x = json_integer_value(json_object_get(*(json_t *const *)a, "there"));
+    json_int_t y = json_integer_value(json_object_get(*(json_t *const *)b, "there"));
+
+    return x < y ? 1 : x > y ? -1 : 0;
+}
+
+static json_t *row_of(const struct families *s, const char *name, const json_t *family)
+{
+    size_t redis = s->follow->exporting ? TARGET : SOURCE, node = s->follow->exporting ? SOURCE : TARGET;
+    json_t *row = json_pack("{s:s, s:O, s:O}", "family", name, "there", json_array_get(family, redis), "here",
+                            json_array_get(family, node));
+
+    if (s->checksum == NULL)
+        return row;
+    json_object_set_new(row, "there_checksum",
+                        json_sprintf("%016llx", (unsigned long long)stat_of(family, SUM_SOURCE + redis)));
+    json_object_set_new(row, "here_checksum",
+                        json_sprintf("%016llx", (unsigned long long)stat_of(family, SUM_SOURCE + node)));
+    json_object_set(row, "differing", json_array_get(family, DIFFERING));
+    return row;
+}
+
+/* Returns rows for the largest families, those that differ, and the total. */
+static json_t *rows_of(const struct families *s, bool *ret_missing)
+{
+    json_t **all = mem_calloc(json_object_size(s->counts) + 1, sizeof(json_t *)), *rows = json_array(),
+           *total = json_pack("[i, i, i, i, i]", 0, 0, 0, 0, 0), *counts;
+    const char *name;
+    size_t n = 0;
+
+    json_object_foreach (s->counts, name, counts) {
+        for (size_t i = 0; i < STATS; i++)
+            add(total, i, stat_of(counts, i));
+        all[n++] = row_of(s, name, counts);
+    }
+    qsort(all, n, sizeof(all[0]), by_count);
+    for (size_t i = 0; i < n; i++) {
+        if (i < FAMILIES_SHOWN || json_integer_value(json_object_get(all[i], "differing")) != 0)
+            json_array_append(rows, all[i]);
+        json_decref(all[i]);
+    }
+    json_array_append_new(rows, row_of(s, "all keys", total));
+    mem_free(all);
+    *ret_missing = stat_of(total, TARGET) < stat_of(total, SOURCE);
+    json_decref(total);
+    return rows;
+}
+
+#define COUNTS "family:FAMILY:s|there:REDIS:n|here:HERE:n"
+#define CHECKSUMS "|there_checksum:REDIS-SUM:s|here_checksum:HERE-SUM:s|differing:DIFFERING:n"
+
+/* Prints an error and returns false if the target has fewer keys, or keys differ or cannot be read.
+ *
+ * The source is counted last, so that a key that expires in between is not reported as missing. Checksums
+ * cover only the source's keys, because the target may have others, for example from another master. */
+static bool compare(struct follow *f, const struct ctl_options *o)
+{
+    bool cluster = nodes_are_cluster(f->loader.nodes) || (f->exporting && nodes_are_cluster(f->leaders));
+    struct families s = {
+        .counts = json_object(), .side = TARGET, .databases = cluster ? 1 : KV_DATABASES, .follow = f};
+    bool ok = nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
+    json_t *rows;
+
+    s.side = SOURCE;
+    s.checksum = f->no_checksum ? NULL : checksum_new(&f->loader, source_name(f), target_name(f));
+    progress_begin(&s.bar, "comparing", s.counted[TARGET]);
+    for (struct source *from = f->sources; ok && from < f->sources + f->count; from++)
+        ok = reconnect(from) && count_keys(&s, from->redis, replica_name(from->options));
+    progress_end(&s.bar);
+    if (ok) {
+        rows = rows_of(&s, &missing);
+        if (o->json)
+            render_as_json(rows);
+        else
+            render_table(rows, f->no_checksum ? COUNTS : COUNTS CHECKSUMS, o->style);
+        json_decref(rows);
+    }
+    if (missing)
+        fprintf(stderr, "gomsgctl: %s has fewer keys than %s\n", target_name(f), source_name(f));
+    if (s.differing != 0)
+        fprintf(stderr, "gomsgctl: keys of %s that differ or are missing %s: %llu:%.*s%s\n", source_name(f),
+                f->exporting ? "there" : "here", (unsigned long long)s.differing, (int)s.named.len,
+                (const char *)s.named.data, s.differing > KEYS_NAMED ? " ..." : "");
+    checksum_free(s.checksum);
+    buf_fini(&s.named);
+    json_decref(s.counts);
+    return ok && !missing && s.differing == 0;
+}
+
+/* ---- full sync and resync ---- */
+
+static void unmap(struct slice file)
+{
+    if (file.data != NULL)
+        munmap((void *)file.data, file.len);
+}
+
+static void close_sources(struct follow *f)
+{
+    for (; f->count > 0; f->count--) {
+        struct source *s = &f->sources[f->count - 1];
+
+        replica_free(s->replica);
+        redisFree(s->redis);
+        unmap(s->file.bytes);
+    }
+    nodes_free(f->leaders);
+    f->leaders = NULL;
+}
+
+static bool open_source(void *arg, const struct ctl_options *o)
+{
+    struct follow *f = arg;
+    struct source *s = &f->sources[f->count++];
+    redisReply *r;
+    int fd;
+
+    CHECK(f->count <= SOURCES_MAX);
+    *s = (struct source){.follow = f, .options = o, .redis = replica_connect(o, false)};
+    if (s->redis == NULL)
+        return false;
+    r = redisCommand(s->redis, "PEXPIRETIME x");
+    s->absolute = f->exporting || (r != NULL && r->type == REDIS_REPLY_INTEGER);
+    freeReplyObject(r);
+    s->replica = replica_open(o, &fd);
+    return s->replica != NULL && import_map(fd, replica_name(o), &s->file) && replica_follow(s->replica) &&
+           import_check(&s->file);
+}
+
+static bool open_sources(struct follow *f)
+{
+    int code;
+
+    if (!f->exporting)
+        return open_source(f, &f->transfer.peer);
+    f->leaders = nodes_open(f->options, NULL, NULL, &code);
+    return f->leaders != NULL && nodes_each_leader(f->leaders, open_source, f);
+}
+
+static void add_keys(struct names *to, struct slice bytes)
+{
+    struct rdb_file file;
+    struct rdb_item item;
+
+    if (rdb_file_open(&file, bytes) == 0)
+        while (rdb_file_next(&file, &item) == 1)
+            if (item.what == RDB_KEY)
+                names_add_key(to, item.db, item.key);
+    rdb_file_close(&file);
+}
+
+/* Deletes keys that were sent earlier but are not in the new files: they were deleted while disconnected. A
+ * source that returns empty has more likely lost its data, so the target keeps the only copy. */
+static bool delete_gone(struct follow *f)
+{
+    struct names now = {0};
+    struct reader before;
+    struct slice key;
+    uint32_t db;
+    bool ok = true;
+
+    for (size_t i = 0; i < f->file_count; i++)
+        add_keys(&f->sent, f->files[i]);
+    for (size_t i = 0; i < f->count && f->sent.index.count != 0; i++)
+        add_keys(&now, f->sources[i].file.bytes);
+    if (now.index.count == 0 && f->sent.index.count != 0) {
+        fprintf(stderr, "gomsgctl: %s is empty after reconnecting; %s keeps its keys\n", source_name(f),
+                target_name(f));
+        f->unrecoverable = true;
+        return false;
+    }
+    for (before = reader_of(buf_slice(&f->sent.all)); ok && reader_left(&before) > 0;) {
+        names_split_key(reader_lslice(&before), &db, &key);
+        ok = !names_add_key(&now, db, key) || loader_delete(&f->loader, db, key);
+    }
+    names_fini(&now);
+    return ok && nodes_finish(f->loader.nodes);
+}
+
+static void forget_sent(struct follow *f)
+{
+    while (f->file_count > 0)
+        unmap(f->files[--f->file_count]);
+    names_fini(&f->sent);
+}
+
+/* A failure here is a target failure that was already retried. */
+static bool send_files(struct follow *f)
+{
+    bool ok = delete_gone(f);
+
+    forget_sent(f);
+    for (struct source *s = f->sources; ok && s < f->sources + f->count; s++) {
+        ok = import_send(&f->loader, &s->file);
+        f->files[f->file_count++] = s->file.bytes;
+        s->file.bytes = SLICE_NONE;
+    }
+    f->unrecoverable |= !ok;
+    return ok;
+}
+
+/* Does a full resync after a source disconnected. */
+static bool resync(struct follow *f)
+{
+    uint64_t until_us =
+        clock_mono_us() + (uint64_t)(f->options->timeout_ms != 0 ? f->options->timeout_ms : ANSWER_MS) * 1000;
+
+    if (f->loader.fatal != NULL)
+        fprintf(stderr, "gomsgctl: %s refuses further writes: %s\n", target_name(f), f->loader.fatal);
+    if (f->unrecoverable || f->loader.fatal != NULL || !nodes_finish(f->loader.nodes))
+        return false;
+    fprintf(stderr, "gomsgctl: starting a full resync from %s\n", source_name(f));
+    for (int ms = RETRY_MS; clock_mono_us() < until_us; ms += ms / 2) {
+        close_sources(f);
+        (void)poll(NULL, 0, ms);
+        if (open_sources(f))
+            return send_files(f);
+    }
+    return false;
+}
+
+/* ---- top level ---- */
+
+static void print_synced(const struct follow *f)
+{
+    if (!f->transfer.once && !transfer_is_stopping())
+        fprintf(stderr,
+                /* Scripts wait for the words "from now on". */
+                "gomsgctl: initial sync done, the keys of %s are %s; changes are replicated from now on. "
+                "When the "
+                "applications have stopped writing %s, press Ctrl-C or run kill -INT %d\n",
+                source_name(f), f->exporting ? "there" : "here", f->exporting ? "here" : "there",
+                (int)getpid());
+}
+
+static bool move(struct follow *f)
+{
+    const char *where = f->exporting ? "there" : "here";
+    bool new_functions = false;
+
+    if (!open_sources(f) || !send_files(f))
+        return false;
+    transfer_catch_stop();
+    for (print_synced(f); !follow(f); print_synced(f))
+        if (!resync(f))
+            return false;
+    transfer_release_stop();
+    fprintf(stderr, "gomsgctl: all data is %s, including %llu changes: %s\n", where,
+            (unsigned long long)f->copied,
+            f->no_checksum
+                ? "the applications may resume; counting keys on both sides"
+                : "comparing values on both sides; keys written during the comparison will differ");
+    for (size_t i = 0; i < f->count; i++)
+        new_functions |= replica_functions_changed(f->sources[i].replica);
+    if (new_functions)
+        fprintf(stderr, "gomsgctl: functions changed in %s during the migration: load them %s, too\n",
+                source_name(f), where);
+    return compare(f, f->options);
+}
+
+/* The control socket cannot serve a replica, so find the Redis listener. Returns its address (owned), or
+ * prints an error and returns NULL. */
+static char *find_port(const struct ctl_options *o, int *ret_code)
+{
+    json_t *status = client_status(o, ret_code);
+    char *address = client_listener(status, "resp", o);
+
+    if (status != NULL && address == NULL) {
+        fprintf(stderr, "gomsgctl: the node has no resp.listen; specify a TLS port with -s\n");
+        *ret_code = EXIT_REFUSED;
+    }
+    json_decref(status);
+    return address;
+}
+
+int live_migrate_main(const struct ctl_line *l, const struct verb *v)
+{
+    struct ctl_options here = l->options;
+    struct follow f = {.options = &here, .exporting = verb_in_group(v, "export")};
+    const struct flag flags[] = {{"--no-checksum", FLAG_SWITCH, 0, 0, &f.no_checksum}, {0}};
+    int code = EXIT_UNREACHABLE;
+    char *port = NULL;
+    redisContext *c;
+
+    if (!transfer_parse(&f.transfer, l, v, flags))
+        return EXIT_USAGE;
+    c = replica_connect(&f.transfer.peer, false);
+    if (c == NULL)
+        return code;
+    redisFree(c);
+    if (f.exporting && here.server == NULL && (here.server = port = find_port(&l->options, &code)) == NULL)
+        return code;
+    if (loader_open(&f.loader, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
+        f.loader.pace = &f.transfer;
+        f.loader.ttls = f.exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
+        code = move(&f) && f.loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
+        loader_report_skipped(&f.loader);
+        loader_close(&f.loader);
+    }
+    close_sources(&f);
+    forget_sent(&f);
+    mem_free(port);
+    return code;
+}

@@ -1,0 +1,147 @@
+/* Copies a key within a database or to another database or partition. The effects contain the whole value, or
+ * its difference from the target's value (store_diff.h). */
+#include "base/memory_budget.h"
+#include "kv/store_diff.h"
+#include "kv/stream_private.h"
+
+#define EFFECT_BYTES (64u << 10) /* collection bytes per effect */
+#define KEY_SHARE 64             /* the key, repeated in each effect, is at most this fraction of it */
+
+struct copy {
+    struct kv_ctx *to;
+    struct kv_ref ref; /* of the new key */
+    enum kv_type type;
+    enum effect_kind kind;
+    int64_t index; /* of a list's next element */
+};
+
+/* Call before adding `size` bytes to kv->value. Flushing short effects keeps that buffer from becoming a
+ * third copy. */
+static void reserve(struct copy *p, enum effect_kind kind, size_t size)
+{
+    struct buf *b = &p->to->kv->value;
+
+    if (b->len >= EFFECT_BYTES && b->len / KEY_SHARE >= p->ref.key.len) {
+        effect_add(p->to->fx, kind, p->to->db, p->ref.key, buf_slice(b));
+        buf_clear(b);
+    }
+    kv_value_room(p->to, kind, p->ref.key, size);
+}
+
+static void copy_element(struct slice name, struct slice value, void *arg)
+{
+    struct copy *p = arg;
+    struct buf *b = &p->to->kv->value;
+    bool pairs = elements_parts(p->type) == 2;
+
+    elements_put(&p->ref, p->type, name, value);
+    reserve(p, p->kind, kv_lslice_size(name) + (pairs ? kv_lslice_size(value) : 0));
+    buf_put_lslice(b, name);
+    if (pairs)
+        buf_put_lslice(b, value);
+}
+
+static void copy_field_ttl(struct slice field, int64_t at_ms, void *arg)
+{
+    struct copy *p = arg;
+    struct buf *b = &p->to->kv->value;
+
+    kv_ttls_set(&p->ref, field, at_ms);
+    reserve(p, EFFECT_KV_HASH_TIMES, VARINT_MAX + kv_lslice_size(field));
+    buf_put_varint(b, at_ms);
+    buf_put_lslice(b, field);
+}
+
+static bool copy_item(int64_t index, struct slice value, void *arg)
+{
+    struct copy *p = arg;
+    struct buf *b = &p->to->kv->value;
+
+    (void)index;
+    reserve(p, p->kind, kv_lslice_size(value));
+    if (b->len == 0)
+        buf_put_varint(b, p->index);
+    buf_put_lslice(b, value);
+    list_put(p->to->kv, entry_object(kv_list_entry(&p->ref)), p->index++, value);
+    return true;
+}
+
+static void copy_string(struct kv_ctx *from, const struct kv_entry *e, struct kv_ctx *to, struct slice to_key)
+{
+    struct slice value = kv_string_bytes(from->kv, e);
+    uint8_t digits[24];
+
+    if (entry_encoding(e) == ENC_INT) /* rendered into a shared buffer */
+        value = slice_of(memcpy(digits, value.data, value.len), value.len);
+    CHECK(kv_string_set(to, to_key, value, entry_expire_at(e)) == 0);
+}
+
+static void copy_stream(const struct kv_stream *s, struct kv_ctx *to, struct kv_ref *ref)
+{
+    struct stream_parts parts = {0};
+    struct buf *b = kv_value_begin(to->kv);
+    enum effect_kind kind;
+
+    while (stream_part(s, &parts, EFFECT_BYTES, b, &kind)) {
+        CHECK(stream_apply(ref, kind, buf_slice(b)) == 0);
+        effect_add(to->fx, kind, to->db, ref->key, buf_slice(b));
+    }
+    stream_parts_fini(&parts);
+}
+
+int kv_key_copy(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key, size_t room)
+{
+    struct copy p = {.to = to};
+    const struct kv_entry *e;
+    struct kv_ref r;
+    uint64_t bytes;
+
+    if (!kv_ref_read(from, key, &r))
+        return ERR_NOT_FOUND;
+    if (!kv_key_fits(to->kv, to_key) || kv_key_bytes(from, key, &bytes) != 0 || bytes + to_key.len > room)
+        return ERR_TOO_LARGE;
+    if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value and its log batch */
+        return ERR_NOMEM;
+    e = r.e; /* the pointer stays valid when other keys change */
+    if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))
+                                      : kv_patch_elements(to, to_key, e)) {
+        if (entry_expire_at(e) != 0)
+            kv_key_expire_at(to, to_key, entry_expire_at(e));
+        return 0;
+    }
+    if (bytes >= BUDGET_LARGE) /* growing the batch step by step would copy it */
+        buf_reserve(&to->fx->batch->bytes, bytes + bytes / KEY_SHARE);
+    kv_key_del(to, to_key);
+    if (entry_type(e) == KV_STRING) {
+        copy_string(from, e, to, to_key);
+        return 0;
+    }
+    kv_value_begin(to->kv);
+    kv_ref_find(to->kv, to->db, to_key, &p.ref);
+    p.ref.clock = kv_entry_note_use(to, NULL);
+    p.type = entry_type(e);
+    if (p.type == KV_STREAM) {
+        copy_stream(entry_object(e), to, &p.ref);
+    } else if (p.type == KV_LIST) {
+        p.kind = EFFECT_KV_LIST_PUT;
+        list_walk(entry_object(e), list_head(entry_object(e)), copy_item, &p);
+    } else {
+        p.kind = elements_put_kind(p.type);
+        elements_walk(e, copy_element, &p);
+    }
+    if (p.type != KV_STREAM)
+        effect_add(to->fx, p.kind, to->db, to_key, buf_slice(&to->kv->value));
+    if (elements_timed(e)) {
+        kv_ref_find(from->kv, from->db, key, &r);
+        kv_ref_find(to->kv, to->db, to_key, &p.ref);
+        kv_value_begin(to->kv);
+        kv_ttls_each(&r, copy_field_ttl, &p);
+        effect_add(to->fx, EFFECT_KV_HASH_TIMES, to->db, to_key, buf_slice(&to->kv->value));
+    }
+    kv_value_done(to->kv);
+    kv_ref_touch(&p.ref);
+    kv_blocked_ready(to->kv, to->db, to_key);
+    if (e->flags & ENTRY_TTL)
+        kv_key_expire_at(to, to_key, entry_expire_at(e));
+    return 0;
+}
