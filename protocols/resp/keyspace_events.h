@@ -43,8 +43,8 @@ static inline void notify_read(struct resp_front *f, const struct kv_ctx *kv, st
     if (!found)
         notify(f, kv, NOTIFY_MISS, "keymiss", key);
 }
-/* Like notify, for commands that remove elements: also publishes "del" if the key no longer exists. */
 void notify_if_deleted(struct resp_front *f, struct kv_ctx *kv, struct slice key);
+/* Like notify, for commands that remove elements: also publishes "del" if the key no longer exists. */
 static inline void notify_removed(struct resp_front *f, struct kv_ctx *kv, unsigned kind, const char *event,
                                   struct slice key)
 {

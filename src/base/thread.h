@@ -1,3 +1,4 @@
+/* Starting named threads, and sleeping. */
 #ifndef GM_BASE_THREAD_H
 #define GM_BASE_THREAD_H
 

@@ -73,8 +73,8 @@ bool hll_count(struct slice s, uint64_t *ret); /* from the registers; false: cor
 bool hll_merge(struct slice s, uint8_t registers[HLL_REGISTERS]);
 uint64_t hll_count_registers(const uint8_t registers[HLL_REGISTERS]);
 
-/* Formats the sparse runs as "Z:9 v:2,1 z:7", where Z is the two-byte form. Returns false if s is dense. */
 struct buf;
+/* Formats the sparse runs as "Z:9 v:2,1 z:7", where Z is the two-byte form. Returns false if s is dense. */
 bool hll_runs(struct slice s, struct buf *out);
 
 #endif

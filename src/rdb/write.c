@@ -1,3 +1,4 @@
+/* Writes RDB files and values. */
 #include "rdb/crc64.h"
 #include "rdb/rdb.h"
 

@@ -1,3 +1,4 @@
+/* ACL LOG: recent denied commands and failed logins. */
 #include "base/clock.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"

@@ -6,7 +6,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct exec;
 struct partitions;
+struct save_wait;
 struct saves;
 
 enum save_kind {
@@ -32,8 +34,6 @@ int64_t saves_last(struct saves *s);
 
 /* Blocks a client on background work. The client's worker calls save_wait_begin. saves_start's `done` or
  * another thread reports the result with save_wait_done. */
-struct exec;
-struct save_wait;
 struct save_wait *save_wait_begin(struct exec *x);
 void save_wait_done(struct save_wait *w, int err);
 

@@ -280,9 +280,9 @@ int captures_open(struct server *s)
     all->taps = mem_calloc(all->tap_count, sizeof(void *));
     all->set = set_new(&(struct listing){0}, NULL);
     mutex_init(&all->lock);
-    all->keeper = mem_zalloc(sizeof(*all->keeper));
-    all->keeper->all = all;
-    service_thread_init(&all->thread, "captures", step, all->keeper);
+    all->manager = mem_zalloc(sizeof(*all->manager));
+    all->manager->all = all;
+    service_thread_init(&all->thread, "captures", step, all->manager);
     __atomic_store_n(&s->captures, all, __ATOMIC_RELEASE);
     captures_reload(s);
     return 0;
@@ -303,7 +303,7 @@ void captures_stop(struct server *s)
     if (s->captures == NULL)
         return;
     service_thread_stop(&s->captures->thread);
-    switch_set(s->captures->keeper, NULL);
+    switch_set(s->captures->manager, NULL);
 }
 
 void captures_free(struct server *s)
@@ -317,7 +317,7 @@ void captures_free(struct server *s)
     mem_free((void *)all->taps);
     capture_set_unref(all->set);
     service_thread_fini(&all->thread);
-    mem_free(all->keeper);
+    mem_free(all->manager);
     mutex_fini(&all->lock);
     mem_free(all);
 }

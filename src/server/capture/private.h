@@ -47,7 +47,7 @@ struct captures {
     struct mutex lock;       /* taken after partition locks */
     bool ready GUARDED_BY(lock), needed GUARDED_BY(lock); /* the thread starts when both are set */
     struct service_thread thread;
-    struct keeper *keeper; /* owned; the state of the thread */
+    struct manager *manager; /* owned; the state of the thread */
 };
 
 /* ---- manager.c ---- */

@@ -1,3 +1,4 @@
+/* Assembles the /metrics page. */
 #include "metrics/metrics.h"
 #include "server/monitor/monitor.h"
 
