@@ -1,7 +1,7 @@
 /* What the controller does at an administrator's word. */
 #include <criterion/criterion.h>
 
-#include "surroundings.h"
+#include "fake_node.h"
 
 /* Node 1 is the controller. All have lost power, and only `active` has been taken in since. */
 static bool recovers(uint32_t active, uint32_t connected)

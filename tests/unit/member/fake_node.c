@@ -1,4 +1,4 @@
-#include "surroundings.h"
+#include "fake_node.h"
 
 #include <criterion/criterion.h>
 

@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "cluster/topology/move_settings.h"
-#include "surroundings.h"
+#include "fake_node.h"
 
 enum { LEASE_US = 1000000 };
 

@@ -1,4 +1,4 @@
-#include "make.h"
+#include "encoding_builders.h"
 
 #include <stdint.h>
 

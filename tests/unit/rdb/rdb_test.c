@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "make.h"
+#include "encoding_builders.h"
 #include "rdb/crc64.h"
 #include "rdb/lzf.h"
 

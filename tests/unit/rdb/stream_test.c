@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/err.h"
-#include "make.h"
+#include "encoding_builders.h"
 #include "rdb/stream.h"
 
 static int tell(const struct rdb_stream_part *p, void *arg)
