@@ -67,6 +67,11 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/cross/amqp_failover/amqplib_client.js %D%/cross/amqp_failover/JavaClient.java %D%/cross/amqp_failover/go_client.go
 
 EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/versions.py %D%/cross/streams.py
+EXTRA_DIST += %D%/resp/sentinel/JedisClient.java %D%/resp/sentinel/LettuceClient.java \
+	%D%/resp/sentinel/bullmq_app.js %D%/resp/sentinel/celery_app.py %D%/resp/sentinel/django_app.py \
+	%D%/resp/sentinel/go_redis_client.go %D%/resp/sentinel/ioredis_client.js %D%/resp/sentinel/redis_py_client.py \
+	%D%/resp/sentinel/rq_app.py %D%/resp/sentinel/run %D%/resp/sentinel/sentinel_catalog.py \
+	%D%/resp/sentinel/sentinel_program.py %D%/resp/sentinel/sidekiq_app.rb
 
 compat_run = $(srcdir)/%D%/run --build $(abs_builddir) $(COMPAT_FLAGS)
 
