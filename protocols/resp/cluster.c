@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "protocols/resp/primary/primary.h"
 
 enum {
     RETRY_MS = 3,          /* between two tries of a partition that is being opened */
@@ -34,7 +35,7 @@ bool cluster_covers(const struct resp_front *f, uint32_t partition)
 {
     const struct topo_partition *tp;
 
-    if (partition_role(partitions_get(f->o.partitions, partition)) >= PARTITION_OPENING)
+    if (primary_mode(f) || partition_role(partitions_get(f->o.partitions, partition)) >= PARTITION_OPENING)
         return true;
     tp = topo_partition_at(topology_view(f->o.topology), partition);
     return tp != NULL && tp->leader != 0 && tp->leader == topology_node_id(f->o.topology);
@@ -44,8 +45,8 @@ bool cluster_await_opening(struct exec *x)
 {
     const struct resp_front *f = x->w->front;
 
-    for (uint32_t i = 0; cluster_on(f) && i < partitions_count(f->o.partitions); i++) {
-        if (!cluster_answers_for(f, i) && cluster_covers(f, i)) {
+    for (uint32_t i = 0; cluster_on(f) && i < partitions_key_count(f->o.partitions); i++) {
+        if (!cluster_answers_for(f, i) && cluster_covers(f, i) && !primary_replica_serves(x)) {
             cluster_refuse(x, CLUSTER_NO_SLOT, ERR_NOT_LEADER, true);
             return true;
         }
@@ -156,6 +157,10 @@ static void refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
     uint32_t partition, me = topology_node_id(f->o.topology);
 
     x->error_at = x->r.out->len;
+    if (primary_mode(f)) {
+        primary_refuse(x, err, may_wait);
+        return;
+    }
     /* Without a slot there is no node to name: the next try takes the partitions that are led here then. */
     if ((err == ERR_AGAIN || (err == ERR_NOT_LEADER && slot == CLUSTER_NO_SLOT)) && may_wait &&
         cluster_retry_later(x))
@@ -164,7 +169,7 @@ static void refuse(struct exec *x, uint32_t slot, int err, bool may_wait)
         reply_err(&x->r, err);
         return;
     }
-    partition = placement_of_slot(slot, partitions_count(f->o.partitions));
+    partition = placement_of_slot(slot, partitions_key_count(f->o.partitions));
     tp = topo_partition_at(v, partition);
     if (tp == NULL || tp->leader == 0) {
         reply_err(&x->r, ERR_NO_LEADER);
@@ -208,7 +213,7 @@ bool cluster_common_slot(struct exec *x, const struct command_keys *keys, uint32
 bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too)
 {
     const struct resp_front *f = x->w->front;
-    uint32_t partition = placement_of_slot(slot, partitions_count(f->o.partitions));
+    uint32_t partition = placement_of_slot(slot, partitions_key_count(f->o.partitions));
     enum partition_role role = partition_role(partitions_get(f->o.partitions, partition));
 
     if (role == PARTITION_LEADER || role == PARTITION_OPENING || role == PARTITION_PARKED)

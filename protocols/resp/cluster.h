@@ -24,12 +24,23 @@ static inline bool cluster_on(const struct resp_front *f)
 {
     return f->o.cluster_mode;
 }
+/* resp.mode is primary (primary/primary.h). A standalone node can be in this mode, too. */
+static inline bool primary_mode(const struct resp_front *f)
+{
+    return partitions_in_primary_mode(f->o.partitions);
+}
+/* Clients see a Redis Cluster: slots, MOVED and CROSSSLOT. */
+static inline bool cluster_has_slots(const struct resp_front *f)
+{
+    return cluster_on(f) && !primary_mode(f);
+}
 /* This node leads the partition at this moment (its lease apart). */
 bool cluster_leads(const struct resp_front *f, uint32_t partition);
 /* It leads the partition or is handing it over. No other node answers for it then, and the handover
  * may be given up. */
 bool cluster_answers_for(const struct resp_front *f, uint32_t partition);
-/* The same, or it is elected and has yet to open it. Commands over all keys must not leave these out. */
+/* The same, or it is elected and has yet to open it. Commands over all keys must not leave these out.
+ * In primary mode they leave nothing out. */
 bool cluster_covers(const struct resp_front *f, uint32_t partition);
 /* True: this node has yet to open a partition, and the command is parked or an error was written. */
 bool cluster_await_opening(struct exec *x);

@@ -14,7 +14,7 @@
 
 static bool is_on(struct exec *x)
 {
-    if (cluster_on(x->w->front))
+    if (cluster_has_slots(x->w->front))
         return true;
     reply_error(&x->r, "ERR This instance has cluster support disabled");
     return false;
@@ -560,7 +560,7 @@ static bool walk_slot(struct slot_walk *walk)
 {
     struct exec *x = walk->x;
     struct partitions *ps = x->w->front->o.partitions;
-    struct partition *p = partitions_get(ps, placement_of_slot(walk->slot, partitions_count(ps)));
+    struct partition *p = partitions_get(ps, placement_of_slot(walk->slot, partitions_key_count(ps)));
     struct partition_guard g;
     uint64_t cursor = 0;
     int err = partition_enter(p, x->s->db, &x->s->park, &g);

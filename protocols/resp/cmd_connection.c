@@ -9,6 +9,8 @@
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/transaction.h"
 
 void cmd_ping(struct exec *x)
@@ -150,9 +152,9 @@ void cmd_hello(struct exec *x)
     reply_bulk_str(&x->r, "id");
     reply_int(&x->r, (int64_t)s->c->id);
     reply_bulk_str(&x->r, "mode");
-    reply_bulk_str(&x->r, x->w->front->o.cluster_mode ? "cluster" : "standalone");
+    reply_bulk_str(&x->r, cluster_has_slots(x->w->front) ? "cluster" : "standalone");
     reply_bulk_str(&x->r, "role");
-    reply_bulk_str(&x->r, "master");
+    reply_bulk_str(&x->r, primary_reports_replica(x->w->front) ? "replica" : "master");
     reply_bulk_str(&x->r, "modules");
     reply_array(&x->r, 0);
 }

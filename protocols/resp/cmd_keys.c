@@ -19,6 +19,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/slowlog.h"
 
 enum { SLICE_US = 200, SLICE_KEYS = 2048, STEP_KEYS = 64, COPY_MAX = 16384, PIECE_BYTES = 256 << 10 };
@@ -119,6 +120,8 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
     struct partition_guard g;
     int err = partition_enter(p, j->db, &j->park, &g);
 
+    if (err == ERR_NOT_LEADER && primary_is_follower(j->w->front))
+        err = partition_enter_stale(p, j->db, &j->park, &g);
     if (err != 0)
         return err;
     while (step != KV_WALK_END && clock_mono_us() < until_us && j->walk.visited < visited_max) {
@@ -141,12 +144,12 @@ static int walk_slice(struct keys_job *j)
     uint64_t began = clock_mono_us(), visited_max = j->walk.visited + SLICE_KEYS;
     int err = 0;
 
-    while (err == 0 && j->index < partitions_count(f->o.partitions)) {
+    while (err == 0 && j->index < partitions_key_count(f->o.partitions)) {
         /* In a cluster each node answers for what it leads; clients ask them all. */
         err = cluster_on(f) && !cluster_covers(f, j->index)
                   ? ERR_NOT_LEADER
                   : walk_partition(j, began + SLICE_US, visited_max);
-        if (err == ERR_NOT_LEADER && cluster_on(f)) {
+        if (err == ERR_NOT_LEADER && cluster_has_slots(f)) {
             forget_partition(j);
             err = 0;
         }
@@ -162,7 +165,7 @@ static int walk_slice(struct keys_job *j)
 
 static void note_ends(struct keys_job *j)
 {
-    for (uint32_t i = 0; i < partitions_count(j->w->front->o.partitions); i++)
+    for (uint32_t i = 0; i < partitions_key_count(j->w->front->o.partitions); i++)
         if (j->ends[i].log != NULL)
             hold_note(j->w, j->ends[i].log, j->ends[i].end, false);
 }
@@ -434,7 +437,7 @@ void scan_reply_head(struct reply *r, size_t at, uint64_t cursor, uint64_t count
 
 void cmd_scan(struct exec *x)
 {
-    struct scan_walk walk = {.keys = {.r = &x->r}, .partitions = partitions_count(x->w->front->o.partitions)};
+    struct scan_walk walk = {.keys = {.r = &x->r}, .partitions = partitions_key_count(x->w->front->o.partitions)};
     struct scan_options o;
     size_t at = x->r.out->len;
     uint64_t cursor;

@@ -16,7 +16,8 @@ enum { FIRST_OPTION = 5 };
 uint32_t outbox_own_home(const struct exec *x)
 {
     struct partitions *ps = x->w->front->o.partitions;
-    uint32_t count = partitions_count(ps), first = (uint32_t)((x->s->c->id * 0x9e3779b97f4a7c15ull) >> 40);
+    uint32_t count = partitions_key_count(ps),
+             first = (uint32_t)((x->s->c->id * 0x9e3779b97f4a7c15ull) >> 40);
 
     for (uint32_t i = 0; i < count; i++)
         if (cluster_answers_for(x->w->front, (first + i) % count))

@@ -94,7 +94,7 @@ static bool shard_is_here(struct exec *x, bool replica_too)
         .first = 1, .last = x->cmd->last < 0 ? x->argc - 1 : (uint32_t)x->cmd->last, .step = 1};
     uint32_t slot;
 
-    return !cluster_on(x->w->front) ||
+    return !cluster_has_slots(x->w->front) ||
            (cluster_common_slot(x, &channels, &slot) && cluster_check_here(x, slot, replica_too));
 }
 

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
 
@@ -269,7 +270,7 @@ static void store(struct sort *s, uint64_t first, uint64_t end)
 static bool parse(struct sort *s, bool may_store)
 {
     struct exec *x = s->x;
-    bool cluster = x->w->front->o.cluster_mode;
+    bool cluster = cluster_has_slots(x->w->front);
     const char *denied = NULL;
 
     s->limit = -1;

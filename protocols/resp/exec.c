@@ -24,6 +24,7 @@
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
 
@@ -62,7 +63,7 @@ uint32_t exec_index_add(struct exec *x, uint32_t n, uint32_t index)
 
 uint32_t exec_index_of_key(struct exec *x, struct slice key)
 {
-    return placement_of_key(key, partitions_count(x->w->front->o.partitions));
+    return placement_of_key(key, partitions_key_count(x->w->front->o.partitions));
 }
 
 /* ---- entering and leaving ---- */
@@ -100,7 +101,7 @@ bool exec_holds_keys(struct exec *x)
     struct command_keys keys;
 
     if ((x->cmd->flags & CMD_SPAN) && !cluster_on(x->w->front) &&
-        x->guards_count != partitions_count(x->w->front->o.partitions)) {
+        x->guards_count != partitions_key_count(x->w->front->o.partitions)) {
         reply_errorf(&x->r, "ERR '%s' may use any key, and not all partitions are locked", x->cmd->fullname);
         return false;
     }
@@ -141,6 +142,8 @@ static void not_entered(struct exec *x, int err)
  * the leader, where commands serve it. */
 static bool may_be_stale(const struct exec *x)
 {
+    if (primary_mode(x->w->front))
+        return primary_replica_serves(x);
     return x->s->readonly && x->cmd != NULL && (x->cmd->flags & (CMD_READONLY | CMD_BLOCKING)) == CMD_READONLY;
 }
 
@@ -169,7 +172,7 @@ bool exec_all_lack_followers(const struct exec *x)
 
     if (__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) == 0)
         return false;
-    for (uint32_t i = 0; cluster_on(f) && i < partitions_count(f->o.partitions); i++)
+    for (uint32_t i = 0; cluster_on(f) && i < partitions_key_count(f->o.partitions); i++)
         if (cluster_leads(f, i) && !lacks_followers(f, i))
             return false;
     return true;
@@ -227,10 +230,10 @@ bool exec_enter_keys(struct exec *x, const struct command_keys *keys)
 {
     uint32_t n = 0;
 
-    if (cluster_on(x->w->front) && !cluster_common_slot(x, keys, &x->slot))
+    if (cluster_has_slots(x->w->front) && !cluster_common_slot(x, keys, &x->slot))
         return false;
     if ((x->cmd->flags & CMD_SPAN) && !cluster_on(x->w->front))
-        for (uint32_t i = 0; i < partitions_count(x->w->front->o.partitions); i++)
+        for (uint32_t i = 0; i < partitions_key_count(x->w->front->o.partitions); i++)
             n = exec_index_add(x, n, i);
     EACH_KEY(i, keys) {
         n = exec_index_add(x, n, exec_index_of_key(x, x->argv[i]));
@@ -245,7 +248,7 @@ bool exec_enter_all(struct exec *x)
     const struct resp_front *f = x->w->front;
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
+    for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++)
         if (!cluster_on(f) || cluster_covers(f, i))
             n = exec_index_add(x, n, i);
     return n == 0 || exec_enter_indexes(x, n);
@@ -307,7 +310,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
                          bool (*fn)(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg), void *arg)
 {
     struct partitions *ps = x->w->front->o.partitions;
-    uint32_t n = partitions_count(ps);
+    uint32_t n = partitions_key_count(ps);
     bool cluster = cluster_on(x->w->front);
 
     if (x->in_exec || x->guards_count != 0) {
@@ -331,7 +334,7 @@ bool exec_each_partition(struct exec *x, uint32_t from,
         /* In a cluster each node answers for what it leads; clients ask them all. */
         if (cluster && !cluster_covers(x->w->front, i))
             continue;
-        if (cluster && x->cmd->id == COMMAND_INFO && !cluster_leads(x->w->front, i))
+        if (cluster && x->cmd->id == COMMAND_INFO && !cluster_leads(x->w->front, i) && !primary_replica_serves(x))
             continue; /* monitors wait for no handover */
         if (lacks_replicas(x, i))
             err = ERR_NO_REPLICAS;
@@ -741,7 +744,7 @@ struct plan {
 
 static void plan_batch(struct session *s, const struct request *q, uint32_t n, struct plan *plan)
 {
-    uint32_t partitions = partitions_count(s->w->front->o.partitions);
+    uint32_t partitions = partitions_key_count(s->w->front->o.partitions);
 
     for (uint32_t k = 0; k < n; k++) {
         const struct command *c = plan->cmds[k] = resolve(s, &q[k]);
@@ -855,7 +858,7 @@ static bool run_msets(struct session *s, const struct request *q, uint32_t n)
     x.cmd = &command_table[COMMAND_MSET];
     mark = x.r.out->len;
     for (uint32_t k = 0; k < n; k++)
-        for (uint32_t i = 1; i < q[k].argc && held < partitions_count(ps); i += 2)
+        for (uint32_t i = 1; i < q[k].argc && held < partitions_key_count(ps); i += 2)
             held = exec_index_add(&x, held, exec_index_of_key(&x, q[k].argv[i]));
     if (exec_refuse(&x) || (held == 1 ? partition_enter(partitions_get(ps, s->w->indexes[0]), s->db, NULL, s->w->guards)
                                       : partition_enter_set(ps, s->w->indexes, held, s->db, NULL, s->w->guards)) != 0) {

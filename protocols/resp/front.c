@@ -25,6 +25,7 @@
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/primary/primary.h"
 
 enum { MEMORY_CHECK_MS = 100 };
 
@@ -68,6 +69,7 @@ static void memory_tick(struct worker *w, struct io_timer *t)
 
     (void)w;
     maxmemory_enforce(f);
+    primary_check_deposed(f);
     if (++f->memory_ticks % 10 == 0)
         info_sample(f);
 }
@@ -231,7 +233,7 @@ static bool shard_gone(struct slice name, void *arg)
     struct role_news *n = arg;
     struct partitions *ps = n->w->front->o.partitions;
 
-    return placement_of_key(name, partitions_count(ps)) == n->partition &&
+    return placement_of_key(name, partitions_key_count(ps)) == n->partition &&
            partition_role(partitions_get(ps, n->partition)) == PARTITION_NONE;
 }
 
@@ -258,7 +260,10 @@ static void hear_role(struct worker *worker, struct mail *m)
 
 void resp_front_role_changed(struct resp_front *f, uint32_t partition)
 {
+    if (partition >= partitions_key_count(f->o.partitions))
+        return;
     feed_disconnect(f, true, "a partition changed its leader");
+    primary_check_deposed(f);
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct role_news *n = mem_zalloc(sizeof(*n));
 

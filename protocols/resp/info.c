@@ -282,7 +282,7 @@ static void section_server(struct exec *x, const struct keyspace *ks, struct buf
     (void)ks;
     uname(&u);
     buf_printf(b, "redis_version:%s\r\ngomsg_version:%s\r\nredis_mode:%s\r\nos:%s %s %s\r\narch_bits:%d\r\n",
-               RESP_REDIS_VERSION, PACKAGE_VERSION, f->o.cluster_mode ? "cluster" : "standalone", u.sysname,
+               RESP_REDIS_VERSION, PACKAGE_VERSION, cluster_has_slots(f) ? "cluster" : "standalone", u.sysname,
                u.release, u.machine, (int)sizeof(long) * 8);
     buf_put_str(b, "redis_git_sha1:00000000\r\nredis_git_dirty:0\r\n"); /* as a Redis that was not built from its repository */
     buf_printf(
@@ -509,7 +509,8 @@ static void section_replication(struct exec *x, const struct keyspace *ks, struc
     struct role_followers followers = role_followers(x->s);
 
     (void)ks;
-    buf_printf(b, "role:master\r\nconnected_slaves:%u\r\n", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
+    role_describe(x->s, b);
+    buf_printf(b, "connected_slaves:%u\r\n", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
     for (uint32_t i = 0; i < followers.count; i++)
         buf_printf(b, "slave%u:ip=%s,port=%u,state=online,offset=%lld,lag=%llu\r\n", i, followers.list[i].host, followers.list[i].port,
                    (long long)followers.list[i].offset, (unsigned long long)followers.list[i].lag_ms / 1000);
@@ -597,7 +598,7 @@ static void section_errorstats(struct exec *x, const struct keyspace *ks, struct
 static void section_cluster(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     (void)ks;
-    buf_printf(b, "cluster_enabled:%d\r\n", x->w->front->o.cluster_mode);
+    buf_printf(b, "cluster_enabled:%d\r\n", cluster_has_slots(x->w->front));
 }
 
 static void section_keyspace(struct exec *x, const struct keyspace *ks, struct buf *b)

@@ -129,6 +129,8 @@ libresp_a_SOURCES = \
 	%D%/pubsub.c \
 	%D%/pubsub.h \
 	%D%/precheck.c \
+	%D%/primary/primary.c \
+	%D%/primary/primary.h \
 	%D%/reply.c \
 	%D%/reply.h \
 	%D%/request.c \

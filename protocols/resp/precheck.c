@@ -8,6 +8,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/admin/monitor.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/transaction.h"
@@ -81,7 +82,7 @@ static void redirect_or_fail(struct exec *x, int err)
     struct command_keys keys;
     uint32_t slot;
 
-    if (cluster_on(x->w->front) && command_keys(x->cmd, x->argv, x->argc, &keys) &&
+    if (cluster_has_slots(x->w->front) && command_keys(x->cmd, x->argv, x->argc, &keys) &&
         (!cluster_common_slot(x, &keys, &slot) || !cluster_check_here(x, slot, false)))
         return;
     reply_err(&x->r, err);
@@ -134,6 +135,8 @@ bool exec_refuse(struct exec *x)
         return true;
     }
     if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
+        return true;
+    if (cluster_on(f) && primary_mode(f) && primary_reject_write(x))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;

@@ -105,6 +105,7 @@ struct session {
     uint8_t proto;
     bool restricted; /* acl_refuse is asked about each command */
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
+    bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
     bool reply_off, reply_skip;
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
@@ -202,6 +203,7 @@ struct resp_front {
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */
     bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; swapdb.h */
+    bool was_primary;                  /* atomic; primary_check_deposed */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */

@@ -11,6 +11,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/transaction.h"
 
 #define ORDER_SETTING "databases" /* topology setting: one byte per index; absent means identity */
@@ -62,7 +63,7 @@ void databases_load(struct resp_front *f)
 
 uint32_t databases_count(const struct resp_front *f)
 {
-    if (!f->o.cluster_mode)
+    if (!cluster_has_slots(f))
         return KV_DATABASES;
     return f->o.config == NULL ? 1 : (uint32_t)CONFIG_GET(f->o.config, resp_cluster_databases);
 }
@@ -221,7 +222,7 @@ void cmd_swapdb(struct exec *x)
 {
     int64_t a, b;
 
-    if (x->w->front->o.cluster_mode) {
+    if (cluster_has_slots(x->w->front)) {
         reply_error(&x->r, "ERR SWAPDB is not allowed in cluster mode");
     } else if (!slice_to_i64(x->argv[1], &a) || a != (int32_t)a) {
         reply_error(&x->r, "ERR invalid first DB index");

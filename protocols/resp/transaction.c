@@ -335,7 +335,7 @@ static bool queue_here(struct exec *x)
     struct command_keys keys;
     uint32_t slot;
 
-    if (!cluster_on(x->w->front) || !command_keys(x->cmd, x->argv, x->argc, &keys))
+    if (!cluster_has_slots(x->w->front) || !command_keys(x->cmd, x->argv, x->argc, &keys))
         return true;
     return cluster_common_slot(x, &keys, &slot) &&
            cluster_check_here(x, slot, x->s->readonly && (x->cmd->flags & CMD_READONLY));
@@ -484,7 +484,7 @@ void cmd_watch(struct exec *x)
 /* The partitions of everything EXEC may touch, into w->indexes. */
 static uint32_t collect_indexes(struct exec *x, struct transaction *tx)
 {
-    uint32_t n = 0, all = partitions_count(x->w->front->o.partitions);
+    uint32_t n = 0, all = partitions_key_count(x->w->front->o.partitions);
     struct command_keys keys;
 
     for (uint32_t i = 0; i < tx->count; i++) {
@@ -532,7 +532,7 @@ static bool watches_gone(struct exec *x, struct transaction *tx)
 {
     if (tx->tainted)
         return true;
-    if (cluster_on(x->w->front))
+    if (cluster_has_slots(x->w->front))
         LIST_FOREACH (node, &tx->watched)
             if (!cluster_answers_for(x->w->front, LIST_ENTRY(node, struct watched, node)->index))
                 return true;
@@ -544,7 +544,7 @@ static bool refuse_whole(struct exec *x, struct transaction *tx, uint32_t n)
 {
     if (!cluster_on(x->w->front))
         return false;
-    if (!one_slot(x, tx)) {
+    if (cluster_has_slots(x->w->front) && !one_slot(x, tx)) {
         reply_error(&x->r, "CROSSSLOT Keys in request don't hash to the same slot");
         return true;
     }

@@ -392,7 +392,7 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
 {
     struct resp_front *f = x->w->front;
     const struct writes *writes = x->s->writes;
-    uint32_t written = writes != NULL ? writes->count : 0, all = partitions_count(f->o.partitions);
+    uint32_t written = writes != NULL ? writes->count : 0, all = partitions_key_count(f->o.partitions);
     uint32_t awaited = 0, room;
     struct write_end e;
     struct replica_wait *w;
@@ -428,7 +428,7 @@ static void wait_for_disk(struct exec *x, struct replica_wait *w)
     /* Entries of topics lie in other logs. An end that no log has reached asks for a round in any case. */
     bool of_topics = x->s->topic_keys != NULL && w->may_block;
 
-    for (uint32_t i = 0; i < partitions_count(ps); i++) {
+    for (uint32_t i = 0; i < partitions_key_count(ps); i++) {
         struct log *l = partition_main_log(partitions_get(ps, i));
 
         if (partition_state(partitions_get(ps, i)) == PARTITION_OPEN && log_durable(l) < log_end(l) + of_topics)

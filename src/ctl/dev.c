@@ -47,11 +47,14 @@ struct dev {
     unsigned base_port; /* 0: the usual ports */
     bool json;
     bool tls;
+    bool primary;
     struct render_style style;
 };
 
 enum dev_state { DEV_STOPPED, DEV_RUNNING, DEV_PAUSED };
 static const char *const state_names[] = {"stopped", "running", "paused"};
+
+enum { SENTINEL_LISTENER = 9 };
 
 /* The number of a node's listeners, which are in the order of port_of. */
 static unsigned listeners_of(const struct dev *d)
@@ -61,7 +64,7 @@ static unsigned listeners_of(const struct dev *d)
 
 static unsigned port_of(const struct dev *d, unsigned node, unsigned which)
 {
-    static const unsigned usual[] = {6379, 9092, 5672, 15672, 9000, 6479, 9192, 5772, 15772};
+    static const unsigned usual[] = {6379, 9092, 5672, 15672, 9000, 6479, 9192, 5772, 15772, 26379};
 
     if (d->base_port == 0)
         return usual[which] + node - 1;
@@ -83,8 +86,8 @@ static bool is_free(unsigned port)
 static unsigned taken_port(const struct dev *d, unsigned last)
 {
     for (unsigned node = 1; node <= last; node++)
-        for (unsigned i = 0; i < listeners_of(d); i++)
-            if (!is_free(port_of(d, node, i)))
+        for (unsigned i = 0; i < PORTS_PER_NODE; i++)
+            if ((i < listeners_of(d) || (i == SENTINEL_LISTENER && d->primary)) && !is_free(port_of(d, node, i)))
                 return port_of(d, node, i);
     return 0;
 }
@@ -102,6 +105,19 @@ static char *node_path(const struct dev *d, unsigned node, const char *rest)
     return mem_printf("%s/n%u/%s", d->dir, node, rest);
 }
 
+#define PRIMARY_SETTING "  mode: primary\n"
+
+static bool is_primary_mode(const struct dev *d)
+{
+    char *path = mem_printf("%s/gomsg.yaml", d->dir);
+    struct buf b = {0};
+    bool is = file_read(path, 1u << 20, &b) == 0 && b.len != 0 && memmem(b.data, b.len, PRIMARY_SETTING, strlen(PRIMARY_SETTING)) != NULL;
+
+    buf_fini(&b);
+    mem_free(path);
+    return is;
+}
+
 static void look(struct dev *d)
 {
     char *path = mem_printf("%s/base-port", d->dir);
@@ -117,6 +133,7 @@ static void look(struct dev *d)
     path = mem_printf("%s/tls/node.crt", d->dir);
     d->tls = access(path, F_OK) == 0;
     mem_free(path);
+    d->primary = is_primary_mode(d);
     for (d->nodes = 0; d->nodes < DEV_NODES_MAX; d->nodes++) {
         bool there;
 
@@ -197,7 +214,7 @@ static int write_config(const struct dev *d)
     int code;
 
     rand_secure(secret, sizeof(secret));
-    buf_printf(&b, "# A cluster made by `gomsgctl dev up`; the same file for each node.\ncluster:\n  secret: ");
+    buf_printf(&b, "# A cluster made by `gomsgctl dev up`; the same file for each node.\n%scluster:\n  secret: ", d->primary ? "resp:\n" PRIMARY_SETTING : "");
     for (size_t i = 0; i < sizeof(secret); i++)
         buf_printf(&b, "%02x", secret[i]);
     buf_printf(&b, "\n  seeds:\n");
@@ -243,7 +260,7 @@ static void exec_daemon(const struct dev *d, unsigned node)
     static const char *const protocols[] = {"resp", "kafka", "amqp", "http", "cluster", "resp", "kafka", "amqp", "http"};
     char *log = node_path(d, node, "gomsgd.log"), *program = daemon_path();
     int fd = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640), null = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    char *argv[4 + ARRAY_LEN(protocols) + 1], *whole = realpath(d->dir, NULL);
+    char *argv[4 + ARRAY_LEN(protocols) + 2], *whole = realpath(d->dir, NULL);
     unsigned n = 0;
 
     if (fd < 0 || null < 0 || dup2(null, 0) < 0 || dup2(fd, 1) < 0 || dup2(fd, 2) < 0 || setsid() < 0)
@@ -254,6 +271,8 @@ static void exec_daemon(const struct dev *d, unsigned node)
     argv[n++] = mem_printf("--node.data_dir=%s/n%u/data", d->dir, node);
     for (unsigned i = 0; i < listeners_of(d); i++)
         argv[n++] = mem_printf("--%s.%slisten=127.0.0.1:%u", protocols[i], i < 5 ? "" : "tls_", port_of(d, node, i));
+    if (d->primary)
+        argv[n++] = mem_printf("--resp.sentinel_listen=127.0.0.1:%u", port_of(d, node, SENTINEL_LISTENER));
     argv[n] = NULL;
     execvp(program, argv);
     fprintf(stderr, "cannot run %s: %s\n", program, strerror(errno));
@@ -375,6 +394,8 @@ static int signal_node(const struct dev *d, unsigned node, int number)
     return kill(pid, number) < 0 ? fail("cannot signal", "gomsgd") : 0;
 }
 
+#define STATUS_COLUMNS "node:NODE:n|state:STATE:s|pid:PID:n-|resp:REDIS:s|kafka:KAFKA:s|amqp:RABBITMQ:s|http:HTTP:s"
+
 static int show_status(const struct dev *d)
 {
     static const char *const names[] = {"resp", "kafka", "amqp", "http", "bus", "resp_tls", "kafka_tls", "amqp_tls", "http_tls"};
@@ -391,13 +412,15 @@ static int show_status(const struct dev *d)
             json_object_set_new(row, names[i], json_string(address));
             mem_free(address);
         }
+        if (d->primary)
+            json_object_set_new(row, "sentinel", json_sprintf("127.0.0.1:%u", port_of(d, node, SENTINEL_LISTENER)));
         json_array_append_new(rows, row);
     }
     if (d->json) {
         json_dumpf(rows, stdout, JSON_INDENT(2));
         putchar('\n');
     } else {
-        render_table(rows, "node:NODE:n|state:STATE:s|pid:PID:n-|resp:REDIS:s|kafka:KAFKA:s|amqp:RABBITMQ:s|http:HTTP:s", d->style);
+        render_table(rows, d->primary ? STATUS_COLUMNS "|sentinel:SENTINEL:s" : STATUS_COLUMNS, d->style);
         if (d->tls && !d->style.bare) {
             printf("\nWith TLS; the CA is %s/tls/ca.crt:\n", d->dir);
             render_table(rows, "node:NODE:n|resp_tls:REDIS:s|kafka_tls:KAFKA:s|amqp_tls:RABBITMQ:s|http_tls:HTTP:s", d->style);
@@ -421,9 +444,9 @@ static bool choose_ports(struct dev *d)
     return false;
 }
 
-static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, bool tls)
+static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, bool tls, const char *mode)
 {
-    bool fresh = d->nodes == 0;
+    bool fresh = d->nodes == 0, primary = mode != NULL && strcmp(mode, "primary") == 0;
     unsigned taken;
     int code = 0;
 
@@ -433,6 +456,7 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, b
         d->nodes = wanted != 0 ? wanted : 3;
         d->base_port = base_port;
         d->tls = tls;
+        d->primary = primary;
         if (choose && !choose_ports(d)) {
             fprintf(stderr, "gomsgctl: no free ports were found\n");
             return 1;
@@ -459,6 +483,9 @@ static int up(struct dev *d, unsigned wanted, unsigned base_port, bool choose, b
         return 1;
     } else if (tls && !d->tls) {
         fprintf(stderr, "gomsgctl: %s has a cluster without TLS; dev down --delete removes it\n", d->dir);
+        return 1;
+    } else if (mode != NULL && primary != d->primary) {
+        fprintf(stderr, "gomsgctl: %s has a cluster in the other Redis mode; dev down --delete removes it\n", d->dir);
         return 1;
     } else if (wanted > d->nodes) {
         d->nodes = wanted; /* further nodes join by the same seeds */
@@ -639,6 +666,7 @@ static const char *value_of(const char *name, int argc, char **argv, int *i)
 struct wish {
     unsigned nodes, base_port; /* 0: not said */
     bool choose, delete, tls;
+    const char *redis_mode; /* NULL: not given */
 };
 
 static int act(struct dev *d, const struct verb *verb, char **words, const struct wish *wish)
@@ -647,7 +675,7 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
 
     look(d);
     if (strcmp(words[1], "up") == 0)
-        return up(d, wish->nodes, wish->base_port, wish->choose, wish->tls);
+        return up(d, wish->nodes, wish->base_port, wish->choose, wish->tls, wish->redis_mode);
     if (d->nodes == 0) {
         fprintf(stderr, "gomsgctl: there is no cluster in %s; create one with gomsgctl dev up\n", d->dir);
         return 1;
@@ -686,6 +714,12 @@ int dev_main(int argc, char **argv, bool json, bool tls, struct render_style sty
             wish.choose = strcmp(value, "auto") == 0;
             if (!wish.choose && !number(value, 1024, port_max, &wish.base_port)) {
                 fprintf(stderr, "gomsgctl: --base-port must be a port from 1024 to %u or auto, not \"%s\"\n", port_max, value);
+                return 2;
+            }
+        } else if ((value = value_of("--redis-mode", argc, argv, &i)) != NULL) {
+            wish.redis_mode = value;
+            if (strcmp(value, "cluster") != 0 && strcmp(value, "primary") != 0) {
+                fprintf(stderr, "gomsgctl: --redis-mode must be cluster or primary, not \"%s\"\n", value);
                 return 2;
             }
         } else if (strcmp(argv[i], "--delete") == 0) {

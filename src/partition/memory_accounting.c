@@ -82,6 +82,8 @@ void partitions_measure_memory(struct partitions *ps, struct partitions_memory *
         (void)report(p, partition_writes(p));
         *(leads ? &ret->led_bytes : &ret->replica_bytes) += ALOADX(&p->memory.now.keys);
         ret->outbox_bytes += ALOADX(&p->memory.now.outbox);
+        if (i >= partitions_key_count(ps))
+            continue;
         ret->led += leads;
         ret->held += role != PARTITION_NONE;
     }

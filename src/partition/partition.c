@@ -243,6 +243,21 @@ uint32_t partitions_count(const struct partitions *ps)
     return ps->o.count;
 }
 
+void partitions_set_primary_mode(struct partitions *ps, bool on)
+{
+    ASTORE(&ps->primary_mode, on);
+}
+
+bool partitions_in_primary_mode(const struct partitions *ps)
+{
+    return ALOAD(&ps->primary_mode);
+}
+
+uint32_t partitions_key_count(const struct partitions *ps)
+{
+    return partitions_in_primary_mode(ps) ? 1 : ps->o.count;
+}
+
 struct partition *partitions_get(struct partitions *ps, uint32_t index)
 {
     CHECK(index < ps->o.count);

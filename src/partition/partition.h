@@ -66,6 +66,12 @@ void partitions_join(struct partitions *ps);
 void partitions_free(struct partitions *ps);
 
 uint32_t partitions_count(const struct partitions *ps);
+/* In primary mode all Redis keys are in this partition, so one log orders all their writes. */
+#define PRIMARY_PARTITION 0u
+void partitions_set_primary_mode(struct partitions *ps, bool on); /* any thread; it moves no key */
+bool partitions_in_primary_mode(const struct partitions *ps);
+/* Redis keys are spread over the first N partitions: all of them, or one in primary mode. */
+uint32_t partitions_key_count(const struct partitions *ps);
 struct partition *partitions_get(struct partitions *ps, uint32_t index);
 uint32_t partition_index(const struct partition *p);
 

@@ -23,7 +23,7 @@ uint32_t placement_of_slot(uint32_t slot, uint32_t partitions)
 
 uint32_t placement_of_key(struct slice key, uint32_t partitions)
 {
-    return placement_of_slot(placement_slot(key), partitions);
+    return partitions == 1 ? 0 : placement_of_slot(placement_slot(key), partitions);
 }
 
 uint32_t placement_of_topic(struct slice topic, uint32_t index, uint32_t partitions)

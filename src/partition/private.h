@@ -129,6 +129,7 @@ struct snapshot_request {
 struct partitions {
     uint32_t magic;
     struct partitions_options o;
+    bool primary_mode; /* atomic */
     struct partition *all; /* owned, aligned to cache lines */
     struct futex_lock spanning; /* held by the exclusive holder, and keeps new shared ones out */
     uint32_t spanning_shared;   /* atomic: shared holders */

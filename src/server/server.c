@@ -597,6 +597,7 @@ static int open_engines(struct server *s)
     }
     server_set_snapshot_sizes(s);
     partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
+    partitions_set_primary_mode(s->partitions, CONFIG_GET(s->config, resp_mode) == CONFIG_RESP_PRIMARY);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_init_redis_streams(s);
     return 0;

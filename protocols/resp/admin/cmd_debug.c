@@ -187,7 +187,7 @@ static void debug_populate(struct exec *x)
     if (!exec_arg_int(x, 2, &count) || (x->argc > 4 && !exec_arg_int(x, 4, &size)))
         return;
     if (count < 0 || count > 100000000 || size < 0 || size > 1 << 20 || x->in_exec ||
-        cluster_on(x->w->front)) {
+        cluster_has_slots(x->w->front)) {
         reply_error(&x->r, "ERR value is out of range, or this is a transaction or a cluster");
         return;
     }

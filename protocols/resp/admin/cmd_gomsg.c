@@ -78,6 +78,7 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
 
 void cmd_gomsg(struct exec *x)
 {
+    x->s->outlives_primary = true;
     submit(x, x->argv + 1, x->argc - 1, false);
 }
 

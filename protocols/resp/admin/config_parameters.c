@@ -19,6 +19,7 @@
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/cluster.h"
 
 #define NOT_A_NUMBER "argument couldn't be parsed into an integer"
 #define NOT_MEMORY "argument must be a memory value"
@@ -246,7 +247,7 @@ static void get_protected(struct exec *x, char *text, size_t size)
 
 static void get_cluster(struct exec *x, char *text, size_t size)
 {
-    snprintf(text, size, "%s", x->w->front->o.cluster_mode ? "yes" : "no");
+    snprintf(text, size, "%s", cluster_has_slots(x->w->front) ? "yes" : "no");
 }
 
 static void get_cluster_databases(struct exec *x, char *text, size_t size)

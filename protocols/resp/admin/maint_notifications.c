@@ -64,7 +64,7 @@ static struct reply begin_push(struct session *s, const char *word, const struct
 /* "0-63,128-255": adjacent ranges are merged. */
 static void reply_slots(struct reply *r, const struct notice *n, size_t from, size_t to)
 {
-    uint32_t partitions = partitions_count(n->w->front->o.partitions), first, last, unused;
+    uint32_t partitions = partitions_key_count(n->w->front->o.partitions), first, last, unused;
     struct buf text = {0};
 
     for (size_t i = from; i < to; i++) {
@@ -83,7 +83,7 @@ static void write_begin(struct session *s, const struct notice *n)
 {
     struct reply r;
 
-    if (s->relaxed || s->waiting || !s->maintenance)
+    if (s->relaxed || s->waiting || !s->maintenance || primary_mode(s->w->front))
         return;
     s->relaxed = true;
     r = begin_push(s, "SMIGRATING", n);
@@ -107,7 +107,7 @@ static size_t reply_moves(struct session *s, const struct notice *n, struct repl
 {
     size_t count = 0;
 
-    for (size_t i = 0, next = 0; i < n->count; i = next) {
+    for (size_t i = 0, next = 0; i < n->count && !primary_mode(s->w->front); i = next) {
         const struct resp_move *m = &n->moves[i];
         char from[ADDRESS_MAX], to[ADDRESS_MAX];
 

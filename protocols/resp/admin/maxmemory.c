@@ -10,6 +10,7 @@
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/session.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/cluster.h"
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
@@ -37,7 +38,7 @@ static uint64_t overhead(struct resp_front *f)
  * each partition that a node leads beyond its even share raises the limit proportionally. */
 static uint64_t failover_allowance(const struct resp_front *f, const struct partitions_memory *m)
 {
-    uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u), all = partitions_count(f->o.partitions);
+    uint32_t nodes = MAX_OF(LOAD(f->memory_context.nodes), 1u), all = partitions_key_count(f->o.partitions);
     uint64_t extra = minus(m->led, (all + nodes - 1) / nodes),
              each = OPTION_OF(f, kv_maxmemory) / MAX_OF(all / nodes, 1u);
 
@@ -55,7 +56,8 @@ static struct maxmemory_usage usage_of(struct resp_front *f, const struct partit
 {
     struct maxmemory_usage u = {.dataset = m->led_bytes, .replicas = m->replica_bytes};
 
-    u.used = overhead(f) + u.dataset + (LOAD(f->memory_context.counts_replicas) ? u.replicas : 0);
+    u.used = overhead(f) + u.dataset +
+             (LOAD(f->memory_context.counts_replicas) || primary_mode(f) ? u.replicas : 0);
     u.not_counted = MIN_OF(failover_allowance(f, m), minus(u.used, OPTION_OF(f, kv_maxmemory)));
     u.peak = MAX_OF(LOAD(f->memory_peak), u.used);
     STORE(f->memory_peak, u.peak);

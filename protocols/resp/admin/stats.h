@@ -5,6 +5,7 @@
 #include "protocols/resp/resp.h"
 
 struct resp_stats {
+    bool is_replica;
     uint64_t blocked, connections, commands, net_in, net_out;
     uint32_t databases[KV_DATABASES]; /* the keyspace database of each SELECT index */
 };

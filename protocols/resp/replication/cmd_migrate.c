@@ -426,7 +426,7 @@ static struct migration *begin(struct exec *x, const struct command_keys *keys)
     m->timeout_ms = MIN_OF(m->timeout_ms, (int64_t)INT32_MAX);
     if (m->replace && !m->copy && m->db == database_index(x->w->front, x->s->db))
         snprintf(m->own_id, sizeof(m->own_id), "run_id:%s", x->w->front->run_id);
-    m->asking = cluster_on(x->w->front);
+    m->asking = cluster_has_slots(x->w->front);
     m->w = x->w;
     m->s = x->s;
     io_timer_init(&m->timer, poll_round);

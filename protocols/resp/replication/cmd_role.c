@@ -4,6 +4,7 @@
 #include "cluster/replicate/replicate.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replication/role.h"
 
 /* ---- followers ---- */
@@ -29,7 +30,7 @@ struct role_followers role_followers(struct session *s)
     if (!cluster_on(f) || f->replication == NULL)
         return all;
     v = topology_view(f->o.topology);
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
+    for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
         unsigned count =
             cluster_leads(f, i) ? replication_replicas(f->replication, i, infos, ARRAY_LEN(infos)) : 0;
 
@@ -57,10 +58,10 @@ int64_t role_offset(const struct resp_front *f)
 {
     int64_t offset = 0;
 
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
+    for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
         struct partition_info info;
 
-        if (partition_role(partitions_get(f->o.partitions, i)) != PARTITION_LEADER)
+        if (partition_role(partitions_get(f->o.partitions, i)) != PARTITION_LEADER && !primary_mode(f))
             continue;
         partition_info(partitions_get(f->o.partitions, i), &info);
         offset += info.log_end;
@@ -68,7 +69,62 @@ int64_t role_offset(const struct resp_front *f)
     return offset;
 }
 
-void cmd_role(struct exec *x)
+/* A replica's view of its primary. */
+struct upstream {
+    char host[256];
+    uint16_t port;
+    bool is_up;
+};
+
+static struct upstream upstream_of(struct session *s)
+{
+    const struct resp_front *f = s->w->front;
+    const struct topo_node *node = topo_node_find(topology_view(f->o.topology), primary_node(f));
+    struct upstream up;
+
+    if (node == NULL || !primary_is_follower(f) ||
+        !cluster_node_address(s, node, up.host, sizeof(up.host), &up.port))
+        return (struct upstream){.host = "?"};
+    up.is_up = primary_link_is_up(f);
+    return up;
+}
+
+void role_describe(struct session *s, struct buf *out)
+{
+    struct upstream up;
+    long long offset;
+
+    if (!primary_reports_replica(s->w->front)) {
+        buf_put_str(out, "role:master\r\n");
+        return;
+    }
+    up = upstream_of(s);
+    offset = role_offset(s->w->front);
+    buf_printf(out,
+               "role:slave\r\nmaster_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n"
+               "master_last_io_seconds_ago:%d\r\nmaster_sync_in_progress:%d\r\n"
+               "slave_read_repl_offset:%lld\r\nslave_repl_offset:%lld\r\n"
+               "slave_priority:100\r\nslave_read_only:1\r\nreplica_announced:1\r\n",
+               up.host, up.port, up.is_up ? "up" : "down", up.is_up ? 0 : -1,
+               up.port != 0 && !up.is_up && partitions_lease_ok(s->w->front->o.partitions) &&
+                   partition_role(partitions_get(s->w->front->o.partitions, PRIMARY_PARTITION)) ==
+                       PARTITION_FOLLOWER,
+               offset, offset);
+}
+
+static void reply_replica_role(struct exec *x)
+{
+    struct upstream up = upstream_of(x->s);
+
+    reply_array(&x->r, 5);
+    reply_bulk_str(&x->r, "slave");
+    reply_bulk_str(&x->r, up.host);
+    reply_int(&x->r, up.port);
+    reply_bulk_str(&x->r, up.is_up ? "connected" : "connect");
+    reply_int(&x->r, up.is_up ? role_offset(x->w->front) : -1);
+}
+
+static void reply_master_role(struct exec *x)
 {
     struct role_followers all = role_followers(x->s);
 
@@ -85,13 +141,23 @@ void cmd_role(struct exec *x)
     mem_free(all.list);
 }
 
+void cmd_role(struct exec *x)
+{
+    if (primary_reports_replica(x->w->front))
+        reply_replica_role(x);
+    else
+        reply_master_role(x);
+}
+
 /* ---- unsupported commands ---- */
 
 void cmd_replicaof(struct exec *x)
 {
     int64_t port;
 
-    if (cluster_on(x->w->front)) {
+    if (primary_reports_replica(x->w->front)) {
+        reply_error(&x->r, "ERR the cluster elects the primary: use SENTINEL FAILOVER");
+    } else if (cluster_has_slots(x->w->front)) {
         reply_error(&x->r, "ERR REPLICAOF not allowed in cluster mode. The cluster places the replicas: see "
                            "gomsgctl cluster partitions");
     } else if (exec_arg_is(x, 1, "no") && exec_arg_is(x, 2, "one")) {

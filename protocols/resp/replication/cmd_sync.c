@@ -217,7 +217,7 @@ static struct slice name_of(const struct strnode *change)
 
 static uint32_t partition_of(const struct sync_job *j, const struct strnode *change)
 {
-    return placement_of_key(name_of(change), partitions_count(j->w->front->o.partitions));
+    return placement_of_key(name_of(change), partitions_key_count(j->w->front->o.partitions));
 }
 
 /* Writes the current value of the next changed key and frees its entry. */
@@ -282,7 +282,7 @@ static bool is_elsewhere(const struct resp_front *f, uint32_t index)
 static int last_round(struct sync_job *j)
 {
     struct resp_front *f = j->w->front;
-    uint32_t all = partitions_count(f->o.partitions), n = 0;
+    uint32_t all = partitions_key_count(f->o.partitions), n = 0;
     uint32_t *indexes = mem_calloc(all, sizeof(indexes[0])), *places = mem_calloc(all, sizeof(places[0]));
     struct partition_guard *guards = mem_calloc(all, sizeof(guards[0]));
     int err;
@@ -344,7 +344,7 @@ static void run(struct bg_job *job)
     while (j->err == 0 && !j->ended && clock_mono_us() < until) {
         if (j->file_bytes != 0)
             j->err = catch_up(j);
-        else if (j->index == partitions_count(f->o.partitions))
+        else if (j->index == partitions_key_count(f->o.partitions))
             j->err = end_file(j);
         else if (cluster_on(f) && j->ends[j->index].log == NULL && is_elsewhere(f, j->index))
             j->index++; /* each node exports only the partitions it leads */
@@ -371,7 +371,7 @@ static void send_file(struct sync_job *j)
 
     if (j->err == 0 && hold_wanted(j->w->front)) {
         hold_begin(j->s);
-        for (uint32_t i = 0; i < partitions_count(j->w->front->o.partitions); i++)
+        for (uint32_t i = 0; i < partitions_key_count(j->w->front->o.partitions); i++)
             if (j->ends[i].log != NULL)
                 hold_note(j->w, j->ends[i].log, j->ends[i].end, false);
     }
@@ -465,7 +465,7 @@ void cmd_sync(struct exec *x)
     if (!(x->s->rdb & RDB_NO_FUNCTIONS))
         functions_dump(x->w, &j->out);
     if (x->s->rdb & RDB_NO_KEYS)
-        j->index = partitions_count(x->w->front->o.partitions);
+        j->index = partitions_key_count(x->w->front->o.partitions);
     j->job.run = run;
     j->job.done = done;
     j->job.reply_to = x->w->worker;

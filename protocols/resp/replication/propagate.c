@@ -341,7 +341,8 @@ void propagate_command(struct exec *x)
     if (locked)
         select_buffer(x->guards);
     /* As in Redis, a cluster does not put PUBLISH in a node's replication stream. */
-    if (x->cmd->id == COMMAND_PUBLISH && !cluster_on(x->w->front) && (locked || x->guards_count == 0)) {
+    if (x->cmd->id == COMMAND_PUBLISH && !cluster_has_slots(x->w->front) &&
+        (locked || x->guards_count == 0)) {
         if (!locked)
             cur = mem_zalloc(sizeof(*cur));
         emit_argv(x->s->db, x->argv, x->argc);

@@ -383,7 +383,7 @@ static uint32_t count_led(const struct resp_front *f)
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++)
+    for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++)
         n += cluster_answers_for(f, i);
     return n;
 }

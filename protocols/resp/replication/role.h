@@ -19,5 +19,7 @@ struct role_followers {
 struct role_followers role_followers(struct session *s);
 /* The sum of the end offsets of the main logs led here. */
 int64_t role_offset(const struct resp_front *f);
+/* The `role` line of INFO and, on a replica, the lines about its primary. */
+void role_describe(struct session *s, struct buf *out);
 
 #endif

@@ -46,7 +46,7 @@ static void change_delete(struct change *c, struct slice library)
 /* Cluster clients send LOAD and DELETE to every node, but here the first one applies to all nodes. */
 static bool may_be_repeated(const struct exec *x)
 {
-    return cluster_on(x->w->front) && topology_view(x->w->front->o.topology)->nodes.count > 1;
+    return cluster_has_slots(x->w->front) && topology_view(x->w->front->o.topology)->nodes.count > 1;
 }
 
 static void arity_error(struct exec *x)

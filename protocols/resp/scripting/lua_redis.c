@@ -11,6 +11,7 @@
 #include "protocols/resp/cdc_check.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/scripting/script_watchdog.h"
@@ -99,11 +100,15 @@ static const char *refuse_keys(struct lua_vm *h, struct exec *x)
     uint32_t index;
 
     if (!cluster_on(h->w->front) && (x->cmd->flags & CMD_SPAN) &&
-        h->held < partitions_count(h->w->front->o.partitions))
+        h->held < partitions_key_count(h->w->front->o.partitions))
         return "This Redis command is not allowed from script"; /* script_keeps_to_keys should prevent this */
+    if (primary_mode(h->w->front) && (x->cmd->flags & CMD_WRITE) &&
+        __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&
+        exec_lacks_replicas(x, PRIMARY_PARTITION))
+        return "-NOREPLICAS Not enough good replicas to write.";
     if (!command_keys(x->cmd, x->argv, x->argc, &keys))
         return NULL;
-    if (h->held == partitions_count(h->w->front->o.partitions))
+    if (h->held == partitions_key_count(h->w->front->o.partitions))
         return NULL;
     if (!exec_holds_keys(x)) {
         buf_clear(&h->out);
@@ -187,6 +192,8 @@ static const char *refuse(struct lua_vm *h, struct exec *x, struct outbox_scope 
         return why;
     if ((c->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && h->readonly)
         return "Write commands are not allowed from read-only scripts.";
+    if ((c->flags & (CMD_WRITE | CMD_OUTBOX)) && x->guards_count != 0 && x->guards->stale)
+        return "-" PRIMARY_READONLY_ERROR;
     if ((c->flags & CMD_DENYOOM) && (why = refuse_growth(h)) != NULL)
         return why;
     if ((c->flags & CMD_WRITE) && __atomic_load_n(&h->w->script_phase, __ATOMIC_RELAXED) != LUA_WROTE &&

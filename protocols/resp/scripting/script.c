@@ -18,6 +18,7 @@
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/scripting/lua_sandbox.h"
 #include "protocols/resp/admin/monitor.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/scripting/script_watchdog.h"
 #include "protocols/resp/strmap.h"
 #include "protocols/resp/transaction.h"
@@ -577,7 +578,7 @@ static bool refuse_script(struct exec *x, const struct script_entry *c)
 
     if (!(c->flags & FLAG_SHEBANG))
         return false;
-    if ((c->flags & FLAG_NO_CLUSTER) && cluster_on(f)) {
+    if ((c->flags & FLAG_NO_CLUSTER) && cluster_has_slots(f)) {
         reply_error(&x->r, "ERR Can not run script on cluster, 'no-cluster' flag is set.");
         return true;
     }
@@ -585,6 +586,10 @@ static bool refuse_script(struct exec *x, const struct script_entry *c)
         return false;
     if (x->cmd->flags & CMD_READONLY) {
         reply_error(&x->r, "ERR Can not execute a script with write flag using *_ro command.");
+        return true;
+    }
+    if (primary_is_follower(f)) {
+        reply_error(&x->r, "READONLY Can not run script with write flag on readonly replica");
         return true;
     }
     if (exec_all_lack_followers(x)) {

@@ -504,6 +504,8 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
         reply_deferred_map(&x->r, at, n);
     } else if (!o->waits || x->in_exec) {
         reply_null_array(&x->r);
+    } else if (x->guards->stale) {
+        reply_error(&x->r, "READONLY A replica cannot wait for entries; send XREAD BLOCK to the primary.");
     } else if (topic_key_used(x)) {
         topic_key_wait(x, o->timeout_ms);
     } else {

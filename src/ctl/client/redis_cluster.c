@@ -17,6 +17,7 @@
 
 enum {
     SLOTS = 16384,
+    DATABASES_MAX = 256,
     LEADERS_MAX = 64,
     PIPELINE_BYTES = 256 << 10,
     PIPELINE_COMMANDS = 4096,
@@ -51,7 +52,10 @@ struct nodes {
     nodes_reply_fn *fn;
     void *arg;
     bool cluster, ordered;
-    bool stale; /* the slot map is outdated, or a node is unreachable */
+    bool has_primary; /* GoMsg without slots: leaders[0] is the configured node, the others come from ROLE */
+    unsigned primary; /* without slots: the index of the node that gets all commands */
+    uint32_t databases; /* 0: not probed yet */
+    bool stale;         /* the slot map is outdated, or a node is unreachable */
     struct leader leaders[LEADERS_MAX];
     unsigned count;
     uint8_t of_slot[SLOTS]; /* index of its leader */
@@ -140,7 +144,7 @@ static struct leader *leader_at(struct nodes *n, const char *host, long long por
     struct leader *l;
 
     for (unsigned i = 0; i < n->count; i++) {
-        if (strcmp(n->leaders[i].options.server, address) == 0) {
+        if (n->leaders[i].options.server != NULL && strcmp(n->leaders[i].options.server, address) == 0) {
             mem_free(address);
             return &n->leaders[i];
         }
@@ -189,6 +193,48 @@ static bool refresh_map(struct nodes *n)
         redisFree(c);
     }
     return found;
+}
+
+/* Adds the nodes that a ROLE reply names. Returns whether it is a primary's. */
+static bool read_role(struct nodes *n, const redisReply *role)
+{
+    if (role == NULL || role->elements < 3 || role->element[0]->type != REDIS_REPLY_STRING)
+        return false;
+    if (role->element[1]->type == REDIS_REPLY_STRING && role->element[2]->integer > 0)
+        (void)leader_at(n, role->element[1]->str, role->element[2]->integer);
+    for (size_t i = 0; i < role->element[2]->elements; i++) {
+        const redisReply *replica = role->element[2]->element[i];
+
+        if (replica->elements >= 2 && replica->element[0]->str != NULL && replica->element[1]->str != NULL)
+            (void)leader_at(n, replica->element[0]->str, strtol(replica->element[1]->str, NULL, 10));
+    }
+    return strcmp(role->element[0]->str, "master") == 0;
+}
+
+/* A node that denies ROLE is tried as the primary, so that its error reaches the user. */
+static void find_primary(struct nodes *n)
+{
+    bool found = false;
+
+    for (unsigned i = 0; i < n->count && !found; i++) {
+        int code;
+        redisContext *c = client_connect(&n->leaders[i].options, true, &code);
+        redisReply *role = c == NULL ? NULL : redisCommand(c, "ROLE");
+
+        found = read_role(n, role) || (role != NULL && role->type == REDIS_REPLY_ERROR);
+        n->primary = found ? i : n->primary;
+        freeReplyObject(role);
+        redisFree(c);
+    }
+}
+
+static bool is_gomsg(redisContext *c)
+{
+    redisReply *info = redisCommand(c, "INFO server");
+    bool is = info != NULL && info->type == REDIS_REPLY_STRING && strstr(info->str, "gomsg_version:") != NULL;
+
+    freeReplyObject(info);
+    return is;
 }
 
 /* A node is listed without a host if it lacks the kind of listener that we connected to. */
@@ -242,6 +288,9 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *
         n->leaders[0].options = *o;
         n->leaders[0].c = c;
         n->count = 1;
+        n->has_primary = is_gomsg(c);
+        if (n->has_primary)
+            find_primary(n);
     } else {
         redisFree(c);
     }
@@ -250,7 +299,8 @@ struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;
-    } else if ((n->cluster || o->server != NULL) && !nodes_each_leader(n, check_auth, NULL)) {
+    } else if ((n->cluster || n->primary != 0 || o->server != NULL) &&
+               !nodes_each_leader(n, check_auth, NULL)) {
         *ret_code = EXIT_REFUSED;
         nodes_free(n);
         n = NULL;
@@ -269,7 +319,7 @@ void nodes_free(struct nodes *n)
         disconnect(l);
         pipeline_fini(&l->next);
         pipeline_fini(&l->in_flight);
-        if (n->cluster)
+        if (n->cluster || i != 0)
             mem_free((char *)l->options.server);
     }
     pipeline_fini(&n->retries);
@@ -277,9 +327,29 @@ void nodes_free(struct nodes *n)
     mem_free(n);
 }
 
-bool nodes_are_cluster(const struct nodes *n)
+/* Probes with SELECT, which unlike CONFIG GET needs no further permission. */
+uint32_t nodes_databases(struct nodes *n)
 {
-    return n->cluster;
+    uint32_t known = 1, most = DATABASES_MAX;
+    redisContext *c;
+    int code;
+
+    if (n->databases != 0)
+        return n->databases;
+    c = client_connect(n->options, true, &code);
+    while (c != NULL && c->err == 0 && known < most) {
+        uint32_t middle = (known + most) / 2;
+        redisReply *r = redisCommand(c, "SELECT %u", middle);
+
+        if (r != NULL && r->type == REDIS_REPLY_STATUS)
+            known = middle + 1;
+        else
+            most = middle;
+        freeReplyObject(r);
+    }
+    n->databases = c != NULL && c->err == 0 ? known : 0;
+    redisFree(c);
+    return known;
 }
 
 void nodes_set_ordered(struct nodes *n, bool hold)
@@ -289,8 +359,9 @@ void nodes_set_ordered(struct nodes *n, bool hold)
 
 bool nodes_each_leader(struct nodes *n, bool (*fn)(void *arg, const struct ctl_options *o), void *arg)
 {
-    bool leads[LEADERS_MAX] = {[0] = !n->cluster};
+    bool leads[LEADERS_MAX] = {0};
 
+    leads[n->primary] = !n->cluster;
     for (unsigned slot = 0; n->cluster && slot < SLOTS; slot++)
         leads[n->of_slot[slot]] = true;
     for (unsigned i = 0; i < n->count; i++)
@@ -422,7 +493,7 @@ static void flush_leader(struct nodes *n, struct leader *l)
 
 static struct leader *leader_of(struct nodes *n, struct slice key)
 {
-    return &n->leaders[n->cluster ? n->of_slot[placement_slot(key)] : 0];
+    return &n->leaders[n->cluster ? n->of_slot[placement_slot(key)] : n->primary];
 }
 
 const struct ctl_options *nodes_leader_of(struct nodes *n, struct slice key)
@@ -436,6 +507,8 @@ static void back_off(struct nodes *n)
     thread_sleep_ms(RETRY_MS);
     if (n->cluster)
         refresh_map(n);
+    else if (n->has_primary)
+        find_primary(n);
     n->stale = false;
 }
 

@@ -70,7 +70,7 @@ static bool browser_init(struct browser *l, struct server *s, struct reader *que
     a->from[0] = reader_uvarint(query);
     a->from[1] = reader_uvarint(query);
     if (query->bad || a->host.len != 16 || a->database >= KV_DATABASES ||
-        a->partition >= partitions_count(s->partitions))
+        a->partition >= partitions_key_count(s->partitions))
         return false;
     l->partition = partitions_get(s->partitions, (uint32_t)a->partition);
     l->db = database_of(s->resp, (uint32_t)a->database);
@@ -466,7 +466,8 @@ static void merge_response(json_t *page, json_t *answer, struct params *a)
 
 void api_console_keys(struct api_request *r)
 {
-    uint64_t partitions = partitions_count(r->server->partitions), until_us = clock_mono_us() + REQUEST_US;
+    uint64_t partitions = partitions_key_count(r->server->partitions),
+             until_us = clock_mono_us() + REQUEST_US;
     json_t *page, *keys;
     struct params a;
 
@@ -498,6 +499,6 @@ void api_console_key(struct api_request *r)
         api_bad(r, "name is missing");
         return;
     }
-    a.partition = placement_of_key(a.name, partitions_count(r->server->partitions));
+    a.partition = placement_of_key(a.name, partitions_key_count(r->server->partitions));
     console_forward(r, query_leader(r->server, CONSOLE_VALUE, &a));
 }

@@ -105,10 +105,10 @@ void monitor_put_redis(struct server *s, struct buf *out)
     struct resp_stats front;
     struct buf labels = {0};
 
-    metrics_put_label(&labels, "redis_version", SLICE_LIT(RESP_REDIS_VERSION));
-    metrics_put_label(&labels, "role", SLICE_LIT("master"));
-    metrics_put_info(out, "redis_instance_info", "As reported by INFO", &labels);
     resp_front_stats(s->resp, &front);
+    metrics_put_label(&labels, "redis_version", SLICE_LIT(RESP_REDIS_VERSION));
+    metrics_put_label(&labels, "role", slice_str(front.is_replica ? "slave" : "master"));
+    metrics_put_info(out, "redis_instance_info", "As reported by INFO", &labels);
     put_front(s, &front, out);
     put_memory(s, out);
     put_removed_keys(s, out);

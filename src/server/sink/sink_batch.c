@@ -67,7 +67,8 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
 static void add_item(struct window *w, const struct sink_item *item)
 {
     const struct key_write *write = &item->write;
-    uint32_t to = write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->partitions);
+    uint32_t to =
+        write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->key_partitions);
     struct buf *out = &w->batches[to];
 
     if (out->len == 0) {

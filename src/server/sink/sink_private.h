@@ -134,7 +134,7 @@ struct window {
     /* input */
     struct sink_batch_head head; /* head.partition hosts the topic partition */
     struct slice pattern;
-    uint32_t partitions;
+    uint32_t partitions, key_partitions;
     struct sink_progress progress; /* advanced past the window */
     /* output */
     struct buf *batches; /* owned, by partition; empty: none */

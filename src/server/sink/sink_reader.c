@@ -376,7 +376,8 @@ struct pump *sink_reader_new(struct sinks *all, const struct sink_setting *setti
         (struct window){.head = {topo_topic_home_by_name(all->server->topology, topic, index, partitions),
                                  setting->topic_id, topic, index},
                         .pattern = slice_of(p->pattern, setting->pattern.len),
-                        .partitions = partitions};
+                        .partitions = partitions,
+                        .key_partitions = partitions_key_count(all->server->partitions)};
     p->waiter.notify = notified;
     p->mail.deliver = woken;
     io_timer_init(&p->timer, begin);

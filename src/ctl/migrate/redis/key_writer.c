@@ -189,7 +189,7 @@ static bool send_without_ttls(struct loader *m, const struct rdb_item *item)
 
 static bool has_database(const struct loader *m, uint32_t db)
 {
-    return db == 0 || (db < KV_DATABASES && !nodes_are_cluster(m->nodes));
+    return db == 0 || db < nodes_databases(m->nodes);
 }
 
 bool loader_key(struct loader *m, const struct rdb_item *item)
@@ -201,8 +201,11 @@ bool loader_key(struct loader *m, const struct rdb_item *item)
         return true;
     }
     if (!has_database(m, item->db)) {
-        loader_skip(m, item->db, item->key,
-                    item->db < KV_DATABASES ? "a cluster has database 0 only" : "the databases are 0 to 15");
+        char why[128];
+
+        snprintf(why, sizeof(why), "the databases are 0 to %u (see resp.databases, resp.cluster_databases)",
+                 nodes_databases(m->nodes) - 1);
+        loader_skip(m, item->db, item->key, why);
         return true;
     }
     CHECK(rdb_kind_of(item->type, &kind) == 0);

@@ -430,9 +430,10 @@ static json_t *rows_of(const struct families *s, bool *ret_missing)
  * cover only the source's keys, because the target may have others, for example from another master. */
 static bool compare(struct follow *f, const struct ctl_options *o)
 {
-    bool cluster = nodes_are_cluster(f->loader.nodes) || (f->exporting && nodes_are_cluster(f->leaders));
+    uint32_t on_target = nodes_databases(f->loader.nodes),
+             on_source = f->exporting ? nodes_databases(f->leaders) : on_target;
     struct families s = {
-        .counts = json_object(), .side = TARGET, .databases = cluster ? 1 : KV_DATABASES, .follow = f};
+        .counts = json_object(), .side = TARGET, .databases = MIN_OF(on_source, on_target), .follow = f};
     bool ok = nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
     json_t *rows;
 

@@ -1,0 +1,132 @@
+#include "protocols/resp/primary/primary.h"
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/topology/partition.h"
+#include "protocols/resp/scripting/nested_loop.h"
+#include "protocols/resp/transaction.h"
+
+/* ---- roles ---- */
+
+static bool is_replicated(const struct resp_front *f)
+{
+    return cluster_on(f) && primary_mode(f);
+}
+
+static enum partition_role local_role(const struct resp_front *f)
+{
+    return partition_role(partitions_get(f->o.partitions, PRIMARY_PARTITION));
+}
+
+uint32_t primary_node(const struct resp_front *f)
+{
+    const struct topo_partition *p = topo_partition_at(topology_view(f->o.topology), PRIMARY_PARTITION);
+
+    return p == NULL ? 0 : p->leader;
+}
+
+bool primary_is_follower(const struct resp_front *f)
+{
+    return is_replicated(f) && local_role(f) < PARTITION_OPENING &&
+           (primary_node(f) == 0 || primary_node(f) != topology_node_id(f->o.topology));
+}
+
+bool primary_reports_replica(const struct resp_front *f)
+{
+    return is_replicated(f) && (primary_is_follower(f) || !partitions_lease_ok(f->o.partitions));
+}
+
+bool primary_link_is_up(const struct resp_front *f)
+{
+    const struct topo_partition *p = topo_partition_at(topology_view(f->o.topology), PRIMARY_PARTITION);
+    struct topo_replica_set isr;
+
+    if (p == NULL || p->leader == 0 || !partitions_lease_ok(f->o.partitions))
+        return false;
+    isr = topo_insync(p);
+    return topo_set_has(&isr, topology_node_id(f->o.topology));
+}
+
+/* ---- commands ---- */
+
+static uint32_t flags_of(const struct exec *x)
+{
+    if (x->cmd == NULL) /* a run of commands whose append failed */
+        return CMD_WRITE;
+    return x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
+}
+
+static bool writes(const struct exec *x)
+{
+    return (flags_of(x) & (CMD_WRITE | CMD_OUTBOX)) != 0;
+}
+
+bool primary_replica_serves(const struct exec *x)
+{
+    return !writes(x) && primary_is_follower(x->w->front);
+}
+
+bool primary_reject_write(struct exec *x)
+{
+    if (!writes(x) || !primary_is_follower(x->w->front))
+        return false;
+    reply_error(&x->r, PRIMARY_READONLY_ERROR);
+    return true;
+}
+
+void primary_refuse(struct exec *x, int err, bool may_wait)
+{
+    const struct resp_front *f = x->w->front;
+    bool not_primary = err == ERR_NOT_LEADER || err == ERR_NO_LEADER || err == ERR_NO_LEASE;
+    bool is_opening = not_primary && !primary_reports_replica(f);
+
+    if ((err == ERR_AGAIN || is_opening) && may_wait && cluster_retry_later(x))
+        return;
+    if (!not_primary)
+        reply_err(&x->r, err);
+    else if (writes(x) || (flags_of(x) & CMD_MAY_REPLICATE))
+        reply_error(&x->r, PRIMARY_READONLY_ERROR); /* Sentinel clients then look for the primary again */
+    else
+        reply_error(&x->r, "MASTERDOWN This node is not the primary and cannot serve this read.");
+}
+
+/* ---- disconnecting clients ---- */
+
+struct deposed {
+    struct mail mail;
+    struct resp_worker *w;
+};
+
+static void disconnect(struct conn *c, void *arg)
+{
+    struct session *s = session_find(arg, c->id);
+
+    if (s != NULL && !s->ctl && !s->outlives_primary)
+        conn_close_soon(c, ERR_NOT_LEADER);
+}
+
+static void deliver_deposed(struct worker *worker, struct mail *m)
+{
+    struct deposed *d = CONTAINER_OF(m, struct deposed, mail);
+
+    if (nested_loop_defers(d->w, m))
+        return;
+    worker_each_conn(worker, disconnect, d->w);
+    mem_free(d);
+}
+
+void primary_check_deposed(struct resp_front *f)
+{
+    bool is_primary =
+        is_replicated(f) && local_role(f) >= PARTITION_OPENING && partitions_lease_ok(f->o.partitions);
+
+    if (!__atomic_exchange_n(&f->was_primary, is_primary, __ATOMIC_ACQ_REL) || is_primary)
+        return;
+    for (unsigned i = 0; i < f->workers_count; i++) {
+        struct deposed *d = mem_zalloc(sizeof(*d));
+
+        d->mail.deliver = deliver_deposed;
+        d->w = &f->workers[i];
+        worker_post(d->w->worker, &d->mail);
+    }
+}

@@ -1,0 +1,32 @@
+/* Primary mode: the cluster looks like one Redis primary with read-only replicas.
+ *
+ * All keys are in PRIMARY_PARTITION. Its leader is the primary, and every other node reports itself as a
+ * replica. A leader without a lease may have been replaced, so it serves nothing.
+ *
+ * Any worker. In cluster mode and on a standalone node, the predicates are false. */
+#ifndef GM_RESP_PRIMARY_PRIMARY_H
+#define GM_RESP_PRIMARY_PRIMARY_H
+
+#include "protocols/resp/cluster.h"
+
+#define PRIMARY_READONLY_ERROR "READONLY You can't write against a read only replica."
+
+/* The node that the topology names as the primary; 0 during an election. */
+uint32_t primary_node(const struct resp_front *f);
+/* This node neither leads the keys nor is elected to. */
+bool primary_is_follower(const struct resp_front *f);
+/* ROLE, INFO and HELLO report a replica: this node is a follower or has no lease. */
+bool primary_reports_replica(const struct resp_front *f);
+/* This node is in the ISR of the keys, and its topology is current. */
+bool primary_link_is_up(const struct resp_front *f);
+
+/* This node is a follower, and can run the command on its replica. Scripts fail at their first write. */
+bool primary_replica_serves(const struct exec *x);
+/* Returns true after answering a write on a follower with READONLY. */
+bool primary_reject_write(struct exec *x);
+/* cluster_refuse in this mode. */
+void primary_refuse(struct exec *x, int err, bool may_wait);
+/* Disconnects all clients if this node has stopped being the primary since the last call. Any thread. */
+void primary_check_deposed(struct resp_front *f);
+
+#endif
