@@ -53,6 +53,9 @@ resp:
   # CONFIG SET parameters that have no GoMsg option, for example: notify-keyspace-events Ex;
   # slowlog-max-len 1000
   parameters: ''
+  # Number of databases available to SELECT on a standalone node and in primary mode. Reloadable,
+  # the same on all nodes
+  databases: 16
   # Number of databases available to SELECT on cluster nodes; Redis Cluster has one. Reloadable, the
   # same on all nodes
   cluster_databases: 1

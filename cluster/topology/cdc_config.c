@@ -65,15 +65,15 @@ void topo_each_capture(const struct topology *v, void (*fn)(const struct topo_ca
 
 static void note_database(const struct topo_capture *c, void *arg)
 {
-    *(uint32_t *)arg |= 1u << c->database % 32;
+    ((bool *)arg)[c->database] = true;
 }
 
 bool topo_database_is_captured(const struct topology *v, uint32_t database)
 {
-    uint32_t all = 0;
+    bool captured[UINT8_MAX + 1] = {0};
 
-    topo_each_capture(v, note_database, &all);
-    return all >> database & 1;
+    topo_each_capture(v, note_database, captured);
+    return database < ARRAY_LEN(captured) && captured[database];
 }
 
 static struct buf setting_of(struct slice name)

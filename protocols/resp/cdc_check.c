@@ -160,8 +160,10 @@ bool cdc_reject_flush(struct exec *x, uint32_t db)
 {
     struct key_count n = {0};
 
-    for (uint32_t d = 0; d < KV_DATABASES; d++) {
-        if ((db != KV_DB_ANY && d != db) || !cdc_covers_db(x->w->front, database_index(x->w->front, d)))
+    for (uint32_t index = 0; index < KV_DATABASES; index++) {
+        uint32_t d = database_of(x->w->front, index);
+
+        if ((db != KV_DB_ANY && d != db) || !cdc_covers_db(x->w->front, index))
             continue;
         for (uint32_t i = 0; i < x->guards_count; i++) {
             struct kv_walk walk = {0};

@@ -42,7 +42,7 @@ void cmd_select(struct exec *x)
 
     if (!exec_arg_i32(x, 1, &db))
         return;
-    if (db != 0 && databases_count(x->w->front) == 1) {
+    if (db != 0 && databases_disabled(x->w->front)) {
         reply_error(&x->r, "ERR SELECT is not allowed in cluster mode");
         return;
     }

@@ -48,7 +48,7 @@ static bool parse_database(struct exec *x, uint32_t i, uint32_t *ret)
 
     if (!exec_arg_i32(x, i, &db))
         return false;
-    if (db < 0 || db >= (databases_count(x->w->front) == 1 ? KV_DATABASES : databases_count(x->w->front))) {
+    if (db < 0 || db >= (databases_disabled(x->w->front) ? KV_DATABASES_BASE : databases_count(x->w->front))) {
         reply_error(&x->r, "ERR DB index is out of range");
         return false;
     }
@@ -74,7 +74,7 @@ void cmd_copy(struct exec *x)
             return;
         }
     }
-    if (databases_count(x->w->front) == 1 && db != x->s->db) {
+    if (databases_disabled(x->w->front) && db != x->s->db) {
         reply_error(&x->r, "ERR Copying to another database is not allowed in cluster mode");
         return;
     }
@@ -102,7 +102,7 @@ void cmd_move(struct exec *x)
     struct kv_ctx *from = exec_kv(x, x->argv[1]), to = *from;
     int err;
 
-    if (databases_count(x->w->front) == 1) {
+    if (databases_disabled(x->w->front)) {
         reply_error(&x->r, "ERR MOVE is not allowed in cluster mode");
         return;
     }

@@ -281,7 +281,7 @@ static bool flush_every(struct exec *x, struct kv_ctx *kv, uint32_t index, void 
 {
     uint32_t db = kv->db;
 
-    for (kv->db = 0; kv->db < KV_DATABASES; kv->db++)
+    for (kv->db = 0; kv->db < KV_DATABASES; kv->db = kv_db_next(kv->kv, kv->db))
         flush_one(x, kv, index, arg);
     kv->db = db;
     return true;

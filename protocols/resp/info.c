@@ -658,7 +658,7 @@ static bool add_keyspace(struct exec *x, struct kv_ctx *kv, uint32_t index, void
     ks->blocking_on_gone += gone;
     kv->rand = &x->w->rand;
     ks->snapshots += kv_snapshot_running(kv->kv);
-    for (uint32_t db = 0; db < KV_DATABASES; db++) {
+    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(kv->kv, db)) {
         uint64_t expires = kv_db_expires(kv->kv, db);
 
         ks->keys[db] += kv_db_size(kv->kv, db);

@@ -25,12 +25,24 @@ static void set_order(struct resp_front *f, const uint8_t order[KV_DATABASES])
 void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES])
 {
     struct slice order = v == NULL ? SLICE_NONE : topo_config(v, ORDER_SETTING);
-    uint32_t seen = 0;
+    bool seen[KV_DATABASES] = {0};
+    bool valid = order.len == KV_DATABASES_BASE || order.len == KV_DATABASES;
 
-    for (size_t i = 0; i < order.len; i++)
-        seen |= order.data[i] < KV_DATABASES ? 1u << order.data[i] : 0;
+    for (size_t i = 0; i < order.len && valid; i++) {
+        valid = order.data[i] < order.len && !seen[order.data[i]];
+        seen[order.data[i]] = true;
+    }
     for (uint32_t i = 0; i < KV_DATABASES; i++)
-        ret[i] = order.len == KV_DATABASES && seen == (1u << KV_DATABASES) - 1 ? order.data[i] : (uint8_t)i;
+        ret[i] = valid && i < order.len ? order.data[i] : (uint8_t)i;
+}
+
+/* Builds below DATABASES_LEVEL read only the short form. */
+static struct slice stored_order(const uint8_t order[KV_DATABASES])
+{
+    for (uint32_t i = KV_DATABASES_BASE; i < KV_DATABASES; i++)
+        if (order[i] != i)
+            return slice_of(order, KV_DATABASES);
+    return slice_of(order, KV_DATABASES_BASE);
 }
 
 static void read_order(const struct resp_front *f, uint8_t ret[KV_DATABASES])
@@ -61,10 +73,23 @@ void databases_load(struct resp_front *f)
     set_order(f, order);
 }
 
+uint32_t databases_configured(const struct resp_front *f)
+{
+    if (f->o.config == NULL)
+        return KV_DATABASES_BASE;
+    return MIN_OF((uint32_t)CONFIG_GET(f->o.config, resp_databases),
+                  partitions_databases_max(f->o.partitions));
+}
+
+bool databases_disabled(const struct resp_front *f)
+{
+    return cluster_has_slots(f) && databases_count(f) == 1;
+}
+
 uint32_t databases_count(const struct resp_front *f)
 {
     if (!cluster_has_slots(f))
-        return KV_DATABASES;
+        return databases_configured(f);
     return f->o.config == NULL ? 1 : (uint32_t)CONFIG_GET(f->o.config, resp_cluster_databases);
 }
 
@@ -72,6 +97,8 @@ uint32_t database_index(const struct resp_front *f, uint32_t db)
 {
     uint32_t i = 0;
 
+    if (db < KV_DATABASES && database_of(f, db) == db)
+        return db;
     while (i < KV_DATABASES - 1 && database_of(f, i) != db)
         i++;
     return i;
@@ -212,7 +239,7 @@ static void start(struct exec *x, uint32_t a, uint32_t b)
     s->p.done = proposed;
     for (uint32_t i = 0; i < KV_DATABASES; i++)
         order[i] = (uint8_t)database_of(f, i == a ? b : i == b ? a : i);
-    topo_cmd_config_put(&s->p.command, SLICE_LIT(ORDER_SETTING), slice_of(order, sizeof(order)));
+    topo_cmd_config_put(&s->p.command, SLICE_LIT(ORDER_SETTING), stored_order(order));
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     start_step(s, HOLD);
@@ -228,7 +255,7 @@ void cmd_swapdb(struct exec *x)
         reply_error(&x->r, "ERR invalid first DB index");
     } else if (!slice_to_i64(x->argv[2], &b) || b != (int32_t)b) {
         reply_error(&x->r, "ERR invalid second DB index");
-    } else if (a < 0 || b < 0 || a >= KV_DATABASES || b >= KV_DATABASES) {
+    } else if (a < 0 || b < 0 || MAX_OF(a, b) >= databases_count(x->w->front)) {
         reply_error(&x->r, "ERR DB index is out of range");
     } else if (x->w->front->o.topology == NULL) {
         reply_error(&x->r, "ERR this server cannot keep the order of databases");

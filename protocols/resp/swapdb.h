@@ -19,9 +19,13 @@ static inline uint32_t database_of(const struct resp_front *f, uint32_t index)
 {
     return __atomic_load_n(&f->databases[index], __ATOMIC_RELAXED);
 }
-/* The number of selectable databases. In a cluster it is resp.cluster_databases (like Valkey's
- * cluster-databases), by default one. */
+/* The number of selectable databases. In cluster mode it is resp.cluster_databases (like Valkey's
+ * cluster-databases), by default one; otherwise databases_configured. */
 uint32_t databases_count(const struct resp_front *f);
+/* resp.databases, limited by the feature level. */
+uint32_t databases_configured(const struct resp_front *f);
+/* Cluster mode with one database, where Redis has special error messages. */
+bool databases_disabled(const struct resp_front *f);
 /* The index of a database. */
 uint32_t database_index(const struct resp_front *f, uint32_t db);
 

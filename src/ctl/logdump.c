@@ -44,13 +44,13 @@ static void show_record(const struct dump *d, const struct record *r)
         show_bytes(e.name, name);
         if (d->json) {
             json_t *o = json_pack("{s:I, s:s, s:i, s:s, s:I, s:s}", "offset", (json_int_t)r->offset, "kind", effect_kind_name(e.kind),
-                                  "db", (int)e.db, "name", name, "size", (json_int_t)r->value.len, "value", value);
+                                  "db", (int)effect_convert_db(e.db), "name", name, "size", (json_int_t)r->value.len, "value", value);
 
             json_dumpf(o, stdout, JSON_COMPACT);
             putchar('\n');
             json_decref(o);
         } else {
-            printf("  %-10lld %-16s db=%u name=%s value[%zu]=%s\n", (long long)r->offset, effect_kind_name(e.kind), e.db, name, r->value.len,
+            printf("  %-10lld %-16s db=%u name=%s value[%zu]=%s\n", (long long)r->offset, effect_kind_name(e.kind), (unsigned)effect_convert_db(e.db), name, r->value.len,
                    value);
         }
         return;

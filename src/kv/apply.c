@@ -207,7 +207,7 @@ int kv_replay_add(struct kv_replay *r, const struct effect *e)
     r->effects[r->n] = *e;
     r->hashes[r->n] = hash;
     if (e->db < KV_DB_COUNT)
-        table_prefetch(&r->kv->dbs[e->db].keys, hash);
+        table_prefetch(&kv_db_at(r->kv, e->db)->keys, hash);
     return ++r->n == KV_REPLAY_AHEAD ? kv_replay_flush(r) : 0;
 }
 
@@ -245,7 +245,7 @@ int kv_replay_flush(struct kv_replay *r)
     r->n = 0;
     for (unsigned i = 0; i < n; i++)
         if (r->effects[i].db < KV_DB_COUNT)
-            table_prefetch_entry(&r->kv->dbs[r->effects[i].db].keys, r->hashes[i]);
+            table_prefetch_entry(&kv_db_at(r->kv, r->effects[i].db)->keys, r->hashes[i]);
     for (unsigned i = 0; i < n; i++)
         touch_element(r, i);
     for (unsigned i = 0; i < n; i++) {

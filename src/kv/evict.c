@@ -168,8 +168,8 @@ static bool visit_some(struct kv_ctx *c, enum kv_policy policy, table_visit_fn *
     if (all == 0)
         return false;
     at = rand_below(c->rand, all);
-    for (c->db = 0; c->db < KV_DATABASES; c->db++) {
-        const struct kv_db *d = &c->kv->dbs[c->db];
+    for (c->db = 0; c->db < KV_DATABASES; c->db = kv_db_next(c->kv, c->db)) {
+        const struct kv_db *d = kv_db_at(c->kv, c->db);
         const struct table *t = volatile_only ? &d->expires : &d->keys;
 
         if (at >= t->count) {
@@ -279,7 +279,7 @@ static void evict(struct kv_ctx *c, struct slice key, const struct kv_entry *e)
 static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
 {
     struct kv *kv = c->kv;
-    const uint64_t *now = &kv->dbs[c->db].bytes;
+    const uint64_t *now = &kv_db_at(kv, c->db)->bytes;
     uint64_t before = *now;
 
     kv_value_begin(kv);

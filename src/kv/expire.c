@@ -27,9 +27,8 @@ uint32_t kv_expire_cycle(struct kv_ctx *c, uint32_t max)
     uint32_t total = 0, fields = 0, saved = c->db;
 
     max = MIN_OF(max, 1000u);
-    for (uint32_t db = 0; db < KV_DB_COUNT && total < max; db++) {
-        struct kv_db *d = &kv->dbs[db];
-        uint32_t seen, gone, in_db = 0;
+    for (struct kv_db *d = &kv->first; d != NULL && total < max; d = d->next) {
+        uint32_t db = d->number, seen, gone, in_db = 0;
 
         c->db = db;
         if (GM_UNLIKELY(d->timed_due.n != 0))
@@ -77,9 +76,9 @@ void kv_note_met(struct kv_ctx *c, struct slice key)
     if (c->spares)
         return;
     c->met = true;
-    if (b->len + 1 + kv_lslice_size(key) > KV_MET_BYTES)
+    if (b->len + (c->db < 128 ? 1 : 2) + kv_lslice_size(key) > KV_MET_BYTES)
         return;
-    buf_put_u8(b, (uint8_t)c->db);
+    buf_put_uvarint(b, c->db);
     buf_put_lslice(b, key);
 }
 
@@ -88,7 +87,7 @@ void kv_expire_met(struct kv_ctx *c, bool may_delete)
     struct reader rd = reader_of(buf_slice(&c->kv->met));
 
     while (may_delete && reader_left(&rd) > 0) {
-        uint32_t db = reader_u8(&rd);
+        uint32_t db = (uint32_t)reader_uvarint(&rd);
         struct kv_ref r;
 
         kv_ref_find(c->kv, db, reader_lslice(&rd), &r);

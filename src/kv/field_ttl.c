@@ -503,7 +503,7 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_ttls *t, uint32_t max)
 
 uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max)
 {
-    const struct due_heap *h = &c->kv->dbs[c->db].timed_due;
+    const struct due_heap *h = &kv_db_at(c->kv, c->db)->timed_due;
     uint32_t total = 0;
 
     while (total < max && h->n != 0 && h->items[0]->at_ms <= c->now_ms)

@@ -44,6 +44,13 @@ void kv_forms_default(struct kv_forms *f)
 
 static const uint32_t nobody_heeds;
 
+void kv_db_init_tables(struct kv_db *d)
+{
+    table_init(&d->keys, entry_hash);
+    table_init(&d->expires, entry_hash);
+    kv_ttls_init(d);
+}
+
 struct kv *kv_new(const struct kv_options *options)
 {
     struct kv *kv = mem_zalloc(sizeof(*kv));
@@ -58,12 +65,9 @@ struct kv *kv_new(const struct kv_options *options)
         kv->o.element_copy_max = 64 << 10;
     if (kv->o.heeded == NULL || kv->o.changed == NULL)
         kv->o.heeded = &nobody_heeds;
-    kv->bytes = &kv->dbs[0].bytes;
-    for (int i = 0; i < KV_DB_COUNT; i++) {
-        table_init(&kv->dbs[i].keys, entry_hash);
-        table_init(&kv->dbs[i].expires, entry_hash);
-        kv_ttls_init(&kv->dbs[i]);
-    }
+    kv->bytes = &kv->first.bytes;
+    kv->dbs[0] = &kv->first;
+    kv_db_init_tables(&kv->first);
     table_init(&kv->watched, kv_name_hash_of);
     table_init(&kv->blocked, kv_name_hash_of);
     list_init(&kv->ready);
@@ -158,10 +162,13 @@ void kv_free(struct kv *kv)
         return;
     kv_watch_fini(kv);
     kv_blocked_fini(kv);
-    for (int i = 0; i < KV_DB_COUNT; i++) {
-        table_fini(&kv->dbs[i].expires, NULL, NULL);
-        table_fini(&kv->dbs[i].keys, entry_free_whole, NULL);
-        kv_ttls_fini(&kv->dbs[i]);
+    for (struct kv_db *d = &kv->first, *next; d != NULL; d = next) {
+        next = d->next;
+        table_fini(&d->expires, NULL, NULL);
+        table_fini(&d->keys, entry_free_whole, NULL);
+        kv_ttls_fini(d);
+        if (d != &kv->first)
+            mem_free(d);
     }
     buf_fini(&kv->scratch);
     buf_fini(&kv->value);
@@ -178,10 +185,13 @@ void kv_ref_find(struct kv *kv, uint32_t db, struct slice key, struct kv_ref *re
 
 void kv_ref_find_hashed(struct kv *kv, uint32_t db, struct slice key, uint64_t hash, struct kv_ref *ret)
 {
-    struct kv_db *d = &kv->dbs[db];
+    struct kv_db *d = &kv->first;
     table_slot *slot;
 
-    CHECK(db < KV_DB_COUNT);
+    if (GM_UNLIKELY(db != 0)) {
+        CHECK(db < KV_DB_COUNT);
+        d = kv->dbs[db] != NULL ? kv->dbs[db] : kv_db_create(kv, db);
+    }
     slot = table_find(&d->keys, hash, entry_matches, &key);
     kv->bytes = GM_LIKELY(db == 0) ? &d->bytes : kv_byte_counter(kv, db, key);
     *ret = (struct kv_ref){kv, d, db, hash, key, slot, slot == NULL ? NULL : table_slot_entry(*slot), 0};
@@ -432,12 +442,12 @@ const char *kv_key_encoding(struct kv_ctx *c, struct slice key)
 
 uint64_t kv_db_size(const struct kv *kv, uint32_t db)
 {
-    return kv->dbs[db].keys.count;
+    return kv_db_at(kv, db)->keys.count;
 }
 
 uint64_t kv_db_expires(const struct kv *kv, uint32_t db)
 {
-    return kv->dbs[db].expires.count;
+    return kv_db_at(kv, db)->expires.count;
 }
 
 uint64_t kv_db_average_ttl(struct kv_ctx *c, uint32_t db)
@@ -446,7 +456,7 @@ uint64_t kv_db_average_ttl(struct kv_ctx *c, uint32_t db)
     uint64_t sum = 0;
 
     for (int i = 0; i < SAMPLE; i++) {
-        const struct kv_entry *e = table_random(&c->kv->dbs[db].expires, c->rand);
+        const struct kv_entry *e = table_random(&kv_db_at(c->kv, db)->expires, c->rand);
 
         if (e == NULL)
             return 0;
@@ -467,8 +477,10 @@ static void tables_free(void *p)
 
 static void clear(struct kv *kv, uint32_t db)
 {
-    struct kv_db *d = &kv->dbs[db], *old;
+    struct kv_db *d = kv->dbs[db], *old;
 
+    if (d == NULL)
+        return;
     if (kv->watched.count != 0)
         kv_touched_all(kv, db);
     if (d->keys.count == 0)
@@ -484,9 +496,7 @@ static void clear(struct kv *kv, uint32_t db)
     origins_note_flush(kv, db);
     old = mem_alloc(sizeof(*old));
     *old = *d;
-    table_init(&d->keys, entry_hash);
-    table_init(&d->expires, entry_hash);
-    kv_ttls_init(d);
+    kv_db_init_tables(d);
     d->expire_cursor = 0;
     d->bytes = 0;
     kv_let_go(kv, tables_free, old, old->keys.count > KV_FREE_LATER || old->bytes > 1 << 20);
@@ -494,7 +504,7 @@ static void clear(struct kv *kv, uint32_t db)
 
 void kv_db_clear(struct kv *kv, uint32_t db)
 {
-    if (kv->dbs[db].keys.count != 0 && __atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0)
+    if (kv_db_at(kv, db)->keys.count != 0 && __atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0)
         kv->o.changed(kv->o.changed_arg, db, SLICE_NONE, false);
     clear(kv, db);
 }
@@ -515,17 +525,17 @@ uint64_t kv_key_hash(struct slice key)
 
 void kv_prefetch_bucket(const struct kv *kv, uint32_t db, uint64_t hash)
 {
-    table_prefetch(&kv->dbs[db].keys, hash);
+    table_prefetch(&kv_db_at(kv, db)->keys, hash);
 }
 
 bool kv_prefetch_entry(const struct kv *kv, uint32_t db, uint64_t hash)
 {
-    return table_prefetch_entry(&kv->dbs[db].keys, hash);
+    return table_prefetch_entry(&kv_db_at(kv, db)->keys, hash);
 }
 
 void kv_prefetch_chained(const struct kv *kv, uint32_t db, uint64_t hash)
 {
-    table_prefetch_chained(&kv->dbs[db].keys, hash);
+    table_prefetch_chained(&kv_db_at(kv, db)->keys, hash);
 }
 
 struct scan {
@@ -554,7 +564,7 @@ uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(s
     uint64_t buckets = 0;
 
     do {
-        cursor = table_scan(&c->kv->dbs[c->db].keys, cursor, scan_visit, &s);
+        cursor = table_scan(&kv_db_at(c->kv, c->db)->keys, cursor, scan_visit, &s);
         buckets++;
     } while (cursor != 0 && s.seen < count && buckets < (uint64_t)count * 10);
     return cursor;
@@ -562,7 +572,7 @@ uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(s
 
 enum kv_walk_step kv_walk_keys(struct kv_ctx *c, struct kv_walk *w, uint32_t count, void (*fn)(struct slice key, enum kv_type type, void *arg), void *arg)
 {
-    const struct table *t = &c->kv->dbs[c->db].keys;
+    const struct table *t = &kv_db_at(c->kv, c->db)->keys;
     struct scan s = {c, fn, arg, 0, false};
     uint64_t buckets = 0, families;
 
@@ -586,7 +596,7 @@ bool kv_key_random(struct kv_ctx *c, struct slice *ret)
 {
     /* A database of expired keys only would never yield one; Redis gives up after 100 tries too. */
     for (int i = 0; i < 100; i++) {
-        const struct kv_entry *e = table_random(&c->kv->dbs[c->db].keys, c->rand);
+        const struct kv_entry *e = table_random(&kv_db_at(c->kv, c->db)->keys, c->rand);
 
         if (e == NULL)
             return false;
@@ -615,8 +625,8 @@ void kv_stats(const struct kv *kv, struct kv_stats *ret)
 {
     kv_stats_counts(kv, ret);
     ret->entry_bytes = kv->outbox_bytes;
-    for (int i = 0; i < KV_DB_COUNT; i++) {
-        ret->entry_bytes += kv->dbs[i].bytes;
-        ret->table_bytes += table_bytes(&kv->dbs[i].keys) + table_bytes(&kv->dbs[i].expires) + table_bytes(&kv->dbs[i].timed);
+    for (const struct kv_db *d = &kv->first; d != NULL; d = d->next) {
+        ret->entry_bytes += d->bytes;
+        ret->table_bytes += table_bytes(&d->keys) + table_bytes(&d->expires) + table_bytes(&d->timed);
     }
 }

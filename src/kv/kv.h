@@ -20,8 +20,9 @@
 struct kv;
 struct kv_entry;
 
-#define KV_DATABASES 16      /* what SELECT reaches */
-#define KV_DB_INTERNAL 16    /* groups, offsets: not reachable from RESP */
+#define KV_DATABASES 256     /* the maximum of resp.databases */
+#define KV_DATABASES_BASE 16 /* the maximum below DATABASES_LEVEL */
+#define KV_DB_INTERNAL 256   /* groups, offsets: not reachable from RESP; see effect_convert_db */
 #define KV_OUTBOX_PREFIX "outbox:" /* of the keys there that Redis clients fill; their memory is counted apart */
 
 #define KV_SIZE_MAX (512u << 20) /* of a key, a string, an element of a collection */
@@ -106,6 +107,8 @@ const char *kv_key_encoding(struct kv_ctx *c, struct slice key); /* OBJECT ENCOD
 /* The bytes a key and its value take, in the allocator's classes, its share of the keyspace's table left out; ERR_NOT_FOUND. */
 int kv_key_bytes(struct kv_ctx *c, struct slice key, uint64_t *ret);
 uint64_t kv_db_size(const struct kv *kv, uint32_t db);
+/* The next database after `db` that may have keys; at least KV_DATABASES if clients have used none. */
+uint32_t kv_db_next(const struct kv *kv, uint32_t db);
 /* Keys that clients wait for; *ret_gone: those where some wait for the key to go, too. */
 uint64_t kv_blocking_keys(const struct kv *kv, uint64_t *ret_gone);
 uint64_t kv_db_expires(const struct kv *kv, uint32_t db);

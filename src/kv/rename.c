@@ -45,7 +45,7 @@ static void move_value(uint32_t db, struct slice key, struct kv_ref *to)
 
 int kv_apply_rename(const struct kv_ref *from, struct reader *rd)
 {
-    uint64_t db = reader_uvarint(rd);
+    uint64_t db = effect_convert_db(reader_uvarint(rd));
     struct slice key = reader_slice(rd, reader_left(rd));
     struct kv_ref to;
 
@@ -60,7 +60,7 @@ int kv_apply_rename(const struct kv_ref *from, struct reader *rd)
 int kv_key_rename(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key, size_t room)
 {
     uint8_t db[VARINT_MAX];
-    struct slice parts[] = {slice_of(db, uvarint_put(db, to->db)), to_key};
+    struct slice parts[] = {slice_of(db, uvarint_put(db, effect_convert_db(to->db))), to_key};
     struct kv_ref source, target;
     uint32_t used;
 

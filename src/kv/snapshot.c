@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "kv/snapshot_moved_keys.h"
@@ -133,9 +134,11 @@ static void put_effect(struct walk *w, enum effect_kind kind, struct slice name,
     for (size_t i = 0; i < n; i++)
         len += parts[i].len;
     w->level = MAX_OF(w->level, effect_kind_since(kind));
+    if (w->db >= KV_DATABASES_BASE && w->db != KV_DB_INTERNAL)
+        w->level = MAX_OF(w->level, (unsigned)DATABASES_LEVEL);
     make_room(w, 1 + 3 * VARINT_MAX + name.len + len);
     buf_put_u8(&w->out, (uint8_t)kind);
-    buf_put_uvarint(&w->out, w->db);
+    buf_put_uvarint(&w->out, effect_convert_db(w->db));
     buf_put_lslice(&w->out, name);
     buf_put_uvarint(&w->out, len);
     for (size_t i = 0; i < n; i++)

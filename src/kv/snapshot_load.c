@@ -17,7 +17,7 @@
 int kv_snapshot_read_effect(struct reader *block, struct effect *ret)
 {
     unsigned kind = reader_u8(block);
-    uint64_t db = reader_uvarint(block);
+    uint64_t db = effect_convert_db(reader_uvarint(block));
 
     ret->name = reader_lslice(block);
     ret->value = reader_lslice(block);

@@ -99,10 +99,10 @@ bool origin_find(struct kv *kv, const struct origin *k, struct kv_ref *ret)
 
 static void begin_database(struct origins *o, uint32_t db)
 {
-    while (db < KV_DB_COUNT && o->kv->dbs[db].keys.buckets == 0)
+    while (db < KV_DB_COUNT && kv_db_at(o->kv, db)->keys.buckets == 0)
         db++;
     o->db = db;
-    o->level = db < KV_DB_COUNT ? o->kv->dbs[db].keys.level : 0;
+    o->level = db < KV_DB_COUNT ? kv_db_at(o->kv, db)->keys.level : 0;
     o->family = 0;
 }
 
@@ -155,7 +155,7 @@ bool origins_scan(struct origins *o, table_visit_fn *visit, void *arg)
         begin_database(o, o->db + 1);
     if (o->db == KV_DB_COUNT)
         return false;
-    t = &o->kv->dbs[o->db].keys;
+    t = &kv_db_at(o->kv, o->db)->keys;
     table_prefetch_family(t, (uint32_t)o->family);
     table_visit_family(t, o->level, (uint32_t)o->family++, visit_untracked, &(struct scan){o, visit, arg});
     return true;

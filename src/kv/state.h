@@ -24,6 +24,8 @@ struct kv_db {
     uint64_t bytes; /* what the entries take */
     struct table timed; /* field_ttl.c: of hashes by key, owned */
     struct due_heap timed_due;
+    struct kv_db *next; /* owned: the next higher database that was ever used */
+    uint32_t number;
 };
 
 struct kv {
@@ -33,19 +35,18 @@ struct kv {
     bool walking;      /* a snapshot walk runs: tables do not shrink (P18) */
     bool walk_restart; /* asks it to begin anew */
     bool counting;     /* atomic: entries know how often they are used, not when (evict.c) */
-    struct kv_db dbs[KV_DB_COUNT];
+    struct kv_db first; /* database 0 */
     struct kv_options o;
     struct kv_tap *tap; /* borrowed; NULL: none */
     const struct kv_forms *forms;
     struct buf scratch; /* integers rendered, names gathered */
     struct buf value;   /* an effect's, while a command makes it */
-    struct buf met;     /* expire.c: expired keys that readers have met, each a byte for its database and an lslice */
+    struct buf met;     /* expire.c: expired keys that readers have met, each a uvarint for its database and an lslice */
     uint64_t expired_total, evicted_total;
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
     uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
     /* memory_usage.c */
-    uint32_t other_dbs;      /* a bit for each database but 0 that was ever used */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
     uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */
     struct origins *origins; /* borrowed from the running snapshot; NULL: none */
@@ -59,9 +60,20 @@ struct kv {
     /* blocked.c */
     struct table blocked; /* struct kv_name, owned */
     int64_t due_ms;       /* atomic: no kv_blocked.due_ms is earlier; 0: there is none */
+    /* databases.c */
+    struct kv_db *dbs[KV_DB_COUNT]; /* borrowed from the list at `first`; NULL: never used */
 };
 
-_Static_assert(offsetof(struct kv, dbs[0].keys.level) < 64, "a look-up begins in one cache line");
+_Static_assert(offsetof(struct kv, first.keys.level) < 64, "a look-up begins in one cache line");
+
+extern const struct kv_db kv_db_unused;
+void kv_db_init_tables(struct kv_db *d);
+struct kv_db *kv_db_create(struct kv *kv, uint32_t db);
+/* A database for reading. One that was never used is empty. */
+static inline const struct kv_db *kv_db_at(const struct kv *kv, uint32_t db)
+{
+    return GM_LIKELY(db == 0) ? &kv->first : kv->dbs[db] != NULL ? kv->dbs[db] : &kv_db_unused;
+}
 
 /* What a key stands for while entries are lent to it; NULL: none are. */
 struct kv_stream *kv_lent_stream(const struct kv *kv, struct slice key);

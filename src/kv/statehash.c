@@ -119,7 +119,7 @@ static void add_entry(void *entry, void *arg)
         s->sum = content;
         return;
     }
-    parts[0] = s->db << 8 | entry_type(e);
+    parts[0] = effect_convert_db(s->db) << 8 | entry_type(e);
     parts[1] = (uint64_t)entry_expire_at(e);
     parts[2] = content;
     parts[3] = h(5, entry_key(e));
@@ -131,7 +131,7 @@ uint64_t kv_state_hash(struct kv *kv)
     struct state s = {.kv = kv};
 
     for (s.db = 0; s.db < KV_DB_COUNT; s.db++)
-        table_each(&kv->dbs[s.db].keys, add_entry, &s);
+        table_each(&kv_db_at(kv, s.db)->keys, add_entry, &s);
     return s.sum;
 }
 

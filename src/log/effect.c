@@ -31,7 +31,7 @@ void effect_add_parts(struct effects *fx, enum effect_kind kind, uint32_t db, st
     size_t n = 1;
 
     head[0] = (uint8_t)kind;
-    n += uvarint_put(head + 1, db);
+    n += uvarint_put(head + 1, effect_convert_db(db));
     batch_add_parts(fx->batch, fx->now_ms, slice_of(head, n), name, parts, count);
 }
 
@@ -44,7 +44,7 @@ int effect_read(const struct record *r, struct effect *ret)
 {
     struct reader rd = reader_of(r->key);
     unsigned kind = reader_u8(&rd);
-    uint64_t db = reader_uvarint(&rd);
+    uint64_t db = effect_convert_db(reader_uvarint(&rd));
 
     if (rd.bad || db > UINT32_MAX)
         return ERR_CORRUPT;

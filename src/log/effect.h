@@ -31,6 +31,13 @@ struct effect {
     struct slice value;
 };
 
+/* Converts a database number to its stored form, and back. The internal database is 256 in memory but is
+ * stored as 16, so database 16 is stored as 256. */
+static inline uint64_t effect_convert_db(uint64_t db)
+{
+    return db == 16 ? 256 : db == 256 ? 16 : db;
+}
+
 /* The kind's name ("KV_DEL"), NULL for an unknown number. */
 const char *effect_kind_name(unsigned kind);
 /* The level that introduced it, 0 for a number that nobody reads. */

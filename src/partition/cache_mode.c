@@ -127,11 +127,14 @@ static int switch_on(struct partition *p)
     return err;
 }
 
-void cache_begin_reset(struct batch_builder *b)
+void cache_begin_reset(const struct partition *p, struct batch_builder *b)
 {
+    /* A follower may have keys in a database that this replica has never used. */
+    uint32_t count = partitions_databases_max(p->ps);
+
     batch_begin(b, 0);
     b->base_sequence = CACHE_RESET;
-    for (uint32_t db = 0; db < KV_DATABASES; db++)
+    for (uint32_t db = 0; db < count; db++)
         add_effect(b, &(struct effect){.kind = EFFECT_KV_FLUSH, .db = db});
 }
 
@@ -161,7 +164,7 @@ int cache_append_empty_reset(struct partition *p, bool persist)
     struct batch_builder b = {0};
     int err;
 
-    cache_begin_reset(&b);
+    cache_begin_reset(p, &b);
     err = cache_append_reset(p, &b, persist);
     batch_builder_fini(&b);
     return err;

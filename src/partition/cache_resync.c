@@ -188,7 +188,7 @@ static int build_reset(struct partition *p, struct batch_builder *b)
     err = write_image(p, true, &image);
     if (err != 0)
         return err;
-    cache_begin_reset(b);
+    cache_begin_reset(p, b);
     err = read_image(p, &image, (struct key_visitor){add_to_reset, b});
     close(image.fd);
     return err;

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "kv/snapshot.h"
 #include "kv/change_hook.h"
@@ -251,6 +252,11 @@ void partitions_set_primary_mode(struct partitions *ps, bool on)
 bool partitions_in_primary_mode(const struct partitions *ps)
 {
     return ALOAD(&ps->primary_mode);
+}
+
+uint32_t partitions_databases_max(const struct partitions *ps)
+{
+    return log_store_level(ps->o.store) >= DATABASES_LEVEL ? KV_DATABASES : KV_DATABASES_BASE;
 }
 
 uint32_t partitions_key_count(const struct partitions *ps)

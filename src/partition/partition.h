@@ -72,6 +72,8 @@ void partitions_set_primary_mode(struct partitions *ps, bool on); /* any thread;
 bool partitions_in_primary_mode(const struct partitions *ps);
 /* Redis keys are spread over the first N partitions: all of them, or one in primary mode. */
 uint32_t partitions_key_count(const struct partitions *ps);
+/* The number of databases that the feature level allows. Any thread. */
+uint32_t partitions_databases_max(const struct partitions *ps);
 struct partition *partitions_get(struct partitions *ps, uint32_t index);
 uint32_t partition_index(const struct partition *p);
 

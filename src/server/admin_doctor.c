@@ -13,6 +13,7 @@
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
 #include "server/admin/admin.h"
+#include "server/hidden_databases.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
 #include "server/status/status.h"
@@ -355,9 +356,22 @@ static void check_shared(struct server *s, json_t *out)
     }
 }
 
+static void check_databases(struct server *s, json_t *out)
+{
+    struct hidden_databases hidden = hidden_databases_find(s);
+    char advice[80];
+
+    if (hidden.keys == 0)
+        return;
+    snprintf(advice, sizeof(advice), "raise %s to %u", hidden.option, hidden.needed);
+    find(out, "settings", WARN, advice, "keys in databases that clients cannot select: %llu",
+         (unsigned long long)hidden.keys);
+}
+
 static void check_settings(struct server *s, json_t *out)
 {
     check_shared(s, out);
+    check_databases(s, out);
     if (CONFIG_GET(s->config, log_fsync) == LOG_FSYNC_NEVER)
         find(out, "settings", WARN, "log.fsync: interval limits the data lost if all replicas lose power", "log.fsync is never");
     if (CONFIG_GET(s->config, security_allow_unauthenticated))

@@ -34,6 +34,7 @@ struct server_internal {
     const void *shared_root;
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
+    uint32_t databases_checked; /* atomic: the number of databases at the last hidden_databases_warn */
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */

@@ -39,6 +39,7 @@
 #include "server/api/api.h"
 #include "server/capture/capture.h"
 #include "server/events_push.h"
+#include "server/hidden_databases.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
 #include "server/monitor/monitor.h"
@@ -717,6 +718,7 @@ static void apply_config(void *arg)
         set_outbox_limits(s);
     if (s->partitions != NULL)
         partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
+    hidden_databases_warn(s);
     server_set_logins(s);
     server_set_timing(s);
 }
@@ -795,6 +797,7 @@ static int become_ready(struct server *s)
     }
     s->internal->recovery_us = clock_mono_us() - s->started_us;
     __atomic_store_n(&s->state, SERVER_READY, __ATOMIC_RELEASE);
+    hidden_databases_warn(s);
     diag_info("ready", "start_ms=%llu partitions=%u", (unsigned long long)(s->internal->recovery_us / 1000), partitions_count(s->partitions));
     return 0;
 }

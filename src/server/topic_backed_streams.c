@@ -44,7 +44,7 @@ static void forget_groups_and_leave(struct partition_guard *g, struct slice name
 {
     bool leads = partition_role(g->p) == PARTITION_LEADER && partition_state(g->p) == PARTITION_OPEN;
 
-    for (uint32_t db = 0; db < KV_DATABASES && leads; db++) {
+    for (uint32_t db = 0; db < KV_DATABASES && leads; db = kv_db_next(g->kv.kv, db)) {
         g->kv.db = db; /* SWAPDB may have moved them */
         kv_lent_forget(&g->kv, name, topic_id);
     }

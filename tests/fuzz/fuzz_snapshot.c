@@ -62,8 +62,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     /* Whatever was taken can be walked and counted. */
     kv_state_hash(kv);
     CHECK(!wrapped || size > 1 || err == 0);
-    for (int i = 0; i < KV_DB_COUNT; i++)
-        CHECK(table_is_sound(&kv->dbs[i].keys) && table_is_sound(&kv->dbs[i].expires));
+    for (uint32_t i = 0; i < KV_DB_COUNT; i++)
+        CHECK(table_is_sound(&kv_db_at(kv, i)->keys) && table_is_sound(&kv_db_at(kv, i)->expires));
     kv_free(kv);
     close(fd);
     buf_fini(&file);

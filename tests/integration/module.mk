@@ -86,6 +86,7 @@ integration_tests = \
 	%D%/resp/cache_mode_test.py \
 	%D%/resp/cdc_failover_test.py \
 	%D%/resp/cdc_test.py \
+	%D%/resp/databases_test.py \
 	%D%/resp/debugger_test.py \
 	%D%/resp/edge_cases_test.py \
 	%D%/resp/keyspace_test.py \

@@ -215,6 +215,7 @@ ROWS = {
     # No script runs here that could be too long: what is told of it follows.
     "resp.busy_reply_threshold": ("777ms", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "busy-reply-threshold")[1] == b"777"),
     "resp.script_max_time": ("200ms", lambda n: resp_refuses(n, "EVAL", HALF_A_SECOND, 0)),
+    "resp.databases": ("32", lambda n: Resp(n.ports["resp"]).pipeline([("SELECT", 31)]) == [b"OK"]),
     # A node alone has all its databases: cluster_resp_test.py looks for the effect.
     "resp.cluster_databases": ("4", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "cluster-databases")[1] == b"4"),
     # kafka/edge_cases_test.py looks for the effect.

@@ -18,6 +18,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/slowlog.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
 
@@ -248,6 +249,11 @@ static void get_protected(struct exec *x, char *text, size_t size)
 static void get_cluster(struct exec *x, char *text, size_t size)
 {
     snprintf(text, size, "%s", cluster_has_slots(x->w->front) ? "yes" : "no");
+}
+
+static void get_databases(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%u", databases_configured(x->w->front));
 }
 
 static void get_cluster_databases(struct exec *x, char *text, size_t size)

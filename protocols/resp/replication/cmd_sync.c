@@ -45,6 +45,7 @@ struct sync_job {
     struct resp_worker *w;
     int fd;
     uint32_t index, db;  /* the current partition and database */
+    uint32_t next_db;    /* the next one in use in that partition */
     int64_t selected;    /* the database last selected in the file; -1: none */
     struct kv_walk walk; /* over the names */
     bool listed;         /* the key list is complete */
@@ -182,6 +183,7 @@ static int export_some(struct sync_job *j)
         list_keys(j, &g.kv, until);
     else
         write_keys(j, &g.kv, until);
+    j->next_db = kv_db_next(g.kv.kv, j->db);
     return leave(j, &g, 1);
 }
 
@@ -191,7 +193,8 @@ static void next_database(struct sync_job *j)
     j->listed = false;
     j->at = 0;
     buf_clear(&j->names);
-    if (++j->db < KV_DATABASES)
+    j->db = j->next_db;
+    if (j->db < KV_DATABASES)
         return;
     j->db = 0;
     j->index++;

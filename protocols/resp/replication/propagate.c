@@ -377,7 +377,7 @@ static void note_changes(struct resp_front *f, const struct partition_guard *g)
                 feed_changed(f, e.db, reader_lslice(&r));
         } else if (e.kind == EFFECT_KV_RENAME) {
             struct reader r = reader_of(e.value);
-            uint32_t db = (uint32_t)reader_uvarint(&r);
+            uint32_t db = (uint32_t)effect_convert_db(reader_uvarint(&r));
 
             feed_changed(f, e.db, e.name);
             feed_changed(f, db, reader_slice(&r, reader_left(&r)));

@@ -100,7 +100,7 @@ static bool parse(struct args *w, struct topo_capture *c, struct buf *why)
         }
     }
     if (!read_number(database, KV_DATABASES - 1, &c->database))
-        return refuse(why, "--db must be a number from 0 to 15");
+        return refuse(why, "--db must be a number from 0 to 255");
     if (!read_number(value_max, VALUE_MAX_NEW, &c->value_max))
         return refuse(why, "--value-max must be a number of bytes from 0 to 131072");
     if (c->name.len == 0)
@@ -222,7 +222,7 @@ json_t *admin_cdc_enable(struct server *s, unsigned argc, const struct slice *ar
     if (!parse(&(struct args){argv, argc, 0}, &c, why))
         return NULL;
     if (c.database >= databases_count(s->resp))
-        return answer(refuse(why, "the cluster has no such database (resp.cluster_databases)"));
+        return answer(refuse(why, "no such database (see resp.databases, resp.cluster_databases)"));
     return answer(enable(s, &c, why));
 }
 

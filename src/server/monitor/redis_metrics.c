@@ -122,7 +122,7 @@ static void count_keys(struct partition *p, int64_t counts[KV_DATABASES][COLUMNS
     struct partition_guard g;
 
     partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    for (uint32_t db = 0; db < KV_DATABASES; db++) {
+    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(partition_kv(p), db)) {
         counts[db][KEYS] += (int64_t)kv_db_size(partition_kv(p), db);
         counts[db][EXPIRING] += (int64_t)kv_db_expires(partition_kv(p), db);
     }

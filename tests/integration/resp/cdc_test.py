@@ -312,7 +312,8 @@ def a_deleted_topic_begins_again_and_bad_captures_are_refused():
             ("topic exchange", "--match x --exchange amq.direct"),
             ("begins with amq.", "--match x --exchange amq.x"),
             ("no such virtual host", "--match x --exchange x --vhost none"),
-            ("0 to 15", "--match x --topic x --db 16"),
+            ("0 to 255", "--match x --topic x --db 256"),
+            ("no such database", "--match x --topic x --db 16"),
             ("0 to 131072", "--match x --topic x --value-max -1"),
         ):
             assert words in command_error(control, "GOMSG", "cdc", "enable", *options.split()), options

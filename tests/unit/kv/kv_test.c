@@ -15,7 +15,7 @@ static void bytes_come_back_to_zero(struct fixture *f)
     kv_stats(f->kv, &s);
     cr_assert_eq(s.keys, kv_db_size(f->kv, 0) + kv_db_size(f->kv, 1));
     cr_assert_eq(s.expires, kv_db_expires(f->kv, 0) + kv_db_expires(f->kv, 1));
-    for (f->c.db = 0; f->c.db < KV_DATABASES; f->c.db++)
+    for (f->c.db = 0; f->c.db < KV_DATABASES_BASE; f->c.db++)
         kv_db_flush(&f->c);
     f->c.db = 0;
     kv_stats(f->kv, &s);
@@ -42,8 +42,8 @@ static void run_model_once(uint64_t seed, const struct kv_options *options, unsi
     }
     model_compare(m, &f);
     for (int db = 0; db < 2; db++) {
-        cr_assert(table_is_sound(&f.kv->dbs[db].keys));
-        cr_assert(table_is_sound(&f.kv->dbs[db].expires));
+        cr_assert(table_is_sound(&kv_db_at(f.kv, db)->keys));
+        cr_assert(table_is_sound(&kv_db_at(f.kv, db)->expires));
     }
 
     other = kv_new(NULL);
@@ -661,7 +661,7 @@ Test(order, stays_sound)
             batch_begin(&f.batch, 0);
         }
         cr_assert_eq(kv_key_type(&f.c, S("z")), KV_NONE);
-        cr_assert_eq(f.kv->dbs[0].bytes, 0);
+        cr_assert_eq(kv_db_at(f.kv, 0)->bytes, 0);
         fixture_fini(&f);
     }
 }

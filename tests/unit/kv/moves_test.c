@@ -165,13 +165,13 @@ static void snapshot_and_load(struct world *w)
 static void check_byte_counts(struct kv *kv, struct rand *r)
 {
     for (uint32_t db = 0; db < DATABASES; db++) {
-        for (struct kv_entry *e; (e = table_random(&kv->dbs[db].keys, r)) != NULL;) {
+        for (struct kv_entry *e; (e = table_random(&kv_db_at(kv, db)->keys, r)) != NULL;) {
             struct kv_ref ref;
 
             kv_ref_find(kv, db, entry_key(e), &ref);
             kv_ref_remove(&ref);
         }
-        cr_assert_eq(kv->dbs[db].bytes, 0);
+        cr_assert_eq(kv_db_at(kv, db)->bytes, 0);
     }
     cr_assert_eq(kv->keys + kv->expires + kv->timed, 0);
 }
