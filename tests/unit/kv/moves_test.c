@@ -294,7 +294,7 @@ Test(moves, malformed_effects_are_corruption)
     const struct effect effects[] = {
         {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("")},
         {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\0k")},
-        {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\x11other")},
+        {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\x81\x02other")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\1")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\2\0v")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\1v")},
