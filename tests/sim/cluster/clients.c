@@ -3,6 +3,7 @@
 #include "world.h"
 
 enum { JUDGE_S = 60 };
+enum { DRAWN_KINDS = 4 }; /* the others run only by name */
 
 static const struct kind {
     const char *name;
@@ -14,6 +15,8 @@ static const struct kind {
     {"shuffles", NULL, shuffles_start, shuffles_join, shuffles_judge},
     {"backlogs", backlogs_make, backlogs_start, backlogs_join, backlogs_judge}, /* costly: only by name */
     {"cache", NULL, cache_start, cache_join, cache_judge}, /* keys may be lost: only by name */
+    {"primary-quorum", NULL, primary_start, primary_join, primary_judge},
+    {"primary-leader", NULL, primary_start, primary_join, primary_judge},
 };
 
 static unsigned wanted; /* bit i: kinds[i] */
@@ -37,7 +40,7 @@ uint64_t clients_done(void)
 
 void clients_start(void)
 {
-    wanted = 1 + (unsigned)sched_below((1u << (ARRAY_LEN(kinds) - 2)) - 1);
+    wanted = 1 + (unsigned)sched_below((1u << DRAWN_KINDS) - 1);
     for (unsigned i = 0; i < ARRAY_LEN(kinds); i++) {
         if (world.clients != NULL)
             wanted = (wanted & ~(1u << i)) | (unsigned)world_listed(world.clients, kinds[i].name) << i;

@@ -11,6 +11,7 @@
 #include "world.h"
 
 enum { PORT = 6379, TRIES = 5, LANES_MAX = 64 };
+enum { DIRECT = 0 }; /* the link of resp_connect; hosts start at 1 */
 
 struct resp {
     uint64_t timeout_ns;
@@ -144,6 +145,55 @@ enum outcome resp_call(struct resp *c, unsigned lane, redisReply **ret, char why
     CHECK(len > 0);
     outcome = call(c, lane, ret, why, command, (size_t)len);
     redisFreeCommand(command);
+    return outcome;
+}
+
+bool resp_connect(struct resp *c, unsigned host)
+{
+    link_close(c->link[DIRECT]);
+    return link_open(c->link[DIRECT], host, PORT, NULL, sched_now_ns() + c->timeout_ns);
+}
+
+static enum outcome direct_outcome(const redisReply *reply, const char *command)
+{
+    if (reply == NULL)
+        return UNSURE;
+    if (reply->type != REDIS_REPLY_ERROR)
+        return DONE;
+    if (starts(reply->str, "MOVED ") || starts(reply->str, "CLUSTERDOWN ") ||
+        !(refused(reply->str) || starts(reply->str, "EXECABORT ")))
+        world_fail("unexpected reply to %s: %s", command, reply->str);
+    return REFUSED;
+}
+
+enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *format, ...)
+{
+    uint64_t until = sched_now_ns() + c->timeout_ns;
+    struct link *l = c->link[DIRECT];
+    redisReply *reply = NULL;
+    enum outcome outcome;
+    char *command;
+    va_list ap;
+    int len;
+
+    if (ret != NULL)
+        *ret = NULL;
+    if (l->fd < 0)
+        return REFUSED;
+    va_start(ap, format);
+    len = redisvFormatCommand(&command, format, ap);
+    va_end(ap);
+    CHECK(len > 0);
+    if (link_send(l, command, (size_t)len, until))
+        reply = read_reply(l, until);
+    redisFreeCommand(command);
+    outcome = direct_outcome(reply, format);
+    if (outcome != DONE)
+        link_close(l);
+    if (outcome == DONE && ret != NULL)
+        *ret = reply;
+    else
+        freeReplyObject(reply);
     return outcome;
 }
 

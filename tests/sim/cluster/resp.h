@@ -18,6 +18,11 @@ const char *resp_tag(unsigned lane); /* keys of the lane contain it */
 /* format: as redisFormatCommand. *ret: owned by the caller, NULL unless DONE. why: of the others. */
 enum outcome resp_call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *format,
                        ...);
+/* Opens a new connection to a host, for resp_call_direct. */
+bool resp_connect(struct resp *c, unsigned host);
+/* Like resp_call, on that connection and without redirects or retries. Any outcome but DONE closes the
+ * connection, and further calls are REFUSED. `ret` may be NULL. */
+enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *format, ...);
 /* An administrator's verb on the machine itself: its JSON, owned by the caller; NULL: no answer. */
 char *resp_verb(const char *machine, const char *verb);
 

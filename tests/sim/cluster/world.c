@@ -41,12 +41,17 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--amqp.listen=10.0.0.%u:5672", m->host);
     argv[n++] = mem_printf("--cluster.total_partitions=%u", world.partitions);
     argv[n++] = mem_printf("--log.fsync=%s", world.fsync_always ? "always" : "interval");
-    if (world.clients != NULL && world_listed(world.clients, "cache"))
+    if (world_has_workload("cache"))
         argv[n++] = mem_strdup("--kv.persistence=none");
+    if (world_has_workload("primary-quorum") || world_has_workload("primary-leader")) {
+        argv[n++] = mem_strdup("--resp.mode=primary");
+        argv[n++] = mem_strdup("--resp.databases=256");
+    }
+    argv[n++] = mem_printf("--kv.ack=%s", world_has_workload("primary-leader") ? "leader" : "quorum");
     for (const char *const *fixed =
              (const char *const[]){"--http.listen=", "--cluster.secret=sim",
-                                   "--security.allow_unauthenticated=true", "--kv.ack=quorum",
-                                   "--node.threads=2", "--node.memory_limit=1GiB", "--log.segment_bytes=1MiB",
+                                   "--security.allow_unauthenticated=true", "--node.threads=2",
+                                   "--node.memory_limit=1GiB", "--log.segment_bytes=1MiB",
                                    "--kv.snapshot_log_bytes=1MiB", "--kv.snapshot_keep_bytes=1MiB",
                                    "--cluster.replace_after=5s", NULL};
          *fixed != NULL; fixed++)
@@ -157,6 +162,11 @@ bool world_listed(const char *list, const char *name)
             return true;
     }
     return false;
+}
+
+bool world_has_workload(const char *name)
+{
+    return world.clients != NULL && world_listed(world.clients, name);
 }
 
 void world_make(void)

@@ -62,6 +62,8 @@ extern struct world world;
 void world_make(void);
 /* Is the name in a list like world.faults? */
 bool world_listed(const char *list, const char *name);
+/* Whether --clients names this workload. */
+bool world_has_workload(const char *name);
 void world_end(void);
 /* One more machine with an empty disk, not started. */
 struct machine *world_add_machine(void);
