@@ -59,6 +59,10 @@ resp:
   # Number of databases available to SELECT on cluster nodes; Redis Cluster has one. Reloadable, the
   # same on all nodes
   cluster_databases: 1
+  # How a cluster serves Redis keys: cluster (sharded, as Redis Cluster), primary (one node leads
+  # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
+  # Reloadable, the same on all nodes
+  # mode: auto
   # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
 

@@ -132,7 +132,7 @@ EACH(topics, topo_topic, {
     buf_put_u8(b, 'T');
     buf_put_be64(b, o->id);
     buf_put(b, o->uuid, 16);
-    buf_put_be32(b, o->partitions);
+    buf_put_be32(b, o->partitions | (uint32_t)o->in_primary << 31);
     buf_put_be16(b, (uint16_t)o->replication_factor);
     buf_put_lslice(b, o->name);
     buf_put_lslice(b, o->configs);
@@ -501,6 +501,8 @@ static int decode_topic(struct topo_state *s, struct reader *r)
 
     memcpy(o.uuid, fixed(r, 16), 16);
     o.partitions = reader_be32(r);
+    o.in_primary = o.partitions >> 31;
+    o.partitions &= INT32_MAX;
     o.replication_factor = (int16_t)reader_be16(r);
     o.name = reader_lslice(r);
     o.configs = reader_lslice(r);

@@ -34,6 +34,8 @@ const char *topo_redis_stream_refusal(uint32_t level, const struct topo_topic *t
  * hash tag. */
 uint32_t topo_topic_home(const struct topo_topic *t, uint32_t index, uint32_t partitions)
 {
+    if (t->in_primary)
+        return 0;
     if (topo_is_redis_stream(t))
         return crc16_xmodem(t->name.data, t->name.len) % SLOTS * partitions / SLOTS;
     return (uint32_t)(((uint64_t)fnv1a32(t->name.data, t->name.len) + index) % MAX_OF(partitions, 1u));

@@ -1,5 +1,6 @@
 /* Applies topology commands for topics, producer id blocks and named cluster settings. */
 #include "base/err.h"
+#include "cluster/topology/key_layout.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue.h"
@@ -19,6 +20,7 @@ static void notify(struct topo_state *s, enum topology_change_kind kind, const s
 void topo_add_topic(struct topo_state *s, struct topo_topic *o)
 {
     o->id = s->v.next_id++;
+    o->in_primary = topo_is_redis_stream(o) && topo_key_layout(&s->v).primary;
     topo_insert_topic(s, o);
     notify(s, TOPO_TOPIC_CREATED, o);
 }
@@ -54,6 +56,8 @@ int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_
     }
     if (topo_redis_stream_refusal(s->v.level, &o, NULL) != NULL)
         return ERR_INVALID;
+    if (topo_is_redis_stream(&o) && topo_key_layout(&s->v).phase != LAYOUT_STABLE)
+        return ERR_BUSY;
     memcpy(o.uuid, uuid, sizeof(o.uuid));
     topo_add_topic(s, &o);
     ret->id = o.id;

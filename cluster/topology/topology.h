@@ -132,6 +132,7 @@ struct topo_topic {
     int16_t replication_factor; /* as asked */
     struct slice configs;       /* pairs: lslice name, lslice value; sorted by name */
     struct slice inherited;     /* pairs: its defaults on this node (topic_defaults.h); not stored */
+    bool in_primary;            /* it backs a Redis stream in primary mode, so it is in partition 0 */
     bool spared;                /* those may keep its records longer than the options do, never less long */
 };
 struct slice topo_pairs_get(struct slice pairs, struct slice key); /* SLICE_NONE: not among them */

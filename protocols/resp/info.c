@@ -11,6 +11,7 @@
 #include "config/config.h"
 #include "kv/snapshot.h"
 #include "partition/cache_mode.h"
+#include "partition/key_transfer.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
@@ -429,7 +430,7 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
         changes += (uint64_t)(info.log_end - MAX_OF(info.snapshot_start, info.log_start));
         bytes += info.log_bytes;
     }
-    field(b, "loading", !partitions_ready(f->o.partitions));
+    field(b, "loading", !partitions_ready(f->o.partitions) || partitions_keys_frozen(f->o.partitions));
     field(b, "async_loading", 0);
     field(b, "rdb_changes_since_last_save", changes);
     field(b, "rdb_bgsave_in_progress", save.running || save.scheduled || (ks->snapshots != 0 && !rewrite.running));
@@ -677,7 +678,8 @@ void cmd_info(struct exec *x)
 
     for (size_t i = 0; i < ARRAY_LEN(sections); i++)
         walks = walks || ((sections[i].in & WALKS) && wanted(x, &sections[i]));
-    if (walks && partitions_ready(x->w->front->o.partitions) && !exec_each_partition(x, 0, add_keyspace, &ks)) {
+    if (walks && partitions_ready(x->w->front->o.partitions) && !partitions_keys_frozen(x->w->front->o.partitions) &&
+        !exec_each_partition(x, 0, add_keyspace, &ks)) {
         if (x->outcome != EXEC_DONE)
             return;
         /* A partition that is out of service is no reason to say nothing of the others. */

@@ -8,6 +8,8 @@ libresp_a_SOURCES = \
 	%D%/acl/acl_rules.h \
 	%D%/admin.h \
 	%D%/arguments.c \
+	%D%/mode_change.c \
+	%D%/mode_change.h \
 	%D%/offload.c \
 	%D%/offload.h \
 	%D%/scripting/nested_loop.c \

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "partition/key_transfer.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
@@ -120,6 +121,14 @@ static bool refuse_no_replicas(struct exec *x)
     return true;
 }
 
+/* The change of the mode waits for a running script, so it must be possible to kill it. */
+static bool allowed_while_frozen(const struct command *c)
+{
+    if (c->id == COMMAND_EXEC || c->id == COMMAND_WATCH || c->id == COMMAND_PSYNC)
+        return false;
+    return (c->flags & CMD_LOADING) || c->id == COMMAND_SCRIPT_KILL || c->id == COMMAND_FUNCTION_KILL;
+}
+
 bool exec_refuse(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -131,6 +140,10 @@ bool exec_refuse(struct exec *x)
     if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
         return true;
     if (GM_UNLIKELY(!partitions_ready(f->o.partitions)) && !(c->flags & CMD_LOADING)) {
+        reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
+        return true;
+    }
+    if (GM_UNLIKELY(partitions_keys_frozen(f->o.partitions)) && !allowed_while_frozen(c)) {
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
         return true;
     }

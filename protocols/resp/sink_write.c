@@ -5,6 +5,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "kv/stream_topic_backed.h"
 #include "kv/change_hook.h"
+#include "partition/key_transfer.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/admin/write_blockers.h"
@@ -13,7 +14,7 @@
 
 bool key_write_may_begin(const struct resp_front *f)
 {
-    return !pause_is_requested(f) && !busy_is_on(f);
+    return !pause_is_requested(f) && !busy_is_on(f) && !partitions_keys_frozen(f->o.partitions);
 }
 
 uint32_t key_write_database(const struct resp_front *f)

@@ -441,7 +441,7 @@ int partition_enter(struct partition *p, uint32_t db, struct partition_park *par
     err = partition_lock_worker(p, db, park);
     if (GM_UNLIKELY(err != 0))
         return err;
-    err = partition_admit(p, park);
+    err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_admit(p, park);
     if (GM_UNLIKELY(err != 0)) {
         partition_unlock(p);
         return err;
@@ -484,7 +484,7 @@ static int enter_reader(struct partition *p, uint32_t db, bool check, struct par
         return err;
     err = refusal(p);
     if (err == 0 && check)
-        err = partition_stale_refusal(p);
+        err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_stale_refusal(p);
     if (err != 0) {
         partition_unlock(p);
         return err;

@@ -265,6 +265,13 @@ static inline int partition_admit(struct partition *p, struct partition_park *pa
 
     return GM_LIKELY(odd == 0) ? 0 : partition_admit_slow(p, park);
 }
+/* Whether clients must stay out of this database (partitions_freeze_keys). Under the lock. */
+static inline bool partition_is_frozen(const struct partition *p, uint32_t db)
+{
+    uint32_t off = __atomic_load_n(&p->ps->expiry_off, __ATOMIC_ACQUIRE);
+
+    return GM_UNLIKELY((off & (EXPIRY_FROZEN | EXPIRY_SCRIPT | EXPIRY_EXEC)) == EXPIRY_FROZEN) && db < KV_DATABASES;
+}
 /* This node appends to the partition's logs by itself. Under the lock it stands still. */
 static inline bool partition_writes(const struct partition *p)
 {
@@ -273,7 +280,7 @@ static inline bool partition_writes(const struct partition *p)
 /* Upkeep changes no key. Looked at under the lock. */
 static inline bool partition_keys_rest(const struct partition *p)
 {
-    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC) || p->reserved;
+    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC | EXPIRY_FROZEN) || p->reserved;
 }
 int partition_stale_refusal(const struct partition *p);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */

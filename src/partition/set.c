@@ -29,7 +29,7 @@ int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t
             err = partition_lock_worker(p, db, park);
         if (err != 0)
             break;
-        err = partition_admit(p, park);
+        err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_admit(p, park);
         if (err != 0) {
             partition_unlock(p);
             break;

@@ -12,6 +12,7 @@
 #include "cluster/topology/stream_queue.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "server/admin/admin.h"
+#include "server/layout/layout.h"
 #include "server/status/status.h"
 #include "server/api/api.h"
 #include "server/capture/capture.h"
@@ -58,6 +59,7 @@ static const struct verb {
     {{"groups", "reset"}, 2, 256, true, false, admin_groups_reset},
     {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
     {{"groups"}, 0, 0, false, false, admin_groups},
+    {{"keys", "mode"}, 0, 0, false, false, admin_keys_mode},
     {{"keys", "sink"}, 1, 2, true, false, admin_keys_sink},
     {{"keys", "unsink"}, 1, 1, true, false, admin_keys_unsink},
     {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},

@@ -16,6 +16,7 @@
 #include "server/hidden_databases.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
+#include "server/layout/layout.h"
 #include "server/status/status.h"
 
 enum level { OK, WARN, BAD };
@@ -380,6 +381,20 @@ static void check_settings(struct server *s, json_t *out)
         find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster");
 }
 
+static void check_key_layout(struct server *s, json_t *out)
+{
+    json_t *mode = admin_keys_mode(s, 0, NULL, NULL);
+    const char *reason = json_string_value(json_object_get(mode, "reason"));
+    struct buf hidden = {0};
+
+    if (reason[0] != '\0')
+        find(out, "settings", WARN, "remove the cause, or set resp.mode back", "resp.mode is not applied: %s", reason);
+    if (layout_find_hidden(s, &hidden))
+        find(out, "settings", WARN, LAYOUT_HIDDEN_ADVICE, "%.*s", (int)hidden.len, (const char *)hidden.data);
+    buf_fini(&hidden);
+    json_decref(mode);
+}
+
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     json_t *out = json_array();
@@ -398,5 +413,6 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     check_settings(s, out);
+    check_key_layout(s, out);
     return out;
 }

@@ -33,6 +33,7 @@
 #include "server/capture/capture.h"
 #include "server/events_push.h"
 #include "server/internal.h"
+#include "server/layout/layout.h"
 #include "server/notify.h"
 #include "server/snapshot_thresholds.h"
 
@@ -270,6 +271,7 @@ void server_cluster_published(void *arg)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
+    layout_refresh(s);
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))

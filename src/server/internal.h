@@ -25,7 +25,7 @@ struct server_internal {
     int news_fd;             /* eventfd: the topology's phase changed */
     bool cluster_known;      /* the main thread's: the logs have their cluster id */
     bool recovering, recovery_over, member_of_cluster, served;
-    bool told_ready; /* the main thread's: systemd heard READY=1 */
+    bool logged_ready, told_ready; /* the main thread's: systemd heard READY=1 */
     /* the control worker's: what it tells of this node's condition */
     const void *spared_nodes, *spared_table; /* spare_full_nodes; compared only */
     bool disk_full;

@@ -28,6 +28,9 @@ libserver_a_SOURCES += \
 	%D%/common/engine_budgets.c %D%/common/engine_budgets.h %D%/common/context.c %D%/common/context.h \
 	%D%/common/json.c %D%/common/system_limits.c %D%/common/system_limits.h
 libserver_a_SOURCES += \
+	%D%/layout/coordinator.c %D%/layout/copy.c %D%/layout/layout.c %D%/layout/layout.h %D%/layout/participant.c \
+	%D%/layout/preconditions.c %D%/layout/private.h %D%/layout/report.c %D%/layout/request.c
+libserver_a_SOURCES += \
 	%D%/monitor/collector.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
 	%D%/monitor/render.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
 libserver_a_SOURCES += \

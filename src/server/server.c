@@ -42,6 +42,7 @@
 #include "server/hidden_databases.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
+#include "server/layout/layout.h"
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
@@ -409,6 +410,8 @@ static bool server_is_ready(struct server *s, const char **ret_state)
         *ret_state = WITHOUT_MAJORITY;
     else if (is_about_to_lead(s))
         *ret_state = "about to lead its partitions";
+    else if (layout_delays_startup(s))
+        *ret_state = "applying resp.mode";
     else
         return true;
     return false;
@@ -598,7 +601,6 @@ static int open_engines(struct server *s)
     }
     server_set_snapshot_sizes(s);
     partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
-    partitions_set_primary_mode(s->partitions, CONFIG_GET(s->config, resp_mode) == CONFIG_RESP_PRIMARY);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_init_redis_streams(s);
     return 0;
@@ -681,6 +683,7 @@ static int open_fronts(struct server *s)
     node_queries_register(s->queries, API_QUERY_CONSOLE, console_report);
     node_queries_register(s->queries, API_QUERY_SINKS, sinks_report);
     s->sinks = sinks_new(s);
+    layout_open(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
     err = resp_front_new(&resp, &s->resp);
@@ -719,6 +722,7 @@ static void apply_config(void *arg)
     if (s->partitions != NULL)
         partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     hidden_databases_warn(s);
+    layout_refresh(s);
     server_set_logins(s);
     server_set_timing(s);
 }
@@ -769,6 +773,15 @@ static void lead_alone(struct server *s)
     topology_unpin(s->topology);
 }
 
+/* A standalone node serves Redis once it has logged this. */
+static void log_ready(struct server *s)
+{
+    if (s->internal->logged_ready || (!server_is_clustered(s) && layout_delays_startup(s)))
+        return;
+    s->internal->logged_ready = true;
+    diag_info("ready", "start_ms=%llu partitions=%u", (unsigned long long)(s->internal->recovery_us / 1000), partitions_count(s->partitions));
+}
+
 /* Recovered, and the view is as new as this start: only then is what the topology does not know really gone. */
 static int become_ready(struct server *s)
 {
@@ -787,6 +800,7 @@ static int become_ready(struct server *s)
         err = on_first_worker(s, open_kafka_and_amqp);
     if (err < 0)
         return err;
+    layout_start(s);
     relays_start(s->internal->relays);
     server_events_start(s);
     sinks_start(s->sinks);
@@ -798,7 +812,7 @@ static int become_ready(struct server *s)
     s->internal->recovery_us = clock_mono_us() - s->started_us;
     __atomic_store_n(&s->state, SERVER_READY, __ATOMIC_RELEASE);
     hidden_databases_warn(s);
-    diag_info("ready", "start_ms=%llu partitions=%u", (unsigned long long)(s->internal->recovery_us / 1000), partitions_count(s->partitions));
+    log_ready(s);
     return 0;
 }
 
@@ -813,6 +827,7 @@ static bool tell_ready(struct server *s)
         return true;
     if (!server_is_ready(s, &state))
         return false;
+    log_ready(s);
     s->internal->told_ready = true;
     notify_send("READY=1\nSTATUS=serving");
     return true;
@@ -967,6 +982,7 @@ static void stop(struct server *s)
     monitor_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    layout_stop(s);
     node_queries_stop(s->queries);
     server_policies_stop(s->internal->policies);
     captures_stop(s);
@@ -1003,6 +1019,7 @@ static void stop(struct server *s)
     if (s->streams != NULL)
         stream_table_free(s->streams);
     partitions_free(s->partitions);
+    layout_free(s);
     captures_free(s);
     if (s->logs != NULL)
         log_store_close(s->logs);

@@ -15,14 +15,15 @@ static int classify_topic(void *arg, const struct stream_place *place)
 {
     struct server *s = arg;
     const struct topo_topic *t;
-    bool has_ids;
+    bool has_ids, misplaced;
 
     if (!topo_may_be_redis_stream(place->topic))
         return 0;
     t = topo_topic_find(topology_pin(s->topology), place->topic);
     has_ids = topo_is_redis_stream(t) && t->id == place->topic_id;
+    misplaced = has_ids && place->partition != topo_topic_home(t, 0, partitions_count(s->partitions));
     topology_unpin(s->topology);
-    if (has_ids && place->partition != placement_of_key(place->topic, partitions_count(s->partitions)))
+    if (misplaced)
         return ERR_MISMATCH;
     return has_ids;
 }

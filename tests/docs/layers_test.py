@@ -80,6 +80,7 @@ PUBLIC = {
     "src/server/status": "kafka_groups node_query status",
     "src/server/sink": "sink",
     "src/server/capture": "capture",
+    "src/server/layout": "layout",
     "src/server/monitor": "monitor",
     "src/server/admin": "admin",
     "src/server/api": "api",

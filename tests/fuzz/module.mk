@@ -212,3 +212,13 @@ fuzz_rdb_LDADD = librdb.a libbase.a $(JEMALLOC_LIBS)
 EXTRA_DIST += \
 	%D%/corpus/rdb/compressed %D%/corpus/rdb/file %D%/corpus/rdb/giant %D%/corpus/rdb/hash %D%/corpus/rdb/intset %D%/corpus/rdb/listpack \
 	%D%/corpus/rdb/quicklist %D%/corpus/rdb/scores %D%/corpus/rdb/stream %D%/corpus/rdb/ziplist %D%/corpus/rdb/zipmap
+
+check_PROGRAMS += fuzz-key_layout
+if !FUZZ
+TESTS += fuzz-key_layout
+endif
+fuzz_key_layout_SOURCES = %D%/fuzz_key_layout.c $(FUZZ_MAIN)
+fuzz_key_layout_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"key_layout\"
+fuzz_key_layout_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_key_layout_LDADD = $(fuzz_kafka_request_LDADD)
+EXTRA_DIST += %D%/corpus/key_layout/failed

@@ -294,6 +294,7 @@ def started(node):
 OF_LOGINS = ["kafka.max_reauth"] + ["security." + name for name in (
     "allow_unauthenticated", "trust_loopback", "login_timeout", "max_pending_logins", "login_failure_rate", "max_user_connections")]
 OF_METRICS = ["http.metrics_objects"]  # ops/metrics_test.py
+OF_THE_LAYOUT = ["resp.mode"]  # resp/mode_change_test.py
 OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
 # ops/budgets_test.py, ops/noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
@@ -304,7 +305,7 @@ OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memor
 def every_option_that_can_be_changed_has_a_row():
     with open(os.path.join(TOP, "src", "config", "options.def")) as f:
         table = re.findall(r"^OPTION\((\w+), (\w+), [^\n]* (?:RELOAD|SHARED), ", f.read(), re.M)
-    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_DEAD_LETTERS, *OF_BUDGETS, *OF_THE_CLEANER]) == sorted("%s.%s" % o for o in table)
+    assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_DEAD_LETTERS, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
 
 
 def each_is_followed_when_gomsgctl_sets_it():

@@ -14,6 +14,7 @@ from local_cluster import Cluster, healthy
 from node import PATIENCE, Node, eventually
 from node_state import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
+from redis_mode import await_mode, await_phase, change_mode
 from replicated_keys import UNKNOWN
 from replicated_keys import Client as KeyClient
 from runner import named, run_tests
@@ -96,6 +97,27 @@ def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
             assert largest(member)["log_bytes"] > 64 * MIB
 
 
+def moves_to_primary_mode(release):
+    with Node("--cluster.total_partitions=8", "--resp.mode=primary") as node:
+        unpack(release, "one-killed", [node])
+        await_mode([node.start()], "primary")
+        check([node])
+
+
+def primary_mode_waits_for_the_last_node():
+    with Cluster(3, "--resp.mode=primary", start=False) as c:
+        unpack(HERE / "88918cd1", "three-stopped", c.members)
+        for member in c.members[:2]:
+            member.begin()
+        eventually(c.members[0].is_ready, 30)
+        assert "newer version" in await_phase(c.members[0], "refused")["reason"]
+        eventually(c.members[2].begin().is_ready, 30)
+        await_mode(c.members, "primary")
+        change_mode(c.members, "cluster")
+        healthy(c)
+        check(c.members)
+
+
 def test_of(opens, release, name):
     return named(f"{release.name}_{name}", opens, release, name)
 
@@ -107,7 +129,9 @@ run_tests(
         for release in RELEASES
         for name in ("one-stopped", "one-killed", "three-stopped", "three-killed")
     ]
+    + [named(f"{release.name}_to_primary_mode", moves_to_primary_mode, release) for release in RELEASES]
     + [
+        primary_mode_waits_for_the_last_node,
         defaults_of_topics_wait_for_the_last_node_of_level_6,
         an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory,
         an_upgraded_cluster_keeps_the_fixed_snapshot_sizes,

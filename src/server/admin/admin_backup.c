@@ -16,6 +16,7 @@
 #include "base/rand.h"
 #include "base/service_thread.h"
 #include "cluster/backup/protocol.h"
+#include "partition/key_transfer.h"
 #include "server/admin/backup_point.h"
 
 #define BACKUPS_MAGIC 0x42414b53u
@@ -227,6 +228,8 @@ static int step_hold(const struct step_call *c)
 
 static int step_cut(const struct step_call *c)
 {
+    if (partitions_keys_frozen(c->backups->server->partitions))
+        return refuse(c->answer, ERR_BUSY, "resp.mode is being changed");
     return backup_point_advance(c->session->cut, c->answer);
 }
 

@@ -23,6 +23,13 @@ void captures_start(struct server *s); /* the node is ready */
 void captures_stop(struct server *s);  /* while the topology still runs */
 void captures_free(struct server *s);  /* after the last partition access */
 
+/* For a change of the key layout. Any thread. */
+void captures_set_offset_base(struct server *s, uint64_t base);
+/* Identifies the initial snapshots that a partition has completed. Keys may move only between partitions in
+ * the same state, and not in this one: */
+#define CAPTURE_SNAPSHOT_RUNNING UINT64_MAX
+uint64_t captures_snapshot_state(struct server *s, const struct partition_guard *g);
+
 admin_handler admin_cdc_enable, admin_cdc_list, admin_cdc_disable;
 
 #endif

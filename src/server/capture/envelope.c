@@ -47,7 +47,8 @@ static void put_source(struct buf *out, const struct change *ch)
     buf_put_str(out, ",\"event\":\"");
     buf_put_str(out, ch->event);
     put_number(out, "\",\"partition\":", partition_index(g->p));
-    put_number(out, ",\"offset\":", log_end(g->main));
+    put_number(out, ",\"offset\":",
+               log_end(g->main) + (int64_t)__atomic_load_n(&ch->tap->all->offset_base, __ATOMIC_RELAXED));
     put_number(out, ",\"ordinal\":", ch->tap->ordinal);
     buf_put_u8(out, '}');
 }

@@ -12,7 +12,9 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/crc32c.h"
 #include "base/mem.h"
+#include "partition/key_transfer.h"
 #include "server/capture/private.h"
 
 #define PROGRESS_KEY SLICE_LIT("captures")
@@ -46,6 +48,7 @@ struct capture_snapshot {
     uint32_t index;
     enum { IDLE, COLLECTING, EMITTING } phase;
     struct stamp stamp;
+    bool primary_mode; /* when the names were collected */
     uint64_t scan;
     struct buf names;     /* lslices */
     struct slice *sorted; /* owned; they borrow from `names` */
@@ -150,6 +153,28 @@ uint32_t capture_snapshot_count(struct captures *all, const struct capture *c, u
         (void)partition_leave(&g);
     }
     return done;
+}
+
+uint64_t captures_snapshot_state(struct server *s, const struct partition_guard *g)
+{
+    struct capture_set *set = capture_set_ref(s->captures);
+    bool running = false;
+    uint32_t digest = 0;
+
+    for (const struct capture *c = set->all; c < set->all + set->count; c++) {
+        struct progress progress;
+        uint64_t topic_id;
+        uint8_t id[8];
+
+        (void)find_topic(s, c, &topic_id);
+        progress = read_progress(g->kv.kv, c->spec.id, topic_id);
+        running |= progress.begun && !progress.done;
+        be64_put(id, c->spec.id);
+        if (progress.done)
+            digest = crc32c(digest, id, sizeof(id));
+    }
+    capture_set_unref(set);
+    return running ? CAPTURE_SNAPSHOT_RUNNING : digest;
 }
 
 static bool is_led_here(const struct partition *p)
@@ -356,6 +381,7 @@ static bool choose_partition(struct capture_snapshot *s, uint64_t topic_id)
         s->stamp = stamp_of(p, topic_id);
         if (is_led_here(p) && partition_quorum_ok(p) && !stamp_is(s->stamp, s->done[s->index])) {
             s->phase = COLLECTING;
+            s->primary_mode = partitions_in_primary_mode(ps);
             return true;
         }
     }
@@ -370,6 +396,11 @@ static enum capture_pace step_locked(struct capture_snapshot *s, struct partitio
     struct progress progress = read_progress(g->kv.kv, s->id, topic_id);
     size_t room;
 
+    if (partitions_keys_frozen(s->all->server->partitions) ||
+        s->primary_mode != partitions_in_primary_mode(s->all->server->partitions)) {
+        reset(s);
+        return CAPTURE_IDLE;
+    }
     if (c == NULL || !is_led_here(g->p) || !stamp_is(s->stamp, stamp_of(g->p, topic_id))) {
         reset(s);
         return CAPTURE_WAIT;

@@ -288,6 +288,11 @@ int captures_open(struct server *s)
     return 0;
 }
 
+void captures_set_offset_base(struct server *s, uint64_t base)
+{
+    __atomic_store_n(&s->captures->offset_base, base, __ATOMIC_RELAXED);
+}
+
 void captures_start(struct server *s)
 {
     struct captures *all = s->captures;

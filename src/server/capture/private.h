@@ -38,6 +38,7 @@ struct capture_set {
 };
 
 struct captures {
+    uint64_t offset_base; /* atomic; see struct key_layout */
     struct partition_tapper tapper;
     struct server *server;     /* borrowed */
     struct capture_tap **taps; /* owned; per partition, under its lock; NULL until used */

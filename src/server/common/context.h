@@ -65,6 +65,7 @@ struct server {
     struct admin *admin;
     struct policy_cache *policy_cache; /* atomic; NULL while a request uses it */
     struct captures *captures;         /* atomic */
+    struct layout *layout;
     struct monitor *monitor;
     struct node_queries *queries;
     struct sinks *sinks;

@@ -474,7 +474,7 @@ static int enter_outbox(struct relay_task *task, struct partition_guard *g)
 
     task->park.worker = task->relay->worker;
     task->park.retry = unparked;
-    return partition_enter(p, 0, partition_is_reserved(p) ? &task->park : NULL, g);
+    return partition_enter(p, KV_DB_INTERNAL, partition_is_reserved(p) ? &task->park : NULL, g);
 }
 
 static void run_outbox_task(struct relay_task *task)

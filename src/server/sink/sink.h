@@ -28,6 +28,10 @@ int sinks_report(struct server *s, struct reader *question, struct buf *out);
 
 bool topic_is_sink(const struct topology *v, struct slice name); /* any thread */
 
+/* For a change of the key layout. `e` is from a snapshot of the internal database of `source`. Appends the
+ * value that the effect must have in the partitions that receive its keys, if they need it. Any thread. */
+void sink_export_marks(const struct effect *e, uint32_t source, struct buf *out);
+
 admin_handler admin_keys_sink, admin_keys_unsink, admin_keys_sinks, admin_keys_lag;
 
 #endif

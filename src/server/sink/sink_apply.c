@@ -24,6 +24,7 @@ struct applying {
     struct io_timer next;
     struct partition_park park;
     struct log_commit commit;
+    struct sink_mark primary_mark; /* as of this step */
     uint32_t truncations;
     int32_t epoch; /* like `truncations`, as of the first step */
     bool begun;
@@ -81,6 +82,19 @@ static void count(const struct applying *a, const struct sink_item *item, int64_
                sink_fault_text(item->fault));
 }
 
+/* A change of the key layout can interrupt a window that only some partitions have applied. */
+static bool applied_in_other_layout(const struct applying *a, struct kv_ctx kv, const struct sink_item *item)
+{
+    const struct sink_batch_head *h = &a->head;
+    uint32_t shard;
+
+    if (!h->primary || item->fault != SINK_OK)
+        return !sink_mark_before(a->primary_mark, item->mark);
+    kv.db = KV_DB_INTERNAL;
+    shard = placement_of_key(item->write.key, partitions_count(a->all->server->partitions));
+    return !sink_mark_before(sink_store_shard_mark(&kv, h->topic_id, h->index, shard), item->mark);
+}
+
 /* Stops before a record that cannot be applied yet. */
 static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *mark,
                        struct sink_counts *counts)
@@ -95,6 +109,8 @@ static int apply_items(struct applying *a, struct kv_ctx *kv, struct sink_mark *
         if (!sink_item_get(&a->rest, &item))
             return ERR_MALFORMED;
         if (!sink_mark_before(*mark, item.mark))
+            continue;
+        if (applied_in_other_layout(a, *kv, &item))
             continue;
         if (item.fault == SINK_OK) {
             int err = key_write_apply(a->all->server->resp, kv, &item.write);
@@ -113,7 +129,7 @@ static int apply_locked(struct applying *a, struct partition_guard *g)
 {
     const struct sink_batch_head *h = &a->head;
     struct resp_front *resp = a->all->server->resp;
-    struct sink_mark before = sink_store_mark(&g->kv, h->topic_id, h->index), mark = before;
+    struct sink_mark before = sink_store_mark(&g->kv, h->topic_id, h->index, h->primary), mark = before;
     struct sink_counts was = sink_store_counts(&g->kv, h->topic_id), counts = was;
     int err;
 
@@ -127,11 +143,14 @@ static int apply_locked(struct applying *a, struct partition_guard *g)
         return ERR_NO_REPLICAS;
     if (!key_write_may_begin(resp))
         return ERR_READ_ONLY;
+    if (h->primary != partitions_in_primary_mode(a->all->server->partitions))
+        return ERR_AGAIN;
+    a->primary_mark = sink_store_mark(&g->kv, h->topic_id, h->index, true);
     g->kv.db = key_write_database(resp);
     err = apply_items(a, &g->kv, &mark, &counts);
     g->kv.db = KV_DB_INTERNAL;
     if (sink_mark_before(before, mark)) {
-        sink_store_set_mark(&g->kv, h->topic_id, h->index, mark);
+        sink_store_set_mark(&g->kv, h->topic_id, h->index, h->primary, mark);
         sink_store_set_counts(&g->kv, h->topic_id, h->topic, &counts);
         __atomic_fetch_add(&a->all->metrics.applied, counts.applied - was.applied, __ATOMIC_RELAXED);
         __atomic_fetch_add(&a->all->metrics.skipped, counts.skipped - was.skipped, __ATOMIC_RELAXED);

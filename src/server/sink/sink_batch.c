@@ -67,12 +67,13 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
 static void add_item(struct window *w, const struct sink_item *item)
 {
     const struct key_write *write = &item->write;
-    uint32_t to =
-        write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->key_partitions);
+    uint32_t shard =
+        write->key.data == NULL ? w->head.partition : placement_of_key(write->key, w->partitions);
+    uint32_t to = w->head.primary ? PRIMARY_PARTITION : shard;
     struct buf *out = &w->batches[to];
 
     if (out->len == 0) {
-        buf_put_be32(out, to);
+        buf_put_be32(out, w->head.primary ? SINK_TO_PRIMARY : to);
         buf_put_be64(out, w->head.topic_id);
         buf_put_lslice(out, w->head.topic);
         buf_put_be32(out, w->head.index);
@@ -93,6 +94,9 @@ static void add_item(struct window *w, const struct sink_item *item)
 bool sink_batch_head_get(struct reader *r, struct sink_batch_head *ret)
 {
     ret->partition = reader_be32(r);
+    ret->primary = ret->partition == SINK_TO_PRIMARY;
+    if (ret->primary)
+        ret->partition = PRIMARY_PARTITION;
     ret->topic_id = reader_be64(r);
     ret->topic = reader_lslice(r);
     ret->index = reader_be32(r);

@@ -95,9 +95,12 @@ struct sink_progress {
     uint64_t lost;         /* offsets deleted by retention before being read */
 };
 
-struct sink_mark sink_store_mark(struct kv_ctx *c, uint64_t topic_id,
-                                 uint32_t index); /* of the last record */
-void sink_store_set_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, struct sink_mark mark);
+/* The last record that was applied in one key layout. */
+struct sink_mark sink_store_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, bool primary);
+void sink_store_set_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, bool primary,
+                         struct sink_mark mark);
+/* In the primary partition: the mark that `shard` had when its keys moved here. */
+struct sink_mark sink_store_shard_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, uint32_t shard);
 struct sink_counts sink_store_counts(struct kv_ctx *c, uint64_t topic_id);
 void sink_store_set_counts(struct kv_ctx *c, uint64_t topic_id, struct slice topic,
                            const struct sink_counts *counts);
@@ -115,12 +118,15 @@ void sink_store_sweep(struct kv_ctx *c, const struct topology *v); /* erases del
  *   varint epoch | uvarint offset | u8 fault; without one: u8 op | u8 has a field | uvarint ttl |
  *   lslices key, field, value
  *
- * An empty response is sent once the whole batch is committed. */
+ * The partition is SINK_TO_PRIMARY in primary mode. An empty response is sent once the whole batch is
+ * committed. */
+#define SINK_TO_PRIMARY 0x80000000u
 struct sink_batch_head {
     uint32_t partition;
     uint64_t topic_id;
     struct slice topic;
     uint32_t index;
+    bool primary; /* the layout that the records were routed by */
 };
 struct sink_item {
     struct sink_mark mark;
@@ -134,7 +140,7 @@ struct window {
     /* input */
     struct sink_batch_head head; /* head.partition hosts the topic partition */
     struct slice pattern;
-    uint32_t partitions, key_partitions;
+    uint32_t partitions;
     struct sink_progress progress; /* advanced past the window */
     /* output */
     struct buf *batches; /* owned, by partition; empty: none */

@@ -2,6 +2,8 @@
  *
  *   "sinks"                 be64 topic id -> lslice topic | uvarints: struct sink_counts
  *   "sink:" be64 topic id   'm' be32 topic partition -> varints epoch, offset: the mark
+ *                           'M' be32 topic partition -> the same for primary mode
+ *                           's' be32 topic partition | be32 shard -> in partition 0: a copy of a shard's 'm'
  *                           'p' be32 topic partition -> varints epoch, offset | uvarint lost: progress
  *
  * The state lives as long as the topic, so a re-enabled sink applies no record twice. */
@@ -10,7 +12,7 @@
 #define INDEX SLICE_LIT("sinks")
 
 struct names {
-    uint8_t bytes[18];
+    uint8_t bytes[22];
     struct slice key, id, field;
 };
 
@@ -54,24 +56,62 @@ static void put_mark(struct buf *out, struct sink_mark mark)
     buf_put_varint(out, mark.offset);
 }
 
-struct sink_mark sink_store_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index)
+struct sink_mark sink_store_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, bool primary)
 {
     struct names n;
     struct reader r;
 
-    name(&n, topic_id, 'm', index);
+    name(&n, topic_id, primary ? 'M' : 'm', index);
     r = load(c, n.key, n.field);
     return get_mark(&r);
 }
 
-void sink_store_set_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, struct sink_mark mark)
+void sink_store_set_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, bool primary,
+                         struct sink_mark mark)
 {
     struct buf value = {0};
     struct names n;
 
-    name(&n, topic_id, 'm', index);
+    name(&n, topic_id, primary ? 'M' : 'm', index);
     put_mark(&value, mark);
     save_take(c, n.key, n.field, &value);
+}
+
+static void name_shard_mark(struct names *n, uint64_t topic_id, uint32_t index, uint32_t shard)
+{
+    name(n, topic_id, 's', index);
+    be32_put(n->bytes + 18, shard);
+    n->field.len += 4;
+}
+
+struct sink_mark sink_store_shard_mark(struct kv_ctx *c, uint64_t topic_id, uint32_t index, uint32_t shard)
+{
+    struct names n;
+    struct reader r;
+
+    if (shard == PRIMARY_PARTITION)
+        return sink_store_mark(c, topic_id, index, false);
+    name_shard_mark(&n, topic_id, index, shard);
+    r = load(c, n.key, n.field);
+    return get_mark(&r);
+}
+
+void sink_export_marks(const struct effect *e, uint32_t source, struct buf *out)
+{
+    bool from_primary = source == PRIMARY_PARTITION;
+
+    if (e->kind != EFFECT_KV_HASH_SET || e->name.len != 13 || memcmp(e->name.data, "sink:", 5) != 0)
+        return;
+    for (struct reader r = reader_of(e->value); reader_left(&r) != 0 && !r.bad;) {
+        struct slice field = reader_lslice(&r), value = reader_lslice(&r);
+        struct names n;
+
+        if (field.len != 5 || field.data[0] != (from_primary ? 'M' : 'm'))
+            continue;
+        name_shard_mark(&n, 0, be32_get(field.data + 1), source);
+        buf_put_lslice(out, from_primary ? field : n.field);
+        buf_put_lslice(out, value);
+    }
 }
 
 void sink_counts_put(struct buf *out, const struct sink_counts *counts)

@@ -290,6 +290,7 @@ static void read_window(struct pump *p)
     all->windows++;
     p->has_room = p->reading = true;
     p->window.progress = p->progress;
+    p->window.head.primary = partitions_in_primary_mode(all->server->partitions);
     log_commit_init(&p->commit, all->worker, secured);
     p->job = (struct bg_job){.reply_to = all->worker, .run = read_run, .done = read_done};
     bg_submit(all->server->workers, p->stream == NULL ? BG_FREE : BG_DISK, &p->job);
@@ -374,10 +375,9 @@ struct pump *sink_reader_new(struct sinks *all, const struct sink_setting *setti
     p->place = (struct stream_place){.topic_id = setting->topic_id, .topic = topic, .index = index};
     p->window =
         (struct window){.head = {topo_topic_home_by_name(all->server->topology, topic, index, partitions),
-                                 setting->topic_id, topic, index},
+                                 setting->topic_id, topic, index, false},
                         .pattern = slice_of(p->pattern, setting->pattern.len),
-                        .partitions = partitions,
-                        .key_partitions = partitions_key_count(all->server->partitions)};
+                        .partitions = partitions};
     p->waiter.notify = notified;
     p->mail.deliver = woken;
     io_timer_init(&p->timer, begin);

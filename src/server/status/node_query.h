@@ -10,6 +10,7 @@
  *   API_QUERY_GROUPS   kafka_groups.c                        protocols/kafka/coordinator/group_status.h
  *   API_QUERY_NODE_STATS                               JSON: node_stats.c
  *   API_QUERY_SINKS    server/sink/sink_admin.c        the same
+ *   API_QUERY_LAYOUT   server/layout/private.h         the same
  *   API_QUERY_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
@@ -26,6 +27,7 @@ enum api_query {
     API_QUERY_NODE_STATS,
     API_QUERY_CONSOLE,
     API_QUERY_SINKS,
+    API_QUERY_LAYOUT,
     API_QUESTIONS
 };
 

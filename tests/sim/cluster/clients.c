@@ -17,6 +17,8 @@ static const struct kind {
     {"cache", NULL, cache_start, cache_join, cache_judge}, /* keys may be lost: only by name */
     {"primary-quorum", NULL, primary_start, primary_join, primary_judge},
     {"primary-leader", NULL, primary_start, primary_join, primary_judge},
+    {"modes", modes_make, modes_start, modes_join, modes_judge},
+    {"modes-static", modes_make, modes_start, modes_join, modes_judge},
 };
 
 static unsigned wanted; /* bit i: kinds[i] */

@@ -5,7 +5,7 @@
  *   --ms N             how long each is hurt
  *   --faults "a,b"     only these kinds of faults (faults.c names them), else a few that the seed draws
  *   --clients "a,b"    only these kinds of clients: keys, topics, queues, shuffles; and, only if named,
- *                      backlogs, cache, and primary-quorum or primary-leader
+ *                      backlogs, cache, and one of modes, modes-static, primary-quorum and primary-leader
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
  *
  * Exit code 0: no violation. */

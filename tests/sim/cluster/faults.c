@@ -243,7 +243,7 @@ static void cut_power(struct machine *m)
 static void cut_power_of_all(struct machine *m)
 {
     (void)m;
-    if (!world.fsync_always || !may_cut_power())
+    if (!(world.fsync_always || world_has_workload("modes-static")) || !may_cut_power())
         return;
     for (unsigned i = 1; i <= world.machines; i++) {
         machine_cut_power(&world.machine[i]);

@@ -11,7 +11,7 @@ sim_gomsgd_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP)
 sim_gomsgd_LDADD = $(GOMSGD_LIBS) -l:libev.a $(JEMALLOC_LIBS) -lpthread -lm
 
 cluster_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/amqp.c %D%/amqp.h %D%/backlogs.c %D%/clients.c %D%/clients.h %D%/cluster_sim.c %D%/faults.c \
-	%D%/faults.h %D%/history.c %D%/history.h %D%/kafka.c %D%/kafka.h %D%/keys.c %D%/link.c %D%/link.h %D%/queues.c %D%/resp.c %D%/resp.h %D%/topics.c \
+	%D%/faults.h %D%/history.c %D%/history.h %D%/kafka.c %D%/kafka.h %D%/keys.c %D%/link.c %D%/link.h %D%/modes.c %D%/queues.c %D%/resp.c %D%/resp.h %D%/topics.c \
 	%D%/cache.c %D%/primary.c %D%/primary_check.c %D%/primary_check.h %D%/shuffles.c tests/sim/shuffle.h %D%/world.c %D%/world.h
 cluster_sim_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 cluster_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP)

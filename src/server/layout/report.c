@@ -1,0 +1,62 @@
+/* Reports the layout to operators. Any thread that may block. */
+#include "protocols/resp/swapdb.h"
+#include "server/layout/private.h"
+
+bool layout_find_hidden(struct server *s, struct buf *finding)
+{
+    uint32_t selectable = databases_count(s->resp);
+    bool has_keys[KV_DATABASES] = {0}, found = false;
+
+    for (uint32_t i = 0; i < partitions_key_count(s->partitions); i++) {
+        struct partition *p = partitions_get(s->partitions, i);
+        struct partition_guard g;
+
+        if (partition_state(p) != PARTITION_OPEN || partition_role(p) != PARTITION_LEADER)
+            continue;
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
+        for (uint32_t index = selectable; index < KV_DATABASES; index++)
+            has_keys[index] |= kv_db_size(g.kv.kv, database_of(s->resp, index)) != 0;
+        (void)partition_leave(&g);
+    }
+    for (uint32_t index = selectable; index < KV_DATABASES; index++) {
+        if (has_keys[index])
+            buf_printf(finding, "%s%u",
+                       found ? ", " : "clients cannot select these databases, which have keys: ", index);
+        found |= has_keys[index];
+    }
+    return found;
+}
+
+static uint64_t percent_copied(struct server *s, const struct layout_state *state)
+{
+    struct layout_response response = {0};
+
+    if (state->stored.phase != LAYOUT_COPYING)
+        return state->wants_primary == state->stored.primary ? 100 : 0;
+    if (state->coordinator != 0)
+        (void)layout_send(s, state->coordinator, 0, &(struct layout_request){.op = OP_PROGRESS}, &response);
+    buf_fini(&response.data);
+    return response.number;
+}
+
+static const char *phase_of(struct server *s, const struct layout_state *state, const char *refusal)
+{
+    if (state->stored.phase != LAYOUT_STABLE)
+        return phase_name(state->stored.phase);
+    if (refusal[0] != '\0')
+        return state->stored.failed ? "failed" : "refused";
+    if (state->wants_primary != state->stored.primary)
+        return "checking";
+    return phase_name(partitions_keys_frozen(s->partitions) ? LAYOUT_CLEANING : LAYOUT_STABLE);
+}
+
+json_t *admin_keys_mode(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct layout_state state = layout_state(s);
+    const char *refusal = !state.supported && state.wants_primary ? OLD_LEVEL_REFUSAL : state.stored.refusal;
+
+    (void)argc, (void)argv, (void)why;
+    return json_pack("{s:s, s:s, s:s, s:I, s:o}", "mode", mode_name(state.stored.primary), "wanted",
+                     mode_name(state.wants_primary), "phase", phase_of(s, &state, refusal), "copied_percent",
+                     (json_int_t)percent_copied(s, &state), "reason", admin_json_slice(slice_str(refusal)));
+}

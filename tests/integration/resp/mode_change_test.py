@@ -1,0 +1,294 @@
+#!/usr/bin/env python3
+"""The stored key layout, and changes of resp.mode. tests/sim/cluster/modes.c adds power and network faults."""
+
+import itertools
+import site
+import tempfile
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin, ctl
+from amqp_methods import table
+from backups import back_up
+from cdc_mirror import Mirror, state_of
+from kafka_records import keyed
+from local_cluster import Cluster, healthy, partitions
+from node import Node, StartError, eventually
+from redis_mode import await_mode, await_phase, change_mode, request_mode
+from routed_clients import RoutedKafka
+from runner import run_tests
+from sinks import FEW, INCR, Sunk
+from wire import Amqp, Kafka, Resp, RespError
+
+EIGHT = "--cluster.total_partitions=8"
+FAR_MS = 4_000_000_000_000
+KEYS = [f"k{i}" for i in range(40)]
+
+
+def connect(node):
+    return Resp(node.ports["resp"])
+
+
+def primary_of(nodes):
+    return eventually(lambda: next((n for n in nodes if connect(n).call("ROLE")[0] == b"master"), None), 30)
+
+
+def fill(node, databases=(0,), size=2000):
+    """Keys of every type, in the compact and the large encoding."""
+    commands = []
+    for db, n in itertools.product(databases, (2, size)):
+        pairs = [x for i in range(n) for x in (i, f"value {i:30}")]
+        commands += [("SELECT", db), *(("SET", key, db, "PXAT", FAR_MS) for key in KEYS)]
+        commands += [("HSET", f"h{n}", *pairs), ("HPEXPIREAT", f"h{n}", FAR_MS, "FIELDS", 1, 1)]
+        commands += [("ZADD", f"z{n}", *pairs), ("SADD", f"s{n}", *pairs), ("LPUSH", f"l{n}", *pairs)]
+        commands += [("SET", f"long{n}", "ab" * 300 * n), ("HSET", f"field{n}", "f", "cd" * 300 * n)]
+        commands += [("XADD", f"x{n}", f"{i + 1}-0", "f", i) for i in range(n)]
+        commands += [("XGROUP", "CREATE", f"x{n}", "g", 0), ("XREADGROUP", "GROUP", "g", "c", "STREAMS", f"x{n}", ">")]
+        commands += [("XACK", f"x{n}", "g", "1-0"), ("PEXPIREAT", f"l{n}", FAR_MS)]
+    assert not any(isinstance(reply, RespError) for reply in connect(node).pipeline(commands))
+
+
+def contents(nodes, databases=(0,)):
+    found = {}
+    for r, db in itertools.product(map(connect, nodes), databases):
+        if r.call("ROLE")[0] != b"master":
+            continue
+        r.call("SELECT", db)
+        for key, held in state_of(r, "*").items():
+            groups = held[0] == "stream" and r.pipeline([("XINFO", "GROUPS", key), ("XPENDING", key, "g")])
+            found[db, key] = held, groups
+    return found
+
+
+def await_contents(nodes, expected, databases=(0,)):
+    """Leaders may move while the keys are read."""
+
+    def matches():
+        try:
+            return contents(nodes, databases) == expected
+        except (RespError, TypeError):
+            return False
+
+    eventually(matches, 30)
+
+
+def hold_copying(nodes):
+    """The copy waits for a snapshot, and that for this delay."""
+    for node in nodes:
+        connect(node).pipeline([("CONFIG", "SET", "rdb-key-save-delay", 100_000_000), ("BGSAVE",)])
+
+
+def release_copying(nodes):
+    for node in nodes:
+        connect(node).call("CONFIG", "SET", "rdb-key-save-delay", 0)
+
+
+def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
+    with Cluster(3, "--resp.mode=primary") as cluster:
+        for node in cluster.members:
+            assert admin(node, "keys", "mode").items() >= {"mode": "primary", "phase": "stable"}.items()
+        healthy(cluster)
+        first = primary_of(cluster.members)
+        ctl(first, "topics", "create", "events", "--redis-stream")
+        connect(first).call("XADD", "events", "*", "value", "redis")
+        assert RoutedKafka(cluster.members).produce("events", 0, keyed([("k", "kafka")])) == 0
+        with tempfile.TemporaryDirectory() as folder, Node(EIGHT) as restored:
+            back_up(first, folder)
+            ctl(None, "restore", folder, restored.data)
+            assert len(connect(restored.start()).call("XRANGE", "events", "-", "+")) == 2
+        first.stop()
+        first.args = ["--resp.mode=cluster"]
+        for node in first, cluster.add("n4", "--resp.mode=cluster"):
+            eventually(node.begin().is_ready, 30)
+        await_mode(cluster.members, "primary")
+
+
+def check_backup(nodes, mode, expected, databases):
+    with tempfile.TemporaryDirectory() as folder, Node(EIGHT) as node:
+        back_up(nodes[0], folder)
+        ctl(None, "restore", folder, node.data)
+        await_mode([node.start()], mode)
+        assert contents([node], databases) == expected
+
+
+def a_standalone_node_grows_and_the_cluster_changes_through_kills():
+    databases = 0, 9
+    with Cluster(3, "--resp.mode=primary", start=False) as cluster:
+        nodes = cluster.members
+        with Node(EIGHT, data=nodes[0].root, keep=True).start() as alone:
+            fill(alone, (0, 3))
+            connect(alone).call("SWAPDB", 3, 9)
+            expected = contents([alone], databases)
+        cluster.form()
+        await_mode(nodes, "primary")
+        eventually(lambda: len({p["leader"] for p in partitions(nodes[0])}) == 3, 60)
+        healthy(cluster)
+        await_contents(nodes, expected, databases)
+        check_backup(nodes, "primary", expected, databases)
+
+        request_mode(nodes[1], "cluster")
+        assert "database 9" in await_phase(nodes[2], "refused")["reason"]
+        admin(nodes[0], "config", "set", "resp.cluster_databases", "10")
+        await_mode(nodes, "cluster")
+        await_contents(nodes, expected, databases)
+        check_backup(nodes, "cluster", expected, databases)
+
+        for mode, victims in ("primary", nodes), ("cluster", nodes[:1]):
+            hold_copying(nodes)
+            request_mode(nodes[0], mode)
+            await_phase(nodes[0], "copying")
+            for node in victims:
+                node.kill()
+            release_copying([node.begin() if node in victims else node for node in nodes])
+            eventually(lambda: all(node.is_ready() for node in nodes), 30)
+            await_mode(nodes, mode)
+            healthy(cluster)
+            await_contents(nodes, expected, databases)
+
+
+def a_kill_at_any_append_loses_no_key():
+    databases = 0, 16
+    options = [FEW, "--resp.databases=17", "--log.fsync=never"]
+    with Node(*options).start() as node:
+        fill(node, databases, size=3)
+        expected = contents([node], databases)
+        for mode in "primary", "cluster":
+            node.stop()
+            node.args = [*options, f"--resp.mode={mode}"]
+            for appends in itertools.count(1):
+                try:
+                    node.start(env={"GOMSG_FAILPOINT": f"append:{appends}:kill"})
+                    break
+                except StartError:
+                    assert appends < 40
+            assert appends > 3
+            node.kill()
+            node.args = options
+            await_mode([node.start()], mode)
+            assert contents([node], databases) == expected
+            assert sum(p["keys"] for p in admin(node, "partitions")) == len(expected)
+
+
+def only_redis_waits_and_a_change_can_be_cancelled():
+    with Node(FEW).start() as node:
+        fill(node, size=3)
+        expected, r, blocked = contents([node]), connect(node), connect(node)
+        blocked.send(blocked.encode("BLPOP", "nothing", 0))
+        eventually(lambda: b"blocked_clients:1" in r.call("INFO"))
+        r.pipeline([("MULTI",), ("SET", "late", 1)])
+        hold_copying([node])
+        request_mode(node, "primary")
+        eventually(lambda: b"\nloading:1" in connect(node).call("INFO"))
+        assert await_phase(node, "copying")["copied_percent"] == 0
+        assert all("LOADING" in str(reply) for reply in r.pipeline([("EXEC",), ("GET", "k1"), ("SET", "k1", 1)]))
+        ctl(node, "topics", "create", "stream", "--redis-stream", code=1)
+        kafka, amqp = Kafka(node.ports["kafka"]), Amqp(node.ports["amqp"])
+        assert kafka.create_topic("t", 1) == 0 and kafka.produce("t", 0, keyed([("k", "v")]))[0] == 0
+        amqp.declare("q")
+        amqp.publish("q", b"body")
+        assert b"body" in eventually(lambda: amqp.get("q"))
+        change_mode([node], "cluster")
+        assert r.call("GET", "k1") == b"0" and contents([node]) == expected
+
+        request_mode(node, "primary")
+        await_phase(node, "copying")
+        admin(node, "config", "set", "kv.memory_budget", "1")
+        eventually(lambda: "kv.memory_budget" in node.log())
+        release_copying([node])
+        assert "memory" in await_phase(node, "failed")["reason"]
+        assert contents([node]) == expected
+        admin(node, "config", "set", "kv.memory_budget", "0")
+        change_mode([node], "cluster")
+        change_mode([node], "primary")
+        assert blocked.at_end() and contents([node]) == expected
+
+
+def a_change_that_cannot_work_is_refused():
+    with Node(FEW).start() as node:
+        fill(node)
+
+        def check_refused(words):
+            request_mode(node, "primary")
+            assert words in await_phase(node, "refused")["reason"]
+            assert words in str(admin(node, "doctor")) and connect(node).call("GET", "k1") == b"0"
+            change_mode([node], "cluster")
+
+        for option in "kv.maxmemory", "kv.memory_budget", "kv.disk_budget":
+            admin(node, "config", "set", option, "1MiB")
+            eventually(lambda o=option: o == "kv.maxmemory" or f"option={o}" in node.log())
+            check_refused(option)
+            node.restart()
+        ctl(node, "topics", "create", "events", "--redis-stream")
+        check_refused("topic events")
+        node.args.append("--resp.mode=primary")
+        node.restart()
+        assert connect(node).call("GET", "k1") == b"0"
+
+
+def the_outbox_drains_and_cdc_sees_no_move():
+    with Node(FEW).start() as node:
+        fill(node, size=3)
+        amqp, kafka, mirror = Amqp(node.ports["amqp"]), Kafka(node.ports["kafka"]), Mirror("changes", 1)
+        assert kafka.create_topic("changes", 1) == 0
+        ctl(node, "cdc", "enable", "--match", "k*", "--topic", "changes")
+        eventually(lambda: len(mirror.poll(lambda _: kafka).changes) == len(KEYS))
+        amqp.declare("q", arguments=table(x_max_length=1, x_overflow="reject-publish"))
+        for i in range(3):
+            connect(node).pipeline([("MULTI",), ("INCR", "a"), ("GOMSG", "PUBLISH", "", "q", f"m{i}"), ("EXEC",)])
+        request_mode(node, "primary")
+        assert "outbox" in await_phase(node, "refused")["reason"]
+        for i in range(3):
+            assert b"m%d" % i in eventually(lambda: amqp.get("q", no_ack=True))
+        for rounds, mode in enumerate(("primary", "cluster", "primary"), 2):
+            change_mode([node], mode)
+            r = connect(node)
+            r.pipeline([("INCR", key) for key in KEYS])
+            while mirror.poll(lambda _: kafka).state() != state_of(r, "k*"):
+                eventually(lambda: kafka.fetch("changes", 0, mirror.offsets[0])[2])
+            assert len(mirror.changes) == rounds * len(KEYS)
+        assert not amqp.get("q")
+
+
+def a_sink_repeats_nothing_of_an_interrupted_window():
+    with Node(FEW) as node:
+        sink = Sunk(node.start())
+        for rounds, mode in enumerate(("primary", "cluster", "primary"), 1):
+            sink.settled()
+            sink.admin("keys unsink t")
+            sink.produce(*[(key, "1", INCR) for key in KEYS * 100])
+            node.restart(env={"GOMSG_FAILPOINT": "append:6:kill"})
+            sink.connect()
+            sink.admin.send(sink.admin.encode("GOMSG", "keys", "sink", "t"))
+            node.wait()
+            node.args = [FEW, f"--resp.mode={mode}"]
+            await_mode([node.start()], mode)
+            sink.connect()
+            assert sink.settled()["applied"] == rounds * 100 * len(KEYS)
+            assert set(sink.redis("MGET", *KEYS)) == {b"%d" % (rounds * 100)}
+
+
+def growing_into_cluster_mode_reports_hidden_databases():
+    with Cluster(1, start=False) as cluster:
+        (node,) = cluster.members
+        with Node(EIGHT, data=node.root, keep=True).start() as alone:
+            fill(alone, (1, 5), size=3)
+            expected = contents([alone], (1, 5))
+        cluster.form()
+        eventually(lambda: "have keys: 1, 5" in node.log() and "have keys: 1, 5" in str(admin(node, "doctor")))
+        change_mode([node], "primary")
+        assert contents([node], (1, 5)) == expected
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it,
+            a_standalone_node_grows_and_the_cluster_changes_through_kills,
+            a_kill_at_any_append_loses_no_key,
+            only_redis_waits_and_a_change_can_be_cancelled,
+            a_change_that_cannot_work_is_refused,
+            the_outbox_drains_and_cdc_sees_no_move,
+            a_sink_repeats_nothing_of_an_interrupted_window,
+            growing_into_cluster_mode_reports_hidden_databases,
+        ]
+    )
