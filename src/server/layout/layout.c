@@ -170,7 +170,8 @@ static uint64_t step(void *arg)
     }
     if (!has_work(&state) || !state.supported || !state.agreed ||
         state.coordinator != topology_node_id(l->server->topology))
-        return l->hidden_checked ? SERVICE_IDLE : clock_mono_us() + RETRY_US;
+        return participant_drop_stale_image(l->participant) && l->hidden_checked ? SERVICE_IDLE
+                                                                                 : clock_mono_us() + RETRY_US;
     if (coordinator_step(l, &state))
         return SERVICE_AGAIN;
     /* The attempt's own proposals have woken this thread, so returning a time would not delay it. */

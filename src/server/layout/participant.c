@@ -68,10 +68,21 @@ void participant_reset(struct participant *p, uint64_t generation)
         buf_fini(&p->partitions[i].received);
         p->partitions[i] = (struct led_partition){0};
     }
-    if (!is_running(&p->job) && p->job.generation != generation)
-        drop_image(&p->job);
     p->generation = generation;
     mutex_unlock(&p->lock);
+    (void)participant_drop_stale_image(p);
+}
+
+bool participant_drop_stale_image(struct participant *p)
+{
+    bool running;
+
+    mutex_lock(&p->lock);
+    running = is_running(&p->job);
+    if (!running && p->job.generation != p->generation)
+        drop_image(&p->job);
+    mutex_unlock(&p->lock);
+    return !running;
 }
 
 void participant_free(struct participant *p)

@@ -108,6 +108,7 @@ struct participant *participant_new(struct server *s);
 void participant_free(struct participant *p);
 /* Ends the requests of the previous generation. Keys must be frozen and idle unless `generation` is 0. */
 void participant_reset(struct participant *p, uint64_t generation);
+bool participant_drop_stale_image(struct participant *p); /* false: an image is still being written */
 int participant_respond(struct server *s, struct reader *question, struct buf *out);
 int participant_take_image(struct participant *p); /* the caller owns the file of OP_EXPORT; -1: none */
 

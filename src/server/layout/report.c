@@ -11,7 +11,7 @@ bool layout_find_hidden(struct server *s, struct buf *finding)
         struct partition *p = partitions_get(s->partitions, i);
         struct partition_guard g;
 
-        if (partition_state(p) != PARTITION_OPEN || partition_role(p) != PARTITION_LEADER)
+        if (partition_state(p) != PARTITION_OPEN || partition_role(p) == PARTITION_NONE)
             continue;
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
         for (uint32_t index = selectable; index < KV_DATABASES; index++)

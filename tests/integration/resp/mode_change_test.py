@@ -9,6 +9,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl
 from amqp_methods import table
+from backup_load import USER
 from backups import back_up
 from cdc_mirror import Mirror, state_of
 from kafka_records import keyed
@@ -72,6 +73,12 @@ def await_contents(nodes, expected, databases=(0,)):
     eventually(matches, 30)
 
 
+def back_up_cluster(node, folder):
+    ctl(node, "user", "add", USER, USER, "administrator")
+    back_up(node, folder, "--user", USER)
+    ctl(node, "user", "delete", USER)
+
+
 def hold_copying(nodes):
     """The copy waits for a snapshot, and that for this delay."""
     for node in nodes:
@@ -93,7 +100,7 @@ def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
         connect(first).call("XADD", "events", "*", "value", "redis")
         assert RoutedKafka(cluster.members).produce("events", 0, keyed([("k", "kafka")])) == 0
         with tempfile.TemporaryDirectory() as folder, Node(EIGHT) as restored:
-            back_up(first, folder)
+            back_up_cluster(first, folder)
             ctl(None, "restore", folder, restored.data)
             assert len(connect(restored.start()).call("XRANGE", "events", "-", "+")) == 2
         first.stop()
@@ -105,7 +112,7 @@ def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
 
 def check_backup(nodes, mode, expected, databases):
     with tempfile.TemporaryDirectory() as folder, Node(EIGHT) as node:
-        back_up(nodes[0], folder)
+        back_up_cluster(nodes[0], folder)
         ctl(None, "restore", folder, node.data)
         await_mode([node.start()], mode)
         assert contents([node], databases) == expected
@@ -139,7 +146,9 @@ def a_standalone_node_grows_and_the_cluster_changes_through_kills():
             await_phase(nodes[0], "copying")
             for node in victims:
                 node.kill()
-            release_copying([node.begin() if node in victims else node for node in nodes])
+            release_copying(node for node in nodes if node not in victims)
+            for node in victims:
+                node.begin()
             eventually(lambda: all(node.is_ready() for node in nodes), 30)
             await_mode(nodes, mode)
             healthy(cluster)
@@ -201,6 +210,22 @@ def only_redis_waits_and_a_change_can_be_cancelled():
         change_mode([node], "cluster")
         change_mode([node], "primary")
         assert blocked.at_end() and contents([node]) == expected
+
+
+def running_scripts_and_transactions_finish_first():
+    script = """
+        redis.call('incr', 'a')
+        repeat until string.find(redis.call('info', 'persistence'), '\\nloading:1')
+        return redis.call('incr', 'b')"""
+    with Node(FEW, "--resp.busy_reply_threshold=20ms").start() as node:
+        for rounds, mode in enumerate(("primary", "cluster"), 1):
+            r = connect(node)
+            r.pipeline([("MULTI",), ("EVAL", script, 0), ("INCR", "c")])
+            r.send(r.encode("EXEC"))
+            eventually(lambda: "BUSY" in str(connect(node).pipeline([("GET", "a")])))
+            change_mode([node], mode)
+            assert r.reply() == [rounds] * 2
+            assert connect(node).call("MGET", "a", "b", "c") == [b"%d" % rounds] * 3
 
 
 def a_change_that_cannot_work_is_refused():
@@ -286,6 +311,7 @@ if __name__ == "__main__":
             a_standalone_node_grows_and_the_cluster_changes_through_kills,
             a_kill_at_any_append_loses_no_key,
             only_redis_waits_and_a_change_can_be_cancelled,
+            running_scripts_and_transactions_finish_first,
             a_change_that_cannot_work_is_refused,
             the_outbox_drains_and_cdc_sees_no_move,
             a_sink_repeats_nothing_of_an_interrupted_window,
