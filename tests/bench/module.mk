@@ -54,7 +54,7 @@ bench_partition_engine_SOURCES = %D%/partition_engine.c tests/unit/partition/rig
 bench_partition_engine_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/partition
 bench_partition_engine_LDADD = libpartition.a libqueue.a libkv.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS)
 
-EXTRA_DIST += %D%/cache_hit_rate.py %D%/isolation.py
+EXTRA_DIST += %D%/cache_hit_rate.py %D%/isolation.py %D%/primary_mode.py
 
 # AMQP's routing by itself: bench-exchanges [bindings].
 check_PROGRAMS += bench-exchanges
