@@ -258,6 +258,13 @@ static void hear_role(struct worker *worker, struct mail *m)
     mem_free(n);
 }
 
+/* Without this, a term between two ticks would end without disconnecting the primary's clients. */
+void resp_front_became_leader(struct resp_front *f, uint32_t partition)
+{
+    if (partition == PRIMARY_PARTITION)
+        primary_check_deposed(f);
+}
+
 void resp_front_role_changed(struct resp_front *f, uint32_t partition)
 {
     if (partition >= partitions_key_count(f->o.partitions))

@@ -79,6 +79,8 @@ void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), voi
 /* This node stopped leading a partition or holds it no more: who is blocked there is sent on, shard channels end
  * where no replica is left. Any thread. */
 void resp_front_role_changed(struct resp_front *f, uint32_t partition);
+/* This node started to lead a partition. Any thread. */
+void resp_front_became_leader(struct resp_front *f, uint32_t partition);
 /* Users of the topology changed: returns when all workers go by it, or after a second. `known`: the view is as new as
  * this start, which a node of a cluster has to be told once. Not on a worker; while they run. */
 void resp_front_users_changed(struct resp_front *f, bool known);

@@ -473,10 +473,12 @@ static void role_changed(void *arg, uint32_t partition, bool leader)
 {
     struct server *s = arg;
 
-    if (leader)
+    if (leader) {
         server_leads(s, partition);
-    else
+        resp_front_became_leader(s->resp, partition);
+    } else {
         resp_front_role_changed(s->resp, partition);
+    }
 }
 
 bool server_has_only_copy(void *arg, uint32_t partition)
