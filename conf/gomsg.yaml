@@ -58,6 +58,10 @@ resp:
   cluster_databases: 1
   # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
+  # Listen addresses on which connections are relayed to the primary; empty: disabled
+  forward_listen: []
+  # Listen addresses on which TLS connections are relayed to the primary; empty: disabled
+  forward_tls_listen: []
 
 # The Kafka protocol.
 kafka:

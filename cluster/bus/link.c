@@ -2,6 +2,7 @@
  *
  *   dialled    IDLE -> CONNECT -> HELLO -> PROOF -> UP -> IDLE -> ... until its peer is removed (GONE)
  *   accepted   HELLO -> (moves to the data worker if the hello names that channel) -> PROOF -> UP -> GONE
+ *   tunnel     HELLO -> PROOF -> GONE; the tunnel handler takes the socket (tunnel.h)
  *   loopback   UP; frames go from the outbox straight into dispatch
  *
  * The dialler says hello first and proves first: whoever merely connects to us learns no proof that he could guess the secret from. */
@@ -16,6 +17,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/bus/private.h"
+#include "cluster/bus/tunnel_header.h"
 #include "io/protocol_mismatch.h"
 
 static const struct conn_ops dial_ops[BUS_CHANNELS];
@@ -410,12 +412,13 @@ static int take_hello(struct link *l, const struct frame *f, bool last)
 {
     enum bus_refusal code;
 
-    if (f->type != FRAME_HELLO || f->flags != 0 || f->id != 0 || !last || hello_get(f->payload, &l->theirs) < 0)
+    l->is_tunnel = f->type == FRAME_TUNNEL && !l->dialled && l->bus->tunnel_handler != NULL;
+    if ((f->type != FRAME_HELLO && !l->is_tunnel) || f->flags != 0 || f->id != 0 || !last || hello_get(f->payload, &l->theirs) < 0)
         return ERR_MALFORMED;
     buf_clear(&l->their_hello);
     buf_put_slice(&l->their_hello, f->payload);
     if (!l->dialled) {
-        if (l->theirs.channel == BUS_DATA)
+        if (l->theirs.channel == BUS_DATA && !l->is_tunnel)
             move_to_data(l);
         else
             answer_hello(l);
@@ -458,12 +461,52 @@ static int take_proof(struct link *l, const struct frame *f)
     return 0;
 }
 
+static void hand_over_tunnel(struct link *l, const struct conn_origin *origin)
+{
+    struct conn *c = l->conn;
+    struct buf greeting = {0};
+    uint8_t proof[PROOF_SIZE];
+
+    make_proof(l, true, proof);
+    frame_put(&greeting, FRAME_PROOF, 0, 0, slice_of(proof, sizeof(proof)));
+    l->conn = NULL;
+    c->session = NULL;
+    l->bus->tunnel_handler(l->bus->tunnel_arg, conn_take_socket(c), origin, buf_slice(&greeting));
+    buf_fini(&greeting);
+    io_timer_stop(l->worker, &l->timer);
+    leave(l);
+}
+
+static int take_tunnel_proof(struct link *l, const struct frame *f, bool last)
+{
+    struct conn_origin origin;
+    struct slice header;
+
+    if (f->type != FRAME_PROOF || f->flags != 0 || f->id != 0 || f->payload.len <= PROOF_SIZE || !last)
+        return ERR_MALFORMED;
+    header = slice_of(f->payload.data + PROOF_SIZE, f->payload.len - PROOF_SIZE);
+    buf_put_slice(&l->their_hello, header);
+    if (!proof_is_right(l, slice_of(f->payload.data, PROOF_SIZE))) {
+        refuse(l, REFUSAL_SECRET);
+    } else if (!peers_is_member(l->bus, &l->theirs)) {
+        refuse(l, REFUSAL_CLUSTER);
+    } else if (tunnel_header_get(header, &origin) == 0) {
+        origin.node_id = l->theirs.node_id;
+        hand_over_tunnel(l, &origin);
+    } else {
+        return ERR_MALFORMED;
+    }
+    return 0;
+}
+
 static int take_handshake(struct link *l, const struct frame *f, bool last)
 {
     if (f->type == FRAME_REFUSED) {
         take_refusal(l, f->payload);
         return 0;
     }
+    if (l->is_tunnel)
+        return take_tunnel_proof(l, f, last);
     return l->state == LINK_HELLO ? take_hello(l, f, last) : take_proof(l, f);
 }
 

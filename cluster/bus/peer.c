@@ -131,6 +131,20 @@ bool peers_knows_newer(struct bus *b, const struct hello *h)
     return newer;
 }
 
+bool peers_is_member(struct bus *b, const struct hello *h)
+{
+    bool member = false;
+
+    mutex_lock(&b->lock);
+    LIST_FOREACH (n, &b->peers) {
+        const struct peer *p = LIST_ENTRY(n, struct peer, node);
+
+        member |= h->node_id != 0 && p->target_id == h->node_id && same_uuid(p->target_uuid, h->uuid);
+    }
+    mutex_unlock(&b->lock);
+    return member;
+}
+
 bool peers_id_taken(struct bus *b, const struct hello *h)
 {
     bool taken = false;

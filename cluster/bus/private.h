@@ -17,6 +17,7 @@
 #include "base/list.h"
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
+#include "cluster/bus/tunnel.h"
 #include "cluster/bus/wire.h"
 #include "io/conn.h"
 #include "io/connect.h"
@@ -144,6 +145,7 @@ struct link {
     uint32_t backoff_ms;
     bool resting;  /* dialled seldom: ourselves or a second address */
     bool was_up;
+    bool is_tunnel; /* accepted with FRAME_TUNNEL: the link ends after the handshake */
     uint64_t beat_us; /* when the heartbeat's timer fired last */
     bool half_beat;   /* the timer fires twice a heartbeat, and this was the time between */
     bool pinged;      /* and not answered yet */
@@ -250,6 +252,7 @@ struct link *peer_link_at(struct bus *b, const char *address, enum bus_channel c
 void peer_start(struct peer *p);
 void peer_free(struct peer *p);
 bool peers_knows_newer(struct bus *b, const struct hello *h); /* its disk is an old copy; any thread */
+bool peers_is_member(struct bus *b, const struct hello *h); /* the topology has this node id and uuid; any thread */
 bool peers_id_taken(struct bus *b, const struct hello *h); /* the topology says another uuid has its id; any thread */
 
 /* show.c */
@@ -277,6 +280,8 @@ struct bus {
         bus_handler *fn;
         void *arg;
     } handlers[BUS_TYPES];
+    bus_tunnel_handler *tunnel_handler; /* NULL: tunnels are refused */
+    void *tunnel_arg;
     bool started;
     _Atomic bool closing;
     _Atomic bool crowded; /* some stream of a link may be (bus_is_crowded) */

@@ -239,7 +239,7 @@ static enum MHD_Result answer_file(struct MHD_Connection *c, const char *url)
     enum MHD_Result result;
 
     if (r == NULL)
-        return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /, /metrics, /healthz, /readyz and /api\n");
+        return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; there are /, /metrics, /healthz, /readyz, /primaryz and /api\n");
     result = MHD_queue_response(c, MHD_HTTP_OK, r);
     MHD_destroy_response(r);
     return result;
@@ -322,6 +322,8 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         return answer_metrics(h, c);
     if (is_path(url, "/readyz"))
         return answer_check(h, c, h->options.ready);
+    if (is_path(url, "/primaryz") && h->options.primary != NULL)
+        return answer_check(h, c, h->options.primary);
     if (is_path(url, "/healthz"))
         return answer_check(h, c, h->options.healthy);
     return answer_file(c, url);

@@ -34,6 +34,8 @@ struct http_options {
     bool (*ready)(void *arg, struct buf *out);
     /* As ready, for /healthz: false asks for a restart. NULL: always well. */
     bool (*healthy)(void *arg, struct buf *out);
+    /* As ready, for /primaryz: true on the Redis primary. NULL: there is no such path. */
+    bool (*primary)(void *arg, struct buf *out);
     /* The head of a request under /api is there; on the HTTP thread. True: its body is read, up to
      * call->body_max, and `serve` follows. False: the call has its answer. */
     bool (*admit)(void *arg, struct http_call *call);

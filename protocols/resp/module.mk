@@ -93,6 +93,11 @@ libresp_a_SOURCES = \
 	%D%/expiry.h \
 	%D%/admin/stats.c \
 	%D%/admin/stats.h \
+	%D%/forward/forward.c \
+	%D%/forward/forward.h \
+	%D%/forward/private.h \
+	%D%/forward/relay.c \
+	%D%/forward/serve.c \
 	%D%/front.c \
 	%D%/scripting/functions.c \
 	%D%/scripting/library_check.c \

@@ -241,9 +241,11 @@ static void check_twice(struct check *c)
 {
     const struct config_list *lists[] = {&c->cfg->resp_listen, &c->cfg->kafka_listen, &c->cfg->amqp_listen,
                                          &c->cfg->http_listen, &c->cfg->cluster_listen, &c->cfg->resp_tls_listen,
+                                         &c->cfg->resp_forward_listen, &c->cfg->resp_forward_tls_listen,
                                          &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
     static const char *const names[] = {"resp.listen", "kafka.listen", "amqp.listen", "http.listen",
-                                        "cluster.listen", "resp.tls_listen", "kafka.tls_listen", "amqp.tls_listen",
+                                        "cluster.listen", "resp.tls_listen", "resp.forward_listen", "resp.forward_tls_listen",
+                                        "kafka.tls_listen", "amqp.tls_listen",
                                         "http.tls_listen"};
     char where[4200];
 
@@ -339,6 +341,7 @@ static void check_tls(struct check *c)
 
     for (unsigned i = 0; i < ARRAY_LEN(names); i++)
         check_needs(c, names[i], "tls.certificate");
+    check_needs(c, "resp.forward_tls_listen", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.ca");
     check_needs(c, "tls.client_certificates", "tls.ca");

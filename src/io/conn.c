@@ -207,7 +207,7 @@ static void peer_ended(struct conn_impl *c)
     stop_reading(c);
     if (c->closing) {
         output_mark_dirty(c);
-    } else if (c->pauses > 0) {
+    } else if (c->pauses > 0 || c->half_closes) {
         if (c->pub.ops->hangup != NULL && !c->collects)
             c->pub.ops->hangup(&c->pub);
     } else if (!list_linked(&c->resume)) { /* else what was kept comes first */
@@ -609,7 +609,7 @@ void conn_run_resumes(struct worker *w)
                 continue;
             }
         }
-        if (c->eof)
+        if (c->eof && !c->half_closes)
             conn_close_soon(&c->pub, ERR_CLOSED);
         else
             start_reading(c);
@@ -882,6 +882,7 @@ void conn_finish_dead(struct worker *w)
         atomic_fetch_sub_explicit(&w->conn_count[c->pub.ops->protocol], 1, memory_order_relaxed);
         stat_add(&w->stats.closed, 1);
         MAGIC_FINI(&c->pub, CONN_MAGIC);
+        mem_free(c->origin);
         mem_free(c);
     }
 }
@@ -913,8 +914,9 @@ static void look_at(struct conn_impl *c, uint64_t now)
     if (c->pauses > 0 && c->read_stopped && !c->eof) {
         /* Nobody watches this socket: has the peer died? */
         struct pollfd p = {.fd = c->fd, .events = 0};
+        int gone = c->output_ended ? POLLERR : POLLHUP | POLLERR; /* after both FINs, input may still be unread */
 
-        if (poll(&p, 1, 0) == 1 && (p.revents & (POLLHUP | POLLERR)) != 0) {
+        if (poll(&p, 1, 0) == 1 && (p.revents & gone) != 0) {
             conn_abort(&c->pub, ERR_CLOSED);
             return;
         }
@@ -961,6 +963,10 @@ void conn_peer_text(const struct conn *conn, char *text, size_t size)
 {
     const struct conn_impl *c = conn_impl(conn);
 
+    if (c->origin != NULL) {
+        snprintf(text, size, "%s", c->origin->peer);
+        return;
+    }
     /* The client's end of a unix socket has no name; which socket it came in by says more. */
     if (c->peer_family != AF_INET && c->peer_family != AF_INET6)
         local_unix_text(c, text, size);
@@ -984,6 +990,10 @@ void conn_local_text(const struct conn *conn, char *text, size_t size)
     struct sockaddr_storage ss;
     socklen_t len = sizeof(ss);
 
+    if (c->origin != NULL) {
+        snprintf(text, size, "%s", c->origin->local);
+        return;
+    }
     memset(&ss, 0, sizeof(ss));
     if (getsockname(c->fd, (struct sockaddr *)&ss, &len) < 0) {
         snprintf(text, size, "?");

@@ -24,6 +24,6 @@ ssize_t direct_write(struct conn *conn, const void *data, size_t n)
 
 void direct_close_notify(struct conn *conn)
 {
-    if (conn_is_tls(conn))
+    if (conn_impl(conn)->tls != NULL)
         tls_say_end(conn_impl(conn));
 }

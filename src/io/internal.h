@@ -20,6 +20,7 @@
 #include "base/list.h"
 #include "base/mutex.h"
 #include "io/conn.h"
+#include "io/conn_relay.h"
 #include "io/listener.h"
 #include "io/worker.h"
 
@@ -89,6 +90,9 @@ struct conn_impl {
     bool away : 1;       /* conn_step_away */
     bool was_away : 1;   /* in this call of `input`: worker->away_out is its */
     bool local : 1;      /* peer_is_local */
+    bool half_closes : 1;   /* conn_allow_half_close */
+    bool output_ending : 1; /* conn_end_output */
+    bool output_ended : 1;  /* its FIN was sent */
     uint8_t peer_family; /* AF_INET, AF_INET6, AF_UNIX */
     uint16_t peer_port;
     uint32_t pauses;
@@ -115,6 +119,7 @@ struct conn_impl {
     struct listener *listener; /* borrowed; NULL when adopted */
     void *arg;
     uint8_t peer_addr[16];
+    struct conn_origin *origin; /* owned; NULL unless another node relays the client */
 };
 
 static inline struct conn_impl *conn_impl(const struct conn *c)

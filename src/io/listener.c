@@ -146,15 +146,31 @@ static void refuse(struct listener *l, int fd, const char *why, uint32_t max)
     close(fd);
 }
 
-bool listener_lacks_descriptors(const struct listener *l)
+static bool lacks_descriptors(struct workers *ws, enum conn_protocol protocol)
 {
-    struct workers *ws = l->ws;
-    enum conn_protocol protocol = l->options.ops->protocol;
     /* The last sockets are for other nodes. Anybody can connect to their port, so that has its bound, too. */
     uint32_t kept = protocol == CONN_BUS ? 0 : MAX_OF(ws->sockets_max / 32, (uint32_t)PEER_SOCKETS_MIN);
 
     return ws->sockets_max != 0 && protocol != CONN_CTL &&
            atomic_load_explicit(&ws->sockets, memory_order_relaxed) + kept >= ws->sockets_max;
+}
+
+bool listener_lacks_descriptors(const struct listener *l)
+{
+    return lacks_descriptors(l->ws, l->options.ops->protocol);
+}
+
+bool workers_acquire_socket(struct workers *ws)
+{
+    if (lacks_descriptors(ws, CONN_RESP))
+        return false;
+    atomic_fetch_add_explicit(&ws->sockets, 1, memory_order_relaxed);
+    return true;
+}
+
+void workers_release_socket(struct workers *ws)
+{
+    atomic_fetch_sub_explicit(&ws->sockets, 1, memory_order_relaxed);
 }
 
 /* True: there are as many connections as may be, and this one was refused. */

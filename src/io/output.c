@@ -534,6 +534,19 @@ static void flush(struct conn_impl *c)
     }
 }
 
+static void end_output(struct conn_impl *c)
+{
+    if (c->tls != NULL) {
+        if (!tls_has_room_to_end(c)) {
+            block_write(c);
+            return;
+        }
+        tls_say_end(c);
+    }
+    shutdown(c->fd, SHUT_WR);
+    c->output_ended = true;
+}
+
 static void flush_and_follow_up(struct conn_impl *c)
 {
     struct worker *w = c->pub.worker;
@@ -562,6 +575,8 @@ static void flush_and_follow_up(struct conn_impl *c)
         if (c->pub.ops->writable != NULL && !c->closing)
             c->pub.ops->writable(&c->pub);
     }
+    if (GM_UNLIKELY(c->output_ending) && !c->output_ended && !c->dead && c->sent == output_end(c))
+        end_output(c);
     if (GM_UNLIKELY(c->closing) && !c->dead && c->sent == output_end(c)) {
         if (c->tls != NULL && !tls_has_room_to_end(c)) {
             block_write(c);

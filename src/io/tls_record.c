@@ -10,6 +10,7 @@
  * uses the plaintext path, including sendfile. */
 #include <errno.h>
 #include <poll.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -252,7 +253,9 @@ ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, u
 
 bool conn_is_tls(const struct conn *conn)
 {
-    return conn_impl(conn)->tls != NULL;
+    const struct conn_impl *c = conn_impl(conn);
+
+    return c->origin != NULL ? c->origin->is_tls : c->tls != NULL;
 }
 
 const char *conn_tls_failure(const struct conn *conn)
@@ -266,11 +269,15 @@ bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size
 {
     const struct tls_conn *t = conn_impl(conn)->tls;
     X509 *peer = t == NULL || !t->established ? NULL : SSL_get0_peer_certificate(t->ssl);
+    const struct conn_origin *origin = conn_get_origin(conn);
     const X509_NAME *subject;
     unsigned char *name = NULL;
     int at, len;
     bool ok;
 
+    if (origin != NULL) /* the socket's certificate belongs to the relaying node */
+        return origin->certificate[0] != '\0' &&
+               (size_t)snprintf(text, size, "%s", origin->certificate) < size;
     if (peer == NULL || SSL_get_verify_result(t->ssl) != X509_V_OK)
         return false;
     subject = X509_get_subject_name(peer);

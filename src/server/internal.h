@@ -11,6 +11,7 @@ struct server_internal {
     const char *config_file; /* borrowed; NULL: none */
     struct replication *replication;
     bool replicating, members_run; /* atomic: they were started */
+    struct forward *forward; /* owned */
     struct http *http;
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */

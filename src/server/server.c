@@ -34,6 +34,7 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
+#include "protocols/resp/forward/forward.h"
 #include "protocols/resp/resp.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
 #include "server/api/api.h"
@@ -141,6 +142,7 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
 {
     const char *colon = strncmp(address, "unix:", 5) == 0 ? NULL : strrchr(address, ':');
     int port = colon == NULL ? 0 : atoi(colon + 1);
+    bool forwards = strcmp(protocol, "forward") == 0;
     char *holder = err == ERR_ADDR_IN_USE && port != 0 ? port_holder((uint16_t)port) : NULL, *more = NULL;
 
     if (holder != NULL)
@@ -149,7 +151,8 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
         more = mem_strdup(" advice=\"ports below 1024 need root: choose another\"");
     else if (err == ERR_NOT_FOUND && colon != NULL)
         more = mem_strdup(" advice=\"no interface of this machine has this address, or its name is unknown\"");
-    diag_error("a listener cannot be opened", "protocol=%s address=%s option=%s.%slisten err=\"%s\"%s", protocol, address, protocol, tls ? "tls_" : "", err_text(err), more == NULL ? "" : more);
+    diag_error("a listener cannot be opened", "protocol=%s address=%s option=%s%s%slisten err=\"%s\"%s", protocol, address,
+               forwards ? "resp" : protocol, forwards ? ".forward_" : ".", tls ? "tls_" : "", err_text(err), more == NULL ? "" : more);
     mem_free(more);
     mem_free(holder);
 }
@@ -215,6 +218,13 @@ static int open_resp(struct server *s)
     if (err == 0 && s->config->resp_tls_listen.count > 0)
         resp_front_set_port(s->resp, true, listener_port(s->listeners[1 + s->config->resp_listen.count].listener));
     return err;
+}
+
+static int open_forwarding(struct server *s)
+{
+    s->internal->forward = forward_new(s->resp, s->bus);
+    return open_listeners(s, "forward", &s->config->resp_forward_listen, &s->config->resp_forward_tls_listen, &forward_listener_ops,
+                          s->internal->forward, (uint32_t)s->config->resp_max_connections, resp_refuse_text);
 }
 
 static void elect(void *arg, uint32_t partition, bool unclean)
@@ -437,6 +447,15 @@ static bool render_ready(void *arg, struct buf *out)
     return ready;
 }
 
+static bool render_primary(void *arg, struct buf *out)
+{
+    struct server *s = arg;
+    bool primary = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY && forward_is_primary(s->internal->forward);
+
+    buf_printf(out, "{\"primary\":%s}", primary ? "true" : "false");
+    return primary;
+}
+
 static void say_http(const char *protocol, const char *address, uint16_t port)
 {
     if (address != NULL)
@@ -445,7 +464,7 @@ static void say_http(const char *protocol, const char *address, uint16_t port)
 
 static int open_http(struct server *s)
 {
-    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .ready = render_ready, .arg = s};
+    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .ready = render_ready, .primary = render_primary, .arg = s};
     bool tls_failed = false;
     int err;
 
@@ -933,6 +952,8 @@ static int start(struct server *s)
     if (server_is_clustered(s))
         config_on_share(s->config, server_share_option, s);
     err = open_resp(s);
+    if (err == 0)
+        err = open_forwarding(s);
     if (err < 0)
         return err;
     server_register_gauges(s);
@@ -969,6 +990,7 @@ static void stop(struct server *s)
     captures_stop(s);
     if (s->workers != NULL)
         on_first_worker(s, close_listeners);
+    forward_stop(s->internal->forward);
     server_audit_leave(s);
     sinks_stop(s->sinks);
     relays_stop(s->internal->relays);
@@ -995,6 +1017,7 @@ static void stop(struct server *s)
     amqp_front_free(s->amqp);
     if (s->kafka != NULL)
         kafka_front_free(s->kafka);
+    forward_free(s->internal->forward);
     resp_front_free(s->resp);
     logins_free(s->logins);
     if (s->streams != NULL)

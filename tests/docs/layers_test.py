@@ -55,6 +55,7 @@ PUBLIC = {
     "protocols/resp/admin": (
         "bgsave config_parameters latency maxmemory monitor pause stats topology_events write_blockers"
     ),
+    "protocols/resp/forward": "forward",
     "protocols/resp/primary": "primary",
     "protocols/resp/replication": "migrate propagate rdb_serialize replica_feed role write_throttle",
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",

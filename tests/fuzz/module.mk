@@ -152,6 +152,16 @@ EXTRA_DIST += \
 	%D%/corpus/bus_frame/cut %D%/corpus/bus_frame/frames %D%/corpus/bus_frame/giant %D%/corpus/bus_frame/hello \
 	%D%/corpus/bus_frame/hello-bare %D%/corpus/bus_frame/hello-later %D%/corpus/bus_frame/hostile %D%/corpus/bus_frame/sum
 
+check_PROGRAMS += fuzz-tunnel_header
+if !FUZZ
+TESTS += fuzz-tunnel_header
+endif
+fuzz_tunnel_header_SOURCES = %D%/fuzz_tunnel_header.c $(FUZZ_MAIN)
+fuzz_tunnel_header_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"tunnel_header\"
+fuzz_tunnel_header_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_tunnel_header_LDADD = libbus.a libbase.a $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/corpus/tunnel_header/plain %D%/corpus/tunnel_header/longest %D%/corpus/tunnel_header/too-long
+
 check_PROGRAMS += fuzz-tls_hello
 if !FUZZ
 TESTS += fuzz-tls_hello

@@ -90,6 +90,7 @@ integration_tests = \
 	%D%/resp/edge_cases_test.py \
 	%D%/resp/keyspace_test.py \
 	%D%/resp/migrate_test.py \
+	%D%/resp/forward_test.py \
 	%D%/resp/outbox_test.py \
 	%D%/resp/rdb_test.py \
 	%D%/resp/primary_mode_test.py \

@@ -1,0 +1,44 @@
+/* State shared by relay.c (the node that accepts a client) and serve.c (the primary). */
+#ifndef GM_RESP_FORWARD_PRIVATE_H
+#define GM_RESP_FORWARD_PRIVATE_H
+
+#include <stdatomic.h>
+
+#include "cluster/bus/tunnel.h"
+#include "protocols/resp/forward/forward.h"
+#include "protocols/resp/primary/primary.h"
+
+/* Used only on its worker. */
+struct forward_worker {
+    struct forward *forward; /* borrowed */
+    struct worker *worker;   /* borrowed */
+    struct list waiting;     /* relays without a tunnel, oldest first */
+    struct list established; /* relays with one */
+    struct io_timer timer;   /* runs while there are relays */
+    uint32_t target;         /* the node that all tunnels and dials lead to; 0: none */
+    unsigned dials;
+    bool stopped; /* the bus may be closed */
+};
+
+struct forward {
+    struct resp_front *front;       /* borrowed */
+    struct bus *bus;                /* borrowed until forward_stop */
+    struct forward_worker *workers; /* owned array: the workers that serve clients */
+    unsigned workers_count;
+    struct conn_ops session_ops;
+    unsigned next_worker; /* gets the next tunnel; used on the control worker */
+    _Atomic uint64_t outgoing, incoming, refused, interrupted;
+};
+
+/* relay.c */
+void forward_relays_init(struct forward_worker *w);
+void forward_relays_stop(struct forward_worker *w);
+
+/* serve.c */
+void forward_serve_init(struct forward *fw);
+/* This node is the primary, or is opening the keys or handing them over. Commands wait in those states. */
+bool forward_serves_here(const struct forward *fw);
+/* Turns the connection into a session, as conn_switch does. */
+int forward_serve(struct forward *fw, struct conn *c);
+
+#endif

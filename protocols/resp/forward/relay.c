@@ -1,0 +1,323 @@
+/* Relays a client's bytes to the primary and back. A relay has these states:
+ *
+ *   1. waiting       for a primary, or for its turn to dial
+ *   2. dialing       a failure returns to 1
+ *   3. established   bytes are copied until one side closes or the primary changes
+ *
+ * Nothing is read from the client before state 3, so a retry never repeats a command. */
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "config/config.h"
+#include "io/listener.h"
+#include "protocols/resp/admin/config_parameters.h"
+#include "protocols/resp/forward/private.h"
+
+enum {
+    CHECK_INTERVAL_MS = 50,
+    WAIT_MAX_US = 5000000,
+    BUFFER_MAX = 128 << 10, /* per direction; one read can exceed it */
+    /* Per node. Handshakes use the primary's control worker and the connection limit of its bus port. */
+    DIALS_MAX = 32,
+};
+
+static const char no_primary_error[] =
+    "-MASTERDOWN No primary is reachable from this node. Try again later.\r\n";
+static const char cluster_mode_error[] =
+    "-ERR This port forwards to the primary, but resp.mode is cluster. Connect to resp.listen.\r\n";
+
+struct relay {
+    struct list node;             /* in w->waiting or w->established */
+    struct forward_worker *w;     /* borrowed */
+    struct conn *client;          /* borrowed */
+    struct conn *tunnel;          /* borrowed; NULL until established */
+    struct bus_tunnel_dial *dial; /* owned; NULL unless dialing */
+    uint64_t deadline_us, retry_us;
+    unsigned attempts;
+};
+
+static void advance_waiting(struct forward_worker *w);
+
+/* ---- closing ---- */
+
+static void forget_dial(struct relay *r)
+{
+    r->dial = NULL;
+    r->w->dials--;
+}
+
+static void cancel_dial(struct relay *r)
+{
+    if (r->dial == NULL)
+        return;
+    bus_tunnel_cancel(r->dial);
+    forget_dial(r);
+}
+
+/* Leaves the client's connection open. */
+static void relay_free(struct relay *r)
+{
+    struct forward *fw = r->w->forward;
+
+    cancel_dial(r);
+    if (r->tunnel != NULL) {
+        r->tunnel->session = NULL;
+        conn_abort(r->tunnel, ERR_CLOSED);
+        fw->outgoing--;
+    }
+    r->client->session = NULL;
+    workers_release_socket(fw->front->o.workers);
+    list_remove(&r->node);
+    mem_free(r);
+}
+
+static void relay_close(struct relay *r)
+{
+    conn_close_soon(r->client, ERR_CLOSED);
+    relay_free(r);
+}
+
+static void side_closed(struct conn *c, int reason)
+{
+    (void)reason;
+    if (c->session != NULL)
+        relay_close(c->session);
+}
+
+static void refuse(struct forward *fw, struct conn *client, const char *error)
+{
+    fw->refused++;
+    DIAG_EVERY(DIAG_WARN, "resp: cannot forward a connection", "error=\"%.*s\"",
+               (int)strcspn(error + 1, "\r"), error + 1);
+    buf_put_str(conn_out(client), error);
+    conn_close_soon(client, ERR_NO_LEADER);
+}
+
+/* ---- copying ---- */
+
+static struct conn *other_side(const struct conn *c)
+{
+    const struct relay *r = c->session;
+
+    return c == r->client ? r->tunnel : r->client;
+}
+
+static ssize_t side_input(struct conn *c, const uint8_t *data, size_t len)
+{
+    struct conn *to = other_side(c);
+
+    worker_note_reply(c->worker);
+    if (conn_closing(to))
+        return (ssize_t)len;
+    conn_write(to, data, len);
+    if (conn_output_full(to))
+        conn_pause_input(c);
+    return (ssize_t)len;
+}
+
+static void side_writable(struct conn *c)
+{
+    struct conn *from = other_side(c);
+
+    if (conn_input_paused(from))
+        conn_resume_input(from);
+}
+
+static void client_hangup(struct conn *c)
+{
+    struct relay *r = c->session;
+
+    if (r->tunnel != NULL)
+        conn_end_output(r->tunnel);
+    else
+        relay_close(r); /* it sent nothing */
+}
+
+/* ---- dialing ---- */
+
+static int tunnel_open(struct conn *c)
+{
+    struct relay *r = conn_listener_arg(c);
+
+    forget_dial(r);
+    r->tunnel = c;
+    c->session = r;
+    r->w->forward->outgoing++;
+    list_remove(&r->node);
+    list_push_back(&r->w->established, &r->node);
+    conn_allow_half_close(r->client);
+    conn_resume_input(r->client);
+    advance_waiting(r->w);
+    return 0;
+}
+
+static const struct conn_ops tunnel_ops = {
+    .protocol = CONN_BUS,
+    .name = "tunnel",
+    .open = tunnel_open,
+    .input = side_input,
+    .writable = side_writable,
+    .closed = side_closed,
+    .output_soft_max = BUFFER_MAX,
+};
+
+static void dial_failed(void *arg)
+{
+    struct relay *r = arg;
+
+    forget_dial(r);
+    r->retry_us = worker_now_us(r->w->worker) + CHECK_INTERVAL_MS * 1000ull;
+}
+
+static void dial(struct relay *r)
+{
+    struct forward_worker *w = r->w;
+    struct bus_tunnel_options o = {
+        .node_id = w->target,
+        .former_secret = r->attempts++ % 2 == 1, /* the primary may not have the new secret yet */
+        .ops = &tunnel_ops,
+        .failed = dial_failed,
+        .arg = r,
+    };
+
+    conn_describe_origin(r->client, &o.origin);
+    if (!CONFIG_GET(w->forward->front->o.config, security_trust_loopback))
+        o.origin.is_local = false;
+    r->dial = bus_tunnel_dial(w->forward->bus, w->worker, &o);
+    if (r->dial != NULL)
+        w->dials++;
+}
+
+/* ---- following the primary ---- */
+
+/* Without a lease, this node would not learn that the primary has changed. */
+static uint32_t find_target(const struct forward *fw)
+{
+    const struct resp_front *f = fw->front;
+    uint32_t node_id;
+
+    if (!primary_mode(f) || !partitions_lease_ok(f->o.partitions))
+        return 0;
+    node_id = primary_node(f);
+    return node_id != topology_node_id(f->o.topology) && bus_reaches(fw->bus, node_id) ? node_id : 0;
+}
+
+static void set_target(struct forward_worker *w, uint32_t target)
+{
+    if (target == w->target)
+        return;
+    w->target = target;
+    LIST_FOREACH (n, &w->waiting)
+        cancel_dial(LIST_ENTRY(n, struct relay, node));
+    LIST_FOREACH_SAFE (n, &w->established) {
+        w->forward->interrupted++;
+        relay_close(LIST_ENTRY(n, struct relay, node));
+    }
+}
+
+/* False while the mode may be out of date, or is about to change. */
+static bool is_in_cluster_mode(const struct resp_front *f)
+{
+    return cluster_has_slots(f) && partitions_lease_ok(f->o.partitions) &&
+           CONFIG_GET(f->o.config, resp_mode) != CONFIG_RESP_PRIMARY;
+}
+
+static void serve_locally(struct relay *r)
+{
+    struct forward *fw = r->w->forward;
+    struct conn *client = r->client;
+
+    relay_free(r);
+    conn_resume_input(client);
+    if (conn_closing(client) || forward_serve(fw, client) < 0)
+        conn_abort(client, ERR_LIMIT);
+}
+
+static void advance_waiting(struct forward_worker *w)
+{
+    struct forward *fw = w->forward;
+    unsigned dials_max = MAX_OF(DIALS_MAX / fw->workers_count, 1u);
+    uint64_t now_us = worker_now_us(w->worker);
+    bool here = forward_serves_here(fw), cluster_mode = is_in_cluster_mode(fw->front);
+
+    LIST_FOREACH_SAFE (n, &w->waiting) {
+        struct relay *r = LIST_ENTRY(n, struct relay, node);
+
+        if (here) {
+            serve_locally(r);
+        } else if (cluster_mode || w->stopped || now_us >= r->deadline_us) {
+            refuse(fw, r->client, cluster_mode ? cluster_mode_error : no_primary_error);
+            relay_free(r);
+        } else if (w->target == 0 || w->dials >= dials_max) {
+            break;
+        } else if (r->dial == NULL && now_us >= r->retry_us) {
+            dial(r);
+        }
+    }
+}
+
+static void update(struct forward_worker *w)
+{
+    set_target(w, w->stopped ? 0 : find_target(w->forward));
+    advance_waiting(w);
+    if (list_empty(&w->waiting) && list_empty(&w->established))
+        io_timer_stop(w->worker, &w->timer);
+    else if (!io_timer_active(&w->timer))
+        io_timer_start(w->worker, &w->timer, CHECK_INTERVAL_MS, CHECK_INTERVAL_MS);
+}
+
+static void timer_fired(struct worker *worker, struct io_timer *t)
+{
+    (void)worker;
+    update(CONTAINER_OF(t, struct forward_worker, timer));
+}
+
+/* ---- life cycle ---- */
+
+static int client_open(struct conn *c)
+{
+    struct forward *fw = conn_listener_arg(c);
+    struct forward_worker *w = &fw->workers[worker_index(c->worker)];
+    struct relay *r;
+
+    if (forward_serves_here(fw))
+        return forward_serve(fw, c);
+    if (!workers_acquire_socket(fw->front->o.workers)) { /* for the tunnel */
+        refuse(fw, c, resp_refuse_text);
+        return 0;
+    }
+    r = mem_alloc(sizeof(*r));
+    *r = (struct relay){.w = w, .client = c, .deadline_us = worker_now_us(c->worker) + WAIT_MAX_US};
+    c->session = r;
+    parameters_keepalive(conn_fd(c), __atomic_load_n(&fw->front->keepalive_s, __ATOMIC_RELAXED));
+    conn_pause_input(c);
+    list_push_back(&w->waiting, &r->node);
+    update(w);
+    return 0;
+}
+
+const struct conn_ops forward_listener_ops = {
+    .protocol = CONN_RESP,
+    .name = "resp",
+    .open = client_open,
+    .input = side_input,
+    .hangup = client_hangup,
+    .writable = side_writable,
+    .closed = side_closed,
+    /* No input is kept. This much is discarded on close, so that a client that is sending can read an error. */
+    .input_max = REQUEST_BULK_MAX,
+    .output_soft_max = BUFFER_MAX,
+};
+
+void forward_relays_init(struct forward_worker *w)
+{
+    list_init(&w->waiting);
+    list_init(&w->established);
+    io_timer_init(&w->timer, timer_fired);
+}
+
+void forward_relays_stop(struct forward_worker *w)
+{
+    w->stopped = true;
+    update(w);
+}

@@ -1,0 +1,147 @@
+/* The primary's side of forwarding: turns tunnels and its own listener's connections into sessions. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "config/config.h"
+#include "io/listener.h"
+#include "protocols/resp/forward/private.h"
+
+bool forward_serves_here(const struct forward *fw)
+{
+    const struct resp_front *f = fw->front;
+
+    if (!cluster_on(f))
+        return true;
+    return primary_mode(f) && partitions_lease_ok(f->o.partitions) &&
+           partition_role(partitions_get(f->o.partitions, PRIMARY_PARTITION)) >= PARTITION_OPENING;
+}
+
+static bool relay_is_up(const struct forward *fw, const struct conn *c, uint32_t node_id)
+{
+    const struct topo_node *n = topo_node_find(topology_view(fw->front->o.topology), node_id);
+
+    return n != NULL && n->state != TOPO_NODE_FENCED &&
+           (fw->workers[worker_index(c->worker)].stopped || bus_reaches(fw->bus, node_id));
+}
+
+/* ---- limits: all tunnels together count as one listener ---- */
+
+static bool acquire_slot(struct forward *fw)
+{
+    const struct resp_options *o = &fw->front->o;
+
+    if (atomic_fetch_add(&fw->incoming, 1) < (uint64_t)o->config->resp_max_connections &&
+        workers_acquire_socket(o->workers))
+        return true;
+    fw->incoming--;
+    fw->refused++;
+    return false;
+}
+
+static void release_slot(struct forward *fw)
+{
+    workers_release_socket(fw->front->o.workers);
+    fw->incoming--;
+}
+
+/* ---- sessions ---- */
+
+static struct forward *forward_of(const struct conn *c)
+{
+    return CONTAINER_OF(c->ops, struct forward, session_ops);
+}
+
+static void session_tick(struct conn *c, uint64_t now_us)
+{
+    struct forward *fw = forward_of(c);
+    const struct conn_origin *origin = conn_get_origin(c);
+
+    /* A relay that is cut off cannot close its tunnels, and a blocked pop would still take an element. */
+    if (origin != NULL && !relay_is_up(fw, c, origin->node_id))
+        conn_abort(c, ERR_CLOSED);
+    else if (!forward_serves_here(fw)) /* primary_check_deposed keeps administrative sessions */
+        conn_close_soon(c, ERR_NOT_LEADER);
+    else
+        fw->front->ops.tick(c, now_us);
+}
+
+static void session_closed(struct conn *c, int reason)
+{
+    struct forward *fw = forward_of(c);
+
+    fw->front->ops.closed(c, reason);
+    if (conn_get_origin(c) != NULL)
+        release_slot(fw);
+}
+
+int forward_serve(struct forward *fw, struct conn *c)
+{
+    return conn_switch(c, &fw->session_ops, fw->front);
+}
+
+/* ---- accepting tunnels ---- */
+
+struct arrival {
+    struct mail mail;
+    struct forward *forward; /* borrowed */
+    struct conn_socket socket;
+    struct conn_origin origin;
+    struct buf greeting;
+};
+
+/* The relay retries a tunnel that closes before the greeting. After it, a refusal reaches the client. */
+static int open_tunnel(struct conn *c)
+{
+    struct arrival *a = conn_listener_arg(c);
+    struct forward *fw = a->forward;
+
+    if (!forward_serves_here(fw) || !relay_is_up(fw, c, a->origin.node_id))
+        return ERR_NOT_LEADER;
+    conn_set_origin(c, &a->origin);
+    conn_write(c, a->greeting.data, a->greeting.len);
+    if (!acquire_slot(fw)) {
+        buf_put_str(conn_out(c), resp_refuse_text);
+        conn_close_soon(c, ERR_LIMIT);
+    } else if (forward_serve(fw, c) < 0) {
+        release_slot(fw);
+        conn_close_soon(c, ERR_LIMIT);
+    }
+    return 0;
+}
+
+static ssize_t discard_input(struct conn *c, const uint8_t *data, size_t len)
+{
+    (void)c;
+    (void)data;
+    return (ssize_t)len;
+}
+
+static void adopt_tunnel(struct worker *worker, struct mail *m)
+{
+    static const struct conn_ops ops = {
+        .protocol = CONN_RESP, .name = "resp", .open = open_tunnel, .input = discard_input};
+    struct arrival *a = CONTAINER_OF(m, struct arrival, mail);
+
+    (void)conn_adopt_socket(worker, a->socket, &ops, a);
+    buf_fini(&a->greeting);
+    mem_free(a);
+}
+
+static void assign_tunnel(void *arg, struct conn_socket socket, const struct conn_origin *origin,
+                          struct slice greeting)
+{
+    struct forward *fw = arg;
+    struct arrival *a = mem_alloc(sizeof(*a));
+
+    *a = (struct arrival){.mail.deliver = adopt_tunnel, .forward = fw, .socket = socket, .origin = *origin};
+    buf_put_slice(&a->greeting, greeting);
+    worker_post(fw->workers[fw->next_worker++ % fw->workers_count].worker, &a->mail);
+}
+
+void forward_serve_init(struct forward *fw)
+{
+    fw->session_ops = fw->front->ops;
+    fw->session_ops.tick = session_tick;
+    fw->session_ops.closed = session_closed;
+    if (fw->bus != NULL)
+        bus_handle_tunnels(fw->bus, assign_tunnel, fw);
+}

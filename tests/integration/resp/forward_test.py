@@ -1,0 +1,264 @@
+#!/usr/bin/env python3
+"""resp.forward_listen relays connections to the primary, and /primaryz identifies the primary."""
+
+import contextlib
+import hmac
+import re
+import signal
+import site
+import socket
+import struct
+import urllib.error
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster, healthy, node_id
+from node import Node, eventually, free_port
+from runner import run_tests
+from tls_nodes import Authority
+from wire import Resp, crc32c
+
+SECRET = "the-secret-of-this-test-cluster"
+REMOTE = "127.0.0.6"  # a proxy's source address, which does not count as local
+MAX_CONNECTIONS = 60
+HELLO, PROOF, REFUSED, TUNNEL = range(0xFFF0, 0xFFF4)
+
+
+def listen(node, name="forward"):
+    node.ports[name] = free_port()
+    node.args.append(f"--resp.{name}_listen=127.0.0.1:{node.ports[name]}")
+    return node
+
+
+def forwarded(node):
+    return Resp(node.ports["forward"])
+
+
+def remote(node):
+    client = forwarded(node)
+    timeout = client.sock.gettimeout()
+    client.close()
+    client.sock = socket.create_connection(("127.0.0.1", node.ports["forward"]), timeout, (REMOTE, 0))
+    return client
+
+
+def error_of(client, *command):
+    return str(client.pipeline([command])[0])
+
+
+def probe(node):
+    try:
+        assert node.http("/primaryz") == '{"primary":true}\n'
+    except urllib.error.HTTPError as e:
+        return e.code
+    return 200
+
+
+def roles(members):
+    """The primary, then the others."""
+    primary = eventually(lambda: next((m for m in members if probe(m) == 200), None), 30)
+    return primary, *(m for m in members if m is not primary)
+
+
+def new_cluster(*args):
+    cluster = Cluster(3, "--resp.mode=primary", "--cluster.secret=" + SECRET, *args, start=False)
+    for member in cluster.members:
+        listen(member)
+    return cluster
+
+
+def start(cluster):
+    cluster.form()
+    healthy(cluster)
+    return roles(cluster.members)
+
+
+def wait_for_blocked(primary, count):
+    eventually(lambda: b"\nblocked_clients:%d\r" % count in Resp(primary.control).call("INFO", "clients"), 30)
+
+
+def block(node, primary):
+    client = forwarded(node)
+    client.send(client.encode("BLPOP", "jobs", 0))
+    wait_for_blocked(primary, 1)
+    return client
+
+
+@contextlib.contextmanager
+def paused(*nodes):
+    try:
+        for node in nodes:
+            node.signal(signal.SIGSTOP)
+        yield
+    finally:
+        for node in nodes:
+            node.signal(signal.SIGCONT)
+
+
+def check_identity(primary, relay):
+    admin, client = forwarded(relay), remote(relay)
+    address = "%s:%d" % client.sock.getsockname()
+    assert error_of(client, "GET", "a").startswith("NOAUTH")
+    assert f" addr={address} laddr=127.0.0.1:{relay.ports['forward']} " in admin.call("CLIENT", "LIST").decode()
+    assert error_of(client, "AUTH", "alice", "wrong").startswith("WRONGPASS")
+    assert address in str(admin.call("ACL", "LOG", 1))
+    eventually(lambda: address in Path(primary.root, "audit").read_text())
+    admin.call("ACL", "SETUSER", "alice", "on", ">right", "~*", "+@all")
+    client.call("AUTH", "alice", "right")
+    assert "not allowed" in error_of(client, "DEBUG", "SLEEP", 0)
+    assert admin.call("DEBUG", "SLEEP", 0) == b"OK"
+    assert admin.call("CLIENT", "KILL", "ADDR", address) == 1 and client.at_end()
+
+
+def check_half_close(primary, relay):
+    client, value = forwarded(relay), bytes(range(256)) * 4096
+    client.send(client.encode("SET", "big", value) + client.encode("GET", "big") * 12)
+    client.sock.shutdown(socket.SHUT_WR)
+    assert [client.reply() for _ in range(13)] == [b"OK"] + [value] * 12 and client.at_end()
+    block(relay, primary).close()
+    wait_for_blocked(primary, 0)
+
+
+def check_back_pressure(primary, relay):
+    """A client that reads nothing is eventually unable to send, while replication continues."""
+    client = forwarded(relay)
+    value = b"v" * 65536
+    request, sent = client.encode("ECHO", value), 0
+    client.call("PING")
+    client.sock.settimeout(1)
+    with contextlib.suppress(TimeoutError):
+        while sent < 4096:
+            client.send(request)
+            sent += 1
+    assert sent < 4096
+    assert forwarded(primary).pipeline([("INCR", "n"), ("WAIT", 2, 0)])[1] == 2
+    client.sock.settimeout(60)
+    assert all(client.reply() == value for _ in range(sent))
+
+
+def check_limits(primary, relay, other):
+    eventually(lambda: primary.metric("gomsg_resp_forward_incoming") + relay.metric("gomsg_resp_forward_outgoing") == 0)
+    clients = [forwarded(relay) for _ in range(MAX_CONNECTIONS)]
+    assert all(client.call("PING") == b"PONG" for client in clients)
+    assert relay.metric("gomsg_resp_forward_outgoing") == primary.metric("gomsg_resp_forward_incoming") == len(clients)
+    for node in relay, other:
+        assert "max number of clients" in str(forwarded(node).reply())
+    clients.pop().close()
+    eventually(lambda: forwarded(other).call("PING"))
+
+
+def exchange(bus, kind, payload):
+    body = struct.pack(">HHQ", kind, 0, 0) + payload
+    bus.send(struct.pack(">II", len(body) + 4, crc32c(body)) + body)
+    size, _, kind, _, _ = struct.unpack(">IIHHQ", bus.read(20))
+    return kind, bus.read(size - 16)
+
+
+def open_tunnel(primary, mine, secret, sent_flags=0):
+    """The frame type with which the primary answers the proof."""
+    bus, header = Resp(primary.bus), bytes(17) + b"\x0b127.0.0.6:1" * 2 + b"\0"
+    kind, theirs = exchange(bus, TUNNEL, mine)
+    assert kind == HELLO
+    text = b"gomsg bus dialler" + b"".join(struct.pack(">I", len(part)) + part for part in (mine + header, theirs))
+    return exchange(bus, PROOF, hmac.digest(secret.encode(), text, "sha256") + bytes([sent_flags]) + header[1:])[0]
+
+
+def check_only_members_open_tunnels(primary, relay):
+    stranger = struct.pack(">HB16s16sQIQIIII32sB", 1, 0, b"", b"stranger", 1, 77, 1, 8, 1, 99, 500, b"", 0)  # a hello
+    member = exchange(Resp(relay.bus), HELLO, stranger)[1]
+    assert open_tunnel(primary, member, SECRET) == PROOF
+    assert open_tunnel(primary, member, "wrong") == REFUSED
+    assert open_tunnel(primary, member, SECRET, sent_flags=1) == REFUSED
+    assert open_tunnel(primary, stranger, SECRET) == REFUSED
+
+
+def every_node_relays_to_the_primary():
+    with new_cluster(f"--resp.max_connections={MAX_CONNECTIONS}", "--resp.output_max_bytes=4MiB") as cluster:
+        for member in cluster.members:
+            member.args += [f"--audit.file={member.root}/audit", "--node.threads=2"]
+        primary, relay, other = start(cluster)
+        assert [probe(relay), probe(other)] == [503, 503]
+        assert [forwarded(m).call("INCR", "a") for m in cluster.members] == [1, 2, 3]
+        check_identity(primary, relay)
+        check_half_close(primary, relay)
+        check_back_pressure(primary, relay)
+        check_only_members_open_tunnels(primary, relay)
+        check_limits(primary, relay, other)
+        Resp(other.control).call("CONFIG", "SET", "security.trust_loopback", "false")
+        eventually(lambda: error_of(forwarded(other), "GET", "a").startswith("NOAUTH"))
+        eventually(lambda: forwarded(relay).call("GET", "a") == b"3")
+
+
+def clients_keep_their_certificates_on_a_tls_bus():
+    with (
+        Authority("127.0.0.1") as ca,
+        new_cluster(*ca.options(), "--cluster.tls=required", "--tls.client_certificates=optional") as cluster,
+    ):
+        for member in cluster.members:
+            listen(member, "forward_tls")
+        primary, relay, _ = start(cluster)
+        ca.make("client", "alice")
+        plain = forwarded(relay)
+        plain.call("ACL", "SETUSER", "alice", "on", ">password", "~*", "+@all")
+        (row,) = (c for c in primary.gomsg("connections") if c["peer"] == "%s:%d" % plain.sock.getsockname())
+        assert not row["tls"] and "certificate" not in row, "it must not get the relay's certificate"
+        for node in primary, relay:
+            assert Resp(node.ports["forward_tls"], tls=ca.context("alice")).call("ACL", "WHOAMI") == b"alice"
+            assert Resp(node.ports["forward_tls"], tls=ca.context()).call("ACL", "WHOAMI") == b"default"
+        check_half_close(primary, relay)
+
+
+def connections_close_when_the_primary_changes():
+    with new_cluster("--kv.ack=quorum") as cluster:
+        primary, relay, _ = start(cluster)
+        clients = [forwarded(m) for m in cluster.members]
+        for client in clients:
+            client.call("INCR", "a")
+            client.call("GOMSG", "cluster", "status")
+        primary.gomsg("cluster", "transfer-leader", "0", str(node_id(relay)))
+        assert all(client.at_end() for client in clients)
+
+        healthy(cluster)
+        primary, relay, other = roles(cluster.members)
+        blocked = block(relay, primary)
+        with paused(primary):
+            waiting = [forwarded(relay), forwarded(other)]
+            assert blocked.at_end() and relay.metric("gomsg_resp_forward_interrupted_total") > 0
+            for client in waiting:  # a loaded machine may not finish the election in time
+                assert re.match("b'3'|MASTERDOWN", error_of(client, "GET", "a"))
+            eventually(lambda: forwarded(relay).call("GET", "a") == forwarded(other).call("GET", "a") == b"3", 30)
+
+        healthy(cluster)
+        primary, relay, other = roles(cluster.members)
+        blocked = block(relay, primary)
+        with paused(relay):
+            wait_for_blocked(primary, 0)
+            with paused(other):
+                eventually(lambda: probe(primary) == 503)
+                client = forwarded(primary)
+                assert error_of(client, "PING").startswith("MASTERDOWN No primary") and client.at_end()
+        assert blocked.at_end()
+        healthy(cluster)
+
+
+def a_standalone_node_serves_and_cluster_mode_refuses():
+    with listen(Node("--cluster.total_partitions=2")).start() as node:
+        assert probe(node) == 200 and forwarded(node).call("INCR", "a") == 1
+        assert error_of(remote(node), "GET", "a").startswith("NOAUTH")
+    with Cluster(1, start=False) as cluster:
+        node = listen(cluster.members[0])
+        cluster.form()
+        client = forwarded(node)
+        assert "resp.mode is cluster" in error_of(client, "PING") and client.at_end()
+        assert probe(node) == 503 and node.metric("gomsg_resp_forward_refused_total") == 1
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            every_node_relays_to_the_primary,
+            clients_keep_their_certificates_on_a_tls_bus,
+            connections_close_when_the_primary_changes,
+            a_standalone_node_serves_and_cluster_mode_refuses,
+        ]
+    )
