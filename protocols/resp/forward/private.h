@@ -16,6 +16,7 @@ struct forward_worker {
     struct list established; /* relays with one */
     struct io_timer timer;   /* runs while there are relays */
     uint32_t target;         /* the node that all tunnels and dials lead to; 0: none */
+    uint64_t last_tunnel_us; /* when the latest tunnel was established */
     unsigned dials;
     bool stopped; /* the bus may be closed */
 };

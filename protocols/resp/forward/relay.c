@@ -32,7 +32,7 @@ struct relay {
     struct conn *client;          /* borrowed */
     struct conn *tunnel;          /* borrowed; NULL until established */
     struct bus_tunnel_dial *dial; /* owned; NULL unless dialing */
-    uint64_t deadline_us, retry_us;
+    uint64_t since_us, retry_us;
     unsigned attempts;
 };
 
@@ -143,6 +143,7 @@ static int tunnel_open(struct conn *c)
     r->tunnel = c;
     c->session = r;
     r->w->forward->outgoing++;
+    r->w->last_tunnel_us = worker_now_us(c->worker);
     list_remove(&r->node);
     list_push_back(&r->w->established, &r->node);
     conn_allow_half_close(r->client);
@@ -222,6 +223,12 @@ static bool is_in_cluster_mode(const struct resp_front *f)
            CONFIG_GET(f->o.config, resp_mode) != CONFIG_RESP_PRIMARY;
 }
 
+/* In a burst of connections, clients keep waiting as long as handshakes succeed. */
+static bool has_timed_out(const struct relay *r, uint64_t now_us)
+{
+    return now_us >= MAX_OF(r->since_us, r->w->last_tunnel_us) + WAIT_MAX_US;
+}
+
 static void serve_locally(struct relay *r)
 {
     struct forward *fw = r->w->forward;
@@ -245,7 +252,7 @@ static void advance_waiting(struct forward_worker *w)
 
         if (here) {
             serve_locally(r);
-        } else if (cluster_mode || w->stopped || now_us >= r->deadline_us) {
+        } else if (cluster_mode || w->stopped || has_timed_out(r, now_us)) {
             refuse(fw, r->client, cluster_mode ? cluster_mode_error : no_primary_error);
             relay_free(r);
         } else if (w->target == 0 || w->dials >= dials_max) {
@@ -287,7 +294,7 @@ static int client_open(struct conn *c)
         return 0;
     }
     r = mem_alloc(sizeof(*r));
-    *r = (struct relay){.w = w, .client = c, .deadline_us = worker_now_us(c->worker) + WAIT_MAX_US};
+    *r = (struct relay){.w = w, .client = c, .since_us = worker_now_us(c->worker)};
     c->session = r;
     parameters_keepalive(conn_fd(c), __atomic_load_n(&fw->front->keepalive_s, __ATOMIC_RELAXED));
     conn_pause_input(c);
