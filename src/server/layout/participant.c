@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include "base/fileio.h"
-#include "partition/key_reservation.h"
 #include "server/layout/private.h"
 
 enum { PURGE_US = 100000, UNCOMMITTED_BYTES = 2 << 20 };
@@ -240,9 +239,10 @@ static enum step_status run_on_leader(struct participant *p, const struct layout
 
     if (partition_state(partition) == PARTITION_FAILED)
         return explain(ret, STEP_BLOCKED, "a partition has failed; see gomsgctl partitions");
-    if (partition_state(partition) != PARTITION_OPEN ||
-        !partition_enter_within(partition, KV_DB_INTERNAL, 100, &g))
-        return explain(ret, STEP_PENDING, "the partition is busy");
+    if (partition_state(partition) != PARTITION_OPEN)
+        return explain(ret, STEP_PENDING, "the partition is recovering");
+    /* Scripts can still run during the first inspection, and must not delay it. */
+    partition_enter_background(partition, q->op == OP_INSPECT ? PARTITION_NO_KEYS : KV_DB_INTERNAL, &g);
     status = run_locked(p, &g, q, ret);
     err = partition_leave(&g);
     if (err == 0)

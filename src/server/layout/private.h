@@ -140,7 +140,6 @@ void attempt_init(struct attempt *a, struct layout *l, const struct key_layout *
 void attempt_fini(struct attempt *a);
 bool attempt_fail(struct attempt *a, enum step_status status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-bool attempt_is_current(struct attempt *a, uint32_t partition);
 /* All replicas of a partition, or those in sync. */
 struct topo_replica_set attempt_replicas(const struct attempt *a, uint32_t partition, bool in_sync);
 /* Repeat the request until it is done. */

@@ -77,7 +77,7 @@ struct topo_replica_set attempt_replicas(const struct attempt *a, uint32_t parti
     return set;
 }
 
-bool attempt_is_current(struct attempt *a, uint32_t partition)
+static bool is_current(struct attempt *a, uint32_t partition)
 {
     struct server *s = a->server;
     struct layout_state now = layout_state(s);
@@ -145,7 +145,7 @@ bool attempt_call(struct attempt *a, uint32_t node, struct layout_request reques
     uint64_t blocked_us =
         a->stored.phase != LAYOUT_STABLE && request.op == OP_INSPECT ? DRAIN_US : BLOCKED_US;
 
-    while (attempt_is_current(a, request.partition) && may_repeat(a, node, &request)) {
+    while (is_current(a, request.partition) && may_repeat(a, node, &request)) {
         enum step_status status = layout_send(a->server, node, a->stored.generation, &request, &a->response);
         uint64_t waited_us = clock_mono_us() - began_us;
         const char *why;

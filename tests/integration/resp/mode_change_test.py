@@ -10,7 +10,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl
 from amqp_methods import table
 from backup_load import USER
-from backups import back_up
+from backups import back_up, finish, spawn
 from cdc_mirror import Mirror, state_of
 from kafka_records import keyed
 from local_cluster import Cluster, healthy, partitions
@@ -196,7 +196,10 @@ def only_redis_waits_and_a_change_can_be_cancelled():
         amqp.declare("q")
         amqp.publish("q", b"body")
         assert b"body" in eventually(lambda: amqp.get("q"))
+        backup = spawn("-d", node.data, "backup", f"{node.root}/backup")
+        assert "resp.mode is being changed" in backup.stderr.readline()
         change_mode([node], "cluster")
+        finish(backup)
         assert r.call("GET", "k1") == b"0" and contents([node]) == expected
 
         request_mode(node, "primary")
