@@ -35,6 +35,23 @@ resp:
   # Address advertised to TLS clients; empty: the host advertised to plaintext clients, with the TLS
   # port. Cluster only
   tls_advertise: ''
+  # Listen addresses for the Sentinel protocol in primary mode; empty: see resp.sentinel_port
+  sentinel_listen: []
+  # Listen addresses for the Sentinel protocol over TLS
+  sentinel_tls_listen: []
+  # Sentinel port that primary mode opens on the hosts of resp.listen if no Sentinel listen address
+  # is set; 0: none
+  sentinel_port: 26379
+  # Sentinel address advertised to clients; empty: the advertised Redis host, with the Sentinel
+  # port. Cluster only
+  sentinel_advertise: ''
+  # Sentinel address advertised to TLS clients; empty: the Redis host advertised to TLS clients,
+  # with the Sentinel TLS port. Cluster only
+  sentinel_tls_advertise: ''
+  # Master names that SENTINEL reports
+  sentinel_masters: ["mymaster"]
+  # Require the same authentication for discovery on the Sentinel ports as on the Redis port
+  sentinel_require_auth: false
   # Maximum number of Redis connections; further clients get an error and are disconnected
   max_connections: 10000
   # Maximum size of a string that a client sends. Reloadable, the same on all nodes

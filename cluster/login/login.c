@@ -260,6 +260,11 @@ void login_recheck(struct login *l)
         end_login(l, "the user was disabled");
 }
 
+void login_exempt_from_limit(struct login *l)
+{
+    stop_pending(l);
+}
+
 bool login_skip(struct login *l)
 {
     if (!auth_optional(l))

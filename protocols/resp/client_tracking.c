@@ -335,7 +335,7 @@ static void send_forwarded(struct tracking *t, struct resp_worker *w, uint64_t t
 {
     struct session *s = session_find(w, to);
 
-    if (s != NULL)
+    if (s != NULL && !s->sentinel_port)
         write_invalidation(s, keys, true);
     else
         enqueue(t, from_worker, INVAL_BROKEN, from, 0, 0, SLICE_NONE);

@@ -6,10 +6,11 @@
 #include "protocols/resp/command_syntax.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/sentinel.h"
 
-static bool is_top(const struct command *c)
+static bool is_top(const struct exec *x, const struct command *c)
 {
-    return c->container < 0;
+    return c->container < 0 && !sentinel_hides(x->s, c);
 }
 
 /* Answers the words of a text, separated by blanks or commas, as a set; `put` writes each. */
@@ -170,12 +171,12 @@ static void reply_info(struct reply *r, const struct command *c)
         reply_info(r, &command_table[i]);
 }
 
-static unsigned count_top(void)
+static unsigned count_top(const struct exec *x)
 {
     unsigned n = 0;
 
     for (int i = 0; i < COMMANDS; i++)
-        n += is_top(&command_table[i]);
+        n += is_top(x, &command_table[i]);
     return n;
 }
 
@@ -194,15 +195,15 @@ static const struct command *find_full(struct slice name)
 
 void cmd_command(struct exec *x)
 {
-    reply_array(&x->r, count_top());
+    reply_array(&x->r, count_top(x));
     for (int i = 0; i < COMMANDS; i++)
-        if (is_top(&command_table[i]))
+        if (is_top(x, &command_table[i]))
             reply_info(&x->r, &command_table[i]);
 }
 
 void cmd_command_count(struct exec *x)
 {
-    reply_int(&x->r, count_top());
+    reply_int(&x->r, count_top(x));
 }
 
 void cmd_command_info(struct exec *x)
@@ -215,7 +216,7 @@ void cmd_command_info(struct exec *x)
     for (uint32_t i = 2; i < x->argc && !reply_starves(&x->r, 0); i++) {
         const struct command *c = find_full(x->argv[i]);
 
-        if (c != NULL)
+        if (c != NULL && !sentinel_hides(x->s, c))
             reply_info(&x->r, c);
         else
             reply_null(&x->r);
@@ -259,7 +260,7 @@ void cmd_command_docs(struct exec *x)
     size_t at = reply_deferred_begin(&x->r), n = 0;
 
     for (int i = 0; x->argc == 2 && i < COMMANDS; i++) {
-        if (!is_top(&command_table[i]))
+        if (!is_top(x, &command_table[i]))
             continue;
         reply_bulk_str(&x->r, command_table[i].fullname);
         reply_docs(&x->r, &command_table[i]);
@@ -268,7 +269,7 @@ void cmd_command_docs(struct exec *x)
     for (uint32_t i = 2; i < x->argc && !reply_starves(&x->r, 0); i++) {
         const struct command *c = find_full(x->argv[i]);
 
-        if (c == NULL)
+        if (c == NULL || sentinel_hides(x->s, c))
             continue;
         reply_bulk_str(&x->r, c->fullname);
         reply_docs(&x->r, c);
@@ -280,7 +281,7 @@ void cmd_command_docs(struct exec *x)
 static void list_matching(struct exec *x, const struct command *c, size_t *n, uint32_t acl,
                           struct slice pattern)
 {
-    if ((acl == 0 || (c->acl & acl)) &&
+    if (!sentinel_hides(x->s, c) && (acl == 0 || (c->acl & acl)) &&
         (pattern.data == NULL || slice_glob(pattern, slice_str(c->fullname), true))) {
         reply_bulk_str(&x->r, c->fullname);
         ++*n;

@@ -12,6 +12,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/transaction.h"
+#include "protocols/resp/primary/sentinel.h"
 
 void cmd_ping(struct exec *x)
 {
@@ -131,7 +132,7 @@ void cmd_hello(struct exec *x)
     }
     if (auth != 0 && !acl_login(x, x->argv[auth], x->argv[auth + 1]))
         return;
-    if (!s->authenticated) {
+    if (!s->authenticated && !sentinel_is_public(s)) {
         reply_error(&x->r, "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
                            "HELLO <proto> AUTH "
                            "<user> <pass> option can be used to authenticate the client and select the RESP "
@@ -142,7 +143,7 @@ void cmd_hello(struct exec *x)
         return;
     s->proto = (uint8_t)proto;
     x->r.proto = s->proto;
-    reply_map(&x->r, 7);
+    reply_map(&x->r, s->sentinel_port ? 6 : 7);
     reply_bulk_str(&x->r, "server");
     reply_bulk_str(&x->r, "redis");
     reply_bulk_str(&x->r, "version");
@@ -152,9 +153,13 @@ void cmd_hello(struct exec *x)
     reply_bulk_str(&x->r, "id");
     reply_int(&x->r, (int64_t)s->c->id);
     reply_bulk_str(&x->r, "mode");
-    reply_bulk_str(&x->r, cluster_has_slots(x->w->front) ? "cluster" : "standalone");
-    reply_bulk_str(&x->r, "role");
-    reply_bulk_str(&x->r, primary_reports_replica(x->w->front) ? "replica" : "master");
+    if (s->sentinel_port) {
+        reply_bulk_str(&x->r, "sentinel");
+    } else {
+        reply_bulk_str(&x->r, cluster_has_slots(x->w->front) ? "cluster" : "standalone");
+        reply_bulk_str(&x->r, "role");
+        reply_bulk_str(&x->r, primary_reports_replica(x->w->front) ? "replica" : "master");
+    }
     reply_bulk_str(&x->r, "modules");
     reply_array(&x->r, 0);
 }

@@ -10,6 +10,7 @@
 #include "protocols/resp/admin/topology_events.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/pubsub.h"
+#include "protocols/resp/primary/sentinel.h"
 
 enum { SUBSCRIPTION_BYTES = 200 }; /* about, without the name */
 
@@ -148,6 +149,10 @@ static void publish(struct exec *x, enum pubsub_kind kind)
 
     if (slice_eq(x->argv[1], SLICE_LIT(EVENTS_CHANNEL))) {
         reply_error(&x->r, "NOPERM only the server publishes topology events");
+        return;
+    }
+    if (kind == PUBSUB_CHANNEL && sentinel_owns_channel(x->w->front, x->argv[1])) {
+        reply_error(&x->r, "NOPERM only the server publishes Sentinel events");
         return;
     }
     if (o->crowded != NULL && !x->in_exec && o->crowded(o->cast_arg) && cluster_retry_later(x))

@@ -74,7 +74,7 @@ void command_table_init(void)
         struct command *c = &command_table[i];
         uint32_t at;
 
-        CHECK(c->name_len < NAME_MAX_LEN);
+        CHECK(c->name_len <= NAME_MAX_LEN);
         at = name_fold(slice_str(c->name), folded_names[i]);
         if (c->container >= 0) {
             command_table[c->container].has_subcommands = true;

@@ -26,6 +26,7 @@
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/primary/sentinel.h"
 
 enum { MEMORY_CHECK_MS = 100 };
 
@@ -70,6 +71,7 @@ static void memory_tick(struct worker *w, struct io_timer *t)
     (void)w;
     maxmemory_enforce(f);
     primary_check_deposed(f);
+    sentinel_announce_changes(f);
     if (++f->memory_ticks % 10 == 0)
         info_sample(f);
 }
@@ -156,6 +158,8 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->ctl_ops.tick = NULL;
     if (options->config != NULL)
         f->ops.output_hard_max = (size_t)options->config->resp_output_max_bytes;
+    f->sentinel_ops = f->ops;
+    f->sentinel_ops.foresee = NULL;
     io_timer_init(&f->memory_timer, memory_tick);
     io_timer_start(f->workers[0].worker, &f->memory_timer, MEMORY_CHECK_MS, MEMORY_CHECK_MS);
     *ret = f;
@@ -206,6 +210,7 @@ void resp_front_free(struct resp_front *f)
     scripts_free(f->scripts);
     busy_free(f->busy);
     parameters_free(f->parameters);
+    mem_free(f->sentinel_announced);
     info_free(f);
     mem_free(f);
 }
@@ -250,6 +255,8 @@ static void hear_role(struct worker *worker, struct mail *m)
 {
     struct role_news *n = CONTAINER_OF(m, struct role_news, mail);
 
+    if (worker_index(worker) == 0)
+        sentinel_announce_changes(n->w->front);
     /* It may lead again by now: then nobody has to go. */
     if (!cluster_leads(n->w->front, n->partition)) {
         worker_each_conn(worker, redirect_blocked, n);

@@ -25,6 +25,7 @@
 #include "protocols/resp/admin/bgsave.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/primary/sentinel.h"
 
 static uint64_t sum(const struct resp_front *f, size_t offset)
 {
@@ -675,6 +676,10 @@ void cmd_info(struct exec *x)
     size_t mark = x->r.out->len;
     bool walks = false;
 
+    if (x->s->sentinel_port) {
+        sentinel_reply_info(x);
+        return;
+    }
     for (size_t i = 0; i < ARRAY_LEN(sections); i++)
         walks = walks || ((sections[i].in & WALKS) && wanted(x, &sections[i]));
     if (walks && partitions_ready(x->w->front->o.partitions) && !exec_each_partition(x, 0, add_keyspace, &ks)) {

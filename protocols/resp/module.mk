@@ -22,6 +22,7 @@ libresp_a_SOURCES = \
 	%D%/cluster.h \
 	%D%/acl/cmd_acl.c \
 	%D%/admin/cmd_gomsg.c \
+	%D%/admin/cmd_gomsg.h \
 	%D%/cmd_outbox.c %D%/cmd_outbox.h \
 	%D%/cdc_check.c \
 	%D%/cdc_check.h \
@@ -131,6 +132,13 @@ libresp_a_SOURCES = \
 	%D%/precheck.c \
 	%D%/primary/primary.c \
 	%D%/primary/primary.h \
+	%D%/primary/cmd_failover.c \
+	%D%/primary/cmd_sentinel.c \
+	%D%/primary/sentinel.h \
+	%D%/primary/sentinel_events.c \
+	%D%/primary/sentinel_port.c \
+	%D%/primary/sentinel_state.c \
+	%D%/primary/sentinel_state.h \
 	%D%/reply.c \
 	%D%/reply.h \
 	%D%/request.c \

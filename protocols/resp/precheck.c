@@ -12,6 +12,7 @@
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
 #include "protocols/resp/transaction.h"
+#include "protocols/resp/primary/sentinel.h"
 
 static void unknown_command(struct exec *x)
 {
@@ -75,6 +76,21 @@ static bool allowed_while_subscribed(const struct command *c)
     }
 }
 
+static inline bool refuse_while_subscribed(struct exec *x)
+{
+    const struct session *s = x->s;
+    const struct command *c = x->cmd;
+
+    if (GM_UNLIKELY(session_is_subscribed(s) && s->proto == 2) && !allowed_while_subscribed(c)) {
+        reply_errorf(&x->r,
+                     "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+                     "are allowed in this context",
+                     c->fullname);
+        return true;
+    }
+    return false;
+}
+
 /* Rejects for lack of memory or disk. As in Redis, a redirect takes precedence: the key's node may have
  * space, and a client that is not redirected would retry here forever. */
 static void redirect_or_fail(struct exec *x, int err)
@@ -126,8 +142,15 @@ bool exec_refuse(struct exec *x)
     struct session *s = x->s;
     const struct command *c = x->cmd;
 
+    if (c != NULL && sentinel_hides(s, c)) {
+        const struct command *container = c->container < 0 ? c : &command_table[c->container];
+
+        x->cmd = sentinel_hides(s, container) ? NULL : container; /* an unknown command or subcommand */
+    }
     if (refuse_malformed(x))
         return true;
+    if (GM_UNLIKELY(s->sentinel_port)) /* the state of the keys does not affect a Sentinel */
+        return sentinel_port_refuse(x) || refuse_while_subscribed(x);
     if (GM_UNLIKELY(s->restricted) && acl_refuse(x))
         return true;
     if (GM_UNLIKELY(!partitions_ready(f->o.partitions)) && !(c->flags & CMD_LOADING)) {
@@ -140,13 +163,8 @@ bool exec_refuse(struct exec *x)
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;
-    if (GM_UNLIKELY(session_is_subscribed(s) && s->proto == 2) && !allowed_while_subscribed(c)) {
-        reply_errorf(&x->r,
-                     "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
-                     "are allowed in this context",
-                     c->fullname);
+    if (refuse_while_subscribed(x))
         return true;
-    }
     if (GM_UNLIKELY(monitor_active(s)) && (c->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         reply_error(&x->r, "ERR Replica can't interact with the keyspace");
         return true;

@@ -33,6 +33,7 @@ struct pubsub {
 struct topic {
     struct strnode node;
     struct list sessions; /* struct subscription.peers */
+    struct list sentinels; /* the same on Sentinel ports, which get no published messages */
     enum pubsub_kind kind;
     /* the name behind */
 };
@@ -224,6 +225,19 @@ static uint64_t write_to_topic(struct topic *t, struct message *m)
     return n;
 }
 
+void pubsub_send(struct session *s, struct slice channel, struct slice payload, bool to_patterns)
+{
+    const struct message m = {.channel = channel, .payload = payload};
+
+    LIST_FOREACH (node, &s->subscriptions) {
+        const struct topic *t = LIST_ENTRY(node, struct subscription, mine)->topic;
+
+        if ((t->kind == PUBSUB_CHANNEL && slice_eq(t->node.key, channel)) ||
+            (t->kind == PUBSUB_PATTERN && to_patterns && slice_glob(t->node.key, channel, false)))
+            write_message(s, t, &m);
+    }
+}
+
 struct pattern_walk {
     struct message *m;
     uint64_t n;
@@ -358,6 +372,7 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
         t->node.key = slice_of(t + 1, name.len);
         t->kind = kind;
         list_init(&t->sessions);
+        list_init(&t->sentinels);
         strmap_add(&pw->topics[kind], &t->node);
     }
     sub = mem_zalloc(sizeof(*sub) + key.len);
@@ -366,10 +381,11 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
     sub->topic = t;
     sub->s = s;
     strmap_add(&pw->subscriptions, &sub->node);
-    list_push_back(&t->sessions, &sub->peers);
+    list_push_back(s->sentinel_port ? &t->sentinels : &t->sessions, &sub->peers);
     list_push_back(&s->subscriptions, &sub->mine);
     buf_fini(&b);
-    directory_add(s->w->front->pubsub, name, kind, worker_index(s->w->worker));
+    if (!s->sentinel_port)
+        directory_add(s->w->front->pubsub, name, kind, worker_index(s->w->worker));
     if (!session_is_subscribed(s))
         __atomic_add_fetch(&s->w->front->pubsub->client_count, 1, __ATOMIC_RELAXED);
     ++*count_of(s, kind);
@@ -382,14 +398,15 @@ static void unsubscribe(struct subscription *sub)
     struct pubsub_worker *pw = s->w->pubsub;
     struct topic *t = sub->topic;
 
-    directory_remove(s->w->front->pubsub, t->node.key, t->kind, worker_index(s->w->worker));
+    if (!s->sentinel_port)
+        directory_remove(s->w->front->pubsub, t->node.key, t->kind, worker_index(s->w->worker));
     --*count_of(s, t->kind);
     if (!session_is_subscribed(s))
         __atomic_sub_fetch(&s->w->front->pubsub->client_count, 1, __ATOMIC_RELAXED);
     strmap_remove(&pw->subscriptions, &sub->node);
     list_remove(&sub->peers);
     list_remove(&sub->mine);
-    if (list_empty(&t->sessions)) {
+    if (list_empty(&t->sessions) && list_empty(&t->sentinels)) {
         strmap_remove(&pw->topics[t->kind], &t->node);
         mem_free(t);
     }

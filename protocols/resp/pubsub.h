@@ -36,6 +36,9 @@ bool pubsub_all(struct session *s, bool (*fn)(enum pubsub_kind kind, struct slic
 /* Calls fn for each session of this worker that subscribes to the channel by its name. */
 void pubsub_each_subscriber(struct resp_worker *w, struct slice channel, void (*fn)(struct session *s, void *arg),
                             void *arg);
+/* Writes a message to this session alone, once for each of its subscriptions that matches. Sessions of a Sentinel
+ * port get messages only this way. */
+void pubsub_send(struct session *s, struct slice channel, struct slice payload, bool to_patterns);
 /* Ends all subscriptions of a session without a word. */
 void pubsub_drop(struct session *s);
 /* Ends the shard channels of this worker's sessions for which `gone` says so, telling them. */

@@ -28,6 +28,7 @@
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
+#include "protocols/resp/primary/sentinel.h"
 
 static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len);
 
@@ -84,6 +85,7 @@ static int session_open(struct conn *c)
     s->w = w;
     s->proto = 2;
     s->ctl = c->ops == &f->ctl_ops;
+    s->sentinel_port = s->outlives_primary = c->ops == &f->sentinel_ops;
     s->db = w->first_db;
     acl_begin(s);
     parameters_keepalive(conn_fd(c), __atomic_load_n(&f->keepalive_s, __ATOMIC_RELAXED));
@@ -174,7 +176,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     int64_t timeout_ms = cfg == NULL ? 0 : CONFIG_GET(cfg, resp_idle_timeout_ms);
 
     count_traffic(s);
-    login_tick(&s->login, now_us);
+    if (!sentinel_is_public(s) || s->authenticated || s->login.pending != NULL)
+        login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
         conn_abort(c, ERR_AUTH);
     if (s->topic_keys != NULL && topic_key_tick(s))
@@ -249,7 +252,7 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         w->hears_busy = false;
         if (GM_UNLIKELY(conn_output_full(c))) {
             /* Input would be gathered meanwhile, which is too much memory for a stranger. */
-            if (s->login.pending != NULL) {
+            if (s->login.pending != NULL || (s->sentinel_port && !s->authenticated)) {
                 conn_abort(c, ERR_LIMIT);
             } else if (!s->full) {
                 s->full = true;

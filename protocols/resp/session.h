@@ -49,6 +49,7 @@ struct pubsub;
 struct pubsub_worker;
 struct saves;
 struct scripts;
+struct sentinel_state;
 struct slowlog;
 struct track;
 struct tracking;
@@ -106,6 +107,7 @@ struct session {
     bool restricted; /* acl_refuse is asked about each command */
     bool ctl, authenticated, in_multi, multi_failed, no_evict, no_touch;
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
+    bool sentinel_port;    /* it connected to a Sentinel listener (primary/sentinel.h) */
     bool reply_off, reply_skip;
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
@@ -163,7 +165,7 @@ struct resp_worker {
 
 struct resp_front {
     struct resp_options o;
-    struct conn_ops ops, ctl_ops;
+    struct conn_ops ops, ctl_ops, sentinel_ops;
     unsigned workers_count;
     struct resp_worker *workers; /* owned array */
     struct pubsub *pubsub;       /* owned */
@@ -172,6 +174,7 @@ struct resp_front {
     struct scripts *scripts;     /* owned */
     struct busy *busy;           /* owned */
     struct saves *saves;         /* owned */
+    struct sentinel_state *sentinel_announced; /* owned, worker 0's; NULL outside primary mode */
     struct latency *latency;     /* owned */
     struct tracking *tracking;   /* owned */
     struct feed *feed;           /* owned */

@@ -340,6 +340,7 @@ static void check_tls(struct check *c)
     for (unsigned i = 0; i < ARRAY_LEN(names); i++)
         check_needs(c, names[i], "tls.certificate");
     check_needs(c, "cluster.tls", "tls.certificate");
+    check_needs(c, "resp.sentinel_tls_listen", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.ca");
     check_needs(c, "tls.client_certificates", "tls.ca");
     check_needs(c, "tls.crl", "tls.ca");

@@ -263,6 +263,10 @@ static int check_item(const struct option *o, char **item, struct buf *why)
         return invalid(why, "has an empty entry");
     if (o->offset == offsetof(struct config, kafka_listeners))
         return 0; /* no addresses: config_listener_at holds them against the other options */
+    if (o->offset == offsetof(struct config, resp_sentinel_masters)) /* separators in events and INFO */
+        return strpbrk(text, " \t\r\n,=") == NULL
+                   ? 0
+                   : invalid(why, "takes names without spaces, commas or equals signs, not \"%.60s\"", text);
     if (strncmp(text, "unix:~", 6) == 0) {
         char *path = expand_home(text + 5, why), *whole;
 

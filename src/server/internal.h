@@ -35,6 +35,7 @@ struct server_internal {
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
     uint64_t memory_there; /* what the machine or the cgroup has */
+    struct sentinel_listeners *sentinel; /* owned */
     struct io_timer memory_timer;
     bool told_memory; /* worker 0's: that memory is short */
 };
@@ -167,6 +168,8 @@ void server_leads(struct server *s, uint32_t partition);
 
 /* Says so, with who has the port where that can be told. */
 void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
+/* Registers an open listener, which the server closes when it stops. Before the workers start, or on worker 0. */
+void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls);
 
 /* ---- tls_certificates.c ---------------------------------------------------------------------------------------------------------------- */
 int server_open_tls(struct server *s);

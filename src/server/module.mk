@@ -6,7 +6,7 @@ libserver_a_SOURCES = \
 	%D%/events_push.c %D%/events_push.h %D%/events_redis_leaders.c %D%/events_topic.c %D%/gauges.c %D%/internal.h \
 	%D%/notify.c %D%/notify.h %D%/policy_apply.c %D%/queues.c %D%/topic_backed_streams.c %D%/topic_backed_streams.h \
 	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/sweep.c \
-	%D%/tls_certificates.c
+	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_moves.c %D%/admin/admin_policy.c \

@@ -44,6 +44,7 @@
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
+#include "server/sentinel_listeners.h"
 #include "server/sink/sink.h"
 #include "server/topic_backed_streams.h"
 #include "server/snapshot_thresholds.h"
@@ -154,6 +155,15 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
     mem_free(holder);
 }
 
+void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls)
+{
+    CHECK(s->listener_count < SERVER_LISTENERS_MAX);
+    listener_ref(l); /* commands look at it for as long as workers run */
+    s->listeners[s->listener_count] = (struct server_listener){l, protocol, tls};
+    __atomic_store_n(&s->listener_count, s->listener_count + 1, __ATOMIC_RELEASE);
+    diag_info("listening", "protocol=%s%s address=%s", protocol, tls ? "_tls" : "", listener_address(l));
+}
+
 static int open_listener(struct server *s, const char *protocol, bool tls, const char *address, const struct conn_ops *ops, void *arg,
                          uint32_t max, const char *refuse)
 {
@@ -161,16 +171,12 @@ static int open_listener(struct server *s, const char *protocol, bool tls, const
     struct listener *l;
     int err;
 
-    CHECK(s->listener_count < SERVER_LISTENERS_MAX);
     err = listener_open(s->workers, &o, &l);
     if (err < 0) {
         server_listen_failed(protocol, tls, address, err);
         return err;
     }
-    listener_ref(l); /* commands look at it for as long as workers run */
-    s->listeners[s->listener_count] = (struct server_listener){l, protocol, tls};
-    __atomic_store_n(&s->listener_count, s->listener_count + 1, __ATOMIC_RELEASE);
-    diag_info("listening", "protocol=%s%s address=%s", protocol, tls ? "_tls" : "", listener_address(l));
+    server_add_listener(s, l, protocol, tls);
     return 0;
 }
 
@@ -310,6 +316,7 @@ static uint64_t server_refused_resp(void *arg)
 
 static int close_listeners(struct server *s)
 {
+    sentinel_listeners_stop(s);
     for (unsigned i = 0; i < s->listener_count; i++)
         listener_close(s->listeners[i].listener);
     return 0;
@@ -933,6 +940,8 @@ static int start(struct server *s)
     if (server_is_clustered(s))
         config_on_share(s->config, server_share_option, s);
     err = open_resp(s);
+    if (err == 0)
+        err = sentinel_listeners_open(s);
     if (err < 0)
         return err;
     server_register_gauges(s);
@@ -987,6 +996,7 @@ static void stop(struct server *s)
     if (s->workers != NULL) /* the last changes may have begun jobs, which use the fronts */
         bg_await(s->workers);
     server_policies_free(s->internal->policies);
+    sentinel_listeners_free(s);
     server_events_free(s);
     server_audit_stop(s);
     replication_free(s->internal->replication); /* what it proposed was answered, or never will be */

@@ -53,9 +53,9 @@ PUBLIC = {
     "cluster/topology/policy": "parameter policy",
     "protocols/resp/acl": "acl acl_rules",
     "protocols/resp/admin": (
-        "bgsave config_parameters latency maxmemory monitor pause stats topology_events write_blockers"
+        "bgsave cmd_gomsg config_parameters latency maxmemory monitor pause stats topology_events write_blockers"
     ),
-    "protocols/resp/primary": "primary",
+    "protocols/resp/primary": "primary sentinel",
     "protocols/resp/replication": "migrate propagate rdb_serialize replica_feed role write_throttle",
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",
     "protocols/resp/streams": "topic_key topic_key_hooks",

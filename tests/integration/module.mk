@@ -93,6 +93,7 @@ integration_tests = \
 	%D%/resp/outbox_test.py \
 	%D%/resp/rdb_test.py \
 	%D%/resp/primary_mode_test.py \
+	%D%/resp/sentinel_test.py \
 	%D%/resp/replicaof_test.py \
 	%D%/resp/script_isolation_test.py \
 	%D%/resp/server_test.py \

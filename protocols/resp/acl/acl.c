@@ -11,6 +11,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
+#include "protocols/resp/primary/sentinel.h"
 
 /* ---- per-worker user cache ---- */
 
@@ -390,7 +391,7 @@ static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
 {
     const struct session *s = arg;
 
-    return acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
+    return sentinel_is_public(s) || acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
 static void recheck_conn(struct conn *c, void *arg)

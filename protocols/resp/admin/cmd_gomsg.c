@@ -4,6 +4,7 @@
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/bgsave.h"
+#include "protocols/resp/admin/cmd_gomsg.h"
 
 struct admin_wait {
     struct resp_admin_call call;
@@ -20,7 +21,9 @@ static void admin_done(struct resp_admin_call *call)
     if (s != NULL && !(a->ends && call->err == 0)) {
         struct reply r = session_answer(s);
 
-        if (call->err == 0)
+        if (call->err == 0 && call->by_redis_command)
+            reply_ok(&r);
+        else if (call->err == 0)
             reply_bulk(&r, buf_slice(&call->answer));
         else
             reply_errorf(&r, "%s %.*s", call->err == ERR_ACCESS ? "NOPERM" : "ERR",
@@ -74,6 +77,11 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     o->admin(o->admin_arg, &a->call);
+}
+
+void gomsg_run_subcommand(struct exec *x, const struct slice *argv, uint32_t argc)
+{
+    submit(x, argv, argc, false);
 }
 
 void cmd_gomsg(struct exec *x)

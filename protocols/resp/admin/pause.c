@@ -31,7 +31,7 @@ uint32_t pause_runnable(struct session *s, const struct request *q, uint32_t n)
         return verdict == NESTED_LOOP_BUSY ? n : 0;
     if (mode & PAUSE_HELD)
         return transaction_in_pieces(s) || migrate_holds(s); /* the holder's own command is resuming */
-    if (s->ctl || mode == PAUSE_NONE ||
+    if (s->ctl || s->sentinel_port || mode == PAUSE_NONE ||
         clock_mono_us() >= __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED))
         return n;
     for (uint32_t i = 0; i < n; i++) {

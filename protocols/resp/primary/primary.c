@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
+#include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
 
@@ -101,7 +102,7 @@ static void disconnect(struct conn *c, void *arg)
 {
     struct session *s = session_find(arg, c->id);
 
-    if (s != NULL && !s->ctl && !s->outlives_primary)
+    if (s != NULL && !s->ctl && !s->outlives_primary && !sentinel_is_client(s))
         conn_close_soon(c, ERR_NOT_LEADER);
 }
 

@@ -6,6 +6,7 @@
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replication/role.h"
+#include "protocols/resp/primary/sentinel.h"
 
 /* ---- followers ---- */
 
@@ -143,7 +144,9 @@ static void reply_master_role(struct exec *x)
 
 void cmd_role(struct exec *x)
 {
-    if (primary_reports_replica(x->w->front))
+    if (x->s->sentinel_port)
+        sentinel_reply_role(x);
+    else if (primary_reports_replica(x->w->front))
         reply_replica_role(x);
     else
         reply_master_role(x);
@@ -168,17 +171,6 @@ void cmd_replicaof(struct exec *x)
         reply_error(&x->r, "ERR this node cannot replicate another server: nodes that have the same "
                            "cluster.seeds replicate each other's data; see gomsgctl cluster status");
     }
-}
-
-void cmd_failover(struct exec *x)
-{
-    if (cluster_on(x->w->front))
-        reply_error(&x->r, "ERR FAILOVER not allowed in cluster mode. Use gomsgctl cluster transfer-leader "
-                           "or gomsgctl cluster drain instead.");
-    else if (x->argc == 2 && exec_arg_is(x, 1, "abort"))
-        reply_error(&x->r, "ERR No failover in progress.");
-    else
-        reply_error(&x->r, "ERR FAILOVER requires connected replicas.");
 }
 
 void cmd_psync(struct exec *x)

@@ -16,7 +16,7 @@
 #include "server/common/engine_budgets.h"
 #include "stream/stream.h"
 
-#define SERVER_LISTENERS_MAX 128
+#define SERVER_LISTENERS_MAX 192
 
 enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
 
