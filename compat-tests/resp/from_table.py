@@ -116,7 +116,7 @@ LEFT_OUT = (
     (r"quit|monitor|client reply|shutdown", "the answers would have no order, or no server to give them"),
     (r"auth", "Redis 7.2 tells no failure while another answer waits to be sent"),
     (r"client (pause|unpause|kill|unblock|list|info|id)", "tells of connections, or holds them up"),
-    (r"migrate|replicaof|slaveof|failover|psync|sync|replconf|role|module .*|cluster .*|asking|readonly|readwrite",
+    (r"migrate|replicaof|slaveof|failover|sentinel .*|psync|sync|replconf|role|module .*|cluster .*|asking|readonly|readwrite",
      "replication is the cluster's own, and there are no modules"),
     (r"acl .*|config .*|debug|gomsg|info|latency .*|lolwut|memory .*|slowlog .*|save|bgsave|bgrewriteaof|lastsave",
      "tells of the server itself, or changes it; resp/suite has tests for it"),
