@@ -255,8 +255,6 @@ static void hear_role(struct worker *worker, struct mail *m)
 {
     struct role_news *n = CONTAINER_OF(m, struct role_news, mail);
 
-    if (worker_index(worker) == 0)
-        sentinel_announce_changes(n->w->front);
     /* It may lead again by now: then nobody has to go. */
     if (!cluster_leads(n->w->front, n->partition)) {
         worker_each_conn(worker, redirect_blocked, n);

@@ -29,6 +29,8 @@
 #include "protocols/amqp/amqp.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
+#include "protocols/resp/primary/primary.h"
+#include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/resp.h"
 #include "server/capture/capture.h"
 #include "server/events_push.h"
@@ -270,6 +272,8 @@ void server_cluster_published(void *arg)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        sentinel_topology_changed(s->resp);
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
@@ -473,6 +477,8 @@ static void role_changed(void *arg, uint32_t partition, bool leader)
 {
     struct server *s = arg;
 
+    if (leader && partition == PRIMARY_PARTITION) /* it may hand over again before the periodic check */
+        primary_check_deposed(s->resp);
     if (leader)
         server_leads(s, partition);
     else

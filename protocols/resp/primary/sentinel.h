@@ -45,5 +45,7 @@ bool sentinel_owns_channel(const struct resp_front *f, struct slice channel);
 bool sentinel_is_client(struct session *s);
 /* Publishes events for what has changed since the last call. Worker 0. */
 void sentinel_announce_changes(struct resp_front *f);
+/* Makes worker 0 call it. Any thread, while the workers run. */
+void sentinel_topology_changed(struct resp_front *f);
 
 #endif

@@ -204,7 +204,7 @@ void sentinel_announce_changes(struct resp_front *f)
     now = sentinel_state_of(f);
     if (old == NULL) {
         f->sentinel_announced = mem_alloc(sizeof(now));
-    } else {
+    } else if (old->master != 0) {
         if (!now.is_up) { /* clients follow +switch-master without checking, so it needs a confirmed primary */
             now.master = old->master;
             now.replicas = old->replicas;
@@ -213,4 +213,29 @@ void sentinel_announce_changes(struct resp_front *f)
         announce(f, old, &now);
     }
     *f->sentinel_announced = now;
+}
+
+struct recheck {
+    struct mail mail;
+    struct resp_front *front; /* borrowed */
+};
+
+static void deliver_recheck(struct worker *worker, struct mail *m)
+{
+    struct recheck *r = CONTAINER_OF(m, struct recheck, mail);
+
+    (void)worker;
+    sentinel_announce_changes(r->front);
+    mem_free(r);
+}
+
+void sentinel_topology_changed(struct resp_front *f)
+{
+    struct recheck *r;
+
+    if (!primary_mode(f))
+        return;
+    r = mem_alloc(sizeof(*r));
+    *r = (struct recheck){.mail.deliver = deliver_recheck, .front = f};
+    worker_post(f->workers[0].worker, &r->mail);
 }

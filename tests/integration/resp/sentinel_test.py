@@ -171,6 +171,13 @@ def planned_failovers_lose_nothing() -> None:
         assert r.call("FAILOVER", "TO", *address(old)) == b"OK"
         assert roles(cluster.members)[0] is old
 
+        for _ in range(4):  # even a node that was the primary only briefly disconnects its clients
+            idle = connect(old, "resp")
+            idle.call("INCR", "n")
+            connect(old).call(*FAILOVER)
+            assert idle.sock.recv(1) == b""
+            old, _ = roles(cluster.members)
+
         # A remote client with only the Redis password.
         healthy(cluster)
         connect(old, "resp").call("CONFIG", "SET", "requirepass", "secret")
