@@ -29,7 +29,6 @@
 #include "protocols/amqp/amqp.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
-#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/resp.h"
 #include "server/capture/capture.h"
@@ -477,12 +476,12 @@ static void role_changed(void *arg, uint32_t partition, bool leader)
 {
     struct server *s = arg;
 
-    if (leader && partition == PRIMARY_PARTITION) /* it may hand over again before the periodic check */
-        primary_check_deposed(s->resp);
-    if (leader)
+    if (leader) {
         server_leads(s, partition);
-    else
+        resp_front_became_leader(s->resp, partition);
+    } else {
         resp_front_role_changed(s->resp, partition);
+    }
 }
 
 bool server_has_only_copy(void *arg, uint32_t partition)
