@@ -29,6 +29,7 @@
 #include "protocols/amqp/amqp.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
+#include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/resp.h"
 #include "server/capture/capture.h"
 #include "server/events_push.h"
@@ -272,6 +273,8 @@ void server_cluster_published(void *arg)
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
     layout_refresh(s);
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        sentinel_topology_changed(s->resp);
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
