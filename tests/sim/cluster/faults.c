@@ -675,7 +675,8 @@ static bool compare_replicas(unsigned p, struct replica r[MACHINES_MAX + 1][PART
             first = i;
             continue;
         }
-        if (a->epoch != b->epoch || a->offset != b->offset) {
+        /* A replica that has only a snapshot and an empty log reports no epoch. */
+        if ((a->epoch >= 0 && b->epoch >= 0 && a->epoch != b->epoch) || a->offset != b->offset) {
             snprintf(why, 200, "partition %u ends at %lld on n%u, at %lld on n%u", p, (long long)a->offset,
                      first, (long long)b->offset, i);
             return false;
