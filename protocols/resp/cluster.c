@@ -19,6 +19,7 @@ struct cluster_retry {
     struct session *s;
     struct io_timer timer;
     uint64_t since_us; /* 0: not waiting */
+    int64_t commit_end; /* the offset that cluster_await_commit waits for; 0: none */
 };
 
 bool cluster_leads(const struct resp_front *f, uint32_t partition)
@@ -121,8 +122,34 @@ bool cluster_retry_later(struct exec *x)
 
 void cluster_retry_end(struct session *s)
 {
-    if (s->retry != NULL)
-        s->retry->since_us = 0;
+    if (s->retry == NULL)
+        return;
+    s->retry->since_us = 0;
+    s->retry->commit_end = 0;
+}
+
+bool cluster_await_commit(struct exec *x, uint32_t partition)
+{
+    const struct log *log = partition_main_log(partitions_get(x->w->front->o.partitions, partition));
+    struct session *s = x->s;
+    int64_t end;
+
+    if (!cluster_leads(x->w->front, partition)) {
+        cluster_refuse(x, CLUSTER_NO_SLOT, ERR_NOT_LEADER, true);
+        return true;
+    }
+    end = s->retry != NULL && s->retry->commit_end != 0 ? s->retry->commit_end : log_end(log);
+    if (log_hw(log) >= end) {
+        cluster_retry_end(s);
+        return false;
+    }
+    if (cluster_retry_later(x)) {
+        s->retry->commit_end = end;
+    } else {
+        cluster_retry_end(s);
+        reply_error(&x->r, "NOREPLICAS Earlier writes have not reached enough replicas.");
+    }
+    return true;
 }
 
 void cluster_retry_free(struct session *s)

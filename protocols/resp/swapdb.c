@@ -12,6 +12,7 @@
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/transaction.h"
 
 #define ORDER_SETTING "databases" /* topology setting: one byte per index; absent means identity */
@@ -264,6 +265,8 @@ void cmd_swapdb(struct exec *x)
     } else if (cdc_covers_db(x->w->front, (uint32_t)a) || cdc_covers_db(x->w->front, (uint32_t)b)) {
         reply_error(
             &x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
+    } else if (cluster_on(x->w->front) && cluster_await_commit(x, PRIMARY_PARTITION)) {
+        return; /* the swap survives any failover, so the writes before it must survive too */
     } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
         start(x, (uint32_t)a, (uint32_t)b);
     } else { /* another pause is in progress */

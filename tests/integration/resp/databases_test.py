@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """resp.databases: up to 256 databases on a standalone node and in primary mode."""
 
+import signal
 import site
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ from admin_tools import admin, ctl
 from backups import SMALL, back_up, restored
 from cdc_mirror import Mirror
 from local_cluster import Cluster, healthy
-from node import Node, eventually
+from node import Node, eventually, stop_process
 from runner import run_tests
 from wire import Kafka, Resp
 
@@ -128,18 +129,35 @@ def cache_mode_stores_no_database() -> None:
         assert contents(node) == FILLED
 
 
+def primary_of(cluster: Cluster) -> Any:
+    running = [m for m in cluster.members if m.alive()]
+    return eventually(lambda: next((m for m in running if connect(m).call("ROLE")[0] == b"master"), None), 30)
+
+
+def swapdb_waits_until_earlier_writes_are_replicated() -> None:
+    with Cluster(3, "--resp.mode=primary", "--cluster.min_insync=3") as cluster:
+        healthy(cluster)
+        primary = primary_of(cluster)
+        r = connect(primary)
+        transaction = [("MULTI",), ("SET", "k", 1), ("SWAPDB", 0, 1), ("GET", "k"), ("EXEC",)]
+        assert r.pipeline(transaction)[-1] == [b"OK", b"OK", None]
+        replica = next(m for m in cluster.members if m not in (primary, cluster.controller()))
+        stop_process(replica.pid)
+        try:
+            assert str(r.pipeline([("SET", "k", 2), ("SWAPDB", 0, 1)])[1]).startswith("NOREPLICAS")
+            assert r.call("GET", "k") == b"2"
+        finally:
+            replica.signal(signal.SIGCONT)
+
+
 def replicas_have_all_databases() -> None:
     with Cluster(3, "--resp.mode=primary", "--kv.ack=quorum", ALL) as cluster:
         healthy(cluster)
-
-        def primary() -> Any:
-            return next((m for m in cluster.members if m.alive() and connect(m).call("ROLE")[0] == b"master"), None)
-
-        first = eventually(primary, 30)
+        first = primary_of(cluster)
         fill(first)
         connect(first).call("SWAPDB", 16, 255)
         first.kill()
-        eventually(primary, 30)
+        primary_of(cluster)
         expected = FILLED | {16: FILLED[255], 255: FILLED[16]}
         eventually(lambda: all(contents(m) == expected for m in cluster.members if m.alive()), 30)
 
@@ -152,6 +170,7 @@ if __name__ == "__main__":
             a_capture_covers_only_its_database,
             lowering_the_option_keeps_the_keys_and_warns,
             cache_mode_stores_no_database,
+            swapdb_waits_until_earlier_writes_are_replicated,
             replicas_have_all_databases,
         ]
     )
