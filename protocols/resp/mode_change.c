@@ -2,6 +2,7 @@
 
 #include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/swapdb.h"
 
@@ -34,6 +35,7 @@ static void refresh(struct worker *w, void *front)
     (void)w;
     maxmemory_enforce(front);
     primary_check_deposed(front);
+    sentinel_topology_changed(front);
 }
 
 void resp_front_enter_mode(struct resp_front *f)

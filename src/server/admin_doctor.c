@@ -385,13 +385,9 @@ static void check_key_layout(struct server *s, json_t *out)
 {
     json_t *mode = admin_keys_mode(s, 0, NULL, NULL);
     const char *reason = json_string_value(json_object_get(mode, "reason"));
-    struct buf hidden = {0};
 
     if (reason[0] != '\0')
         find(out, "settings", WARN, "remove the cause, or set resp.mode back", "resp.mode is not applied: %s", reason);
-    if (layout_find_hidden(s, &hidden))
-        find(out, "settings", WARN, LAYOUT_HIDDEN_ADVICE, "%.*s", (int)hidden.len, (const char *)hidden.data);
-    buf_fini(&hidden);
     json_decref(mode);
 }
 

@@ -837,7 +837,6 @@ static int become_ready(struct server *s)
     }
     s->internal->recovery_us = clock_mono_us() - s->started_us;
     __atomic_store_n(&s->state, SERVER_READY, __ATOMIC_RELEASE);
-    hidden_databases_warn(s);
     log_ready(s);
     return 0;
 }
@@ -855,6 +854,9 @@ static bool tell_ready(struct server *s)
         return false;
     log_ready(s);
     s->internal->told_ready = true;
+    /* Only now have the leaders replayed their logs, and the mode is final. */
+    __atomic_store_n(&s->internal->databases_checked, 0, __ATOMIC_RELAXED);
+    hidden_databases_warn(s);
     notify_send("READY=1\nSTATUS=serving");
     return true;
 }

@@ -140,21 +140,6 @@ bool layout_adopt(struct layout *l)
     return true;
 }
 
-/* Runs once, when the node is ready and its partitions therefore have their keys. */
-static void warn_of_hidden(struct layout *l)
-{
-    struct buf finding = {0};
-    const char *unused;
-
-    if (l->hidden_checked || !l->server->ops->is_ready(l->server, &unused))
-        return;
-    l->hidden_checked = true;
-    if (layout_find_hidden(l->server, &finding))
-        diag_warn("some databases are not accessible", "finding=\"%.*s\" advice=\"%s\"", (int)finding.len,
-                  (const char *)finding.data, LAYOUT_HIDDEN_ADVICE);
-    buf_fini(&finding);
-}
-
 static uint64_t step(void *arg)
 {
     struct layout *l = arg;
@@ -162,7 +147,6 @@ static uint64_t step(void *arg)
 
     if (!layout_adopt(l) || __atomic_load_n(&l->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
         return clock_mono_us() + POLL_US;
-    warn_of_hidden(l);
     state = layout_state(l->server);
     if (has_work(&state) && !state.supported && !l->level_reported) {
         diag_warn("resp.mode is not applied", "reason=\"%s\"", OLD_LEVEL_REFUSAL);
@@ -170,8 +154,7 @@ static uint64_t step(void *arg)
     }
     if (!has_work(&state) || !state.supported || !state.agreed ||
         state.coordinator != topology_node_id(l->server->topology))
-        return participant_drop_stale_image(l->participant) && l->hidden_checked ? SERVICE_IDLE
-                                                                                 : clock_mono_us() + RETRY_US;
+        return participant_drop_stale_image(l->participant) ? SERVICE_IDLE : clock_mono_us() + RETRY_US;
     if (coordinator_step(l, &state))
         return SERVICE_AGAIN;
     /* The attempt's own proposals have woken this thread, so returning a time would not delay it. */
@@ -221,7 +204,7 @@ void layout_start(struct server *s)
     state = layout_state(s);
     update_freeze(l, &state);
     mutex_unlock(&l->lock);
-    CHECK(service_thread_wake(&l->thread));
+    layout_refresh(s);
 }
 
 void layout_stop(struct server *s)

@@ -17,7 +17,7 @@
  *   copy.c            routes the keys of one partition to their new partitions
  *   request.c         sends the coordinator's requests
  *   participant.c     executes them
- *   report.c          `keys mode`, and databases that clients cannot select */
+ *   report.c          `keys mode` */
 #ifndef GM_SERVER_LAYOUT_LAYOUT_H
 #define GM_SERVER_LAYOUT_LAYOUT_H
 
@@ -33,11 +33,6 @@ void layout_free(struct server *s);  /* after partitions_free */
 void layout_refresh(struct server *s);
 /* Whether the node still waits for the mode that it was started in. Any thread. */
 bool layout_delays_startup(struct server *s);
-
-/* Describes local keys in databases that clients cannot select. False: there are none. May block. */
-bool layout_find_hidden(struct server *s, struct buf *finding);
-#define LAYOUT_HIDDEN_ADVICE                                                                                 \
-    "raise resp.databases; in cluster mode, raise resp.cluster_databases or set resp.mode to primary"
 
 admin_handler admin_keys_mode;
 

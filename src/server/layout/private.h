@@ -26,7 +26,7 @@ struct layout {
     bool started GUARDED_BY(lock);
     bool has_served;                    /* atomic: keys were unfrozen at some time since layout_start */
     uint64_t copied_bytes, total_bytes; /* atomic: progress, on the coordinator */
-    bool hidden_checked, level_reported;
+    bool level_reported;
 };
 
 static inline const char *mode_name(bool primary)

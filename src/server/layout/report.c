@@ -1,31 +1,5 @@
 /* Reports the layout to operators. Any thread that may block. */
-#include "protocols/resp/swapdb.h"
 #include "server/layout/private.h"
-
-bool layout_find_hidden(struct server *s, struct buf *finding)
-{
-    uint32_t selectable = databases_count(s->resp);
-    bool has_keys[KV_DATABASES] = {0}, found = false;
-
-    for (uint32_t i = 0; i < partitions_key_count(s->partitions); i++) {
-        struct partition *p = partitions_get(s->partitions, i);
-        struct partition_guard g;
-
-        if (partition_state(p) != PARTITION_OPEN || partition_role(p) == PARTITION_NONE)
-            continue;
-        partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        for (uint32_t index = selectable; index < KV_DATABASES; index++)
-            has_keys[index] |= kv_db_size(g.kv.kv, database_of(s->resp, index)) != 0;
-        (void)partition_leave(&g);
-    }
-    for (uint32_t index = selectable; index < KV_DATABASES; index++) {
-        if (has_keys[index])
-            buf_printf(finding, "%s%u",
-                       found ? ", " : "clients cannot select these databases, which have keys: ", index);
-        found |= has_keys[index];
-    }
-    return found;
-}
 
 static uint64_t percent_copied(struct server *s, const struct layout_state *state)
 {

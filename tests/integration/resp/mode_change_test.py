@@ -302,7 +302,7 @@ def growing_into_cluster_mode_reports_hidden_databases():
             fill(alone, (1, 5), size=3)
             expected = contents([alone], (1, 5))
         cluster.form()
-        eventually(lambda: "have keys: 1, 5" in node.log() and "have keys: 1, 5" in str(admin(node, "doctor")))
+        eventually(lambda: "cluster_databases to 6" in node.log() and "cannot select" in str(admin(node, "doctor")))
         change_mode([node], "primary")
         assert contents([node], (1, 5)) == expected
 
