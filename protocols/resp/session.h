@@ -109,6 +109,7 @@ struct session {
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
     bool sentinel_port;    /* it connected to a Sentinel listener (primary/sentinel.h) */
     bool reply_off, reply_skip;
+    bool got_readonly; /* a write was answered with READONLY */
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
     bool kill_me;         /* CLIENT KILL named its own connection */
@@ -207,6 +208,7 @@ struct resp_front {
     bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; swapdb.h */
     bool was_primary;                  /* atomic; primary_check_deposed */
+    uint64_t stale_address_until_us;   /* atomic; earlier connections may expect this node to be the primary */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */
     struct mutex rare;                 /* for changes of look_ns and of the pause, and for `codes` */

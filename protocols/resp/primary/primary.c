@@ -1,11 +1,16 @@
 #include "protocols/resp/primary/primary.h"
 
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
+
+/* Other nodes may still name a deposed primary for this long after it has learned of its successor. */
+#define STALE_ADDRESS_US 1000000u
+#define UNTIL_LEASE UINT64_MAX
 
 /* ---- roles ---- */
 
@@ -67,11 +72,36 @@ bool primary_replica_serves(const struct exec *x)
     return !writes(x) && primary_is_follower(x->w->front);
 }
 
+static bool may_write(const struct exec *x)
+{
+    return writes(x) || (flags_of(x) & CMD_MAY_REPLICATE);
+}
+
+/* A client that a deposed primary disconnected may reconnect before Sentinel names the successor. Some clients,
+ * such as Lettuce, ignore READONLY and ask Sentinel again only after another disconnect. */
+static bool must_reconnect(const struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+
+    return x->s->got_readonly && may_write(x) && primary_reports_replica(f) &&
+           x->s->c->opened_us < __atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED);
+}
+
+static void reply_readonly(struct exec *x)
+{
+    reply_error(&x->r, PRIMARY_READONLY_ERROR);
+    x->s->got_readonly = true;
+}
+
 bool primary_reject_write(struct exec *x)
 {
-    if (!writes(x) || !primary_is_follower(x->w->front))
+    bool reconnect = must_reconnect(x);
+
+    if (!reconnect && (!writes(x) || !primary_is_follower(x->w->front)))
         return false;
-    reply_error(&x->r, PRIMARY_READONLY_ERROR);
+    reply_readonly(x);
+    if (reconnect)
+        conn_close_soon(x->s->c, ERR_NOT_LEADER);
     return true;
 }
 
@@ -85,8 +115,8 @@ void primary_refuse(struct exec *x, int err, bool may_wait)
         return;
     if (!not_primary)
         reply_err(&x->r, err);
-    else if (writes(x) || (flags_of(x) & CMD_MAY_REPLICATE))
-        reply_error(&x->r, PRIMARY_READONLY_ERROR); /* Sentinel clients then look for the primary again */
+    else if (may_write(x))
+        reply_readonly(x); /* Sentinel clients then look for the primary again */
     else
         reply_error(&x->r, "MASTERDOWN This node is not the primary and cannot serve this read.");
 }
@@ -121,8 +151,12 @@ void primary_check_deposed(struct resp_front *f)
     bool is_primary =
         is_replicated(f) && local_role(f) >= PARTITION_OPENING && partitions_lease_ok(f->o.partitions);
 
+    if (__atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED) == UNTIL_LEASE &&
+        partitions_lease_ok(f->o.partitions))
+        __atomic_store_n(&f->stale_address_until_us, clock_mono_us() + STALE_ADDRESS_US, __ATOMIC_RELAXED);
     if (!__atomic_exchange_n(&f->was_primary, is_primary, __ATOMIC_ACQ_REL) || is_primary)
         return;
+    __atomic_store_n(&f->stale_address_until_us, UNTIL_LEASE, __ATOMIC_RELAXED);
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct deposed *d = mem_zalloc(sizeof(*d));
 

@@ -59,10 +59,26 @@ static bool exceeds_anonymous_limits(const struct exec *x)
     return x->s->channels + x->s->patterns + x->argc - 1 > ANONYMOUS_SUBSCRIPTIONS_MAX;
 }
 
+/* Lettuce asks only the first Sentinel that completes its handshake, so a node that cannot know the primary must
+ * not complete it. redis-py tries the next Sentinel after LOADING, but not after other errors. */
+static bool refuse_handshake(struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+
+    if ((x->cmd->id != COMMAND_HELLO && x->cmd->id != COMMAND_PING) || session_is_subscribed(x->s) ||
+        !cluster_on(f) || partitions_lease_ok(f->o.partitions))
+        return false;
+    reply_error(&x->r, "LOADING This node cannot reach a majority of the cluster; ask another Sentinel");
+    conn_close_soon(x->s->c, ERR_NO_LEASE);
+    return true;
+}
+
 bool sentinel_port_refuse(struct exec *x)
 {
     struct session *s = x->s;
 
+    if (refuse_handshake(x))
+        return true;
     if (!sentinel_is_public(s) || (x->cmd->flags & CMD_ADMIN))
         return s->restricted && acl_refuse(x);
     if (!s->authenticated && exceeds_anonymous_limits(x)) {

@@ -158,6 +158,9 @@ def a_deposed_primary_disconnects_its_clients():
             wait_for_close(idle)
             assert info(primary).items() >= {"role": "slave", "master_link_status": "down"}.items()
             assert codes(connect(primary), ("GET", "a"), ("SET", "a", 0)) == ["MASTERDOWN", "READONLY"]
+            ignores_readonly = connect(primary)
+            assert codes(ignores_readonly, ("SET", "a", 0), ("SET", "a", 0)) == ["READONLY"] * 2
+            wait_for_close(ignores_readonly)
         finally:
             for replica in replicas:
                 replica.process.send_signal(signal.SIGCONT)

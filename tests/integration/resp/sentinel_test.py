@@ -133,6 +133,8 @@ def check_minority(primary: Any, replica: Any) -> None:
         eventually(lambda: s.call(*ADDRESS) is None)
         assert "s_down" in rows(s, "masters")[0]["flags"]
         assert error(s, "SENTINEL", "ckquorum", "mymaster").startswith("NOQUORUM")
+        for handshake in "HELLO", "PING":
+            assert error(connect(primary), handshake).startswith("LOADING")
         assert error(s, *FAILOVER).startswith("NOGOODSLAVE")
     finally:
         replica.process.send_signal(signal.SIGCONT)
