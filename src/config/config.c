@@ -343,6 +343,7 @@ static void check_tls(struct check *c)
         check_needs(c, names[i], "tls.certificate");
     check_needs(c, "resp.forward_tls_listen", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.certificate");
+    check_needs(c, "resp.sentinel_tls_listen", "tls.certificate");
     check_needs(c, "cluster.tls", "tls.ca");
     check_needs(c, "tls.client_certificates", "tls.ca");
     check_needs(c, "tls.crl", "tls.ca");
