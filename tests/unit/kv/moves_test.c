@@ -165,13 +165,13 @@ static void snapshot_and_load(struct world *w)
 static void check_byte_counts(struct kv *kv, struct rand *r)
 {
     for (uint32_t db = 0; db < DATABASES; db++) {
-        for (struct kv_entry *e; (e = table_random(&kv->dbs[db].keys, r)) != NULL;) {
+        for (struct kv_entry *e; (e = table_random(&kv_db_at(kv, db)->keys, r)) != NULL;) {
             struct kv_ref ref;
 
             kv_ref_find(kv, db, entry_key(e), &ref);
             kv_ref_remove(&ref);
         }
-        cr_assert_eq(kv->dbs[db].bytes, 0);
+        cr_assert_eq(kv_db_at(kv, db)->bytes, 0);
     }
     cr_assert_eq(kv->keys + kv->expires + kv->timed, 0);
 }
@@ -294,7 +294,7 @@ Test(moves, malformed_effects_are_corruption)
     const struct effect effects[] = {
         {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("")},
         {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\0k")},
-        {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\x11other")},
+        {EFFECT_KV_RENAME, 0, S("k"), SLICE_LIT("\x81\x02other")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\1")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\2\0v")},
         {EFFECT_KV_LIST_INSERT, 0, S("k"), SLICE_LIT("\0\xff\xff\xff\xff\xff\xff\xff\xff\xff\1v")},
