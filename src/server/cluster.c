@@ -34,6 +34,7 @@
 #include "server/capture/capture.h"
 #include "server/events_push.h"
 #include "server/internal.h"
+#include "server/layout/layout.h"
 #include "server/notify.h"
 #include "server/snapshot_thresholds.h"
 
@@ -271,6 +272,7 @@ void server_cluster_published(void *arg)
         log_store_set_level(s->logs, topology_view(s->topology)->level);
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
+    layout_refresh(s);
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
         sentinel_topology_changed(s->resp);
     spare_full_nodes(s);
