@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
+#include "cluster/topology/key_layout.h"
 #include "cluster/topology/move_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
@@ -841,6 +842,25 @@ static void rebalance(struct work *w)
     }
 }
 
+static bool is_redis_primary(const struct work *w, uint32_t index)
+{
+    return index == 0 && topo_key_layout(w->v).primary;
+}
+
+/* A handover disconnects all Redis clients, so the current primary becomes the preferred replica. */
+static void prefer_primary(struct work *w, uint32_t index)
+{
+    struct topo_partition_change c = current(w, index);
+    struct seat *now = seat_of(w, c.leader), *first = seat_of(w, c.replicas.nodes[0]);
+
+    if (!is_redis_primary(w, index) || c.chosen != 0 || now == first || !may_lead(now) || !topo_set_has(&c.replicas, c.leader))
+        return;
+    put_first(&touch(w, index)->replicas, c.leader);
+    now->preferred++;
+    if (first != NULL)
+        first->preferred--;
+}
+
 /* First choices spread over the replicas there are: a record's order changes, nothing moves; the leadership follows by handover. Each step takes one from a node that has two more than the node it gives it to. */
 static bool spread_one(struct work *w, uint32_t index)
 {
@@ -848,6 +868,8 @@ static bool spread_one(struct work *w, uint32_t index)
     struct seat *first = seat_of(w, c.replicas.nodes[0]), *best = NULL;
 
     if (c.leader == 0 || c.chosen != 0 || !may_lead(first))
+        return false;
+    if (is_redis_primary(w, index))
         return false;
     for (unsigned k = 1; k < c.replicas.count; k++) {
         struct seat *s = seat_of(w, c.replicas.nodes[k]);
@@ -915,6 +937,7 @@ void plan_partitions(const struct plan_input *in, struct plan *ret)
     walk_unwished(&w, discount_surplus);
     walk_unwished(&w, add_missing);
     rebalance(&w);
+    walk_unwished(&w, prefer_primary);
     spread_preferred(&w);
     walk(&w, place_leader);
     drop_unchanged(&w);

@@ -1,6 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "cluster/member/move_forecast.h"
+#include "cluster/topology/key_layout.h"
 #include "cluster/topology/move_settings.h"
 #include "world.h"
 
@@ -223,4 +224,21 @@ Test(moves, handovers_that_never_succeed_take_turns_with_the_rest, .init = three
     }
     for (uint32_t i = 0; i < 32; i++)
         cr_assert_eq(asked_ms[i] != 0, world_at(i)->leader == 2, "partition %u", i);
+}
+
+Test(rebalance, the_redis_primary_does_not_fail_back, .init = three, .fini = world_free)
+{
+    uint32_t old = world_at(0)->leader, successor;
+    struct buf b = {0};
+
+    topo_cmd_key_layout(&b, world_input().view, &(struct key_layout){.primary = true});
+    cr_assert_eq(world_apply(&b), 0);
+    cr_assert_eq(world_state(old, TOPO_NODE_FENCED), 0);
+    cr_assert_lt(world_settle(100), 100);
+    successor = world_at(0)->leader;
+    cr_assert(successor != 0 && successor != old);
+    cr_assert_eq(world_state(old, TOPO_NODE_ACTIVE), 0);
+    cr_assert_lt(world_settle(100), 100);
+    cr_assert_eq(world_at(0)->leader, successor);
+    cr_assert_geq(world_led_by(old), 10);
 }
