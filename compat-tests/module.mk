@@ -24,10 +24,10 @@ compat_kafka_LDADD = $(RDKAFKA_LIBS)
 endif
 
 TESTS += %D%/check
-EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/node.py %D%/lib/packages.py %D%/lib/suites.py \
-	%D%/resp/clients.py %D%/resp/redis_cli.py %D%/resp/redis_py.py %D%/resp/side_by_side %D%/resp/from_table.py %D%/resp/in_step.py %D%/resp/suite %D%/resp/KNOWN.md %D%/resp/newer.py %D%/resp/field_times.py %D%/resp/streams.py %D%/resp/wire.py \
-	%D%/resp/own_server.py \
-	%D%/amqp/administered.py %D%/amqp/corners.py %D%/amqp/fine_print.py \
+EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/node.py %D%/lib/install_packages.py %D%/lib/suites.py \
+	%D%/resp/clients.py %D%/resp/redis_cli.py %D%/resp/redis_py.py %D%/resp/side_by_side %D%/resp/random_commands.py %D%/resp/compare_replies.py %D%/resp/suite %D%/resp/KNOWN.md %D%/resp/post_7_2_commands.py %D%/resp/hash_field_ttl.py %D%/resp/streams.py %D%/resp/wire.py \
+	%D%/resp/suite_acl_setup.py \
+	%D%/amqp/policies_and_limits.py %D%/amqp/quorum_and_edge_cases.py %D%/amqp/handshake_and_extensions.py \
 	%D%/amqp/pika_client.py %D%/amqp/dead_letters.py %D%/amqp/errors.py %D%/amqp/extensions.py %D%/amqp/tools.py \
 	%D%/amqp/plugins.py %D%/amqp/suite %D%/amqp/rabbitmqctl.py %D%/amqp/KNOWN.md \
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
@@ -66,7 +66,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/cross/amqp_failover/pom.xml %D%/cross/amqp_failover/go.mod %D%/cross/amqp_failover/go.sum %D%/cross/amqp_failover/pika_client.py \
 	%D%/cross/amqp_failover/amqplib_client.js %D%/cross/amqp_failover/JavaClient.java %D%/cross/amqp_failover/go_client.go
 
-EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/versions.py %D%/cross/streams.py
+EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/version_skips.py %D%/cross/streams.py
 EXTRA_DIST += %D%/resp/sentinel/JedisClient.java %D%/resp/sentinel/LettuceClient.java \
 	%D%/resp/sentinel/bullmq_app.js %D%/resp/sentinel/celery_app.py %D%/resp/sentinel/django_app.py \
 	%D%/resp/sentinel/go_redis_client.go %D%/resp/sentinel/ioredis_client.js %D%/resp/sentinel/redis_py_client.py \

@@ -37,7 +37,7 @@ include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-docs_tests = %D%/docs/callers_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rules_test.py \
+docs_tests = %D%/docs/unused_exports_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rule_citations_test.py \
 	%D%/docs/imports_test.py %D%/docs/skips_test.py
 TESTS += $(docs_tests)
 EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \

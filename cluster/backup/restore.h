@@ -3,7 +3,7 @@
 #ifndef GM_CLUSTER_BACKUP_RESTORE_H
 #define GM_CLUSTER_BACKUP_RESTORE_H
 
-#include "cluster/backup/folder.h"
+#include "cluster/backup/directory.h"
 #include "cluster/topology/identity.h"
 
 struct restore_source {

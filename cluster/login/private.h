@@ -27,7 +27,7 @@ struct logins {
 };
 #define LOGIN_SETTING(all, field) __atomic_load_n(&(all)->settings.field, __ATOMIC_RELAXED)
 
-/* ---- shared_state.c ---- */
+/* ---- settings_and_throttle.c ---- */
 
 /* A login attempt and its result. */
 struct login_event {

@@ -1,8 +1,8 @@
-/* The controller's last step in decommissioning a node (topology/move_settings.h): removes the node once it has no
+/* The controller's last step in decommissioning a node (topology/reassignment_settings.h): removes the node once it has no
  * replicas. A removed node exits, so it first lingers briefly to redirect late clients to the leaders. */
 #include "base/check.h"
 #include "cluster/member/private.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 
 enum { LINGER_US = 2000000, INTERVAL_US = 500000 };

@@ -5,7 +5,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/key_layout.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 

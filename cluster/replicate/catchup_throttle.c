@@ -1,6 +1,6 @@
 /* Throttles the initial copy (seeding) of new replicas and measures its progress.
  *
- * The throttle (topology/move_settings.h) is one budget per node. Bytes are charged after they are sent, by pausing
+ * The throttle (topology/reassignment_settings.h) is one budget per node. Bytes are charged after they are sent, by pausing
  * further throttled traffic: logs wait in `held`, snapshot reads in ship.c.
  *
  * Only the backlog is charged. `owed` starts as the number of records that the replica lacked when the copy
@@ -9,7 +9,7 @@
 #include "cluster/replicate/catchup_throttle.h"
 
 #include "cluster/replicate/private.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 
 enum {
     BURST_US = 100000,       /* unused budget is kept this long; also sizes one read */

@@ -8,7 +8,7 @@ from compat import Skip, contains, main, raises, same, test, unique, until
 from extensions import args, take
 from pika import exceptions
 from pika_client import Opened, counts, drain, queue_of
-from versions import is_before, needs_version
+from version_skips import is_before, needs_version
 
 
 def publish(ch, key, body, exchange="", **properties):

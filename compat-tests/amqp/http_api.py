@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pika
 from compat import Skip, command, main, raises, same, test, unique, until
 from management import Api
-from versions import needs_version
+from version_skips import needs_version
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 NOT_FOUND = {"error": "Object Not Found", "reason": "Not Found"}

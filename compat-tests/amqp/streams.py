@@ -7,7 +7,7 @@ import pika
 from compat import contains, main, raises, same, test, unique, until
 from pika import exceptions
 from pika_client import Opened, counts, drain, queue_of
-from versions import needs_version
+from version_skips import needs_version
 
 STREAM = {"x-queue-type": "stream"}
 FIRST = {"x-stream-offset": "first"}

@@ -7,7 +7,7 @@ libamqp_a_SOURCES = \
 	%D%/auto_delete_handoff.c %D%/auto_delete_handoff.h \
 	%D%/channel_table.c %D%/unacked_failover.c %D%/unacked_failover.h %D%/codec.c %D%/codec.h %D%/tx_commit.c %D%/connection.c \
 	%D%/consume.c %D%/consumer.c %D%/consumer.h %D%/publish_buffer.c %D%/content.h %D%/deliver.c \
-	%D%/deadletter/death_headers.c %D%/deadletter/death_headers.h %D%/deadletter/letter_route.c %D%/deadletter/letter_receive.c %D%/deadletter/letters.h \
+	%D%/deadletter/death_headers.c %D%/deadletter/death_headers.h %D%/deadletter/letter_route.c %D%/deadletter/append_to_target.c %D%/deadletter/letters.h \
 	%D%/deliver.h %D%/channel_close.c %D%/channel_close.h %D%/session_wait.c %D%/exchange.c %D%/exclusive_queues.c %D%/exceptions.c \
 	%D%/forward.c %D%/forward.h %D%/front.c %D%/get.c %D%/hint.c %D%/ids.c %D%/ids.h \
 	%D%/connection_limits.c %D%/connection_limits.h %D%/consumer_timeout.c %D%/policy.c %D%/policy.h %D%/queue_type.c %D%/queue_type.h \
@@ -15,7 +15,7 @@ libamqp_a_SOURCES = \
 	%D%/queue_args.c %D%/bind_and_lookup.c %D%/queues.h %D%/remote.c %D%/remote.h %D%/remote_private.h \
 	%D%/remote_queue.c %D%/replies.def %D%/reply.c %D%/reply.h %D%/publisher_confirms.c %D%/confirm_burst.c %D%/route.c %D%/route.h \
 	%D%/serve.c %D%/serve.h %D%/served.c %D%/served.h %D%/session.c %D%/session.h %D%/delivery_source.c \
-	%D%/streams/stream.h %D%/streams/stream_call.c %D%/streams/stream_call.h %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
+	%D%/streams/stream.h %D%/streams/stream_leader_call.c %D%/streams/stream_leader_call.h %D%/streams/stream_retention.c %D%/streams/stream_leader.c %D%/streams/stream_methods.c \
 	%D%/streams/stream_private.h %D%/streams/stream_consumer.c %D%/streams/stream_record.c %D%/streams/stream_record.h \
 	%D%/streams/stream_scan.c %D%/streams/stream_write.c \
 	%D%/queue_arguments.c %D%/stats.c %D%/stats.h %D%/table.c %D%/table.h %D%/loop_flush.c %D%/tx.c %D%/tx.h \

@@ -19,10 +19,10 @@
  *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
  *     session    alarm exchange_counters session_wait block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type channel_table exclusive_queues publish_buffer tx hint trace
  *     delivery   publish_backpressure reply confirm_burst publisher_confirms consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_failover publish_offload
- *     streams    stream_record stream_scan stream_leader stream_call stream_write stream_consumer stream_retention
+ *     streams    stream_record stream_scan stream_leader stream_leader_call stream_write stream_consumer stream_retention
  *     batches    body_memory batch deliver trace_send recent_history event_exchange
  *     methods    channel_close bind_and_lookup queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
- *     letters    letter_route letter_receive
+ *     letters    letter_route append_to_target
  *     node       session loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H

@@ -148,7 +148,7 @@ int kv_string_append(struct kv_ctx *c, struct slice key, struct slice tail, uint
 int kv_string_set_range(struct kv_ctx *c, struct slice key, uint64_t offset, struct slice part, uint64_t *ret_len);
 int kv_string_len(struct kv_ctx *c, struct slice key, uint64_t *ret); /* 0 for a missing key */
 
-/* ---- hashes, sets and sorted sets: kv/collections.c -------------------------------------------------------------------- */
+/* ---- hashes, sets and sorted sets: kv/hash_set_zset.c -------------------------------------------------------------------- */
 /* Elements of a hash are fields with values, those of a set members without, those of a sorted set members with scores. ERR_WRONG_TYPE when the key holds another type
  * than `type`. */
 typedef void kv_element_fn(struct slice name, struct slice value, void *arg);

@@ -1,6 +1,6 @@
 /* Inside of src/kv: what its files share. Nothing outside includes this but its tests.
  *
- * A command (string.c, collections.c, …) looks a key up for reading or for writing, changes the object and adds the effect; apply.c looks up
+ * A command (string.c, hash_set_zset.c, …) looks a key up for reading or for writing, changes the object and adds the effect; apply.c looks up
  * and changes through the same functions. A look-up for writing first removes a key that has expired, with its effect. */
 #ifndef GM_KV_STATE_H
 #define GM_KV_STATE_H
@@ -261,7 +261,7 @@ bool members_del(struct kv *kv, struct members *m, struct slice name);
 void members_element_parts(const void *element, bool pairs, struct slice *ret_name, struct slice *ret_value);
 void members_parts(const struct members *m, const void *element, struct slice *ret_name, struct slice *ret_value);
 
-/* collections.c */
+/* hash_set_zset.c */
 /* A hash with fields that have a time to live: see field_ttl.h. */
 static inline bool elements_timed(const struct kv_entry *e)
 {

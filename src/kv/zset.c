@@ -1,4 +1,4 @@
-/* Sorted sets: ordered access to elements with scores (collections.c). The compact encoding is stored sorted;
+/* Sorted sets: ordered access to elements with scores (hash_set_zset.c). The compact encoding is stored sorted;
  * a large set has a struct order in addition to its hash table. */
 #include <math.h>
 

@@ -76,7 +76,7 @@ bool log_store_may_grow(const struct log_store *s);
 bool log_store_engine_may_grow(const struct log_store *s, enum engine e);
 /* log_store_disk_left, or what is left of the engine's disk budget if that is less. */
 uint64_t log_store_engine_disk_left(const struct log_store *s, enum engine e);
-/* Before anything of a data directory is opened: on a full disk it gives back the space that is kept for that (spare_space.c). */
+/* Before anything of a data directory is opened: on a full disk it gives back the space that is kept for that (emergency_space.c). */
 void log_spare_give(const char *data_dir);
 /* Whether a follower may copy so many bytes: half of the reserve stays. */
 bool log_store_may_copy(const struct log_store *s, uint64_t bytes);

@@ -543,7 +543,7 @@ int log_goes_on_behind(int fd, uint64_t pos, uint64_t size, int64_t expected, bo
 /* Its identity file was written before them: if that is damaged, no kill did it. */
 bool log_dir_holds_batches(const struct log_store *s, const char *dir);
 
-/* spare_space.c */
+/* emergency_space.c */
 void spare_look(struct log_store *s); /* once a second, by the prefault thread */
 
 /* sync.c */

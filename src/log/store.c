@@ -4,7 +4,7 @@
  *     ledger     names, sync marks and segment lists of all logs (ledger.c)
  *     power-lost is there from a power cut on until the node has told its cluster of it
  *     salvaged   from a start without a ledger on until incomplete commands were looked for
- *     spare      blocks for a full disk (spare_space.c)
+ *     spare      blocks for a full disk (emergency_space.c)
  *     trash/     what was deleted; emptied in the background
  *     <log dir>/identity, <base offset>.log, <base offset>.index
  *

@@ -23,7 +23,7 @@
 #include "cluster/replicate/replicate.h"
 #include "cluster/replicate/catchup_throttle.h"
 #include "cluster/topology/identity.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "log/effect.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/amqp.h"

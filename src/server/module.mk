@@ -10,7 +10,7 @@ libserver_a_SOURCES = \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
-	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_moves.c %D%/admin/admin_policy.c \
+	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
 	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_point.c \
 	%D%/admin/backup_point.h %D%/admin/doctor_access.c
 libserver_a_SOURCES += \
@@ -35,7 +35,7 @@ libserver_a_SOURCES += \
 	%D%/monitor/collector.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
 	%D%/monitor/render.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
 libserver_a_SOURCES += \
-	%D%/outbox/draft.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
+	%D%/outbox/validate_and_route.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
 	%D%/outbox/topic_append.c
 libserver_a_SOURCES += \
 	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """bridges.py: what goes between keys, queues and streams in GoMsg, beside the bridge that it replaces.
 
-A bridge is the real Redis, Kafka or RabbitMQ and a relay in C (pump.c: batches of up to 1,000, at least once); for a
-move it is MirrorMaker or the shovel. The same applications write and read on both sides: values of 100 bytes, 500 in
-a pipeline, one topic partition or queue, persistent messages, acks=all. Every server has its default durability; Redis
-syncs its AOF each second. Servers and relays share core 0, the applications have core 1. Each message is counted,
+A bridge is the real Redis, Kafka or RabbitMQ and a relay in C (bridge_relay.c: batches of up to 1,000, at least once);
+for a move it is MirrorMaker or the shovel. The same applications write and read on both sides: values of 100 bytes, 500
+in a pipeline, one topic partition or queue, persistent messages, acks=all. Every server has its default durability;
+Redis syncs its AOF each second. Servers and relays share core 0, the applications have core 1. Each message is counted,
 and one that is lost or comes twice ends its row.
 
     rate         messages a second from writer to reader (the median of the rounds)
@@ -38,14 +38,14 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 RUN = runpy.run_path(str(HERE / "run"))  # it also adds the folder of node.py to the path
-from amqp_rows import Measures, cpu_s
+from amqp_workloads import Measures, cpu_s
 from node import Gomsgd, NotReady, Peer, free_port
 
 ON_SERVER_CPU = ["taskset", "-a", "-c", RUN["SERVER_CPU"]]
 ON_LOAD_CPU = ["taskset", "-c", RUN["LOAD_CPU"]]
 LOW_RATE = 200
 COLD_JVM_ROUNDS = 12  # so long a JVM is warmed up; all else for one round
-BACKLOG = 100_000  # entries that a client writes, and then reads, in a turn; all keys of pump.c
+BACKLOG = 100_000  # entries that a client writes, and then reads, in a turn; all keys of bridge_relay.c
 FAILURES = (NotReady, RuntimeError, OSError, subprocess.SubprocessError)
 NUMBERS = itertools.count(1)
 
@@ -78,7 +78,7 @@ def started(stack: contextlib.ExitStack, server: Any) -> Any:
 
 
 class Rig(contextlib.ExitStack):
-    """The processes of one side of a row. An end is KIND@PLACE: a kind of pump.c, and a peer or a port of ours."""
+    """The processes of one side of a row. An end is KIND@PLACE: a kind of bridge_relay.c, and a peer or our port."""
 
     def __init__(self, args: argparse.Namespace) -> None:
         super().__init__()

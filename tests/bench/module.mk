@@ -5,9 +5,9 @@ bench_amqp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 bench_kafka_load_SOURCES = %D%/kafka_load.c %D%/kafka_wire.h %D%/load.h
 bench_kafka_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 check_PROGRAMS += bench-kafka-floor
-bench_kafka_floor_SOURCES = %D%/kafka_floor.c %D%/load.h
+bench_kafka_floor_SOURCES = %D%/kafka_baseline_broker.c %D%/load.h
 bench_kafka_floor_LDADD = libbase.a $(JEMALLOC_LIBS)
-EXTRA_DIST += %D%/kafka_rows.py
+EXTRA_DIST += %D%/kafka_workloads.py
 bench_resp_load_SOURCES = %D%/resp_load.c %D%/load.h
 bench_resp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 
@@ -19,7 +19,7 @@ check_PROGRAMS += bench-queue
 bench_queue_SOURCES = %D%/queue_engine.c
 bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 
-EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/moves.py %D%/capture.py %D%/sink.py %D%/write_cost.py %D%/many_queues.py
+EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/reassignment_cost.py %D%/cdc_cost.py %D%/sink.py %D%/write_cost.py %D%/many_queues.py
 
 .PHONY: bench
 bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-floor bench-kafka-load bench-resp-load bench-hiccups
@@ -28,7 +28,7 @@ bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-floor bench-k
 # What goes between the engines, beside the bridges that it replaces: make bench-bridges [BENCH_FLAGS="--only outbox"].
 if HAVE_RDKAFKA
 check_PROGRAMS += bench-pump
-bench_pump_SOURCES = %D%/pump.c %D%/pump.h %D%/pump_amqp.c %D%/pump_kafka.c %D%/pump_resp.c %D%/amqp_wire.h %D%/load.h
+bench_pump_SOURCES = %D%/bridge_relay.c %D%/bridge_relay.h %D%/bridge_relay_amqp.c %D%/bridge_relay_kafka.c %D%/bridge_relay_resp.c %D%/amqp_wire.h %D%/load.h
 bench_pump_CPPFLAGS = $(AM_CPPFLAGS) $(HIREDIS_CFLAGS) $(RDKAFKA_CFLAGS)
 bench_pump_LDADD = libbase.a $(HIREDIS_LIBS) $(RDKAFKA_LIBS) $(JEMALLOC_LIBS) -lpthread
 endif
@@ -71,5 +71,5 @@ bench_routing_LDADD = libpartition.a libtopology.a libraft.a libbus.a libpartiti
 check_PROGRAMS += bench-amqp-rpc
 bench_amqp_rpc_SOURCES = %D%/amqp_rpc.c %D%/amqp_wire.h %D%/load.h
 bench_amqp_rpc_LDADD = libbase.a $(JEMALLOC_LIBS)
-EXTRA_DIST += %D%/amqp_rows.py
+EXTRA_DIST += %D%/amqp_workloads.py
 bench: bench-amqp-rpc

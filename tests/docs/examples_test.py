@@ -11,8 +11,8 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from install_packages import Packages
 from node import BUILD, SHORT, Node, eventually
-from packages import Packages
 from redis_peer import Redis
 from runner import run_tests, skip_program
 from wire import Amqp, Resp

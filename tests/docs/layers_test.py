@@ -67,7 +67,7 @@ PUBLIC = {
     "protocols/amqp/deadletter": "death_headers header_trim letters",
     "protocols/amqp/exchanges": "event_exchange jms_selector plugins recent_history trace",
     "protocols/amqp/stats": "client_list events exchange_counters publish_counters rates",
-    "protocols/amqp/streams": "stream stream_call stream_record",
+    "protocols/amqp/streams": "stream stream_leader_call stream_record",
     "src/ctl/bench": "bench",
     "src/ctl/client": "admin_client amqp http kafka kafka_reader redis_cluster socket",
     "src/ctl/migrate": "migrate_common",

@@ -6,8 +6,8 @@ import socket
 import struct
 import time
 
-from crowd import Crowd
 from faults import proven_fault
+from idle_clients import Crowd
 from load import hung_up
 from load_resp import slot_of
 from probes import (

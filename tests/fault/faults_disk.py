@@ -6,7 +6,7 @@ import select
 import time
 
 import disks
-import power
+import power_loss
 from corruption import cut_power
 from faults import proven_fault
 from faults_kills import died
@@ -33,12 +33,12 @@ from probes import (
 from wire import batch
 
 # ---- 4: power ----
-# The disk loses what was not synced (power.py), and the ledger is made one of another boot. Without loop files only
+# The disk loses unsynced data (power_loss.py), and the ledger is made one of another boot. Without loop files only
 # the second happens: the node takes all above its sync marks for lost, and nothing tries whether a mark is true.
 
 
 def mortal_disks(cluster) -> None:
-    cluster.disks = power.looped(cluster)
+    cluster.disks = power_loss.looped(cluster)
 
 
 def lose_unsynced(r, node) -> None:

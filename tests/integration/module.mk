@@ -29,7 +29,7 @@ integration_tests = \
 	%D%/startup_test.py \
 	%D%/amqp/ack_failover_test.py \
 	%D%/amqp/back_pressure_test.py \
-	%D%/amqp/burst_test.py \
+	%D%/amqp/confirm_batching_test.py \
 	%D%/amqp/dead_letter_test.py \
 	%D%/amqp/edge_cases_test.py \
 	%D%/amqp/gateway_test.py \
@@ -41,7 +41,7 @@ integration_tests = \
 	%D%/amqp/routing_test.py \
 	%D%/amqp/stream_queue_test.py \
 	%D%/amqp/work_limits_test.py \
-	%D%/cluster/commit_test.py \
+	%D%/cluster/ack_after_commit_test.py \
 	%D%/cluster/events_test.py \
 	%D%/cluster/full_disk_test.py \
 	%D%/cluster/quorum_loss_test.py \
@@ -72,7 +72,7 @@ integration_tests = \
 	%D%/ops/console_test.py \
 	%D%/ops/ctl_groups_test.py \
 	%D%/ops/ctl_outage_test.py \
-	%D%/ops/ctl_table_test.py \
+	%D%/ops/ctl_help_schema_test.py \
 	%D%/ops/ctl_watch_test.py \
 	%D%/ops/large_request_test.py \
 	%D%/ops/login_test.py \

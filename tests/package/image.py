@@ -8,8 +8,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from life import read, write
-from machine import children, client, run
+from debian_container import children, client, run
+from install_lifecycle import read, write
 from node import eventually
 
 OTHER = "192.0.2.1"  # an address of the container's own network that is not loopback

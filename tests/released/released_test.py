@@ -8,7 +8,6 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from access_clients import Client
-from contents import check
 from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
 from node import PATIENCE, Node, eventually
@@ -18,6 +17,7 @@ from redis_mode import await_mode, await_phase, change_mode
 from replicated_keys import UNKNOWN
 from replicated_keys import Client as KeyClient
 from runner import named, run_tests
+from sample_data import check
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 

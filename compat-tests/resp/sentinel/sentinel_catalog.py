@@ -6,7 +6,7 @@ import subprocess
 import sys
 from dataclasses import dataclass
 
-from packages import Packages
+from install_packages import Packages
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 COMPAT = os.path.dirname(os.path.dirname(HERE))

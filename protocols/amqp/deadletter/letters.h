@@ -18,7 +18,7 @@ int amqp_letters_route(const struct amqp_front *f, struct worker *w, struct queu
 /* Whether this queue's dead letters may be dropped when a target is full. */
 bool amqp_letters_may_drop(const struct amqp_front *f, uint64_t source);
 
-/* ---- letter_receive.c ---- */
+/* ---- append_to_target.c ---- */
 
 /* A request is u64 target | u64 source | u8 may drop | letters; its answer, u64 queue_receipt.end. */
 #define AMQP_MESSAGE_BATCH_HEAD 17

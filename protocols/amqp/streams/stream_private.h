@@ -17,7 +17,7 @@
 #include "cluster/topology/topic_place.h"
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/streams/stream.h"
-#include "protocols/amqp/streams/stream_call.h"
+#include "protocols/amqp/streams/stream_leader_call.h"
 #include "protocols/amqp/streams/stream_record.h"
 #include "stream/stream.h"
 
@@ -63,7 +63,7 @@ void stream_job_cancel(struct stream_job *j);
 void stream_jobs_listen(struct amqp_front *f);
 void stream_jobs_fini(struct amqp_streams *all);
 
-/* ---- stream_call.c ---- */
+/* ---- stream_leader_call.c ---- */
 void stream_calls_stop(struct amqp_streams *all);   /* before the bus closes */
 void stream_calls_detach(struct amqp_streams *all); /* after the workers have stopped */
 

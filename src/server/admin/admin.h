@@ -20,7 +20,7 @@ admin_handler admin_check_alarms, admin_check_local_alarms, admin_check_quorum_c
 admin_handler admin_check_data, admin_check_listener, admin_check_lag, admin_check_backlog;
 admin_handler admin_cluster_recover;    /* admin_quorum_recovery.c */
 admin_handler admin_check_certificates; /* admin_tls_check.c */
-/* admin_moves.c */
+/* admin_list_reassignments.c */
 admin_handler admin_cluster_moves, admin_cluster_plan;
 /* admin_rebalance.c */
 admin_handler admin_cluster_decommission, admin_cluster_replace, admin_cluster_forget;

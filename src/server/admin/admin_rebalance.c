@@ -1,10 +1,10 @@
 /* GOMSG cluster decommission, replace, forget, rebalance, cancel-moves and throttle-moves. Each only records
- * the request in the topology (topology/move_settings.h); the controller executes it. */
+ * the request in the topology (topology/reassignment_settings.h); the controller executes it. */
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/precondition.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 #include "config/size.h"

@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/vec.h"
-#include "cluster/backup/folder.h"
+#include "cluster/backup/directory.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state.h"

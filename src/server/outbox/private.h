@@ -7,7 +7,7 @@
 
 #include "cluster/topology/stream_queue.h"
 #include "protocols/amqp/deadletter/letters.h"
-#include "protocols/amqp/streams/stream_call.h"
+#include "protocols/amqp/streams/stream_leader_call.h"
 #include "protocols/amqp/streams/stream_record.h"
 #include "server/outbox/outbox.h"
 
@@ -20,7 +20,7 @@ struct relays {
     unsigned count;
 };
 
-/* ---- draft.c: any thread ---- */
+/* ---- validate_and_route.c: any thread ---- */
 
 int relays_draft_record(void *relays, const struct topology *v, const struct outbox_record *r,
                         struct outbox_draft *d);

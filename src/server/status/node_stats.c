@@ -6,7 +6,7 @@
 
 #include "base/memory_budget.h"
 #include "base/clock.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "io/connection_limit.h"
 #include "metrics/protocol_totals.h"
 #include "protocols/resp/admin/write_blockers.h"

@@ -1,5 +1,5 @@
 """Policies and limits through restarts, over the nodes of a cluster, and as gomsgctl shows them.
-compat-tests/amqp/administered.py has what they mean to a client."""
+compat-tests/amqp/policies_and_limits.py has what they mean to a client."""
 
 import json
 import os

@@ -21,7 +21,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-import contents
+import sample_data
 from backup_load import USER, Load, Redis, amqp, brokers, drain, forwarding
 from backups import SMALL, back_up, ctl, finish, restored, spawn
 from kafka_records import EAGER, QUICK, create, put, read
@@ -55,9 +55,9 @@ def pieces(folder):
 
 
 def fill_more(node):
-    """What contents.py lacks, or lacked when backup_v1.tar.gz was made."""
+    """What sample_data.py lacks, or lacked when backup_v1.tar.gz was made."""
     r = Resp(node.control)
-    r.call("SET", "before", "the snapshot", "PXAT", contents.FAR)
+    r.call("SET", "before", "the snapshot", "PXAT", sample_data.FAR)
     r.call("GOMSG", "snapshot")
     r.call("ZADD", "after", 1.5, "the snapshot")
     r.call("FUNCTION", "LOAD", LIBRARY)
@@ -87,7 +87,7 @@ def fill_more(node):
 
 def check_more(node):
     r = Resp(node.control)
-    assert r.call("PEXPIRETIME", "before") == contents.FAR
+    assert r.call("PEXPIRETIME", "before") == sample_data.FAR
     assert r.call("ZSCORE", "after", "the snapshot") == b"1.5" and r.call("FCALL", "seven", 0) == 7
     assert b"short" in r.call("GOMSG", "policy", "list") and b"secret" in r.call("GOMSG", "acl", "list")
     assert b"fleeting" not in r.call("GOMSG", "queues")
@@ -109,7 +109,7 @@ def publish_delayed(c, body, delay_ms):
 
 def all_of_a_node_comes_back():
     with alone() as (node, folder):
-        contents.fill([node])
+        sample_data.fill([node])
         producer = fill_more(node)
         node.stop()
         node.start()  # no queue or topic is open
@@ -127,7 +127,7 @@ def all_of_a_node_comes_back():
             assert path.stat().st_mode & 0o777 == (0o700 if path.is_dir() else 0o600), path
         eventually(lambda: not links(node))
         with restored(folder) as new:
-            contents.check([new])
+            sample_data.check([new])
             check_more(new)
             assert eventually(lambda: drain(amqp(new), "due")) == [b"soon"]
             producer.brokers = brokers([new])
@@ -270,7 +270,7 @@ def topics_that_lost_records_come_back():
         create(k, "compact", {**EAGER, "delete.retention.ms": "0"})
         create(k, "emptied", {})
         put(k, "emptied", (b"a", b"1"), (b"b", b"1"))
-        assert contents.last_code(contents.delete_records(k, "emptied", 0, 2)) == 0
+        assert sample_data.last_code(sample_data.delete_records(k, "emptied", 0, 2)) == 0
         for pair in ((b"a", b"1"), (b"b", b"1"), (b"a", b"2"), (b"b", None), (b"c", b"1")):
             put(k, "compact", pair)
             back_up(node, folder)

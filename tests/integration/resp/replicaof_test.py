@@ -16,7 +16,7 @@ from runner import TOP, run_tests
 from wire import Resp, RespError
 
 sys.path.insert(0, str(TOP / "compat-tests/resp"))
-import from_table
+import random_commands
 
 ROUNDS = int(os.environ.get("ROUNDS", "60"))
 SEED = int(os.environ.get("SEED", "1"))
@@ -82,19 +82,19 @@ def random_writes(generator, r):
 def random_writes_are_followed():
     rows = [
         row
-        for row in from_table.read_table((99,))
-        if ("CMD_WRITE" in row.flags or row.name in ("pfcount", "get", "select")) and from_table.is_sent(row.name)
+        for row in random_commands.read_table((99,))
+        if ("CMD_WRITE" in row.flags or row.name in ("pfcount", "get", "select")) and random_commands.is_sent(row.name)
     ]
     with Node("--resp.enable_debug_command=yes") as node, Redis() as theirs:
         node.start()
         ours = Resp(node.ports["resp"])
         ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
-        ours.pipeline(from_table.BEGINNING)
+        ours.pipeline(random_commands.BEGINNING)
         payloads = [ours.call("DUMP", key) for key in ours.call("KEYS", "*")]
         follow(theirs, node.ports["resp"])
         for seed in range(SEED, SEED + ROUNDS):
-            commands = random_writes(from_table.Generator(seed, rows, payloads, []), random.Random(seed))
-            ours.pipeline([[b"FLUSHALL"], *from_table.BEGINNING])
+            commands = random_writes(random_commands.Generator(seed, rows, payloads, []), random.Random(seed))
+            ours.pipeline([[b"FLUSHALL"], *random_commands.BEGINNING])
             for at in range(0, len(commands), 20):
                 ours.pipeline(commands[at : at + 20])
                 time.sleep(0.002)  # so that those of a millisecond have expired

@@ -18,7 +18,7 @@ from wire import Resp
 
 SMALL = 600  # bytes of log; each value below has more than 12,000
 NAMES = [f"member:{i:040}" for i in range(600)]
-# The keys of commit_test.WRITES, with the elements that its commands name in the middle of large values.
+# The keys of ack_after_commit_test.WRITES, with the elements that its commands name in the middle of large values.
 VALUES = {
     "@s": [("SET", "@s", "0" * 30000, "EX", 99999)],
     "@h": [("HSET", "@h", "a", 1, *NAMES, *NAMES[::-1]), ("HEXPIRE", "@h", 99999, "FIELDS", 601, "a", *NAMES)],

@@ -1,5 +1,5 @@
-/* Threads that use the cluster while it is hurt, and what they learn. Each kind has its file: keys.c,
- * topics.c, queues.c. Main thread, if nothing else is said. */
+/* Threads that use the cluster while it is hurt, and what they learn. Each kind has its file: keys_workload.c,
+ * topics_workload.c, queues_workload.c. Main thread, if nothing else is said. */
 #ifndef GM_TESTS_SIM_CLIENTS_H
 #define GM_TESTS_SIM_CLIENTS_H
 

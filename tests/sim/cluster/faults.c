@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "clients.h"
-#include "resp.h"
+#include "resp_client.h"
 #include "world.h"
 
 enum { TICK_MS = 50 };

@@ -4,15 +4,15 @@ SIM_CLUSTER_CPPFLAGS = $(AM_CPPFLAGS) -iquote $(srcdir)/tests/sim
 SIM_CLUSTER_WRAP = $(SIM_OS_WRAP_SCHED) $(SIM_OS_WRAP_NET) $(SIM_OS_WRAP_DISK)
 check_PROGRAMS += sim_gomsgd cluster_sim
 
-sim_gomsgd_SOURCES = src/main.c $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/node.c %D%/world.h
+sim_gomsgd_SOURCES = src/main.c $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/node_preinit.c %D%/world.h
 sim_gomsgd_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 sim_gomsgd_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP)
 # The linker wraps only what is linked into the program: libev is its archive here.
 sim_gomsgd_LDADD = $(GOMSGD_LIBS) -l:libev.a $(JEMALLOC_LIBS) -lpthread -lm
 
-cluster_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/amqp.c %D%/amqp.h %D%/backlogs.c %D%/clients.c %D%/clients.h %D%/cluster_sim.c %D%/faults.c \
-	%D%/faults.h %D%/history.c %D%/history.h %D%/kafka.c %D%/kafka.h %D%/keys.c %D%/link.c %D%/link.h %D%/modes.c %D%/queues.c %D%/resp.c %D%/resp.h %D%/topics.c \
-	%D%/cache.c %D%/primary.c %D%/primary_check.c %D%/primary_check.h %D%/shuffles.c tests/sim/shuffle.h %D%/world.c %D%/world.h
+cluster_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/amqp_client.c %D%/amqp_client.h %D%/backlog_workload.c %D%/clients.c %D%/clients.h %D%/cluster_sim.c %D%/faults.c \
+	%D%/faults.h %D%/history.c %D%/history.h %D%/kafka_client.c %D%/kafka_client.h %D%/keys_workload.c %D%/client_connection.c %D%/client_connection.h %D%/modes.c %D%/queues_workload.c %D%/resp_client.c %D%/resp_client.h %D%/topics_workload.c \
+	%D%/cache_mode_workload.c %D%/primary_mode_workload.c %D%/primary_check.c %D%/primary_check.h %D%/rename_move_workload.c tests/sim/shuffle.h %D%/world.c %D%/world.h
 cluster_sim_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 cluster_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP)
 cluster_sim_LDADD = liblog.a libbase.a $(LOG_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(JEMALLOC_LIBS) -lpthread

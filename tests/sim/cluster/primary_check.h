@@ -1,4 +1,4 @@
-/* The history and checker of the primary mode workloads (primary.c).
+/* The history and checker of the primary mode workloads (primary_mode_workload.c).
  *
  * Every write has a unique id, starting at 1. A transaction or script appends its id to one list in each of
  * PRIMARY_LISTS databases. An MSET stores its id in two shared keys and creates two keys of its own.

@@ -2,9 +2,9 @@
  * threads, clock, network and disk of tests/sim/os, so that a seed gives the same run each time.
  *
  *   cluster_sim.c   the command line, runs of seeds       clients.c   threads that use the cluster
- *   world.c         machines, processes, their disks      resp.c      a Redis Cluster client
+ *   world.c         machines, processes, their disks      resp_client.c      a Redis Cluster client
  *   faults.c        what happens to them                  check.c     what must be true of it all
- *   node.c          in gomsgd: its place in the world
+ *   node_preinit.c          in gomsgd: its place in the world
  *
  * The simulator's own process holds the clients, each a thread; they reach the nodes over the same
  * network as the nodes each other. */

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "fake_workers.h"
-#include "kv_shuffle.h"
+#include "kv_rename_move_workload.h"
 #include "partition/partition.h"
 #include "storage.h"
 

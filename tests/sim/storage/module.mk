@@ -2,7 +2,7 @@
 check_PROGRAMS += storage_sim
 TESTS += %D%/run
 EXTRA_DIST += %D%/run %D%/regressions
-storage_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_DISK) %D%/background.c %D%/compaction_workload.c %D%/identity_workload.c %D%/kv_workload.c %D%/kv_shuffle.c %D%/kv_shuffle.h tests/sim/shuffle.h \
+storage_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_DISK) %D%/background.c %D%/compaction_workload.c %D%/identity_workload.c %D%/kv_workload.c %D%/kv_rename_move_workload.c %D%/kv_rename_move_workload.h tests/sim/shuffle.h \
 	%D%/dead_letter_workload.c %D%/log_workload.c %D%/log_model.c %D%/log_model.h %D%/queue_workload.c %D%/raft_workload.c %D%/storage.h %D%/storage_sim.c \
 	tests/unit/log/fake_workers.c tests/unit/log/fake_workers.h
 storage_sim_CPPFLAGS = $(AM_CPPFLAGS) -iquote $(srcdir)/tests/sim/os -iquote $(srcdir)/tests/unit/log

@@ -2,7 +2,7 @@
 
 #include "cluster/member/move_forecast.h"
 #include "cluster/topology/key_layout.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "world.h"
 
 static void placed(uint32_t partitions, unsigned nodes, unsigned factor)

@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fixture.h"
-#include "tests/unit/log/warm_files.h"
+#include "tests/unit/log/page_cache_stub.h"
 
 static struct fixture f;
 static struct taster a, b;

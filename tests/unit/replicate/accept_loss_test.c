@@ -4,7 +4,7 @@
 #include <pthread.h>
 
 #include "cluster/topology/partition.h"
-#include "data.h"
+#include "topic_queue_fixture.h"
 #include "queue/queue.h"
 
 enum { COMMON = 2, TRIMMED = 10 };

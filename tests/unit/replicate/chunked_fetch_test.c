@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/codec.h"
-#include "data.h"
+#include "topic_queue_fixture.h"
 #include "fakes.h"
 
 Test(pieces, a_long_batch_comes_in_pieces)

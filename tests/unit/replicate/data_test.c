@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <pthread.h>
 
-#include "data.h"
+#include "topic_queue_fixture.h"
 #include "queue/queue.h"
 #include "stream/stream.h"
 

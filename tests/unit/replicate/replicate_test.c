@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/move_settings.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "random.h"
 #include "sim.h"
 

@@ -1,0 +1,41 @@
+/* An AMQP 0-9-1 connection with one channel. Every call false: the connection is of no use any more. */
+#ifndef GM_TESTS_SIM_AMQP_CLIENT_H
+#define GM_TESTS_SIM_AMQP_CLIENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/buf.h"
+
+struct amqp_event {
+    enum { AMQP_DELIVERY, AMQP_CONFIRM } kind;
+    uint64_t tag;
+    bool redelivered;        /* a delivery */
+    bool positive, multiple; /* a confirm */
+    char body[64];           /* its beginning */
+    uint32_t crc;            /* of all of it */
+};
+
+struct amqp;
+
+/* The user is rig/rig; NULL: no connection. */
+struct amqp *amqp_open(unsigned host, uint64_t timeout_ms);
+void amqp_close(struct amqp *c); /* NULL: nothing */
+
+bool amqp_declare(struct amqp *c, const char *queue, bool durable);
+bool amqp_confirm_select(struct amqp *c);
+bool amqp_qos(struct amqp *c, unsigned count);
+bool amqp_consume(struct amqp *c, const char *queue);
+void amqp_publish(struct amqp *c, const char *queue, const char *body); /* persistent; goes with amqp_flush */
+bool amqp_flush(struct amqp *c);
+bool amqp_ack(struct amqp *c, uint64_t tag, bool multiple);
+bool amqp_requeue(struct amqp *c, uint64_t tag, bool multiple);
+/* An answered method: what was acknowledged before it is final (rule 8, reservations and acks). */
+bool amqp_sync(struct amqp *c);
+/* 1: *ret; 0: nothing came within the time; -1: the connection is of no use. */
+int amqp_next(struct amqp *c, uint64_t within_ms, struct amqp_event *ret);
+/* Why the server closed it; empty when it did not say. */
+const char *amqp_reason(const struct amqp *c);
+int amqp_reason_code(const struct amqp *c);
+
+#endif

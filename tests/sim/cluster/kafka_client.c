@@ -1,0 +1,222 @@
+#include "kafka_client.h"
+
+#include "base/mem.h"
+#include "client_connection.h"
+#include "log/batch.h"
+#include "world.h"
+
+enum { PORT = 9092, FETCH_BYTES = 256 << 10, WAIT_MS = 100 };
+
+struct kafka {
+    uint64_t timeout_ns;
+    uint32_t correlation;
+    size_t taken; /* of the last answer, in the buffer still */
+    struct link *last;
+    struct link *link[MACHINES_MAX + 1];
+};
+
+struct kafka *kafka_new(uint64_t timeout_ms)
+{
+    struct kafka *k = mem_zalloc(sizeof(*k));
+
+    k->timeout_ns = timeout_ms * 1000000;
+    for (unsigned i = 0; i <= MACHINES_MAX; i++) {
+        k->link[i] = mem_alloc(sizeof(struct link));
+        k->link[i]->fd = -1;
+    }
+    return k;
+}
+
+void kafka_free(struct kafka *k)
+{
+    for (unsigned i = 0; i <= MACHINES_MAX; i++) {
+        link_close(k->link[i]);
+        mem_free(k->link[i]);
+    }
+    mem_free(k);
+}
+
+bool kafka_retriable(int error)
+{
+    static const int codes[] = {-1, 3, 5, 6, 7, 9, 13, 14, 15, 16, 19, 20, 56, 74, 75, 78};
+
+    for (unsigned i = 0; i < ARRAY_LEN(codes); i++) {
+        if (codes[i] == error)
+            return true;
+    }
+    return false;
+}
+
+void kafka_put_string(struct buf *b, const char *s)
+{
+    buf_put_be16(b, (uint16_t)strlen(s));
+    buf_put_str(b, s);
+}
+
+bool kafka_ask(struct kafka *k, unsigned host, int api, int version, const struct buf *body,
+               struct reader *ret)
+{
+    uint64_t until = sched_now_ns() + k->timeout_ns;
+    struct link *l = k->link[host];
+    struct buf out = {0};
+    size_t size;
+    bool sent;
+
+    if (k->last != NULL)
+        link_take(k->last, k->taken);
+    k->last = NULL;
+    if (l->fd < 0 && !link_open(l, host, PORT, NULL, until))
+        return false;
+    buf_put_be32(&out, (uint32_t)(13 + body->len));
+    buf_put_be16(&out, (uint16_t)api);
+    buf_put_be16(&out, (uint16_t)version);
+    buf_put_be32(&out, ++k->correlation);
+    kafka_put_string(&out, "sim");
+    buf_put_slice(&out, buf_slice(body));
+    sent = link_send(l, out.data, out.len, until);
+    buf_fini(&out);
+    while (sent) {
+        size = l->n < 4 ? 0 : be32_get(l->in);
+        if (l->n >= 4 && l->n >= 4 + size) {
+            if (be32_get(l->in + 4) != k->correlation)
+                world_fail("n%u answers Kafka request %u with %u", host, k->correlation, be32_get(l->in + 4));
+            k->taken = 4 + size;
+            k->last = l;
+            *ret = reader_of(slice_of(l->in + 8, size - 4));
+            return true;
+        }
+        sent = link_fill(l, until);
+    }
+    link_close(l);
+    return false;
+}
+
+static void skip_string(struct reader *r)
+{
+    reader_take(r, reader_be16(r));
+}
+
+int kafka_create_topic(struct kafka *k, unsigned host, const char *name, unsigned partitions)
+{
+    struct buf body = {0};
+    struct reader r;
+    int error = -1;
+
+    buf_put_be32(&body, 1);
+    kafka_put_string(&body, name);
+    buf_put_be32(&body, partitions);
+    buf_put_be16(&body, 1);
+    buf_put_be64(&body, 0); /* no assignments, no configs */
+    buf_put_be32(&body, 5000);
+    buf_put_u8(&body, 0);
+    if (kafka_ask(k, host, 19, 2, &body, &r)) {
+        reader_take(&r, 8);
+        skip_string(&r);
+        error = (int16_t)reader_be16(&r);
+    }
+    buf_fini(&body);
+    return error;
+}
+
+int kafka_producer_id(struct kafka *k, unsigned host, int64_t *ret_id, int16_t *ret_epoch)
+{
+    struct buf body = {0};
+    struct reader r;
+    int error = -1;
+
+    buf_put_be16(&body, 0xffff);
+    buf_put_be32(&body, 60000);
+    if (kafka_ask(k, host, 22, 0, &body, &r)) {
+        reader_take(&r, 4);
+        error = (int16_t)reader_be16(&r);
+        *ret_id = (int64_t)reader_be64(&r);
+        *ret_epoch = (int16_t)reader_be16(&r);
+    }
+    buf_fini(&body);
+    return error;
+}
+
+int kafka_produce(struct kafka *k, unsigned host, const char *topic, unsigned partition, struct slice batch,
+                  int64_t *ret_offset)
+{
+    struct buf body = {0};
+    struct reader r;
+    int error = -1;
+
+    buf_put_be16(&body, 0xffff); /* no transaction */
+    buf_put_be16(&body, 0xffff); /* acks=all */
+    buf_put_be32(&body, (uint32_t)(k->timeout_ns / 1000000));
+    buf_put_be32(&body, 1);
+    kafka_put_string(&body, topic);
+    buf_put_be32(&body, 1);
+    buf_put_be32(&body, partition);
+    buf_put_be32(&body, (uint32_t)batch.len);
+    buf_put_slice(&body, batch);
+    if (kafka_ask(k, host, 0, 3, &body, &r)) {
+        reader_take(&r, 4);
+        skip_string(&r);
+        reader_take(&r, 8);
+        error = (int16_t)reader_be16(&r);
+        *ret_offset = (int64_t)reader_be64(&r);
+    }
+    buf_fini(&body);
+    return error;
+}
+
+static void each_record(struct slice data, int64_t from, void (*each)(void *, int64_t, struct slice),
+                        void *arg)
+{
+    struct batch_header h;
+
+    /* The last batch may be cut off. */
+    while (batch_header_read(data.data, data.len, &h) == 0 && h.length <= data.len) {
+        struct record_iter it;
+        struct record rec;
+
+        if (!batch_crc_ok(data.data, &h))
+            world_fail("a batch at offset %lld has a wrong checksum", (long long)h.base_offset);
+        record_iter_init(&it, &h, slice_of(data.data + BATCH_HEADER_SIZE, h.length - BATCH_HEADER_SIZE));
+        while (record_iter_next(&it, &rec) == 1) {
+            if (rec.offset >= from)
+                each(arg, rec.offset, rec.value);
+        }
+        data = slice_of(data.data + h.length, data.len - h.length);
+    }
+}
+
+int kafka_fetch(struct kafka *k, unsigned host, const char *topic, unsigned partition, int64_t offset,
+                int64_t *ret_hw, void (*each)(void *arg, int64_t offset, struct slice value), void *arg)
+{
+    struct buf body = {0};
+    struct reader r;
+    int error = -1;
+
+    buf_put_be32(&body, UINT32_MAX);
+    buf_put_be32(&body, WAIT_MS);
+    buf_put_be32(&body, 1);
+    buf_put_be32(&body, FETCH_BYTES);
+    buf_put_u8(&body, 0);
+    buf_put_be32(&body, 1);
+    kafka_put_string(&body, topic);
+    buf_put_be32(&body, 1);
+    buf_put_be32(&body, partition);
+    buf_put_be64(&body, (uint64_t)offset);
+    buf_put_be32(&body, FETCH_BYTES);
+    if (kafka_ask(k, host, 1, 4, &body, &r)) {
+        uint32_t aborted, size;
+
+        reader_take(&r, 8);
+        skip_string(&r);
+        reader_take(&r, 8);
+        error = (int16_t)reader_be16(&r);
+        *ret_hw = (int64_t)reader_be64(&r);
+        reader_take(&r, 8);
+        aborted = reader_be32(&r);
+        reader_take(&r, aborted == UINT32_MAX ? 0 : 16 * (size_t)aborted);
+        size = reader_be32(&r);
+        if (error == 0 && size != UINT32_MAX && size > 0)
+            each_record(slice_of(reader_take(&r, size), size), offset, each, arg);
+    }
+    buf_fini(&body);
+    return error;
+}

@@ -1,0 +1,218 @@
+#include "resp_client.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "client_connection.h"
+#include "world.h"
+
+enum { PORT = 6379, TRIES = 5, LANES_MAX = 64 };
+enum { DIRECT = 0 }; /* the link of resp_connect; hosts start at 1 */
+
+struct resp {
+    uint64_t timeout_ns;
+    unsigned stale;             /* in a hundred commands go to anybody first */
+    unsigned leader[LANES_MAX]; /* a host; 0: not known */
+    struct link *link[MACHINES_MAX + 1];
+};
+
+struct resp *resp_new(uint64_t timeout_ms, unsigned stale)
+{
+    struct resp *c = mem_zalloc(sizeof(*c));
+
+    c->stale = stale;
+    c->timeout_ns = timeout_ms * 1000000;
+    for (unsigned i = 0; i <= MACHINES_MAX; i++) {
+        c->link[i] = mem_alloc(sizeof(struct link));
+        c->link[i]->fd = -1;
+    }
+    return c;
+}
+
+void resp_free(struct resp *c)
+{
+    for (unsigned i = 0; i <= MACHINES_MAX; i++) {
+        link_close(c->link[i]);
+        mem_free(c->link[i]);
+    }
+    mem_free(c);
+}
+
+const char *resp_tag(unsigned lane)
+{
+    static char tags[LANES_MAX][20];
+
+    for (unsigned n = 0; tags[lane][0] == '\0'; n++) {
+        char name[16];
+        int len = snprintf(name, sizeof(name), "t%u", n);
+
+        if ((crc16_xmodem(name, (size_t)len) & 16383) * world.partitions / 16384 == lane)
+            snprintf(tags[lane], sizeof(tags[lane]), "{%s}", name);
+    }
+    return tags[lane];
+}
+
+static redisReply *read_reply(struct link *l, uint64_t until)
+{
+    redisReader *r = redisReaderCreate();
+    void *reply = NULL;
+
+    while (link_fill(l, until)) {
+        if (redisReaderFeed(r, (char *)l->in, l->n) != REDIS_OK || redisReaderGetReply(r, &reply) != REDIS_OK)
+            break;
+        link_take(l, l->n);
+        if (reply != NULL)
+            break;
+    }
+    redisReaderFree(r);
+    return reply;
+}
+
+static bool starts(const char *text, const char *with)
+{
+    return strncmp(text, with, strlen(with)) == 0;
+}
+
+/* Errors that say "not done"; a write whose outcome is not known closes its connection instead. */
+static bool refused(const char *error)
+{
+    static const char *const words[] = {"MOVED ",    "CLUSTERDOWN ", "NOREPLICAS ", "LOADING ", "TRYAGAIN ",
+                                        "READONLY ", "MASTERDOWN ",  "MISCONF ",    "OOM "};
+
+    for (unsigned i = 0; i < ARRAY_LEN(words); i++) {
+        if (starts(error, words[i]))
+            return true;
+    }
+    return false;
+}
+
+static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *command,
+                         size_t len)
+{
+    *ret = NULL;
+    snprintf(why, 200, "nobody leads");
+    for (unsigned i = 0; i < TRIES; i++) {
+        uint64_t until = sched_now_ns() + c->timeout_ns;
+        bool known = c->leader[lane] != 0 && (i > 0 || sched_below(100) >= c->stale);
+        unsigned host = known ? c->leader[lane] : 1 + (unsigned)sched_below(world.machines), to;
+        struct link *l = c->link[host];
+
+        if (l->fd < 0 && !link_open(l, host, PORT, NULL, until)) {
+            c->leader[lane] = 0;
+            snprintf(why, 200, "no connection to n%u", host);
+            continue;
+        }
+        if (!link_send(l, command, len, until) || (*ret = read_reply(l, until)) == NULL) {
+            link_close(l);
+            c->leader[lane] = 0;
+            snprintf(why, 200, "no answer from n%u", host);
+            return UNSURE;
+        }
+        if ((*ret)->type != REDIS_REPLY_ERROR) {
+            c->leader[lane] = host;
+            return DONE;
+        }
+        snprintf(why, 200, "n%u: %s", host, (*ret)->str);
+        c->leader[lane] = 0;
+        if (sscanf((*ret)->str, "MOVED %*u 10.0.0.%u:", &to) == 1 && to >= 1 && to <= world.machines) {
+            c->leader[lane] = to;
+        } else if (!refused((*ret)->str)) {
+            world_fail("an answer that nobody should get: %s to %.60s", why, command);
+        } else {
+            i = TRIES;
+        }
+        freeReplyObject(*ret);
+        *ret = NULL;
+    }
+    return REFUSED;
+}
+
+enum outcome resp_call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *format,
+                       ...)
+{
+    enum outcome outcome;
+    char *command;
+    va_list ap;
+    int len;
+
+    va_start(ap, format);
+    len = redisvFormatCommand(&command, format, ap);
+    va_end(ap);
+    CHECK(len > 0);
+    outcome = call(c, lane, ret, why, command, (size_t)len);
+    redisFreeCommand(command);
+    return outcome;
+}
+
+bool resp_connect(struct resp *c, unsigned host)
+{
+    link_close(c->link[DIRECT]);
+    return link_open(c->link[DIRECT], host, PORT, NULL, sched_now_ns() + c->timeout_ns);
+}
+
+static enum outcome direct_outcome(const redisReply *reply, const char *command)
+{
+    if (reply == NULL)
+        return UNSURE;
+    if (reply->type != REDIS_REPLY_ERROR)
+        return DONE;
+    if (starts(reply->str, "MOVED ") || starts(reply->str, "CLUSTERDOWN ") ||
+        !(refused(reply->str) || starts(reply->str, "EXECABORT ")))
+        world_fail("unexpected reply to %s: %s", command, reply->str);
+    return REFUSED;
+}
+
+enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *format, ...)
+{
+    uint64_t until = sched_now_ns() + c->timeout_ns;
+    struct link *l = c->link[DIRECT];
+    redisReply *reply = NULL;
+    enum outcome outcome;
+    char *command;
+    va_list ap;
+    int len;
+
+    if (ret != NULL)
+        *ret = NULL;
+    if (l->fd < 0)
+        return REFUSED;
+    va_start(ap, format);
+    len = redisvFormatCommand(&command, format, ap);
+    va_end(ap);
+    CHECK(len > 0);
+    if (link_send(l, command, (size_t)len, until))
+        reply = read_reply(l, until);
+    redisFreeCommand(command);
+    outcome = direct_outcome(reply, format);
+    if (outcome != DONE)
+        link_close(l);
+    if (outcome == DONE && ret != NULL)
+        *ret = reply;
+    else
+        freeReplyObject(reply);
+    return outcome;
+}
+
+char *resp_verb(const char *machine, const char *verb)
+{
+    uint64_t until = sched_now_ns() + 5000000000u;
+    struct link *l = mem_alloc(sizeof(*l));
+    char path[64], *command, *text = NULL;
+    redisReply *reply = NULL;
+    int len = redisFormatCommand(&command, verb);
+
+    snprintf(path, sizeof(path), "%s/data/ctl.sock", machine);
+    if (link_open(l, 0, 0, path, until) && link_send(l, command, (size_t)len, until))
+        reply = read_reply(l, until);
+    if (reply != NULL && reply->type == REDIS_REPLY_STRING)
+        text = mem_strdup(reply->str);
+    freeReplyObject(reply);
+    redisFreeCommand(command);
+    link_close(l);
+    mem_free(l);
+    return text;
+}
