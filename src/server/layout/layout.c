@@ -37,10 +37,11 @@ struct layout_state layout_state(struct server *s)
     return state;
 }
 
-/* A node that starts serves no keys in a mode that is about to end. */
-static bool awaits_change(const struct layout *l, const struct layout_state *state)
+/* A node that starts serves no keys in a mode that is about to end. Before layout_start, its view may be
+ * too old to have the layout or the feature level. */
+static bool awaits_change(const struct layout *l, const struct layout_state *state) REQUIRES(l->lock)
 {
-    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && state->supported &&
+    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && (state->supported || !l->started) &&
            state->wants_primary != state->stored.primary && state->stored.refusal[0] == '\0';
 }
 
