@@ -466,7 +466,7 @@ static unsigned fencings(void)
 /* Rule 26, clocks: leases and elections do not go by the wall clock. */
 static void jump_clock(struct machine *m)
 {
-    int64_t by_s = sched_below(2) == 0 ? 3600 : -3600;
+    int64_t by_s = sched_below(2) == 0 ? 1800 : -1800; /* below message.timestamp.after.max.ms */
     unsigned before;
 
     if (!is_calm())
@@ -475,7 +475,7 @@ static void jump_clock(struct machine *m)
     before = fencings();
     sched_note("the clock of %s jumps by %lld s", m->name, (long long)by_s);
     sched_skew(m->process, m->skew_ns + by_s * 1000000000);
-    await_other_leaders(m, "its clock is off by an hour");
+    await_other_leaders(m, "its clock is off by half an hour");
     sched_note("the clock of %s jumps back", m->name);
     sched_skew(m->process, m->skew_ns);
     world_sleep_ms(500);
