@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The stored key layout, and changes of resp.mode. tests/sim/cluster/modes.c adds power and network faults."""
+"""The stored key layout, and changes of resp.mode. The cluster simulator adds power and network faults."""
 
 import itertools
 import site
