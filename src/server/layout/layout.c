@@ -6,7 +6,7 @@
 #include "server/layout/private.h"
 #include "server/status/node_query.h"
 
-enum { POLL_US = 20000, RETRY_US = 100000, RECHECK_US = 1000000 };
+enum { POLL_US = 20000, RETRY_US = 100000, RECHECK_US = 1000000, STARTUP_WAIT_US = 5000000 };
 
 static enum config_resp_mode wanted_mode(struct server *s, struct slice shared)
 {
@@ -15,6 +15,13 @@ static enum config_resp_mode wanted_mode(struct server *s, struct slice shared)
     if (slice_eq(shared, SLICE_LIT("primary")))
         return CONFIG_RESP_PRIMARY;
     return slice_eq(shared, SLICE_LIT("cluster")) ? CONFIG_RESP_CLUSTER : CONFIG_RESP_AUTO;
+}
+
+/* A standalone node forgets `config set` when it restarts, so `auto` does not cancel its change then. */
+static bool resumes_change(struct server *s, const struct key_layout *stored)
+{
+    return stored->phase == LAYOUT_COPYING && !server_is_clustered(s) &&
+           !__atomic_load_n(&s->layout->has_served, __ATOMIC_RELAXED);
 }
 
 struct layout_state layout_state(struct server *s)
@@ -33,8 +40,26 @@ struct layout_state layout_state(struct server *s)
     if (!server_is_clustered(s))
         state.coordinator = topology_node_id(s->topology);
     if (mode == CONFIG_RESP_AUTO)
-        state.wants_primary = state.stored.primary != (state.stored.phase == LAYOUT_COPYING);
+        state.wants_primary = state.stored.primary != resumes_change(s, &state.stored);
     return state;
+}
+
+static bool note_fenced(const struct topo_node *n, void *found)
+{
+    *(bool *)found |= n->state == TOPO_NODE_FENCED;
+    return true;
+}
+
+/* A change may be unable to begin for as long as a node is down. */
+static bool change_is_stalled(const struct layout *l) REQUIRES(l->lock)
+{
+    bool found = false;
+
+    if (!l->started || !server_is_clustered(l->server) || clock_mono_us() - l->started_us < STARTUP_WAIT_US)
+        return false;
+    topo_each_node(topology_pin(l->server->topology), note_fenced, &found);
+    topology_unpin(l->server->topology);
+    return found;
 }
 
 /* A node that starts serves no keys in a mode that is about to end. Before layout_start, its view may be
@@ -42,7 +67,8 @@ struct layout_state layout_state(struct server *s)
 static bool awaits_change(const struct layout *l, const struct layout_state *state) REQUIRES(l->lock)
 {
     return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && (state->supported || !l->started) &&
-           state->wants_primary != state->stored.primary && state->stored.refusal[0] == '\0';
+           state->wants_primary != state->stored.primary && state->stored.refusal[0] == '\0' &&
+           !change_is_stalled(l);
 }
 
 static bool must_freeze(const struct layout *l, const struct layout_state *state) REQUIRES(l->lock)
@@ -154,8 +180,11 @@ static uint64_t step(void *arg)
         l->level_reported = true;
     }
     if (!has_work(&state) || !state.supported || !state.agreed ||
-        state.coordinator != topology_node_id(l->server->topology))
-        return participant_drop_stale_image(l->participant) ? SERVICE_IDLE : clock_mono_us() + RETRY_US;
+        state.coordinator != topology_node_id(l->server->topology)) {
+        if (!participant_drop_stale_image(l->participant))
+            return clock_mono_us() + RETRY_US;
+        return layout_delays_startup(l->server) ? clock_mono_us() + RECHECK_US : SERVICE_IDLE;
+    }
     if (coordinator_step(l, &state))
         return SERVICE_AGAIN;
     /* The attempt's own proposals have woken this thread, so returning a time would not delay it. */
@@ -202,6 +231,7 @@ void layout_start(struct server *s)
         diag_warn("cannot delete the former cluster's resp.mode", "error=%s", err_name(err));
     mutex_lock(&l->lock);
     l->started = true;
+    l->started_us = clock_mono_us();
     state = layout_state(s);
     update_freeze(l, &state);
     mutex_unlock(&l->lock);

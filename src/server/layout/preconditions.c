@@ -33,22 +33,30 @@ static bool outbox_is_behind(struct server *s, const struct partition_guard *g, 
     return false;
 }
 
+static bool would_hide_database(struct server *s, const struct partition_guard *g, bool to_primary,
+                                struct buf *why)
+{
+    uint32_t sharded = (uint32_t)CONFIG_GET(s->config, resp_cluster_databases);
+    uint32_t end = to_primary ? sharded : KV_DATABASES;
+
+    for (uint32_t i = to_primary ? databases_configured(s->resp) : sharded; i < end; i++) {
+        if (kv_db_size(g->kv.kv, database_of(s->resp, i)) == 0)
+            continue;
+        buf_printf(why, "database %u has keys that %s mode would hide; ", i, mode_name(to_primary));
+        if (i >= KV_DATABASES_BASE)
+            buf_put_str(why, "move them to a lower database with SWAPDB or MOVE");
+        else
+            buf_printf(why, "raise %s or empty it", to_primary ? "resp.databases" : "resp.cluster_databases");
+        return true;
+    }
+    return false;
+}
+
 enum step_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
                                        int64_t *outbox_since_ms, struct layout_response *ret)
 {
-    uint32_t selectable = to_primary || !server_is_clustered(s)
-                              ? KV_DATABASES
-                              : (uint32_t)CONFIG_GET(s->config, resp_cluster_databases);
-
-    for (uint32_t i = selectable; i < KV_DATABASES; i++) {
-        if (kv_db_size(g->kv.kv, database_of(s->resp, i)) != 0) {
-            buf_printf(
-                &ret->data,
-                "database %u has keys that cluster mode would hide; raise resp.cluster_databases or empty it",
-                i);
-            return STEP_REFUSED;
-        }
-    }
+    if (server_is_clustered(s) && would_hide_database(s, g, to_primary, &ret->data))
+        return STEP_REFUSED;
     if (!partition_quorum_ok(g->p)) {
         buf_put_str(&ret->data, "too few replicas are in sync");
         return STEP_PENDING;

@@ -24,6 +24,7 @@ struct layout {
     struct mutex lock;                 /* orders freezing and unfreezing */
     uint64_t adopted GUARDED_BY(lock); /* the generation that this node's partitions follow */
     bool started GUARDED_BY(lock);
+    uint64_t started_us GUARDED_BY(lock);
     bool has_served;                    /* atomic: keys were unfrozen at some time since layout_start */
     uint64_t copied_bytes, total_bytes; /* atomic: progress, on the coordinator */
     bool level_reported;

@@ -163,7 +163,7 @@ bool attempt_call(struct attempt *a, uint32_t node, struct layout_request reques
                        request.partition, why[0] == '\0' ? "no response" : why);
         (void)service_thread_sleep(&a->layout->thread, clock_mono_us() + delay_us);
         delay_us = MIN_OF(2 * delay_us, (uint64_t)DELAY_MAX_US);
-        if (request.op == OP_FREEZE)
+        if (request.op == OP_FREEZE || a->stored.phase == LAYOUT_STABLE)
             (void)layout_adopt(a->layout);
     }
     return false;

@@ -14,7 +14,7 @@ from backups import back_up, finish, spawn
 from cdc_mirror import Mirror, state_of
 from kafka_records import keyed
 from local_cluster import Cluster, healthy, partitions
-from node import Node, StartError, eventually
+from node import Node, StartError, eventually, free_port
 from redis_mode import await_mode, await_phase, change_mode, request_mode
 from routed_clients import RoutedKafka
 from runner import run_tests
@@ -198,7 +198,8 @@ def only_redis_waits_and_a_change_can_be_cancelled():
         assert b"body" in eventually(lambda: amqp.get("q"))
         backup = spawn("-d", node.data, "backup", f"{node.root}/backup")
         assert "resp.mode is being changed" in backup.stderr.readline()
-        change_mode([node], "cluster")
+        request_mode(node, "auto")
+        await_mode([node], "cluster")
         finish(backup)
         assert r.call("GET", "k1") == b"0" and contents([node]) == expected
 
@@ -307,6 +308,40 @@ def growing_into_cluster_mode_reports_hidden_databases():
         assert contents([node], (1, 5)) == expected
 
 
+def no_change_hides_a_database_and_the_listeners_follow():
+    sentinel, forward = free_port(), free_port()
+    listeners = f"--resp.sentinel_port={sentinel}", f"--resp.forward_listen=127.0.0.1:{forward}"
+    with Cluster(1, "--resp.databases=2", "--resp.cluster_databases=6", *listeners) as cluster:
+        (node,) = cluster.members
+        assert connect(node).pipeline([("SELECT", 5), ("SET", "k", 1)]) == [b"OK"] * 2
+        request_mode(node, "primary")
+        assert "raise resp.databases" in await_phase(node, "refused")["reason"]
+        admin(node, "config", "set", "resp.databases", "17")
+        await_mode([node], "primary")
+        eventually(lambda: Resp(sentinel).call("SENTINEL", "get-master-addr-by-name", "mymaster"))
+        Resp(forward).call("SWAPDB", 5, 16)
+        request_mode(node, "cluster")
+        assert "SWAPDB" in await_phase(node, "refused")["reason"]
+        r = connect(node)
+        r.send(r.encode("SWAPDB", 0, 16))  # the change may close the connection before the reply
+        await_mode([node], "cluster")
+        assert connect(node).call("GET", "k") == b"1"
+
+
+def a_restarted_node_serves_while_a_change_cannot_begin():
+    with Cluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as cluster:
+        healthy(cluster)
+        first, restarted, down = cluster.members
+        down.kill()
+        eventually(lambda: request_mode(first, "primary") is None, 30)
+        restarted.kill()
+        eventually(restarted.begin().is_ready, 60)
+        await_phase(restarted, "checking")
+        eventually(lambda: b"OK" in connect(restarted).pipeline([("SET", key, 1) for key in KEYS]), 30)
+        eventually(down.begin().is_ready, 60)
+        await_mode(cluster.members, "primary")
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -319,5 +354,7 @@ if __name__ == "__main__":
             the_outbox_drains_and_cdc_sees_no_move,
             a_sink_repeats_nothing_of_an_interrupted_window,
             growing_into_cluster_mode_reports_hidden_databases,
+            no_change_hides_a_database_and_the_listeners_follow,
+            a_restarted_node_serves_while_a_change_cannot_begin,
         ]
     )
