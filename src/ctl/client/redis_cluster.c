@@ -327,31 +327,6 @@ void nodes_free(struct nodes *n)
     mem_free(n);
 }
 
-/* Probes with SELECT, which unlike CONFIG GET needs no further permission. */
-uint32_t nodes_databases(struct nodes *n)
-{
-    uint32_t known = 1, most = DATABASES_MAX;
-    redisContext *c;
-    int code;
-
-    if (n->databases != 0)
-        return n->databases;
-    c = client_connect(n->options, true, &code);
-    while (c != NULL && c->err == 0 && known < most) {
-        uint32_t middle = (known + most) / 2;
-        redisReply *r = redisCommand(c, "SELECT %u", middle);
-
-        if (r != NULL && r->type == REDIS_REPLY_STATUS)
-            known = middle + 1;
-        else
-            most = middle;
-        freeReplyObject(r);
-    }
-    n->databases = c != NULL && c->err == 0 ? known : 0;
-    redisFree(c);
-    return known;
-}
-
 void nodes_set_ordered(struct nodes *n, bool hold)
 {
     n->ordered = hold;
@@ -510,6 +485,44 @@ static void back_off(struct nodes *n)
     else if (n->has_primary)
         find_primary(n);
     n->stale = false;
+}
+
+/* Uses SELECT, which unlike CONFIG GET needs no further permission. Returns 0 after a temporary failure. */
+static uint32_t probe_databases(const struct ctl_options *o)
+{
+    int code;
+    redisContext *c = client_connect(o, true, &code);
+    uint32_t known = 1, most = DATABASES_MAX;
+    bool failed = c == NULL;
+
+    while (!failed && known < most) {
+        uint32_t middle = (known + most) / 2;
+        redisReply *r = redisCommand(c, "SELECT %u", middle);
+
+        if (r == NULL || (r->type == REDIS_REPLY_ERROR && is_retriable(r->str)))
+            failed = true;
+        else if (r->type == REDIS_REPLY_STATUS)
+            known = middle + 1;
+        else
+            most = middle;
+        freeReplyObject(r);
+    }
+    redisFree(c);
+    return failed ? 0 : known;
+}
+
+uint32_t nodes_databases(struct nodes *n)
+{
+    uint64_t until_us = clock_mono_us() + GIVE_UP_MS * 1000ull;
+
+    while (n->databases == 0 && (n->databases = probe_databases(nodes_leader_of(n, SLICE_LIT("")))) == 0) {
+        if (clock_mono_us() > until_us) {
+            fprintf(stderr, "gomsgctl: SELECT was not accepted for a minute\n");
+            break;
+        }
+        back_off(n);
+    }
+    return n->databases;
 }
 
 static bool resend(struct nodes *n)

@@ -27,7 +27,7 @@ typedef void nodes_reply_fn(void *arg, const struct nodes_reply *answer);
  * NULL. */
 struct nodes *nodes_open(const struct ctl_options *o, nodes_reply_fn *fn, void *arg, int *ret_code);
 void nodes_free(struct nodes *n);
-/* The number of databases that SELECT accepts. */
+/* The number of databases that SELECT accepts. Retries for a minute, then prints an error and returns 0. */
 uint32_t nodes_databases(struct nodes *n);
 /* Sets ordered mode, for commands that depend on earlier ones: they are reported as `lost` instead of being
  * resent. No command may be in flight. */

@@ -200,6 +200,8 @@ bool loader_key(struct loader *m, const struct rdb_item *item)
         m->expired++;
         return true;
     }
+    if (item->db != 0 && nodes_databases(m->nodes) == 0)
+        return false;
     if (!has_database(m, item->db)) {
         char why[128];
 
@@ -224,6 +226,8 @@ bool loader_delete(struct loader *m, uint32_t db, struct slice key)
 {
     struct slice argv[] = {SLICE_LIT("DEL"), key};
 
+    if (db != 0 && nodes_databases(m->nodes) == 0)
+        return false;
     return !has_database(m, db) || nodes_send(m->nodes, db, DELETED, argv, 2);
 }
 

@@ -434,7 +434,7 @@ static bool compare(struct follow *f, const struct ctl_options *o)
              on_source = f->exporting ? nodes_databases(f->leaders) : on_target;
     struct families s = {
         .counts = json_object(), .side = TARGET, .databases = MIN_OF(on_source, on_target), .follow = f};
-    bool ok = nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
+    bool ok = s.databases != 0 && nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
     json_t *rows;
 
     s.side = SOURCE;
