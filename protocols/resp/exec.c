@@ -342,6 +342,8 @@ bool exec_each_partition(struct exec *x, uint32_t from,
             err = enter_one(x, i, &g);
         if (cluster && err == ERR_NOT_LEADER && !cluster_covers(x->w->front, i))
             continue;
+        if (err == ERR_AGAIN && x->cmd->id == COMMAND_INFO && primary_replica_serves(x))
+            continue; /* monitors do not wait for a log replay */
         if (err != 0) {
             not_entered(x, err);
             return false;
@@ -797,6 +799,7 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
             return i;
         session_count_error(x->w, x->r.out->data + mark + 1, x->r.out->len - mark - 1);
         tracking_end_caching(x);
+        x->cmd = NULL;
         return i + 1;
     }
     x->joined = true;

@@ -7,6 +7,7 @@
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replication/write_throttle.h"
 
 enum { LOOK_MS = 100 }; /* nothing tells a wait of a partition that is led elsewhere by now */
@@ -466,11 +467,21 @@ static void wait_for(struct exec *x, int64_t replicas, bool local, bool aof, uin
 
 /* ---- the commands ---- */
 
+static bool reject_on_replica(struct exec *x, const char *name)
+{
+    if (!primary_is_follower(x->w->front))
+        return false;
+    reply_errorf(&x->r, "ERR %s cannot be used with replica instances.", name);
+    return true;
+}
+
 void cmd_wait(struct exec *x)
 {
     int64_t replicas;
     uint64_t timeout_ms;
 
+    if (reject_on_replica(x, "WAIT"))
+        return;
     if (exec_arg_int(x, 1, &replicas) && blocked_parse_timeout_ms(x, 2, &timeout_ms))
         wait_for(x, MAX_OF(replicas, (int64_t)0), false, false, timeout_ms);
 }
@@ -480,7 +491,7 @@ void cmd_waitaof(struct exec *x)
     int64_t local, replicas;
     uint64_t timeout_ms;
 
-    if (!exec_arg_int(x, 1, &local))
+    if (reject_on_replica(x, "WAITAOF") || !exec_arg_int(x, 1, &local))
         return;
     if (local < 0 || local > 1) {
         reply_error(&x->r, "ERR value is out of range, value must between 0 and 1");

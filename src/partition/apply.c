@@ -42,6 +42,7 @@ int partition_reload(struct partition *p)
         return ERR_CORRUPT;
     cache_on_loaded(p, from);
     ASTORE(&p->stale_from, whole);
+    ASTORE(&p->replay_end, log_end(p->main));
     ASTORE(&p->applied, from);
     partition_note_cut(p);
     return 0;
@@ -119,6 +120,8 @@ int partition_apply_cut(struct partition *p, int64_t end) NO_THREAD_SAFETY_ANALY
     int err = 0;
 
     partition_note_cut(p);
+    if (end < ALOAD(&p->replay_end))
+        ASTORE(&p->replay_end, end);
     if (ALOAD(&p->applied) <= end && ALOADX(&p->cache.resync_end) <= end)
         return 0;
     diag_info("log truncated below the applied offset; rebuilding the in-memory state", "partition=%u applied=%lld end=%lld", p->index,
@@ -192,6 +195,7 @@ static int begin_anew(struct partition *p, bool damaged) NO_THREAD_SAFETY_ANALYS
         ASTOREX(&p->snapshot_data, 0);
         ASTOREX(&p->snapshot_bytes, 0);
         ASTORE(&p->stale_from, shown); /* nobody reads less than was shown before */
+        ASTORE(&p->replay_end, 0);
         cache_on_loaded(p, 0);
         ASTORE(&p->applied, 0);
         partition_note_cut(p);

@@ -100,6 +100,7 @@ struct partition {
     uint32_t cuts;              /* atomic: how often the log was cut or replaced, or memory thrown away */
     uint32_t apply_cuts;        /* of which `apply` knows */
     struct replay apply;        /* the applier's (apply.c) */
+    int64_t replay_end;         /* atomic: the log end at the last reload; replica reads wait until it is applied */
     int64_t stale_from;         /* atomic: below, memory is a fuzzy snapshot that its log has not made whole yet */
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */

@@ -131,6 +131,8 @@ int partition_stale_refusal(const struct partition *p)
     case PARTITION_FOLLOWER:
         if (!partition_keys_are_current(p))
             return ERR_NOT_LEADER;
+        if (applied < ALOAD(&p->replay_end))
+            return ERR_AGAIN;
         return applied >= ALOADX(&p->stale_from) && applied <= log_hw(p->main) ? 0 : ERR_AGAIN;
     case PARTITION_NONE:
         return ERR_NOT_LEADER;

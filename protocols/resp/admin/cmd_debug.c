@@ -13,6 +13,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/scripting/functions.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/admin/bgsave.h"
 #include "protocols/resp/scripting/script.h"
 
@@ -201,6 +202,11 @@ static void debug_populate(struct exec *x)
         exec_index_add(x, 0, exec_index_of_key(x, buf_slice(&key)));
         if (!exec_enter_indexes(x, 1))
             goto out;
+        if (x->guards->stale) {
+            (void)exec_leave(x);
+            reply_error(&x->r, PRIMARY_READONLY_ERROR);
+            goto out;
+        }
         kv = exec_kv(x, buf_slice(&key));
         if (kv_key_type(kv, buf_slice(&key)) == KV_NONE) {
             buf_clear(&value);

@@ -23,6 +23,7 @@
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/scripting/functions.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/admin/monitor.h"
 #include "rdb/crc64.h"
 #include "rdb/rdb.h"
@@ -446,6 +447,10 @@ void cmd_sync(struct exec *x)
     if (!(x->s->rdb & RDB_ONLY) &&
         (x->s->ctl || x->s->track != NULL || monitor_active(x->s) || session_is_subscribed(x->s))) {
         reply_error(&x->r, "ERR a follower needs a connection of its own on the RESP port");
+        return;
+    }
+    if (!(x->s->rdb & RDB_NO_KEYS) && primary_is_follower(x->w->front)) {
+        reply_error(&x->r, "ERR this node is a replica: send SYNC to the primary");
         return;
     }
     if (!(x->s->rdb & RDB_NO_KEYS) && cluster_await_opening(x))

@@ -3,9 +3,14 @@
 
 import contextlib
 import json
+import select
 import signal
 import site
+import socket
+import socketserver
 import tempfile
+import threading
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -87,8 +92,9 @@ def check_replica(replica, primary):
     assert r.call("EVAL", "return redis.call('mget', 'a', 'b')", 0) == [b"2", b"3"]
     assert r.call("XREAD", "STREAMS", "s", 0)[0][0] == b"s"
     writes = [("SET", "a", 1), ("FLUSHALL",), ("BLPOP", "y", 0), ("EVAL", "return redis.call('del', 'a')", 0)]
-    writes += [("EVAL", "#!lua\nreturn 1", 0), ("XREAD", "BLOCK", 0, "STREAMS", "s", "$")]
+    writes += [("EVAL", "#!lua\nreturn 1", 0), ("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), ("DEBUG", "POPULATE", 1)]
     assert codes(r, *writes) == ["READONLY"] * len(writes)
+    assert all("replica" in str(e) for e in r.pipeline([("WAIT", 1, 1), ("WAITAOF", 0, 1, 1), ("SYNC",)]))
     assert codes(r, ("GET", "a"), ("DEL", "a"))[1] == "READONLY"
     assert codes(r, ("MULTI",), ("DEL", "a"), ("EXEC",))[1:] == ["READONLY", "EXECABORT"]
     r.call("WATCH", "a")
@@ -98,6 +104,16 @@ def check_replica(replica, primary):
     eventually(lambda: info(replica)["slave_repl_offset"] == info(primary)["master_repl_offset"])
     assert cache.reply() == [b"invalidate", [b"a"]]
     assert r.pipeline([("MULTI",), ("GET", "a"), ("EXEC",)])[-1] is None
+
+
+def check_restarted_replica(replica, primary):
+    """While it replays its log, it must not report an existing key as missing."""
+    assert connect(primary).pipeline([("DEBUG", "POPULATE", 50000), ("SET", "last", 1), ("WAIT", 2, 0)])[-1] == 2
+    replica.kill()
+    r = connect(replica.start(wait="resp"))
+    deadline = time.monotonic() + 120
+    while (code := codes(r, ("EXISTS", "last"))[0]) != "1":
+        assert code != "0" and time.monotonic() < deadline, code
 
 
 def the_primary_serves_everything_and_replicas_serve_reads():
@@ -113,6 +129,9 @@ def the_primary_serves_everything_and_replicas_serve_reads():
         assert set(r.pipeline([("SET", f"k{i}", "v" * 4000) for i in range(3000)])) == {b"OK"}
         for node in cluster.members:
             eventually(lambda n=node: 3 << 20 < int(info(n)["used_memory"]) <= 4 << 20)
+        r.call("CONFIG", "SET", "maxmemory", 0)
+        check_restarted_replica(replicas[0], primary)
+        healthy(cluster)
 
 
 def outbox_cdc_and_sinks_use_the_primary():
@@ -167,12 +186,38 @@ def a_deposed_primary_disconnects_its_clients():
         healthy(cluster)
 
 
+@contextlib.contextmanager
+def failing_first_select(node):
+    """The address of a proxy that closes the first connection that sends SELECT."""
+    failed = threading.Event()
+
+    def relay(client, *_):
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", node.ports["resp"])) as server:
+            while data := (source := select.select([client, server], [], [])[0][0]).recv(65536):
+                if b"SELECT" in data and not failed.is_set():
+                    failed.set()
+                    return
+                (server if source is client else client).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), relay) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"127.0.0.1:{proxy.server_address[1]}"
+        finally:
+            proxy.shutdown()
+    assert failed.is_set()
+
+
 def import_and_export_find_the_primary_and_all_databases():
     with tempfile.TemporaryDirectory() as folder:
         first, second = f"{folder}/1.rdb", f"{folder}/2.rdb"
         with Node("--cluster.total_partitions=2").start() as node:
             connect(node).pipeline([("SET", "a", 0), ("SELECT", 9), ("SET", "a", 9)])
             ctl(node, "export", "rdb", first)
+            connect(node).call("FLUSHALL")
+            with failing_first_select(node) as address:
+                ctl(None, "--server", address, "import", "rdb", first)
+            assert "db9" in info(node)
         read = [("GET", "a"), ("SELECT", 9), ("GET", "a")]
         with primary_mode() as cluster:
             primary, replicas = roles(cluster.members)

@@ -92,6 +92,32 @@ Test(partition, a_stale_read_has_no_end_to_wait_for)
     rig_fini(&r);
 }
 
+Test(partition, replica_reads_wait_until_the_log_is_replayed)
+{
+    struct partition_guard g;
+    struct partition *p;
+    struct rig r;
+    int64_t first;
+
+    rig_init(&r, 1);
+    rig_open(&r);
+    p = partitions_get(r.ps, 0);
+    cr_assert_eq(rig_set(&r, "a", "v"), 0);
+    first = partition_applied(p);
+    cr_assert_eq(rig_set(&r, "b", "v"), 0);
+    partition_set_role(p, PARTITION_FOLLOWER, partition_epoch(p) + 1);
+    cr_assert_eq(partition_apply_snapshot(p), 0);
+    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), ERR_AGAIN);
+    while (partition_apply(p, first) == ERR_AGAIN)
+        ;
+    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), ERR_AGAIN);
+    cr_assert_eq(partition_apply_cut(p, first), 0); /* the rest was never committed */
+    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), 0);
+    cr_assert_eq(partition_leave(&g), 0);
+    rig_close(&r);
+    rig_fini(&r);
+}
+
 /* ---- several partitions (rule 5) ------------------------------------------------------------------------------------------ */
 
 static void set_all_until_killed(struct rig *r, int out)
