@@ -19,6 +19,7 @@ enum {
     BUFFER_MAX = 128 << 10, /* per direction; one read can exceed it */
     /* Per node. Handshakes use the primary's control worker and the connection limit of its bus port. */
     DIALS_MAX = 32,
+    TLS_DIALS_MAX = 4, /* more would delay the lease renewals on that worker */
 };
 
 static const char no_primary_error[] =
@@ -243,7 +244,8 @@ static void serve_locally(struct relay *r)
 static void advance_waiting(struct forward_worker *w)
 {
     struct forward *fw = w->forward;
-    unsigned dials_max = MAX_OF(DIALS_MAX / fw->workers_count, 1u);
+    bool tls = CONFIG_GET(fw->front->o.config, cluster_tls) != CONFIG_BUS_TLS_OFF;
+    unsigned dials_max = MAX_OF((tls ? TLS_DIALS_MAX : DIALS_MAX) / fw->workers_count, 1u);
     uint64_t now_us = worker_now_us(w->worker);
     bool here = forward_serves_here(fw), cluster_mode = is_in_cluster_mode(fw->front);
 
