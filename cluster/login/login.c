@@ -177,6 +177,11 @@ static void stop_pending(struct login *l)
     l->pending = NULL;
 }
 
+static bool is_exempt(const struct login *l)
+{
+    return l->pending != NULL && l->pending >= l->all->pending + LOGIN_BUCKETS;
+}
+
 int login_begin(struct login *l, struct logins *all, struct conn *c,
                 void (*end)(struct login *l, const char *why))
 {
@@ -240,7 +245,7 @@ void login_tick(struct login *l, uint64_t now_us)
     } else if (!auth_optional(l)) {
         if (l->state == LOGIN_SKIPPED)
             end_login(l, "authentication is now required");
-        else if (timeout_us != 0 && now_us > l->since_us + timeout_us)
+        else if (timeout_us != 0 && !is_exempt(l) && now_us > l->since_us + timeout_us)
             end_login(l, "no login within security.login_timeout");
         else if (conn_output_pending(l->conn) > UNREAD_MAX)
             end_login(l, "it has not logged in and does not read responses");
@@ -262,7 +267,17 @@ void login_recheck(struct login *l)
 
 void login_exempt_from_limit(struct login *l)
 {
+    uint32_t *exempt;
+
+    if (l->pending == NULL || is_exempt(l))
+        return;
+    exempt = l->pending + LOGIN_BUCKETS;
+    if (__atomic_add_fetch(exempt, 1, __ATOMIC_RELAXED) > LOGIN_SETTING(l->all, pending_max)) {
+        __atomic_sub_fetch(exempt, 1, __ATOMIC_RELAXED);
+        return;
+    }
     stop_pending(l);
+    l->pending = exempt;
 }
 
 bool login_skip(struct login *l)

@@ -92,8 +92,8 @@ void login_tick(struct login *l, uint64_t now_us);
 bool login_is_local(const struct login *l);
 /* Returns false if the client must log in. Otherwise admits it, unless it is already admitted. */
 bool login_skip(struct login *l);
-/* The client uses a service that needs no login, so security.max_pending_logins stops counting it. It remains
- * unauthenticated. */
+/* The client uses a service that needs no login, so it neither times out nor counts as a pending login. It
+ * remains unauthenticated. No effect if its address already has security.max_pending_logins such clients. */
 void login_exempt_from_limit(struct login *l);
 /* Records that the client is rejected because its request requires a login. */
 void login_missing(struct login *l);

@@ -17,7 +17,8 @@ struct logins {
     struct topology_store *topology;
     struct login_settings settings;  /* each field atomic */
     struct list *of_worker;          /* owned: one worker-local list of struct login per worker */
-    uint32_t pending[LOGIN_BUCKETS]; /* atomic; by address */
+    /* Atomic; by address. The second half counts connections after login_exempt_from_limit. */
+    uint32_t pending[2 * LOGIN_BUCKETS];
     struct mutex mutex;
     struct token_keys *keys GUARDED_BY(mutex); /* refcounted; may be NULL */
     struct token_rules token_rules GUARDED_BY(mutex);

@@ -33,7 +33,6 @@ struct pubsub {
 struct topic {
     struct strnode node;
     struct list sessions; /* struct subscription.peers */
-    struct list sentinels; /* the same on Sentinel ports, which get no published messages */
     enum pubsub_kind kind;
     /* the name behind */
 };
@@ -49,6 +48,7 @@ struct subscription {
 
 struct pubsub_worker {
     struct strmap topics[PUBSUB_KINDS];
+    struct strmap sentinel_topics[PUBSUB_KINDS]; /* of Sentinel ports; publishing never searches them */
     struct strmap subscriptions;
 };
 
@@ -349,6 +349,11 @@ static uint32_t *count_of(struct session *s, enum pubsub_kind kind)
     return kind == PUBSUB_CHANNEL ? &s->channels : kind == PUBSUB_PATTERN ? &s->patterns : &s->shard_channels;
 }
 
+static struct strmap *topics_of(const struct session *s, enum pubsub_kind kind)
+{
+    return s->sentinel_port ? &s->w->pubsub->sentinel_topics[kind] : &s->w->pubsub->topics[kind];
+}
+
 bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice name)
 {
     struct pubsub_worker *pw = s->w->pubsub;
@@ -362,7 +367,7 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
         buf_fini(&b);
         return false;
     }
-    n = strmap_find(&pw->topics[kind], name);
+    n = strmap_find(topics_of(s, kind), name);
     if (n != NULL) {
         t = CONTAINER_OF(n, struct topic, node);
     } else {
@@ -372,8 +377,7 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
         t->node.key = slice_of(t + 1, name.len);
         t->kind = kind;
         list_init(&t->sessions);
-        list_init(&t->sentinels);
-        strmap_add(&pw->topics[kind], &t->node);
+        strmap_add(topics_of(s, kind), &t->node);
     }
     sub = mem_zalloc(sizeof(*sub) + key.len);
     memcpy(sub + 1, key.data, key.len);
@@ -381,7 +385,7 @@ bool pubsub_subscribe(struct session *s, enum pubsub_kind kind, struct slice nam
     sub->topic = t;
     sub->s = s;
     strmap_add(&pw->subscriptions, &sub->node);
-    list_push_back(s->sentinel_port ? &t->sentinels : &t->sessions, &sub->peers);
+    list_push_back(&t->sessions, &sub->peers);
     list_push_back(&s->subscriptions, &sub->mine);
     buf_fini(&b);
     if (!s->sentinel_port)
@@ -406,8 +410,8 @@ static void unsubscribe(struct subscription *sub)
     strmap_remove(&pw->subscriptions, &sub->node);
     list_remove(&sub->peers);
     list_remove(&sub->mine);
-    if (list_empty(&t->sessions) && list_empty(&t->sentinels)) {
-        strmap_remove(&pw->topics[t->kind], &t->node);
+    if (list_empty(&t->sessions)) {
+        strmap_remove(topics_of(s, t->kind), &t->node);
         mem_free(t);
     }
     mem_free(sub);

@@ -329,8 +329,10 @@ static bool is_allowed(struct admin *a, const struct resp_admin_call *call, cons
     d = access_decide(rights, view, &q);
     if (d.allowed && d.rule == NULL && v->changes)
         d.allowed = kafka_acls_allow(view, call, v, user);
-    /* A failover affects only Redis clients, so the Redis ACL is sufficient unless a rule denies it. */
-    if (d.rule == NULL && call->by_redis_command && strcmp(name, "cluster.transfer-leader") == 0)
+    /* The Redis ACL authorizes a failover. But the partition also has topics and queues, so a user that is
+     * restricted in their protocols gets no such exception. */
+    if (d.rule == NULL && call->by_redis_command && strcmp(name, "cluster.transfer-leader") == 0 &&
+        (call->user.data == NULL || !(access_scope(rights)->restricted & ~RESTRICTED_IN_REDIS)))
         d.allowed = true;
     topology_unpin(a->server->topology);
     access_rights_free(rights);

@@ -4,8 +4,8 @@
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/primary/sentinel_state.h"
 
-/* These limit the memory of a client that has not logged in. */
-enum { ANONYMOUS_SUBSCRIPTIONS_MAX = 64, ANONYMOUS_ARGUMENT_MAX = 256 };
+/* These limit the memory and CPU time of a client that has not logged in. */
+enum { ANONYMOUS_SUBSCRIPTIONS_MAX = 64, ANONYMOUS_PATTERNS_MAX = 8, ANONYMOUS_ARGUMENT_MAX = 256 };
 
 const struct conn_ops *sentinel_conn_ops(const struct resp_front *f)
 {
@@ -51,12 +51,18 @@ bool sentinel_is_public(const struct session *s)
 
 static bool exceeds_anonymous_limits(const struct exec *x)
 {
-    if (x->cmd->id != COMMAND_SUBSCRIBE && x->cmd->id != COMMAND_PSUBSCRIBE)
+    bool subscribes = x->cmd->id == COMMAND_SUBSCRIBE || x->cmd->id == COMMAND_PSUBSCRIBE;
+
+    if (x->argc > REQUEST_UNAUTH_ARGC_MAX) /* the parser does not limit inline commands */
+        return true;
+    if (!subscribes && x->cmd->container != COMMAND_COMMAND)
         return false;
     for (uint32_t i = 1; i < x->argc; i++)
         if (x->argv[i].len > ANONYMOUS_ARGUMENT_MAX)
             return true;
-    return x->s->channels + x->s->patterns + x->argc - 1 > ANONYMOUS_SUBSCRIPTIONS_MAX;
+    if (x->cmd->id == COMMAND_PSUBSCRIBE && x->s->patterns + x->argc - 1 > ANONYMOUS_PATTERNS_MAX)
+        return true;
+    return subscribes && x->s->channels + x->s->patterns + x->argc - 1 > ANONYMOUS_SUBSCRIPTIONS_MAX;
 }
 
 /* Lettuce asks only the first Sentinel that completes its handshake, so a node that cannot know the primary must
@@ -82,7 +88,7 @@ bool sentinel_port_refuse(struct exec *x)
     if (!sentinel_is_public(s) || (x->cmd->flags & CMD_ADMIN))
         return s->restricted && acl_refuse(x);
     if (!s->authenticated && exceeds_anonymous_limits(x)) {
-        reply_error(&x->r, "NOAUTH Authentication required for more subscriptions or longer channel names.");
+        reply_error(&x->r, "NOAUTH Authentication required for more subscriptions or larger commands.");
         return true;
     }
     if (!(x->cmd->flags & CMD_NO_AUTH))

@@ -4,7 +4,6 @@
 import contextlib
 import signal
 import site
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -184,6 +183,9 @@ def planned_failovers_lose_nothing() -> None:
         healthy(cluster)
         connect(old, "resp").call("CONFIG", "SET", "requirepass", "secret")
         ctl(primary, "config", "set", "security.trust_loopback", "false")
+        ctl(primary, "user", "add", "tenant", "pw")
+        ctl(primary, "acl", "add", "--deny", "tenant", "read", "topic:orders")
+        assert str(connect(primary).pipeline([("AUTH", "tenant", "pw"), FAILOVER])[1]).startswith("NOPERM")
         assert connect(primary).pipeline([("AUTH", "secret"), FAILOVER]) == [b"OK", b"OK"]
         assert roles(cluster.members)[0] is not old
 
@@ -226,8 +228,14 @@ def discovery_needs_no_password_unless_required() -> None:
             clients.append(connect(node))
             assert clients[-1].pipeline([("HELLO", 3), ADDRESS])[1] == address(node)
         assert error(connect(node, "resp"), *ADDRESS).startswith("NOAUTH")
-        time.sleep(2.2)  # the login timeout must not close them
+        # The login timeout closes only those beyond the limit.
+        assert [client.sock.recv(1) for client in clients[4:]] == [b"", b""]
+        assert all(client.call("PING") == b"PONG" for client in clients[:4])
         s, subscriber = clients[:2]
+        s.sock.sendall(b"COMMAND DOCS" + b" client" * 9 + b"\r\n")
+        assert str(s.reply()).startswith("NOAUTH")
+        assert error(s, "COMMAND", "LIST", "FILTERBY", "PATTERN", "c" * 257).startswith("NOAUTH")
+        assert error(subscriber, "PSUBSCRIBE", *range(9)).startswith("NOAUTH")
         assert error(subscriber, "SUBSCRIBE", "c" * 257).startswith("NOAUTH")
         subscriber.pipeline([("SUBSCRIBE", i) for i in range(64)])
         assert error(subscriber, "SUBSCRIBE", "c").startswith("NOAUTH")
