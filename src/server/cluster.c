@@ -273,8 +273,11 @@ void server_cluster_published(void *arg)
     server_follow_shared(s);
     captures_reload(s); /* before this view makes the node a leader */
     layout_refresh(s);
-    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
+        /* A Raft snapshot reports no changed settings, and a new primary must not use an old database order. */
+        resp_front_settings_changed(s->resp);
         sentinel_topology_changed(s->resp);
+    }
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))

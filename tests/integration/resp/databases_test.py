@@ -150,6 +150,28 @@ def swapdb_waits_until_earlier_writes_are_replicated() -> None:
             replica.signal(signal.SIGCONT)
 
 
+def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
+    library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
+    with Cluster(3, "--resp.mode=primary") as cluster:
+        healthy(cluster)
+        primary = primary_of(cluster)
+        replica = next(m for m in cluster.members if m not in (primary, cluster.controller()))
+        r = Resp(primary.ports["resp"], timeout=30)
+        r.call("SET", "k", 1)
+        eventually(lambda: in_use(replica) == [0])
+        stop_process(replica.pid)
+        try:
+            for version in range(15):  # fills the replica's socket buffer
+                r.call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
+            eventually(lambda: r.pipeline([("SWAPDB", 0, 1)]) == [b"OK"], 30)
+            for version in range(120):  # compacts the Raft log without changing a setting
+                r.call("ACL", "SETUSER", "filler", "reset", f"~{version}" + "x" * 50_000)
+        finally:
+            replica.signal(signal.SIGCONT)
+        healthy(cluster)
+        eventually(lambda: in_use(replica) == [1], 30)
+
+
 def replicas_have_all_databases() -> None:
     with Cluster(3, "--resp.mode=primary", "--kv.ack=quorum", ALL) as cluster:
         healthy(cluster)
@@ -171,6 +193,7 @@ if __name__ == "__main__":
             lowering_the_option_keeps_the_keys_and_warns,
             cache_mode_stores_no_database,
             swapdb_waits_until_earlier_writes_are_replicated,
+            a_replica_learns_a_swap_from_a_raft_snapshot,
             replicas_have_all_databases,
         ]
     )
