@@ -90,18 +90,16 @@ static bool must_reconnect(const struct exec *x)
 static void reply_readonly(struct exec *x)
 {
     reply_error(&x->r, PRIMARY_READONLY_ERROR);
+    if (must_reconnect(x))
+        conn_close_soon(x->s->c, ERR_NOT_LEADER);
     x->s->got_readonly = true;
 }
 
 bool primary_reject_write(struct exec *x)
 {
-    bool reconnect = must_reconnect(x);
-
-    if (!reconnect && (!writes(x) || !primary_is_follower(x->w->front)))
+    if (!must_reconnect(x) && (!writes(x) || !primary_is_follower(x->w->front)))
         return false;
     reply_readonly(x);
-    if (reconnect)
-        conn_close_soon(x->s->c, ERR_NOT_LEADER);
     return true;
 }
 
