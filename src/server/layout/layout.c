@@ -37,10 +37,11 @@ struct layout_state layout_state(struct server *s)
     return state;
 }
 
-/* A node that starts serves no keys in a mode that is about to end. */
-static bool awaits_change(const struct layout *l, const struct layout_state *state)
+/* A node that starts serves no keys in a mode that is about to end. Before layout_start, its view may be
+ * too old to have the layout or the feature level. */
+static bool awaits_change(const struct layout *l, const struct layout_state *state) REQUIRES(l->lock)
 {
-    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && state->supported &&
+    return !__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) && (state->supported || !l->started) &&
            state->wants_primary != state->stored.primary && state->stored.refusal[0] == '\0';
 }
 
@@ -140,21 +141,6 @@ bool layout_adopt(struct layout *l)
     return true;
 }
 
-/* Runs once, when the node is ready and its partitions therefore have their keys. */
-static void warn_of_hidden(struct layout *l)
-{
-    struct buf finding = {0};
-    const char *unused;
-
-    if (l->hidden_checked || !l->server->ops->is_ready(l->server, &unused))
-        return;
-    l->hidden_checked = true;
-    if (layout_find_hidden(l->server, &finding))
-        diag_warn("some databases are not accessible", "finding=\"%.*s\" advice=\"%s\"", (int)finding.len,
-                  (const char *)finding.data, LAYOUT_HIDDEN_ADVICE);
-    buf_fini(&finding);
-}
-
 static uint64_t step(void *arg)
 {
     struct layout *l = arg;
@@ -162,7 +148,6 @@ static uint64_t step(void *arg)
 
     if (!layout_adopt(l) || __atomic_load_n(&l->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
         return clock_mono_us() + POLL_US;
-    warn_of_hidden(l);
     state = layout_state(l->server);
     if (has_work(&state) && !state.supported && !l->level_reported) {
         diag_warn("resp.mode is not applied", "reason=\"%s\"", OLD_LEVEL_REFUSAL);
@@ -170,8 +155,7 @@ static uint64_t step(void *arg)
     }
     if (!has_work(&state) || !state.supported || !state.agreed ||
         state.coordinator != topology_node_id(l->server->topology))
-        return participant_drop_stale_image(l->participant) && l->hidden_checked ? SERVICE_IDLE
-                                                                                 : clock_mono_us() + RETRY_US;
+        return participant_drop_stale_image(l->participant) ? SERVICE_IDLE : clock_mono_us() + RETRY_US;
     if (coordinator_step(l, &state))
         return SERVICE_AGAIN;
     /* The attempt's own proposals have woken this thread, so returning a time would not delay it. */
@@ -221,7 +205,7 @@ void layout_start(struct server *s)
     state = layout_state(s);
     update_freeze(l, &state);
     mutex_unlock(&l->lock);
-    CHECK(service_thread_wake(&l->thread));
+    layout_refresh(s);
 }
 
 void layout_stop(struct server *s)
