@@ -75,6 +75,7 @@ static void relay_free(struct relay *r)
 static void relay_close(struct relay *r)
 {
     conn_close_soon(r->client, ERR_CLOSED);
+    conn_linger_briefly(r->client);
     relay_free(r);
 }
 

@@ -119,6 +119,19 @@ def check_half_close(primary, relay):
     wait_for_blocked(primary, 0)
 
 
+def check_protocol_error_closes(relay):
+    client = forwarded(relay)
+    client.send(b"*x\r\n")
+
+    def is_reset():
+        with contextlib.suppress(ConnectionError):
+            client.send(b"more")
+            return False
+        return True
+
+    eventually(is_reset, 30)
+
+
 def check_back_pressure(primary, relay):
     """A client that reads nothing is eventually unable to send, while replication continues."""
     client = forwarded(relay)
@@ -181,6 +194,7 @@ def every_node_relays_to_the_primary():
         assert [forwarded(m).call("INCR", "a") for m in cluster.members] == [1, 2, 3]
         check_identity(primary, relay)
         check_half_close(primary, relay)
+        check_protocol_error_closes(relay)
         check_back_pressure(primary, relay)
         check_only_members_open_tunnels(primary, relay)
         check_limits(primary, relay, other)
