@@ -37,8 +37,8 @@ include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-docs_tests = %D%/docs/unused_exports_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/pages_test.py %D%/docs/rule_citations_test.py \
-	%D%/docs/imports_test.py %D%/docs/skips_test.py
+docs_tests = %D%/docs/unused_exports_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/links_and_versions_test.py %D%/docs/rule_citations_test.py \
+	%D%/docs/python_test_imports_test.py %D%/docs/skipped_test_reporting_test.py
 TESTS += $(docs_tests)
 EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
 	$(docs_tests) %D%/lib/paths.pth $(srcdir)/%D%/lib/*.py
@@ -47,7 +47,7 @@ EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-
 longest_tests = \
 	compat-tests/check %D%/sim/storage/run %D%/fault/fault_test.py %D%/integration/cluster_member_test.py \
 	%D%/integration/cluster_form_test.py %D%/integration/cluster_replicate_test.py %D%/released/released_test.py \
-	%D%/integration/amqp/back_pressure_test.py %D%/integration/cluster/shutdown_test.py \
+	%D%/integration/amqp/back_pressure_test.py %D%/integration/cluster/simultaneous_shutdown_test.py \
 	%D%/integration/cluster_resp_test.py %D%/integration/cluster_damage_test.py \
 	%D%/integration/ops/noisy_neighbour_test.py %D%/integration/resp_test.py \
 	%D%/integration/kafka/txn_failover_test.py %D%/integration/amqp/handover_test.py

@@ -10,7 +10,7 @@
  *       uvarint n, n x log, by kind and id:
  *           u8 kind; uvarint id, partition, start, end; uvarint k, k x piece, segments in order:
  *               u8 role; uvarint base, next, bytes; be32 CRC32C; with sources: u8 has_crc, uvarint file
- *           version 2: lslice senders (log/trimmed_producers.h)
+ *           version 2: lslice senders (log/trimmed_outbox_dedup.h)
  *    4  CRC32C of all preceding bytes
  *
  * File names are not stored; they are derived from these numbers. */

@@ -22,7 +22,7 @@
 #include "cluster/topology/from_backup.h"
 #include "kv/snapshot_cluster_id.h"
 #include "log/topic_compaction.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 #include "partition/partition.h"
 #include "stream/txn_coordinator.h"
 

@@ -2,7 +2,7 @@
  *
  *   dialled    IDLE -> CONNECT -> HELLO -> PROOF -> UP -> IDLE -> ... until its peer is removed (GONE)
  *   accepted   HELLO -> (moves to the data worker if the hello names that channel) -> PROOF -> UP -> GONE
- *   tunnel     HELLO -> PROOF -> GONE; the tunnel handler takes the socket (tunnel.h)
+ *   tunnel     HELLO -> PROOF -> GONE; the tunnel handler takes the socket (client_tunnel.h)
  *   loopback   UP; frames go from the outbox straight into dispatch
  *
  * The dialler says hello first and proves first: whoever merely connects to us learns no proof that he could guess the secret from. */

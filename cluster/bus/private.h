@@ -17,7 +17,7 @@
 #include "base/list.h"
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
-#include "cluster/bus/tunnel.h"
+#include "cluster/bus/client_tunnel.h"
 #include "cluster/bus/wire.h"
 #include "io/conn.h"
 #include "io/connect.h"

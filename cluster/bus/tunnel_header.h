@@ -1,4 +1,4 @@
-/* The header of a tunnel (tunnel.h) identifies its client. Pure; any thread.
+/* The header of a tunnel (client_tunnel.h) identifies its client. Pure; any thread.
  *
  *   u8 flags (1: local, 2: TLS) | 16 bytes IP address | peer address | local address | certificate name
  *

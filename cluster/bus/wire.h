@@ -27,7 +27,7 @@ enum {
 enum frame_flag { FRAME_REPLY = 1, FRAME_LZ4 = 2, FRAME_ERROR = 4, FRAME_CHUNK = 8, FRAME_FLAGS = 15 };
 
 /* Types of the handshake, beside those of messages.def. */
-enum { FRAME_HELLO = 0xfff0, FRAME_PROOF = 0xfff1, FRAME_REFUSED = 0xfff2, FRAME_TUNNEL = 0xfff3 /* tunnel.h */ };
+enum { FRAME_HELLO = 0xfff0, FRAME_PROOF = 0xfff1, FRAME_REFUSED = 0xfff2, FRAME_TUNNEL = 0xfff3 /* client_tunnel.h */ };
 
 struct frame {
     uint16_t type, flags;

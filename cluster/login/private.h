@@ -105,7 +105,7 @@ void login_given_of(const struct topology *v, const struct login_creds *c, struc
 /* Slow. Returns NULL if none matches. */
 const struct scram_verifier *login_given_match(const struct login_given *g, struct slice password);
 
-/* ---- verifiers.c ---- */
+/* ---- scram_verifiers.c ---- */
 /* The salt and iteration count that SCRAM sends for a name, whether or not the user exists. No keys. */
 void login_salt_of(const struct topology *v, struct slice name, enum sasl_mechanism m,
                    struct scram_verifier *ret);

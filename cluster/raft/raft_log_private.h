@@ -68,7 +68,7 @@ int raft_log_open_snapshot(struct raft_log *l, uint64_t index, uint64_t payload_
 int raft_vote_load(struct raft_log *l, struct raft_recovered *rec, bool must_exist);
 int raft_vote_remake(struct raft_log *l, uint64_t term, const struct raft_node *vote); /* in place of one that raft_vote_load refused */
 
-/* raft_repair.c */
+/* raft_discard_corrupt_log.c */
 int raft_repair_load(const char *dir, uint64_t *ret_term); /* 0 without the file */
 int raft_repair_mark(const char *dir, uint64_t term);
 

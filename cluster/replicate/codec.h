@@ -10,7 +10,7 @@
  *   u8 version | u8 flags (1: the session is unknown: begin anew) | be64 session
  *   u count, count x verdict:    u partition | u8 verdict | v epoch here
  *   until the end, a log:        u partition | v epoch | u8 kind | u id | u index | u8 status | u start | u high watermark | by status
- *                                with 0x80 in the status, from level 6 on: u length | senders (log/trimmed_producers.h) behind the high watermark
+ *                                with 0x80 in the status, from level 6 on: u length | senders (log/trimmed_outbox_dedup.h) behind the high watermark
  *                                  POSITION   -
  *                                  DATA       u length | whole batches
  *                                  DIVERGED   v epoch | u end         (R10, R11)

@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 #include "log/queue_compaction.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"

@@ -21,7 +21,7 @@
 #include "queue/queue.h"
 
 #define DRAIN_US 200000
-#define DRAIN_SYNCED_US 2000000 /* disks are waited for (replica_fsync.c) */
+#define DRAIN_SYNCED_US 2000000 /* disks are waited for (fsync_before_isr_join.c) */
 #define AGAIN_US 100000
 #define CARRY_BYTES (1u << 20) /* copied under one hold of the lock */
 #define CARRY_TIMEOUT_MS 5000  /* of one such piece */

@@ -59,7 +59,7 @@ struct follower {
     uint64_t caught_us; /* R21, over all logs; 0: never */
     uint32_t behind;    /* logs in which it has not all */
     uint64_t lag_records; /* atomic */
-    uint64_t sync_look_us; /* replica_fsync.c: when it was last found not to have synced; 0: no sync_goal is set */
+    uint64_t sync_look_us; /* fsync_before_isr_join.c: when it was last found not to have synced; 0: no sync_goal is set */
     /* any thread */
     uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
     int64_t main_end, main_durable; /* atomic; -1: unknown */
@@ -155,7 +155,7 @@ struct rpos {
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
-    int64_t sync_goal;  /* replica_fsync.c: the high watermark when it first caught up */
+    int64_t sync_goal;  /* fsync_before_isr_join.c: the high watermark when it first caught up */
     int64_t ask_end;
     int32_t ask_epoch;
     int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
@@ -327,7 +327,7 @@ struct replication {
         struct list held; /* of struct rpos */
     } seed;
     uint64_t discard_after_us; /* atomic */
-    bool seeds_sync, single_copies; /* replica_fsync.c */
+    bool seeds_sync, single_copies; /* fsync_before_isr_join.c */
 };
 
 static inline bool rpart_leads(const struct rpart *part)
@@ -436,7 +436,7 @@ void seed_sent(struct rpos *pos, int64_t records, uint64_t bytes);
 void seed_scan(struct rpart *part);
 void seeds_soon(struct replication *r);
 
-/* replica_fsync.c */
+/* fsync_before_isr_join.c */
 void synced_follow_topology(struct replication *r);
 void synced_request(struct rlog *l); /* following: the leader may wait for this log's sync */
 void synced_appended(struct rlog *l); /* following: its topic's flush.ms holds for this copy, too */
@@ -511,11 +511,11 @@ void handover_progress(struct rpart *part);
 void handover_forget(struct rpart *part);
 void handovers_free(struct replication *r);
 
-/* shutdown.c */
+/* shutdown_handover.c */
 bool leave_is_under_way(const struct replication *r); /* the node stops, and still begins handovers */
 void leave_note_held_up(struct rpart *part);          /* its handover is given up for now */
 
-/* handover_queues.c: the successor's part of queues in memory */
+/* receive_transient_queues.c: the successor's part of queues in memory */
 bool carry_was_given_up(struct rpart *part); /* as work: the leader that carried them here went on itself */
 void carry_handle(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 enum carry_flag { CARRY_BEGIN = 1, CARRY_FORGET = 2, CARRY_SYNC = 4 };
@@ -546,7 +546,7 @@ void pulls_tick(struct replication *r);
 void pulls_free(struct replication *r);
 void pull_handle_read(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload);
 
-/* tail_recovery.c */
+/* new_leader_log_recovery.c */
 bool tail_recovery_is_due(const struct rpart *part);      /* should it be elected */
 uint32_t tail_recovery_sources(const struct rpart *part); /* the members to ask, as bits */
 size_t tail_recovery_keep_latest(const struct rpart *part, struct pull_item *items, size_t n); /* they stand node by node; returns how many stay */

@@ -10,13 +10,13 @@
  * Who does not answer for PATIENCE is left out, and asked only once for each further log: what only it had is lost, and that is said. But a compacted log
  * that missed a purge is copied from its beginning (log/topic_compaction.h), and what was given up for that is waited for until it is back.
  *
- * Gleaning goes the same way with less at stake: it waits little for the absent, and tail_recovery.c says whom it asks and what it takes. */
+ * Gleaning goes the same way with less at stake: it waits little for the absent, and new_leader_log_recovery.c says whom it asks and what it takes. */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "log/topic_compaction.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 
 #define CALL_TIMEOUT_MS 5000
 #define PATIENCE_US 10000000

@@ -14,7 +14,7 @@
 #include "base/rand.h"
 #include "cluster/replicate/private.h"
 #include "log/topic_compaction.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 

@@ -3,8 +3,8 @@
  *     a   every member of the maximal in-sync set has it: the committed set, who is being added to it (D3), and who has caught up and is about to ask (R16)
  *     b   the committed in-sync set has min_insync members (for a topic that asks for more, that many), and nobody else may be elected, who would lack it (R28)
  *     c   two members of the committed set have it, or this node's durable position covers it: who is alone in the set leads again after a power cut and asks nobody (R29)
- *     d   with a replication factor of 1, all of them have synced it (replica_fsync.c)
- *     f   where answers wait for a sync, no last known replica may have other records there (replica_fsync.c)
+ *     d   with a replication factor of 1, all of them have synced it (fsync_before_isr_join.c)
+ *     f   where answers wait for a sync, no last known replica may have other records there (fsync_before_isr_join.c)
  *
  * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
 #include "cluster/replicate/private.h"

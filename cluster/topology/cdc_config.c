@@ -1,7 +1,7 @@
 #include "cluster/topology/cdc_config.h"
 
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 
 enum { BEFORE = 1, SNAPSHOT = 2 };
 

@@ -34,7 +34,7 @@ void topo_each_capture(const struct topology *v, void (*fn)(const struct topo_ca
 bool topo_is_capture_target(const struct topology *v, struct slice topic);
 bool topo_database_is_captured(const struct topology *v, uint32_t database);
 
-/* The next appended command applies only if all captures are still as in `v` (precondition.h). */
+/* The next appended command applies only if all captures are still as in `v` (compare_and_set.h). */
 void topo_cmd_guard_captures(struct buf *out, const struct topology *v);
 void topo_cmd_capture_put(struct buf *out, const struct topo_capture *c);
 void topo_cmd_capture_delete(struct buf *out, struct slice name); /* ERR_NOT_FOUND */

@@ -6,7 +6,7 @@
  *
  * Founding. One node, the one with the lowest uuid, draws the cluster id. Every founder persists cluster id and founders (as the first entry of its Raft log) before it takes part, so a group can exist only of those that did.
  * A founder that missed FORM_COMMIT learns of it from a probe: a member that still has the founding configuration tells it. An empty log beside a founder's uuid may also be a disk from before the founding, put back from an image:
- * whoever knows that this uuid has registered refuses it (node_epochs.c), and it begins only when it has asked so many founders that one of them would know.
+ * whoever knows that this uuid has registered refuses it (stale_data_dir_check.c), and it begins only when it has asked so many founders that one of them would know.
  *
  *     node.id: formed no                        empty
  *     node.id: formed no, node_id and cluster   promised: FORM_COMMIT arrived; only that cluster counts from now on

@@ -1,7 +1,7 @@
 #include "cluster/topology/key_layout.h"
 
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 
 #define SETTING "keys.layout"
 

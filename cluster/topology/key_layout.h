@@ -1,5 +1,5 @@
 /* The key layout: whether Redis keys are sharded or all in partition 0, and the state of a change between
- * the two (src/server/layout/layout.h). Without the setting, keys are sharded. Pure; any thread.
+ * the two (src/server/redis_mode/layout.h). Without the setting, keys are sharded. Pure; any thread.
  *
  *   "keys.layout"   u8 phase | u8 flags: 1 primary, 2 at_startup, 4 failed | be64 generation |
  *                   be64 offset base | lslice refusal */

@@ -3,10 +3,10 @@ libtopology_a_SOURCES = \
 	%D%/policy/parameter.c %D%/policy/parameter.h %D%/policy/parameter_check.c %D%/policy/policy.c \
 	%D%/match.h %D%/policy/policy.h %D%/policy/policy_keys.def %D%/acl/rule_regex.c %D%/state_parameter.c \
 	%D%/acl/access.c %D%/acl/access.h %D%/acl/audit.c %D%/acl/audit.h %D%/acl/audit_change.c %D%/acl/resources.def %D%/acl/rule.c %D%/acl/rule.h %D%/acl/rule_text.c %D%/state_acl.c \
-	%D%/acl/key_exposure.c %D%/acl/key_exposure.h %D%/acl/user_scope.c %D%/acl/user_scope.h \
-	%D%/topic_defaults.c %D%/topic_defaults.h %D%/delayed_exchange.c %D%/exchange_types.c %D%/exchange_types.def %D%/precondition.c %D%/precondition.h %D%/header_index.c \
-	%D%/events/events.def %D%/events/events.h %D%/events/events_diff.c %D%/events/events_create_targets.c %D%/events/events_ring.c \
+	%D%/acl/topics_exposing_keys.c %D%/acl/topics_exposing_keys.h %D%/acl/user_scope.c %D%/acl/user_scope.h \
+	%D%/topic_defaults.c %D%/topic_defaults.h %D%/delayed_exchange_queue_map.c %D%/exchange_types.c %D%/exchange_types.def %D%/compare_and_set.c %D%/compare_and_set.h %D%/headers_exchange_index.c \
+	%D%/events/events.def %D%/events/events.h %D%/events/events_diff.c %D%/events/events_create_topic_exchange.c %D%/events/events_ring.c \
 	%D%/reassignment_settings.c %D%/reassignment_settings.h %D%/redis_stream_topic.c %D%/redis_stream_topic.h %D%/from_backup.c %D%/from_backup.h \
-	%D%/topic_cleanup_policy.h %D%/stream_queue.c %D%/stream_queue.h %D%/topic_place.h \
+	%D%/topic_cleanup_policy.h %D%/stream_queue_topic_names.c %D%/stream_queue_topic_names.h %D%/topic_place.h \
 	%D%/again.c %D%/cdc_config.c %D%/cdc_config.h %D%/changes.c %D%/codec.c %D%/commands.c %D%/commands.def %D%/commands.h %D%/form_plan.c %D%/form_plan.h %D%/forming.c %D%/host.c %D%/identity.c %D%/identity.h %D%/join.c %D%/key_layout.c %D%/key_layout.h %D%/keys.c %D%/match.c %D%/members.c \
-	%D%/object.c %D%/object.h %D%/partition.c %D%/partition.h %D%/pmap.c %D%/pmap.h %D%/private.h %D%/proposals.c %D%/node_epochs.c %D%/state.c %D%/state.h %D%/state_node.c %D%/state_partition.c %D%/state_private.h %D%/state_topic.c %D%/state_scram.c %D%/state_amqp_users.c %D%/store.c %D%/force_recovery.c %D%/topology.h %D%/view.c %D%/voters_plan.c %D%/voters_plan.h %D%/reassignment.c %D%/reassignment.h %D%/proposal_results.c
+	%D%/object.c %D%/object.h %D%/partition.c %D%/partition.h %D%/pmap.c %D%/pmap.h %D%/private.h %D%/proposals.c %D%/stale_data_dir_check.c %D%/state.c %D%/state.h %D%/state_node.c %D%/state_partition.c %D%/state_private.h %D%/state_topic.c %D%/state_scram.c %D%/state_amqp_and_users.c %D%/store.c %D%/force_recovery.c %D%/topology.h %D%/view.c %D%/voters_plan.c %D%/voters_plan.h %D%/reassignment.c %D%/reassignment.h %D%/proposal_results.c

@@ -8,7 +8,7 @@
  *   changes.c     the thread that tells the server what changed, since the engines may have to be waited for
  *   forming.c     an empty node: finds its seeds, forms a cluster with them or joins one (rule 22); form_plan.c decides
  *   join.c        the member's side of that: answering probes, taking nodes in
- *   node_epochs.c      which start of a node the topology and the log know of: an old copy of a disk takes no part
+ *   stale_data_dir_check.c      which start of a node the topology and the log know of: an old copy of a disk takes no part
  *   members.c     this node's registration; on the leader: voters and learners; voters_plan.c decides
  *
  * Everything belongs to the control worker (before topology_start: to the thread that opened the store) unless a comment says otherwise. */
@@ -160,7 +160,7 @@ struct topology_store {
     uint64_t led_us, asked_removed_us; /* when a leader was known last, and when the others were asked whether this node was removed */
     char form_said[400];
 
-    /* node_epochs.c */
+    /* stale_data_dir_check.c */
     struct recalled_start *starts; /* owned array */
     size_t start_count;
     uint64_t starts_until; /* index from which on the topology knows them all */
@@ -252,7 +252,7 @@ void join_turn(struct topology_store *t);
 void join_fail(struct topology_store *t, int err);
 void join_drop(struct topology_store *t);
 
-/* ---- node_epochs.c */
+/* ---- stale_data_dir_check.c */
 #define STARTS_OLD_COPY "this data directory is an older copy of this node's disk than the one the cluster knows"
 /* From the log as it was recovered, before the core has it. */
 void starts_recall(struct topology_store *t);

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 
 #define THROTTLE "moves.throttle"
 #define HOLD "moves.hold"

@@ -1,7 +1,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/acl/key_exposure.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"

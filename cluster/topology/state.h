@@ -51,7 +51,7 @@ void topo_key_word(struct buf *b, struct slice word); /* one word, escaped, no t
 
 #define TOPO_HISTORY_NAME_MAX 32
 struct slice topo_history_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id); /* view.c */
-struct slice topo_delays_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id);  /* delayed_exchange.c */
+struct slice topo_delays_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id);  /* delayed_exchange_queue_map.c */
 
 struct topo_config_item {
     struct slice name, value;

@@ -18,7 +18,7 @@ struct slice topo_key_id(uint8_t space[8], uint64_t id);
 void topo_retire_object(struct topo_state *s, void *object);
 struct topology_change *topo_add_change(struct topo_state *s, enum topology_change_kind kind, struct slice name);
 
-/* state_amqp_users.c */
+/* state_amqp_and_users.c */
 void topo_add_queue_deleted(struct topo_state *s, const struct topo_queue *q); /* the change alone */
 int topo_add_vhost(struct topo_state *s, struct slice name, uint64_t *ret_id);
 /* Removes the queues, and of exchanges those, that `gone` names; with what hangs on them. */
@@ -39,7 +39,7 @@ void topo_defaults_follow(struct topo_state *s, size_t first_change); /* in thos
 void topo_defaults_share(struct topo_state *s);
 void topo_defaults_forget(struct topo_state *s, uint32_t node);
 
-/* header_index.c: a binding of a headers exchange comes, or goes. */
+/* headers_exchange_index.c: a binding of a headers exchange comes, or goes. */
 void topo_index_terms(struct topo_state *s, const struct topo_binding *b, bool add);
 
 /* state_acl.c */

@@ -3,7 +3,7 @@
 #include "cluster/topology/key_layout.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 
 #define TOPIC_NAME_MAX 249 /* Kafka's limit */
 #define TOPIC_PARTITIONS_MAX 100000

@@ -10,7 +10,7 @@
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 
 #define SETTING "kafka_broker."
 

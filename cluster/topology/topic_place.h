@@ -2,7 +2,7 @@
 #define GM_TOPOLOGY_TOPIC_PLACE_H
 
 #include "cluster/topology/redis_stream_topic.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "partition/partition.h"
 #include "stream/stream.h"
 

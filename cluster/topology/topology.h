@@ -101,7 +101,7 @@ struct topo_queue {
     uint64_t owner_node_epoch;
     struct slice args;
     uint32_t partition;        /* placement, fixed when declared */
-    bool stream, owns_topic;   /* its messages are a topic's; which was made for it: stream_queue.h */
+    bool stream, owns_topic;   /* its messages are a topic's; which was made for it: stream_queue_topic_names.h */
     bool of_level_3;           /* declared from that level on: defaults that came with it hold for no older queue */
 };
 
@@ -252,7 +252,7 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
-    struct pmap bindings_by_terms; /* of headers exchanges: header_index.c */
+    struct pmap bindings_by_terms; /* of headers exchanges: headers_exchange_index.c */
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
     struct pmap parameters;           /* parameter.h */

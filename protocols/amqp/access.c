@@ -2,7 +2,7 @@
  * error texts. */
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/exchanges/plugins.h"

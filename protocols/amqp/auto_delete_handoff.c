@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
 #include "protocols/amqp/amqp.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 
 enum { RETRY_MS = 100, CALL_MS = 10000 };
 

@@ -1,7 +1,7 @@
 /* Hands auto-delete state to the next leader. An auto-delete queue is deleted after its last consumer leaves,
  * but only its leader knows that it had one, and a deletion proposed by a former leader is rejected
- * (cluster/topology/precondition.h). A node that loses leadership therefore sends the ids of such queues to
- * the next leader, which decides based on its current consumers (queue/consumer_grace.h). Only the very next
+ * (cluster/topology/compare_and_set.h). A node that loses leadership therefore sends the ids of such queues to
+ * the next leader, which decides based on its current consumers (queue/auto_delete_grace_period.h). Only the very next
  * epoch gets them, because an intermediate leader may have made unknown promises.
  *
  *   QUEUE_BEQUEST   u32 partition | i32 sender's leader epoch | u64 queue ids to the end. Empty reply */

@@ -13,7 +13,7 @@
 #ifndef GM_AMQP_BATCH_H
 #define GM_AMQP_BATCH_H
 
-#include "log/held_replies.h"
+#include "log/hold_replies_until_commit.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
 
@@ -40,7 +40,7 @@ struct amqp_publish {
     bool held; /* its bytes are the batch's already, and not the input's */
 };
 
-#define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (publish_offload.c) */
+#define AMQP_LONG_BODY (1u << 20) /* from here on a background thread writes it (large_message_append.c) */
 
 enum amqp_op_kind { AMQP_OP_PUBLISH, AMQP_OP_FORWARD /* a publish to a queue of another node */, AMQP_OP_SETTLE, AMQP_OP_DONE /* forwarded */,
                     AMQP_OP_DEFERRED /* a publish that waits for room */ };
@@ -165,7 +165,7 @@ static inline bool amqp_batch_cannot_wait(const struct amqp_session *s)
     return s->batch->was_deferred && s->state != AMQP_RUNNING;
 }
 
-/* Long messages (publish_offload.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in
+/* Long messages (large_message_append.c). Under the partition's lock, which is left: has a background thread write the stretch of `part` in
  * hand. ERR_PARKED: the session waits for it; 0: there was nothing to write. */
 int amqp_offload_start(struct amqp_session *s, const struct amqp_batch_part *part, struct partition_guard *g);
 /* False: it is under way. Else its publishes are marked as done, or, when it could do nothing, left as they were. */

@@ -2,7 +2,7 @@
  * synchronous replies until acks are committed. */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/content.h"

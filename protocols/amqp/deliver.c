@@ -11,7 +11,7 @@
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/streams/stream.h"
 #include "protocols/amqp/exchanges/trace.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 
 #define ENTER_CONSUMERS_MAX 32 /* served in one acquisition of a partition */
 #define ROUNDS_MAX 64          /* acquisitions a turn; the rest waits for the next */

@@ -3,7 +3,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/amqp/backpressure/alarm.h"
 #include "protocols/amqp/batch.h"
-#include "protocols/amqp/unacked_failover.h"
+#include "protocols/amqp/keep_unacked_on_failover.h"
 #include "protocols/amqp/connection_limits.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"

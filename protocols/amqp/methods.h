@@ -11,8 +11,9 @@ void amqp_session_tick(struct conn *c, uint64_t now_us);
 void amqp_session_closed(struct conn *c, int reason);
 
 void amqp_session_resume(struct amqp_session *s); /* implements amqp_session_continue */
-void amqp_worker_init(struct amqp_worker *aw, struct amqp_front *f, struct worker *w); /* loop_flush.c */
-void amqp_put_hint(const struct topology *v, bool tls, struct buf *out);               /* hint.c */
+void amqp_worker_init(struct amqp_worker *aw, struct amqp_front *f,
+                      struct worker *w);                                 /* event_loop_flush.c */
+void amqp_put_hint(const struct topology *v, bool tls, struct buf *out); /* hint.c */
 
 int amqp_channel_frame(struct amqp_session *s, const struct amqp_frame *f);
 int amqp_connection_method(struct amqp_session *s, uint32_t id, struct slice fields);

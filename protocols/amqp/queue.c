@@ -2,7 +2,7 @@
  * waits, and runs again (session.h). */
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
 #include "metrics/metrics.h"
 #include "protocols/amqp/batch.h"

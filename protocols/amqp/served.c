@@ -2,9 +2,9 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
-#include "protocols/amqp/unacked_failover.h"
+#include "protocols/amqp/keep_unacked_on_failover.h"
 #include "protocols/amqp/served.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 
 /* ---- the set of what a client holds -------------------------------------------------------------------- */
 

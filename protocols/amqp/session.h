@@ -17,13 +17,13 @@
  * stand before it here (tests/docs/layers_test.py):
  *
  *     bytes      table policy codec header_trim rates death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
- *     session    alarm exchange_counters session_wait block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type channel_table exclusive_queues publish_buffer tx hint trace
- *     delivery   publish_backpressure reply confirm_burst publisher_confirms consumer delivery_source remote_queue attach remote auto_delete_handoff unacked_failover publish_offload
- *     streams    stream_record stream_scan stream_leader stream_leader_call stream_write stream_consumer stream_retention
- *     batches    body_memory batch deliver trace_send recent_history event_exchange
- *     methods    channel_close bind_and_lookup queue_args stream_methods publish ack queue exchange consume get tx_commit channel connection
+ *     session    alarm exchange_counters session_suspend block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type channel_table exclusive_queues publish_buffer tx hint trace
+ *     delivery   publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue attach remote auto_delete_handoff keep_unacked_on_failover large_message_append
+ *     streams    stream_message_convert stream_seek_and_filter stream_leader stream_leader_call stream_write stream_consumer stream_retention
+ *     batches    body_memory batch deliver firehose_publish recent_history event_exchange
+ *     methods    channel_close bind_and_lookup queue_args stream_declare_consume publish ack queue exchange consume get tx_commit channel connection
  *     letters    letter_route append_to_target
- *     node       session loop_flush served serve front internal_session client_list */
+ *     node       session event_loop_flush served serve front internal_session client_list */
 #ifndef GM_AMQP_SESSION_H
 #define GM_AMQP_SESSION_H
 
@@ -98,7 +98,7 @@ struct amqp_worker {
     struct worker_hook hook;  /* deliveries at the turn's end */
     struct list ready;        /* consumers to be served: amqp_consumer.ready */
     bool delivering;          /* they are being served, and so are those that join them */
-    uint32_t bursts;          /* under way: confirm_burst.c */
+    uint32_t bursts;          /* under way: publish_burst_detect.c */
     uint64_t burst_round;     /* the sync round that the end of any of them asks for */
     struct amqp_parks parks;  /* of consumers */
     struct list later;        /* consumers whose partition this node may not serve at the moment */
@@ -115,7 +115,7 @@ struct amqp_worker {
     bool has_flows;               /* atomic; any thread may read it */
     struct amqp_tracer *tracer;   /* owned; NULL until the firehose has something */
     struct list failing;          /* sessions whose failures are to be carried out: amqp_session.failing */
-    struct list tellings;         /* leaders that ask what its clients hold: unacked_failover.c */
+    struct list tellings;         /* leaders that ask what its clients hold: keep_unacked_on_failover.c */
     struct amqp_counters count;
     uint64_t events[AMQP_EVENTS];
     struct amqp_tally tally; /* of this read event */
@@ -217,7 +217,7 @@ enum amqp_secure { /* STARTING: what connection.secure has sent */
     AMQP_SECURE_OUTCOME, /* the server's own proof: the client has logged in, and only has to answer */
 };
 
-/* Publishes that share a sync round: confirm_burst.c. */
+/* Publishes that share a sync round: publish_burst_detect.c. */
 struct amqp_burst {
     struct worker_hook lull;
     bool open;
@@ -434,7 +434,7 @@ static inline bool amqp_session_deletes(const struct amqp_session *s, uint64_t q
     return s->wait != NULL && s->wait->queue_id == queue_id;
 }
 
-/* ---- waiting (session_wait.c) --------------------------------------------------------------------------------- */
+/* ---- waiting (session_suspend.c) --------------------------------------------------------------------------------- */
 
 /* Pauses the input until amqp_session_continue. */
 void amqp_session_park(struct amqp_session *s);

@@ -37,7 +37,7 @@
 #include "protocols/http/api_thread_pool.h"
 #include "protocols/http/console.h"
 #include "protocols/http/metrics_thread.h"
-#include "protocols/http/https.h"
+#include "protocols/http/tls_proxy.h"
 
 /* Holds a request's head and a copy of its cookies: a browser sends those of all ports of the host. */
 enum { CONNECTION_MEMORY = 32768 };

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/acl/key_exposure.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
 

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 
 struct kafka_admin *kafka_admin_begin(struct kafka_session *s, const struct kafka_request *rq, unsigned count,
                                       kafka_admin_fn *finish)

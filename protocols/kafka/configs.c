@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_defaults.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
 
 enum { RESOURCE_TOPIC = 2, RESOURCE_BROKER = 4, RESOURCE_GROUP = 32 };

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/kafka/coordinator/share.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
 /* ---- DescribeGroups ----------------------------------------------------------------------------------- */

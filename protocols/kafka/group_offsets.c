@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/kafka/memory_limits.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
 #define METADATA_MAX 4096 /* offset.metadata.max.bytes */

@@ -14,7 +14,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "protocols/kafka/memory_limits.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 
 struct kafka_group_wait {
     struct kafka_async async;

@@ -4,7 +4,7 @@
 #include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
-#include "protocols/kafka/coordinator/rpc.h"
+#include "protocols/kafka/coordinator/internode_rpc_transport.h"
 #include "protocols/kafka/time_slicing.h"
 
 #include "base/err.h"

@@ -1,6 +1,6 @@
 /* Sessions: bytes into requests, requests to handlers, and the three ways of answering (session.h). */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/coordinator/rpc.h"
+#include "protocols/kafka/coordinator/internode_rpc_transport.h"
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
 #include "protocols/kafka/batch_convert.h"

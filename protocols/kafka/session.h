@@ -20,7 +20,7 @@
 #include "base/mutex.h"
 #include "cluster/topology/acl/access.h"
 #include "io/conn.h"
-#include "log/held_replies.h"
+#include "log/hold_replies_until_commit.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/api.h"
 #include "protocols/kafka/front.h"
@@ -72,7 +72,7 @@ struct kafka_session {
     struct kafka_access *access;         /* owned: decisions that are remembered (access.c); NULL: none */
     struct kafka_quota *quota;           /* owned (quotas.h); NULL: there were none at its last request */
     struct kafka_convert *remade;         /* owned: what the produce request that runs again appends instead (batch_convert.h); NULL: nothing */
-    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (rpc.h); NULL: nothing */
+    struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (internode_rpc_transport.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
@@ -210,7 +210,7 @@ void kafka_reply_drop(struct kafka_reply *r);
 /* ---- answers that wait for the log -------------------------------------------------------------------- */
 /* Before the reply is begun: holds the connection's output back until this log is committed up to `end`; `mark` is that of its guard. */
 void kafka_hold_for(struct kafka_session *s, struct log *l, int64_t end, uint64_t mark);
-/* For several logs, to be armed (log/held_replies.h). */
+/* For several logs, to be armed (log/hold_replies_until_commit.h). */
 struct log_hold *kafka_hold_new(struct kafka_session *s);
 /* An armed one ends with ERR_TIMEOUT after so long. */
 void kafka_hold_at_most(struct kafka_session *s, struct log_hold *h, uint32_t ms);

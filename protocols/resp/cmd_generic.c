@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/replication/replica_feed.h"

@@ -5,7 +5,7 @@
  * members of earlier sets. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/store_diff.h"
+#include "kv/overwrite_as_diff.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/number.h"
-#include "protocols/resp/offload.h"
+#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cmd_compare_and_set.h"
 #include "protocols/resp/expiry.h"
 #include "protocols/resp/handlers.h"

@@ -46,7 +46,7 @@ struct kv_ctx *exec_kv(struct exec *x, struct slice key);
 bool exec_holds_keys(struct exec *x);
 static inline int64_t exec_now_ms(const struct exec *x)
 {
-    /* The worker's time is its own; a handler may run on another thread (offload.h). */
+    /* The worker's time is its own; a handler may run on another thread (large_command_offload.h). */
     return x->guards_count != 0 ? x->guards[0].kv.now_ms : worker_wall_ms(x->w->worker);
 }
 /* Visits partitions one after another (P2), inside EXEC, or when all were entered, those that are held: fn under each; a fn that returns

@@ -11,7 +11,7 @@
 #include "config/config.h"
 #include "kv/snapshot.h"
 #include "partition/cache_mode.h"
-#include "partition/key_transfer.h"
+#include "partition/redis_mode_key_copy.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"

@@ -10,8 +10,8 @@ libresp_a_SOURCES = \
 	%D%/arguments.c \
 	%D%/mode_change.c \
 	%D%/mode_change.h \
-	%D%/offload.c \
-	%D%/offload.h \
+	%D%/large_command_offload.c \
+	%D%/large_command_offload.h \
 	%D%/scripting/nested_loop.c \
 	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \
@@ -26,8 +26,8 @@ libresp_a_SOURCES = \
 	%D%/admin/cmd_gomsg.c \
 	%D%/admin/cmd_gomsg.h \
 	%D%/cmd_outbox.c %D%/cmd_outbox.h \
-	%D%/cdc_check.c \
-	%D%/cdc_check.h \
+	%D%/cdc_write_precheck.c \
+	%D%/cdc_write_precheck.h \
 	%D%/cmd_bitmap.c \
 	%D%/cmd_client.c \
 	%D%/cmd_cluster.c \
@@ -94,13 +94,13 @@ libresp_a_SOURCES = \
 	%D%/replication/replica_feed.c \
 	%D%/replication/replica_feed.h \
 	%D%/expiry.h \
-	%D%/admin/stats.c \
-	%D%/admin/stats.h \
+	%D%/admin/metrics_counters.c \
+	%D%/admin/metrics_counters.h \
 	%D%/forward/forward.c \
 	%D%/forward/forward.h \
 	%D%/forward/private.h \
 	%D%/forward/relay.c \
-	%D%/forward/serve.c \
+	%D%/forward/accept_on_primary.c \
 	%D%/front.c \
 	%D%/scripting/functions.c \
 	%D%/scripting/library_check.c \
@@ -130,8 +130,8 @@ libresp_a_SOURCES = \
 	%D%/admin/config_parameters.c \
 	%D%/admin/config_parameters.def \
 	%D%/admin/config_parameters.h \
-	%D%/sink_write.c \
-	%D%/sink_write.h \
+	%D%/topic_to_keys_write.c \
+	%D%/topic_to_keys_write.h \
 	%D%/admin/pause.c \
 	%D%/admin/pause.h \
 	%D%/pubsub.c \
@@ -143,7 +143,7 @@ libresp_a_SOURCES = \
 	%D%/primary/cmd_sentinel.c \
 	%D%/primary/sentinel.h \
 	%D%/primary/sentinel_events.c \
-	%D%/primary/sentinel_port.c \
+	%D%/primary/sentinel_port_commands.c \
 	%D%/primary/sentinel_state.c \
 	%D%/primary/sentinel_state.h \
 	%D%/reply.c \
@@ -155,7 +155,7 @@ libresp_a_SOURCES = \
 	%D%/resp.h \
 	%D%/replication/propagate.c \
 	%D%/replication/propagate.h \
-	%D%/replication/propagate_effects.c \
+	%D%/replication/effects_to_commands.c \
 	%D%/replication/role.h \
 	%D%/size_limits.c \
 	%D%/run.h \

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "partition/key_transfer.h"
+#include "partition/redis_mode_key_copy.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"

@@ -10,7 +10,7 @@
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/offload.h"
+#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"

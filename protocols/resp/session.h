@@ -18,7 +18,7 @@
 #include "base/rand.h"
 #include "cluster/login/login.h"
 #include "io/conn.h"
-#include "log/held_replies.h"
+#include "log/hold_replies_until_commit.h"
 #include "metrics/metrics.h"
 #include "partition/partition.h"
 #include "protocols/resp/command.h"
@@ -77,7 +77,7 @@ struct session {
     struct buf *exec_reply;    /* borrowed from it: what an EXEC in pieces has answered; NULL mostly */
     struct blocked *blocked;   /* counted elsewhere: see blocked.c */
     struct keys_job *keys;       /* owned: a KEYS under way; NULL mostly */
-    struct offload *offload;         /* a long write under way on another thread (offload.c); NULL mostly */
+    struct offload *offload;         /* a long write under way on another thread (large_command_offload.c); NULL mostly */
     struct migration *migration; /* owned: a MIGRATE under way (migrate.h); NULL mostly */
     struct sync_job *sync;       /* a SYNC under way (cmd_sync.c); NULL mostly */
     struct follower *follower;   /* counted: it said SYNC and gets all changes (replica_feed.h); NULL mostly */

@@ -3,7 +3,7 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "config/config.h"
-#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/run.h"

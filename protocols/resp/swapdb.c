@@ -6,7 +6,7 @@
 #include "config/config.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/pause.h"

@@ -3,7 +3,7 @@
 #ifndef GM_RESP_TOPOLOGY_PROPOSE_H
 #define GM_RESP_TOPOLOGY_PROPOSE_H
 
-#include "cluster/login/verifiers.h"
+#include "cluster/login/scram_verifiers.h"
 #include "cluster/topology/acl/audit.h"
 #include "protocols/resp/exec.h"
 

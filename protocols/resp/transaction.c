@@ -5,8 +5,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
-#include "protocols/resp/offload.h"
-#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/large_command_offload.h"
+#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/swapdb.h"
@@ -794,7 +794,7 @@ static void run_pieces(struct exec *x, struct transaction *tx)
 
 /* ---- EXEC beside the worker ----
  *
- * Long values are copied into keyspace and log on a background thread, as those of single commands (offload.h). Only
+ * Long values are copied into keyspace and log on a background thread, as those of single commands (large_command_offload.h). Only
  * with commands that need the keyspace alone. */
 
 static bool runs_beside(const struct exec *x, const struct transaction *tx)

@@ -44,7 +44,7 @@ bool transaction_queues(const struct command *c);
 /* Copies the command behind the others and answers QUEUED. */
 void transaction_queue(struct exec *x);
 
-/* An EXEC that runs beside the worker (offload.h). On any thread, in the partitions that it needs: asks the watches, runs and answers. */
+/* An EXEC that runs beside the worker (large_command_offload.h). On any thread, in the partitions that it needs: asks the watches, runs and answers. */
 void transaction_run_beside(struct exec *x, struct transaction *tx);
 /* Then on the worker: its commands are counted. */
 void transaction_count_beside(struct exec *x, const struct transaction *tx);

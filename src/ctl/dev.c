@@ -31,7 +31,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
-#include "base/port_holder.h"
+#include "base/find_process_on_port.h"
 #include "base/rand.h"
 #include "base/thread.h"
 #include "ctl/certificate_authority.h"

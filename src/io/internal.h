@@ -144,7 +144,7 @@ struct ahead {
     size_t len;
 };
 
-/* read_coalesce.c */
+/* sleep_before_poll.c */
 struct nap {
     unsigned oneway; /* messages of this turn */
     bool replied;
@@ -242,7 +242,7 @@ void tls_accept(struct conn_impl *c, struct tls *tls, enum tls_use use); /* conn
 void tls_dial(struct conn_impl *c, struct tls *tls, const char *host);
 bool tls_look_at_handshake(struct conn_impl *c, uint64_t now); /* once a second; false: it is over */
 
-/* tls_record.c; all of a connection that has TLS */
+/* tls_read_write.c; all of a connection that has TLS */
 ssize_t tls_read(struct conn_impl *c, void *data, size_t n, bool peek);
 ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, uint64_t pos, bool more);
 void tls_read_on(struct conn_impl *c); /* the read watcher was started: it will not tell of what OpenSSL holds */

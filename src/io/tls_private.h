@@ -1,4 +1,4 @@
-/* Internals shared by tls.c, tls_handshake.c and tls_record.c, the only files that use OpenSSL's types. */
+/* Internals shared by tls.c, tls_handshake.c and tls_read_write.c, the only files that use OpenSSL's types. */
 #ifndef GM_IO_TLS_PRIVATE_H
 #define GM_IO_TLS_PRIVATE_H
 
@@ -44,7 +44,7 @@ void tls_set_unref(struct tls_set *set); /* NULL is fine */
 /* Returns this thread's oldest OpenSSL error as a static string, and clears the error queue. */
 const char *tls_last_error(void);
 
-/* tls_record.c */
+/* tls_read_write.c */
 struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use);
 /* Sets `error` and `failure` after a fatal OpenSSL error. */
 void tls_set_failure(struct tls_conn *t, int ssl_error);

@@ -1,7 +1,7 @@
 /* Copies a key within a database or to another database or partition. The effects contain the whole value, or
- * its difference from the target's value (store_diff.h). */
+ * its difference from the target's value (overwrite_as_diff.h). */
 #include "base/memory_budget.h"
-#include "kv/store_diff.h"
+#include "kv/overwrite_as_diff.h"
 #include "kv/stream_private.h"
 
 #define EFFECT_BYTES (64u << 10) /* collection bytes per effect */

@@ -1,5 +1,5 @@
 /* Internal structures and functions of Redis streams (stream.h). stream_blocks.c stores the entries,
- * stream_group.c the groups, consumers and pending entries, and stream_effects.c logs and replays both.
+ * stream_group.c the groups, consumers and pending entries, and stream_log_records.c logs and replays both.
  *
  * The stream_…, consumer_… and pending_… functions change only memory and update `bytes`. The caller accounts
  * for the change (stream_count_bytes) and adds the effect. */
@@ -120,7 +120,7 @@ uint64_t stream_trim_acked(struct kv_ctx *c, struct slice key, struct kv_stream 
 /* Removes the entries up to `last` from every group's pending list. */
 void stream_drop_refs(struct kv_ctx *c, struct slice key, struct kv_stream *s, struct kv_stream_id last);
 
-/* ---- stream_effects.c ---- */
+/* ---- stream_log_records.c ---- */
 /* Returns the key's stream, and creates it if the key is missing. */
 struct kv_stream *stream_entry(struct kv_ref *r);
 /* Look up a command's key. Errors: ERR_NOT_FOUND, ERR_WRONG_TYPE. */

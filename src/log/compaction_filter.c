@@ -6,7 +6,7 @@
  * it survives restarts and does not depend on a client's clock. */
 #include "base/crc32c.h"
 #include "log/compaction_private.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 
 #define RETENTION_MAX_MS (1000ll * 365 * 86400000) /* record timestamps are deltas from the horizon */
 

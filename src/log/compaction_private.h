@@ -1,7 +1,7 @@
 /* Internals shared by the compaction files:
  *
  *   topic_compaction.c    schedules and runs a pass
- *   compaction_scan.c     reads segments; finds a log's producers and transactions
+ *   compaction_producer_state.c     reads segments; finds a log's producers and transactions
  *   compaction_key_map.c  the last offset of each key
  *   compaction_filter.c   keeps, rewrites or drops one batch; fillers
  *   compaction_swap.c     writes the new segment and swaps it in
@@ -90,7 +90,7 @@ int pass_rewrite(struct pass *p, const struct segment *segs,
                  uint32_t count);      /* merges them, using p->filter */
 int pass_end(struct pass *p, int err); /* frees the pass; returns the caller's error code */
 
-/* compaction_scan.c */
+/* compaction_producer_state.c */
 /* Calls `fn` for each batch of a segment until it returns nonzero. Returns ERR_CORRUPT for a bad offset, CRC
  * or segment checksum, and ERR_NOT_FOUND if the segment was dropped. */
 typedef int (*batch_fn)(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data);

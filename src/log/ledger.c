@@ -16,7 +16,7 @@
  *     9 CUT     u number, v offset, v segment, u position                              segment -1: nothing is left
  *    10 EPOCHS  u number, u n, n x (v epoch, v first offset)                           the whole list, ascending
  *    11 HW      u number, v high watermark                                            of a replicated log, behind its MARK or LOG
- *    12 SENDER  u number, a sender (trimmed_producers.h)                                        from level 6 on
+ *    12 SENDER  u number, a sender (trimmed_outbox_dedup.h)                                        from level 6 on
  *   segment:    v from, v base, v next, u bytes, v max timestamp, u8 flags, CRC be32
  *
  * Zeros are written ahead, so that a frame's sync changes no metadata of the file. A frame that does not check out ends the ledger when it is a write that was torn, with only zeros behind it: it was
@@ -35,7 +35,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "log/private.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 
 #define LEDGER_VERSION 3 /* of level 2. 1 had no EPOCHS: its logs have one epoch each; 2 had no HW: its logs begin with none */
 #define LEDGER_GROWTH 4u /* rewritten when it grew by so many times what is written ahead, and by its own size */

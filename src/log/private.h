@@ -588,7 +588,7 @@ struct epoch_entry epochs_at(const struct log *l, uint32_t i);
 struct epoch_entry epochs_find(const struct log *l, int64_t offset); /* the one that holds it; below the log's start the first */
 void epochs_clear(struct log *l);
 
-/* trimmed_producers.c */
+/* trimmed_outbox_dedup.c */
 struct log_sender;
 void senders_load(struct log *l, const struct log_sender *sender); /* from the ledger */
 void senders_list(struct buf *b, const struct log *l);             /* as its entries; under the store's mutex */

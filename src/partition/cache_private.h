@@ -24,7 +24,7 @@ struct partition_cache {
     struct backlog backlog;
 };
 
-/* ---- cache_log.c: batches ---- */
+/* ---- cache_mode_batch_split.c: batches ---- */
 
 bool cache_is_key_effect(const struct effect *e);
 /* Whether any record of the batch must be written to disk. */

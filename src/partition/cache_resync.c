@@ -8,7 +8,7 @@
 #include "base/diag.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 
 int resync_image_create(int *ret_fd)
 {

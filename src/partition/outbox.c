@@ -1,6 +1,6 @@
 /* Stores the lanes of an outbox; see outbox.h.
  *
- * A target identifies an intent by offset and time (queue/dead_letter_receive.c). Offsets within a lane are
+ * A target identifies an intent by offset and time (queue/dead_letter_target_dedup.c). Offsets within a lane are
  * consecutive, so that a topic receives large batches. An empty lane restarts at the main log's end offset.
  * Each intent also uses a main log offset, so that is above all of the lane's earlier offsets, and an empty
  * lane needs no key. A log that lost its tail reuses offsets, but with a later time. */

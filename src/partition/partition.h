@@ -111,7 +111,7 @@ struct partition_guard {
     bool background;
     bool stale; /* only reads */
     bool in_set;
-    bool keys_reserved; /* by a suspended command (key_reservation.h): leaving does not touch Redis keys */
+    bool keys_reserved; /* by a suspended command (suspend_with_locked_keys.h): leaving does not touch Redis keys */
     bool followed; /* partitions_options.left will be told */
     size_t propagated; /* for who follows: how much of the batch it has dealt with ... */
     struct propagation *propagation; /* ... and what it has made of the visit; its own, NULL at first */
@@ -119,7 +119,7 @@ struct partition_guard {
 };
 
 /* Passed as `db` by a caller that neither changes nor reveals Redis keys or the outbox: it does not wait
- * for a long script (key_reservation.h). Its kv context is for KV_DB_INTERNAL. */
+ * for a long script (suspend_with_locked_keys.h). Its kv context is for KV_DB_INTERNAL. */
 #define PARTITION_NO_KEYS UINT32_MAX
 
 /* 0: entered. ERR_PARKED: the park is registered (park == NULL: ERR_BUSY instead). ERR_READ_ONLY / ERR_CORRUPT / ERR_IO: the partition has failed. ERR_AGAIN: still recovering. `db` goes
@@ -252,7 +252,7 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
 int partitions_reload(struct partitions *ps);
 /* Expired keys are removed only by who meets them, and with EXPIRY_PAUSED only by who writes them, as long as somebody wants it so. Any thread. */
 /* EXPIRY_SCRIPT, EXPIRY_EXEC: a script or a transaction has left its partitions for a moment; neither does eviction or time change a key. */
-enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2, EXPIRY_NO_UPKEEP = 4, EXPIRY_SCRIPT = 8, EXPIRY_EXEC = 16, EXPIRY_FROZEN = 32 /* key_transfer.h */ };
+enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2, EXPIRY_NO_UPKEEP = 4, EXPIRY_SCRIPT = 8, EXPIRY_EXEC = 16, EXPIRY_FROZEN = 32 /* redis_mode_key_copy.h */ };
 void partitions_set_expiry(struct partitions *ps, unsigned who, bool on);
 /* For tests: a snapshot first waits so long for each key; it follows a change at once. Any thread. */
 void partitions_set_snapshot_delay(struct partitions *ps, uint32_t us);

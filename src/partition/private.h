@@ -36,7 +36,7 @@ struct partition_memory {
 
 #define FLOW_WINDOW_BYTES (512u << 10)
 
-/* flow_control.c */
+/* replica_lag_throttle.c */
 struct partition_flow {
     uint64_t bytes;       /* under the lock: appended in the current window */
     int64_t window_start; /* under the lock */
@@ -56,7 +56,7 @@ struct partition {
     bool quorum_missing; /* atomic: fewer than min_insync replicas are in sync */
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
-    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (key_reservation.h) */
+    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (suspend_with_locked_keys.h) */
     struct kv *kv;
     struct log *main;
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
@@ -316,7 +316,7 @@ void partition_wake_outbox(struct partition *p, const struct outbox_lane *lane);
 void partition_note_memory(struct partition *p); /* under the lock */
 void partition_release_memory(struct partition *p);
 
-/* flow_control.c */
+/* replica_lag_throttle.c */
 void partition_flow_next_window(struct partition *p); /* under the lock */
 
 /* evict.c */

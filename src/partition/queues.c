@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "partition/private.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 
 struct background {
     struct bg_job bg;

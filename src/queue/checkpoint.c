@@ -21,7 +21,7 @@
  *           form 1: 256 bytes, bit i of byte i/8 set: live
  *           form 2: uvarint k, k x (uvarint gap, uvarint count) of live offsets, from the chunk's start
  *       uvarint n, n x producer: 8 id; 2 incarnation; 4 number of its last batch (rule 16). Version 1 ends before this
- *       dead letters, counts of returns, times of expiry: optional_state.c
+ *       dead letters, counts of returns, times of expiry: feature_state_checkpoint.c
  *       the keys of filters, if there are any (deduplication.c)
  *
  * Deleting goes by what was live at S, never by what was settled since: those acknowledgements may yet be
@@ -33,7 +33,7 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/fileio.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define CHECKPOINT_VERSION 3
 #define HAD_PRIORITY 0x80

@@ -14,7 +14,7 @@
 #include "base/diag.h"
 #include "log/ref.h"
 #include "log/queue_compaction.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum { DELAY_MS = 3000, BUSY_MS = 50, ROUNDS = 3, RECLAIM_BYTES = 32 << 10 };
 

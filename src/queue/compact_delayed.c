@@ -6,7 +6,7 @@
  * and replay see ordinary messages and acknowledgements.
  *
  * Each message that becomes due earns a credit of half its size, which bounds the I/O. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum {
     AFTER_MS = 5000, /* delay from a message's expiry to a pass */

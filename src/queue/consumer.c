@@ -2,7 +2,7 @@
  * each in turn, as RabbitMQ deals them) without deciding which message, and it wakes no more consumers than
  * there are messages. */
 #include "base/memory_barrier.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 static uint32_t room_of(const struct queue_consumer *c)
 {

@@ -2,7 +2,7 @@
  * 3 and 4). An unavailable target costs one bit per offset; the messages stay in the log. */
 #include "base/vec.h"
 #include "log/pager.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define MESSAGE_BATCH_COUNT 1024
 #define READ_MAX (128u << 10)

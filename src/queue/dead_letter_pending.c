@@ -1,5 +1,5 @@
 /* Tracks and routes dead letters that are settled but not yet routed (dead_letters.h, steps 1 and 2). */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define ROUTE_COUNT 256 /* per lock acquisition */
 #define ROUTE_BYTES (256u << 10)

@@ -7,7 +7,7 @@
  *      per undelivered intent (dead_letter_backlog.c).
  *   3  The first intents of a backlog are read as a *message batch*. Once they are committed, the host
  *      sends it to the target, which logs the messages and its position in this source in one batch
- *      (dead_letter_receive.c).
+ *      (dead_letter_target_dedup.c).
  *   4  When that is committed, the intents leave the backlog (queue_message_batch_done).
  *
  * A new leader resumes at the step that its log shows, and the target drops duplicates. Backlogs block

@@ -2,7 +2,7 @@
  *
  * A forwarded batch is one batch in the log whose header carries the producer's id, its incarnation and the batch's number, so that followers, checkpoints and the next leader know what came already. Producer ids are the
  * front ends' own (their node, its epoch, the worker), not Kafka's. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 struct queue_producer *queue_producer_find(const struct queue *q, int64_t id)
 {

@@ -18,7 +18,7 @@
 #include "base/mutex.h"
 #include "log/batch.h"
 #include "log/effect.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 #include "queue/ackmap.h"
 #include "queue/heap.h"
 #include "queue/memory.h"
@@ -74,7 +74,7 @@ struct queue_frozen;
 /* Since it was opened. */
 enum queue_use {
     QUEUE_UNTOUCHED,
-    QUEUE_HANDED_OFF, /* the same, and had_consumer is the word of the leader before (consumer_grace.h) */
+    QUEUE_HANDED_OFF, /* the same, and had_consumer is the word of the leader before (auto_delete_grace_period.h) */
     QUEUE_TOUCHED,    /* declared, consumed from or asked for a message */
 };
 
@@ -103,13 +103,13 @@ struct queue {
     bool forwarding;    /* between queue_forward_begin and _end, or queue_whole_begin and _end: one batch, whatever its size */
     _Atomic bool hw_wanted; /* somebody waits for what lies above the high watermark */
     int failed;
-    uint32_t spared_until_s; /* it does not end by itself before, by the steady clock (consumer_grace.h); 0: it may */
+    uint32_t spared_until_s; /* it does not end by itself before, by the steady clock (auto_delete_grace_period.h); 0: it may */
     struct queue_table *table;
     struct queue *hash_next;
 
     /* What queue_info reads stands before the id in `spec`: queue_foresee fetches no more. */
     struct ackmap acks;
-    struct queue_extra *extra;     /* owned; NULL: it needs none (optional_state.h) */
+    struct queue_extra *extra;     /* owned; NULL: it needs none (feature_state_checkpoint.h) */
     struct queue_heap heap;        /* requeued */
     struct queue_ring *rings; /* max_priority + 1 of them for a priority queue, whose cursor is always at the
                                  end; else NULL */
@@ -271,7 +271,7 @@ int queue_lacks_room(const struct queue *q);
 int64_t queue_reserve_exact(const struct queue *q);
 void queue_reserve(struct queue *q); /* logs a reservation when the last one runs out */
 
-/* span_copy.c: the bytes when they are a copy of the span, else NULL */
+/* refcounted_log_copy.c: the bytes when they are a copy of the span, else NULL */
 const uint8_t *queue_copy_of(const struct queue_copy *c, const struct log_span *span);
 
 /* reader.c */

@@ -4,7 +4,7 @@
  * their earliest expiry time. When it fires, the span is read, due messages expire, and the timer is reset
  * for the rest. An early timer only costs a scan, so followers never postpone one. x-message-ttl needs no
  * spans, because the head always expires first (ready.c). */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define SPAN_OFFSETS 64
 #define SPAN_BYTES (64u << 10)

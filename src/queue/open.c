@@ -11,7 +11,7 @@
  * A short log is opened at once: the way to another thread and back would take longer.
  *
  * Nobody asks again for a queue that acts alone, so its failed opening is repeated by the table's tick. */
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 #include "queue/internal.h"
 
 #define FAILED_MS 1000

@@ -2,7 +2,7 @@
  * order, then all settled offsets as one effect of ranges; one batch (P17, P24). */
 #include <stdlib.h>
 
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define POOL_MAX 16
 #define POOL_BYTES_MAX (256u << 10)

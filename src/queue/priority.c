@@ -2,7 +2,7 @@
  * per message and a scan at each open. So the queue stays FIFO until a message with a priority arrives. Its
  * ready messages are then sorted into rings: immediately if there are few, otherwise when few remain or at
  * the next open. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum { AT_ONCE_MESSAGES = 16384, AT_ONCE_BYTES = 8 << 20 };
 

@@ -1,6 +1,6 @@
 /* Publishing. */
 #include "log/pager.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define PENDING_BYTES_MAX (1u << 20) /* a batch larger than this is written at once */
 #define LONG_BACKLOG 16384            /* messages */

@@ -1,5 +1,5 @@
 /* Which message is next, and leaving the ready ones: taken, dropped, expired. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define LOOK_MS 100
 

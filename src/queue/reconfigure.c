@@ -1,6 +1,6 @@
 /* Applies new limits to an open queue. Ticks do the expensive work incrementally: dropping excess messages,
  * and counting the bytes of a backlog whose size was not needed before. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum { STEP_MESSAGES = 1000, STEP_BYTES = 1 << 20 };
 

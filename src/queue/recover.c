@@ -1,7 +1,7 @@
 /* Opening a queue's log: the checkpoint, then every record behind it. All that is live is ready again; what
  * may have been delivered says so (rule 8). */
 #include "base/diag.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define WINDOW (256u << 10)
 

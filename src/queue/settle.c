@@ -1,5 +1,5 @@
 /* Settling deliveries, and purging. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define RUN_MIN 4 /* fewer are quicker one by one */
 

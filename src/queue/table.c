@@ -1,5 +1,5 @@
 /* The table: queues by id, what is dirty, what is timed. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #include <stdio.h>
 #include <sys/stat.h>

@@ -1,5 +1,5 @@
 /* Delivering: consumers' takes and basic.get. */
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 #define READ_MIN (8u << 10)
 #define READ_MAX (256u << 10)

@@ -9,16 +9,16 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "server/admin/admin.h"
-#include "server/layout/layout.h"
+#include "server/redis_mode/layout.h"
 #include "server/status/status.h"
 #include "server/api/api.h"
-#include "server/capture/capture.h"
+#include "server/cdc/capture.h"
 #include "server/internal.h"
 #include "server/topic_backed_streams.h"
-#include "server/sink/sink.h"
+#include "server/topic_to_keys/sink.h"
 
 #define ADMIN_MAGIC 0x41444d4eu
 

@@ -13,10 +13,10 @@
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
 #include "server/admin/admin.h"
-#include "server/hidden_databases.h"
+#include "server/out_of_range_db_warning.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
-#include "server/layout/layout.h"
+#include "server/redis_mode/layout.h"
 #include "server/status/status.h"
 
 enum level { OK, WARN, BAD };

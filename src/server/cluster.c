@@ -31,10 +31,10 @@
 #include "protocols/kafka/front.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/resp.h"
-#include "server/capture/capture.h"
-#include "server/events_push.h"
+#include "server/cdc/capture.h"
+#include "server/topology_events_push.h"
 #include "server/internal.h"
-#include "server/layout/layout.h"
+#include "server/redis_mode/layout.h"
 #include "server/notify.h"
 #include "server/snapshot_thresholds.h"
 

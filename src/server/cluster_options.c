@@ -14,7 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "server/internal.h"
 
 #define FACTOR "cluster.replication_factor"

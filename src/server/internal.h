@@ -65,7 +65,7 @@ void server_cluster_published(void *arg);
 void server_cluster_applied(void *arg, const struct topology *state, int64_t wall_ms);
 void server_cluster_leading(void *arg, bool leading, uint64_t term);
 
-/* ---- cleaner.c: the thread that compacts topics ---- */
+/* ---- topic_compaction_thread.c: the thread that compacts topics ---- */
 struct cleaner *cleaner_start(struct server *s);
 void cleaner_stop(struct cleaner *c); /* aborts a running pass; NULL is fine */
 

@@ -2,17 +2,17 @@ noinst_LIBRARIES += libserver.a
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 libserver_a_SOURCES = \
 	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
-	%D%/admin_show.c %D%/audit_writer.c %D%/change.c %D%/cleaner.c %D%/cluster.c %D%/cluster_options.c \
-	%D%/events_push.c %D%/events_push.h %D%/events_redis_leaders.c %D%/events_topic.c %D%/gauges.c %D%/internal.h \
+	%D%/admin_show.c %D%/audit_writer.c %D%/change.c %D%/topic_compaction_thread.c %D%/cluster.c %D%/cluster_options.c \
+	%D%/topology_events_push.c %D%/topology_events_push.h %D%/redis_leader_change_notify.c %D%/topology_events_to_kafka.c %D%/gauges.c %D%/internal.h \
 	%D%/notify.c %D%/notify.h %D%/policy_apply.c %D%/queues.c %D%/topic_backed_streams.c %D%/topic_backed_streams.h \
 	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/sweep.c \
-	%D%/hidden_databases.c %D%/hidden_databases.h \
+	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
-	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_point.c \
-	%D%/admin/backup_point.h %D%/admin/doctor_access.c
+	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_pin_logs.c \
+	%D%/admin/backup_pin_logs.h %D%/admin/doctor_access.c
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/connections.c %D%/api/console.c %D%/api/console.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
@@ -22,29 +22,29 @@ libserver_a_SOURCES += \
 	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/handler_util.c %D%/api/handler_util.h \
 	%D%/api/routes.def %D%/api/user.c %D%/api/vhost.c
 libserver_a_SOURCES += \
-	%D%/capture/capture.h %D%/capture/deltas.c %D%/capture/value_json.c %D%/capture/manager.c \
-	%D%/capture/private.h %D%/capture/envelope.c %D%/capture/initial_snapshot.c %D%/capture/subcommands.c \
-	%D%/capture/keyspace_hook.c
+	%D%/cdc/capture.h %D%/cdc/deltas.c %D%/cdc/value_json.c %D%/cdc/manager.c \
+	%D%/cdc/private.h %D%/cdc/debezium_envelope.c %D%/cdc/initial_snapshot.c %D%/cdc/subcommands.c \
+	%D%/cdc/keyspace_hook.c
 libserver_a_SOURCES += \
 	%D%/common/engine_budgets.c %D%/common/engine_budgets.h %D%/common/context.c %D%/common/context.h \
 	%D%/common/json.c %D%/common/system_limits.c %D%/common/system_limits.h
 libserver_a_SOURCES += \
-	%D%/layout/coordinator.c %D%/layout/copy.c %D%/layout/layout.c %D%/layout/layout.h %D%/layout/participant.c \
-	%D%/layout/preconditions.c %D%/layout/private.h %D%/layout/report.c %D%/layout/request.c
+	%D%/redis_mode/mode_change_coordinator.c %D%/redis_mode/copy_partition_keys.c %D%/redis_mode/layout.c %D%/redis_mode/layout.h %D%/redis_mode/mode_change_participant.c \
+	%D%/redis_mode/mode_change_checks.c %D%/redis_mode/private.h %D%/redis_mode/mode_status.c %D%/redis_mode/send_coordinator_request.c
 libserver_a_SOURCES += \
-	%D%/monitor/collector.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
-	%D%/monitor/render.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
+	%D%/monitor/slow_metrics_thread.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
+	%D%/monitor/metrics_page.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
 libserver_a_SOURCES += \
 	%D%/outbox/validate_and_route.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
 	%D%/outbox/topic_append.c
 libserver_a_SOURCES += \
-	%D%/sink/sink.h %D%/sink/sink_admin.c %D%/sink/sink_apply.c %D%/sink/sink_private.h \
-	%D%/sink/sink_reader.c %D%/sink/sink_progress.c %D%/sink/sink_batch.c %D%/sink/sink_manager.c
+	%D%/topic_to_keys/sink.h %D%/topic_to_keys/sink_admin.c %D%/topic_to_keys/sink_apply.c %D%/topic_to_keys/sink_private.h \
+	%D%/topic_to_keys/sink_reader.c %D%/topic_to_keys/sink_progress.c %D%/topic_to_keys/sink_batch.c %D%/topic_to_keys/sink_manager.c
 libserver_a_SOURCES += \
 	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/kafka_groups.c %D%/status/kafka_groups.h \
 	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_info.c %D%/status/node_query.c \
 	%D%/status/node_query.h %D%/status/node_stats.c %D%/status/outbox_stats.c %D%/status/queue_counts.c \
-	%D%/status/queue_id_map.c %D%/status/queue_id_map.h %D%/status/rates.c %D%/status/rates.h \
+	%D%/status/queue_id_map.c %D%/status/queue_id_map.h %D%/status/message_stats_json.c %D%/status/message_stats_json.h \
 	%D%/status/rate_samples.c %D%/status/status.h
 
 sbin_PROGRAMS += gomsgd

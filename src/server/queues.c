@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/policy.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 #include "server/internal.h"
 
 struct expiring {

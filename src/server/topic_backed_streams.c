@@ -4,7 +4,7 @@
 #include "base/rand.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/redis_stream_topic.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/kafka/session.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
 #include "stream/redis_entries.h"

@@ -38,7 +38,7 @@ enum group_error {
     GROUP_ERR_MEMBER_ID_REQUIRED,
     GROUP_ERR_NOT_AVAILABLE, /* Dead: ask for the coordinator again */
     GROUP_ERR_MOVED,         /* another node coordinates it now */
-    /* of the consumer protocol (group_consumer.h) */
+    /* of the consumer protocol (group_consumer_heartbeat.h) */
     GROUP_ERR_FENCED_EPOCH,
     GROUP_ERR_STALE_EPOCH,
     GROUP_ERR_UNRELEASED_INSTANCE,
@@ -107,7 +107,7 @@ struct group {
     uint64_t sync_deadline_ms; /* Completing: members that have not synced by then are dropped; 0 otherwise */
     int64_t empty_since_ms;    /* wall clock, for offset retention; -1 while it has members */
     bool changed; /* generation, members or assignment must be stored: the owner does and clears it */
-    struct consumers *consumers; /* owned: it is of the consumer protocol (group_consumer.h); NULL: classic */
+    struct consumers *consumers; /* owned: it is of the consumer protocol (group_consumer_heartbeat.h); NULL: classic */
     bool converted;              /* the store may have it as of the other type */
 };
 

@@ -2,7 +2,7 @@
 #ifndef GM_STREAM_GROUP_CONSUMER_PRIV_H
 #define GM_STREAM_GROUP_CONSUMER_PRIV_H
 
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/group_priv.h"
 
 #define EACH_MEMBER(m, g)                                                                                    \
@@ -14,7 +14,7 @@ static inline struct group_member *group_member_after(const struct group *g, con
     return n->next == &g->members ? NULL : LIST_ENTRY(n->next, struct group_member, node);
 }
 
-/* ---- group_consumer.c ---- */
+/* ---- group_consumer_heartbeat.c ---- */
 void consumers_begin(struct group *g);
 /* Frees the consumer protocol state of the group and its members. Does nothing for a classic group. */
 void consumers_end(struct group *g);
@@ -29,7 +29,7 @@ void consumer_touch(struct group *g, struct group_member *m); /* it must be stor
 void consumers_next_epoch(struct group *g);
 /* False: the group has no such partition, or it is held. */
 bool consumers_hold(struct consumers *cs, uint64_t share);
-/* Steps 2 and 3 of group_consumer.h. `owned` is NULL if the member did not send it. Returns whether its
+/* Steps 2 and 3 of group_consumer_heartbeat.h. `owned` is NULL if the member did not send it. Returns whether its
  * assignment changed. */
 bool consumer_advance(struct group *g, struct group_member *m, const struct group_topics *topics,
                       const struct tp_set *owned, uint64_t now_ms);
@@ -49,7 +49,7 @@ void consumers_drop_topics(struct consumers *cs);
 /* ---- group_target_assignment.c ---- */
 void consumers_assign(struct group *g);
 
-/* ---- group_migrate.c ---- */
+/* ---- group_protocol_upgrade.c ---- */
 enum group_error group_upgrade(struct groups *gs, struct group *g, const struct group_topics *topics,
                                uint64_t now_ms);
 void group_downgrade(struct groups *gs, struct group *g, uint64_t now_ms);

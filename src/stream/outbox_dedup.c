@@ -1,4 +1,4 @@
-/* Keeps the deduplication state of outbox producers when a topic is trimmed; see log/trimmed_producers.h.
+/* Keeps the deduplication state of outbox producers when a topic is trimmed; see log/trimmed_outbox_dedup.h.
  *
  * A batch is reported to the log only once it is committed or trimmed, because it replaces an earlier one and
  * could still be lost. Until then it waits in `arrivals`. */
@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 
 _Static_assert(LOG_RELAY_ID_MIN == PRODUCER_OF_LETTERS(0) &&
                    LOG_OUTBOX_ID_MIN == PRODUCER_OF_LETTERS(PRODUCER_OUTBOXES),

@@ -1,6 +1,6 @@
-/* Sets of topic partitions as sorted arrays. See group_consumer.h. */
+/* Sets of topic partitions as sorted arrays. See group_consumer_heartbeat.h. */
 #include "base/vec.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 
 #include <stdlib.h>
 

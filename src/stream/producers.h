@@ -16,7 +16,7 @@
 #define PRODUCER_BATCHES 5
 
 /* A queue that sends dead letters is one of the server's own producers. Its epoch and sequence together are an
- * offset of its log, so there are gaps; a batch is new when that offset or its time is (queue/dead_letter_receive.c). */
+ * offset of its log, so there are gaps; a batch is new when that offset or its time is (queue/dead_letter_target_dedup.c). */
 #define PRODUCER_OF_LETTERS(queue_id) ((int64_t)1 << 62 | (int64_t)((queue_id) & 0xffffffffff))
 /* The same for the outboxes of partitions, which take the ids from here on. They are few, and never forgotten. */
 #define PRODUCER_OUTBOXES UINT64_C(0xffffff0000)

@@ -143,7 +143,7 @@ static inline int stream_append(struct stream *s, uint8_t *data, const struct ba
     return stream_append_vouched(s, data, h, STREAM_NO_VOUCHER, now_ms, commit, ret);
 }
 
-/* ---- transactions: stream/txn_partition.c ---------------------------------------------------------------
+/* ---- transactions: stream/txn_markers_and_lso.c ---------------------------------------------------------------
  * A transaction begins here only when its coordinator has vouched that it is open and has this partition,
  * or no marker would ever end it (KIP-890). A voucher is the `decided_ms` of the producer's transaction
  * before; a marker that was decided later makes it void. */

@@ -11,7 +11,7 @@ EXTRA_DIST += %D%/kafka_workloads.py
 bench_resp_load_SOURCES = %D%/resp_load.c %D%/load.h
 bench_resp_load_LDADD = libbase.a $(JEMALLOC_LIBS)
 
-bench_hiccups_SOURCES = %D%/hiccups.c
+bench_hiccups_SOURCES = %D%/os_scheduling_jitter.c
 bench_hiccups_LDADD = -lpthread
 
 # One layer alone: bench-queue [messages].
@@ -19,7 +19,7 @@ check_PROGRAMS += bench-queue
 bench_queue_SOURCES = %D%/queue_engine.c
 bench_queue_LDADD = libqueue.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 
-EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/redis_stream.py %D%/stalls.py %D%/reassignment_cost.py %D%/cdc_cost.py %D%/sink.py %D%/write_cost.py %D%/many_queues.py
+EXTRA_DIST += %D%/run %D%/dashboards %D%/peers %D%/kafka-jars.txt %D%/queue_failover.py %D%/topic_vs_native_redis_stream.py %D%/head_of_line_blocking.py %D%/reassignment_cost.py %D%/cdc_cost.py %D%/topic_to_keys_sink.py %D%/redis_write_amplification.py %D%/management_api_many_queues.py
 
 .PHONY: bench
 bench: gomsgd gomsgctl bench-amqp-load bench-exchanges bench-kafka-floor bench-kafka-load bench-resp-load bench-hiccups
@@ -54,11 +54,11 @@ bench_partition_engine_SOURCES = %D%/partition_engine.c tests/unit/partition/rig
 bench_partition_engine_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/partition
 bench_partition_engine_LDADD = libpartition.a libqueue.a libkv.a liblog.a libio.a libbase.a $(LOG_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS)
 
-EXTRA_DIST += %D%/cache_hit_rate.py %D%/isolation.py %D%/primary_mode.py
+EXTRA_DIST += %D%/cache_hit_rate.py %D%/noisy_neighbour_latency.py %D%/primary_mode.py
 
 # AMQP's routing by itself: bench-exchanges [bindings].
 check_PROGRAMS += bench-exchanges
-bench_exchanges_SOURCES = %D%/exchanges.c
+bench_exchanges_SOURCES = %D%/amqp_exchange_routing.c
 bench_exchanges_LDADD = libamqp.a $(bench_routing_LDADD)
 
 # The routing look-up by itself: bench-routing [partitions].

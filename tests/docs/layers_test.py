@@ -48,12 +48,12 @@ ENGINES = ("src/kv", "src/stream", "src/queue")
 
 # Each subfolder, with the headers and tables that other folders may include.
 PUBLIC = {
-    "cluster/topology/acl": "access audit key_exposure rule user_scope",
+    "cluster/topology/acl": "access audit topics_exposing_keys rule user_scope",
     "cluster/topology/events": "events",
     "cluster/topology/policy": "parameter policy",
     "protocols/resp/acl": "acl acl_rules",
     "protocols/resp/admin": (
-        "bgsave cmd_gomsg config_parameters latency maxmemory monitor pause stats topology_events write_blockers"
+        "bgsave cmd_gomsg config_parameters latency maxmemory monitor pause metrics_counters topology_events write_blockers"
     ),
     "protocols/resp/forward": "forward",
     "protocols/resp/primary": "primary sentinel",
@@ -61,13 +61,13 @@ PUBLIC = {
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",
     "protocols/resp/streams": "topic_key topic_key_hooks",
     "protocols/kafka/admin": "dynamic_broker_configs group_configs",
-    "protocols/kafka/coordinator": "group_status rpc share txn",
+    "protocols/kafka/coordinator": "group_offsets_report internode_rpc_transport share txn",
     "protocols/kafka/messages": "",
     "protocols/amqp/backpressure": "alarm block_publisher body_memory",
     "protocols/amqp/deadletter": "death_headers header_trim letters",
     "protocols/amqp/exchanges": "event_exchange jms_selector plugins recent_history trace",
     "protocols/amqp/stats": "client_list events exchange_counters publish_counters rates",
-    "protocols/amqp/streams": "stream stream_leader_call stream_record",
+    "protocols/amqp/streams": "stream stream_leader_call stream_message_convert",
     "src/ctl/bench": "bench",
     "src/ctl/client": "admin_client amqp http kafka kafka_reader redis_cluster socket",
     "src/ctl/migrate": "migrate_common",
@@ -79,9 +79,9 @@ PUBLIC = {
     "src/server/common": "context system_limits",
     "src/server/outbox": "outbox",
     "src/server/status": "kafka_groups node_query status",
-    "src/server/sink": "sink",
-    "src/server/capture": "capture",
-    "src/server/layout": "layout",
+    "src/server/topic_to_keys": "sink",
+    "src/server/cdc": "capture",
+    "src/server/redis_mode": "layout",
     "src/server/monitor": "monitor",
     "src/server/admin": "admin",
     "src/server/api": "api",

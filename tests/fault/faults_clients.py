@@ -7,10 +7,10 @@ import struct
 import time
 
 from faults import proven_fault
-from idle_clients import Crowd
+from reconnecting_idle_client_pool import Crowd
 from load import hung_up
 from load_resp import slot_of
-from probes import (
+from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
     amqp,

@@ -10,7 +10,7 @@ import power_loss
 from corruption import cut_power
 from faults import proven_fault
 from faults_kills import died
-from probes import (
+from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
     amqp,

@@ -11,7 +11,7 @@ from checkers import leaderships
 from faults import minority_refuses, proven_fault
 from kafka_records import EAGER, create, keyed, read
 from load_resp import slot_of
-from probes import (
+from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
     beside,

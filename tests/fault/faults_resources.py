@@ -9,7 +9,7 @@ from faults import proven_fault
 from faults_disk import lead_ballast
 from history import INFINITE, OK
 from load import hung_up
-from probes import (
+from cluster_query_helpers import (
     PATIENT_S,
     amqp,
     anonymous_bytes,

@@ -10,7 +10,7 @@ import time
 
 from faults import proven_fault
 from history import OK
-from probes import row_of, verb, whole
+from cluster_query_helpers import row_of, verb, whole
 from rig import BUILD
 
 # What sends a client elsewhere. AMQP has no redirect: a node that stops closes its connections with 320.

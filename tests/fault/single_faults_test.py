@@ -11,7 +11,7 @@ import disks
 from load import hung_up
 from load_resp import RespCluster, slot_of
 from node import thread_held
-from probes import amqp, counts_nowhere, metric, row_of, verb
+from cluster_query_helpers import amqp, counts_nowhere, metric, row_of, verb
 from rig import Cluster, eventually
 from runner import run_tests
 from wire import AmqpClosed, Stream

@@ -9,7 +9,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, flip, on_some, whole
-from replicated_keys import Client, UNKNOWN, equal
+from redis_failover_client import Client, UNKNOWN, equal
 from damage_test import tail_of
 from node import BUILD, eventually
 from runner import run_tests

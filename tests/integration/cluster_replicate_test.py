@@ -8,7 +8,7 @@ import threading
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from replicated_keys import Client, LEASE, UNKNOWN, equal
+from redis_failover_client import Client, LEASE, UNKNOWN, equal
 from local_cluster import Cluster
 from node import PATIENCE, THREADS, eventually
 from runner import run_tests

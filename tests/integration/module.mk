@@ -32,13 +32,13 @@ integration_tests = \
 	%D%/amqp/confirm_batching_test.py \
 	%D%/amqp/dead_letter_test.py \
 	%D%/amqp/edge_cases_test.py \
-	%D%/amqp/gateway_test.py \
+	%D%/amqp/non_leader_forwarding_test.py \
 	%D%/amqp/handover_test.py \
-	%D%/amqp/limits_test.py \
+	%D%/amqp/header_size_and_alarms_test.py \
 	%D%/amqp/management_test.py \
 	%D%/amqp/migrate_test.py \
 	%D%/amqp/policy_test.py \
-	%D%/amqp/routing_test.py \
+	%D%/amqp/plugin_exchange_failover_test.py \
 	%D%/amqp/stream_queue_test.py \
 	%D%/amqp/work_limits_test.py \
 	%D%/cluster/ack_after_commit_test.py \
@@ -47,9 +47,9 @@ integration_tests = \
 	%D%/cluster/quorum_loss_test.py \
 	%D%/cluster/raft_repair_test.py \
 	%D%/cluster/readme_setup_test.py \
-	%D%/cluster/reassignment_test.py \
-	%D%/cluster/restart_test.py \
-	%D%/cluster/shutdown_test.py \
+	%D%/cluster/join_decommission_test.py \
+	%D%/cluster/full_restart_under_load_test.py \
+	%D%/cluster/simultaneous_shutdown_test.py \
 	%D%/cluster/tls_test.py \
 	%D%/kafka/admin_test.py \
 	%D%/kafka/cold_read_test.py \
@@ -64,16 +64,16 @@ integration_tests = \
 	%D%/kafka/txn_test.py \
 	%D%/ops/access_scope_test.py \
 	%D%/ops/access_test.py \
-	%D%/ops/access_transport_test.py \
+	%D%/ops/proxy_revoked_ca_secrets_test.py \
 	%D%/ops/audit_test.py \
 	%D%/ops/backup_test.py \
-	%D%/ops/budgets_test.py \
+	%D%/ops/per_engine_accounting_test.py \
 	%D%/ops/console_browser_test.py \
 	%D%/ops/console_test.py \
 	%D%/ops/ctl_groups_test.py \
 	%D%/ops/ctl_outage_test.py \
 	%D%/ops/ctl_help_schema_test.py \
-	%D%/ops/ctl_watch_test.py \
+	%D%/ops/ctl_diagnostics_test.py \
 	%D%/ops/large_request_test.py \
 	%D%/ops/login_test.py \
 	%D%/ops/memory_test.py \
@@ -89,8 +89,8 @@ integration_tests = \
 	%D%/resp/databases_test.py \
 	%D%/resp/debugger_test.py \
 	%D%/resp/edge_cases_test.py \
-	%D%/resp/keyspace_test.py \
-	%D%/resp/migrate_test.py \
+	%D%/resp/expiry_swapdb_tracking_test.py \
+	%D%/resp/import_export_test.py \
 	%D%/resp/forward_test.py \
 	%D%/resp/outbox_test.py \
 	%D%/resp/rdb_test.py \
@@ -98,9 +98,9 @@ integration_tests = \
 	%D%/resp/primary_mode_test.py \
 	%D%/resp/sentinel_test.py \
 	%D%/resp/replicaof_test.py \
-	%D%/resp/script_isolation_test.py \
+	%D%/resp/busy_script_kafka_amqp_test.py \
 	%D%/resp/server_test.py \
-	%D%/resp/sink_test.py \
+	%D%/resp/topic_to_keys_sink_test.py \
 	%D%/resp/topic_stream_test.py \
 	%D%/resp/write_cost_test.py
 TESTS += $(integration_tests)

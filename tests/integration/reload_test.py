@@ -11,7 +11,7 @@ import subprocess
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node_state import metric, rounds
+from node_stats_readers import metric, rounds
 from node import BUILD, Node, eventually
 from runner import run_tests
 from kafka_txn import Brokers, Producer
@@ -296,7 +296,7 @@ OF_LOGINS = ["kafka.max_reauth"] + ["security." + name for name in (
 OF_METRICS = ["http.metrics_objects"]  # ops/metrics_test.py
 OF_THE_LAYOUT = ["resp.mode"]  # resp/mode_change_test.py
 OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
-# ops/budgets_test.py, ops/noisy_neighbour_test.py
+# ops/per_engine_accounting_test.py, ops/noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py

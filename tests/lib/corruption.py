@@ -5,7 +5,7 @@ import struct
 
 from local_cluster import Cluster
 from node import eventually
-from replicated_keys import UNKNOWN, Client
+from redis_failover_client import UNKNOWN, Client
 from wire import Amqp, AmqpClosed, Kafka, RespError, batch, crc32c
 
 ARGS = ("--cluster.total_partitions=4", "--log.fsync_interval=20ms", "--kv.ack=quorum")

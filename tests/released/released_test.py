@@ -11,11 +11,11 @@ from access_clients import Client
 from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
 from node import PATIENCE, Node, eventually
-from node_state import MIB, info, snapshot_sizes
+from node_stats_readers import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
 from redis_mode import await_mode, await_phase, change_mode
-from replicated_keys import UNKNOWN
-from replicated_keys import Client as KeyClient
+from redis_failover_client import UNKNOWN
+from redis_failover_client import Client as KeyClient
 from runner import named, run_tests
 from sample_data import check
 

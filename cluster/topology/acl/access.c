@@ -5,10 +5,10 @@
 #include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/events/events.h"
-#include "cluster/topology/acl/key_exposure.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/redis_stream_topic.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 
 enum { CACHED_USERS_MAX = 4096 };

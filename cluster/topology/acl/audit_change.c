@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "cluster/topology/acl/audit.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/object.h"
 
 static void put_named(struct buf *out, const char *kind, struct slice name)

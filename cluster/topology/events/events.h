@@ -78,7 +78,7 @@ struct topo_event_id topo_events_find(enum topo_event_type type, struct slice na
 void topo_events_wait(struct topo_event_id seen, uint32_t wait_ms);
 void topo_events_wake(void);
 
-/* ---- events_create_targets.c: commands that create the topic and the exchange on first use ---- */
+/* ---- events_create_topic_exchange.c: commands that create the topic and the exchange on first use ---- */
 void topo_events_topic_command(struct buf *out);
 void topo_events_exchange_command(struct buf *out);
 

@@ -52,7 +52,7 @@ bool parameter_is_listed(struct slice component);
 bool parameter_put(struct buf *out, struct slice component, struct slice scope, struct slice name,
                    const json_t *value, struct buf *why);
 /* The same for one member of a scope's limits or metadata; the others stay as in `v`. A NULL value removes
- * the member. The command has a guard (precondition.h). On false, discard `out`. */
+ * the member. The command has a guard (compare_and_set.h). On false, discard `out`. */
 bool parameter_put_member(struct buf *out, const struct topology *v, struct slice component,
                           struct slice scope, const char *member, const json_t *value, struct buf *why);
 /* The commands without validation. A deletion may fail with ERR_NOT_FOUND. */

@@ -1,7 +1,7 @@
 /* Validates runtime parameters. This runs before the proposal, not in the state machine, so the rules may
  * change. Error texts match RabbitMQ's rabbit_parameter_validation. */
 #include "base/regex.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/policy.h"
 
 enum { NAME_MAX_BYTES = 255, PATTERN_MAX_BYTES = 4096 };

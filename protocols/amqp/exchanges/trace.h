@@ -2,7 +2,7 @@
  * with the key publish.EXCHANGE or deliver.QUEUE and RabbitMQ's headers.
  *
  * Copies are made inline (trace.c), possibly under a partition lock, and published at the end of the loop
- * iteration (trace_send.c). Nothing waits for them: they are transient, and are dropped when too many are
+ * iteration (firehose_publish.c). Nothing waits for them: they are transient, and are dropped when too many are
  * pending. */
 #ifndef GM_AMQP_EXCHANGES_TRACE_H
 #define GM_AMQP_EXCHANGES_TRACE_H

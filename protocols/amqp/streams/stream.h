@@ -1,4 +1,4 @@
-/* Stream queues: queues whose messages are a topic's (cluster/topology/stream_queue.h). The queue engine
+/* Stream queues: queues whose messages are a topic's (cluster/topology/stream_queue_topic_names.h). The queue engine
  * has no part in them, and a leader keeps nothing of a consumer: its position is with its connection.
  *
  *   stream_record   messages as records

@@ -3,22 +3,22 @@
  *   request   u64 queue id | u32 topic partition | then
  *     APPEND    u8 wait for the commit | record batches with producer id and sequence;
  *               with queue id 0 (level 6) the topic's uuid precedes the batches
- *     READ      u64 offset | a filter (stream_record.h); waits until there are records
+ *     READ      u64 offset | a filter (stream_message_convert.h); waits until there are records
  *     LOOK      u8 enum stream_from | u64 offset or time (an offset lookup)
  *   reply     u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then
- *     READ      u64 next offset | records (stream_record.h)
+ *     READ      u64 next offset | records (stream_message_convert.h)
  *     LOOK      u64 offset | u64 offsets between start and end
  *
  * An error instead of a reply means that the caller should retry. */
 #ifndef GM_AMQP_STREAMS_STREAM_PRIVATE_H
 #define GM_AMQP_STREAMS_STREAM_PRIVATE_H
 
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/topic_place.h"
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/streams/stream.h"
 #include "protocols/amqp/streams/stream_leader_call.h"
-#include "protocols/amqp/streams/stream_record.h"
+#include "protocols/amqp/streams/stream_message_convert.h"
 #include "stream/stream.h"
 
 enum {
@@ -44,7 +44,7 @@ struct amqp_streams {
     struct buf headers;
 };
 
-/* ---- stream_scan.c: any thread ---- */
+/* ---- stream_seek_and_filter.c: any thread ---- */
 /* Like stream_scan; appends the records that pass the filter to `out`. */
 int stream_scan_filtered(struct stream *s, int64_t *offset, struct slice filter, bool may_wait,
                          struct buf *out);

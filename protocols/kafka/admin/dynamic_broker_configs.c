@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_defaults.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 
 #define NOT_DYNAMIC "Cannot update these configs dynamically: [%.*s]: "
 

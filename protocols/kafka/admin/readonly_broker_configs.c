@@ -7,7 +7,7 @@
 #include "protocols/kafka/admin/dynamic_broker_configs.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/listeners.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 
 enum { BOOL = 1, STRING = 2, INT = 3, LONG = 5, LIST = 7 };
 

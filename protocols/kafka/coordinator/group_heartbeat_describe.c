@@ -1,5 +1,5 @@
 /* ConsumerGroupHeartbeat 0-1 and ConsumerGroupDescribe 0-1 (KIP-848), and ShareGroupHeartbeat 1 and
- * ShareGroupDescribe 1 (KIP-932), on top of stream/group_consumer.h. A response with an epoch or an
+ * ShareGroupDescribe 1 (KIP-932), on top of stream/group_consumer_heartbeat.h. A response with an epoch or an
  * assignment is sent only after the group's state is committed (rule 14, coordinators), because the next
  * coordinator must know every partition that a member was given. */
 #include "base/features.h"
@@ -14,7 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/topic_regex.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* Resets a group's offsets or deletes the group for an administrator (group_status.h). RPCs find the
+/* Resets a group's offsets or deletes the group for an administrator (group_offsets_report.h). RPCs find the
  * coordinator and wait for the commit. All offsets of a consumer group change atomically, so a joining member
  * sees either the old or the new ones.
  *
@@ -9,9 +9,9 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "protocols/kafka/coordinator/group_status.h"
+#include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "protocols/kafka/coordinator/share.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
 /* False: the list has ended. */

@@ -13,7 +13,7 @@
 #define GM_KAFKA_COORDINATOR_SHARE_H
 
 #include "base/features.h"
-#include "protocols/kafka/coordinator/rpc.h"
+#include "protocols/kafka/coordinator/internode_rpc_transport.h"
 #include "stream/share_state.h"
 
 enum {
@@ -34,7 +34,7 @@ int16_t kafka_share_end_group(struct kafka_session *s, struct partition_guard *g
 /* Reconciles the state with the current log. Call before each use, under the partition lock. */
 void share_follow_stream(struct share_state *state, struct stream *st);
 
-/* Executes a share group RPC under its partition lock (share_rpc.c). Returns its code. */
+/* Executes a share group RPC under its partition lock (share_internode_handlers.c). Returns its code. */
 int16_t share_rpc_step(struct kafka_front *f, struct partition_guard *g, struct rpc_result *r, bool open);
 
 #endif

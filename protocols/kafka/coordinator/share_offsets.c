@@ -10,7 +10,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/share_state.h"
 
 enum {

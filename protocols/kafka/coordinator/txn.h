@@ -3,7 +3,7 @@
 #ifndef GM_KAFKA_COORDINATOR_TXN_H
 #define GM_KAFKA_COORDINATOR_TXN_H
 
-#include "protocols/kafka/coordinator/rpc.h"
+#include "protocols/kafka/coordinator/internode_rpc_transport.h"
 
 /* ---- txn_requests.c ------------------------------------------------------------------------ */
 int16_t kafka_txn_code(enum txn_error err);

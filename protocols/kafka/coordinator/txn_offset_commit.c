@@ -6,7 +6,7 @@
 #include "protocols/kafka/memory_limits.h"
 #include "protocols/kafka/coordinator/txn.h"
 
-#include "stream/group_consumer.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
 struct commit {

@@ -1,5 +1,5 @@
 /* The forwarding listener (resp.forward_listen). A connection becomes a session on the primary: directly if
- * this node is the primary, and otherwise through a tunnel (cluster/bus/tunnel.h).
+ * this node is the primary, and otherwise through a tunnel (cluster/bus/client_tunnel.h).
  *
  * Life cycle, on the main thread: forward_new before the workers and the bus start, forward_stop before
  * bus_close, and forward_free after workers_stop. The last two accept NULL. */

@@ -1,10 +1,10 @@
-/* State shared by relay.c (the node that accepts a client) and serve.c (the primary). */
+/* State shared by relay.c (the node that accepts a client) and accept_on_primary.c (the primary). */
 #ifndef GM_RESP_FORWARD_PRIVATE_H
 #define GM_RESP_FORWARD_PRIVATE_H
 
 #include <stdatomic.h>
 
-#include "cluster/bus/tunnel.h"
+#include "cluster/bus/client_tunnel.h"
 #include "protocols/resp/forward/forward.h"
 #include "protocols/resp/primary/primary.h"
 
@@ -35,7 +35,7 @@ struct forward {
 void forward_relays_init(struct forward_worker *w);
 void forward_relays_stop(struct forward_worker *w);
 
-/* serve.c */
+/* accept_on_primary.c */
 void forward_serve_init(struct forward *fw);
 /* This node is the primary, or is opening the keys or handing them over. Commands wait in those states. */
 bool forward_serves_here(const struct forward *fw);

@@ -2,7 +2,7 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "protocols/resp/offload.h"
+#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"

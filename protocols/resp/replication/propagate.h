@@ -2,7 +2,7 @@
  * state, for Redis replicas (replica_feed.h).
  *
  * The effects in the partitions' batches are authoritative, and each is propagated once
- * (partition_guard.propagated). Most are absolute and map to a command (propagate_effects.c). List effects
+ * (partition_guard.propagated). Most are absolute and map to a command (effects_to_commands.c). List effects
  * use positions that Redis does not have, so the original command is sent instead, as are some commands that
  * are shorter than their effects. If neither works for an effect, the replicas are disconnected so that none
  * diverges.
@@ -40,7 +40,7 @@ void propagate_flushed(struct exec *x);
 /* Propagates a command's implicit deletion of a key as DEL, or as UNLINK with lazyfree-lazy-server-del. */
 void propagate_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key);
 
-/* ---- shared by propagate.c and propagate_effects.c ---- */
+/* ---- shared by propagate.c and effects_to_commands.c ---- */
 void prop_begin(uint32_t db, const char *name);
 void prop_arg(struct slice argument);
 void prop_int(int64_t argument);

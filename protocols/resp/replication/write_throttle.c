@@ -2,7 +2,7 @@
 
 #include "base/mem.h"
 #include "metrics/metrics.h"
-#include "partition/flow_control.h"
+#include "partition/replica_lag_throttle.h"
 #include "protocols/resp/session.h"
 
 enum { POLL_MS = 1, STALL_US = 250000 };

@@ -1,4 +1,4 @@
-/* Stops reading from a client whose writes outrun the replicas (partition/flow_control.h). Replies are not
+/* Stops reading from a client whose writes outrun the replicas (partition/replica_lag_throttle.h). Replies are not
  * delayed. On the session's worker. */
 #ifndef GM_RESP_REPLICATION_WRITE_THROTTLE_H
 #define GM_RESP_REPLICATION_WRITE_THROTTLE_H

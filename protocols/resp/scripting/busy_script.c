@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/handlers.h"

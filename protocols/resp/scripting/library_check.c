@@ -4,7 +4,7 @@
 #include <strings.h>
 
 #include "base/mem.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "protocols/resp/scripting/functions.h"
 
 struct check {

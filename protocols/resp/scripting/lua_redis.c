@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
-#include "protocols/resp/cdc_check.h"
+#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/cmd_outbox.h"
 #include "protocols/resp/primary/primary.h"

@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/admin/pause.h"

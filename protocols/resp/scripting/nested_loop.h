@@ -12,7 +12,7 @@
 /* x has all partitions that its session holds. */
 void nested_loop_begin(struct exec *x);
 /* Runs one iteration, waiting up to wait_ms for events. Afterwards the command holds only a reservation on
- * its partitions' keys (partition/key_reservation.h). Each of the next three functions retakes the locks. */
+ * its partitions' keys (partition/suspend_with_locked_keys.h). Each of the next three functions retakes the locks. */
 void nested_loop_serve(struct exec *x, unsigned wait_ms);
 void nested_loop_lock(struct exec *x);
 int nested_loop_leave(struct exec *x); /* as exec_leave */

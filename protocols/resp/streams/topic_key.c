@@ -189,7 +189,7 @@ static bool is_supported(struct exec *x, struct slice key, bool queued)
 
     if (need->operation == 0)
         return refuse_command(x, key, "");
-    if (x->s->c == NULL) /* offload.h */
+    if (x->s->c == NULL) /* large_command_offload.h */
         return refuse_command(x, key, " in a transaction this large");
     if (need->log != NO_LOG && queued)
         return refuse_command(x, key, " in a transaction or a script");

@@ -4,7 +4,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "protocols/resp/streams/topic_key_private.h"
 
 enum { GROUP_WINDOWS = 16, WINDOW_KEPT = 4 << 20 };

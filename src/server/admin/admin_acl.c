@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/local_peer.h"
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/state.h"
 #include "protocols/resp/acl/acl_rules.h"
 #include "server/admin/admin.h"

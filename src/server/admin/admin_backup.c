@@ -16,8 +16,8 @@
 #include "base/rand.h"
 #include "base/service_thread.h"
 #include "cluster/backup/protocol.h"
-#include "partition/key_transfer.h"
-#include "server/admin/backup_point.h"
+#include "partition/redis_mode_key_copy.h"
+#include "server/admin/backup_pin_logs.h"
 
 #define BACKUPS_MAGIC 0x42414b53u
 

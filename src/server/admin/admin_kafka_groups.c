@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "protocols/kafka/coordinator/group_status.h"
+#include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/admin/admin.h"
 #include "server/status/status.h"
 #include "server/status/kafka_groups.h"

@@ -3,7 +3,7 @@
 #include "server/admin/admin.h"
 
 #include "base/mem.h"
-#include "cluster/member/move_forecast.h"
+#include "cluster/member/reassignment_forecast.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/catchup_throttle.h"
 #include "cluster/topology/reassignment_settings.h"

@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"

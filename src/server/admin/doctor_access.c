@@ -1,6 +1,6 @@
 #include "server/admin/admin.h"
 
-#include "cluster/topology/acl/key_exposure.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/acl/user_scope.h"
 
 struct report {

@@ -8,7 +8,7 @@
 #include <math.h>
 
 #include "base/clock.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "kv/stream.h"
 #include "protocols/resp/swapdb.h"
 #include "server/api/console.h"

@@ -8,7 +8,7 @@
 #include "cluster/topology/topic_place.h"
 #include "server/api/console.h"
 #include "server/api/pagination.h"
-#include "stream/scan.h"
+#include "stream/committed_record_iterator.h"
 
 enum { QUERY_US = 200000, PAGE_MESSAGES = 25, HEADERS_SHOWN = 32, VALUE_SHOWN = 16 << 10, NAME_SHOWN = 512 };
 

@@ -2,7 +2,7 @@
  * so their validation exists only once. Vhosts, users and parameters are proposed to the topology. */
 #include <semaphore.h>
 
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "server/api/handler_util.h"
 
 enum { IN_FLIGHT_MAX = 128 };

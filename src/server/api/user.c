@@ -1,7 +1,7 @@
 /* Handlers for /api/users. password_hash has RabbitMQ's format: 4 salt bytes and a digest of salt +
  * password. */
 #include "base/rand.h"
-#include "cluster/login/verifiers.h"
+#include "cluster/login/scram_verifiers.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
 #include "sasl/base64.h"

@@ -1,6 +1,6 @@
 /* Handlers for /api/vhosts. Description, tags and default queue type are stored in a vhost parameter. */
 #include "cluster/topology/commands.h"
-#include "cluster/topology/precondition.h"
+#include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
 #include "server/api/pagination.h"
 

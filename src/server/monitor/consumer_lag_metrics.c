@@ -1,10 +1,10 @@
 /* kafka_consumergroup_* metrics. A node reports the groups that it coordinates
- * (protocols/kafka/coordinator/group_status.h), and queries the leaders of their topic partitions for end
+ * (protocols/kafka/coordinator/group_offsets_report.h), and queries the leaders of their topic partitions for end
  * offsets. */
 #include <stdlib.h>
 
 #include "metrics/prometheus_format.h"
-#include "protocols/kafka/coordinator/group_status.h"
+#include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/status/kafka_groups.h"
 #include "server/monitor/monitor.h"
 

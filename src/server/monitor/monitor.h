@@ -11,10 +11,10 @@
 
 #include "server/common/context.h"
 
-/* ---- render.c ---- */
+/* ---- metrics_page.c ---- */
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */
 
-/* ---- collector.c ---- */
+/* ---- slow_metrics_thread.c ---- */
 /* Appends the collector's result: a fresh one if it is ready in time, else the last. On the metrics
  * thread. */
 void monitor_put_collected(struct server *s, struct buf *out);

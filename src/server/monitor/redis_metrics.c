@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "metrics/metrics.h"
 #include "metrics/prometheus_format.h"
-#include "protocols/resp/admin/stats.h"
+#include "protocols/resp/admin/metrics_counters.h"
 #include "protocols/resp/admin/maxmemory.h"
 #include "server/monitor/monitor.h"
 

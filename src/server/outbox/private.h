@@ -5,10 +5,10 @@
 #ifndef GM_SERVER_OUTBOX_PRIVATE_H
 #define GM_SERVER_OUTBOX_PRIVATE_H
 
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "protocols/amqp/deadletter/letters.h"
 #include "protocols/amqp/streams/stream_leader_call.h"
-#include "protocols/amqp/streams/stream_record.h"
+#include "protocols/amqp/streams/stream_message_convert.h"
 #include "server/outbox/outbox.h"
 
 struct relays {

@@ -11,7 +11,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
-#include "partition/key_reservation.h"
+#include "partition/suspend_with_locked_keys.h"
 #include "server/outbox/private.h"
 
 enum {

@@ -1,10 +1,10 @@
 /* Merges the Kafka group lists of all nodes. For their format, see
- * protocols/kafka/coordinator/group_status.h. */
+ * protocols/kafka/coordinator/group_offsets_report.h. */
 #include "server/status/kafka_groups.h"
 
 #include <stdlib.h>
 
-#include "protocols/kafka/coordinator/group_status.h"
+#include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/status/status.h"
 
 enum query { QUERY_ALL, QUERY_ONE, QUERY_ENDS };

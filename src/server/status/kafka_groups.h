@@ -34,7 +34,7 @@ bool server_groups_offsets(struct server *s, struct groups_partition *places, si
 /* Handles API_QUERY_GROUPS for this node. */
 int server_groups_report(struct server *s, struct reader *question, struct buf *out);
 
-/* Parser for a group list (protocols/kafka/coordinator/group_status.h). Read a group's head, then its
+/* Parser for a group list (protocols/kafka/coordinator/group_offsets_report.h). Read a group's head, then its
  * partitions until false. Slices borrow from the list. */
 struct groups_head {
     struct slice id, type, protocol, state;

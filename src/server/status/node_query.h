@@ -7,10 +7,10 @@
  *   API_QUERY_CLOSE    name, user, reason (lslices)    how many (uvarint)
  *   API_QUERY_NODE                                     JSON: node_info.c
  *   API_QUERY_EXCHANGES                                    exchange_stats.c
- *   API_QUERY_GROUPS   kafka_groups.c                        protocols/kafka/coordinator/group_status.h
+ *   API_QUERY_GROUPS   kafka_groups.c                        protocols/kafka/coordinator/group_offsets_report.h
  *   API_QUERY_NODE_STATS                               JSON: node_stats.c
- *   API_QUERY_SINKS    server/sink/sink_admin.c        the same
- *   API_QUERY_LAYOUT   server/layout/private.h         the same
+ *   API_QUERY_SINKS    server/topic_to_keys/sink_admin.c        the same
+ *   API_QUERY_LAYOUT   server/redis_mode/private.h         the same
  *   API_QUERY_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H

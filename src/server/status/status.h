@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "server/status/node_query.h"
 #include "server/status/queue_id_map.h"
-#include "server/status/rates.h"
+#include "server/status/message_stats_json.h"
 
 /* ---- queue_counts.c ---- */
 struct api_levels {

@@ -7,7 +7,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node
-from node_state import rounds
+from node_stats_readers import rounds
 from runner import run_tests
 from wire import Amqp
 

@@ -21,7 +21,7 @@ from amqp_cluster import amqp, confirmed_to, formed, roles
 from amqp_methods import exchange
 from management import Api
 from node import Node, eventually, thread_held
-from node_state import audit_events, with_audit_file
+from node_stats_readers import audit_events, with_audit_file
 from refusals import refusal
 from runner import run_tests
 from tls_nodes import Authority, secure_node

@@ -18,7 +18,7 @@ from kafka_groups import SMALL
 from kafka_records import EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING, LATEST, LATEST_TIERED, MAX_TIME, create
 from kafka_txn import Brokers, ask, fetch
 from node import Node, eventually
-from node_state import rounds
+from node_stats_readers import rounds
 from runner import need_program, run_tests
 from wire import Amqp, Resp, batch
 

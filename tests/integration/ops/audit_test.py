@@ -11,7 +11,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import ALLOW, LITERAL, PASSWORD, READ, TOPIC, Admin, Client, Rabbit, redis, write
 from local_cluster import Cluster
 from node import Node, StartError, eventually
-from node_state import audit_events, with_audit_file
+from node_stats_readers import audit_events, with_audit_file
 from refusals import refusal
 from runner import run_tests
 from wire import Resp, batch_values

@@ -10,8 +10,8 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster
 from node import PATIENCE, Node, eventually
-from node_state import MIB, disk_held, snapshot_sizes
-from replicated_keys import UNKNOWN, Client, equal
+from node_stats_readers import MIB, disk_held, snapshot_sizes
+from redis_failover_client import UNKNOWN, Client, equal
 from resp_commands import WRITES, rows
 from runner import run_tests
 from wire import Resp

@@ -1,12 +1,12 @@
 /* The clients of the workloads primary-quorum and primary-leader. Writers find the primary with ROLE and keep
- * their connection until a command fails. A reader visits all nodes and triggers snapshots. primary_check.h
+ * their connection until a command fails. A reader visits all nodes and triggers snapshots. primary_mode_history_checker.h
  * describes the keys. */
 #include <pthread.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "clients.h"
-#include "primary_check.h"
+#include "primary_mode_history_checker.h"
 #include "resp_client.h"
 #include "world.h"
 

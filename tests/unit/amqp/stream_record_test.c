@@ -1,7 +1,7 @@
 #include <criterion/criterion.h>
 
 #include "base/rand.h"
-#include "protocols/amqp/streams/stream_record.h"
+#include "protocols/amqp/streams/stream_message_convert.h"
 
 static void reading_fini(struct stream_reading *how)
 {

@@ -10,7 +10,7 @@
 
 #include "base/err.h"
 #include "base/fileio.h"
-#include "log/trimmed_producers.h"
+#include "log/trimmed_outbox_dedup.h"
 #include "rig.h"
 
 enum { ROUNDS = 20, LOGS = 200, SECTOR = 512 };

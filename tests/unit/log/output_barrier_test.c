@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fake_workers.h"
-#include "log/held_replies.h"
+#include "log/hold_replies_until_commit.h"
 #include "rig.h"
 
 static unsigned open_holds; /* a bit each */

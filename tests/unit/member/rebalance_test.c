@@ -1,6 +1,6 @@
 #include <criterion/criterion.h>
 
-#include "cluster/member/move_forecast.h"
+#include "cluster/member/reassignment_forecast.h"
 #include "cluster/topology/key_layout.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "world.h"

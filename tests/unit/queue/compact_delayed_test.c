@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "fixture.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum { MESSAGES = 2000, EVERY = 20, HOUR_MS = 3600000, SEGMENT_BYTES = 16384 };
 

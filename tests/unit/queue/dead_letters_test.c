@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "fixture.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 enum { SOURCE = 1, FIRST = 2, SECOND = 3, NUMBERS = 3000 };
 

@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "fixture.h"
-#include "queue/optional_state.h"
+#include "queue/feature_state_checkpoint.h"
 
 static struct fixture f;
 static struct queue_spec spec;

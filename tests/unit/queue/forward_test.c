@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "fixture.h"
-#include "queue/consumer_grace.h"
+#include "queue/auto_delete_grace_period.h"
 
 static struct fixture f;
 

@@ -15,7 +15,7 @@
 #include "fake_workers.h"
 #include "rig.h"
 #include "stream/producers.h"
-#include "stream/scan.h"
+#include "stream/committed_record_iterator.h"
 #include "stream/stream.h"
 
 static struct rig r;

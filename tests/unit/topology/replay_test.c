@@ -11,7 +11,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/rule.h"
 #include "cluster/topology/state.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 #include "log/effect.h"
 
 enum { PARTITIONS = 3, LOGS = 8, ENTRIES = 300 };

@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/state.h"
-#include "cluster/topology/stream_queue.h"
+#include "cluster/topology/stream_queue_topic_names.h"
 
 static int apply(struct topo_state *s, struct buf *command)
 {

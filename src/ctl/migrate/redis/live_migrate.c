@@ -27,7 +27,7 @@
 #include "ctl/migrate/redis/rdb_import.h"
 #include "ctl/progress.h"
 #include "ctl/render.h"
-#include "ctl/migrate/redis/replica.h"
+#include "ctl/migrate/redis/replication_client.h"
 #include "ctl/migrate/migrate_common.h"
 #include "kv/kv.h"
 

@@ -1,0 +1,241 @@
+/* Reports groups, their offsets and topic partition end offsets for monitoring; see group_offsets_report.h. */
+#include "protocols/kafka/coordinator/group_offsets_report.h"
+
+#include "base/clock.h"
+#include "base/err.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "protocols/kafka/coordinator/share.h"
+#include "stream/group_consumer_heartbeat.h"
+
+static bool is_served_here(const struct kafka_front *f, struct partition *p)
+{
+    return partition_state(p) == PARTITION_OPEN && partition_role(p) >= PARTITION_LEADER &&
+           partitions_lease_ok(f->options.partitions);
+}
+
+/* ---- groups ---- */
+
+struct listing {
+    const struct topology *view;
+    struct buf *out;
+    unsigned member; /* the member being written, from 1 */
+};
+
+static void put_text(struct buf *out, const char *text)
+{
+    buf_put_lslice(out, slice_str(text == NULL ? "" : text));
+}
+
+static void put_position(struct listing *c, const struct topo_topic *t, uint32_t index, int64_t committed)
+{
+    if (t == NULL || index >= t->partitions)
+        return;
+    buf_put_uvarint(c->out, t->id);
+    buf_put_lslice(c->out, t->name);
+    buf_put_uvarint(c->out, index);
+    buf_put_varint(c->out, committed);
+    buf_put_uvarint(c->out, c->member);
+}
+
+static void put_offset(struct slice topic, uint32_t index, const struct group_offset *o, void *arg)
+{
+    struct listing *c = arg;
+    const struct topo_topic *t = topo_topic_find(c->view, topic);
+
+    if (t != NULL && t->id == o->topic_id)
+        put_position(c, t, index, MAX_OF(o->offset, (int64_t)-1));
+}
+
+static bool put_shared_topic(uint64_t topic_id, struct slice topic, void *arg)
+{
+    struct listing *c = arg;
+    const struct topo_topic *t = topo_topic_find(c->view, topic);
+
+    for (uint32_t i = 0; t != NULL && t->id == topic_id && i < t->partitions; i++)
+        put_position(c, t, i, -1);
+    return false;
+}
+
+/* Parses a ConsumerProtocolAssignment from the group leader, which may contain arbitrary bytes. */
+static void put_classic_assignment(struct listing *c, struct slice assignment)
+{
+    struct reader r = reader_of(assignment);
+
+    (void)reader_be16(&r);
+    for (uint32_t topics = reader_be32(&r); topics > 0 && !r.bad; topics--) {
+        const struct topo_topic *t = topo_topic_find(c->view, reader_slice(&r, reader_be16(&r)));
+
+        for (uint32_t n = reader_be32(&r); n > 0 && reader_left(&r) >= 4; n--)
+            put_position(c, t, reader_be32(&r), -1);
+    }
+}
+
+static void put_assignment(struct listing *c, const struct group *g, const struct group_member *m)
+{
+    if (m->consumer == NULL) {
+        if (g->state == GROUP_STABLE && g->protocol_type != NULL && strcmp(g->protocol_type, "consumer") == 0)
+            put_classic_assignment(c, buf_slice(&m->assignment));
+        return;
+    }
+    for (uint32_t i = 0; i < m->consumer->assigned.count; i++) {
+        uint64_t key = m->consumer->assigned.keys[i];
+        const struct consumer_topic *topic = consumer_topic_find(g->consumers, tp_topic(key));
+
+        put_position(c, topo_topic_find(c->view, slice_str(topic->name)), tp_index(key), -1);
+    }
+}
+
+static void put_group(struct kafka_front *f, struct kv_ctx *kv, const struct group *g, struct buf *out)
+{
+    struct listing c = {topology_pin(f->options.topology), out, 0};
+
+    buf_put_u8(out, 1);
+    put_text(out, g->id);
+    put_text(out, group_is_share(g) ? "share" : g->consumers != NULL ? "consumer" : "classic");
+    put_text(out, g->protocol_type);
+    put_text(out, g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state));
+    buf_put_varint(out, g->generation);
+    buf_put_uvarint(out, g->member_count);
+    LIST_FOREACH (n, &g->members) {
+        const struct group_member *m = LIST_ENTRY(n, struct group_member, node);
+
+        put_text(out, m->id);
+        put_text(out, m->instance);
+        put_text(out, m->client_id);
+        put_text(out, m->client_host);
+    }
+    group_offset_each(kv, slice_str(g->id), put_offset, &c);
+    share_topic_each(kv, slice_str(g->id), put_shared_topic, &c);
+    LIST_FOREACH (n, &g->members) {
+        c.member++;
+        put_assignment(&c, g, LIST_ENTRY(n, struct group_member, node));
+    }
+    buf_put_u8(out, 0);
+    topology_unpin(f->options.topology);
+}
+
+static void note_id(struct group *g, void *ids)
+{
+    put_text(ids, g->id);
+}
+
+/* Yields the partition lock to waiting clients between groups. */
+static void put_partition(struct kafka_front *f, uint32_t index, struct slice only, struct buf *out)
+{
+    struct partition *p = partitions_get(f->options.partitions, index);
+    uint64_t now_ms = clock_mono_us() / 1000;
+    size_t before = out->len;
+    struct partition_guard g;
+    struct buf ids = {0};
+
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    if (only.data != NULL) {
+        buf_put_lslice(&ids, only);
+    } else if (is_served_here(f, p)) {
+        kafka_groups_load_all(f, &g, index, now_ms);
+        groups_each(&f->parts[index].groups, note_id, &ids);
+    }
+    buf_put_uvarint(out, index);
+    for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0 && is_served_here(f, p);) {
+        const struct group *group = kafka_group_at(f, &g, reader_lslice(&r), now_ms);
+
+        /* Kafka also omits a group that was looked up but never joined. */
+        if (group != NULL &&
+            (group->state != GROUP_EMPTY || group->generation != 0 || group->empty_since_ms >= 0))
+            put_group(f, &g.kv, group, out);
+        if (partition_is_wanted(p)) {
+            (void)kafka_group_leave(f, &g, index, NULL);
+            partition_enter_background(p, PARTITION_NO_KEYS, &g);
+        }
+    }
+    buf_put_u8(out, 0);
+    if (!is_served_here(f, p))
+        out->len = before;
+    (void)kafka_group_leave(f, &g, index, NULL);
+    buf_fini(&ids);
+}
+
+void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
+{
+    for (uint32_t i = 0; i < f->partition_count; i++)
+        if ((only.data == NULL || placement_of_group(only, f->partition_count) == i) &&
+            is_served_here(f, partitions_get(f->options.partitions, i)))
+            put_partition(f, i, only, out);
+}
+
+/* ---- ends of topic partitions ---- */
+
+/* Returns NULL if it does not exist or another node leads it. */
+static struct stream *open_stream(struct kafka_front *f, const struct share_key *k)
+{
+    uint32_t partition = topo_topic_home_by_name(f->options.topology, k->topic, k->index, f->partition_count);
+    const struct topo_topic *t;
+    struct stream_place place;
+    struct stream *st = NULL;
+    bool exists;
+
+    if (!is_served_here(f, partitions_get(f->options.partitions, partition)))
+        return NULL;
+    t = topo_topic_find(topology_pin(f->options.topology), k->topic);
+    exists = t != NULL && t->id == k->topic_id && k->index < t->partitions;
+    if (exists)
+        place = kafka_stream_place(f, t->id, k->topic, k->index, kafka_segment_bytes(f, t));
+    topology_unpin(f->options.topology);
+    return exists && stream_open(f->options.streams, &place, &st) == 0 ? st : NULL;
+}
+
+static void put_share_position(struct kafka_front *f, const struct share_key *k, struct stream *st,
+                               struct buf *out)
+{
+    struct partition *p = partitions_get(f->options.partitions, stream_partition(st));
+    struct share_state state = {0};
+    struct partition_guard g;
+    bool known = false;
+
+    if (k->group.len != 0) {
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
+        known = is_served_here(f, p) && share_state_load(&g.kv, k, &state) == 0;
+        if (known)
+            share_follow_stream(&state, st);
+        (void)partition_leave(&g);
+    }
+    buf_put_varint(out, known ? state.start : -1);
+    buf_put_varint(out, known ? share_lag(&state, stream_high_watermark(st)) : -1);
+    share_state_fini(&state);
+}
+
+/* A time after the last record gives the end offset, as with Kafka's tool. */
+static int64_t offset_at(struct stream *st, int64_t time_ms, int64_t end)
+{
+    int64_t offset, found_ms;
+    int err = time_ms < 0 ? ERR_INVALID : stream_find_time(st, time_ms, &offset, &found_ms);
+
+    return err == 0 ? offset : err == ERR_NOT_FOUND ? end : -1;
+}
+
+int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf *out)
+{
+    for (uint64_t nth = 0; reader_left(question) != 0; nth++) {
+        struct share_key k = {.topic_id = reader_uvarint(question)};
+        struct stream *st;
+        int64_t time_ms, end;
+
+        k.topic = reader_lslice(question);
+        k.index = (uint32_t)reader_uvarint(question);
+        k.group = reader_lslice(question);
+        time_ms = reader_varint(question);
+        if (question->bad)
+            return ERR_MALFORMED;
+        st = open_stream(f, &k);
+        if (st == NULL)
+            continue;
+        end = stream_high_watermark(st);
+        buf_put_uvarint(out, nth);
+        buf_put_varint(out, stream_start(st));
+        buf_put_varint(out, end);
+        buf_put_varint(out, offset_at(st, time_ms, end));
+        put_share_position(f, &k, st, out);
+        stream_unref(st);
+    }
+    return 0;
+}

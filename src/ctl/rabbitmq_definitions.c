@@ -1,0 +1,119 @@
+#include "ctl/rabbitmq_definitions.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "ctl/client/admin_client.h"
+
+static int print_errno(const char *file)
+{
+    fprintf(stderr, "gomsgctl: %s: %s\n", file, strerror(errno));
+    return EXIT_REFUSED;
+}
+
+/* The file holds password hashes, so a new one is private to its owner. Space is allocated first, so that a
+ * full disk does not destroy the previous export. A rename would lose the file's owner and links. */
+static int open_allocated(const char *file, off_t size)
+{
+    int fd = open(file, O_WRONLY | O_CREAT, 0600), err;
+    struct stat before;
+    bool full;
+
+    if (fd < 0 || fstat(fd, &before) < 0 || !S_ISREG(before.st_mode))
+        return fd;
+    err = posix_fallocate(fd, 0, size);
+    full = err == ENOSPC || err == EDQUOT || err == EFBIG;
+    if (ftruncate(fd, full ? before.st_size : size) < 0)
+        err = errno;
+    else if (!full)
+        return fd;
+    close(fd);
+    errno = err;
+    return -1;
+}
+
+static int write_file(const char *file, const char *text)
+{
+    int fd = strcmp(file, "-") == 0 ? dup(STDOUT_FILENO) : open_allocated(file, (off_t)strlen(text));
+    FILE *out = fd < 0 ? NULL : fdopen(fd, "w");
+    bool written = out != NULL && fputs(text, out) >= 0;
+
+    return out != NULL && fclose(out) == 0 && written ? EXIT_DONE : print_errno(file);
+}
+
+static int export_to(const struct ctl_options *o, int argc, char **argv)
+{
+    char *words[] = {argv[0], argv[1], argc > 3 ? argv[3] : NULL};
+    int code;
+    json_t *reply = client_ask_json(o, argc - 1, words, false, &code);
+    const char *definitions = json_string_value(json_object_get(reply, "text"));
+
+    if (definitions != NULL) {
+        code = write_file(argv[2], definitions);
+    } else if (reply != NULL) {
+        fprintf(stderr, "gomsgctl: the server's response contains no definitions\n");
+        code = EXIT_REFUSED;
+    }
+    json_decref(reply);
+    return code;
+}
+
+/* Skips the byte-order mark that Windows editors add, as RFC 8259 allows. */
+static json_t *read_json(FILE *in, json_error_t *error)
+{
+    static const unsigned char mark[] = {0xef, 0xbb, 0xbf};
+    size_t n = 0;
+    int c;
+
+    while ((c = getc(in)) != EOF && n < sizeof(mark) && c == mark[n])
+        n++;
+    ungetc(c, in);
+    return json_loadf(in, JSON_ALLOW_NUL, error);
+}
+
+/* Also parses the file locally, to report a syntax error with its line number. */
+static int import_from(const struct ctl_options *o, int argc, char **argv)
+{
+    json_error_t error;
+    FILE *in = strcmp(argv[2], "-") == 0 ? stdin : fopen(argv[2], "re");
+    json_t *definitions;
+    char *words[] = {argv[0], argv[1], NULL, argc > 3 ? argv[3] : NULL};
+    int code;
+
+    if (in == NULL)
+        return print_errno(argv[2]);
+    definitions = read_json(in, &error);
+    if (in != stdin)
+        fclose(in);
+    if (definitions == NULL) {
+        if (error.line > 0)
+            fprintf(stderr, "gomsgctl: %s, line %d: %s\n", argv[2], error.line, error.text);
+        else
+            fprintf(stderr, "gomsgctl: %s\n", error.text);
+        return EXIT_REFUSED;
+    }
+    /* curl saves a management API error like any other response. */
+    if (json_is_array(definitions) || json_is_string(json_object_get(definitions, "error"))) {
+        fprintf(stderr, "gomsgctl: %s contains %s instead of definitions\n", argv[2],
+                json_is_array(definitions) ? "a list" : "an error response");
+        json_decref(definitions);
+        return EXIT_REFUSED;
+    }
+    words[2] = json_dumps(definitions, JSON_COMPACT);
+    mem_free(client_call(o, argc, words, false, &code));
+    free(words[2]);
+    json_decref(definitions);
+    return code;
+}
+
+int definitions_main(const struct ctl_options *o, int argc, char **argv)
+{
+    return strcmp(argv[1], "export") == 0 ? export_to(o, argc, argv) : import_from(o, argc, argv);
+}

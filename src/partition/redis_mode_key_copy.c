@@ -1,0 +1,118 @@
+#include "partition/redis_mode_key_copy.h"
+
+#include "kv/change_hook.h"
+#include "kv/snapshot.h"
+#include "partition/private.h"
+
+enum { PURGE_KEYS = 512, BATCH_OVERHEAD = 256 << 10 };
+
+void partitions_freeze_keys(struct partitions *ps, bool frozen)
+{
+    if (frozen)
+        __atomic_or_fetch(&ps->expiry_off, (uint32_t)EXPIRY_FROZEN, __ATOMIC_SEQ_CST);
+    else
+        __atomic_and_fetch(&ps->expiry_off, ~(uint32_t)EXPIRY_FROZEN, __ATOMIC_SEQ_CST);
+}
+
+bool partitions_keys_frozen(const struct partitions *ps)
+{
+    return (ALOAD(&ps->expiry_off) & EXPIRY_FROZEN) != 0;
+}
+
+static bool has_suspended_command(const struct partitions *ps)
+{
+    return (ALOAD(&ps->expiry_off) & (EXPIRY_SCRIPT | EXPIRY_EXEC)) != 0;
+}
+
+bool partitions_keys_idle(struct partitions *ps)
+{
+    bool idle = !has_suspended_command(ps);
+
+    for (uint32_t i = 0; i < ps->o.count && idle; i++) {
+        partition_lock_no_keys(&ps->all[i]);
+        idle = !ps->all[i].reserved && !has_suspended_command(ps);
+        partition_unlock(&ps->all[i]);
+    }
+    return idle;
+}
+
+uint64_t partition_key_bytes(const struct partition *p)
+{
+    return ALOADX(&p->memory.now.keys);
+}
+
+static int put_effect(struct partition_guard *g, const struct effect *e)
+{
+    int err = kv_apply(g->kv.kv, e);
+
+    g->followed = false; /* an external Redis replica keeps its keys */
+    if (err == 0)
+        effect_add(&g->fx, e->kind, e->db, e->name, e->value);
+    return err;
+}
+
+int partition_put_effects(struct partition_guard *g, struct slice effects)
+{
+    struct reader r = reader_of(effects);
+    int err = log_append_prepare(g->main, effects.len + BATCH_OVERHEAD);
+
+    while (err == 0 && reader_left(&r) != 0) {
+        struct effect e;
+
+        err = kv_snapshot_read_effect(&r, &e);
+        if (err == 0)
+            err = put_effect(g, &e);
+    }
+    return err;
+}
+
+struct misplaced {
+    const struct partition *p;
+    struct buf names;
+};
+
+static void collect_misplaced(struct slice key, enum kv_type type, void *arg)
+{
+    struct misplaced *m = arg;
+
+    (void)type;
+    if (placement_of_key(key, m->p->ps->o.count) != m->p->index)
+        buf_put_lslice(&m->names, key);
+}
+
+static int purge_database(struct partition_guard *g, struct purge_cursor *cursor)
+{
+    struct effect e = {.kind = EFFECT_KV_FLUSH, .db = cursor->db, .name = SLICE_LIT("")};
+    struct kv_ctx kv = kv_peek_ctx(g->kv.kv, cursor->db);
+    struct misplaced m = {.p = g->p};
+    int err;
+
+    if (g->p->index == PRIMARY_PARTITION) {
+        cursor->scan = kv_scan(&kv, cursor->scan, PURGE_KEYS, collect_misplaced, &m);
+        if (m.names.len == 0)
+            return 0;
+        e.kind = EFFECT_KV_DEL_MANY;
+        e.value = buf_slice(&m.names);
+    }
+    err = log_append_prepare(g->main, e.value.len + BATCH_OVERHEAD);
+    if (err == 0)
+        err = put_effect(g, &e);
+    buf_fini(&m.names);
+    return err;
+}
+
+int partition_purge_step(struct partition_guard *g, struct purge_cursor *cursor)
+{
+    int err;
+
+    /* The primary partition owns all keys in primary mode. The others only ever receive their own shard. */
+    if (partitions_in_primary_mode(g->p->ps) == (g->p->index == PRIMARY_PARTITION))
+        cursor->db = KV_DATABASES;
+    while (cursor->db < KV_DATABASES && kv_db_size(g->kv.kv, cursor->db) == 0)
+        *cursor = (struct purge_cursor){.db = cursor->db + 1};
+    if (cursor->db == KV_DATABASES)
+        return 0;
+    err = purge_database(g, cursor);
+    cursor->db += cursor->scan == 0;
+    return err;
+}

@@ -1,0 +1,71 @@
+#include "server/out_of_range_db_warning.h"
+
+#include "base/diag.h"
+#include "base/mem.h"
+#include "protocols/resp/cluster.h"
+#include "protocols/resp/swapdb.h"
+#include "server/internal.h"
+
+static void add_partition(const struct resp_front *f, struct partition *p, struct hidden_databases *hidden)
+{
+    struct partition_guard g;
+
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    for (uint32_t db = 0; db < KV_DATABASES; db = kv_db_next(partition_kv(p), db)) {
+        uint64_t keys = kv_db_size(partition_kv(p), db);
+        uint32_t index = database_index(f, db);
+
+        if (keys != 0 && index >= databases_count(f)) {
+            hidden->keys += keys;
+            hidden->needed = MAX_OF(hidden->needed, index + 1);
+        }
+    }
+    (void)partition_leave(&g); /* nothing was written */
+}
+
+struct hidden_databases hidden_databases_find(struct server *s)
+{
+    struct hidden_databases hidden = {0};
+
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return hidden;
+    hidden.option = cluster_has_slots(s->resp) ? "resp.cluster_databases" : "resp.databases";
+    for (uint32_t i = 0; i < partitions_key_count(s->partitions); i++) {
+        struct partition *p = partitions_get(s->partitions, i);
+
+        if (partition_state(p) == PARTITION_OPEN && partition_role(p) != PARTITION_NONE)
+            add_partition(s->resp, p, &hidden);
+    }
+    return hidden;
+}
+
+struct warn_job {
+    struct bg_job job;
+    struct server *server; /* borrowed */
+};
+
+static void run_warn(struct bg_job *job)
+{
+    struct warn_job *j = CONTAINER_OF(job, struct warn_job, job);
+    struct hidden_databases hidden = hidden_databases_find(j->server);
+
+    if (hidden.keys != 0)
+        diag_warn("keys are in databases that clients cannot select", "keys=%llu hint=\"raise %s to %u\"",
+                  (unsigned long long)hidden.keys, hidden.option, hidden.needed);
+    mem_free(j);
+}
+
+void hidden_databases_warn(struct server *s)
+{
+    struct warn_job *j;
+    uint32_t count;
+
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return;
+    count = databases_count(s->resp);
+    if (__atomic_exchange_n(&s->internal->databases_checked, count, __ATOMIC_RELAXED) == count)
+        return;
+    j = mem_alloc(sizeof(*j));
+    *j = (struct warn_job){.job.run = run_warn, .server = s};
+    bg_submit(s->workers, BG_FREE, &j->job);
+}

@@ -1,0 +1,121 @@
+/* Copies one partition's keys. Its leader writes a snapshot image, which splits large values into effects.
+ * The coordinator fetches the image and sends each effect to the new partition of its key. */
+#include <unistd.h>
+
+#include "base/fileio.h"
+#include "kv/snapshot.h"
+#include "server/redis_mode/private.h"
+#include "server/topic_to_keys/sink.h"
+
+enum { UNSENT_BYTES_MAX = 16 << 20 }; /* for all partitions together */
+
+struct copy {
+    struct attempt *attempt;
+    uint32_t source;
+    uint32_t targets; /* key partitions of the new layout */
+    struct resync_image image;
+};
+
+static bool flush(struct attempt *a, uint32_t target)
+{
+    struct attempt_partition *p = &a->partitions[target];
+
+    for (size_t at = 0; at < p->unsent.len; at += CHUNK_BYTES) {
+        struct slice chunk = slice_of(p->unsent.data + at, MIN_OF(p->unsent.len - at, (size_t)CHUNK_BYTES));
+        enum layout_op op = at + chunk.len == p->unsent.len ? OP_WRITE : OP_APPEND;
+
+        if (!attempt_call_leader(a, (struct layout_request){op, target, p->sent, chunk}))
+            return false;
+        p->sent += chunk.len;
+    }
+    buf_fini(&p->unsent);
+    return true;
+}
+
+static bool send_effect(struct copy *c, uint32_t target, const struct effect *e)
+{
+    struct buf *out = &c->attempt->partitions[target].unsent;
+
+    if (target == c->source)
+        return true;
+    buf_put_u8(out, (uint8_t)e->kind);
+    buf_put_uvarint(out, effect_convert_db(e->db));
+    buf_put_lslice(out, e->name);
+    buf_put_lslice(out, e->value);
+    return out->len < MIN_OF(CHUNK_BYTES / 2u, UNSENT_BYTES_MAX / c->targets) || flush(c->attempt, target);
+}
+
+/* Of the internal database, only the sinks' marks follow the keys. */
+static bool send_marks(struct copy *c, struct effect e)
+{
+    struct buf marks = {0};
+    bool ok = true;
+
+    sink_export_marks(&e, c->source, &marks);
+    e.value = buf_slice(&marks);
+    for (uint32_t i = 0; ok && marks.len != 0 && i < c->targets; i++)
+        ok = send_effect(c, i, &e);
+    buf_fini(&marks);
+    return ok;
+}
+
+static int send_block(void *arg, struct slice block)
+{
+    struct copy *c = arg;
+    uint64_t share = c->attempt->partitions[c->source].key_bytes * block.len / c->image.bytes;
+
+    for (struct reader r = reader_of(block); reader_left(&r) != 0;) {
+        struct effect e;
+        int err = kv_snapshot_read_effect(&r, &e);
+
+        if (err != 0)
+            return err;
+        if (!(e.db == KV_DB_INTERNAL ? send_marks(c, e)
+                                     : send_effect(c, placement_of_key(e.name, c->targets), &e)))
+            return ERR_CANCELLED;
+    }
+    __atomic_add_fetch(&c->attempt->layout->copied_bytes, share, __ATOMIC_RELAXED);
+    return 0;
+}
+
+static int fetch_image(struct copy *c)
+{
+    struct attempt *a = c->attempt;
+    int err;
+
+    if (!attempt_call_leader(a, (struct layout_request){.op = OP_EXPORT, .partition = c->source}))
+        return ERR_CANCELLED;
+    c->image.bytes = a->response.number;
+    c->image.start = (int64_t)number_in(buf_slice(&a->response.data));
+    if (a->partitions[c->source].leader == topology_node_id(a->server->topology)) {
+        c->image.fd = participant_take_image(a->layout->participant);
+        return 0;
+    }
+    err = resync_image_create(&c->image.fd);
+    for (uint64_t at = 0; err == 0 && at < c->image.bytes; at += CHUNK_BYTES) {
+        if (!attempt_call_leader(
+                a, (struct layout_request){.op = OP_READ, .partition = c->source, .number = at}))
+            return ERR_CANCELLED;
+        err = file_pwrite_all(c->image.fd, a->response.data.data, a->response.data.len, at);
+    }
+    return err;
+}
+
+bool copy_partition(struct attempt *a, uint32_t source)
+{
+    struct copy c = {a, source, a->stored.primary ? a->count : 1, {.fd = -1}};
+    uint8_t cluster_id[16];
+    int err = fetch_image(&c);
+
+    topology_cluster_id(a->server->topology, cluster_id);
+    if (err == 0)
+        err = kv_snapshot_scan(c.image.fd, cluster_id, source, c.image.start, send_block, &c);
+    if (c.image.fd >= 0)
+        close(c.image.fd);
+    if (err != 0 && a->status == STEP_DONE)
+        return attempt_fail(a, STEP_REFUSED, "cannot read the keys of partition %u: %s", source,
+                            err_text(err));
+    for (uint32_t i = 0; i < c.targets && a->status == STEP_DONE; i++)
+        (void)flush(a, i);
+    return a->status == STEP_DONE;
+}

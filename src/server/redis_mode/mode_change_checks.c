@@ -1,0 +1,162 @@
+/* Reasons to refuse a mode change. Their texts have no changing numbers, because the topology stores them. */
+#include "base/engine_budget.h"
+#include "base/memory_budget.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "partition/outbox.h"
+#include "protocols/resp/swapdb.h"
+#include "server/cdc/capture.h"
+#include "server/redis_mode/private.h"
+
+/* ---- on each node ---- */
+
+static void note_oldest(const struct outbox_backlog *b, void *arg)
+{
+    int64_t *oldest_ms = arg;
+
+    *oldest_ms = MIN_OF(*oldest_ms, b->oldest_ms);
+}
+
+/* While clients write, only the intents from before the first check have to be delivered. */
+static bool outbox_is_behind(struct server *s, const struct partition_guard *g, int64_t *since_ms)
+{
+    int64_t oldest_ms = INT64_MAX;
+    uint64_t cursor = 0;
+
+    do
+        cursor = outbox_scan(g, cursor, note_oldest, &oldest_ms);
+    while (cursor != 0);
+    if (*since_ms == 0)
+        *since_ms = g->fx.now_ms;
+    if (oldest_ms <= *since_ms || (oldest_ms != INT64_MAX && partitions_keys_frozen(s->partitions)))
+        return true;
+    *since_ms = 0;
+    return false;
+}
+
+static bool would_hide_database(struct server *s, const struct partition_guard *g, bool to_primary,
+                                struct buf *why)
+{
+    uint32_t sharded = (uint32_t)CONFIG_GET(s->config, resp_cluster_databases);
+    uint32_t end = to_primary ? sharded : KV_DATABASES;
+
+    for (uint32_t i = to_primary ? databases_configured(s->resp) : sharded; i < end; i++) {
+        if (kv_db_size(g->kv.kv, database_of(s->resp, i)) == 0)
+            continue;
+        buf_printf(why, "database %u has keys that %s mode would hide; ", i, mode_name(to_primary));
+        if (i >= KV_DATABASES_BASE)
+            buf_put_str(why, "move them to a lower database with SWAPDB or MOVE");
+        else
+            buf_printf(why, "raise %s or empty it", to_primary ? "resp.databases" : "resp.cluster_databases");
+        return true;
+    }
+    return false;
+}
+
+enum step_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
+                                       int64_t *outbox_since_ms, struct layout_response *ret)
+{
+    if (server_is_clustered(s) && would_hide_database(s, g, to_primary, &ret->data))
+        return STEP_REFUSED;
+    if (!partition_quorum_ok(g->p)) {
+        buf_put_str(&ret->data, "too few replicas are in sync");
+        return STEP_PENDING;
+    }
+    if (is_source(partition_index(g->p), to_primary) && outbox_is_behind(s, g, outbox_since_ms)) {
+        buf_put_str(&ret->data, "the outbox has undelivered messages; see gomsgctl outbox");
+        return STEP_BLOCKED;
+    }
+    ret->number = partition_key_bytes(g->p);
+    buf_put_be64(&ret->data, captures_snapshot_state(s, g));
+    return STEP_DONE;
+}
+
+enum step_status preconditions_has_room(struct server *s, uint64_t bytes, uint64_t temporary, struct buf *why)
+{
+    if (budget_used() + bytes + temporary > budget_data_limit() ||
+        bytes > engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY)) {
+        buf_put_str(why,
+                    "not enough memory for a copy of the keys; see node.memory_limit and kv.memory_budget");
+        return STEP_REFUSED;
+    }
+    if (CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_LOG &&
+        bytes > log_store_engine_disk_left(s->logs, ENGINE_KEYS)) {
+        buf_put_str(why,
+                    "not enough disk space for a copy of the keys; see log.disk_reserve and kv.disk_budget");
+        return STEP_REFUSED;
+    }
+    return STEP_DONE;
+}
+
+/* ---- on the coordinator ---- */
+
+static bool check_topic(const struct topo_topic *t, void *attempt)
+{
+    return !topo_is_redis_stream(t) ||
+           attempt_fail(
+               attempt, STEP_REFUSED,
+               "topic %.*s backs a Redis stream and cannot move to another partition; delete it first",
+               (int)t->name.len, (const char *)t->name.data);
+}
+
+bool preconditions_check_data(struct attempt *a)
+{
+    uint64_t first_state = 0;
+
+    topo_each_topic(topology_pin(a->server->topology), check_topic, a);
+    topology_unpin(a->server->topology);
+    if (a->status != STEP_DONE)
+        return false;
+    for (uint32_t i = 0; i < a->count; i++) {
+        uint64_t state;
+
+        if (!attempt_call_leader(
+                a, (struct layout_request){.op = OP_INSPECT, .partition = i, .number = !a->stored.primary}))
+            return false;
+        a->partitions[i].key_bytes = a->response.number;
+        state = number_in(buf_slice(&a->response.data));
+        first_state = i == 0 ? state : first_state;
+        if (state == CAPTURE_SNAPSHOT_RUNNING || state != first_state)
+            return attempt_fail(a, STEP_BLOCKED,
+                                "the initial snapshot of a capture is running; see gomsgctl cdc list");
+    }
+    return true;
+}
+
+/* Assumes that keys spread evenly. Leaders check again as they write. */
+static bool check_node(struct attempt *a, uint32_t node, uint64_t total)
+{
+    bool to_primary = !a->stored.primary, coordinates = node == a->partitions[PRIMARY_PARTITION].leader;
+    uint64_t incoming = 0, image = 0;
+    uint8_t data[8];
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        struct topo_replica_set replicas = attempt_replicas(a, i, false);
+        const struct attempt_partition *p = &a->partitions[i];
+
+        if (!is_source(i, to_primary) && topo_set_has(&replicas, node))
+            incoming += to_primary ? total - p->key_bytes : total / a->count;
+        if (is_source(i, to_primary) && (coordinates || p->leader == node))
+            image = MAX_OF(image, p->key_bytes);
+    }
+    be64_put(data, image);
+    return incoming + image == 0 ||
+           attempt_call(a, node,
+                        (struct layout_request){
+                            .op = OP_HAS_ROOM, .number = incoming, .data = slice_of(data, sizeof(data))});
+}
+
+bool preconditions_check_room(struct attempt *a)
+{
+    uint64_t total = 0, maxmemory = (uint64_t)CONFIG_GET(a->server->config, kv_maxmemory);
+
+    for (uint32_t i = 0; i < a->count; i++)
+        total += a->partitions[i].key_bytes;
+    if (!a->stored.primary && maxmemory != 0 && total > maxmemory)
+        return attempt_fail(
+            a, STEP_REFUSED,
+            "the keys of all nodes together exceed kv.maxmemory, which would apply to one primary");
+    for (struct reader r = reader_of(buf_slice(&a->nodes)); reader_left(&r) != 0;)
+        if (!check_node(a, reader_be32(&r), total))
+            return false;
+    return true;
+}
