@@ -128,10 +128,14 @@ def whole(cluster):
 
 def cut_power(member):
     """Marks the manifest as written during another boot, so the node treats all unsynced data as lost."""
+    set_boot_id(member, os.urandom(16))
+
+
+def set_boot_id(member, boot_id):
     with open(os.path.join(member.data, "ledger"), "r+b") as f:
         size = struct.unpack(">I", f.read(4))[0]
         f.seek(8)
         head = bytearray(f.read(size))
-        head[18] ^= 0xFF  # behind kind, version and cluster id
+        head[18:34] = boot_id  # after kind, version and cluster id
         f.seek(4)
         f.write(struct.pack(">I", crc32c(bytes(head))) + head)

@@ -3,19 +3,21 @@
 import os
 import site
 import tarfile
+import uuid
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from access_clients import Client
+from corruption import set_boot_id
 from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
 from node import PATIENCE, Node, eventually
 from node_stats_readers import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
-from redis_mode import await_mode, await_phase, change_mode
 from redis_failover_client import UNKNOWN
 from redis_failover_client import Client as KeyClient
+from redis_mode import await_mode, await_phase, change_mode
 from runner import named, run_tests
 from sample_data import check
 
@@ -29,6 +31,8 @@ def unpack(release, name, nodes):
             os.makedirs(node.root, exist_ok=True)
             archive.extractall(node.root, [m for m in archive if m.name.split("/")[0] == f"n{i}"])
             os.rename(os.path.join(node.root, f"n{i}"), node.data)
+            if name == "three-killed":  # with another boot's id, the kill would count as a power loss on all nodes
+                set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
 def opens_alone(release, name):
