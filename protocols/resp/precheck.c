@@ -154,6 +154,10 @@ bool exec_refuse(struct exec *x)
     if (c != NULL && sentinel_hides(s, c)) {
         const struct command *container = c->container < 0 ? c : &command_table[c->container];
 
+        if (!s->sentinel_port && primary_mode_pending(f)) {
+            reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
+            return true;
+        }
         x->cmd = sentinel_hides(s, container) ? NULL : container; /* an unknown command or subcommand */
     }
     if (refuse_malformed(x))

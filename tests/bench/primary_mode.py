@@ -75,7 +75,13 @@ class Deployment:
 
     def wait_until_healthy(self) -> None:
         """Allows for a full resync."""
-        eventually(self.is_healthy, 600, every=0.5)
+
+        def check() -> bool:
+            with contextlib.suppress(RespError):  # LOADING
+                return self.is_healthy()
+            return False
+
+        eventually(check, 600, every=0.5)
 
     def cpu_seconds(self) -> float:
         """The total of the three servers' threads."""

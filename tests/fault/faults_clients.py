@@ -6,10 +6,6 @@ import socket
 import struct
 import time
 
-from faults import proven_fault
-from reconnecting_idle_client_pool import Crowd
-from load import hung_up
-from load_resp import slot_of
 from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
@@ -28,6 +24,10 @@ from cluster_query_helpers import (
     topic_leader,
     whole,
 )
+from faults import proven_fault
+from load import hung_up
+from load_resp import slot_of
+from reconnecting_idle_client_pool import Crowd
 from wire import Stream, batch
 
 # ---- 18, 30: thousands ----

@@ -7,9 +7,6 @@ import time
 
 import disks
 import power_loss
-from corruption import cut_power
-from faults import proven_fault
-from faults_kills import died
 from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
@@ -30,6 +27,9 @@ from cluster_query_helpers import (
     verb,
     whole,
 )
+from corruption import cut_power
+from faults import proven_fault
+from faults_kills import died
 from wire import batch
 
 # ---- 4: power ----

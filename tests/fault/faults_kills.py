@@ -8,9 +8,6 @@ import time
 
 import disks
 from checkers import leaderships
-from faults import minority_refuses, proven_fault
-from kafka_records import EAGER, create, keyed, read
-from load_resp import slot_of
 from cluster_query_helpers import (
     PATIENT_S,
     Ballast,
@@ -24,6 +21,9 @@ from cluster_query_helpers import (
     whole,
     written,
 )
+from faults import minority_refuses, proven_fault
+from kafka_records import EAGER, create, keyed, read
+from load_resp import slot_of
 
 # ---- 23: in the midst of work on files ----
 

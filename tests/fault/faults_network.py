@@ -4,10 +4,10 @@ import contextlib
 import struct
 import time
 
+from cluster_query_helpers import PATIENT_S, amqp, call, fencings, publish, ready_in, tag_led_by, whole, written
 from faults import proven_fault
 from load_kafka import Member, Reader
 from network_delay import Lag
-from cluster_query_helpers import PATIENT_S, amqp, call, fencings, publish, ready_in, tag_led_by, whole, written
 
 # ---- 10: a bad network ----
 

@@ -5,10 +5,6 @@ import itertools
 import os
 import time
 
-from faults import proven_fault
-from faults_disk import lead_ballast
-from history import INFINITE, OK
-from load import hung_up
 from cluster_query_helpers import (
     PATIENT_S,
     amqp,
@@ -26,6 +22,10 @@ from cluster_query_helpers import (
     whole,
     written,
 )
+from faults import proven_fault
+from faults_disk import lead_ballast
+from history import INFINITE, OK
+from load import hung_up
 from rig import partition_of_queue
 from wire import RespError, Stream, shortstr
 

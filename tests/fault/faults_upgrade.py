@@ -8,9 +8,9 @@ import os
 import re
 import time
 
+from cluster_query_helpers import row_of, verb, whole
 from faults import proven_fault
 from history import OK
-from cluster_query_helpers import row_of, verb, whole
 from rig import BUILD
 
 # What sends a client elsewhere. AMQP has no redirect: a node that stops closes its connections with 320.

@@ -8,10 +8,10 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 import disks
+from cluster_query_helpers import amqp, counts_nowhere, metric, row_of, verb
 from load import hung_up
 from load_resp import RespCluster, slot_of
 from node import thread_held
-from cluster_query_helpers import amqp, counts_nowhere, metric, row_of, verb
 from rig import Cluster, eventually
 from runner import run_tests
 from wire import AmqpClosed, Stream

@@ -37,8 +37,16 @@ bool primary_is_follower(const struct resp_front *f)
            (primary_node(f) == 0 || primary_node(f) != topology_node_id(f->o.topology));
 }
 
+bool primary_mode_pending(const struct resp_front *f)
+{
+    return cluster_has_slots(f) && partitions_keys_frozen(f->o.partitions) &&
+           CONFIG_GET(f->o.config, resp_mode) == CONFIG_RESP_PRIMARY;
+}
+
 bool primary_reports_replica(const struct resp_front *f)
 {
+    if (primary_mode_pending(f))
+        return true;
     return is_replicated(f) && (primary_is_follower(f) || !partitions_lease_ok(f->o.partitions));
 }
 

@@ -15,6 +15,8 @@
 uint32_t primary_node(const struct resp_front *f);
 /* This node neither leads the keys nor is elected to. */
 bool primary_is_follower(const struct resp_front *f);
+/* Primary mode is configured but not yet in effect: the node is starting, or keys are moving. */
+bool primary_mode_pending(const struct resp_front *f);
 /* ROLE, INFO and HELLO report a replica: this node is a follower or has no lease. */
 bool primary_reports_replica(const struct resp_front *f);
 /* This node is in the ISR of the keys, and its topology is current. */

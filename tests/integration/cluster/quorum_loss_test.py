@@ -8,8 +8,8 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster, healthy, key_of
 from node import eventually
-from refusals import answer_or_error
 from redis_failover_client import Client
+from refusals import answer_or_error
 from runner import run_tests
 
 PARTITIONS = 8

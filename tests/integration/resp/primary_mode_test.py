@@ -230,6 +230,13 @@ def import_and_export_find_the_primary_and_all_databases():
             assert connect(cluster.members[0]).pipeline(read) == [b"0", b"OK", b"9"]
 
 
+def a_starting_node_does_not_claim_to_be_the_primary():
+    with Cluster(3, "--resp.mode=primary", start=False) as cluster:
+        node = cluster.members[0].begin()
+        assert info(node)["role"] == "slave"
+        assert codes(connect(node), ("SENTINEL", "MASTERS"), ("GET", "a")) == ["LOADING"] * 2
+
+
 def dev_up_takes_the_mode():
     with tempfile.TemporaryDirectory() as folder:
         up = "--json", "dev", "up", "-n", "1", "--dir", folder, "--base-port", "auto", "--redis-mode"
@@ -250,6 +257,7 @@ if __name__ == "__main__":
             outbox_cdc_and_sinks_use_the_primary,
             a_deposed_primary_disconnects_its_clients,
             import_and_export_find_the_primary_and_all_databases,
+            a_starting_node_does_not_claim_to_be_the_primary,
             dev_up_takes_the_mode,
         ]
     )
