@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
+#include "config/config.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
