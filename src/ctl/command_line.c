@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/suggest.h"
-#include "ctl/schema.h"
+#include "ctl/json_output_schema.h"
 
 enum opt_id {
     SERVER,

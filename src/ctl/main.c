@@ -30,7 +30,7 @@
 #include "ctl/reassignments.h"
 #include "ctl/migrate/rabbitmq/rabbitmq_migrate.h"
 #include "ctl/render.h"
-#include "ctl/schema.h"
+#include "ctl/json_output_schema.h"
 #include "ctl/topic_to_keys_wait.h"
 #include "ctl/argument_warnings.h"
 #include "ctl/verbs.h"

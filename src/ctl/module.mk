@@ -13,7 +13,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/migrate/kafka/kafka_migrate.c %D%/migrate/kafka/kafka_migrate.h %D%/client/kafka_reader.c %D%/client/kafka_reader.h %D%/client/kafka_cluster.c %D%/client/kafka_cluster.h \
 	%D%/migrate/kafka/kafka_topics.c %D%/migrate/kafka/offset_map.c %D%/migrate/kafka/offset_map.h \
 	%D%/shell_completion.c %D%/shell_completion.h %D%/subcommand_options.c %D%/subcommand_options.h %D%/top/rates.c %D%/top/rates.h \
-	%D%/schema.c %D%/schema.def %D%/schema.h %D%/top/screen.c %D%/top/screen.h %D%/top/top.c %D%/top/top.h \
+	%D%/json_output_schema.c %D%/schema.def %D%/json_output_schema.h %D%/top/terminal_io.c %D%/top/terminal_io.h %D%/top/top.c %D%/top/top.h \
 	%D%/verbs.c %D%/verbs.def %D%/verbs.h
 gomsgctl_CFLAGS = $(AM_CFLAGS) $(CURL_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS) $(SMARTCOLS_CFLAGS)
 # shell_completion.c has the scripts in it.

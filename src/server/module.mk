@@ -17,7 +17,7 @@ libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/connections.c %D%/api/console.c %D%/api/console.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
 	%D%/api/exchange.c %D%/api/definitions_export.c %D%/api/field_table_json.c %D%/api/health.c %D%/api/definitions_import.c \
-	%D%/api/pagination.c %D%/api/pagination.h %D%/api/publish_get.c %D%/api/mutations.c %D%/api/node.c \
+	%D%/api/pagination.c %D%/api/pagination.h %D%/api/publish_get.c %D%/api/mutations.c %D%/api/rabbitmq_nodes.c \
 	%D%/api/origin_check.c %D%/api/overview.c %D%/api/policies_parameters.c %D%/api/permission.c \
 	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/handler_util.c %D%/api/handler_util.h \
 	%D%/api/routes.def %D%/api/user.c %D%/api/vhost.c

@@ -12,7 +12,7 @@
 #include "ctl/client/admin_client.h"
 #include "ctl/subcommand_options.h"
 #include "ctl/top/rates.h"
-#include "ctl/top/screen.h"
+#include "ctl/top/terminal_io.h"
 
 enum { PLAIN_ROWS = 20, SCREEN_ROWS = 200, NAME_BYTES = 36, TIMEOUT_MS = 10000 };
 

@@ -1,4 +1,4 @@
-#include "ctl/top/screen.h"
+#include "ctl/top/terminal_io.h"
 
 #include <poll.h>
 #include <signal.h>

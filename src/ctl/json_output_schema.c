@@ -1,4 +1,4 @@
-#include "ctl/schema.h"
+#include "ctl/json_output_schema.h"
 
 #include <string.h>
 

@@ -1,6 +1,6 @@
 /* Full-screen terminal I/O for top: the alternate screen and unbuffered key presses. Single-threaded. */
-#ifndef GM_CTL_TOP_SCREEN_H
-#define GM_CTL_TOP_SCREEN_H
+#ifndef GM_CTL_TOP_TERMINAL_IO_H
+#define GM_CTL_TOP_TERMINAL_IO_H
 
 #include <stdbool.h>
 

@@ -1,7 +1,7 @@
 /* Prints the JSON Schema of gomsgctl's --json output. Within a schema version, members may be added but are
  * never removed, renamed or given another type. */
-#ifndef GM_CTL_SCHEMA_H
-#define GM_CTL_SCHEMA_H
+#ifndef GM_CTL_JSON_OUTPUT_SCHEMA_H
+#define GM_CTL_JSON_OUTPUT_SCHEMA_H
 
 #define SCHEMA_VERSION "1"
 
