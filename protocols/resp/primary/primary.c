@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
 #include "config/config.h"
+#include "partition/redis_mode_key_copy.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
