@@ -24,7 +24,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 os.environ.setdefault("build", os.getcwd())
 from history import OK
 from load_resp import RespCluster, tag_of_partition
-from moving import addresses, ids, join
+from reassignment_fixture import addresses, ids, join
 from rig import Cluster, Node, eventually
 
 TAG = "{%s}" % tag_of_partition(0, 32)

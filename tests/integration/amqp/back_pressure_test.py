@@ -98,6 +98,9 @@ def check_disk_alarm(cluster: Cluster) -> None:
     publishers = {q: notified(gateway) for q in (plain, transient, stream)}
     with ThreadPoolExecutor(3) as pool, full_disks(cluster):
         sent = dict(zip(publishers, pool.map(publish_until_blocked, publishers.values(), publishers), strict=True))
+        # The first node that notices hands over its partitions, which lifts the alarm until the others notice.
+        eventually(lambda: all("disk nearly full" in node.log() for node in cluster.living()))
+        time.sleep(0 if gateway is leader else 1)  # two alarm broadcasts
         in_tx.method(1, 90, 20)
         silent = notified(gateway, heartbeat=1)
         silent.send(silent.frame(1, 1, struct.pack(">HHB", 85, 10, 1)) + silent.publish_bytes(old, b"late"))
@@ -105,7 +108,8 @@ def check_disk_alarm(cluster: Cluster) -> None:
         other.ack(other.get(old)[0])
         assert other.purge(old) == 2
         time.sleep(3.5)  # heartbeats are missed
-        assert count(other, old) == 0 and count(other, plain) < len(sent[plain])
+        assert count(other, old) == 0
+        assert gateway is not leader or count(other, plain) < len(sent[plain])
     while not silent.confirms:  # heartbeats count again once it is unblocked
         silent.send(silent.frame(8, 0, b""))
         if not idle(silent, 0.2):

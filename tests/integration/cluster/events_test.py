@@ -12,8 +12,8 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Admin, Client, Rabbit, redis, write
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
-from moving import fill, join
 from node import BUILD, PATIENCE, Node, eventually
+from reassignment_fixture import fill, join
 from runner import TOP, run_tests
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 

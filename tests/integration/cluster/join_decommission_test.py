@@ -11,7 +11,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
-from moving import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
+from reassignment_fixture import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
 from rig import BUILD, Cluster, eventually
 from runner import run_tests
 from wire import RespError

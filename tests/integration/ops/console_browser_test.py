@@ -21,9 +21,9 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from amqp_cluster import amqp, formed
 from console_fixtures import commit, fill, timed, user, visitor
-from moving import fill as fill_partitions
-from moving import join, seeding
 from node import Node, eventually
+from reassignment_fixture import fill as fill_partitions
+from reassignment_fixture import join, seeding
 from runner import run_tests, skip_program
 from wire import Kafka, Resp, batch
 
