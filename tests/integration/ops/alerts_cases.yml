@@ -1,6 +1,6 @@
 # promtool test rules: each alert fires for the node a, and not for b, which comes close.
 rule_files:
-  - ../../conf/monitoring/alerts.yml
+  - ../../../conf/monitoring/alerts.yml
 tests:
   - interval: 1m
     input_series:
