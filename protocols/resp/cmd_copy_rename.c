@@ -48,7 +48,8 @@ static bool parse_database(struct exec *x, uint32_t i, uint32_t *ret)
 
     if (!exec_arg_i32(x, i, &db))
         return false;
-    if (db < 0 || db >= (databases_disabled(x->w->front) ? KV_DATABASES_BASE : databases_count(x->w->front))) {
+    if (db < 0 ||
+        db >= (databases_disabled(x->w->front) ? KV_DATABASES_BASE : databases_count(x->w->front))) {
         reply_error(&x->r, "ERR DB index is out of range");
         return false;
     }
