@@ -53,6 +53,7 @@ def deployment(count):
                     f"--node.name={m.name}",
                     f"--cluster.listen={m.address}",
                     "--cluster.seeds=" + ",".join(m.seeds),
+                    *([f"--cluster.replica_lag_max={10 * PATIENCE:.0f}s"] if SHORT else []),  # sanitizers slow replicas
                 ]
         for node in nodes if has_small_disks() else ():
             os.mkdir(node.data)
@@ -136,7 +137,7 @@ class AmqpLoad:
 
     def step(self, i):
         self.client.publish(f"{self.name}-{i % SPREAD}", b"%d" % i)
-        while not (self.client.confirms and self.client.deliveries):
+        while not self.client.confirms:
             assert self.client.step()[:2] != (10, 60), "connection.blocked"
         assert self.client.confirmed()[0], "basic.nack"
         tag, _, body = self.client.delivery()
