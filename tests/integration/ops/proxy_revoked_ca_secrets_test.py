@@ -16,7 +16,7 @@ from unittest import mock
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from local_cluster import Cluster
-from node import PATIENCE, PROTOCOLS, Node, eventually
+from node import PATIENCE, PROTOCOLS, SHORT, Node, eventually
 from refusals import refusal
 from runner import Skip, run_tests
 from sasl_clients import SaslKafka
@@ -195,7 +195,8 @@ def hundreds_of_concurrent_api_requests_are_all_served():
     with Authority() as ca, secure_node(ca).start() as node:
         for port, tls in ("http", None), ("http_tls", ca.context()):
             clients = []
-            for _ in range(300 if tls is None else 120):
+            # All must connect within the idle timeout, and sanitizers slow the handshakes.
+            for _ in range(300 if tls is None else 40 if SHORT else 120):
                 clients.append(http.client.HTTPConnection("127.0.0.1"))
                 clients[-1].sock = Stream(node.ports[port], tls=tls, timeout=60 * PATIENCE).sock
             node.signal(signal.SIGSTOP)  # so that all requests arrive together
