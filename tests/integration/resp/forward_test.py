@@ -46,6 +46,11 @@ def error_of(client, *command):
     return str(client.pipeline([command])[0])
 
 
+def wait_for_reply(node, expected, *command):
+    """Retries on new connections, also after an error reply."""
+    eventually(lambda: forwarded(node).pipeline([command]) == [expected], 30)
+
+
 def probe(node):
     try:
         assert node.http("/primaryz") == '{"primary":true}\n'
@@ -157,7 +162,7 @@ def check_limits(primary, relay, other):
     for node in relay, other:
         assert "max number of clients" in str(forwarded(node).reply())
     clients.pop().close()
-    eventually(lambda: forwarded(other).call("PING"))
+    wait_for_reply(other, b"PONG", "PING")
 
 
 def exchange(bus, kind, payload):
@@ -200,7 +205,7 @@ def every_node_relays_to_the_primary():
         check_limits(primary, relay, other)
         Resp(other.control).call("CONFIG", "SET", "security.trust_loopback", "false")
         eventually(lambda: error_of(forwarded(other), "GET", "a").startswith("NOAUTH"))
-        eventually(lambda: forwarded(relay).call("GET", "a") == b"3")
+        wait_for_reply(relay, b"3", "GET", "a")
 
 
 def clients_keep_their_certificates_on_a_tls_bus():
@@ -240,7 +245,8 @@ def connections_close_when_the_primary_changes():
             assert blocked.at_end() and relay.metric("gomsg_resp_forward_interrupted_total") > 0
             for client in waiting:  # a loaded machine may not finish the election in time
                 assert re.match("b'3'|MASTERDOWN", error_of(client, "GET", "a"))
-            eventually(lambda: forwarded(relay).call("GET", "a") == forwarded(other).call("GET", "a") == b"3", 30)
+            for node in relay, other:
+                wait_for_reply(node, b"3", "GET", "a")
 
         healthy(cluster)
         primary, relay, other = roles(cluster.members)

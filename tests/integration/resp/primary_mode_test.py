@@ -166,7 +166,7 @@ def a_deposed_primary_disconnects_its_clients():
         old.gomsg("cluster", "transfer-leader", "0", str(node_id(replicas[0])))
         for client in idle, blocked, subscriber:
             wait_for_close(client)
-        eventually(lambda: reader.call("MGET", "a", "b") == [b"1", b"2"])
+        eventually(lambda: reader.pipeline([("MGET", "a", "b")]) == [[b"1", b"2"]])
 
         primary, replicas = roles(cluster.members)
         idle = connect(primary)
