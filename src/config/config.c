@@ -582,10 +582,13 @@ static void tell_change(const struct config *cfg)
 /* Other options may set limits to this one. Shared options are numbers: nothing is owned twice. */
 static int share(struct config *cfg, const struct option *o, const union value *v, struct buf *errors)
 {
-    struct config would = *cfg;
+    struct config would;
     struct buf text = {0};
     int err;
 
+    mutex_lock(&change_lock);
+    would = *cfg;
+    mutex_unlock(&change_lock);
     value_store(o, &would, *v);
     err = config_check(&would, errors);
     if (err == 0) {
