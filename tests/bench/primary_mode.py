@@ -69,7 +69,7 @@ class Deployment:
             for kind in ("replicas", "sentinels")
             for row in Resp(port).call("SENTINEL", kind, "mymaster")
         ]
-        flags = [row[row.index(b"flags") + 1] for row in peers]
+        flags = [row[row.index(b"flags") + 1].removesuffix(b",master_down") for row in peers]
         links = [info(port, "replication").get("master_link_status") for port in replicas]
         return len(flags) == 12 and set(flags) == {b"slave", b"sentinel"} and links == ["up", "up"]
 
