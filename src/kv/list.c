@@ -23,14 +23,21 @@ struct chunk {
     uint8_t data[];
 };
 
+struct chunk_array {
+    uint64_t bytes; /* of the array and its chunks */
+    uint32_t first, room;
+    struct chunk *items[]; /* [first, first + n) of room */
+};
+
+/* A list that never had a second chunk needs no array. */
 struct kv_list {
     union {
-        struct chunk **array; /* [first, first + n) of room */
-        struct chunk *only;   /* while room is 0 */
+        struct chunk_array *array;
+        struct chunk *only;
     };
-    uint32_t first, n, room;
+    uint32_t n;
+    bool has_array;
     bool was_long; /* list_is_short */
-    uint64_t bytes;
 };
 
 static size_t chunk_size(const struct chunk *k)
@@ -45,17 +52,18 @@ static int64_t chunk_end(const struct chunk *k)
 
 static struct chunk **chunks(const struct kv_list *l)
 {
-    return l->room == 0 ? (struct chunk **)&l->only : l->array;
+    return l->has_array ? l->array->items + l->array->first : (struct chunk **)&l->only;
 }
 
 static struct chunk *at(const struct kv_list *l, uint32_t i)
 {
-    return chunks(l)[l->first + i];
+    return chunks(l)[i];
 }
 
 static void count(struct kv *kv, struct kv_list *l, size_t add, size_t sub)
 {
-    l->bytes += add - sub;
+    if (l->has_array)
+        l->array->bytes += add - sub;
     *kv->bytes += add - sub;
 }
 
@@ -140,14 +148,14 @@ void list_free(void *p)
 
     for (uint32_t i = 0; i < l->n; i++)
         mem_free(at(l, i));
-    if (l->room != 0)
+    if (l->has_array)
         mem_free(l->array);
     mem_free(l);
 }
 
 uint64_t list_bytes(const struct kv_list *l)
 {
-    return l->bytes;
+    return l->has_array ? l->array->bytes : l->n == 0 ? 0 : chunk_size(l->only);
 }
 
 int64_t list_head(const struct kv_list *l)
@@ -184,50 +192,53 @@ static int64_t chunk_at_or_before(const struct kv_list *l, int64_t index)
     return (int64_t)lo - 1;
 }
 
+static size_t array_size(uint32_t room)
+{
+    return size_class(sizeof(struct chunk_array) + room * sizeof(struct chunk *));
+}
+
+/* As much room before as behind: pushes come from both sides. */
+static void array_grow(struct kv *kv, struct kv_list *l)
+{
+    uint32_t room = l->n * 2 + 2;
+    size_t old_size = l->has_array ? array_size(l->array->room) : 0;
+    struct chunk_array *a = mem_alloc(array_size(room));
+
+    *a = (struct chunk_array){.bytes = list_bytes(l), .first = (room - l->n) / 2, .room = room};
+    memcpy(a->items + a->first, chunks(l), l->n * sizeof(a->items[0]));
+    if (l->has_array)
+        mem_free(l->array);
+    l->array = a;
+    l->has_array = true;
+    count(kv, l, array_size(room), old_size);
+}
+
 static void chunk_insert(struct kv *kv, struct kv_list *l, uint32_t i, struct chunk *k)
 {
-    if (l->room == 0 && l->n == 0) {
-        l->first = 1; /* decremented below */
-    } else if (l->first == 0 || l->first + l->n == l->room) {
-        /* As much room before as behind: pushes come from both sides. */
-        uint32_t room = l->n == 0 ? 4 : l->n * 2 + 2;
-        uint32_t first = (room - l->n) / 2;
-        struct chunk **v = mem_alloc(room * sizeof(v[0]));
-
-        if (l->n != 0)
-            memcpy(v + first, chunks(l) + l->first, l->n * sizeof(v[0]));
-        if (l->room != 0)
-            mem_free(l->array);
-        count(kv, l, size_class(room * sizeof(v[0])), l->room == 0 ? 0 : size_class(l->room * sizeof(v[0])));
-        l->array = v;
-        l->first = first;
-        l->room = room;
-    }
-    if (i == 0) {
-        l->first--;
-    } else {
-        struct chunk **v = chunks(l) + l->first;
-
-        memmove(v + i + 1, v + i, (l->n - i) * sizeof(v[0]));
-    }
-    chunks(l)[l->first + i] = k;
+    if (l->has_array ? l->array->first == 0 || l->array->first + l->n == l->array->room : l->n != 0)
+        array_grow(kv, l);
+    if (i == 0 && l->has_array)
+        l->array->first--;
+    else
+        memmove(chunks(l) + i + 1, chunks(l) + i, (l->n - i) * sizeof(k));
+    chunks(l)[i] = k;
     l->n++;
     count(kv, l, chunk_size(k), 0);
 }
 
 static void chunk_drop(struct kv *kv, struct kv_list *l, uint32_t i)
 {
-    struct chunk *k = at(l, i), **v = chunks(l) + l->first;
+    struct chunk *k = at(l, i), **v = chunks(l);
 
     count(kv, l, 0, chunk_size(k));
     mem_free(k);
-    if (i == 0)
-        l->first++;
+    if (i == 0 && l->has_array)
+        l->array->first++;
     else
         memmove(v + i, v + i + 1, (l->n - i - 1) * sizeof(v[0]));
     l->n--;
-    if (l->n == 0)
-        l->first = l->room / 2;
+    if (l->n == 0 && l->has_array)
+        l->array->first = l->array->room / 2;
 }
 
 static struct chunk *chunk_new(int64_t base, uint32_t cap, bool fill_backwards)
@@ -270,7 +281,7 @@ static bool chunk_room(struct kv *kv, struct kv_list *l, uint32_t i, size_t need
     memcpy(bigger->data + bigger->begin, k->data + k->begin, used);
     count(kv, l, chunk_size(bigger), chunk_size(k));
     mem_free(k);
-    chunks(l)[l->first + i] = bigger;
+    chunks(l)[i] = bigger;
     return true;
 }
 
@@ -310,7 +321,7 @@ static void chunk_set(struct kv *kv, struct kv_list *l, uint32_t i, int64_t inde
     to->end = (uint32_t)(k->end - k->begin - (next - pos) + size);
     count(kv, l, chunk_size(to), chunk_size(k));
     mem_free(k);
-    chunks(l)[l->first + i] = to;
+    chunks(l)[i] = to;
 }
 
 void list_put(struct kv *kv, struct kv_list *l, int64_t index, struct slice value)
@@ -492,7 +503,7 @@ static struct chunk *chunk_resize(struct kv *kv, struct kv_list *l, uint32_t i, 
 
     count(kv, l, chunk_size(to), chunk_size(k));
     mem_free(k);
-    chunks(l)[l->first + i] = to;
+    chunks(l)[i] = to;
     return to;
 }
 
@@ -597,11 +608,11 @@ void list_remove_runs(struct kv *kv, struct kv_list *l, enum kv_end side, struct
                 k = chunk_resize(kv, l, i, 0);
         }
         k->base = MIN_OF(k->base, runs.from) + shift;
-        chunks(l)[l->first + kept++] = k;
+        chunks(l)[kept++] = k;
     }
-    if (side == KV_HEAD && kept != i) {
-        memmove(chunks(l) + l->first + (i - kept), chunks(l) + l->first, kept * sizeof(chunks(l)[0]));
-        l->first += i - kept;
+    if (side == KV_HEAD && kept != i && l->has_array) {
+        memmove(chunks(l) + (i - kept), chunks(l), kept * sizeof(chunks(l)[0]));
+        l->array->first += i - kept;
     }
     l->n -= i - kept;
 }
