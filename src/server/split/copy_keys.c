@@ -7,7 +7,7 @@
 #include "server/split/private.h"
 #include "server/topic_to_keys/sink.h"
 
-enum { CATCH_UP_ROUNDS = 16 };
+enum { SHRINK_DIVISOR = 8 };
 
 static bool flush(struct split_run *r)
 {
@@ -110,17 +110,19 @@ static bool send_recorded(struct split_run *r)
     return ok;
 }
 
+/* Stops when the backlog is small or no longer shrinks. More rounds would then only lengthen the pause. */
 bool split_copy_changes(struct split_run *r)
 {
-    for (unsigned i = 0; i < CATCH_UP_ROUNDS; i++) {
-        uint64_t sent_before = r->sent;
+    for (uint64_t previous = UINT64_MAX;;) {
+        uint64_t sent_before = r->sent, backlog;
 
         if (!send_recorded(r))
             return false;
-        if (r->sent - sent_before < SPLIT_CHUNK_BYTES)
-            break;
+        backlog = r->sent - sent_before;
+        if (backlog < SPLIT_CHUNK_BYTES || backlog > previous - previous / SHRINK_DIVISOR)
+            return true;
+        previous = backlog;
     }
-    return true;
 }
 
 bool split_copy_bridge_state(struct split_run *r)
