@@ -131,6 +131,8 @@ const char *topology_answer_text(int err)
 {
     if (err == ERR_TIMEOUT)
         return "timed out: the outcome is not known, so check before retrying";
+    if (err == ERR_CLOSED)
+        return "this node is shutting down: retry on another node";
     if (err == ERR_UNSUPPORTED)
         return "this needs a newer version on all nodes of the cluster";
     return err == ERR_NO_LEADER ? "no majority of the cluster answers: nothing can be changed now" : err_text(err);

@@ -128,7 +128,8 @@ static bool refused(const char *error)
 
 static bool is_failed_proposal(const char *error)
 {
-    return starts(error, "ERR no majority") || starts(error, "ERR timed out");
+    return starts(error, "ERR no majority") || starts(error, "ERR timed out") ||
+           starts(error, "ERR this node is shutting down");
 }
 
 static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *command,
