@@ -22,7 +22,7 @@
 #include "log/log.h"
 #include "log/ref.h"
 
-#define SMALL_APPEND (16u * 1024)     /* from here on always pwrite (P11) */
+#define SMALL_APPEND (2u * 1024)      /* from here on always pwrite (P11) */
 #define HOT_APPENDS 64                /* small appends within a second, and between two whole-file syncs, make a log hot */
 #define HOT_LEAN_ROUNDS 8             /* whole-file syncs in a row that find fewer than half as many records cool it */
 #define HOT_APPENDS_PERIODIC 2048     /* the same for a main log and the rounds of log.fsync_interval */
