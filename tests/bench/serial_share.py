@@ -130,11 +130,12 @@ def main() -> int:
     if not args.no_perf and shutil.which("perf") is None:
         parser.error("perf is not installed; install linux-perf or pass --no-perf")
     options = [*PATIENT, "total_partitions=32", f"data_threads={args.data_threads}"]
-    with Cluster(3, f"--node.threads={args.workers}", *(f"--cluster.{o}" for o in options)) as cluster:
-        healthy(cluster)
-        time.sleep(2)  # for the first sync round
-        idle = cpu_rates(cluster.members, args.seconds)
-        met = [measure(cluster.members, load, idle, args) for load in args.only or LOADS]
+    met = []
+    for load in args.only or LOADS:  # each on a new cluster, which is not busy deleting the previous load's data
+        with Cluster(3, f"--node.threads={args.workers}", *(f"--cluster.{o}" for o in options)) as cluster:
+            healthy(cluster)
+            time.sleep(2)  # for the first sync round
+            met.append(measure(cluster.members, load, cpu_rates(cluster.members, args.seconds), args))
     return 0 if all(met) else 1
 
 
