@@ -23,8 +23,8 @@ def test_of(count, noisy):
 def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
     with deployment(1) as nodes, light_loads(nodes, ("kafka", "amqp"), "snapshots"):
         redis = Resp(nodes[0].ports["resp"])
-        for i in range(6000):
-            eventually(lambda i=i: redis.pipeline([("SET", f"{{one}}{i % 2000}", BLOCK)]) == [b"OK"], 30)
+        for i in range(6000):  # the keys take 92 % of their budget, which shrinks as the other loads run
+            eventually(lambda i=i: redis.pipeline([("SET", f"{{one}}{i % 1900}", BLOCK)]) == [b"OK"], 30)
 
 
 def redis_writers_wait_for_lagging_replicas_but_not_for_stopped_ones():

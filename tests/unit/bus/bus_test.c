@@ -161,7 +161,14 @@ Test(bus, large_answers_come_whole_and_small_ones_do_not_wait_behind_them)
     uint8_t *want = mem_alloc(SIZE);
 
     fill_pattern(want, SIZE);
-    start_nodes(2);
+    for (unsigned i = 0; i < 2; i++)
+        node_open(i, &(struct node_options){.heartbeat_ms = 5000});
+    for (unsigned i = 0; i < 2; i++) {
+        node_targets(i, 3, true);
+        node_start(i);
+    }
+    for (unsigned i = 0; i < 2; i++)
+        wait_at_least(&nodes[i].ups, 1);
     call_begin(&big, 0, 2, BUS_QUEUE_CONTROL, SLICE_LIT("big 20971520"), 20000);
     call_begin(&small, 0, 2, BUS_FETCH, SLICE_LIT("nobody handles it"), 10000);
     call_wait(&small);
