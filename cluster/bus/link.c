@@ -196,11 +196,25 @@ static void say_refused(const struct link *l, const char *who, const char *reaso
         DIAG_EVERY(DIAG_WARN, "refused a node", "peer=%s reason=\"%s\"", who, reason);
 }
 
+/* A node that registers during a handshake has sent its previous epoch, and looks like an old copy of itself. The long backoff
+ * would make a new leader stop waiting for the records that only this node has. True: the link reconnects at once. */
+static bool retry_outdated_hello(struct link *l, unsigned code)
+{
+    if (code != REFUSAL_OLD || !l->dialled || l->state == LINK_UP || l->hello_retried)
+        return false;
+    l->hello_retried = true;
+    l->backoff_ms = 0;
+    link_end(l, BUS_DOWN_CLOSED, "");
+    return true;
+}
+
 static void refuse(struct link *l, enum bus_refusal code)
 {
     uint8_t text[1] = {(uint8_t)code};
     char who[128] = "?";
 
+    if (retry_outdated_hello(l, code))
+        return;
     conn_peer_text(l->conn, who, sizeof(who));
     if (code != REFUSAL_OURSELVES)
         say_refused(l, who, refusal_text(code), false);
@@ -230,6 +244,8 @@ static void take_refusal(struct link *l, struct slice payload)
     const char *text = code == REFUSAL_OLD ? OWN_DISK_IS_OLD : refusal_text(code);
     char who[128] = "?";
 
+    if (retry_outdated_hello(l, code))
+        return;
     if (code == REFUSAL_SECRET && l->dialled && has_former_secret(l->bus)) {
         l->former_secret = !l->former_secret;
         if (!l->other_secret) {
@@ -356,7 +372,7 @@ static void go_up(struct link *l)
     else
         guess_address(l);
     l->backoff_ms = 0;
-    l->other_secret = false;
+    l->other_secret = l->hello_retried = false;
     l->hangups = 0;
     l->beat_us = worker_now_us(l->worker);
     l->half_beat = l->pinged = l->silent = false;

@@ -153,6 +153,7 @@ struct link {
     bool displaced;    /* the last node that answered was not the expected one */
     bool resting;  /* dialled seldom: ourselves or a second address */
     bool was_up;
+    bool hello_retried; /* after REFUSAL_OLD, since it was last up */
     bool is_tunnel; /* accepted with FRAME_TUNNEL: the link ends after the handshake */
     uint64_t beat_us; /* when the heartbeat's timer fired last */
     bool half_beat;   /* the timer fires twice a heartbeat, and this was the time between */

@@ -553,6 +553,41 @@ Test(hostile, a_node_on_an_old_copy_of_its_disk_is_refused_also_when_it_is_found
     stop_nodes(2);
 }
 
+static void refuse_as_old(int listener)
+{
+    struct buf in = {0}, out = {0};
+    struct frame f;
+    struct hello h;
+    int fd;
+
+    do {
+        fd = accept(listener, NULL, NULL);
+        cr_assert(hear(fd, &in, &f) && hello_get(f.payload, &h) == 0);
+    } while (h.channel != BUS_CONTROL);
+    frame_put(&out, FRAME_REFUSED, 0, 0, slice_of(&(uint8_t){REFUSAL_OLD}, 1));
+    say(fd, &out);
+    cr_assert(hung_up(fd));
+    buf_fini(&in);
+    buf_fini(&out);
+}
+
+Test(hostile, an_old_epoch_counts_as_a_refusal_only_when_it_repeats)
+{
+    char address[64];
+    int listener = listen_somewhere(address, sizeof(address));
+
+    node_open(0, &(struct node_options){.heartbeat_ms = 60000});
+    bus_set_targets(nodes[0].bus, &(struct bus_target){.address = address}, 1);
+    node_start(0);
+    refuse_as_old(listener);
+    wait_at_least(&nodes[0].downs, 1);
+    cr_assert_eq(nodes[0].last_down, BUS_DOWN_CLOSED);
+    refuse_as_old(listener);
+    WAIT_UNTIL(is_refused(0));
+    close(listener);
+    node_stop(0);
+}
+
 /* Else its peer keeps the old one, and never lets it into an in-sync set. */
 Test(hostile, an_epoch_that_begins_amid_a_handshake_is_told_behind_it)
 {
