@@ -17,11 +17,13 @@ static const char *phase_of(struct server *s, const struct layout_state *state, 
 {
     if (state->stored.phase != LAYOUT_STABLE)
         return phase_name(state->stored.phase);
+    if (partitions_keys_frozen(s->partitions))
+        return phase_name(LAYOUT_CLEANING);
     if (refusal[0] != '\0')
         return state->stored.failed ? "failed" : "refused";
     if (state->wants_primary != state->stored.primary)
         return "checking";
-    return phase_name(partitions_keys_frozen(s->partitions) ? LAYOUT_CLEANING : LAYOUT_STABLE);
+    return phase_name(LAYOUT_STABLE);
 }
 
 json_t *admin_keys_mode(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
