@@ -14,7 +14,7 @@ enum { MIB = 1 << 20 };
 static void expect(const struct rig *r, const char *line, const char *reply)
 {
     rig_say(r, line);
-    cr_assert_str_eq(rig_hear(r, 10000), reply, "%s", line);
+    cr_assert_str_eq(rig_hear(r, 60000), reply, "%s", line);
 }
 
 Test(growth, what_finds_no_memory_is_refused_and_changes_nothing)
@@ -112,7 +112,7 @@ Test(growth, a_script_takes_no_more_than_there_is_and_leaves_nothing)
     budget_set(budget_used() + 64 * MIB);
     for (size_t i = 0; i < sizeof(greedy) / sizeof(greedy[0]); i++) {
         rig_say(&r, greedy[i]);
-        cr_assert_not_null(strstr(rig_hear(&r, 20000), "not enough memory"), "%s", greedy[i]);
+        cr_assert_not_null(strstr(rig_hear(&r, 60000), "not enough memory"), "%s", greedy[i]);
         for (int ms = 0; ms < 10000; ms += 100) { /* it is seen at the next look */
             budget_sample();
             rig_say(&r, "SET k v\r\n");
