@@ -306,7 +306,9 @@ static void write_out(struct link *l)
         struct out_ref *r = mem_alloc(sizeof(*r));
 
         r->buf = *out;
+        mutex_lock(&l->lock); /* bus_links reads its capacity */
         *out = (struct buf){0};
+        mutex_unlock(&l->lock);
         conn_write_ref(l->conn, r->buf.data, r->buf.len, out_ref_free, r);
     }
 }
