@@ -61,18 +61,22 @@ async def greet_amqp(reader, writer) -> bool:
 
 
 GREETINGS = {"resp": greet_resp, "kafka": greet_kafka, "amqp": greet_amqp}
+# With all at once, a slow machine would finish none within the login timeout.
+HANDSHAKES = asyncio.Semaphore(500)
 
 
 async def client(protocol: str, host: str, port: int, counts: list[int]) -> None:
     while True:
-        with contextlib.suppress(OSError, EOFError):
-            reader, writer = await asyncio.open_connection(host, port)
-            with contextlib.closing(writer):
-                if await GREETINGS[protocol](reader, writer):
-                    counts[0] += 1
-                    with contextlib.suppress(OSError):
-                        await reader.read()
-                    counts[:] = counts[0] - 1, counts[1] + 1
+        with contextlib.suppress(OSError, EOFError), contextlib.ExitStack() as stack:
+            async with HANDSHAKES:
+                reader, writer = await asyncio.open_connection(host, port)
+                stack.callback(writer.close)
+                answered = await GREETINGS[protocol](reader, writer)
+            if answered:
+                counts[0] += 1
+                with contextlib.suppress(OSError):
+                    await reader.read()
+                counts[:] = counts[0] - 1, counts[1] + 1
         await asyncio.sleep(random.uniform(0.5, 1.5))
 
 
