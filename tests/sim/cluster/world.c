@@ -59,6 +59,9 @@ void machine_start(struct machine *m)
         argv[n++] = mem_strdup("--kv.maxmemory=2MiB");
         argv[n++] = mem_strdup("--kv.maxmemory_policy=volatile-lru");
     }
+    /* By default, a partition with two replicas needs an operator after a kill and a lost disk. */
+    if (feature_is_selected("reassignment") && world.machines > 1)
+        argv[n++] = mem_strdup("--cluster.min_insync=2");
     if (feature_is_selected("compaction"))
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");
     for (const char *const *fixed =

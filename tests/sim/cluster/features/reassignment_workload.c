@@ -7,7 +7,7 @@
 enum { STEPS_PER_CHANGE = 12 };
 
 static const struct kafka_api alter_reassignments = {45, 0, ".i+S+ibr...", ".ihSvSvi", KAFKA_ONCE};
-static const struct kafka_api create_topics = {19, 2, "1sihi1ssib", "iis", KAFKA_ONCE};
+static const struct kafka_api create_topics = {19, 2, "1sihiiib", "iis", KAFKA_ONCE};
 static const struct kafka_api delete_topics = {20, 1, "1si", "iis", KAFKA_ONCE};
 
 /* No replicas: cancels the running reassignment. */
@@ -40,9 +40,9 @@ static void change_something(struct workload *w)
     case 0:
         (void)reassign(w, 0);
         break;
-    case 1: /* with a minimum of 1, two replicas would not survive a lost disk and a kill */
-        (void)kafka_call(w->kafka, &create_topics, NULL, SCRATCH, 2, 2 + (int)sched_below(2), 0,
-                         "min.insync.replicas", "2", FEATURE_TIMEOUT_MS, 0);
+    case 1:
+        (void)kafka_call(w->kafka, &create_topics, NULL, SCRATCH, 2, 2 + (int)sched_below(2), 0, 0,
+                         FEATURE_TIMEOUT_MS, 0);
         break;
     case 2:
         (void)kafka_call(w->kafka, &delete_topics, NULL, SCRATCH, FEATURE_TIMEOUT_MS);
