@@ -178,7 +178,7 @@ void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port)
 
 void resp_front_set_replication(struct resp_front *f, struct replication *r)
 {
-    f->replication = r;
+    __atomic_store_n(&f->replication, r, __ATOMIC_RELEASE); /* clients may already run INFO */
 }
 
 void resp_front_free(struct resp_front *f)

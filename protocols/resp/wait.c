@@ -404,7 +404,7 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
     w = mem_zalloc(sizeof(*w) + sizeof(w->watched[0]) * room);
     w->condition.reply = write_counts;
     w->condition.release = release;
-    w->replication = f->replication;
+    w->replication = __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE);
     w->partitions = f->o.partitions;
     w->topology = f->o.topology;
     w->replicas = (uint32_t)MIN_OF(replicas, (int64_t)UINT32_MAX);

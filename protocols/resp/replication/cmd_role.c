@@ -28,7 +28,7 @@ struct role_followers role_followers(struct session *s)
     const struct topology *v;
     uint32_t n = 0;
 
-    if (!cluster_on(f) || f->replication == NULL)
+    if (!cluster_on(f) || __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE) == NULL)
         return all;
     v = topology_view(f->o.topology);
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
