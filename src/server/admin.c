@@ -303,6 +303,10 @@ static bool kafka_acls_allow(const struct topology *view, const struct resp_admi
         q.name = call->argv[2];
     } else if (v->handle == admin_config_set && !access_is_redis_option(call->argv[2])) {
         q.operations = MAY_ALTER_CONFIGS;
+    } else if (v->handle == admin_cluster_throttle_moves) {
+        q.operations = MAY_ALTER_CONFIGS;
+    } else if (v->handle == admin_cluster_transfer_leader || v->handle == admin_cluster_cancel_moves || v->handle == admin_cluster_rebalance) {
+        q.operations = MAY_ALTER; /* as reassignments and leader elections */
     } else if (slice_ieq(call->argv[0], "user") && user_has_kafka_rules(view, call->argv[2])) {
         q.operations = MAY_ALTER;
     } else if ((v->handle == admin_vhost_delete || v->handle == admin_policy_set || v->handle == admin_operator_policy_set) &&
