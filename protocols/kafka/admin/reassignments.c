@@ -115,8 +115,9 @@ static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
         target.replicas = target.origin;
     if (asked->count == 0 && !moving)
         (void)kafka_admin_refused(item, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
-    else if (!moving && topo_set_same_order(asked, &target.origin))
-        return;
+    else if (!moving && topo_set_same_order(asked, &target.origin) &&
+             (requested || l.record == NULL || v->level < TOPO_REASSIGNMENT_LEVEL))
+        return; /* otherwise even the current replicas are stored, so that balancing leaves them */
     else if (l.record == NULL)
         (void)kafka_admin_refused(item, KAFKA_ERR_LEADER_NOT_AVAILABLE);
     else if (v->level < TOPO_REASSIGNMENT_LEVEL)

@@ -233,6 +233,23 @@ def check_locators(node):
     assert node_id(node) not in queue_leaders(node, "fewest", x_queue_master_locator="min-masters")
 
 
+def check_unchanged_plan_is_stored(a):
+    def is_stored():
+        files = (path for path in Path(a.nodes[1].data, "raft").rglob("*") if path.is_file())
+        return any(b"replicas." in path.read_bytes() for path in files)
+
+    assert not is_stored()
+    assert a.reassign({"t": a.replicas("t")}) == {0}
+    eventually(is_stored)
+
+
+def check_subcommands_obey_kafka_acls(node):
+    Resp(node.control).call("GOMSG", "acl", "add", "root", "all", "cluster")
+    for words in "transfer-leader 0 1", "cancel-moves", "rebalance", "throttle-moves 1MiB":
+        (reply,) = Resp(node.ports["resp"]).pipeline([("GOMSG", "cluster", *words.split())])
+        assert "NOPERM" in str(reply), (words, reply)
+
+
 def shared_topics_keep_the_cluster_factor_and_locators_place_queues():
     with KafkaCluster(3, "--kafka.topic_placement=shared") as c:
         a = Admin(c)
@@ -240,6 +257,8 @@ def shared_topics_keep_the_cluster_factor_and_locators_place_queues():
         assert {len(x) for x in a.replicas("t")} == {3} and sorted(a.leaders("t")) == [1, 1, 2, 2, 3, 3]
         assert len(partitions(a.nodes[1])) == PARTITIONS
         check_locators(a.nodes[2])
+        check_unchanged_plan_is_stored(a)
+        check_subcommands_obey_kafka_acls(a.nodes[1])
 
 
 def busy_partitions_get_different_leaders():
