@@ -58,6 +58,7 @@ Test(data, a_topic_that_asks_for_more_in_sync_replicas_gets_them)
 Test(data, a_member_whose_addition_got_no_answer_is_none_of_those_a_topic_asks_for)
 {
     struct log *l;
+    int64_t upto;
 
     sim_init(&s, 3, 1);
     sim_begin(&s, 3);
@@ -66,7 +67,8 @@ Test(data, a_member_whose_addition_got_no_answer_is_none_of_those_a_topic_asks_f
     l = open_topic(1, "t", 0);
     sim_isolate(&s, 3, true);
     append(l, 1, 10);
-    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2));
+    cr_assert_eq(sim_set(&s, 1, "k", "v", &upto), 0); /* commits once the leader knows of the removal */
+    cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2 && log_hw(partition_main_log(sim_partition(&s, 1, 0))) == upto));
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
     sim_isolate(&s, 3, false);
     cr_assert(SIM_WAIT(sim_has_proposed(&s, 3)));
