@@ -9,7 +9,7 @@ import threading
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node import Node, PATIENCE, SHORT, eventually
+from node import Node, SHORT, eventually
 from runner import run_tests
 from wire import Resp, RespError
 
@@ -285,7 +285,7 @@ def very_many_keys_cost_in_proportion():
         waiter.call("WATCH", *keys)
         pusher.call("SET", "k99999", 1)
         assert waiter.pipeline([("MULTI",), ("PING",), ("EXEC",)])[2] is None
-        assert time.monotonic() - begun < 20 * PATIENCE, time.monotonic() - begun
+        assert time.monotonic() - begun < 20, time.monotonic() - begun
 
 
 def a_transaction_that_fails_to_queue_runs_nothing():
