@@ -211,6 +211,8 @@ http:
   listen: ["127.0.0.1:15672"]
   # Advertised HTTP address; empty: the listen address. Cluster only
   advertise: ''
+  # Listen address that serves only the /metrics paths, such as :15692
+  metrics_listen: []
   # Maximum number of queues, topic partitions, consumer groups and group offsets (each) with their
   # own series in /metrics; 0: none. Reloadable
   metrics_objects: 0

@@ -247,11 +247,12 @@ static void check_twice(struct check *c)
     const struct config_list *lists[] = {&c->cfg->resp_listen, &c->cfg->kafka_listen, &c->cfg->amqp_listen,
                                          &c->cfg->http_listen, &c->cfg->cluster_listen, &c->cfg->resp_tls_listen,
                                          &c->cfg->resp_forward_listen, &c->cfg->resp_forward_tls_listen,
-                                         &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen};
+                                         &c->cfg->kafka_tls_listen, &c->cfg->amqp_tls_listen, &c->cfg->http_tls_listen,
+                                         &c->cfg->http_metrics_listen};
     static const char *const names[] = {"resp.listen", "kafka.listen", "amqp.listen", "http.listen",
                                         "cluster.listen", "resp.tls_listen", "resp.forward_listen", "resp.forward_tls_listen",
                                         "kafka.tls_listen", "amqp.tls_listen",
-                                        "http.tls_listen"};
+                                        "http.tls_listen", "http.metrics_listen"};
     char where[4200];
 
     for (unsigned a = 0; a < ARRAY_LEN(lists); a++) {
