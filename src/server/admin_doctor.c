@@ -16,6 +16,7 @@
 #include "cluster/topology/placement.h"
 #include "cluster/topology/reassignment.h"
 #include "server/admin/admin.h"
+#include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
 #include "server/internal.h"
 #include "server/common/system_limits.h"
@@ -457,6 +458,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     check_settings(s, out);
+    doctor_check_no_effect(s, out);
     check_key_layout(s, out);
     return out;
 }

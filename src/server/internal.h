@@ -20,6 +20,7 @@ struct server_internal {
     struct cleaner *cleaner;
     struct relays *relays;
     struct server_policies *policies;
+    struct no_effect_watch *no_effect; /* owned */
     struct server_audit *audit; /* NULL: off */
     struct server_events *events; /* NULL until the node is ready */
     uint64_t recovery_us;

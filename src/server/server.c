@@ -47,6 +47,7 @@
 #include "server/added_partitions.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
+#include "server/no_effect_settings.h"
 #include "server/split/split.h"
 #include "server/topology_events_push.h"
 #include "server/out_of_range_db_warning.h"
@@ -367,8 +368,10 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
                    __atomic_load_n(&s->recovered, __ATOMIC_RELAXED), partitions_count(s->partitions), MIB(used), MIB(s->internal->memory_there));
         _exit(EXIT_FAILURE); /* as if killed now, which costs nothing that was acknowledged */
     }
-    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
         budgets_update(s);
+        no_effect_watch_poll(s->internal->no_effect);
+    }
     if (is_short == s->internal->told_memory)
         return;
     s->internal->told_memory = is_short;
@@ -1102,6 +1105,7 @@ static void stop(struct server *s)
     if (s->workers != NULL) /* the last changes may have begun jobs, which use the fronts */
         bg_await(s->workers);
     server_policies_free(s->internal->policies);
+    no_effect_watch_free(s->internal->no_effect);
     sentinel_listeners_free(s);
     server_events_free(s);
     server_audit_stop(s);
@@ -1172,6 +1176,7 @@ int server_run(struct config *config, const struct definitions *definitions, con
               build_version);
     limits_check(config, warn_of_limit, NULL);
     internal.policies = server_policies_new(&s);
+    internal.no_effect = no_effect_watch_new(&s);
     err = start(&s);
     if (err == 0)
         err = serve(&s, signals, file, argc, argv);

@@ -10,6 +10,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/no_effect.h"
 #include "cluster/topology/topology.h"
 #include "config/config.h"
 #include "kv/number.h"
@@ -609,24 +610,27 @@ static const char *set_loglevel(struct exec *x, struct slice value, bool apply)
 /* ---- the table ---- */
 
 static const struct parameter parameters[] = {
-#define LIVE(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, false, false},
-#define KEPT(name, old, get, set) {name, old, get, set, NULL, NULL, IMMUTABLE, true, false},
-#define HIDDEN(name, get, set) {name, NULL, get, set, NULL, NULL, IMMUTABLE, false, true},
-#define FIXED(name, old, value, why) {name, old, NULL, NULL, value, NULL, why, false, false},
+#define LIVE(name, old, get, set) {name, old, get, set, .why = IMMUTABLE},
+#define KEPT(name, old, get, set) {name, old, get, set, .why = IMMUTABLE, .kept = true},
+#define HIDDEN(name, get, set) {name, NULL, get, set, .why = IMMUTABLE, .hidden = true},
+#define FIXED(name, old, text, reason) {name, old, .value = (text), .why = (reason)},
 #define ONCE(name, value, why) FIXED(name, NULL, value, IMMUTABLE ": " why)
-#define TAKEN(name, old, values, value, why) {name, old, NULL, NULL, value, values, why, false, false},
+#define TUNING(name, old, values, value, why) {name, old, NULL, NULL, value, values, why, .warns = false},
+#define IGNORED(name, old, values, value, why) {name, old, NULL, NULL, value, values, why, .warns = true},
 #include "protocols/resp/admin/config_parameters.def"
 #undef LIVE
 #undef KEPT
 #undef HIDDEN
 #undef FIXED
 #undef ONCE
-#undef TAKEN
+#undef TUNING
+#undef IGNORED
 };
 
-/* The values that clients set for TAKEN parameters. */
+/* The values that clients set for TUNING and IGNORED parameters. */
 struct parameters {
     struct mutex mutex;
+    uint64_t version; /* atomic */
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
     char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
 };
@@ -678,9 +682,14 @@ static void stored_text(struct exec *x, const struct parameter *p, char *text, s
     mutex_unlock(&all->mutex);
 }
 
+static bool is_disabled_by_cache_mode(const struct resp_front *f, const struct parameter *p)
+{
+    return strcmp(p->name, "appendonly") == 0 && partitions_in_cache_mode(f->o.partitions);
+}
+
 void parameter_text(struct exec *x, const struct parameter *p, char *text, size_t size)
 {
-    if (strcmp(p->name, "appendonly") == 0 && partitions_in_cache_mode(x->w->front->o.partitions))
+    if (is_disabled_by_cache_mode(x->w->front, p))
         snprintf(text, size, "no");
     else
         stored_text(x, p, text, size);
@@ -700,7 +709,7 @@ static bool is_one_of(struct slice value, const char *words)
     return false;
 }
 
-/* Validates a TAKEN parameter's value as Redis would. */
+/* Validates the value of a parameter without effect as Redis would. */
 static const char *check_taken(const struct parameter *p, struct slice value)
 {
     uint64_t bytes;
@@ -731,6 +740,7 @@ static const char *set_taken(struct exec *x, const struct parameter *p, struct s
     mutex_lock(&all->mutex);
     mem_free(*at);
     *at = mem_strdup_slice(value);
+    __atomic_add_fetch(&all->version, 1, __ATOMIC_RELAXED);
     mutex_unlock(&all->mutex);
     return NULL;
 }
@@ -745,6 +755,38 @@ const char *parameter_set(struct exec *x, const struct parameter *p, struct slic
         return set_taken(x, p, value, apply);
     parameter_text(x, p, text, sizeof(text));
     return slice_eq(value, slice_str(text)) ? NULL : p->why;
+}
+
+/* ---- parameters without effect ---- */
+
+static bool is_default(const struct resp_front *f, const struct parameter *p, struct slice value)
+{
+    uint64_t bytes, default_bytes;
+
+    if (number_parse_memory(value, &bytes) && number_parse_memory(slice_str(p->value), &default_bytes))
+        return bytes == default_bytes;
+    return slice_ieq(value, is_disabled_by_cache_mode(f, p) ? "no" : p->value);
+}
+
+void parameters_find_no_effect(struct resp_front *f, struct no_effect_report *r)
+{
+    struct parameters *all = f->parameters;
+
+    mutex_lock(&all->mutex);
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
+        const struct parameter *p = &parameters[i];
+        struct no_effect setting = {
+            .name = slice_str(p->name), .kind = "this node", .reason = p->why, .tuning = !p->warns};
+
+        if (all->taken[i] != NULL && !is_default(f, p, slice_str(all->taken[i])))
+            no_effect_add(r, &setting);
+    }
+    mutex_unlock(&all->mutex);
+}
+
+uint64_t parameters_version(const struct resp_front *f)
+{
+    return __atomic_load_n(&f->parameters->version, __ATOMIC_RELAXED);
 }
 
 /* ---- resp.parameters ---- */

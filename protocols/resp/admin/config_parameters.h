@@ -8,14 +8,16 @@
 enum { PARAMETER_TEXT_MAX = 4200 };
 
 struct exec;
+struct no_effect_report;
 struct parameters;
+struct resp_front;
 
 struct parameter {
     const char *name, *old;
     void (*get)(struct exec *x, char *text, size_t size);               /* NULL: `value` */
     const char *(*set)(struct exec *x, struct slice value, bool apply); /* as parameter_set; or NULL */
     const char *value, *values, *why;
-    bool kept, hidden; /* config_parameters.def */
+    bool kept, hidden, warns; /* config_parameters.def */
 };
 
 struct parameters *parameters_new(void);
@@ -31,6 +33,11 @@ bool parameters_is_password(struct exec *x, struct slice value);
 /* Appends the NUL-terminated value of resp.parameters: all parameters that differ from their defaults.
  * Returns false after writing an error. */
 bool parameters_put_changed(struct exec *x, struct buf *out);
+
+/* Adds the parameters that were changed and do nothing. Any thread. */
+void parameters_find_no_effect(struct resp_front *f, struct no_effect_report *r);
+/* Grows whenever such a parameter is set. Any thread. */
+uint64_t parameters_version(const struct resp_front *f);
 
 #define KEEPALIVE_DEFAULT_S 300 /* Redis' default of tcp-keepalive */
 /* Sends TCP keepalive probes after this many idle seconds; 0 disables them. */
