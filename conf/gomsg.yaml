@@ -55,12 +55,12 @@ resp:
   sentinel_masters: ["mymaster"]
   # Require the same authentication for discovery on the Sentinel ports as on the Redis port
   sentinel_require_auth: false
-  # Maximum number of Redis connections; further clients get an error and are disconnected
+  # Maximum number of Redis connections; further clients get an error and are disconnected. Reloadable
   max_connections: 10000
   # Maximum size of a string that a client sends. Reloadable, the same on all nodes
   max_bulk_bytes: 512MiB
   # Maximum number of arguments per command. Reloadable
-  max_arguments: 1048576
+  max_arguments: 16777216
   # Output buffer limit at which a client that has stopped reading is disconnected; a client that
   # keeps reading can receive replies of any size
   output_max_bytes: 64MiB

@@ -192,7 +192,7 @@ static void write_invalidation(struct session *s, struct slice keys, bool forwar
 {
     struct reply r;
 
-    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !conn_may_push(s->c))
+    if ((s->proto < 3 && !(forwarded && session_is_subscribed(s))) || !session_may_push(s))
         return;
     r = session_reply(s);
     if (s->proto >= 3) {
@@ -237,7 +237,7 @@ static void send_broken(struct session *s)
     if (s->track == NULL)
         return;
     s->track->broken = true;
-    if (s->proto < 3 || !conn_may_push(s->c))
+    if (s->proto < 3 || !session_may_push(s))
         return;
     r = session_reply(s);
     reply_push(&r, 2);

@@ -158,6 +158,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->ctl_ops.tick = NULL;
     if (options->config != NULL)
         f->ops.output_hard_max = (size_t)options->config->resp_output_max_bytes;
+    buffer_limits_init(f);
     f->sentinel_ops = f->ops;
     f->sentinel_ops.foresee = NULL;
     io_timer_init(&f->memory_timer, memory_tick);

@@ -193,6 +193,8 @@ void cmd_config_resetstat(struct exec *x)
 
     partitions_freeing(f->o.partitions, &freeing, &freed);
     set_base(f, BASE_FREED, freed);
+    __atomic_store_n(&f->query_limit_closes, 0, __ATOMIC_RELAXED);
+    __atomic_store_n(&f->output_limit_closes, 0, __ATOMIC_RELAXED);
     set_base(f, BASE_SCRIPTS, scripts_totals(f->scripts).evicted);
     set_base(f, BASE_COMMANDS, SUM(f, commands));
     set_base(f, BASE_CONNECTIONS, SUM(f, connections_total));
@@ -313,7 +315,7 @@ static void section_clients(struct exec *x, const struct keyspace *ks, struct bu
 
     tracking_totals(f, &tracking);
     field(b, "connected_clients", SUM(f, connections_now));
-    field(b, "maxclients", f->o.config != NULL ? (uint64_t)f->o.config->resp_max_connections : 0);
+    field(b, "maxclients", f->o.config != NULL ? (uint64_t)CONFIG_GET(f->o.config, resp_max_connections) : 0);
     field(b, "blocked_clients", SUM(f, blocked_now));
     field(b, "tracking_clients", tracking.clients);
     field(b, "pubsub_clients", pubsub_client_count(f));
@@ -517,6 +519,8 @@ static void section_stats(struct exec *x, const struct keyspace *ks, struct buf 
     field(b, "tracking_total_items", tracking.items);
     field(b, "tracking_total_prefixes", tracking.prefixes);
     field(b, "total_error_replies", since_reset(f, BASE_ERRORS, SUM(f, error_replies)));
+    field(b, "client_query_buffer_limit_disconnections", __atomic_load_n(&f->query_limit_closes, __ATOMIC_RELAXED));
+    field(b, "client_output_buffer_limit_disconnections", __atomic_load_n(&f->output_limit_closes, __ATOMIC_RELAXED));
     field(b, "acl_access_denied_auth", acl_log_denied(f->acl_log, ACL_NO_LOGIN));
     field(b, "acl_access_denied_cmd", acl_log_denied(f->acl_log, ACL_NO_COMMAND));
     field(b, "acl_access_denied_key", acl_log_denied(f->acl_log, ACL_NO_KEY));

@@ -15,7 +15,7 @@ libresp_a_SOURCES = \
 	%D%/scripting/nested_loop.c \
 	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \
-	%D%/blocked.h \
+	%D%/blocked.h %D%/buffer_limits.c %D%/buffer_limits.h \
 	%D%/scripting/script_watchdog.c %D%/scripting/script_watchdog.h %D%/scripting/busy_script.c \
 	%D%/scripting/busy_script.h \
 	%D%/topology_propose.c \

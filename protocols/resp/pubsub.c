@@ -200,7 +200,7 @@ static void write_message(struct session *s, const struct topic *t, const struct
 {
     struct reply r;
 
-    if (!conn_may_push(s->c))
+    if (!session_may_push(s))
         return;
     r = session_reply(s);
     reply_push(&r, t->kind == PUBSUB_PATTERN ? 4 : 3);

@@ -27,7 +27,7 @@ enum {
     REQUEST_FAST_ARGS = 512, /* of one batch together */
     REQUEST_FAST_ARGC = 64,  /* of one command on the fast path */
     REQUEST_INLINE_MAX = 64 * 1024,
-    REQUEST_ARGS_MAX = 1024 * 1024, /* default of limits.args_max */
+    REQUEST_ARGS_MAX = 16 * 1024 * 1024, /* default of limits.args_max */
     REQUEST_UNAUTH_ARGC_MAX = 10,
     REQUEST_UNAUTH_BULK_MAX = 16384,
 };

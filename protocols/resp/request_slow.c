@@ -11,11 +11,14 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/memory_budget.h"
 #include "protocols/resp/request_parser.h"
 
 enum {
     READER_KEEP = 1024 * 1024, /* a reader whose buffer grew beyond is thrown away */
     IN_PLACE = 64 * 1024,
+    UNCLAIMED_ARGS_MAX = 1024 * 1024,
+    ARG_OVERHEAD_BYTES = 64, /* its slice, and the arrays that a handler builds from it */
 };
 
 static void *arg_string(const redisReadTask *task, char *text, size_t len)
@@ -232,6 +235,10 @@ int request_parse_slow(struct request_parser *p, struct request_scan *scan,
         return err;
     }
     CHECK(scan->at <= UINT32_MAX);
+    if (scan->argc > UNCLAIMED_ARGS_MAX && !budget_claim((uint64_t)scan->argc * ARG_OVERHEAD_BYTES)) {
+        *scan = (struct request_scan){0};
+        return refuse(p, "not enough memory for so many arguments");
+    }
     ret->size = (uint32_t)scan->at;
     p->argc = 0;
     if (scan->argc > 0) {

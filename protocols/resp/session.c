@@ -116,7 +116,8 @@ static void session_closed(struct conn *c, int reason)
     struct session *s = c->session;
     struct resp_worker *w = s->w;
 
-    (void)reason;
+    if (reason == ERR_TOO_LARGE || reason == ERR_LIMIT)
+        __atomic_add_fetch(reason == ERR_LIMIT ? &w->front->output_limit_closes : &w->front->query_limit_closes, 1, __ATOMIC_RELAXED);
     count_traffic(s);
     partition_park_cancel(&s->park);
     pause_forget(s);
@@ -176,6 +177,7 @@ static void session_tick(struct conn *c, uint64_t now_us)
     int64_t timeout_ms = cfg == NULL ? 0 : CONFIG_GET(cfg, resp_idle_timeout_ms);
 
     count_traffic(s);
+    session_check_output(s);
     if (!sentinel_is_public(s) || s->authenticated || s->login.pending != NULL)
         login_tick(&s->login, now_us);
     if (s->login.expires_ms != 0 && worker_wall_ms(c->worker) >= s->login.expires_ms)
@@ -260,6 +262,8 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
             }
             break;
         }
+        if (GM_UNLIKELY(s->in_multi) && !session_check_query(s, 0))
+            break;
         if (GM_LIKELY(s->scan.at == 0 && s->authenticated))
             n = request_parse_fast(w->parser, data + at, len - at, w->batch);
         if (GM_LIKELY(n > 0)) {
@@ -282,6 +286,8 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
         if (at == 0 && c->bytes_in == len && conn_refuse_wrong_protocol(c, data, len))
             return (ssize_t)len;
         err = request_parse_slow(w->parser, &s->scan, &limits, data + at, len - at, &q);
+        if ((err == ERR_MORE || err > 0) && !session_check_query(s, err > 0 ? q.size : len - at))
+            break;
         if (err == ERR_MORE) {
             if (s->scan.wanted > len - at)
                 conn_want_input(c, s->scan.wanted);
@@ -354,6 +360,8 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     w->current = NULL;
     if (GM_UNLIKELY(w->hold != NULL))
         hold_arm(w);
+    if (GM_UNLIKELY(__atomic_load_n(&w->front->limits.output_was_set, __ATOMIC_RELAXED)))
+        session_check_output(s);
     return n;
 }
 

@@ -21,6 +21,7 @@
 #include "log/hold_replies_until_commit.h"
 #include "metrics/metrics.h"
 #include "partition/partition.h"
+#include "protocols/resp/buffer_limits.h"
 #include "protocols/resp/command.h"
 #include "protocols/resp/info.h"
 #include "protocols/resp/admin/maxmemory.h"
@@ -120,6 +121,7 @@ struct session {
     uint16_t listening_port; /* what a follower said by REPLCONF */
     uint8_t rdb;          /* RDB_…: what REPLCONF asked for, as a file from SYNC */
     uint8_t debug;        /* enum debug_mode: how its next EVAL runs (debugger.h) */
+    uint64_t over_soft_limit_us; /* since when its output exceeds the soft limit; 0: it does not */
     struct login login;
 };
 
@@ -195,6 +197,8 @@ struct resp_front {
     struct parameters *parameters;     /* owned */
     struct kv_forms own_forms;         /* o.forms of tests */
     uint32_t own_heeded;               /* the same of o.heeded */
+    struct buffer_limits limits;
+    uint64_t query_limit_closes, output_limit_closes; /* atomic */
     uint32_t keepalive_s;              /* atomic; tcp-keepalive */
     uint32_t notify;                   /* atomic; notify-keyspace-events: NOTIFY_… */
     uint64_t look_ns;                  /* atomic; what took so long is looked at: 0 while somebody monitors or tracks, else slow_us */

@@ -121,6 +121,7 @@ struct conn_impl {
     uint8_t peer_addr[16];
     struct conn_origin *origin; /* owned; NULL unless another node relays the client */
     const struct listener_options *after_proxy_header; /* borrowed; NULL unless that header is pending */
+    size_t hard_max; /* conn_set_output_hard_max */
 };
 
 static inline struct conn_impl *conn_impl(const struct conn *c)

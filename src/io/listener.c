@@ -23,6 +23,7 @@
 #include "base/mem.h"
 #include "io/internal.h"
 #include "io/connection_limit.h"
+#include "io/runtime_limits.h"
 
 enum { ACCEPTS_A_TURN = 64, BACKLOG = 4096, EMFILE_PAUSE_MS = 100, PEER_SOCKETS_MIN = 8 };
 
@@ -180,9 +181,9 @@ static bool refuse_surplus(struct listener *l, int fd)
     enum conn_protocol protocol = l->options.ops->protocol;
     uint32_t surplus = protocol == CONN_AMQP ? LISTENER_SURPLUS_MAX : 0;
 
-    if (l->options.max_connections != 0 &&
-        atomic_load_explicit(&l->connections, memory_order_relaxed) >= l->options.max_connections + surplus)
-        refuse(l, fd, "the listener's connection limit is reached", l->options.max_connections);
+    if (listener_slots(l) != 0 &&
+        atomic_load_explicit(&l->connections, memory_order_relaxed) >= listener_slots(l) + surplus)
+        refuse(l, fd, "the listener's connection limit is reached", listener_slots(l));
     else if (listener_lacks_descriptors(l))
         refuse(l, fd, "the remaining file descriptors are reserved for files", ws->sockets_max);
     else
@@ -520,7 +521,12 @@ bool listener_is_full(const struct listener *l)
 
 uint32_t listener_slots(const struct listener *l)
 {
-    return l->options.max_connections;
+    return __atomic_load_n(&l->options.max_connections, __ATOMIC_RELAXED);
+}
+
+void listener_set_max_connections(struct listener *l, uint32_t max)
+{
+    __atomic_store_n(&l->options.max_connections, max, __ATOMIC_RELAXED);
 }
 
 uint32_t listener_slots_used(const struct listener *l)

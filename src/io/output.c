@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/internal.h"
+#include "io/runtime_limits.h"
 
 enum {
     IOV_MAX_ONCE = 64,
@@ -156,7 +157,12 @@ size_t output_hard_max(const struct conn_impl *c)
 {
     size_t hard = c->pub.ops->output_hard_max != 0 ? c->pub.ops->output_hard_max : HARD_DEFAULT;
 
-    return MAX_OF(hard, soft_max(c));
+    return MAX_OF(c->hard_max != 0 ? c->hard_max : hard, soft_max(c));
+}
+
+void conn_set_output_hard_max(struct conn *c, size_t bytes)
+{
+    conn_impl(c)->hard_max = bytes;
 }
 
 static void close_unread(struct conn_impl *c)
@@ -175,6 +181,17 @@ static uint64_t on_its_way(const struct conn_impl *c)
     const struct seg *next = c->head->next;
 
     return seg_len(c->head) - c->head->off + (next != NULL && next->kind == SEG_FILE ? next->len : 0);
+}
+
+size_t conn_output_in_memory(struct conn *conn)
+{
+    const struct seg *s = conn_impl(conn)->head;
+    size_t bytes = conn_output_pending(conn);
+
+    for (unsigned i = 0; i < 2 && s != NULL; i++, s = s->next)
+        if (s->kind == SEG_FILE)
+            bytes -= seg_len(s) - s->off;
+    return bytes;
 }
 
 bool conn_may_push(struct conn *conn)

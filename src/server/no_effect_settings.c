@@ -73,9 +73,10 @@ void no_effect_watch_free(struct no_effect_watch *watch)
 
 static void add_row(json_t *out, bool warns, const struct buf *finding)
 {
-    json_array_append_new(out, json_pack("{s:s, s:s, s:o, s:s}", "check", "no effect", "level",
-                                         warns ? "warn" : "ok", "finding", admin_json_slice(buf_slice(finding)),
-                                         "advice", warns ? "check that nothing relies on it, and remove it" : ""));
+    json_array_append_new(out,
+                          json_pack("{s:s, s:s, s:o, s:s}", "check", "no effect", "level",
+                                    warns ? "warn" : "ok", "finding", admin_json_slice(buf_slice(finding)),
+                                    "advice", warns ? "check that nothing relies on it, and remove it" : ""));
 }
 
 void doctor_check_no_effect(struct server *s, json_t *out)

@@ -34,7 +34,8 @@ static int open_address(struct sentinel_listeners *sl, const char *address, bool
     struct listener_options options = {.address = address,
                                        .ops = sentinel_conn_ops(s->resp),
                                        .arg = s->resp,
-                                       .max_connections = (uint32_t)s->config->resp_max_connections,
+                                       .max_connections =
+                                           (uint32_t)CONFIG_GET(s->config, resp_max_connections),
                                        .refuse = resp_refuse_text,
                                        .tls = tls ? s->tls : NULL};
     struct listener *l;

@@ -35,6 +35,7 @@
 #include "cluster/topology/slot_map.h"
 #include "config/seeds.h"
 #include "io/proxy_accept.h"
+#include "io/runtime_limits.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 #include "protocols/amqp/amqp.h"
@@ -231,7 +232,7 @@ static int open_resp(struct server *s)
     if (err < 0)
         return err;
     err = open_listeners(s, "resp", &s->config->resp_listen, &s->config->resp_tls_listen, resp_front_ops(s->resp), s->resp,
-                         (uint32_t)s->config->resp_max_connections, resp_refuse_text);
+                         (uint32_t)CONFIG_GET(s->config, resp_max_connections), resp_refuse_text);
     if (err == 0 && s->config->resp_listen.count > 0)
         resp_front_set_port(s->resp, false, listener_port(s->listeners[1].listener));
     if (err == 0 && s->config->resp_tls_listen.count > 0)
@@ -243,7 +244,7 @@ static int open_forwarding(struct server *s)
 {
     s->internal->forward = forward_new(s->resp, s->bus);
     return open_listeners(s, "forward", &s->config->resp_forward_listen, &s->config->resp_forward_tls_listen, &forward_listener_ops,
-                          s->internal->forward, (uint32_t)s->config->resp_max_connections, resp_refuse_text);
+                          s->internal->forward, (uint32_t)CONFIG_GET(s->config, resp_max_connections), resp_refuse_text);
 }
 
 static void elect(void *arg, uint32_t partition, bool unclean)
@@ -770,6 +771,16 @@ static int open_fronts(struct server *s)
     return err;
 }
 
+static void set_resp_max_connections(struct server *s)
+{
+    for (unsigned i = 0; i < __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE); i++) {
+        const char *protocol = s->listeners[i].protocol;
+
+        if (strcmp(protocol, "resp") == 0 || strcmp(protocol, "forward") == 0 || strcmp(protocol, "sentinel") == 0)
+            listener_set_max_connections(s->listeners[i].listener, (uint32_t)CONFIG_GET(s->config, resp_max_connections));
+    }
+}
+
 /* What of the options was copied when its owner was made, anew: by whatever way one was changed (config_on_change). All else reads the option when it needs it. */
 static void apply_config(void *arg)
 {
@@ -789,6 +800,7 @@ static void apply_config(void *arg)
         set_outbox_limits(s);
     if (s->partitions != NULL)
         partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
+    set_resp_max_connections(s);
     hidden_databases_warn(s);
     layout_refresh(s);
     server_set_logins(s);

@@ -210,6 +210,8 @@ def info_is_not_logged(node):
 ROWS = {
     "log.scrub_interval": ("100ms", lambda n: scrubs(n, 1)),
     "resp.max_bulk_bytes": ("16KiB", lambda n: resp_refuses(n, "SET", "k", "x" * 20000)),
+    # resp/parameters_test.py looks for the effect.
+    "resp.max_connections": ("900", lambda n: b"maxclients:900" in Resp(n.ports["resp"]).call("INFO", "clients")),
     "resp.max_arguments": ("64", lambda n: resp_refuses(n, "DEL", *["k%d" % i for i in range(70)])),
     "resp.idle_timeout": ("500ms", idle_client_is_closed),
     # No script runs here that could be too long: what is told of it follows.

@@ -140,12 +140,34 @@ GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
 GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
 GET_OPTION(get_maxmemory, kv_maxmemory, 1)
 
-/* One hard output limit applies to all client classes. There is no soft limit. */
 static void get_output_limit(struct exec *x, char *text, size_t size)
 {
-    long long max = config_of(x) == NULL ? 0 : (long long)config_of(x)->resp_output_max_bytes;
+    buffer_limits_format_output(x->w->front, text, size);
+}
 
-    snprintf(text, size, "normal %lld 0 0 slave %lld 0 0 pubsub %lld 0 0", max, max, max);
+static const char *set_output_limit(struct exec *x, struct slice value, bool apply)
+{
+    return buffer_limits_set_output(x->w->front, value, apply);
+}
+
+static void get_query_limit(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%llu",
+             (unsigned long long)__atomic_load_n(&x->w->front->limits.query_bytes, __ATOMIC_RELAXED));
+}
+
+static const char *set_query_limit(struct exec *x, struct slice value, bool apply)
+{
+    uint64_t v;
+
+    if (!number_parse_memory(value, &v))
+        return NOT_MEMORY;
+    /* Older releases saved any value in resp.parameters, which must not prevent a start. */
+    if (v < QUERY_BUFFER_MIN)
+        return x->s == NULL ? NULL : "argument must be between 1048576 and 9223372036854775807 inclusive";
+    if (apply)
+        __atomic_store_n(&x->w->front->limits.query_bytes, v, __ATOMIC_RELAXED);
+    return NULL;
 }
 
 static void get_appendfsync(struct exec *x, char *text, size_t size)
@@ -236,7 +258,7 @@ static const char *set_clients_memory(struct exec *x, struct slice value, bool a
         return "argument must be a memory or percent value";
     if (percent && v > 100)
         return "percentage argument must be less or equal to 100";
-    return v == 0 ? NULL : "each client's output is limited separately: resp.output_max_bytes";
+    return v == 0 ? NULL : "each client's output is limited separately: client-output-buffer-limit";
 }
 
 /* protected-mode is "no" if remote clients are admitted without a password. */
@@ -545,9 +567,9 @@ static const char *set_bulk_max(struct exec *x, struct slice value, bool apply)
     return apply ? set_option(x, "resp.max_bulk_bytes", text) : NULL;
 }
 
-/* Sets a duration option. `unit` is "s" or "ms". */
-static const char *set_duration(struct exec *x, const char *option, struct slice value, const char *unit,
-                                int64_t min, int64_t max, bool apply)
+/* Sets a numeric option. `unit` is "s", "ms" or empty. */
+static const char *set_number(struct exec *x, const char *option, struct slice value, const char *unit,
+                              int64_t min, int64_t max, bool apply)
 {
     char text[32];
     int64_t v;
@@ -561,12 +583,17 @@ static const char *set_duration(struct exec *x, const char *option, struct slice
 
 static const char *set_timeout(struct exec *x, struct slice value, bool apply)
 {
-    return set_duration(x, "resp.idle_timeout", value, "s", 0, 31536000, apply);
+    return set_number(x, "resp.idle_timeout", value, "s", 0, 31536000, apply);
+}
+
+static const char *set_max_clients(struct exec *x, struct slice value, bool apply)
+{
+    return set_number(x, "resp.max_connections", value, "", 1, 1000000, apply);
 }
 
 static const char *set_busy(struct exec *x, struct slice value, bool apply)
 {
-    return set_duration(x, "resp.busy_reply_threshold", value, "ms", 1, 3600000, apply);
+    return set_number(x, "resp.busy_reply_threshold", value, "ms", 1, 3600000, apply);
 }
 
 static const char *set_appendfsync(struct exec *x, struct slice value, bool apply)
@@ -630,7 +657,7 @@ static const struct parameter parameters[] = {
 /* The values that clients set for TUNING and IGNORED parameters. */
 struct parameters {
     struct mutex mutex;
-    uint64_t version; /* atomic */
+    uint64_t version;                   /* atomic */
     char *taken[ARRAY_LEN(parameters)]; /* owned; NULL: as in the table */
     char *first[ARRAY_LEN(parameters)]; /* owned: the defaults of those in resp.parameters; NULL for others */
 };
@@ -740,12 +767,11 @@ static const char *set_taken(struct exec *x, const struct parameter *p, struct s
     mutex_lock(&all->mutex);
     mem_free(*at);
     *at = mem_strdup_slice(value);
-    __atomic_add_fetch(&all->version, 1, __ATOMIC_RELAXED);
     mutex_unlock(&all->mutex);
     return NULL;
 }
 
-const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply)
+static const char *set_by_kind(struct exec *x, const struct parameter *p, struct slice value, bool apply)
 {
     char text[PARAMETER_TEXT_MAX];
 
@@ -755,6 +781,14 @@ const char *parameter_set(struct exec *x, const struct parameter *p, struct slic
         return set_taken(x, p, value, apply);
     parameter_text(x, p, text, sizeof(text));
     return slice_eq(value, slice_str(text)) ? NULL : p->why;
+}
+
+const char *parameter_set(struct exec *x, const struct parameter *p, struct slice value, bool apply)
+{
+    const char *wrong = set_by_kind(x, p, value, apply);
+
+    __atomic_add_fetch(&x->w->front->parameters->version, apply, __ATOMIC_RELEASE);
+    return wrong;
 }
 
 /* ---- parameters without effect ---- */
@@ -782,11 +816,15 @@ void parameters_find_no_effect(struct resp_front *f, struct no_effect_report *r)
             no_effect_add(r, &setting);
     }
     mutex_unlock(&all->mutex);
+    if (__atomic_load_n(&f->limits.query_bytes, __ATOMIC_RELAXED) > f->ops.input_max)
+        no_effect_add(r, &(struct no_effect){.name = SLICE_LIT("client-query-buffer-limit"),
+                                             .kind = "this node",
+                                             .reason = "a request is limited to 1088 MiB"});
 }
 
 uint64_t parameters_version(const struct resp_front *f)
 {
-    return __atomic_load_n(&f->parameters->version, __ATOMIC_RELAXED);
+    return __atomic_load_n(&f->parameters->version, __ATOMIC_ACQUIRE);
 }
 
 /* ---- resp.parameters ---- */
@@ -806,7 +844,7 @@ static const char *apply_pair(struct exec *x, const char *pair, size_t len)
         len--;
     if (p == NULL)
         return "there is no such parameter";
-    if (p->kept)
+    if (p->kept && p->set != set_max_clients) /* older releases accepted maxclients here */
         return "it is an option under another name, or kept with the users";
     return parameter_set(x, p, slice_of(pair + from, len - from), true);
 }

@@ -36,7 +36,7 @@ bool parameters_put_changed(struct exec *x, struct buf *out);
 
 /* Adds the parameters that were changed and do nothing. Any thread. */
 void parameters_find_no_effect(struct resp_front *f, struct no_effect_report *r);
-/* Grows whenever such a parameter is set. Any thread. */
+/* Grows whenever a parameter is set. Any thread. */
 uint64_t parameters_version(const struct resp_front *f);
 
 #define KEEPALIVE_DEFAULT_S 300 /* Redis' default of tcp-keepalive */

@@ -161,7 +161,7 @@ static void visit(struct conn *c, void *arg)
 
     if (s == NULL || s->proto < 3 || s->follower != NULL || s->sync != NULL)
         return;
-    if ((s->relaxed || (s->maintenance && !session_is_subscribed(s))) && conn_may_push(c))
+    if ((s->relaxed || (s->maintenance && !session_is_subscribed(s))) && session_may_push(s))
         n->write(s, n);
 }
 

@@ -36,7 +36,7 @@ static void deliver(struct worker *worker, struct mail *mail)
     LIST_FOREACH_SAFE (n, &w->monitors) {
         struct session *s = LIST_ENTRY(n, struct session, monitoring);
 
-        if (conn_may_push(s->c))
+        if (session_may_push(s))
             conn_write(s->c, m->line.data, m->line.len);
     }
     line_unref(m);

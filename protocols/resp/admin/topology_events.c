@@ -48,7 +48,7 @@ static void write_to(struct session *s, void *arg)
         conn_close_soon(s->c, ERR_AUTH);
         return;
     }
-    while (reader_left(&messages) > 0 && conn_may_push(s->c)) {
+    while (reader_left(&messages) > 0 && session_may_push(s)) {
         struct reply r = session_reply(s);
 
         (void)reader_lslice(&messages); /* the text has id and type, too */

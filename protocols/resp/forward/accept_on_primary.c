@@ -29,7 +29,7 @@ static bool acquire_slot(struct forward *fw)
 {
     const struct resp_options *o = &fw->front->o;
 
-    if (atomic_fetch_add(&fw->incoming, 1) < (uint64_t)o->config->resp_max_connections &&
+    if (atomic_fetch_add(&fw->incoming, 1) < (uint64_t)CONFIG_GET(o->config, resp_max_connections) &&
         workers_acquire_socket(o->workers))
         return true;
     fw->incoming--;

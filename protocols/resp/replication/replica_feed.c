@@ -339,7 +339,7 @@ static void send_buffered(struct follower *fo)
     if (why != NULL && !conn_closing(fo->s->c)) {
         diag_warn("resp: follower closed", "client=%s reason=\"%s\"", fo->host, why);
         conn_abort(fo->s->c, ERR_CLOSED);
-    } else if (commands.len != 0 && conn_may_push(fo->s->c)) {
+    } else if (commands.len != 0 && session_may_push(fo->s)) {
         conn_write(fo->s->c, commands.data, commands.len);
     }
     buf_fini(&commands);

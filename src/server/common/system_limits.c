@@ -35,9 +35,10 @@ bool limits_lack_inodes(const struct config *config)
 unsigned limits_check(const struct config *config,
                       void (*say)(void *arg, const char *finding, const char *advice), void *arg)
 {
-    uint64_t connections = (uint64_t)((config->resp_listen.count != 0 ? config->resp_max_connections : 0) +
-                                      (config->kafka_listen.count != 0 ? config->kafka_max_connections : 0) +
-                                      (config->amqp_listen.count != 0 ? config->amqp_max_connections : 0));
+    uint64_t connections =
+        (uint64_t)((config->resp_listen.count != 0 ? CONFIG_GET(config, resp_max_connections) : 0) +
+                   (config->kafka_listen.count != 0 ? config->kafka_max_connections : 0) +
+                   (config->amqp_listen.count != 0 ? config->amqp_max_connections : 0));
     uint64_t maps = number_in("/proc/sys/vm/max_map_count"),
              keys = (uint64_t)CONFIG_GET(config, kv_maxmemory);
     uint64_t memory = (uint64_t)CONFIG_GET(config, node_memory_limit);
