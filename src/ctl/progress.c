@@ -37,7 +37,10 @@ static void show(struct progress *p, uint64_t done, uint64_t keys, uint64_t now)
     double share = p->total == 0 ? 0 : (double)MIN_OF(done, p->total) / (double)p->total;
 
     p->next_us = now + (p->terminal ? BAR_US : LINE_US);
-    if (p->terminal)
+    if (p->total == 0 && keys != 0)
+        fprintf(stderr, p->terminal ? "\r%s: %llu keys\033[K" : "%s: %llu keys\n", p->what,
+                (unsigned long long)keys);
+    else if (p->terminal)
         show_bar(p, share, keys, seconds);
     else if (keys != 0)
         fprintf(stderr, "%s: %.0f %%, %llu keys\n", p->what, share * 100, (unsigned long long)keys);

@@ -109,12 +109,41 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
             moving.end(1)
         assert ours.call("DBSIZE") == 200
         ours.call("FLUSHALL")
-        for master, denied in (b, ("-psync", "-sync")), (a, ("-cluster",)):
+        b.pipeline([("ACL", "SETUSER", "default", "-psync", "-sync"), *[("SET", f"old:{i}", i) for i in range(100)]])
+        Move(node, *where, "--once").end(0)
+        assert ours.call("DBSIZE") == a.call("DBSIZE") + b.call("DBSIZE") > a.call("DBSIZE")
+        ours.call("FLUSHALL")
+        for master, denied in (b, ("-ping",)), (a, ("-cluster",)):
             master.call("ACL", "SETUSER", "default", *denied)
             Move(node, *where, "--once").end(1)
             assert ours.call("DBSIZE") == 0
         Move(node, *where, "--once", "--one-master").end(0)
         assert ours.call("DBSIZE") == a.call("DBSIZE") < 200
+
+
+def a_source_without_psync_is_scanned() -> None:
+    with Redis("--rename-command", "PSYNC", "") as redis, Node(*SMALL).start() as node:
+        ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(redis)}")
+        fill(redis)
+        redis.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
+        redis.pipeline([("SELECT", 5), *[("SET", f"n:{i}", i) for i in range(1500)]])
+        with Move(node, *where) as moving:
+            moving.wait_for("from now on")
+            redis.pipeline([("DEL", "n:1"), ("INCR", "n:2"), ("SET", "new", 1), ("SELECT", 0)])
+            redis.call("ACL", "SETUSER", "default", "-info")
+            moving.cut_over()
+        redis.call("ACL", "SETUSER", "default", "+info")
+        copied = all_databases(ours)
+        assert copied == all_databases(redis) and ours.call("FCALL", "seven", 0) == 7
+        for denied in "-scan", "-dump", "-select":
+            redis.call("ACL", "SETUSER", "default", "+@all", denied)
+            Move(node, *where, "--once").end(1)
+        redis.call("ACL", "SETUSER", "default", "+@all")
+        with Move(node, *where, "--scan") as moving:
+            moving.wait_for("from now on")
+            redis.call("FLUSHALL")
+            moving.cut_over(1)
+        assert all_databases(ours) == copied
 
 
 def times_of_fields_are_exported() -> None:
@@ -236,6 +265,7 @@ if __name__ == "__main__":
         [
             an_export_follows_until_the_cut_over,
             times_of_fields_are_exported,
+            a_source_without_psync_is_scanned,
             a_group_on_a_topic_does_not_restart_the_export,
             a_rerun_completes_an_interrupted_import,
             a_redis_cluster_is_imported_whole_or_not_at_all,

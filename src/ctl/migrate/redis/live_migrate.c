@@ -4,7 +4,9 @@
  * copied, and key counts and checksums are compared.
  *
  * An export swaps the sides, and each leader node is a source. If a source disconnects, all sources do a full
- * resync, and keys missing from the new RDB files are deleted at the target. */
+ * resync, and keys missing from the new RDB files are deleted at the target.
+ *
+ * If the source forbids replication, all keys are listed with SCAN and copied, and again at the cut-over. */
 #include "ctl/migrate/redis/live_migrate.h"
 
 #include <errno.h>
@@ -25,6 +27,7 @@
 #include "ctl/migrate/redis/checksum.h"
 #include "ctl/client/admin_client.h"
 #include "ctl/migrate/redis/rdb_import.h"
+#include "ctl/migrate/redis/source_scan.h"
 #include "ctl/progress.h"
 #include "ctl/render.h"
 #include "ctl/migrate/redis/replication_client.h"
@@ -51,6 +54,7 @@ struct source {
     uint32_t db;   /* selected on `redis` */
     bool absolute; /* supports PEXPIRETIME */
     bool done;     /* copied up to the cut-over mark */
+    bool has_keys; /* in the last scan */
 };
 
 struct follow {
@@ -66,6 +70,9 @@ struct follow {
     struct names sent;
     bool exporting, no_checksum, one_master;
     bool from_cluster;
+    bool scans;     /* SCAN instead of replication */
+    bool forbidden; /* a source refused replication */
+    struct progress scan_progress;
     bool unrecoverable; /* a resync cannot help */
     uint64_t copied;    /* keys that changed */
 };
@@ -349,7 +356,7 @@ static bool count_keys(struct families *s, redisContext *c, const char *label)
     char *cursor = mem_strdup("0");
     bool ok = true;
 
-    for (unsigned db = 0; db < s->databases && ok && select_database(c, db); db++) {
+    for (unsigned db = 0; db < s->databases && ok && (select_database(c, db) || db == 0); db++) {
         do {
             redisReply *r = redisCommand(c, "SCAN %s COUNT 1000", cursor);
 
@@ -509,7 +516,9 @@ static bool open_source(void *arg, const struct ctl_options *o)
     r = redisCommand(s->redis, "PEXPIRETIME x");
     s->absolute = f->exporting || (r != NULL && (r->type == REDIS_REPLY_INTEGER || is_error(r, "MOVED ")));
     freeReplyObject(r);
-    s->replica = replica_open(o, &fd);
+    if (f->scans)
+        return true;
+    s->replica = replica_open(o, &fd, &f->forbidden);
     return s->replica != NULL && import_map(fd, replica_name(o), &s->file) && replica_follow(s->replica) &&
            import_check(&s->file);
 }
@@ -530,6 +539,8 @@ static bool open_masters(struct follow *f)
     f->leaders = nodes_open(&f->transfer.peer, NULL, NULL, &code);
     if (f->leaders != NULL && nodes_has_slots(f->leaders) && nodes_each_leader(f->leaders, open_source, f))
         return true;
+    if (f->forbidden)
+        return false;
     fprintf(stderr,
             "gomsgctl: %s is part of a Redis Cluster. The import needs CLUSTER SLOTS and every master that "
             "it lists; otherwise import each master with --one-master\n",
@@ -589,15 +600,26 @@ static bool a_master_is_emptied(const struct follow *f)
     return false;
 }
 
+/* Deletes the keys of `before` that `now` lacks at the target, and adds them to `now`. */
+static bool delete_missing(struct follow *f, const struct names *before, struct names *now)
+{
+    struct slice key;
+    uint32_t db;
+
+    for (struct reader r = reader_of(buf_slice(&before->all)); reader_left(&r) > 0;) {
+        names_split_key(reader_lslice(&r), &db, &key);
+        if (names_add_key(now, db, key) && !loader_delete(&f->loader, db, key))
+            return false;
+    }
+    return nodes_finish(f->loader.nodes);
+}
+
 /* Deletes keys that were sent earlier but are not in the new files: they were deleted while disconnected. A
  * source that returns empty has more likely lost its data, so the target keeps the only copy. */
 static bool delete_gone(struct follow *f)
 {
     struct names now = {0};
-    struct reader before;
-    struct slice key;
-    uint32_t db;
-    bool ok = true;
+    bool ok;
 
     for (size_t i = 0; i < f->file_count; i++)
         add_keys(&f->sent, f->files[i]);
@@ -610,12 +632,9 @@ static bool delete_gone(struct follow *f)
         f->unrecoverable = true;
         return false;
     }
-    for (before = reader_of(buf_slice(&f->sent.all)); ok && reader_left(&before) > 0;) {
-        names_split_key(reader_lslice(&before), &db, &key);
-        ok = !names_add_key(&now, db, key) || loader_delete(&f->loader, db, key);
-    }
+    ok = delete_missing(f, &f->sent, &now);
     names_fini(&now);
-    return ok && nodes_finish(f->loader.nodes);
+    return ok;
 }
 
 static void forget_sent(struct follow *f)
@@ -660,6 +679,105 @@ static bool resync(struct follow *f)
     return false;
 }
 
+/* ---- import by SCAN ---- */
+
+static bool copy_page(void *arg, const struct names *keys)
+{
+    struct source *s = arg;
+    struct follow *f = s->follow;
+
+    s->has_keys |= keys->index.count != 0;
+    if (f->transfer.once) /* only a second pass needs the names */
+        names_fini(&f->sent);
+    progress_update(&f->scan_progress, f->copied, f->copied);
+    return copy(s, keys);
+}
+
+static bool scan_source(struct source *s)
+{
+    bool had_keys = s->has_keys;
+
+    s->has_keys = false;
+    if (!source_scan_keys(s->options, copy_page, s))
+        return false;
+    if (had_keys && !s->has_keys) { /* as in delete_gone */
+        fprintf(stderr, "\ngomsgctl: %s is empty now; this server keeps its keys\n",
+                replica_name(s->options));
+        return false;
+    }
+    return source_copy_libraries(s->options, s->redis, &s->follow->loader);
+}
+
+/* Copies all keys, and deletes those that only the previous pass found. */
+static bool scan_pass(struct follow *f)
+{
+    struct names before = f->sent;
+    bool ok = true;
+
+    f->sent = (struct names){0};
+    f->copied = 0;
+    progress_begin(&f->scan_progress, "importing", 0);
+    for (size_t i = 0; ok && i < f->count; i++)
+        ok = scan_source(&f->sources[i]);
+    ok = ok && delete_missing(f, &before, &f->sent);
+    progress_end(&f->scan_progress);
+    names_fini(&before);
+    if (f->loader.fatal != NULL)
+        fprintf(stderr, "gomsgctl: this server refuses further writes: %s\n", f->loader.fatal);
+    return ok && f->loader.fatal == NULL;
+}
+
+static void await_cut_over(const struct follow *f)
+{
+    transfer_catch_stop();
+    fprintf(stderr,
+            "gomsgctl: initial copy done, the keys of %s are here; changes from now on are only copied by a "
+            "second "
+            "full pass. When the applications have stopped writing there, press Ctrl-C or run kill -INT %d\n",
+            source_name(f), (int)getpid());
+    while (!transfer_is_stopping())
+        (void)poll(NULL, 0, RETRY_MS);
+    transfer_release_stop();
+}
+
+/* A master that was added since the first pass would not be scanned, and its keys would count as deleted. */
+static bool is_known_source(void *arg, const struct ctl_options *o)
+{
+    const struct follow *f = arg;
+
+    for (size_t i = 0; i < f->count; i++)
+        if (strcmp(replica_name(f->sources[i].options), replica_name(o)) == 0)
+            return true;
+    fprintf(stderr, "gomsgctl: %s became a master during the import: start over\n", replica_name(o));
+    return false;
+}
+
+static bool has_same_masters(struct follow *f)
+{
+    int code;
+    struct nodes *now = f->from_cluster ? nodes_open(&f->transfer.peer, NULL, NULL, &code) : NULL;
+    bool same = !f->from_cluster || (now != NULL && nodes_each_leader(now, is_known_source, f));
+
+    nodes_free(now);
+    return same;
+}
+
+static bool import_by_scan(struct follow *f)
+{
+    close_sources(f);
+    f->scans = true;
+    f->forbidden = false;
+    fprintf(stderr, "gomsgctl: copying the keys of %s with SCAN and DUMP\n", source_name(f));
+    if (!open_sources(f) || !scan_pass(f))
+        return false;
+    if (!f->transfer.once) {
+        await_cut_over(f);
+        if (!has_same_masters(f) || !scan_pass(f))
+            return false;
+    }
+    return has_same_masters(f) && compare(f, f->options);
+}
+
 /* ---- top level ---- */
 
 static void print_synced(const struct follow *f)
@@ -679,7 +797,11 @@ static bool move(struct follow *f)
     const char *where = f->exporting ? "there" : "here";
     bool new_functions = false;
 
-    if (!open_sources(f) || !send_files(f))
+    if (f->scans)
+        return import_by_scan(f);
+    if (!open_sources(f))
+        return f->forbidden && !f->exporting && import_by_scan(f);
+    if (!send_files(f))
         return false;
     transfer_catch_stop();
     for (print_synced(f); !follow(f); print_synced(f))
@@ -720,6 +842,7 @@ int live_migrate_main(const struct ctl_line *l, const struct verb *v)
     struct follow f = {.options = &here, .exporting = verb_in_group(v, "export")};
     const struct flag flags[] = {{"--no-checksum", FLAG_SWITCH, 0, 0, &f.no_checksum},
                                  {f.exporting ? NULL : "--one-master", FLAG_SWITCH, 0, 0, &f.one_master},
+                                 {"--scan", FLAG_SWITCH, 0, 0, &f.scans},
                                  {0}};
     int code = EXIT_UNREACHABLE;
     char *port = NULL;

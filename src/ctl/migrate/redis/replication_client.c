@@ -38,7 +38,7 @@ struct replica {
     uint32_t db;
     uint64_t acked_us;
     pthread_t thread;
-    bool running;
+    bool running, forbidden;
     int end[2]; /* pipe; closing it stops the thread */
     pthread_mutex_t lock;
     /* under the lock */
@@ -113,6 +113,7 @@ static bool load_commands(struct replica *r, const char *address)
     redisReply *all = redisCommand(r->query, "COMMAND");
 
     if (all == NULL || all->type != REDIS_REPLY_ARRAY) {
+        r->forbidden = all != NULL;
         fail(address, all == NULL ? r->query->errstr : "COMMAND is refused");
         freeReplyObject(all);
         return false;
@@ -169,6 +170,7 @@ static bool receive(struct replica *r, const char *address, int file)
         return false;
     if (!send_inline(fd, redis ? "PSYNC ? -1\r\n" : "SYNC\r\n", redis ? line : NULL, sizeof(line)))
         return fail(address, "connection lost");
+    r->forbidden = redis && (strncmp(line, "-ERR ", 5) == 0 || strncmp(line, "-NOPERM ", 8) == 0);
     if (redis && sscanf(line, "+FULLRESYNC %40s %" SCNd64, r->id, &r->offset) != 2)
         return fail(address, line[0] == '-' ? line + 1 : "it does not support PSYNC");
     fprintf(stderr, "gomsgctl: waiting for %s to write its RDB file\n", address);
@@ -181,7 +183,7 @@ static bool receive(struct replica *r, const char *address, int file)
     return true;
 }
 
-struct replica *replica_open(const struct ctl_options *o, int *ret_file)
+struct replica *replica_open(const struct ctl_options *o, int *ret_file, bool *ret_forbidden)
 {
     const char *address = replica_name(o);
     const char *dir = getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/var/tmp";
@@ -197,6 +199,7 @@ struct replica *replica_open(const struct ctl_options *o, int *ret_file)
         return r;
     if (*ret_file >= 0)
         close(*ret_file);
+    *ret_forbidden = r->forbidden;
     replica_free(r);
     return NULL;
 }
