@@ -1,4 +1,4 @@
-"""For `suite`: Redis' tests that insist on a server of their own, because they change its users.
+"""For `suite`: Redis' tests that insist on a server of their own: they change its users or settings.
 
 The suite gives each file a fresh node, which is as good. So a copy of the file is made beside it,
 without the tag that keeps it from a server that is running already. The parts that start Redis with
@@ -8,8 +8,8 @@ an ACL file or with users in its configuration stay out: GoMsg keeps users in th
 import re
 from pathlib import Path
 
-FILES = ["unit/acl", "unit/acl-v2"]
-PLAIN_SERVER = re.compile(r'^(start_server \{tags \{"[^"]*?) ?external:skip("\}\} \{)$', re.MULTILINE)
+FILES = ["unit/acl", "unit/acl-v2", "unit/type/hash-field-expire"]
+PLAIN_SERVER = re.compile(r'^(start_server \{tags \{"[^"]*?) ?external:skip([^"]*"\}\} \{)$', re.MULTILINE)
 
 
 def runnable(root: Path, file: str) -> str:

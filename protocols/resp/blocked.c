@@ -12,6 +12,7 @@
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/wait.h"
 
 enum wait_state { WAITING, COMES, MOVES, SERVED, ENDED };
@@ -545,10 +546,11 @@ void blocked_ask_rules(struct session *s)
     if (b == NULL || b->argv == NULL || s->acl == NULL)
         return;
     x = (struct exec){.s = s, .w = s->w, .cmd = &command_table[b->command], .argv = b->argv, .argc = b->argc};
-    if (acl_rules_check(s->acl, s->host, x.cmd, x.argv, x.argc, &at) == ACL_ALLOWED || !leave_waiting(b, ENDED))
+    if (acl_rules_check_in(s->acl, s->host, session_database(s), x.cmd, x.argv, x.argc, &at) == ACL_ALLOWED || !leave_waiting(b, ENDED))
         return;
     x.r = session_answer(s);
-    CHECK(acl_refuse(&x));
+    if (!acl_refuse(&x)) /* SWAPDB has just changed the index of its database */
+        reply_error(&x.r, "NOPERM No permissions to access database");
     session_count_error(s->w, (const uint8_t *)"NOPERM ", 7);
     metrics_count(s->w->front->failed, b->command, 1);
     detach(b);

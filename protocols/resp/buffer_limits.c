@@ -45,7 +45,7 @@ void buffer_limits_format_output(const struct resp_front *f, char *text, size_t 
     }
 }
 
-static enum client_class parse_class(struct slice name)
+enum client_class client_class_parse(struct slice name)
 {
     for (unsigned i = 0; i < CLIENT_CLASSES; i++)
         if (slice_ieq(name, class_names[i]))
@@ -64,7 +64,7 @@ const char *buffer_limits_set_output(struct resp_front *f, struct slice value, b
     if (count < 0 || count % 4 != 0)
         return "Wrong number of arguments in buffer limit configuration.";
     for (const struct slice *w = words; w < words + count; w += 4) {
-        enum client_class which = parse_class(w[0]);
+        enum client_class which = client_class_parse(w[0]);
         struct output_limit l;
         int64_t seconds;
 

@@ -26,6 +26,7 @@ void buffer_limits_format_output(const struct resp_front *f, char *text, size_t 
 /* Validates "CLASS HARD SOFT SECONDS ...", and sets it if `apply` is true. Returns an error message or NULL. */
 const char *buffer_limits_set_output(struct resp_front *f, struct slice value, bool apply);
 
+enum client_class client_class_parse(struct slice name); /* CLIENT_CLASSES: unknown */
 enum client_class session_class(const struct session *s);
 /* Closes the connection if its pending output exceeds the limits of its class. */
 void session_check_output(struct session *s);

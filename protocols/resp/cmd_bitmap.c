@@ -124,32 +124,23 @@ static uint64_t count_bits(struct slice s, uint64_t first, uint64_t end)
 void cmd_bitcount(struct exec *x)
 {
     struct slice s;
-    int64_t start, last;
-    uint64_t first = 0, end;
+    int64_t start = 0, last = -1;
+    uint64_t first = 0, end = 0;
     bool in_bits = false;
 
-    if (!string_of(x, x->argv[1], &s))
+    if (x->argc == 3 || x->argc > 5) {
+        exec_syntax_error(x);
         return;
-    if (kv_key_type(exec_kv(x, x->argv[1]), x->argv[1]) == KV_NONE) {
+    }
+    if (x->argc > 2 && (!exec_arg_int(x, 2, &start) || !exec_arg_int(x, 3, &last)))
+        return;
+    if ((x->argc == 5 && !parse_unit(x, 4, &in_bits)) || !string_of(x, x->argv[1], &s))
+        return;
+    if (s.len == 0 || (start < 0 && last < 0 && start > last)) {
         reply_int(&x->r, 0);
         return;
     }
-    end = s.len * 8;
-    if (x->argc != 2) {
-        if (x->argc != 4 && x->argc != 5) {
-            exec_syntax_error(x);
-            return;
-        }
-        if (!exec_arg_int(x, 2, &start) || !exec_arg_int(x, 3, &last))
-            return;
-        if (start < 0 && last < 0 && start > last) {
-            reply_int(&x->r, 0);
-            return;
-        }
-        if (x->argc == 5 && !parse_unit(x, 4, &in_bits))
-            return;
-        clamp(start, last, in_bits, s.len, &first, &end);
-    }
+    clamp(start, last, in_bits, s.len, &first, &end);
     reply_int(&x->r, (int64_t)count_bits(s, first, end));
 }
 
@@ -186,12 +177,6 @@ void cmd_bitpos(struct exec *x)
         reply_error(&x->r, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (!string_of(x, x->argv[1], &s))
-        return;
-    if (kv_key_type(exec_kv(x, x->argv[1]), x->argv[1]) == KV_NONE) {
-        reply_int(&x->r, bit ? -1 : 0);
-        return;
-    }
     if (x->argc > 6) {
         exec_syntax_error(x);
         return;
@@ -199,6 +184,12 @@ void cmd_bitpos(struct exec *x)
     if ((x->argc > 3 && !exec_arg_int(x, 3, &start)) || (x->argc > 5 && !parse_unit(x, 5, &in_bits)) ||
         (x->argc > 4 && !exec_arg_int(x, 4, &last)))
         return;
+    if (!string_of(x, x->argv[1], &s))
+        return;
+    if (kv_key_type(exec_kv(x, x->argv[1]), x->argv[1]) == KV_NONE) {
+        reply_int(&x->r, bit ? -1 : 0);
+        return;
+    }
     clamp(start, last, in_bits, s.len, &first, &end);
     found = find_bit(s, (unsigned)bit, first, end);
     if (found < end)

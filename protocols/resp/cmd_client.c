@@ -3,7 +3,6 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/topology.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/scripting/debugger.h"
@@ -15,7 +14,7 @@
 #include "protocols/resp/transaction.h"
 
 /* The letters of CLIENT LIST, in Redis' order. */
-static void describe_flags(const struct session *s, const char *peer, char flags[24])
+void session_describe_flags(const struct session *s, const char *peer, char flags[24])
 {
     const struct track *tr = s->track;
     const struct {
@@ -46,7 +45,7 @@ static void describe_flags(const struct session *s, const char *peer, char flags
     flags[n] = '\0';
 }
 
-/* One line as CLIENT LIST of Redis 7.2 has it (catClientInfoString); sizes of buffers Redis has and this
+/* One line as CLIENT LIST of Redis 7.4 has it (catClientInfoString); sizes of buffers Redis has and this
  * server has not are 0. */
 void session_describe(struct session *s, struct buf *out)
 {
@@ -59,46 +58,20 @@ void session_describe(struct session *s, struct buf *out)
         input = s->w->current_len;
     conn_peer_text(c, peer, sizeof(peer));
     conn_local_text(c, local, sizeof(local));
-    describe_flags(s, peer, flags);
+    session_describe_flags(s, peer, flags);
     buf_printf(out,
                "id=%llu addr=%s laddr=%s fd=%d name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
-               "ssub=%u multi=%d qbuf=%zu "
+               "ssub=%u multi=%d watch=%u qbuf=%zu "
                "qbuf-free=%zu argv-mem=0 multi-mem=%llu rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%d "
                "lib-name=%s lib-ver=%s\n",
                (unsigned long long)c->id, peer, local, conn_fd(c), s->name != NULL ? s->name : "",
                (unsigned long long)((now - MIN_OF(now, c->opened_us)) / 1000000),
                (unsigned long long)((now - MIN_OF(now, c->last_input_us)) / 1000000), flags, database_index(s->w->front, s->db),
-               s->channels, s->patterns, s->shard_channels, transaction_count(s), input, room, (unsigned long long)transaction_bytes(s), conn_output_pending(c),
+               s->channels, s->patterns, s->shard_channels, transaction_count(s), transaction_watch_count(s), input, room, (unsigned long long)transaction_bytes(s), conn_output_pending(c),
                input + room + conn_output_pending(c) + transaction_bytes(s) + sizeof(*s), s->last_command != NULL ? s->last_command->fullname : "NULL",
                s->user != NULL ? s->user : "default", s->track != NULL ? (long long)s->track->redirect : -1LL, s->proto, s->lib_name != NULL ? s->lib_name : "",
                s->lib_ver != NULL ? s->lib_ver : "");
-}
-
-static bool matches(const struct gather *g, struct session *s)
-{
-    const struct gather_filter *f = &g->filter;
-    char text[128];
-    bool found = f->ids_count == 0;
-
-    for (uint32_t i = 0; i < f->ids_count; i++)
-        found = found || f->ids[i] == s->c->id;
-    if (!found || (f->skip_me && s->c->id == g->conn_id))
-        return false;
-    if (f->type != 0 && f->type != (s->follower != NULL ? 4 : session_is_subscribed(s) ? 2 : 1))
-        return false;
-    if (f->addr.len != 0) {
-        conn_peer_text(s->c, text, sizeof(text));
-        if (!slice_eq(buf_slice(&f->addr), slice_str(text)))
-            return false;
-    }
-    if (f->laddr.len != 0) {
-        conn_local_text(s->c, text, sizeof(text));
-        if (!slice_eq(buf_slice(&f->laddr), slice_str(text)))
-            return false;
-    }
-    return f->user.len == 0 ||
-           slice_eq(buf_slice(&f->user), slice_str(s->user != NULL ? s->user : "default"));
 }
 
 struct visit {
@@ -112,7 +85,7 @@ static void visit_conn(struct conn *c, void *arg)
     struct visit *v = arg;
     struct session *s = session_find(v->w, c->id);
 
-    if (s != NULL && matches(v->g, s))
+    if (s != NULL && client_filter_matches(&v->g->filter, s))
         v->fn(v->g, s);
 }
 
@@ -122,38 +95,6 @@ static void visit_all(struct gather *g, struct resp_worker *w,
     struct visit v = {g, w, fn};
 
     worker_each_conn(w->worker, visit_conn, &v);
-}
-
-static bool parse_type(struct exec *x, uint32_t i, int *ret)
-{
-    if (exec_arg_is(x, i, "normal")) {
-        *ret = 1;
-    } else if (exec_arg_is(x, i, "pubsub")) {
-        *ret = 2;
-    } else if (exec_arg_is(x, i, "master")) {
-        *ret = 3;
-    } else if (exec_arg_is(x, i, "replica") || exec_arg_is(x, i, "slave")) {
-        *ret = 4;
-    } else {
-        reply_errorf(&x->r, "ERR Unknown client type '%.*s'", (int)MIN_OF(x->argv[i].len, (size_t)128),
-                     (const char *)x->argv[i].data);
-        return false;
-    }
-    return true;
-}
-
-/* Ids that no client can have are none's. */
-static bool add_id(struct exec *x, struct gather *g, uint32_t i)
-{
-    int64_t id;
-
-    if (!slice_to_i64(x->argv[i], &id)) {
-        reply_error(&x->r, "ERR Invalid client ID");
-        return false;
-    }
-    g->filter.ids = mem_realloc(g->filter.ids, sizeof(g->filter.ids[0]) * (g->filter.ids_count + 1));
-    g->filter.ids[g->filter.ids_count++] = (uint64_t)id;
-    return true;
 }
 
 /* ---- LIST, INFO ---- */
@@ -229,21 +170,10 @@ void cmd_client_list(struct exec *x)
     g->visit = list_visit;
     g->clients_only = true;
     g->finish = list_finish;
-    if (x->argc == 4 && exec_arg_is(x, 2, "type")) {
-        if (!parse_type(x, 3, &g->filter.type))
-            goto out;
-    } else if (x->argc > 3 && exec_arg_is(x, 2, "id")) {
-        for (uint32_t i = 3; i < x->argc; i++)
-            if (!add_id(x, g, i))
-                goto out;
-    } else if (x->argc != 2) {
-        exec_syntax_error(x);
-        goto out;
-    }
-    gather_start(x, g);
-    return;
-out:
-    gather_free(g);
+    if (client_filter_parse(x, &g->filter))
+        gather_start(x, g);
+    else
+        gather_free(g);
 }
 
 void cmd_client_info(struct exec *x)
@@ -271,13 +201,13 @@ static void kill_debugged(struct conn *c, void *arg)
 {
     struct gather *g = arg;
 
-    g->count += debugger_kill(c, buf_slice(&g->filter.user), g->filter.ids, g->filter.ids_count);
+    g->count += debugger_kill(c, buf_slice(&g->filter.is[CLIENT_BY_USER].text), g->filter.ids, g->filter.ids_count);
 }
 
 static void kill_visit(struct gather *g, struct resp_worker *w)
 {
     visit_all(g, w, kill_one);
-    if (g->filter.type <= 1 && g->filter.addr.len == 0 && g->filter.laddr.len == 0)
+    if (client_filter_is_by_identity(&g->filter))
         worker_each_conn(w->worker, kill_debugged, g);
 }
 
@@ -285,7 +215,7 @@ static void kill_finish(struct gather *g, struct session *s)
 {
     struct reply r = session_answer(s);
 
-    if (!g->filter.old_form)
+    if (!g->old_form)
         reply_int(&r, (int64_t)g->count);
     else if (g->count > 0)
         reply_ok(&r);
@@ -294,75 +224,24 @@ static void kill_finish(struct gather *g, struct session *s)
     session_end_killed(s);
 }
 
-/* False: an error was written. */
-static bool user_exists(struct exec *x, struct slice name)
-{
-    struct topology_store *t = x->w->front->o.topology;
-
-    if (slice_eq(name, SLICE_LIT("default")) || (t != NULL && topo_user_find(topology_view(t), name) != NULL))
-        return true;
-    reply_errorf(&x->r, "ERR No such user '%.*s'", (int)MIN_OF(name.len, (size_t)128), (const char *)name.data);
-    return false;
-}
-
 void cmd_client_kill(struct exec *x)
 {
     struct gather *g = gather_new();
-    struct gather_filter *f = &g->filter;
 
     g->visit = kill_visit;
     g->finish = kill_finish;
-    if (x->argc == 3) {
-        f->old_form = true;
-        buf_put_slice(&f->addr, x->argv[2]);
-    } else {
-        f->skip_me = true;
-        for (uint32_t i = 2; i < x->argc; i += 2) {
-            if (i + 1 >= x->argc)
-                goto syntax;
-            if (exec_arg_is(x, i, "id")) {
-                int64_t id;
-
-                if (!slice_to_i64(x->argv[i + 1], &id) || id <= 0) {
-                    reply_error(&x->r, "ERR client-id should be greater than 0");
-                    goto out;
-                }
-                f->ids_count = 0;
-                if (!add_id(x, g, i + 1))
-                    goto out;
-            } else if (exec_arg_is(x, i, "type")) {
-                if (!parse_type(x, i + 1, &f->type))
-                    goto out;
-            } else if (exec_arg_is(x, i, "addr") || exec_arg_is(x, i, "laddr") || exec_arg_is(x, i, "user")) {
-                struct buf *b = exec_arg_is(x, i, "addr")    ? &f->addr
-                                : exec_arg_is(x, i, "laddr") ? &f->laddr
-                                                             : &f->user;
-
-                if (b == &f->user && !user_exists(x, x->argv[i + 1]))
-                    goto out;
-                buf_clear(b);
-                buf_put_slice(b, x->argv[i + 1]);
-            } else if (exec_arg_is(x, i, "skipme") &&
-                       (exec_arg_is(x, i + 1, "yes") || exec_arg_is(x, i + 1, "no"))) {
-                f->skip_me = exec_arg_is(x, i + 1, "yes");
-            } else {
-                goto syntax;
-            }
-        }
-    }
-    gather_start(x, g);
-    return;
-syntax:
-    exec_syntax_error(x);
-out:
-    gather_free(g);
+    g->old_form = x->argc == 3;
+    if (client_filter_parse(x, &g->filter))
+        gather_start(x, g);
+    else
+        gather_free(g);
 }
 
 /* ---- UNBLOCK ---- */
 
 static void unblock_one(struct gather *g, struct session *s)
 {
-    g->count += blocked_end(s, g->filter.with_error);
+    g->count += blocked_end(s, g->with_error);
 }
 
 static void unblock_visit(struct gather *g, struct resp_worker *w)
@@ -393,9 +272,10 @@ void cmd_client_unblock(struct exec *x)
     }
     g->visit = unblock_visit;
     g->finish = unblock_finish;
-    g->filter.with_error = x->argc == 4 && exec_arg_is(x, 3, "error");
+    g->with_error = x->argc == 4 && exec_arg_is(x, 3, "error");
     if (id > 0) {
-        (void)add_id(x, g, 2);
+        g->filter.ids = mem_alloc(sizeof(g->filter.ids[0]));
+        g->filter.ids[g->filter.ids_count++] = (uint64_t)id;
         gather_start(x, g);
     } else {
         reply_int(&x->r, 0);

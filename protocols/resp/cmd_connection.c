@@ -247,6 +247,14 @@ void cmd_client_no_touch(struct exec *x)
     on_off(x, &x->s->no_touch);
 }
 
+/* As in Valkey, unknown capabilities are ignored. */
+void cmd_client_capa(struct exec *x)
+{
+    for (uint32_t i = 2; i < x->argc; i++)
+        x->s->follows_redirects |= exec_arg_is(x, i, "redirect");
+    reply_ok(&x->r);
+}
+
 void cmd_client_reply(struct exec *x)
 {
     struct session *s = x->s;

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/geo.h"
+#include "kv/geo_polygon.h"
 #include "kv/number.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
@@ -74,6 +75,26 @@ static bool parse_box(struct exec *x, uint32_t i, struct geo_area *a)
     }
     a->is_box = true;
     return parse_unit(x, i + 2, &a->unit);
+}
+
+static bool parse_polygon(struct exec *x, uint32_t i, struct geo_polygon *polygon)
+{
+    int64_t count;
+
+    if (!slice_to_i64(x->argv[i], &count) || count > GEO_VERTICES_MAX) {
+        reply_error(&x->r, "ERR invalid number of vertices");
+        return false;
+    }
+    if (count < 3 || 2 * count >= x->argc - i) {
+        reply_error(&x->r, "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
+        return false;
+    }
+    polygon->count = (uint32_t)count;
+    polygon->vertices = mem_calloc(polygon->count, sizeof(polygon->vertices[0]));
+    for (uint32_t k = 0; k < polygon->count; k++)
+        if (!parse_point(x, i + 1 + 2 * k, &polygon->vertices[k]))
+            return false;
+    return true;
 }
 
 /* ---- GEOADD ---- */
@@ -221,6 +242,7 @@ struct found {
 struct search {
     struct exec *x;
     struct geo_area area;
+    struct geo_polygon polygon; /* owned; if it has vertices, `area` has only its center and the unit */
     enum { UNSORTED, NEAREST, FARTHEST } order;
     uint64_t limit; /* COUNT; UINT64_MAX: all */
     bool any;       /* ANY: stop at the first `limit` matches */
@@ -278,12 +300,20 @@ static bool has_enough(const struct search *s)
     return s->starved || (s->any && s->n == s->limit);
 }
 
+static bool is_within(const struct search *s, struct geo_point p, double *ret_distance)
+{
+    if (s->polygon.count == 0)
+        return geo_is_within(&s->area, p, ret_distance);
+    *ret_distance = geo_distance(s->area.center, p);
+    return geo_polygon_contains(&s->polygon, p);
+}
+
 static void check_member(struct slice member, double score, void *arg)
 {
     struct search *s = arg;
     struct found f = {.member = member, .score = score, .at = s->seen};
 
-    if (has_enough(s) || !geo_is_within(&s->area, geo_point_of(score), &f.key))
+    if (has_enough(s) || !is_within(s, geo_point_of(score), &f.key))
         return;
     if (s->order == FARTHEST)
         f.key = -f.key;
@@ -301,7 +331,8 @@ static bool find(struct search *s, struct slice key)
 {
     struct kv_ctx *kv = exec_kv(s->x, key);
     struct geo_range ranges[9];
-    unsigned n = geo_ranges(&s->area, ranges);
+    unsigned n =
+        s->polygon.count != 0 ? geo_polygon_ranges(&s->polygon, ranges) : geo_ranges(&s->area, ranges);
 
     for (unsigned i = 0; i < n; i++) {
         struct kv_zrange range = {.by = KV_BY_SCORE,
@@ -397,6 +428,16 @@ static bool parse_shape(struct search *s, struct slice key, uint32_t i, uint32_t
     uint32_t left = x->argc - i - 1;
 
     *ret_more = 0;
+    if (s->polygon.count != 0)
+        return true;
+    if (exec_arg_is(x, i, "bypolygon") && left >= 2 && !s->has_center && !s->has_shape) {
+        if (!parse_polygon(x, i + 1, &s->polygon))
+            return false;
+        *ret_more = 1 + 2 * s->polygon.count;
+        s->has_center = s->has_shape = true;
+        s->area = (struct geo_area){.center = geo_polygon_center(&s->polygon), .unit = 1};
+        return true;
+    }
     if (exec_arg_is(x, i, "frommember") && left >= 1 && (!s->has_center || s->from_member)) {
         *ret_more = 1;
         s->has_center = s->from_member = true;
@@ -536,6 +577,7 @@ void cmd_geosearch(struct exec *x)
 
     if (begin(x, 1, &s))
         search(&s, 1, 2, TAKES_SHAPE);
+    mem_free(s.polygon.vertices);
 }
 
 void cmd_geosearchstore(struct exec *x)
@@ -546,6 +588,7 @@ void cmd_geosearchstore(struct exec *x)
         return;
     s.store = x->argv[1];
     search(&s, 2, 3, TAKES_SHAPE | STORES);
+    mem_free(s.polygon.vertices);
 }
 
 static void around_point(struct exec *x, unsigned how)

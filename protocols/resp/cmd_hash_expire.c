@@ -238,10 +238,10 @@ void cmd_hpexpiretime(struct exec *x)
 
 struct change {
     struct fields fields;
-    int64_t at_ms; /* KV_EXPIRE_NONE: not given */
-    bool keeps;    /* KEEPTTL or PERSIST */
-    bool timed;    /* either was given */
-    enum { SET_ALWAYS, SET_NEW, SET_KNOWN } when;
+    int64_t at_ms;                                          /* KV_EXPIRE_NONE: not given */
+    bool keeps;                                             /* KEEPTTL or PERSIST */
+    bool timed;                                             /* either was given */
+    enum { SET_ALWAYS, SET_NEW, SET_KNOWN } when, key_when; /* FNX or FXX; Valkey's NX or XX */
 };
 
 static bool parse_time(struct exec *x, uint32_t *i, enum expiry_unit unit, struct change *ret)
@@ -275,6 +275,10 @@ static bool parse_change(struct exec *x, const char *keep, const char *only_one,
             if (ret->when != SET_ALWAYS)
                 return refuse(x, "ERR Only one of FXX or FNX arguments can be specified");
             ret->when = exec_arg_is(x, i, "fnx") ? SET_NEW : SET_KNOWN;
+        } else if (sets && (exec_arg_is(x, i, "nx") || exec_arg_is(x, i, "xx"))) {
+            if (ret->key_when != SET_ALWAYS)
+                return refuse(x, "ERR syntax error");
+            ret->key_when = exec_arg_is(x, i, "nx") ? SET_NEW : SET_KNOWN;
         } else {
             return refuse_unknown(x, i);
         }
@@ -310,6 +314,8 @@ void cmd_hgetex(struct exec *x)
 
 static bool may_set(struct kv_ctx *kv, struct slice key, const struct change *c)
 {
+    if (c->key_when != SET_ALWAYS && (kv_key_type(kv, key) != KV_NONE) != (c->key_when == SET_KNOWN))
+        return false;
     for (uint32_t i = 0; i < c->fields.n && c->when != SET_ALWAYS; i++) {
         struct slice value;
 

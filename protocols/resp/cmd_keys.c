@@ -476,6 +476,15 @@ bool scan_options(struct exec *x, uint32_t at, struct scan_options *ret)
             ret->pattern = pattern_of(x->argv[i + 1]);
         } else if (i + 1 < x->argc && exec_arg_is(x, i, "type") && x->cmd->id == COMMAND_SCAN) {
             ret->type = x->argv[i + 1];
+        } else if (exec_arg_is(x, i, "novalues") || exec_arg_is(x, i, "noscores")) {
+            bool of_hash = exec_arg_is(x, i, "novalues");
+
+            if (x->cmd->id != (of_hash ? COMMAND_HSCAN : COMMAND_ZSCAN)) {
+                reply_error(&x->r, of_hash ? "ERR NOVALUES option can only be used in HSCAN" : "ERR NOSCORES option can only be used in ZSCAN");
+                return false;
+            }
+            ret->names_only = true;
+            i--; /* it has no value */
         } else {
             exec_syntax_error(x);
             return false;

@@ -56,6 +56,7 @@ static void scan(struct exec *x, enum kv_type type)
     if (len != 0 && !scan_options(x, 3, &o))
         return;
     t.pattern = o.pattern;
+    t.values &= !o.names_only;
     cursor = kv_elements_scan(kv, x->argv[1], type, cursor, o.count, emit, &t);
     scan_reply_head(&x->r, at, cursor, t.emitted * (t.values ? 2 : 1));
 }

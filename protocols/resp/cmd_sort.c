@@ -1,5 +1,5 @@
 /* SORT (https://redis.io/commands/sort). BY and GET read keys that are not arguments. On a standalone node
- * the command table therefore locks all partitions. In a cluster they are rejected, as in Redis. */
+ * the command table therefore locks all partitions. In a cluster they must stay in the key's slot. */
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -266,6 +266,20 @@ static void store(struct sort *s, uint64_t first, uint64_t end)
         reply_int(&x->r, (int64_t)n);
 }
 
+/* Whether the pattern has a complete hash tag before its star, and that tag has the slot of the key. */
+static bool stays_in_slot(struct slice pattern, struct slice key)
+{
+    size_t open = SIZE_MAX;
+
+    for (size_t i = 0; i < pattern.len && pattern.data[i] != '*'; i++) {
+        if (open == SIZE_MAX && pattern.data[i] == '{')
+            open = i;
+        else if (open != SIZE_MAX && pattern.data[i] == '}')
+            return i > open + 1 && placement_slot(pattern) == placement_slot(key);
+    }
+    return slice_eq(pattern, SLICE_LIT("#"));
+}
+
 /* False: an error was written. */
 static bool parse(struct sort *s, bool may_store)
 {
@@ -290,15 +304,17 @@ static bool parse(struct sort *s, bool may_store)
         } else if (exec_arg_is(x, i, "by") && left >= 1) {
             s->by = x->argv[++i];
             s->keeps_order = memchr(s->by.data, '*', s->by.len) == NULL;
-            if (cluster && !s->keeps_order)
-                denied = "ERR BY option of SORT denied in Cluster mode.";
+            if (cluster && !s->keeps_order && !stays_in_slot(s->by, x->argv[1]))
+                denied = "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may "
+                         "be in different slots.";
             else if (!s->keeps_order && !acl_reads_all(x))
                 denied = "ERR BY option of SORT denied due to insufficient ACL permissions.";
         } else if (exec_arg_is(x, i, "get") && left >= 1) {
             s->gets++;
             i++;
-            if (cluster)
-                denied = "ERR GET option of SORT denied in Cluster mode.";
+            if (cluster && !stays_in_slot(x->argv[i], x->argv[1]))
+                denied = "ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may "
+                         "be in different slots.";
             else if (!acl_reads_all(x))
                 denied = "ERR GET option of SORT denied due to insufficient ACL permissions.";
         } else {

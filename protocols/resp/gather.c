@@ -10,10 +10,7 @@ struct gather *gather_new(void)
 
 void gather_free(struct gather *g)
 {
-    mem_free(g->filter.ids);
-    buf_fini(&g->filter.addr);
-    buf_fini(&g->filter.laddr);
-    buf_fini(&g->filter.user);
+    client_filter_fini(&g->filter);
     buf_fini(&g->text);
     mem_free(g);
 }

@@ -4,6 +4,7 @@
 #ifndef GM_RESP_GATHER_H
 #define GM_RESP_GATHER_H
 
+#include "protocols/resp/client_filter.h"
 #include "protocols/resp/exec.h"
 
 struct gather {
@@ -16,14 +17,8 @@ struct gather {
     void (*finish)(struct gather *g, struct session *s); /* writes the reply */
     struct buf text;
     uint64_t count;
-    /* what the visitors look for */
-    struct gather_filter {
-        uint64_t *ids; /* owned */
-        uint32_t ids_count;
-        struct buf addr, laddr, user; /* empty: any */
-        int type;                     /* 0 any, 1 normal, 2 pubsub, 3 master: none is, 4 follower */
-        bool skip_me, with_error, old_form;
-    } filter;
+    struct client_filter filter; /* what the visitors look for */
+    bool with_error, old_form;   /* of CLIENT UNBLOCK and CLIENT KILL */
 };
 
 /* An empty gather, to be filled and started. */

@@ -1,4 +1,4 @@
-/* INFO: https://redis.io/commands/info. Sections and fields as Redis 7.2 has them, where this server has what
+/* INFO: https://redis.io/commands/info. Sections and fields as Redis 7.4 has them, where this server has what
  * they say; and CONFIG RESETSTAT. */
 #include <stdio.h>
 #include <sys/resource.h>
@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "kv/field_ttl.h"
 #include "kv/snapshot.h"
 #include "partition/cache_mode.h"
 #include "partition/redis_mode_key_copy.h"
@@ -47,6 +48,7 @@ enum base {
     BASE_HITS,
     BASE_MISSES,
     BASE_EXPIRED,
+    BASE_EXPIRED_FIELDS,
     BASE_EVICTED,
     BASE_NET_IN,
     BASE_NET_OUT,
@@ -202,6 +204,7 @@ void cmd_config_resetstat(struct exec *x)
     set_base(f, BASE_HITS, metrics_read(METRIC_KEYSPACE_HITS));
     set_base(f, BASE_MISSES, metrics_read(METRIC_KEYSPACE_MISSES));
     set_base(f, BASE_EXPIRED, keys_gone(f, false));
+    set_base(f, BASE_EXPIRED_FIELDS, kv_ttls_expired_total());
     set_base(f, BASE_EVICTED, keys_gone(f, true));
     set_base(f, BASE_NET_IN, SUM(f, net_in));
     set_base(f, BASE_NET_OUT, SUM(f, net_out));
@@ -256,7 +259,7 @@ static void human(char *text, size_t size, uint64_t n)
 
 /* What only the partitions know; asked once an INFO, for those that this node leads. */
 struct keyspace {
-    uint64_t keys[KV_DATABASES], expires[KV_DATABASES], ttl_ms[KV_DATABASES]; /* sum of all that expire */
+    uint64_t keys[KV_DATABASES], expires[KV_DATABASES], timed_hashes[KV_DATABASES], ttl_ms[KV_DATABASES]; /* sum of all that expire */
     uint64_t blocking, blocking_on_gone;                                      /* keys that clients wait for */
     uint64_t watched;                                                         /* keys */
     uint32_t snapshots; /* under way */
@@ -319,6 +322,7 @@ static void section_clients(struct exec *x, const struct keyspace *ks, struct bu
     field(b, "blocked_clients", SUM(f, blocked_now));
     field(b, "tracking_clients", tracking.clients);
     field(b, "pubsub_clients", pubsub_client_count(f));
+    field(b, "watching_clients", SUM(f, watching_now));
     field(b, "total_watched_keys", ks->watched);
     field(b, "total_blocking_keys", ks->blocking);
     field(b, "total_blocking_keys_on_nokey", ks->blocking_on_gone);
@@ -505,6 +509,7 @@ static void section_stats(struct exec *x, const struct keyspace *ks, struct buf 
                (double)rates[RATE_NET_IN] / 1024, (double)rates[RATE_NET_OUT] / 1024);
     if (f->o.refused != NULL)
         field(b, "rejected_connections", since_reset(f, BASE_REFUSED, f->o.refused(f->o.refused_arg)));
+    field(b, "expired_subkeys", since_reset(f, BASE_EXPIRED_FIELDS, kv_ttls_expired_total()));
     field(b, "expired_keys", since_reset(f, BASE_EXPIRED, keys_gone(f, false)));
     field(b, "evicted_keys", since_reset(f, BASE_EVICTED, keys_gone(f, true)));
     field(b, "evicted_scripts", since_reset(f, BASE_SCRIPTS, scripts_totals(f->scripts).evicted));
@@ -525,6 +530,7 @@ static void section_stats(struct exec *x, const struct keyspace *ks, struct buf 
     field(b, "acl_access_denied_cmd", acl_log_denied(f->acl_log, ACL_NO_COMMAND));
     field(b, "acl_access_denied_key", acl_log_denied(f->acl_log, ACL_NO_KEY));
     field(b, "acl_access_denied_channel", acl_log_denied(f->acl_log, ACL_NO_CHANNEL));
+    field(b, "acl_access_denied_db", acl_log_denied(f->acl_log, ACL_NO_DATABASE));
 }
 
 /* A node leads some partitions and follows others: as a master it has the followers of those it leads, and its offset is
@@ -633,9 +639,9 @@ static void section_keyspace(struct exec *x, const struct keyspace *ks, struct b
         uint32_t db = database_of(x->w->front, i);
 
         if (ks->keys[db] != 0)
-            buf_printf(b, "db%u:keys=%llu,expires=%llu,avg_ttl=%llu\r\n", i, (unsigned long long)ks->keys[db],
+            buf_printf(b, "db%u:keys=%llu,expires=%llu,avg_ttl=%llu,subexpiry=%llu\r\n", i, (unsigned long long)ks->keys[db],
                        (unsigned long long)ks->expires[db],
-                       (unsigned long long)(ks->expires[db] == 0 ? 0 : ks->ttl_ms[db] / ks->expires[db]));
+                       (unsigned long long)(ks->expires[db] == 0 ? 0 : ks->ttl_ms[db] / ks->expires[db]), (unsigned long long)ks->timed_hashes[db]);
     }
 }
 
@@ -686,6 +692,7 @@ static bool add_keyspace(struct exec *x, struct kv_ctx *kv, uint32_t index, void
         uint64_t expires = kv_db_expires(kv->kv, db);
 
         ks->keys[db] += kv_db_size(kv->kv, db);
+        ks->timed_hashes[db] += kv_ttls_hash_count(kv->kv, db);
         ks->expires[db] += expires;
         ks->ttl_ms[db] += expires == 0 ? 0 : expires * kv_db_average_ttl(kv, db);
     }

@@ -9,6 +9,7 @@ void keys_abandon(struct session *s);
 
 struct scan_options {
     uint32_t count;
+    bool names_only;      /* NOVALUES, NOSCORES */
     struct slice pattern; /* NULL data: all */
     struct slice type;    /* a name; NULL data: all */
 };

@@ -2,7 +2,7 @@ noinst_LIBRARIES += libresp.a
 libresp_a_SOURCES = \
 	%D%/acl/acl.c \
 	%D%/acl/acl.h \
-	%D%/acl/acl_convert.c \
+	%D%/acl/acl_convert.c %D%/acl/acl_databases.c %D%/acl/acl_databases.h \
 	%D%/acl/acl_log.c \
 	%D%/acl/acl_rules.c \
 	%D%/acl/acl_rules.h \
@@ -15,7 +15,7 @@ libresp_a_SOURCES = \
 	%D%/scripting/nested_loop.c \
 	%D%/scripting/nested_loop.h \
 	%D%/blocked.c \
-	%D%/blocked.h %D%/buffer_limits.c %D%/buffer_limits.h \
+	%D%/blocked.h %D%/buffer_limits.c %D%/buffer_limits.h %D%/client_filter.c %D%/client_filter.h \
 	%D%/scripting/script_watchdog.c %D%/scripting/script_watchdog.h %D%/scripting/busy_script.c \
 	%D%/scripting/busy_script.h \
 	%D%/topology_propose.c \

@@ -26,7 +26,7 @@ struct workers;
 struct resp_front;
 
 /* Redis' version whose behaviour this follows; clients switch features on by it. */
-#define RESP_REDIS_VERSION "7.2.6"
+#define RESP_REDIS_VERSION "7.4.1"
 
 struct resp_options {
     struct workers *workers;

@@ -111,6 +111,7 @@ struct session {
     bool outlives_primary; /* it administers or watches the cluster: a deposed primary keeps it connected */
     bool sentinel_port;    /* it connected to a Sentinel listener (primary/sentinel.h) */
     bool reply_off, reply_skip;
+    bool follows_redirects; /* CLIENT CAPA redirect */
     bool got_readonly; /* a write was answered with READONLY */
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
@@ -163,7 +164,7 @@ struct resp_worker {
     uint32_t *indexes;
     uint32_t guards_cap;
     /* counters */
-    uint64_t commands, connections_total, blocked_now, connections_now, error_replies;
+    uint64_t commands, connections_total, blocked_now, watching_now, connections_now, error_replies;
     uint64_t net_in, net_out; /* bytes of all connections, a second ago */
 } __attribute__((aligned(64)));
 
@@ -259,6 +260,8 @@ static inline struct reply session_answer(struct session *s)
 }
 /* A command of its own told it to close (kill_me): behind the answer, of EXEC when it is part of one. */
 void session_end_killed(struct session *s);
+/* The flags of CLIENT LIST. `peer` is from conn_peer_text. */
+void session_describe_flags(const struct session *s, const char *peer, char flags[24]);
 /* The line of CLIENT LIST. */
 void session_describe(struct session *s, struct buf *out);
 /* Notes an error reply for the statistics; `text` begins behind the dash. */

@@ -28,5 +28,10 @@ uint32_t databases_configured(const struct resp_front *f);
 bool databases_disabled(const struct resp_front *f);
 /* The index of a database. */
 uint32_t database_index(const struct resp_front *f, uint32_t db);
+/* The index that the session has selected. */
+static inline uint32_t session_database(const struct session *s)
+{
+    return database_index(s->w->front, s->db);
+}
 
 #endif

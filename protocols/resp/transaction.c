@@ -46,6 +46,8 @@ struct transaction {
     bool tainted;   /* watches count as changed */
     bool refused;   /* ran beside the worker, where a watched key had changed */
     struct list watched;
+    uint32_t watch_count; /* atomic: a large EXEC runs on another thread */
+    uint32_t last_select; /* position of the last queued SELECT, from 1; 0: none */
     uint32_t home; /* with CMD_OUTBOX (cmd_outbox.h) */
     int64_t now_ms;  /* the time of its keys, when it runs in pieces or beside the worker; 0: not yet */
     int64_t time_us; /* what TIME says while it runs; 0: nobody has asked */
@@ -98,6 +100,12 @@ static void reaper_retry(struct worker *w, struct partition_park *park)
     reap(CONTAINER_OF(park, struct reaper, park));
 }
 
+static void uncount_watches(struct resp_worker *w, struct transaction *tx)
+{
+    if (__atomic_exchange_n(&tx->watch_count, 0, __ATOMIC_RELAXED) != 0)
+        __atomic_sub_fetch(&w->watching_now, 1, __ATOMIC_RELAXED);
+}
+
 static void drop_watches(struct resp_worker *w, struct transaction *tx)
 {
     struct reaper *r;
@@ -105,6 +113,7 @@ static void drop_watches(struct resp_worker *w, struct transaction *tx)
     if (list_empty(&tx->watched))
         return;
     tx->tainted = false;
+    uncount_watches(w, tx);
     r = mem_zalloc(sizeof(*r));
     r->ps = w->front->o.partitions;
     r->park.worker = w->worker;
@@ -176,6 +185,7 @@ static void queue_clear(struct session *s)
     tx->count = 0;
     tx->bytes = 0;
     tx->flags = 0;
+    tx->last_select = 0;
     tx->now_ms = tx->time_us = 0;
     if (tx->cap > 64) {
         mem_free(tx->queue);
@@ -309,6 +319,20 @@ uint64_t transaction_bytes(const struct session *s)
     return s->tx != NULL ? s->tx->bytes : 0;
 }
 
+uint32_t transaction_watch_count(const struct session *s)
+{
+    return s->tx != NULL ? __atomic_load_n(&s->tx->watch_count, __ATOMIC_RELAXED) : 0;
+}
+
+uint32_t transaction_database(const struct session *s)
+{
+    int64_t index;
+
+    if (s->in_multi && s->tx != NULL && s->tx->last_select != 0 && slice_to_i64(s->tx->queue[s->tx->last_select - 1].argv[1], &index))
+        return (uint32_t)index;
+    return session_database(s);
+}
+
 void transaction_fail(struct session *s)
 {
     s->multi_failed = true;
@@ -376,6 +400,8 @@ void transaction_queue(struct exec *x)
     }
     q = &tx->queue[tx->count++];
     tx->bytes += bytes;
+    if (x->cmd->id == COMMAND_SELECT)
+        tx->last_select = tx->count;
     tx->flags |= script_command_flags(x->w, x->cmd, x->argv);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
     if (bytes >= OFFLOAD_BYTES)
@@ -477,6 +503,8 @@ void cmd_watch(struct exec *x)
         wd->index = exec_index_of_key(x, x->argv[i]);
         kv_watch_add(kv, &wd->watch, x->argv[i]);
         list_push_back(&tx->watched, &wd->node);
+        if (__atomic_fetch_add(&tx->watch_count, 1, __ATOMIC_RELAXED) == 0)
+            __atomic_add_fetch(&x->w->watching_now, 1, __ATOMIC_RELAXED);
     }
     reply_ok(&x->r);
 }
@@ -574,6 +602,7 @@ static bool watches_dirty(struct exec *x, struct transaction *tx)
     bool dirty = false;
     struct list *n;
 
+    uncount_watches(x->w, tx);
     while ((n = list_pop_front(&tx->watched)) != NULL) {
         struct watched *wd = LIST_ENTRY(n, struct watched, node);
         struct partition_guard *g = exec_held(x, wd->index);

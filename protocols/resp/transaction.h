@@ -37,6 +37,9 @@ bool transaction_gave_up(const struct session *s);
 /* How many there are; -1: no transaction. */
 int transaction_count(const struct session *s);
 uint64_t transaction_bytes(const struct session *s); /* of the queued commands */
+uint32_t transaction_watch_count(const struct session *s);
+/* The index of the database that will be selected after the queued commands. */
+uint32_t transaction_database(const struct session *s);
 /* A command could not be queued: EXEC will answer EXECABORT. */
 void transaction_fail(struct session *s);
 /* Whether a command is queued after MULTI rather than run. */

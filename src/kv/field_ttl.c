@@ -501,6 +501,8 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_ttls *t, uint32_t max)
     return n;
 }
 
+static uint64_t expired_total; /* atomic */
+
 uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max)
 {
     const struct due_heap *h = &kv_db_at(c->kv, c->db)->timed_due;
@@ -508,5 +510,17 @@ uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max)
 
     while (total < max && h->n != 0 && h->items[0]->at_ms <= c->now_ms)
         total += expire_hash(c, CONTAINER_OF(h->items[0], struct hash_ttls, due), max - total);
+    if (total != 0)
+        __atomic_add_fetch(&expired_total, total, __ATOMIC_RELAXED);
     return total;
+}
+
+uint64_t kv_ttls_expired_total(void)
+{
+    return __atomic_load_n(&expired_total, __ATOMIC_RELAXED);
+}
+
+uint64_t kv_ttls_hash_count(const struct kv *kv, uint32_t db)
+{
+    return kv_db_at(kv, db)->timed_due.n;
 }

@@ -40,5 +40,9 @@ void kv_ttls_init(struct kv_db *d);
 void kv_ttls_fini(struct kv_db *d);
 /* Removes up to `max` expired fields from c->db, with one effect per hash. Returns their number. */
 uint32_t kv_ttls_expire(struct kv_ctx *c, uint32_t max);
+/* The number of fields that it has removed in all keyspaces. Any thread. */
+uint64_t kv_ttls_expired_total(void);
+/* The number of hashes in a database that have field TTLs. */
+uint64_t kv_ttls_hash_count(const struct kv *kv, uint32_t db);
 
 #endif

@@ -248,8 +248,12 @@ def transactions_stay_in_a_slot():
         # SORT answers for its own keys only.
         assert c.pipeline([("DEL", "{t}a"), ("RPUSH", "{t}a", "2", "1"), ("SORT", "{t}a", "STORE", "{t}b")])[-1] == 2
         assert refused(c, "SORT", "{t}a", "STORE", second).startswith("CROSSSLOT")
-        assert refused(c, "SORT", "{t}a", "BY", "{t}*") == "ERR BY option of SORT denied in Cluster mode."
-        assert refused(c, "SORT", "{t}a", "GET", "#") == "ERR GET option of SORT denied in Cluster mode."
+        c.pipeline([("RPUSH", "{t}ids", 1, 2), ("MSET", "{t}w1", 9, "{t}w2", 8)])
+        assert c.call("SORT", "{t}ids", "BY", "{t}w*", "GET", "#", "GET", "{t}w*") == [b"2", b"8", b"1", b"9"]
+        c.call("DEL", "{t}ids", "{t}w1", "{t}w2")
+        for pattern in "w*", "{u}*", "*{t}", "{t*}", "{}{t}*":
+            for option in "BY", "GET":
+                assert f"{option} option of SORT denied in Cluster mode" in refused(c, "SORT", "{t}a", option, pattern)
 
 
 def functions_are_on_every_node():

@@ -106,6 +106,7 @@ integration_tests = \
 	%D%/resp/cdc_failover_test.py \
 	%D%/resp/cdc_test.py \
 	%D%/resp/databases_test.py \
+	%D%/resp/newer_options_test.py \
 	%D%/resp/parameters_test.py \
 	%D%/resp/encodings_test.py \
 	%D%/resp/debugger_test.py \

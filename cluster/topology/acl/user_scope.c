@@ -24,7 +24,8 @@ static bool acl_is_restricted(const struct topo_user *u)
     if (selectors != NULL) /* they only add rights */
         len = (size_t)(selectors - u->rules.data);
     return !topo_user_has_rule(u, SLICE_LIT("~*")) || !topo_user_has_rule(u, SLICE_LIT("+@all")) ||
-           memmem(u->rules.data, len, " -", 2) != NULL;
+           memmem(u->rules.data, len, " -", 2) != NULL || memmem(u->rules.data, len, " db=", 4) != NULL ||
+           topo_user_has_rule(u, SLICE_LIT("resetdbs"));
 }
 
 bool user_acl_names_subcommand(const struct topology *v, struct slice name, struct slice subcommand)

@@ -13,6 +13,8 @@
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
 #include "protocols/resp/primary/sentinel.h"
+#include "protocols/resp/swapdb.h"
+#include "protocols/resp/transaction.h"
 
 /* ---- per-worker user cache ---- */
 
@@ -256,6 +258,11 @@ void acl_explain(char *text, size_t size, const char *user, const struct command
 
     if (why == ACL_NO_COMMAND)
         snprintf(text, size, "User %s has no permissions to run the '%s' command", user, c->fullname);
+    else if (why == ACL_NO_DATABASE && what == NULL)
+        snprintf(text, size, "No permissions to access database");
+    else if (why == ACL_NO_DATABASE)
+        snprintf(text, size, "User %s has no permissions to access database %.*s", user,
+                 (int)MIN_OF(what->len, (size_t)128), (const char *)what->data);
     else if (what == NULL)
         snprintf(text, size, "No permissions to access a %s", kind);
     else
@@ -268,7 +275,7 @@ static void audit_denial(const struct exec *x, enum acl_denied why, uint32_t at)
     struct access_request q = {
         .kind = RULE_COMMAND, .operations = MAY_RUN, .name = slice_str(x->cmd->fullname)};
 
-    if (why != ACL_NO_COMMAND) {
+    if (why == ACL_NO_KEY || why == ACL_NO_CHANNEL) {
         q.kind = why == ACL_NO_KEY ? RULE_KEY : RULE_CHANNEL;
         q.operations = acl_operations(x->cmd, x->argv, x->argc, at, why == ACL_NO_KEY);
         q.name = x->argv[at];
@@ -277,7 +284,7 @@ static void audit_denial(const struct exec *x, enum acl_denied why, uint32_t at)
 }
 
 /* Records a denial in ACL LOG and the audit log. */
-static enum acl_denied authorize(struct exec *x, enum acl_context context)
+static enum acl_denied authorize(struct exec *x, enum acl_context context, uint32_t db)
 {
     const struct acl_rules *r = x->s->acl;
     enum acl_denied why;
@@ -285,11 +292,10 @@ static enum acl_denied authorize(struct exec *x, enum acl_context context)
 
     if (r == NULL || acl_rules_allow_fast(r, x->cmd, x->argv, x->argc))
         return ACL_ALLOWED;
-    why = acl_rules_check(r, x->s->host, x->cmd, x->argv, x->argc, &at);
+    why = acl_rules_check_in(r, x->s->host, db, x->cmd, x->argv, x->argc, &at);
     if (GM_LIKELY(why == ACL_ALLOWED))
         return why;
-    acl_log_add(x->s, why, context, acl_name(x->s),
-                why == ACL_NO_COMMAND ? slice_str(x->cmd->fullname) : x->argv[at]);
+    acl_log_add(x->s, why, context, acl_name(x->s), at == 0 ? slice_str(x->cmd->fullname) : x->argv[at]);
     audit_denial(x, why, at);
     return why;
 }
@@ -326,7 +332,7 @@ bool acl_refuse(struct exec *x)
         reply_err(&x->r, ERR_AGAIN);
         return true;
     }
-    why = authorize(x, x->s->in_multi ? ACL_IN_MULTI : ACL_TOPLEVEL);
+    why = authorize(x, x->s->in_multi ? ACL_IN_MULTI : ACL_TOPLEVEL, transaction_database(x->s));
     if (why == ACL_ALLOWED)
         return false;
     acl_explain(text, sizeof(text), acl_name(x->s), c, why, NULL);
@@ -337,10 +343,11 @@ bool acl_refuse(struct exec *x)
 bool acl_refuse_queued(struct exec *x)
 {
     static const char *const reasons[] = {
+        [ACL_NO_DATABASE] = "no permission to access the database",
         [ACL_NO_COMMAND] = "no permission to execute the command or subcommand",
         [ACL_NO_KEY] = "no permission to touch the specified keys",
         [ACL_NO_CHANNEL] = "no permission to access one of the channels used as arguments"};
-    enum acl_denied why = authorize(x, ACL_IN_MULTI);
+    enum acl_denied why = authorize(x, ACL_IN_MULTI, session_database(x->s));
 
     if (why == ACL_ALLOWED)
         return false;
@@ -356,7 +363,7 @@ bool acl_refuse_queued(struct exec *x)
 const char *acl_script_error(struct exec *x)
 {
     struct acl *a = x->w->acl;
-    enum acl_denied why = authorize(x, ACL_IN_SCRIPT);
+    enum acl_denied why = authorize(x, ACL_IN_SCRIPT, session_database(x->s));
     int n;
 
     if (why == ACL_ALLOWED)
@@ -368,7 +375,8 @@ const char *acl_script_error(struct exec *x)
 
 bool acl_reads_all(const struct exec *x)
 {
-    return x->s->acl == NULL || acl_rules_read_all(x->s->acl, x->s->host, x->cmd, x->argv, x->argc);
+    return x->s->acl == NULL ||
+           acl_rules_read_all(x->s->acl, x->s->host, session_database(x->s), x->cmd, x->argv, x->argc);
 }
 
 /* ---- reloading users from the topology ---- */

@@ -133,7 +133,7 @@ void acl_log_add(struct session *s, enum acl_denied why, enum acl_context contex
 
 static void reply_entry(struct reply *r, const struct entry *e, int64_t now)
 {
-    static const char *const reasons[] = {"", "command", "key", "auth", "channel"};
+    static const char *const reasons[] = {"", "database", "command", "key", "auth", "channel"};
     static const char *const contexts[] = {"toplevel", "multi", "lua"};
 
     reply_map(r, 10);

@@ -280,6 +280,8 @@ static const char *change_selector(struct acl_selector *s, struct slice rule)
         set_all_commands(s, true);
     else if (slice_ieq(rule, "nocommands") || slice_ieq(rule, "-@all"))
         set_all_commands(s, false);
+    else if (acl_databases_is_rule(rule))
+        return acl_databases_change(&s->databases, rule);
     else if (rule.data[0] == '~' || rule.data[0] == '%')
         return add_keys(s, rule);
     else if (rule.data[0] == '&')
@@ -461,7 +463,19 @@ static void write_selector(const struct acl_selector *s, struct buf *out)
     acl_write_channels(s, out);
     if (out->len != at)
         buf_put_u8(out, ' ');
+    if (s->databases.limited) { /* Redis would reject alldbs */
+        acl_databases_write(&s->databases, out);
+        buf_put_u8(out, ' ');
+    }
     acl_write_commands(s, out);
+}
+
+bool acl_rules_limit_databases(const struct acl_rules *r)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (r->selectors[i].databases.limited)
+            return true;
+    return false;
 }
 
 void acl_rules_write(const struct acl_rules *r, struct buf *out)
@@ -560,6 +574,7 @@ struct subject {
     const struct acl_rules *rules;
     uint32_t selector;
     const uint8_t *host;
+    uint32_t db;
 };
 
 static bool may_use(const struct subject *a, enum rule_kind kind, uint32_t operations, struct slice name,
@@ -612,6 +627,8 @@ static enum acl_denied check_selector(const struct subject *a, const struct comm
     struct command_keys keys;
 
     *ret_at = 0;
+    if (!acl_databases_allow(&s->databases, a->db, c, argv, argc, ret_at))
+        return ACL_NO_DATABASE;
     if (!(c->flags & CMD_NO_AUTH) && !may_run(s, c->id) && (argc < 2 || !has_first_arg(s, c->id, argv[1])))
         return ACL_NO_COMMAND;
     if ((!s->all_keys || a->rules->some_keys_denied) && command_keys(c, argv, argc, &keys)) {
@@ -642,18 +659,19 @@ bool acl_rules_allow_fast(const struct acl_rules *r, const struct command *c, co
                                                               : MAY_READ | MAY_WRITE | MAY_DESCRIBE;
 
     return c->one_key && argc >= 2 && access_digest_allows(&r->digest, operations, argv[1]) &&
-           may_run(r->selectors, c->id);
+           may_run(r->selectors, c->id) && !r->selectors->databases.limited;
 }
 
-enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
-                                const struct slice *argv, uint32_t argc, uint32_t *ret_at)
+enum acl_denied acl_rules_check_in(const struct acl_rules *r, const uint8_t *host, uint32_t db,
+                                   const struct command *c, const struct slice *argv, uint32_t argc,
+                                   uint32_t *ret_at)
 {
-    enum acl_denied worst = ACL_NO_COMMAND;
+    enum acl_denied worst = r->count == 0 ? ACL_NO_COMMAND : ACL_NO_DATABASE;
 
     *ret_at = 0;
     for (uint32_t i = 0; i < r->count; i++) {
         uint32_t at;
-        enum acl_denied d = check_selector(&(struct subject){r, i, host}, c, argv, argc, &at);
+        enum acl_denied d = check_selector(&(struct subject){r, i, host, db}, c, argv, argc, &at);
 
         if (d == ACL_ALLOWED)
             return d;
@@ -665,12 +683,18 @@ enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, 
     return worst;
 }
 
-bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                                const struct slice *argv, uint32_t argc, uint32_t *ret_at)
+{
+    return acl_rules_check_in(r, host, ACL_UNKNOWN_DATABASE, c, argv, argc, ret_at);
+}
+
+bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, uint32_t db, const struct command *c,
                         const struct slice *argv, uint32_t argc)
 {
     uint32_t at;
 
-    for (struct subject a = {r, 0, host}; a.selector < r->count; a.selector++)
+    for (struct subject a = {r, 0, host, db}; a.selector < r->count; a.selector++)
         if (may_use(&a, RULE_KEY, MAY_READ, RULE_ANY, true) &&
             check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED)
             return true;
@@ -680,7 +704,7 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const st
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern)
 {
-    for (struct subject a = {r, 0, host}; a.selector < r->count; a.selector++)
+    for (struct subject a = {r, 0, host, ACL_UNKNOWN_DATABASE}; a.selector < r->count; a.selector++)
         if (may_use(&a, RULE_CHANNEL, MAY_READ, name, is_pattern))
             return true;
     return false;
@@ -707,7 +731,7 @@ bool acl_rules_allow_all(const struct acl_rules *r)
         while (id < COMMANDS && may_run(s, id))
             id++;
         if (id == COMMANDS && s->all_keys && s->all_channels && !r->some_keys_denied &&
-            !r->some_channels_denied)
+            !r->some_channels_denied && !s->databases.limited)
             return true;
     }
     return false;

@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "cluster/topology/acl/access.h"
+#include "protocols/resp/acl/acl_databases.h"
 #include "protocols/resp/command.h"
 
 /* A single selector must allow the command and all of its keys and channels. */
@@ -12,6 +13,7 @@ struct acl_selector {
     uint64_t commands[(COMMANDS + 63) / 64]; /* bitmap of allowed commands */
     bool all_commands;                       /* the command rules start with +@all */
     bool all_keys, all_channels;
+    struct acl_databases databases;
     struct buf cmd_rules;  /* owned: the remaining command rules, "-@admin +config|get" */
     struct buf first_args; /* owned: be16 command id, lslice allowed first argument */
     struct buf keys;       /* owned: u8 ACL_MAY_…, lslice pattern */
@@ -45,6 +47,8 @@ const char *acl_rules_change(struct acl_rules *r, struct slice rule);
 /* Initializes r from the output of acl_rules_write. Skips commands that this build does not know. */
 void acl_rules_read(struct acl_rules *r, struct slice text);
 void acl_rules_write(const struct acl_rules *r, struct buf *out);
+/* Builds before EFFECTIVE_SETTINGS_LEVEL would skip such a limit. */
+bool acl_rules_limit_databases(const struct acl_rules *r);
 /* Parts of that, as ACL GETUSER shows them. */
 void acl_write_commands(const struct acl_selector *s, struct buf *out);
 void acl_write_keys(const struct acl_selector *s, struct buf *out);
@@ -66,15 +70,19 @@ bool acl_has_blanks(struct slice s); /* white space or NUL, which no name or pat
 /* Combines r with the rule table's entries for this user. Call before any check. */
 void acl_rules_bind(struct acl_rules *r, const struct topology *v, struct slice user);
 /* Ordered by Redis' precedence for reporting a denial. */
-enum acl_denied { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_LOGIN, ACL_NO_CHANNEL };
-/* Whether the command may run; *ret_at is the argument that is denied. */
+enum acl_denied { ACL_ALLOWED, ACL_NO_DATABASE, ACL_NO_COMMAND, ACL_NO_KEY, ACL_NO_LOGIN, ACL_NO_CHANNEL };
+/* Whether the command may run with `db` selected; *ret_at is the argument that is denied. */
+enum acl_denied acl_rules_check_in(const struct acl_rules *r, const uint8_t *host, uint32_t db,
+                                   const struct command *c, const struct slice *argv, uint32_t argc,
+                                   uint32_t *ret_at);
+/* The same for every database. */
 enum acl_denied acl_rules_check(const struct acl_rules *r, const uint8_t *host, const struct command *c,
                                 const struct slice *argv, uint32_t argc, uint32_t *ret_at);
 /* Fast path for single-key commands. True means allowed; false means that acl_rules_check must decide. */
 bool acl_rules_allow_fast(const struct acl_rules *r, const struct command *c, const struct slice *argv,
                           uint32_t argc);
 /* Like acl_rules_check, for a command that reads keys other than its arguments. */
-bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, uint32_t db, const struct command *c,
                         const struct slice *argv, uint32_t argc);
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern);

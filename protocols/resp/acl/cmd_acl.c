@@ -11,6 +11,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/swapdb.h"
 #include "protocols/resp/topology_propose.h"
 #include "protocols/resp/handlers.h"
 
@@ -148,7 +149,8 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
     struct change *c;
     struct reply ok_reply;
 
-    if (view_of(x) != NULL && view_of(x)->level < REDIS_ACL_LEVEL) {
+    if (view_of(x) != NULL &&
+        view_of(x)->level < (acl_rules_limit_databases(r) ? EFFECTIVE_SETTINGS_LEVEL : REDIS_ACL_LEVEL)) {
         reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
         return;
     }
@@ -372,11 +374,18 @@ static void reply_part(struct reply *r, const char *name, const struct acl_selec
     buf_fini(&text);
 }
 
+static void write_databases(const struct acl_selector *s, struct buf *out)
+{
+    acl_databases_write(&s->databases, out);
+}
+
 static void reply_selector(struct reply *r, const struct acl_selector *s)
 {
     reply_part(r, "commands", s, acl_write_commands);
     reply_part(r, "keys", s, acl_write_keys);
     reply_part(r, "channels", s, acl_write_channels);
+    if (s->databases.limited)
+        reply_part(r, "databases", s, write_databases);
 }
 
 void cmd_acl_getuser(struct exec *x)
@@ -388,7 +397,7 @@ void cmd_acl_getuser(struct exec *x)
         reply_null(r);
         return;
     }
-    reply_map(r, 6);
+    reply_map(r, u->selectors[0].databases.limited ? 7 : 6);
     reply_bulk_str(r, "flags");
     reply_set(r, u->nopass ? 3 : 2);
     reply_bulk_str(r, u->on ? "on" : "off");
@@ -403,7 +412,7 @@ void cmd_acl_getuser(struct exec *x)
     reply_bulk_str(r, "selectors");
     reply_array(r, u->count - 1);
     for (uint32_t i = 1; i < u->count; i++) {
-        reply_map(r, 3);
+        reply_map(r, u->selectors[i].databases.limited ? 4 : 3);
         reply_selector(r, &u->selectors[i]);
     }
 }
@@ -485,7 +494,7 @@ void cmd_acl_dryrun(struct exec *x)
     } else if (!command_arity_ok(c, argc)) {
         reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", c->fullname);
     } else {
-        why = acl_rules_check(u, x->s->host, c, argv, argc, &at);
+        why = acl_rules_check_in(u, x->s->host, session_database(x->s), c, argv, argc, &at);
         if (why == ACL_ALLOWED) {
             reply_ok(&x->r);
             return;

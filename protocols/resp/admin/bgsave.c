@@ -240,6 +240,12 @@ void cmd_bgsave(struct exec *x)
 {
     bool schedule = x->argc > 1;
 
+    if (x->argc == 2 && exec_arg_is(x, 1, "cancel")) {
+        reply_error(&x->r, is_running(x, SAVE_SNAPSHOT)
+                               ? "ERR a running snapshot cannot be cancelled"
+                               : "ERR Background saving is currently not in progress or scheduled");
+        return;
+    }
     if (x->argc > 2 || (schedule && !exec_arg_is(x, 1, "schedule"))) {
         exec_syntax_error(x);
         return;

@@ -1,6 +1,7 @@
 /* Passes GOMSG subcommands and SHUTDOWN, which is one of them, to the server's admin threads (admin.h). */
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/bgsave.h"
@@ -92,11 +93,11 @@ void cmd_gomsg(struct exec *x)
 
 /* All acknowledged writes are in the logs, so NOSAVE loses nothing and only SAVE takes a snapshot. NOW and
  * FORCE skip waits that this server does not have. As with SIGTERM, the node first hands over its
- * leaderships, for a few seconds at most. */
+ * leaderships, for a few seconds at most; that is what Valkey's FAILOVER asks for. Valkey refuses SAFE on a master of a cluster. */
 void cmd_shutdown(struct exec *x)
 {
-    static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
-    enum { NOSAVE = 1, SAVE = 2, FORCE = 8, ABORT = 16 };
+    static const char *const words[] = {"nosave", "save", "now", "force", "abort", "safe", "failover"};
+    enum { NOSAVE = 1, SAVE = 2, FORCE = 8, ABORT = 16, SAFE = 32 };
     const struct slice argv[2] = {SLICE_LIT("shutdown"), SLICE_LIT("--snapshot")};
     unsigned options = 0;
 
@@ -115,6 +116,10 @@ void cmd_shutdown(struct exec *x)
         exec_syntax_error(x);
     else if (options & ABORT)
         reply_error(&x->r, "ERR No shutdown in progress.");
+    else if ((options & (SAFE | FORCE)) == SAFE && cluster_has_slots(x->w->front))
+        reply_error(
+            &x->r,
+            "ERR SHUTDOWN SAFE is refused in cluster mode: use gomsgctl cluster drain first, then SHUTDOWN");
     else if ((options & (SAVE | FORCE)) != SAVE || !save_refused_in_cache_mode(x))
         submit(x, argv, options & SAVE ? 2 : 1, true);
 }

@@ -97,8 +97,24 @@ static bool must_reconnect(const struct exec *x)
            x->s->c->opened_us < __atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED);
 }
 
+/* Valkey's reply to a client that sent CLIENT CAPA redirect. False if no other node is known as the primary. */
+static bool reply_redirect(struct exec *x)
+{
+    const struct resp_front *f = x->w->front;
+    const struct topo_node *n = topo_node_find(topology_view(f->o.topology), primary_node(f));
+    char host[256];
+    uint16_t port;
+
+    if (n == NULL || !primary_is_follower(f) || !cluster_node_address(x->s, n, host, sizeof(host), &port))
+        return false;
+    reply_errorf(&x->r, "REDIRECT %s:%u", host, port);
+    return true;
+}
+
 static void reply_readonly(struct exec *x)
 {
+    if (x->s->follows_redirects && !x->in_script && reply_redirect(x))
+        return;
     reply_error(&x->r, PRIMARY_READONLY_ERROR);
     if (must_reconnect(x))
         conn_close_soon(x->s->c, ERR_NOT_LEADER);

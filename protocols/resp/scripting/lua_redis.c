@@ -15,6 +15,7 @@
 #include "protocols/resp/scripting/debugger.h"
 #include "protocols/resp/scripting/script.h"
 #include "protocols/resp/scripting/script_watchdog.h"
+#include "protocols/resp/swapdb.h"
 
 void lua_push_error(lua_State *L, const char *text, size_t len)
 {
@@ -424,7 +425,8 @@ static int redis_acl_check_cmd(lua_State *L)
     }
     script_acquire_worker(h);
     lua_pushboolean(L, h->x->s->acl == NULL ||
-                           acl_rules_check(h->x->s->acl, h->x->s->host, c, h->argv, n, &at) == ACL_ALLOWED);
+                           acl_rules_check_in(h->x->s->acl, h->x->s->host, session_database(h->x->s), c,
+                                              h->argv, n, &at) == ACL_ALLOWED);
     script_release_worker(h);
     return 1;
 }
@@ -461,6 +463,8 @@ void lua_push_redis(lua_State *L)
         lua_setfield(L, -2, numbers[i].name);
     }
     sscanf(RESP_REDIS_VERSION, "%u.%u.%u", &major, &minor, &patch);
+    lua_pushliteral(L, "redis"); /* as in HELLO */
+    lua_setfield(L, -2, "SERVER_NAME");
     lua_pushliteral(L, RESP_REDIS_VERSION);
     lua_setfield(L, -2, "REDIS_VERSION");
     lua_pushinteger(L, (int)(major << 16 | minor << 8 | patch));

@@ -629,6 +629,8 @@ static void open_all(lua_State *L)
         protect(L);
         lua_setglobal(L, libraries[i]);
     }
+    lua_getglobal(L, "redis");
+    lua_setglobal(L, "server"); /* Valkey's name */
     /* String methods such as ("x"):upper() also go through the proxy. */
     lua_pushliteral(L, "");
     lua_getmetatable(L, -1);
@@ -707,8 +709,8 @@ static void make_strict(lua_State *L)
 /* The globals visible while a library loads (function_lua.c, luaEngineInitEngine). */
 static void push_load_globals(lua_State *L)
 {
-    static const char *const kept[] = {"log",         "LOG_DEBUG",     "LOG_VERBOSE",      "LOG_NOTICE",
-                                       "LOG_WARNING", "REDIS_VERSION", "REDIS_VERSION_NUM"};
+    static const char *const kept[] = {"log",         "LOG_DEBUG",     "LOG_VERBOSE",       "LOG_NOTICE",
+                                       "LOG_WARNING", "REDIS_VERSION", "REDIS_VERSION_NUM", "SERVER_NAME"};
 
     lua_createtable(L, 0, 1);
     lua_push_redis(L);
@@ -721,6 +723,8 @@ static void push_load_globals(lua_State *L)
     lua_setfield(L, -2, "register_function");
     make_strict(L);
     protect(L);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -4, "server");
     lua_setfield(L, -3, "redis");
     lua_pop(L, 1);
     make_strict(L);

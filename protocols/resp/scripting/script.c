@@ -772,6 +772,20 @@ void cmd_script_exists(struct exec *x)
     mutex_unlock(&s->mutex);
 }
 
+void cmd_script_show(struct exec *x)
+{
+    struct scripts *s = x->w->front->scripts;
+    const struct script *k;
+
+    mutex_lock(&s->mutex);
+    k = x->argv[2].len == SHA1_HEX ? cache_find(s, (const char *)x->argv[2].data) : NULL;
+    if (k != NULL)
+        reply_bulk(&x->r, slice_of(k->text, k->len));
+    else
+        reply_error(&x->r, "NOSCRIPT No matching script.");
+    mutex_unlock(&s->mutex);
+}
+
 void cmd_script_flush(struct exec *x)
 {
     struct scripts *s = x->w->front->scripts;

@@ -5,6 +5,7 @@
  * unrecognized gives "no", which costs speed but never correctness. It accepts:
  *
  *   redis     only as `redis.name`; call and pcall need a quoted command followed by keys
+ *   server    like redis
  *   KEYS      only `#KEYS` and reads of `KEYS[index]`
  *   a key     `KEYS[index]` or an alias, possibly with suffixes: `.. ':' .. ARGV[1]`
  *   an alias  declared by `local name = key` and never reassigned
@@ -126,6 +127,11 @@ static bool is(const struct token *w, const char *text)
     return w->kind != STRING && slice_eq(w->text, slice_str(text));
 }
 
+static bool is_api(const struct token *w)
+{
+    return is(w, "redis") || is(w, "server");
+}
+
 /* Skips "[name]" or "[number]", if it is there. */
 static const struct token *skip_index(const struct token *w)
 {
@@ -207,7 +213,7 @@ static void find_aliases(struct text *t)
 static bool function_is_safe(const struct text *t, const struct token *w)
 {
     for (; w->kind != END && !is(w, ")"); w++)
-        if (is_key_alias(t, w) || is(w, "redis") || is(w, ":"))
+        if (is_key_alias(t, w) || is_api(w) || is(w, ":"))
             return false;
     return true;
 }
@@ -253,7 +259,7 @@ enum script_keys script_keys_used(struct slice script)
         for (size_t i = 0; i < sizeof(never) / sizeof(never[0]); i++)
             if (is(w, never[i]))
                 return SCRIPT_ANY_KEYS;
-        if (is(w, "redis")) {
+        if (is_api(w)) {
             if (!is(w + 1, ".") || w[2].kind != NAME)
                 return SCRIPT_ANY_KEYS;
             if ((is(w + 2, "call") || is(w + 2, "pcall")) && !call_is_safe(&t, w + 3))

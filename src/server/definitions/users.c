@@ -3,6 +3,7 @@
 #include <ctype.h>
 
 #include "base/diag.h"
+#include "base/features.h"
 #include "cluster/login/scram_verifiers.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
@@ -173,15 +174,34 @@ bool declared_redis_check(const struct definitions *d, const json_t *item, struc
     return good;
 }
 
+/* Older nodes would give the user all databases, so it gets no access until they are upgraded. */
+static void disable_if_databases_are_limited(struct slice name, struct buf *text)
+{
+    struct acl_rules rules;
+
+    acl_rules_read(&rules, buf_slice(text));
+    if (acl_rules_limit_databases(&rules)) {
+        diag_error("a declared user is disabled: database permissions need a newer version on all nodes",
+                   "user=\"%.*s\"", (int)name.len, (const char *)name.data);
+        (void)acl_rules_change(&rules, SLICE_LIT("reset"));
+        buf_clear(text);
+        acl_rules_write(&rules, text);
+    }
+    acl_rules_fini(&rules);
+}
+
 void declared_redis_plan(const struct definitions *d, const struct server *s, const json_t *item,
                          struct buf *command)
 {
     struct slice name = item_text(item, "name");
-    const struct topo_user *old = topo_user_find(topology_pin(s->topology), name);
+    const struct topology *v = topology_pin(s->topology);
+    const struct topo_user *old = topo_user_find(v, name);
     bool keeps_password = definitions_find(d, "users", item) != NULL;
     struct buf text = {0};
 
     CHECK(write_rules(item, &text, NULL));
+    if (v->level < EFFECTIVE_SETTINGS_LEVEL)
+        disable_if_databases_are_limited(name, &text);
     if (old == NULL || !slice_eq(old->rules, buf_slice(&text)) || (!keeps_password && has_hash(old)))
         topo_cmd_user_rules(command, name, old == NULL ? SLICE_NONE : old->rules, buf_slice(&text),
                             keeps_password);
