@@ -1,6 +1,7 @@
 #include "base/no_effect.h"
 
 #include "base/buf.h"
+#include "base/check.h"
 #include "base/diag.h"
 #include "base/hash.h"
 #include "base/vec.h"
