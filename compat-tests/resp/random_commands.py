@@ -88,8 +88,10 @@ BEGINNING: list[Words] = [
 Version = tuple[int, ...]
 # Options that came later than their command; an older Redis does not get them.
 LATER: dict[Version, str] = {
+    (7, 4): "NOVALUES",
     (8, 2): "KEEPREF DELREF ACKED DIFF DIFF1 ANDOR ONE",
     (8, 4): "CLAIM IFEQ IFNE IFDEQ IFDNE",
+    (99,): "NOSCORES BYPOLYGON",  # only Valkey has them
 }
 
 
@@ -105,6 +107,7 @@ class Row:
         self.flags = flags
         self.group = group
         self.since = tuple(int(n) for n in since.split("."))
+        syntax = syntax.replace("[NX | XX] [FNX", "[FNX")  # Valkey's options of HSETEX
         later = {word for since, words in LATER.items() if since > version for word in words.split()}
         self.syntax = without(later, parse(re.findall(r"[\[\]<>|]|[^\s\[\]<>|]+", syntax))) or ("all", [])
         self.has_keys = any(re.search(rf"\b{n}\b", syntax) for n in KEY_NAMES)
@@ -121,7 +124,7 @@ LEFT_OUT = (
      "replication is the cluster's own, and there are no modules"),
     (r"acl .*|config .*|debug|gomsg|info|latency .*|lolwut|memory .*|slowlog .*|save|bgsave|bgrewriteaof|lastsave",
      "tells of the server itself, or changes it; resp/suite has tests for it"),
-    (r"gomsg .*|client maint_notifications", "Redis 7.2 does not have it"),
+    (r"gomsg .*|client (maint_notifications|capa)|script show", "Redis does not have it"),
     (r"command|command (list|docs|info|count)", "the tables of commands are not the same"),
     (r"function .*|script (flush|kill|debug)", "what is loaded holds for all rounds"),
     (r"pfselftest|pfdebug|flushall|restore-asking",

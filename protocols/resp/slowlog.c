@@ -69,11 +69,11 @@ bool slowlog_hides(const struct exec *x, uint32_t i)
 {
     if (x->cmd->handler == cmd_auth)
         return i > 0;
-    if (x->cmd->handler == cmd_acl_setuser)
+    if (x->cmd->handler == cmd_acl_setuser || x->cmd->handler == cmd_acl_getuser || x->cmd->handler == cmd_acl_deluser)
         return i > 1;
     if (x->cmd->handler == cmd_config_set)
         return i > 2 && (i % 2 == 1 || x->argc % 2 == 1) && /* a missing word shifts the pairs */
-               (audit_is_secret_option(x->argv[i - 1]) || exec_arg_is(x, i - 1, "masteruser"));
+               (audit_is_secret_option(x->argv[i - 1]) || exec_arg_is(x, i - 1, "masteruser") || exec_arg_is(x, i - 1, "primaryuser"));
     if (x->cmd->id == COMMAND_ACL_DRYRUN) /* the arguments of any other command */
         return i > 3;
     if (x->cmd->handler == cmd_migrate)

@@ -171,8 +171,7 @@ static void emit_xclaim(struct partition_guard *g, const struct effect *e, struc
     }
 }
 
-/* XCLAIM creates the consumer and advances the group, and Redis 7.2 propagates nothing else for a delivery. A
- * command involves only one group and one consumer. */
+/* XCLAIM creates the consumer. A command involves only one group and one consumer. */
 static bool is_claimed(const struct effect *e, struct effect_walk all)
 {
     struct effect other;
@@ -210,8 +209,6 @@ static bool emit_stream(struct partition_guard *g, const struct effect *e, struc
         emit_xclaim(g, e, &r);
         return true;
     case EFFECT_KV_STREAM_GROUP:
-        if (is_claimed(e, all))
-            return true;
         begin_group(e, "SETID", &r);
         emit_id(kv_stream_id_read(&r));
         emit_word("ENTRIESREAD");

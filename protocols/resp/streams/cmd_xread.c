@@ -296,11 +296,7 @@ struct options {
 
 static bool parse_timeout(struct exec *x, uint32_t i, struct options *o)
 {
-    if (x->in_script)
-        reply_errorf(&x->r, "ERR %.*s command is not allowed with BLOCK option from scripts",
-                     (int)MIN_OF(x->argv[0].len, (size_t)64), (const char *)x->argv[0].data);
-    else
-        o->waits = blocked_parse_timeout_ms(x, i, &o->timeout_ms);
+    o->waits = blocked_parse_timeout_ms(x, i, &o->timeout_ms);
     return o->waits;
 }
 

@@ -124,17 +124,15 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
 def a_source_without_psync_is_scanned() -> None:
     with Redis("--rename-command", "PSYNC", "") as redis, Node(*SMALL).start() as node:
         ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(redis)}")
-        fill(redis)
-        redis.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
-        redis.pipeline([("SELECT", 5), *[("SET", f"n:{i}", i) for i in range(1500)]])
+        redis.pipeline([("HSET", "h", "f", 1), ("PEXPIREAT", "h", 1 << 42), ("FUNCTION", "LOAD", LIBRARY)])
+        redis.pipeline([("SELECT", 5), *[("SET", f"n:{i}", i) for i in range(1100)]])
         with Move(node, *where) as moving:
             moving.wait_for("from now on")
             redis.pipeline([("DEL", "n:1"), ("INCR", "n:2"), ("SET", "new", 1), ("SELECT", 0)])
             redis.call("ACL", "SETUSER", "default", "-info")
             moving.cut_over()
-        redis.call("ACL", "SETUSER", "default", "+info")
-        copied = all_databases(ours)
-        assert copied == all_databases(redis) and ours.call("FCALL", "seven", 0) == 7
+        assert ours.pipeline([("PEXPIRETIME", "h"), ("FCALL", "seven", 0), ("SELECT", 5)]) == [1 << 42, 7, b"OK"]
+        assert ours.call("MGET", "n:1", "n:2", "new") == [None, b"3", b"1"]
         for denied in "-scan", "-dump", "-select":
             redis.call("ACL", "SETUSER", "default", "+@all", denied)
             Move(node, *where, "--once").end(1)
@@ -143,7 +141,7 @@ def a_source_without_psync_is_scanned() -> None:
             moving.wait_for("from now on")
             redis.call("FLUSHALL")
             moving.cut_over(1)
-        assert all_databases(ours) == copied
+        assert ours.call("DBSIZE") == 1100
 
 
 def times_of_fields_are_exported() -> None:

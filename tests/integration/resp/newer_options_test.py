@@ -40,6 +40,7 @@ def command_options(node: Node) -> None:
         ("GEOSEARCH g FROMLONLAT 1 1 BYPOLYGON 3 0 0 0 3 3 3", "ERR syntax error"),
         ("BITCOUNT missing a b", "ERR value is not an integer or out of range"),
         ("BITPOS missing 0 1 2 words", "ERR syntax error"),
+        ("EVAL return(redis.call('XREAD','BLOCK',0,'STREAMS','s','$')) 0", None),
         ("BGSAVE CANCEL", "ERR Background saving is currently not in progress or scheduled"),
     ):
         assert ask(r, line) == reply, line
@@ -53,6 +54,12 @@ def info_fields(node: Node) -> None:
     eventually(lambda: all(field in r.call("INFO") for field in fields))
     assert b" watch=2 " in r.call("CLIENT", "INFO")
     assert b"watching_clients:0" in r.pipeline([("MULTI",), ("EXEC",), ("INFO",)])[2]
+
+
+def the_slow_log_hides_user_names(node: Node) -> None:
+    r = connect(node)
+    r.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0), ("ACL", "GETUSER", "ada"), ("ACL", "DELUSER", "ada")])
+    assert [entry[3][2] for entry in r.call("SLOWLOG", "GET", 2)] == [b"(redacted)"] * 2
 
 
 def scripts_may_say_server(node: Node) -> None:
@@ -129,5 +136,6 @@ def on_a_new_node(test: Callable[[Node], None]) -> None:
 
 
 if __name__ == "__main__":
-    TESTS = command_options, info_fields, scripts_may_say_server, client_filters, database_permissions, shutdown_options
+    TESTS = [command_options, info_fields, the_slow_log_hides_user_names, scripts_may_say_server]
+    TESTS += [client_filters, database_permissions, shutdown_options]
     run_tests([*(named(test.__name__, on_a_new_node, test) for test in TESTS), replicas_redirect_capable_clients])

@@ -29,7 +29,7 @@ def follow(theirs, port):
 
 
 def all_of(r):
-    """What a group has read and lacks is left out: Redis 7.2 does not tell it to its replicas either."""
+    """What a group has read and lacks is left out: it is an estimate that depends on the Redis version."""
     found = {}
     for db in DATABASES:
         r.call("SELECT", db)
@@ -166,8 +166,11 @@ def functions_messages_and_swaps_reach_a_follower():
         ours.call("SWAPDB", 0, 2)
         ours.call("SET", "behind", 1)
         assert differences(ours, theirs) == {}
+        ours.pipeline([("XGROUP", "CREATE", "read", "g", 0, "MKSTREAM"), *[("XADD", "read", "*", "f", 1)] * 3])
+        ours.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 2, "STREAMS", "read", ">")
         ours.call("FUNCTION", "LOAD", LIBRARY)
         eventually(lambda: theirs.call("FUNCTION", "LIST"))
+        assert theirs.call("XINFO", "GROUPS", "read")[0][8:10] == [b"entries-read", 2]
         assert ours.call("CLIENT", "KILL", "TYPE", "replica") == 1
         ours.call("INCR", "behind")
         eventually(lambda: theirs.pipeline([("GET", "behind")]) == [b"2"])  # it has begun again
