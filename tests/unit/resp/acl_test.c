@@ -29,7 +29,7 @@ static void change(struct acl_rules *r, const char *rule)
     cr_assert_null(wrong, "%s: %s", rule, wrong);
 }
 
-/* "get a" and the like; the answer of ACL DRYRUN in one letter: allowed, or no command, key or channel. */
+/* "get a" and the like; the answer of ACL DRYRUN in one letter: allowed, or what is denied. */
 static char ask(struct acl_rules *r, const char *line)
 {
     const struct command *c;
@@ -43,7 +43,7 @@ static char ask(struct acl_rules *r, const char *line)
     c = command_resolve(argv, argc);
     answer = acl_rules_check(r, NULL, c, argv, argc, &at);
     cr_assert(answer == ACL_ALLOWED || !acl_rules_allow_fast(r, c, argv, argc), "%s", line);
-    return "ACKLP"[answer];
+    return "ADCKLP"[answer];
 }
 
 Test(acl, rules_are_told_as_they_were_said_and_read_back)
