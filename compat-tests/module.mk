@@ -66,6 +66,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/cross/amqp_failover/pom.xml %D%/cross/amqp_failover/go.mod %D%/cross/amqp_failover/go.sum %D%/cross/amqp_failover/pika_client.py \
 	%D%/cross/amqp_failover/amqplib_client.js %D%/cross/amqp_failover/JavaClient.java %D%/cross/amqp_failover/go_client.go
 
+EXTRA_DIST += %D%/amqp/differential/run %D%/amqp/differential/random_methods.py \
+	%D%/amqp/differential/recording_client.py
 EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/version_skips.py %D%/cross/streams.py
 EXTRA_DIST += %D%/resp/sentinel/JedisClient.java %D%/resp/sentinel/LettuceClient.java \
 	%D%/resp/sentinel/bullmq_app.js %D%/resp/sentinel/celery_app.py %D%/resp/sentinel/django_app.py \
