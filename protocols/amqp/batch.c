@@ -342,6 +342,7 @@ static void run_publish(struct amqp_session *s, struct amqp_batch *b, struct amq
                               .filter = NULL, /* with every member named, the compiler does not clear it first */
                               .persistent = p->persistent,
                               .died = false,
+                              .failures = 0,
                               .priority = p->priority,
                               .may_overshoot = false,
                               .cannot_wait = amqp_batch_cannot_wait(s),

@@ -259,9 +259,7 @@ int amqp_on_connection_close(struct amqp_session *s, const struct amqp_connectio
     if (amqp_await_ended_queues(s) == AMQP_AGAIN)
         return AMQP_AGAIN;
     (void)amqp_limits_leave(s); /* so that the client may come again at once */
-    amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
-    s->state = AMQP_CLOSED;
-    conn_close_soon(s->conn, ERR_CLOSED);
+    amqp_session_confirm_close(s);
     return 0;
 }
 

@@ -7,6 +7,7 @@
 int amqp_session_open(struct conn *c);
 ssize_t amqp_session_input(struct conn *c, const uint8_t *data, size_t len);
 void amqp_session_writable(struct conn *c);
+void amqp_session_confirm_close(struct amqp_session *s); /* answers connection.close */
 void amqp_session_tick(struct conn *c, uint64_t now_us);
 void amqp_session_closed(struct conn *c, int reason);
 

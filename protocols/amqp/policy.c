@@ -78,6 +78,15 @@ static bool quorum_queues_are_synced(const struct topology *v)
     return slice_eq(level, SLICE_LIT("synced")) || v->formed_level >= ACK_SYNCED_LEVEL;
 }
 
+/* The argument comes last, so a policy or a declaration overrides it. */
+static void add_default(struct topo_queue *effective, const char *name, const char *value, struct buf *space)
+{
+    if (space->len == 0)
+        buf_put_slice(space, effective->args);
+    amqp_table_put_str(space, name, slice_str(value));
+    effective->args = buf_slice(space);
+}
+
 struct topo_queue amqp_queue_effective(const struct topology *v, const struct topo_queue *q,
                                        struct buf *space)
 {
@@ -85,12 +94,12 @@ struct topo_queue amqp_queue_effective(const struct topology *v, const struct to
     struct topo_queue effective = *q;
 
     effective.args = amqp_effective_arguments(&p, q->args, space);
-    if (amqp_queue_is_quorum(q) && quorum_queues_are_synced(v)) {
-        if (space->len == 0)
-            buf_put_slice(space, q->args);
-        amqp_table_put_str(space, "x-ack-level", SLICE_LIT("synced")); /* last, so it is only a default */
-        effective.args = buf_slice(space);
-    }
+    if (!amqp_queue_is_quorum(q))
+        return effective;
+    if (quorum_queues_are_synced(v))
+        add_default(&effective, "x-ack-level", "synced", space);
+    if (v->formed_level >= REQUEUE_ORDER_LEVEL)
+        add_default(&effective, "x-requeue-order", "requeued", space);
     return effective;
 }
 

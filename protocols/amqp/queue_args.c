@@ -20,7 +20,8 @@ enum arg_type {
     ARG_INTEGER,
     ARG_STRATEGY,
     ARG_RETRY,
-    ARG_ACK_LEVEL
+    ARG_ACK_LEVEL,
+    ARG_REQUEUE_ORDER
 };
 
 static const struct {
@@ -49,6 +50,7 @@ static const struct {
     {"x-delayed-retry-min", ARG_TTL, AMQP_LETTERS_LEVEL},
     {"x-delayed-retry-max", ARG_TTL, AMQP_LETTERS_LEVEL},
     {"x-ack-level", ARG_ACK_LEVEL, ACK_SYNCED_LEVEL},
+    {"x-requeue-order", ARG_REQUEUE_ORDER, REQUEUE_ORDER_LEVEL},
 };
 
 static bool is_word(const struct amqp_value *v, const char *word)
@@ -98,6 +100,10 @@ static void check_value(enum arg_type type, const struct amqp_value *v, char *wh
     case ARG_ACK_LEVEL:
         if (!is_word(v, "quorum") && !is_word(v, "synced"))
             snprintf(why, size, "invalid_ack_level");
+        break;
+    case ARG_REQUEUE_ORDER:
+        if (!is_word(v, "published") && !is_word(v, "requeued"))
+            snprintf(why, size, "invalid_requeue_order");
         break;
     case ARG_TEXT:
         if (v->type != 'S')

@@ -49,6 +49,8 @@ static void add_redelivery(const struct topo_queue *q, struct queue_spec *s)
     if (s->retry_min_ms > 0 && (all || arg_is(args, "x-delayed-retry-type", "returned")))
         s->retry |= QUEUE_RETRY_RETURNED;
     s->counts_returns = limit.type != 0 || s->delivery_limit >= 0 || s->retry != 0;
+    s->carries_failures = s->counts_returns && arg_is(args, "x-queue-type", "quorum");
+    s->orders_by_requeue = s->carries_failures && arg_is(args, "x-requeue-order", "requeued");
 }
 
 void amqp_queue_spec(const struct topo_queue *q, struct queue_spec *ret)

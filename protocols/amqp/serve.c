@@ -430,7 +430,7 @@ static bool settles_are_sound(struct reader r, uint64_t n)
         uint64_t k;
 
         reader_be64(&r);
-        if (reader_u8(&r) > QUEUE_RETURN)
+        if (reader_u8(&r) > QUEUE_REJECT)
             return false;
         k = forward_get_count(&r, FORWARD_HANDLE_SIZE);
         while (k-- > 0)

@@ -1,4 +1,6 @@
 /* Served consumers: what their clients hold, news, deliveries, and those whose gateway is gone. See serve.c for their life. */
+#include <stdlib.h>
+
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
@@ -168,6 +170,13 @@ void served_detach(struct served *c, int64_t now_ms)
     served_take_off(c, now_ms);
 }
 
+static int compare_offsets(const void *left, const void *right)
+{
+    int64_t a = queue_handle_offset(left), b = queue_handle_offset(right);
+
+    return (a > b) - (a < b);
+}
+
 /* In one go, so that a length limit drops the oldest. */
 void served_requeue_all(struct queue *q, struct served *c)
 {
@@ -178,6 +187,8 @@ void served_requeue_all(struct queue *q, struct served *c)
         if (h->slots[i].offset_flags != UINT64_MAX)
             h->slots[n++] = h->slots[i];
     }
+    if (n > 1) /* quorum queues redeliver and dead-letter in this order */
+        qsort(h->slots, n, sizeof(*h->slots), compare_offsets);
     if (n != 0)
         queue_settle(q, c->attached ? &c->qc : NULL, QUEUE_REQUEUE, h->slots, n);
     holding_clear(h);

@@ -19,6 +19,7 @@
 #include "protocols/amqp/exchanges/trace.h"
 
 #define CLOSE_WAIT_US 5000000 /* for close-ok */
+#define LINGER_US 1000000     /* after close-ok */
 #define ANSWERS_MAX (16u << 20)
 
 /* Nothing was sent for half the interval: a heartbeat (section 4.2.7). */
@@ -238,15 +239,24 @@ static size_t protocol_header(struct amqp_session *s, const uint8_t *data, size_
     return len;
 }
 
+/* The socket stays open for a moment, because several threads of a client may each send connection.close, and
+ * each expects a reply. */
+void amqp_session_confirm_close(struct amqp_session *s)
+{
+    amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
+    if (s->state != AMQP_LINGERING)
+        s->closing_since_us = worker_now_us(s->aw->worker);
+    s->state = AMQP_LINGERING;
+}
+
 /* In CLOSING everything but the end of the handshake is ignored (section 4.2.3). */
 static int closing_frame(struct amqp_session *s, const struct amqp_frame *f)
 {
     if (f->type != AMQP_FRAME_METHOD || f->channel != 0 || f->payload.len < 4)
         return 0;
     if (be32_get(f->payload.data) == AMQP_ID_connection_close)
-        amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
-    if (be32_get(f->payload.data) == AMQP_ID_connection_close ||
-        be32_get(f->payload.data) == AMQP_ID_connection_close_ok) {
+        amqp_session_confirm_close(s);
+    if (be32_get(f->payload.data) == AMQP_ID_connection_close_ok) {
         s->state = AMQP_CLOSED;
         conn_close_soon(s->conn, ERR_CLOSED);
     }
@@ -400,6 +410,10 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     case AMQP_CLOSING:
         if (now_us - s->closing_since_us > CLOSE_WAIT_US)
             conn_close_soon(c, ERR_TIMEOUT);
+        return;
+    case AMQP_LINGERING:
+        if (now_us - s->closing_since_us > LINGER_US)
+            conn_close_soon(c, ERR_CLOSED);
         return;
     case AMQP_CLOSED:
         return;

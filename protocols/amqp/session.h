@@ -184,6 +184,7 @@ enum amqp_state {
     AMQP_OPENING,
     AMQP_RUNNING,
     AMQP_CLOSING, /* connection.close sent, waiting for close-ok; everything else is ignored */
+    AMQP_LINGERING, /* close-ok sent, waiting for the client to close the socket; as AMQP_CLOSING */
     AMQP_CLOSED,
 };
 

@@ -45,6 +45,7 @@ void queue_add_dead(struct queue *q, int64_t offset, enum queue_death reason)
         push_run(x, run_of(offset, 1, reason));
         x->dead_unlogged += q->on_disk;
     }
+    queue_returns_set_dead(x, offset, offset + 1, true);
     queue_relay_notify(q);
 }
 
@@ -95,6 +96,7 @@ static void push_unknown(struct queue *q, int64_t first, int64_t end, unsigned r
         if (to >= batch)
             to = end;
         push_run(queue_extra(q), run_of(first, to - first, reason));
+        queue_returns_set_dead(q->extra, first, to, true);
         first = to;
     }
 }
@@ -166,6 +168,7 @@ static void remove_dead(struct queue_extra *x, int64_t offset)
     before = run_of(queue_entry_offset(&run), offset - queue_entry_offset(&run), queue_entry_priority(&run));
     after = run_of(offset + 1, run.size - before.size - 1, queue_entry_priority(&run));
     x->dead_count--;
+    queue_returns_set_dead(x, offset, offset + 1, false);
     if (run.size == 1) {
         for (; at > 0; at--)
             *queue_ring_at(dead, at) = *queue_ring_at(dead, at - 1);
@@ -285,6 +288,8 @@ static int route_some(struct queue *q, struct queue_routing *r, struct buf *rout
         if (err != 0 || (err = effect_read(&record, &effect)) != 0 ||
             (err = queue_message_decode(effect.value, &m)) != 0)
             break;
+        if (q->spec.carries_failures)
+            queue_add_failures(q, offset, (enum queue_death)queue_entry_priority(e), &m.failures);
         if (r->route(r, &m, (enum queue_death)queue_entry_priority(e))) {
             r->count++;
             buf_put_varint(routed, offset - before);

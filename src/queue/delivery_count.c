@@ -1,6 +1,7 @@
 /* Counts requeues per message, for x-delivery-count, x-delivery-limit and delayed retries. Each requeue is
  * logged, so counts and retry times survive restarts and failovers. A delivery that is in flight when the
  * leader dies and is never claimed is not counted, because the log does not identify it. */
+#include "base/features.h"
 #include "queue/feature_state_checkpoint.h"
 
 #define HANDLE_COUNT_MAX 127u
@@ -21,13 +22,43 @@ static bool is_live(const void *entry, const void *queue)
     return ackmap_is_live(&((const struct queue *)queue)->acks, (int64_t)map_key(entry));
 }
 
+static bool is_needed(const void *entry, const void *queue)
+{
+    const struct queue_returns *c = entry;
+    const struct queue *q = queue;
+    int64_t offset = (int64_t)map_key(entry);
+
+    return is_live(c, q) ||
+           (c->dead && q->extra->dead_count != 0 && offset >= q->extra->dead_low && offset < q->acks.end);
+}
+
+void queue_returns_set_dead(struct queue_extra *x, int64_t first, int64_t end, bool dead)
+{
+    for (int64_t offset = first; offset < end && x->returns.count != 0; offset++) {
+        struct queue_returns *c = map_lookup(&x->returns, (uint64_t)offset);
+
+        if (c != NULL)
+            c->dead = dead;
+    }
+}
+
+/* As in RabbitMQ 4.2, a requeue that the client requested is not passed on. */
+void queue_add_failures(const struct queue *q, int64_t offset, enum queue_death reason, uint32_t *failures)
+{
+    const struct queue_returns *c = find(q, offset);
+    uint64_t sum = (uint64_t)*failures + (c == NULL ? 0 : c->abandoned);
+
+    sum += reason == QUEUE_REJECTED;
+    *failures = (uint32_t)MIN_OF(sum, (uint64_t)UINT32_MAX);
+}
+
 void queue_returns_sweep(struct queue *q)
 {
     struct map *m = &q->extra->returns;
     size_t old_cap = m->cap;
 
     m->entry_size = sizeof(struct queue_returns); /* so that the first allocation is counted here, too */
-    map_rebuild(m, is_live, q);
+    map_rebuild(m, is_needed, q);
     queue_memory_resized(m->entry_size, old_cap, m->cap);
 }
 
@@ -53,6 +84,8 @@ void queue_returns_encode(const struct queue_returns *c, struct buf *out)
     buf_put_uvarint(out, c->returns);
     buf_put_uvarint(out, c->failures);
     buf_put_uvarint(out, (uint64_t)c->ready_ms);
+    if (c->abandoned != 0)
+        buf_put_u8(out, c->abandoned);
 }
 
 int queue_returns_apply(struct queue *q, struct slice value)
@@ -65,8 +98,10 @@ int queue_returns_apply(struct queue *q, struct slice value)
     c.returns = (uint32_t)reader_uvarint(&r);
     c.failures = (uint32_t)reader_uvarint(&r);
     c.ready_ms = (int64_t)reader_uvarint(&r);
+    c.abandoned = reader_left(&r) > 0 ? reader_u8(&r) : 0;
     if (r.bad || h.offset_flags > INT64_MAX || c.ready_ms < 0)
         return ERR_CORRUPT;
+    c.dead = !ackmap_is_live(&q->acks, queue_handle_offset(&h)); /* only in a checkpoint */
     put(q, &h, &c);
     return 0;
 }
@@ -97,6 +132,22 @@ static void wait_until(struct queue *q, int64_t offset, int64_t ready_ms)
     queue_mark_timed(q, ready_ms);
 }
 
+static void put_and_log(struct queue *q, const struct queue_handle *h, struct queue_returns *c)
+{
+    put(q, h, c);
+    if (q->on_disk) {
+        buf_clear(&q->table->scratch);
+        queue_returns_encode(c, &q->table->scratch);
+        queue_log_effect(q, EFFECT_QUEUE_RETURNED, buf_slice(&q->table->scratch));
+    }
+}
+
+static bool counts_as_abandoned(const struct queue *q, enum queue_settle how)
+{
+    return how == QUEUE_REQUEUE && q->spec.carries_failures &&
+           log_store_level(q->table->options.store) >= CARRIED_FAILURES_LEVEL;
+}
+
 /* RabbitMQ up to 4.2 counts every requeue towards the limit, and clients rely on that to drop messages they
  * nack. 4.3 distinguishes a nack from a failure, and so does a queue with delayed retries. */
 enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how)
@@ -112,16 +163,15 @@ enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h
         return QUEUE_FATE_READY;
     c.returns += c.returns < UINT32_MAX;
     c.failures += failed && c.failures < UINT32_MAX;
-    if (q->spec.delivery_limit >= 0 && c.failures > q->spec.delivery_limit)
+    c.abandoned += counts_as_abandoned(q, how) && c.abandoned < UINT8_MAX;
+    if (q->spec.delivery_limit >= 0 && c.failures > q->spec.delivery_limit) {
+        if (c.abandoned != 0)
+            put_and_log(q, h, &c);
         return QUEUE_FATE_DEAD;
+    }
     delay = delay_of(&q->spec, failed, c.failures);
     c.ready_ms = delay == 0 ? 0 : q->table->now_ms + delay;
-    put(q, h, &c);
-    if (q->on_disk) {
-        buf_clear(&q->table->scratch);
-        queue_returns_encode(&c, &q->table->scratch);
-        queue_log_effect(q, EFFECT_QUEUE_RETURNED, buf_slice(&q->table->scratch));
-    }
+    put_and_log(q, h, &c);
     if (delay == 0)
         return QUEUE_FATE_READY;
     wait_until(q, offset, c.ready_ms);
@@ -161,7 +211,7 @@ void queue_retries_come_due(struct queue *q, int64_t now_ms)
             continue;
         q->unacked--;
         h = handle_of(c);
-        queue_requeue(q, &h);
+        queue_requeue(q, &h, QUEUE_REQUEUE);
     }
     if (n == 0)
         return;

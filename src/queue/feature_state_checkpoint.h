@@ -24,7 +24,10 @@ struct queue_source {
 /* Counters of a requeued message. */
 struct queue_returns {
     struct map_slot offset;
-    uint32_t flags, size; /* of its handle */
+    bool dead;         /* in the dead list: routing needs the counts */
+    uint8_t abandoned; /* the returns by a closed channel; saturates */
+    uint16_t flags;    /* of its handle, as the next */
+    uint32_t size;
     uint32_t returns, failures;
     int64_t ready_ms; /* when it may be delivered again */
 };
@@ -137,6 +140,10 @@ void queue_source_encode(const struct queue_source *s, struct buf *out);
 enum queue_fate { QUEUE_FATE_READY, QUEUE_FATE_WAITS, QUEUE_FATE_DEAD };
 enum queue_fate queue_count_return(struct queue *q, const struct queue_handle *h, enum queue_settle how);
 void queue_set_delivery_count(const struct queue *q, struct queue_delivery *d);
+/* The messages in [first, end) have entered or left the dead list. */
+void queue_returns_set_dead(struct queue_extra *x, int64_t first, int64_t end, bool dead);
+/* Adds the failures in this queue to those of a message in the dead list. */
+void queue_add_failures(const struct queue *q, int64_t offset, enum queue_death reason, uint32_t *failures);
 int queue_returns_apply(struct queue *q, struct slice value);
 void queue_returns_encode(const struct queue_returns *c, struct buf *out);
 void queue_returns_sweep(struct queue *q);

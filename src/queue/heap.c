@@ -4,11 +4,15 @@
 #include "base/mem.h"
 #include "queue/memory.h"
 
-/* Higher priority first, then the lower offset. */
+/* Higher priority first, then the lower position. */
 static inline bool before(const struct queue_entry *a, const struct queue_entry *b)
 {
     uint8_t pa = queue_entry_priority(a), pb = queue_entry_priority(b);
 
+    if (pa == pb && a->at_back != b->at_back)
+        return b->at_back;
+    if (pa == pb && queue_entry_position(a) != queue_entry_position(b))
+        return queue_entry_position(a) < queue_entry_position(b);
     return pa != pb ? pa > pb : a->offset_flags < b->offset_flags;
 }
 

@@ -1,4 +1,4 @@
-/* Ready messages that the cursor has passed: a heap of those that came back (a lower offset first, within a
+/* Ready messages that the cursor has passed: a heap of those that came back (a lower position first, within a
  * higher priority), and for priority queues a ring a priority of those never delivered. 16 bytes an entry;
  * not synchronised. */
 #ifndef GM_QUEUE_HEAP_H
@@ -11,8 +11,11 @@
 struct queue_entry {
     uint64_t offset_flags; /* as in struct queue_handle */
     uint32_t size;         /* of the body */
-    uint32_t removed;      /* in a ring: it only keeps its place */
+    uint32_t removed : 1;  /* in a ring: it only keeps its place */
+    uint32_t at_back : 1;  /* in the heap: it follows the undelivered messages below its position */
+    uint32_t moved : 30;   /* in the heap: its position minus its offset */
 };
+#define QUEUE_MOVED_MAX 0x3fffffff /* too far to store: it follows all others */
 
 static inline int64_t queue_entry_offset(const struct queue_entry *e)
 {
@@ -21,6 +24,10 @@ static inline int64_t queue_entry_offset(const struct queue_entry *e)
 static inline uint8_t queue_entry_priority(const struct queue_entry *e)
 {
     return (uint8_t)e->offset_flags;
+}
+static inline int64_t queue_entry_position(const struct queue_entry *e)
+{
+    return e->moved == QUEUE_MOVED_MAX ? INT64_MAX : queue_entry_offset(e) + e->moved;
 }
 
 struct queue_heap {

@@ -322,7 +322,7 @@ struct queue_producer *queue_producer_find(const struct queue *q, int64_t id);
 void queue_producer_note(struct queue *q, int64_t id, int16_t epoch, int32_t sequence, int32_t taken);
 
 /* settle.c */
-void queue_requeue(struct queue *q, const struct queue_handle *h); /* it is ready again */
+void queue_requeue(struct queue *q, const struct queue_handle *h, enum queue_settle how); /* it is ready again */
 
 /* publish.c */
 void queue_bound_length(struct queue *q); /* drops what is over x-max-length, once consumers have had their share */

@@ -27,6 +27,10 @@ static inline __attribute__((always_inline)) uint8_t *put_head(uint8_t *head, co
         flags |= QUEUE_MESSAGE_BLIND;
         p += uvarint_put(p, m->blind_keys.len);
     }
+    if (GM_UNLIKELY(m->failures != 0)) {
+        flags |= QUEUE_MESSAGE_FAILURES;
+        p += uvarint_put(p, m->failures);
+    }
     head[0] = flags;
     p = slice_copy(p + uvarint_put(p, exchange.len), exchange);
     p = slice_copy(p + uvarint_put(p, routing_key.len), routing_key);
@@ -62,6 +66,8 @@ void queue_message_add(struct effects *fx, enum effect_kind kind, const struct q
         size += uvarint_len((uint64_t)fx->now_ms + (uint64_t)m->expiration_ms);
     if (m->blind_keys.len != 0)
         size += lslice_size(m->blind_keys);
+    if (GM_UNLIKELY(m->failures != 0))
+        size += uvarint_len(m->failures);
     start = effect_add_blank(fx, kind, size);
     p = slice_copy(put_head(start, m, fx->now_ms), m->properties);
     p = slice_copy(p, m->blind_keys);
@@ -78,6 +84,7 @@ struct queue_message queue_message_of(const struct queue_message_view *v)
                                   .blind_keys = v->blind_keys,
                                   .body = &v->body,
                                   .body_count = 1,
+                                  .failures = v->failures,
                                   .persistent = (v->flags & QUEUE_MESSAGE_PERSISTENT) != 0,
                                   .died = (v->flags & QUEUE_MESSAGE_DIED) != 0,
                                   .priority = v->priority,
@@ -102,14 +109,17 @@ int queue_message_decode(struct slice value, struct queue_message_view *ret)
     if (ret->flags & QUEUE_MESSAGE_PRIORITY)
         ret->priority = reader_u8(&r);
     blind = ret->flags & QUEUE_MESSAGE_BLIND ? reader_uvarint(&r) : 0;
+    ret->failures = ret->flags & QUEUE_MESSAGE_FAILURES ? (uint32_t)reader_uvarint(&r) : 0;
     ret->exchange = reader_lslice(&r);
     ret->routing_key = reader_lslice(&r);
     ret->properties = reader_lslice(&r);
     ret->blind_keys = blind == 0 ? SLICE_NONE : reader_slice(&r, blind);
-    if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED | QUEUE_MESSAGE_BLIND)) ||
+    if (r.bad || (ret->flags & ~(QUEUE_MESSAGE_FLAGS | QUEUE_MESSAGE_DIED | QUEUE_MESSAGE_BLIND | QUEUE_MESSAGE_FAILURES)) ||
         ret->exchange.len > 255 || ret->routing_key.len > 255)
         return ERR_CORRUPT;
     if ((ret->flags & QUEUE_MESSAGE_DIED) && ret->properties.len == 0) /* its x-death is missing */
+        return ERR_CORRUPT;
+    if ((ret->flags & QUEUE_MESSAGE_FAILURES) && !(ret->flags & QUEUE_MESSAGE_DIED))
         return ERR_CORRUPT;
     ret->body = slice_of(r.p, reader_left(&r));
     return 0;

@@ -2,10 +2,11 @@
  * name; its record timestamp is the time of publishing, which x-message-ttl counts from.
  *
  *   u8       flags: 1 persistent (delivery-mode 2), 2 expires, 4 has a priority, 16 was dead-lettered,
- *            32 has blind keys; other bits zero
+ *            32 has blind keys, 64 has failures; other bits zero
  *   uvarint  expire_at_ms            when flag 2: absolute, from the property `expiration`
  *   u8       priority                when flag 4
  *   uvarint  length of the blind keys   when flag 32
+ *   uvarint  failures                when flag 64: failed deliveries in the queues that it was in before
  *   lslice   exchange
  *   lslice   routing key
  *   lslice   properties: the AMQP content header from its property flags on, exactly as they came
@@ -30,6 +31,7 @@ enum {
     QUEUE_MESSAGE_FLAGS = 7, /* those that a publisher can set */
     QUEUE_MESSAGE_DIED = 16, /* from level 3 on, as the next */
     QUEUE_MESSAGE_BLIND = 32,
+    QUEUE_MESSAGE_FAILURES = 64, /* from level 12 on */
 };
 
 /* What tells duplicates: a hash of what the publisher named. */
@@ -54,6 +56,7 @@ struct queue_message {
     const struct slice *body; /* in pieces, as the frames came */
     size_t body_count;
     const struct queue_filter *filter; /* NULL: none */
+    uint32_t failures;                 /* of a dead letter: failed deliveries in quorum queues */
     bool persistent;
     bool died;             /* its x-death header is the server's own */
     uint8_t priority;      /* 0: none */
@@ -67,6 +70,7 @@ struct queue_message {
 /* A decoded record; slices borrow from its bytes. */
 struct queue_message_view {
     uint8_t flags, priority;
+    uint32_t failures;
     int64_t expire_at_ms; /* -1: never */
     struct slice exchange, routing_key, properties, blind_keys, body;
 };
@@ -78,7 +82,7 @@ struct queue_message queue_message_of(const struct queue_message_view *v);
  * `parts`, for which the caller has room: QUEUE_MESSAGE_PARTS + m->body_count. `head` and `m` must outlive
  * them. */
 #define QUEUE_MESSAGE_PARTS 3
-#define QUEUE_MESSAGE_HEAD_MAX (1 + 2 * VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
+#define QUEUE_MESSAGE_HEAD_MAX (1 + 3 * VARINT_MAX + 1 + 2 * (VARINT_MAX + 255) + VARINT_MAX)
 size_t queue_message_encode(const struct queue_message *m, int64_t now_ms,
                             uint8_t head[QUEUE_MESSAGE_HEAD_MAX], struct slice *parts);
 /* The same bytes as an effect, written in place. `body_size`: of all its pieces. */

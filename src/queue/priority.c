@@ -24,7 +24,8 @@ static int fill(struct queue *q, struct queue_ring *rings, uint64_t *bytes)
             (err = effect_read(&record, &e)) != 0 || (err = queue_message_decode(e.value, &m)) != 0)
             break;
         p = queue_priority(q, m.priority, m.properties);
-        queue_ring_push(&rings[p], (struct queue_entry){(uint64_t)o << 16 | p, (uint32_t)m.body.len, 0});
+        queue_ring_push(&rings[p], (struct queue_entry){.offset_flags = (uint64_t)o << 16 | p,
+                                                        .size = (uint32_t)m.body.len});
         *bytes += m.body.len;
         if (q->spec.message_ttl_ms >= 0) /* the oldest will not be the head */
             queue_note_expiry(q, o, record.timestamp + q->spec.message_ttl_ms, m.body.len);

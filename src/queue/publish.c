@@ -260,7 +260,7 @@ int queue_publish(struct queue *q, const struct queue_message *m, int64_t now_ms
         uint8_t priority = queue_priority(q, m->priority, m->properties);
 
         queue_ring_push(&q->rings[priority],
-                        (struct queue_entry){(uint64_t)offset << 16 | priority, (uint32_t)size, 0});
+                        (struct queue_entry){.offset_flags = (uint64_t)offset << 16 | priority, .size = (uint32_t)size});
         q->head = offset + 1;
     }
     if (q->consumer_count > 0)

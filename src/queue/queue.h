@@ -16,7 +16,7 @@
  *
  * Life of a delivery: ready -> granted to a consumer in turn (a count only; news goes to it) -> taken under
  * the lock by the consumer's worker (queue_take) -> settled: acknowledged, discarded, or requeued, which
- * makes it ready again at its old position.
+ * makes it ready again at its old position (but see orders_by_requeue).
  *
  * Threads: everything here runs under the lock of the partition that owns the table, unless it says
  * otherwise. Nothing blocks, reads a clock or posts mail: time comes in as now_ms (wall clock), news goes out
@@ -210,6 +210,8 @@ struct queue_spec {
     int64_t max_length_bytes; /* x-max-length-bytes, bodies of ready messages; -1 none */
     bool dead_letters;         /* what is rejected, expires or is dropped goes on (dead_letters.h) */
     bool dead_letters_refused; /* and what QUEUE_REJECT_PUBLISH refuses */
+    bool carries_failures;     /* with counts_returns: its dead letters keep their counts, and it shows those of others */
+    bool orders_by_requeue;    /* with counts_returns: requeued messages do not return to their old position (settle.c) */
     bool counts_returns;       /* the next three need it */
     uint8_t retry;             /* QUEUE_RETRY_*: the returns that wait before they are ready again */
     int64_t retry_min_ms, retry_max_ms; /* above 0 with `retry` */
@@ -434,6 +436,7 @@ enum queue_settle {
     QUEUE_REQUEUE,
     QUEUE_DISCARD, /* reject, nack without requeue */
     QUEUE_RETURN,  /* nack with requeue: as QUEUE_REQUEUE, but no failure to delayed retries; from level 3 on */
+    QUEUE_REJECT,  /* reject with requeue, recover: as QUEUE_REQUEUE, but at the client's request; from level 12 on */
     QUEUE_UNSEEN,  /* it never reached its client: as QUEUE_REQUEUE, but not counted. Not between nodes */
 };
 static inline bool queue_settle_keeps(enum queue_settle how)
@@ -441,7 +444,7 @@ static inline bool queue_settle_keeps(enum queue_settle how)
     return how != QUEUE_ACK && how != QUEUE_DISCARD;
 }
 /* Settles n deliveries of this queue; c is the consumer that took them, NULL for basic.get or a consumer that
- * is gone. Requeued messages are ready again at their position, redelivered. The caller asks once for a
+ * is gone. Requeued messages are ready again, redelivered. The caller asks once for a
  * delivery. */
 void queue_settle(struct queue *q, struct queue_consumer *c, enum queue_settle how,
                   const struct queue_handle *handles, size_t n);

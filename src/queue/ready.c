@@ -17,6 +17,12 @@ uint64_t queue_visible_ready(const struct queue *q)
     return q->ready - MIN_OF(q->ready, hidden);
 }
 
+/* Whether an undelivered message precedes one of the same priority in the heap. */
+static bool overtakes(int64_t offset, const struct queue_entry *requeued)
+{
+    return offset < (requeued->at_back ? queue_entry_position(requeued) : queue_entry_offset(requeued));
+}
+
 struct queue_next queue_next_ready(struct queue *q, int64_t below)
 {
     struct queue_next n = {.source = QUEUE_FROM_NOWHERE};
@@ -40,7 +46,7 @@ struct queue_next queue_next_ready(struct queue *q, int64_t below)
             if (queue_entry_offset(&e) >= below)
                 continue;
             if (n.source == QUEUE_FROM_NOWHERE || queue_entry_priority(&n.entry) < p ||
-                e.offset_flags < n.entry.offset_flags) {
+                overtakes(queue_entry_offset(&e), &n.entry)) {
                 n.source = QUEUE_FROM_RING;
                 n.entry = e;
             }
@@ -49,12 +55,14 @@ struct queue_next queue_next_ready(struct queue *q, int64_t below)
         CHECK(n.source != QUEUE_FROM_NOWHERE || below != INT64_MAX);
         return n;
     }
-    if (n.source == QUEUE_FROM_HEAP)
+    if (n.source == QUEUE_FROM_HEAP && (!n.entry.at_back || q->ready == q->heap.count))
         return n;
     offset = ackmap_next_live(&q->acks, q->head);
     CHECK(offset < q->acks.end);
     q->head = offset;
     if (offset >= below)
+        return n;
+    if (n.source == QUEUE_FROM_HEAP && !overtakes(offset, &n.entry))
         return n;
     n.source = QUEUE_FROM_LOG;
     n.entry = (struct queue_entry){.offset_flags = (uint64_t)offset << 16};
@@ -293,7 +301,7 @@ int queue_rebuild_ready(struct queue *q)
             uint8_t p = queue_priority(q, m.priority, m.properties);
 
             queue_ring_push(&q->rings[p],
-                            (struct queue_entry){(uint64_t)o << 16 | p, (uint32_t)m.body.len, 0});
+                            (struct queue_entry){.offset_flags = (uint64_t)o << 16 | p, .size = (uint32_t)m.body.len});
             if (q->spec.message_ttl_ms >= 0) /* the oldest is not the head */
                 queue_note_expiry(q, o, record.timestamp + q->spec.message_ttl_ms, m.body.len);
         }

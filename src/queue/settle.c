@@ -3,13 +3,23 @@
 
 #define RUN_MIN 4 /* fewer are quicker one by one */
 
-void queue_requeue(struct queue *q, const struct queue_handle *h)
+/* RabbitMQ's quorum queues redeliver in the order of the requeues. Each is logged, so the log's end gives that
+ * order. Without a delivery limit a message could block the queue forever, so a client's requeue goes to the back. */
+static void reposition(const struct queue *q, struct queue_entry *e, enum queue_settle how)
+{
+    e->moved = MIN_OF(q->acks.end - queue_entry_offset(e), QUEUE_MOVED_MAX) & QUEUE_MOVED_MAX;
+    e->at_back = q->spec.delivery_limit < 0 && (how == QUEUE_RETURN || how == QUEUE_REJECT);
+}
+
+void queue_requeue(struct queue *q, const struct queue_handle *h, enum queue_settle how)
 {
     uint32_t count = (uint32_t)(h->offset_flags & QUEUE_HANDLE_COUNT) >> 8;
     struct queue_entry e = {.size = h->size};
 
     count = MIN_OF(count + 1, 127u);
     e.offset_flags = (h->offset_flags & ~(uint64_t)0xff00) | QUEUE_HANDLE_REDELIVERED | count << 8;
+    if (q->spec.orders_by_requeue && how != QUEUE_UNSEEN)
+        reposition(q, &e, how);
     queue_heap_push(&q->heap, e);
     if (queue_handle_offset(h) < q->ttl_end || q->spec.message_ttl_ms >= 0) {
         q->has_ttl = true;
@@ -26,7 +36,7 @@ static bool come_back(struct queue *q, const struct queue_handle *h, enum queue_
     enum queue_fate fate = q->spec.counts_returns ? queue_count_return(q, h, how) : QUEUE_FATE_READY;
 
     if (fate == QUEUE_FATE_READY) {
-        queue_requeue(q, h);
+        queue_requeue(q, h, how);
     } else if (fate == QUEUE_FATE_DEAD) {
         q->dropped++;
         queue_settle_one(q, queue_handle_offset(h));

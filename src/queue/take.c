@@ -145,6 +145,10 @@ static int take_some(struct queue *q, struct queue_consumer *c, bool no_ack, uin
         d.returns = d.failures = 0;
         if (GM_UNLIKELY(d.redelivered) && q->spec.counts_returns)
             queue_set_delivery_count(q, &d);
+        if (GM_UNLIKELY(m.failures != 0) && d.returns == 0 && q->spec.carries_failures) {
+            d.returns = d.failures = m.failures; /* until its first requeue here, as in RabbitMQ */
+            d.redelivered = true;
+        }
         if (!take->deliver(take->arg, &d)) {
             refused = true;
             if (c != NULL)

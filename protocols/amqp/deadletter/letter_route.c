@@ -99,6 +99,8 @@ static void rewrite(struct router *s, const struct queue_message_view *m, enum q
         letter->died = true;
         letter->exchange = s->exchange;
     }
+    if (s->view->level < CARRIED_FAILURES_LEVEL)
+        letter->failures = 0;
     if (s->key.data != NULL) {
         letter->routing_key = s->key;
         letter->blind_keys = SLICE_NONE;

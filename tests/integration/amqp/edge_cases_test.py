@@ -336,7 +336,7 @@ def a_consumer_that_only_requeues_gives_way_to_a_higher_priority() -> None:
     tag = low.delivery()[0]
     high.subscribe(q, "high", x_priority=100)
     low.nack(tag)
-    assert high.bodies(3) == numbered(3)
+    assert high.bodies(3) == [b"002", b"000", b"001"]  # without a delivery limit, requeues go to the back
 
 
 def a_tag_is_used_again_while_its_deliveries_are_out() -> None:

@@ -185,6 +185,49 @@ Test(letters, each_death_has_its_reason)
                      5 * sizeof(reasons[0]));
 }
 
+static bool check_failures(struct queue_routing *r, const struct queue_message_view *m,
+                           enum queue_death reason)
+{
+    (void)r, (void)reason;
+    cr_assert_eq(m->failures, 2);
+    return true;
+}
+
+Test(letters, failures_are_kept_until_routing)
+{
+    struct queue_routing r = {.route = check_failures, .read_cold = true};
+
+    spec.counts_returns = spec.carries_failures = true;
+    for (uint64_t i = 0; i < 40; i++) { /* the table of counts is rebuilt several times */
+        publish_n(&f, source(), i, 1);
+        settle_next(source(), QUEUE_REQUEUE);
+        settle_next(source(), QUEUE_REJECT);
+        settle_next(source(), QUEUE_DISCARD);
+    }
+    fixture_crash(&f);
+    for (int i = 0; i < 2; i++) {
+        publish_n(&f, source(), 99, 1);
+        fixture_close(&f);
+        fixture_open(&f);
+    }
+    cr_assert_eq(queue_route_dead(source(), &r, f.now_ms), 0);
+    cr_assert_eq(r.count, 40);
+    queue_returns_sweep(source());
+    cr_assert_eq(source()->extra->returns.count, 0);
+}
+
+Test(letters, a_requeue_goes_to_the_back_of_its_priority)
+{
+    spec.counts_returns = spec.orders_by_requeue = true;
+    spec.max_priority = 3;
+    for (uint64_t i = 0; i < 4; i++)
+        publish_with(&f, source(), i, i < 3 ? 2 : 1, -1);
+    for (int64_t i = 0; i < 6; i++)
+        cr_assert_eq(settle_next(source(), QUEUE_RETURN), i % 3);
+    for (int64_t i = 0; i < 4; i++)
+        cr_assert_eq(settle_next(source(), QUEUE_ACK), i);
+}
+
 Test(letters, a_queue_without_any_has_no_state_for_them)
 {
     struct queue *q = fixture_queue(&f, FIRST, true);
