@@ -52,7 +52,8 @@ enum login_verdict {
  * format of conn_peer_text. user.data is NULL without credentials. Returns LOGIN_WAIT after too many
  * failures. A client that need not log in gets TOPO_MONITORS rights. */
 enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
-                                struct slice password, enum topo_rights *ret_rights);
+                                struct slice password, bool ignore_open_metrics,
+                                enum topo_rights *ret_rights);
 /* The same for a request that acts as a user: every client has to log in. */
 struct login_identity {
     char user[256];

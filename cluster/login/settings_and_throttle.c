@@ -305,13 +305,14 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
 }
 
 enum login_verdict logins_check(struct logins *all, const char *peer, bool from_loopback, struct slice user,
-                                struct slice password, enum topo_rights *ret_rights)
+                                struct slice password, bool ignore_open_metrics, enum topo_rights *ret_rights)
 {
     struct login_identity proved = {.rights = TOPO_MONITORS};
     enum login_verdict verdict = LOGIN_OK;
 
     if (!(from_loopback && !LOGIN_SETTING(all, distrust_loopback)) &&
-        !LOGIN_SETTING(all, allow_unauthenticated) && !LOGIN_SETTING(all, open_metrics))
+        !LOGIN_SETTING(all, allow_unauthenticated) &&
+        (ignore_open_metrics || !LOGIN_SETTING(all, open_metrics)))
         verdict = logins_verify(all, peer, from_loopback, user, password, &proved);
     *ret_rights = proved.rights;
     return verdict;

@@ -5,6 +5,7 @@
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/no_effect.h"
 #include "protocols/amqp/queue_type.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
@@ -61,6 +62,7 @@ static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq
     struct amqp_channel *ch = c->channel;
     struct amqp_value timeout;
 
+    amqp_log_no_effect_of_consumer(tq, arguments);
     c->source = amqp_source_new(ch, tq, c, opened);
     if (amqp_table_find(arguments, "x-consumer-timeout", &timeout) && amqp_value_is_integer(&timeout) && timeout.i > 0)
         ch->sources[c->source].timeout_ms = (uint32_t)MIN_OF(timeout.i, UINT32_MAX);

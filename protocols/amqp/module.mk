@@ -22,4 +22,6 @@ libamqp_a_SOURCES = \
 	%D%/backpressure/alarm.c %D%/backpressure/alarm.h %D%/backpressure/block_publisher.c %D%/backpressure/block_publisher.h %D%/backpressure/publish_backpressure.c %D%/stats/events.def %D%/deadletter/header_trim.c %D%/deadletter/header_trim.h %D%/stats/rates.c %D%/stats/rates.h \
 	%D%/backpressure/body_memory.c %D%/backpressure/body_memory.h %D%/stats/exchange_counters.c %D%/stats/exchange_counters.h %D%/stats/publish_counters.c %D%/stats/publish_counters.h \
 	%D%/stats/client_list.c %D%/stats/client_list.h %D%/internal_session.c %D%/internal_session.h \
+	%D%/stats/sample_history.c %D%/stats/sample_history.h \
+	%D%/no_effect.c %D%/no_effect.def %D%/no_effect.h \
 	%D%/unacked.c

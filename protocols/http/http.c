@@ -34,6 +34,7 @@
 #include "base/thread.h"
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
+#include "protocols/http/api_request.h"
 #include "protocols/http/api_thread_pool.h"
 #include "protocols/http/console.h"
 #include "protocols/http/metrics_thread.h"
@@ -47,6 +48,9 @@ enum { ACCEPT_MAX = 16 };
 /* /metrics is long when it names objects: slow readers must not keep many copies of it. */
 enum { UNREAD_MAX = 64 << 20 };
 
+enum { PEER_LOCAL = 1, PEER_METRICS_ONLY = 2 };
+enum page { PAGE_METRICS, PAGE_PER_OBJECT, PAGE_DETAILED };
+
 #define HTTP_MAGIC 0x68747470u
 
 struct http {
@@ -56,14 +60,14 @@ struct http {
     struct MHD_Daemon *daemon;
     struct http_secure *secure; /* owned; NULL: no TLS */
     struct http_calls *calls;   /* owned; NULL: no /api */
-    struct http_scrapes *scrapes; /* owned */
+    struct http_scrapes *scrapes, *object_scrapes; /* owned */
     pthread_t thread;
     bool serving;
-    int listen_fd, stop_fd;
-    uint16_t port;
+    int listen_fd, metrics_fd, stop_fd;
+    uint16_t port, metrics_port;
     struct list guests; /* the HTTP thread's; the one that began its last request longest ago in front */
     unsigned guest_count, guest_limit;
-    struct buf local_by_fd; /* a byte each: peer_is_local, which the socket of a TLS client cannot tell */
+    struct buf flags_by_fd; /* a byte each: PEER_*, which the socket of a TLS client cannot tell */
 };
 
 struct guest {
@@ -175,18 +179,22 @@ static enum MHD_Result note_forwarding(void *arg, enum MHD_ValueKind kind, const
     return MHD_YES;
 }
 
+static uint8_t flags_of(const struct http *h, struct MHD_Connection *c)
+{
+    return h->flags_by_fd.data[MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd];
+}
+
 /* True: the client is on this machine, and no proxy has forwarded the request. */
 static bool peer_of(const struct http *h, struct MHD_Connection *c, char *text, size_t size)
 {
-    int fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     bool forwarded = false;
 
     peer_text(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr, text, size);
     MHD_get_connection_values(c, MHD_HEADER_KIND, note_forwarding, &forwarded);
-    return h->local_by_fd.data[fd] && !forwarded;
+    return (flags_of(h, c) & PEER_LOCAL) && !forwarded;
 }
 
-static enum http_access access_of(struct http *h, struct MHD_Connection *c)
+static enum http_access access_of(struct http *h, struct MHD_Connection *c, bool objects)
 {
     char peer[INET6_ADDRSTRLEN + 16], *password = NULL, *user;
     enum http_access access;
@@ -197,13 +205,47 @@ static enum http_access access_of(struct http *h, struct MHD_Connection *c)
     from_loopback = peer_of(h, c, peer, sizeof(peer));
     user = MHD_basic_auth_get_username_password(c, &password);
     access = h->options.may_monitor(h->options.arg, peer, from_loopback, user == NULL ? SLICE_NONE : slice_str(user),
-                                    slice_str(password == NULL ? "" : password));
+                                    slice_str(password == NULL ? "" : password), objects);
     MHD_free(user);
     MHD_free(password);
     return access;
 }
 
-static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
+static enum MHD_Result add_parameter(void *request, enum MHD_ValueKind kind, const char *name, const char *value)
+{
+    struct buf decoded = {0};
+
+    (void)kind;
+    http_put_decoded(&decoded, slice_str(value == NULL ? "" : value));
+    buf_put_lslice(request, slice_str(name));
+    buf_put_lslice(request, buf_slice(&decoded));
+    buf_fini(&decoded);
+    return MHD_YES;
+}
+
+/* A request is its enum page, then its query. */
+static bool request_page(struct http *h, struct MHD_Connection *c, enum page page)
+{
+    struct buf request = {0};
+    bool added;
+
+    buf_put_u8(&request, page);
+    if (page == PAGE_DETAILED)
+        MHD_get_connection_values(c, MHD_GET_ARGUMENT_KIND, add_parameter, &request);
+    added = http_scrapes_add(page == PAGE_METRICS ? h->scrapes : h->object_scrapes, c, buf_slice(&request));
+    buf_fini(&request);
+    return added;
+}
+
+static void render_page(const struct http_options *o, struct slice request, struct buf *out)
+{
+    if (request.data[0] == PAGE_METRICS)
+        o->metrics(o->arg, out);
+    else
+        o->object_metrics(o->arg, request.data[0] == PAGE_DETAILED, slice_of(request.data + 1, request.len - 1), out);
+}
+
+static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c, enum page page)
 {
     static const struct {
         unsigned status;
@@ -215,22 +257,25 @@ static enum MHD_Result answer_metrics(struct http *h, struct MHD_Connection *c)
         [HTTP_TOO_MANY] = {MHD_HTTP_TOO_MANY_REQUESTS, "too many logins from this address have failed\n"},
         [HTTP_NOT_YET] = {MHD_HTTP_SERVICE_UNAVAILABLE, "the node is starting, and does not know its users yet\n"},
     };
-    enum http_access access = access_of(h, c);
+    enum http_access access = access_of(h, c, page != PAGE_METRICS);
 
     if (access != HTTP_ALLOWED)
         return answer_text(c, refusals[access].status, refusals[access].text);
     if (__atomic_load_n(&unread, __ATOMIC_RELAXED) > UNREAD_MAX)
         return answer_text(c, MHD_HTTP_SERVICE_UNAVAILABLE, "other clients have not read their pages yet\n");
-    if (!http_scrapes_add(h->scrapes, c))
+    if (!request_page(h, c, page))
         return answer_text(c, MHD_HTTP_SERVICE_UNAVAILABLE, "too many clients wait for this page\n");
     return MHD_YES;
 }
 
-static void pass_metrics_on(struct http *h)
+static void pass_metrics_on(struct http_scrapes *scrapes)
 {
-    struct buf page = http_scrapes_take(h->scrapes);
+    struct buf page = http_scrapes_take(scrapes);
+    unsigned status = page.len != 0 ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE;
 
-    http_scrapes_answer(h->scrapes, response_of(prometheus, &page));
+    if (page.len == 0)
+        buf_put_str(&page, "the node is not ready\n");
+    http_scrapes_answer(scrapes, status, response_of(prometheus, &page));
 }
 
 static enum MHD_Result answer_file(struct MHD_Connection *c, const char *url)
@@ -297,7 +342,7 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
     struct http *h = arg;
 
     MAGIC_CHECK(h, HTTP_MAGIC);
-    if (is_call(h, url) && *state == NULL) {
+    if (is_call(h, url) && *state == NULL && !(flags_of(h, c) & PEER_METRICS_ONLY)) {
         struct http_call head = {.method = method, .path = url + 4, .is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0};
 
         refresh(h, c);
@@ -319,7 +364,13 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
         return MHD_YES;
     }
     if (is_path(url, "/metrics"))
-        return answer_metrics(h, c);
+        return answer_metrics(h, c, PAGE_METRICS);
+    if (is_path(url, "/metrics/per-object") && h->options.object_metrics != NULL)
+        return answer_metrics(h, c, PAGE_PER_OBJECT);
+    if (is_path(url, "/metrics/detailed") && h->options.object_metrics != NULL)
+        return answer_metrics(h, c, PAGE_DETAILED);
+    if (flags_of(h, c) & PEER_METRICS_ONLY)
+        return answer_text(c, MHD_HTTP_NOT_FOUND, "not found; this port serves /metrics, /metrics/per-object and /metrics/detailed\n");
     if (is_path(url, "/readyz"))
         return answer_check(h, c, h->options.ready);
     if (is_path(url, "/primaryz") && h->options.primary != NULL)
@@ -372,13 +423,13 @@ static struct guest *next_to_close(struct http *h)
     return CONTAINER_OF(h->guests.next, struct guest, node);
 }
 
-static void take(struct http *h, int fd, const struct sockaddr_storage *peer, socklen_t len, bool local)
+static void take(struct http *h, int fd, const struct sockaddr_storage *peer, socklen_t len, uint8_t flags)
 {
     struct guest *g;
 
-    while (h->local_by_fd.len <= (size_t)fd)
-        buf_put_u8(&h->local_by_fd, false);
-    h->local_by_fd.data[fd] = local;
+    while (h->flags_by_fd.len <= (size_t)fd)
+        buf_put_u8(&h->flags_by_fd, 0);
+    h->flags_by_fd.data[fd] = flags;
     /* There may be more: libmicrohttpd 1.0 tells of those that it was given only when it runs next. */
     while (h->guest_count >= h->guest_limit) {
         struct guest *oldest = next_to_close(h);
@@ -428,20 +479,20 @@ static void hear(struct http *h, struct guest *g)
 }
 
 /* False: it is to pause. */
-static bool accept_some(struct http *h)
+static bool accept_some(struct http *h, int listen_fd, const char *address, uint8_t flags)
 {
-    for (unsigned i = 0; i < ACCEPT_MAX; i++) {
+    for (unsigned i = 0; listen_fd >= 0 && i < ACCEPT_MAX; i++) {
         struct sockaddr_storage peer;
         socklen_t len = sizeof(peer);
-        int fd = accept4(h->listen_fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int fd = accept4(listen_fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
         if (fd >= 0) {
             if (peer.ss_family == AF_UNIX)
                 len = sizeof(struct sockaddr_un);
-            take(h, fd, &peer, len, peer_is_local(fd, &peer));
+            take(h, fd, &peer, len, flags | (peer_is_local(fd, &peer) ? PEER_LOCAL : 0));
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             DIAG_EVERY(DIAG_ERROR, "cannot accept: out of file descriptors or memory", "listener=%s errno=%d",
-                       h->address, errno);
+                       address, errno);
             return false;
         } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
             break;
@@ -455,7 +506,7 @@ static void take_secure(struct http *h)
     struct https_client a;
 
     for (unsigned i = 0; i < ACCEPT_MAX && http_secure_next(h->secure, &a); i++)
-        take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len, a.local);
+        take(h, a.fd, &a.peer, a.peer.ss_family == AF_UNIX ? sizeof(struct sockaddr_un) : a.peer_len, a.local ? PEER_LOCAL : 0);
 }
 
 /* One thread accepts and serves: handing sockets to a thread of libmicrohttpd's own made that thread fault when the
@@ -465,31 +516,35 @@ static void *serve_main(void *arg)
     struct http *h = arg;
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_EPOLL_FD);
     struct guest *silent[CONNECTIONS_MAX];
-    struct pollfd fds[6 + CONNECTIONS_MAX] = {
+    enum { FIXED = 8 };
+    struct pollfd fds[FIXED + CONNECTIONS_MAX] = {
         {.fd = h->stop_fd, .events = POLLIN},
         {.fd = info->epoll_fd, .events = POLLIN},
         {.fd = h->secure != NULL ? http_secure_fd(h->secure) : -1, .events = POLLIN},
         {.fd = h->calls != NULL ? http_calls_fd(h->calls) : -1, .events = POLLIN},
         {.fd = http_scrapes_fd(h->scrapes), .events = POLLIN},
-        {.fd = h->listen_fd, .events = POLLIN}};
+        {.fd = h->listen_fd, .events = POLLIN},
+        {.fd = h->metrics_fd, .events = POLLIN},
+        {.fd = http_scrapes_fd(h->object_scrapes), .events = POLLIN}};
     bool paused = false;
 
     for (;;) {
         MHD_UNSIGNED_LONG_LONG next = 0;
         int timeout = MHD_get_timeout(h->daemon, &next) == MHD_YES ? (int)MIN_OF(next, 60000u) : -1;
-        unsigned n = watch_silent(h, fds + 6, silent);
+        unsigned n = watch_silent(h, fds + FIXED, silent);
 
         if (n != 0 && (timeout < 0 || timeout > SILENT_LOOK_MS))
             timeout = SILENT_LOOK_MS;
         if (paused && (timeout < 0 || timeout > EMFILE_PAUSE_MS))
             timeout = EMFILE_PAUSE_MS;
         fds[5].fd = paused ? -1 : h->listen_fd;
-        if (poll(fds, 6 + n, timeout) < 0 && errno != EINTR)
+        fds[6].fd = paused ? -1 : h->metrics_fd;
+        if (poll(fds, FIXED + n, timeout) < 0 && errno != EINTR)
             return NULL;
         if (fds[0].revents != 0)
             return NULL;
         for (unsigned i = 0; i < n; i++) {
-            if (fds[6 + i].revents != 0)
+            if (fds[FIXED + i].revents != 0)
                 hear(h, silent[i]);
             else if (clock_mono_us() >= silent[i]->silent_until_us)
                 close(forget(h, silent[i]));
@@ -499,9 +554,12 @@ static void *serve_main(void *arg)
         if (fds[3].revents != 0)
             http_calls_resume(h->calls);
         if (fds[4].revents != 0)
-            pass_metrics_on(h);
-        if (paused || fds[5].revents != 0)
-            paused = !accept_some(h);
+            pass_metrics_on(h->scrapes);
+        if (fds[7].revents != 0)
+            pass_metrics_on(h->object_scrapes);
+        if (paused || fds[5].revents != 0 || fds[6].revents != 0)
+            paused = !accept_some(h, h->listen_fd, h->address, 0) ||
+                     !accept_some(h, h->metrics_fd, h->options.metrics_address, PEER_METRICS_ONLY);
         MHD_run(h->daemon);
     }
 }
@@ -512,7 +570,8 @@ static int start_threads(struct http *h)
 
     if (h->options.serve != NULL)
         err = http_calls_start(&h->options, &h->calls);
-    h->scrapes = http_scrapes_start(&h->options);
+    h->scrapes = http_scrapes_start(&h->options, "metrics", render_page);
+    h->object_scrapes = http_scrapes_start(&h->options, "objects", render_page);
     h->daemon = MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handle, h,
         MHD_OPTION_UNESCAPE_CALLBACK, keep_escaped, NULL, MHD_OPTION_NOTIFY_COMPLETED, request_ended, h,
@@ -521,7 +580,7 @@ static int start_threads(struct http *h)
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY,
         MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, /* its thread takes no signals; lets it use sendfile */
         MHD_OPTION_END);
-    if (h->daemon == NULL || h->scrapes == NULL || err < 0)
+    if (h->daemon == NULL || h->scrapes == NULL || h->object_scrapes == NULL || err < 0)
         err = ERR_LIMIT;
     else if (thread_start(&h->thread, "http", serve_main, h) != 0)
         err = ERR_LIMIT;
@@ -549,14 +608,19 @@ int http_start(const struct http_options *options, struct http **ret)
     h->options = *options;
     h->address = options->address == NULL ? NULL : mem_strdup(options->address);
     h->options.address = h->address;
-    h->listen_fd = h->stop_fd = -1;
+    h->listen_fd = h->metrics_fd = h->stop_fd = -1;
     h->guest_limit = http_connection_limit();
     list_init(&h->guests);
     err = h->address == NULL ? 0 : listener_bind(h->address, &h->listen_fd, &h->port);
     if (err == 0 && options->tls_address != NULL) {
         err = http_secure_start(options->tls_address, options->tls, &h->secure);
-        if (options->ret_tls_failed != NULL)
-            *options->ret_tls_failed = err < 0;
+        if (err < 0 && options->ret_failed != NULL)
+            *options->ret_failed = options->tls_address;
+    }
+    if (err == 0 && options->metrics_address != NULL) {
+        err = listener_bind(options->metrics_address, &h->metrics_fd, &h->metrics_port);
+        if (err < 0 && options->ret_failed != NULL)
+            *options->ret_failed = options->metrics_address;
     }
     if (err == 0) {
         h->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -573,6 +637,15 @@ int http_start(const struct http_options *options, struct http **ret)
     return 0;
 }
 
+static void close_listener(int fd, const char *address)
+{
+    if (fd < 0)
+        return;
+    close(fd);
+    if (strncmp(address, "unix:", 5) == 0)
+        unlink(address + 5);
+}
+
 void http_stop(struct http *h)
 {
     if (h == NULL)
@@ -584,20 +657,18 @@ void http_stop(struct http *h)
     }
     http_calls_stop(h->calls);
     http_scrapes_stop(h->scrapes);
+    http_scrapes_stop(h->object_scrapes);
     http_secure_stop(h->secure);
     if (h->daemon != NULL)
         MHD_stop_daemon(h->daemon);
     while (!list_empty(&h->guests)) /* only silent ones are left */
         close(forget(h, CONTAINER_OF(h->guests.next, struct guest, node)));
     http_calls_free(h->calls);
-    if (h->listen_fd >= 0) {
-        close(h->listen_fd);
-        if (strncmp(h->address, "unix:", 5) == 0)
-            unlink(h->address + 5);
-    }
+    close_listener(h->listen_fd, h->address);
+    close_listener(h->metrics_fd, h->options.metrics_address);
     if (h->stop_fd >= 0)
         close(h->stop_fd);
-    buf_fini(&h->local_by_fd);
+    buf_fini(&h->flags_by_fd);
     mem_free(h->address);
     MAGIC_FINI(h, HTTP_MAGIC);
     mem_free(h);
@@ -611,4 +682,9 @@ uint16_t http_port(const struct http *h)
 uint16_t http_tls_port(const struct http *h)
 {
     return h->secure == NULL ? 0 : http_secure_port(h->secure);
+}
+
+uint16_t http_metrics_port(const struct http *h)
+{
+    return h->metrics_port;
 }

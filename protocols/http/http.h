@@ -22,13 +22,17 @@ struct http_options {
     const char *address; /* as in listener.h; NULL: none */
     const char *tls_address; /* the same over TLS */
     struct tls *tls;         /* borrowed; for tls_address */
-    bool *ret_tls_failed;    /* set when an error of http_start is that of tls_address; may be NULL */
+    const char *metrics_address; /* borrowed; serves only the /metrics paths; NULL: none */
+    const char **ret_failed;     /* set to tls_address or metrics_address when it cannot be opened; may be NULL */
     /* What /metrics shows; on one thread that does nothing else. */
     void (*metrics)(void *arg, struct buf *out);
-    /* Whether this client may see it; user.data NULL: it has sent no credentials (RFC 7617). On the HTTP
+    /* /metrics/per-object, or /metrics/detailed with its decoded query: pairs of lslices, name and value. On another
+     * such thread, which may block. An empty page means "not ready". NULL: there are no such paths. */
+    void (*object_metrics)(void *arg, bool detailed, struct slice query, struct buf *out);
+    /* Whether this client may see metrics, or those of `objects`; user.data NULL: it has sent no credentials (RFC 7617). On the HTTP
      * thread. NULL: all may. */
     enum http_access (*may_monitor)(void *arg, const char *peer, bool from_loopback, struct slice user,
-                                    struct slice password);
+                                    struct slice password, bool objects);
     /* True when the node serves; the body, a JSON object, says what it waits for otherwise. On the HTTP
      * thread. */
     bool (*ready)(void *arg, struct buf *out);
@@ -50,6 +54,7 @@ int http_start(const struct http_options *options, struct http **ret);
 void http_stop(struct http *h); /* NULL is fine */
 uint16_t http_port(const struct http *h); /* 0: none, as the next */
 uint16_t http_tls_port(const struct http *h);
+uint16_t http_metrics_port(const struct http *h);
 
 /* Connections that are kept open: an eighth of the file descriptor limit, from 64 to 1,024. */
 unsigned http_connection_limit(void);

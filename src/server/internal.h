@@ -88,7 +88,7 @@ int server_read_token_keys(struct server *s); /* on an error the keys stay as th
 void server_set_logins(struct server *s);     /* of the configuration; any thread */
 /* An http_options.may_monitor. */
 enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
-                                    struct slice password);
+                                    struct slice password, bool objects);
 
 /* ---- cluster_options.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */

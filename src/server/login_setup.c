@@ -67,21 +67,28 @@ int server_open_logins(struct server *s)
     return server_read_token_keys(s);
 }
 
+/* Opening the metrics to everyone does not publish the names of queues, unless another option asks for them. */
+static bool names_are_private(const struct server *s)
+{
+    return CONFIG_GET(s->config, http_metrics_objects) == 0 && s->config->http_metrics_listen.count == 0;
+}
+
 enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
-                                    struct slice password)
+                                    struct slice password, bool objects)
 {
     struct server *s = arg;
+    bool private = objects && names_are_private(s);
     int state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
     enum topo_rights rights;
 
     /* There are no users yet, or their declared passwords are not in force. */
     if (state == SERVER_STARTING || (state == SERVER_RECOVERING && s->config->node_definitions.count != 0)) {
-        bool open = config_allows_unauthenticated(s->config) || is_open(s->config, "metrics") ||
+        bool open = config_allows_unauthenticated(s->config) || (is_open(s->config, "metrics") && !private) ||
                     (from_loopback && CONFIG_GET(s->config, security_trust_loopback) != 0);
 
         return open ? HTTP_ALLOWED : HTTP_NOT_YET;
     }
-    switch (logins_check(s->logins, peer, from_loopback, user, password, &rights)) {
+    switch (logins_check(s->logins, peer, from_loopback, user, password, private, &rights)) {
     case LOGIN_OK:
         return rights >= TOPO_MONITORS ? HTTP_ALLOWED : HTTP_FORBIDDEN;
     case LOGIN_WAIT:

@@ -23,7 +23,7 @@ libserver_a_SOURCES += \
 	%D%/api/pagination.c %D%/api/pagination.h %D%/api/publish_get.c %D%/api/mutations.c %D%/api/rabbitmq_nodes.c \
 	%D%/api/origin_check.c %D%/api/overview.c %D%/api/policies_parameters.c %D%/api/permission.c \
 	%D%/api/policy_cache.c %D%/api/policy_cache.h %D%/api/queue.c %D%/api/handler_util.c %D%/api/handler_util.h \
-	%D%/api/routes.def %D%/api/user.c %D%/api/vhost.c %D%/api/definitions_check.c
+	%D%/api/samples.c %D%/api/samples.h %D%/api/routes.def %D%/api/user.c %D%/api/vhost.c %D%/api/definitions_check.c
 libserver_a_SOURCES += \
 	%D%/definitions/apply.c %D%/definitions/definitions.h %D%/definitions/items.c \
 	%D%/definitions/kafka_objects.c %D%/definitions/load.c %D%/definitions/private.h \
@@ -41,7 +41,8 @@ libserver_a_SOURCES += \
 	%D%/redis_mode/mode_change_checks.c %D%/redis_mode/private.h %D%/redis_mode/mode_status.c %D%/redis_mode/send_coordinator_request.c
 libserver_a_SOURCES += \
 	%D%/monitor/slow_metrics_thread.c %D%/monitor/kafka_metrics.c %D%/monitor/consumer_lag_metrics.c %D%/monitor/monitor.h \
-	%D%/monitor/metrics_page.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c
+	%D%/monitor/metrics_page.c %D%/monitor/rabbitmq_metrics.c %D%/monitor/redis_metrics.c \
+	%D%/monitor/rabbitmq_object_metrics.c %D%/monitor/rabbitmq_object_metrics.def
 libserver_a_SOURCES += \
 	%D%/outbox/validate_and_route.c %D%/outbox/outbox.h %D%/outbox/private.h %D%/outbox/relay.c \
 	%D%/outbox/topic_append.c

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/no_effect.h"
+#include "protocols/amqp/no_effect.h"
 #include "protocols/resp/admin/config_parameters.h"
 #include "server/common/context.h"
 
@@ -13,8 +14,8 @@ static void collect(struct server *s, struct no_effect_report *r)
 {
     const struct topology *v = topology_pin(s->topology);
 
-    (void)v;
     parameters_find_no_effect(s->resp, r);
+    amqp_find_no_effect(v, r);
     topology_unpin(s->topology);
 }
 

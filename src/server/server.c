@@ -157,7 +157,7 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
 {
     const char *colon = strncmp(address, "unix:", 5) == 0 ? NULL : strrchr(address, ':');
     int port = colon == NULL ? 0 : atoi(colon + 1);
-    bool forwards = strcmp(protocol, "forward") == 0;
+    const char *section = strcmp(protocol, "forward") == 0 ? "resp." : strcmp(protocol, "metrics") == 0 ? "http." : "";
     char *holder = err == ERR_ADDR_IN_USE && port != 0 ? port_holder((uint16_t)port) : NULL;
     const char *advice = "";
 
@@ -165,9 +165,9 @@ void server_listen_failed(const char *protocol, bool tls, const char *address, i
         advice = "ports below 1024 need root: choose another";
     else if (err == ERR_NOT_FOUND && colon != NULL)
         advice = "no interface of this machine has this address, or its name is unknown";
-#define FIELDS "protocol=%s address=%s option=%s%s%slisten err=\"%s\""
+#define FIELDS "protocol=%s address=%s option=%s%s%s%slisten err=\"%s\""
     diag_error("a listener cannot be opened", holder != NULL ? FIELDS " held_by=\"%s\"" : FIELDS " advice=\"%s\"", protocol, address,
-               forwards ? "resp" : protocol, forwards ? ".forward_" : ".", tls ? "tls_" : "", err_text(err), holder != NULL ? holder : advice);
+               section, protocol, section[0] != '\0' ? "_" : ".", tls ? "tls_" : "", err_text(err), holder != NULL ? holder : advice);
 #undef FIELDS
     mem_free(holder);
 }
@@ -507,25 +507,30 @@ static void say_http(const char *protocol, const char *address, uint16_t port)
 static int open_http(struct server *s)
 {
     struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .ready = render_ready, .primary = render_primary, .arg = s};
-    bool tls_failed = false;
+    const char *failed = NULL;
     int err;
 
-    if (s->config->http_listen.count + s->config->http_tls_listen.count == 0)
+    if (s->config->http_listen.count + s->config->http_tls_listen.count + s->config->http_metrics_listen.count == 0)
         return 0;
     o.address = s->config->http_listen.count == 0 ? NULL : s->config->http_listen.items[0];
     o.tls_address = s->config->http_tls_listen.count == 0 ? NULL : s->config->http_tls_listen.items[0];
     o.tls = s->tls;
-    o.ret_tls_failed = &tls_failed;
+    o.metrics_address = s->config->http_metrics_listen.count == 0 ? NULL : s->config->http_metrics_listen.items[0];
+    o.ret_failed = &failed;
+    o.object_metrics = monitor_render_objects;
     o.admit = api_admit;
     o.serve = api_serve;
     o.spill_dir = s->config->node_data_dir;
     err = http_start(&o, &s->internal->http);
     if (err < 0) {
-        server_listen_failed("http", tls_failed, tls_failed || o.address == NULL ? o.tls_address : o.address, err);
+        if (failed == NULL)
+            failed = o.address != NULL ? o.address : o.tls_address != NULL ? o.tls_address : o.metrics_address;
+        server_listen_failed(failed == o.metrics_address ? "metrics" : "http", failed == o.tls_address, failed, err);
         return err;
     }
     s->http_ports[0] = http_port(s->internal->http);
     s->http_ports[1] = http_tls_port(s->internal->http);
+    say_http("metrics", o.metrics_address, http_metrics_port(s->internal->http));
     say_http("http", o.address, http_port(s->internal->http));
     say_http("http_tls", o.tls_address, http_tls_port(s->internal->http));
     return 0;

@@ -1,6 +1,7 @@
 /* Handlers for /api/exchanges. */
 #include "protocols/amqp/policy.h"
 #include "server/api/pagination.h"
+#include "server/api/samples.h"
 
 struct exchanges {
     struct listing listing;
@@ -80,14 +81,18 @@ void api_exchange_get(struct api_request *r)
     struct exchanges xs = {0};
     const struct topo_exchange *x;
     struct row row = {0};
-    uint64_t delays_id = 0;
+    uint64_t id = 0, delays_id = 0;
+    struct samples samples;
 
+    if (!samples_begin(&samples, r))
+        return;
     query_stats(r, &xs);
     xs.view = api_pin(r);
     x = topo_exchange_find(xs.view, r->path.vhost, r->path.exchange);
     if (x != NULL) {
         const struct topo_queue *delays = topo_delays_of(xs.view, x);
 
+        id = x->id;
         delays_id = delays == NULL ? 0 : delays->id;
         row.object = json_object();
         fill_exchange(&row, x, &xs);
@@ -96,6 +101,7 @@ void api_exchange_get(struct api_request *r)
     buf_fini(&xs.flows.sums);
     if (delays_id != 0)
         add_delayed(r, &row, delays_id);
+    samples_add(&samples, HISTORY_EXCHANGE, id, row.object);
     api_reply_row(r, row.object);
 }
 

@@ -2,6 +2,7 @@
 #include "base/features.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/api/pagination.h"
+#include "server/api/samples.h"
 
 /* RabbitMQ's flags for features that clients see: NServiceBus does not start without stream_queue. */
 static const char *const rabbitmq_flags[] = {
@@ -96,9 +97,13 @@ static void add_node_stats(struct api_request *r, json_t *overview)
 void api_overview(struct api_request *r)
 {
     struct slice version = amqp_front_version(r->server->amqp);
-    const struct topology *v = api_pin(r);
+    const struct topology *v;
+    struct samples samples;
     struct row row = {.columns = http_call_parameter(r->call, "columns")};
 
+    if (!samples_begin(&samples, r))
+        return;
+    v = api_pin(r);
     row.object = json_pack(
         "{s:o, s:o, s:s, s:s, s:s, s:s, s:o, s:o, s:o, s:s, s:{}, s:{}, s:b, s:b, s:b, s:i}",
         "management_version", api_text(version), "rabbitmq_version", api_text(version), "product_name",
@@ -112,6 +117,10 @@ void api_overview(struct api_request *r)
         add_totals(r, &row);
     if (row_wants(&row, "message_stats") || row_wants(&row, "listeners") || row_wants(&row, "churn_rates"))
         add_node_stats(r, row.object);
+    if (r->tags & API_MONITORING) {
+        samples_add(&samples, HISTORY_ALL_QUEUES, 0, json_object_get(row.object, "queue_totals"));
+        samples_add(&samples, HISTORY_ALL_CHANNELS, 0, row.object);
+    }
     api_reply_row(r, row.object);
 }
 

@@ -4,6 +4,7 @@
 #include "queue/queue.h"
 #include "server/api/pagination.h"
 #include "server/api/policy_cache.h"
+#include "server/api/samples.h"
 
 enum {
     PREFETCH = PMAP_AT_ONCE,
@@ -24,6 +25,7 @@ struct queues {
     uint64_t total;        /* of all vhosts */
     uint64_t listed_index; /* of the view that the items of the listing belong to */
     struct api_counts counts;
+    struct samples samples;
     const struct api_count *count; /* borrowed; of the queue whose row is filled next */
     struct policy_cache *matches;  /* owned; NULL for a single-queue request */
     /* Caches for text that many rows share. */
@@ -59,6 +61,7 @@ static void queues_fini(struct queues *qs)
         memo_fini(&qs->places[i]);
     buf_fini(&qs->key);
     api_counts_fini(&qs->counts);
+    samples_fini(&qs->samples);
     for (size_t i = 0; i < NODES_KEPT; i++)
         buf_fini(&qs->node_names[i]);
     buf_fini(&qs->definition);
@@ -261,6 +264,8 @@ static void fill_queue(struct row *row, const void *item, void *arg)
         fill_placement(row, qs, q);
     }
     fill_policies(row, qs, q);
+    if (row->text == NULL && !q->stream)
+        samples_put(&qs->samples, q->id, row->object);
 }
 
 static bool add_queue(const struct topo_queue *q, void *arg)
@@ -363,7 +368,7 @@ void api_queues(struct api_request *r)
 
     if (qs.matches == NULL)
         qs.matches = policy_cache_new();
-    if (listing_begin(&qs.listing, r, fill_queue, &qs)) {
+    if (samples_begin(&qs.samples, r) && listing_begin(&qs.listing, r, fill_queue, &qs)) {
         qs.listing.as_text = true;
         by_counts = needs_counts(qs.listing.sort);
         if (counted && by_counts)
@@ -372,6 +377,8 @@ void api_queues(struct api_request *r)
         if (ids != NULL && counted && !by_counts)
             api_counts_ask(r->server, count > ROWS_PER_PIN && count > qs.total / 2 ? NULL : ids, count,
                            &qs.counts);
+        if (ids != NULL && counted && samples_fetch(&qs.samples, HISTORY_QUEUE, ids, count))
+            qs.listing.as_text = false;
         if (ids != NULL)
             write_rows(&qs, ids, count);
     }
@@ -399,6 +406,9 @@ void api_queue_get(struct api_request *r)
     const struct topo_queue *q;
     bool known;
 
+    if (!samples_begin(&qs.samples, r))
+        return;
+    (void)samples_fetch(&qs.samples, HISTORY_QUEUE, &id, id != 0);
     api_counts_ask(r->server, &id, id != 0, &qs.counts);
     known = api_counts_find(&qs.counts, id, &count);
     pin(&qs);

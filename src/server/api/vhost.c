@@ -3,6 +3,7 @@
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
 #include "server/api/pagination.h"
+#include "server/api/samples.h"
 
 #define PROTECTED "protected_from_deletion"
 
@@ -37,6 +38,7 @@ struct vhosts {
     const struct topology *view;
     struct api_counts counts;
     json_t *rows, *states;
+    struct buf ids; /* uint64_t for each row */
 };
 
 static bool add_state(const struct topo_node *n, void *arg)
@@ -70,19 +72,38 @@ static bool add_vhost(const struct topo_vhost *vhost, void *arg)
         api_totals_put_events(&sum, &(struct row){.object = row});
     }
     json_array_append_new(vs->rows, row);
+    buf_put(&vs->ids, &vhost->id, sizeof(vhost->id));
     return true;
+}
+
+static void add_samples(struct vhosts *vs, struct samples *samples)
+{
+    const uint64_t *ids = (const void *)vs->ids.data;
+    size_t count = vs->ids.len / sizeof(*ids);
+
+    (void)samples_fetch(samples, HISTORY_VHOST, ids, count);
+    for (size_t i = 0; i < count; i++)
+        samples_put(samples, ids[i], json_array_get(vs->rows, i));
+    samples_fini(samples);
 }
 
 void api_vhosts(struct api_request *r)
 {
-    struct vhosts vs = {.request = r, .rows = json_array(), .states = json_object()};
+    struct vhosts vs = {.request = r};
+    struct samples samples;
 
+    if (!samples_begin(&samples, r))
+        return;
+    vs.rows = json_array();
+    vs.states = json_object();
     if (!api_flag(r, "disable_stats"))
         api_counts_ask(r->server, NULL, 0, &vs.counts);
     vs.view = api_pin(r);
     topo_each_node(vs.view, add_state, &vs);
     topo_each_vhost(vs.view, add_vhost, &vs);
     api_unpin(r);
+    add_samples(&vs, &samples);
+    buf_fini(&vs.ids);
     if (r->path.vhost.data == NULL)
         api_reply_rows(r, json_incref(vs.rows));
     else

@@ -14,6 +14,7 @@ void monitor_render(void *arg, struct buf *out)
     if (state != SERVER_READY)
         return;
     monitor_put_kafka(s, out);
+    monitor_put_rabbitmq_identity(s, "aggregated", out);
     monitor_put_rabbitmq(s, out);
     monitor_put_collected(s, out);
 }

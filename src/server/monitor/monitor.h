@@ -14,6 +14,10 @@
 /* ---- metrics_page.c ---- */
 void monitor_render(void *arg, struct buf *out); /* an http_options.metrics; arg is the server */
 
+/* ---- rabbitmq_object_metrics.c ---- */
+/* An http_options.object_metrics. It has its own thread, and waits for partitions and workers. */
+void monitor_render_objects(void *arg, bool detailed, struct slice query, struct buf *out);
+
 /* ---- slow_metrics_thread.c ---- */
 /* Appends the collector's result: a fresh one if it is ready in time, else the last. On the metrics
  * thread. */
@@ -52,10 +56,14 @@ static inline bool monitor_leads(struct server *s, uint32_t partition)
 
 void monitor_put_redis(struct server *s, struct buf *out);
 void monitor_put_kafka(struct server *s, struct buf *out);
+void monitor_put_rabbitmq_identity(struct server *s, const char *endpoint, struct buf *out);
 void monitor_put_rabbitmq(struct server *s, struct buf *out);
 void monitor_collect_redis(struct server *s, struct monitor_result *f);
 void monitor_collect_kafka(struct server *s, struct monitor_result *f);
 void monitor_collect_groups(struct server *s, struct monitor_result *f);
 void monitor_collect_rabbitmq(struct server *s, struct monitor_result *f);
+/* The part of monitor_collect_rabbitmq that describes the node as a whole. */
+struct api_counts;
+void monitor_put_rabbitmq_totals(struct server *s, const struct api_counts *counts, struct buf *out);
 
 #endif

@@ -23,7 +23,7 @@ static double still_open(enum metric opened, enum metric closed)
 }
 
 /* The dashboard joins every series with rabbitmq_identity_info. Names are the management API's. */
-static void put_identity(struct server *s, struct buf *out)
+void monitor_put_rabbitmq_identity(struct server *s, const char *endpoint, struct buf *out)
 {
     const struct topology *v = topology_pin(s->topology);
     json_t *node = api_node_name(v, topology_node_id(s->topology)), *cluster = api_cluster_name(v);
@@ -35,7 +35,7 @@ static void put_identity(struct server *s, struct buf *out)
     metrics_put_label(&labels, "rabbitmq_node", api_slice(node));
     metrics_put_label(&labels, "rabbitmq_cluster", api_slice(cluster));
     metrics_put_label(&labels, "rabbitmq_cluster_permanent_id", slice_str(id));
-    metrics_put_label(&labels, "rabbitmq_endpoint", SLICE_LIT("aggregated"));
+    metrics_put_label(&labels, "rabbitmq_endpoint", slice_str(endpoint));
     metrics_put_info(out, "rabbitmq_identity_info", "The names of this node and of its cluster", &labels);
     metrics_put_label(&labels, "rabbitmq_version", amqp_front_version(s->amqp));
     metrics_put_label(&labels, "product_name", SLICE_LIT("GoMsg"));
@@ -154,7 +154,6 @@ void monitor_put_rabbitmq(struct server *s, struct buf *out)
     amqp_front_stats(s->amqp, &front);
     amqp_front_events(s->amqp, events);
     log_store_stats(s->logs, &logs);
-    put_identity(s, out);
     put_node(s, &logs, out);
     put_clients(&front, out);
     put_counters(out);
@@ -237,6 +236,23 @@ static void put_descriptors(struct server *s, struct buf *out)
     json_decref(facts);
 }
 
+static void add_queues(struct server *s, struct queues *all)
+{
+    all->view = topology_pin(s->topology);
+    if (server_has_majority(s))
+        api_counts_each(&all->counts, all->view, SLICE_NONE, add_queue, all);
+    topology_unpin(s->topology);
+}
+
+void monitor_put_rabbitmq_totals(struct server *s, const struct api_counts *counts, struct buf *out)
+{
+    struct queues all = {.server = s, .counts = *counts};
+
+    add_queues(s, &all);
+    put_queue_counts(&all, out);
+    put_descriptors(s, out);
+}
+
 /* The unlabelled series covers the queues without their own series, so a sum includes all queues. */
 void monitor_collect_rabbitmq(struct server *s, struct monitor_result *f)
 {
@@ -250,10 +266,7 @@ void monitor_collect_rabbitmq(struct server *s, struct monitor_result *f)
                          .table = {.columns = columns, .column_count = COLUMNS, .rows_max = f->objects_max}};
 
     f->unfinished = api_counts_here(s, &all.counts);
-    all.view = topology_pin(s->topology);
-    if (server_has_majority(s))
-        api_counts_each(&all.counts, all.view, SLICE_NONE, add_queue, &all);
-    topology_unpin(s->topology);
+    add_queues(s, &all);
     api_counts_fini(&all.counts);
     put_queue_counts(&all, &f->text);
     if (all.opening == 0) /* better no sum than one that is too low */

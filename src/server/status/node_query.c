@@ -56,12 +56,16 @@ void node_query_put_json(struct buf *out, json_t *answer)
     json_decref(answer);
 }
 
+void node_queries_open_queues(struct node_queries *a)
+{
+    __atomic_store_n(&a->opens, true, __ATOMIC_RELAXED);
+    (void)service_thread_wake(&a->thread);
+}
+
 static int report_counts(struct server *s, struct reader *question, struct buf *out)
 {
-    if (api_counts_report(s, question, out)) {
-        __atomic_store_n(&s->queries->opens, true, __ATOMIC_RELAXED);
-        (void)service_thread_wake(&s->queries->thread);
-    }
+    if (api_counts_report(s, question, out))
+        node_queries_open_queues(s->queries);
     return 0;
 }
 
@@ -216,6 +220,7 @@ struct node_queries *node_queries_new(struct server *s)
     node_queries_register(a, API_QUERY_EXCHANGES, report_exchanges);
     node_queries_register(a, API_QUERY_GROUPS, server_groups_report);
     node_queries_register(a, API_QUERY_NODE_STATS, report_node_stats);
+    node_queries_register(a, API_QUERY_HISTORY, api_history_report);
     mutex_init(&a->lock);
     list_init(&a->queries);
     service_thread_init(&a->thread, "reports", step, a);

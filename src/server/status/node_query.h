@@ -12,6 +12,7 @@
  *   API_QUERY_SINKS    server/topic_to_keys/sink_admin.c        the same
  *   API_QUERY_LAYOUT   server/redis_mode/private.h         the same
  *   API_QUERY_SPLIT    server/split/private.h              the same
+ *   API_QUERY_HISTORY  sample_history.h                the same
  *   API_QUERY_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
@@ -30,6 +31,7 @@ enum api_query {
     API_QUERY_SINKS,
     API_QUERY_LAYOUT,
     API_QUERY_SPLIT,
+    API_QUERY_HISTORY,
     API_QUESTIONS
 };
 
@@ -43,6 +45,8 @@ struct node_queries *node_queries_new(struct server *s);
 void node_queries_register(struct node_queries *a, enum api_query kind, node_query_fn *handler);
 void node_queries_stop(struct node_queries *a);
 void node_queries_free(struct node_queries *a);
+/* Opens, in the background, the queues that a report had no time for. Any thread. */
+void node_queries_open_queues(struct node_queries *a);
 
 struct api_reports {
     struct api_report {

@@ -3,6 +3,7 @@
  * sampled. */
 #include "base/clock.h"
 #include "protocols/amqp/stats/rates.h"
+#include "protocols/amqp/stats/sample_history.h"
 #include "server/status/status.h"
 
 /* With very many queues the interval grows, so that sampling takes 1/500 of the time. */
@@ -22,6 +23,8 @@ struct api_notes {
     struct mutex lock;                          /* taken after a partition lock */
     struct api_note *of[2] GUARDED_BY(lock);    /* references; the latest first */
     struct amqp_samples *node GUARDED_BY(lock); /* owned */
+    struct history *history;                    /* owned */
+    uint64_t last_opened;                       /* reports thread only: the highest api_noted.opened so far */
 };
 
 static struct api_note *sample_new(uint64_t at_us)
@@ -46,7 +49,7 @@ struct api_notes *api_notes_new(void)
 {
     struct api_notes *n = mem_alloc(sizeof(*n));
 
-    *n = (struct api_notes){.of = {sample_new(0), sample_new(0)}};
+    *n = (struct api_notes){.of = {sample_new(0), sample_new(0)}, .history = history_new()};
     mutex_init(&n->lock);
     return n;
 }
@@ -58,6 +61,7 @@ void api_notes_free(struct api_notes *n)
     sample_unref(n->of[1]);
     mem_free(n->node);
     mutex_unlock(&n->lock);
+    history_free(n->history);
     mutex_fini(&n->lock);
     mem_free(n);
 }
@@ -72,15 +76,94 @@ static void index_queues(struct api_note *sample)
         api_by_id_put(&sample->by_id, queues[i].id, slice_of(&queues[i], sizeof(*queues)));
 }
 
+static const struct api_noted *look_up(struct api_bookmark *b, uint64_t id)
+{
+    const struct api_noted *queues = (const void *)b->note->queues.data, *found;
+
+    if (id >= b->note->next_id)
+        return NULL;
+    if (b->next < b->note->queues.len / sizeof(*queues) && queues[b->next].id == id)
+        return &queues[b->next++];
+    found = (const void *)api_by_id_find(&b->note->by_id, id).data;
+    if (found != NULL)
+        b->next = (size_t)(found - queues) + 1;
+    return found;
+}
+
+/* A queue's counters restart when it is opened, so the history gets their increase. That is unknown if the
+ * previous sample missed an open queue. */
+static void record_queue(struct api_notes *n, const struct topology *v, const struct api_noted *now,
+                         const struct api_noted *then)
+{
+    static const uint64_t zeros[HISTORY_VALUES];
+    uint64_t values[HISTORY_VALUES] = {
+        [HISTORY_READY] = now->levels.ready, [HISTORY_UNACKED] = now->levels.unacked};
+    bool continues = then != NULL && then->opened == now->opened;
+    const struct topo_queue *q;
+
+    for (size_t i = 0; i < AMQP_EVENTS && (continues || now->opened > n->last_opened); i++)
+        values[i] = now->levels.events[i] - (continues ? then->levels.events[i] : 0);
+    if (memcmp(values, zeros, sizeof(zeros)) == 0 || (q = topo_queue_by_id(v, now->id)) == NULL)
+        return;
+    history_add(n->history, history_key(HISTORY_ALL_QUEUES, 0), values);
+    history_add(n->history, history_key(HISTORY_VHOST, q->vhost_id), values);
+    history_add(n->history, history_key(HISTORY_QUEUE, q->id), values);
+}
+
+static void record_queues(struct api_notes *n, const struct topology *v, const struct api_note *sample)
+{
+    const struct api_noted *queues = (const void *)sample->queues.data;
+    uint64_t last_opened = n->last_opened;
+    struct api_samples past;
+
+    api_samples_init(&past, n);
+    for (size_t i = 0; i < sample->queues.len / sizeof(*queues); i++) {
+        record_queue(n, v, &queues[i], look_up(&past.of[0], queues[i].id));
+        last_opened = MAX_OF(last_opened, queues[i].opened);
+    }
+    api_samples_fini(&past);
+    n->last_opened = last_opened;
+}
+
+static bool object_exists(uint64_t key, const void *view)
+{
+    if (history_kind_of(key) == HISTORY_QUEUE)
+        return topo_queue_by_id(view, history_id_of(key)) != NULL;
+    return history_kind_of(key) != HISTORY_EXCHANGE || topo_exchange_by_id(view, history_id_of(key)) != NULL;
+}
+
+static void record_history(struct api_notes *n, struct server *s, const struct api_note *sample,
+                           const uint64_t events[HISTORY_VALUES])
+{
+    const struct topology *v = topology_pin(s->topology);
+
+    history_add(n->history, history_key(HISTORY_ALL_CHANNELS, 0), events);
+    record_queues(n, v, sample);
+    for (struct reader r = reader_of(buf_slice(&sample->flows)); reader_left(&r) > 0;) {
+        uint64_t id = reader_uvarint(&r), in = reader_uvarint(&r), out = reader_uvarint(&r);
+
+        history_add(n->history, history_key(HISTORY_EXCHANGE, id),
+                    (uint64_t[HISTORY_VALUES]){[HISTORY_PUBLISH_IN] = in, [HISTORY_PUBLISH_OUT] = out});
+    }
+    history_commit(n->history, sample->at_us / 1000, object_exists, v);
+    topology_unpin(s->topology);
+}
+
+int api_history_report(struct server *s, struct reader *question, struct buf *out)
+{
+    return history_report(api_notes_of(s)->history, clock_mono_us() / 1000, question, out);
+}
+
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
 {
     struct api_note *sample = sample_new(clock_mono_us()), *oldest;
-    uint64_t events[AMQP_EVENTS], wait_us;
+    uint64_t events[HISTORY_VALUES] = {0}, wait_us;
 
     amqp_front_events(s->amqp, events);
     amqp_front_flows(s->amqp, &sample->flows);
     sample->next_id = api_counts_note(s, &sample->queues);
     index_queues(sample);
+    record_history(n, s, sample, events);
     mutex_lock(&n->lock);
     amqp_samples_add(&n->node, sample->at_us, events, AMQP_EVENTS);
     oldest = n->of[1];
@@ -112,20 +195,6 @@ void api_samples_fini(struct api_samples *past)
 {
     for (size_t i = 0; i < ARRAY_LEN(past->of); i++)
         sample_unref(past->of[i].note);
-}
-
-static const struct api_noted *look_up(struct api_bookmark *b, uint64_t id)
-{
-    const struct api_noted *queues = (const void *)b->note->queues.data, *found;
-
-    if (id >= b->note->next_id)
-        return NULL;
-    if (b->next < b->note->queues.len / sizeof(*queues) && queues[b->next].id == id)
-        return &queues[b->next++];
-    found = (const void *)api_by_id_find(&b->note->by_id, id).data;
-    if (found != NULL)
-        b->next = (size_t)(found - queues) + 1;
-    return found;
 }
 
 static bool is_unchanged(const struct api_noted *then, const struct api_noted *now)

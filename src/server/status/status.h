@@ -91,6 +91,7 @@ void api_samples_fini(struct api_samples *past);
 uint64_t api_samples_recall(struct api_samples *past, struct api_noted *now, struct api_levels *ret);
 json_t *api_notes_of_node(struct api_notes *n, struct server *s);                /* its message_stats */
 void api_notes_of_flows(struct api_notes *n, struct server *s, struct buf *out); /* its report */
+node_query_fn api_history_report;
 
 /* ---- node_info.c ---- */
 #define CLUSTER_NAME SLICE_LIT("cluster_name") /* a global parameter */
