@@ -238,6 +238,16 @@ int amqp_on_connection_open(struct amqp_session *s, const struct amqp_connection
     return 0;
 }
 
+/* The socket stays open for a moment, because several threads of a client may each send connection.close, and
+ * each expects a reply. */
+void amqp_session_confirm_close(struct amqp_session *s)
+{
+    amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
+    if (s->state != AMQP_LINGERING)
+        s->closing_since_us = worker_now_us(s->aw->worker);
+    s->state = AMQP_LINGERING;
+}
+
 /* Unsettled deliveries are requeued, and exclusive and auto-delete queues deleted, before close-ok goes out, so
  * that who waits for it finds it done. */
 int amqp_on_connection_close(struct amqp_session *s, const struct amqp_connection_close *m)

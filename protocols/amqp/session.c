@@ -239,16 +239,6 @@ static size_t protocol_header(struct amqp_session *s, const uint8_t *data, size_
     return len;
 }
 
-/* The socket stays open for a moment, because several threads of a client may each send connection.close, and
- * each expects a reply. */
-void amqp_session_confirm_close(struct amqp_session *s)
-{
-    amqp_put_connection_close_ok(conn_out(s->conn), 0, &(struct amqp_connection_close_ok){});
-    if (s->state != AMQP_LINGERING)
-        s->closing_since_us = worker_now_us(s->aw->worker);
-    s->state = AMQP_LINGERING;
-}
-
 /* In CLOSING everything but the end of the handshake is ignored (section 4.2.3). */
 static int closing_frame(struct amqp_session *s, const struct amqp_frame *f)
 {

@@ -50,7 +50,7 @@ ENGINES = ("src/kv", "src/stream", "src/queue")
 PUBLIC = {
     "cluster/topology/acl": "access audit topics_exposing_keys rule user_scope",
     "cluster/topology/events": "events",
-    "cluster/topology/policy": "parameter policy",
+    "cluster/topology/policy": "parameter policy policy_keys",
     "protocols/resp/acl": "acl acl_rules",
     "protocols/resp/admin": (
         "bgsave cmd_gomsg config_parameters latency maxmemory monitor pause metrics_counters topology_events "
@@ -67,7 +67,7 @@ PUBLIC = {
     "protocols/amqp/backpressure": "alarm block_publisher body_memory",
     "protocols/amqp/deadletter": "death_headers header_trim letters",
     "protocols/amqp/exchanges": "event_exchange jms_selector plugins recent_history trace",
-    "protocols/amqp/stats": "client_list events exchange_counters publish_counters rates",
+    "protocols/amqp/stats": "client_list events exchange_counters publish_counters rates sample_history",
     "protocols/amqp/streams": "stream stream_leader_call stream_message_convert",
     "src/ctl/bench": "bench",
     "src/ctl/client": "admin_client amqp http kafka kafka_cluster kafka_reader redis_cluster socket",
