@@ -82,7 +82,9 @@ class Sequence:
 
     def may_dead_letter_on_publish(self, queue: str) -> bool:
         names = self.arguments[queue].keys()
-        return "x-dead-letter-exchange" in names and bool(names & {"x-max-length", "x-max-length-bytes", "x-message-ttl"})
+        return "x-dead-letter-exchange" in names and bool(
+            names & {"x-max-length", "x-max-length-bytes", "x-message-ttl"}
+        )
 
     def publish(self) -> Iterator[Step]:
         self.published += 1
@@ -126,7 +128,9 @@ class Sequence:
         tag = self.random.choice(channel.unacked) if self.chance(0.97) else 9999
         multiple, requeue = self.chance(0.3), self.chance(0.6)
         methods = [Basic.Ack(tag, multiple), Basic.Nack(tag, multiple, requeue), Basic.Reject(tag, requeue)]
-        return self.random.choices([*methods, Basic.Recover(True), ChannelClass.Close(200, "", 0, 0)], [3, 5, 5, 1, 1])[0]
+        return self.random.choices([*methods, Basic.Recover(True), ChannelClass.Close(200, "", 0, 0)], [3, 5, 5, 1, 1])[
+            0
+        ]
 
     def work(self, channels: dict[int, Channel]) -> Iterator[Step]:
         worker = self.random.randrange(2 * len(self.queues))
@@ -140,8 +144,9 @@ class Sequence:
             yield number, Basic.Cancel(self.tags[number])
         else:
             self.tags[number] = f"c{self.random.randrange(10**6)}"
-            yield number, Basic.Qos(prefetch_count=self.random.choice([0, 1, 1, 3]))
-            options = {"no_ack": self.chance(0.1), "arguments": {"x-priority": worker % 2}}
+            prefetch, no_ack = self.random.choice([0, 1, 1, 3]), self.chance(0.1)
+            yield number, Basic.Qos(prefetch_count=0 if no_ack and self.is_quorum(queue) else prefetch)
+            options = {"no_ack": no_ack, "arguments": {"x-priority": worker % 2}}
             yield number, Basic.Consume(queue=queue, consumer_tag=self.tags[number], **options)
 
     def steps(self, count: int, channels: dict[int, Channel]) -> Iterator[Step]:

@@ -87,10 +87,16 @@ def each_close_is_answered_and_the_socket_then_closes(port):
 
 
 if __name__ == "__main__":
-    tests = [requeue_order, delivery_count_passes_through_a_retry_queue, each_close_is_answered_and_the_socket_then_closes]
+    tests = [
+        requeue_order,
+        delivery_count_passes_through_a_retry_queue,
+        each_close_is_answered_and_the_socket_then_closes,
+    ]
 
     def on_a_node(test):
         with Node() as node:
             test(node.start().ports["amqp"])
 
-    run_tests([named(test.__name__, on_a_node, test) for test in tests] + [a_closed_channel_on_a_gateway_keeps_the_order])
+    run_tests(
+        [named(test.__name__, on_a_node, test) for test in tests] + [a_closed_channel_on_a_gateway_keeps_the_order]
+    )
