@@ -52,7 +52,7 @@ void seed_pay(struct repl_shard *r, uint64_t bytes)
 
 void seed_follow_throttle(struct repl_shard *r)
 {
-    uint64_t rate = topo_throttle(topology_view(r->o.topology));
+    uint64_t rate = topo_node_throttle(topology_view(r->o.topology), topology_node_id(r->o.topology));
 
     if (rate == r->seed.rate)
         return;

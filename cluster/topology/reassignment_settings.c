@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
+#include "cluster/topology/topic_defaults.h"
 
 #define THROTTLE "moves.throttle"
 #define HOLD "moves.hold"
@@ -25,6 +26,19 @@ uint64_t topo_throttle(const struct topology *v)
     struct slice value = topo_config(v, THROTTLE);
 
     return value.len == 8 ? be64_get(value.data) : 0;
+}
+
+uint64_t topo_node_throttle(const struct topology *v, uint32_t node)
+{
+    struct slice text = topo_pairs_get(topo_defaults(v, node), SLICE_LIT(TOPO_LEADER_RATE));
+    uint64_t of_cluster = topo_throttle(v);
+    int64_t rate;
+
+    if (text.data == NULL)
+        text = topo_pairs_get(topo_defaults(v, TOPO_ALL_NODES), SLICE_LIT(TOPO_LEADER_RATE));
+    if (text.data == NULL || !slice_to_i64(text, &rate) || rate <= 0 || rate == INT64_MAX)
+        return of_cluster;
+    return of_cluster == 0 ? (uint64_t)rate : MIN_OF(of_cluster, (uint64_t)rate);
 }
 
 void topo_cmd_throttle(struct buf *out, uint64_t bytes_per_s)

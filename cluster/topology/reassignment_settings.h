@@ -13,6 +13,10 @@
 
 /* Each node's send limit for replicas being added, in bytes per second; 0: no limit. */
 uint64_t topo_throttle(const struct topology *v);
+/* The lower of that and the node's Kafka config TOPO_LEADER_RATE; 0: neither is set. */
+uint64_t topo_node_throttle(const struct topology *v, uint32_t node);
+#define TOPO_LEADER_RATE "leader.replication.throttled.rate"
+#define TOPO_FOLLOWER_RATE "follower.replication.throttled.rate"
 void topo_cmd_throttle(struct buf *out, uint64_t bytes_per_s);
 
 /* Partitions whose reassignments were cancelled are on hold: rebalancing skips their replicas until the hold

@@ -8,6 +8,7 @@
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/cdc_config.h"
 #include "cluster/topology/events/events.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue_topic_names.h"
@@ -42,10 +43,11 @@ bool topo_default_is_common(struct slice key)
     return false;
 }
 
-/* A node's pairs also hold Kerberos settings made by Kafka clients. */
+/* A node's pairs also hold Kerberos settings and replication throttles. */
 static bool is_for_topics(struct slice key)
 {
-    return !slice_begins_with(key, SLICE_LIT("sasl."));
+    return !slice_begins_with(key, SLICE_LIT("sasl.")) && !slice_eq(key, SLICE_LIT(TOPO_LEADER_RATE)) &&
+           !slice_eq(key, SLICE_LIT(TOPO_FOLLOWER_RATE));
 }
 
 /* ---- one topic ---- */

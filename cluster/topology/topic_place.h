@@ -3,6 +3,7 @@
 
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "partition/partition.h"
 #include "stream/stream.h"
 
@@ -17,7 +18,7 @@ static inline struct stream_place stream_place_of(struct partitions *ps, const s
                                  .index = index,
                                  .partition = partition,
                                  .epoch = partition_epoch(partitions_get(ps, partition)),
-                                 .segment_bytes = (uint64_t)topo_topic_number(t, "segment.bytes", 0)};
+                                 .segment_bytes = topo_topic_segment_bytes(t)};
 }
 
 #endif

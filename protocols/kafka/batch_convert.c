@@ -22,10 +22,12 @@
 
 struct conversion {
     unsigned part;
-    bool old;      /* a message set */
-    bool keep;     /* keep the producer's codec */
-    uint8_t codec; /* else this one */
-    bool keyed;    /* its topic is compacted */
+    bool old;          /* a message set */
+    bool keep;         /* keep the producer's codec */
+    uint8_t codec;     /* else this one */
+    bool keyed;        /* its topic is compacted */
+    bool limits_time;  /* its topic sets or inherits a timestamp limit */
+    int64_t oldest_ms; /* the lowest timestamp allowed; INT64_MIN: any */
     int level;
     struct buf in, out; /* owned */
     struct buf keyless; /* owned: be32 indexes of records without a key */
@@ -93,9 +95,23 @@ static int find_keyless(const struct batch_header *h, struct slice records, size
     return rc == 0 ? 0 : ERR_MALFORMED;
 }
 
+/* The header has no minimum timestamp. A timestamp of -1 means none. */
+static bool has_older_record(const struct batch_header *h, struct slice records, int64_t oldest_ms)
+{
+    struct record_iter it;
+    struct record r;
+
+    record_iter_init(&it, h, records);
+    while (record_iter_next(&it, &r) == 1)
+        if (r.timestamp < oldest_ms && r.timestamp != -1)
+            return true;
+    return false;
+}
+
 /* Decompresses a batch with a valid CRC and raises its maximum timestamp to that of its records. If `keyless`
  * is set, adds the records without a key to it. *room limits the decompressed size and is reduced by it. */
-static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, struct buf *keyless)
+static int check_records(uint8_t *batch, struct batch_header *h, int64_t oldest_ms, size_t *room,
+                         struct buf *keyless)
 {
     struct slice records = slice_of(batch + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE);
     struct buf plain = {0};
@@ -108,6 +124,8 @@ static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, s
         if (err == 0 && !stream_check_records(batch, h, records))
             err = ERR_MALFORMED;
     }
+    if (err == 0 && oldest_ms != INT64_MIN && has_older_record(h, records, oldest_ms))
+        err = ERR_RANGE;
     if (err == 0 && keyless != NULL)
         err = find_keyless(h, records, KEYLESS_MAX, keyless);
     buf_fini(&plain);
@@ -115,16 +133,31 @@ static int check_records(uint8_t *batch, struct batch_header *h, size_t *room, s
 }
 
 /* Returns false if the batch is invalid or too large to decompress on the worker. */
-static bool check_inline(uint8_t *batch, struct batch_header *h, bool keyed, size_t *room)
+static bool check_inline(uint8_t *batch, struct batch_header *h, const struct conversion *r, size_t *room)
 {
     struct buf keyless = {0};
     bool passes;
 
     if (codec_of(batch) != BATCH_NONE && (h->length > *room || !batch_crc_ok(batch, h)))
         return false;
-    passes = check_records(batch, h, room, keyed ? &keyless : NULL) == 0 && keyless.len == 0;
+    passes = check_records(batch, h, r->oldest_ms, room, r->keyed ? &keyless : NULL) == 0 && keyless.len == 0;
     buf_fini(&keyless);
     return passes;
+}
+
+static void choose_time_limits(const struct kafka_session *s, const struct topo_topic *t,
+                               struct conversion *ret)
+{
+    int64_t max_age_ms;
+
+    ret->oldest_ms = INT64_MIN;
+    if (topo_topic_is_plain(t) || kafka_topic_is_log_append_time(t))
+        return;
+    max_age_ms = kafka_topic_timestamp_limit(s->front->options.config, t, "message.timestamp.before.max.ms");
+    if (max_age_ms != INT64_MAX)
+        ret->oldest_ms = worker_wall_ms(s->conn->worker) - max_age_ms;
+    ret->limits_time = max_age_ms != INT64_MAX ||
+                       topo_topic_number(t, "message.timestamp.after.max.ms", INT64_MAX) != INT64_MAX;
 }
 
 static void choose(const struct kafka_session *s, const struct topo_topic *t, int version,
@@ -133,6 +166,7 @@ static void choose(const struct kafka_session *s, const struct topo_topic *t, in
     unsigned codec;
 
     choose_codec(s->front->options.config, t, ret);
+    choose_time_limits(s, t, ret);
     ret->keyed = topo_topic_is_compacted(t);
     ret->old = is_message_set(version, records);
     if (ret->old)
@@ -156,7 +190,7 @@ bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_top
         (codec_of(records) == BATCH_ZSTD && version < 7))
         return false;
     choose(s, t, version, slice_of(records, len), &r);
-    return !r.keep || !check_inline(records, &h, r.keyed, room);
+    return !r.keep || !check_inline(records, &h, &r, room);
 }
 
 struct kafka_convert *kafka_convert_add(struct kafka_convert *m, const struct kafka_session *s,
@@ -223,9 +257,9 @@ static int check_converted(struct conversion *r, size_t max_bytes)
     int err = batch_header_read(r->out.data, r->out.len, &h);
 
     if (err == 0)
-        err = check_records(r->out.data, &h, &max_bytes, r->keyed ? &r->keyless : NULL);
+        err = check_records(r->out.data, &h, r->oldest_ms, &max_bytes, r->keyed ? &r->keyless : NULL);
     /* Kafka has no such limit, so accept a plausible header without validating the records. */
-    if (err == ERR_TOO_LARGE && !r->keyed && h.max_timestamp >= h.base_timestamp)
+    if (err == ERR_TOO_LARGE && !r->keyed && !r->limits_time && h.max_timestamp >= h.base_timestamp)
         return 0;
     return err;
 }
@@ -254,7 +288,7 @@ static void convert_run(struct bg_job *job)
 
         r->err = r->old ? from_message_set(r, m->max_bytes) : recode(r, m->max_bytes);
         buf_fini(&r->in);
-        if (r->err == 0 && (r->keyed || !r->old))
+        if (r->err == 0 && (r->keyed || r->limits_time || !r->old))
             r->err = check_converted(r, m->max_bytes);
         if (r->err == ERR_MALFORMED && r->keep && r->out.len != 0 && codec_of(r->out.data) != BATCH_NONE)
             r->err = recompress(r, m->max_bytes);

@@ -21,7 +21,7 @@ struct kafka_convert *kafka_convert_add(struct kafka_convert *m, const struct ka
 /* KAFKA_RETRY: the request runs again with session->remade set. Takes m. */
 int kafka_convert_start(struct kafka_session *s, struct kafka_convert *m);
 /* Whether a part was converted; if so, returns its batch or error. *ret_keyless has the be32 indexes of
- * records that lack a key although the topic requires one. `m` owns both. */
+ * records that lack a key although the topic requires one. `m` owns both. ERR_RANGE: a record is too old. */
 bool kafka_converted(const struct kafka_convert *m, unsigned part, struct buf **ret_batch,
                      struct slice *ret_keyless, int *ret_err);
 void kafka_convert_free(struct kafka_convert *m); /* NULL is fine */

@@ -2,7 +2,7 @@
  *
  * Brokers are the nodes of the topology, their ids its small integers. A topic partition is led by whoever leads the partition that owns it, a group is
  * coordinated by the leader of the partition it hashes to; leader epoch, replicas and in-sync set are that partition's (rule 1). Every node
- * answers administration, so each names itself as the controller.
+ * serves admin requests, whichever is reported as the controller.
  *
  * What the topology says can be older than what this node plays (partition_role): redirects go by the topology, refusals by the role. */
 #include "protocols/kafka/listeners.h"
@@ -93,6 +93,30 @@ void kafka_each_broker(const struct kafka_session *s, bool fenced, void (*fn)(co
         return;
     kafka_endpoint_of(s, &me.at); /* not registered yet */
     fn(&me, arg);
+}
+
+struct controller_search {
+    int32_t controller, found;
+};
+
+static void consider_broker(const struct kafka_broker *b, void *arg)
+{
+    struct controller_search *search = arg;
+
+    if (b->id == search->controller || (search->found != search->controller && b->id < search->found))
+        search->found = b->id;
+}
+
+/* Clients send admin requests to this broker. It is the controller or, if they cannot reach that, the broker
+ * with the lowest id. During an election, this node is the only one known to be alive. */
+int32_t kafka_controller_id(const struct kafka_session *s)
+{
+    struct controller_search search = {(int32_t)topology_controller(s->front->options.topology), INT32_MAX};
+
+    if (search.controller == 0)
+        return kafka_node_id(s);
+    kafka_each_broker(s, false, consider_broker, &search);
+    return search.found;
 }
 
 /* ---- partitions ------------------------------------------------------------------------------------------- */

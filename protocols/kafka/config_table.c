@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "log/topic_compaction.h"
 #include "protocols/kafka/session.h"
 
@@ -235,6 +236,9 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
         return check_number(row, value, why);
     if (row->type == KAFKA_TYPE_BOOL && !slice_ieq(value, "true") && !slice_ieq(value, "false")) {
         buf_printf(why, "Expected value to be either true or false");
+    } else if (strcmp(row->name, "message.format.version") == 0) {
+        if (value.len > KAFKA_CONFIG_TEXT || !slice_glob(SLICE_LIT("[0-4].[0-9]*"), value, false))
+            buf_printf(why, "it must be a Kafka version such as 3.0-IV1");
     } else if (strcmp(row->words, "*") == 0) {
         if (!is_replica_list(value))
             buf_printf(why, "it must be * or a comma-separated list of partition:node");
@@ -262,12 +266,25 @@ int kafka_topic_config_check(uint32_t level, struct slice name, struct slice val
     return kafka_config_check(level, row, row->name, value, why, size);
 }
 
+/* Whether Kafka 3.9 accepts the value and Kafka 4 does not. Older builds would misapply it. */
+static bool is_legacy_value(const struct kafka_config_row *row, struct slice value)
+{
+    int64_t n;
+
+    return row->effect == KAFKA_LEGACY ||
+           (strcmp(row->name, "segment.bytes") == 0 && kafka_config_number(value, &n) && n < TOPO_SEGMENT_BYTES_MIN);
+}
+
 int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
                        char *why, size_t size)
 {
     struct buf text = {0};
     int err = check_value(row, value, &text);
 
+    if (err == 0 && level < EFFECTIVE_SETTINGS_LEVEL && is_legacy_value(row, value)) {
+        buf_printf(&text, "it is available once all nodes are upgraded");
+        err = ERR_INVALID;
+    }
     if (err == 0 && level < ACK_SYNCED_LEVEL && strcmp(row->name, "ack.level") == 0 && slice_eq(value, SLICE_LIT("synced"))) {
         buf_printf(&text, "ack.level=synced is available once all nodes are upgraded");
         err = ERR_INVALID;
@@ -317,6 +334,21 @@ int64_t kafka_topic_number(const struct config *cfg, const struct topo_topic *t,
     CHECK(row != NULL);
     set = t->inherited.len == 0 ? SLICE_NONE : kafka_topic_inherited(cfg, t, row);
     return set.data != NULL && slice_to_i64(set, &n) ? n : default_number(cfg, row);
+}
+
+bool kafka_topic_config_is_listed(const struct topo_topic *t, const struct kafka_config_row *row)
+{
+    return row->effect != KAFKA_LEGACY || topo_topic_config(t, row->name).data != NULL;
+}
+
+/* KIP-937. Kafka 3.9 also treats its default, the maximum, as not set. */
+int64_t kafka_topic_timestamp_limit(const struct config *cfg, const struct topo_topic *t, const char *name)
+{
+    int64_t limit = kafka_topic_number(cfg, t, name);
+
+    if (t->configs.len == 0 || (limit != INT64_MAX && topo_pairs_get(t->configs, slice_str(name)).data != NULL))
+        return limit;
+    return topo_topic_number(t, "message.timestamp.difference.max.ms", limit);
 }
 
 double kafka_topic_fraction(const struct topo_topic *t, const char *name)

@@ -14,7 +14,7 @@ enum { KAFKA_OP_SET, KAFKA_OP_DELETE, KAFKA_OP_APPEND, KAFKA_OP_SUBTRACT };
 struct kafka_config_row {
     const char *name;
     int8_t type;     /* ConfigType of the protocol */
-    enum { KAFKA_LIVE, KAFKA_KEEPS, KAFKA_SHOWN } effect;
+    enum { KAFKA_LIVE, KAFKA_KEEPS, KAFKA_SHOWN, KAFKA_LEGACY } effect;
     const char *def; /* "=field" or the value */
     int64_t least, most;
     const char *words, *synonym, *help;
@@ -44,6 +44,9 @@ void kafka_config_change_list(struct buf *out, struct slice was, struct slice wo
 struct slice kafka_topic_inherited(const struct config *cfg, const struct topo_topic *t,
                                    const struct kafka_config_row *row);
 
+bool kafka_topic_config_is_listed(const struct topo_topic *t, const struct kafka_config_row *row);
+/* The effective message.timestamp.before.max.ms or message.timestamp.after.max.ms. */
+int64_t kafka_topic_timestamp_limit(const struct config *cfg, const struct topo_topic *t, const char *name);
 double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a setting of type DOUBLE */
 
 /* A topic's set of settings (struct topo_topic's form: pairs, sorted by name): a copy with one set, or with

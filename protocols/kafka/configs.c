@@ -161,7 +161,7 @@ static void put_resource(struct kafka_session *s, struct describe *d)
     kout_string(d->o, "ResourceName", name);
     kout_array(d->o, "Configs");
     for (unsigned i = 0; t != NULL && i < kafka_topic_config_count(); i++)
-        if (asked(d, kafka_topic_config_row(i)->name))
+        if (kafka_topic_config_is_listed(t, kafka_topic_config_row(i)) && asked(d, kafka_topic_config_row(i)->name))
             put_topic_setting(s, d, t, kafka_topic_config_row(i));
     if (code == 0 && type == RESOURCE_BROKER) {
         kafka_each_node_config(s, node_of(s, name), put_node_setting, d);

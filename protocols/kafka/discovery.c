@@ -20,6 +20,8 @@ static bool software_name_ok(struct slice s)
     return s.len != 0;
 }
 
+enum { METADATA_VERSION = 29 }; /* 4.2-IV1; tools derive the broker's release from it */
+
 /* KIP-584: the tagged fields in place of their count of 0, with which the reply has ended. By
  * transaction.version 2 a producer knows that it need not add its partitions itself (KIP-890). */
 static void put_features(struct kafka_reply *r)
@@ -27,7 +29,7 @@ static void put_features(struct kafka_reply *r)
     static const struct {
         const char *name;
         uint16_t level;
-    } features[] = {{"group.version", 1}, {"share.version", 1}, {"transaction.version", 2}};
+    } features[] = {{"group.version", 1}, {"metadata.version", METADATA_VERSION}, {"share.version", 1}, {"transaction.version", 2}};
     struct buf *b = r->out.b, list = {0};
 
     kafka_put_len(&list, ARRAY_LEN(features), true);
@@ -223,7 +225,7 @@ int kafka_handle_describe_cluster(struct kafka_session *s, struct kafka_request 
     kout_str(o, "ErrorMessage", ok ? NULL : "only brokers can be described");
     kout_i8(o, "EndpointType", 1);
     kout_str(o, "ClusterId", cluster_id);
-    kout_i32(o, "ControllerId", kafka_node_id(s));
+    kout_i32(o, "ControllerId", kafka_controller_id(s));
     kout_array(o, "Brokers");
     if (ok)
         kafka_each_broker(s, fenced, put_described_broker, o);

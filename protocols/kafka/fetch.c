@@ -227,6 +227,13 @@ static int64_t part_limit(const struct fetch_part *p)
     return p->fetch->isolation == FETCH_READ_COMMITTED ? p->stable : p->high_watermark;
 }
 
+static bool forbids_downconversion(const struct kafka_session *s, const struct stream *st)
+{
+    const struct topo_topic *t = topo_topic_find(kafka_view(s), stream_topic(st));
+
+    return t != NULL && slice_eq(topo_topic_config(t, "message.downconversion.enable"), SLICE_LIT("false"));
+}
+
 /* Code and watermarks. True when records wait behind the offset. */
 static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_part *p)
 {
@@ -244,6 +251,8 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         return false;
     }
     p->code = kafka_known_topic_refusal(s, MAY_READ, p->topic_id, stream_topic(p->stream));
+    if (p->code == 0 && f->needs_message_sets && forbids_downconversion(s, p->stream))
+        p->code = KAFKA_ERR_UNSUPPORTED_VERSION;
     if (p->code != 0) {
         part_drop_stream(p);
         return false;
@@ -999,6 +1008,7 @@ int kafka_handle_fetch(struct kafka_session *s, struct kafka_request *rq)
     u.f->async.worker = s->conn->worker;
     u.f->max_wait_ms = q.max_wait_ms;
     u.f->min_bytes = q.min_bytes;
+    u.f->needs_message_sets = rq->version < 4;
     u.f->max_bytes = rq->version < 4 ? MIN_OF(q.max_bytes, OLD_MAX_BYTES) : q.max_bytes;
     if (GM_UNLIKELY(s->quota != NULL))
         u.f->max_bytes = kafka_quota_fetch_max(s, u.f->max_bytes);

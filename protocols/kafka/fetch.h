@@ -72,6 +72,7 @@ struct fetch {
     bool cold, sought;   /* one of its parts is */
     bool dead;           /* freed when the mail or job under way has come */
     bool by_id;          /* topics are named by id: version 13 and newer */
+    bool needs_message_sets; /* a version below 4 */
     bool may_follow;     /* followers serve it: version 11 and newer */
     char *rack;          /* owned; the client's, NULL: not told */
     /* of the request being served */

@@ -346,7 +346,7 @@ static struct metadata *begin(struct kafka_session *s, const struct kafka_reques
     kout_i32(m->o, "ThrottleTimeMs", 0);
     put_brokers(m);
     kout_str(m->o, "ClusterId", cluster_id);
-    kout_i32(m->o, "ControllerId", kafka_node_id(s));
+    kout_i32(m->o, "ControllerId", kafka_controller_id(s));
     n = kin_array(&m->turns.in, "Topics");
     m->creates = wants_creation(s, rq);
     m->all = n < 0 || (n == 0 && rq->version == 0);

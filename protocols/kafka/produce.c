@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "protocols/kafka/config_table.h"
 
 #define LONG_REQUEST (1u << 20) /* from here on a background thread writes it */
 #define HANDOVER_LOOK_MS 5
@@ -270,7 +271,7 @@ static void look_up_rules(const struct kafka_session *s, const struct produce *p
 
     part->rules.max_batch_bytes = (uint32_t)kafka_topic_number(cfg, part->t, "max.message.bytes");
     part->rules.log_append_time = !topo_topic_is_plain(part->t) && kafka_topic_is_log_append_time(part->t);
-    part->rules.timestamp_after_max_ms = kafka_topic_number(cfg, part->t, "message.timestamp.after.max.ms");
+    part->rules.timestamp_after_max_ms = kafka_topic_timestamp_limit(cfg, part->t, "message.timestamp.after.max.ms");
     part->rules.bounds_age = !topo_topic_is_plain(part->t) &&
                              slice_to_i64(topo_topic_config(part->t, "message.timestamp.before.max.ms"), &part->rules.timestamp_before_max_ms);
     part->flushes = reaches_flush_messages(part);
@@ -527,7 +528,9 @@ static int remake(struct kafka_session *s, const struct kafka_request *rq, struc
             part->remade = true;
             part->records = batch->data;
             part->len = batch->len;
-            if (err != 0)
+            if (err == ERR_RANGE)
+                refuse(part, KAFKA_ERR_INVALID_TIMESTAMP, "a timestamp is too far in the past");
+            else if (err != 0)
                 refuse(part, err == ERR_CORRUPT ? KAFKA_ERR_CORRUPT_MESSAGE : kafka_error_of(err), err_text(err));
             else if (part->keyless.len != 0)
                 refuse(part, KAFKA_ERR_INVALID_RECORD, "One or more records have been rejected");

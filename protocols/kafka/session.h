@@ -37,6 +37,7 @@ struct kafka_async;
 struct fetch;
 struct fetch_session;
 struct kafka_listener;
+struct kafka_offsets_topic;
 struct kafka_quota;
 struct kafka_convert;
 struct kafka_turns;
@@ -153,6 +154,7 @@ struct kafka_front {
     _Atomic bool stopping;
     struct io_timer group_timer, upkeep_timer;
     struct bg_job upkeep_job;
+    struct kafka_offsets_topic *offsets_topic; /* owned */
     struct kafka_accounts *accounts;  /* owned: what clients have used of their quotas */
     _Atomic bool quotas_on;           /* the topology has one */
     struct kafka_listener *listeners; /* owned: the named ones (listeners.h) */
@@ -263,8 +265,8 @@ int kafka_enter(struct kafka_session *s, uint32_t partition, struct partition_gu
 const struct topology *kafka_view(const struct kafka_session *s);
 bool kafka_topic_name_ok(struct slice name);
 bool kafka_topic_is_reserved(struct slice name);
+bool kafka_topic_is_internal(struct slice name); /* as Metadata reports it */
 const struct topo_topic *kafka_topic_collision(const struct topology *v, struct slice name); /* NULL: none; topic_collision.c */
-uint64_t kafka_segment_bytes(const struct kafka_front *f, const struct topo_topic *t); /* 0: the store's */
 struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t topic_id, struct slice name, uint32_t index, uint64_t segment_bytes);
 /* An open stream with a reference, or NULL: *ret_code is the protocol's error, or 0 with the place added to
  * *open because it has to be opened first. */
@@ -300,6 +302,7 @@ struct kafka_broker {
 };
 /* All nodes that clients can reach; `fenced`: those that are away, too. */
 void kafka_each_broker(const struct kafka_session *s, bool fenced, void (*fn)(const struct kafka_broker *b, void *arg), void *arg);
+int32_t kafka_controller_id(const struct kafka_session *s);
 struct kafka_leadership {
     int32_t leader; /* -1: none now */
     int32_t epoch;

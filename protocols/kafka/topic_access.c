@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_segment_size.h"
 
 /* Kafka's rule: 1 to 249 of [a-zA-Z0-9._-], neither "." nor "..". */
 bool kafka_topic_name_ok(struct slice name)
@@ -39,11 +40,6 @@ const struct topo_topic *kafka_topic_resolve(const struct topology *v, const str
     if (ref->uuid != NULL)
         return topo_topic_by_uuid(v, ref->uuid);
     return ref->name.data == NULL ? NULL : topo_topic_find(v, ref->name);
-}
-
-uint64_t kafka_segment_bytes(const struct kafka_front *f, const struct topo_topic *t)
-{
-    return topo_topic_config(t, "segment.bytes").data == NULL ? 0 : (uint64_t)kafka_topic_number(f->options.config, t, "segment.bytes");
 }
 
 struct stream_place kafka_stream_place(const struct kafka_front *f, uint64_t topic_id, struct slice name, uint32_t index, uint64_t segment_bytes)
@@ -84,7 +80,7 @@ static struct stream *stream_for(struct kafka_session *s, const struct topo_topi
                                                                   : kafka_error_of(s->retry_err);
         return NULL;
     }
-    place = kafka_stream_place(s->front, t->id, t->name, (uint32_t)index, kafka_segment_bytes(s->front, t));
+    place = kafka_stream_place(s->front, t->id, t->name, (uint32_t)index, topo_topic_segment_bytes(t));
     *open = kafka_open_add(*open, &place);
     return NULL;
 }

@@ -117,6 +117,8 @@ static void put_topic_configs(struct kafka_session *s, struct kout *o, struct sl
         const struct kafka_config_row *row = kafka_topic_config_row(i);
         struct kafka_config_values all;
 
+        if (!kafka_topic_config_is_listed(&t, row))
+            continue;
         kafka_topic_values(s, &t, row, &all);
         kout_item(o);
         kout_str(o, "Name", row->name);

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/topic_cleanup_policy.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/config_table.h"
 
 #define RETENTION_EVERY 12                    /* upkeeps: a minute */
@@ -29,7 +30,7 @@ static void size_segments(struct stream *st, void *arg)
     const struct topo_topic *t = topo_topic_find(topology_pin(f->options.topology), place.topic);
 
     if (t != NULL && t->id == place.topic_id)
-        stream_set_segment_bytes(st, kafka_segment_bytes(f, t));
+        stream_set_segment_bytes(st, topo_topic_segment_bytes(t));
     topology_unpin(f->options.topology);
 }
 
@@ -76,7 +77,7 @@ static bool look_up_retention(struct kafka_front *f, const struct kept_topic *k,
         return false;
     drops = topo_topic_drops_old_records(now.topic);
     if (drops) {
-        *ret_segment_bytes = kafka_segment_bytes(f, now.topic);
+        *ret_segment_bytes = topo_topic_segment_bytes(now.topic);
         *ret = (struct stream_retention){.max_age_ms = kafka_topic_number(cfg, now.topic, "retention.ms"),
                                          .max_bytes = kafka_topic_number(cfg, now.topic, "retention.bytes"),
                                          .segment_ms = kafka_topic_number(cfg, now.topic, "segment.ms")};

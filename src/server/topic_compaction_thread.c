@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "cluster/topology/topic_cleanup_policy.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "log/topic_compaction.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
@@ -47,7 +48,8 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
         .max_lag_ms = kafka_topic_number(cfg, t, "max.compaction.lag.ms"),
         .segment_ms = kafka_topic_number(cfg, t, "segment.ms"),
         .dirty_ratio = kafka_topic_fraction(t, "min.cleanable.dirty.ratio"),
-        .segment_bytes = (uint64_t)kafka_topic_number(cfg, t, "segment.bytes"),
+        .segment_bytes =
+            MAX_OF((uint64_t)kafka_topic_number(cfg, t, "segment.bytes"), topo_topic_segment_bytes(t)),
         .memory_bytes = (size_t)CONFIG_GET(cfg, log_cleaner_memory),
     };
 }

@@ -7,6 +7,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "server/topology_events_push.h"
 
 enum { AHEAD_US = 10000000 }; /* upper bound on a serving node's topology lag */
@@ -76,12 +77,10 @@ static bool find_place(struct server *s, struct stream_place *ret)
                                   (record != NULL && record->leader == topology_node_id(s->topology)));
 
     if (here) {
-        int64_t segment_bytes = topo_topic_number(topic, "segment.bytes", 0);
-
         *ret = (struct stream_place){.topic_id = topic->id,
                                      .topic = EVENTS_TOPIC,
                                      .partition = partition,
-                                     .segment_bytes = (uint64_t)segment_bytes};
+                                     .segment_bytes = topo_topic_segment_bytes(topic)};
     }
     topology_unpin(s->topology);
     return here;

@@ -366,7 +366,8 @@ enum txn_error txn_end(struct kv_ctx *c, struct txn *t, struct txn_producer by, 
 void txn_time_out(struct kv_ctx *c, struct txn *t)
 {
     CHECK(t->state == TXN_ONGOING);
-    t->last = t->renews ? t->producer : NO_PRODUCER;
+    /* The producer may resume with InitProducerId until another instance replaces it (KIP-588). */
+    t->last = t->renews || !t->stale_era ? t->producer : NO_PRODUCER;
     decide(c, t, false, true);
     save(c, t);
 }

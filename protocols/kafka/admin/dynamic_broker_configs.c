@@ -10,13 +10,20 @@
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/reassignment.h"
+#include "cluster/topology/reassignment_settings.h"
+#include "cluster/topology/topic_segment_size.h"
 
 #define NOT_DYNAMIC "Cannot update these configs dynamically: [%.*s]: "
 
 enum { KERBEROS_VALUE_MAX = 16384, NAME_SHOWN_MAX = 60 };
 
+/* Configs that are not topic defaults. They are described only where they are set. */
+static const struct kafka_config_row broker_only[] = {
+    {TOPO_FOLLOWER_RATE, KAFKA_TYPE_LONG, KAFKA_SHOWN, "9223372036854775807", 1, INT64_MAX, "",
+     TOPO_FOLLOWER_RATE, NULL},
+    {TOPO_LEADER_RATE, KAFKA_TYPE_LONG, KAFKA_LIVE, "9223372036854775807", 1, INT64_MAX, "", TOPO_LEADER_RATE,
+     NULL},
 /* These tune GSSAPI, which is not enabled. Kafka accepts them without it too. */
-static const struct kafka_config_row kerberos[] = {
 #define ROW(name, type, def)                                                                                 \
     {                                                                                                        \
         name, KAFKA_TYPE_##type, KAFKA_SHOWN, def, INT64_MIN, INT64_MAX, "", name, NULL                      \
@@ -33,8 +40,6 @@ static const struct kafka_config_row kerberos[] = {
 /* Rejected settings and their replacements. */
 static const char *const replacements[][2] = {
     {"auto.create.topics.enable", "gomsgctl config set kafka.auto_create_topics"},
-    {"follower.replication.throttled.rate", "gomsgctl cluster moves --throttle"},
-    {"leader.replication.throttled.rate", "gomsgctl cluster moves --throttle"},
     {"log.cleaner.backoff.ms", "gomsgctl config set log.cleaner_interval"},
     {"log.cleaner.dedupe.buffer.size", "gomsgctl config set log.cleaner_memory"},
     {"log.cleaner.io.max.bytes.per.second", "gomsgctl config set log.cleaner_rate"},
@@ -45,9 +50,14 @@ static const char *const replacements[][2] = {
     {"unclean.leader.election.enable", "kafka-leader-election --election-type unclean"},
 };
 
+static bool is_throttle(const struct kafka_config_row *row)
+{
+    return strcmp(row->name, TOPO_LEADER_RATE) == 0 || strcmp(row->name, TOPO_FOLLOWER_RATE) == 0;
+}
+
 static bool is_live_default(const struct kafka_config_row *row)
 {
-    return row->effect != KAFKA_SHOWN && row->synonym[0] != '\0';
+    return row->effect != KAFKA_SHOWN && row->synonym[0] != '\0' && !is_throttle(row);
 }
 
 /* Walks the settings that can be changed, from *at = 0 on. NULL: there are no more. */
@@ -61,7 +71,7 @@ static const struct kafka_config_row *next_row(unsigned *at)
         if (is_live_default(row))
             return row;
     }
-    return *at - of_topics < ARRAY_LEN(kerberos) ? &kerberos[(*at)++ - of_topics] : NULL;
+    return *at - of_topics < ARRAY_LEN(broker_only) ? &broker_only[(*at)++ - of_topics] : NULL;
 }
 
 static const struct kafka_config_row *find_row(struct slice name)
@@ -199,6 +209,10 @@ static const char *check_value(const struct edit *e, const struct kafka_config_r
         return "is the same on all nodes: set the cluster's default (--entity-default)";
     if (!kafka_config_number(value, &n))
         return NULL;
+    if (is_throttle(row) && e->view->level < EFFECTIVE_SETTINGS_LEVEL)
+        return "is available once all nodes are upgraded; use gomsgctl cluster moves --throttle";
+    if (strcmp(row->name, "segment.bytes") == 0 && n < TOPO_SEGMENT_BYTES_MIN)
+        return "must be at least 1048576";
     if (strcmp(row->name, "retention.ms") == 0 && n == 0)
         return "must be unlimited (-1) or, greater than or equal to 1";
     if (strcmp(row->name, "min.insync.replicas") == 0 && n < min_insync(e->session))
@@ -208,6 +222,17 @@ static const char *check_value(const struct edit *e, const struct kafka_config_r
     return NULL;
 }
 
+/* Stores a valid number without a plus sign or leading zeros. */
+static void put_number(struct buf *pairs, const char *name, struct slice value)
+{
+    char text[KAFKA_CONFIG_TEXT];
+    int64_t n;
+
+    CHECK(kafka_config_number(value, &n));
+    snprintf(text, sizeof(text), "%" PRId64, n);
+    kafka_config_pairs_put(pairs, slice_str(name), slice_str(text));
+}
+
 static void set(struct edit *e, const struct kafka_config_row *row, struct slice value)
 {
     const char *problem = check_value(e, row, value);
@@ -215,13 +240,15 @@ static void set(struct edit *e, const struct kafka_config_row *row, struct slice
 
     if (kafka_config_check(e->view->level, row, row->synonym, value, why, sizeof(why)) != 0)
         kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "%s", why);
-    else if (e->node == TOPO_ALL_NODES && !is_live_default(row))
+    else if (e->node == TOPO_ALL_NODES && !is_live_default(row) && !is_throttle(row))
         kafka_admin_fail(
             e->item, KAFKA_ERR_INVALID_REQUEST,
             "Cannot update these configs at default cluster level, broker id must be specified: [%s]",
             row->synonym);
     else if (problem != NULL)
         kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "%s %s", row->synonym, problem);
+    else if (is_throttle(row))
+        put_number(&e->set, row->name, value);
     else
         kafka_config_pairs_put(&e->set, slice_str(row->name), value);
 }

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/group_consumer_heartbeat.h"
 
@@ -179,7 +180,7 @@ static struct stream *open_stream(struct kafka_front *f, const struct share_key 
     t = topo_topic_find(topology_pin(f->options.topology), k->topic);
     exists = t != NULL && t->id == k->topic_id && k->index < t->partitions;
     if (exists)
-        place = kafka_stream_place(f, t->id, k->topic, k->index, kafka_segment_bytes(f, t));
+        place = kafka_stream_place(f, t->id, k->topic, k->index, topo_topic_segment_bytes(t));
     topology_unpin(f->options.topology);
     return exists && stream_open(f->options.streams, &place, &st) == 0 ? st : NULL;
 }

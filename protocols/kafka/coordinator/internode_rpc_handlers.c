@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/txn_offsets.h"
@@ -71,7 +72,7 @@ void rpc_open_stream(struct kafka_front *f, const struct topo_topic *t, uint32_t
 
     memcpy(o->topic, t->name.data, t->name.len);
     o->streams = f->options.streams;
-    o->place = kafka_stream_place(f, t->id, slice_str(o->topic), index, kafka_segment_bytes(f, t));
+    o->place = kafka_stream_place(f, t->id, slice_str(o->topic), index, topo_topic_segment_bytes(t));
     o->job.run = opening_run;
     bg_submit(f->options.workers, BG_FREE, &o->job);
 }

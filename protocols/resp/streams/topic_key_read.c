@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "protocols/resp/streams/topic_key_private.h"
 
 enum { GROUP_WINDOWS = 16, WINDOW_KEPT = 4 << 20 };
@@ -91,7 +92,7 @@ bool topic_use_open(struct exec *x, struct topic_use *u)
                               .topic = slice_of(memcpy(j->topic, t->name.data, t->name.len), t->name.len),
                               .partition = home,
                               .epoch = partition_epoch(partitions_get(f->o.partitions, home)),
-                              .segment_bytes = (uint64_t)topo_topic_number(t, "segment.bytes", 0)};
+                              .segment_bytes = topo_topic_segment_bytes(t)};
     return park_for(x, j, BG_FREE, open_run);
 }
 

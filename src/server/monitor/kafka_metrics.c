@@ -1,6 +1,7 @@
 /* kafka_* metrics, named as in kafka_exporter and, for some broker metrics, the JMX exporter. A leader
  * reports its topic partitions. The controller reports nodes, topics and leaderless partitions. */
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "metrics/metrics.h"
 #include "metrics/prometheus_format.h"
 #include "server/monitor/monitor.h"
@@ -78,7 +79,7 @@ static void read_offsets(struct server *s, const struct topo_topic *t, struct st
 {
     struct stream *stream;
 
-    place->segment_bytes = (uint64_t)topo_topic_number(t, "segment.bytes", 0);
+    place->segment_bytes = topo_topic_segment_bytes(t);
     place->epoch = partition_epoch(partitions_get(s->partitions, place->partition));
     if (partition_role(partitions_get(s->partitions, place->partition)) != PARTITION_LEADER ||
         !monitor_is_serving(s) || stream_open(s->streams, place, &stream) < 0)
