@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/slot_map.h"
@@ -458,6 +459,8 @@ int topo_place_topic(struct topo_state *s, struct topo_topic *t, uint32_t first,
 
     if (s->v.level < PLACEMENT_LEVEL || s->v.partitions == NULL)
         return request->factor == 0 ? 0 : ERR_AGAIN;
+    if (slice_eq(t->name, OFFSETS_TOPIC)) /* hashing gives each group coordinator one topic partition */
+        return 0;
     p = placer_of(s, homes);
     for (uint32_t i = 0; i < first; i++) {
         buf_put_be16(homes, (uint16_t)topo_topic_home(t, i));

@@ -8,6 +8,7 @@
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/cdc_config.h"
 #include "cluster/topology/events/events.h"
+#include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
@@ -71,7 +72,7 @@ static bool inherits(const struct topology *v, const struct topo_topic *t)
     const struct topo_queue *q = topo_stream_queue(v, t->name);
 
     return (q == NULL || !q->owns_topic) && !slice_eq(t->name, AUDIT_TOPIC) &&
-           !slice_eq(t->name, EVENTS_TOPIC);
+           !slice_eq(t->name, EVENTS_TOPIC) && !slice_eq(t->name, OFFSETS_TOPIC);
 }
 
 /* A topic that was only compacted must not begin to expire when it becomes a sink. */

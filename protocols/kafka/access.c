@@ -5,7 +5,6 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster/login/open_kafka.h"
-#include "cluster/topology/events/events.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -48,7 +47,7 @@ static const struct access_rights *rights_of(struct kafka_session *s)
 
 static bool is_internal_topic(struct slice topic)
 {
-    return slice_eq(topic, AUDIT_TOPIC) || slice_eq(topic, EVENTS_TOPIC);
+    return slice_eq(topic, AUDIT_TOPIC) || kafka_topic_is_internal(topic);
 }
 
 /* Fast path. Without rules, everything is open except internal topics, stream queue topics and cluster
@@ -236,6 +235,8 @@ struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, 
 
 int16_t kafka_creation_refusal(struct kafka_session *s, struct slice topic)
 {
+    if (kafka_topic_is_reserved(topic))
+        return KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
     if (!is_internal_topic(topic) && kafka_cluster_grants(s, MAY_CREATE))
         return 0;
     return kafka_refusal(s, RULE_TOPIC, MAY_CREATE, topic);

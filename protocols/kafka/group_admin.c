@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
@@ -224,6 +225,7 @@ static int16_t delete_group(struct kafka_session *s, struct partition_guard *g, 
         return KAFKA_ERR_NON_EMPTY_GROUP;
     if (group_is_share(group) && (code = kafka_share_end_group(s, g, id, nth)) != 0)
         return code;
+    kafka_offsets_topic_touch(s->front, id);
     group_remove(&s->front->parts[partition].groups, group);
     group_erase(&g->kv, id);
     txn_offsets_invalidate_all(&g->kv, id);

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/memory_limits.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
@@ -70,6 +71,7 @@ static void store_offsets(struct kafka_session *s, const struct kafka_request *r
     bool contested = txn_offsets_any(&g->kv, group);
     struct kafka_iter w;
 
+    kafka_offsets_topic_touch(s->front, group);
     kafka_iter_request(&w, rq, kafka_view(s), NULL);
     while (kafka_iter_next(&w)) {
         struct group_offset o;
@@ -414,6 +416,7 @@ static void delete_offsets(struct kafka_session *s, struct partition_guard *g, c
     struct kafka_iter w;
     int16_t code = 0;
 
+    kafka_offsets_topic_touch(s->front, id);
     kafka_iter_begin(&w, in, NULL, o);
     while (kafka_iter_next(&w)) {
         if (w.first)

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/memory_limits.h"
 #include "stream/group_consumer_heartbeat.h"
 
@@ -252,6 +253,8 @@ int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t
     struct kafka_group_part *part = &f->parts[partition];
 
     if (group != NULL) {
+        if (group->changed)
+            kafka_offsets_topic_touch(f, slice_str(group->id));
         group_save(&g->kv, group, g->fx.now_ms);
         note_deadline(part, group);
     }
@@ -261,6 +264,7 @@ int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t
 /* ---- deadlines ---------------------------------------------------------------------------------------- */
 
 struct tick {
+    struct kafka_front *front;
     struct kafka_group_part *part;
     struct kv_ctx *kv;
     uint64_t now_ms, next_ms;
@@ -320,6 +324,8 @@ static void tick_group(struct group *g, void *arg)
     struct tick *t = arg;
 
     group_tick(&t->part->groups, g, t->now_ms);
+    if (g->changed)
+        kafka_offsets_topic_touch(t->front, slice_str(g->id));
     group_save(t->kv, g, t->kv->fx->now_ms);
     t->next_ms = MIN_OF(t->next_ms, group_deadline(g));
 }
@@ -331,7 +337,7 @@ void kafka_groups_tick(struct kafka_front *f, struct worker *w)
     for (uint32_t i = 0; i < f->partition_count; i++) {
         struct kafka_group_part *part = &f->parts[i];
         struct partition_guard g;
-        struct tick t = {.part = part, .kv = &g.kv, .now_ms = now_ms, .next_ms = UINT64_MAX};
+        struct tick t = {.front = f, .part = part, .kv = &g.kv, .now_ms = now_ms, .next_ms = UINT64_MAX};
 
         drop_lost(f, i);
         if (atomic_load_explicit(&part->deadline_ms, memory_order_relaxed) > now_ms)

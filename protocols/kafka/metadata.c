@@ -10,63 +10,39 @@
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/admin/topic_placement.h"
-
-/* Pending auto-creations. The request reruns when all have succeeded or failed. */
-struct auto_create {
-    struct kafka_async async;
-    unsigned open; /* proposals not answered yet */
-    int err;
-};
-
-struct auto_topic {
-    struct topology_proposal proposal;
-    struct auto_create *all;
-};
-
-static void topic_was_created(struct topology_proposal *p)
-{
-    struct auto_topic *t = CONTAINER_OF(p, struct auto_topic, proposal);
-    struct auto_create *all = t->all;
-
-    if (p->err != 0 && p->err != ERR_EXISTS)
-        all->err = p->err;
-    buf_fini(&p->command);
-    mem_free(t);
-    if (--all->open != 0)
-        return;
-    kafka_retry(&all->async, all->err);
-    mem_free(all);
-}
+#include "protocols/kafka/auto_create.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 
 static void create_topic(struct kafka_session *s, struct auto_create **all, struct slice name)
 {
-    struct auto_topic *t = mem_zalloc(sizeof(*t));
-    struct topo_topic topic = {.name = name,
-                               .partitions = (uint32_t)KAFKA_CONFIG(s, kafka_num_partitions),
-                               .replication_factor = -1};
+    struct buf command = {0};
 
-    if (*all == NULL) {
-        *all = mem_zalloc(sizeof(**all));
-        kafka_retry_later(s, &(*all)->async);
-    }
-    rand_secure(topic.uuid, sizeof(topic.uuid));
-    t->all = *all;
-    t->all->open++;
-    t->proposal.worker = s->conn->worker;
-    t->proposal.done = topic_was_created;
     if (slice_eq(name, EVENTS_TOPIC)) {
-        topo_events_topic_command(&t->proposal.command);
+        topo_events_topic_command(&command);
+    } else if (slice_eq(name, OFFSETS_TOPIC)) {
+        kafka_offsets_topic_command(s->front, &command);
     } else {
         struct topo_placement placement = kafka_default_placement(s);
+        struct topo_topic topic = {.name = name,
+                                   .partitions = (uint32_t)KAFKA_CONFIG(s, kafka_num_partitions),
+                                   .replication_factor = -1};
 
-        topo_cmd_topic_create(&t->proposal.command, &topic);
-        topo_cmd_add_placement(&t->proposal.command, kafka_view(s), &placement);
+        rand_secure(topic.uuid, sizeof(topic.uuid));
+        topo_cmd_topic_create(&command, &topic);
+        topo_cmd_add_placement(&command, kafka_view(s), &placement);
     }
-    audit_proposal(&t->proposal, kafka_view(s), s->conn, kafka_user(s));
-    topology_propose(s->front->options.topology, &t->proposal);
+    kafka_auto_create(s, all, buf_slice(&command));
+    buf_fini(&command);
 }
 
-/* Auto-creates topics (KIP-4) if both the client and the server allow it (`any`). The events topic is created
+/* An older node would serve the offsets topic without its access rules. */
+static bool may_create_internal(struct kafka_session *s, struct slice name)
+{
+    return (!slice_eq(name, OFFSETS_TOPIC) || kafka_view(s)->level >= OFFSETS_TOPIC_LEVEL) &&
+           kafka_allows(s, RULE_TOPIC, MAY_READ, name);
+}
+
+/* Auto-creates topics (KIP-4) if both the client and the server allow it (`any`). An internal topic is created
  * for any client that may read it. Returns true if the request will rerun. */
 static bool create_missing(struct kafka_session *s, const struct kafka_request *rq, bool any)
 {
@@ -79,8 +55,8 @@ static bool create_missing(struct kafka_session *s, const struct kafka_request *
     while (kin_item(&in)) {
         struct slice name = kin_string(&in, "Name");
 
-        if (slice_eq(name, EVENTS_TOPIC)) {
-            if (topo_topic_find(v, name) == NULL && kafka_allows(s, RULE_TOPIC, MAY_READ, name))
+        if (kafka_topic_is_internal(name)) {
+            if (topo_topic_find(v, name) == NULL && may_create_internal(s, name))
                 create_topic(s, &all, name);
             continue;
         }
@@ -170,7 +146,7 @@ static void begin_topic(struct metadata *m, const struct topo_topic *t)
     kout_i16(o, "ErrorCode", 0);
     kout_string(o, "Name", t->name);
     kout_uuid(o, "TopicId", t->uuid);
-    kout_bool(o, "IsInternal", slice_eq(t->name, EVENTS_TOPIC));
+    kout_bool(o, "IsInternal", kafka_topic_is_internal(t->name));
     kout_array(o, "Partitions");
     buf_clear(&m->name);
     buf_put_slice(&m->name, t->name);
@@ -237,7 +213,7 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
     if (is_repeated(m, by_id ? slice_of(uuid, 16) : name))
         return;
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) &&
-        !slice_eq(name, EVENTS_TOPIC))
+        !kafka_topic_is_internal(name))
         refusal = kafka_creation_refusal(m->s, name);
     if (refusal == 0 && t == NULL && !by_id && m->creates &&
         kafka_topic_collision(kafka_view(m->s), name) != NULL)
@@ -250,7 +226,8 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
         put_no_topic(m, KAFKA_ERR_UNKNOWN_TOPIC_ID, SLICE_NONE, uuid);
     else
         put_no_topic(m,
-                     kafka_topic_name_ok(name) && !kafka_topic_is_reserved(name)
+                     kafka_topic_name_ok(name) &&
+                             (!kafka_topic_is_reserved(name) || kafka_topic_is_internal(name))
                          ? KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION
                          : KAFKA_ERR_INVALID_TOPIC_EXCEPTION,
                      name, NULL);

@@ -149,14 +149,14 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
             refusal = of_id != 0 ? of_id : kafka_topic_refusal(s, MAY_WRITE, t, p->by_id ? SLICE_NONE : part->topic);
             if (refusal == 0 && t == NULL && p->by_id)
                 refusal = KAFKA_ERR_UNKNOWN_TOPIC_ID;
+            else if (kafka_topic_is_reserved(t != NULL ? t->name : part->topic))
+                refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         }
         part->t = t;
         if (part->empty)
             continue;
         if (refusal != 0)
             part->code = refusal;
-        else if (part->topic.data != NULL && !p->by_id && kafka_topic_is_reserved(part->topic))
-            part->code = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;
         else
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
         if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index)) != 0)

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 
 #define GROUP_TICK_MS 100
 #define UPKEEP_MS 5000 /* the tick unit of upkeep.c */
@@ -61,6 +62,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     rand_secure(&f->share_reign, sizeof(f->share_reign));
     kafka_listeners_init(f);
     kafka_quotas_init(f);
+    kafka_offsets_topic_init(f);
     register_metrics(f);
     return f;
 }
@@ -84,6 +86,7 @@ static void group_tick_timer(struct worker *w, struct io_timer *t)
     kafka_away_tick(f);
     kafka_listeners_tick(f, w);
     kafka_quotas_tick(f, w);
+    kafka_offsets_topic_tick(f, w);
 }
 
 void kafka_front_start(struct kafka_front *f)
@@ -122,6 +125,7 @@ void kafka_front_free(struct kafka_front *f)
     kafka_away_fini(f);
     kafka_listeners_fini(f);
     kafka_quotas_fini(f);
+    kafka_offsets_topic_fini(f);
     MAGIC_FINI(f, KAFKA_FRONT_MAGIC);
     mem_free(f);
 }

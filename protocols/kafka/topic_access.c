@@ -8,6 +8,8 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/events/events.h"
+#include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
 
@@ -26,10 +28,15 @@ bool kafka_topic_name_ok(struct slice name)
     return true;
 }
 
-/* Kafka's internal topics do not exist here; their names stay free of others. */
+bool kafka_topic_is_internal(struct slice name)
+{
+    return slice_eq(name, OFFSETS_TOPIC) || slice_eq(name, EVENTS_TOPIC);
+}
+
+/* Clients can neither create nor write Kafka's internal topics. */
 bool kafka_topic_is_reserved(struct slice name)
 {
-    return slice_eq(name, SLICE_LIT("__consumer_offsets")) ||
+    return slice_eq(name, OFFSETS_TOPIC) ||
            slice_eq(name, SLICE_LIT("__transaction_state")) ||
            slice_eq(name, SLICE_LIT("__share_group_state")) ||
            slice_eq(name, SLICE_LIT("__cluster_metadata"));

@@ -62,7 +62,7 @@ PUBLIC = {
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",
     "protocols/resp/streams": "topic_key topic_key_hooks",
     "protocols/kafka/admin": "dynamic_broker_configs group_configs topic_placement",
-    "protocols/kafka/coordinator": "group_offsets_report internode_rpc_transport share txn",
+    "protocols/kafka/coordinator": "group_offsets_report internode_rpc_transport offsets_topic share txn",
     "protocols/kafka/messages": "",
     "protocols/amqp/backpressure": "alarm block_publisher body_memory",
     "protocols/amqp/deadletter": "death_headers header_trim letters",

@@ -10,6 +10,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
+#include "cluster/topology/offsets_topic_name.h"
 
 enum { CACHED_USERS_MAX = 4096 };
 
@@ -496,6 +497,47 @@ static const char *events_topic_refusal(const struct access_rights *r, const str
                                                       : "events need permission for verb:cluster.events";
 }
 
+/* Only a wildcard rule matches the empty name. */
+static bool may_describe_all(const struct access_rights *r, const struct topology *v, enum rule_kind kind,
+                             const uint8_t *host)
+{
+    struct access_request q = {.kind = kind, .operations = MAY_DESCRIBE, .name = SLICE_LIT(""), .host = host};
+    struct access_verdict d = decide(r, v, &q);
+
+    for (uint32_t i = 0; i < r->denied[kind].count; i++)
+        if (r->denied[kind].items[i].operations & MAY_DESCRIBE)
+            return false;
+    return d.allowed && (d.rule != NULL || !topo_has_rules_of_kind(v, kind));
+}
+
+static bool may_read_by_exact_name(const struct access_rights *r, const struct access_request *q)
+{
+    for (uint32_t i = 0; i < r->allowed[q->kind].count; i++) {
+        const struct entry *e = &r->allowed[q->kind].items[i];
+
+        if (e->test == EXACT && (e->operations & MAY_READ) && applies(e, q))
+            return true;
+    }
+    return false;
+}
+
+/* The topic discloses the offsets of all groups, so it must not bypass the rules that OffsetFetch checks.
+ * Returns the reason for a refusal, or NULL. */
+static const char *offsets_topic_refusal(const struct access_rights *r, const struct topology *v,
+                                         const struct access_request *q)
+{
+    if (q->operations & (MAY_WRITE | MAY_CREATE | MAY_ALTER))
+        return "only the server writes and partitions the offsets topic";
+    if (r->tagged == TOPO_ADMINISTERS)
+        return NULL;
+    if (q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))
+        return "only administrators change the offsets topic";
+    if (!(q->operations & MAY_READ) || may_read_by_exact_name(r, q) ||
+        (may_describe_all(r, v, RULE_GROUP, q->host) && may_describe_all(r, v, RULE_TOPIC, q->host)))
+        return NULL;
+    return "the offsets topic needs a rule with its name, or permission to describe all groups and topics";
+}
+
 struct access_verdict access_decide(const struct access_rights *r, const struct topology *v,
                                     const struct access_request *q)
 {
@@ -504,6 +546,9 @@ struct access_verdict access_decide(const struct access_rights *r, const struct 
 
     if (q->kind == RULE_TOPIC && d.allowed && slice_eq(q->name, EVENTS_TOPIC) &&
         (why = events_topic_refusal(r, q)) != NULL)
+        return verdict(false, why);
+    if (q->kind == RULE_TOPIC && d.allowed && slice_eq(q->name, OFFSETS_TOPIC) &&
+        (why = offsets_topic_refusal(r, v, q)) != NULL)
         return verdict(false, why);
     if (q->kind == RULE_TOPIC && d.allowed && !q->by_queue && !stream_queue_allows(r, v, q))
         return verdict(false, "the topic belongs to a stream queue whose rules do not allow this");

@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/topology/events/events.h"
 #include "cluster/topology/redis_stream_topic.h"
 
 #define PAGE_MAX 2000 /* max.request.partition.size.limit */
@@ -53,7 +52,7 @@ static void put_topic(struct page *p, struct slice name, const struct topo_topic
         kout_i16(p->o, "ErrorCode", code);
         kout_string(p->o, "Name", name);
         kout_uuid(p->o, "TopicId", t == NULL ? NULL : t->uuid);
-        kout_bool(p->o, "IsInternal", t != NULL && slice_eq(name, EVENTS_TOPIC));
+        kout_bool(p->o, "IsInternal", t != NULL && kafka_topic_is_internal(name));
         kout_array(p->o, "Partitions");
         for (; t != NULL && index < t->partitions && p->room != 0; p->room--)
             put_partition(p, t, index++);

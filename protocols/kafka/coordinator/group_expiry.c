@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "stream/share_state.h"
 #include "stream/txn_offsets.h"
 
@@ -66,6 +67,8 @@ static void sweep_group(struct group *g, void *arg)
     x->view = topology_pin(x->f->options.topology);
     group_offset_each(x->kv, id, check_offset, x);
     topology_unpin(x->f->options.topology);
+    if (x->to_delete.len != 0 || x->kept == 0)
+        kafka_offsets_topic_touch(x->f, id);
     /* A group that never had offsets is kept for the offset retention time. One that was never joined is not
      * stored. */
     if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 && !txn_offsets_any(x->kv, id) &&

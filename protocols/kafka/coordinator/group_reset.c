@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "protocols/kafka/coordinator/group_offsets_report.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
@@ -61,6 +62,7 @@ int16_t group_rpc_step(struct kafka_front *f, struct partition_guard *g, const s
     group_tick(groups, group, now_ms);
     if (group->state != GROUP_EMPTY)
         return KAFKA_ERR_NON_EMPTY_GROUP;
+    kafka_offsets_topic_touch(f, order->id);
     if (order->kind == RPC_GROUP_DELETE) {
         share_topic_remove(&g->kv, order->id, 0);
         group_remove(groups, group);

@@ -7,6 +7,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "metrics/metrics.h"
+#include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/txn_offsets.h"
 
@@ -151,6 +152,7 @@ static int16_t step(struct kafka_front *f, struct partition_guard *g, struct rpc
     if (r->order.kind == RPC_VERIFY || r->order.kind == RPC_ADD)
         return verify_or_add(f, g, r);
     if (r->order.kind == RPC_MARK) {
+        kafka_offsets_topic_touch(f, r->order.target.name);
         txn_offsets_end(&g->kv, r->order.target.name, m->producer_id, m->decided_ms, m->commit);
         return 0;
     }
