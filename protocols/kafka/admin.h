@@ -54,6 +54,8 @@ __attribute__((format(printf, 3, 4))) void kafka_admin_fail(struct kafka_admin_i
 bool kafka_admin_refused(struct kafka_admin_item *item, int16_t code);
 /* ErrorCode and ErrorMessage of the item's answer. */
 void kafka_admin_tell(struct kout *o, const struct kafka_admin_item *item);
+/* Validates a new topic like CreateTopics, except for its config values. Fails the item or writes its command. */
+void kafka_plan_topic(struct kafka_session *s, struct kafka_admin_item *item, struct topo_topic *t);
 /* All items are settled or proposed. KAFKA_WAIT, or KAFKA_DONE when nothing had to be proposed. */
 int kafka_admin_run(struct kafka_admin *a);
 

@@ -24,16 +24,18 @@ enum { METADATA_VERSION = 29 }; /* 4.2-IV1; tools derive the broker's release fr
 
 /* KIP-584: the tagged fields in place of their count of 0, with which the reply has ended. By
  * transaction.version 2 a producer knows that it need not add its partitions itself (KIP-890). */
-static void put_features(struct kafka_reply *r)
+static void put_features(struct kafka_reply *r, bool has_streams)
 {
     static const struct {
         const char *name;
         uint16_t level;
-    } features[] = {{"group.version", 1}, {"metadata.version", METADATA_VERSION}, {"share.version", 1}, {"transaction.version", 2}};
+    } features[] = {{"group.version", 1}, {"metadata.version", METADATA_VERSION}, {"share.version", 1}, {"transaction.version", 2},
+                    {"streams.version", 1}};
+    size_t count = ARRAY_LEN(features) - (has_streams ? 0 : 1);
     struct buf *b = r->out.b, list = {0};
 
-    kafka_put_len(&list, ARRAY_LEN(features), true);
-    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
+    kafka_put_len(&list, (int64_t)count, true);
+    for (size_t i = 0; i < count; i++) {
         kafka_put_string(&list, slice_str(features[i].name), true);
         buf_put_be16(&list, features[i].level);
         buf_put_be16(&list, features[i].level);
@@ -44,7 +46,7 @@ static void put_features(struct kafka_reply *r)
     buf_put_lslice(b, buf_slice(&list));
     buf_put_u8(b, 1); /* FinalizedFeaturesEpoch */
     buf_put_u8(b, 8);
-    buf_put_be64(b, TXN_LEVEL);
+    buf_put_be64(b, has_streams ? STREAMS_GROUP_LEVEL : TXN_LEVEL);
     buf_put_u8(b, 2); /* FinalizedFeatures */
     buf_put_lslice(b, buf_slice(&list));
     be32_put(b->data + r->at, (uint32_t)(b->len - r->at - 4));
@@ -75,7 +77,7 @@ int kafka_handle_api_versions(struct kafka_session *s, struct kafka_request *rq)
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_reply_end(s, &r);
     if (ok && rq->flexible && kafka_has_transactions(s))
-        put_features(&r);
+        put_features(&r, log_store_level(s->front->options.logs) >= STREAMS_GROUP_LEVEL);
     return KAFKA_DONE;
 }
 

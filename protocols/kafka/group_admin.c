@@ -157,7 +157,7 @@ static void put_listed(struct group *g, void *arg)
 {
     struct listing *l = arg;
     const char *state = g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state);
-    const char *type = group_is_share(g) ? "share" : g->consumers != NULL ? "consumer" : "classic";
+    const char *type = group_type_name(g);
 
     if (!passes(l->rq, &l->states, state) || !passes(l->rq, &l->types, type))
         return;

@@ -315,6 +315,15 @@ bool kin_item(struct kin *in)
     return true;
 }
 
+struct slice kin_skip_items(struct kin *in)
+{
+    const uint8_t *from = in->r.p;
+
+    while (kin_item(in))
+        ;
+    return slice_of(from, (size_t)(in->r.p - from));
+}
+
 int64_t kin_list(struct kin *in, const char *name)
 {
     return find_field(in, name) != NULL ? kafka_read_len(&in->r, in->flexible) : 0;
@@ -326,6 +335,10 @@ struct slice kin_list_i8(struct kin *in, const char *name)
     return n <= 0 ? SLICE_NONE : reader_slice(&in->r, (size_t)n);
 }
 
+int16_t kin_elem_i16(struct kin *in)
+{
+    return (int16_t)reader_be16(&in->r);
+}
 int32_t kin_elem_i32(struct kin *in)
 {
     return (int32_t)reader_be32(&in->r);

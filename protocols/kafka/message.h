@@ -151,9 +151,12 @@ int64_t kin_array(struct kin *in, const char *name);
 bool kin_item(struct kin *in);
 /* Opens a structure that may be null, as an array of one element or none. */
 void kin_struct(struct kin *in, const char *name);
+/* Closes an array or structure that was just opened, and returns the bytes of its elements. */
+struct slice kin_skip_items(struct kin *in);
 /* Opens an array of plain values; returns the count, -1 for null; then that many kin_elem_*. */
 int64_t kin_list(struct kin *in, const char *name);
 struct slice kin_list_i8(struct kin *in, const char *name); /* all its elements */
+int16_t kin_elem_i16(struct kin *in);
 int32_t kin_elem_i32(struct kin *in);
 struct slice kin_elem_string(struct kin *in);
 

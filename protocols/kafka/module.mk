@@ -34,3 +34,7 @@ libkafka_a_SOURCES += %D%/auto_create.c %D%/auto_create.h \
 	%D%/coordinator/offsets_topic.c %D%/coordinator/offsets_topic.h \
 	%D%/coordinator/offsets_topic_diff.c %D%/coordinator/offsets_topic_diff.h \
 	%D%/coordinator/offsets_topic_records.c %D%/coordinator/offsets_topic_records.h
+libkafka_a_SOURCES += %D%/messages/streams_group_describe.c %D%/messages/streams_group_heartbeat.c \
+	%D%/coordinator/streams_heartbeat.c %D%/coordinator/streams_partition_counts.c \
+	%D%/coordinator/streams_responses.c %D%/coordinator/streams_responses.h \
+	%D%/coordinator/streams_topology.c %D%/coordinator/streams_topology.h

@@ -189,8 +189,16 @@ static void create_one(struct kafka_session *s, struct kafka_admin_item *item, s
         memcpy(item->uuid, t->uuid, sizeof(t->uuid));
         topo_cmd_topic_create(&item->proposal.command, t);
         topo_cmd_add_placement(&item->proposal.command, kafka_view(s), &placement);
-        kafka_admin_propose(item->all, item);
     }
+}
+
+void kafka_plan_topic(struct kafka_session *s, struct kafka_admin_item *item, struct topo_topic *t)
+{
+    const struct kafka_assignment none = {0};
+
+    check_new_topic(s, false, item, t->name, (int32_t)t->partitions, t->replication_factor, &none);
+    if (item->code == 0)
+        create_one(s, item, t, &none, false);
 }
 
 int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq)
@@ -223,6 +231,8 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
                            : topo_is_redis_stream(&t) ? 1
                                                        : (uint32_t)KAFKA_CONFIG(s, kafka_num_partitions);
             create_one(s, item, &t, &manual, validate_only);
+            if (item->proposal.command.len != 0)
+                kafka_admin_propose(a, item);
         }
         buf_fini(&manual.lists);
         buf_fini(&pairs);

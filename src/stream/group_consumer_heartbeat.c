@@ -28,6 +28,13 @@ bool group_make_share(struct group *g)
     return group_is_share(g);
 }
 
+const char *group_type_name(const struct group *g)
+{
+    if (g->consumers == NULL)
+        return "classic";
+    return group_is_share(g) ? "share" : group_is_streams(g) ? "streams" : "consumer";
+}
+
 void group_block_joins(struct group *g, uint64_t now_ms, int64_t wall_ms)
 {
     g->changed = g->changed || g->consumers->busy_until_wall_ms != wall_ms + SHARE_BLOCK_MS;
@@ -49,6 +56,7 @@ static void consumer_free(struct consumer *c)
     tp_set_fini(&c->target);
     tp_set_fini(&c->assigned);
     tp_set_fini(&c->revoking);
+    streams_member_free(c->streams);
     mem_free(c->rack);
     mem_free(c);
 }
@@ -66,6 +74,7 @@ void consumers_end(struct group *g)
     LIST_FOREACH_SAFE (n, &cs->subscriptions)
         subscription_free(LIST_ENTRY(n, struct subscription, node));
     consumers_drop_topics(cs);
+    streams_group_free(cs->streams);
     buf_fini(&cs->gone);
     mem_free(cs);
     g->consumers = NULL;
@@ -94,7 +103,7 @@ bool consumers_hold(struct consumers *cs, uint64_t key)
     return true;
 }
 
-static void release(struct consumers *cs, struct tp_set *s)
+void consumers_release(struct consumers *cs, struct tp_set *s)
 {
     for (uint32_t i = 0; i < s->count && !cs->sharing; i++) {
         struct consumer_topic *t = consumer_topic_find(cs, tp_topic(s->keys[i]));
@@ -113,6 +122,8 @@ struct group_member *consumer_add(struct group *g, struct slice id, struct slice
     m->id = mem_strdup_slice(id);
     group_set_text(&m->instance, instance);
     m->consumer = mem_zalloc(sizeof(*m->consumer));
+    if (group_is_streams(g))
+        m->consumer->streams = mem_zalloc(sizeof(*m->consumer->streams));
     group_member_report_memory(m);
     list_push_back(&g->members, &m->node);
     g->member_count++;
@@ -125,8 +136,8 @@ void consumer_remove(struct group *g, struct group_member *m)
 {
     struct consumer *c = m->consumer;
 
-    release(g->consumers, &c->assigned);
-    release(g->consumers, &c->revoking);
+    consumers_release(g->consumers, &c->assigned);
+    consumers_release(g->consumers, &c->revoking);
     subscription_unref(g->consumers, c->subscription);
     consumers_forget_member(g->consumers, m);
     consumer_free(c);
@@ -166,7 +177,7 @@ void consumer_rename(struct group *g, struct group_member *m, struct slice id)
 static bool is_reconciled(const struct group *g, const struct consumer *c)
 {
     return c->epoch == g->consumers->assignment_epoch && c->revoking.count == 0 &&
-           c->assigned.count == c->target.count;
+           c->assigned.count == c->target.count && (c->streams == NULL || streams_is_reconciled(c->streams));
 }
 
 const char *consumers_state_name(const struct group *g)
@@ -175,6 +186,8 @@ const char *consumers_state_name(const struct group *g)
         return "Empty";
     if (g->consumers->sharing)
         return "Stable";
+    if (group_is_streams(g) && g->consumers->streams->task_counts.count == 0)
+        return "NotReady";
     if (g->generation != g->consumers->assignment_epoch)
         return "Assigning";
     EACH_MEMBER (m, g)
@@ -186,19 +199,6 @@ const char *consumers_state_name(const struct group *g)
 static bool has_revoked(const struct consumer *c, const struct tp_set *owned)
 {
     return c->revoking.count == 0 || (owned != NULL && tp_set_common(&c->revoking, owned) == 0);
-}
-
-/* Moves what is not in the target from `assigned` to `revoking`. */
-static void revoke(struct consumer *c)
-{
-    uint32_t was = c->assigned.count;
-
-    c->assigned.count = 0;
-    for (uint32_t i = 0; i < was; i++) {
-        uint64_t key = c->assigned.keys[i];
-
-        tp_set_push(tp_set_has(&c->target, key) ? &c->assigned : &c->revoking, key);
-    }
 }
 
 /* Returns whether it got a partition. */
@@ -224,16 +224,16 @@ static bool reconcile(struct group *g, struct group_member *m, const struct tp_s
     c->rebalance_deadline_ms = 0;
     if (is_reconciled(g, c))
         return false;
-    release(cs, &c->revoking);
+    consumers_release(cs, &c->revoking);
     if (!cs->sharing)
-        revoke(c);
+        tp_set_split(&c->assigned, &c->target, &c->revoking);
     changed = c->revoking.count != 0;
     if (!has_revoked(c, owned)) {
         c->rebalance_deadline_ms = now_ms + MAX_OF((uint32_t)m->rebalance_timeout_ms, 1u);
         consumer_touch(g, m);
         return true;
     }
-    release(cs, &c->revoking);
+    consumers_release(cs, &c->revoking);
     changed = grant(cs, c) || changed;
     if (changed || revoked || c->epoch != cs->assignment_epoch)
         consumer_touch(g, m);
@@ -265,7 +265,7 @@ static enum group_error join(struct group *g, const struct consumer_heartbeat *h
     if (m != NULL && m != same)
         return GROUP_ERR_FENCED_INSTANCE;
     if (same == NULL) {
-        if (g->member_count >= CONSUMER_MEMBERS_MAX)
+        if (g->member_count >= (h->streams != NULL ? STREAMS_MEMBERS_MAX : CONSUMER_MEMBERS_MAX))
             return GROUP_ERR_FULL;
         same = consumer_add(g, h->member_id, h->instance);
     } else if (m == NULL) {
@@ -299,7 +299,9 @@ static void leave(struct groups *gs, struct group *g, struct group_member *m, in
     group_log_member(g, m, "left");
     if (epoch == CONSUMER_EPOCH_LEAVE_STATIC && m->instance != NULL) {
         /* Its partitions stay reserved until its session expires. */
-        release(g->consumers, &m->consumer->revoking);
+        consumers_release(g->consumers, &m->consumer->revoking);
+        if (group_is_streams(g))
+            tp_set_fini(&m->consumer->streams->standby_revoking);
         m->consumer->epoch = CONSUMER_EPOCH_LEAVE_STATIC;
         m->consumer->rebalance_deadline_ms = 0;
         consumer_touch(g, m);
@@ -337,11 +339,32 @@ static void update(struct group *g, struct group_member *m, const struct consume
         consumers_next_epoch(g);
 }
 
+/* Only an empty group can become a Streams group or stop being one. It keeps its offsets. */
+static enum group_error convert_for(struct groups *gs, struct group *g, const struct consumer_heartbeat *h,
+                                    uint64_t now_ms)
+{
+    bool joins = h->epoch == CONSUMER_EPOCH_JOIN;
+    enum group_error err = GROUP_OK;
+
+    if ((h->streams != NULL) != group_is_streams(g)) {
+        if (g->member_count != 0)
+            return GROUP_ERR_OTHER_TYPE;
+        if (!joins)
+            return GROUP_ERR_UNKNOWN_MEMBER;
+        consumers_end(g);
+    }
+    if (g->consumers == NULL)
+        err = joins ? group_upgrade(gs, g, h->topics, now_ms) : GROUP_ERR_UNKNOWN_MEMBER;
+    if (err == GROUP_OK && joins && h->streams != NULL && g->member_count == 0)
+        streams_set_topology(g, h->streams, now_ms);
+    return err;
+}
+
 enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const struct consumer_heartbeat *h,
                                     uint64_t now_ms, struct consumer_response *ret)
 {
     bool joins = h->epoch == CONSUMER_EPOCH_JOIN, send_assignment;
-    enum group_error err = GROUP_OK;
+    enum group_error err;
     struct group_member *m = NULL;
     const struct consumer *c;
 
@@ -349,14 +372,15 @@ enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const st
         return GROUP_ERR_OTHER_TYPE;
     if (h->sharing && joins && now_ms < g->consumers->busy_until_ms)
         return GROUP_ERR_BUSY;
-    if (g->consumers == NULL)
-        err = joins ? group_upgrade(gs, g, h->topics, now_ms) : GROUP_ERR_UNKNOWN_MEMBER;
+    err = convert_for(gs, g, h, now_ms);
     if (err == GROUP_OK)
         err = joins ? join(g, h, &m) : group_check_member(g, h->member_id, h->instance, &m);
     if (err != GROUP_OK)
         return err;
     if (consumer_is_classic(m))
         return GROUP_ERR_UNKNOWN_MEMBER;
+    if (h->streams != NULL && h->streams->shutdown && !g->consumers->streams->shutdown)
+        g->consumers->streams->shutdown = g->changed = true;
     if (h->epoch < 0) {
         leave(gs, g, m, h->epoch, now_ms);
         *ret = (struct consumer_response){.epoch = h->epoch};
@@ -368,7 +392,8 @@ enum group_error consumer_heartbeat(struct groups *gs, struct group *g, const st
     if (joins)
         group_log_member(g, m, "joined");
     update(g, m, h);
-    send_assignment = consumer_advance(g, m, h->topics, h->owned, now_ms);
+    send_assignment = h->streams != NULL ? streams_advance(g, m, h, now_ms)
+                                         : consumer_advance(g, m, h->topics, h->owned, now_ms);
     /* After an error a client resends all its fields, and gets the full assignment again. */
     send_assignment =
         send_assignment || c->epoch != h->epoch || (h->rebalance_timeout_ms >= 0 && h->owned != NULL);
@@ -389,6 +414,8 @@ enum group_error consumer_check_epoch(const struct group *g, struct slice member
     if (m == NULL)
         return GROUP_ERR_UNKNOWN_MEMBER;
     if (epoch == m->consumer->epoch)
+        return GROUP_OK;
+    if (group_is_streams(g) && epoch > m->consumer->streams->revocation_epoch && epoch < m->consumer->epoch)
         return GROUP_OK;
     return consumer_is_classic(m) ? GROUP_ERR_ILLEGAL_GENERATION : GROUP_ERR_STALE_EPOCH;
 }

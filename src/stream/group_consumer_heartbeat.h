@@ -15,6 +15,8 @@
  * A share group (KIP-932) uses the same structures but holds nothing: members get their targets immediately
  * and may share partitions. It is never converted to or from another type.
  *
+ * A Streams group (KIP-1071) extends these structures; see group_streams.h.
+ *
  * The group may have classic members during an online migration (group_protocol_upgrade.c). For threading and time,
  * see group.h. */
 #ifndef GM_STREAM_GROUP_CONSUMER_H
@@ -59,6 +61,10 @@ void tp_set_push(struct tp_set *s, uint64_t key);
 void tp_set_sort(struct tp_set *s);
 bool tp_set_has(const struct tp_set *s, uint64_t key);
 uint32_t tp_set_common(const struct tp_set *a, const struct tp_set *b); /* how many */
+bool tp_set_equal(const struct tp_set *a, const struct tp_set *b);
+void tp_set_push_all(struct tp_set *s, const struct tp_set *more); /* as tp_set_push */
+/* Moves the keys of `s` that are not in `keep` to the empty set `rest`. */
+void tp_set_split(struct tp_set *s, const struct tp_set *keep, struct tp_set *rest);
 /* Moves the keys of `from` to `to`, leaving `from` empty. Returns whether `to` changed. */
 bool tp_set_replace(struct tp_set *to, struct tp_set *from);
 void tp_set_fini(struct tp_set *s);
@@ -117,6 +123,7 @@ struct consumer {
     char *rack; /* owned; NULL */
     enum consumer_assignor assignor;
     struct subscription *subscription; /* a reference */
+    struct streams_member *streams;    /* owned; NULL unless in a Streams group */
     struct tp_set target;
     struct tp_set assigned, revoking; /* it holds their union */
     uint64_t rebalance_deadline_ms;   /* removed unless it reconciles by then; 0: none */
@@ -124,6 +131,7 @@ struct consumer {
 };
 
 struct consumers {
+    struct streams_group *streams;   /* owned; NULL unless it is a Streams group */
     bool sharing;                    /* a share group */
     uint64_t busy_until_ms;          /* share group: joins are blocked until then */
     int64_t busy_until_wall_ms;      /* the same as stored, in wall time; 0: not blocked */
@@ -140,12 +148,18 @@ struct consumers {
 
 /* Returns NULL if the group has no such topic. It has the topics of all its members' partitions. */
 struct consumer_topic *consumer_topic_find(const struct consumers *cs, uint64_t id);
-/* "Empty", "Assigning", "Reconciling" or "Stable". */
+/* "Empty", "Assigning", "Reconciling", "Stable" or, for a Streams group, "NotReady". */
 const char *consumers_state_name(const struct group *g);
 static inline bool group_is_share(const struct group *g)
 {
     return g != NULL && g->consumers != NULL && g->consumers->sharing;
 }
+static inline bool group_is_streams(const struct group *g)
+{
+    return g != NULL && g->consumers != NULL && g->consumers->streams != NULL;
+}
+/* "classic", "consumer", "share" or "streams". */
+const char *group_type_name(const struct group *g);
 /* Turns a never-used group into a share group. Returns whether it is a share group now. */
 bool group_make_share(struct group *g);
 /* Blocks joins to the share group for SHARE_BLOCK_MS, or until group_unblock_joins. */
@@ -170,6 +184,7 @@ struct consumer_heartbeat {
     struct slice regex; /* valid for topic_pattern_new; empty: none */
     enum consumer_assignor assignor;
     const struct tp_set *owned;
+    const struct streams_heartbeat *streams; /* NULL unless to a Streams group */
     const struct group_topics *topics;
 };
 

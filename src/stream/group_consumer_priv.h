@@ -4,6 +4,7 @@
 
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/group_priv.h"
+#include "stream/group_streams.h"
 
 #define EACH_MEMBER(m, g)                                                                                    \
     for (struct group_member *m = group_member_after(g, &(g)->members); m != NULL;                           \
@@ -29,6 +30,7 @@ void consumer_touch(struct group *g, struct group_member *m); /* it must be stor
 void consumers_next_epoch(struct group *g);
 /* False: the group has no such partition, or it is held. */
 bool consumers_hold(struct consumers *cs, uint64_t share);
+void consumers_release(struct consumers *cs, struct tp_set *s); /* and empties the set */
 /* Steps 2 and 3 of group_consumer_heartbeat.h. `owned` is NULL if the member did not send it. Returns whether its
  * assignment changed. */
 bool consumer_advance(struct group *g, struct group_member *m, const struct group_topics *topics,
@@ -45,9 +47,25 @@ void subscription_search(struct subscription *s, const struct group_topics *topi
 /* Picks up created, expanded and deleted topics, and raises the epoch if a member is affected. */
 void consumers_resolve(struct group *g, const struct group_topics *topics);
 void consumers_drop_topics(struct consumers *cs);
+void consumer_topic_grow(struct consumer_topic *t, uint32_t partitions);
 
 /* ---- group_target_assignment.c ---- */
 void consumers_assign(struct group *g);
+
+/* ---- group_streams.c ---- */
+/* Turns a consumer protocol group without members into a Streams group. */
+void streams_begin(struct group *g);
+void streams_group_free(struct streams_group *sg);   /* NULL is fine */
+void streams_member_free(struct streams_member *sm); /* NULL is fine */
+/* Call before the first member is added. */
+void streams_set_topology(struct group *g, const struct streams_heartbeat *h, uint64_t now_ms);
+/* consumer_advance for a Streams group. Returns whether the member must be sent its tasks. */
+bool streams_advance(struct group *g, struct group_member *m, const struct consumer_heartbeat *h,
+                     uint64_t now_ms);
+bool streams_is_reconciled(const struct streams_member *sm);
+
+/* ---- group_streams_assignor.c ---- */
+void streams_assign(struct group *g);
 
 /* ---- group_protocol_upgrade.c ---- */
 enum group_error group_upgrade(struct groups *gs, struct group *g, const struct group_topics *topics,

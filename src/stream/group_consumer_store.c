@@ -8,6 +8,13 @@
  *   M id       as a member in m | zigzag epoch and previous epoch | text rack | assignor |
  *              subscription | sets: target, assigned, revoking
  *
+ * A Streams group (since feature level 12) has version 3, and these additions:
+ *
+ *   C          after empty since: u8 shutdown | standby replicas | set of task counts
+ *   P          the topology
+ *   M id       zigzag revocation epoch | lslices process id, endpoint, tags |
+ *              sets: standby target, standby, standby revoking
+ *
  * Numbers are uvarints. A set is a count followed by delta-encoded keys. */
 #include "stream/group_consumer_priv.h"
 
@@ -15,8 +22,8 @@
 #include "base/mem.h"
 #include "kv/kv.h"
 
-enum { FORMAT = 1, FORMAT_SHARE = 2 };
-enum { HEAD = 'C', TOPICS = 'T', SUBSCRIPTION = 'S', MEMBER = 'M', CLASSIC = 'm' };
+enum { FORMAT = 1, FORMAT_SHARE = 2, FORMAT_STREAMS = 3 };
+enum { HEAD = 'C', TOPICS = 'T', TOPOLOGY = 'P', SUBSCRIPTION = 'S', MEMBER = 'M', CLASSIC = 'm' };
 
 /* ---- writing ---- */
 
@@ -58,7 +65,7 @@ static void delete_fields(struct kv_ctx *c, struct slice key, struct buf *fields
 
 static void collect_fields(struct slice field, struct slice value, void *fields)
 {
-    static const char kinds[] = {HEAD, TOPICS, SUBSCRIPTION, MEMBER, CLASSIC};
+    static const char kinds[] = {HEAD, TOPICS, TOPOLOGY, SUBSCRIPTION, MEMBER, CLASSIC};
 
     (void)value;
     if (field.len != 0 && memchr(kinds, field.data[0], sizeof(kinds)) != NULL)
@@ -82,12 +89,19 @@ static void put_set(struct buf *out, const struct tp_set *s)
 
 static void put_head(struct buf *out, const struct group *g)
 {
-    buf_put_u8(out, g->consumers->sharing ? FORMAT_SHARE : FORMAT);
+    const struct streams_group *sg = g->consumers->streams;
+
+    buf_put_u8(out, sg != NULL ? FORMAT_STREAMS : g->consumers->sharing ? FORMAT_SHARE : FORMAT);
     buf_put_uvarint(out, (uint32_t)g->generation);
     buf_put_uvarint(out, (uint32_t)g->consumers->assignment_epoch);
     buf_put_uvarint(out, g->consumers->assignor);
     buf_put_uvarint(out, g->consumers->next_subscription);
     buf_put_varint(out, g->empty_since_ms);
+    if (sg != NULL) {
+        buf_put_u8(out, sg->shutdown);
+        buf_put_uvarint(out, sg->standby_replicas);
+        put_set(out, &sg->task_counts);
+    }
     if (g->consumers->busy_until_wall_ms != 0)
         buf_put_uvarint(out, (uint64_t)g->consumers->busy_until_wall_ms);
 }
@@ -113,6 +127,17 @@ static void put_subscription(struct buf *out, const struct subscription *s)
     put_set(out, &s->topics);
 }
 
+static void put_streams_member(struct buf *out, const struct streams_member *sm)
+{
+    buf_put_varint(out, sm->revocation_epoch);
+    buf_put_lslice(out, buf_slice(&sm->process_id));
+    buf_put_lslice(out, buf_slice(&sm->endpoint));
+    buf_put_lslice(out, buf_slice(&sm->tags));
+    put_set(out, &sm->standby_target);
+    put_set(out, &sm->standby);
+    put_set(out, &sm->standby_revoking);
+}
+
 static void put_member(struct buf *out, const struct group_member *m)
 {
     const struct consumer *c = m->consumer;
@@ -126,6 +151,8 @@ static void put_member(struct buf *out, const struct group_member *m)
     put_set(out, &c->target);
     put_set(out, &c->assigned);
     put_set(out, &c->revoking);
+    if (c->streams != NULL)
+        put_streams_member(out, c->streams);
 }
 
 /* `bytes` has the field as an lslice and then the value, and is emptied. */
@@ -150,6 +177,12 @@ void consumers_save(struct kv_ctx *c, struct slice key, struct group *g)
     buf_put_lslice(&bytes, slice_of(&(uint8_t){HEAD}, 1));
     put_head(&bytes, g);
     set_field(c, key, &bytes);
+    if (cs->streams != NULL && cs->streams->topology_changed) {
+        buf_put_lslice(&bytes, slice_of(&(uint8_t){TOPOLOGY}, 1));
+        buf_put_slice(&bytes, buf_slice(&cs->streams->topology));
+        set_field(c, key, &bytes);
+        cs->streams->topology_changed = false;
+    }
     if (cs->topics_changed) {
         buf_put_lslice(&bytes, slice_of(&(uint8_t){TOPICS}, 1));
         put_topics(&bytes, cs);
@@ -241,6 +274,41 @@ static void read_subscription(struct reader *r, struct consumers *cs, uint32_t n
     read_set(r, &s->topics);
 }
 
+static void read_tasks(struct reader *r, const struct consumers *cs, struct tp_set *s)
+{
+    read_set(r, s);
+    for (uint32_t i = 0; i < s->count; i++)
+        r->bad |= consumer_topic_find(cs, tp_topic(s->keys[i])) == NULL;
+}
+
+static struct streams_member *read_streams_member(struct reader *r, const struct consumers *cs)
+{
+    struct streams_member *sm = mem_zalloc(sizeof(*sm));
+
+    sm->revocation_epoch = (int32_t)reader_varint(r);
+    buf_put_slice(&sm->process_id, reader_lslice(r));
+    buf_put_slice(&sm->endpoint, reader_lslice(r));
+    buf_put_slice(&sm->tags, reader_lslice(r));
+    read_tasks(r, cs, &sm->standby_target);
+    read_tasks(r, cs, &sm->standby);
+    read_tasks(r, cs, &sm->standby_revoking);
+    return sm;
+}
+
+static void read_streams_group(struct reader *r, struct kv_ctx *c, struct slice key, struct group *g)
+{
+    struct slice topology = SLICE_NONE;
+    struct streams_group *sg;
+
+    streams_begin(g);
+    sg = g->consumers->streams;
+    sg->shutdown = reader_u8(r) != 0;
+    sg->standby_replicas = (uint32_t)reader_uvarint(r);
+    read_set(r, &sg->task_counts);
+    r->bad |= kv_hash_get(c, key, slice_of(&(uint8_t){TOPOLOGY}, 1), &topology) != 0;
+    buf_put_slice(&sg->topology, topology);
+}
+
 static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
 {
     struct group_member *m = group_member_decode(g, r);
@@ -262,6 +330,8 @@ static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
     read_set(r, &c->target);
     read_set(r, &c->assigned);
     read_set(r, &c->revoking);
+    if (cs->streams != NULL)
+        c->streams = read_streams_member(r, cs);
     for (uint32_t i = 0; i < c->target.count; i++) {
         const struct consumer_topic *t = consumer_topic_find(cs, tp_topic(c->target.keys[i]));
 
@@ -272,7 +342,7 @@ static void read_member(struct reader *r, struct group *g, uint64_t now_ms)
                               : !consumers_hold(cs, c->assigned.keys[i]);
     for (uint32_t i = 0; i < c->revoking.count; i++)
         r->bad |= !consumers_hold(cs, c->revoking.keys[i]);
-    if (c->revoking.count != 0)
+    if (c->revoking.count != 0 || (c->streams != NULL && c->streams->standby_revoking.count != 0))
         c->rebalance_deadline_ms = now_ms + MAX_OF((uint32_t)m->rebalance_timeout_ms, 1u);
 }
 
@@ -314,7 +384,7 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
         return 0;
     r = reader_of(head);
     format = reader_u8(&r);
-    if (format == FORMAT)
+    if (format == FORMAT || format == FORMAT_STREAMS)
         consumers_begin(g);
     else if (format != FORMAT_SHARE || !group_make_share(g))
         return ERR_CORRUPT;
@@ -324,6 +394,8 @@ int consumers_load(struct kv_ctx *c, struct slice key, struct group *g, uint64_t
     g->consumers->assignor = read_assignor(&r);
     g->consumers->next_subscription = (uint32_t)reader_uvarint(&r);
     g->empty_since_ms = reader_varint(&r);
+    if (format == FORMAT_STREAMS)
+        read_streams_group(&r, c, key, g);
     if (reader_left(&r) != 0)
         read_join_block(&r, g->consumers, now_ms, c->fx->now_ms);
     for (size_t i = 0; i < sizeof(passes); i++) {

@@ -458,6 +458,8 @@ enum group_error group_join(struct groups *gs, struct group *g, const struct gro
         return GROUP_ERR_NOT_AVAILABLE;
     if (group_is_share(g))
         return GROUP_ERR_INCONSISTENT_PROTOCOL;
+    if (group_is_streams(g) && g->member_count != 0)
+        return GROUP_ERR_INCONSISTENT_PROTOCOL;
     if (g->consumers != NULL && g->member_count != 0)
         return consumers_classic_join(gs, g, j, now_ms);
     if (g->consumers != NULL) { /* an empty group is of the type of its next member */

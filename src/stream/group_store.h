@@ -4,7 +4,7 @@
  *   m                    the group: version 1 | be32 generation | texts type, protocol, leader (length + 1,
  *                        0 = null) | zigzag empty since (wall ms) | members: texts id, instance, client id,
  *                        host; uvarint timeouts; protocols (name, metadata); assignment
- *   C, T, S..., M...     instead of m, a group of the consumer protocol: group_consumer_store.c
+ *   C, T, P, S..., M...  instead of m, a group of the consumer protocol: group_consumer_store.c
  *   o be32 p, topic      an offset: be64 topic id | be64 offset | be32 leader epoch | be64 commit time |
  *                        metadata
  *

@@ -184,7 +184,7 @@ void consumers_drop_topics(struct consumers *cs)
     cs->topics_changed = true;
 }
 
-static void topic_grow(struct consumer_topic *t, uint32_t partitions)
+void consumer_topic_grow(struct consumer_topic *t, uint32_t partitions)
 {
     t->held = mem_realloc(t->held, partitions * sizeof(*t->held));
     memset(t->held + t->partitions, 0, (partitions - t->partitions) * sizeof(*t->held));
@@ -209,7 +209,7 @@ static void look_up(struct consumers *cs, const struct buf *names, const struct 
         t.id = found.id;
         memcpy(t.uuid, found.uuid, sizeof(t.uuid));
         t.name = mem_strdup_slice(found.name);
-        topic_grow(&t, found.partitions);
+        consumer_topic_grow(&t, found.partitions);
         buf_put(&fresh, &t, sizeof(t));
     }
     if (fresh.len == 0)
@@ -291,7 +291,7 @@ static bool refresh_topics(struct group *g, const struct group_topics *topics)
             continue;
         }
         if (now.partitions > t.partitions) {
-            topic_grow(&t, now.partitions);
+            consumer_topic_grow(&t, now.partitions);
             grown = true;
         }
         cs->topics[cs->topic_count++] = t;

@@ -9,3 +9,4 @@ libstream_a_SOURCES = \
 	%D%/txn_markers_and_lso.c %D%/txn_index.c %D%/txn_index.h %D%/txn_coordinator.c %D%/txn_coordinator.h %D%/txn_offsets.c %D%/txn_offsets.h
 libstream_a_SOURCES += %D%/group_log.c %D%/group_log.h
 libstream_a_SOURCES += %D%/follower_state.c %D%/follower_state.h
+libstream_a_SOURCES += %D%/group_streams.c %D%/group_streams.h %D%/group_streams_assignor.c

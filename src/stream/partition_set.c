@@ -51,9 +51,29 @@ uint32_t tp_set_common(const struct tp_set *a, const struct tp_set *b)
     return n;
 }
 
+bool tp_set_equal(const struct tp_set *a, const struct tp_set *b)
+{
+    return a->count == b->count && tp_set_common(a, b) == a->count;
+}
+
+void tp_set_push_all(struct tp_set *s, const struct tp_set *more)
+{
+    for (uint32_t i = 0; i < more->count; i++)
+        tp_set_push(s, more->keys[i]);
+}
+
+void tp_set_split(struct tp_set *s, const struct tp_set *keep, struct tp_set *rest)
+{
+    uint32_t was = s->count;
+
+    s->count = 0;
+    for (uint32_t i = 0; i < was; i++)
+        tp_set_push(tp_set_has(keep, s->keys[i]) ? s : rest, s->keys[i]);
+}
+
 bool tp_set_replace(struct tp_set *to, struct tp_set *from)
 {
-    bool differ = to->count != from->count || tp_set_common(to, from) != to->count;
+    bool differ = !tp_set_equal(to, from);
 
     mem_free(to->keys);
     *to = *from;

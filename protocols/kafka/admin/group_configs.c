@@ -9,10 +9,25 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
+#include "stream/group_streams.h"
 
 enum { SOURCE_GROUP = 8 };
 enum { VALUE_MAX = 100 };
-enum { HEARTBEAT, SESSION, SHARE_HEARTBEAT, SHARE_SESSION, RESET, ISOLATION, LOCK, DELIVERIES, LOCKS };
+enum {
+    HEARTBEAT,
+    SESSION,
+    SHARE_HEARTBEAT,
+    SHARE_SESSION,
+    RESET,
+    ISOLATION,
+    LOCK,
+    DELIVERIES,
+    LOCKS,
+    STREAMS_HEARTBEAT,
+    STREAMS_SESSION,
+    STANDBYS,
+    INITIAL_DELAY
+};
 
 /* Parses the fixed-length subset of ISO 8601 durations: PnDTnHnMn.nS. */
 static bool parse_duration(struct slice text, int64_t *ret_ms)
@@ -78,6 +93,10 @@ static const struct {
     [LOCK] = {"share.record.lock.duration.ms", 1000, 3600000, "30000", NULL, NULL},
     [DELIVERIES] = {"share.delivery.count.limit", 2, 100, "5", NULL, NULL},
     [LOCKS] = {"share.partition.max.record.locks", 100, 4000, "2000", NULL, NULL},
+    [STREAMS_HEARTBEAT] = {"streams.heartbeat.interval.ms", 10, 600000, NULL, NULL, NULL},
+    [STREAMS_SESSION] = {"streams.session.timeout.ms", 300, 1800000, NULL, NULL, NULL},
+    [STANDBYS] = {"streams.num.standby.replicas", 0, STREAMS_STANDBY_MAX, "0", NULL, NULL},
+    [INITIAL_DELAY] = {"streams.initial.rebalance.delay.ms", 0, 1800000, NULL, NULL, NULL},
 };
 
 static char *setting_of(struct slice group)
@@ -120,18 +139,35 @@ static int64_t value_of(const struct kafka_session *s, struct slice pairs, unsig
     if (parse(row, text_of(pairs, row), &value) ||
         (rows[row].otherwise != NULL && parse(row, slice_str(rows[row].otherwise), &value)))
         return value;
-    if (row == SESSION || row == SHARE_SESSION)
+    if (row == INITIAL_DELAY)
+        return s->front->options.group_initial_rebalance_delay_ms;
+    if (row == SESSION || row == SHARE_SESSION || row == STREAMS_SESSION)
         return KAFKA_CONFIG(s, kafka_group_session_timeout_ms);
     return KAFKA_CONFIG(s, kafka_group_heartbeat_interval_ms);
 }
 
-struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing)
+/* The row of a session timeout follows that of its heartbeat interval. */
+static struct kafka_group_times times_of(const struct kafka_session *s, struct slice pairs,
+                                         unsigned heartbeat_row)
 {
-    struct slice pairs = pairs_of(s, group);
-    int64_t heartbeat_ms = value_of(s, pairs, sharing ? SHARE_HEARTBEAT : HEARTBEAT);
-    int64_t session_ms = value_of(s, pairs, sharing ? SHARE_SESSION : SESSION);
+    int64_t heartbeat_ms = value_of(s, pairs, heartbeat_row),
+            session_ms = value_of(s, pairs, heartbeat_row + 1);
 
     return (struct kafka_group_times){(int32_t)MIN_OF(heartbeat_ms, session_ms / 3), (int32_t)session_ms};
+}
+
+struct kafka_group_times kafka_group_times(const struct kafka_session *s, struct slice group, bool sharing)
+{
+    return times_of(s, pairs_of(s, group), sharing ? SHARE_HEARTBEAT : HEARTBEAT);
+}
+
+struct kafka_streams_settings kafka_streams_settings(const struct kafka_session *s, struct slice group)
+{
+    struct slice pairs = pairs_of(s, group);
+
+    return (struct kafka_streams_settings){times_of(s, pairs, STREAMS_HEARTBEAT),
+                                           (uint32_t)value_of(s, pairs, STANDBYS),
+                                           (uint32_t)value_of(s, pairs, INITIAL_DELAY)};
 }
 
 struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group)
@@ -151,13 +187,13 @@ void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                              void (*fn)(const struct kafka_node_config *c, void *arg), void *arg)
 {
     for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-        struct kafka_group_times times = kafka_group_times(s, group, i >= SHARE_HEARTBEAT);
-        struct slice value = text_of(pairs_of(s, group), i);
+        bool is_heartbeat = i == HEARTBEAT || i == SHARE_HEARTBEAT || i == STREAMS_HEARTBEAT;
+        struct slice pairs = pairs_of(s, group), value = text_of(pairs, i);
         bool set = value.data != NULL;
         char text[24];
 
         snprintf(text, sizeof(text), "%d",
-                 i == SESSION || i == SHARE_SESSION ? times.session_ms : times.heartbeat_ms);
+                 is_heartbeat ? times_of(s, pairs, i).heartbeat_ms : (int32_t)value_of(s, pairs, i));
         if (!set)
             value = slice_str(rows[i].otherwise != NULL ? rows[i].otherwise : text);
         fn(&(struct kafka_node_config){rows[i].name,

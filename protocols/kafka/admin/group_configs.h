@@ -1,4 +1,4 @@
-/* Per-group configs of consumer groups (KIP-848) and share groups (KIP-932), from level 3 on. A group's
+/* Per-group configs of consumer (KIP-848), share (KIP-932) and Streams (KIP-1071) groups, from level 3 on. A group's
  * configs are stored as pairs (config_table.h) in one topology setting, which can exist before the group and
  * outlives it. On the session's worker. */
 #ifndef GM_KAFKA_ADMIN_GROUP_CONFIGS_H
@@ -22,6 +22,12 @@ struct kafka_share_settings {
     bool read_committed;
 };
 struct kafka_share_settings kafka_share_settings(const struct kafka_session *s, struct slice group);
+
+struct kafka_streams_settings {
+    struct kafka_group_times times;
+    uint32_t standby_replicas, initial_delay_ms;
+};
+struct kafka_streams_settings kafka_streams_settings(const struct kafka_session *s, struct slice group);
 
 void kafka_each_group_config(const struct kafka_session *s, struct slice group,
                              void (*fn)(const struct kafka_node_config *c, void *arg), void *arg);

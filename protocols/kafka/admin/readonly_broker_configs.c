@@ -149,7 +149,7 @@ void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
     emit_text(&t, "delete.topic.enable", BOOL, "true");
     emit_text(&t, "group.consumer.assignors", LIST, "uniform,range");
     emit_text(&t, "group.consumer.migration.policy", STRING, "bidirectional");
-    emit_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer");
+    emit_text(&t, "group.coordinator.rebalance.protocols", LIST, "classic,consumer,streams");
     emit_text(&t, "log.dirs", STRING, s->front->options.config->node_data_dir);
     emit_text(&t, "process.roles", LIST, "broker,controller");
     buf_fini(&t.text);

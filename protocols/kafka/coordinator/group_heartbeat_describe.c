@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "protocols/kafka/coordinator/streams_responses.h"
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/topic_regex.h"
 
@@ -291,7 +292,7 @@ static const char *other_type(const struct heartbeat *q, const struct group *g)
 {
     if (q->h.sharing)
         return "The group is not a share group.";
-    if (group_is_share(g))
+    if (group_is_share(g) || group_is_streams(g))
         return "The group is not a consumer group.";
     return "The group is a classic one whose members are not consumers, or whose assignor sends them user "
            "data.";
@@ -377,7 +378,7 @@ int kafka_handle_share_group_heartbeat(struct kafka_session *s, struct kafka_req
     return outcome;
 }
 
-/* ---- ConsumerGroupDescribe and ShareGroupDescribe ---- */
+/* ---- ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe ---- */
 
 static void put_member(struct kout *o, const struct group *g, const struct group_member *m)
 {
@@ -434,7 +435,7 @@ static void describe(struct kafka_session *s, struct kout *o, struct slice id, c
     const char *why = NULL;
     int16_t code = 0;
 
-    if (g == NULL || g->consumers == NULL ||
+    if (g == NULL || g->consumers == NULL || group_is_streams(g) ||
         g->consumers->sharing != sharing) { /* clients then try DescribeGroups */
         code = KAFKA_ERR_GROUP_ID_NOT_FOUND;
         why = g == NULL ? kafka_error_text(code)
@@ -483,18 +484,23 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
         struct kin next = d->turns.in;
         struct slice id = kin_elem_string(&next);
         uint32_t partition = kafka_group_partition(s, id);
+        const struct group *group;
         struct partition_guard g;
         int entered = kafka_enter_group(s, MAY_DESCRIBE, id, &g);
 
         if (entered == KAFKA_RETRY)
             return KAFKA_RETRY;
-        if (entered == 0) {
-            describe(s, &d->turns.reply.out, id, kafka_group_get(s, &g, partition, id), d->operations,
+        group = entered == 0 ? kafka_group_get(s, &g, partition, id) : NULL;
+        if (rq->api->key == KAFKA_API_STREAMS_GROUP_DESCRIBE)
+            streams_put_description(s, &d->turns.reply.out, id, kafka_coordinator_code(entered), group,
+                                    d->operations);
+        else if (entered == 0)
+            describe(s, &d->turns.reply.out, id, group, d->operations,
                      rq->api->key == KAFKA_API_SHARE_GROUP_DESCRIBE);
-            (void)kafka_group_leave(s->front, &g, partition, NULL);
-        } else {
+        else
             put_group(&d->turns.reply.out, id, kafka_coordinator_code(entered), NULL, NULL, KAFKA_NOT_ASKED);
-        }
+        if (entered == 0)
+            (void)kafka_group_leave(s->front, &g, partition, NULL);
         d->turns.in = next;
         d->left--;
         if (kafka_turn_is_over(&d->turns))
@@ -505,6 +511,11 @@ int kafka_handle_consumer_group_describe(struct kafka_session *s, struct kafka_r
 }
 
 int kafka_handle_share_group_describe(struct kafka_session *s, struct kafka_request *rq)
+{
+    return kafka_handle_consumer_group_describe(s, rq);
+}
+
+int kafka_handle_streams_group_describe(struct kafka_session *s, struct kafka_request *rq)
 {
     return kafka_handle_consumer_group_describe(s, rq);
 }

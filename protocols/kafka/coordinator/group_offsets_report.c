@@ -6,6 +6,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/coordinator/share.h"
+#include "protocols/kafka/coordinator/streams_topology.h"
 #include "stream/group_consumer_heartbeat.h"
 
 static bool is_served_here(const struct kafka_front *f, struct partition *p)
@@ -19,7 +20,8 @@ static bool is_served_here(const struct kafka_front *f, struct partition *p)
 struct listing {
     const struct topology *view;
     struct buf *out;
-    unsigned member; /* the member being written, from 1 */
+    unsigned member;                 /* the member being written, from 1 */
+    struct streams_topology streams; /* of a Streams group */
 };
 
 static void put_text(struct buf *out, const char *text)
@@ -71,6 +73,17 @@ static void put_classic_assignment(struct listing *c, struct slice assignment)
     }
 }
 
+static void put_task_inputs(struct listing *c, uint64_t task)
+{
+    const struct streams_topology *t = &c->streams;
+
+    if (tp_topic(task) >= t->count)
+        return;
+    for (uint32_t i = t->ranges[tp_topic(task)].first; i < t->ranges[tp_topic(task)].end; i++)
+        if (streams_topic_is_input(&t->topics[i]))
+            put_position(c, topo_topic_find(c->view, t->topics[i].name), tp_index(task), -1);
+}
+
 static void put_assignment(struct listing *c, const struct group *g, const struct group_member *m)
 {
     if (m->consumer == NULL) {
@@ -82,17 +95,20 @@ static void put_assignment(struct listing *c, const struct group *g, const struc
         uint64_t key = m->consumer->assigned.keys[i];
         const struct consumer_topic *topic = consumer_topic_find(g->consumers, tp_topic(key));
 
-        put_position(c, topo_topic_find(c->view, slice_str(topic->name)), tp_index(key), -1);
+        if (group_is_streams(g))
+            put_task_inputs(c, key);
+        else
+            put_position(c, topo_topic_find(c->view, slice_str(topic->name)), tp_index(key), -1);
     }
 }
 
 static void put_group(struct kafka_front *f, struct kv_ctx *kv, const struct group *g, struct buf *out)
 {
-    struct listing c = {topology_pin(f->options.topology), out, 0};
+    struct listing c = {.view = topology_pin(f->options.topology), .out = out};
 
     buf_put_u8(out, 1);
     put_text(out, g->id);
-    put_text(out, group_is_share(g) ? "share" : g->consumers != NULL ? "consumer" : "classic");
+    put_text(out, group_type_name(g));
     put_text(out, g->protocol_type);
     put_text(out, g->consumers != NULL ? consumers_state_name(g) : group_state_name(g->state));
     buf_put_varint(out, g->generation);
@@ -107,11 +123,14 @@ static void put_group(struct kafka_front *f, struct kv_ctx *kv, const struct gro
     }
     group_offset_each(kv, slice_str(g->id), put_offset, &c);
     share_topic_each(kv, slice_str(g->id), put_shared_topic, &c);
+    if (group_is_streams(g))
+        (void)streams_topology_parse(&c.streams, buf_slice(&g->consumers->streams->topology));
     LIST_FOREACH (n, &g->members) {
         c.member++;
         put_assignment(&c, g, LIST_ENTRY(n, struct group_member, node));
     }
     buf_put_u8(out, 0);
+    streams_topology_fini(&c.streams);
     topology_unpin(f->options.topology);
 }
 

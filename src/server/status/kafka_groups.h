@@ -11,7 +11,7 @@
 /* Returns an owned object:
  *
  *   {"whole": false if a coordinator or a leader did not respond, "unasked": partitions whose groups
- *    are missing, "groups": [{"name", "type": "classic", "consumer" or "share", "protocol", "state",
+ *    are missing, "groups": [{"name", "type": "classic", "consumer", "share" or "streams", "protocol", "state",
  *    "generation", "coordinator": a node, "lag": the sum of the known lags,
  *    "members": [{"id", "instance", "client", "host", "partitions": a count}],
  *    "partitions": [{"topic", "partition", "committed", "start", "end", "lag", "member": an id}]}]}

@@ -209,7 +209,7 @@ static struct fetched read_fetched(int version)
 static void plain_fields(const struct kafka_field *fields, int version, bool flexible, struct buf *b)
 {
     for (const struct kafka_field *f = fields; f->name != NULL; f++) {
-        static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2,
+        static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2, [KAFKA_U16] = 2,
                                         [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_F64] = 8, [KAFKA_UUID] = 16};
 
         if (version < f->first || version > f->last || f->tag != KAFKA_UNTAGGED)
@@ -272,7 +272,7 @@ static void random_fields(const struct kafka_field *fields, int version, bool fl
         "x", "y", "group-1", "group-2", "consumer", "range", "retention.ms", "100000", "", "no/such name"};
 
     for (const struct kafka_field *f = fields; f->name != NULL; f++) {
-        static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2,
+        static const uint8_t sizes[] = {[KAFKA_BOOL] = 1, [KAFKA_I8] = 1,  [KAFKA_I16] = 2, [KAFKA_U16] = 2,
                                         [KAFKA_I32] = 4,  [KAFKA_I64] = 8, [KAFKA_F64] = 8, [KAFKA_UUID] = 16};
         uint64_t count = 1;
 
