@@ -11,6 +11,7 @@
 #include "base/thread.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
+#include "cluster/topology/offsets_topic_name.h"
 #include "server/admin/admin.h"
 #include "server/redis_mode/layout.h"
 #include "server/split/split.h"
@@ -262,7 +263,7 @@ static bool check_reset_name(struct reset_check *c, struct slice topic)
 
 static bool check_reset_topic(const struct topo_topic *t, void *check)
 {
-    return check_reset_name(check, t->name);
+    return slice_eq(t->name, OFFSETS_TOPIC) || check_reset_name(check, t->name); /* its creation must not block resets */
 }
 
 /* As OffsetCommit, a reset needs read permission on its topics. One that names none may change any. */

@@ -497,6 +497,12 @@ static const char *events_topic_refusal(const struct access_rights *r, const str
                                                       : "events need permission for verb:cluster.events";
 }
 
+/* A rule's key begins with its kind. */
+static bool has_rules_of_kind(const struct topology *v, enum rule_kind kind)
+{
+    return pmap_below(&v->rules, slice_of(&(uint8_t){(uint8_t)kind}, 1)).root != NULL;
+}
+
 /* Only a wildcard rule matches the empty name. */
 static bool may_describe_all(const struct access_rights *r, const struct topology *v, enum rule_kind kind,
                              const uint8_t *host)
@@ -507,7 +513,7 @@ static bool may_describe_all(const struct access_rights *r, const struct topolog
     for (uint32_t i = 0; i < r->denied[kind].count; i++)
         if (r->denied[kind].items[i].operations & MAY_DESCRIBE)
             return false;
-    return d.allowed && (d.rule != NULL || !topo_has_rules_of_kind(v, kind));
+    return d.allowed && (d.rule != NULL || !has_rules_of_kind(v, kind));
 }
 
 static bool may_read_by_exact_name(const struct access_rights *r, const struct access_request *q)

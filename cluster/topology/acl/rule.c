@@ -220,11 +220,6 @@ static bool has_keys_from(const struct topology *v, const uint8_t *prefix, size_
            memcmp(key.data, prefix, len) == 0;
 }
 
-bool topo_has_rules_of_kind(const struct topology *v, enum rule_kind kind)
-{
-    return has_keys_from(v, &(uint8_t){(uint8_t)kind}, 1);
-}
-
 bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name)
 {
     uint8_t key[2 + RULE_TEXT_MAX + 1] = {(uint8_t)kind, RULE_LITERAL, '*', 0};

@@ -74,7 +74,6 @@ void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule 
 void topo_each_rule_of(const struct topology *v, struct slice user,
                        bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
-bool topo_has_rules_of_kind(const struct topology *v, enum rule_kind kind);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
 bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name);
 /* Converts a RabbitMQ permission to rules. */
