@@ -33,6 +33,7 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/n
 	%D%/kafka/kcat.py %D%/kafka/wire.py %D%/kafka/librdkafka_suite %D%/cross/one_node.py %D%/cross/cluster.py \
 	%D%/kafka/suite %D%/kafka/KNOWN.md \
 	%D%/kafka/tools/run %D%/kafka/tools/Tools.java %D%/kafka/tools/pom.xml \
+	%D%/kafka/burrow %D%/kafka/schema_registry \
 	%D%/kafka/streams/run %D%/kafka/streams/pom.xml %D%/kafka/streams/WordCount.java \
 	%D%/kafka/clients/run %D%/kafka/clients/clients.txt %D%/kafka/clients/aiokafka_client.py \
 	%D%/kafka/clients/go.mod %D%/kafka/clients/go.sum \

@@ -22,6 +22,9 @@ static void copy_value(const struct kafka_field *f, int version, struct kin *in,
     case KAFKA_I16:
         kout_i16(out, f->name, kin_i16(in, f->name, 0));
         break;
+    case KAFKA_U16:
+        kout_u16(out, f->name, (uint16_t)kin_i16(in, f->name, 0));
+        break;
     case KAFKA_I32:
         kout_i32(out, f->name, kin_i32(in, f->name, 0));
         break;
@@ -59,7 +62,17 @@ static void copy_fields(const struct kafka_field *fields, int version, struct ki
 
         if (f->tag != KAFKA_UNTAGGED)
             continue;
-        if (f->arity != KAFKA_ARRAY_) {
+        if (f->arity != KAFKA_ARRAY_ && f->type == KAFKA_STRUCT_) {
+            kin_struct(in, f->name);
+            if (!kin_item(in)) {
+                kout_struct_null(out, f->name);
+                continue;
+            }
+            kout_struct(out, f->name);
+            copy_fields(f->fields, version, in, out);
+            kout_struct_end(out);
+            CHECK(!kin_item(in));
+        } else if (f->arity != KAFKA_ARRAY_) {
             copy_value(f, version, in, out);
         } else if (f->type == KAFKA_STRUCT_) {
             n = kin_array(in, f->name);
@@ -84,6 +97,8 @@ static void copy_fields(const struct kafka_field *fields, int version, struct ki
             for (; n > 0; n--) {
                 if (f->type == KAFKA_I32)
                     kout_elem_i32(out, kin_elem_i32(in));
+                else if (f->type == KAFKA_I16) /* no response has such a list, so the codec cannot write it */
+                    (void)kin_elem_i16(in);
                 else
                     kout_elem_string(out, kin_elem_string(in));
             }

@@ -126,7 +126,17 @@ EXTRA_DIST += \
 	%D%/corpus/kafka_request/fetch-4 %D%/corpus/kafka_request/hostile-count %D%/corpus/kafka_request/join-5 \
 	%D%/corpus/kafka_request/list-offsets-4 %D%/corpus/kafka_request/metadata-12 %D%/corpus/kafka_request/metadata-null \
 	%D%/corpus/kafka_request/offset-fetch-8 %D%/corpus/kafka_request/produce-7 %D%/corpus/kafka_request/produce-9 \
-	%D%/corpus/kafka_request/sync-3
+	%D%/corpus/kafka_request/sync-3 %D%/corpus/kafka_request/streams-heartbeat-0
+
+check_PROGRAMS += fuzz-streams_topology
+if !FUZZ
+TESTS += fuzz-streams_topology
+endif
+fuzz_streams_topology_SOURCES = %D%/fuzz_streams_topology.c $(FUZZ_MAIN)
+fuzz_streams_topology_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"streams_topology\"
+fuzz_streams_topology_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_streams_topology_LDADD = $(fuzz_kafka_request_LDADD)
+EXTRA_DIST += %D%/corpus/streams_topology/join %D%/corpus/streams_topology/cycle
 
 check_PROGRAMS += fuzz-queue
 if !FUZZ

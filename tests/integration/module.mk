@@ -74,6 +74,9 @@ integration_tests = \
 	%D%/kafka/migrate_test.py \
 	%D%/kafka/share_group_test.py \
 	%D%/kafka/misrouted_test.py \
+	%D%/kafka/streams_group_test.py \
+	%D%/kafka/offsets_topic_test.py \
+	%D%/kafka/config_effects_test.py \
 	%D%/kafka/txn_failover_test.py \
 	%D%/kafka/txn_test.py \
 	%D%/ops/access_scope_test.py \

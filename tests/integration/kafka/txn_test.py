@@ -172,6 +172,9 @@ def a_transaction_times_out_though_nobody_asks_its_coordinator():
                 node.start()
             eventually(lambda: b.latest("t", 0, True) == b.latest("t", 0, False), timeout=20)
             assert (read(b), p.end(True)) == ([], FENCED)
+            if killed:  # a newer instance prevents the recovery
+                producer(b, "p")
+            assert p.init(held=True) == (FENCED if killed else 0)
         p = producer(b, "q")
         assert (p.send("t", 0, "y"), p.end(True), p.send("t", 0, "z"), p.end(False)) == (0, 0, 0, 0)
         names = [f"gomsg_transactions_{what}_total" for what in ("committed", "aborted", "timed_out")]

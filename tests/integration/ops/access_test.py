@@ -13,6 +13,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import kafka_share as share
+import kafka_streams as streams
 from access_clients import (
     ALLOW,
     CLUSTER,
@@ -113,6 +114,8 @@ MATRIX = {
         ("describe", lambda k: describe_group(k, "shown")[0]),
         ("describe", lambda k: share.beat(k, "sharing", "a", names=[T])[0]),
         ("describe", lambda k: share.describe(k, "sharing")[0]),
+        ("describe", lambda k: streams.Member(k, "a", [streams.subtopology("0", [T])], "streaming").beat()),
+        ("describe", lambda k: streams.describe(k, "streaming")[0]),
         ("describe", lambda k: share.offsets(k, "idle", [(T, [0])])[T, 0]),
         ("describe", lambda k: 0 if share.offsets(k, "moved") else 29),
         ("read", lambda k: share_fetch(k, "sharing", T)),
@@ -142,6 +145,8 @@ MATRIX = {
         ("read", lambda k: share_ack(k, G, "open")),
         ("read", lambda k: share.alter(k, G, "open", {0: 0})),
         ("describe", lambda k: share.describe(k, G)[0]),
+        ("read", lambda k: streams.Member(k, "nobody", [], G).beat(1)),
+        ("describe", lambda k: streams.describe(k, G)[0]),
         ("describe", lambda k: share.offsets(k, G)),
         ("delete", lambda k: share.forget(k, G, "open")),
         ("describe", lambda k: describe_group(k, G)[0]),
@@ -295,6 +300,7 @@ def every_request_goes_by_the_rules():
         assert (commit(root, "kept", T), commit(root, "open", "open"), commit(root, G, "open")) == (0, 0, 0)
         assert heartbeat(root, "shown", "a", names=[T])[0] == 0
         assert share.beat(root, "sharing", "a", names=[T])[0] == 0
+        assert streams.Member(root, "a", [streams.subtopology("0", [T])], "streaming").beat() == 0
         assert share.alter(root, "idle", T, {0: 0}) == share.alter(root, "moved", T, {0: 0}) == 0
         IDS.update({topic: share.topic_id(root, topic) for topic in (T, "open")})
         assert root.code(22, 0, "i", "m.t", 1000) == 0

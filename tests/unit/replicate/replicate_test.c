@@ -1055,6 +1055,32 @@ Test(moves, the_throttle_holds_a_backlog_but_no_commit_and_no_new_write)
     sim_end(&s);
 }
 
+static void set_kafka_rate_of_node_1(const char *rate)
+{
+    struct buf b = {0}, pairs = {0};
+
+    buf_put_lslice(&pairs, SLICE_LIT(TOPO_LEADER_RATE));
+    buf_put_lslice(&pairs, slice_str(rate));
+    topo_cmd_config_put(&b, SLICE_LIT("kafka_broker.1"), buf_slice(&pairs));
+    buf_fini(&pairs);
+    cr_assert_eq(sim_apply(&s, &b), 0);
+}
+
+Test(moves, the_kafka_leader_rate_throttles_a_new_replica)
+{
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 2);
+    fill(0, 1000);
+    set_kafka_rate_of_node_1("1");
+    change_members(3, 0);
+    cr_assert(SIM_WAIT(log_end(main_log(3, 0)) > 0));
+    naps(200);
+    cr_assert_lt(log_end(main_log(3, 0)), log_end(main_log(1, 0)) / 2);
+    set_kafka_rate_of_node_1("1000000000");
+    cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 3) && sim_equal(&s)));
+    sim_end(&s);
+}
+
 Test(moves, the_throttle_holds_a_snapshot)
 {
     sim_init(&s, 3, 1);

@@ -60,6 +60,61 @@ bool offsets_step(struct workload *w)
     return items_end(&w->items, error == 0 ? DONE : UNSURE);
 }
 
+/* ---- offsets-topic: the same commits; __consumer_offsets must end with the offset of OffsetFetch ---- */
+
+#define OFFSETS_TOPIC "__consumer_offsets"
+#define MIRRORED "mirrored" /* the topic and the group */
+
+/* Also creates the topic. Returns 0 if that fails. */
+static unsigned count_offsets_partitions(struct workload *w)
+{
+    /* The response has no error code; the upper half of the broker count reads as 0. */
+    static const struct kafka_api metadata = {3, 0, "1s", "|", KAFKA_RETRY};
+    struct reader r;
+
+    if (kafka_call(w->kafka, &metadata, &r, OFFSETS_TOPIC) != 0)
+        return 0;
+    for (uint32_t brokers = reader_be32(&r); brokers > 0; brokers--)
+        kafka_skip(&r, "isi");
+    kafka_skip(&r, "ihs");
+    return reader_be32(&r);
+}
+
+void offsets_topic_setup(struct workload *w)
+{
+    w->items.level = ACK_QUORUM;
+    topic_create(w, MIRRORED, 1, ACK_QUORUM, NULL);
+    SETUP(count_offsets_partitions(w) != 0);
+}
+
+bool offsets_topic_step(struct workload *w)
+{
+    int64_t offset = items_begin(&w->items);
+    int error =
+        kafka_call(w->kafka, &offset_commit, NULL, MIRRORED, -1, "", (int64_t)-1, MIRRORED, 0, offset, "");
+
+    return items_end(&w->items, error == 0 ? DONE : UNSURE);
+}
+
+static void note_mirrored_offset(void *latest, const struct record *record)
+{
+    if (slice_begins_with(record->key, SLICE_LIT("\0\1\0\10" MIRRORED)))
+        *(int64_t *)latest = record->value.len == 0 ? -1 : (int64_t)be64_get(record->value.data + 2);
+}
+
+bool offsets_topic_verify(struct workload *w)
+{
+    int64_t offset, latest = -1;
+
+    for (unsigned i = count_offsets_partitions(w); i > 0; i--)
+        if (!topic_scan(w, OFFSETS_TOPIC, i - 1, note_mirrored_offset, &latest))
+            return false;
+    if (!read_offset(w, MIRRORED, &offset) || !items_check_latest(&w->items, offset))
+        return false;
+    return latest == offset ||
+           feature_pending("the topic has offset %lld instead of %lld", (long long)latest, (long long)offset);
+}
+
 /* ---- transactions: item n is a record in two topic partitions and offset n; some are aborted ---- */
 
 #define TXN "txn" /* the transactional ID, the topic and the group */
