@@ -30,7 +30,7 @@ libkafka_a_SOURCES = \
 	%D%/messages/describe_client_quotas.c %D%/messages/sasl_authenticate.c %D%/messages/sasl_handshake.c \
 	%D%/messages/produce.c %D%/messages/sync_group.c
 libkafka_a_SOURCES += %D%/misrouted.c
-libkafka_a_SOURCES += %D%/auto_create.c %D%/auto_create.h \
+libkafka_a_SOURCES += %D%/auto_create.c %D%/auto_create.h %D%/configs_without_effect.c %D%/configs_without_effect.h \
 	%D%/coordinator/offsets_topic.c %D%/coordinator/offsets_topic.h \
 	%D%/coordinator/offsets_topic_diff.c %D%/coordinator/offsets_topic_diff.h \
 	%D%/coordinator/offsets_topic_records.c %D%/coordinator/offsets_topic_records.h

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/no_effect.h"
 #include "protocols/amqp/no_effect.h"
+#include "protocols/kafka/configs_without_effect.h"
 #include "protocols/resp/admin/config_parameters.h"
 #include "server/common/context.h"
 
@@ -14,6 +15,7 @@ static void collect(struct server *s, struct no_effect_report *r)
 {
     const struct topology *v = topology_pin(s->topology);
 
+    kafka_find_no_effect(v, r);
     parameters_find_no_effect(s->resp, r);
     amqp_find_no_effect(v, r);
     topology_unpin(s->topology);

@@ -31,6 +31,7 @@ public class WordCount {
         settings.put("default.key.serde", Serdes.StringSerde.class);
         settings.put("default.value.serde", Serdes.StringSerde.class);
         settings.put("statestore.cache.max.bytes", 0);
+        settings.put("transaction.timeout.ms", 40000);
         settings.put("commit.interval.ms", 500);
         if (args[2].equals("streams")) {
             enableStandbys(args[0]);

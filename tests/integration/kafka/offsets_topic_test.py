@@ -77,14 +77,14 @@ def reading_needs_access_to_all_groups_and_nobody_writes():
             ("bob read group:private", DENIED),
             ("ada all topic:*", DENIED),
             ("ada describe group:*", 0),
-            ("ada deny describe group:private", DENIED),
+            ("--deny ada describe group:private", DENIED),
             (f"ada read topic:{TOPIC}", 0),
         ]:
             admin("acl add " + rule)
             assert ada.fetch(TOPIC, 0, 0)[0] == code, rule
         assert root.code(37, 0, "iis", [(TOPIC, 5, -1)], 5000, i8(0)) == DENIED
         try:
-            refusal = admin.call("GOMSG", "PRODUCE", TOPIC, "value", "KEY", "key")
+            refusal = admin.call("GOMSG", "PRODUCE", TOPIC, "key", "value")
         except RespError as e:
             refusal = e
         assert "NOPERM" in str(refusal), refusal
