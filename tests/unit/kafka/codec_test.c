@@ -149,6 +149,9 @@ static void copy_fields(const struct kafka_field *fields, int version, struct ki
                     kout_elem_i64(out, (int64_t)reader_be64(&in->r));
                 } else if (f->type == KAFKA_STRING) {
                     kout_elem_string(out, kin_elem_string(in));
+                } else if (f->type == KAFKA_I16) {
+                    out->frames[out->depth].count++;
+                    buf_put_be16(out->b, (uint16_t)kin_elem_i16(in));
                 } else { /* no message of ours lists anything else for a handler to read */
                     cr_assert_eq(f->type, KAFKA_I8);
                     out->frames[out->depth].count++;
