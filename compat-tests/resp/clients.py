@@ -60,8 +60,8 @@ def a_master(t: Target) -> None:
             (("REPLICAOF", "localhost", "x"), "-ERR Invalid master port"),
             (("FAILOVER", "ABORT"), "-ERR No failover in progress."),
             (("FAILOVER",), "-ERR FAILOVER requires connected replicas."),
-            (("MODULE", "LIST"), []),
         )
+        assert [m[1] for m in w.do("MODULE", "LIST")] in ([], [b"ReJSON", b"bf"])  # Redis 7 has none
 
 
 @test

@@ -121,10 +121,11 @@ LEFT_OUT = (
     (r"client (pause|unpause|kill|unblock|list|info|id)", "tells of connections, or holds them up"),
     (r"migrate|replicaof|slaveof|failover|sentinel .*|psync|sync|replconf|role|module .*|cluster .*|"
      r"asking|readonly|readwrite",
-     "replication is the cluster's own, and there are no modules"),
+     "replication is the cluster's own, and the modules differ"),
     (r"acl .*|config .*|debug|gomsg|info|latency .*|lolwut|memory .*|slowlog .*|save|bgsave|bgrewriteaof|lastsave",
      "tells of the server itself, or changes it; resp/suite has tests for it"),
     (r"gomsg .*|client (maint_notifications|capa)|script show", "Redis does not have it"),
+    (r"(json|bf)\..*", "Redis has them only with its modules"),
     (r"command|command (list|docs|info|count)", "the tables of commands are not the same"),
     (r"function .*|script (flush|kill|debug)", "what is loaded holds for all rounds"),
     (r"pfselftest|pfdebug|flushall|restore-asking",

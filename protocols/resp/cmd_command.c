@@ -6,6 +6,7 @@
 #include "protocols/resp/command_syntax.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/primary/sentinel.h"
 
 static bool is_top(const struct exec *x, const struct command *c)
@@ -300,7 +301,8 @@ void cmd_command_list(struct exec *x)
         return;
     }
     if (filtered && exec_arg_is(x, 3, "module")) {
-        none = true; /* there are no modules */
+        acl = module_acl_category(x->argv[4]);
+        none = acl == 0;
     } else if (filtered && exec_arg_is(x, 3, "aclcat")) {
         acl = command_acl_parse(x->argv[4]);
         none = acl == 0;

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/monitor.h"
@@ -161,7 +162,10 @@ void cmd_hello(struct exec *x)
         reply_bulk_str(&x->r, primary_reports_replica(x->w->front) ? "replica" : "master");
     }
     reply_bulk_str(&x->r, "modules");
-    reply_array(&x->r, 0);
+    if (s->sentinel_port)
+        reply_array(&x->r, 0);
+    else
+        modules_reply_list(&x->r);
 }
 
 void cmd_reset(struct exec *x)

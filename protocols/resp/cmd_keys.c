@@ -521,7 +521,7 @@ void cmd_scan(struct exec *x)
     walk.count = o.count;
     walk.keys.pattern = o.pattern;
     walk.keys.no_type = o.type.data != NULL;
-    for (enum kv_type t = KV_STRING; walk.keys.no_type && t <= KV_STREAM; t++) {
+    for (enum kv_type t = KV_STRING; walk.keys.no_type && t <= KV_BLOOM; t++) {
         if (slice_ieq(o.type, kv_type_name(t))) {
             walk.keys.type = t;
             walk.keys.no_type = false;

@@ -300,7 +300,8 @@ const char *command_acl_name(unsigned bit)
     static const char *const names[] = {
         "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
         "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
-        "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting"};
+        "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting",
+        "json",     "bloom"};
 
     return bit < ARRAY_LEN(names) ? names[bit] : NULL;
 }

@@ -66,6 +66,8 @@ enum {
     ACL_CONNECTION = 1 << 18,
     ACL_TRANSACTION = 1 << 19,
     ACL_SCRIPTING = 1 << 20,
+    ACL_JSON = 1 << 21,
+    ACL_BLOOM = 1 << 22,
 };
 
 /* In place of the last key's position. */

@@ -16,6 +16,7 @@
 #include "partition/redis_mode_key_copy.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/replication/replica_feed.h"
@@ -570,6 +571,13 @@ static void section_cpu(struct exec *x, const struct keyspace *ks, struct buf *b
                (long)u.ru_utime.tv_usec);
 }
 
+static void section_modules(struct exec *x, const struct keyspace *ks, struct buf *b)
+{
+    (void)x;
+    (void)ks;
+    modules_put_info(b);
+}
+
 static void section_commandstats(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     struct resp_front *f = x->w->front;
@@ -660,6 +668,7 @@ static const struct section {
     {"stats", "Stats", section_stats, IN_DEFAULT | IN_ALL},
     {"replication", "Replication", section_replication, IN_DEFAULT | IN_ALL},
     {"cpu", "CPU", section_cpu, IN_DEFAULT | IN_ALL},
+    {"modules", "Modules", section_modules, IN_DEFAULT | IN_ALL},
     {"commandstats", "Commandstats", section_commandstats, IN_ALL},
     {"latencystats", "Latencystats", section_latencystats, IN_ALL},
     {"errorstats", "Errorstats", section_errorstats, IN_DEFAULT | IN_ALL},

@@ -6,13 +6,13 @@
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/pubsub.h"
 
-/* In the order of CONFIG GET. Some classes never occur in this server. */
+/* In the order of CONFIG GET. */
 static const struct {
     char letter;
     uint32_t kind;
 } kinds[] = {{'g', NOTIFY_GENERIC},  {'$', NOTIFY_STRING}, {'l', NOTIFY_LIST},    {'s', NOTIFY_SET},
              {'h', NOTIFY_HASH},     {'z', NOTIFY_ZSET},   {'x', NOTIFY_EXPIRED}, {'e', NOTIFY_EVICTED},
-             {'t', NOTIFY_STREAM},   {'d', 1 << 11},       {'n', NOTIFY_NEW},     {'K', NOTIFY_KEYSPACE},
+             {'t', NOTIFY_STREAM},   {'d', NOTIFY_MODULE}, {'n', NOTIFY_NEW},     {'K', NOTIFY_KEYSPACE},
              {'E', NOTIFY_KEYEVENT}, {'m', NOTIFY_MISS}};
 
 #define ALL (((1u << 12) - 1) & ~(uint32_t)(NOTIFY_KEYSPACE | NOTIFY_KEYEVENT))

@@ -20,7 +20,8 @@ enum {
     NOTIFY_EXPIRED = 1 << 8,
     NOTIFY_EVICTED = 1 << 9,
     NOTIFY_STREAM = 1 << 10,
-    NOTIFY_NEW = 1 << 12, /* "A" excludes these two */
+    NOTIFY_MODULE = 1 << 11, /* JSON and Bloom filters */
+    NOTIFY_NEW = 1 << 12,    /* "A" excludes these two */
     NOTIFY_MISS = 1 << 13,
 };
 

@@ -188,3 +188,6 @@ libresp_a_SOURCES = \
 	%D%/replication/write_throttle.c %D%/replication/write_throttle.h %D%/wait.c \
 	%D%/wait.h
 libresp_a_CFLAGS = $(AM_CFLAGS) $(HIREDIS_CFLAGS) $(LUA_CFLAGS)
+libresp_a_SOURCES += %D%/modules/cmd_bloom.c %D%/modules/cmd_json_read.c %D%/modules/cmd_json_set.c \
+	%D%/modules/cmd_json_update.c %D%/modules/json_request.c %D%/modules/json_request.h \
+	%D%/modules/module_list.c %D%/modules/modules.h %D%/modules/rdb_values.c

@@ -5,6 +5,8 @@
  * the key was copied, and the log goes on to say how it came about, so the effect is ignored (P18). Removing elements never removes the key here; commands
  * say so with KV_DEL. */
 #include "base/err.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/stream_private.h"
 
 static bool is_other(const struct kv_ref *r, enum kv_type type)
@@ -190,6 +192,13 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
     case EFFECT_KV_STREAM_PENDING:
     case EFFECT_KV_STREAM_ACK:
         return is_other(&r, KV_STREAM) ? 0 : stream_apply(&r, e->kind, e->value);
+    case EFFECT_KV_JSON_SET:
+    case EFFECT_KV_JSON_EDIT:
+        return is_other(&r, KV_JSON) ? 0 : kv_json_apply(&r, e->kind, e->value);
+    case EFFECT_KV_BLOOM_LAYER:
+    case EFFECT_KV_BLOOM_RANGE:
+    case EFFECT_KV_BLOOM_BITS:
+        return is_other(&r, KV_BLOOM) ? 0 : kv_bloom_apply(&r, e->kind, e->value);
     default:
         return ERR_LEVEL;
     }

@@ -1,6 +1,8 @@
 /* Copies a key within a database or to another database or partition. The effects contain the whole value, or
  * its difference from the target's value (overwrite_as_diff.h). */
 #include "base/memory_budget.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/overwrite_as_diff.h"
 #include "kv/stream_private.h"
 
@@ -91,6 +93,19 @@ static void copy_stream(const struct kv_stream *s, struct kv_ctx *to, struct kv_
     stream_parts_fini(&parts);
 }
 
+static void copy_json_or_bloom(const struct kv_entry *e, struct kv_ctx *to, struct slice to_key)
+{
+    if (entry_type(e) == KV_JSON) {
+        struct doc_value copy = doc_clone(&((const struct kv_json *)entry_object(e))->root);
+
+        kv_json_set_take(to, to_key, &copy);
+    } else {
+        kv_bloom_create(to, to_key, entry_object(e));
+    }
+    if (entry_expire_at(e) != 0)
+        kv_key_expire_at(to, to_key, entry_expire_at(e));
+}
+
 static void adopt_table(struct kv_ref *source, struct kv_ref *target)
 {
     struct kv_entry *e = entry_new(entry_type(source->e), ENC_TABLE, target->key, 0, 0);
@@ -112,6 +127,8 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
         return ERR_NOT_FOUND;
     if (!kv_key_fits(to->kv, to_key) || kv_key_bytes(from, key, &bytes) != 0 || bytes + to_key.len > room)
         return ERR_TOO_LARGE;
+    if (entry_type(r.e) == KV_BLOOM && kv_bloom_log_bytes(entry_object(r.e), to_key) > room)
+        return ERR_TOO_LARGE;
     if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value and its log batch */
         return ERR_NOMEM;
     e = r.e; /* the pointer stays valid when other keys change */
@@ -126,6 +143,10 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
     kv_key_del(to, to_key);
     if (entry_type(e) == KV_STRING) {
         copy_string(from, e, to, to_key);
+        return 0;
+    }
+    if (entry_type(e) == KV_JSON || entry_type(e) == KV_BLOOM) {
+        copy_json_or_bloom(e, to, to_key);
         return 0;
     }
     kv_value_begin(to->kv);

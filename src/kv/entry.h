@@ -32,6 +32,8 @@ enum kv_encoding {
     ENC_TABLE,   /* a large hash or set: struct members */
     ENC_LIST,    /* struct kv_list */
     ENC_STREAM,  /* struct kv_stream */
+    ENC_JSON,    /* struct kv_json */
+    ENC_BLOOM,   /* struct kv_bloom */
 };
 
 enum { ENTRY_TTL = 1, ENTRY_LONG_KEY = 2, ENTRY_PATCHED = 4 /* a string that was changed in part: "raw" to OBJECT ENCODING */ };

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "kv/murmur_hash.h"
 #include "kv/vector_loops.h"
 
 enum { DENSE, SPARSE };
@@ -148,31 +149,11 @@ bool hll_load(struct hll *h, struct slice s)
     return true;
 }
 
-/* MurmurHash64A by Austin Appleby (public domain), with Redis' seed. */
-static uint64_t hash(struct slice s)
-{
-    const uint64_t m = 0xc6a4a7935bd1e995;
-    uint64_t h = 0xadc83b19 ^ s.len * m, k;
-    size_t i = 0;
-
-    for (; i + 8 <= s.len; i += 8) {
-        memcpy(&k, s.data + i, 8);
-        k *= m;
-        k ^= k >> 47;
-        h = (h ^ k * m) * m;
-    }
-    if (i < s.len) {
-        k = 0;
-        memcpy(&k, s.data + i, s.len - i);
-        h = (h ^ k) * m;
-    }
-    h = (h ^ h >> 47) * m;
-    return h ^ h >> 47;
-}
-
 struct hll_update hll_update_of(struct slice element)
 {
-    uint64_t h = hash(element), rest = h >> INDEX_BITS | UINT64_C(1) << (64 - INDEX_BITS);
+    const uint64_t redis_seed = 0xadc83b19;
+    uint64_t h = murmur_hash_64a(element, redis_seed), rest = h >> INDEX_BITS | UINT64_C(1)
+                                                                                    << (64 - INDEX_BITS);
 
     return (struct hll_update){h & (HLL_REGISTERS - 1), (uint8_t)(__builtin_ctzll(rest) + 1)};
 }

@@ -2,6 +2,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/snapshot_moved_keys.h"
 #include "kv/stream_private.h"
 
@@ -10,6 +12,7 @@ const char *kv_type_name(enum kv_type t)
     static const char *const names[] = {
         [KV_NONE] = "none", [KV_STRING] = "string", [KV_LIST] = "list",     [KV_SET] = "set",
         [KV_ZSET] = "zset", [KV_HASH] = "hash",     [KV_STREAM] = "stream",
+        [KV_JSON] = "ReJSON-RL", [KV_BLOOM] = "MBbloom--",
     };
 
     return names[t];
@@ -110,6 +113,14 @@ static void (*object_free(const struct kv_entry *e, uint64_t *ret_bytes, uint64_
         *ret_bytes = ((const struct kv_stream *)entry_object(e))->bytes;
         *ret_count = stream_parts(entry_object(e));
         return stream_free;
+    case ENC_JSON:
+        *ret_bytes = ((const struct kv_json *)entry_object(e))->bytes;
+        *ret_count = *ret_bytes / 128; /* an estimate of its allocations */
+        return kv_json_free;
+    case ENC_BLOOM:
+        *ret_bytes = bloom_memory(entry_object(e));
+        *ret_count = *ret_bytes / 4096; /* pages */
+        return kv_bloom_free;
     case ENC_RAW:
     case ENC_INT:
         break;
@@ -424,6 +435,8 @@ const char *kv_key_encoding(struct kv_ctx *c, struct slice key)
     case ENC_INT:
         return "int";
     case ENC_BLOB:
+    case ENC_JSON:
+    case ENC_BLOOM:
         return "raw";
     case ENC_COMPACT: {
         const struct compact *m = entry_object(r.e);

@@ -27,7 +27,7 @@ struct kv_entry;
 
 #define KV_SIZE_MAX (512u << 20) /* of a key, a string, an element of a collection */
 
-enum kv_type { KV_NONE, KV_STRING, KV_LIST, KV_SET, KV_ZSET, KV_HASH, KV_STREAM };
+enum kv_type { KV_NONE, KV_STRING, KV_LIST, KV_SET, KV_ZSET, KV_HASH, KV_STREAM, KV_JSON, KV_BLOOM };
 const char *kv_type_name(enum kv_type t); /* "none", "string", … as TYPE answers */
 
 /* What goes without a command: a key by its time or by eviction, fields by theirs, and with the last of them the key. */

@@ -6,3 +6,6 @@ libkv_a_SOURCES = \
 	%D%/stream_group.c %D%/stream_topic_backed.c %D%/stream_topic_backed.h %D%/stream_restore.c %D%/stream_ackdel.c %D%/stream_private.h %D%/string.c %D%/table.c %D%/table.h %D%/change_hook.c %D%/change_hook.h %D%/field_ttl.c %D%/field_ttl.h %D%/watch.c %D%/zset.c
 libkv_a_SOURCES += %D%/geo.c %D%/geo.h %D%/geo_polygon.c %D%/geo_polygon.h %D%/hll.c %D%/hll.h %D%/memory_usage.c %D%/number.c %D%/number.h
 libkv_a_SOURCES += %D%/intset.c %D%/intset.h %D%/vector_loops.c %D%/vector_loops.h
+libkv_a_SOURCES += %D%/bloom.c %D%/bloom.h %D%/bloom_add.c %D%/murmur_hash.h
+libkv_a_SOURCES += %D%/json.c %D%/json.h %D%/json_cbor.c %D%/json_edit.c %D%/json_edit.h %D%/json_parse.c %D%/json_path.h \
+	%D%/json_path_match.c %D%/json_path_parse.c %D%/json_print.c %D%/json_value.c %D%/json_value.h

@@ -22,6 +22,8 @@
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/snapshot_moved_keys.h"
 #include "kv/stream_private.h"
 
@@ -247,6 +249,14 @@ static bool copy_small(struct walk *w, uint32_t db, const struct kv_entry *e, st
         }
         put_expire(w, e, key);
         break;
+    case ENC_JSON:
+        if (((const struct kv_json *)entry_object(e))->bytes > w->kv->o.element_copy_max)
+            return false;
+        kv_json_encode(&w->value, entry_object(e));
+        put_value(w, EFFECT_KV_JSON_SET, key);
+        put_expire(w, e, key);
+        break;
+    case ENC_BLOOM:
     case ENC_TABLE:
     case ENC_LIST:
     case ENC_STREAM:
@@ -343,6 +353,17 @@ static void gather_element(void *element, void *arg)
         buf_put_lslice(&g->w->value, value);
 }
 
+/* After pinned data was written and flushed. Takes the lock again. */
+static void finish_pinned(struct walk *w)
+{
+    buf_fini(&w->value); /* both were as large as they are */
+    buf_fini(&w->out);
+    buf_reserve(&w->out, SNAPSHOT_BLOCK_HEAD);
+    w->out.len = SNAPSHOT_BLOCK_HEAD;
+    take(w);
+    kv_unpin_all(w->kv);
+}
+
 /* Copies the elements that were pinned, one effect each, without the lock. Called with it, returns with it; the key may be gone then. */
 static void copy_pinned(struct walk *w, struct slice key, enum effect_kind kind)
 {
@@ -357,12 +378,7 @@ static void copy_pinned(struct walk *w, struct slice key, enum effect_kind kind)
         put_value(w, kind, key);
         flush_blocks(w);
     }
-    buf_fini(&w->value); /* both were as large as they are */
-    buf_fini(&w->out);
-    buf_reserve(&w->out, SNAPSHOT_BLOCK_HEAD);
-    w->out.len = SNAPSHOT_BLOCK_HEAD;
-    take(w);
-    kv_unpin_all(w->kv);
+    finish_pinned(w);
 }
 
 /* A large hash or set, by bucket families. */
@@ -487,6 +503,38 @@ static void copy_stream(struct walk *w, const struct origin *k)
     stream_parts_fini(&parts);
 }
 
+/* A document must be copied at one version (json.h), so a large one is pinned and encoded without the lock. */
+static void copy_json(struct walk *w, const struct origin *k, const struct kv_json *document)
+{
+    struct kv_ref r;
+
+    kv_pin(w->kv, document);
+    give(w);
+    kv_json_encode(&w->value, document);
+    put_value(w, EFFECT_KV_JSON_SET, k->key);
+    flush_blocks(w);
+    finish_pinned(w);
+    if (origin_find(w->kv, k, &r))
+        put_expire(w, r.e, k->key);
+}
+
+static void copy_bloom(struct walk *w, const struct origin *k)
+{
+    struct bloom_cursor cursor = {0};
+    enum effect_kind kind;
+    struct kv_ref r;
+
+    while (origin_find(w->kv, k, &r) && entry_type(r.e) == KV_BLOOM) {
+        if (!bloom_next_effect(entry_object(r.e), &cursor, MIN_OF(SLICE, w->kv->o.element_copy_max), &w->value, &kind)) {
+            put_expire(w, r.e, k->key);
+            return;
+        }
+        if (w->value.len != 0)
+            put_value(w, kind, k->key);
+        pause_walk(w, false);
+    }
+}
+
 static void copy_deferred(struct walk *w, const struct origin *k)
 {
     struct kv_ref r;
@@ -506,6 +554,12 @@ static void copy_deferred(struct walk *w, const struct origin *k)
         break;
     case KV_STREAM:
         copy_stream(w, k);
+        break;
+    case KV_JSON:
+        copy_json(w, k, entry_object(r.e));
+        break;
+    case KV_BLOOM:
+        copy_bloom(w, k);
         break;
     default:
         copy_members(w, k, entry_type(r.e));

@@ -1,5 +1,7 @@
 /* A hash over what the keyspace means, whatever its layout: keys, types, TTLs and elements; order counts in lists only. Fixed keys, so that two
  * processes agree. */
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/stream_private.h"
 
 static uint64_t h(uint64_t seed, struct slice s)
@@ -76,6 +78,25 @@ static uint64_t stream_hash(const struct kv_stream *s)
     return sum;
 }
 
+static uint64_t document_hash(uint64_t sum, const struct doc_value *v)
+{
+    uint64_t parts[2] = {v->type, v->type < DOC_STRING ? v->large : v->len};
+
+    sum = h(sum, slice_of(parts, sizeof(parts)));
+    for (size_t i = 0; i < doc_item_count(v); i++)
+        sum = document_hash(sum, &v->items[i]);
+    return v->type == DOC_STRING ? h(sum, doc_text(v)) : sum;
+}
+
+static uint64_t bloom_hash(const struct kv_bloom *b)
+{
+    uint64_t sum = b->expansion << 8 | b->options;
+
+    for (const struct bloom_layer *l = b->layers; l < b->layers + b->count; l++)
+        sum = h(h(sum, slice_of(l, offsetof(struct bloom_layer, data))), slice_of(l->data, l->bytes));
+    return sum;
+}
+
 struct state {
     struct kv *kv;
     uint32_t db;
@@ -111,6 +132,12 @@ static void add_entry(void *entry, void *arg)
         break;
     case KV_STREAM:
         content = stream_hash(entry_object(e));
+        break;
+    case KV_JSON:
+        content = document_hash(10, &((const struct kv_json *)entry_object(e))->root);
+        break;
+    case KV_BLOOM:
+        content = bloom_hash(entry_object(e));
         break;
     default:
         UNREACHABLE();

@@ -57,6 +57,7 @@ PUBLIC = {
         "write_blockers"
     ),
     "protocols/resp/forward": "forward",
+    "protocols/resp/modules": "modules",
     "protocols/resp/primary": "primary sentinel",
     "protocols/resp/replication": "migrate propagate rdb_serialize replica_feed role write_throttle",
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",

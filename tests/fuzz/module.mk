@@ -233,6 +233,19 @@ EXTRA_DIST += \
 	%D%/corpus/rdb/compressed %D%/corpus/rdb/file %D%/corpus/rdb/giant %D%/corpus/rdb/hash %D%/corpus/rdb/intset %D%/corpus/rdb/listpack \
 	%D%/corpus/rdb/quicklist %D%/corpus/rdb/scores %D%/corpus/rdb/stream %D%/corpus/rdb/ziplist %D%/corpus/rdb/zipmap
 
+check_PROGRAMS += fuzz-json_bloom
+if !FUZZ
+TESTS += fuzz-json_bloom
+endif
+fuzz_json_bloom_SOURCES = %D%/fuzz_json_bloom.c $(FUZZ_MAIN)
+fuzz_json_bloom_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"json_bloom\"
+fuzz_json_bloom_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_json_bloom_LDADD = libresp.a libkv.a librdb.a liblog.a libbase.a $(LOG_LIBS) $(JEMALLOC_LIBS) -lm
+EXTRA_DIST += \
+	%D%/corpus/json_bloom/cbor %D%/corpus/json_bloom/edits %D%/corpus/json_bloom/filter %D%/corpus/json_bloom/header \
+	%D%/corpus/json_bloom/layers %D%/corpus/json_bloom/members %D%/corpus/json_bloom/rdb-bloom %D%/corpus/json_bloom/rdb-json \
+	%D%/corpus/json_bloom/selectors %D%/corpus/json_bloom/text
+
 check_PROGRAMS += fuzz-key_layout
 if !FUZZ
 TESTS += fuzz-key_layout

@@ -114,6 +114,7 @@ integration_tests = \
 	%D%/resp/newer_options_test.py \
 	%D%/resp/parameters_test.py \
 	%D%/resp/encodings_test.py \
+	%D%/resp/json_bloom_test.py \
 	%D%/resp/debugger_test.py \
 	%D%/resp/edge_cases_test.py \
 	%D%/resp/expiry_swapdb_tracking_test.py \

@@ -8,6 +8,7 @@ import struct
 from wire import unvarint
 
 EMPTY = {"string": bytearray, "set": set}
+JSON, BLOOM = "ReJSON-RL", "MBbloom--"
 
 
 def records_of(data):
@@ -36,7 +37,8 @@ def id_of(text):
 
 
 class Mirror:
-    """keys: name -> [type, value, expires_at, times of fields]. Lists and streams are dicts."""
+    """keys: name -> [type, value, expires_at, times of fields]. Lists and streams are dicts.
+    A document is {"root": value}, and a Bloom filter {sub-filter: [items, bytes]}."""
 
     def __init__(self, topic, partitions):
         self.topic, self.offsets = topic, [0] * partitions
@@ -107,12 +109,16 @@ class Mirror:
             value = {b(x["member"]): float(x["score"]) for x in v}
         elif kind == "list":
             value = dict(enumerate(map(b, v), image["first_index"]))
+        elif kind == JSON:
+            value = {"root": v}
+        elif kind == BLOOM:
+            value = {i: [x["items"], bytearray(b(x["value"]))] for i, x in enumerate(v)}
         else:
             value = {}
             for entry in v:
                 flat = list(map(b, entry["fields"]))
                 value[id_of(entry["id"])] = dict(enumerate(zip(flat[::2], flat[1::2])))
-        assert len(value) == image["length"], image
+        assert length_of(kind, value) == image["length"], image
         times = {b(field): at for field, at in pairs(image.get("fields_expire_at", {}))}
         return [kind, value, image["expires_at"], times]
 
@@ -120,7 +126,7 @@ class Mirror:
         kind = image["type"]
         held = self.keys.setdefault(record_key, [kind, EMPTY.get(kind, dict)(), None, {}])
         for step in image["changes"]:
-            for name in ("field", "member", "value"):
+            for name in ("field", "member", "path", "value"):
                 if name in step:
                     step = dict(step, **{name: self.bytes_of(step[name], record_key)})
             if step["do"] == "piece":
@@ -129,15 +135,60 @@ class Mirror:
                 self.names[record_key] = step["value"]
             elif step["do"] == "clear":
                 held[:] = [kind, EMPTY.get(kind, dict)(), None, {}]
+            elif kind in (JSON, BLOOM):
+                (edit_document if kind == JSON else edit_filter)(held[1], step)
             else:
                 do_step(held, step)
         held[2] = image["expires_at"]
         if self.strict and op != "r" and not image.get("more"):
-            assert len(held[1]) == image["length"], image
+            assert length_of(kind, held[1]) == image["length"], image
 
     def state(self):
         """As state_of has it."""
         return {self.names.get(k) or self.bytes_of(json.loads(k)["key"]): plain(v) for k, v in self.keys.items()}
+
+
+def length_of(kind, value):
+    if kind == JSON:
+        return len(value["root"]) if isinstance(value["root"], (list, dict)) else 1
+    return sum(items for items, _ in value.values()) if kind == BLOOM else len(value)
+
+
+def merged(target, patch):
+    if not isinstance(patch, dict):
+        return patch
+    target = target if isinstance(target, dict) else {}
+    kept = {name: value for name, value in target.items() if name not in patch}
+    return kept | {name: merged(target.get(name), value) for name, value in patch.items() if value is not None}
+
+
+def edit_document(parent, step):
+    *way, last = ["root", *json.loads(step["path"])]
+    value = json.loads(step["value"])
+    for name in way:
+        parent = parent[name]
+    if step["do"] == "delete":
+        del parent[last]
+    elif step["do"] == "insert":
+        parent[last:last] = value
+    elif step["do"] == "append":
+        parent[last] += value
+    elif step["do"] == "remove":
+        for index, count in zip(value[-2::-2], value[::-2]):
+            del parent[last][index : index + count]
+    else:
+        parent[last] = value if step["do"] == "put" else merged(parent[last], value)
+
+
+def edit_filter(filters, step):
+    if step["do"] == "create":
+        filters[step["filter"]] = [step["items"], bytearray(step["bits"] // 8)]
+    elif step["do"] == "put":
+        filters[step["filter"]][1][step["offset"] : step["offset"] + len(step["value"])] = step["value"]
+    else:
+        filters[step["filter"]][0] = step["items"]
+        for bit in step["positions"]:
+            filters[step["filter"]][1][bit // 8] |= 1 << bit % 8
 
 
 def do_step(held, step):
@@ -181,6 +232,14 @@ def plain(held):
     return kind, value, expires_at, times
 
 
+def filters_of(r, key, header):
+    filters, iterator = {}, 1
+    for i, (items,) in enumerate(struct.iter_unpack("<16xQ29x", header[20:])):
+        iterator, data = r.call("BF.SCANDUMP", key, iterator)
+        filters[i] = [items, data]
+    return filters
+
+
 def held_by(r, key):
     kind, times = r.call("TYPE", key).decode(), {}
     command = {
@@ -190,6 +249,8 @@ def held_by(r, key):
         "zset": ("ZRANGE", key, 0, -1, "WITHSCORES"),
         "list": ("LRANGE", key, 0, -1),
         "stream": ("XRANGE", key, "-", "+"),
+        JSON: ("JSON.GET", key),
+        BLOOM: ("BF.SCANDUMP", key, 0),
     }[kind]
     value, at = r.pipeline([command, ("PEXPIRETIME", key)])
     if kind == "hash":
@@ -197,6 +258,10 @@ def held_by(r, key):
         times = {f: t for f, t in zip(value, r.call("HPEXPIRETIME", key, "FIELDS", len(value), *value)) if t > 0}
     elif kind == "zset":
         value = dict(zip(value[::2], map(float, value[1::2])))
+    elif kind == JSON:
+        value = {"root": json.loads(value)}
+    elif kind == BLOOM:
+        value = filters_of(r, key, value[1])
     return kind, set(value) if kind == "set" else value, at if at > 0 else None, times
 
 

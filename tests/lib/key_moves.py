@@ -1,6 +1,7 @@
 """Fixtures for tests that move keys between partitions."""
 
 import itertools
+import json
 
 from admin_tools import ctl
 from backup_load import USER
@@ -29,6 +30,8 @@ def fill(node, databases=(0,), size=2000):
         commands += [("XADD", f"x{n}", f"{i + 1}-0", "f", i) for i in range(n)]
         commands += [("XGROUP", "CREATE", f"x{n}", "g", 0), ("XREADGROUP", "GROUP", "g", "c", "STREAMS", f"x{n}", ">")]
         commands += [("XACK", f"x{n}", "g", "1-0"), ("PEXPIREAT", f"l{n}", FAR_MS)]
+        commands += [("JSON.SET", f"j{n}", "$", json.dumps(pairs)), ("JSON.ARRPOP", f"j{n}")]
+        commands += [("BF.MADD", f"b{n}", *pairs)]
     assert not any(isinstance(reply, RespError) for reply in connect(node).pipeline(commands))
 
 

@@ -7,7 +7,8 @@ import {counted, duration, fromBase64, nameOf, number, queryOf, size} from "./te
 const ROWS_A_STEP = 100;
 const ROWS_MAX = 1000;
 const STEP_MS = 10000;
-const UNITS = {list: ["item"], set: ["member"], zset: ["member"], hash: ["field"], stream: ["entry", "entries"]};
+const UNITS = {list: ["item"], set: ["member"], zset: ["member"], hash: ["field"], stream: ["entry", "entries"],
+  "ReJSON-RL": ["element"], "MBbloom--": ["item"]};
 
 const lengthOf = k => k.length == null || k.type === "string" ? size(k.length) : counted(k.length, ...UNITS[k.type]);
 const ttlOf = k => k.ttl_ms === null ? h("span.more", "none") : duration(k.ttl_ms);
@@ -133,8 +134,8 @@ async function loadKey(page) {
   return [
     card(null, facts([["Type", k.type], ["Size", lengthOf(k)], ["Expires in", ttlOf(k)], ["Partition", k.partition]])),
     card("Value",
-      k.type === "string" ? block(items[0].value, first) : table(COLUMNS[k.type], items, "No elements."),
-      k.cut && note(`Showing the first ${number(items.length)}.`),
+      COLUMNS[k.type] ? table(COLUMNS[k.type], items, "No elements.") : block(items[0].value, first),
+      k.cut && note(COLUMNS[k.type] ? `Showing the first ${number(items.length)}.` : "Showing the beginning."),
       (from || k.next) && h("div.pager",
         h("span", k.type === "string" ? `From byte ${number(first)}` : `${number(items.length)} shown`),
         h("div.steps", step("first", "First", from && page.with({from: null})),

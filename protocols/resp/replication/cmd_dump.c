@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/large_command_offload.h"
+#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/replication/rdb_serialize.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
@@ -113,6 +114,10 @@ void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, 
     case KV_STREAM:
         dump_stream(kv, key, out);
         break;
+    case KV_JSON:
+    case KV_BLOOM:
+        module_value_dump(kv, key, out);
+        break;
     case KV_NONE:
         UNREACHABLE();
     }
@@ -212,6 +217,7 @@ struct decoded {
     struct buf items;              /* lslices: names, with the values of a hash or the bytes of scores */
     struct buf times;              /* lslices: each field with a TTL, then its expiry time */
     struct kv_stream_load *stream; /* owned; NULL unless it is a stream */
+    struct module_value module;
 };
 
 static int collect(const struct rdb_element *e, void *arg)
@@ -270,7 +276,7 @@ static int store_ttls(struct kv_ctx *kv, struct slice key, const struct buf *tim
 }
 
 /* Stores the new value. The caller has deleted the old one. */
-static int store_value(struct kv_ctx *kv, struct slice key, const struct decoded *g, int64_t expire_at)
+static int store_value(struct kv_ctx *kv, struct slice key, struct decoded *g, int64_t expire_at)
 {
     uint64_t n, ignored;
     struct slice *items = exec_gathered(&g->items, &n);
@@ -298,6 +304,8 @@ static int store_value(struct kv_ctx *kv, struct slice key, const struct decoded
         err = store_scored(kv, key, items, n / 2);
         break;
     case RDB_MODULE:
+        module_value_store(&g->module, kv, key);
+        break;
     case RDB_ARRAY:
     case RDB_KINDS:
         UNREACHABLE();
@@ -314,6 +322,7 @@ static bool has_level(struct exec *x, enum rdb_kind kind, uint8_t type)
     return rdb_has_field_times(type) ? exec_has_level(x, EFFECT_KV_HASH_TIMES)
            : kind == RDB_ZSET        ? exec_has_level(x, EFFECT_KV_ZSET_ADD)
            : kind == RDB_STREAM      ? exec_has_level(x, EFFECT_KV_STREAM_ADD)
+           : kind == RDB_MODULE      ? exec_has_level(x, EFFECT_KV_JSON_SET)
                                      : true;
 }
 
@@ -326,6 +335,9 @@ static int read_value(struct exec *x, struct reader *r, uint8_t type, struct dec
     if (g->kind == RDB_STREAM) {
         err = restore_stream(exec_kv(x, key)->kv, r, type, &g->stream);
         needed = kv_stream_load_bytes(g->stream);
+    } else if (g->kind == RDB_MODULE) {
+        err = module_value_read(r, &g->module);
+        needed = module_value_log_bytes(&g->module, key);
     } else {
         err = rdb_value_each(r, type, collect, g);
         needed = g->items.len + g->times.len;
@@ -353,7 +365,7 @@ static bool read_payload(struct exec *x, struct decoded *g)
         return false;
     if (err == 0)
         err = bytes > exec_room(x, x->argv[1]) ? ERR_TOO_LARGE : read_value(x, &r, type, g);
-    if (err == ERR_TOO_LARGE)
+    if (err == ERR_TOO_LARGE || err == ERR_NOMEM)
         exec_reply_large(x, err);
     else if (err == ERR_UNSUPPORTED && g->kind == RDB_ARRAY)
         reply_error(&x->r, "ERR Bad data format: RESTORE does not take an array");
@@ -402,4 +414,5 @@ void cmd_restore(struct exec *x)
     buf_fini(&g.items);
     buf_fini(&g.times);
     kv_stream_load_free(g.stream);
+    module_value_fini(&g.module);
 }

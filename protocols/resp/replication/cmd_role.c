@@ -4,6 +4,7 @@
 #include "cluster/replicate/replicate.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/modules/modules.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/replication/role.h"
 #include "protocols/resp/primary/sentinel.h"
@@ -183,7 +184,7 @@ void cmd_psync(struct exec *x)
 
 void cmd_module_list(struct exec *x)
 {
-    reply_array(&x->r, 0);
+    modules_reply_list(&x->r);
 }
 
 void cmd_module_refused(struct exec *x)

@@ -267,8 +267,8 @@ static bool replays_verbatim(const struct exec *x)
     case COMMAND_XGROUP_CREATE:
     case COMMAND_XSETID:
         return true;
-    default:
-        return false;
+    default: /* the handlers of these use propagate_as where the result could differ */
+        return (x->cmd->acl & (ACL_JSON | ACL_BLOOM)) != 0;
     }
 }
 

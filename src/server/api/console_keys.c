@@ -8,6 +8,8 @@
 #include <math.h>
 
 #include "base/clock.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "partition/slot_split.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "kv/stream.h"
@@ -34,8 +36,10 @@ enum {
 static const struct {
     const char *length, *read;
 } commands_of[] = {
-    [KV_STRING] = {"strlen", "get"}, [KV_LIST] = {"llen", "lrange"},  [KV_SET] = {"scard", "smembers"},
-    [KV_ZSET] = {"zcard", "zrange"}, [KV_HASH] = {"hlen", "hgetall"}, [KV_STREAM] = {"xlen", "xrange"},
+    [KV_STRING] = {"strlen", "get"},         [KV_LIST] = {"llen", "lrange"},
+    [KV_SET] = {"scard", "smembers"},        [KV_ZSET] = {"zcard", "zrange"},
+    [KV_HASH] = {"hlen", "hgetall"},         [KV_STREAM] = {"xlen", "xrange"},
+    [KV_JSON] = {"json.objlen", "json.get"}, [KV_BLOOM] = {"bf.card", "bf.info"},
 };
 
 struct params {
@@ -112,12 +116,18 @@ static bool may(const struct browser *l, const char *command, struct slice key)
 static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
 {
     struct kv_stream_info stream = {0};
+    const struct kv_json *document;
+    const struct kv_bloom *filter;
     uint64_t length = 0;
 
     if (type == KV_STRING)
         (void)kv_string_len(c, key, &length);
     else if (type == KV_LIST)
         (void)kv_list_len(c, key, &length);
+    else if (type == KV_JSON && kv_json_get(c, key, &document) == 0)
+        length = doc_is_container(&document->root) ? document->root.len : 1;
+    else if (type == KV_BLOOM && kv_bloom_get(c, key, &filter) == 0)
+        length = bloom_items(filter);
     else if (type != KV_STREAM)
         (void)kv_elements_len(c, key, type, &length);
     else if (kv_stream_info(c, key, &stream) == 0)
@@ -318,6 +328,28 @@ static json_t *read_string(struct browser *l)
     return value.len > STRING_SHOWN ? pair_text(from + STRING_SHOWN, 0) : NULL;
 }
 
+/* One text: the beginning of a document, or a line per sub-filter. */
+static json_t *read_json_or_bloom(struct browser *l)
+{
+    struct buf text = {0};
+    struct doc_printer printer = {.out = &text, .meter = &(struct doc_meter){.max = STRING_SHOWN}};
+    const struct kv_json *document;
+    const struct kv_bloom *b;
+
+    if (kv_json_get(&l->guard.kv, l->params.name, &document) == 0)
+        doc_print(&printer, &document->root);
+    else if (kv_bloom_get(&l->guard.kv, l->params.name, &b) == 0)
+        for (uint32_t i = 0; i < b->count; i++)
+            buf_printf(&text, "sub-filter %u: %llu of %llu items, error rate %g\n", i + 1,
+                       (unsigned long long)b->layers[i].items, (unsigned long long)b->layers[i].capacity,
+                       b->layers[i].error_rate);
+    l->truncated = printer.err != 0;
+    json_array_append_new(l->items,
+                          json_pack("{s:o}", "value", console_bytes(buf_slice(&text), STRING_SHOWN)));
+    buf_fini(&text);
+    return NULL;
+}
+
 static json_t *read_stream(struct browser *l)
 {
     struct kv_stream_id from = {l->params.from[0], l->params.from[1]};
@@ -356,6 +388,8 @@ static json_t *read_window(struct browser *l, enum kv_type type)
         return read_string(l);
     if (type == KV_STREAM)
         return read_stream(l);
+    if (type == KV_JSON || type == KV_BLOOM)
+        return read_json_or_bloom(l);
     if (type == KV_LIST || type == KV_ZSET)
         return read_ordered(l, type);
     cursor = kv_elements_scan(&l->guard.kv, l->params.name, type, l->params.from[0], PAGE_ITEMS,

@@ -1,12 +1,15 @@
 /* Encodes a change to a large value as a list of deltas. Like the effects they come from (kinds.def), deltas
  * are absolute: each gives an element's current state. The snapshot can therefore emit a value in parts while
- * it is being modified, and applying all deltas in order reproduces the value. */
+ * it is being modified, and applying all deltas in order reproduces the value. Edits of a JSON document are
+ * relative, so the snapshot emits a document in one step. */
+#include "kv/json_edit.h"
 #include "server/cdc/private.h"
 
 enum {
     PIECE_BYTES = 32 << 10,
     DELTAS_BYTES = 192 << 10, /* per record, plus at most one delta */
     ELEMENTS_AT_ONCE = 16,
+    BITS_AT_ONCE = 2048,
 };
 
 static void open_delta(struct change *ch, const char *what)
@@ -139,6 +142,38 @@ static void remove_entries(struct change *ch, const char *which, struct kv_strea
     close_delta(ch);
 }
 
+/* Path and value are JSON texts inside strings, so that they can be sent in pieces. */
+static void edit_document(struct change *ch, enum doc_operation operation, const struct doc_value *path,
+                          const struct doc_value *argument)
+{
+    static const char *const names[] = {
+        [DOC_PUT] = "put",       [DOC_MERGE] = "merge",   [DOC_APPEND] = "append",
+        [DOC_INSERT] = "insert", [DOC_DELETE] = "delete", [DOC_REMOVE] = "remove"};
+    struct buf path_text = {0}, value_text = {0};
+
+    doc_put_text(&path_text, path);
+    doc_put_text(&value_text, argument);
+    send_pieces(ch, buf_slice(&path_text));
+    send_pieces(ch, buf_slice(&value_text));
+    open_delta(ch, names[operation]);
+    put_bytes(ch, "path", buf_slice(&path_text));
+    put_bytes(ch, "value", buf_slice(&value_text));
+    close_delta(ch);
+    buf_fini(&path_text);
+    buf_fini(&value_text);
+}
+
+static void put_document(struct change *ch, const struct doc_value *root)
+{
+    edit_document(ch, DOC_PUT, &(struct doc_value){.type = DOC_ARRAY}, root);
+}
+
+static void open_filter(struct change *ch, const char *what, uint64_t layer)
+{
+    open_delta(ch, what);
+    image_put_int(member(ch, "filter"), (int64_t)layer);
+}
+
 void deltas_begin(struct change *ch, bool from_nothing)
 {
     if (ch->key.len > KEY_MAX) {
@@ -205,6 +240,72 @@ static void read_listed_ids(struct change *ch, struct reader *r)
     }
 }
 
+static void read_document(struct change *ch, struct reader *r)
+{
+    struct doc_value root;
+
+    (void)reader_uvarint(r); /* the version */
+    CHECK(doc_read_cbor(r, NULL, &root) == 0);
+    clear(ch);
+    put_document(ch, &root);
+    doc_fini(&root);
+}
+
+static void read_edits(struct change *ch, struct reader *r)
+{
+    (void)reader_uvarint(r); /* the version */
+    while (reader_left(r) != 0) {
+        struct doc_edit e;
+
+        CHECK(doc_edit_read(r, &e) == 0);
+        edit_document(ch, e.operation, &e.path, &e.argument);
+        doc_edit_fini(&e);
+    }
+}
+
+static void read_bloom_layer(struct change *ch, struct reader *r)
+{
+    struct bloom_layer l;
+
+    open_filter(ch, "create", reader_uvarint(r));
+    bloom_read_layer(r, &(struct kv_bloom){0}, &l);
+    buf_put_u8(&ch->deltas, ',');
+    image_put_bloom_layer(&ch->deltas, &l);
+    close_delta(ch);
+}
+
+static void read_bloom_range(struct change *ch, struct reader *r)
+{
+    uint64_t layer = reader_uvarint(r), offset = reader_uvarint(r);
+    struct slice bytes = rest_of(r);
+
+    for (size_t at = 0; at < bytes.len; at += PIECE_BYTES) {
+        open_filter(ch, "put", layer);
+        put_bytes(ch, "value", piece_at(bytes, at));
+        image_put_int(member(ch, "offset"), (int64_t)(offset + at));
+        close_delta(ch);
+    }
+}
+
+static void read_bloom_bits(struct change *ch, struct reader *r)
+{
+    uint64_t layer = reader_uvarint(r), items = reader_uvarint(r);
+
+    while (reader_left(r) != 0) {
+        struct buf *out;
+
+        open_filter(ch, "set", layer);
+        image_put_int(member(ch, "items"), (int64_t)items);
+        out = member(ch, "positions");
+        for (int i = 0; i < BITS_AT_ONCE && reader_left(r) != 0; i++) {
+            buf_put_u8(out, i == 0 ? '[' : ',');
+            image_put_int(out, (int64_t)reader_uvarint(r));
+        }
+        buf_put_u8(out, ']');
+        close_delta(ch);
+    }
+}
+
 void deltas_of_effect(struct change *ch, const struct effect *e)
 {
     struct reader r = reader_of(e->value);
@@ -258,6 +359,21 @@ void deltas_of_effect(struct change *ch, const struct effect *e)
         break;
     case EFFECT_KV_STREAM_DEL:
         read_listed_ids(ch, &r);
+        break;
+    case EFFECT_KV_JSON_SET:
+        read_document(ch, &r);
+        break;
+    case EFFECT_KV_JSON_EDIT:
+        read_edits(ch, &r);
+        break;
+    case EFFECT_KV_BLOOM_LAYER:
+        read_bloom_layer(ch, &r);
+        break;
+    case EFFECT_KV_BLOOM_RANGE:
+        read_bloom_range(ch, &r);
+        break;
+    case EFFECT_KV_BLOOM_BITS:
+        read_bloom_bits(ch, &r);
         break;
     default: /* no element has changed */
         break;
@@ -333,6 +449,31 @@ static bool emit_stream(struct value_reader *r)
     return n == ELEMENTS_AT_ONCE && kv_stream_id_next(&r->c->id);
 }
 
+static bool emit_document(struct value_reader *r)
+{
+    const struct kv_json *document;
+
+    CHECK(kv_json_get(r->kv, r->ch->key, &document) == 0);
+    put_document(r->ch, &document->root);
+    return false;
+}
+
+static bool emit_bloom(struct value_reader *r)
+{
+    const struct kv_bloom *filter;
+    struct effect e = {0};
+    struct buf value = {0};
+    bool more;
+
+    CHECK(kv_bloom_get(r->kv, r->ch->key, &filter) == 0);
+    more = bloom_next_effect(filter, &r->c->bloom, PIECE_BYTES, &value, &e.kind);
+    e.value = buf_slice(&value);
+    if (value.len != 0)
+        deltas_of_effect(r->ch, &e);
+    buf_fini(&value);
+    return more;
+}
+
 /* Elements added after this end are emitted by the write that adds them. */
 static void init_cursor(struct value_reader *r)
 {
@@ -359,6 +500,10 @@ bool deltas_of_value(struct change *ch, struct kv_ctx *kv, struct deltas_cursor 
         return emit_list(&r);
     case KV_STREAM:
         return emit_stream(&r);
+    case KV_JSON:
+        return emit_document(&r);
+    case KV_BLOOM:
+        return emit_bloom(&r);
     default:
         c->scan = kv_elements_scan(kv, ch->key, c->type, c->scan, ELEMENTS_AT_ONCE, emit_element, &r);
         return c->scan != 0;

@@ -144,7 +144,7 @@ static void assign_effects(struct capture_tap *t)
 
         if (k == NULL)
             continue;
-        if (e.kind == EFFECT_KV_DEL || e.kind == EFFECT_KV_STRING_SET) {
+        if (e.kind == EFFECT_KV_DEL || e.kind == EFFECT_KV_STRING_SET || e.kind == EFFECT_KV_JSON_SET) {
             k->replaced = true;
             buf_clear(&k->effects);
         }

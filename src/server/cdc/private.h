@@ -5,6 +5,8 @@
 
 #include "base/service_thread.h"
 #include "cluster/topology/cdc_config.h"
+#include "kv/bloom.h"
+#include "kv/json.h"
 #include "kv/stream.h"
 #include "kv/table.h"
 #include "kv/change_hook.h"
@@ -98,6 +100,8 @@ void image_put_bytes(struct buf *out, struct slice bytes); /* "text" or {"base64
 void image_put_key(struct buf *out, struct slice key);
 void image_put_score(struct buf *out, struct slice stored);
 void image_put_id(struct buf *out, struct kv_stream_id id);
+/* The parameters of a sub-filter, as members without braces. */
+void image_put_bloom_layer(struct buf *out, const struct bloom_layer *l);
 /* An object with key, type, expires_at and length, and without its closing brace. */
 void image_put_open(struct buf *out, struct slice key, const struct key_summary *o);
 /* Writes the complete object, with the value. Returns false and writes nothing if it exceeds
@@ -142,6 +146,7 @@ struct deltas_cursor {
     uint64_t scan;
     int64_t at, end;
     struct kv_stream_id id, last_id;
+    struct bloom_cursor bloom;
 };
 /* Adds deltas for the next part of the key's value. Returns false after the last part. */
 bool deltas_of_value(struct change *ch, struct kv_ctx *kv, struct deltas_cursor *c);

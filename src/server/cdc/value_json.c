@@ -1,4 +1,5 @@
 /* Encodes keys and values as JSON images for CDC records. The encoding is lossless: binary data is base64. */
+#include <inttypes.h>
 #include <math.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -13,6 +14,8 @@ struct key_summary key_summary_of(struct kv_ctx *kv, struct slice key)
 {
     struct key_summary o = {.type = kv_key_type(kv, key)};
     struct kv_stream_info info;
+    const struct kv_json *document;
+    const struct kv_bloom *filter;
 
     if (o.type == KV_NONE)
         return o;
@@ -25,6 +28,10 @@ struct key_summary key_summary_of(struct kv_ctx *kv, struct slice key)
     (void)kv_key_bytes(kv, key, &o.bytes);
     if (o.type == KV_LIST)
         (void)kv_list_len(kv, key, &o.length);
+    else if (o.type == KV_JSON && kv_json_get(kv, key, &document) == 0)
+        o.length = doc_is_container(&document->root) ? document->root.len : 1;
+    else if (o.type == KV_BLOOM && kv_bloom_get(kv, key, &filter) == 0)
+        o.length = bloom_items(filter);
     else if (o.type != KV_STREAM)
         (void)kv_elements_len(kv, key, o.type, &o.length);
     else if (kv_stream_info(kv, key, &info) == 0)
@@ -126,6 +133,15 @@ void image_put_score(struct buf *out, struct slice stored)
 void image_put_id(struct buf *out, struct kv_stream_id id)
 {
     buf_printf(out, "\"%llu-%llu\"", (unsigned long long)id.ms, (unsigned long long)id.seq);
+}
+
+void image_put_bloom_layer(struct buf *out, const struct bloom_layer *l)
+{
+    buf_printf(out,
+               "\"capacity\":%" PRIu64 ",\"items\":%" PRIu64 ",\"hashes\":%" PRIu64 ",\"bits\":%" PRIu64
+               ",\"error_rate\":",
+               l->capacity, l->items, l->hashes, bloom_layer_bits(l));
+    doc_put_text(out, &(struct doc_value){.type = DOC_DOUBLE, .real = l->error_rate});
 }
 
 void image_put_open(struct buf *out, struct slice key, const struct key_summary *o)
@@ -280,6 +296,30 @@ static void put_array(struct encoder *l, enum kv_type type)
     buf_put_u8(l->out, ']');
 }
 
+static void put_document(struct encoder *l)
+{
+    const struct kv_json *document;
+
+    CHECK(kv_json_get(l->kv, l->key, &document) == 0);
+    doc_put_text(l->out, &document->root);
+}
+
+static void put_bloom(struct encoder *l)
+{
+    const struct kv_bloom *b;
+
+    CHECK(kv_bloom_get(l->kv, l->key, &b) == 0);
+    buf_put_u8(l->out, '[');
+    for (uint32_t i = 0; i < b->count && next_item(l); i++) {
+        buf_put_u8(l->out, '{');
+        image_put_bloom_layer(l->out, &b->layers[i]);
+        buf_put_str(l->out, ",\"value\":");
+        image_put_bytes(l->out, slice_of(b->layers[i].data, b->layers[i].bytes));
+        buf_put_u8(l->out, '}');
+    }
+    buf_put_u8(l->out, ']');
+}
+
 bool image_put_whole(struct buf *out, struct kv_ctx *kv, struct slice key, const struct key_summary *o)
 {
     size_t from = out->len;
@@ -294,6 +334,10 @@ bool image_put_whole(struct buf *out, struct kv_ctx *kv, struct slice key, const
     buf_put_str(out, ",\"value\":");
     if (o->type == KV_HASH)
         put_hash(&l);
+    else if (o->type == KV_JSON)
+        put_document(&l);
+    else if (o->type == KV_BLOOM)
+        put_bloom(&l);
     else if (o->type != KV_STRING)
         put_array(&l, o->type);
     else if (kv_string_get(kv, key, &string) == 0)

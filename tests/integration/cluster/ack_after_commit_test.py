@@ -39,6 +39,8 @@ KEYS = {
     "@z": "ZADD @z 1 a 1 b",
     "@g": "GEOADD @g 1 1 a",
     "@p": "PFADD @p a",
+    "@j": 'JSON.SET @j . {"n":2,"t":true,"s":"a","a":[1,2]}',
+    "@f": "BF.ADD @f a",
     "@x": "XADD @x 1 a 1, XADD @x 2 a 1, XGROUP CREATE @x g 0, XREADGROUP GROUP g c COUNT 1 STREAMS @x >",
 }
 LARGE_WRITES = "SET @s $large; MSET @s 2 @new $large; RPUSH @l $large"
@@ -165,7 +167,7 @@ class Sweep:
 def every_write_command_has_a_row():
     swept = [row.replace("-", " ") + " " for t in (WRITES, LONE_WRITES, NOT_IN_THE_LOG) for row in rows(t)]
     names = re.findall(r"^(?:SUB)?COMMAND\((\w+),[^(]*\bCMD_WRITE\b", TABLE.read_text(), re.MULTILINE)
-    missing = [n for n in names if not any(row.startswith(n.replace("_", " ") + " ") for row in swept)]
+    missing = [n for n in names if not any(re.match(n.replace("_", "[ .]") + " ", row) for row in swept)]
     assert len(names) > 100 and not missing, missing
 
 

@@ -27,6 +27,8 @@ VALUES = {
     "@z": [("ZADD", "@z", 1, "a", *(w for name in NAMES for w in (2, name)))],
     "@g": [("GEOADD", "@g", 1, 1, "a", *(w for name in NAMES for w in (50, 50, name)))],
     "@p": [("PFADD", "@p", *range(5000))],
+    "@j": [("JSON.SET", "@j", "$", json.dumps({"n": 2, "t": True, "s": "0" * 30000, "a": NAMES}))],
+    "@f": [("BF.INSERT", "@f", "CAPACITY", 20000, "ITEMS", *NAMES)],
     "@x": [
         *(("XADD", "@x", f"1-{i}", "a", name) for i, name in enumerate(NAMES)),
         ("XADD", "@x", 2, "a", 1),

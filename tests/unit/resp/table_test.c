@@ -15,7 +15,7 @@ Test(table, every_row_is_sane)
         cr_assert_eq(c->id, i);
         cr_assert(c->arity != 0, "%s", c->fullname);
         for (const char *p = c->name; *p != '\0'; p++)
-            cr_assert(islower((unsigned char)*p) || *p == '-' || *p == '_', "%s", c->name);
+            cr_assert(islower((unsigned char)*p) || *p == '-' || *p == '_' || *p == '.', "%s", c->name);
         cr_assert(c->handler != NULL || c->has_subcommands, "%s has no handler", c->fullname);
         cr_assert(!(c->flags & CMD_WRITE) || !(c->flags & CMD_READONLY), "%s", c->fullname);
         cr_assert((c->first == 0) == (c->step == 0), "%s", c->fullname);

@@ -15,11 +15,13 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "ctl/client/admin_client.h"
+#include "kv/json_value.h"
+#include "rdb/crc64.h"
 
 enum { PAGE_BYTES = 64 << 10, PAGE_ELEMENTS = 256, ATTEMPTS = 3, FAILURES_MAX = 5 };
 enum { NO_KEY = -2 /* PTTL reply */, EXPIRING_MS = 2000 /* allowed clock skew */ };
 
-enum step { HEAD, STRING, LIST, SET, HASH, ZSET, STREAM, DONE };
+enum step { HEAD, STRING, LIST, SET, HASH, ZSET, STREAM, DOCUMENT, BLOOM, DONE };
 
 /* One key on one side. */
 struct reading {
@@ -116,6 +118,12 @@ static void request_page(const struct reading *g)
         redisAppendCommand(g->c, "XRANGE %b %llu-%llu + COUNT %d", key, len, at,
                            (unsigned long long)g->sequence, PAGE_ELEMENTS);
         break;
+    case DOCUMENT:
+        redisAppendCommand(g->c, "JSON.GET %b", key, len);
+        break;
+    case BLOOM:
+        redisAppendCommand(g->c, "BF.SCANDUMP %b %llu", key, len, at);
+        break;
     case DONE:
         break;
     }
@@ -124,8 +132,9 @@ static void request_page(const struct reading *g)
 /* These return false if the reply has an unexpected shape. */
 static bool on_head(struct reading *g, const redisReply *type, const redisReply *ttl)
 {
-    static const char *const types[] = {[STRING] = "string", [LIST] = "list", [SET] = "set",
-                                        [HASH] = "hash",     [ZSET] = "zset", [STREAM] = "stream"};
+    static const char *const types[] = {
+        [STRING] = "string", [LIST] = "list",          [SET] = "set",        [HASH] = "hash", [ZSET] = "zset",
+        [STREAM] = "stream", [DOCUMENT] = "ReJSON-RL", [BLOOM] = "MBbloom--"};
 
     if (type->type != REDIS_REPLY_STATUS || ttl->type != REDIS_REPLY_INTEGER)
         return false;
@@ -195,6 +204,61 @@ static bool on_range(struct reading *g, const redisReply *r)
     return r->type == REDIS_REPLY_ARRAY;
 }
 
+/* Hashes the parsed value, because versions of Redis format numbers differently. */
+static bool on_document(struct reading *g, const redisReply *r)
+{
+    struct doc_syntax_error why;
+    struct doc_value root;
+    struct buf cbor = {0};
+
+    g->step = DONE;
+    if (doc_parse(slice_of(r->str, r->len), NULL, &root, &why) != 0) {
+        g->sum = mix_reply(g->sum, r);
+        return true;
+    }
+    doc_put_cbor(&cbor, &root);
+    g->sum = mix_bytes(g->sum, cbor.data, cbor.len);
+    doc_fini(&root);
+    buf_fini(&cbor);
+    return true;
+}
+
+/* A CRC does not depend on the chunk size. */
+static bool on_chunk(struct reading *g, const redisReply *r)
+{
+    if (r->elements != 2 || r->element[0]->type != REDIS_REPLY_INTEGER)
+        return false;
+    g->at = (uint64_t)r->element[0]->integer;
+    if (g->at == 0)
+        g->step = DONE;
+    else
+        g->sum = crc64(g->sum, r->element[1]->str, r->element[1]->len);
+    return true;
+}
+
+static bool on_page(struct reading *g, const redisReply *r)
+{
+    switch (g->step) {
+    case STRING:
+        return on_bytes(g, r);
+    case SET:
+    case HASH:
+        return on_scan(g, r);
+    case DOCUMENT:
+        return on_document(g, r);
+    case BLOOM:
+        return on_chunk(g, r);
+    default:
+        return on_range(g, r);
+    }
+}
+
+static bool says_key_was_replaced(const char *error)
+{
+    return strncmp(error, "WRONGTYPE ", 10) == 0 || strcmp(error, "ERR not found") == 0 ||
+           strcmp(error, "Existing key has wrong Redis type") == 0;
+}
+
 static bool fail(struct checksum *s, const struct reading *g, const char *why)
 {
     s->failed = g;
@@ -210,16 +274,13 @@ static bool read_reply(struct checksum *s, struct reading *g)
     if (redisGetReply(g->c, (void **)&r) != REDIS_OK ||
         (g->step == HEAD && redisGetReply(g->c, (void **)&ttl) != REDIS_OK))
         ok = fail(s, g, g->c->errstr);
-    else if (r->type == REDIS_REPLY_ERROR && strncmp(r->str, "WRONGTYPE ", 10) == 0)
+    else if (r->type == REDIS_REPLY_ERROR && says_key_was_replaced(r->str))
         g->step = DONE; /* it was replaced meanwhile, and differs */
     else if (r->type == REDIS_REPLY_ERROR)
         ok = fail(s, g, r->str);
     else if (ttl != NULL && ttl->type == REDIS_REPLY_ERROR)
         ok = fail(s, g, ttl->str);
-    else if (!(ttl != NULL                         ? on_head(g, r, ttl)
-               : g->step == STRING                 ? on_bytes(g, r)
-               : g->step == SET || g->step == HASH ? on_scan(g, r)
-                                                   : on_range(g, r)))
+    else if (!(ttl != NULL ? on_head(g, r, ttl) : on_page(g, r)))
         ok = fail(s, g, "unexpected reply");
     freeReplyObject(r);
     freeReplyObject(ttl);

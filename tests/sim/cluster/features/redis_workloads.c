@@ -94,6 +94,59 @@ bool types_verify(struct workload *w)
     return correct;
 }
 
+/* ---- json-bloom: a script adds an item to a document, with edits that are not idempotent, and to a filter ---- */
+
+#define JSON_BLOOM_NAMES "local doc, filter = tag .. 'doc', tag .. 'filter' "
+#define READ_DOCUMENT JSON_BLOOM_NAMES "local d = cjson.decode(call('JSON.GET', doc) or '{}') "
+
+void json_bloom_setup(struct workload *w)
+{
+    w->items.level = world.kv_ack;
+}
+
+/* A snapshot copies a padded document without the lock. */
+bool json_bloom_step(struct workload *w)
+{
+    static const char script[] = JSON_BLOOM_NAMES
+        "call('JSON.SET', doc, '$', '{\"array\":[],\"text\":\"\",\"object\":{}}', 'NX') "
+        "if n % 16 == 0 then call('JSON.SET', doc, '$.padding', cjson.encode(('x'):rep(70000)), 'NX') end "
+        "call('JSON.ARRINSERT', doc, '$.array', 0, 0, n) call('JSON.ARRPOP', doc, '$.array', 0) "
+        "call('JSON.STRAPPEND', doc, '$.text', cjson.encode(n .. ',')) "
+        "call('JSON.MERGE', doc, '$.object', cjson.encode({['m' .. n] = n})) "
+        "call('BF.INSERT', filter, 'CAPACITY', 4, 'ERROR', '1e-9', 'ITEMS', n) "
+        "if n % 7 == 0 then for _, key in ipairs({doc, filter}) do "
+        "call(n % 2 == 0 and 'COPY' or 'RENAME', key, key .. 2) call('RENAME', key .. 2, key) end end";
+    unsigned lane = (unsigned)sched_below(world.partitions);
+
+    sometimes_take_snapshot();
+    return items_end(&w->items, keys_write(w, lane, items_begin(&w->items), script));
+}
+
+bool json_bloom_verify(struct workload *w)
+{
+    static const struct {
+        const char *name, *read;
+    } others[] = {
+        {"the JSON string", READ_DOCUMENT "for x in (d.text or ''):gmatch('%d+') do add(x) end"},
+        {"the JSON object", READ_DOCUMENT "for _, x in pairs(d.object or {}) do add(x) end"},
+        /* Comparing with a rebuilt filter also finds surplus bits and wrong counts. */
+        {"the Bloom filter",
+         READ_DOCUMENT "local rebuilt = filter .. 3 call('DEL', rebuilt) "
+                       "for x in (d.text or ''):gmatch('%d+') do "
+                       "call('BF.INSERT', rebuilt, 'CAPACITY', 4, 'ERROR', '1e-9', 'ITEMS', x) end "
+                       "if call('DUMP', rebuilt) == call('DUMP', filter) then return d.array end"},
+    };
+    struct view array = {.items = &w->items, .name = "the JSON array"};
+    bool correct = keys_read_all_lanes(w, READ_DOCUMENT "return d.array", &array) && view_is_complete(&array);
+
+    for (unsigned i = 0; correct && i < ARRAY_LEN(others); i++) {
+        struct view other = {.items = &w->items, .name = others[i].name};
+
+        correct = keys_read_all_lanes(w, others[i].read, &other) && views_are_equal(&array, &other);
+    }
+    return correct;
+}
+
 /* ---- expiry: an item is a key and a hash field, whose short TTL is extended or removed at once ---- */
 
 #define EXPIRY_NAMES                                                                                         \

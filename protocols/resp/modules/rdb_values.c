@@ -1,0 +1,186 @@
+/* JSON documents and Bloom filters in the formats that Redis exchanges.
+ *
+ *     ReJSON-RL 3   JSON text; written, because Redis 8.0 and Redis Stack read nothing newer
+ *     ReJSON-RL 4   CBOR
+ *     MBbloom-- 4   items, layers, options, expansion; per layer: capacity, error rate, hashes, bits per item,
+ *                   bits, bits_log, data, items */
+#include "base/mem.h"
+#include "protocols/resp/modules/modules.h"
+#include "rdb/module_fields.h"
+
+enum { JSON_AS_TEXT = 3, JSON_AS_CBOR = 4, BLOOM_VERSION = 4 };
+
+static void dump_document(const struct doc_value *root, struct buf *out)
+{
+    struct buf text = {0};
+
+    doc_put_text(&text, root);
+    rdb_module_put_begin(out, kv_type_name(KV_JSON), JSON_AS_TEXT);
+    rdb_module_put_string(out, buf_slice(&text));
+    buf_fini(&text);
+}
+
+static void dump_filter(const struct kv_bloom *b, struct buf *out)
+{
+    rdb_module_put_begin(out, kv_type_name(KV_BLOOM), BLOOM_VERSION);
+    rdb_module_put_unsigned(out, bloom_items(b));
+    rdb_module_put_unsigned(out, b->count);
+    rdb_module_put_unsigned(out, b->options);
+    rdb_module_put_unsigned(out, b->expansion);
+    for (const struct bloom_layer *l = b->layers; l < b->layers + b->count; l++) {
+        rdb_module_put_unsigned(out, l->capacity);
+        rdb_module_put_double(out, l->error_rate);
+        rdb_module_put_unsigned(out, l->hashes);
+        rdb_module_put_double(out, l->bits_per_item);
+        rdb_module_put_unsigned(out, 8 * l->bytes);
+        rdb_module_put_unsigned(out, l->bits_log);
+        rdb_module_put_string(out, slice_of(l->data, l->bytes));
+        rdb_module_put_unsigned(out, l->items);
+    }
+}
+
+void module_value_dump(struct kv_ctx *kv, struct slice key, struct buf *out)
+{
+    const struct kv_json *document;
+    const struct kv_bloom *filter;
+
+    if (kv_json_get(kv, key, &document) == 0) {
+        dump_document(&document->root, out);
+    } else {
+        CHECK(kv_bloom_get(kv, key, &filter) == 0);
+        dump_filter(filter, out);
+    }
+    rdb_module_put_end(out);
+}
+
+/* ---- reading ---- */
+
+static int read_document(struct slice encoded, unsigned version, struct doc_value *ret)
+{
+    struct doc_meter meter = {.max = DOC_BYTES_MAX};
+    struct reader cbor = reader_of(encoded);
+    struct doc_syntax_error why;
+    int err =
+        version == JSON_AS_TEXT ? doc_parse(encoded, &meter, ret, &why) : doc_read_cbor(&cbor, &meter, ret);
+
+    return err == ERR_SYNTAX ? ERR_MALFORMED : err;
+}
+
+static int read_layer(struct reader *r, struct buf *room, struct kv_bloom *b)
+{
+    struct bloom_layer l = {0};
+    struct slice data;
+    uint64_t bits;
+    int err;
+
+    l.capacity = rdb_module_read_unsigned(r);
+    l.error_rate = rdb_module_read_double(r);
+    l.hashes = rdb_module_read_unsigned(r);
+    l.bits_per_item = rdb_module_read_double(r);
+    bits = rdb_module_read_unsigned(r);
+    l.bits_log = rdb_module_read_unsigned(r);
+    data = rdb_module_read_string(r, room);
+    l.bytes = data.len;
+    l.items = rdb_module_read_unsigned(r);
+    err = r->bad || bits != 8 * l.bytes ? ERR_MALFORMED : bloom_append_layer(b, &l);
+    if (err == 0)
+        b->layers[b->count - 1].data = memcpy(mem_alloc(data.len), data.data, data.len);
+    return err;
+}
+
+static int read_filter(struct reader *r, struct buf *room, struct kv_bloom *b)
+{
+    uint64_t items = rdb_module_read_unsigned(r), layers = rdb_module_read_unsigned(r);
+    int err = layers == 0 ? ERR_MALFORMED : 0;
+
+    b->options = rdb_module_read_unsigned(r);
+    b->expansion = rdb_module_read_unsigned(r);
+    while (err == 0 && b->count < layers)
+        err = read_layer(r, room, b);
+    return err == 0 && items != bloom_items(b) ? ERR_MALFORMED : err;
+}
+
+int module_value_read(struct reader *r, struct module_value *v)
+{
+    char name[RDB_MODULE_NAME_LEN + 1];
+    unsigned version = rdb_module_read_id(r, name);
+    struct buf room = {0};
+    int err = ERR_UNSUPPORTED;
+
+    if (strcmp(name, kv_type_name(KV_JSON)) == 0 && (version == JSON_AS_TEXT || version == JSON_AS_CBOR))
+        err = read_document(rdb_module_read_string(r, &room), version, &v->document);
+    else if (strcmp(name, kv_type_name(KV_BLOOM)) == 0 && version == BLOOM_VERSION)
+        err = read_filter(r, &room, &v->filter);
+    buf_fini(&room);
+    rdb_module_read_end(r);
+    return err == 0 && r->bad ? ERR_MALFORMED : err;
+}
+
+uint64_t module_value_log_bytes(const struct module_value *v, struct slice key)
+{
+    return v->filter.count != 0 ? kv_bloom_log_bytes(&v->filter, key) : doc_bytes(&v->document);
+}
+
+void module_value_store(struct module_value *v, struct kv_ctx *kv, struct slice key)
+{
+    if (v->filter.count != 0)
+        kv_bloom_create(kv, key, &v->filter);
+    else
+        kv_json_set_take(kv, key, &v->document);
+}
+
+void module_value_fini(struct module_value *v)
+{
+    doc_fini(&v->document);
+    bloom_fini(&v->filter);
+}
+
+/* ---- the header of BF.SCANDUMP; little endian ---- */
+
+struct __attribute__((packed)) dumped_filter {
+    uint64_t items;
+    uint32_t layers, options, expansion;
+};
+
+struct __attribute__((packed)) dumped_layer {
+    uint64_t bytes, bits, items;
+    double error_rate, bits_per_item;
+    uint32_t hashes;
+    uint64_t capacity;
+    uint8_t bits_log;
+};
+
+void bloom_header_write(struct buf *out, const struct kv_bloom *b)
+{
+    struct dumped_filter head = {bloom_items(b), b->count, (uint32_t)b->options, (uint32_t)b->expansion};
+
+    buf_put(out, &head, sizeof(head));
+    for (const struct bloom_layer *l = b->layers; l < b->layers + b->count; l++) {
+        struct dumped_layer d = {l->bytes,         8 * l->bytes,        l->items,    l->error_rate,
+                                 l->bits_per_item, (uint32_t)l->hashes, l->capacity, (uint8_t)l->bits_log};
+
+        buf_put(out, &d, sizeof(d));
+    }
+}
+
+int bloom_header_read(struct slice header, struct kv_bloom *ret)
+{
+    struct dumped_filter head = {0};
+    struct dumped_layer d;
+    int err = 0;
+
+    if (header.len >= sizeof(head))
+        memcpy(&head, header.data, sizeof(head));
+    *ret = (struct kv_bloom){.options = head.options, .expansion = head.expansion};
+    if (head.layers == 0 || header.len != sizeof(head) + head.layers * sizeof(d))
+        return ERR_MALFORMED;
+    for (size_t at = sizeof(head); at < header.len && err == 0; at += sizeof(d)) {
+        struct bloom_layer l;
+
+        memcpy(&d, header.data + at, sizeof(d));
+        l = (struct bloom_layer){d.capacity, d.items,      d.hashes,        d.bytes,
+                                 d.bits_log, d.error_rate, d.bits_per_item, NULL};
+        err = d.bits != 8 * d.bytes ? ERR_MALFORMED : bloom_append_layer(ret, &l);
+    }
+    return err == 0 && head.items != bloom_items(ret) ? ERR_MALFORMED : err;
+}
