@@ -99,6 +99,26 @@ static void propose_holder(struct plan *p, uint32_t member, const struct tp_set 
     }
 }
 
+/* Frees what members have beyond their share of each subtopology. A new member would otherwise get only tasks
+ * of the last subtopology, which may do most of the work. */
+static void free_tasks_for_new_members(struct plan *p)
+{
+    uint32_t *kept = mem_calloc(p->member_count, sizeof(*kept));
+    bool has_new = false;
+
+    for (uint32_t i = 0; i < p->member_count; i++)
+        has_new |= p->members[i].member->consumer->epoch == CONSUMER_EPOCH_JOIN;
+    for (uint32_t s = 0; has_new && s < p->subtopology_count; s++) {
+        uint32_t share = (p->first[s + 1] - p->first[s] + p->member_count - 1) / p->member_count;
+
+        memset(kept, 0, p->member_count * sizeof(*kept));
+        for (uint32_t t = p->first[s]; t < p->first[s + 1]; t++)
+            if (p->holder[t] != ASSIGN_NOBODY && ++kept[p->holder[t]] > share)
+                p->holder[t] = ASSIGN_NOBODY;
+    }
+    mem_free(kept);
+}
+
 static void assign_active(struct plan *p)
 {
     uint32_t *all = mem_calloc(p->subtopology_count, sizeof(*all));
@@ -110,6 +130,7 @@ static void assign_active(struct plan *p)
         propose_holder(p, i, &p->members[i].member->consumer->target);
     for (uint32_t i = 0; i < p->member_count; i++)
         propose_holder(p, i, &p->members[i].member->consumer->streams->standby);
+    free_tasks_for_new_members(p);
     assign_uniform(
         &(struct assign_job){.topic_count = p->subtopology_count,
                              .subscription_count = 1,

@@ -64,7 +64,7 @@ public class WordCount {
             Thread.sleep(1000);
             if (streams.state() == KafkaStreams.State.RUNNING) {
                 var owner = streams.queryMetadataForKey("counts", "word0", Serdes.String().serializer());
-                System.out.println("standby hosts: " + (owner == null ? 0 : owner.standbyHosts().size()));
+                System.out.print(owner == null || owner.standbyHosts().isEmpty() ? "" : "found a standby\n");
             }
         }
     }

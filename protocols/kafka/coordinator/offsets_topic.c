@@ -98,7 +98,8 @@ static void stop_mirror(struct mirror *m, struct partition *p)
 
     if (m->tracking) {
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
-        m->tracking = m->has_touched = false;
+        m->tracking = false;
+        m->has_touched = false;
         (void)partition_leave(&g);
     }
     set_clear(&m->touched);

@@ -102,7 +102,8 @@ static void put_inputs(struct kout *o, const char *field, const struct streams_t
     kout_array_end(o);
 }
 
-/* The threads of a process share an endpoint, which is listed once. */
+/* The threads of a process share an endpoint, which is listed once. Clients derive partition counts from
+ * this list, so it has the target assignment, which is complete even during a rebalance. */
 static void put_partitions_by_endpoint(struct kout *o, const struct streams_topology *t, struct endpoint *all,
                                        size_t count)
 {
@@ -113,8 +114,8 @@ static void put_partitions_by_endpoint(struct kout *o, const struct streams_topo
         struct slice address = all[i].address;
 
         for (; i < count && slice_eq(all[i].address, address); i++) {
-            tp_set_push_all(&active, &all[i].member->assigned);
-            tp_set_push_all(&standby, &all[i].member->streams->standby);
+            tp_set_push_all(&active, &all[i].member->target);
+            tp_set_push_all(&standby, &all[i].member->streams->standby_target);
         }
         kout_item(o);
         put_endpoint(o, address);
@@ -140,7 +141,7 @@ static int32_t endpoints_epoch(const struct streams_topology *t, const struct en
 
     for (size_t i = 0; i < count; i++) {
         hash = fnv1a32_more(hash, all[i].address.data, all[i].address.len);
-        hash = hash_tasks(hash_tasks(hash, &all[i].member->assigned), &all[i].member->streams->standby);
+        hash = hash_tasks(hash_tasks(hash, &all[i].member->target), &all[i].member->streams->standby_target);
     }
     for (uint32_t i = 0; i < t->topic_count; i++)
         hash = fnv1a32_more(hash, &t->topics[i].existing, sizeof(t->topics[i].existing));

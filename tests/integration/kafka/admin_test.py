@@ -113,7 +113,9 @@ def a_node_alone_answers_the_tools():
         assert (told["default.replication.factor"], told["group.initial.rebalance.delay.ms"]) == ("1", "3000")
         assert (told["log.dirs"], told["log.cleanup.policy"]) == (node.data, "delete")
         codes = [
-            k.code(44, 0, "ii", [(i8(4), "1", [("replica.alter.log.dirs.io.max.bytes.per.second", i8(op), "1")])], i8(0))
+            k.code(
+                44, 0, "ii", [(i8(4), "1", [("replica.alter.log.dirs.io.max.bytes.per.second", i8(op), "1")])], i8(0)
+            )
             for op in (0, 1)
         ]
         assert codes == [42, 0]

@@ -11,7 +11,16 @@ from kafka_admin import GROUP, SET, alter
 from kafka_flexible import describe_group, describe_partitions, heartbeat, list_groups
 from kafka_groups import FENCED, INVALID, NOT_FOUND, SMALL, STALE, UNKNOWN_MEMBER, Classic, Consumer, commit
 from kafka_records import INVALID_RECORD, keyed
-from kafka_streams import MISPARTITIONED, MISSING_INTERNAL, MISSING_SOURCE, SHUTDOWN, Member, describe, internal, subtopology
+from kafka_streams import (
+    MISPARTITIONED,
+    MISSING_INTERNAL,
+    MISSING_SOURCE,
+    SHUTDOWN,
+    Member,
+    describe,
+    internal,
+    subtopology,
+)
 from kafka_txn import Brokers
 from node import Node, eventually
 from runner import run_tests
@@ -124,7 +133,9 @@ def a_standby_takes_over_and_endpoints_follow():
         k.create_topic("t", 1)
         assert alter(k, "g", ("streams.num.standby.replicas", SET, "1"), kind=GROUP)[0] == 0
         table = [subtopology("0", ["t"], [STORE])]
-        a, b, c = (Member(k, name, table, process=str(port), port=port) for name, port in zip("abc", (1, 1, 2), strict=True))
+        a, b, c = (
+            Member(k, name, table, process=str(port), port=port) for name, port in zip("abc", (1, 1, 2), strict=True)
+        )
         settle(a, b, c)
         assert b.endpoints == {1: ({("t", 0)}, set()), 2: (set(), {("t", 0)})}
         assert a.beat(-1) == 0
@@ -138,9 +149,11 @@ def commits_are_fenced_only_by_a_revocation():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
         k.create_topic("t", 4)
-        a, b = Member(k, "a", COUNT), Member(k, "b", COUNT, instance="static")
+        a, b = Member(k, "a", COUNT, port=1), Member(k, "b", COUNT, port=2, instance="static")
         settle(a)
         alone = a.epoch
+        assert (b.beat(), a.beat(), b.active) == (0, 0, set())
+        assert [sorted(topic for topic, _ in a.endpoints[port][0]) for port in (1, 2)] == [list("rrtt")] * 2
         settle(a, b)
         shared, tasks, restarted = a.epoch, b.active, Member(k, "b2", COUNT, process="b", instance="static")
         assert (b.beat(-2), restarted.beat(), restarted.active, restarted.beat(-1)) == (0, 0, tasks, 0)
