@@ -234,6 +234,12 @@ tls:
   sni_dir: ''
   # Whether clients must present a certificate (mutual TLS): none, optional, required
   client_certificates: none
+  # Part of a client certificate that is the user name: common_name, the subject (kafka_dn,
+  # rabbitmq_dn) or a subject alternative name (uri, dns, email)
+  principal: common_name
+  # Rules that rewrite this name, in the syntax of Kafka's ssl.principal.mapping.rules; empty: the
+  # name is unchanged
+  principal_rules: ''
   # Minimum TLS version for clients: 1.2, 1.3
   min_version: 1.2
   # Colon-separated OpenSSL cipher names; empty: AES-GCM and ChaCha20 with forward secrecy
@@ -402,7 +408,7 @@ security:
   # Reloadable
   max_user_connections: 0
   # File with the public keys that verify bearer tokens (JSON Web Key Set or PEM), reloaded on
-  # SIGHUP; empty: tokens are disabled
+  # SIGHUP
   token_keys: ''
   # Required iss claim of a token; empty: any
   token_issuer: ''
@@ -410,6 +416,23 @@ security:
   token_audience: gomsg
   # Token claim that contains the user name
   token_user_claim: sub
+  # Download the token verification keys from security.token_issuer with OpenID Connect discovery
+  token_discovery: false
+  # HTTPS URL of the JSON Web Key Set that verifies tokens, as an alternative to discovery
+  token_keys_url: ''
+  # Interval between downloads of the token verification keys
+  token_keys_refresh: 5m
+  # CA certificates used to verify the identity provider; empty: those of the system
+  token_ca: ''
+  # The scopes of a token define its permissions, and its user need not exist; false: the
+  # permissions of the user apply
+  token_scopes: false
+  # Prefix of the scopes that apply to this server; auto: security.token_audience and a dot
+  token_scope_prefix: auto
+  # Claims that contain scopes in addition to scope, such as realm_access.roles
+  token_scope_claims: []
+  # Scopes or roles that stand for other scopes, each as ALIAS=SCOPES with spaces between the scopes
+  token_scope_aliases: []
 
 # Logins, denials, changes and admin commands as JSON lines: user, address, action and result.
 audit:

@@ -21,6 +21,8 @@
 
 struct logins;
 
+enum { LOGIN_PRINCIPAL_MAX = 16384 };
+
 /* The security.* options. A zeroed struct means the defaults, without limits. */
 struct login_settings {
     bool allow_unauthenticated, distrust_loopback;
@@ -57,6 +59,8 @@ enum login_verdict logins_check(struct logins *all, const char *peer, bool from_
 /* The same for a request that acts as a user: every client has to log in. */
 struct login_identity {
     char user[256];
+    uint8_t principal[LOGIN_PRINCIPAL_MAX]; /* cluster/topology/acl/principal.h */
+    size_t principal_len;
     enum topo_rights rights;
 };
 enum login_verdict logins_verify(struct logins *all, const char *peer, bool from_loopback, struct slice user,
@@ -76,6 +80,7 @@ struct login {
     struct login_user *counted;    /* refcounted; holds the bytes of `user` */
     struct login_attempt *attempt; /* owned; NULL between attempts */
     struct slice user;             /* empty: none */
+    struct buf scoped;             /* owned: the principal of a token with scopes, or empty */
     const char *advice;            /* refusal text for the client, or NULL */
     int64_t expires_ms;            /* token expiry (wall clock); 0: never */
     uint64_t since_us;             /* when it became LOGIN_PENDING */
@@ -83,6 +88,12 @@ struct login {
     enum login_state state;
     bool ended;
 };
+
+/* The identity for authorization checks (cluster/topology/acl/principal.h). Empty: none. */
+static inline struct slice login_principal(const struct login *l)
+{
+    return l->scoped.len != 0 ? buf_slice(&l->scoped) : l->user;
+}
 
 /* Returns ERR_LIMIT and starts nothing if this address has too many unauthenticated connections. */
 int login_begin(struct login *l, struct logins *all, struct conn *c,

@@ -271,6 +271,7 @@ struct amqp_session {
     bool anonymous;                 /* else SASL_MECHANISMS stands for AMQPLAIN */
     enum amqp_secure secure;
     struct slice user, vhost;       /* owned */
+    struct buf scoped;              /* owned: as login.scoped, also for internal sessions */
     uint64_t rights_index;          /* of the view by which its consumers were looked at last */
     struct buf client_properties;   /* as connection.start-ok had them; for people */
     uint8_t host[16];               /* the client's address, for rules */

@@ -33,6 +33,9 @@ struct http_options {
      * thread. NULL: all may. */
     enum http_access (*may_monitor)(void *arg, const char *peer, bool from_loopback, struct slice user,
                                     struct slice password, bool objects);
+    /* Whether a request with this password or token must wait for a key download. *ticket starts as 0. On the HTTP
+     * thread, repeatedly. NULL: never. */
+    bool (*awaits_keys)(void *arg, struct slice secret, uint64_t *ticket);
     /* True when the node serves; the body, a JSON object, says what it waits for otherwise. On the HTTP
      * thread. */
     bool (*ready)(void *arg, struct buf *out);

@@ -124,6 +124,7 @@ struct session {
     uint8_t debug;        /* enum debug_mode: how its next EVAL runs (debugger.h) */
     uint64_t over_soft_limit_us; /* since when its output exceeds the soft limit; 0: it does not */
     struct login login;
+    struct acl_rules *token_rules; /* owned: the ACL of login.scoped; may be NULL */
 };
 
 enum { RDB_ONLY = 1, RDB_NO_KEYS = 2, RDB_NO_FUNCTIONS = 4 }; /* without the first it wants to follow */

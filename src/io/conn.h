@@ -181,7 +181,7 @@ void conn_peer_ip(const struct conn *c, uint8_t ret[16]); /* IPv4 as ::ffff:a.b.
 bool conn_peer_is_loopback(const struct conn *c); /* and not proxied: peer_is_local */
 int conn_fd(const struct conn *c);
 bool conn_is_tls(const struct conn *c);
-/* The common name of the certificate that the peer showed and tls.ca vouches for. False: there is none, or it does not fit. From `open` on. */
+/* The name (tls.principal) in the certificate that the peer showed and tls.ca vouches for. False: there is none, or it does not fit. From `open` on. */
 bool conn_peer_certificate_name(const struct conn *c, char *text, size_t size);
 /* Why TLS ended the connection, for `closed`; NULL: it did not. Borrowed. */
 const char *conn_tls_failure(const struct conn *c);

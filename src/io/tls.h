@@ -18,6 +18,16 @@ struct tls;
 /* In the order of the values of tls.client_certificates. */
 enum tls_clients { TLS_CLIENTS_NONE, TLS_CLIENTS_OPTIONAL, TLS_CLIENTS_REQUIRED };
 
+/* In the order of the values of tls.principal. */
+enum tls_principal {
+    TLS_COMMON_NAME,
+    TLS_KAFKA_DN,
+    TLS_RABBITMQ_DN,
+    TLS_SAN_URI,
+    TLS_SAN_DNS,
+    TLS_SAN_EMAIL
+};
+
 enum tls_use {
     TLS_FOR_CLIENTS,
     /* Both ends present a CA-signed certificate with the serverAuth usage, which client certificates lack. */
@@ -28,11 +38,13 @@ enum tls_use {
 
 /* Strings are borrowed until tls_free and never NULL; "" means unset. Files are PEM. */
 struct tls_options {
-    const char *certificate; /* with its chain */
-    const char *key;         /* if unset, read from the certificate file */
-    const char *ca, *crl;    /* used to verify peer certificates */
-    const char *sni_dir;     /* NAME.crt and NAME.key pairs, selected by SNI */
-    const char *ciphers;     /* colon-separated OpenSSL names; TLS 1.3 suites start with TLS_ */
+    const char *certificate;     /* with its chain */
+    const char *key;             /* if unset, read from the certificate file */
+    const char *ca, *crl;        /* used to verify peer certificates */
+    const char *sni_dir;         /* NAME.crt and NAME.key pairs, selected by SNI */
+    const char *ciphers;         /* colon-separated OpenSSL names; TLS 1.3 suites start with TLS_ */
+    const char *principal_rules; /* may be NULL */
+    enum tls_principal principal;
     enum tls_clients clients;
     bool only_1_3;
     bool kernel; /* use kTLS if available */

@@ -86,6 +86,7 @@ void server_open_expiring(struct server *s, struct partition *p, uint64_t id);
 int server_open_logins(struct server *s);     /* says what is wrong, as the next */
 int server_read_token_keys(struct server *s); /* on an error the keys stay as they were */
 void server_set_logins(struct server *s);     /* of the configuration; any thread */
+bool server_awaits_token_keys(void *arg, struct slice secret, uint64_t *ticket); /* an http_options.awaits_keys */
 /* An http_options.may_monitor. */
 enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopback, struct slice user,
                                     struct slice password, bool objects);

@@ -26,6 +26,12 @@ static inline const char *acl_name(const struct session *s)
 {
     return s->user != NULL ? s->user : "default";
 }
+/* The identity for authorization checks (cluster/topology/acl/principal.h). */
+static inline struct slice acl_principal(const struct session *s)
+{
+    return s->login.scoped.len != 0 ? buf_slice(&s->login.scoped) : slice_str(acl_name(s));
+}
+void acl_end(struct session *s); /* frees the session's own rules */
 /* Whether the session may change the login requirement of all protocols, as with GOMSG config set. */
 bool acl_administers(const struct session *s);
 /* Whether CONFIG SET may change this option of the server. */

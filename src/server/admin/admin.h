@@ -30,6 +30,7 @@ int admin_end_retirement(struct server *s, uint32_t node);
 
 /* These append findings of `gomsgctl doctor`. */
 void server_check_tls(struct server *s, json_t *out);
+void doctor_check_token_keys(struct server *s, json_t *out);
 void doctor_check_access(struct server *s, json_t *out); /* users with fewer rights since feature level 8 */
 
 /* ---- admin_backup.c ---- */
