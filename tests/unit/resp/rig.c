@@ -107,7 +107,7 @@ void rig_say(const struct rig *r, const char *line)
 
 const char *rig_hear(const struct rig *r, int ms)
 {
-    static char text[256];
+    static char text[512];
     struct pollfd p = {.fd = r->fd, .events = POLLIN};
     ssize_t n = poll(&p, 1, ms) == 1 ? read(r->fd, text, sizeof(text) - 1) : 0;
 
