@@ -33,7 +33,7 @@ static void open_session(struct worker *w, void *arg)
     struct amqp_session *s;
     struct conn *c;
 
-    if (conn_adopt(w, a->fd, who->address != NULL ? &http_ops : &ctl_ops, a->front, &c) < 0)
+    if (conn_adopt(w, a->fd, who->address != NULL && !who->is_ctl ? &http_ops : &ctl_ops, a->front, &c) < 0)
         return;
     conn_speak_for(c, who->address != NULL ? who->address : &here);
     s = c->session;

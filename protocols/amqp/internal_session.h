@@ -15,7 +15,8 @@ enum { AMQP_INTERNAL_SESSION_CHANNEL = 1, AMQP_INTERNAL_SESSION_FRAME_MAX = 1310
 
 struct amqp_internal_client {
     struct slice user, vhost;
-    const struct sockaddr_storage *address; /* NULL for gomsgctl, set for HTTP */
+    const struct sockaddr_storage *address; /* NULL for the control socket */
+    bool is_ctl;                            /* the address is that of gomsgctl, not of an HTTP client */
     bool all_rights;                        /* skips authorization */
 };
 

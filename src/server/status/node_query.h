@@ -13,6 +13,7 @@
  *   API_QUERY_LAYOUT   server/redis_mode/private.h         the same
  *   API_QUERY_SPLIT    server/split/private.h              the same
  *   API_QUERY_HISTORY  sample_history.h                the same
+ *   API_QUERY_LISTING  server/cluster_listing.c        JSON
  *   API_QUERY_CONSOLE  console.h                       JSON */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
@@ -32,6 +33,7 @@ enum api_query {
     API_QUERY_LAYOUT,
     API_QUERY_SPLIT,
     API_QUERY_HISTORY,
+    API_QUERY_LISTING,
     API_QUESTIONS
 };
 
