@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
+#include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream_topic.h"
@@ -233,6 +234,7 @@ int topo_state_apply(struct topo_state *s, struct slice command, struct topo_res
 {
     struct reader r = reader_of(command);
     const struct pmap_node *users = s->v.users.root, *permissions = s->v.permissions.root, *rules = s->v.rules.root;
+    const struct pmap_node *topics = s->v.topics.root;
     size_t first_change = s->change_count;
 
     *ret = (struct topo_result){0};
@@ -240,6 +242,9 @@ int topo_state_apply(struct topo_state *s, struct slice command, struct topo_res
     topo_defaults_follow(s, first_change);
     s->v.index++;
     if (users != s->v.users.root || permissions != s->v.permissions.root || rules != s->v.rules.root)
+        s->v.rights_index = s->v.index;
+    /* Access to the offsets topic depends on the topics of stream queues. */
+    if (topics != s->v.topics.root && s->v.had_streams && topo_topic_find(&s->v, OFFSETS_TOPIC) != NULL)
         s->v.rights_index = s->v.index;
     for (size_t i = first_change; i < s->change_count; i++)
         if (s->changes[i].kind == TOPO_CONFIG_CHANGED && key_bridge_is_setting(s->changes[i].name))

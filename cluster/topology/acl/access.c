@@ -516,6 +516,34 @@ static bool may_describe_all(const struct access_rights *r, const struct topolog
     return d.allowed && (d.rule != NULL || !has_rules_of_kind(v, kind));
 }
 
+struct stream_search {
+    const struct access_rights *rights;
+    const struct topology *view;
+    struct access_request request;
+    bool allowed;
+};
+
+static bool check_stream(const struct topo_topic *t, void *arg)
+{
+    struct stream_search *s = arg;
+
+    s->request.name = t->name;
+    s->allowed = stream_queue_allows(s->rights, s->view, &s->request);
+    return s->allowed;
+}
+
+/* AMQP permissions hide the topics of stream queues, whatever the topic rules allow. */
+static bool may_describe_all_streams(const struct access_rights *r, const struct topology *v,
+                                     const struct access_request *q)
+{
+    struct stream_search s = {r, v, *q, true};
+
+    s.request.operations = MAY_DESCRIBE;
+    if (v->had_streams)
+        topo_each_topic(v, check_stream, &s);
+    return s.allowed;
+}
+
 static bool may_read_by_exact_name(const struct access_rights *r, const struct access_request *q)
 {
     for (uint32_t i = 0; i < r->allowed[q->kind].count; i++) {
@@ -539,7 +567,8 @@ static const char *offsets_topic_refusal(const struct access_rights *r, const st
     if (q->operations & ~(MAY_READ | MAY_DESCRIBE | MAY_DESCRIBE_CONFIGS))
         return "only administrators change the offsets topic";
     if (!(q->operations & MAY_READ) || may_read_by_exact_name(r, q) ||
-        (may_describe_all(r, v, RULE_GROUP, q->host) && may_describe_all(r, v, RULE_TOPIC, q->host)))
+        (may_describe_all(r, v, RULE_GROUP, q->host) && may_describe_all(r, v, RULE_TOPIC, q->host) &&
+         may_describe_all_streams(r, v, q)))
         return NULL;
     return "the offsets topic needs a rule with its name, or permission to describe all groups and topics";
 }

@@ -5,7 +5,8 @@ import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from access_clients import Admin, Client, create, i8, i64, unpack, write
+from access_clients import Admin, Client, Rabbit, create, i8, i64, unpack, write
+from amqp_methods import table
 from kafka_cluster import KafkaCluster
 from kafka_groups import SMALL, Classic
 from kafka_records import parse
@@ -95,6 +96,21 @@ def reading_needs_access_to_all_groups_and_nobody_writes():
         eventually(lambda: offsets(root) == {"g": 1})
 
 
+def reading_needs_access_to_all_stream_queues():
+    with Node(*SMALL).start() as node:
+        admin = Admin(node)
+        admin.user("ada")
+        admin.user("bob")
+        admin("vhost add private")
+        admin("permission set bob private .* .* .*")
+        ada, bob = Client(node, "ada"), Client(node, "bob")
+        ada.topics([TOPIC])
+        assert ada.fetch(TOPIC, 0, 0)[0] == 0
+        Rabbit(node, "bob", "private").declare("s", arguments=table(x_queue_type="stream"))
+        assert ada.topics(["amq.private.s"])[0]["amq.private.s"][0] == DENIED
+        assert (ada.fetch(TOPIC, 0, 0)[0], bob.fetch(TOPIC, 0, 0)[0]) == (DENIED, 0)
+
+
 def the_topic_and_the_controller_id_follow_a_failover():
     def check(offset):
         alive = [m for m in c.members if m.alive()]
@@ -118,5 +134,6 @@ if __name__ == "__main__":
     run_tests([
         commits_members_and_deletions_are_mirrored,
         reading_needs_access_to_all_groups_and_nobody_writes,
+        reading_needs_access_to_all_stream_queues,
         the_topic_and_the_controller_id_follow_a_failover,
     ])  # fmt: skip
