@@ -6,6 +6,7 @@ import struct
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import Admin
 from amqp_cluster import amqp, formed, roles
 from amqp_methods import count, into, publish, table
 from node import Node, eventually
@@ -78,6 +79,17 @@ def a_closed_channel_on_a_gateway_keeps_the_order():
             Client.reopen(c, 0)
 
 
+def a_policy_with_a_requeue_order_still_applies_to_classic_queues():
+    with Node().start() as node:
+        Admin(node)('policy set / all .* {"requeue-order":"requeued","max-length":2}')
+        c = Client(node.ports["amqp"])
+        c.declare("classic")
+        publish(c, range(3), key="classic")
+        for tag in reversed([c.get("classic")[0] for _ in range(2)]):
+            c.nack(tag)
+        assert [int(c.get("classic")[3]) for _ in range(2)] == [1, 2]
+
+
 def each_close_is_answered_and_the_socket_then_closes(port):
     c = Client(port)
     c.send(3 * c.frame(1, 0, struct.pack(">HH", 10, 50) + bytes(7)))
@@ -98,5 +110,6 @@ if __name__ == "__main__":
             test(node.start().ports["amqp"])
 
     run_tests(
-        [named(test.__name__, on_a_node, test) for test in tests] + [a_closed_channel_on_a_gateway_keeps_the_order]
+        [named(test.__name__, on_a_node, test) for test in tests]
+        + [a_closed_channel_on_a_gateway_keeps_the_order, a_policy_with_a_requeue_order_still_applies_to_classic_queues]
     )
