@@ -431,6 +431,14 @@ def nothing_is_lost_or_doubled_under_faults():
             assert target.read("t", index) == list(enumerate(numbered(0, written, 50)))
 
 
+@in_both_directions
+def the_timestamp_limit_of_kafka_3_is_copied(pair, source, target, topic):
+    limit = {"message.timestamp.difference.max.ms": "60000"}
+    source.create(topic, 1, limit)
+    pair.once()
+    assert target.settings(topic).items() >= limit.items()
+
+
 CONTENT = [
     records_and_settings_arrive_as_they_are,
     groups_go_on_where_they_were_among_gaps,
@@ -439,6 +447,7 @@ CONTENT = [
     records_without_a_key_do_not_hold_up_a_compacted_topic,
 ]
 OTHERS = [
+    the_timestamp_limit_of_kafka_3_is_copied,
     a_compacted_topic_is_compared_by_its_last_records,
     a_throttled_copy_is_killed_and_goes_on,
     a_batch_that_is_late_or_unanswered_comes_once,

@@ -180,6 +180,15 @@ static bool set(struct side *s, const char *topic, const char *name, const char 
     return true;
 }
 
+/* Kafka releases differ in which timestamp configs they have. GoMsg lists the oldest one only where it is
+ * set, so a limit in it is always tried. */
+static bool may_accept(const json_t *listed, const char *name, const char *value)
+{
+    return json_object_get(listed, name) != NULL ||
+           (strcmp(name, "message.timestamp.difference.max.ms") == 0 &&
+            strcmp(value, "9223372036854775807") != 0);
+}
+
 static bool apply_settings(struct move *m, const struct move_topic *t, bool copying)
 {
     json_t *has = settings_of(&m->target, t->from->name, true), *value;
@@ -195,9 +204,8 @@ static bool apply_settings(struct move *m, const struct move_topic *t, bool copy
     json_object_foreach (t->settings, name, value) {
         bool is_timestamp = lenient_value(slice_str(name)) != NULL;
 
-        /* Kafka releases differ in which timestamp configs they have. */
         if (ok && !json_equal(value, json_object_get(has, name)) &&
-            !(is_timestamp && (copying || json_object_get(has, name) == NULL)))
+            !(is_timestamp && (copying || !may_accept(has, name, json_string_value(value)))))
             ok = set(&m->target, t->from->name, name, json_string_value(value), copying);
     }
     json_decref(has);
