@@ -6,6 +6,7 @@
 #include "protocols/kafka/coordinator/streams_topology.h"
 
 #include "base/check.h"
+#include "base/mem.h"
 
 enum { DETAIL_MAX = 500 };
 
@@ -64,25 +65,58 @@ static uint32_t largest_input(const struct streams_topology *t, const struct str
     return most;
 }
 
-/* Returns whether a count increased. That ends after at most one pass per subtopology. */
-static bool propagate_counts(struct streams_topology *t)
+/* Owns its arrays. */
+struct propagation {
+    uint32_t *subtopology_of; /* by topic */
+    bool *visited;            /* by subtopology */
+    uint32_t *stack, depth;
+};
+
+static void visit_once(struct propagation *p, uint32_t subtopology)
 {
-    bool increased = false;
+    if (!p->visited[subtopology])
+        p->stack[p->depth++] = subtopology;
+    p->visited[subtopology] = true;
+}
 
-    for (uint32_t s = 0; s < t->count; s++) {
-        uint32_t tasks = largest_input(t, &t->ranges[s]);
+static void propagate_from(struct streams_topology *t, struct propagation *p, uint32_t start, uint32_t tasks)
+{
+    visit_once(p, start);
+    while (p->depth != 0) {
+        const struct streams_topic_range *range = &t->ranges[p->stack[--p->depth]];
 
-        for (uint32_t i = t->ranges[s].first; i < t->ranges[s].end; i++) {
+        for (uint32_t i = range->first; i < range->end; i++) {
             struct streams_topic *reader = t->topics[i].reader;
 
             if (t->topics[i].role == STREAMS_REPARTITION_SINK && reader != NULL && is_derived(reader) &&
                 reader->partitions < tasks) {
                 reader->partitions = tasks;
-                increased = true;
+                visit_once(p, p->subtopology_of[reader - t->topics]);
             }
         }
     }
-    return increased;
+}
+
+/* The largest counts go first, so one visit per subtopology is enough. This runs at every heartbeat. */
+static void propagate_counts(struct streams_topology *t)
+{
+    struct propagation p = {.subtopology_of = mem_calloc((size_t)t->topic_count + 1, sizeof(uint32_t)),
+                            .visited = mem_calloc((size_t)t->count + 1, sizeof(bool)),
+                            .stack = mem_calloc((size_t)t->count + 1, sizeof(uint32_t))};
+    struct tp_set starts = {0}; /* pairs of task count and subtopology */
+
+    for (uint32_t s = 0; s < t->count; s++) {
+        tp_set_push(&starts, tp_key(largest_input(t, &t->ranges[s]), s));
+        for (uint32_t i = t->ranges[s].first; i < t->ranges[s].end; i++)
+            p.subtopology_of[i] = s;
+    }
+    tp_set_sort(&starts);
+    for (uint32_t i = starts.count; i > 0; i--)
+        propagate_from(t, &p, tp_index(starts.keys[i - 1]), (uint32_t)tp_topic(starts.keys[i - 1]));
+    tp_set_fini(&starts);
+    mem_free(p.subtopology_of);
+    mem_free(p.visited);
+    mem_free(p.stack);
 }
 
 static void copartition(struct streams_topology *t, struct slice indexes)
@@ -147,8 +181,7 @@ const char *streams_topology_resolve(struct streams_topology *t, const struct gr
 
     t->status = STREAMS_READY;
     look_up_topics(t, topics);
-    while (propagate_counts(t))
-        ;
+    propagate_counts(t);
     for (struct reader r = reader_of(buf_slice(&t->copartition_groups)); reader_left(&r) != 0;)
         copartition(t, reader_lslice(&r));
     why = count_tasks(t);

@@ -66,6 +66,13 @@ def internal_topics_follow_from_the_topology():
         ]
         assert Member(k, "a", join, "join").beat() == 0
         assert partition_counts(k, "left", "joined", "fixed") == {"left": 3, "joined": 3, "fixed": 7}
+        cycle = [
+            subtopology("0", sinks=["back"], repartitions=[internal("merged")]),
+            subtopology("1", ["u"], sinks=["merged"], repartitions=[internal("first"), internal("back")]),
+            subtopology("2", ["t"], sinks=["first"]),
+        ]
+        assert Member(k, "a", cycle, "cycle").beat() == 0
+        assert partition_counts(k, "first", "merged", "back") == {"first": 4, "merged": 4, "back": 4}
         Admin(node)("acl add ANONYMOUS describe topic:protected")
         for status, detail, part in [
             (MISPARTITIONED, "u has 3", subtopology("0", ["t", "u"], copartitioned=[([0, 1], [])])),
