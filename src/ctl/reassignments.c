@@ -57,10 +57,15 @@ static void show_notes(const json_t *reply)
 {
     size_t held = json_array_size(json_object_get(reply, "held"));
     const json_t *away = json_object_get(reply, "away");
+    const json_t *throttles = json_object_get(reply, "kafka_throttles");
 
     if (number_of(reply, "throttle") != 0)
         printf("Each node sends at most %.3g MiB per second to new replicas.\n",
                (double)number_of(reply, "throttle") / (1 << 20));
+    for (size_t i = 0; i < json_array_size(throttles); i++)
+        printf("Kafka's leader.replication.throttled.rate limits node %lld to %lld bytes per second.\n",
+               (long long)number_of(json_array_get(throttles, i), "node"),
+               (long long)number_of(json_array_get(throttles, i), "throttle"));
     if (held != 0)
         printf("Rebalancing is paused for %zu of %lld partitions until gomsgctl cluster rebalance.\n", held,
                (long long)number_of(reply, "partitions"));

@@ -12,7 +12,7 @@
 
 struct listing {
     const struct topology *v;
-    json_t *jobs, *away;
+    json_t *jobs, *away, *kafka_throttles;
 };
 
 static const char *job_of(const struct topology *v, const struct topo_node *n, uint32_t *ret_successor)
@@ -117,6 +117,17 @@ static void add_progress(struct server *s, const struct forecast *f, json_t *row
     mem_free(asked);
 }
 
+static bool add_kafka_throttle(const struct topo_node *n, void *arg)
+{
+    struct listing *l = arg;
+    uint64_t rate = topo_node_throttle(l->v, n->id);
+
+    if (rate != topo_throttle(l->v))
+        json_array_append_new(l->kafka_throttles,
+                              json_pack("{s:i, s:I}", "node", (int)n->id, "throttle", (json_int_t)rate));
+    return true;
+}
+
 static json_t *moves_json(struct server *s, bool as_if_released)
 {
     struct listing l = {.v = topology_pin(s->topology), .jobs = json_array(), .away = json_array()};
@@ -134,6 +145,9 @@ static json_t *moves_json(struct server *s, bool as_if_released)
     answer = json_pack("{s:I, s:i, s:o, s:o, s:o, s:o, s:b}", "throttle", (json_int_t)topo_throttle(l.v),
                        "partitions", (int)l.v->total_partitions, "held", held_json(l.v), "away", l.away,
                        "jobs", l.jobs, "moves", rows, "complete", f.complete);
+    l.kafka_throttles = json_array();
+    topo_each_node(l.v, add_kafka_throttle, &l);
+    json_object_set_new(answer, "kafka_throttles", l.kafka_throttles);
     topology_unpin(s->topology);
     if (__atomic_load_n(&s->member, __ATOMIC_ACQUIRE) != NULL)
         add_progress(s, &f, rows);

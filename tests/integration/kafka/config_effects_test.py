@@ -20,9 +20,9 @@ HOUR = 3600000
 UNSUPPORTED_VERSION, INVALID_CONFIG = 35, 40
 
 
-def batch_with_times(deltas, zipped, size=1):
-    """The header shows only the present time."""
-    now, out = int(time.time() * 1000), b""
+def batch_with_times(deltas, zipped, size=1, age=0):
+    """The header shows only the time that the deltas count from."""
+    now, out = int(time.time() * 1000) - age, b""
     for i, delta in enumerate(deltas):
         body = b"\0" + varint(delta) + varint(i) + varint(-1) + varint(size) + b"x" * size + b"\0"
         out += varint(len(body)) + body
@@ -44,6 +44,10 @@ def timestamp_limits_apply_to_every_record():
             for how in ((False,), (True,), (True, 100000)):
                 codes = [k.produce(topic, 0, batch_with_times([0, h * HOUR, 0], *how))[0] for h in (-6, -4, 4, 6)]
                 assert codes == [INVALID_TIMESTAMP, 0, 0, INVALID_TIMESTAMP], (topic, how, codes)
+        assert alter(k, "", ("log.message.timestamp.before.max.ms", SET, str(HOUR)))[0] == 0
+        for topic in ("new", "old"):  # a topic's limit overrides the default
+            codes = [k.produce(topic, 0, batch_with_times([0], False, age=h * HOUR))[0] for h in (4, 6)]
+            assert codes == [0, INVALID_TIMESTAMP], (topic, codes)
 
 
 def configs_of_kafka_3_are_accepted():
@@ -75,6 +79,7 @@ def doctor_and_the_log_report_configs_without_effect():
         create(k, "t", {unclean: "true", "min.insync.replicas": "2", "preallocate": "true"})
         assert alter(k, "1", *[(rate, SET, "1000") for rate in rates], kind=BROKER)[0] == 0
         assert reported() == {unclean: "warn", "min.insync.replicas": "warn", "preallocate": "ok", rates[1]: "warn"}
+        assert Admin(node)("cluster moves")["kafka_throttles"] == [{"node": 1, "throttle": 1000}]
         eventually(lambda: f'setting="{unclean}"' in node.log())
         assert alter(k, "t", (unclean, DELETE, None), kind=TOPIC)[0] == 0
         assert unclean not in reported()
