@@ -754,6 +754,7 @@ static int open_fronts(struct server *s)
     amqp.connectivity = s->internal->connectivity = server_new_connectivity(s);
     s->queries = node_queries_new(s);
     node_queries_register(s->queries, API_QUERY_CONSOLE, console_report);
+    node_queries_register(s->queries, API_QUERY_CONSOLE_WRITE, console_serve_write);
     node_queries_register(s->queries, API_QUERY_SINKS, sinks_report);
     node_queries_register(s->queries, API_QUERY_SPLIT, splits_respond);
     s->sinks = sinks_new(s);

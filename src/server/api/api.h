@@ -6,8 +6,9 @@
 #include "protocols/http/api_request.h"
 #include "server/common/context.h"
 
-void api_fini(struct server *s);                                                /* after the last request */
-int console_report(struct server *s, struct reader *question, struct buf *out); /* a node_query_fn */
+void api_fini(struct server *s);                                                  /* after the last request */
+int console_report(struct server *s, struct reader *question, struct buf *out);   /* a node_query_fn */
+int console_serve_write(struct server *s, struct reader *query, struct buf *out); /* the same */
 
 /* http_options.admit and .serve; arg is the server. */
 bool api_admit(void *arg, struct http_call *call);

@@ -58,6 +58,24 @@ bool console_admits(struct api_request *r, struct slice user)
     return api_fail(r, 401, "not_authorized", "Log in to continue");
 }
 
+static bool is_logged_in(const struct api_request *r)
+{
+    struct acl_rules rules;
+    bool nopass;
+
+    if (!slice_eq(r->user, ACCESS_REDIS_ANONYMOUS))
+        return r->user.data != NULL;
+    console_rules(r->server, r->user, &rules);
+    nopass = rules.nopass;
+    acl_rules_fini(&rules);
+    return !nopass;
+}
+
+bool console_require_login(struct api_request *r)
+{
+    return is_logged_in(r) || api_refuse(r, "Log in as a user with a password to do this");
+}
+
 static bool may_run_gomsg(const struct api_request *r)
 {
     struct acl_rules rules;
@@ -97,7 +115,8 @@ bool console_require_verb(struct api_request *r, const char *verb)
 void api_console_session(struct api_request *r)
 {
     json_t *may =
-        json_pack("{s:b, s:b, s:b}", "monitor", may_run_readonly(r, "status"), "manage",
+        json_pack("{s:b, s:b, s:b, s:b, s:b}", "write", is_logged_in(r), "set_policies",
+                  (r->tags & API_POLICYMAKER) != 0, "monitor", may_run_readonly(r, "status"), "manage",
                   (r->tags & API_MANAGEMENT) != 0, "administer", (r->tags & API_ADMINISTRATOR) != 0);
 
     api_reply(r, 200,
@@ -273,10 +292,13 @@ struct buf console_query(enum console_query kind)
     return request;
 }
 
-/* 0: none. */
-static uint32_t leader_of(const struct server *s, const struct topology *v, uint32_t partition)
+uint32_t console_leader_of(struct server *s, uint32_t partition)
 {
-    return api_node_of_queue(s, v, &(struct topo_queue){.partition = partition});
+    uint32_t node =
+        api_node_of_queue(s, topology_pin(s->topology), &(struct topo_queue){.partition = partition});
+
+    topology_unpin(s->topology);
+    return node;
 }
 
 /* Frees the reports. */
@@ -293,11 +315,10 @@ static json_t *parse_responses(struct api_reports *reports)
 
 json_t *console_query_leader(struct server *s, uint32_t partition, struct buf *request)
 {
-    uint32_t node = leader_of(s, topology_pin(s->topology), partition);
+    uint32_t node = console_leader_of(s, partition);
     struct api_reports reports;
     json_t *all, *answer;
 
-    topology_unpin(s->topology);
     if (node == 0) {
         buf_fini(request);
         return NULL;
@@ -339,9 +360,13 @@ void console_forward(struct api_request *r, json_t *answer)
 int console_report(struct server *s, struct reader *request, struct buf *out)
 {
     static console_reporter *const reporters[] = {
-        [CONSOLE_KEYS] = console_report_keys,   [CONSOLE_VALUE] = console_report_value,
-        [CONSOLE_SIZES] = console_report_sizes, [CONSOLE_MESSAGES] = console_report_messages,
+        [CONSOLE_KEYS] = console_report_keys,
+        [CONSOLE_VALUE] = console_report_value,
+        [CONSOLE_SIZES] = console_report_sizes,
+        [CONSOLE_MESSAGES] = console_report_messages,
         [CONSOLE_STATS] = console_report_stats,
+        [CONSOLE_KEY_SEARCH] = console_report_keys,
+        [CONSOLE_MESSAGE_SEARCH] = console_report_message_search,
     };
     unsigned kind = reader_u8(request);
     json_t *answer;

@@ -1,10 +1,13 @@
 /* Helpers shared by the web console's routes (docs/operate/console.md). Private to src/server/api.
  *
- *   origin_check    validates a browser request's Origin and Host
- *   console         authorization, subcommands, queries to other nodes
- *   console_keys    keys by prefix, and one key's value
- *   console_topics  topics and their messages
- *   console_stats   counters for the charts
+ *   origin_check         validates a browser request's Origin and Host
+ *   console              authorization, subcommands, queries to other nodes
+ *   console_keys         keys by prefix or pattern, and one key's value
+ *   console_topics       topics, their messages, search
+ *   console_stats        counters for the charts
+ *   console_write        runs console_key_edit and console_produce on the leader
+ *   console_topic_admin  creates, configures and deletes topics
+ *   console_group_reset  resets a group's offsets
  *
  * Data is read on its leader. A query consists of API_QUERY_CONSOLE, an enum console_query and the fields
  * that its file lists; the response is a JSON object. For an unauthenticated request, user.data is NULL. */
@@ -22,6 +25,7 @@ bool api_is_cross_site(const struct api_request *r);
 /* ---- console.c ---- */
 /* Whether the request may proceed. Without a password it may only if a Redis client could. */
 bool console_admits(struct api_request *r, struct slice user);
+bool console_require_login(struct api_request *r);
 bool console_is_local(const struct api_request *r);
 struct slice console_redis_user(const struct api_request *r);
 /* The caller frees *ret with acl_rules_fini. */
@@ -35,7 +39,16 @@ bool console_number(struct api_request *r, const char *name, int64_t max, int64_
 /* Returns {"base64": the first `max` bytes, "size": the full length}, or JSON null if data is NULL. */
 json_t *console_bytes(struct slice bytes, size_t max);
 
-enum console_query { CONSOLE_KEYS = 1, CONSOLE_VALUE, CONSOLE_SIZES, CONSOLE_MESSAGES, CONSOLE_STATS };
+enum console_query {
+    CONSOLE_KEYS = 1,
+    CONSOLE_VALUE,
+    CONSOLE_SIZES,
+    CONSOLE_MESSAGES,
+    CONSOLE_STATS,
+    CONSOLE_KEY_SEARCH,
+    CONSOLE_MESSAGE_SEARCH
+};
+uint32_t console_leader_of(struct server *s, uint32_t partition); /* a node id; 0: none */
 struct buf console_query(enum console_query kind);
 /* Both take ownership of the query. NULL: the partition's leader did not respond. */
 json_t *console_query_leader(struct server *s, uint32_t partition, struct buf *question);
@@ -46,6 +59,23 @@ void console_forward(struct api_request *r, json_t *answer);
 /* Local query handlers. They return NULL if this node is not the leader or the query is malformed. */
 typedef json_t *console_reporter(struct server *s, struct reader *question);
 console_reporter console_report_keys, console_report_value, console_report_sizes, console_report_messages,
-    console_report_stats;
+    console_report_stats, console_report_message_search;
+
+/* ---- console_topics.c ---- */
+bool console_kafka_allows(const struct api_request *r, enum rule_kind kind, struct slice name,
+                          uint32_t operation);
+/* Checks MAY_READ or MAY_WRITE. Returns the topic's partition count, or 0 after an error response. */
+uint32_t console_topic_partitions(struct api_request *r, struct slice name, uint32_t operation);
+
+/* ---- console_write.c ---- */
+/* Decodes a base64 member into the zeroed `out`, whose data stays NULL if the member is absent or null. */
+bool console_member_bytes(struct api_request *r, const json_t *object, const char *name, struct buf *out);
+/* Writes an audit record with the outcome of the response. */
+void console_audit(const struct api_request *r, const char *action, struct slice resource);
+enum console_write { CONSOLE_EDIT_KEY, CONSOLE_PRODUCE };
+/* Runs one of the following handlers on the partition's leader, and relays its response. */
+void console_write_on_leader(struct api_request *r, uint32_t partition, enum console_write kind);
+void console_edit_key_here(struct api_request *r);
+void console_produce_here(struct api_request *r);
 
 #endif

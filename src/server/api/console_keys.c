@@ -1,7 +1,8 @@
 /* The console's key browser: lists keys by prefix, grouped at the next colon, and shows a page of one value.
  *
- * Both queries contain user, host and name (lslices), then database, partition and a two-number cursor
- * (uvarints). The name is the prefix or the key.
+ * All queries contain user, host and name (lslices), then database, partition and a two-number cursor
+ * (uvarints). The name is the prefix or the key. CONSOLE_KEY_SEARCH adds a glob pattern (lslice) and does
+ * not group.
  *
  * The leader checks the user's ACL for the equivalent Redis command. Browsing does not count as key access
  * for eviction. */
@@ -18,6 +19,7 @@
 
 enum {
     NAME_SHOWN = 1024,
+    PATTERN_MAX = 256,
     PAGE_KEYS = 100,
     PAGE_FOLDERS = 200,
     SCAN_STEP = 16,      /* keys between checks for lock waiters */
@@ -45,6 +47,7 @@ static const struct {
 struct params {
     struct slice user, host, name;
     uint64_t database, partition, from[2];
+    struct slice pattern; /* empty: none */
 };
 
 /* ---- on the leader ---- */
@@ -74,6 +77,8 @@ static bool browser_init(struct browser *l, struct server *s, struct reader *que
     a->partition = reader_uvarint(query);
     a->from[0] = reader_uvarint(query);
     a->from[1] = reader_uvarint(query);
+    if (reader_left(query) != 0)
+        a->pattern = reader_lslice(query);
     if (query->bad || a->host.len != 16 || a->database >= KV_DATABASES ||
         a->partition >= partitions_key_count(s->partitions))
         return false;
@@ -161,7 +166,7 @@ static void count_in(json_t *counts, struct slice name, json_int_t more)
 static void add_key(struct slice key, enum kv_type type, void *arg)
 {
     struct browser *l = arg;
-    struct slice prefix = l->params.name;
+    struct slice prefix = l->params.name, pattern = l->params.pattern;
     size_t shown = MIN_OF(key.len, (size_t)NAME_SHOWN);
     const uint8_t *colon;
 
@@ -169,7 +174,10 @@ static void add_key(struct slice key, enum kv_type type, void *arg)
         return;
     if (key.len < prefix.len || !slice_eq(slice_of(key.data, prefix.len), prefix) || !may(l, "type", key))
         return;
-    colon = shown <= prefix.len ? NULL : memchr(key.data + prefix.len, ':', shown - prefix.len);
+    if (pattern.len != 0 && !slice_glob(pattern, key, false))
+        return;
+    colon = pattern.len != 0 || shown <= prefix.len ? NULL
+                                                    : memchr(key.data + prefix.len, ':', shown - prefix.len);
     if (colon != NULL)
         count_in(l->folders, slice_of(key.data, (size_t)(colon + 1 - key.data)), 1);
     else
@@ -456,12 +464,12 @@ static bool read_request(struct api_request *r, const char *name, struct params 
     struct slice from = http_call_parameter(r->call, "from");
     int64_t database = 0;
 
-    *ret = (struct params){console_redis_user(r),
-                           slice_of(r->host, sizeof(r->host)),
-                           http_call_parameter(r->call, name),
-                           0,
-                           0,
-                           {0, 0}};
+    *ret = (struct params){.user = console_redis_user(r),
+                           .host = slice_of(r->host, sizeof(r->host)),
+                           .name = http_call_parameter(r->call, name),
+                           .pattern = http_call_parameter(r->call, "match")};
+    if (ret->pattern.len > PATTERN_MAX)
+        return api_bad(r, "The pattern is longer than %d bytes", PATTERN_MAX);
     if (!console_number(r, "db", (int64_t)databases_count(r->server->resp) - 1, &database))
         return false;
     ret->database = (uint64_t)database;
@@ -480,6 +488,8 @@ static json_t *query_leader(struct server *s, enum console_query kind, const str
     buf_put_uvarint(&query, a->partition);
     buf_put_uvarint(&query, a->from[0]);
     buf_put_uvarint(&query, a->from[1]);
+    if (kind == CONSOLE_KEY_SEARCH)
+        buf_put_lslice(&query, a->pattern);
     return console_query_leader(s, (uint32_t)a->partition, &query);
 }
 
@@ -517,7 +527,8 @@ void api_console_keys(struct api_request *r)
     keys = json_object_get(page, "keys");
     while (a.partition < partitions && has_room(keys, PAGE_KEYS, json_object_get(page, "folders"))) {
         a.from[1] = PAGE_KEYS - json_array_size(keys);
-        merge_response(page, query_leader(r->server, CONSOLE_KEYS, &a), &a);
+        merge_response(
+            page, query_leader(r->server, a.pattern.len == 0 ? CONSOLE_KEYS : CONSOLE_KEY_SEARCH, &a), &a);
         if (json_object_get(page, "refused") != NULL || clock_mono_us() >= until_us)
             break;
     }

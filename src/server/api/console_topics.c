@@ -1,8 +1,9 @@
 /* The console's topic browser: lists a page of topics with their sizes, and reads messages of one partition
  * as a read_committed consumer would. Queries:
  *
- *   CONSOLE_SIZES     names (lslices); each node sums the partitions that it leads
- *   CONSOLE_MESSAGES  name (lslice), index (uvarint), offset (varint; -1: the latest) */
+ *   CONSOLE_SIZES           names (lslices); each node sums the partitions that it leads
+ *   CONSOLE_MESSAGES        name (lslice), index (uvarint), offset (varint; -1: the latest)
+ *   CONSOLE_MESSAGE_SEARCH  the same, and the text (lslice) */
 #include "base/clock.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
@@ -11,6 +12,7 @@
 #include "stream/committed_record_iterator.h"
 
 enum { QUERY_US = 200000, PAGE_MESSAGES = 25, HEADERS_SHOWN = 32, VALUE_SHOWN = 16 << 10, NAME_SHOWN = 512 };
+enum { SEARCH_US = 100000, SEARCH_TEXT_MAX = 256 };
 
 /* ---- on the leader ---- */
 
@@ -128,6 +130,82 @@ json_t *console_report_messages(struct server *s, struct reader *query)
     return answer;
 }
 
+struct search {
+    struct slice text;
+    json_int_t index, scanned;
+    json_t *messages; /* owned */
+};
+
+static bool contains(struct slice bytes, struct slice text)
+{
+    return bytes.len != 0 && memmem(bytes.data, bytes.len, text.data, text.len) != NULL;
+}
+
+static bool message_contains(const struct record *m, struct slice text)
+{
+    struct reader r = reader_of(m->headers);
+    struct slice name, value;
+
+    while (stream_record_next_header(&r, &name, &value))
+        if (contains(name, text) || contains(value, text))
+            return true;
+    return contains(m->key, text) || contains(m->value, text);
+}
+
+static bool add_match(const struct record *m, const struct batch_header *batch, void *arg)
+{
+    struct search *search = arg;
+
+    (void)batch;
+    if (json_array_size(search->messages) == PAGE_MESSAGES)
+        return false;
+    search->scanned++;
+    if (message_contains(m, search->text)) {
+        json_t *message = message_json(m);
+
+        json_object_set_new(message, "partition", json_integer(search->index));
+        json_array_append_new(search->messages, message);
+    }
+    return true;
+}
+
+/* "next" is 0 at the end of the partition. */
+static json_t *search_messages(struct stream *stream, int64_t offset, struct search *search)
+{
+    int64_t start = stream_start(stream), end = stream_last_stable(stream), next = MAX_OF(offset, start);
+    uint64_t until_us = clock_mono_us() + SEARCH_US;
+    int err = 0;
+
+    search->messages = json_array();
+    while (err == 0 && next < end && json_array_size(search->messages) < PAGE_MESSAGES) {
+        err = stream_scan(stream, &next, true, add_match, search);
+        if (clock_mono_us() >= until_us)
+            break;
+    }
+    if (err < 0 && search->scanned == 0) {
+        json_decref(search->messages);
+        return NULL;
+    }
+    return json_pack("{s:o, s:I, s:I}", "messages", search->messages, "scanned", search->scanned, "next",
+                     (json_int_t)(next < end ? next : 0));
+}
+
+json_t *console_report_message_search(struct server *s, struct reader *query)
+{
+    struct slice name = reader_lslice(query);
+    uint64_t index = reader_uvarint(query);
+    int64_t offset = reader_varint(query);
+    struct search search = {.text = reader_lslice(query), .index = (json_int_t)index};
+    struct stream *stream;
+    json_t *answer;
+
+    if (query->bad || open_if_leader(s, name, index, &stream) < 0)
+        return NULL;
+    answer = search_messages(stream, offset, &search);
+    stream_unref(stream);
+    return answer;
+}
+
 /* ---- on the node that serves the request ---- */
 
 struct topics {
@@ -136,13 +214,11 @@ struct topics {
     struct access_rights *rights;
 };
 
-static bool may(const struct api_request *r, const struct topics *ts, struct slice name, uint32_t operation)
+static bool may(const struct api_request *r, const struct topics *ts, enum rule_kind kind, struct slice name,
+                uint32_t operation)
 {
-    struct access_request q = {.kind = RULE_TOPIC,
-                               .operations = operation,
-                               .name = name,
-                               .host = r->host,
-                               .local = console_is_local(r)};
+    struct access_request q = {
+        .kind = kind, .operations = operation, .name = name, .host = r->host, .local = console_is_local(r)};
 
     return access_decide(ts->rights, ts->view, &q).allowed;
 }
@@ -172,7 +248,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
 {
     struct topics *ts = arg;
 
-    if (may(ts->listing.request, ts, t->name, MAY_DESCRIBE))
+    if (may(ts->listing.request, ts, RULE_TOPIC, t->name, MAY_DESCRIBE))
         listing_add(&ts->listing, t->name, t);
     return true;
 }
@@ -246,44 +322,99 @@ void api_console_topics(struct api_request *r)
     listing_fini(&ts.listing);
 }
 
-/* Returns the topic's partition count, or 0 after an error response. No Redis command reads a topic, so an
- * unauthenticated client gets no messages. */
-static uint32_t readable_partitions(struct api_request *r, struct slice name)
+bool console_kafka_allows(const struct api_request *r, enum rule_kind kind, struct slice name,
+                          uint32_t operation)
 {
     struct topics ts = {0};
-    const struct topo_topic *t;
-    uint32_t partitions;
     bool allowed;
 
     topics_pin(r, &ts);
-    allowed = r->user.data != NULL && may(r, &ts, name, MAY_READ);
-    t = topo_topic_find(ts.view, name);
-    partitions = t == NULL ? 0 : t->partitions;
+    allowed = may(r, &ts, kind, name, operation);
     topics_unpin(r, &ts);
-    if (!allowed)
+    return allowed;
+}
+
+/* No Redis command reads a topic, so an unauthenticated client gets no messages. */
+uint32_t console_topic_partitions(struct api_request *r, struct slice name, uint32_t operation)
+{
+    bool allowed = r->user.data != NULL && console_kafka_allows(r, RULE_TOPIC, name, operation);
+    const struct topo_topic *t = topo_topic_find(api_pin(r), name);
+    uint32_t partitions = t == NULL ? 0 : t->partitions;
+
+    api_unpin(r);
+    if (!allowed && operation == MAY_WRITE)
+        api_refuse(r, "The user may not write to this topic");
+    else if (!allowed)
         api_refuse(r, r->user.data == NULL ? "Log in to read messages" : "The user may not read this topic");
     else if (partitions == 0)
         api_not_found(r);
     return allowed ? partitions : 0;
 }
 
+/* Searches if there is a text. */
+static json_t *query_messages(const struct api_request *r, int64_t index, int64_t offset, struct slice text)
+{
+    struct buf query = console_query(text.len == 0 ? CONSOLE_MESSAGES : CONSOLE_MESSAGE_SEARCH);
+
+    buf_put_lslice(&query, r->path.name);
+    buf_put_uvarint(&query, (uint64_t)index);
+    buf_put_varint(&query, offset);
+    if (text.len != 0)
+        buf_put_lslice(&query, text);
+    return console_query_leader(
+        r->server, topo_topic_home_by_name(r->server->topology, r->path.name, (uint32_t)index), &query);
+}
+
 void api_console_messages(struct api_request *r)
 {
-    struct slice name = r->path.name;
-    uint32_t partitions = readable_partitions(r, name);
+    uint32_t partitions = console_topic_partitions(r, r->path.name, MAY_READ);
     int64_t index = 0, offset = -1;
-    struct buf query;
     json_t *answer;
 
     if (partitions == 0 || !console_number(r, "partition", partitions - 1, &index) ||
         !console_number(r, "offset", INT64_MAX, &offset))
         return;
-    query = console_query(CONSOLE_MESSAGES);
-    buf_put_lslice(&query, name);
-    buf_put_uvarint(&query, (uint64_t)index);
-    buf_put_varint(&query, offset);
-    answer = console_query_leader(
-        r->server, topo_topic_home_by_name(r->server->topology, name, (uint32_t)index), &query);
+    answer = query_messages(r, index, offset, SLICE_NONE);
     json_object_set_new(answer, "partitions", json_integer(partitions));
     console_forward(r, answer);
+}
+
+/* Searches the partitions in order. Skips and lists those that cannot be read. */
+static json_t *search_from(const struct api_request *r, uint32_t partitions, int64_t index, int64_t offset,
+                           struct slice text)
+{
+    json_t *messages = json_array(), *missing = json_array(), *next = NULL;
+    uint64_t until_us = clock_mono_us() + SEARCH_US;
+    json_int_t scanned = 0;
+
+    do {
+        json_t *answer = query_messages(r, index, offset, text);
+
+        if (answer == NULL)
+            json_array_append_new(missing, json_integer(index));
+        json_array_extend(messages, json_object_get(answer, "messages"));
+        scanned += json_integer_value(json_object_get(answer, "scanned"));
+        offset = json_integer_value(json_object_get(answer, "next"));
+        index += offset == 0;
+        json_decref(answer);
+    } while (index < partitions && json_array_size(messages) < PAGE_MESSAGES && clock_mono_us() < until_us);
+    if (index < partitions)
+        next = json_pack("{s:I, s:I}", "partition", (json_int_t)index, "offset", (json_int_t)offset);
+    return json_pack("{s:o, s:o, s:I, s:I, s:o?}", "messages", messages, "missing", missing, "scanned",
+                     scanned, "partitions", (json_int_t)partitions, "next", next);
+}
+
+void api_console_message_search(struct api_request *r)
+{
+    uint32_t partitions = console_topic_partitions(r, r->path.name, MAY_READ);
+    struct slice text = http_call_parameter(r->call, "text");
+    int64_t index = 0, offset = 0;
+
+    if (partitions == 0 || !console_number(r, "partition", partitions - 1, &index) ||
+        !console_number(r, "offset", INT64_MAX, &offset))
+        return;
+    if (text.len == 0 || text.len > SEARCH_TEXT_MAX)
+        api_bad(r, "The search text must have 1 to %d bytes", SEARCH_TEXT_MAX);
+    else
+        api_reply(r, 200, search_from(r, partitions, index, offset, text));
 }

@@ -1,6 +1,6 @@
 /* Sends queries to other nodes and responds to theirs. Responses are built on a dedicated thread, because
  * they wait for workers and partitions. That thread also opens the queues that a report had no time for, and
- * samples counters for rates. */
+ * samples counters for rates. Console writes wait for commits, so they have a second thread. */
 #include "server/status/node_query.h"
 
 #include <semaphore.h>
@@ -14,16 +14,22 @@
 #include "server/status/status.h"
 
 enum { TIMEOUT_MS = 1000, QUERIES_MAX = 64, READY_POLL_US = 500000 };
+/* A write that was queued for too long is dropped, so that it does not start after its sender's timeout. */
+enum { WRITE_QUEUED_MS = 4000, WRITE_TIMEOUT_MS = WRITE_QUEUED_MS + NODE_QUERY_WRITE_MS + TIMEOUT_MS };
+
+struct query_queue {
+    struct mutex lock;
+    struct list queries GUARDED_BY(lock);
+    unsigned waiting GUARDED_BY(lock);
+    struct service_thread thread;
+};
 
 struct node_queries {
     struct server *server;
     struct bus *bus; /* NULL: a standalone node */
     node_query_fn *handlers[API_QUESTIONS];
-    struct mutex lock;
-    struct list queries GUARDED_BY(lock);
-    unsigned waiting GUARDED_BY(lock);
-    bool opens; /* atomic: a report left queues unopened */
-    struct service_thread thread;
+    struct query_queue reports, writes;
+    bool opens;                /* atomic: a report left queues unopened */
     struct api_notes *sampler; /* owned */
     uint64_t sample_due_us;    /* reports thread only */
 };
@@ -33,8 +39,14 @@ struct question {
     struct bus *bus;
     struct bus_request *request;
     struct buf bytes, answer;
+    uint64_t expires_us;
     int err;
 };
+
+static bool is_write(struct slice query)
+{
+    return query.len != 0 && query.data[0] == API_QUERY_CONSOLE_WRITE;
+}
 
 static struct worker *data_worker(const struct server *s)
 {
@@ -59,7 +71,7 @@ void node_query_put_json(struct buf *out, json_t *answer)
 void node_queries_open_queues(struct node_queries *a)
 {
     __atomic_store_n(&a->opens, true, __ATOMIC_RELAXED);
-    (void)service_thread_wake(&a->thread);
+    (void)service_thread_wake(&a->reports.thread);
 }
 
 static int report_counts(struct server *s, struct reader *question, struct buf *out)
@@ -134,20 +146,22 @@ static void reply(struct worker *w, void *arg)
 }
 
 /* False: no question is waiting. */
-static bool answer_next(struct node_queries *a)
+static bool answer_next(struct node_queries *a, struct query_queue *queue)
 {
     struct question *q = NULL;
 
-    mutex_lock(&a->lock);
-    if (a->waiting != 0) {
-        q = CONTAINER_OF(list_pop_front(&a->queries), struct question, node);
-        a->waiting--;
+    mutex_lock(&queue->lock);
+    if (queue->waiting != 0) {
+        q = CONTAINER_OF(list_pop_front(&queue->queries), struct question, node);
+        queue->waiting--;
     }
-    mutex_unlock(&a->lock);
+    mutex_unlock(&queue->lock);
     if (q == NULL)
         return false;
-    q->err =
-        service_thread_is_stopping(&a->thread) ? ERR_CLOSED : report(a, buf_slice(&q->bytes), &q->answer);
+    if (service_thread_is_stopping(&queue->thread) || clock_mono_us() > q->expires_us)
+        q->err = ERR_CLOSED;
+    else
+        q->err = report(a, buf_slice(&q->bytes), &q->answer);
     worker_run(data_worker(a->server), reply, q);
     buf_fini(&q->bytes);
     buf_fini(&q->answer);
@@ -173,7 +187,7 @@ static uint64_t step(void *arg)
     uint64_t due_us = sample_if_due(a);
     struct buf unused = {0};
 
-    if (answer_next(a))
+    if (answer_next(a, &a->reports))
         return SERVICE_AGAIN;
     if (__atomic_exchange_n(&a->opens, false, __ATOMIC_RELAXED))
         (void)report(a, slice_of(&(uint8_t){API_QUERY_COUNTS}, 1), &unused);
@@ -181,29 +195,59 @@ static uint64_t step(void *arg)
     return due_us;
 }
 
+static uint64_t write_step(void *arg)
+{
+    struct node_queries *a = arg;
+
+    return answer_next(a, &a->writes) ? SERVICE_AGAIN : SERVICE_IDLE;
+}
+
 static void on_query(void *arg, const struct bus_peer *from, struct bus_request *request,
                      struct slice payload)
 {
     struct node_queries *a = arg;
+    struct query_queue *queue = is_write(payload) ? &a->writes : &a->reports;
     struct question *q = NULL;
 
     (void)from;
     if (request == NULL)
         return;
-    mutex_lock(&a->lock);
-    if (!service_thread_is_stopping(&a->thread) && a->waiting < QUERIES_MAX &&
+    mutex_lock(&queue->lock);
+    if (!service_thread_is_stopping(&queue->thread) && queue->waiting < QUERIES_MAX &&
         __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
         q = mem_zalloc(sizeof(*q));
         q->bus = a->bus;
         q->request = request;
+        q->expires_us = is_write(payload) ? clock_mono_us() + WRITE_QUEUED_MS * UINT64_C(1000) : UINT64_MAX;
         buf_put_slice(&q->bytes, payload);
-        list_push_back(&a->queries, &q->node);
-        a->waiting++;
-        (void)service_thread_wake(&a->thread);
+        list_push_back(&queue->queries, &q->node);
+        queue->waiting++;
+        (void)service_thread_wake(&queue->thread);
     }
-    mutex_unlock(&a->lock);
+    mutex_unlock(&queue->lock);
     if (q == NULL)
         bus_reply(a->bus, request, ERR_BUSY, SLICE_NONE);
+}
+
+static void query_queue_init(struct node_queries *a, struct query_queue *queue, const char *name,
+                             service_step_fn *fn)
+{
+    mutex_init(&queue->lock);
+    list_init(&queue->queries);
+    service_thread_init(&queue->thread, name, fn, a);
+}
+
+static void query_queue_stop(struct node_queries *a, struct query_queue *queue)
+{
+    service_thread_stop(&queue->thread);
+    while (answer_next(a, queue))
+        continue;
+}
+
+static void query_queue_fini(struct query_queue *queue)
+{
+    service_thread_fini(&queue->thread);
+    mutex_fini(&queue->lock);
 }
 
 struct node_queries *node_queries_new(struct server *s)
@@ -221,10 +265,9 @@ struct node_queries *node_queries_new(struct server *s)
     node_queries_register(a, API_QUERY_GROUPS, server_groups_report);
     node_queries_register(a, API_QUERY_NODE_STATS, report_node_stats);
     node_queries_register(a, API_QUERY_HISTORY, api_history_report);
-    mutex_init(&a->lock);
-    list_init(&a->queries);
-    service_thread_init(&a->thread, "reports", step, a);
-    CHECK(service_thread_wake(&a->thread));
+    query_queue_init(a, &a->reports, "reports", step);
+    query_queue_init(a, &a->writes, "console-writes", write_step);
+    CHECK(service_thread_wake(&a->reports.thread));
     if (a->bus != NULL)
         bus_handle(a->bus, BUS_REPORT, on_query, a);
     return a;
@@ -240,9 +283,8 @@ void node_queries_stop(struct node_queries *a)
 {
     if (a == NULL)
         return;
-    service_thread_stop(&a->thread);
-    while (answer_next(a))
-        continue;
+    query_queue_stop(a, &a->writes);
+    query_queue_stop(a, &a->reports);
 }
 
 void node_queries_free(struct node_queries *a)
@@ -250,8 +292,8 @@ void node_queries_free(struct node_queries *a)
     if (a == NULL)
         return;
     api_notes_free(a->sampler);
-    service_thread_fini(&a->thread);
-    mutex_fini(&a->lock);
+    query_queue_fini(&a->writes);
+    query_queue_fini(&a->reports);
     mem_free(a);
 }
 
@@ -274,11 +316,12 @@ static void query_send(struct worker *w, void *broadcast)
 
 void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
 {
-    struct query q = {.broadcast = {.bus = s->queries->bus,
-                                    .type = BUS_REPORT,
-                                    .request = *question,
-                                    .timeout_ms = TIMEOUT_MS,
-                                    .done = query_done}};
+    struct query q = {
+        .broadcast = {.bus = s->queries->bus,
+                      .type = BUS_REPORT,
+                      .request = *question,
+                      .timeout_ms = is_write(buf_slice(question)) ? WRITE_TIMEOUT_MS : TIMEOUT_MS,
+                      .done = query_done}};
     struct broadcast *b = &q.broadcast;
     uint32_t self = topology_node_id(s->topology);
     const struct topology *v = topology_pin(s->topology);

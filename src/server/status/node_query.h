@@ -14,7 +14,8 @@
  *   API_QUERY_SPLIT    server/split/private.h              the same
  *   API_QUERY_HISTORY  sample_history.h                the same
  *   API_QUERY_LISTING  server/cluster_listing.c        JSON
- *   API_QUERY_CONSOLE  console.h                       JSON */
+ *   API_QUERY_CONSOLE  console.h                       JSON
+ *   API_QUERY_CONSOLE_WRITE  console_write.c           the same */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
 
@@ -34,8 +35,11 @@ enum api_query {
     API_QUERY_SPLIT,
     API_QUERY_HISTORY,
     API_QUERY_LISTING,
+    API_QUERY_CONSOLE_WRITE,
     API_QUESTIONS
 };
+
+enum { NODE_QUERY_WRITE_MS = 10000 }; /* how long the handler of API_QUERY_CONSOLE_WRITE may take */
 
 /* Appends this node's answer; the reader is positioned after the query type. It may block. */
 typedef int node_query_fn(struct server *s, struct reader *question, struct buf *out);
@@ -60,7 +64,7 @@ struct api_reports {
     bool whole; /* all have answered */
 };
 
-/* Waits at most a second for the other nodes. Frees the query buffer. */
+/* Waits at most a second for the other nodes, except for a write. Frees the query buffer. */
 void api_query_nodes(struct server *s, struct buf *question, struct api_reports *ret);
 /* The same for one node; other nodes' reports have `answered` false. */
 void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
