@@ -20,6 +20,15 @@
     X(topics, js)                                                                                            \
     X(groups, js)                                                                                            \
     X(queues, js)                                                                                            \
+    X(bytes_field, js)                                                                                       \
+    X(key_edit, js)                                                                                          \
+    X(topic_edit, js)                                                                                        \
+    X(topic_search, js)                                                                                      \
+    X(queue_charts, js)                                                                                      \
+    X(connections, js)                                                                                       \
+    X(policies, js)                                                                                          \
+    X(vhosts, js)                                                                                            \
+    X(definitions, js)                                                                                       \
     X(users, js)
 
 #define INCLUDE(name, kind)                                                                                  \

@@ -89,6 +89,7 @@ integration_tests = \
 	%D%/ops/per_engine_accounting_test.py \
 	%D%/ops/console_browser_test.py \
 	%D%/ops/console_test.py \
+	%D%/ops/console_write_test.py \
 	%D%/ops/ctl_groups_test.py \
 	%D%/ops/config_convert_test.py \
 	%D%/ops/image_entrypoint_test.py \

@@ -34,14 +34,15 @@ export function query(values) {
   return "?" + given.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&");
 }
 
-export async function send(method, route, body) {
+// With `raw`, the body and the result are JSON text, because parsing rounds 64-bit numbers.
+export async function send(method, route, body, {raw} = {}) {
   const headers = {"X-Requested-With": "console", "Content-Type": "application/json"};
   const login = sessionStorage.getItem(STORED);
   if (login) headers.Authorization = login;
   let response, text;
   try {
     response = await fetch("api/" + route, {
-      method, headers, credentials: "omit", body: body && JSON.stringify(body),
+      method, headers, credentials: "omit", body: raw ? body : body && JSON.stringify(body),
       signal: AbortSignal.timeout(35000),
     });
     text = await response.text();
@@ -51,10 +52,14 @@ export async function send(method, route, body) {
   const isJson = text && response.headers.get("Content-Type")?.includes("json");
   const answer = isJson ? JSON.parse(text) : null;
   if (!response.ok) throw new ApiError(response.status, answer);
-  return answer;
+  return raw ? text : answer;
 }
 
 export const get = route => send("GET", route);
+export const exists = route => get(route).then(() => true, error => {
+  if (error.status === 404) return false;
+  throw error;
+});
 export const verb = (name, argument) => get(`console/verbs/${name}` + query({argument}));
 
 // Null where the user may not run it.

@@ -1,18 +1,26 @@
 // The frame: who is logged in, which page the address names, and refreshing it.
-import {forget, get, remember} from "./api.js";
+import {forget, get, remember, send} from "./api.js";
+import {channels, connection, connections} from "./connections.js";
+import {definitions} from "./definitions.js";
 import {button, card, field, form, h, href, note, problem, subtitle, title, update} from "./dom.js";
 import {group, groups} from "./groups.js";
 import {key, keys} from "./keys.js";
 import {nodes} from "./nodes.js";
 import {forgetSamples, overview} from "./overview.js";
+import {policies} from "./policies.js";
 import {exchange, exchanges, queue, queues} from "./queues.js";
+import {topicSettings} from "./topic_edit.js";
+import {topicSearch} from "./topic_search.js";
 import {topic, topics} from "./topics.js";
 import {user, users} from "./users.js";
+import {vhosts} from "./vhosts.js";
 
 const SECTIONS = [
-  ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}], ["Topics", {topics, topic}],
+  ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}],
+  ["Topics", {topics, topic, "topic-search": topicSearch, "topic-settings": topicSettings}],
   ["Groups", {groups, group}], ["Queues", {queues, queue}], ["Exchanges", {exchanges, exchange}],
-  ["Users", {users, user}],
+  ["Connections", {connections, connection, channels}], ["Policies", {policies}], ["Vhosts", {vhosts}],
+  ["Definitions", {definitions}], ["Users", {users, user}],
 ];
 const THEMES = ["auto", "light", "dark"];
 const main = document.querySelector("main");
@@ -63,6 +71,12 @@ class Page {
 
   refresh() {
     this.regions.forEach(run => run());
+  }
+
+  // Sends a change and shows its result.
+  async change(method, route, body) {
+    await send(method, route, body);
+    this.refresh();
   }
 
   // Paging and filtering make the page again; the keyboard stays where it was.

@@ -1,4 +1,4 @@
-// A chart of the time that was watched, up to two minutes. Samples are {time, …}; a line is {key, label}.
+// A time series chart. Samples are {time, …}; a line is {key, label}.
 import {h, svg} from "./dom.js";
 import {duration} from "./text.js";
 
@@ -13,11 +13,11 @@ function ceiling(most, base) {
 }
 
 // Nothing is drawn where nothing was measured.
-function runsOf(samples, key) {
+function runsOf(samples, key, gap) {
   const runs = [];
   let last = -Infinity;
   for (const sample of samples.filter(s => s[key] != null)) {
-    if (sample.time - last > GAP_MS) runs.push([]);
+    if (sample.time - last > gap) runs.push([]);
     runs.at(-1).push(sample);
     last = sample.time;
   }
@@ -26,10 +26,10 @@ function runsOf(samples, key) {
 
 const spanOf = samples => Math.max(LEAST_WINDOW_MS, samples.at(-1).time - samples[0].time);
 
-function draw(samples, key, top, second) {
+function draw(samples, key, top, second, gap) {
   const now = samples.at(-1).time, span = spanOf(samples);
   const x = sample => (100 - (now - sample.time) / span * 100).toFixed(2);
-  return runsOf(samples, key).map(run => {
+  return runsOf(samples, key, gap).map(run => {
     const points = run.map(s => `${x(s)},${(100 - s[key] / top * 100).toFixed(2)}`).join(" ");
     return [
       !second && svg("polygon", {points: `${x(run[0])},100 ${points} ${x(run.at(-1))},100`}),
@@ -38,7 +38,7 @@ function draw(samples, key, top, second) {
   });
 }
 
-export function chart({heading, tone, lines, format, base = 10}, samples) {
+export function chart({heading, tone, lines, format, base = 10, gap = GAP_MS}, samples) {
   const most = Math.max(0, ...lines.flatMap(({key}) => samples.map(s => s[key] ?? 0)));
   const top = ceiling(most, base);
   const span = duration(Math.round(spanOf(samples) / 5000) * 5000);
@@ -49,6 +49,6 @@ export function chart({heading, tone, lines, format, base = 10}, samples) {
     h("div.plot", h("span", format(top)),
       svg("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": label},
         svg("path", {d: "M0 0H100M0 50H100M0 100H100"}),
-        lines.map(({key}, i) => draw(samples, key, top, i > 0)))),
+        lines.map(({key}, i) => draw(samples, key, top, i > 0, gap)))),
     h("div.axis", h("span", `${span} ago`), h("span", "now")));
 }

@@ -2,6 +2,7 @@
 import {counted, fromBase64, hexDump, indented, nameOf, number, size, textOf, visible} from "./text.js";
 
 export const PAGE_SIZE = 50;
+export const paging = ({name, page = 1}) => ({name, page, page_size: PAGE_SIZE});
 
 const nodesOf = children => [children].flat(Infinity).filter(c => c != null && c !== false)
   .map(c => c instanceof Node ? c : document.createTextNode(visible(String(c))));
@@ -62,6 +63,8 @@ export const link = (page, params, text) => h("a.name", {href: href(page, params
 export const title = (text, ...more) => h("div.title", h("h1", {tabindex: -1}, text), more);
 export const subtitle = (...text) => h("p.subtitle", text);
 export const back = (page, text, params) => h("a.back", {href: href(page, params)}, "← ", text);
+export const tabs = (page, labels, params) => h("div.tabs", Object.entries(labels).map(([name, text]) =>
+  h("a", {href: href(name, params), "aria-current": name === page.name && "page"}, text)));
 export const card = (heading, ...body) => h("section.card", heading && h("h2", heading), body);
 export const note = (...text) => h("p.note", text);
 export const badge = (text, tone = "plain") => h(`span.badge.${tone}`, text);
@@ -187,15 +190,35 @@ export const nameFilter = page =>
 
 export const drawer = (heading, ...body) => h("details.card", h("summary", h("h2", heading)), body);
 
-// A button for what cannot be taken back: it asks first, and tells a failure in the same dialog.
-export function danger(text, question, act) {
-  return button(text, () => {
-    const dialog = h("dialog", {"aria-label": text, onclose: () => dialog.remove()}, h("p", question),
-      form(button("Cancel", () => dialog.close()), text, () => act().then(() => dialog.close())));
-    dialog.querySelector(".primary").className = "destroy";
-    document.body.append(dialog);
-    dialog.showModal();
-  }, "danger");
+// A modal form. It closes when `act` succeeds, and otherwise shows the error.
+function openDialog(name, lead, fields, label, act) {
+  const dialog = h("dialog", {"aria-label": name, onclose: () => dialog.remove()}, lead,
+    form(fields, label, values => act(values).then(() => dialog.close())));
+  const submit = dialog.querySelector(".primary");
+  submit.parentNode.append(h("div.actions", button("Cancel", () => dialog.close()), submit));
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+export function askFirst(label, question, act) {
+  openDialog(label, h("p", question), [], label, act).querySelector(".primary").className = "destroy";
+}
+
+// A button for an irreversible action.
+export const danger = (text, question, act) => button(text, () => askFirst(text, question, act), "danger");
+
+// A button that opens a form with the result of `fields()`. Refreshing the page does not affect the form.
+export const editor = (text, heading, fields, act, label = "Save") =>
+  button(text, () => openDialog(text, h("h2", heading), fields(), label, act).classList.add("editor"));
+
+export const actionColumn = cell =>
+  ({head: h("span.unseen", "Actions"), kind: "number", cell: row => h("div.actions", cell(row))});
+
+export function textArea(label, name, value = "", attributes = {}) {
+  const area = h("textarea", {name, rows: 4, spellcheck: "false", ...attributes});
+  area.value = value;
+  return h("label.field.whole", h("span", label), area);
 }
 
 export function jsonField(text, label) {

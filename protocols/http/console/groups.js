@@ -1,8 +1,8 @@
-// Kafka's groups with their lag.
-import {verb} from "./api.js";
-import {back, badge, card, code, facts, h, link, nameFilter, note, pageOf, pager, subtitle, table,
-  title} from "./dom.js";
-import {number} from "./text.js";
+// Kafka's groups with their lag, and offset resets.
+import {send, verb} from "./api.js";
+import {back, badge, card, choice, code, danger, drawer, facts, field, form, h, link, nameFilter, note, pageOf, pager,
+  subtitle, table, title} from "./dom.js";
+import {counted, number} from "./text.js";
 
 const TONES = {stable: "good", empty: "plain", dead: "plain"};
 
@@ -33,7 +33,8 @@ async function loadGroups(page) {
 
 export const groups = page => [
   title("Groups", subtitle("Kafka consumer groups and their lag.")),
-  page.lacks("monitor", "This page") ?? [nameFilter(page), page.live(() => loadGroups(page), 5000)],
+  page.lacks("monitor", "The list") ?? [nameFilter(page), page.live(() => loadGroups(page), 5000)],
+  page.session.may.write && resetForm(page),
 ];
 
 async function loadGroup(page) {
@@ -53,6 +54,7 @@ async function loadGroup(page) {
       {head: "End", kind: "number minor", cell: p => number(p.end)},
       {head: "Lag", kind: "number", cell: p => lagCell(p.lag, most)},
     ], list.items, "No committed offsets."), pager(page, list, "partition"), errors(lags)),
+    h("datalist", {id: "topics"}, [...new Set(places.map(p => p.topic))].map(value => h("option", {value}))),
     card("Members", table([
       {head: "Client", kind: "label", cell: m => code(m.client)},
       {head: "Id", kind: "wide minor", cell: m => code(m.instance ?? m.id)},
@@ -62,5 +64,48 @@ async function loadGroup(page) {
   ];
 }
 
-export const group = page =>
-  [back("groups", "Groups"), title(code(page.params.name)), page.live(() => loadGroup(page))];
+export const group = page => [back("groups", "Groups"), title(code(page.params.name)),
+  page.live(() => loadGroup(page)), page.session.may.write && resetForm(page, page.params.name)];
+
+// ---- resetting offsets ----
+
+const TARGETS = {
+  earliest: {}, latest: {},
+  offset: {label: "Offset", input: {type: "number", min: 0}, encode: value => value},
+  shift: {label: "Shift by", input: {type: "number"}, encode: value => value.startsWith("-") ? value : "+" + value},
+  time: {label: "Local time", input: {type: "datetime-local", step: 1},
+    encode: value => new Date(value).toISOString().replace(".000", "")},
+};
+
+const resetTable = rows => table([
+  {head: "Partition", cell: row => row.partition},
+  {head: "Before", kind: "number", cell: row => number(row.before)},
+  {head: "After", kind: "number", cell: row => number(row.after)},
+  {head: "Lag after", kind: "number", cell: row => number(row.lag)},
+], rows);
+
+async function previewReset(page, request) {
+  const rows = await send("POST", "console/group/reset", {...request, dry_run: true});
+  const question = `Reset ${request.group} in ${counted(rows.length, "partition")} of ${request.topic} to ` +
+    `${request.to}? Its consumers will skip or repeat messages.`;
+  const result = h("div.stack", resetTable(rows), h("div", danger("Reset", question, async () => {
+    result.replaceChildren(resetTable(await send("POST", "console/group/reset", request)), "The offsets were reset.");
+    page.refresh();
+  })));
+  return result;
+}
+
+function resetForm(page, name) {
+  const kind = choice("To", "to", Object.keys(TARGETS)), argument = h("div.contents");
+  kind.onchange = event => {
+    const {label, input} = TARGETS[event.target.value];
+    argument.replaceChildren(label ? field(label, "value", {...input, required: true}) : "");
+  };
+  const element = form([name === undefined && field("Group", "group", {required: true}),
+    field("Topic", "topic", {required: true, list: "topics"}),
+    field("Partition", "partition", {type: "number", min: 0, placeholder: "all"}), kind, argument,
+  ], "Preview", ({to, value, partition, ...names}) =>
+    previewReset(page, {group: name, ...names, partition: partition || null, to: TARGETS[to].encode?.(value) ?? to}));
+  element.oninput = () => element.querySelector(".said").replaceChildren(); // the preview is outdated
+  return drawer("Reset offsets", note("Stop the group's consumers first."), element);
+}

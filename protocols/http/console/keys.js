@@ -1,7 +1,8 @@
-// Keys by prefix, and one key's value. Names in addresses and fields are those of nameOf.
+// Keys by prefix or pattern, and one key's value. Names in addresses and fields are those of nameOf.
 import {get, query} from "./api.js";
 import {back, badge, block, button, card, choice, code, facts, field, filter, h, href, inline, link, note,
   step, subtitle, table, title} from "./dom.js";
+import {elementActions, keyActions, newKey, valueActions} from "./key_edit.js";
 import {counted, duration, fromBase64, nameOf, number, queryOf, size} from "./text.js";
 
 const ROWS_A_STEP = 100;
@@ -13,6 +14,12 @@ const UNITS = {list: ["item"], set: ["member"], zset: ["member"], hash: ["field"
 const lengthOf = k => k.length == null || k.type === "string" ? size(k.length) : counted(k.length, ...UNITS[k.type]);
 const ttlOf = k => k.ttl_ms === null ? h("span.more", "none") : duration(k.ttl_ms);
 const folderOf = name => name.slice(0, name.lastIndexOf(":") + 1);
+
+// A glob pattern for the query. Text without wildcards matches anywhere in the name. Escaped bytes are literal.
+function patternOf(text) {
+  const glob = text.replace(/\\\\|\\x[0-9a-fA-F]{2}/g, "\\\\$&");
+  return queryOf(text === "" || /[*?[]/.test(text) ? glob : `*${glob}*`);
+}
 
 // Keys have no order, so a prefix is found by a scan of all of them. This one goes on in the
 // background, a short request at a time, until it has a screenful.
@@ -41,8 +48,8 @@ class Scan {
   }
 
   async advance() {
-    const {prefix = "", db} = this.page.params, from = this.next;
-    const found = await get(`console/keys${query({from, db})}&prefix=${queryOf(prefix)}`);
+    const {prefix = "", match = "", db} = this.page.params, from = this.next;
+    const found = await get(`console/keys${query({from, db})}&prefix=${queryOf(prefix)}&match=${patternOf(match)}`);
     if (from !== this.next) return;
     for (const k of found.keys) {
       const bytes = fromBase64(k.name.base64);
@@ -80,7 +87,7 @@ function scanned(page, scan) {
       {head: "Size", kind: "number",
         cell: row => row.count ? (exact ? "" : "≥\u00a0") + counted(row.count, "key") : lengthOf(row)},
       {head: "Expires in", kind: "number minor", cell: row => row.type && ttlOf(row)},
-    ], rows, done ? "No accessible keys have this prefix." : "None so far.")),
+    ], rows, done ? "No accessible keys match." : "None so far.")),
     h("div.pager",
       h("span", {role: "status"}, counted(total, "key"), done ? "" : ` so far, in ${share} % of the partitions`),
       !done && button(scan.runs ? "Scanning…" : "Continue scan", goOn)),
@@ -103,9 +110,11 @@ export function keys(page) {
   };
   const open = () => page.go(href("key", {name: document.getElementById("filter").value, db}));
   const search = filter(page, [field("Prefix", "prefix", {type: "search", value: prefix}),
+    field("Search", "match", {type: "search", value: page.params.match, placeholder: "text, or user:*:cart"}),
     databases.length > 1 && choice("Database", "db", databases, db)], "Browse");
   search.firstChild.append(button("Open as a key", open));
-  return [title("Keys", subtitle("Grouped by colon-separated prefix. Escape binary bytes as \\xff.")), search,
+  return [title("Keys", page.session.may.write && newKey(page),
+    subtitle("Grouped by colon-separated prefix. Escape binary bytes as \\xff.")), search,
     prefix && crumbs(page.params), page.live(load, 0)];
 }
 
@@ -129,13 +138,16 @@ const COLUMNS = {
 async function loadKey(page) {
   const {name = "", db, from} = page.params;
   const k = await get(`console/key${query({db, from})}&name=${queryOf(name)}`);
-  const first = parseInt(from ?? 0);
+  const first = parseInt(from ?? 0), writable = page.session.may.write;
   const items = k.items.map((item, i) => ({...item, place: first + i}));
   return [
-    card(null, facts([["Type", k.type], ["Size", lengthOf(k)], ["Expires in", ttlOf(k)], ["Partition", k.partition]])),
+    card(null, facts([["Type", k.type], ["Size", lengthOf(k)], ["Expires in", ttlOf(k)], ["Partition", k.partition]]),
+      writable && keyActions(page, k)),
     card("Value",
-      COLUMNS[k.type] ? table(COLUMNS[k.type], items, "No elements.") : block(items[0].value, first),
+      COLUMNS[k.type] ? table([...COLUMNS[k.type], writable && elementActions(page, k)], items, "No elements.")
+        : block(items[0].value, first),
       k.cut && note(COLUMNS[k.type] ? `Showing the first ${number(items.length)}.` : "Showing the beginning."),
+      writable && valueActions(page, k),
       (from || k.next) && h("div.pager",
         h("span", k.type === "string" ? `From byte ${number(first)}` : `${number(items.length)} shown`),
         h("div.steps", step("first", "First", from && page.with({from: null})),

@@ -1,7 +1,8 @@
 // Queues and exchanges with their bindings; publishing and getting. By the management API.
 import {get, path, query, send} from "./api.js";
 import {PAGE_SIZE, back, badge, card, choice, code, danger, drawer, facts, field, form, h, href, jsonField, link,
-  message, nameFilter, note, pager, pairs, subtitle, table, title} from "./dom.js";
+  message, nameFilter, note, pager, paging, pairs, subtitle, table, title} from "./dom.js";
+import {queueCharts, sampleQuery} from "./queue_charts.js";
 import {counted, number, rate} from "./text.js";
 
 const DEFAULT_EXCHANGE = "amq.default";
@@ -17,7 +18,6 @@ const linkTo = (kind, vhost, name) => link(kind, {vhost, name: name || DEFAULT_E
 const inVhost = vhost => vhost !== "/" && h("span.more", ` in ${vhost}`);
 const vhostField = () => field("Virtual host", "vhost", {value: "/", required: true});
 const argumentsField = example => field("Arguments", "args", {placeholder: example});
-const paging = ({name, page = 1}) => ({name, page, page_size: PAGE_SIZE});
 
 // ---- lists ----
 
@@ -151,14 +151,15 @@ function getter(page, vhost, name) {
     }));
 }
 
-async function loadQueue(vhost, name) {
-  const q = await get(path`queues/${vhost}/${name}`), consumers = q.consumer_details;
+async function loadQueue(page, vhost, name) {
+  const q = await get(path`queues/${vhost}/${name}` + sampleQuery(page)), consumers = q.consumer_details;
   return [
     card(null, facts([["Ready", number(q.messages_ready)], ["Unacked", number(q.messages_unacknowledged)],
       ...q.messages_dlx > 0 ? [["Pending dead letters", number(q.messages_dlx)]] : [],
       ["Consumers", number(q.consumers)], ["In", rate(q.message_stats?.publish_details)],
       ["Out", rate(q.message_stats?.deliver_get_details)], ["Node", q.node?.replace("gomsg@", "") ?? "–"]]),
     settings(q), q.type === "stream" && note(h("a", {href: href("topic", {name})}, "Read it as a topic"))),
+    queueCharts(page, q),
     consumers.length > 0 && card("Consumers", table([
       {head: "Tag", kind: "wide", cell: c => code(c.consumer_tag)},
       {head: "Channel", kind: "label minor", cell: c => code(c.channel_details?.name)},
@@ -178,7 +179,7 @@ export function queue(page) {
     back("queues", "Queues"),
     title(code(name), !lack && h("div.steps", danger("Purge", `Remove all ready messages of ${name}?`, purge),
       deleter(page, "queue", `Delete the queue ${name} with its messages?`))),
-    lack ?? [page.live(() => loadQueue(vhost, name)),
+    lack ?? [page.live(() => loadQueue(page, vhost, name)),
       bindings(page, "Bindings", () => path`queues/${vhost}/${name}/bindings`, "from"),
       getter(page, vhost, name), publisher(page, vhost, DEFAULT_EXCHANGE, name),
       binder(page, field("From exchange", "source", {required: true}),

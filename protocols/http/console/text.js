@@ -10,6 +10,7 @@ const hex = byte => byte.toString(16).padStart(2, "0");
 const escaped = bytes => Array.from(bytes, byte => "\\x" + hex(byte)).join("");
 
 export const fromBase64 = text => Uint8Array.from(atob(text), c => c.charCodeAt(0));
+export const toBase64 = bytes => btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join(""));
 export const visible = text => text.replace(HIDDEN_IN_TEXT, c => escaped(encoder.encode(c)));
 
 function decoded(bytes) {
@@ -33,9 +34,11 @@ export function nameOf(bytes) {
   return name;
 }
 
-// The bytes of such a name, for a query.
-export const queryOf = name => name.split(/(\\\\|\\x[0-9a-fA-F]{2})/).map((part, i) =>
-  i % 2 === 0 ? encodeURIComponent(part) : part === "\\\\" ? "%5C" : "%" + part.slice(2)).join("");
+// The inverse of nameOf.
+export const bytesOf = name => Uint8Array.from(name.split(/(\\\\|\\x[0-9a-fA-F]{2})/).flatMap((part, i) =>
+  i % 2 === 0 ? [...encoder.encode(part)] : part === "\\\\" ? 0x5c : parseInt(part.slice(2), 16)));
+export const base64Of = name => toBase64(bytesOf(name));
+export const queryOf = name => Array.from(bytesOf(name), byte => "%" + hex(byte)).join("");
 
 // Null for bytes that are no text. A window of a value may begin and end within a character.
 export function textOf(bytes, isWindow) {

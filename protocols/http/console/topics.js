@@ -1,8 +1,9 @@
 // Topics, and the messages of one partition.
 import {get, path, query} from "./api.js";
-import {PAGE_SIZE, back, button, card, code, facts, field, filter, h, inline, link, message, nameFilter, pager,
+import {PAGE_SIZE, badge, button, card, facts, field, filter, h, inline, link, message, nameFilter, pager,
   step, subtitle, table, title} from "./dom.js";
 import {moment, number, size} from "./text.js";
+import {newTopic, topicHeader} from "./topic_edit.js";
 
 const MESSAGES_A_PAGE = 25;
 
@@ -14,17 +15,18 @@ async function loadTopics(page) {
     {head: "Partitions", kind: "number minor", cell: t => number(t.partitions)},
     {head: "Records", kind: "number", cell: t => number(t.records)},
     {head: "Size", kind: "number", cell: t => size(t.bytes)},
-  ], list.items, name ? "No matching topics." : "No topics yet. Create one with a Kafka client."),
+  ], list.items, name ? "No matching topics." : "No topics yet."),
   pager(page, list, "topic"));
 }
 
 export const topics = page => [
-  title("Topics", subtitle("Kafka topics and stream queues.")), nameFilter(page),
-  page.live(() => loadTopics(page), 5000),
+  title("Topics", page.session.may.write && newTopic(page), subtitle("Kafka topics and stream queues.")),
+  nameFilter(page), page.live(() => loadTopics(page), 5000),
 ];
 
-function record(m) {
-  const lead = [h("strong", number(m.offset)), h("span.more.minor", moment(m.time_ms))];
+export function record(m) {
+  const lead = [m.partition !== undefined && badge(`partition ${m.partition}`), h("strong", number(m.offset)),
+    h("span.more.minor", moment(m.time_ms))];
   const details = [h("span.pair", h("span", "time"), moment(m.time_ms)),
     h("span.pair", h("span", "key"), inline(m.key)),
     m.headers.map(([name, value]) => h("span.pair", h("span", inline(name)), inline(value)))];
@@ -49,9 +51,9 @@ async function loadMessages(page) {
 }
 
 export function topic(page) {
-  const {name, partition = 0, offset} = page.params;
+  const {partition = 0, offset} = page.params;
   return [
-    back("topics", "Topics"), title(code(name), button("Refresh", () => page.refresh())),
+    topicHeader(page, button("Refresh", () => page.refresh())),
     filter(page, [field("Partition", "partition", {type: "number", min: 0, value: partition}),
       field("From offset", "offset", {type: "number", min: 0, value: offset, placeholder: "newest"})], "Show"),
     page.live(() => loadMessages(page), 0),

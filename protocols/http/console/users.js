@@ -1,5 +1,5 @@
 // Users and their permissions in virtual hosts. By the management API.
-import {get, path, query, send} from "./api.js";
+import {exists, get, path, query, send} from "./api.js";
 import {PAGE_SIZE, back, badge, card, choice, code, danger, drawer, field, form, h, href, link, nameFilter, note,
   pager, subtitle, table, title} from "./dom.js";
 
@@ -19,10 +19,7 @@ async function loadUsers(page) {
 
 // PUT would give a user that exists another password.
 async function add(page, {name, password, tag}) {
-  const known = await get(path`users/${name}?columns=name`).catch(error => {
-    if (error.status !== 404) throw error;
-  });
-  if (known) throw new Error("A user with this name already exists.");
+  if (await exists(path`users/${name}?columns=name`)) throw new Error("A user with this name already exists.");
   await send("PUT", path`users/${name}`, {password, tags: tag});
   page.go(href("user", {name}));
 }

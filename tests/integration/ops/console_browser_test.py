@@ -25,7 +25,7 @@ from node import Node, eventually
 from reassignment_fixture import fill as fill_partitions
 from reassignment_fixture import join, seeding
 from runner import run_tests, skip_program
-from wire import Kafka, Resp, batch
+from wire import Amqp, Kafka, Resp, batch
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 try:
@@ -76,6 +76,34 @@ class Browser:
     def use(self, text):
         self.tab_to(text)
         self.press(Keys.ENTER)
+
+    def click(self, text):
+        """Clicks the first control with this text, in the dialog if one is open."""
+        script = """const scope = document.querySelector('dialog') ?? document.querySelector('main');
+            const e = [...scope.querySelectorAll('button, a, summary')].find(e => e.textContent === arguments[0]);
+            e?.click(); return !!e"""
+        eventually(lambda: self.run(script, text), 30, 0.05)
+
+    def fill(self, **values):
+        script = """const scope = document.querySelector('dialog') ?? document;
+            for (const [name, value] of arguments[0]) {
+              const e = scope.querySelector(`[name=${name}]`);
+              e.value = value; e.dispatchEvent(new Event('change', {bubbles: true}));
+            }"""
+        self.run(script, list(values.items()))
+
+    def submit(self, opener, label, **values):
+        """Opens a dialog, fills it in, and waits until it has succeeded."""
+
+        def closed():
+            text = self.run("return document.querySelector('dialog')?.innerText")
+            assert text is None, text
+            return True
+
+        self.click(opener)
+        self.fill(**values)
+        self.click(label)
+        eventually(closed, 30, 0.05)
 
     def log_in(self, name, password):
         self.sees("Password or token")
@@ -176,6 +204,11 @@ def every_page_by_keyboard_on_a_narrow_screen():
         b.use("Unbind")
         b.use("Unbind")
         eventually(lambda: root.get("/exchanges/%2F/amq.topic/bindings/source") == [])
+        b.open("keys", "New key")
+        b.use("New key")
+        b.press("note", Keys.TAB * 3, MARKUP, Keys.TAB * 3, Keys.ENTER)
+        sees(MARKUP, "Delete key")
+        assert r.call("GET", "note") == MARKUP.encode()
         b.open("users", "guest")
         b.press("/", "roo", Keys.ENTER)
         sees("1 user")
@@ -240,6 +273,129 @@ def forms_change_what_they_say():
         eventually(lambda: "is not responding" not in b.sees("Partitions"), 60)
 
 
+def edit_keys(b, r):
+    for kind, add in (("hash", "Add field"), ("zset", "Add member"), ("stream", "Add entry"),
+                      ("list", "Append item"), ("set", "Add member")):  # fmt: skip
+        first, second = ({}, {}) if kind in ("list", "set") else ({"field": "1"}, {"field": "2"})
+        b.open("keys", "New key")
+        b.submit("New key", "Create", name="my:" + kind, type=kind, ttl="900", value=MARKUP, **first)
+        b.sees(MARKUP)
+        if kind in ("hash", "list", "zset"):
+            b.submit("Edit", "Save", **{"field" if kind == "zset" else "value": "-7.5"})
+            b.sees("-7.5")
+        b.submit(add, "Add", value=r"\xfe", encoding="escaped", **second)
+        b.sees(r"\xfe")
+        b.submit("Remove", "Remove")
+        eventually(lambda: b.sees().count("Remove") == 1)
+        assert r.call("TTL", "my:" + kind) > 0
+    for i, value in enumerate((bytes(range(256)), b"a\r\nb\\x41", "\n é\\x41\n".encode(), b"\xef\xbb\xbfa", b"")):
+        r.call("SET", b"\xff%d" % i, value)
+        b.open(rf"key?name=\xff{i}", rf"\xff{i}")
+        b.submit("Edit", "Save")
+        b.submit("Edit", "Save", encoding="base64")
+        assert r.call("GET", b"\xff%d" % i) == value
+    b.click("Edit")
+    r.call("SET", b"\xff4", "x" * 70000)
+    b.click("Save")
+    b.sees("has changed")
+    b.click("Cancel")
+    b.click("Refresh")
+    assert "Edit" not in b.sees("too large to edit")
+    b.open(r"keys?match=\xff", "5 keys")
+    b.submit("New key", "Create", name="doc", type="json", value='{"id": 9007199254740993}')
+    b.submit("Edit", "Save")
+    b.submit("Set path", "Save", path="$.a", value='"b,  c"')
+    b.submit("Set TTL", "Save", ttl="900")
+    assert r.call("JSON.GET", "doc") == b'{"id":9007199254740993,"a":"b,  c"}' and r.call("TTL", "doc") > 0
+    b.submit("Delete key", "Cancel")
+    b.submit("Delete key", "Delete key")
+    assert r.call("EXISTS", "doc") == 0
+
+
+def manage_topics(b, node):
+    b.open("topics", "New topic")
+    b.submit("New topic", "Create", name="orders", partitions="2", configs="retention.ms=777000000")
+    b.submit("Produce", "Send", partition="1", key="k", value=MARKUP, headers="trace=a=b")
+    b.sees("Messages of partition 1", MARKUP)
+    b.click("Settings")
+    b.sees("777000000")
+    b.submit("Edit", "Save", value="888000000")
+    b.sees("888000000")
+    b.submit("Reset", "Reset")
+    eventually(lambda: "888000000" not in b.sees())
+    b.submit("Add partitions", "Add", partitions="3")
+    Kafka(node.ports["kafka"]).produce("orders", 2, batch([b"a=b", b"other"] * 60))
+    b.open("topic-search?name=orders&text=a=b", MARKUP)
+    b.click("Continue search")
+    b.sees("61 of 121 messages; search finished")
+    for page, values, offsets in (
+        ("groups", {"group": "g", "to": "latest"}, [0, 1, 120]),
+        ("group?name=g", {"to": "time", "value": "2001-01-01T00:00"}, [0, 0, 0]),
+    ):
+        b.open(page, "Reset offsets")
+        b.click("Reset offsets")
+        b.fill(topic="orders", **values)
+        b.click("Preview")
+        b.submit("Reset", "Reset")
+        assert [row["committed"] for row in admin(node, "groups", "lag", "g")] == offsets
+    b.open("topic?name=orders", "Produce")
+    b.submit("Delete", "Delete")
+    assert "orders" not in b.sees("New topic")
+
+
+def manage_rabbitmq(b, node, root):
+    b.open("vhosts", "New virtual host")
+    b.submit("New virtual host", "Create", name="a/b", description=MARKUP)
+    b.open("vhosts?name=a/b", MARKUP, "1 virtual host")
+    b.submit("Edit", "Save", type="quorum")
+    assert root.get("/vhosts/a%2Fb")["default_queue_type"] == "quorum"
+    b.open("policies", "Operator policies")
+    for opener in ("New policy", "New operator policy"):
+        b.submit(opener, "Create", name=MARKUP, vhost="a/b", pattern="^q", definition='{"max-length": 5}')
+    b.submit("Edit", "Save", priority="3")
+    root("PUT", "/queues/a%2Fb/big", {"durable": True, "arguments": {"x-id": 2**53 + 1}})
+
+    b.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(node.root)})
+    export = Path(node.root) / "definitions.json"
+    b.open("definitions", "Export")
+    b.click("Download")
+    eventually(lambda: export.exists() and export.stat().st_size, 30)
+    b.open("vhosts?name=a/b", MARKUP)
+    b.submit("Delete", "Delete")
+    assert root.get("/policies") == []
+    b.open("definitions", "Export")
+    b.driver.find_element("name", "file").send_keys(str(export))
+    b.submit("Upload", "Import")
+    assert root.get("/policies")[0]["priority"] == 3
+    assert root.get("/queues/a%2Fb/big")["arguments"]["x-id"] == 2**53 + 1
+    b.open("policies", MARKUP)
+    b.submit("Delete", "Delete")
+    assert root.get("/policies") == [] and len(root.get("/operator-policies")) == 1
+
+    client = Amqp(node.ports["amqp"])
+    client.declare("work")
+    client.publish("work", b"m")
+    b.open("queue?name=work", "Queued messages\n1\nready", "published/s")
+    b.open("connections", "guest", "1 connection")
+    b.click("Channels")
+    b.click(root.get("/channels")[0]["name"])
+    b.sees("Heartbeat", "1 channel")
+    b.submit("Close", "Close")
+    assert b"CONNECTION_FORCED" in client.read_frame()[-1]
+
+
+@again_if_disturbed
+def keys_topics_and_rabbitmq_objects_are_managed():
+    with Node().start() as node, browser(node) as b:
+        root = user(node, "root", "administrator")
+        assert "New key" not in b.open("keys", "Prefix")
+        b.use("Log in")
+        b.log_in("root", "s3cret")
+        edit_keys(b, Resp(node.ports["resp"]))
+        manage_topics(b, node)
+        manage_rabbitmq(b, node, root)
+
+
 def pages_with_a_million_keys_and_100000_queues():
     with Node().start() as node, browser(node) as b:
         fill(node, 1000000, 100000)
@@ -269,6 +425,7 @@ def furnish(cluster, api):
     for queue in ("emails", "invoices", "thumbnails.retry"):
         api("PUT", f"/queues/%2F/{queue}", {"durable": True, "arguments": {"x-max-length": 10000}})
         api("POST", f"/bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": f"eu.{queue}.#"})
+    api("PUT", "/policies/%2F/retries", {"pattern": r"\.retry$", "definition": {"message-ttl": 30000}})
     for node in cluster.living():
         node.resp(20).pipeline(commands)
         k = node.kafka(20)
@@ -321,6 +478,9 @@ def pictures():
     pages = {name: name for name in ("nodes", "keys", "topics", "groups", "queues", "exchanges", "users")}
     pages |= {"hash": "key?name=user:7", "bytes": r"key?name=blob\xff", "stream": "key?name=visits"}
     pages |= {"topic": "topic?name=orders", "group": "group?name=shipping", "queue": "queue?name=emails"}
+    pages |= {name: name for name in ("connections", "channels", "policies", "vhosts", "definitions")}
+    pages |= {"search": "topic-search?name=orders&text=c-7", "settings": "topic-settings?name=orders"}
+    dialogs = {"keys": "New key", "bytes": "Edit", "topic": "Produce", "policies": "Edit", "vhosts": "Delete"}
     with formed() as cluster, browser(cluster.nodes[1]) as b:
         furnish(cluster, visitor(cluster.nodes[1], "rig", "rig"))
         done = threading.Event()
@@ -334,10 +494,15 @@ def pictures():
         shoot(b, folder, "overview")
         done.set()
         load.join()
+        client = amqp(cluster.nodes[2])
         for name, page in pages.items():
             b.open(page)
             b.run("[...document.querySelectorAll('details')].slice(0, 2).forEach(d => d.open = true)")
             shoot(b, folder, name)
+            if name in dialogs:
+                b.click(dialogs[name])
+                shoot(b, folder, name + "-dialog")
+        client.close()
         cluster.nodes[3].kill()
         eventually(lambda: not cluster.nodes[1].ctl("cluster", "health", check=False)["healthy"], 30, 0.5)
         b.open("", "Needs attention")
@@ -352,6 +517,7 @@ if __name__ == "__main__":
     if "--long" in sys.argv:
         run_tests([
             forms_change_what_they_say,
+            keys_topics_and_rabbitmq_objects_are_managed,
             a_move_is_no_trouble_and_a_dead_node_is_not_active,
             pages_with_a_million_keys_and_100000_queues,
         ])  # fmt: skip
