@@ -155,9 +155,20 @@ static int parse_with_unit(const struct option *o, const char *text, int64_t *re
     return 0;
 }
 
-int config_parse_size(const char *text, int64_t *ret, struct buf *why)
+/* A size, which may be followed by "/s". */
+static int parse_rate(const struct option *o, const char *text, int64_t *ret, struct buf *why)
 {
-    return parse_with_unit(&(struct option){.type = OPT_BYTES, .max = INT64_MAX}, text, ret, why);
+    size_t len = strlen(text);
+    char *size = mem_strdup_slice(slice_of(text, len > 2 && strcmp(text + len - 2, "/s") == 0 ? len - 2 : len));
+    int err = parse_with_unit(o, size, ret, why);
+
+    mem_free(size);
+    return err;
+}
+
+int config_parse_rate(const char *text, int64_t *ret, struct buf *why)
+{
+    return parse_rate(&(struct option){.type = OPT_BYTES, .max = INT64_MAX}, strcasecmp(text, "off") == 0 ? "0" : text, ret, why);
 }
 
 bool config_is_rounded(const char *name, const char *text, struct buf *note)
@@ -370,6 +381,8 @@ int value_parse(const struct option *o, const char *text, union value *ret, stru
             err = 0;
         break;
     case OPT_BYTES:
+        err = (strstr(o->name, "_rate") != NULL ? parse_rate : parse_with_unit)(o, text, &v.i, why);
+        break;
     case OPT_MS:
     case OPT_US:
         err = parse_with_unit(o, text, &v.i, why);

@@ -56,12 +56,12 @@ static void warn(const char *name, const struct buf *note)
     fprintf(stderr, "gomsgctl: warning: %s %.*s\n", name, (int)note->len, (const char *)note->data);
 }
 
-void warn_about_size(const char *option, const char *text)
+void warn_about_rate(const char *option, const char *text)
 {
     struct buf note = {0};
     int64_t size;
 
-    if (config_parse_size(text, &size, &note) == 0 && note.len != 0)
+    if (config_parse_rate(text, &size, &note) == 0 && note.len != 0)
         warn(option, &note);
     buf_fini(&note);
 }
@@ -77,7 +77,7 @@ static void check_setting(const char *name, const char *value)
 
 void warn_about_arguments(const struct verb *v, int count, char *const *arguments)
 {
-    bool adds = strcmp(v->words, "user add") == 0;
+    bool adds = strcmp(v->words, "user create") == 0;
 
     if (adds && count >= 2)
         check_password(arguments[1]);

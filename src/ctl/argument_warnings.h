@@ -8,6 +8,6 @@
 /* Checks the arguments of a subcommand that has run. */
 void warn_about_arguments(const struct verb *v, int count, char *const *arguments);
 /* For the value of an option that is a size or a rate. */
-void warn_about_size(const char *option, const char *text);
+void warn_about_rate(const char *option, const char *text);
 
 #endif

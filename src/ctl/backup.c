@@ -16,6 +16,7 @@
 #include "base/thread.h"
 #include "cluster/backup/restore.h"
 #include "cluster/backup/protocol.h"
+#include "config/size.h"
 #include "ctl/backup_client.h"
 #include "ctl/client/admin_client.h"
 #include "ctl/progress.h"
@@ -321,6 +322,21 @@ static int run_rounds(struct backup *b)
     }
 }
 
+/* Unlike in other subcommands, a number without a unit is in MiB per second. */
+static bool read_rate(const char *text, double *ret_mib)
+{
+    struct buf why = {0};
+    int64_t bytes = 0;
+    bool ok;
+
+    if (slice_to_double(slice_str(text), ret_mib))
+        return isfinite(*ret_mib);
+    ok = config_parse_rate(text, &bytes, &why) == 0 && why.len == 0;
+    *ret_mib = (double)bytes / MIB;
+    buf_fini(&why);
+    return ok;
+}
+
 static bool read_arguments(struct backup *b, int argc, char *const *argv)
 {
     double mib = RATE_DEFAULT;
@@ -330,8 +346,7 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
             if (b->dir != NULL)
                 return false;
             b->dir = argv[i];
-        } else if (++i == argc || !slice_to_double(slice_str(argv[i]), &mib) || !isfinite(mib) ||
-                   (mib != 0 && mib < RATE_LEAST)) {
+        } else if (++i == argc || !read_rate(argv[i], &mib) || (mib != 0 && mib < RATE_LEAST)) {
             return false;
         }
     }
@@ -357,7 +372,7 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 
     if (!read_arguments(&b, argc, argv)) {
         fprintf(stderr,
-                "usage: gomsgctl backup DIR [--rate MIB]    (MiB per second, at least 0.01; 0: unlimited)\n");
+                "usage: gomsgctl backup DIR [--rate RATE]    (such as 50MiB/s; at least 11KiB/s, or off)\n");
         return EXIT_USAGE;
     }
     signal(SIGPIPE, SIG_IGN);

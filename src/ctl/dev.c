@@ -379,7 +379,7 @@ static int wait_healthy(const struct dev *d)
         ;
     if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) {
         fprintf(stderr, "gomsgctl: the nodes are running, but some partitions lack a leader or replicas; "
-                        "see gomsgctl cluster partitions\n");
+                        "see gomsgctl partition list\n");
         return 1;
     }
     return 0;
@@ -686,11 +686,21 @@ static int act(struct dev *d, const struct verb *verb, char **words, const struc
         return show_status(d);
     if (strcmp(words[1], "down") == 0)
         return down(d, wish->delete);
-    if (!number(words[2], 1, d->nodes, &node)) {
+    if (!number(words[2] + (words[2][0] == 'n'), 1, d->nodes, &node)) {
         fprintf(stderr, "gomsgctl: the node must be 1 to %u, not \"%s\"\n", d->nodes, words[2]);
         return help_usage(verb);
     }
     return one_node(d, words[1], node);
+}
+
+void dev_report_fallback(const char *dir)
+{
+    static bool reported;
+    char *shown = render_name(slice_str(dir));
+
+    if (!__atomic_exchange_n(&reported, true, __ATOMIC_RELAXED))
+        fprintf(stderr, "gomsgctl: using the dev cluster in %s\n", shown);
+    mem_free(shown);
 }
 
 int dev_main(int argc, char **argv, bool json, bool tls, struct render_style style)
@@ -751,8 +761,10 @@ int dev_main(int argc, char **argv, bool json, bool tls, struct render_style sty
         /* A new one is made here, and none that is elsewhere deleted. */
         if (strcmp(words[1], "up") != 0 && !wish.delete && access(d.dir, F_OK) < 0)
             found = dev_find(true);
-        if (found != NULL)
+        if (found != NULL) {
             d.dir = found;
+            dev_report_fallback(found);
+        }
     }
     code = act(&d, verb, words, &wish);
     mem_free(found);

@@ -13,5 +13,7 @@ enum { DEV_NODES_MAX = 15 };
 /* Where the cluster of `dev up` is that is meant when nobody says which: in this directory, or elsewhere the only one
  * that runs. Its nodes' data are in n1/data, n2/data, … Owned; NULL: there is none. */
 char *dev_find(bool elsewhere);
+/* Says on stderr, once, that this cluster is used although the command line did not name it. */
+void dev_report_fallback(const char *dir);
 
 #endif

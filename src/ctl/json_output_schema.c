@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/command_line.h"
-#include "ctl/verbs.h"
+#include "ctl/nouns.h"
 
 static const struct {
     const char *words, *members;
@@ -72,11 +72,16 @@ static void add_members(json_t *schema, const char *members)
 static json_t *schema_of(const struct verb *v)
 {
     json_t *schema = json_pack("{s:s}", "description", v->help);
+    const struct verb *source = verb_has_action(v, "show") ? noun_list_verb(noun_of(v)) : v;
 
-    add_columns(schema, v->columns);
+    add_columns(schema, source->columns);
     for (size_t i = 0; i < ARRAY_LEN(extra_members); i++)
-        if (strcmp(extra_members[i].words, v->words) == 0)
+        if (strcmp(extra_members[i].words, source->words) == 0)
             add_members(schema, extra_members[i].members);
+    if (source != v && v->shape == OBJECT) { /* one row of the list */
+        json_object_update(schema, json_object_get(schema, "items"));
+        json_object_del(schema, "items");
+    }
     if (v->shape == OBJECT)
         json_object_set_new(schema, "type", json_string("object"));
     if (json_object_get(schema, "type") != NULL)
@@ -98,6 +103,9 @@ int schema_main(int argc, char *const *argv)
         fprintf(stderr, "gomsgctl: %s has no schema\n", v->words);
         return EXIT_REFUSED;
     }
+    for (size_t i = 0; v == NULL && verb_at(i) != NULL; i++)
+        (void)json_object_set_new(json_object_get(own, "$defs"), verb_request(verb_at(i)),
+                                  schema_of(verb_at(i)));
     for (size_t i = 0; v == NULL && verb_at(i) != NULL; i++)
         (void)json_object_set_new(json_object_get(own, "$defs"), verb_at(i)->words, schema_of(verb_at(i)));
     document = json_pack("{s:s, s:s}", "$schema", "https://json-schema.org/draft/2020-12/schema", "version",

@@ -29,7 +29,10 @@
 #include "ctl/migrate/kafka/kafka_migrate.h"
 #include "ctl/command_line.h"
 #include "ctl/topology_events_follow.h"
+#include "ctl/listing.h"
 #include "ctl/logdump.h"
+#include "ctl/node_names.h"
+#include "ctl/nouns.h"
 #include "ctl/reassignments.h"
 #include "ctl/migrate/rabbitmq/rabbitmq_migrate.h"
 #include "ctl/render.h"
@@ -39,7 +42,7 @@
 #include "ctl/verbs.h"
 #include "ctl/top/top.h"
 
-enum { WAIT_MS = 60000, ASK_AGAIN_MS = 200 };
+enum { WAIT_MS = 60000, ASK_AGAIN_MS = 200, NODE_ARGUMENTS_MAX = 2 };
 
 /* What a verb is called with: its words, arguments and options, as the server wants them. */
 struct call {
@@ -49,7 +52,8 @@ struct call {
     int words; /* how many of argv are the verb's own */
     int argc;
     char **argv;
-    bool wait;
+    bool wait, local, old_spelling;
+    char *request, *node_ids[NODE_ARGUMENTS_MAX]; /* owned; argv points into them */
 };
 
 static bool is(const struct verb *v, const char *words)
@@ -57,28 +61,15 @@ static bool is(const struct verb *v, const char *words)
     return strcmp(v->words, words) == 0;
 }
 
-/* "no queues", "no permissions": on stderr, so that a program reads nothing. */
-static void say_none(const struct verb *v)
+static void print_warning(const char *text)
 {
-    static const char *const irregular[][2] = {
-        {"groups lag", "offsets"},
-        {"policy list", "policies"},
-        {"operator-policy list", "operator policies"},
-        {"permission list-topic", "topic permissions"},
-        {"cdc list", "captures"},
-    };
-    const char *last = strrchr(v->words, ' ');
+    json_t *answer = json_loads(text, JSON_ALLOW_NUL, NULL);
+    char *warning = render_value(json_object_get(answer, "warning"), 's');
 
-    for (size_t i = 0; i < ARRAY_LEN(irregular); i++) {
-        if (is(v, irregular[i][0])) {
-            fprintf(stderr, "gomsgctl: no %s\n", irregular[i][1]);
-            return;
-        }
-    }
-    if (last != NULL && strcmp(last, " list") == 0)
-        fprintf(stderr, "gomsgctl: no %.*ss\n", (int)(last - v->words), v->words);
-    else
-        fprintf(stderr, "gomsgctl: no %s\n", last == NULL ? v->words : last + 1);
+    if (warning[0] != '\0')
+        fprintf(stderr, "gomsgctl: warning: %s\n", warning);
+    mem_free(warning);
+    json_decref(answer);
 }
 
 static int show(const struct call *c, const char *text)
@@ -86,6 +77,8 @@ static int show(const struct call *c, const char *text)
     json_error_t error;
     json_t *answer;
 
+    if (c->verb->shape == DONE)
+        print_warning(text);
     if (c->options->json) {
         render_json(text);
         return EXIT_DONE;
@@ -95,10 +88,12 @@ static int show(const struct call *c, const char *text)
         fprintf(stderr, "gomsgctl: the server's response is not JSON: %s\n", error.text);
         return EXIT_REFUSED;
     }
+    if (!verb_in_group(c->verb, "check")) /* a probe must not wait for a second request */
+        node_names_apply(c->options, answer);
     if (c->verb->shape == OBJECT)
         render_object(answer);
     else if (c->verb->shape == TABLE && json_array_size(answer) == 0)
-        say_none(c->verb);
+        listing_report_empty(c->verb);
     else if (c->verb->shape == TABLE)
         render_table(answer, c->verb->columns, c->options->style);
     json_decref(answer);
@@ -118,25 +113,9 @@ static int run_plainly(const struct call *c)
     return code;
 }
 
-/* The list has no place for the nodes that did not answer, so they are asked for. */
-static int run_consumers(const struct call *c)
+static int run_listing(const struct call *c)
 {
-    char *question[] = {(char[]){"top"}, (char[]){"0"}};
-    int code = run_plainly(c), ignored;
-    char *text = code == EXIT_DONE ? client_call(c->options, 2, question, true, &ignored) : NULL;
-    json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL), *node;
-    size_t i;
-
-    json_array_foreach (json_object_get(answer, "nodes"), i, node) {
-        const char *state = json_string_value(json_object_get(node, "state"));
-
-        if (state != NULL && (strcmp(state, "silent") == 0 || strcmp(state, "away") == 0))
-            fprintf(stderr, "gomsgctl: node %lld is %s: consumers that are connected to it may be missing\n",
-                    (long long)json_integer_value(json_object_get(node, "node")), state);
-    }
-    json_decref(answer);
-    mem_free(text);
-    return code;
+    return listing_main(c->options, (struct listing){c->verb, c->argc - c->words, c->argv + c->words, c->local, c->old_spelling});
 }
 
 static uint64_t wait_until(const struct call *c)
@@ -172,7 +151,7 @@ static int run_sink_wait(const struct call *c)
 {
     int code = sink_wait(c->options, c->argc, c->argv, wait_until(c));
 
-    return code == EXIT_DONE ? run_plainly(c) : code;
+    return code == EXIT_DONE ? run_listing(c) : code;
 }
 
 /* For probes: 1 unless every row is ok. */
@@ -196,20 +175,35 @@ static int run_check(const struct call *c)
     return code;
 }
 
+/* The verb shows a value behind that option, as in "--rate RATE" and "--cancel [PARTITION]". */
+static bool takes_value(const struct verb *v, const char *option)
+{
+    const char *behind;
+
+    if (!verb_has_option(v, option))
+        return false;
+    behind = strstr(verb_options(v), option) + strlen(option);
+    if (*behind++ != ' ')
+        return false;
+    behind += *behind == '[';
+    return *behind >= 'A' && *behind <= 'Z';
+}
+
 /* The verb's words and arguments in their order, its options where it shows them: in front of the arguments or behind. False: wrong usage, which was said. */
 static bool arrange(struct call *c)
 {
     const struct ctl_line *l = c->line;
     bool first = c->verb->arguments[0] == '-' || strncmp(c->verb->arguments, "[-", 2) == 0;
+    bool server_reads = strstr(c->verb->arguments, "[OPTION ...]") != NULL;
     int words = c->words, options = 0, n = 0;
     char **found = mem_calloc((size_t)l->argc + 1, sizeof(char *));
 
-    c->argv = mem_calloc((size_t)l->argc + 2, sizeof(char *));
+    c->argv = mem_calloc((size_t)l->argc + 3, sizeof(char *));
     for (int i = 0; i < l->argc; i++) {
         char *word = l->argv[i];
 
         /* Options with values stay beside them, and the server reads them. */
-        if (i >= l->literal || strncmp(word, "--", 2) != 0 || strstr(c->verb->arguments, "[OPTION ...]") != NULL) {
+        if (i >= l->literal || strncmp(word, "--", 2) != 0 || (server_reads && first && n >= words)) {
             c->argv[n++] = word;
         } else if (!verb_has_option(c->verb, word)) {
             fprintf(stderr, "gomsgctl: %s has no option %s (to pass it as an argument, put it after --)\n", c->verb->words, word);
@@ -218,9 +212,18 @@ static bool arrange(struct call *c)
             return false;
         } else if (strcmp(word, "--wait") == 0) {
             c->wait = true;
+        } else if (strcmp(word, "--local") == 0) {
+            c->local = true;
         } else {
             found[options++] = word;
+            if (server_reads && takes_value(c->verb, word) && i + 1 < l->argc)
+                found[options++] = l->argv[++i];
         }
+    }
+    if (n < words || (!first && n - words < c->verb->min - (strstr(c->verb->arguments, " --") != NULL))) { /* an option is no name */
+        help_usage(c->verb);
+        mem_free(found);
+        return false;
     }
     if (first)
         memmove(c->argv + words + options, c->argv + words, (size_t)(n - words) * sizeof(char *));
@@ -241,22 +244,57 @@ static int run_with_password(struct call *c)
     return code;
 }
 
+/* Replaces the typed words with those that the server knows: one or two. */
+static void translate_words(struct call *c)
+{
+    char *second = c->request = mem_strdup(verb_request(c->verb));
+    int words;
+
+    c->old_spelling = verb_is_old_spelling(c->verb, c->words, c->argv);
+    c->argv[0] = strsep(&second, " ");
+    words = second == NULL ? 1 : 2;
+    memmove(c->argv + words, c->argv + c->words, (size_t)(c->argc - c->words) * sizeof(char *));
+    if (second != NULL)
+        c->argv[1] = second;
+    c->argc += words - c->words;
+    c->words = words;
+}
+
+/* Replaces node names with ids. Returns the exit code. */
+static int resolve_nodes(struct call *c)
+{
+    int code = EXIT_DONE;
+
+    for (int i = 0; i < MIN_OF(c->argc - c->words, (int)NODE_ARGUMENTS_MAX) && code == EXIT_DONE; i++) {
+        struct slice kind = verb_argument_at(c->verb, i);
+
+        if (slice_eq(kind, SLICE_LIT("NODE")) || slice_eq(kind, SLICE_LIT("SUCCESSOR")))
+            c->argv[c->words + i] = c->node_ids[i] = node_names_resolve(c->options, c->argv[c->words + i], &code);
+    }
+    return code;
+}
+
 /* The verbs that are more than one question and its answer. */
 static int run_verb(struct call *c)
 {
     const struct verb *v = c->verb;
     const struct ctl_options *o = c->options;
     int count = c->argc - c->words, code;
-    char **arguments = c->argv + c->words;
+    char **arguments;
 
     if (count < v->min || count > v->max)
         return help_usage(v);
+    translate_words(c);
+    arguments = c->argv + c->words;
+    code = resolve_nodes(c);
+    if (code != EXIT_DONE)
+        return code;
     if (is(v, "cluster health"))
         return run_health(c);
-    if (is(v, "consumers"))
-        return run_consumers(c);
-    if (is(v, "keys lag") && c->wait)
+    if (is(v, "sink lag") && c->wait)
         return run_sink_wait(c);
+    if (listing_has_verb(v))
+        return run_listing(c);
     if (is(v, "cluster events") && count == 1 && strcmp(arguments[0], "--follow") == 0)
         return events_follow_main(o);
     if (moves_has_verb(v->words))
@@ -289,20 +327,6 @@ static int run_verb(struct call *c)
     if (code == EXIT_DONE)
         warn_about_arguments(v, count, arguments);
     return code;
-}
-
-/* The verb shows a value behind that option, as in "--rate MIB" and "--cancel [PARTITION]". */
-static bool takes_value(const struct verb *v, const char *option)
-{
-    const char *behind;
-
-    if (!verb_has_option(v, option))
-        return false;
-    behind = strstr(verb_options(v), option) + strlen(option);
-    if (*behind++ != ' ')
-        return false;
-    behind += *behind == '[';
-    return *behind >= 'A' && *behind <= 'Z';
 }
 
 /* With "--name=VALUE" as two words. */
@@ -370,6 +394,9 @@ static int run(const struct ctl_line *l)
         code = bench_main(l, c.verb);
     else
         code = run_arranged(&c);
+    for (int i = 0; i < NODE_ARGUMENTS_MAX; i++)
+        mem_free(c.node_ids[i]);
+    mem_free(c.request);
     mem_free(c.argv);
     mem_free(plain);
     return code;

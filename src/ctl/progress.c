@@ -26,7 +26,7 @@ static void show_bar(const struct progress *p, double share, uint64_t keys, doub
     bar[WIDTH] = '\0';
     fprintf(stderr, "\r%s [%s] %3.0f%%", p->what, bar, share * 100);
     if (keys != 0)
-        fprintf(stderr, "  %llu keys, %.0f/s", (unsigned long long)keys, (double)keys / seconds);
+        fprintf(stderr, "  %llu keys, %.0f keys/s", (unsigned long long)keys, (double)keys / seconds);
     fprintf(stderr, "  %d:%02d left\033[K", left / 60, left % 60);
     fflush(stderr);
 }

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "ctl/client/admin_client.h"
+#include "ctl/node_names.h"
 #include "ctl/progress.h"
 #include "ctl/argument_warnings.h"
 
@@ -60,7 +61,7 @@ static void show_notes(const json_t *reply)
     const json_t *throttles = json_object_get(reply, "kafka_throttles");
 
     if (number_of(reply, "throttle") != 0)
-        printf("Each node sends at most %.3g MiB per second to new replicas.\n",
+        printf("Each node sends at most %.4g MiB/s to new replicas.\n",
                (double)number_of(reply, "throttle") / (1 << 20));
     for (size_t i = 0; i < json_array_size(throttles); i++)
         printf("Kafka's leader.replication.throttled.rate limits node %lld to %lld bytes per second.\n",
@@ -78,12 +79,14 @@ static void show_notes(const json_t *reply)
 
 static void show_moves(const struct ctl_options *o, const json_t *reply)
 {
-    const json_t *jobs = json_object_get(reply, "jobs"), *moves = json_object_get(reply, "moves");
+    json_t *jobs = json_object_get(reply, "jobs"), *moves = json_object_get(reply, "moves");
 
     if (o->json) {
         render_as_json(reply);
         return;
     }
+    node_names_apply(o, jobs);
+    node_names_apply(o, moves);
     if (json_array_size(jobs) != 0 && !o->style.bare) {
         render_table(jobs, "node:NODE:n|job:JOB:s|to:TO:n|leads:LEADS:n|replicas:REPLICAS:n", o->style);
         putchar('\n');
@@ -96,8 +99,9 @@ static void show_moves(const struct ctl_options *o, const json_t *reply)
         show_notes(reply);
 }
 
-static void show_object(const struct ctl_options *o, const json_t *reply)
+static void show_object(const struct ctl_options *o, json_t *reply)
 {
+    node_names_apply(o, reply);
     if (o->json)
         render_as_json(reply);
     else
@@ -237,7 +241,7 @@ static int wait_for(struct watch *w, const char *what)
         fprintf(stderr, "gomsgctl: the %s was cancelled\n", what);
     else if (outcome == BLOCKED)
         fprintf(stderr, "gomsgctl: rebalancing is waiting for a node that is down; start it, or remove it "
-                        "with gomsgctl cluster forget\n");
+                        "with gomsgctl cluster forget NODE\n");
     else if (w->goal == BALANCED)
         fprintf(stderr,
                 "gomsgctl: reassignment has stalled; see gomsgctl cluster moves and cluster health\n");
@@ -335,7 +339,7 @@ static int run_moves(const struct ctl_options *o, int argc, char **argv)
     if (strcmp(option, "--cancel") == 0)
         return run_listing(o, "cancel-moves", argument);
     if (strcmp(option, "--throttle") == 0 && argument != NULL) {
-        warn_about_size(option, argument);
+        warn_about_rate(option, argument);
         return run_listing(o, "throttle-moves", argument);
     }
     return wrong_usage("cluster moves takes --cancel [PARTITION] or --throttle RATE");

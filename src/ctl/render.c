@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "base/word_wrap.h"
 
-static char *text_of_bytes(double n)
+static char *text_of_bytes(double n, const char *suffix)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
     unsigned u = 0;
@@ -21,7 +21,7 @@ static char *text_of_bytes(double n)
         n /= 1024;
         u++;
     }
-    return u == 0 ? mem_printf("%.0f B", n) : mem_printf("%.1f %s", n, units[u]);
+    return u == 0 ? mem_printf("%.0f B%s", n, suffix) : mem_printf("%.1f %s%s", n, units[u], suffix);
 }
 
 static char *text_of_seconds(double s)
@@ -137,8 +137,8 @@ static char *text_of(const json_t *value, char how)
 {
     if (value == NULL || json_is_null(value))
         return mem_strdup("");
-    if (json_is_number(value) && how == 'b')
-        return text_of_bytes(json_number_value(value));
+    if (json_is_number(value) && (how == 'b' || how == 'r'))
+        return text_of_bytes(json_number_value(value), how == 'r' ? "/s" : "");
     if (json_is_number(value) && how == 't')
         return text_of_seconds(json_number_value(value));
     if (json_is_number(value) && how == 'u')

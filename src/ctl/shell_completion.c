@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/client/admin_client.h"
+#include "ctl/nouns.h"
 
 enum { QUERY_MS = 500 };
 
@@ -73,7 +74,8 @@ static void offer_next_word(struct offers *o, const struct verb *v, int argc, ch
     size_t len = strcspn(at, " ");
 
     for (int i = 0; i < argc; i++) {
-        if (at[len] == '\0' || !slice_eq(slice_of(at, len), slice_str(argv[i])))
+        if (at[len] == '\0' ||
+            !slice_eq(slice_of(at, len), slice_str(i == 0 ? noun_singular(argv[i]) : argv[i])))
             return;
         at += len + 1;
         len = strcspn(at, " ");
@@ -97,11 +99,10 @@ static bool is_harmless(const json_t *name)
 
 static void offer_names(struct offers *o, struct ctl_options options, struct slice kind)
 {
-    static const char *const lists[][3] = {{"GROUP", "groups"},
-                                           {"TOPIC", "topics"},
-                                           {"QUEUE", "queues"},
-                                           {"VHOST", "vhost", "list"},
-                                           {"USER", "user", "list"}};
+    static const char *const lists[][3] = {{"GROUP", "groups"},          {"TOPIC", "topics"},
+                                           {"QUEUE", "queues"},          {"EXCHANGE", "exchange", "list"},
+                                           {"NODE", "cluster", "nodes"}, {"SUCCESSOR", "cluster", "nodes"},
+                                           {"VHOST", "vhost", "list"},   {"USER", "user", "list"}};
     json_t *rows = NULL, *row;
     size_t i;
     int code;
@@ -125,24 +126,6 @@ static void offer_names(struct offers *o, struct ctl_options options, struct sli
         if (is_harmless(json_object_get(row, "name")))
             offer(o, slice_str(json_string_value(json_object_get(row, "name"))), "");
     json_decref(rows);
-}
-
-/* The placeholder of the subcommand's nth argument, such as "on|off" or "VHOST"; empty if it has none. */
-static struct slice argument_at(const struct verb *v, int nth)
-{
-    struct slice last = SLICE_LIT("");
-
-    for (const char *at = v->arguments; *(at += strspn(at, "[] ")) != '\0';) {
-        struct slice word = slice_of(at, strcspn(at, "[] "));
-
-        at += *at == '-' ? strcspn(at, "]") : word.len;
-        if (slice_eq(word, SLICE_LIT("...")))
-            return last;
-        if (word.data[0] != '-' && word.data[0] != ':' && nth-- == 0)
-            return word;
-        last = word.data[0] == ':' ? last : word;
-    }
-    return SLICE_LIT("");
 }
 
 /* In `user` and `vhost` subcommands, NAME means USER or VHOST. */
@@ -189,7 +172,7 @@ static void offer_all(struct offers *o, const struct ctl_line *l)
     for (size_t i = 0; verb_at(i) != NULL; i++)
         offer_next_word(o, verb_at(i), count - about, plain + about);
     if (v != NULL)
-        offer_argument(o, &l->options, kind_of(v, argument_at(v, count - words)));
+        offer_argument(o, &l->options, kind_of(v, verb_argument_at(v, count - words)));
 }
 
 void complete_words(int argc, char **argv)

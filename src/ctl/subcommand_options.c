@@ -6,34 +6,36 @@
 #include "config/size.h"
 #include "ctl/argument_warnings.h"
 
-static bool take_size(const struct flag *f, const char *text)
+static bool take_byte_rate(const struct flag *f, const char *text)
 {
     struct buf why = {0};
-    bool ok = config_parse_size(text, f->value, &why) == 0;
+    bool ok = config_parse_rate(text, f->value, &why) == 0;
 
     if (!ok)
         fprintf(stderr, "gomsgctl: %s %.*s\n", f->name, (int)why.len, (const char *)why.data);
     else
-        warn_about_size(f->name, text);
+        warn_about_rate(f->name, text);
     buf_fini(&why);
     return ok;
 }
 
 static bool take(const struct flag *f, const char *text)
 {
+    struct slice number = slice_str(text);
     int64_t count = -1;
     int ms;
 
-    if (f->kind == FLAG_SIZE)
-        return take_size(f, text);
+    if (f->kind == FLAG_BYTE_RATE)
+        return take_byte_rate(f, text);
     if (f->kind == FLAG_TEXT) {
         *(const char **)f->value = text;
         return true;
     }
+    if (f->kind == FLAG_COUNT_RATE && number.len > 2 && strcmp(text + number.len - 2, "/s") == 0)
+        number.len -= 2;
     if (f->kind == FLAG_TIME && line_read_time(text, &ms))
         count = ms;
-    if ((f->kind == FLAG_TIME || slice_to_i64(slice_str(text), &count)) && count >= f->least &&
-        count <= f->most) {
+    if ((f->kind == FLAG_TIME || slice_to_i64(number, &count)) && count >= f->least && count <= f->most) {
         *(int *)f->value = (int)count;
         return true;
     }

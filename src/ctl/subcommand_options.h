@@ -5,13 +5,13 @@
 #include "ctl/command_line.h"
 #include "ctl/verbs.h"
 
-enum flag_kind { FLAG_COUNT, FLAG_TIME, FLAG_TEXT, FLAG_SIZE, FLAG_SWITCH };
+enum flag_kind { FLAG_COUNT, FLAG_COUNT_RATE, FLAG_TIME, FLAG_TEXT, FLAG_BYTE_RATE, FLAG_SWITCH };
 
 struct flag {
     const char *name; /* NULL ends a table */
     enum flag_kind kind;
     int least, most; /* valid range; milliseconds for a time */
-    void *value;     /* an int; a const char * for text, an int64_t for a size, a bool for a switch */
+    void *value;     /* an int; a const char * for text, an int64_t for a byte rate, a bool for a switch */
 };
 
 /* Parses the arguments after the subcommand's `words` name words. Stores a positional argument in *argument,

@@ -43,7 +43,7 @@ int sink_wait(const struct ctl_options *o, int argc, char **argv, uint64_t until
         caught_up = has_caught_up(rows, goals);
         json_decref(rows);
         if (code == EXIT_DONE && !caught_up && clock_mono_us() > until_us) {
-            fprintf(stderr, "gomsgctl: the sink has not caught up in time; gomsgctl keys lag shows why\n");
+            fprintf(stderr, "gomsgctl: the sink has not caught up in time; gomsgctl sink lag shows why\n");
             code = EXIT_REFUSED;
         } else if (!caught_up) {
             usleep(POLL_US);

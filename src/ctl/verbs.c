@@ -7,6 +7,7 @@
 #include "base/suggest.h"
 #include "base/word_wrap.h"
 #include "ctl/command_line.h"
+#include "ctl/nouns.h"
 
 static const struct verb verbs[] = {
 #define X(words, arguments, min, max, shape, columns, help)                                                  \
@@ -17,11 +18,10 @@ static const struct verb verbs[] = {
 
 enum { WIDTH = 80, INDENT = 6, HANG = 16 };
 
-/* Returns how many words of argv match the subcommand's name, or 0 for no match. With `prefix`, argv need
+/* Returns how many words of argv match the name `at`, or 0 for no match. With `prefix`, argv need
  * only be a prefix of the name, and its last word may be incomplete. */
-static int match(const struct verb *v, int argc, char *const *argv, bool prefix)
+static int match_name(const char *at, int argc, char *const *argv, bool prefix)
 {
-    const char *at = v->words;
     int n = 0;
 
     while (*at != '\0' && n < argc) {
@@ -35,17 +35,69 @@ static int match(const struct verb *v, int argc, char *const *argv, bool prefix)
     return prefix ? (n == argc ? n : 0) : *at == '\0' ? n : 0;
 }
 
+/* In order of precedence among matches of the same length. */
+enum spelling { AS_LISTED, AS_SENT, PLURAL_NOUN, SPELLINGS };
+
+static int match_spelling(const struct verb *v, enum spelling spelling, int argc, char *const *argv,
+                          bool prefix)
+{
+    const struct noun *n = noun_of(v);
+    int action;
+
+    if (spelling != PLURAL_NOUN)
+        return match_name(spelling == AS_LISTED ? v->words : verb_request(v), argc, argv, prefix);
+    if (argc == 0 || n == NULL || strcmp(argv[0], n->plural) != 0)
+        return 0;
+    action = match_name(v->words + strlen(n->singular) + 1, argc - 1, argv + 1, prefix);
+    return action > 0 || (prefix ? argc == 1 : verb_has_action(v, "list")) ? 1 + action : 0;
+}
+
+static bool begins_with(const struct verb *v, int argc, char *const *argv)
+{
+    for (enum spelling s = 0; s < SPELLINGS; s++)
+        if (match_spelling(v, s, argc, argv, true) > 0)
+            return true;
+    return false;
+}
+
 const struct verb *verb_find(int argc, char *const *argv, int *ret_words)
 {
-    for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {
-        int n = match(&verbs[i], argc, argv, false);
+    const struct verb *best = NULL;
 
-        if (n > 0) {
-            *ret_words = n;
-            return &verbs[i];
+    *ret_words = 0;
+    for (enum spelling s = 0; s < SPELLINGS; s++) {
+        for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {
+            int n = match_spelling(&verbs[i], s, argc, argv, false);
+
+            if (n > *ret_words) {
+                *ret_words = n;
+                best = &verbs[i];
+            }
         }
     }
-    return NULL;
+    return best;
+}
+
+bool verb_is_old_spelling(const struct verb *v, int words, char *const *argv)
+{
+    return match_name(verb_request(v), words, argv, false) == words && strcmp(verb_request(v), v->words) != 0;
+}
+
+struct slice verb_argument_at(const struct verb *v, int nth)
+{
+    struct slice last = SLICE_LIT("");
+
+    for (const char *at = v->arguments; *(at += strspn(at, "[] ")) != '\0';) {
+        struct slice word = slice_of(at, strcspn(at, "[] "));
+
+        at += *at == '-' ? strcspn(at, "]") : word.len;
+        if (slice_eq(word, SLICE_LIT("...")))
+            return last;
+        if (word.data[0] != '-' && word.data[0] != ':' && nth-- == 0)
+            return word;
+        last = word.data[0] == ':' ? last : word;
+    }
+    return SLICE_LIT("");
 }
 
 const struct verb *verb_at(size_t index)
@@ -105,7 +157,9 @@ static void print_verb(FILE *out, const struct verb *v)
 
 void help_all(FILE *out)
 {
-    fprintf(out, "usage: gomsgctl [OPTIONS] SUBCOMMAND [ARGUMENTS]\n\n");
+    fprintf(out, "usage: gomsgctl [OPTIONS] SUBCOMMAND [ARGUMENTS]\n\n"
+                 "Objects: NOUN list|show|create|delete. A list covers all nodes, unless --local\n"
+                 "is given. A NODE is a name or an id.\n\n");
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
         print_verb(out, &verbs[i]);
     fprintf(out, "\nOptions, anywhere on the command line:\n");
@@ -142,11 +196,12 @@ static const char *nearest(int words, char *const *argv)
     const char *best = NULL;
 
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {
-        if (match(&verbs[i], words, argv, true) > 0) {
+        if (begins_with(&verbs[i], words, argv)) {
             best = verbs[i].words;
             break;
         }
         best = suggest_closer(typed, verbs[i].words, best, &distance);
+        best = suggest_closer(typed, verb_request(&verbs[i]), best, &distance);
     }
     mem_free(typed);
     return best;
@@ -184,9 +239,11 @@ int help_about(int argc, char *const *argv)
     if (exact != NULL) {
         print_line(stdout, "usage: gomsgctl ", exact);
         print_wrapped(stdout, exact->help);
+        if (strcmp(verb_request(exact), exact->words) != 0)
+            printf("%*salso spelled: %s\n", INDENT, "", verb_request(exact));
     }
     for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {
-        if (&verbs[i] == exact || match(&verbs[i], argc, argv, true) == 0)
+        if (&verbs[i] == exact || !begins_with(&verbs[i], argc, argv))
             continue;
         if (shown++ == 0 && exact != NULL)
             putchar('\n');

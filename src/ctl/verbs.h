@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "base/slice.h"
+
 enum shape { OBJECT, TABLE, DONE, LOCAL };
 
 struct verb {
@@ -16,6 +18,10 @@ struct verb {
 
 /* Returns the subcommand that argv starts with, or NULL. *ret_words is the number of words in its name. */
 const struct verb *verb_find(int argc, char *const *argv, int *ret_words);
+/* Whether the first `words` of argv spell the subcommand as the server knows it, and not as help does. */
+bool verb_is_old_spelling(const struct verb *v, int words, char *const *argv);
+/* The placeholder of the subcommand's nth argument, such as "on|off" or "VHOST"; empty if it has none. */
+struct slice verb_argument_at(const struct verb *v, int nth);
 const struct verb *verb_at(size_t index); /* NULL past the last */
 /* Whether the subcommand belongs to `group`, as "check alive" belongs to "check". */
 bool verb_in_group(const struct verb *v, const char *group);

@@ -18,6 +18,7 @@
 #include "server/status/status.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
+#include "server/cluster_listing.h"
 #include "server/internal.h"
 #include "server/topic_backed_streams.h"
 #include "server/topic_to_keys/sink.h"
@@ -48,7 +49,7 @@ static const struct verb {
     unsigned min, max; /* arguments behind the words */
     bool changes;      /* needs an administrator */
     bool early;        /* also while the node recovers */
-    admin_handler *handle; /* NULL: a step of a backup, whose answer is no JSON */
+    admin_handler *handle; /* NULL: a step of a backup, whose answer is no JSON, or admin_amqp_change */
 } verbs[] = {
     {{"status"}, 0, 0, false, true, admin_status},
     {{"partitions", "splits"}, 0, 0, false, false, admin_partitions_splits},
@@ -56,6 +57,7 @@ static const struct verb {
     {{"partitions", "recover"}, 1, 2, true, false, admin_partitions_recover},
     {{"partitions"}, 0, 0, false, true, admin_partitions},
     {{"topics", "create"}, 1, 4, true, false, admin_topics_create},
+    {{"topics", "delete"}, 1, 1, true, false, admin_topic_delete},
     {{"topics"}, 0, 0, false, false, admin_topics},
     {{"groups", "members"}, 0, 1, false, false, admin_groups_members},
     {{"groups", "lag"}, 0, 1, false, false, admin_groups_lag},
@@ -68,6 +70,15 @@ static const struct verb {
     {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},
     {{"keys", "lag"}, 1, 1, false, false, admin_keys_lag},
     {{"queues"}, 0, 1, false, false, admin_queues},
+    {{"queue", "create"}, 1, 64, true, false, NULL},
+    {{"queue", "delete"}, 1, 4, true, false, NULL},
+    {{"queue", "purge"}, 1, 2, true, false, NULL},
+    {{"exchange", "list"}, 0, 1, false, true, admin_exchange_list},
+    {{"exchange", "create"}, 1, 64, true, false, NULL},
+    {{"exchange", "delete"}, 1, 3, true, false, NULL},
+    {{"binding", "list"}, 0, 1, false, true, admin_binding_list},
+    {{"binding", "create"}, 3, 64, true, false, NULL},
+    {{"binding", "delete"}, 3, 64, true, false, NULL},
     {{"outbox"}, 0, 0, false, false, admin_outbox},
     {{"connections"}, 0, 0, false, true, admin_connections},
     {{"consumers"}, 0, 1, false, false, admin_consumers},
@@ -164,6 +175,11 @@ static const struct verb *find_verb(const struct resp_admin_call *call, unsigned
         }
     }
     return NULL;
+}
+
+static bool is_backup(const struct verb *v)
+{
+    return strcmp(v->words[0], "backup") == 0;
 }
 
 static void fail(struct resp_admin_call *call, int err, const char *text)
@@ -351,7 +367,8 @@ static void run(struct admin *a, struct resp_admin_call *call)
 {
     unsigned words = 0;
     const struct verb *v = find_verb(call, &words);
-    bool by_rule = false;
+    bool by_rule = false, all_nodes;
+    unsigned count;
     json_t *answer;
     char *text;
 
@@ -360,7 +377,9 @@ static void run(struct admin *a, struct resp_admin_call *call)
         fail(call, ERR_NOT_FOUND, "this server does not know the verb: it is older than gomsgctl");
         return;
     }
-    if (call->argc - words < v->min || call->argc - words > v->max) {
+    all_nodes = cluster_listing_supports(v->handle) && slice_eq(call->argv[call->argc - 1], SLICE_LIT(LISTING_ALL_NODES));
+    count = call->argc - words - all_nodes;
+    if (count < v->min || count > v->max) {
         fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG subcommand");
         return;
     }
@@ -371,19 +390,25 @@ static void run(struct admin *a, struct resp_admin_call *call)
                         : "log in as a user with the tag monitoring or administrator (gomsgctl -u NAME)");
         return;
     }
+    if (v->handle == admin_topic_delete && !admin_may_delete_topic(a->server, call)) {
+        fail(call, ERR_ACCESS, "this user may not delete the topic; gomsgctl acl explain USER delete topic:NAME shows why");
+        return;
+    }
     if (!v->early && __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) != SERVER_READY) {
         fail(call, ERR_AGAIN, "the node is recovering");
         return;
     }
-    if (v->handle == NULL) {
+    if (is_backup(v)) {
         call->err = backups_step(a->backups, call->argc - words, call->argv + words, &call->answer);
         return;
     }
-    answer = v->handle(a->server, call->argc - words, call->argv + words, &call->answer);
+    answer = v->handle == NULL ? admin_amqp_change(a->server, call) : v->handle(a->server, count, call->argv + words, &call->answer);
     if (answer == NULL) {
-        call->err = ERR_INVALID;
+        call->err = call->err != 0 ? call->err : ERR_INVALID;
         return;
     }
+    if (all_nodes)
+        answer = cluster_listing_complete(a->server, v->handle, answer);
     buf_clear(&call->answer);
     text = json_dumps(answer, JSON_COMPACT);
     CHECK(text != NULL);
@@ -403,7 +428,7 @@ static void tell_audit(struct resp_admin_call *call)
 
     if (!audit_is_on() || v == NULL || (!v->changes && call->err != ERR_ACCESS) || call->err == ERR_SYNTAX)
         return;
-    if (v->handle == NULL && call->err != ERR_ACCESS && !slice_ieq(call->argv[1], "begin")) /* the other steps need its handle */
+    if (is_backup(v) && call->err != ERR_ACCESS && !slice_ieq(call->argv[1], "begin")) /* the other steps need its handle */
         return;
     if ((slice_ieq(call->argv[0], "user") && v->handle != admin_user_tags) ||
         (v->handle == admin_config_set && (call->err != 0 || audit_is_secret_option(call->argv[words]))))
@@ -463,7 +488,7 @@ void admin_submit(void *arg, struct resp_admin_call *call)
     unsigned words;
     const struct verb *v = find_verb(call, &words);
     /* The node can be ended whatever another change waits for. */
-    struct lane *l = &a->lanes[v != NULL && v->handle == NULL ? BACKUP : v != NULL && v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS];
+    struct lane *l = &a->lanes[v != NULL && is_backup(v) ? BACKUP : v != NULL && v->changes && v->handle != admin_shutdown ? CHANGES : LOOKS];
 
     MAGIC_CHECK(a, ADMIN_MAGIC);
     call->mail.next = NULL;

@@ -345,9 +345,38 @@ static json_t *add_user(struct server *s, struct slice name, struct slice passwo
     return answer_user(err, why);
 }
 
+/* Describes what `user add` changes in an existing user. Returns NULL for a new one. tags.data is NULL if none are given. */
+static json_t *replacement_warning(struct server *s, struct slice name, struct slice tags)
+{
+    const struct topo_user *u = topo_user_find(topology_pin(s->topology), name);
+    struct buf text = {0};
+    json_t *warning = NULL;
+
+    if (u != NULL) {
+        buf_put_str(&text, "the user already existed: the new password replaces all its passwords and SCRAM credentials; its permissions are kept");
+        if (topo_user_has_rule(u, SLICE_LIT("off")))
+            buf_put_str(&text, "; it is still disabled");
+        if (u->tags.len != 0) {
+            buf_put_str(&text, tags.data == NULL || slice_eq(tags, u->tags) ? "; its tags are kept: " : "; the given tags replace: ");
+            buf_put_slice(&text, u->tags);
+        }
+        warning = admin_json_slice(buf_slice(&text));
+    }
+    topology_unpin(s->topology);
+    buf_fini(&text);
+    return warning;
+}
+
 json_t *admin_user_add(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    return check_password(argv[1], why) ? add_user(s, argv[0], argv[1], argc > 2 ? argv[2] : SLICE_NONE, false, why) : NULL;
+    struct slice tags = argc > 2 ? argv[2] : SLICE_NONE;
+    json_t *warning = replacement_warning(s, argv[0], tags);
+    json_t *answer = check_password(argv[1], why) ? add_user(s, argv[0], argv[1], tags, argc == 2, why) : NULL;
+
+    if (answer != NULL && warning != NULL)
+        json_object_set(answer, "warning", warning);
+    json_decref(warning);
+    return answer;
 }
 
 json_t *admin_user_external(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)

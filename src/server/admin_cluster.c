@@ -76,7 +76,7 @@ static json_t *set_drain(struct server *s, struct slice arg, enum topo_drain dra
     int err;
 
     if (!slice_to_i64(arg, &id) || id < 1 || id > UINT32_MAX) {
-        buf_put_str(why, "a node id is a number from 1; gomsgctl cluster nodes lists them");
+        buf_put_str(why, "a node id is a number from 1; gomsgctl node list lists them");
         return NULL;
     }
     topo_cmd_node_drain(&p.command, (uint32_t)id, drain);

@@ -15,7 +15,9 @@
 #include "cluster/rpc/connectivity.h"
 #include "cluster/topology/placement.h"
 #include "cluster/topology/reassignment.h"
+#include "cluster/topology/reassignment_settings.h"
 #include "server/admin/admin.h"
+#include "server/admin/advice.h"
 #include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
 #include "server/internal.h"
@@ -116,10 +118,7 @@ static bool is_no_member(struct server *s, const struct bus_peer_info *peer)
 
 static void find_replaced(json_t *out, const struct bus_peer_info *peer)
 {
-    char advice[200];
-
-    snprintf(advice, sizeof(advice), "the new one joins automatically; then gomsgctl cluster remove %u. If a majority is lost: gomsgctl cluster recover", peer->node_id);
-    find(out, "peers", WARN, advice, "a node with another disk answers at %s, where node %u was", peer->address, peer->node_id);
+    find(out, "peers", WARN, ADVICE_EMPTY_DISK, "a node with another disk answers at %s, where node %u was", peer->address, peer->node_id);
 }
 
 /* check_peers covers the connections that this node opens. */
@@ -130,7 +129,18 @@ static void check_inbound(struct server *s, json_t *out)
 
     for (unsigned i = 0; i < count; i++)
         if (cuts[i].to == topology_node_id(s->topology))
-            find(out, "peers", BAD, "check cluster.advertise, and the firewall in front of this node's cluster.listen port", "node %u cannot connect to this node", cuts[i].from);
+            find(out, "peers", BAD, ADVICE_NETWORK_CUT, "node %u cannot connect to this node", cuts[i].from);
+}
+
+static const char *advice_for_peer(struct server *s, const struct bus_peer_info *peer)
+{
+    const struct topo_node *n = topo_node_find(topology_pin(s->topology), peer->node_id);
+    bool fenced = n != NULL && n->state == TOPO_NODE_FENCED;
+
+    topology_unpin(s->topology);
+    if (peer->refused[0] != '\0')
+        return "see the reason";
+    return fenced ? ADVICE_NODE_DOWN : server_has_majority(s) ? ADVICE_NETWORK_CUT : "start it if it is down; " ADVICE_NETWORK_CUT;
 }
 
 static void check_peers(struct server *s, json_t *out)
@@ -158,7 +168,7 @@ static void check_peers(struct server *s, json_t *out)
             continue;
         }
         snprintf(who, sizeof(who), peers[i].node_id == 0 ? "a node" : "node %u", peers[i].node_id);
-        find(out, "peers", BAD, peers[i].refused[0] != '\0' ? "see the reason" : "is it running, and can this machine reach its cluster.listen port, also in the other direction?",
+        find(out, "peers", BAD, advice_for_peer(s, &peers[i]),
              "no connection to %s at %s%s%s", who, peers[i].address, peers[i].refused[0] != '\0' ? ": " : "", peers[i].refused);
     }
     if (up + unknown == n && (up != 0 || n == 0))
@@ -183,29 +193,38 @@ static void check_clocks(struct server *s, json_t *out)
 
         worst = MAX_OF(worst, skew);
         if (skew > 500)
-            find(out, "clocks", skew > 10000 ? BAD : WARN, "let chrony or systemd-timesyncd set it; above 10 s a node may not lead (rule 26)", "the clock of node %u is off by %lld ms", nodes[i].node_id,
+            find(out, "clocks", skew > 10000 ? BAD : WARN, ADVICE_CLOCK, "the clock of node %u is off by %lld ms", nodes[i].node_id,
                  (long long)nodes[i].clock_skew_ms);
     }
     if (worst <= 500)
         find(out, "clocks", OK, "", "clocks agree within %lld ms", (long long)worst);
 }
 
+struct drain_walk {
+    const struct topology *view;
+    json_t *out;
+};
+
 /* Easily forgotten: all is well, but for the load on the others. */
 static bool find_drained(const struct topo_node *n, void *arg)
 {
-    char advice[80];
+    struct drain_walk *walk = arg;
+    uint32_t successor;
+    char advice[160];
 
     if (n->drain == TOPO_DRAIN_NONE)
         return true;
-    snprintf(advice, sizeof(advice), "when its maintenance is over: gomsgctl cluster undrain %u", n->id);
-    find(arg, "nodes", WARN, advice, "node %u (%.*s) is drained: it %s", n->id, (int)MIN_OF(n->name.len, (size_t)64), (const char *)n->name.data,
+    snprintf(advice, sizeof(advice), topo_retires(walk->view, n->id, &successor) ? ADVICE_LEAVING : ADVICE_DRAINED, n->id);
+    find(walk->out, "nodes", WARN, advice, "node %u (%.*s) is drained: it %s", n->id, (int)MIN_OF(n->name.len, (size_t)64), (const char *)n->name.data,
          n->drain == TOPO_DRAIN_LEADERS ? "leads no partitions" : "leads no partitions and gives up its replicas");
     return true;
 }
 
 static void check_drained(struct server *s, json_t *out)
 {
-    topo_each_node(topology_pin(s->topology), find_drained, out);
+    struct drain_walk walk = {topology_pin(s->topology), out};
+
+    topo_each_node(walk.view, find_drained, &walk);
     topology_unpin(s->topology);
 }
 
@@ -223,13 +242,13 @@ static void check_majority(struct server *s, json_t *out)
     else if (server_has_majority(s))
         find(out, "majority", OK, "", "this node reaches a majority of the cluster");
     else
-        find(out, "majority", BAD, "start the other nodes, and check that the network reaches them; writes are refused until then. If their disks are permanently lost: gomsgctl cluster recover",
+        find(out, "majority", BAD, ADVICE_NO_MAJORITY,
              "this node reaches no majority of the cluster: its view of the other nodes may be stale");
 }
 
 static void find_damage(void *arg, const char *what)
 {
-    find(arg, "data", BAD, "its data is corrupt, and there is no other replica: restore the files named in the server log, and restart. Check the disk: smartctl -a, dmesg", "%s", what);
+    find(arg, "data", BAD, ADVICE_CORRUPT, "%s", what);
 }
 
 struct short_topics {
@@ -282,14 +301,14 @@ static void check_partitions(struct server *s, json_t *out)
     if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
         replication_totals(s->internal->replication, &totals);
     if (totals.damaged != 0)
-        find(out, "partitions", BAD, "each is fetched again from its leader automatically, and the files are moved to damaged/ in the data directory; if it was the last replica eligible to lead: restore its files and restart if you can, then gomsgctl partitions recover PARTITION --accept-loss. Check the disk: smartctl -a, dmesg",
+        find(out, "partitions", BAD, "each is fetched again from its leader automatically, and the files are moved to damaged/ in the data directory; if it was the last replica eligible to lead: restore its files and restart if you can, then gomsgctl partition recover PARTITION --accept-loss. Check the disk: smartctl -a, dmesg",
              "the replicas of %u partitions on this node are corrupt", totals.damaged);
     if (offline != 0)
-        find(out, "partitions", BAD, "start the nodes that hold them; gomsgctl cluster partitions names them, gomsgctl partitions recover abandons a lost replica", "%u partitions have no leader", offline);
+        find(out, "partitions", BAD, ADVICE_NO_LEADER, "%u partitions have no leader", offline);
     if (short_of != 0)
-        find(out, "partitions", BAD, "writes at ack level quorum are refused there until more replicas are in sync", "%u partitions have fewer than min_insync replicas in sync", short_of);
+        find(out, "partitions", BAD, ADVICE_FEW_IN_SYNC, "%u partitions have fewer than min_insync replicas in sync", short_of);
     if (behind != 0)
-        find(out, "partitions", WARN, "they catch up automatically when their nodes are back; gomsgctl cluster partitions", "%u partitions lack a replica", behind);
+        find(out, "partitions", WARN, "they catch up automatically when their nodes are back; see gomsgctl partition list", "%u partitions lack a replica", behind);
     if (few != 0 && server_is_clustered(s))
         find(out, "copies", WARN, "start more nodes; or, if fewer replicas are enough: gomsgctl config set cluster.replication_factor N", "%u partitions have fewer replicas than cluster.replication_factor (%u)", few, factor);
     if (damaged == 0 && offline + short_of + behind == 0 && server_has_majority(s))
@@ -313,11 +332,11 @@ static void check_disk(struct server *s, json_t *out)
     }
     free_bytes = (uint64_t)v.f_bavail * v.f_frsize;
     if (free_bytes < reserve)
-        find(out, "disk", BAD, server_is_clustered(s) ? "nodes with free space lead meanwhile; free disk space, or delete keys, topics or queues" : "writes are refused; free disk space, or delete keys, topics or queues", "%s has %llu MiB left, less than log.disk_reserve", dir, (unsigned long long)(free_bytes >> 20));
+        find(out, "disk", BAD, ADVICE_DISK_SPACE, "%s has %llu MiB left, less than log.disk_reserve", dir, (unsigned long long)(free_bytes >> 20));
     else if (limits_lack_inodes(s->config))
-        find(out, "disk", BAD, "writes that need a new file are refused; delete files there, or topics and queues", "%s is out of inodes", dir);
+        find(out, "disk", BAD, ADVICE_INODES, "%s is out of inodes", dir);
     else if (free_bytes < 4 * reserve || v.f_bavail < v.f_blocks / 10)
-        find(out, "disk", WARN, "free disk space before writes are refused at log.disk_reserve", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
+        find(out, "disk", WARN, ADVICE_DISK_SPACE, "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
     else
         find(out, "disk", OK, "", "%s has %llu MiB left", dir, (unsigned long long)(free_bytes >> 20));
     switch ((unsigned long)f.f_type) {
@@ -331,7 +350,7 @@ static void check_disk(struct server *s, json_t *out)
         break;
     }
     if (log_store_health(s->logs) != 0)
-        find(out, "disk", BAD, "replace the disk; the other nodes keep serving", "an fsync failed (%s): disk failure: this node rejects all writes", err_name(log_store_health(s->logs)));
+        find(out, "disk", BAD, ADVICE_DISK_FAILED, "an fsync failed (%s): disk failure: this node rejects all writes", err_name(log_store_health(s->logs)));
     if (log_store_suspects(s->logs) != 0)
         find(out, "disk", BAD, "the server log names the files. A partition with replicas fetches them again automatically; check the disk, and back up data that has no replica", "%u logs have a segment that fails its checksum", log_store_suspects(s->logs));
 }
@@ -389,7 +408,7 @@ static void check_shared(struct server *s, json_t *out)
         config_option_at(i, &o);
         snprintf(name, sizeof(name), "%s.%s", o.section, o.name);
         if (o.shared && config_differs(s->config, name, &own, &where) && config_get(s->config, name, &value) == 0) {
-            snprintf(advice, sizeof(advice), "gomsgctl config set %s %.*s changes it on all nodes; or put the cluster's value in the file", name, (int)own.len, (const char *)own.data);
+            snprintf(advice, sizeof(advice), "to change it on all nodes, run gomsgctl config set %s %.*s; or put the cluster's value in the file", name, (int)own.len, (const char *)own.data);
             find(out, "settings", WARN, advice, "%s is %.*s in this cluster, and not %.*s as configured on this node (%.*s)", name, (int)value.len, (const char *)value.data, (int)own.len,
                  (const char *)own.data, (int)where.len, (const char *)where.data);
         }

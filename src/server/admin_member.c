@@ -116,7 +116,7 @@ static struct health health_of(struct server *s, const struct topology *v)
             continue;
         }
         if (p->leader == 0 && (p->insync | p->eligible | p->last_known) == 0 && given_up++ < DAMAGE_NAMED_MAX)
-            add_reason(&h, "the last replicas of partition %u are corrupt: restore their files and restart their nodes if you can, then gomsgctl partitions recover %u --accept-loss", i, i);
+            add_reason(&h, "the last replicas of partition %u are corrupt: restore their files and restart their nodes if you can, then gomsgctl partition recover %u --accept-loss", i, i);
         insync = topo_insync(p);
         h.led += p->leader != 0;
         h.whole += p->leader != 0 && insync.count == p->replica_count && p->adding_count == 0;
@@ -454,9 +454,9 @@ static void say_unfit(struct server *s, uint32_t partition, uint32_t node, struc
     const struct topo_node *n = topo_node_find(v, node);
 
     if (n == NULL)
-        buf_printf(why, "there is no node %u; gomsgctl cluster nodes lists them", node);
+        buf_printf(why, "there is no node %u; gomsgctl node list lists them", node);
     else if (p == NULL || !topo_is_replica(p, node))
-        buf_printf(why, "node %u has no replica of partition %u; gomsgctl cluster partitions lists the replicas", node, partition);
+        buf_printf(why, "node %u has no replica of partition %u; gomsgctl partition list lists the replicas", node, partition);
     else if (n->drain != TOPO_DRAIN_NONE)
         buf_printf(why, "node %u is drained and leads no partitions; gomsgctl cluster undrain %u reverses that", node, node);
     else if (!topo_is_insync(p, node))
@@ -476,7 +476,7 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
     if (!partition_arg(s, argv[0], &partition, why))
         return NULL;
     if (argc == 2 && (!slice_to_i64(argv[1], &to) || to < 1 || to > UINT32_MAX)) {
-        buf_put_str(why, "a node is a number from 1; gomsgctl cluster nodes lists them");
+        buf_put_str(why, "a node is a number from 1; gomsgctl node list lists them");
         return NULL;
     }
     if (__atomic_load_n(&s->member, __ATOMIC_ACQUIRE) == NULL) {

@@ -13,6 +13,7 @@
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
 #include "server/internal.h"
+#include "server/status/status.h"
 
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
@@ -203,9 +204,9 @@ json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, 
             bytes += (int64_t)log_bytes(stream_log(stream));
             stream_unref(stream);
         }
-        json_array_append_new(rows, json_pack("{s:o, s:i, s:I, s:I, s:o}", "name", admin_json_slice(place.topic), "partitions",
+        json_array_append_new(rows, json_pack("{s:o, s:i, s:I, s:I, s:o, s:s}", "name", admin_json_slice(place.topic), "partitions",
                                               (int)partitions, "records", (json_int_t)records, "bytes", (json_int_t)bytes, "id",
-                                              admin_json_slice(uuid)));
+                                              admin_json_slice(uuid), "error", ""));
     }
     buf_fini(&n.bytes);
     return rows;
@@ -281,6 +282,9 @@ counted:
                     admin_json_slice(q->name), "ready", (json_int_t)info.ready, "unacked", (json_int_t)info.unacked, "consumers",
                     (json_int_t)info.consumers, "bytes", (json_int_t)bytes, "flags", flags, "partition",
                     (int)q->partition, "error", err == 0 ? led : err_text(err), "dead_letters", (json_int_t)info.letters);
+    json_object_set_new(row, "id", json_integer((json_int_t)id));
+    json_object_set_new(row, "type", admin_json_slice(api_queue_type(q)));
+    json_object_set_new(row, "leader", json_integer(api_node_of_queue(s, topology_view(s->topology), q)));
 gone:
     topology_unpin(s->topology);
     return row;

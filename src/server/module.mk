@@ -4,7 +4,7 @@ libserver_a_SOURCES = \
 	%D%/added_partitions.c %D%/added_partitions.h \
 	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
 	%D%/admin_show.c %D%/audit_writer.c %D%/change.c %D%/topic_compaction_thread.c %D%/cluster.c %D%/cluster_options.c %D%/synced_partitions.c %D%/synced_partitions.h \
-	%D%/lost_manifest.c %D%/lost_manifest.h \
+	%D%/cluster_listing.c %D%/cluster_listing.h %D%/lost_manifest.c %D%/lost_manifest.h \
 	%D%/topology_events_push.c %D%/topology_events_push.h %D%/redis_leader_change_notify.c %D%/topology_events_to_kafka.c %D%/gauges.c %D%/internal.h \
 	%D%/notify.c %D%/notify.h %D%/policy_apply.c %D%/queues.c %D%/topic_backed_streams.c %D%/topic_backed_streams.h \
 	%D%/login_setup.c %D%/server.c %D%/server.h %D%/snapshot_thresholds.c %D%/snapshot_thresholds.h %D%/sweep.c \
@@ -12,6 +12,7 @@ libserver_a_SOURCES = \
 	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
+	%D%/admin/admin_amqp_change.c %D%/admin/admin_amqp_list.c %D%/admin/admin_topic_delete.c %D%/admin/advice.h \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
 	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_pin_logs.c \

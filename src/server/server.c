@@ -52,6 +52,7 @@
 #include "server/split/split.h"
 #include "server/topology_events_push.h"
 #include "server/out_of_range_db_warning.h"
+#include "server/cluster_listing.h"
 #include "server/internal.h"
 #include "server/lost_manifest.h"
 #include "server/common/system_limits.h"
@@ -756,6 +757,7 @@ static int open_fronts(struct server *s)
     node_queries_register(s->queries, API_QUERY_CONSOLE, console_report);
     node_queries_register(s->queries, API_QUERY_CONSOLE_WRITE, console_serve_write);
     node_queries_register(s->queries, API_QUERY_SINKS, sinks_report);
+    node_queries_register(s->queries, API_QUERY_LISTING, cluster_listing_report);
     node_queries_register(s->queries, API_QUERY_SPLIT, splits_respond);
     s->sinks = sinks_new(s);
     layout_open(s);

@@ -173,7 +173,7 @@ def bench_wide(args: argparse.Namespace, results: Any, new_server: Callable[...,
 
 def leads(three: Any, node: int, queue: str) -> bool:
     data = f"{three.dir}/c/n{node + 1}/data"
-    rows = json.loads(subprocess.check_output([three.ctl, "--json", "-d", data, "queues"], timeout=20))
+    rows = json.loads(subprocess.check_output([three.ctl, "--json", "-d", data, "queues", "--local"], timeout=20))
     return any(row["name"] == queue and not row["error"] for row in rows)
 
 

@@ -88,7 +88,7 @@ PUBLIC = {
     "src/server/redis_mode": "layout",
     "src/server/split": "split",
     "src/server/monitor": "monitor",
-    "src/server/admin": "admin",
+    "src/server/admin": "admin advice",
     "src/server/api": "api",
     "src/server/definitions": "definitions",
 }

@@ -309,7 +309,7 @@ def followers_do_not_lead_with_what_they_saw_before():
             n.stop()
             n.start()
             eventually(lambda: healthy(cluster), 30)
-            row = next(x for x in eventually(lambda n=n: n.ctl("queues"), 30) if x["name"] == q)
+            row = next(x for x in eventually(lambda n=n: n.ctl("queues", "--local"), 30) if x["name"] == q)
             assert row["ready"] == 0 and "led by node" in row["error"], row
         assert next(x for x in leader.ctl("queues") if x["name"] == q)["ready"] == 5
         for i in range(5, 15):

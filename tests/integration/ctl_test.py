@@ -122,7 +122,7 @@ def slips_are_taken_with_a_warning(node):
     assert "rounded down to 0" in said("config set node.memory_limit 0.4")
     assert "--rate is rounded down to 0" in ctl(node, "import", "redis", "--rate", "0.5", code=2)
     assert "--throttle is rounded down to 0" in said("cluster moves --throttle 0.5")
-    for meant in ("user add cy kafka,1883 Monitoring,kafka", "user tags cy", "user delete cy", "config set node.memory_limit 0"):
+    for meant in ("user add dee kafka,1883 Monitoring,kafka", "user tags cy", "user delete cy", "user delete dee", "config set node.memory_limit 0"):
         assert said(meant) == "", meant
 
 
@@ -275,9 +275,9 @@ def a_shell_completes_verbs_and_options():
         argv = ["bash", "-c", script, "bash", os.path.join(TOP, "conf", "completion", "gomsgctl"), GOMSGCTL]
         return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.split()
 
-    assert completed("pa") == ["partitions"]
+    assert completed("pa") == ["partition"]
     assert completed("cluster h") == ["health"] and completed("--json cluster health --wa") == ["--wait"]
-    assert {"list", "set", "clear", "list-topic", "set-topic", "clear-topic"} == set(completed("permission ''"))
+    assert {"list", "show", "create", "delete"} == set(completed("permission ''"))
     assert completed("queues --js") == ["--json"] and completed("queues --w") == ["--wide"]
 
 
@@ -293,7 +293,7 @@ def a_node_is_found():
         node.start()
         assert json.loads(ctl(None, "topics", "--timeout", "20s", "--json", cwd=here, env=env)) == []
         r = subprocess.run([GOMSGCTL, "queues"], capture_output=True, text=True, cwd=here, env=env)
-        assert (r.returncode, r.stdout, r.stderr) == (0, "", "gomsgctl: no queues\n"), r
+        assert (r.returncode, r.stdout, r.stderr) == (0, "", "gomsgctl: using the dev cluster in gomsg-dev\ngomsgctl: no queues\n"), r
         # A node that was stopped here is the one that is meant.
         os.mkdir(os.path.join(here, "data"))
         open(os.path.join(here, "data", "gomsgd.pid"), "w").close()

@@ -93,13 +93,13 @@ def queues_of_others_are_not_counted(dev, rows):
         c.publish("queue%d" % i, b"m")
         assert c.confirmed()[0]
     c.close()
-    r = subprocess.run([GOMSGCTL, "-d", os.path.join(dev.dir, "n1", "data"), "--no-header", "queues"], capture_output=True, text=True,
+    r = subprocess.run([GOMSGCTL, "-d", os.path.join(dev.dir, "n1", "data"), "--no-header", "queues", "--local"], capture_output=True, text=True,
                        timeout=60 * PATIENCE)
     lines = [line.split() for line in r.stdout.splitlines()]
     assert len(lines) == 12, r
     own = [line for line in lines if "led" not in line]
     assert 0 < len(own) < 12 and all(line[2] == "1" for line in own), r.stdout
-    assert all(line[2] == "D" and line[4:7] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
+    assert all(line[2] == "D" and line[5:8] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
 
 
 def a_cluster_comes_up_is_broken_and_mended():

@@ -93,6 +93,7 @@ integration_tests = \
 	%D%/ops/ctl_groups_test.py \
 	%D%/ops/config_convert_test.py \
 	%D%/ops/image_entrypoint_test.py \
+	%D%/ops/ctl_grammar_test.py \
 	%D%/ops/ctl_outage_test.py \
 	%D%/ops/ctl_help_schema_test.py \
 	%D%/ops/ctl_diagnostics_test.py \

@@ -192,7 +192,7 @@ static bool parse_args(const struct ctl_line *l, const struct verb *v, struct ru
 {
     struct bench *b = r->b;
     const struct flag flags[] = {
-        {"--time", FLAG_TIME, 10, 3600000, &b->time_ms},  {"--rate", FLAG_COUNT, 1, 100000000, &b->rate},
+        {"--time", FLAG_TIME, 10, 3600000, &b->time_ms},  {"--rate", FLAG_COUNT_RATE, 1, 100000000, &b->rate},
         {"--size", FLAG_COUNT, 1, BATCH_BYTES, &b->size}, {"--depth", FLAG_COUNT, 1, 10000, &b->depth},
         {"--clients", FLAG_COUNT, 1, 64, &b->clients},    {"--batch", FLAG_COUNT, 1, 10000, &b->batch},
         {"--address", FLAG_TEXT, 0, 0, &b->address},      {0}};

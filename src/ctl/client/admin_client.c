@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "ctl/dev.h"
 #include "ctl/migrate/migrate_common.h"
+#include "ctl/node_names.h"
 #include "ctl/client/tls.h"
 
 enum { CONNECT_MS = 5000, DEFAULT_PORT = 6379, PASSWORD_MAX = 1024 };
@@ -135,6 +136,8 @@ static redisContext *try_defaults(struct search *s)
     if (dir == NULL)
         dir = dev_find(true);
     c = dir == NULL ? NULL : try_dev(s, dir);
+    if (c != NULL)
+        dev_report_fallback(dir);
     mem_free(dir);
     return c;
 }
@@ -332,9 +335,10 @@ char *client_format_error(const char *error)
 
 static void print_error(const char *error)
 {
-    char *text = client_format_error(error);
+    char *named = node_names_in_text(NULL, error), *text = client_format_error(named);
 
     fprintf(stderr, "gomsgctl: %s\n", text);
+    mem_free(named);
     mem_free(text);
 }
 
@@ -399,7 +403,15 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     return c;
 }
 
-char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+/* An older server rejects an unknown flag, or takes it for a name and returns a list. */
+static bool ignores_flag(const redisReply *r)
+{
+    return r != NULL && ((r->type == REDIS_REPLY_ERROR && strncmp(r->str, "ERR ", 4) == 0) ||
+                         (r->type == REDIS_REPLY_STRING && r->str[0] == '['));
+}
+
+static char *call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, bool has_flag,
+                  int *ret_code)
 {
     int ms = o->timeout_ms != 0 ? o->timeout_ms : ANSWER_MS;
     redisContext *c = client_connect(o, quiet, ret_code);
@@ -414,6 +426,10 @@ char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool
     for (int i = 0; i < argc; i++)
         words[i + 1] = argv[i];
     r = redisCommandArgv(c, argc + 1, words, NULL);
+    if (has_flag && ignores_flag(r)) {
+        freeReplyObject(r);
+        r = redisCommandArgv(c, argc, words, NULL);
+    }
     mem_free(words);
     if (r != NULL && (r->type == REDIS_REPLY_STRING || r->type == REDIS_REPLY_STATUS)) {
         *ret_code = EXIT_DONE;
@@ -426,9 +442,14 @@ char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool
     return text;
 }
 
-json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+char *client_call(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
 {
-    char *text = client_call(o, argc, argv, quiet, ret_code);
+    return call(o, argc, argv, quiet, false, ret_code);
+}
+
+/* Takes the text, which may be NULL. */
+static json_t *parse_reply(char *text, bool quiet, int *ret_code)
+{
     json_t *answer = text == NULL ? NULL : json_loads(text, JSON_ALLOW_NUL, NULL);
 
     if (text != NULL && answer == NULL) {
@@ -438,6 +459,16 @@ json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv
     }
     mem_free(text);
     return answer;
+}
+
+json_t *client_ask_json(const struct ctl_options *o, int argc, char *const *argv, bool quiet, int *ret_code)
+{
+    return parse_reply(client_call(o, argc, argv, quiet, ret_code), quiet, ret_code);
+}
+
+json_t *client_ask_with_flag(const struct ctl_options *o, int argc, char *const *argv, int *ret_code)
+{
+    return parse_reply(call(o, argc, argv, false, true, ret_code), false, ret_code);
 }
 
 json_t *client_status(const struct ctl_options *o, int *ret_code)

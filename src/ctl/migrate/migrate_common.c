@@ -14,7 +14,7 @@ bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct v
 {
     struct ctl_options *p = &t->peer;
     struct flag flags[SHARED_FLAGS + OWN_FLAGS_MAX + 1] = {
-        {"--once", FLAG_SWITCH, 0, 0, &t->once},        {"--rate", FLAG_SIZE, 0, 0, &t->rate},
+        {"--once", FLAG_SWITCH, 0, 0, &t->once},        {"--rate", FLAG_BYTE_RATE, 0, 0, &t->rate},
         {"--peer-user", FLAG_TEXT, 0, 0, &p->user},     {"--peer-tls", FLAG_SWITCH, 0, 0, &p->tls},
         {"--peer-cacert", FLAG_TEXT, 0, 0, &p->cacert}, {"--peer-cert", FLAG_TEXT, 0, 0, &p->cert},
         {"--peer-key", FLAG_TEXT, 0, 0, &p->key}};

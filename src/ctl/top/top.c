@@ -37,11 +37,11 @@ static const struct table {
      "node:NODE:n|name:NAME:s|state:STATE:s|leads:LEADS:n|keys:KEYS:n|requests:REQ/S:n|cpu_percent:CPU%:n|"
      "memory_bytes:MEMORY:b|disk_free_bytes:DISK FREE:b-|alarms:ALARMS:s"},
     {"protocols",
-     "protocol:PROTOCOL:s|connections:CLIENTS:n|requests:REQ/S:n|errors:ERRORS/S:n|bytes_in:IN/S:b-|"
-     "bytes_out:OUT/S:b-|p50_us:P50:u|p99_us:P99:u"},
-    {"topics", "name:TOPIC:s|partitions:PARTITIONS:n-|records:RECORDS:n|in:IN/S:n"},
-    {"queues", "name:QUEUE:s|vhost:VHOST:s-|ready:READY:n|unacked:UNACKED:n|consumers:CONSUMERS:n-|in:IN/"
-               "S:n|out:OUT/S:n"},
+     "protocol:PROTOCOL:s|connections:CLIENTS:n|requests:REQ/S:n|errors:ERRORS/S:n|bytes_in:IN:r-|"
+     "bytes_out:OUT:r-|p50_us:P50:u|p99_us:P99:u"},
+    {"topics", "name:TOPIC:s|partitions:PARTITIONS:n-|records:RECORDS:n|in:RECORDS/S:n"},
+    {"queues", "name:QUEUE:s|vhost:VHOST:s-|ready:READY:n|unacked:UNACKED:n|consumers:CONSUMERS:n-|"
+               "in:IN MSG/S:n|out:OUT MSG/S:n"},
     {"groups", "name:GROUP:s|type:TYPE:s-|state:STATE:s|members:MEMBERS:n|lag:LAG:n"},
 };
 enum { TABLES = ARRAY_LEN(tables) };

@@ -7,6 +7,12 @@
 /* admin_acl.c */
 admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
 admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
+admin_handler admin_exchange_list, admin_binding_list; /* admin_amqp_list.c */
+/* Changes a queue, exchange or binding as the caller. Returns NULL after storing an error in the call. */
+json_t *admin_amqp_change(struct server *s, struct resp_admin_call *call);
+/* admin_topic_delete.c */
+admin_handler admin_topic_delete;
+bool admin_may_delete_topic(struct server *s, const struct resp_admin_call *call);
 /* admin_policy.c */
 admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_policy_explain;
 admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;

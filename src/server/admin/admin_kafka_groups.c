@@ -306,7 +306,7 @@ static json_t *refuse_change(struct buf *why, struct slice id, int err)
 {
     if (err == ERR_BUSY)
         return refuse(why, "group", id,
-                      " is active: stop its consumers first (gomsgctl groups members shows them)");
+                      " is active: stop its consumers first (gomsgctl group members shows them)");
     if (err == ERR_NOT_FOUND)
         return refuse(why, "there is no group", id, "");
     return refuse(why, "a leader did not answer in time, and group", id,

@@ -49,7 +49,7 @@ static bool node_arg(const struct topology *v, struct slice arg, const struct to
     int64_t id;
 
     if (!slice_to_i64(arg, &id) || id < 1 || id > UINT32_MAX) {
-        buf_put_str(why, "a node id is a number from 1; gomsgctl cluster nodes lists them");
+        buf_put_str(why, "a node id is a number from 1; gomsgctl node list lists them");
         return false;
     }
     *ret = topo_node_find(v, (uint32_t)id);
@@ -125,7 +125,7 @@ static bool may_replace(const struct topo_node *n, const struct topo_node *succe
     if (successor == n)
         buf_put_str(why, "a node cannot replace itself; started with an empty directory it gets a new id");
     else if (successor->state != TOPO_NODE_ACTIVE)
-        buf_printf(why, "node %u is not active; gomsgctl cluster nodes shows its state", successor->id);
+        buf_printf(why, "node %u is not active; gomsgctl node list shows its state", successor->id);
     else
         return true;
     return false;
@@ -190,7 +190,7 @@ static const char *recovery_hint(const struct topo_partition *p)
 {
     if (p->use == TOPO_USE_FREE)
         return "retry when it has been down for cluster.replace_after";
-    return p->factor == 1 ? "delete the topics whose only replica it has" : "see gomsgctl partitions recover";
+    return p->factor == 1 ? "delete the topics whose only replica it has" : "see gomsgctl partition recover";
 }
 
 /* Returns true, with a reason, if the node cannot be forgotten. */
@@ -235,14 +235,11 @@ json_t *admin_cluster_rebalance(struct server *s, unsigned argc, const struct sl
 
 static bool rate_arg(struct slice arg, int64_t *ret, struct buf *why)
 {
-    char *text = mem_strdup_slice(slice_ieq(arg, "off") ? SLICE_LIT("0") : arg);
-    size_t len = strlen(text);
+    char *text = mem_strdup_slice(arg);
     int err;
 
-    if (len > 2 && strcmp(text + len - 2, "/s") == 0)
-        text[len - 2] = '\0';
     buf_put_str(why, "the rate ");
-    err = config_parse_size(text, ret, why);
+    err = config_parse_rate(text, ret, why);
     mem_free(text);
     if (err != 0)
         return false;

@@ -134,7 +134,8 @@ static void check_addresses(struct server *s, json_t *out)
         if (!topo_node_address(walk.me, (enum topo_listener)l, host, sizeof(host), &port) ||
             strcmp(host, reported) == 0 || tls_names_host(s->tls, host, l != TOPO_BUS))
             continue;
-        add_finding(out, "bad", "issue one that names it (gomsgctl tls node), or advertise another host",
+        add_finding(out, "bad",
+                    "issue one that names it (gomsgctl tls node DIR NAME HOST), or advertise another host",
                     "this node is advertised as %s, which its certificate does not name", host);
         memcpy(reported, host, sizeof(reported));
     }

@@ -6,6 +6,7 @@
 #include "cluster/bus/bus.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
+#include "server/admin/advice.h"
 #include "server/status/kafka_groups.h"
 #include "server/status/status.h"
 
@@ -51,32 +52,32 @@ static void check_nodes(struct diagnosis *q)
     json_array_foreach (q->nodes, i, n) {
         const char *state = node_stats_text(n, "state"), *name = node_stats_text(n, "name");
         long long id = node_stats_number(n, "node"), other = node_stats_cut_from(q->nodes, n);
+        char advice[160];
 
+        snprintf(advice, sizeof(advice), strcmp(state, "leaving") == 0 ? ADVICE_LEAVING : ADVICE_DRAINED,
+                 (unsigned)id);
         if (other != 0)
-            report(q, "bad", "check that each node can reach the cluster.listen port of every other",
+            report(q, "bad", ADVICE_NETWORK_CUT,
                    "node %lld (%s) has no connection to node %lld, though both are running", id, name, other);
         if (strcmp(state, "away") == 0)
-            report(q, "bad", "start it, or run gomsgctl doctor to see why it is unreachable",
-                   "node %lld (%s) is down", id, name);
+            report(q, "bad", ADVICE_NODE_DOWN, "node %lld (%s) is down", id, name);
         else if (strcmp(state, "silent") == 0)
             report(q, "warn",
                    "query that node directly; it may be starting, stuck, unreachable, or running an older "
                    "release",
                    "node %lld (%s) does not answer, so this list may be incomplete", id, name);
         else if (strcmp(state, "leaving") == 0)
-            report(q, "note", "gomsgctl cluster moves shows the progress; cluster undrain keeps the node",
+            report(q, "note", advice,
                    "node %lld (%s) is being drained, and then leaves the cluster permanently", id, name);
         else if (strcmp(state, "drained") == 0)
-            report(q, "note", "gomsgctl cluster undrain returns it to service", "node %lld (%s) is drained",
-                   id, name);
+            report(q, "note", advice, "node %lld (%s) is drained", id, name);
     }
 }
 
 static void report_corruption(void *q, const char *what)
 {
     if (json_array_size(((struct diagnosis *)q)->rows) < 50)
-        report(q, "bad", "the server log names the files; put them back and restart, or restore a backup",
-               "%s", what);
+        report(q, "bad", ADVICE_CORRUPT, "%s", what);
 }
 
 static void check_writes(struct diagnosis *q)
@@ -148,7 +149,7 @@ static void report_budgets(struct diagnosis *q, const json_t *node, enum engine_
 
 static void check_memory(struct diagnosis *q)
 {
-    static const char advice[] = "delete keys, let consumers empty queues, or raise node.memory_limit";
+    static const char advice[] = ADVICE_MEMORY;
     json_t *n;
     size_t i;
 
@@ -173,7 +174,7 @@ static void check_memory(struct diagnosis *q)
 
 static void check_disks(struct diagnosis *q)
 {
-    static const char advice[] = "free disk space there, delete topics or queues, or shorten their retention";
+    static const char advice[] = ADVICE_DISK_SPACE;
     json_t *n;
     size_t i;
 
@@ -182,15 +183,14 @@ static void check_disks(struct diagnosis *q)
                   reserve = mib(n, "disk_reserve_bytes");
 
         if (node_stats_flag(n, "disk_failed"))
-            report(q, "bad", "replace the disk and restart the node",
-                   "node %lld is read-only: an fsync of its disk failed", id);
+            report(q, "bad", ADVICE_DISK_FAILED, "node %lld is read-only: an fsync of its disk failed", id);
         else if (node_stats_flag(n, "disk_full"))
             report(q, "bad", advice,
                    "node %lld is read-only except for deletions: %lld MiB are free, and log.disk_reserve is "
                    "%lld MiB",
                    id, left, reserve);
         else if (node_stats_flag(n, "no_inodes"))
-            report(q, "bad", "delete files there, or topics and queues; df -i counts them",
+            report(q, "bad", ADVICE_INODES,
                    "the disk of node %lld is out of inodes: writes that need a new file are refused", id);
         else if (left != 0 && left < 4 * reserve)
             report(q, "warn", advice, "node %lld has %lld MiB free; at %lld MiB it refuses writes", id, left,
@@ -209,11 +209,12 @@ static void check_connections(struct diagnosis *q)
         long long id = node_stats_number(n, "node");
 
         if (node_stats_flag(n, "no_descriptors"))
-            report(q, "bad", "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connections",
+            report(q, "bad",
+                   "raise LimitNOFILE or ulimit -n, or look for a leak with gomsgctl connection list",
                    "node %lld refuses new clients: it has no file descriptors left for them", id);
         json_object_foreach (json_object_get(n, "protocols"), name, protocol)
             if (node_stats_flag(protocol, "full"))
-                report(q, "bad", "raise that option, or look for a leak with gomsgctl connections",
+                report(q, "bad", "raise that option, or look for a leak with gomsgctl connection list",
                        "node %lld refuses new clients: %s.max_connections is reached", id, name);
     }
 }
@@ -301,7 +302,7 @@ static void explain_queue(struct diagnosis *q, const json_t *queue)
     else if (json_is_null(json_object_get(queue, "out")))
         report(q, "note", "try again in a few seconds, when its rates are known", "%s", what);
     else if (out == 0)
-        report(q, "warn", "check whether its consumers hang; gomsgctl consumers names them",
+        report(q, "warn", "check whether its consumers hang; see gomsgctl consumer list",
                "%s; its consumers hold %lld and acknowledge none", what, node_stats_number(queue, "unacked"));
     else if (in >= out)
         report(q, "warn", "add consumers, or raise their prefetch",
@@ -323,7 +324,7 @@ static void check_queues(struct diagnosis *q)
         if (i < NAMED_MAX)
             explain_queue(q, queue);
         else
-            report(q, "note", "gomsgctl top shows more", "further queues have messages waiting");
+            report(q, "note", "see gomsgctl queue list", "further queues have messages waiting");
     }
     json_decref(queues);
     api_counts_fini(&counts);
@@ -333,8 +334,7 @@ static void check_queues(struct diagnosis *q)
 
 static void check_outboxes(struct diagnosis *q)
 {
-    const char *advice =
-        "check whether the target is full or has no leader; gomsgctl outbox on that node lists all";
+    const char *advice = "check whether the target is full or has no leader; see gomsgctl outbox list";
     json_t *n;
     size_t i;
 
@@ -364,7 +364,7 @@ static void explain_running_group(struct diagnosis *q, const json_t *group, cons
         report(q, "warn", "if that lasts, look for a member that restarts or polls too seldom",
                "%s and rebalances (%s)", what, node_stats_text(group, "state"));
     else if (partitions > 1 && node_stats_number(worst, "lag") > node_stats_number(group, "lag") / 4 * 3)
-        report(q, "warn", "look for a hot key or a stuck member; gomsgctl groups lag names the member",
+        report(q, "warn", "look for a hot key or a stuck member; see gomsgctl group lag GROUP",
                "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
                node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
     else
@@ -391,11 +391,13 @@ static void explain_group(struct diagnosis *q, const json_t *group)
     snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
-        report(q, "bad", "increase the topic's retention; gomsgctl groups reset sets where the group resumes",
+        report(q, "bad",
+               "increase the topic's retention; to set where the group resumes, run gomsgctl group reset "
+               "GROUP TO",
                "%s; %lld of them were deleted before it read them", what, missed);
     else if (json_array_size(json_object_get(group, "members")) == 0)
         report(q, lag < BACKLOG ? "note" : "warn",
-               "start its consumers, or gomsgctl groups delete if it is no longer used",
+               "start its consumers; if it is no longer used, run gomsgctl group delete GROUP",
                "%s and has no members", what);
     else if (lag >= BACKLOG)
         explain_running_group(q, group, worst, what);
@@ -411,7 +413,7 @@ static void check_lag(struct diagnosis *q)
         if (node_stats_number(group, "lag") == 0)
             break;
         if (json_array_size(q->rows) - before == NAMED_MAX) {
-            report(q, "note", "gomsgctl groups lists them", "further groups are behind");
+            report(q, "note", "see gomsgctl group list", "further groups are behind");
             break;
         }
         explain_group(q, group);
@@ -453,12 +455,12 @@ static void report_not_ready(struct diagnosis *q)
 
     q->subject = "nodes";
     report(q, "bad",
-           has_refusal(s) ? "a connection between nodes is refused; gomsgctl doctor says what to do"
-                          : "wait; gomsgctl status shows the progress",
+           has_refusal(s) ? "a connection between nodes is refused; see gomsgctl doctor"
+                          : "wait; follow the progress with gomsgctl status",
            "this node is %s and serves no clients; partitions recovered: %u", s->ops->state_text(s),
            __atomic_load_n(&s->recovered, __ATOMIC_RELAXED));
     json_array_foreach (json_object_get(health, "reasons"), i, reason)
-        report(q, "bad", "gomsgctl doctor checks the connections to the other nodes", "%s",
+        report(q, "bad", "check the connections to the other nodes with gomsgctl doctor", "%s",
                json_string_value(reason));
     json_decref(health);
 }

@@ -31,13 +31,13 @@ static void check_name(const struct report *r, struct slice name)
     }
     if (scope.keys_closed && r->has_bridges) {
         add_item(&lost, "shared streams, sinks and CDC targets");
-        add_item(&advice, "gomsgctl acl add USER read,write topic:NAME");
+        add_item(&advice, "gomsgctl acl create USER read,write topic:NAME");
     }
     /* Only an upgraded cluster can have applications that rely on the wider access to data. */
     warns = lost.len != 0 && r->view->formed_level == 0;
     if (scope.restricted != 0 && user_has_rights_beyond_kafka(r->view, name)) {
         add_item(&lost, "administration from loopback");
-        add_item(&advice, "gomsgctl acl add USER run verb:NAME");
+        add_item(&advice, "gomsgctl acl create USER run verb:NAME");
     }
     if (lost.len != 0) {
         buf_printf(&finding, "user %.*s needs an explicit grant for: %.*s", (int)name.len,

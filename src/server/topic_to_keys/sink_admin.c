@@ -257,7 +257,7 @@ json_t *admin_keys_sinks(struct server *s, unsigned argc, const struct slice *ar
     return rows;
 }
 
-#define NO_SINK "this topic is not a key sink; gomsgctl keys sinks lists the sinks"
+#define NO_SINK "this topic is not a key sink; gomsgctl sink list lists the sinks"
 
 json_t *admin_keys_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {

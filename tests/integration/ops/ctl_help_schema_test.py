@@ -129,11 +129,11 @@ def json_is_as_its_schema_says():
         assert ctl(node, "--json=1", "topics") == ctl(node, "--json", "topics")
         assert "schema version is 1" in ctl(node, "--json=2", "topics", code=2)
         calls = (
-            "status,partitions,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
+            "status,replica list,exchange list,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
             "cluster nodes,cluster partitions,cluster health,doctor,why,check ready,config get,vhost list,user list,"
             "permission list,policy list,limit list,acl list,version"
         )
-        more = {"top": FAST, "stat": ("--count=1", *FAST)}
+        more = {"queue show": ["q"], "top": FAST, "stat": ("--count=1", *FAST)}
         more |= {"bench resp": ["--time=10ms"], "groups reset": ["billing", "0"]}
         more |= {"backup": [f"{spare}/b"], "backup verify": [f"{spare}/b"], "restore": [f"{spare}/b", f"{spare}/r"]}
         for words in [*calls.split(","), *more]:

@@ -334,7 +334,7 @@ def followers_remember_what_was_trimmed(cluster, ids, connect):
         r = eventually(lambda key=key: connect(key))
         r.sock.settimeout(60)  # who was stopped may hold up commits until it is fenced
         r.call("GOMSG", "PRODUCE", "trimmed", key, key)
-    eventually(lambda: not first.ctl("outbox") and not there.ctl("outbox"), 30)
+    eventually(lambda: not first.ctl("outbox", "--local") and not there.ctl("outbox", "--local"), 30)
     turns = itertools.cycle([(first, there), (there, first)])  # leaderships move to even out
     eventually(lambda: len(set(values(next(turns)[0].kafka(20), "trimmed"))) == 9, 30)  # a parked outbox is not listed
 
@@ -365,10 +365,10 @@ def nothing_leaves_before_it_is_committed(cluster):
     r.call("AUTH", "rig", "rig")
     c.declare(queue, exclusive=True)
     assert r.call("GOMSG", "PUBLISH", "", queue, "first") == 1
-    eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox"))
+    eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox", "--local"))
     follower.pause()
     r.send(r.encode("GOMSG", "PUBLISH", "", queue, "second"))
-    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox"))
+    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox", "--local"))
     arrived = count(c, queue)
     in_sync = all(p["insync"].count(",") == 2 for p in leader.ctl("cluster", "partitions"))
     follower.resume()
@@ -430,7 +430,7 @@ def a_cluster_loses_and_repeats_nothing():
             eventually(lambda: healthy(cluster), 30)
         w.go_on()
         w.stop()
-        eventually(lambda: not any(n.ctl("outbox") for n in nodes), 30)
+        eventually(lambda: not any(n.ctl("outbox", "--local") for n in nodes), 30)
         total, c = sum(map(len, w.lists().values())), amqp(nodes[1])
 
         def arrived():

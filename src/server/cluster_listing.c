@@ -1,0 +1,381 @@
+/* A listing starts from the queried node's own rows. Every node then sends a JSON report, and the
+ * listing's merge function applies the reports to the rows. The query is one byte: enum report_kind. */
+#include "server/cluster_listing.h"
+
+#include "base/clock.h"
+#include "cluster/topology/identity.h"
+#include "cluster/topology/topic_place.h"
+#include "protocols/amqp/amqp.h"
+#include "queue/queue.h"
+#include "server/admin/admin.h"
+#include "server/api/api.h"
+#include "server/cdc/capture.h"
+#include "server/internal.h"
+#include "server/status/status.h"
+#include "server/topic_to_keys/sink.h"
+
+enum { OPEN_FOR_US = 500000, ID_TEXT = 33 };
+
+/* The numbers are sent to other nodes. */
+enum report_kind { NO_REPORT, TOPICS, QUEUES, CONNECTIONS, OUTBOX, REPLICAS, PARTITIONS, CAPTURES };
+
+/* In a report on topics or queues, each object's id maps to an array with these elements. */
+enum usage { USAGE_LOGS, USAGE_RECORDS, USAGE_BYTES };
+
+struct merge {
+    struct server *server;
+    json_t *rows;
+    json_t *reports; /* [{"node", "report"}] of the nodes that answered */
+    json_t *nodes;
+    bool all_answered;
+};
+
+static void set_number(json_t *row, const char *key, uint64_t value)
+{
+    json_object_set_new(row, key, json_integer((json_int_t)value));
+}
+
+static const char *id_text(uint64_t id, char text[ID_TEXT])
+{
+    snprintf(text, ID_TEXT, "%llu", (unsigned long long)id);
+    return text;
+}
+
+/* ---- this node's reports ---- */
+
+struct usage_scan {
+    struct server *server;
+    const struct topology *view;
+    json_t *report;
+    uint64_t open_until_us; /* the querying node does not wait long */
+};
+
+static void put_usage(struct usage_scan *scan, const char *id, uint64_t logs, uint64_t records,
+                      uint64_t bytes)
+{
+    json_object_set_new(scan->report, id,
+                        json_pack("[I, I, I]", (json_int_t)logs, (json_int_t)records, (json_int_t)bytes));
+}
+
+static bool measure_topic(const struct topo_topic *t, void *arg)
+{
+    struct usage_scan *scan = arg;
+    struct server *s = scan->server;
+    uint64_t logs = 0, records = 0, bytes = 0;
+    char id[ID_TEXT];
+
+    for (uint32_t i = 0; i < t->partitions; i++) {
+        struct stream_place place = stream_place_of(s->partitions, t, i);
+        struct stream *stream;
+
+        if (partition_role(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
+            continue;
+        stream = stream_find(s->streams, t->id, i);
+        if (stream == NULL &&
+            (clock_mono_us() > scan->open_until_us || stream_open(s->streams, &place, &stream) < 0))
+            continue;
+        logs++;
+        records += (uint64_t)MAX_OF(stream_high_watermark(stream) - stream_start(stream), 0);
+        bytes += log_bytes(stream_log(stream));
+        stream_unref(stream);
+    }
+    identity_hex(t->uuid, id);
+    if (logs != 0)
+        put_usage(scan, id, logs, records, bytes);
+    return true;
+}
+
+/* Reports what API_QUERY_COUNTS lacks: log sizes, and stream queues that have several leaders. */
+static bool measure_queue(const struct topo_queue *q, void *arg)
+{
+    struct usage_scan *scan = arg;
+    struct server *s = scan->server;
+    struct partition *p = partitions_get(s->partitions, q->partition);
+    uint64_t records = 0, bytes = 0;
+    char id[ID_TEXT];
+
+    if (q->stream) {
+        (void)amqp_stream_size(s->amqp, scan->view, q, &records, &bytes);
+    } else if (api_node_of_queue(s, scan->view, q) == topology_node_id(s->topology) &&
+               partition_state(p) == PARTITION_OPEN) {
+        struct partition_guard g;
+        struct queue *engine;
+
+        partition_enter_background(p, PARTITION_NO_KEYS, &g);
+        engine = queue_find(partition_queues(p), q->id);
+        bytes = engine == NULL ? 0 : log_bytes(queue_log(engine));
+        (void)partition_leave(&g);
+    }
+    if (bytes != 0)
+        put_usage(scan, id_text(q->id, id), 1, records, bytes);
+    return true;
+}
+
+static json_t *report_usage(struct server *s, enum report_kind kind)
+{
+    struct usage_scan scan = {s, topology_pin(s->topology), json_object(), clock_mono_us() + OPEN_FOR_US};
+
+    if (kind == TOPICS)
+        topo_each_topic(scan.view, measure_topic, &scan);
+    else
+        topo_each_queue(scan.view, SLICE_NONE, measure_queue, &scan);
+    topology_unpin(s->topology);
+    return scan.report;
+}
+
+/* ---- merging ---- */
+
+static json_t *report_at(const struct merge *m, size_t index)
+{
+    return json_object_get(json_array_get(m->reports, index), "report");
+}
+
+static bool has_answered(const struct merge *m, uint32_t node)
+{
+    for (size_t i = 0; i < json_array_size(m->reports); i++)
+        if (node_stats_number(json_array_get(m->reports, i), "node") == node)
+            return true;
+    return false;
+}
+
+static uint64_t total(const struct merge *m, const char *id, enum usage what)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < json_array_size(m->reports); i++)
+        sum += (uint64_t)json_integer_value(json_array_get(json_object_get(report_at(m, i), id), what));
+    return sum;
+}
+
+static void merge_topics(struct merge *m)
+{
+    json_t *row;
+    size_t i;
+
+    json_array_foreach (m->rows, i, row) {
+        const char *id = node_stats_text(row, "id");
+
+        if (total(m, id, USAGE_LOGS) == (uint64_t)node_stats_number(row, "partitions")) {
+            set_number(row, "records", total(m, id, USAGE_RECORDS));
+            set_number(row, "bytes", total(m, id, USAGE_BYTES));
+        } else {
+            json_object_set_new(row, "error", json_string("a partition's leader did not report its size"));
+        }
+    }
+}
+
+static void merge_queue(struct merge *m, const struct api_counts *counts, const struct topology *v,
+                        json_t *row)
+{
+    const struct topo_queue *q = topo_queue_by_id(v, (uint64_t)node_stats_number(row, "id"));
+    uint32_t leader = q == NULL ? 0 : api_node_of_queue(m->server, v, q);
+    struct api_count count;
+    char id[ID_TEXT];
+
+    if (q == NULL || (!q->stream && (leader == 0 || leader == topology_node_id(m->server->topology))))
+        return;
+    (void)id_text(q->id, id);
+    if (!api_counts_find(counts, q->id, &count)) {
+        if (!q->stream || !m->all_answered) {
+            json_object_set_new(row, "error", json_string("its leader did not report its counts"));
+            return;
+        }
+        count.now.ready = total(m, id, USAGE_RECORDS);
+    }
+    set_number(row, "ready", count.now.ready);
+    set_number(row, "unacked", count.now.unacked);
+    set_number(row, "consumers", count.consumers);
+    set_number(row, "dead_letters", count.letters);
+    set_number(row, "bytes", total(m, id, USAGE_BYTES));
+    if (!has_answered(m, leader)) /* an older release reports counts, but no sizes */
+        json_object_set_new(row, "bytes", json_null());
+    json_object_set_new(row, "error", json_string(count.failed != 0 ? "it has failed on its leader" : ""));
+}
+
+static void fetch_reports(struct merge *m, enum report_kind kind);
+
+static void gather_queues(struct merge *m)
+{
+    struct api_counts counts;
+    const struct topology *v;
+
+    api_counts_ask(m->server, NULL, 0, &counts); /* first, because it opens the queues */
+    fetch_reports(m, QUEUES);
+    v = topology_pin(m->server->topology);
+    for (size_t i = 0; i < json_array_size(m->rows); i++)
+        merge_queue(m, &counts, v, json_array_get(m->rows, i));
+    topology_unpin(m->server->topology);
+    api_counts_fini(&counts);
+}
+
+static void set_node(json_t *rows, uint64_t node)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        set_number(json_array_get(rows, i), "node", node);
+}
+
+static void concatenate(struct merge *m)
+{
+    json_array_clear(m->rows);
+    for (size_t i = 0; i < json_array_size(m->reports); i++) {
+        set_node(report_at(m, i), (uint64_t)node_stats_number(json_array_get(m->reports, i), "node"));
+        json_array_extend(m->rows, report_at(m, i));
+    }
+}
+
+/* A node reports every partition, including those of which it has no replica. */
+static void merge_replicas(struct merge *m)
+{
+    const struct topology *v = topology_pin(m->server->topology);
+
+    concatenate(m);
+    for (size_t i = json_array_size(m->rows); i-- > 0;) {
+        const json_t *row = json_array_get(m->rows, i);
+        uint32_t index = (uint32_t)node_stats_number(row, "index");
+        const struct topo_partition *p = index < v->total_partitions ? topo_partition_at(v, index) : NULL;
+
+        if (p != NULL && !topo_is_replica(p, (uint32_t)node_stats_number(row, "node")) &&
+            node_stats_number(row, "log_bytes") == 0)
+            json_array_remove(m->rows, i);
+    }
+    topology_unpin(m->server->topology);
+}
+
+/* Only a leader's row has the replication lag. */
+static void merge_partitions(struct merge *m)
+{
+    for (size_t i = 0; i < json_array_size(m->reports); i++)
+        for (size_t k = 0; k < json_array_size(m->rows); k++)
+            json_object_update_missing(json_array_get(m->rows, k), json_array_get(report_at(m, i), k));
+}
+
+static void merge_capture(json_t *row, const json_t *other, long long node)
+{
+    if (!json_equal(json_object_get(row, "name"), json_object_get(other, "name")))
+        return;
+    set_number(row, "lost", (uint64_t)(node_stats_number(row, "lost") + node_stats_number(other, "lost")));
+    if (strcmp(node_stats_text(row, "state"), "live") != 0 ||
+        strcmp(node_stats_text(other, "state"), "live") == 0)
+        return;
+    json_object_set(row, "state", json_object_get(other, "state"));
+    json_object_set_new(row, "notes", json_sprintf("node %lld: %s", node, node_stats_text(other, "notes")));
+}
+
+static void merge_captures(struct merge *m)
+{
+    json_t *row, *other;
+    size_t i, k;
+
+    json_array_foreach (m->rows, i, row) {
+        set_number(row, "lost", 0);
+        for (size_t n = 0; n < json_array_size(m->reports); n++)
+            json_array_foreach (report_at(m, n), k, other)
+                merge_capture(row, other, node_stats_number(json_array_get(m->reports, n), "node"));
+    }
+}
+
+/* ---- the listings ---- */
+
+static const struct listing {
+    admin_handler *handler;
+    enum report_kind kind; /* NO_REPORT: the handler queries the other nodes itself */
+    void (*merge)(struct merge *m);
+} listings[] = {
+    {admin_topics, TOPICS, merge_topics},
+    {admin_queues, QUEUES, gather_queues},
+    {admin_connections, CONNECTIONS, concatenate},
+    {admin_outbox, OUTBOX, concatenate},
+    {admin_partitions, REPLICAS, merge_replicas},
+    {admin_cluster_partitions, PARTITIONS, merge_partitions},
+    {admin_cdc_list, CAPTURES, merge_captures},
+    {admin_consumers, NO_REPORT, NULL},
+    {admin_groups, NO_REPORT, NULL},
+    {admin_groups_members, NO_REPORT, NULL},
+    {admin_groups_lag, NO_REPORT, NULL},
+    {admin_keys_sinks, NO_REPORT, NULL},
+    {admin_keys_lag, NO_REPORT, NULL},
+};
+
+static const struct listing *listing_of(admin_handler *handler)
+{
+    for (size_t i = 0; i < ARRAY_LEN(listings); i++)
+        if (listings[i].handler == handler)
+            return &listings[i];
+    return NULL;
+}
+
+bool cluster_listing_supports(admin_handler *handler)
+{
+    return listing_of(handler) != NULL;
+}
+
+int cluster_listing_report(struct server *s, struct reader *question, struct buf *out)
+{
+    unsigned kind = reader_u8(question);
+
+    for (const struct listing *l = listings; kind != NO_REPORT && l < listings + ARRAY_LEN(listings); l++) {
+        if (l->kind != kind)
+            continue;
+        node_query_put_json(out, kind == TOPICS || kind == QUEUES ? report_usage(s, l->kind)
+                                                                  : l->handler(s, 0, NULL, NULL));
+        return 0;
+    }
+    return ERR_UNSUPPORTED;
+}
+
+static bool add_node(const struct topo_node *n, void *arg)
+{
+    struct merge *m = arg;
+    bool answered = n->id == topology_node_id(m->server->topology) || has_answered(m, n->id);
+
+    m->all_answered &= answered;
+    json_array_append_new(m->nodes, json_pack("{s:I, s:o, s:b}", "node", (json_int_t)n->id, "name",
+                                              admin_json_slice(n->name), "answered", answered));
+    return true;
+}
+
+static void list_nodes(struct merge *m)
+{
+    topo_each_node(topology_pin(m->server->topology), add_node, m);
+    topology_unpin(m->server->topology);
+}
+
+static void fetch_reports(struct merge *m, enum report_kind kind)
+{
+    struct api_reports reports;
+    struct buf query = {0};
+
+    /* Without a report it only matters which nodes answer, so use a query that older releases know. */
+    buf_put_u8(&query, kind == NO_REPORT ? API_QUERY_NODE : API_QUERY_LISTING);
+    buf_put_u8(&query, (uint8_t)kind);
+    api_query_nodes(m->server, &query, &reports);
+    for (const struct api_report *r = reports.of; r < reports.of + reports.count; r++) {
+        json_t *report =
+            r->answered ? json_loadb((const char *)r->bytes.data, r->bytes.len, JSON_ALLOW_NUL, NULL) : NULL;
+
+        if (report != NULL)
+            json_array_append_new(m->reports,
+                                  json_pack("{s:I, s:o}", "node", (json_int_t)r->node, "report", report));
+    }
+    api_reports_fini(&reports);
+    list_nodes(m);
+}
+
+json_t *cluster_listing_complete(struct server *s, admin_handler *handler, json_t *rows)
+{
+    const struct listing *l = listing_of(handler);
+    struct merge m = {s, rows, json_array(), json_array(), true};
+
+    if (l->kind == CONNECTIONS || l->kind == OUTBOX || l->kind == REPLICAS)
+        set_node(rows, topology_node_id(s->topology));
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY || !server_is_clustered(s)) {
+        list_nodes(&m);
+    } else {
+        if (l->merge != gather_queues)
+            fetch_reports(&m, l->kind);
+        if (l->merge != NULL)
+            l->merge(&m);
+    }
+    json_decref(m.reports);
+    return json_pack("{s:o, s:o}", "rows", rows, "nodes", m.nodes);
+}
