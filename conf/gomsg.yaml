@@ -378,7 +378,7 @@ cluster:
   # Interval between the controller's Raft heartbeats. Cluster only
   raft_heartbeat: 30ms
 
-# Remote clients must authenticate on every protocol. Create users with `gomsgctl user add`.
+# Remote clients must authenticate on every protocol. Create users with `gomsgctl user create`.
 security:
   # Accept remote clients without authentication and nodes without cluster.secret; for trusted
   # networks only. Reloadable
