@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not responding"
-          description: "Check the service, the server log and gomsgctl cluster nodes."
+          description: "Check the service, the server log and gomsgctl node list."
       - alert: GomsgNotReady
         expr: gomsg_up == 0
         for: 10m
@@ -52,7 +52,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Followers of {{ $labels.instance }} are not in sync"
-          description: "gomsgctl cluster partitions shows which."
+          description: "gomsgctl partition list shows which."
       - alert: GomsgDamage
         expr: >-
           gomsg_partitions_failed + gomsg_replicas_damaged + gomsg_logs_suspect > 0
@@ -68,7 +68,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Queues of {{ $labels.instance }} have failed"
-          description: "gomsgctl queues shows their errors."
+          description: "gomsgctl queue list shows their errors."
       - alert: GomsgDiskFull
         expr: rabbitmq_alarms_free_disk_space_watermark{job="gomsg"} == 1
         for: 1m
@@ -171,4 +171,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.consumergroup }} has growing lag on {{ $labels.topic }}"
-          description: "gomsgctl groups lag shows the partitions and their members."
+          description: "gomsgctl group lag shows the partitions and their members."

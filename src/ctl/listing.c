@@ -134,14 +134,29 @@ static void print_object(json_t *row, const char *columns)
     mem_free(split);
 }
 
-/* A single node's rows do not name the node, so they get no such column. */
-static void print_table(const json_t *rows, const char *columns, struct render_style style)
+static void omit_column(char *columns, const char *column)
 {
-    static const char node_column[] = "node:NODE:s";
-    char *shown = mem_strdup(columns), *at = strstr(shown, node_column);
+    char *at = strstr(columns, column);
 
-    if (at != NULL && json_object_get(json_array_get(rows, 0), "node") == NULL)
+    if (at != NULL)
         memset(at, '|', strcspn(at, "|"));
+}
+
+/* Existing scripts read node ids, and columns by position, from the tables of the old spellings. */
+static bool is_for_old_script(const struct listing *l)
+{
+    return l->old_spelling && !isatty(STDOUT_FILENO);
+}
+
+static void print_table(const struct listing *l, const json_t *rows, const char *columns,
+                        struct render_style style)
+{
+    char *shown = mem_strdup(columns);
+
+    if (json_object_get(json_array_get(rows, 0), "node") == NULL) /* a single node's rows */
+        omit_column(shown, "node:NODE:");
+    if (is_for_old_script(l) && verb_in_group(l->verb, "queue"))
+        omit_column(shown, "leader:LEADER:");
     render_table(rows, shown, style);
     mem_free(shown);
 }
@@ -150,15 +165,14 @@ static void print(const struct ctl_options *o, const struct listing *l, json_t *
 {
     json_t *result = l->verb->shape == OBJECT ? json_array_get(rows, 0) : rows;
 
-    /* Existing scripts read node ids from the tables of the old spellings. */
-    if (!verb_in_group(l->verb, "node") && (!l->old_spelling || isatty(STDOUT_FILENO)))
+    if (!verb_in_group(l->verb, "node") && !is_for_old_script(l))
         node_names_apply(o, result);
     if (o->json)
         render_as_json(result);
     else if (json_array_size(rows) == 0)
         listing_report_empty(l->verb);
     else if (result == rows)
-        print_table(rows, columns, o->style);
+        print_table(l, rows, columns, o->style);
     else
         print_object(result, columns);
 }

@@ -99,7 +99,7 @@ def queues_of_others_are_not_counted(dev, rows):
     assert len(lines) == 12, r
     own = [line for line in lines if "led" not in line]
     assert 0 < len(own) < 12 and all(line[2] == "1" for line in own), r.stdout
-    assert all(line[2] == "D" and line[5:8] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
+    assert all(line[2] == "D" and line[4:7] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
 
 
 def a_cluster_comes_up_is_broken_and_mended():

@@ -1,5 +1,5 @@
 // Learns from a durable queue that a key has expired. First:
-//     gomsgctl cdc enable --match 'session:*' --exchange sessions
+//     gomsgctl cdc create --match 'session:*' --exchange sessions
 import com.rabbitmq.client.ConnectionFactory;
 import com.rabbitmq.client.Delivery;
 import java.util.concurrent.CompletableFuture;

@@ -1,6 +1,6 @@
 // Sets two keys by a Kafka transaction, and reads them. First:
-//     gomsgctl topics create prices
-//     gomsgctl keys sink prices
+//     gomsgctl topic create prices
+//     gomsgctl sink create prices
 import java.util.Map;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;

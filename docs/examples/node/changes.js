@@ -1,5 +1,5 @@
 // Sets a key, and reads that change from a topic. First:
-//     gomsgctl cdc enable --match 'user:*' --topic users
+//     gomsgctl cdc create --match 'user:*' --topic users
 import { Kafka, logLevel } from "kafkajs";
 import { createClient } from "redis";
 

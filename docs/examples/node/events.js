@@ -1,5 +1,5 @@
 // Learns from a durable queue that a key has expired. First:
-//     gomsgctl cdc enable --match 'session:*' --exchange sessions
+//     gomsgctl cdc create --match 'session:*' --exchange sessions
 import amqp from "amqplib";
 import { createClient } from "redis";
 

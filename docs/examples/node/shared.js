@@ -1,5 +1,5 @@
 // Appends to one stream with three clients, and reads it as a Redis stream. First:
-//     gomsgctl topics create orders --redis-stream
+//     gomsgctl topic create orders --redis-stream
 import amqp from "amqplib";
 import { Kafka, logLevel } from "kafkajs";
 import { createClient } from "redis";

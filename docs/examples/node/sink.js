@@ -1,6 +1,6 @@
 // Sets two keys by a Kafka transaction, and reads them. First:
-//     gomsgctl topics create prices
-//     gomsgctl keys sink prices
+//     gomsgctl topic create prices
+//     gomsgctl sink create prices
 import { setTimeout } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
 import { createClient } from "redis";

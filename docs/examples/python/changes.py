@@ -1,6 +1,6 @@
 """Sets a key, and reads that change from a topic. First:
 
-    gomsgctl cdc enable --match 'user:*' --topic users
+    gomsgctl cdc create --match 'user:*' --topic users
 """
 
 import json

@@ -1,7 +1,7 @@
 """Sets two keys by a Kafka transaction, and reads them. First:
 
-    gomsgctl topics create prices
-    gomsgctl keys sink prices
+    gomsgctl topic create prices
+    gomsgctl sink create prices
 """
 
 import time

@@ -116,7 +116,7 @@ json_t *admin_cluster_recover(struct server *s, unsigned argc, const struct slic
     case 0:
         return accept ? finish_takeover(s, &t, why) : result_json(s, &t);
     case ERR_EXISTS:
-        buf_put_str(why, "a majority of the voters is available: nothing is lost. gomsgctl partitions "
+        buf_put_str(why, "a majority of the voters is available: nothing is lost. gomsgctl partition "
                          "recover opens single partitions, gomsgctl cluster remove removes a lost node");
         if (topology_controller(s->topology) == 0)
             buf_put_str(why, ". Voters with a corrupt Raft log count as lost only when they are stopped");

@@ -52,7 +52,7 @@ enum step_status preconditions_inspect(struct server *s, struct partition_guard 
         return STEP_PENDING;
     }
     if (is_source(partition_index(g->p), to_primary) && outbox_is_behind(s, g, outbox_since_ms)) {
-        buf_put_str(&ret->data, "the outbox has undelivered messages; see gomsgctl outbox");
+        buf_put_str(&ret->data, "the outbox has undelivered messages; see gomsgctl outbox list");
         return STEP_BLOCKED;
     }
     ret->number = partition_key_bytes(g->p);
@@ -100,7 +100,7 @@ static bool check_splits(struct attempt *a)
 
     topology_unpin(a->server->topology);
     if (pending && !a->stored.primary)
-        return attempt_fail(a, STEP_BLOCKED, "partitions are being split; see gomsgctl partitions splits");
+        return attempt_fail(a, STEP_BLOCKED, "partitions are being split; see gomsgctl partition splits");
     return a->count == partitions_shard_limit(a->server->partitions) ||
            attempt_fail(a, STEP_RESTART, "a partition was split");
 }

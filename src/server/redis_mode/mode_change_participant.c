@@ -239,7 +239,7 @@ static enum step_status run_on_leader(struct participant *p, const struct layout
     int err;
 
     if (partition_state(partition) == PARTITION_FAILED)
-        return explain(ret, STEP_BLOCKED, "a partition has failed; see gomsgctl partitions");
+        return explain(ret, STEP_BLOCKED, "a partition has failed; see gomsgctl replica list");
     if (partition_state(partition) != PARTITION_OPEN)
         return explain(ret, STEP_PENDING, "the partition is recovering");
     /* Scripts can still run during the first inspection, and must not delay it. */

@@ -60,7 +60,7 @@ static bool check_replicas(struct split_run *r)
     unsigned needed = MIN_OF(topo_insync(&now.of[SOURCE]).count, now.of[TARGET].replica_count);
 
     if (partition_state(r->source) != PARTITION_OPEN)
-        return split_fail(r, "a partition is not open; see gomsgctl partitions");
+        return split_fail(r, "a partition is not open; see gomsgctl replica list");
     return (topo_insync(&now.of[TARGET]).count >= needed && partition_quorum_ok(r->source)) ||
            split_fail(r, "too few replicas are in sync");
 }
@@ -93,7 +93,7 @@ static bool drain_outbox(struct split_run *r)
         (void)partition_leave(&g);
         if (oldest_ms > since_ms)
             return true;
-    } while (split_wait(r, since_us, "the outbox has undelivered messages; see gomsgctl outbox"));
+    } while (split_wait(r, since_us, "the outbox has undelivered messages; see gomsgctl outbox list"));
     return false;
 }
 

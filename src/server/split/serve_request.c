@@ -151,7 +151,7 @@ static enum split_status run(struct splits *all, struct call *c) REQUIRES(all->l
     c->session = &all->sessions[q->side];
     c->partition = partitions_get(c->server->partitions, state.of[q->side].index);
     if (partition_state(c->partition) != PARTITION_OPEN)
-        return explain(c, SPLIT_PENDING, "a partition is not open; see gomsgctl partitions");
+        return explain(c, SPLIT_PENDING, "a partition is not open; see gomsgctl replica list");
     return q->op < SPLIT_OP_OPEN ? run_on_replica(c) : run_on_leader(c);
 }
 

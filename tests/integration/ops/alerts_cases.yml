@@ -16,7 +16,7 @@ tests:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
               summary: "a is not responding"
-              description: "Check the service, the server log and gomsgctl cluster nodes."
+              description: "Check the service, the server log and gomsgctl node list."
   - interval: 1m
     input_series:
       - series: gomsg_up{job="gomsg", instance="a"}
@@ -118,7 +118,7 @@ tests:
               {job: gomsg, instance: a, severity: warning}
             exp_annotations:
               summary: "Followers of a are not in sync"
-              description: "gomsgctl cluster partitions shows which."
+              description: "gomsgctl partition list shows which."
   - interval: 1m
     input_series:
       - series: gomsg_partitions_failed{job="gomsg", instance="a"}
@@ -163,7 +163,7 @@ tests:
               {job: gomsg, instance: a, severity: critical}
             exp_annotations:
               summary: "Queues of a have failed"
-              description: "gomsgctl queues shows their errors."
+              description: "gomsgctl queue list shows their errors."
   - interval: 1m
     input_series:
       - series: rabbitmq_alarms_free_disk_space_watermark{job="gomsg", instance="a"}
@@ -378,4 +378,4 @@ tests:
               {job: gomsg, instance: a, consumergroup: billing, topic: orders, severity: warning}
             exp_annotations:
               summary: "Group billing has growing lag on orders"
-              description: "gomsgctl groups lag shows the partitions and their members."
+              description: "gomsgctl group lag shows the partitions and their members."

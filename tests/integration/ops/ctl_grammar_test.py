@@ -93,8 +93,9 @@ def deleting_needs_the_native_permissions():
             address = "127.0.0.1:%d" % node.ports["resp"]
             return ctl(None, "-s", address, *line.split(), code=code, env=os.environ | {"GOMSG_PASSWORD": "pw"})
 
-        for line in ("user create ada pw", "permission create ada / ^$ ^$ ^mine", "topic create t", "queue create mine"):
+        for line in ("user create ada pw", "permission create ada / ^$ ^$ ^mine", "topic create t"):
             run(node, line)
+        remote("queue create mine")
         remote("queue create other")
         client = Amqp(node.ports["amqp"])
         client.confirm_select()
@@ -186,6 +187,7 @@ def names_replace_ids(first, second, by_id):
         return {row.split()[1] for row in run(first, line).splitlines()[1:]}
 
     assert leaders("partition list") == {n.name for n in by_id.values()}
+    assert "LEADER" in run(first, "queue list") and "LEADER" not in run(first, "queues")
     assert leaders("cluster partitions") == set(map(str, by_id))
     assert by_id[ask(first, f"node show {second.name}")["node"]] is second
     assert "no node is named" in run(first, "cluster drain nobody", 1)

@@ -129,9 +129,9 @@ def json_is_as_its_schema_says():
         assert ctl(node, "--json=1", "topics") == ctl(node, "--json", "topics")
         assert "schema version is 1" in ctl(node, "--json=2", "topics", code=2)
         calls = (
-            "status,replica list,exchange list,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
+            "status,partitions hash,topics,queues,connections,consumers,groups,groups lag,cluster status,"
             "cluster nodes,cluster partitions,cluster health,doctor,why,check ready,config get,vhost list,user list,"
-            "permission list,policy list,limit list,acl list,version"
+            "permission list,policy list,limit list,acl list,version,replica list,exchange list"
         )
         more = {"queue show": ["q"], "top": FAST, "stat": ("--count=1", *FAST)}
         more |= {"bench resp": ["--time=10ms"], "groups reset": ["billing", "0"]}

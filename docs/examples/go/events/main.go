@@ -1,6 +1,6 @@
 // Learns from a durable queue that a key has expired. First:
 //
-//	gomsgctl cdc enable --match 'session:*' --exchange sessions
+//	gomsgctl cdc create --match 'session:*' --exchange sessions
 package main
 
 import (

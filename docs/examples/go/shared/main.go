@@ -1,6 +1,6 @@
 // Appends to one stream with three clients, and reads it as a Redis stream. First:
 //
-//	gomsgctl topics create orders --redis-stream
+//	gomsgctl topic create orders --redis-stream
 package main
 
 import (
