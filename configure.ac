@@ -107,7 +107,7 @@ GM_NEED([ZLIB],[zlib],[zlib1g-dev],[gzip record batches])
 GM_NEED([YAML],[yaml-0.1],[libyaml-dev],[the configuration file])
 GM_NEED([JANSSON],[jansson >= 2.14],[libjansson-dev],[JSON answers])
 GM_NEED([SMARTCOLS],[smartcols],[libsmartcols-dev],[the tables of gomsgctl])
-GM_NEED([CURL],[libcurl >= 7.68],[libcurl4-openssl-dev],[the HTTP requests of gomsgctl])
+GM_NEED([CURL],[libcurl >= 7.68],[libcurl4-openssl-dev],[token key downloads and the HTTP requests of gomsgctl])
 GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identities])
 GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])
 dnl Every connection may have TLS, so nearly every program needs it.

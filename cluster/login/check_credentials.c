@@ -68,11 +68,13 @@ static const char *check_token(struct logins *all, const struct topology *v, con
     struct buf user = {0};
     const char *why = logins_check_token(all, c->secret, &user, &ret->expires_ms);
 
-    if (why == NULL && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
+    if (why == NULL && !c->token_ignores_name && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
         why = "the token belongs to another user";
     if (why == NULL && (v == NULL || !set_user(ret, buf_slice(&user))))
         why = "there is no such user";
     buf_fini(&user);
+    if (why == NULL && all->uses_scopes)
+        return logins_read_scopes(all, v, c->secret, ret);
     return why != NULL ? why : topo_user_barred(v, slice_str(ret->user), c->admits_guest);
 }
 
@@ -123,9 +125,9 @@ void login_check(struct logins *all, const struct topology *v, const struct logi
     *ret = (struct login_result){.state = LOGIN_VERIFIED};
     if (c->proof != LOGIN_BY_TOKEN)
         ret->why = check_named(v, c, ret);
-    /* Redis, RabbitMQ and HTTP clients send a token as the password. */
-    if (c->proof == LOGIN_BY_TOKEN || (ret->why != NULL && c->proof == LOGIN_BY_PASSWORD &&
-                                       token_looks_like_jwt(c->secret) && logins_allow_tokens(all))) {
+    /* Redis, RabbitMQ and HTTP clients send a token as the password. It never means an anonymous login. */
+    if (c->proof == LOGIN_BY_TOKEN || ((ret->why != NULL || ret->state == LOGIN_SKIPPED) &&
+                                       c->proof == LOGIN_BY_PASSWORD && logins_is_token(all, c->secret))) {
         *ret = (struct login_result){.state = LOGIN_VERIFIED};
         ret->why = check_token(all, v, c, ret);
     }

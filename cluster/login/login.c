@@ -2,7 +2,8 @@
  *
  *   NEW      After many failures from its address, it is throttled. The delay precedes the check, or a
  *            client guessing on many connections could read a late response as a refusal.
- *   DUE      The credentials are checked. Success is reported immediately.
+ *   DUE      The credentials are checked, after a key download if a token needs one. Success is reported
+ *            immediately.
  *   CHECKED  Every refusal takes the same time, which hides whether the user exists. Meanwhile another
  *            thread checks the password against verifiers that were set via Kafka. */
 #include <openssl/crypto.h>
@@ -14,11 +15,13 @@
 #include "cluster/login/amqp_delay.h"
 #include "cluster/login/open_kafka.h"
 #include "cluster/login/private.h"
+#include "cluster/topology/acl/principal.h"
 #include "sasl/base64.h"
 
 enum {
     REFUSAL_MS = 100,
     STARTUP_POLL_MS = 50,
+    KEYS_POLL_MS = 50,
     WAIT_MAX_US = 5000000, /* an attempt with a longer delay is refused unchecked */
     NONCE_BYTES = 24,
     UNREAD_MAX = 64 << 10, /* output buffered before login, beyond the socket buffer */
@@ -33,6 +36,7 @@ struct login_attempt {
     struct logins *all;
     enum stage stage;
     struct login_source from;
+    uint64_t keys_ticket; /* for logins_await_keys */
     bool charged, paused, job_runs;
     const char *why, *advice;
     struct io_timer timer;
@@ -237,6 +241,7 @@ void login_reset(struct login *l)
     logins_leave(l->all, l->counted);
     l->counted = NULL;
     l->user = SLICE_NONE;
+    buf_fini(&l->scoped);
     l->expires_ms = 0;
     if (l->state != LOGIN_PENDING) /* otherwise RESET could postpone the timeout forever */
         l->since_us = worker_now_us(l->conn->worker);
@@ -249,6 +254,7 @@ void login_fini(struct login *l)
     stop_pending(l);
     logins_leave(l->all, l->counted);
     list_remove(&l->node);
+    buf_fini(&l->scoped);
     *l = (struct login){0};
 }
 
@@ -283,6 +289,11 @@ void login_tick(struct login *l, uint64_t now_us)
 
 void login_recheck(struct login *l)
 {
+    if (l->scoped.len != 0) {
+        if (principal_barred(view_of(l), login_principal(l)) != NULL)
+            end_login(l, "the user was disabled");
+        return;
+    }
     /* A Redis client admitted as "default" without a password needs no user record. */
     if (speaks_redis(l) && l->state == LOGIN_SKIPPED)
         return;
@@ -346,6 +357,8 @@ static void admit(struct login *l, struct login_result *found)
         l->counted = u;
         l->user = u->name;
     }
+    buf_clear(&l->scoped);
+    buf_put_slice(&l->scoped, buf_slice(&found->scoped));
     l->state = found->state;
     l->expires_ms = found->expires_ms;
     stop_pending(l);
@@ -367,6 +380,7 @@ static enum login_verdict complete(struct login *l, const struct login_creds *c,
     if (l->attempt != NULL && l->attempt->charged)
         logins_charge(l->all, l->attempt->from, true);
     admit(l, found);
+    buf_fini(&found->scoped);
     if (found->why != NULL)
         return refuse(l, c->mechanism, slice_str(found->user), found->why, found->advice);
     if (c->proof == LOGIN_BY_SCRAM)
@@ -392,6 +406,9 @@ static enum login_verdict attempt(struct login *l, struct login_creds *c, bool m
     c->admits_guest = admits_guest(l);
     c->admits_anonymous = auth_optional(l);
     c->redis = speaks_redis(l);
+    /* Redis clients send the name "default" if they have none. */
+    c->token_ignores_name = c->redis ? slice_eq(c->user, SLICE_LIT("default"))
+                                     : l->conn->ops->protocol == CONN_AMQP && c->proof == LOGIN_BY_PASSWORD;
     c->matched = a->matched;
     if (a->stage == NEW) {
         char peer[LOGIN_PEER_MAX];
@@ -411,6 +428,8 @@ static enum login_verdict attempt(struct login *l, struct login_creds *c, bool m
             return wait_for(a, wait_us / 1000 + 1);
         }
     }
+    if (a->stage == DUE && logins_await_keys(l->all, c->secret, &a->keys_ticket) && may_wait)
+        return wait_for(a, KEYS_POLL_MS);
     if (a->stage == DUE || c->matched != NULL) {
         login_check(l->all, view_of(l), c, &found);
         if (found.why == NULL)

@@ -4,6 +4,7 @@
 
 #include "base/mutex.h"
 #include "cluster/login/login.h"
+#include "cluster/login/tokens.h"
 #include "sasl/scram.h"
 
 enum {
@@ -20,6 +21,9 @@ struct logins {
     struct list *of_worker;         /* owned: one worker-local list of struct login per worker */
     /* Atomic; by address. The second half counts connections after login_exempt_from_limit. */
     uint32_t pending[2 * LOGIN_BUCKETS];
+    struct key_provider *provider; /* owned; may be NULL */
+    struct scope_options scopes;
+    bool uses_scopes;
     struct mutex mutex;
     struct token_keys *keys GUARDED_BY(mutex); /* refcounted; may be NULL */
     struct token_rules token_rules GUARDED_BY(mutex);
@@ -63,6 +67,12 @@ struct login_user {
 struct login_user *logins_enter(struct logins *all, struct slice name);
 void logins_leave(struct logins *all, struct login_user *u); /* NULL is fine */
 
+/* ---- tokens.c ---- */
+
+struct login_result;
+/* Sets ret->scoped from a valid token for ret->user. Returns NULL or the reason for a refusal. */
+const char *logins_read_scopes(struct logins *all, const struct topology *v, struct slice token,
+                               struct login_result *ret);
 bool logins_allow_tokens(struct logins *all);
 const char *logins_check_token(struct logins *all, struct slice token, struct buf *ret_user,
                                int64_t *ret_expires_ms);
@@ -82,6 +92,7 @@ struct login_creds {
     const struct scram_exchange *scram;
     const struct scram_verifier *matched; /* verifier that the password matched; NULL if unknown */
     bool admits_guest, admits_anonymous;  /* on this protocol, from this address */
+    bool token_ignores_name;              /* as in RabbitMQ */
     bool redis;                           /* the user "default" exists without a record */
 };
 
@@ -89,6 +100,7 @@ struct login_result {
     const char *why, *advice; /* for the operator and the client; `why` is NULL on success */
     enum login_state state;
     char user[LOGIN_USER_MAX + 1];
+    struct buf scoped; /* owned; as in struct login; empty on a refusal */
     int64_t expires_ms;
     struct scram_verifier verifier; /* SCRAM: the matching verifier */
 };

@@ -1,4 +1,4 @@
-/* Node-wide authentication state: settings, token keys, failure throttling and connection counts. */
+/* Node-wide authentication state: settings, failure throttling and connection counts. */
 #include <arpa/inet.h>
 #include <stdio.h>
 
@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cluster/login/private.h"
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/principal.h"
 #include "metrics/metrics.h"
 
 enum {
@@ -37,6 +38,7 @@ void logins_free(struct logins *all)
 {
     if (all == NULL)
         return;
+    key_provider_free(all->provider);
     logins_set_tokens(all, NULL, &(struct token_rules){0});
     mutex_fini(&all->mutex);
     mem_free(all->of_worker);
@@ -211,47 +213,6 @@ void logins_users_changed(struct logins *all)
     }
 }
 
-/* ---- tokens ---- */
-
-void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct token_rules *rules)
-{
-    struct token_keys *old;
-
-    mutex_lock(&all->mutex);
-    old = all->keys;
-    all->keys = keys;
-    all->token_rules = *rules;
-    mutex_unlock(&all->mutex);
-    token_keys_unref(old);
-}
-
-bool logins_allow_tokens(struct logins *all)
-{
-    bool has_keys;
-
-    mutex_lock(&all->mutex);
-    has_keys = all->keys != NULL;
-    mutex_unlock(&all->mutex);
-    return has_keys;
-}
-
-const char *logins_check_token(struct logins *all, struct slice token, struct buf *ret_user,
-                               int64_t *ret_expires_ms)
-{
-    const char *why = "tokens need security.token_keys";
-    struct token_keys *keys;
-    struct token_rules rules;
-
-    mutex_lock(&all->mutex);
-    keys = token_keys_ref(all->keys);
-    rules = all->token_rules;
-    mutex_unlock(&all->mutex);
-    if (keys != NULL)
-        why = token_check(keys, &rules, token, clock_wall_ms(), ret_user, ret_expires_ms);
-    token_keys_unref(keys);
-    return why;
-}
-
 /* ---- requests with their own credentials ---- */
 
 /* Each call pins the view separately, because key derivation takes too long to hold a pin. */
@@ -263,7 +224,13 @@ static const char *check_pinned(struct logins *all, const struct login_creds *c,
 
     login_check(all, v, c, &found);
     if (found.why == NULL) {
-        ret->rights = topo_user_rights(topo_user_find(v, slice_str(found.user)));
+        struct slice principal = found.scoped.len != 0 ? buf_slice(&found.scoped) : slice_str(found.user);
+        struct topo_user space;
+
+        ret->rights = topo_user_rights(principal_user(v, principal, &space));
+        memcpy(ret->principal, principal.data, principal.len);
+        ret->principal_len = principal.len;
+        buf_fini(&found.scoped);
         snprintf(ret->user, sizeof(ret->user), "%s", found.user);
     } else if (ret_given != NULL) {
         login_given_of(v, c, ret_given);
@@ -281,6 +248,9 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
     struct login_given given;
     bool local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
 
+    c.token_ignores_name = true;
+    if (user.len == 0 && logins_is_token(all, password))
+        e.mechanism = "bearer";
     c.admits_guest = local || LOGIN_SETTING(all, open_guest);
     c.admits_anonymous = local || LOGIN_SETTING(all, allow_unauthenticated);
     if (user.data == NULL) /* clients first send no credentials, to get the challenge */
@@ -300,6 +270,8 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
     }
     if (e.why != NULL)
         logins_charge(all, from, false);
+    else
+        e.user = slice_str(ret->user);
     logins_report(&e);
     return e.why == NULL ? LOGIN_OK : LOGIN_REFUSED;
 }

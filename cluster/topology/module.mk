@@ -3,6 +3,7 @@ libtopology_a_SOURCES = \
 	%D%/policy/parameter.c %D%/policy/parameter.h %D%/policy/parameter_check.c %D%/policy/policy.c \
 	%D%/match.h %D%/policy/policy.h %D%/policy/policy_keys.def %D%/acl/rule_regex.c %D%/state_parameter.c \
 	%D%/acl/access.c %D%/acl/access.h %D%/acl/audit.c %D%/acl/audit.h %D%/acl/audit_change.c %D%/acl/resources.def %D%/acl/rule.c %D%/acl/rule.h %D%/acl/rule_text.c %D%/state_acl.c \
+	%D%/acl/principal.c %D%/acl/principal.h \
 	%D%/acl/topics_exposing_keys.c %D%/acl/topics_exposing_keys.h %D%/acl/user_scope.c %D%/acl/user_scope.h \
 	%D%/placement.c %D%/placement.h %D%/state_partition_pool.c %D%/state_placement.c %D%/state_placement.h \
 	%D%/topic_defaults.c %D%/topic_defaults.h %D%/delayed_exchange_queue_map.c %D%/exchange_types.c %D%/exchange_types.def %D%/compare_and_set.c %D%/compare_and_set.h %D%/headers_exchange_index.c \

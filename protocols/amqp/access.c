@@ -1,23 +1,42 @@
 /* Who may do what: permissions as regular expressions over names (RabbitMQ's access control), names in
  * error texts. */
 #include "base/mem.h"
+#include "cluster/login/tokens.h"
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/route.h"
 #include "protocols/amqp/session.h"
+#include "protocols/amqp/session_principal.h"
 
 /* ---- permissions --------------------------------------------------------------------------------------- */
 
 static const char *const words[] = {"configure", "write", "read"};
 static const uint32_t operations[] = {MAY_CONFIGURE, MAY_WRITE, MAY_READ};
 
+struct slice amqp_principal(const struct amqp_session *s)
+{
+    return s->scoped.len != 0 ? buf_slice(&s->scoped) : s->user;
+}
+
+void amqp_take_scopes(struct amqp_session *s)
+{
+    buf_clear(&s->scoped);
+    buf_put_slice(&s->scoped, buf_slice(&s->login.scoped));
+    s->rights_index = 0;
+    for (uint32_t i = 0; i < s->channel_count; i++)
+        for (unsigned k = 0; k < AMQP_ROUTE_CACHE; k++)
+            if (s->channels[i]->routes[k] != NULL) /* a cached route implies permission to publish */
+                s->channels[i]->routes[k]->index = UINT64_MAX;
+}
+
 static struct access_verdict decide(struct amqp_session *s, struct access_request *q)
 {
     const struct topology *v = amqp_session_view(s);
-    const struct access_rights *rights = access_cache_get(&s->aw->rights, v, s->user);
+    const struct access_rights *rights = access_cache_get(&s->aw->rights, v, amqp_principal(s));
     struct access_request entry = {.kind = RULE_VHOST, .operations = MAY_USE, .name = q->vhost, .host = s->host};
     struct access_verdict d;
 
@@ -91,8 +110,8 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     struct access_request q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
-    if ((v->rules.count == 0 && !v->had_confined) || s->all_rights ||
-        access_decide(access_cache_get(&s->aw->rights, v, s->user), v, &q).allowed)
+    if ((v->rules.count == 0 && !v->had_confined && s->scoped.len == 0) || s->all_rights ||
+        access_decide(access_cache_get(&s->aw->rights, v, amqp_principal(s)), v, &q).allowed)
         return true;
     audit_refusal(s->conn, s->user, &q);
     amqp_fail(ch, AMQP_ACCESS_REFUSED, "access to topic '%.*s' of %s refused for user '%.*s'", SLICE_FMT(q.name),
@@ -125,6 +144,9 @@ bool amqp_letters_permitted(struct amqp_worker *aw, const struct topo_queue *tar
                                 .host = no_host,
                                 .by_queue = true};
 
+    /* The sender may have had a token without access to keys. The topology does not list such users. */
+    if (logins_use_scopes(aw->front->o.logins) && key_bridge_any(v, &q, NULL, NULL))
+        return access_is_granted(access_cache_get(&aw->rights, v, USER_RELAY), v, &q);
     return (v->rules.count == 0 && !v->had_confined) ||
            access_decide(access_cache_get(&aw->rights, v, USER_RELAY), v, &q).allowed;
 }
@@ -160,7 +182,7 @@ void amqp_end_denied_consumers(struct amqp_session *s)
 {
     const struct topology *v = amqp_session_view(s);
 
-    if ((v->rules.count == 0 && !v->had_confined) || v->rights_index == s->rights_index)
+    if ((v->rules.count == 0 && !v->had_confined && s->scoped.len == 0) || v->rights_index == s->rights_index)
         return;
     s->rights_index = v->rights_index;
     for (uint32_t i = 0; i < s->channel_count; i++) {
@@ -216,7 +238,7 @@ bool amqp_topic_permitted(struct amqp_channel *ch, enum amqp_permission p, struc
                           struct slice routing_key, struct slice headers)
 {
     const struct topology *v = amqp_session_view(ch->session);
-    const struct topo_exchange *x = v->rules.count == 0 ? NULL : topo_exchange_find(v, ch->session->vhost, exchange);
+    const struct topo_exchange *x = v->rules.count == 0 && ch->session->scoped.len == 0 ? NULL : topo_exchange_find(v, ch->session->vhost, exchange);
 
     return x == NULL || !amqp_routes_by_topic(x) || keys_permitted(ch, p, exchange, routing_key, headers);
 }

@@ -6,6 +6,7 @@
 #include "protocols/amqp/channel_close.h"
 #include "protocols/amqp/connection_limits.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/session_principal.h"
 
 enum { CLIENT_PROPERTIES_MAX = 4096 }; /* longer ones are not kept */
 
@@ -101,6 +102,7 @@ static int login_refused(struct amqp_session *s, struct slice mechanism)
 static int logged_in(struct amqp_session *s)
 {
     s->user = slice_of(mem_strdup_slice(s->login.user), s->login.user.len);
+    amqp_take_scopes(s);
     amqp_count(&s->aw->count.logins, 1);
     s->state = AMQP_TUNING;
     amqp_put_connection_tune(conn_out(s->conn), 0,
@@ -293,8 +295,9 @@ int amqp_on_connection_update_secret(struct amqp_session *s, const struct amqp_c
         verdict = login_password(&s->login, s->user, m->new_secret, true);
     if (verdict == LOGIN_WAIT)
         return AMQP_AGAIN;
-    if (verdict != LOGIN_OK || topo_user_find(amqp_session_view(s), s->user) == NULL)
+    if (verdict != LOGIN_OK || (s->login.scoped.len == 0 && topo_user_find(amqp_session_view(s), s->user) == NULL))
         return amqp_connection_fail(s, AMQP_NOT_ALLOWED, "New secret was refused by one of the backends");
+    amqp_take_scopes(s);
     if (!vhost_allowed(s, s->vhost))
         return 0;
     if (amqp_cancel_unpermitted(s) == AMQP_AGAIN)

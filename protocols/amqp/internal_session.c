@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "cluster/topology/acl/principal.h"
 #include "protocols/amqp/methods.h"
 
 /* Longer than a handler waits for the topology or for a queue's leader. */
@@ -37,7 +38,9 @@ static void open_session(struct worker *w, void *arg)
         return;
     conn_speak_for(c, who->address != NULL ? who->address : &here);
     s = c->session;
-    s->user = slice_of(mem_strdup_slice(who->user), who->user.len);
+    s->user = slice_of(mem_strdup_slice(who->user), principal_name(who->user).len);
+    if (principal_is_scoped(who->user))
+        buf_put_slice(&s->scoped, who->user);
     s->vhost = slice_of(mem_strdup_slice(who->vhost), who->vhost.len);
     s->visit = true;
     s->all_rights = who->all_rights;

@@ -25,3 +25,4 @@ libamqp_a_SOURCES = \
 	%D%/stats/sample_history.c %D%/stats/sample_history.h \
 	%D%/no_effect.c %D%/no_effect.def %D%/no_effect.h \
 	%D%/unacked.c
+libamqp_a_SOURCES += %D%/session_principal.h

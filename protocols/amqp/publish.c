@@ -1,11 +1,13 @@
 /* basic.publish: method, header and body frames become one gathered publish (content.h, batch.h). */
 #include "base/memory_budget.h"
 #include "base/mem.h"
+#include "cluster/topology/acl/principal.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 #include "protocols/amqp/backpressure/body_memory.h"
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/deadletter/death_headers.h"
+#include "protocols/amqp/session_principal.h"
 #include "protocols/amqp/stats/exchange_counters.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
@@ -141,7 +143,8 @@ static bool read_expiration(struct amqp_channel *ch, struct slice text, int64_t 
 /* user-id, expiration and CC/BCC must hold. False: the channel was failed. */
 static bool may_impersonate(const struct amqp_session *s)
 {
-    const struct topo_user *u = topo_user_find(amqp_session_view(s), s->user);
+    struct topo_user space;
+    const struct topo_user *u = principal_user(amqp_session_view(s), amqp_principal(s), &space);
 
     return u != NULL && topo_user_has_tag(u, "impersonator");
 }

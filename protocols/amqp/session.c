@@ -84,6 +84,7 @@ static void session_free(struct amqp_session *s)
     mem_free(s->failure);
     mem_free(s->past);
     mem_free((void *)s->user.data);
+    buf_fini(&s->scoped);
     mem_free((void *)s->vhost.data);
     mem_free(s->channels);
     buf_fini(&s->client_properties);

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
+#include "protocols/http/credentials.h"
 
 enum { THREADS = 4, BODIES_MAX = 128 << 20, DISCARDED_MAX = 64 << 20 };
 /* Above UNREAD_MAX bytes of unread responses, further long responses are spilled to files. */
@@ -230,22 +231,21 @@ enum MHD_Result http_calls_begin(struct http_calls *all, struct MHD_Connection *
                                  const struct http_call *head, void **ret_state)
 {
     struct request *p = mem_zalloc(sizeof(*p));
-    char *password = NULL, *user = MHD_basic_auth_get_username_password(c, &password);
+    struct http_credentials credentials = http_credentials_of(c);
     int64_t content_length = 0;
 
     *ret_state = p;
     p->connection = c;
     p->call = *head;
     p->call.spill_dir = all->options->spill_dir;
-    p->call.user = user == NULL ? SLICE_NONE : slice_str(user);
-    p->call.password = slice_str(password == NULL ? "" : password);
+    p->call.user = credentials.user;
+    p->call.password = credentials.secret;
     keep_address(&p->call, c);
     MHD_get_connection_values(c, MHD_HEADER_KIND, keep_pair, &p->call);
     MHD_get_connection_values(c, MHD_GET_ARGUMENT_KIND, keep_pair, &p->call);
     p->answered = !all->options->admit(all->options->arg, &p->call);
     p->call.user = p->call.password = SLICE_NONE;
-    MHD_free(user);
-    MHD_free(password);
+    http_credentials_fini(&credentials);
     (void)slice_to_i64(http_call_header(&p->call, "Content-Length"), &content_length);
     if (!p->answered && content_length > (int64_t)p->call.body_max)
         refuse_too_long(p);

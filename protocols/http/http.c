@@ -37,12 +37,13 @@
 #include "protocols/http/api_request.h"
 #include "protocols/http/api_thread_pool.h"
 #include "protocols/http/console.h"
+#include "protocols/http/credentials.h"
 #include "protocols/http/metrics_thread.h"
 #include "protocols/http/tls_proxy.h"
 
 /* Holds a request's head and a copy of its cookies: a browser sends those of all ports of the host. */
 enum { CONNECTION_MEMORY = 32768 };
-enum { CONNECTIONS_MIN = 64, CONNECTIONS_MAX = 1024, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100, SILENT_LOOK_MS = 500 };
+enum { CONNECTIONS_MIN = 64, CONNECTIONS_MAX = 1024, IDLE_SECONDS = 10, EMFILE_PAUSE_MS = 100, SILENT_LOOK_MS = 500, KEYS_POLL_MS = 50 };
 /* So many are accepted before the others are looked at again: each of them may have brought its request. */
 enum { ACCEPT_MAX = 16 };
 /* /metrics is long when it names objects: slow readers must not keep many copies of it. */
@@ -66,7 +67,8 @@ struct http {
     int listen_fd, metrics_fd, stop_fd;
     uint16_t port, metrics_port;
     struct list guests; /* the HTTP thread's; the one that began its last request longest ago in front */
-    unsigned guest_count, guest_limit;
+    struct list key_waits; /* struct guest, suspended until token keys arrive */
+    unsigned guest_count, guest_limit, key_wait_count;
     struct buf flags_by_fd; /* a byte each: PEER_*, which the socket of a TLS client cannot tell */
 };
 
@@ -75,6 +77,8 @@ struct guest {
     int fd;           /* libmicrohttpd's; owned while the guest is silent */
     uint64_t silent_until_us; /* it has sent nothing yet, and is closed then; 0: libmicrohttpd has it */
     struct MHD_Connection *connection; /* borrowed; NULL while it is silent */
+    struct list key_wait;
+    uint64_t keys_ticket; /* for options.awaits_keys */
     struct sockaddr_storage peer;
     socklen_t peer_len;
 };
@@ -196,18 +200,17 @@ static bool peer_of(const struct http *h, struct MHD_Connection *c, char *text, 
 
 static enum http_access access_of(struct http *h, struct MHD_Connection *c, bool objects)
 {
-    char peer[INET6_ADDRSTRLEN + 16], *password = NULL, *user;
+    char peer[INET6_ADDRSTRLEN + 16];
+    struct http_credentials credentials;
     enum http_access access;
     bool from_loopback;
 
     if (h->options.may_monitor == NULL)
         return HTTP_ALLOWED;
     from_loopback = peer_of(h, c, peer, sizeof(peer));
-    user = MHD_basic_auth_get_username_password(c, &password);
-    access = h->options.may_monitor(h->options.arg, peer, from_loopback, user == NULL ? SLICE_NONE : slice_str(user),
-                                    slice_str(password == NULL ? "" : password), objects);
-    MHD_free(user);
-    MHD_free(password);
+    credentials = http_credentials_of(c);
+    access = h->options.may_monitor(h->options.arg, peer, from_loopback, credentials.user, credentials.secret, objects);
+    http_credentials_fini(&credentials);
     return access;
 }
 
@@ -301,6 +304,48 @@ static void refresh(struct http *h, struct MHD_Connection *c)
     }
 }
 
+static bool awaits_keys(struct http *h, struct guest *g)
+{
+    struct http_credentials credentials = http_credentials_of(g->connection);
+    bool waits = h->options.awaits_keys(h->options.arg, credentials.secret, &g->keys_ticket);
+
+    http_credentials_fini(&credentials);
+    return waits;
+}
+
+/* libmicrohttpd repeats a request's first call when its connection is resumed. */
+static bool suspend_for_keys(struct http *h, struct MHD_Connection *c)
+{
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+    struct guest *g = info == NULL ? NULL : info->socket_context;
+
+    if (g == NULL || h->options.awaits_keys == NULL)
+        return false;
+    /* Unauthenticated requests must not occupy all connections. */
+    if (!awaits_keys(h, g) || h->key_wait_count >= h->guest_limit / 2) {
+        g->keys_ticket = 0;
+        return false;
+    }
+    list_push_back(&h->key_waits, &g->key_wait);
+    h->key_wait_count++;
+    MHD_suspend_connection(c);
+    return true;
+}
+
+/* Waits end in the order in which they began. */
+static void resume_key_waits(struct http *h, bool all)
+{
+    while (!list_empty(&h->key_waits)) {
+        struct guest *g = CONTAINER_OF(h->key_waits.next, struct guest, key_wait);
+
+        if (!all && awaits_keys(h, g))
+            return;
+        list_remove(&g->key_wait);
+        h->key_wait_count--;
+        MHD_resume_connection(g->connection);
+    }
+}
+
 static char seen; /* the state of a request that is none of /api */
 
 static bool is_call(const struct http *h, const char *url)
@@ -342,6 +387,8 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *c, const char *u
     struct http *h = arg;
 
     MAGIC_CHECK(h, HTTP_MAGIC);
+    if (*state == NULL && suspend_for_keys(h, c))
+        return MHD_YES;
     if (is_call(h, url) && *state == NULL && !(flags_of(h, c) & PEER_METRICS_ONLY)) {
         struct http_call head = {.method = method, .path = url + 4, .is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0};
 
@@ -537,6 +584,8 @@ static void *serve_main(void *arg)
             timeout = SILENT_LOOK_MS;
         if (paused && (timeout < 0 || timeout > EMFILE_PAUSE_MS))
             timeout = EMFILE_PAUSE_MS;
+        if (h->key_wait_count != 0 && (timeout < 0 || timeout > KEYS_POLL_MS))
+            timeout = KEYS_POLL_MS;
         fds[5].fd = paused ? -1 : h->listen_fd;
         fds[6].fd = paused ? -1 : h->metrics_fd;
         if (poll(fds, FIXED + n, timeout) < 0 && errno != EINTR)
@@ -560,6 +609,7 @@ static void *serve_main(void *arg)
         if (paused || fds[5].revents != 0 || fds[6].revents != 0)
             paused = !accept_some(h, h->listen_fd, h->address, 0) ||
                      !accept_some(h, h->metrics_fd, h->options.metrics_address, PEER_METRICS_ONLY);
+        resume_key_waits(h, false);
         MHD_run(h->daemon);
     }
 }
@@ -611,6 +661,7 @@ int http_start(const struct http_options *options, struct http **ret)
     h->listen_fd = h->metrics_fd = h->stop_fd = -1;
     h->guest_limit = http_connection_limit();
     list_init(&h->guests);
+    list_init(&h->key_waits);
     err = h->address == NULL ? 0 : listener_bind(h->address, &h->listen_fd, &h->port);
     if (err == 0 && options->tls_address != NULL) {
         err = http_secure_start(options->tls_address, options->tls, &h->secure);
@@ -655,6 +706,7 @@ void http_stop(struct http *h)
         CHECK(eventfd_write(h->stop_fd, 1) == 0);
         pthread_join(h->thread, NULL);
     }
+    resume_key_waits(h, true);
     http_calls_stop(h->calls);
     http_scrapes_stop(h->scrapes);
     http_scrapes_stop(h->object_scrapes);

@@ -39,7 +39,7 @@ static struct kafka_access *access_of(struct kafka_session *s)
 
 static const struct access_rights *rights_of(struct kafka_session *s)
 {
-    struct slice user = kafka_user(s);
+    struct slice user = login_principal(&s->login);
 
     return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s),
                             user.len == 0 ? ACCESS_KAFKA_ANONYMOUS : user);
@@ -83,7 +83,7 @@ bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operati
     struct access_verdict verdict;
     uint8_t host[16];
 
-    if (is_open(v, kind, name) && !login_excludes_redis(&s->login))
+    if (s->login.scoped.len == 0 && is_open(v, kind, name) && !login_excludes_redis(&s->login))
         return true;
     q = make_request(s, host, kind, operation, name);
     verdict = access_decide(rights_of(s), v, &q);
@@ -126,7 +126,8 @@ bool kafka_may_set_credential(struct kafka_session *s, struct slice user)
     struct user_scope scope = *access_scope(rights_of(s));
     struct rule_search search = {s, true};
 
-    if ((!scope.keys_closed && !(scope.restricted & RESTRICTED_IN_AMQP)) || slice_eq(user, kafka_user(s)))
+    if ((!scope.keys_closed && !(scope.restricted & RESTRICTED_IN_AMQP)) ||
+        slice_eq(user, login_principal(&s->login)))
         return true;
     topo_each_rule_of(kafka_view(s), user, check_rule, &search);
     return search.may_add_all && !user_has_rights_beyond_kafka(kafka_view(s), user);
@@ -196,16 +197,16 @@ int16_t kafka_known_topic_refusal(struct kafka_session *s, uint32_t operation, u
     bool excludes_redis = login_excludes_redis(&s->login);
     struct kafka_access *a;
 
-    if (GM_LIKELY(is_open(v, RULE_TOPIC, name) && !excludes_redis))
+    if (GM_LIKELY(s->login.scoped.len == 0 && is_open(v, RULE_TOPIC, name) && !excludes_redis))
         return 0;
     a = access_of(s);
     if (GM_UNLIKELY(a->rights_index != v->rights_index || a->excludes_redis != excludes_redis ||
-                    !slice_eq(buf_slice(&a->user), kafka_user(s)))) {
+                    !slice_eq(buf_slice(&a->user), login_principal(&s->login)))) {
         memset(a->topics, 0, sizeof(a->topics));
         a->rights_index = v->rights_index;
         a->excludes_redis = excludes_redis;
         buf_clear(&a->user);
-        buf_put_slice(&a->user, kafka_user(s));
+        buf_put_slice(&a->user, login_principal(&s->login));
     }
     if (a->topics[slot].id != id) {
         a->topics[slot].id = id;

@@ -2,6 +2,7 @@
  * CLIENT's walks are in cmd_client.c. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/login/tokens.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/modules/modules.h"
@@ -69,7 +70,7 @@ void cmd_auth(struct exec *x)
 {
     if (x->argc > 3)
         exec_syntax_error(x);
-    else if (x->argc == 2 && acl_default_lacks_password(x->w))
+    else if (x->argc == 2 && acl_default_lacks_password(x->w) && !logins_is_token(x->s->login.all, x->argv[1]))
         reply_error(&x->r, "ERR AUTH <password> called without any password configured for the default user. "
                            "Are you sure your configuration is correct?");
     else if (acl_login(x, x->argc == 2 ? SLICE_LIT("default") : x->argv[1], x->argv[x->argc - 1]))

@@ -62,7 +62,7 @@ static bool acl_grants_topic(const struct session *s, struct slice topic)
     for (key.selector = 1; key.selector <= s->acl->count; key.selector++)
         if (access_decide(s->acl->rights, v, &key).allowed)
             return true;
-    return user_acl_names_subcommand(v, slice_str(acl_name(s)), SLICE_LIT("produce"));
+    return user_acl_names_subcommand(v, acl_principal(s), SLICE_LIT("produce"));
 }
 
 /* A client on this machine that needs no login could give itself any permission, so it needs none. */

@@ -141,6 +141,7 @@ static void session_closed(struct conn *c, int reason)
     mem_free(s->lib_name);
     mem_free(s->lib_ver);
     mem_free(s->user);
+    acl_end(s);
     login_fini(&s->login);
     c->session = NULL;
     __atomic_store_n(&w->connections_now, w->connections_now - 1, __ATOMIC_RELAXED);

@@ -285,6 +285,10 @@ static int check_item(const struct option *o, char **item, struct buf *why)
         return 0; /* paths, which are checked when the files are read */
     if (o->offset == offsetof(struct config, security_open_protocols))
         return parse_word(&(struct option){.words = "redis kafka metrics"}, text, &(int64_t){0}, why);
+    if (o->offset == offsetof(struct config, security_token_scope_claims))
+        return 0;
+    if (o->offset == offsetof(struct config, security_token_scope_aliases))
+        return text[0] != '=' && strchr(text, '=') != NULL ? 0 : invalid(why, "takes ALIAS=SCOPES, not \"%.60s\"", text);
     if (o->offset == offsetof(struct config, security_proxy_networks))
         return ip_network_parse(text, &(struct ip_network){0})
                    ? 0
@@ -331,7 +335,7 @@ int value_parse_items(const struct option *o, const char *const *items, unsigned
 static int parse_commas(const struct option *o, const char *text, union value *ret, struct buf *why)
 {
     char *copy = mem_strdup(text), *p = copy;
-    const char *items[65];
+    const char *items[257];
     unsigned count = 0;
     int err;
 

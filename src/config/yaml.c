@@ -196,7 +196,7 @@ static void store(struct reading *r, unsigned index, unsigned line, int err, uni
 static void read_list(struct reading *r, unsigned index, unsigned line)
 {
     const struct option *o = &options[index];
-    const char *items[66];
+    const char *items[257];
     unsigned count = 0;
     bool good = true, end = false;
     union value v = {0};
@@ -211,7 +211,7 @@ static void read_list(struct reading *r, unsigned index, unsigned line)
 
             if (text == NULL)
                 good = false;
-            else if (count < 66)
+            else if (count < sizeof(items) / sizeof(items[0]))
                 items[count++] = text;
             else
                 mem_free(text);

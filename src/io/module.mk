@@ -5,3 +5,4 @@ libio_a_SOURCES = \
 	%D%/tls.c %D%/tls.h %D%/tls_handshake.c %D%/tls_private.h %D%/tls_read_write.c \
 	%D%/resolver.c %D%/resolver.h %D%/worker.c %D%/worker.h
 libio_a_SOURCES += %D%/proxy_accept.c %D%/proxy_accept.h %D%/proxy_header.c %D%/proxy_header.h
+libio_a_SOURCES += %D%/certificate_name.c %D%/certificate_name.h %D%/principal_rules.c %D%/principal_rules.h

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "io/principal_rules.h"
 #include "io/tls_private.h"
 
 enum { FILE_MAX = 16 << 20, PEER_CHAIN_MAX = 32 << 10, CA_NAMES_MAX = 32 };
@@ -454,7 +455,8 @@ int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why
 
     tls->options = *options;
     mutex_init(&tls->lock);
-    err = tls_reload(tls, why);
+    tls->principal_rules = principal_rules_new(options->principal_rules, why);
+    err = tls->principal_rules == NULL ? ERR_INVALID : tls_reload(tls, why);
     if (err < 0)
         tls_free(tls);
     else
@@ -470,6 +472,7 @@ void tls_free(struct tls *tls)
     tls_set_unref(tls->set);
     mutex_unlock(&tls->lock);
     mutex_fini(&tls->lock);
+    principal_rules_free(tls->principal_rules);
     mem_free(tls);
 }
 

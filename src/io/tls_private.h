@@ -12,6 +12,7 @@ struct tls_set; /* the result of loading the files once */
 
 struct tls {
     struct tls_options options;
+    struct principal_rules *principal_rules; /* owned */
     struct mutex lock;
     struct tls_set *set GUARDED_BY(lock); /* refcounted */
     _Atomic uint64_t full, resumed, failed, in_kernel;

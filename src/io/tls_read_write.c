@@ -14,6 +14,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "io/certificate_name.h"
+#include "io/principal_rules.h"
 #include "io/tls_private.h"
 
 enum { RECORD_MAX = 16384 };
@@ -270,9 +272,7 @@ bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size
     const struct tls_conn *t = conn_impl(conn)->tls;
     X509 *peer = t == NULL || !t->established ? NULL : SSL_get0_peer_certificate(t->ssl);
     const struct conn_origin *origin = conn_get_origin(conn);
-    const X509_NAME *subject;
-    unsigned char *name = NULL;
-    int at, len;
+    struct buf name = {0};
     bool ok;
 
     if (origin != NULL) /* the socket's certificate belongs to the relaying node */
@@ -280,17 +280,8 @@ bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size
                (size_t)snprintf(text, size, "%s", origin->certificate) < size;
     if (peer == NULL || SSL_get_verify_result(t->ssl) != X509_V_OK)
         return false;
-    subject = X509_get_subject_name(peer);
-    at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-    /* Reject multiple common names: the CA may have verified only another one. */
-    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
-        return false;
-    len = ASN1_STRING_to_UTF8(&name, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-    ok = len > 0 && (size_t)len < size && memchr(name, '\0', (size_t)len) == NULL;
-    if (ok) {
-        memcpy(text, name, (size_t)len);
-        text[len] = '\0';
-    }
-    OPENSSL_free(name);
+    ok = certificate_name(peer, t->tls->options.principal, &name) &&
+         principal_rules_apply(t->tls->principal_rules, buf_slice(&name), text, size);
+    buf_fini(&name);
     return ok;
 }

@@ -15,7 +15,7 @@
 #include "sasl/sasl.h"
 
 enum {
-    KEYS_MAX = 16,
+    KEYS_MAX = 64,
     TOKEN_MAX = 16384,
     RSA_BITS_MIN = 2048, /* RFC 7518, 3.3 */
     SKEW_MS = 30000,     /* tolerated clock skew of the issuer */
@@ -103,14 +103,19 @@ static EVP_PKEY *key_of_jwk(const json_t *jwk)
     return key;
 }
 
+static bool is_weak(const EVP_PKEY *key)
+{
+    return EVP_PKEY_is_a(key, "RSA") && EVP_PKEY_get_bits(key) < RSA_BITS_MIN;
+}
+
 /* Takes ownership of the key. */
 static const char *add_key(struct token_keys *k, EVP_PKEY *key, const char *id)
 {
     const char *error = NULL;
 
     if (k->count == KEYS_MAX)
-        error = "it has more than 16 keys";
-    else if (EVP_PKEY_is_a(key, "RSA") && EVP_PKEY_get_bits(key) < RSA_BITS_MIN)
+        error = "it has more than 64 keys";
+    else if (is_weak(key))
         error = "an RSA key has fewer than 2048 bits";
     if (error != NULL) {
         EVP_PKEY_free(key);
@@ -122,7 +127,7 @@ static const char *add_key(struct token_keys *k, EVP_PKEY *key, const char *id)
 }
 
 /* Skips unsupported keys (RFC 7517, 5) and encryption keys. */
-static const char *read_set(struct token_keys *k, const json_t *keys)
+static const char *read_set(struct token_keys *k, const json_t *keys, bool skip_weak)
 {
     const char *error = NULL;
 
@@ -130,7 +135,9 @@ static const char *read_set(struct token_keys *k, const json_t *keys)
         const json_t *jwk = json_array_get(keys, i);
         EVP_PKEY *key = strcmp(text_of(jwk, "use"), "enc") == 0 ? NULL : key_of_jwk(jwk);
 
-        if (key != NULL)
+        if (key != NULL && skip_weak && is_weak(key))
+            EVP_PKEY_free(key);
+        else if (key != NULL)
             error = add_key(k, key, text_of(jwk, "kid"));
     }
     return error;
@@ -153,7 +160,7 @@ const char *token_keys_read(struct slice text, struct token_keys **ret)
 {
     struct token_keys *k = mem_zalloc(sizeof(*k));
     json_t *set = json_loadb((const char *)text.data, text.len, 0, NULL);
-    const char *error = set != NULL ? read_set(k, json_object_get(set, "keys")) : read_pem(k, text);
+    const char *error = set != NULL ? read_set(k, json_object_get(set, "keys"), false) : read_pem(k, text);
 
     k->refs = 1;
     json_decref(set);
@@ -165,6 +172,28 @@ const char *token_keys_read(struct slice text, struct token_keys **ret)
     else
         token_keys_unref(k);
     return error;
+}
+
+const char *token_keys_read_published(struct slice text, struct token_keys **ret)
+{
+    struct token_keys *k = mem_zalloc(sizeof(*k));
+    json_t *set = json_loadb((const char *)text.data, text.len, 0, NULL);
+    const json_t *keys = json_object_get(set, "keys");
+    const char *error = json_is_array(keys) ? read_set(k, keys, true) : "it is not a JSON Web Key Set";
+
+    k->refs = 1;
+    json_decref(set);
+    ERR_clear_error();
+    if (error == NULL)
+        *ret = k;
+    else
+        token_keys_unref(k);
+    return error;
+}
+
+unsigned token_keys_count(const struct token_keys *k)
+{
+    return k == NULL ? 0 : k->count;
 }
 
 struct token_keys *token_keys_ref(struct token_keys *k)
@@ -245,7 +274,7 @@ static const char *check_signature(const struct token_keys *k, const json_t *hea
                 ok = verifies(k->keys[i].key, a, text, buf_slice(&signature));
     }
     buf_fini(&signature);
-    return ok ? NULL : "no key of security.token_keys has signed the token";
+    return ok ? NULL : "no key of security.token_keys or the identity provider has signed the token";
 }
 
 /* ---- claims ---- */
@@ -274,6 +303,20 @@ static bool has_audience(const json_t *claims, const char *audience)
     return strcmp(text_of(claims, "aud"), audience) == 0;
 }
 
+/* `names` is one claim, or several separated by commas, of which the first present one counts. */
+static const char *user_of(const json_t *claims, const char *names)
+{
+    const char *user = text_of(claims, names);
+
+    for (struct slice rest = slice_str(names); user[0] == '\0' && rest.len != 0;) {
+        char *name = mem_strdup_slice(slice_cut(&rest, ','));
+
+        user = text_of(claims, name);
+        mem_free(name);
+    }
+    return user;
+}
+
 static const char *check_claims(const json_t *claims, const struct token_rules *rules, int64_t wall_ms,
                                 struct buf *ret_user, int64_t *ret_expires_ms)
 {
@@ -289,9 +332,9 @@ static const char *check_claims(const json_t *claims, const struct token_rules *
         return "the token's iss is not security.token_issuer";
     if (rules->audience[0] != '\0' && !has_audience(claims, rules->audience))
         return "the token's aud is not security.token_audience";
-    if (text_of(claims, rules->user_claim)[0] == '\0')
+    if (user_of(claims, rules->user_claim)[0] == '\0')
         return "the token lacks security.token_user_claim";
-    buf_put_str(ret_user, text_of(claims, rules->user_claim));
+    buf_put_str(ret_user, user_of(claims, rules->user_claim));
     /* Kafka's Java client computes session expiry in nanoseconds, which overflow after 292 years. */
     *ret_expires_ms = (int64_t)MIN_OF(expires_ms, (double)wall_ms + 100 * 365 * 86400e3);
     return NULL;
@@ -320,4 +363,22 @@ const char *token_check(const struct token_keys *k, const struct token_rules *ru
     why = check_claims(object, rules, wall_ms, ret_user, ret_expires_ms);
     json_decref(object);
     return why;
+}
+
+bool token_key_is_unknown(const struct token_keys *k, struct slice token)
+{
+    json_t *header = token.len > TOKEN_MAX ? NULL : object_of(slice_cut(&token, '.'));
+    const char *id = text_of(header, "kid");
+    bool unknown = text_of(header, "alg")[0] != '\0';
+
+    for (unsigned i = 0; i < token_keys_count(k) && unknown; i++)
+        unknown = id[0] != '\0' && k->keys[i].id != NULL && strcmp(id, k->keys[i].id) != 0;
+    json_decref(header);
+    return unknown;
+}
+
+json_t *token_claims(struct slice token)
+{
+    (void)slice_cut(&token, '.');
+    return object_of(slice_cut(&token, '.'));
 }

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/offsets_topic_name.h"
@@ -441,7 +442,7 @@ static void tell_audit(struct resp_admin_call *call)
         buf_put_str(&arguments, i == words ? "" : " ");
         buf_put_slice(&arguments, i < told || is_tags ? call->argv[i] : SLICE_LIT("***"));
     }
-    call->by.user = call->user.data == NULL && !call->ctl ? ACCESS_REDIS_ANONYMOUS : call->user;
+    call->by.user = call->user.data == NULL && !call->ctl ? ACCESS_REDIS_ANONYMOUS : principal_name(call->user);
     audit_verb(&call->by, name_of(v, name), buf_slice(&arguments), call->err);
     buf_fini(&arguments);
 }

@@ -476,6 +476,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     check_limits(s, out);
     server_check_tls(s, out);
     doctor_check_access(s, out);
+    doctor_check_token_keys(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);
     check_key_layout(s, out);

@@ -1,7 +1,10 @@
 /* Applies the security.* options to the login module, and authorizes HTTP monitoring requests. */
+#include <unistd.h>
+
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/fileio.h"
+#include "cluster/login/tokens.h"
 #include "server/internal.h"
 
 enum { KEYS_FILE_MAX = 1 << 20 };
@@ -43,8 +46,12 @@ int server_read_token_keys(struct server *s)
     const char *error;
     int err;
 
-    if (c->security_token_keys[0] == '\0')
+    if (logins_provider(s->logins) != NULL)
+        (void)key_provider_request(logins_provider(s->logins));
+    if (c->security_token_keys[0] == '\0') {
+        logins_set_tokens(s->logins, NULL, &rules);
         return 0;
+    }
     err = file_read(c->security_token_keys, KEYS_FILE_MAX, &text);
     error = err < 0 ? err_text(err) : token_keys_read(buf_slice(&text), &keys);
     buf_fini(&text);
@@ -57,6 +64,66 @@ int server_read_token_keys(struct server *s)
     return 0;
 }
 
+static int invalid_option(const char *option, const char *why)
+{
+    diag_error("cannot use the identity provider", "option=security.%s why=\"%s\"", option, why);
+    return ERR_INVALID;
+}
+
+static int enable_scopes(struct server *s)
+{
+    const struct config *c = s->config;
+    const char *prefix = c->security_token_scope_prefix;
+    const struct scope_options o = {.audience = c->security_token_audience,
+                                    .prefix = strcmp(prefix, "auto") == 0 ? NULL : prefix,
+                                    .claims = c->security_token_scope_claims.items,
+                                    .claim_count = c->security_token_scope_claims.count,
+                                    .aliases = c->security_token_scope_aliases.items,
+                                    .alias_count = c->security_token_scope_aliases.count};
+
+    if (c->security_token_scopes == 0)
+        return o.claim_count + o.alias_count == 0 && o.prefix == NULL
+                   ? 0
+                   : invalid_option("token_scopes", "the token_scope_* options require it");
+    if (o.prefix == NULL && o.audience[0] == '\0')
+        return invalid_option("token_scope_prefix", "set it, because security.token_audience is empty");
+    logins_enable_scopes(s->logins, &o);
+    return 0;
+}
+
+static int start_key_provider(struct server *s)
+{
+    const struct config *c = s->config;
+    const struct key_provider_options o = {.keys_url = c->security_token_keys_url,
+                                           .issuer = c->security_token_issuer,
+                                           .ca = c->security_token_ca,
+                                           .refresh_ms = (uint64_t)c->security_token_keys_refresh_ms};
+    bool discovers = c->security_token_discovery != 0;
+    struct key_provider *p = NULL;
+    const char *error;
+
+    if (!discovers && o.keys_url[0] == '\0')
+        return 0;
+    if (discovers && o.keys_url[0] != '\0')
+        return invalid_option("token_keys_url", "it cannot be combined with security.token_discovery");
+    if (o.ca[0] != '\0' && access(o.ca, R_OK) != 0)
+        return invalid_option("token_ca", "the file cannot be read");
+    error = key_provider_new(&o, &p);
+    if (error != NULL)
+        return invalid_option(discovers ? "token_issuer" : "token_keys_url", error);
+    logins_take_provider(s->logins, p);
+    key_provider_register_metrics(p);
+    return 0;
+}
+
+bool server_awaits_token_keys(void *arg, struct slice secret, uint64_t *ticket)
+{
+    struct server *s = arg;
+
+    return __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_STARTING && s->logins != NULL &&
+           logins_await_keys(s->logins, secret, ticket);
+}
+
 int server_open_logins(struct server *s)
 {
     if (s->config->security_development != 0)
@@ -64,7 +131,9 @@ int server_open_logins(struct server *s)
                   "option=security.development");
     s->logins = logins_new(s->workers, s->topology);
     server_set_logins(s);
-    return server_read_token_keys(s);
+    if (server_read_token_keys(s) < 0 || enable_scopes(s) < 0)
+        return ERR_INVALID;
+    return start_key_provider(s);
 }
 
 /* Opening the metrics to everyone does not publish the names of queues, unless another option asks for them. */

@@ -507,7 +507,7 @@ static void say_http(const char *protocol, const char *address, uint16_t port)
 
 static int open_http(struct server *s)
 {
-    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .ready = render_ready, .primary = render_primary, .arg = s};
+    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .awaits_keys = server_awaits_token_keys, .ready = render_ready, .primary = render_primary, .arg = s};
     const char *failed = NULL;
     int err;
 

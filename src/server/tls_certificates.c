@@ -29,6 +29,8 @@ int server_open_tls(struct server *s)
         .crl = c->tls_crl,
         .sni_dir = c->tls_sni_dir,
         .ciphers = c->tls_ciphers,
+        .principal = (enum tls_principal)c->tls_principal,
+        .principal_rules = c->tls_principal_rules,
         .clients = (enum tls_clients)c->tls_client_certificates,
         .only_1_3 = c->tls_min_version == CONFIG_TLS_1_3,
         .kernel = c->tls_kernel != 0,

@@ -48,7 +48,7 @@ ENGINES = ("src/kv", "src/stream", "src/queue")
 
 # Each subfolder, with the headers and tables that other folders may include.
 PUBLIC = {
-    "cluster/topology/acl": "access audit topics_exposing_keys rule user_scope",
+    "cluster/topology/acl": "access audit principal topics_exposing_keys rule user_scope",
     "cluster/topology/events": "events",
     "cluster/topology/policy": "parameter policy policy_keys",
     "protocols/resp/acl": "acl acl_rules",

@@ -100,6 +100,17 @@ fuzz_ledger_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_ledger_LDADD = liblog.a libbase.a $(LOG_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/corpus/ledger/delete %D%/corpus/ledger/log %D%/corpus/ledger/marks %D%/corpus/ledger/segments
 
+check_PROGRAMS += fuzz-identity
+if !FUZZ
+TESTS += fuzz-identity
+endif
+fuzz_identity_SOURCES = %D%/fuzz_identity.c $(FUZZ_MAIN)
+fuzz_identity_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"identity\"
+fuzz_identity_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_identity_LDADD = $(fuzz_kafka_request_LDADD)
+EXTRA_DIST += \
+	%D%/corpus/identity/claims %D%/corpus/identity/discovery %D%/corpus/identity/keys %D%/corpus/identity/rules %D%/corpus/identity/subject
+
 check_PROGRAMS += fuzz-sasl
 if !FUZZ
 TESTS += fuzz-sasl

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/vec.h"
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/events/events.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/object.h"
@@ -23,7 +24,7 @@ struct entry {
     bool of_anonymous;      /* a denial for ANONYMOUS that a public user inherits */
     /* Every matching name begins with `fixed`; `test` is the remaining check. */
     struct slice fixed;
-    enum { EXACT, PREFIX, GLOB, REGEX, NEVER } test;
+    enum { EXACT, PREFIX, GLOB, REGEX, SCOPE, NEVER } test;
     struct rule_regex *regex; /* owned */
     struct rule_hosts hosts;
 };
@@ -139,6 +140,39 @@ static bool add_permission(struct slice key, void *value, void *arg)
     return true;
 }
 
+static void add_scope_rule(const struct topo_rule *rule, void *arg)
+{
+    struct access_rights *r = arg;
+    struct entries *list = &r->allowed[rule->kind];
+
+    add(r, rule, 0, false);
+    if (rule_kinds[rule->kind].face == FACE_RABBITMQ) {
+        list->items[list->count - 1].test = SCOPE;
+        list->items[list->count - 1].fixed.len = 0;
+    }
+}
+
+static bool add_table_denial(const struct topo_rule *rule, void *arg)
+{
+    return !rule->deny || add_table_rule(rule, arg);
+}
+
+/* A token inherits no grant from a stored user that happens to have its subject's name. */
+static void collect_scoped(struct access_rights *r, const struct topology *v, struct slice principal)
+{
+    struct slice name = principal_name(principal);
+    struct topo_user space;
+
+    r->user.len = name.len;
+    r->tagged = topo_user_rights(principal_user(v, principal, &space));
+    r->confined = true;
+    r->scope = user_scope_of(v, principal);
+    r->redis_protected = user_redis_is_protected(v);
+    principal_each_rule(principal, add_scope_rule, r);
+    topo_each_rule_of(v, name, topo_user_find(v, name) == NULL ? add_table_rule : add_table_denial, r);
+    topo_each_rule_of(v, RULE_ANY, add_table_rule, r);
+}
+
 struct access_rights *access_rights_new(const struct topology *v, struct slice user)
 {
     struct access_rights *r = mem_zalloc(sizeof(*r));
@@ -148,6 +182,10 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
     r->user = slice_of(mem_strdup_slice(user), user.len);
     if (v == NULL)
         return r;
+    if (principal_is_scoped(user)) {
+        collect_scoped(r, v, user);
+        return r;
+    }
     u = topo_user_find(v, user);
     /* A tag on an anonymous user name would make every client an administrator. */
     if (u != NULL && !slice_eq(user, ACCESS_KAFKA_ANONYMOUS) && !slice_eq(user, ACCESS_REDIS_ANONYMOUS)) {
@@ -267,12 +305,18 @@ static bool is_within(const struct entry *e, const struct access_request *q)
 {
     const struct topo_rule *r = e->rule;
 
+    if (e->test == SCOPE)
+        return scope_pattern_matches(r->vhost, q->vhost, SLICE_NONE) &&
+               (r->kind != RULE_ROUTING_KEY || scope_pattern_matches(r->exchange, q->exchange, q->vhost));
     return (slice_eq(r->vhost, q->vhost) || (slice_eq(r->vhost, RULE_ANY) && !e->of_permission)) &&
            (slice_eq(r->exchange, q->exchange) || slice_eq(r->exchange, RULE_ANY));
 }
 
 static inline bool applies(const struct entry *e, const struct access_request *q)
 {
+    if (e->test == SCOPE)
+        return (q->kind == RULE_VHOST || is_within(e, q)) &&
+               scope_pattern_matches(e->rule->name, q->name, q->vhost);
     return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
            (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
            (q->is_pattern ? pattern_matches(e, q->name)
@@ -404,6 +448,9 @@ static struct access_verdict default_verdict(const struct access_rights *r, cons
 static bool is_too_general(const struct access_rights *r, const struct topology *v, const struct entry *e,
                            const struct access_request *q)
 {
+    if (e->test == SCOPE)
+        return q->kind == RULE_EXCHANGE && (q->operations & MAY_READ) && slice_eq(e->rule->name, RULE_ANY) &&
+               exposes_keys(r, v, q);
     return q->kind == RULE_EXCHANGE && (q->operations & MAY_READ) && e->of_permission &&
            (e->test == PREFIX || permission_pattern_matches_all(e->rule->name)) && exposes_keys(r, v, q);
 }

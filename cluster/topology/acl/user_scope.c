@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cluster/topology/acl/access.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/object.h"
 
 /* ---- Redis ACLs, in the form that ACL LIST shows ---- */
@@ -30,7 +31,8 @@ static bool acl_is_restricted(const struct topo_user *u)
 
 bool user_acl_names_subcommand(const struct topology *v, struct slice name, struct slice subcommand)
 {
-    const struct topo_user *u = topo_user_find(v, name);
+    struct topo_user space;
+    const struct topo_user *u = principal_user(v, name, &space);
     char word[64];
 
     snprintf(word, sizeof(word), "+gomsg|%.*s", (int)subcommand.len, (const char *)subcommand.data);
@@ -187,12 +189,26 @@ static struct user_scope relay_scope(const struct topology *v)
     return (struct user_scope){.keys_closed = s.keys_closed};
 }
 
+static struct user_scope scope_of_token(const struct topology *v, struct slice principal)
+{
+    struct topo_user space;
+    const struct topo_user *u = principal_user(v, principal, &space);
+
+    if (topo_user_rights(u) == TOPO_ADMINISTERS)
+        return (struct user_scope){0};
+    return (struct user_scope){.restricted = RESTRICTED_IN_REDIS | RESTRICTED_IN_AMQP,
+                               .kafka_closed = !topo_user_has_tag(u, "kafka"),
+                               .keys_closed = true};
+}
+
 struct user_scope user_scope_of(const struct topology *v, struct slice name)
 {
     const struct topo_user *u = topo_user_find(v, name);
     bool is_default = slice_eq(name, ACCESS_REDIS_ANONYMOUS);
     struct user_scope scope = {0};
 
+    if (principal_is_scoped(name))
+        return scope_of_token(v, name);
     if (u == NULL && slice_eq(name, USER_RELAY))
         return relay_scope(v);
     if (slice_eq(name, ACCESS_KAFKA_ANONYMOUS) || (u == NULL && !is_default))

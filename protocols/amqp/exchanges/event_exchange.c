@@ -7,6 +7,7 @@
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/queues.h"
 #include "protocols/amqp/exchanges/trace.h"
+#include "protocols/amqp/session_principal.h"
 
 struct delivery {
     struct mail mail;
@@ -18,7 +19,8 @@ struct delivery {
 
 static bool is_permitted(struct amqp_session *s)
 {
-    const struct access_rights *rights = access_cache_get(&s->aw->rights, amqp_session_view(s), s->user);
+    const struct access_rights *rights =
+        access_cache_get(&s->aw->rights, amqp_session_view(s), amqp_principal(s));
 
     if (s->all_rights || access_allows_events(rights, s->host, !s->visit && login_is_local(&s->login)))
         return true;

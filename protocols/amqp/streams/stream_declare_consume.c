@@ -7,6 +7,7 @@
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/queue_locator.h"
 #include "protocols/amqp/queues.h"
+#include "protocols/amqp/session_principal.h"
 #include "protocols/amqp/streams/stream_private.h"
 
 #define SEGMENT "x-stream-max-segment-size-bytes"
@@ -246,7 +247,8 @@ int amqp_stream_declare(struct amqp_channel *ch, const struct amqp_queue_declare
     if (!amqp_stream_permitted(ch, topo_topic_find(v, topic) == NULL ? MAY_CREATE : MAY_DESCRIBE, &q))
         return 0;
     if (is_for_redis(q.args) && topo_topic_find(v, topic) == NULL &&
-        !access_allows_redis_stream(access_cache_get(&s->aw->rights, v, s->user), v, topic, s->host, false))
+        !access_allows_redis_stream(access_cache_get(&s->aw->rights, v, amqp_principal(s)), v, topic, s->host,
+                                    false))
         return amqp_fail(ch, AMQP_ACCESS_REFUSED, TOPO_REDIS_STREAM_DENIED);
     buf_clear(command);
     if (build_declare(v, &q, command, &why)) {

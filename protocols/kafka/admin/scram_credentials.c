@@ -1,5 +1,6 @@
 /* DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554). Users are shared by all protocols.
  * The client sends a salted password, so only a verifier is stored, without a password hash. */
+#include "cluster/topology/acl/principal.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin.h"
 
@@ -14,7 +15,8 @@ enum {
 
 static enum topo_rights rights_of(const struct kafka_session *s)
 {
-    const struct topo_user *me = topo_user_find(kafka_view(s), kafka_user(s));
+    struct topo_user space;
+    const struct topo_user *me = principal_user(kafka_view(s), login_principal(&s->login), &space);
 
     return me == NULL ? TOPO_USES : topo_user_rights(me);
 }

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "config/config.h"
 #include "protocols/resp/blocked.h"
@@ -94,7 +95,7 @@ struct access_verdict acl_decide(const struct session *s, const struct access_re
 {
     const struct topology *v = topology_view(s->w->front->o.topology);
 
-    return access_decide(access_cache_get(&s->w->acl->rights, v, slice_str(acl_name(s))), v, q);
+    return access_decide(access_cache_get(&s->w->acl->rights, v, acl_principal(s)), v, q);
 }
 
 /* ---- sessions ---- */
@@ -107,6 +108,28 @@ static bool is_open(struct resp_worker *w)
     return r->on && r->nopass;
 }
 
+void acl_end(struct session *s)
+{
+    if (s->token_rules != NULL)
+        acl_rules_fini(s->token_rules);
+    mem_free(s->token_rules);
+}
+
+/* The session owns these rules, because the number of distinct tokens is unbounded. */
+static void apply_token(struct session *s)
+{
+    const struct topology *v = topology_view(s->w->front->o.topology);
+
+    if (s->token_rules == NULL)
+        s->token_rules = mem_zalloc(sizeof(*s->token_rules));
+    else
+        acl_rules_fini(s->token_rules);
+    (void)acl_rules_of(s->token_rules, v, acl_principal(s));
+    acl_rules_bind(s->token_rules, v, acl_principal(s));
+    s->acl = s->token_rules;
+    s->restricted = true;
+}
+
 /* Applies the user's current rules to the session. Returns false if the user no longer exists. The control
  * socket is trusted, because it belongs to the server's own OS user. */
 static bool apply_user(struct session *s)
@@ -114,6 +137,10 @@ static bool apply_user(struct session *s)
     struct user *u = find(s->w, slice_str(acl_name(s)));
     bool trusted = s->ctl && s->user == NULL;
 
+    if (s->login.scoped.len != 0) {
+        apply_token(s);
+        return true;
+    }
     if (u == NULL)
         return false;
     if (s->user == NULL && !s->authenticated && (trusted || is_open(s->w)) && login_skip(&s->login))
@@ -163,6 +190,13 @@ static bool is_too_early(const struct session *s, struct slice user)
            topo_user_find(topology_view(s->w->front->o.topology), user) == NULL;
 }
 
+static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
+{
+    const struct session *s = arg;
+
+    return sentinel_is_public(s) || acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
+}
+
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
@@ -172,6 +206,9 @@ bool acl_login(struct exec *x, struct slice user, struct slice password)
 
     if (verdict == LOGIN_OK) {
         take_login(s);
+        /* A new token must not extend subscriptions that only the old one allowed. */
+        if (s->login.scoped.len != 0 && !pubsub_all(s, may_subscribe, s))
+            conn_abort(s->c, ERR_CLOSED);
         return true;
     }
     if (verdict == LOGIN_WAIT) {
@@ -201,8 +238,7 @@ unsigned acl_restrictions(const struct session *s)
         return 0;
     if (login_is_for_one_protocol(&s->login))
         return RESTRICTED_IN_KAFKA | RESTRICTED_IN_AMQP;
-    return access_scope(access_cache_get(&s->w->acl->rights, topology_view(t), slice_str(acl_name(s))))
-        ->restricted;
+    return access_scope(access_cache_get(&s->w->acl->rights, topology_view(t), acl_principal(s)))->restricted;
 }
 
 bool acl_may_set_option(const struct session *s, struct slice name)
@@ -221,14 +257,15 @@ bool acl_may_set_option(const struct session *s, struct slice name)
 
     if (t == NULL || s->ctl || access_is_redis_option(name) || acl_decide(s, &verb).allowed)
         return true;
-    return acl_restrictions(s) == 0 &&
-           access_allows_as_in_kafka(topology_view(t), slice_str(acl_name(s)), &broker);
+    return acl_restrictions(s) == 0 && access_allows_as_in_kafka(topology_view(t), acl_principal(s), &broker);
 }
 
 bool acl_administers(const struct session *s)
 {
+    struct topo_user space;
     const struct topo_user *u =
-        s->user == NULL ? NULL : topo_user_find(topology_view(s->w->front->o.topology), slice_str(s->user));
+        s->user == NULL ? NULL
+                        : principal_user(topology_view(s->w->front->o.topology), acl_principal(s), &space);
 
     return session_is_trusted(s) || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS);
 }
@@ -408,13 +445,6 @@ static void reload_unref(struct reload *n, bool applied)
     pthread_cond_destroy(&n->all_done);
     mutex_fini(&n->mutex);
     mem_free(n);
-}
-
-static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
-{
-    const struct session *s = arg;
-
-    return sentinel_is_public(s) || acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
 static void recheck_conn(struct conn *c, void *arg)

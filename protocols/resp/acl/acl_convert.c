@@ -1,5 +1,6 @@
 /* Converts between a Redis user's ACL and the rules shared by all protocols
  * (cluster/topology/acl/access.h). */
+#include "cluster/topology/acl/principal.h"
 #include "protocols/resp/acl/acl_rules.h"
 
 #define NO_SUCH_RULE "there is no such rule, or it is in a selector, which ACL SETUSER changes"
@@ -39,7 +40,7 @@ static void emit_commands(struct emitter *t, const struct acl_selector *s)
 
 void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *fn, void *arg)
 {
-    struct emitter t = {fn, arg, {.user = user, .host = RULE_ANY, .form = RULE_GLOB}, 0};
+    struct emitter t = {fn, arg, {.user = principal_name(user), .host = RULE_ANY, .form = RULE_GLOB}, 0};
 
     while (t.selector < r->count) {
         const struct acl_selector *s = &r->selectors[t.selector++];
@@ -61,7 +62,8 @@ void acl_rules_each(const struct acl_rules *r, struct slice user, acl_rule_fn *f
 
 bool acl_rules_of(struct acl_rules *r, const struct topology *v, struct slice name)
 {
-    const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name);
+    struct topo_user space;
+    const struct topo_user *u = v == NULL ? NULL : principal_user(v, name, &space);
     bool is_default = slice_eq(name, ACCESS_REDIS_ANONYMOUS);
 
     if (u != NULL && u->rules.len != 0)

@@ -8,6 +8,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "protocols/resp/acl/acl.h"
@@ -62,7 +63,7 @@ static bool may_change_from_loopback(struct exec *x, struct slice name)
                                .name = RULE_CLUSTER_NAME,
                                .host = x->s->host,
                                .local = true};
-    struct slice me = slice_str(acl_name(x->s));
+    struct slice me = acl_principal(x->s);
 
     if (!session_is_trusted(x->s))
         return false;
@@ -78,6 +79,7 @@ static bool may_change(struct exec *x, struct slice name)
     const struct topology *v = view_of(x);
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name), *me;
     struct search s = {.user = name};
+    struct topo_user space;
     struct slice tags = u == NULL ? SLICE_NONE : u->tags;
 
     if (x->s->ctl || v == NULL)
@@ -99,7 +101,7 @@ static bool may_change(struct exec *x, struct slice name)
         topo_each_rule_of(v, name, is_rule_of_user, &s);
     if (tags.len == 0 && !s.found && !user_is_from_kafka(u))
         return true;
-    me = x->s->user == NULL ? NULL : topo_user_find(v, slice_str(x->s->user));
+    me = x->s->user == NULL ? NULL : principal_user(v, acl_principal(x->s), &space);
     if ((me != NULL && topo_user_rights(me) == TOPO_ADMINISTERS) ||
         (may_change_from_loopback(x, name) && !topo_tags_administer(tags)))
         return true;

@@ -1,6 +1,7 @@
 /* Passes GOMSG subcommands and SHUTDOWN, which is one of them, to the server's admin threads (admin.h). */
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
@@ -41,8 +42,8 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
 {
     const struct resp_options *o = &x->w->front->o;
     struct admin_wait *a;
-    const char *user = x->s->user;
-    size_t bytes = sizeof(struct slice) * argc + (user == NULL ? 0 : strlen(user));
+    struct slice user = x->s->user == NULL ? SLICE_NONE : acl_principal(x->s);
+    size_t bytes = sizeof(struct slice) * argc + user.len;
     uint8_t *p;
 
     if (o->admin == NULL) {
@@ -71,9 +72,9 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
         a->call.argv[i] = slice_of(p, argv[i].len);
         p += argv[i].len;
     }
-    if (user != NULL) {
-        a->call.user = slice_of(p, strlen(user));
-        memcpy(p, user, a->call.user.len);
+    if (user.data != NULL) {
+        a->call.user = slice_of(p, user.len);
+        memcpy(p, user.data, a->call.user.len);
     }
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;

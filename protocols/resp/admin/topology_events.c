@@ -27,7 +27,7 @@ bool resp_events_permitted(struct session *s)
         return true;
     v = topology_view(s->w->front->o.topology);
     conn_peer_ip(s->c, host);
-    rights = access_rights_new(v, slice_str(acl_name(s)));
+    rights = access_rights_new(v, acl_principal(s));
     allowed = access_allows_events(rights, host, session_is_trusted(s));
     access_rights_free(rights);
     return allowed;

@@ -110,7 +110,8 @@ struct child {
     struct resp_front *front; /* borrowed */
     pid_t pid;                /* <= 0: the fork failed */
     uint64_t client_id;
-    char *user; /* owned */
+    bool scoped; /* the user comes from a token and is not stored */
+    char *user;  /* owned */
 };
 
 static ssize_t watch_input(struct conn *c, const uint8_t *data, size_t len)
@@ -124,7 +125,7 @@ static bool user_is_deleted(const struct child *child)
 {
     struct topology_store *t = child->front->o.topology;
 
-    return t != NULL && strcmp(child->user, "default") != 0 &&
+    return t != NULL && !child->scoped && strcmp(child->user, "default") != 0 &&
            topo_user_find(topology_view(t), slice_str(child->user)) == NULL;
 }
 
@@ -211,6 +212,7 @@ bool debugger_fork(struct exec *x)
     }
     child = watch->session;
     child->client_id = x->s->c->id;
+    child->scoped = x->s->login.scoped.len != 0;
     child->user = mem_strdup(x->s->user != NULL ? x->s->user : "default");
     child->pid = fork();
     if (child->pid == 0) {

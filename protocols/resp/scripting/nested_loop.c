@@ -89,7 +89,7 @@ static void refresh_acl(struct session *s)
 {
     static const struct acl_rules nothing;
 
-    if (s->acl == NULL)
+    if (s->acl == NULL || s->acl == s->token_rules)
         return;
     s->acl = acl_find(s->w, slice_str(acl_name(s)));
     if (s->acl == NULL)

@@ -150,8 +150,6 @@ void topic_keys_release(struct topic_keys *all)
         return;
     free_memory(all);
     buf_fini(&all->multi.key);
-    access_rights_free(all->rights);
-    mem_free(all->user);
     mem_free(all);
 }
 
@@ -200,8 +198,6 @@ static bool is_supported(struct exec *x, struct slice key, bool queued)
 
 bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t operation)
 {
-    const struct topology *v = topology_view(x->w->front->o.topology);
-    struct topic_keys *all = topic_keys_of(x->s);
     const char *user = acl_name(x->s);
     struct access_request q = {.kind = RULE_TOPIC,
                                .operations = operation,
@@ -212,14 +208,7 @@ bool topic_key_permits(struct exec *x, const struct topo_topic *t, uint32_t oper
 
     if (x->s->ctl)
         return true;
-    if (all->rights == NULL || all->rights_index != v->rights_index || strcmp(all->user, user) != 0) {
-        access_rights_free(all->rights);
-        mem_free(all->user);
-        all->user = mem_strdup_slice(slice_str(user));
-        all->rights = access_rights_new(v, slice_str(user));
-        all->rights_index = v->rights_index;
-    }
-    if (access_decide(all->rights, v, &q).allowed)
+    if (acl_decide(x->s, &q).allowed)
         return true;
     if (audit_is_on())
         audit_refusal(x->s->c, slice_str(user), &q);

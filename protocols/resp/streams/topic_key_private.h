@@ -37,14 +37,11 @@ struct topic_multi {
 struct topic_keys {
     struct session *s; /* NULL once closed, while a job or mail is pending */
     struct worker *worker;
-    struct list uses;             /* owned, the latest first */
-    bool running;                 /* a command is under way, perhaps parked */
-    bool recent;                  /* a command ran since the last tick */
-    uint32_t topics, others;      /* key counts of this run */
-    struct access_rights *rights; /* owned: cached for `user` at rights_index */
-    char *user;
-    uint64_t rights_index;
-    struct topic_job *job; /* owned; usually NULL */
+    struct list uses;        /* owned, the latest first */
+    bool running;            /* a command is under way, perhaps parked */
+    bool recent;             /* a command ran since the last tick */
+    uint32_t topics, others; /* key counts of this run */
+    struct topic_job *job;   /* owned; usually NULL */
     /* topic_key_add.c */
     const struct request *pipelined; /* borrowed during one command */
     uint32_t offered, taken;

@@ -5,6 +5,7 @@
 
 #include "base/address.h"
 #include "base/vec.h"
+#include "cluster/topology/acl/principal.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/amqp/policy.h"
 #include "server/api/pagination.h"
@@ -47,7 +48,7 @@ static bool is_shown(const struct client_list *c, const struct amqp_connection_i
         return false;
     if (c->depth == AMQP_CLIENT_LIST_CONSUMERS)
         return api_can_access(r, c->view, seen->vhost);
-    return (r->tags & API_MONITORING) || slice_eq(seen->user, r->user);
+    return (r->tags & API_MONITORING) || slice_eq(seen->user, principal_name(r->user));
 }
 
 static void read_report(struct client_list *c, struct slice bytes)
@@ -405,9 +406,10 @@ static bool choose_to_close(struct api_request *r, struct amqp_conn_filter *ret)
     if (ret->name.len != 0 &&
         (connection = find(r, AMQP_CLIENT_LIST_COUNTS, fill_connection, ret->name)) == NULL)
         return api_not_found(r);
-    own = slice_eq(r->user, connection != NULL ? api_slice(json_object_get(connection, "user")) : ret->user);
+    own = slice_eq(principal_name(r->user),
+                   connection != NULL ? api_slice(json_object_get(connection, "user")) : ret->user);
     json_decref(connection);
-    ret->user = r->user;
+    ret->user = principal_name(r->user);
     return own || api_refuse(r, "User not authorised to access object");
 }
 

@@ -3,6 +3,7 @@
 
 #include <semaphore.h>
 
+#include "cluster/topology/acl/principal.h"
 #include "protocols/resp/swapdb.h"
 #include "sasl/base64.h"
 
@@ -121,7 +122,7 @@ void api_console_session(struct api_request *r)
 
     api_reply(r, 200,
               json_pack("{s:o, s:o, s:s, s:b, s:i, s:o}", "user",
-                        r->user.data == NULL ? json_null() : api_text(r->user), "node",
+                        r->user.data == NULL ? json_null() : api_text(principal_name(r->user)), "node",
                         api_text(slice_str(r->server->config->node_name)), "version", PACKAGE_VERSION,
                         "clustered", server_is_clustered(r->server), "databases",
                         (int)databases_count(r->server->resp), "may", may));

@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 
 #include "base/memory_budget.h"
+#include "cluster/topology/acl/principal.h"
 #include "server/api/console.h"
 
 enum { WORDS_MAX = 8, BODY_MAX = 1 << 20, LONG_BODY_MAX = 32 << 20, PARSED_PER_BYTE = 4 };
@@ -153,10 +154,11 @@ static bool has_tag(struct api_request *r, const struct admitted *a)
 {
     const struct topology *v = api_pin(r);
     const struct topo_user *u;
+    struct topo_user space;
     bool restricted;
 
-    r->user = slice_str(a->login.user);
-    u = topo_user_barred(v, r->user, true) == NULL ? topo_user_find(v, r->user) : NULL;
+    r->user = slice_of(a->login.principal, a->login.principal_len);
+    u = principal_barred(v, r->user) == NULL ? principal_user(v, r->user, &space) : NULL;
     r->tags = u == NULL ? 0 : tags_of(r->server->config, u);
     restricted = u != NULL && topo_tags_administer(u->tags);
     api_unpin(r);

@@ -1,4 +1,5 @@
 /* Helpers for API handlers: vhost access checks, RabbitMQ-style responses and errors, and body parsing. */
+#include "cluster/topology/acl/principal.h"
 #include "server/api/handler_util.h"
 
 #include <stdarg.h>
@@ -48,7 +49,7 @@ void api_each_vhost(const struct api_request *r, const struct topology *v,
 
 struct audit_actor api_who(const struct api_request *r)
 {
-    struct audit_actor who = {.protocol = r->route == NULL ? "ctl" : "http", .user = r->user};
+    struct audit_actor who = {.protocol = r->route == NULL ? "ctl" : "http", .user = principal_name(r->user)};
 
     snprintf(who.peer, sizeof(who.peer), "%s", r->call->peer);
     return who;

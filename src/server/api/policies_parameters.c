@@ -2,6 +2,7 @@
  * topology parameters (cluster/topology/policy/parameter.h), but each has its own JSON format. */
 #include "cluster/topology/policy/parameter.h"
 
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/policy/policy.h"
 #include "server/api/pagination.h"
 
@@ -44,7 +45,7 @@ static bool is_shown(const struct parameters *ps, const struct topo_parameter *p
     if (slice_eq(p->component, PARAMETER_GLOBAL))
         return true;
     if (slice_eq(p->component, PARAMETER_USER_LIMITS))
-        return (r->tags & API_MONITORING) || slice_eq(p->scope, r->user);
+        return (r->tags & API_MONITORING) || slice_eq(p->scope, principal_name(r->user));
     return api_can_access(r, ps->view, p->scope);
 }
 

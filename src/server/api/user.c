@@ -2,6 +2,7 @@
  * password. */
 #include "base/rand.h"
 #include "cluster/login/scram_verifiers.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/object.h"
 #include "sasl/base64.h"
@@ -72,11 +73,13 @@ json_t *api_user_json(const struct topology *v, const struct topo_user *u)
 
 void api_whoami(struct api_request *r)
 {
-    json_t *tags = tags_json(topo_user_find(api_pin(r), r->user));
+    struct topo_user space;
+    json_t *tags = tags_json(principal_user(api_pin(r), r->user, &space));
 
     api_unpin(r);
     api_reply(r, 200,
-              json_pack("{s:o, s:o, s:b}", "name", api_text(r->user), "tags", tags, "is_internal_user", 1));
+              json_pack("{s:o, s:o, s:b}", "name", api_text(principal_name(r->user)), "tags", tags,
+                        "is_internal_user", !principal_is_scoped(r->user)));
 }
 
 struct users {

@@ -1,4 +1,5 @@
 /* Handlers for /api/vhosts. Description, tags and default queue type are stored in a vhost parameter. */
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
@@ -209,9 +210,9 @@ void api_vhost_put(struct api_request *r)
     if (!api_member_flag(r, r->body, "tracing", &tracing) || !api_put_vhost(r, r->path.name, r->body) ||
         !put_tracing(r, tracing))
         return;
-    if (!existed)
+    if (!existed && !principal_is_scoped(r->user))
         topo_cmd_permission_put(&command, &(struct topo_permission){r->user, r->path.name, all, all, all});
-    if (existed || api_propose(r, &command))
+    if (command.len == 0 || api_propose(r, &command))
         api_reply_put(r, existed);
 }
 

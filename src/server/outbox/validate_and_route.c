@@ -253,7 +253,7 @@ static int check_sender(const struct sending *s)
     q.kind = RULE_ROUTING_KEY;
     q.name = m->routing_key;
     q.exchange = m->exchange;
-    if (x != NULL && s->view->rules.count != 0 && amqp_routes_by_topic(x) && !may(&m->sender, q))
+    if (x != NULL && amqp_routes_by_topic(x) && !may(&m->sender, q))
         return refuse(s->d, ERR_ACCESS, "write access to routing key '%.*s' refused", NAME_FMT(q.name));
     return 0;
 }
