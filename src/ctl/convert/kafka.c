@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "ctl/convert/identity.h"
 #include "ctl/convert/mapping.h"
 
 #define SEVERAL_BROKERS "the brokers would become independent servers; form a cluster with cluster.seeds"
@@ -124,6 +125,7 @@ static void drop_overridden_retention(struct conversion *c)
 void kafka_properties_convert(struct conversion *c)
 {
     convert_access(c);
+    kafka_identity_convert(c);
     report_other_brokers(c);
     convert_fsync(c);
     drop_overridden_retention(c);

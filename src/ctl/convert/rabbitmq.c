@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "ctl/convert/identity.h"
 #include "ctl/convert/mapping.h"
 
 #define DEFINITIONS "load_definitions management.load_definitions definitions.local.path"
@@ -199,6 +200,7 @@ void rabbitmq_conf_convert(struct conversion *c)
     convert_tls(c);
     convert_management(c);
     convert_access(c);
+    rabbitmq_identity_convert(c);
     conversion_note_data_dir(c, ORIGIN_RABBITMQ, "mnesia_base mnesia_dir");
     mapping_apply(c, ORIGIN_RABBITMQ, table);
 }

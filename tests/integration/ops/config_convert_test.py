@@ -144,8 +144,44 @@ def invalid_input_writes_nothing():
     assert r.code == 1 and r.files == {"gomsg.yaml": "mine"}, r
 
 
+def identity_settings_are_mapped():
+    oauth = """auth_backends.1 = oauth2
+auth_oauth2.resource_server_id = rabbitmq
+auth_oauth2.issuer = https://id.example/realm
+auth_oauth2.additional_scopes_key = realm_access.roles
+auth_oauth2.preferred_username_claims.1 = email
+auth_oauth2.scope_aliases.1.alias = api://admin
+auth_oauth2.scope_aliases.1.scope = rabbitmq.tag:administrator rabbitmq.read:*/*
+ssl_cert_login_from = distinguished_name
+"""
+    kafka = """sasl.oauthbearer.jwks.endpoint.url=https://id.example/keys
+sasl.oauthbearer.expected.audience=kafka
+ssl.principal.mapping.rules=RULE:^CN=(.*?),.*$/$1/L,DEFAULT
+"""
+    from_rabbitmq = {
+        "security.token_scopes": "true",
+        "security.token_discovery": "true",
+        "security.token_audience": "rabbitmq",
+        "security.token_user_claim": "email,sub,client_id",
+        "security.token_scope_claims": ["realm_access.roles"],
+        "security.token_scope_aliases": ["api://admin=rabbitmq.tag:administrator rabbitmq.read:*/*"],
+        "tls.principal": "rabbitmq_dn",
+    }
+    from_kafka = {
+        "security.token_keys_url": "https://id.example/keys",
+        "security.token_audience": "kafka",
+        "tls.principal": "kafka_dn",
+        "tls.principal_rules": "RULE:^CN=(.*?),.*$/$1/L,DEFAULT",
+    }
+    for text, expected in (oauth + "auth_backends.2 = internal", from_rabbitmq), (kafka, from_kafka):
+        r = convert(text)
+        assert r.code == 0 and expected.items() <= r.options.items(), r
+    assert convert(oauth).code == 1 and convert(kafka.replace("https", "http")).code == 1
+
+
 run_tests(
     [
+        identity_settings_are_mapped,
         several_files_in_any_encoding,
         includes_apply_in_order,
         only_an_open_server_stays_open,
