@@ -18,4 +18,7 @@ bool logins_is_token(struct logins *all, struct slice password);
  * the same *ticket, initially 0. The wait is limited to a few seconds. */
 bool logins_await_keys(struct logins *all, struct slice secret, uint64_t *ticket);
 
+/* Logs an internal session in as a scoped principal whose token HTTP has verified. On its worker. */
+bool login_as_scoped(struct login *l, struct slice principal);
+
 #endif

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/login/tokens.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -171,6 +172,14 @@ void acl_begin(struct session *s)
     login_reset(&s->login);
     (void)login_by_certificate(&s->login);
     take_login(s);
+}
+
+bool acl_login_scoped(struct session *s, struct slice principal)
+{
+    if (!login_as_scoped(&s->login, principal))
+        return false;
+    take_login(s);
+    return true;
 }
 
 bool acl_default_lacks_password(struct resp_worker *w)

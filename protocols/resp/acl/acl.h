@@ -31,7 +31,8 @@ static inline struct slice acl_principal(const struct session *s)
 {
     return s->login.scoped.len != 0 ? buf_slice(&s->login.scoped) : slice_str(acl_name(s));
 }
-void acl_end(struct session *s); /* frees the session's own rules */
+bool acl_login_scoped(struct session *s, struct slice principal); /* see login_as_scoped */
+void acl_end(struct session *s);                                  /* frees the session's own rules */
 /* Whether the session may change the login requirement of all protocols, as with GOMSG config set. */
 bool acl_administers(const struct session *s);
 /* Whether CONFIG SET may change this option of the server. */

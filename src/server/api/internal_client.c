@@ -5,9 +5,12 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "cluster/login/tokens.h"
+#include "cluster/topology/acl/principal.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "io/conn_relay.h"
 #include "protocols/kafka/session.h"
+#include "protocols/resp/acl/acl.h"
 #include "protocols/resp/session.h"
 
 enum { READ_SIZE = 16 << 10, RECEIVED_MAX = 4 << 20 };
@@ -29,7 +32,8 @@ static int start_session(struct conn *c)
 
     memcpy(origin.ip, r->host, sizeof(origin.ip));
     snprintf(origin.peer, sizeof(origin.peer), "%s", r->call->peer);
-    snprintf(origin.certificate, sizeof(origin.certificate), "%.*s", SHOWN(r->user));
+    if (!principal_is_scoped(r->user))
+        snprintf(origin.certificate, sizeof(origin.certificate), "%.*s", SHOWN(r->user));
     conn_set_origin(c, &origin);
     return c->ops->protocol == CONN_RESP ? conn_switch(c, resp_front_ops(s->resp), s->resp)
                                          : conn_switch(c, kafka_front_ops(s->kafka), s->kafka);
@@ -40,6 +44,10 @@ static bool log_in(struct conn *c, const struct api_request *r)
 {
     struct login *login;
 
+    if (principal_is_scoped(r->user))
+        return c->ops->protocol == CONN_KAFKA
+                   ? login_as_scoped(&((struct kafka_session *)c->session)->login, r->user)
+                   : acl_login_scoped(c->session, r->user);
     if (c->ops->protocol == CONN_KAFKA) {
         login = &((struct kafka_session *)c->session)->login;
         (void)login_by_certificate(login);

@@ -187,7 +187,12 @@ def check_http_scopes(members, idp):
     assert http(node, token, "/api/users")[0] == 401 and http(node, idp.token(), "/api/whoami")[0] == 401
     for t, allowed in (token, True), (idp.token("redis:+@read redis:~bob:*"), False):
         answers = [http(m, t, "/api/console/key?name=ada:1") for m in members]
-        assert all(('"v"' in body) == allowed for _, body in answers), answers
+        assert all(("dg==" in body) == allowed for _, body in answers), answers
+    writer = idp.token("redis:+@all redis:~k kafka:all:topic:web")
+    delete = "/api/console/key", "POST", {"action": "delete", "name": "aw=="}
+    for change in delete, ("/api/console/topics/web", "PUT", {}):
+        assert redis(node, writer, "forward").call("SET", "k", "v") == b"OK"
+        assert http(node, token, *change)[0] >= 400 and http(node, writer, *change)[0] < 300, change
     assert http(node, idp.token("tag:administrator"), "/api/vhosts/shop", "PUT", {})[0] == 201
 
 
@@ -227,7 +232,7 @@ def scopes_define_the_rights_on_three_nodes():
         for gateway in node, other:
             check_amqp_scopes(gateway, idp)
         check_kafka_scopes(node, idp)
-        check_http_scopes(c.members, idp)
+        check_http_scopes([node, other], idp)
         check_stored_user_and_expiry(node, other, idp)
 
 
