@@ -110,9 +110,11 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
         assert ours.call("DBSIZE") == 200
         ours.call("FLUSHALL")
         b.pipeline([("ACL", "SETUSER", "default", "-psync", "-sync"), *[("SET", f"old:{i}", i) for i in range(100)]])
-        Move(node, *where, "--once").end(0)
-        assert ours.call("DBSIZE") == a.call("DBSIZE") + b.call("DBSIZE") > a.call("DBSIZE")
-        ours.call("FLUSHALL")
+        for rule in "-info", "+info":
+            a.call("ACL", "SETUSER", "default", rule)
+            Move(node, *where, "--once").end(0)
+            assert ours.call("DBSIZE") == a.call("DBSIZE") + b.call("DBSIZE") > a.call("DBSIZE")
+            ours.call("FLUSHALL")
         for master, denied in (b, ("-ping",)), (a, ("-cluster",)):
             master.call("ACL", "SETUSER", "default", *denied)
             Move(node, *where, "--once").end(1)
@@ -133,8 +135,8 @@ def a_source_without_psync_is_scanned() -> None:
             moving.cut_over()
         assert ours.pipeline([("PEXPIRETIME", "h"), ("FCALL", "seven", 0), ("SELECT", 5)]) == [1 << 42, 7, b"OK"]
         assert ours.call("MGET", "n:1", "n:2", "new") == [None, b"3", b"1"]
-        for denied in "-scan", "-dump", "-select":
-            redis.call("ACL", "SETUSER", "default", "+@all", denied)
+        for denied in "-scan", "-dump", "-select", "-select -info", "-function":
+            redis.call("ACL", "SETUSER", "default", "+@all", *denied.split())
             Move(node, *where, "--once").end(1)
         redis.call("ACL", "SETUSER", "default", "+@all")
         with Move(node, *where, "--scan") as moving:

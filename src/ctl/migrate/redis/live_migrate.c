@@ -523,10 +523,26 @@ static bool open_source(void *arg, const struct ctl_options *o)
            import_check(&s->file);
 }
 
+/* No ACL can deny HELLO. */
+static bool hello_says_cluster(redisContext *c)
+{
+    redisReply *r = redisCommand(c, "HELLO 2");
+    bool says = false;
+
+    for (size_t i = 0; r != NULL && i + 1 < r->elements; i += 2) {
+        const char *name = r->element[i]->str, *value = r->element[i + 1]->str;
+
+        says |= name != NULL && value != NULL && strcmp(name, "mode") == 0 && strcmp(value, "cluster") == 0;
+    }
+    freeReplyObject(r);
+    return says;
+}
+
 static bool is_cluster_node(redisContext *c)
 {
     redisReply *r = redisCommand(c, "INFO cluster");
-    bool is = r != NULL && r->type == REDIS_REPLY_STRING && strstr(r->str, "cluster_enabled:1") != NULL;
+    bool is = r != NULL && (r->type == REDIS_REPLY_STRING ? strstr(r->str, "cluster_enabled:1") != NULL
+                                                          : hello_says_cluster(c));
 
     freeReplyObject(r);
     return is;

@@ -98,7 +98,7 @@ static bool scan_probed(const struct scan *s)
         else if (!is_type(r, REDIS_REPLY_ERROR))
             ok = report(s, "SELECT", r);
         else if (strstr(r->str, "out of range") == NULL && strstr(r->str, "cluster mode") == NULL)
-            report(s, "further databases are not imported", r);
+            ok = report(s, "the import needs INFO or SELECT to find all databases", r);
         freeReplyObject(r);
     }
     return ok;
@@ -133,13 +133,26 @@ static bool copy_library(const redisReply *library, struct loader *to)
     return true;
 }
 
+static bool info_shows_libraries(redisContext *c)
+{
+    redisReply *r = redisCommand(c, "INFO memory");
+    bool shows = is_type(r, REDIS_REPLY_STRING) && strstr(r->str, "\nnumber_of_libraries:") != NULL &&
+                 strstr(r->str, "\nnumber_of_libraries:0") == NULL;
+
+    freeReplyObject(r);
+    return shows;
+}
+
 bool source_copy_libraries(const struct ctl_options *source, redisContext *c, struct loader *to)
 {
     redisReply *r = redisCommand(c, "FUNCTION LIST WITHCODE");
     bool ok = r != NULL;
 
-    if (!is_type(r, REDIS_REPLY_ARRAY))
+    if (!is_type(r, REDIS_REPLY_ARRAY)) {
         report(&(struct scan){.source = source, .c = c}, "functions are not imported", r);
+        if (ok && info_shows_libraries(c))
+            loader_skip(to, 0, SLICE_NONE, "function libraries, because the source refuses FUNCTION LIST");
+    }
     for (size_t i = 0; ok && i < r->elements; i++)
         ok = copy_library(r->element[i], to);
     freeReplyObject(r);

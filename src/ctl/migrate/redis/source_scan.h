@@ -12,7 +12,7 @@ typedef bool source_page_fn(void *arg, const struct names *keys);
 
 /* Scans all databases on a connection of its own. */
 bool source_scan_keys(const struct ctl_options *source, source_page_fn *fn, void *arg);
-/* Only warns if the source refuses FUNCTION LIST. */
+/* If the source refuses FUNCTION LIST, warns, and counts the libraries as skipped if INFO shows any. */
 bool source_copy_libraries(const struct ctl_options *source, struct redisContext *c, struct loader *to);
 
 #endif
