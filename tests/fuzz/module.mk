@@ -244,6 +244,16 @@ EXTRA_DIST += \
 	%D%/corpus/rdb/compressed %D%/corpus/rdb/file %D%/corpus/rdb/giant %D%/corpus/rdb/hash %D%/corpus/rdb/intset %D%/corpus/rdb/listpack \
 	%D%/corpus/rdb/quicklist %D%/corpus/rdb/scores %D%/corpus/rdb/stream %D%/corpus/rdb/ziplist %D%/corpus/rdb/zipmap
 
+check_PROGRAMS += fuzz-acl_rules
+if !FUZZ
+TESTS += fuzz-acl_rules
+endif
+fuzz_acl_rules_SOURCES = %D%/fuzz_acl_rules.c $(FUZZ_MAIN)
+fuzz_acl_rules_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"acl_rules\"
+fuzz_acl_rules_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_acl_rules_LDADD = $(gomsgd_LDADD)
+EXTRA_DIST += %D%/corpus/acl_rules/databases %D%/corpus/acl_rules/selectors
+
 check_PROGRAMS += fuzz-json_bloom
 if !FUZZ
 TESTS += fuzz-json_bloom
