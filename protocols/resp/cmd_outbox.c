@@ -56,8 +56,8 @@ static bool acl_grants_topic(const struct session *s, struct slice topic)
 
     if (s->acl == NULL)
         return !(acl_restrictions(s) & RESTRICTED_IN_AMQP);
-    if (topo_is_redis_stream(topo_topic_find(v, topic)))
-        return acl_rules_check(s->acl, s->host, command_find(xadd[0]), xadd, ARRAY_LEN(xadd), &at) ==
+    if (topo_is_redis_stream(topo_topic_find(v, topic))) /* its key is in database 0 */
+        return acl_rules_check_in(s->acl, s->host, 0, command_find(xadd[0]), xadd, ARRAY_LEN(xadd), &at) ==
                ACL_ALLOWED;
     for (key.selector = 1; key.selector <= s->acl->count; key.selector++)
         if (access_decide(s->acl->rights, v, &key).allowed)
