@@ -9,6 +9,7 @@
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/slowlog.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/replication/propagate.h"
@@ -72,6 +73,9 @@ bool offload_accepts(const struct exec *x)
         return false;
     if (topic_key_is_named(x))
         return false;
+    for (uint32_t i = 0; i < x->guards_count; i++)
+        if (x->guards[i].stale) /* the background thread locks partitions only as their leader */
+            return false;
     switch (x->cmd->id) {
     case COMMAND_GET:
     case COMMAND_DUMP:
@@ -80,7 +84,8 @@ bool offload_accepts(const struct exec *x)
     case COMMAND_MSETEX:
         return true;
     default:
-        return x->cmd->one_key && (x->cmd->flags & adds) == adds;
+        return (x->cmd->acl & ACL_JSON) ? x->cmd->first > 0
+                                        : x->cmd->one_key && (x->cmd->flags & adds) == adds;
     }
 }
 
@@ -182,6 +187,11 @@ static void track_writes(struct offload *a)
     }
 }
 
+static bool is_slow(const struct offload *a)
+{
+    return a->ns / 1000 >= __atomic_load_n(&a->w->front->slow_us, __ATOMIC_RELAXED);
+}
+
 static void send_reply(struct offload *a)
 {
     bool wrote = false;
@@ -208,6 +218,8 @@ static void send_reply(struct offload *a)
     x.r = a->x.r;
     if (!a->counted)
         exec_count(&x, a->ns, 0);
+    else if ((x.cmd->acl & ACL_JSON) && is_slow(a)) /* the worker has timed only the trial */
+        slowlog_add(&x, a->ns / 1000);
     if (a->tx != NULL && a->err == 0)
         transaction_count_beside(&x, a->tx);
     if (a->out.len > COPY_MAX) {

@@ -1,6 +1,7 @@
 /* Offloads large commands to a background thread: large writes, transactions of them, and GET or DUMP of a
  * large value. Copying 200 MB into or out of the keyspace and log takes up to a second and would stall the
- * worker's other connections. The requesting connection blocks meanwhile. Call on the session's worker. */
+ * worker's other connections. So would a costly JSON command. The requesting connection blocks meanwhile.
+ * Call on the session's worker. */
 #ifndef GM_RESP_LARGE_COMMAND_OFFLOAD_H
 #define GM_RESP_LARGE_COMMAND_OFFLOAD_H
 

@@ -194,6 +194,9 @@ JSON_HANDLER(cmd_json_objlen, object_length)
 
 static bool reply_names(struct json_request *q, const struct doc_value *v)
 {
+    q->matches.steps += v->len;
+    if (!json_within_steps(q))
+        return false;
     reply_array(&q->x->r, v->len);
     for (uint32_t i = 0; i < v->len; i++)
         reply_bulk(&q->x->r, doc_name(v, i));
@@ -255,9 +258,12 @@ static bool reply_index(struct json_request *q, const struct doc_value *v)
     int64_t len = v->len, start = q->start < 0 ? len + q->start : MIN_OF(q->start, len - 1);
     int64_t stop = q->stop <= 0 ? len + q->stop : MIN_OF(q->stop, len);
 
-    for (int64_t i = MAX_OF(start, (int64_t)0); i < stop; i++)
+    for (int64_t i = MAX_OF(start, (int64_t)0); i < stop; i++) {
         if (doc_equal(&v->items[i], &q->argument, &q->matches.steps))
             return json_reply_int(q, i);
+        if (!json_within_steps(q))
+            return false;
+    }
     return json_reply_int(q, -1);
 }
 

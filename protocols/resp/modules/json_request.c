@@ -1,13 +1,14 @@
 #include "protocols/resp/modules/json_request.h"
 
 #include "protocols/resp/keyspace_events.h"
+#include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/replication/propagate.h"
 
 #define REPLY_TOO_LARGE "ERR the reply is larger than 512 MiB"
 #define CHANGE_TOO_LARGE "ERR the command is larger than the limit for one write"
 #define PATH_TOO_COSTLY "ERR the path is too expensive to evaluate"
 
-enum { EFFECT_OVERHEAD = 128 };
+enum { EFFECT_OVERHEAD = 128, TRIAL_STEPS_MAX = 200000, TRIAL_REPLY_BYTES_MAX = 512 << 10 };
 
 void json_run(struct exec *x, bool (*command)(struct json_request *q))
 {
@@ -18,6 +19,11 @@ void json_run(struct exec *x, bool (*command)(struct json_request *q))
                              .output.max = KV_SIZE_MAX,
                              .log.max = KV_SIZE_MAX};
 
+    q.is_trial = offload_accepts(x);
+    if (q.is_trial) {
+        q.matches.steps = DOC_PATH_STEPS_MAX - TRIAL_STEPS_MAX;
+        q.output.max = TRIAL_REPLY_BYTES_MAX;
+    }
     (void)command(&q);
     doc_path_free(q.path);
     doc_matches_fini(&q.matches);
@@ -46,14 +52,25 @@ bool json_fail_arity(struct json_request *q)
     return false;
 }
 
+/* Nothing has changed yet, so a trial can start over with the full limits. */
+static bool fail_or_offload(struct json_request *q, const char *exceeded)
+{
+    if (!q->is_trial)
+        return json_fail(q, exceeded);
+    (void)restart_reply(q);
+    q->x->r.starved = false;
+    offload_start(q->x);
+    return false;
+}
+
 static bool check_limit(struct json_request *q, int err, const char *exceeded)
 {
-    return err == 0 || json_fail(q, err == ERR_NOMEM ? reply_err_text(err) : exceeded);
+    return err == 0 || (err == ERR_NOMEM ? json_fail(q, reply_err_text(err)) : fail_or_offload(q, exceeded));
 }
 
 bool json_within_steps(struct json_request *q)
 {
-    return q->matches.steps + q->printer.values <= DOC_PATH_STEPS_MAX || json_fail(q, PATH_TOO_COSTLY);
+    return q->matches.steps + q->printer.values <= DOC_PATH_STEPS_MAX || fail_or_offload(q, PATH_TOO_COSTLY);
 }
 
 /* ---- arguments ---- */
@@ -213,6 +230,8 @@ bool json_plan_edit(struct json_request *q, enum doc_operation operation, const 
     if (c->growth > 0 && q->document->bytes + (uint64_t)c->growth > DOC_BYTES_MAX)
         return json_fail(q, JSON_TOO_LARGE);
     doc_edit_write(&c->edits, operation, &q->matches, at, last, argument);
+    if (q->is_trial && c->edits.len >= OFFLOAD_BYTES)
+        return fail_or_offload(q, CHANGE_TOO_LARGE);
     return check_limit(q, doc_meter_add(&q->log, c->edits.len - before), CHANGE_TOO_LARGE);
 }
 

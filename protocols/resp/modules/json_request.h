@@ -2,7 +2,10 @@
  *
  * A write first plans its edits and writes its reply, both from the unchanged document, and then commits. An
  * error replaces the reply, so a command that fails changes nothing. Functions that return bool return false
- * after an error. */
+ * after an error.
+ *
+ * The cost of a path is not known in advance. A command therefore starts on its worker as a trial with low
+ * limits. If it exceeds them, it ends as after an error and runs again on a background thread. */
 #ifndef GM_RESP_MODULES_JSON_REQUEST_H
 #define GM_RESP_MODULES_JSON_REQUEST_H
 
@@ -30,6 +33,7 @@ struct json_change {
 struct json_request {
     struct exec *x; /* borrowed */
     size_t reply_at;
+    bool is_trial;
     struct slice key;
     const struct kv_json *document; /* borrowed; NULL: the key is missing */
     struct path_node *path;         /* owned; NULL: the root */

@@ -196,6 +196,29 @@ def events_watch_acls_and_eviction() -> None:
         eventually(lambda: 0 < len(r.call("KEYS", "d*")) < 60 and 0 < len(r.call("KEYS", "f*")) < 60)
 
 
+def costly_commands_leave_the_worker() -> None:
+    with small_node("--node.threads=1") as node:
+        r, other, feed = client(node.start()), client(node), client(node)
+        text = json.dumps(["x" * 300000])
+        r.call("JSON.MSET", "d", "$", json.dumps([{"n": 0}] * 1000), "e", "$", text, "f", "$", text)
+        feed.send(feed.encode("SYNC"))
+        feed.read(int(feed.line().strip()[1:]))
+        path = f"$[*]['n','{'x' * 9000}']"  # a long name counts as many steps
+        writes = [("JSON.MSET", "g", "$", "1", "d", path, "5"), ("JSON.NUMINCRBY", "d", path, "1"), ("DEL", "g")]
+        assert r.pipeline([*writes, ("JSON.GET", "d", "[9].n")]) == [b"OK", b"[" + b"6," * 999 + b"6]", 1, b"6"]
+        sent = [command[0] for command in iter(feed.reply, [b"DEL", b"g"]) if command[0].startswith(b"JSON")]
+        assert sent == [b"JSON.SET", b"JSON.SET", b"JSON.NUMINCRBY"]
+        assert r.call("JSON.MGET", "e", "f", ".") == [text.encode()] * 2
+
+        def another_client_is_served_meanwhile() -> bool:
+            costly = r.encode("JSON.GET", "d", "$[*][?($[*].missing)]")
+            r.send(r.encode("CLIENT", "SETNAME", "busy") + costly + r.encode("CLIENT", "SETNAME", "idle"))
+            served = any(b"name=busy" in other.call("CLIENT", "LIST") for _ in range(10))
+            return [r.reply() for _ in range(3)] == [b"OK", b"[]", b"OK"] and served
+
+        eventually(another_client_is_served_meanwhile, 30)
+
+
 def random_write(rng: random.Random) -> tuple[Any, ...]:
     d, e, f, g = (f"{kind}{rng.randrange(3)}" for kind in "ddff")
     path = rng.choice(["$", "$.a", "$.o.new", "$..a", "$..*", "$..[0,0]", "$.a[::2]", "$..[?(@>2)]", "..s", "$.o.*"])
@@ -263,6 +286,7 @@ run_tests(
     [
         commands_reply_as_in_redis,
         events_watch_acls_and_eviction,
+        costly_commands_leave_the_worker,
         cdc_and_a_replica_reproduce_the_keys,
         keys_survive_a_kill_and_migration,
     ]

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import ctl
 from local_cluster import Cluster, healthy
 from node import Node, eventually
 from runner import named, run_tests
@@ -110,6 +111,15 @@ def database_permissions(node: Node) -> None:
     assert ask(r, "SELECT 0") == b"OK"
 
 
+def a_topic_stream_is_in_database_0(node: Node) -> None:
+    root, r = connect(node), connect(node)
+    ctl(node, "topics", "create", "events", "--redis-stream")
+    for db, reply in (0, "0"), (1, "NOPERM"):
+        ask(root, f"ACL SETUSER app{db} on >word ~* +@all db={db}")
+        r.pipeline([("AUTH", f"app{db}", "word"), ("SELECT", db)])
+        assert str(ask(r, "GOMSG PRODUCE events k v")).startswith(reply), db
+
+
 def shutdown_options(node: Node) -> None:
     connect(node).send(b"SHUTDOWN SAFE FAILOVER\r\n")
     assert node.wait() == 0
@@ -128,6 +138,12 @@ def replicas_redirect_capable_clients() -> None:
             return [reply for reply in replies.values() if reply != b"OK"] == primaries * 2
 
         eventually(all_name_the_primary, 30)
+        text = b'"%s"' % (b"x" * (2 << 20))  # the primary would offload these reads
+        for r in clients.values():
+            r.pipeline([("SET", "large", text), ("JSON.SET", "document", "$", text)])
+        eventually(lambda: all(ask(r, "EXISTS large document") == 2 for r in clients.values()), 30)
+        for r in clients.values():
+            assert ask(r, "GET large") == ask(r, "JSON.GET document") == text
 
 
 def on_a_new_node(test: Callable[[Node], None]) -> None:
@@ -137,5 +153,5 @@ def on_a_new_node(test: Callable[[Node], None]) -> None:
 
 if __name__ == "__main__":
     TESTS = [command_options, info_fields, the_slow_log_hides_user_names, scripts_may_say_server]
-    TESTS += [client_filters, database_permissions, shutdown_options]
+    TESTS += [client_filters, database_permissions, a_topic_stream_is_in_database_0, shutdown_options]
     run_tests([*(named(test.__name__, on_a_new_node, test) for test in TESTS), replicas_redirect_capable_clients])
