@@ -109,9 +109,10 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
             moving.end(1)
         assert ours.call("DBSIZE") == 200
         ours.call("FLUSHALL")
-        b.pipeline([("ACL", "SETUSER", "default", "-psync", "-sync"), *[("SET", f"old:{i}", i) for i in range(100)]])
-        for rule in "-info", "+info":
-            a.call("ACL", "SETUSER", "default", rule)
+        b.pipeline([("SET", f"old:{i}", i) for i in range(100)])
+        for on_a, on_b in ("-info", "+psync"), ("+info", "-psync"):
+            a.call("ACL", "SETUSER", "default", on_a)
+            b.call("ACL", "SETUSER", "default", on_b, "-sync")
             Move(node, *where, "--once").end(0)
             assert ours.call("DBSIZE") == a.call("DBSIZE") + b.call("DBSIZE") > a.call("DBSIZE")
             ours.call("FLUSHALL")

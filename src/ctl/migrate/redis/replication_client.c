@@ -183,6 +183,17 @@ static bool receive(struct replica *r, const char *address, int file)
     return true;
 }
 
+/* The cut-over needs the offset from INFO. Without it, one full resync would follow another. */
+static bool allows_info(struct replica *r, const char *address)
+{
+    redisReply *info = r->options->is_peer ? redisCommand(r->query, "INFO replication") : NULL;
+
+    r->forbidden = info != NULL && info->type == REDIS_REPLY_ERROR &&
+                   (strncmp(info->str, "ERR ", 4) == 0 || strncmp(info->str, "NOPERM ", 7) == 0);
+    freeReplyObject(info);
+    return !r->forbidden || fail(address, "INFO is refused");
+}
+
 struct replica *replica_open(const struct ctl_options *o, int *ret_file, bool *ret_forbidden)
 {
     const char *address = replica_name(o);
@@ -194,8 +205,9 @@ struct replica *replica_open(const struct ctl_options *o, int *ret_file, bool *r
     *ret_file = file_open_unnamed(dir);
     if (*ret_file < 0)
         fail(dir, err_text(*ret_file));
-    if (*ret_file >= 0 && (r->query = replica_connect(o, false)) != NULL && load_commands(r, address) &&
-        (r->stream = replica_connect(o, false)) != NULL && receive(r, address, *ret_file))
+    if (*ret_file >= 0 && (r->query = replica_connect(o, false)) != NULL && allows_info(r, address) &&
+        load_commands(r, address) && (r->stream = replica_connect(o, false)) != NULL &&
+        receive(r, address, *ret_file))
         return r;
     if (*ret_file >= 0)
         close(*ret_file);

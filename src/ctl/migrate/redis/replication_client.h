@@ -23,7 +23,7 @@ struct redisContext *replica_connect(const struct ctl_options *o, bool quiet);
 int replica_reconnect(const struct ctl_options *o, struct redisContext **c);
 
 /* The options are borrowed; peer options select a Redis server, others a GoMsg node. *ret_file (owned) is an
- * unnamed temporary RDB file. On failure, prints the error and returns NULL; *ret_forbidden then tells whether the server refused PSYNC or COMMAND. */
+ * unnamed temporary RDB file. On failure, prints the error and returns NULL; *ret_forbidden then tells whether the server refused PSYNC, INFO or COMMAND. */
 struct replica *replica_open(const struct ctl_options *o, int *ret_file, bool *ret_forbidden);
 bool replica_follow(struct replica *r); /* prints the error on failure */
 /* Marks the current position of the stream, using `c`. A GoMsg node has no replication offsets, so `key` is
