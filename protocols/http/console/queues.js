@@ -1,7 +1,7 @@
 // Queues and exchanges with their bindings; publishing and getting. By the management API.
 import {get, path, query, send} from "./api.js";
-import {PAGE_SIZE, back, badge, card, choice, code, danger, drawer, facts, field, form, h, href, jsonField, link,
-  message, nameFilter, note, pager, paging, pairs, subtitle, table, title} from "./dom.js";
+import {PAGE_SIZE, askFirst, back, badge, card, choice, code, danger, drawer, facts, field, form, h, href,
+  jsonField, link, message, nameFilter, note, pager, paging, pairs, subtitle, table, title} from "./dom.js";
 import {queueCharts, sampleQuery} from "./queue_charts.js";
 import {counted, number, rate} from "./text.js";
 
@@ -141,13 +141,20 @@ function getter(page, vhost, name) {
   const modes = [["ack_requeue_true", "requeue"], ["ack_requeue_false", "remove permanently"]];
   const fields = [field("Count", "count", {type: "number", min: 1, max: 100, value: 5, required: true}),
     choice("Afterwards", "ackmode", modes)];
+  const take = async values => {
+    const messages = await send("POST", path`queues/${vhost}/${name}/get`,
+      {...values, encoding: "base64", truncate: BODY_SHOWN});
+    page.refresh();
+    return messages.length > 0 ? messages.map(gotten) : "No message is ready.";
+  };
   return drawer("Get messages",
     note("Requeued messages are marked as redelivered, and the delivery counts towards any delivery limit."),
-    form(fields, "Get", async values => {
-      const messages = await send("POST", path`queues/${vhost}/${name}/get`,
-        {...values, encoding: "base64", truncate: BODY_SHOWN});
-      page.refresh();
-      return messages.length > 0 ? messages.map(gotten) : "No message is ready.";
+    form(fields, "Get", values => {
+      if (values.ackmode === "ack_requeue_true") return take(values);
+      const result = h("div");
+      askFirst("Remove", `Permanently remove up to ${counted(Number(values.count), "message")} from ${name}?`,
+        async () => result.append(h("div", await take(values))));
+      return result;
     }));
 }
 

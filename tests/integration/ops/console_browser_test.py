@@ -376,6 +376,10 @@ def manage_rabbitmq(b, node, root):
     client.declare("work")
     client.publish("work", b"m")
     b.open("queue?name=work", "Queued messages\n1\nready", "published/s")
+    b.click("Get messages")
+    b.fill(ackmode="ack_requeue_false")
+    b.submit("Get", "Remove")
+    b.sees("routing key", "Ready\n0")
     b.open("connections", "guest", "1 connection")
     b.click("Channels")
     b.click(root.get("/channels")[0]["name"])
@@ -437,10 +441,11 @@ def furnish(cluster, api):
 
 def keep_busy(cluster, done):
     a, clients = amqp(cluster.nodes[1]), [(n.resp(20), n.kafka(20)) for n in cluster.living()]
+    leader = next(k for _, k in clients if k.produce("payments", 0, batch([order(1)]))[0] == 0)
     while not done.wait(0.4):
-        for r, k in clients:
+        for r, _ in clients:
             r.pipeline([("GET", "settings")] * random.randrange(20, 90))
-            k.produce("payments", 0, batch([order(1)] * random.randrange(1, 9)))
+        leader.produce("payments", 0, batch([order(1)] * random.randrange(1, 9)))
         for i in range(random.randrange(3, 12)):
             a.publish("emails", order(i))
         a.get("emails", no_ack=True)

@@ -27,9 +27,22 @@ def raw(value):
     return value and base64.b64decode(value["base64"])
 
 
+def post(api, route, body, status=200):
+    """Retries while the partition is unavailable, as it can be on a loaded machine."""
+
+    def attempt():
+        response = api.ask("POST", route, body)
+        assert response[0] != 503, response
+        return response
+
+    got, answer = eventually(attempt, 30)
+    assert got == status, (body, got, answer)
+    return answer
+
+
 def edit(api, action, name, status=204, **members):
     encoded = {k: v if isinstance(v, int) else b64(v) for k, v in members.items()}
-    return api("POST", "/console/key", {"action": action, "name": b64(name), **encoded}, status)
+    return post(api, "/console/key", {"action": action, "name": b64(name), **encoded}, status)
 
 
 def shown(api, name):
@@ -226,7 +239,8 @@ def writes_need_a_login_and_the_same_site():
         r, root = Resp(node.ports["resp"]), user(node, "root", "administrator")
         r.call("SET", "k", "v")
         r.call("ACL", "SETUSER", "default", "on", "nopass")
-        for method, route, body, _ in (*KAFKA_WRITES, ("POST", "/console/key", {"action": "delete", "name": "aw=="}, [])):
+        delete = ("POST", "/console/key", {"action": "delete", "name": b64("k")}, [])
+        for method, route, body, _ in (*KAFKA_WRITES, delete):
             visitor(node)(method, route, body, 401)
             visitor(node, "default", "any")(method, route, body, 401)
             root(method, route, body, 401, Sec_Fetch_Site="cross-site")
@@ -263,7 +277,7 @@ def write_through_every_node(mode):
                 edit(api, "delete", name)
             api("POST", TOPIC + "/configs", {"configs": {"retention.ms": f"900000{turn}"}})
             for p in range(3):
-                assert api("POST", TOPIC + "/messages", {"partition": p, "value": b64(node.name)})["offset"] == turn
+                assert post(api, TOPIC + "/messages", {"partition": p, "value": b64(node.name)})["offset"] == turn
             eventually(lambda a=api, n=node, t=turn: search(a, n.name) == [(p, t) for p in range(3)], 30)
             eventually(lambda api=api: reset(api, "latest"), 30)
             eventually(lambda turn=turn: committed(first) == [turn + 1] * 3, 30)
