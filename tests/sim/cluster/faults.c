@@ -258,6 +258,8 @@ static uint64_t stall_other_disks(const struct machine *m)
     return ms;
 }
 
+static bool has_undetected_flip;
+
 static void cut_power_of_all(struct machine *m)
 {
     uint64_t stalled_ms = 0;
@@ -266,6 +268,8 @@ static void cut_power_of_all(struct machine *m)
           world_has_workload("splits-static")) ||
         !may_cut_power())
         return;
+    if (has_undetected_flip && !world.fsync_always && world.kv_ack != ACK_SYNCED)
+        return; /* the partition would wait for --accept-loss (rule 19) */
     if (world.features && sched_below(3) != 0)
         stalled_ms = stall_other_disks(m);
     for (unsigned i = 1; i <= world.machines; i++) {
@@ -469,7 +473,7 @@ static void fail_sync(struct machine *m)
     back_at[m->host] = in_ms(0, 1000);
 }
 
-static unsigned fencings(void)
+static unsigned count_log_lines(const char *text)
 {
     char path[32], line[2000];
     unsigned n = 0;
@@ -481,7 +485,7 @@ static unsigned fencings(void)
         f = fopen(path, "r");
         CHECK(f != NULL);
         while (fgets(line, sizeof(line), f) != NULL)
-            n += strstr(line, "is to be fenced") != NULL;
+            n += strstr(line, text) != NULL;
         fclose(f);
     }
     return n;
@@ -496,32 +500,37 @@ static void jump_clock(struct machine *m)
     if (features_use_timers() || !is_calm())
         return;
     world_sleep_ms(2000); /* whoever was silent before has been judged by then */
-    before = fencings();
+    before = count_log_lines("is to be fenced");
     sched_note("the clock of %s jumps by %lld s", m->name, (long long)by_s);
     sched_skew(m->process, m->skew_ns + by_s * 1000000000);
     await_other_leaders(m, "its clock is off by half an hour");
     sched_note("the clock of %s jumps back", m->name);
     sched_skew(m->process, m->skew_ns);
     world_sleep_ms(500);
-    if (fencings() != before)
+    if (count_log_lines("is to be fenced") != before)
         world_fail("a node was fenced when the clock of %s jumped", m->name);
 }
 
-/* In the first batch of a main log: the node finds it when it builds its memory. */
+/* In the first batch of a main log: the node finds it when it builds its memory, unless a snapshot covers it. */
 static void flip_bit(struct machine *m)
 {
     char path[256];
     uint64_t at;
+    unsigned reports;
+    bool flipped;
 
     if (!is_calm())
         return;
     disks_lost++;
     stop_in_order(m);
     disk_shut_down(m->disk);
-    if (disk_flip(m->disk, "/main/0", 21, 70, path, sizeof(path), &at))
+    reports = count_log_lines("a log has failed");
+    flipped = disk_flip(m->disk, "/main/0", 21, 70, path, sizeof(path), &at);
+    if (flipped)
         sched_note("a bit flips on %s: %s at %llu", m->name, path, (unsigned long long)at);
     machine_start(m);
     world_sleep_ms(2000); /* until then it may count as in sync */
+    has_undetected_flip |= flipped && count_log_lines("a log has failed") == reports;
 }
 
 static bool all_are_led(void)
