@@ -100,6 +100,21 @@ static bool field_equals(const json_t *field, const char *text)
            slice_eq(slice_of(json_string_value(field), json_string_length(field)), slice_str(text));
 }
 
+bool listing_names_vhost(const struct ctl_options *o, const char *noun, const char *word)
+{
+    bool found = false;
+    json_t *vhosts;
+    int code;
+
+    if (strcmp(noun, "queues") != 0 && strcmp(noun, "consumers") != 0)
+        return false;
+    vhosts = client_ask_json(o, 2, (char *[]){"vhost", "list"}, true, &code);
+    for (size_t i = 0; i < json_array_size(vhosts); i++)
+        found |= field_equals(json_object_get(json_array_get(vhosts, i), "name"), word);
+    json_decref(vhosts);
+    return found;
+}
+
 /* Removes the rows that the arguments of `show` do not name. */
 static void select_rows(const struct listing *l, json_t *rows)
 {
@@ -148,6 +163,22 @@ static bool is_for_old_script(const struct listing *l)
     return l->old_spelling && !isatty(STDOUT_FILENO);
 }
 
+/* An empty cell would shift the fields after it, so this prints the node's own figures instead. */
+static void move_notes_to_stderr(const json_t *topics, char *columns)
+{
+    size_t incomplete = 0, i;
+    json_t *row;
+
+    omit_column(columns, "error:NOTES:");
+    json_array_foreach (topics, i, row) {
+        incomplete += json_string_length(json_object_get(row, "error")) != 0;
+        json_object_del(row, "error");
+    }
+    if (incomplete != 0)
+        fprintf(stderr, "gomsgctl: topics counted on this node only: %zu; see gomsgctl topic list\n",
+                incomplete);
+}
+
 static void print_table(const struct listing *l, const json_t *rows, const char *columns,
                         struct render_style style)
 {
@@ -157,6 +188,8 @@ static void print_table(const struct listing *l, const json_t *rows, const char 
         omit_column(shown, "node:NODE:");
     if (is_for_old_script(l) && verb_in_group(l->verb, "queue"))
         omit_column(shown, "leader:LEADER:");
+    if (is_for_old_script(l) && verb_in_group(l->verb, "topic"))
+        move_notes_to_stderr(rows, shown);
     render_table(rows, shown, style);
     mem_free(shown);
 }

@@ -14,6 +14,9 @@ struct listing {
 };
 
 bool listing_has_verb(const struct verb *v);
+/* Whether the two words are `queues VHOST` or `consumers VHOST` for an existing virtual host, which may be
+ * named like an action. Asks the server. */
+bool listing_names_vhost(const struct ctl_options *o, const char *noun, const char *word);
 int listing_main(const struct ctl_options *o, struct listing l); /* returns the exit code */
 /* Prints "no queues" or the like on stderr, so that a program reads nothing. */
 void listing_report_empty(const struct verb *v);

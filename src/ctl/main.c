@@ -88,8 +88,10 @@ static int show(const struct call *c, const char *text)
         fprintf(stderr, "gomsgctl: the server's response is not JSON: %s\n", error.text);
         return EXIT_REFUSED;
     }
-    if (!verb_in_group(c->verb, "check")) /* a probe must not wait for a second request */
+    if (is(c->verb, "doctor") || is(c->verb, "why"))
         node_names_apply(c->options, answer);
+    else if (!verb_in_group(c->verb, "check")) /* a probe must not wait for a second request */
+        node_names_apply_on_terminal(c->options, answer);
     if (c->verb->shape == OBJECT)
         render_object(answer);
     else if (c->verb->shape == TABLE && json_array_size(answer) == 0)
@@ -372,6 +374,8 @@ static int run(const struct ctl_line *l)
             plain[n++] = l->argv[i];
     }
     c.verb = verb_find(n, plain, &c.words);
+    if (n == 2 && c.words == 2 && !l->options.help && listing_names_vhost(&l->options, plain[0], plain[1]))
+        c.verb = verb_find(1, plain, &c.words);
     if (n > 0 && strcmp(plain[0], "help") == 0)
         code = help_about(n - 1, plain + 1);
     else if (l->options.help)

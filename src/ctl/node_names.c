@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/check.h"
@@ -177,4 +178,10 @@ void node_names_apply(const struct ctl_options *o, json_t *result)
     apply_to_object(o, result, true);
     for (size_t i = 0; i < json_array_size(result); i++)
         apply_to_object(o, json_array_get(result, i), false);
+}
+
+void node_names_apply_on_terminal(const struct ctl_options *o, json_t *result)
+{
+    if (isatty(STDOUT_FILENO))
+        node_names_apply(o, result);
 }

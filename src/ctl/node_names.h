@@ -13,6 +13,8 @@ char *node_names_resolve(const struct ctl_options *o, const char *word, int *ret
 /* Prepares a result for display. In table rows, names replace ids; in a single object and in sentences, they
  * follow the ids. Does nothing with --json or --no-header. */
 void node_names_apply(const struct ctl_options *o, json_t *result);
+/* The same on a terminal only, for output from which existing scripts read ids. */
+void node_names_apply_on_terminal(const struct ctl_options *o, json_t *result);
 /* Returns the text (owned) with the name after each "node ID". With `o` NULL, it does not fetch the names. */
 char *node_names_in_text(const struct ctl_options *o, const char *text);
 

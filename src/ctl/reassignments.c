@@ -85,8 +85,8 @@ static void show_moves(const struct ctl_options *o, const json_t *reply)
         render_as_json(reply);
         return;
     }
-    node_names_apply(o, jobs);
-    node_names_apply(o, moves);
+    node_names_apply_on_terminal(o, jobs);
+    node_names_apply_on_terminal(o, moves);
     if (json_array_size(jobs) != 0 && !o->style.bare) {
         render_table(jobs, "node:NODE:n|job:JOB:s|to:TO:n|leads:LEADS:n|replicas:REPLICAS:n", o->style);
         putchar('\n');
@@ -101,7 +101,7 @@ static void show_moves(const struct ctl_options *o, const json_t *reply)
 
 static void show_object(const struct ctl_options *o, json_t *reply)
 {
-    node_names_apply(o, reply);
+    node_names_apply_on_terminal(o, reply);
     if (o->json)
         render_as_json(reply);
     else

@@ -252,8 +252,8 @@ static bool validate_rule(const struct server *s, const struct topo_rule *r, uin
     } else if (!rule_hosts_read(r->host, &hosts)) {
         buf_put_str(why, "a host must be an address, or a range such as 10.0.0.0/8 or 2001:db8::/32");
     } else if (r->kind == RULE_VERB && !s->ops->has_subcommand(r->name, r->form == RULE_PREFIX, NULL)) {
-        buf_put_str(why,
-                    "there is no such subcommand; its words are joined by dots, as in verb:cluster.drain");
+        buf_put_str(why, "there is no such subcommand; its words are joined by dots, as in "
+                         "verb:cluster.drain. If gomsgctl help shows a second spelling, use that one");
     }
     return why->len == 0;
 }

@@ -12,9 +12,10 @@ from admin_tools import ctl, gomsgctl, rows
 from amqp_cluster import amqp, formed, node_id
 from ctl_terminal import fill
 from kafka_groups import SMALL
+from local_cluster import Cluster, healthy, key_of
 from node import Node, eventually
 from runner import TOP, run_tests
-from wire import Amqp, batch
+from wire import Amqp, Resp, batch
 
 GRAMMAR = Path(TOP, "src/ctl/nouns.def").read_text()
 NOUNS = dict(re.findall(r'^NOUN\("([^"]+)", "([^"]+)"', GRAMMAR, re.MULTILINE))
@@ -62,9 +63,15 @@ def every_object_follows_the_rule():
         assert ask(node, "exchange show x v")["type"] == "topic" and ask(node, "group show billing")["lag"] == 3
         assert ask(node, "config show log.fsync") == ask(node, "config get log.fsync")[0]
         assert ask(node, "users") == ask(node, "users list") == ask(node, "user list")
+        assert ask(node, "queues list") == ask(node, "queue list") != []
+        for vhost in ("list", "purge"):
+            run(node, f"vhost create {vhost}")
+            run(node, f"queue create q {vhost}")
+            assert [q["vhost"] for q in ask(node, f"queues {vhost}")] == [vhost]
         for noun in NOUNS:
             assert isinstance(ask(node, f"{noun} list"), list)
         for line, code, text in [
+            ("acl create ada run verb:topic.delete", 1, "second spelling"),
             ("queue show q", 1, "no such queue"),
             ("queue create q v --type quorum", 1, "x-max-length"),
             ("queue create r --argument x", 1, "NAME=VALUE"),
@@ -174,8 +181,31 @@ def listings_cover_the_cluster():
         for noun in ("queue", "topic", "group", "connection", "consumer", "outbox", "sink", "cdc", "replica"):
             said = gomsgctl("-d", first.data, noun, "list")
             assert said.returncode == 0 and f"({third.name}) did not answer" in said.stderr, said
+        said = gomsgctl("-d", first.data, "topics")
+        assert [len(row.split()) for row in said.stdout.splitlines()] == [5, 6, 6] and "this node only" in said.stderr
         assert "ready" not in run(first, f"queue show {queue}") and ask(first, "topic show t")["error"]
         eventually(lambda: advice(first, "why", "is down") == advice(first, "doctor", "no connection") != set(), 30)
+
+
+def replicas_do_not_multiply_figures():
+    with Cluster(3, "--resp.mode=cluster") as cluster:
+        healthy(cluster)
+        first = cluster.members[0]
+        run(first, "queue create full --argument x-max-length=1 --argument x-overflow=reject-publish")
+        run(first, "cdc create --match * --topic changes --name c")
+        client = Amqp(first.ports["amqp"])
+        client.confirm_select()
+        publish(client, "full", 1)
+        for node in cluster.members:
+            eventually(lambda n=node: ask(n, "cdc show c")["state"] == "live", 30)
+        clients = [Resp(n.ports["resp"]) for n in cluster.members]
+        for key in map(key_of, range(8)):
+            write = [("MULTI",), ("SET", key, 1), ("GOMSG", "PUBLISH", "", "full", "m"), ("EXEC",)]
+            eventually(lambda w=write: any(isinstance(c.pipeline(w)[-1], list) for c in clients), 30)
+        for node in cluster.members:
+            eventually(lambda n=node: [row["waiting"] for row in ask(n, "outbox show full")] == [1] * 8, 30)
+            eventually(lambda n=node: ask(n, "topic show changes")["records"] == 8, 30)
+            assert [(c["name"], c["lost"]) for c in ask(node, "cdc list")] == [("c", 0)]
 
 
 def advice(node, subcommand, finding):
@@ -191,7 +221,9 @@ def names_replace_ids(first, second, by_id):
     assert leaders("cluster partitions") == set(map(str, by_id))
     assert by_id[ask(first, f"node show {second.name}")["node"]] is second
     assert "no node is named" in run(first, "cluster drain nobody", 1)
-    assert f"({second.name})" in run(first, f"cluster drain {second.name}")
+    for line in (f"cluster drain {second.name}", "cluster status"):  # a script reads the last field
+        assert re.search(r"^(node|controller) +\d+$", run(first, line), re.MULTILINE), line
+    assert re.search(r"node \d+ is active", run(first, "cluster events 1000"))
     eventually(lambda: advice(first, "why", "is drained") == advice(first, "doctor", "is drained") != set())
     assert by_id[ask(first, f"cluster undrain {second.name}")["node"]] is second
 
@@ -225,6 +257,7 @@ if __name__ == "__main__":
             an_existing_user_keeps_its_tags,
             rates_have_units,
             listings_cover_the_cluster,
+            replicas_do_not_multiply_figures,
             advice_is_documented_and_parses,
         ]
     )
