@@ -1,6 +1,6 @@
 // Export and import of RabbitMQ definitions.
 import {path, send} from "./api.js";
-import {askFirst, card, field, form, h, jsonField, note, subtitle, title} from "./dom.js";
+import {askFirst, card, field, form, h, jsonObject, note, subtitle, title} from "./dom.js";
 import {number, size} from "./text.js";
 
 const FILE_MAX = 32 << 20;
@@ -19,7 +19,7 @@ async function download({vhost}) {
 async function upload({file, vhost}) {
   if (file.size > FILE_MAX) throw new Error(`The file is larger than ${size(FILE_MAX)}.`);
   const text = await file.text(), result = h("span");
-  const counts = Object.entries(jsonField(text, "The file")).filter(([, list]) => Array.isArray(list) && list.length)
+  const counts = Object.entries(jsonObject(text, "The file")).filter(([, list]) => Array.isArray(list) && list.length)
     .map(([name, list]) => `${name}: ${number(list.length)}`);
   if (counts.length === 0) throw new Error("The file contains no definitions.");
   askFirst("Import", `Import ${file.name} (${counts.join(", ")})${vhost && " into " + vhost}? ` +

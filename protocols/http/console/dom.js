@@ -221,7 +221,7 @@ export function textArea(label, name, value = "", attributes = {}) {
   return h("label.field.whole", h("span", label), area);
 }
 
-export function jsonField(text, label) {
+export function jsonObject(text, label) {
   try {
     const value = JSON.parse(text || "{}");
     if (value?.constructor === Object) return value;
@@ -229,4 +229,16 @@ export function jsonField(text, label) {
     // told below
   }
   throw new Error(`${label} must be a JSON object, such as {"name": "value"}`);
+}
+
+const hasRoundedInteger = value => typeof value === "object" ? Object.values(value ?? {}).some(hasRoundedInteger)
+  : typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER && Math.abs(value) <= 2 ** 64;
+
+// An object to send to the server.
+export function jsonField(text, label) {
+  const value = jsonObject(text, label);
+  if (hasRoundedInteger(value)) {
+    throw new Error(`${label}: the browser would round an integer of 2^53 or more. Use gomsgctl or the HTTP API.`);
+  }
+  return value;
 }

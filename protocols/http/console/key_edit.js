@@ -95,7 +95,7 @@ function elementEditor(page, type, {score, value}, [what, members]) {
   }
   if (!isComplete(value)) return h("span.more", "too large");
   return editor("Edit", `Edit ${what}`, () => [bytesField("Value", value.base64),
-    type === "hash" && note("Like HSET, this keeps the key's TTL but clears a TTL of the field itself.")],
+    type === "hash" && note("The field keeps its own TTL only if you may run HSETEX.")],
   values => change(page, type + ".edit", {...members, value: readBytes(values), previous: value.base64}));
 }
 

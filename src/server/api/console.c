@@ -29,13 +29,14 @@ void console_rules(struct server *s, struct slice user, struct acl_rules *ret)
     topology_unpin(s->topology);
 }
 
-bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, const char *command,
+bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, uint32_t db, const char *command,
                          struct slice argument)
 {
     const struct slice argv[] = {slice_str(command), argument};
     uint32_t at;
 
-    return acl_rules_check(rules, host, command_find(argv[0]), argv, ARRAY_LEN(argv), &at) == ACL_ALLOWED;
+    return acl_rules_check_in(rules, host, db, command_find(argv[0]), argv, ARRAY_LEN(argv), &at) ==
+           ACL_ALLOWED;
 }
 
 /* If user "default" has no password, logging in as it counts as anonymous, whatever password is sent. No
@@ -83,7 +84,7 @@ static bool may_run_gomsg(const struct api_request *r)
     bool allowed;
 
     console_rules(r->server, console_redis_user(r), &rules);
-    allowed = console_rules_allow(&rules, r->host, "gomsg", SLICE_LIT("status"));
+    allowed = console_rules_allow(&rules, r->host, ACL_UNKNOWN_DATABASE, "gomsg", SLICE_LIT("status"));
     acl_rules_fini(&rules);
     return allowed;
 }

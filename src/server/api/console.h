@@ -30,7 +30,7 @@ bool console_is_local(const struct api_request *r);
 struct slice console_redis_user(const struct api_request *r);
 /* The caller frees *ret with acl_rules_fini. */
 void console_rules(struct server *s, struct slice user, struct acl_rules *ret);
-bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, const char *command,
+bool console_rules_allow(const struct acl_rules *rules, const uint8_t *host, uint32_t db, const char *command,
                          struct slice argument);
 /* Checks that the user may run a read-only subcommand, and rejects the request if not. */
 bool console_require_verb(struct api_request *r, const char *verb);

@@ -248,10 +248,22 @@ static bool may_use_transactions(const struct edit *e)
 
     console_rules(r->server, r->user, &rules);
     for (size_t i = 0; i < ARRAY_LEN(commands); i++)
-        allowed =
-            allowed && console_rules_allow(&rules, r->host, commands[i], buf_slice(&e->arguments[NAME]));
+        allowed = allowed && console_rules_allow(&rules, r->host, (uint32_t)e->database, commands[i],
+                                                 buf_slice(&e->arguments[NAME]));
     acl_rules_fini(&rules);
     return allowed;
+}
+
+/* HSET clears the field's own TTL, so it is used only for a user who may not run HSETEX. */
+static void keep_field_ttl(struct edit *e)
+{
+    const struct api_request *r = e->request;
+    struct acl_rules rules;
+
+    console_rules(r->server, r->user, &rules);
+    if (console_rules_allow(&rules, r->host, (uint32_t)e->database, "hsetex", buf_slice(&e->arguments[NAME])))
+        e->action.writes[0] = "HSETEX :name KEEPTTL FIELDS 1 :field :value";
+    acl_rules_fini(&rules);
 }
 
 static bool run_transaction(struct edit *e)
@@ -276,6 +288,8 @@ static bool run_action(struct edit *e)
     CHECK(e->reader != NULL);
     if (e->database != 0 && !call(e, "SELECT :db"))
         return false;
+    if (strcmp(a->name, "hash.edit") == 0)
+        keep_field_ttl(e);
     if (a->check == NULL)
         return call_and_check(e, a->writes[0]);
     if (a->writes[1] != NULL || may_use_transactions(e))

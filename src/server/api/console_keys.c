@@ -115,7 +115,8 @@ static bool enter(struct browser *l, struct server *s)
 
 static bool may(const struct browser *l, const char *command, struct slice key)
 {
-    return l->may_all || console_rules_allow(&l->rules, l->params.host.data, command, key);
+    return l->may_all ||
+           console_rules_allow(&l->rules, l->params.host.data, (uint32_t)l->params.database, command, key);
 }
 
 static uint64_t length_of(struct kv_ctx *c, struct slice key, enum kv_type type)
@@ -233,7 +234,10 @@ static json_t *refusal(const char *command)
 /* Returns NULL if the command and its database are allowed. */
 static json_t *refusal_of(const struct browser *l, const char *command, struct slice argument)
 {
-    if (l->params.database != 0 && !may(l, "select", SLICE_LIT("1")))
+    char database[24];
+
+    snprintf(database, sizeof(database), "%llu", (unsigned long long)l->params.database);
+    if (l->params.database != 0 && !may(l, "select", slice_str(database)))
         return refusal("select");
     return may(l, command, argument) ? NULL : refusal(command);
 }

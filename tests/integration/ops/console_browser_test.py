@@ -353,6 +353,11 @@ def manage_rabbitmq(b, node, root):
     for opener in ("New policy", "New operator policy"):
         b.submit(opener, "Create", name=MARKUP, vhost="a/b", pattern="^q", definition='{"max-length": 5}')
     b.submit("Edit", "Save", priority="3")
+    b.click("Edit")
+    b.fill(definition='{"max-length": 9007199254740993}')
+    b.click("Save")
+    eventually(lambda: "would round" in b.run("return document.querySelector('dialog').innerText"), 30)
+    b.click("Cancel")
     root("PUT", "/queues/a%2Fb/big", {"durable": True, "arguments": {"x-id": 2**53 + 1}})
 
     b.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(node.root)})

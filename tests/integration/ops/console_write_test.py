@@ -87,7 +87,9 @@ def keys_of_every_type_are_edited():
         for kind in ("hash", "zset"):
             edit(api, kind + ".add", kind, 409, field="2", value="7")
         edit(api, "string.edit", "string", value=BINARY, previous="7")
+        r.call("HEXPIRE", "hash", 800, "FIELDS", 1, "2")
         edit(api, "hash.edit", "hash", field="2", value="", previous=BINARY)
+        assert 0 < r.call("HTTL", "hash", "FIELDS", 1, "2")[0] <= 800
         edit(api, "hash.remove", "hash", field="1")
         edit(api, "list.add", "list", value="7")
         edit(api, "list.remove", "list", 409, field="1", previous="7")
@@ -216,6 +218,18 @@ def writes_need_the_native_rights_and_are_audited():
         edit(ada, "string.create", "shop:b", 401, value="1", db=1)
         edit(ada, "delete", "shop:a", 401)
         assert find_keys(ada, "*") == {b"shop:a"} and r.call("MGET", "shop:a", "bank:a") == [b"private", b"1"]
+        r.pipeline([("ACL", "SETUSER", "ada", "+hget", "+hset"), ("HSET", "shop:h", "f", "1")])
+        edit(ada, "hash.edit", "shop:h", field="f", value="2", previous="1")
+        r.call("ACL", "SETUSER", "ada", "+@all", "db=3")
+        edit(ada, "delete", "shop:h", 401)
+        assert r.call("HGET", "shop:h", "f") == b"2"
+        r.pipeline([("SELECT", 3), ("HSETEX", "shop:h", "EX", 800, "FIELDS", 1, "f", "1")])
+        edit(ada, "hash.edit", "shop:h", field="f", value="2", previous="1", db=3)
+        assert r.call("HTTL", "shop:h", "FIELDS", 1, "f")[0] > 0
+        assert raw(ada.get("/console/key?db=3&name=shop:h")["items"][0]["value"]) == b"2"
+        assert eventually(lambda: ada.get("/console/keys?db=3&match=*")["keys"], 30)
+        ada.get("/console/key?name=shop:h", 401)
+        ada.get("/console/keys?match=*", 401)
         ada.get(TOPIC + "/search?text=a", 401)
         admin(node, "acl", "add", "guest", "read", "group:h")  # a group without rules is open
         for method, route, body, rules in KAFKA_WRITES:
