@@ -73,7 +73,6 @@ struct login_result;
 /* Sets ret->scoped from a valid token for ret->user. Returns NULL or the reason for a refusal. */
 const char *logins_read_scopes(struct logins *all, const struct topology *v, struct slice token,
                                struct login_result *ret);
-bool logins_allow_tokens(struct logins *all);
 const char *logins_check_token(struct logins *all, struct slice token, struct buf *ret_user,
                                int64_t *ret_expires_ms);
 

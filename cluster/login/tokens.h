@@ -10,6 +10,7 @@
 void logins_take_provider(struct logins *all, struct key_provider *p);
 struct key_provider *logins_provider(const struct logins *all); /* NULL: none */
 void logins_enable_scopes(struct logins *all, const struct scope_options *options);
+bool logins_allow_tokens(struct logins *all);
 bool logins_use_scopes(const struct logins *all);
 
 /* Whether tokens are enabled and the password looks like one. */

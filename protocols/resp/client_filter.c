@@ -1,6 +1,7 @@
 #include "protocols/resp/client_filter.h"
 
 #include "base/mem.h"
+#include "cluster/login/tokens.h"
 #include "cluster/topology/topology.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/swapdb.h"
@@ -37,6 +38,8 @@ static bool user_exists(struct exec *x, struct slice name)
 {
     struct topology_store *t = x->w->front->o.topology;
 
+    if (logins_use_scopes(x->s->login.all)) /* the users of tokens are not stored */
+        return true;
     if (slice_eq(name, SLICE_LIT("default")) || (t != NULL && topo_user_find(topology_view(t), name) != NULL))
         return true;
     reply_errorf(&x->r, "ERR No such user '%.*s'", (int)MIN_OF(name.len, (size_t)128),

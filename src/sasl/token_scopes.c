@@ -38,6 +38,15 @@ static bool is_word_without(struct slice text, const char *characters)
     return text.len != 0;
 }
 
+/* In a binding key, the word # matches any words. */
+static bool has_topic_wildcard(struct slice text)
+{
+    while (text.len != 0)
+        if (slice_eq(slice_cut(&text, '.'), SLICE_LIT("#")))
+            return true;
+    return false;
+}
+
 /* Users can often edit their own claims, so a value that could widen the pattern invalidates the scope. */
 static bool put_expanded(struct buf *out, const json_t *claims, struct slice scope)
 {
@@ -49,7 +58,8 @@ static bool put_expanded(struct buf *out, const json_t *claims, struct slice sco
 
         if (value == NULL) {
             buf_put_u8(out, scope.data[at]);
-        } else if (is_word_without(string_of(value), "*?[]\\%/{}():,")) {
+        } else if (is_word_without(string_of(value), "*?[]\\%/{}():,") &&
+                   !has_topic_wildcard(string_of(value))) {
             buf_put_slice(out, string_of(value));
             at += name.len + 1;
         } else {

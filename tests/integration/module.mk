@@ -99,6 +99,7 @@ integration_tests = \
 	%D%/ops/ctl_diagnostics_test.py \
 	%D%/ops/large_request_test.py \
 	%D%/ops/identity_provider_test.py \
+	%D%/ops/token_scopes_test.py \
 	%D%/ops/login_test.py \
 	%D%/ops/declared_objects_test.py \
 	%D%/ops/environment_test.py \

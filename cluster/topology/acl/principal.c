@@ -90,6 +90,9 @@ const char *principal_barred(const struct topology *v, struct slice principal)
     for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
         if (slice_eq(name, reserved[i]))
             return "the token names a built-in user";
+    for (size_t i = 0; i < name.len; i++)
+        if (iscntrl(name.data[i])) /* it could add lines to CLIENT LIST */
+            return "the token's user name contains a control character";
     return topo_user_find(v, name) == NULL ? NULL : topo_user_barred(v, name, true);
 }
 

@@ -11,6 +11,7 @@
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "config/config.h"
+#include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/strmap.h"
@@ -206,17 +207,38 @@ static bool may_subscribe(enum pubsub_kind kind, struct slice name, void *arg)
     return sentinel_is_public(s) || acl_rules_allow_channel(s->acl, s->host, name, kind == PUBSUB_PATTERN);
 }
 
+static bool has_command(const struct session *s, const char *name)
+{
+    bool allowed = false;
+
+    (void)acl_rules_explain_command(s->acl, slice_str(name), &allowed);
+    return allowed;
+}
+
+/* Whether the session's rules allow all earlier commands that still send data to it. */
+static bool may_keep_receiving(struct session *s)
+{
+    if (s->acl == NULL)
+        return true;
+    return (!monitor_active(s) || has_command(s, "monitor")) &&
+           (s->track == NULL || has_command(s, "client|tracking")) &&
+           (s->channels == 0 || has_command(s, "subscribe")) &&
+           (s->patterns == 0 || has_command(s, "psubscribe")) &&
+           (s->shard_channels == 0 || has_command(s, "ssubscribe")) && pubsub_all(s, may_subscribe, s);
+}
+
 bool acl_login(struct exec *x, struct slice user, struct slice password)
 {
     struct session *s = x->s;
+    bool was_scoped = s->login.scoped.len != 0;
     enum login_verdict verdict =
         is_too_early(s, user) ? LOGIN_REFUSED : login_password(&s->login, user, password, !x->in_exec);
     char *name;
 
     if (verdict == LOGIN_OK) {
         take_login(s);
-        /* A new token must not extend subscriptions that only the old one allowed. */
-        if (s->login.scoped.len != 0 && !pubsub_all(s, may_subscribe, s))
+        /* The new login replaces the token's expiry, so it must not extend what only the token allowed. */
+        if ((was_scoped || s->login.scoped.len != 0) && !may_keep_receiving(s))
             conn_abort(s->c, ERR_CLOSED);
         return true;
     }

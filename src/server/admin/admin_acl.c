@@ -5,6 +5,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/local_peer.h"
+#include "cluster/login/tokens.h"
+#include "cluster/topology/acl/topics_exposing_keys.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/state.h"
@@ -316,6 +319,14 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
     return d;
 }
 
+/* The additional check of amqp_letters_permitted. */
+static bool letters_lack_rule(const struct server *s, const struct topology *v,
+                              const struct access_rights *rights, const struct access_request *q)
+{
+    return logins_use_scopes(s->logins) && q->kind == RULE_TOPIC && key_bridge_any(v, q, NULL, NULL) &&
+           !access_is_granted(rights, v, q);
+}
+
 json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     const struct topology *v;
@@ -344,6 +355,8 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
     (void)acl_rules_of(&line, v, r.user);
     acl_rules_bind(&line, v, r.user);
     d = decide(v, &line, &q);
+    if (d.allowed && slice_eq(r.user, USER_RELAY) && letters_lack_rule(s, v, line.rights, &q))
+        d = (struct access_verdict){.why = "with token scopes, a topic that carries Redis keys needs a rule"};
     topology_unpin(s->topology);
     if (d.rule != NULL)
         rule_write(&rule, d.rule);

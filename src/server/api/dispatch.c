@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 
 #include "base/memory_budget.h"
+#include "cluster/login/tokens.h"
 #include "cluster/topology/acl/principal.h"
 #include "server/api/console.h"
 
@@ -193,11 +194,21 @@ static bool log_in(struct api_request *r, struct admitted *a)
     return has_tag(r, a);
 }
 
+/* A proxy may add a bearer token of its own, which this node has no means to check. */
+static bool has_foreign_token(const struct api_request *r)
+{
+    struct slice header = http_call_header(r->call, "Authorization");
+
+    return slice_ieq(slice_cut(&header, ' '), "bearer") && !logins_allow_tokens(r->server->logins);
+}
+
 static bool authorize(struct api_request *r, struct admitted *a)
 {
     struct http_call *call = r->call;
     bool is_console = a->route->who == VISITOR;
 
+    if (has_foreign_token(r))
+        call->user = SLICE_NONE;
     /* DNS rebinding: a foreign page whose name resolves to this node is not local, even if the browser is. */
     if ((is_console || http_call_header(call, "Origin").len != 0) && !api_host_is_trusted(r))
         call->from_loopback = false;

@@ -3,13 +3,11 @@
 import json
 import site
 import time
-import urllib.error
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from access_clients import Client, commit, create, write
+from access_clients import commit, create, write
 from admin_tools import admin
 from local_cluster import Cluster, healthy
 from mock_identity_provider import Provider
@@ -18,38 +16,13 @@ from refusals import refusal
 from runner import run_tests
 from sasl_clients import SaslAmqp, SaslKafka
 from tls_nodes import Authority, secure_node
+from token_clients import KafkaClient, amqp, http, redis
 from wire import Amqp, Resp
 
 SMALL = ("--node.threads=1", "--cluster.total_partitions=1")
 FAR = "--security.trust_loopback=false"
 SCOPES = "--security.token_scopes=true"
 TOPIC_DENIED, GROUP_DENIED = 29, 30
-
-
-class KafkaClient(Client, SaslKafka):
-    def present(self, token):
-        return self.login("", token, "OAUTHBEARER")
-
-
-def redis(node, token, port="resp"):
-    r = Resp(node.ports[port])
-    assert r.call("AUTH", token) == b"OK"
-    return r
-
-
-def amqp(node, token):
-    return SaslAmqp(node.ports["amqp"], "any name", token)
-
-
-def http(node, token, path, method="GET", body=None):
-    url = f"http://127.0.0.1:{node.ports['http']}{path}"
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(url, data, {"Authorization": "Bearer " + token}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=60) as response:
-            return response.status, response.read().decode()
-    except urllib.error.HTTPError as e:
-        return e.code, e.read().decode()
 
 
 def publish(a, exchange, key):
@@ -240,13 +213,15 @@ def certificates_name_users():
     spiffe = "spiffe://example.org/ns/shop"
     with Authority("127.0.0.1") as ca:
         subject = "/street=s/O=Shop, Inc./OU=a=b#c+UID=u/CN=App/emailAddress=a@b"
-        ca.sign("app", subject, 1, f"subjectAltName=DNS:app,URI:{spiffe}")
+        ca.sign("app", subject, 1, f"subjectAltName=DNS:app,DNS:second,email:app@example.org,URI:{spiffe}")
         ca.sign("odd", "/CN=app", 1, f"subjectAltName=URI:{spiffe},URI:spiffe://example.org/other")
         for source, rules, user in (
             ("kafka_dn", "", r"1.2.840.113549.1.9.1=#1603614062,CN=App,OU=a\=b\#c+UID=u,O=Shop\, Inc.,STREET=s"),
             ("rabbitmq_dn", "", r"EMAILADDRESS=a@b,CN=App,OU=a=b#c+UID=u,O=Shop\, Inc.,2.5.4.9=s"),
             ("kafka_dn", "RULE:CN=App/partial/, RULE:^.*,CN=([^,]*),OU=.*$/$1/L", "app"),
             ("uri", "", spiffe),
+            ("dns", "", "app"),
+            ("email", "", "app@example.org"),
         ):
             options = "--tls.principal=" + source, "--tls.principal_rules=" + rules
             with secure_node(ca, FAR, "--tls.client_certificates=required", *options).start() as node:
