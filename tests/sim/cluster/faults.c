@@ -678,6 +678,9 @@ static bool is_hurt(void)
 }
 
 /* Planned changes lose nothing at any ack level, and a total power failure has its own limit. */
+#define LEASE_NS 1000000000ull
+static uint64_t leases_end_at; /* until then, a deposed leader may still acknowledge writes */
+
 static void inject(const struct fault *f, struct machine *m)
 {
     bool planned = f->run == move_a_leader || f->run == grow || (f->run == stop_in_order && !is_hurt());
@@ -685,6 +688,7 @@ static void inject(const struct fault *f, struct machine *m)
     if (!planned && f->run != cut_power_of_all)
         loss_begin_node_failure();
     f->run(m);
+    leases_end_at = sched_now_ns() + LEASE_NS;
 }
 
 static void detect_end_of_node_failure(void)
@@ -693,7 +697,10 @@ static void detect_end_of_node_failure(void)
         if (room_at[i] != 0)
             return;
     }
-    if (loss_in_node_failure() && calm_at == 0 && !is_hurt() && sched_below(10) == 0 && all_whole())
+    if (is_hurt())
+        leases_end_at = sched_now_ns() + LEASE_NS;
+    if (loss_in_node_failure() && calm_at == 0 && !is_hurt() && sched_below(10) == 0 && all_whole() &&
+        sched_now_ns() >= leases_end_at)
         loss_end_node_failure();
 }
 
