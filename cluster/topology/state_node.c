@@ -1,5 +1,6 @@
 /* Nodes: entering, states, leaving. What a node was to queues and partitions goes in the same entry as the change of its state, so that nobody ever sees one without the other (rule 18). */
 #include "base/err.h"
+#include "base/features.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
 
@@ -113,6 +114,12 @@ int topo_read_node(struct reader *r, struct topo_node *n)
     return n->name.len > HOST_MAX || n->rack.len > HOST_MAX ? ERR_INVALID : err;
 }
 
+/* An older build has formed the cluster, and may not have entered yet. It could not follow a higher level. */
+static bool awaits_founders(const struct topo_state *s, const struct topo_node *n)
+{
+    return n->level >= EFFECTIVE_SETTINGS_LEVEL && n->epoch == 1 && s->v.level > LEVEL_OF_OLD_BUILDS && s->v.partitions == NULL;
+}
+
 int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     struct topo_node n;
@@ -140,7 +147,8 @@ int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_re
     ret->id = n.id;
     put_node(s, &n);
     remove_transient(s, n.id, n.epoch, alone);
-    raise_level(s);
+    if (alone || !awaits_founders(s, &n))
+        raise_level(s);
     if (!alone)
         topo_partitions_without(s, n.id, n.unclean);
     return 0;

@@ -686,6 +686,19 @@ Test(cluster, the_level_rises_when_the_last_older_node_is_removed, .fini = teard
     cr_assert_eq(s.v.level, EFFECT_LEVEL_MAX);
 }
 
+Test(cluster, a_newer_founder_that_enters_first_does_not_raise_the_level, .fini = teardown)
+{
+    struct topo_node older = node_of(0, 'z');
+
+    older.level = 7;
+    topo_cmd_form(&b, (const uint8_t *)"0123456789abcdef", PARTITIONS, 7, (const uint8_t *)"salt");
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(enter(1, false), 0);
+    topo_cmd_node_enter(&b, &older, false);
+    cr_assert_eq(apply(), 0);
+    cr_assert_eq(s.v.level, 7);
+}
+
 Test(cluster, a_node_with_the_last_copy_is_not_removed, .init = one_copy, .fini = teardown)
 {
     cr_assert_eq(set_state(1, TOPO_NODE_FENCED), 0);
