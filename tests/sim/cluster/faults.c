@@ -55,6 +55,8 @@ static bool is_whole(struct machine *m)
                  number(o, "whole") == number(o, "partitions") &&
                  number(o, "active") == (json_int_t)world.machines && number(o, "adding") == 0;
 
+    /* A node without a lease may report the state before its restart. */
+    whole = whole && strstr(text, "majority") == NULL;
     json_decref(o);
     mem_free(text);
     return whole;
