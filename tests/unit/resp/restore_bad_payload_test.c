@@ -11,8 +11,11 @@ enum { MIB = 1 << 20 };
 
 static void expect(const struct rig *r, const char *line, const char *reply)
 {
+    const char *heard;
+
     rig_say(r, line);
-    cr_assert_str_eq(rig_hear(r, 10000), reply, "%.40s", line);
+    heard = rig_hear(r, 10000);
+    cr_assert_str_eq(heard, reply, "%.40s: %s", line, heard);
 }
 
 /* RESTORE k 0 … REPLACE, of a type byte and what stands behind it. */
@@ -65,9 +68,10 @@ Test(dump, what_a_value_expands_to_is_claimed_first)
 
     rig_init(&r);
     rig_start(&r);
-    expect(&r, "SET k old\r\n", "+OK\r\n");
-    for (int short_of_memory = 1; short_of_memory >= 0; short_of_memory--) {
-        budget_set(short_of_memory ? budget_used() + MIB / 2 : 0);
+    /* The shortage comes last: the front refuses writes until its next tick after a shortage has ended. */
+    for (int short_of_memory = 0; short_of_memory <= 1; short_of_memory++) {
+        expect(&r, "SET k old\r\n", "+OK\r\n");
+        budget_set(short_of_memory ? MIB : 0);
         buf_put(&value, "\0\303", 2);
         rdb_put_count(&value, 2 + 3 * REPETITIONS);
         rdb_put_count(&value, 1 + EACH * REPETITIONS);
