@@ -156,8 +156,9 @@ Test(kv, effects_of_each_kind_were_written)
         while (record_iter_next(&it, &rec) == 1)
             seen[rec.key.data[0]] = true;
     }
+    /* JSON documents and Bloom filters have their own model, in json_bloom_test.c. */
     for (unsigned k = EFFECT_KV_DEL; k <= EFFECT_KV_ZSET_REM; k++)
-        if (effect_kind_name(k) != NULL)
+        if (effect_kind_name(k) != NULL && effect_kind_since(k) < effect_kind_since(EFFECT_KV_JSON_SET))
             cr_assert(seen[k], "%s", effect_kind_name(k));
     fixture_fini(&f);
     model_free(m);
