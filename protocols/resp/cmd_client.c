@@ -130,7 +130,8 @@ static int by_id(const void *a, const void *b)
 /* In the order in which they came, or as they were asked for, again where they were asked for again. */
 static void put_lines(const struct gather *g, struct client_line *lines, uint32_t n, struct buf *text)
 {
-    qsort(lines, n, sizeof(lines[0]), by_id);
+    if (n > 1)
+        qsort(lines, n, sizeof(lines[0]), by_id);
     for (uint32_t i = 0; i < n && g->filter.ids_count == 0; i++)
         buf_put_slice(text, lines[i].text);
     for (uint32_t i = 0; i < g->filter.ids_count; i++) {
