@@ -30,7 +30,8 @@ class RoutedRedis:
 
 class RoutedKafka:
     def __init__(self, nodes):
-        self.connections, self.served_by = [Kafka(n.ports["kafka"]) for n in nodes], {}
+        self.ports = [n.ports["kafka"] for n in nodes]
+        self.connections, self.served_by = [Kafka(port) for port in self.ports], {}
 
     def create_topic(self, name, partitions):
         assert self.connections[0].create_topic(name, partitions) == 0
@@ -52,6 +53,13 @@ class RoutedKafka:
         """The error code."""
         return self.route((topic, index), lambda k: k.produce(topic, index, data, acks)[0])
 
+    def find_coordinator(self, group):
+        """FindCoordinator 0. A node disconnects a client that keeps guessing."""
+        self.connections[0].request(10, 0, Kafka.string(group))
+        (port,) = struct.unpack(">i", self.connections[0].response()[-4:])
+        if port in self.ports:
+            self.served_by[group] = self.ports.index(port)
+
     def commit(self, group, topic, indexes, offset, metadata=""):
         """OffsetCommit 2; the error code of the last partition."""
         body = Kafka.string(group) + struct.pack(">ihqi", -1, 0, -1, 1) + Kafka.string(topic)
@@ -62,4 +70,6 @@ class RoutedKafka:
             k.request(8, 2, body)
             return struct.unpack(">h", k.response()[-2:])[0]
 
+        if group not in self.served_by:
+            self.find_coordinator(group)
         return self.route(group, request)
