@@ -35,6 +35,7 @@ include cluster/bus/module.mk
 include cluster/raft/module.mk
 include cluster/topology/module.mk
 include cluster/rpc/module.mk
+include cluster/wan/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk
 include cluster/login/module.mk

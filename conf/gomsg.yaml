@@ -338,6 +338,13 @@ cluster:
   secret: ''
   # Additional secret accepted during a rolling change of cluster.secret. Cluster only
   former_secret: ''
+  # Listen address for the link to a standby or source cluster, such as :9001. Cluster only
+  link_listen: []
+  # HOST:PORT at which the linked cluster reaches this node; empty: the host of its inter-node
+  # address. Cluster only
+  link_advertise: ""
+  # Key of at least 32 random characters that linked clusters share. Cluster only
+  link_secret: ""
   # TLS between nodes: off, optional (used with nodes that support it, for a rolling change),
   # required. Cluster only
   tls: off

@@ -13,6 +13,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 #define CALL_TIMEOUT_MS 30000
@@ -60,7 +61,7 @@ static void finish(struct pieces *p)
     int64_t end_now;
     int err;
 
-    if (part->role != PARTITION_FOLLOWER || part->working == WORK_STEP || part->step_wanted || l->busy ||
+    if (!rpart_follows(part) || part->working == WORK_STEP || part->step_wanted || l->busy ||
         l->log == NULL) {
         end(p);
         return;
@@ -154,8 +155,7 @@ static void request_chunk(struct pieces *p)
     p->sent_handle = p->handle;
     p->in_flight = true;
     p->call = (struct bus_call){.worker = p->r->w, .done = on_chunk};
-    bus_shard_call(p->r->o.bus, p->r->index, p->from, BUS_SNAPSHOT_READ, buf_slice(&b), CALL_TIMEOUT_MS,
-                   &p->call);
+    replica_call(p->r, p->from, &p->l->key, BUS_SNAPSHOT_READ, buf_slice(&b), CALL_TIMEOUT_MS, &p->call);
     buf_fini(&b);
 }
 

@@ -10,6 +10,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "log/queue_compaction.h"
@@ -536,6 +537,8 @@ static void resync_if_needed(struct rlog *l)
 {
     if (l->key.kind != LOG_MAIN || l->busy || l->part->following == NULL || !partition_needs_resync(l->part->p))
         return;
+    if (l->part->link_role != LINK_SOURCE) /* a reset follows in the log */
+        return;
     list_remove(&l->report);
     install_want_keys(l);
 }
@@ -591,20 +594,15 @@ static void follow_soon(struct rlog *l)
         l->retry_us = replication_now_us() + FOLLOW_AGAIN_US;
 }
 
-static void take_watermark(struct rlog *l, const struct fetch_log *a)
+void follower_committed(struct rlog *l, bool advanced)
 {
     struct rpart *part = l->part;
-    int64_t hw = MIN_OF(a->hw, log_end(l->log)); /* R18 */
+    int64_t trimmable = rpart_leads_standby(part) ? log_hw(l->log) : log_end(l->log);
 
-    if (l->key.kind == LOG_QUEUE && hw > log_hw(l->log))
+    if (l->key.kind == LOG_QUEUE && advanced)
         follow_soon(l);
-    if (hw > log_hw(l->log))
-        log_set_hw(l->log, hw);
-    if (hw == a->hw)
-        synced_request(l);
-    if (l->key.kind == LOG_TOPIC && a->start > log_start(l->log) && a->start <= log_end(l->log))
-        log_advance_start(l->log, a->start); /* R20 */
-    l->leader_start = a->start;
+    if (l->key.kind == LOG_TOPIC && l->leader_start > log_start(l->log) && l->leader_start <= trimmable)
+        log_advance_start(l->log, l->leader_start); /* R20 */
     follower_follow_start(l);
     if (l->key.kind == LOG_QUEUE && !l->looked && !l->busy) {
         l->looked = true;
@@ -619,10 +617,33 @@ static void take_watermark(struct rlog *l, const struct fetch_log *a)
     }
 }
 
+static void take_watermark(struct rlog *l, const struct fetch_log *a)
+{
+    int64_t hw = MIN_OF(a->hw, log_end(l->log)); /* R18 */
+    bool advanced = hw > log_hw(l->log);
+
+    if (advanced)
+        log_set_hw(l->log, hw);
+    if (hw == a->hw)
+        synced_request(l);
+    l->leader_start = a->start;
+    follower_committed(l, advanced);
+}
+
+void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log *a)
+{
+    if (a->status == FETCH_DATA && a->data.len != 0)
+        append(l, a->data);
+    else if (a->status == FETCH_LONG && continues(l, a->data))
+        pieces_take(l, from, a);
+}
+
 void follower_work_done(struct rlog *l)
 {
     struct rpart *part = l->part;
 
+    if (rpart_leads_standby(part) && l->log != NULL)
+        link_fetch_work_done(l);
     if (part->role != PARTITION_FOLLOWER || l->log == NULL)
         return;
     if (l->key.kind == LOG_MAIN && partition_needs_resync(part->p))
@@ -693,12 +714,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     }
     switch (a->status) {
     case FETCH_DATA:
-        if (a->data.len != 0)
-            append(l, a->data);
-        break;
     case FETCH_LONG:
-        if (continues(l, a->data))
-            pieces_take(l, f->peer->node_id, a);
+        follower_take_batches(l, f->peer->node_id, a);
         break;
     case FETCH_DIVERGED:
         pieces_cancel(l);
@@ -853,7 +870,7 @@ void fetchers_tick(struct repl_shard *r, uint64_t now)
         }
         if (part->following != NULL && part->main != NULL && part->told_resync != partition_needs_resync(part->p))
             fetcher_report(part->main, true); /* applying has lost the keys, or met a reset */
-        if (part->following == NULL || !part->retry_appends)
+        if ((part->following == NULL && !rpart_leads_standby(part)) || !part->retry_appends)
             continue;
         part->retry_appends = false;
         LIST_FOREACH(node, &part->logs)

@@ -153,7 +153,7 @@ static void resume(struct rpart *part, const char *why)
     take_back(part);
     diag_warn("leadership handover aborted", "partition=%u to=%u reason=\"%s\" ms=%llu", part->index, h->to, why,
               (unsigned long long)((replication_now_us() - h->begun_us) / 1000));
-    if (h->state == COPYING) { /* nobody was parked */
+    if (h->state == COPYING || rpart_leads_standby(part)) { /* nobody was parked */
         end_given_up(part);
         return;
     }
@@ -255,6 +255,8 @@ static void wait_for_record(struct rpart *part, uint64_t now)
 /* A leader whose disk hangs would never get away (rule 25): its successor commits in its place. */
 static bool leaves_commit_to_successor(const struct rlog *l)
 {
+    if (l->part->link_role > LINK_DEMOTED) /* only a recovery point commits */
+        return true;
     return synced_fears_a_tail(l) && insync_vouch_is_overdue(l->part);
 }
 
@@ -517,6 +519,11 @@ static void begin(struct repl_shard *r, uint32_t partition, uint32_t to)
     part->handover->carries = topology_view(r->o.topology)->level >= CARRY_LEVEL;
     put_record(part, &part->handover->record, to);
     diag_info("handing over leadership", "partition=%u to=%u", partition, to);
+    if (rpart_leads_standby(part)) { /* no client writes, and fetching has stopped */
+        enter(part->handover, DRAINING);
+        replication_arm_soon(r);
+        return;
+    }
     if (part->handover->carries) {
         copy(part, COPYING);
         return;

@@ -22,7 +22,9 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "kv/snapshot_cluster_id.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 #include "queue/queue.h"
@@ -48,7 +50,7 @@ struct install {
     int64_t keys_end;
     struct bus_call call;
     struct bg_job job;
-    uint64_t handle, size, pos;
+    uint64_t handle, size, pos, asked;
     int64_t start;    /* -1: not known yet */
     int fd;
     char *path;       /* a checkpoint's temporary file; owned */
@@ -84,7 +86,7 @@ static void close_there(struct install *i)
     if (i->handle == 0)
         return;
     buf_put_be64(&b, i->handle);
-    bus_shard_send(i->r->o.bus, i->r->index, i->from, BUS_SNAPSHOT_CLOSE, buf_slice(&b));
+    replica_call(i->r, i->from, &i->key, BUS_SNAPSHOT_CLOSE, buf_slice(&b), 0, NULL);
     buf_fini(&b);
     i->handle = 0;
 }
@@ -127,7 +129,7 @@ static void got_chunk(struct bus_call *c, int err, struct slice payload)
     struct install *i = CONTAINER_OF(c, struct install, call);
 
     i->under_way = false;
-    if (err == 0 && payload.len != MIN_OF((uint64_t)CHUNK, i->size - i->pos))
+    if (err == 0 && payload.len != i->asked)
         err = ERR_MALFORMED;
     if (err != 0 || i->l == NULL || i->r->stopping) {
         if (err != 0)
@@ -151,10 +153,11 @@ static void ask_chunk(struct install *i)
 
     buf_put_be64(&b, i->handle);
     buf_put_uvarint(&b, i->pos);
-    buf_put_uvarint(&b, MIN_OF((uint64_t)CHUNK, i->size - i->pos));
+    i->asked = MIN_OF((uint64_t)(i->from == SOURCE_NODE ? wan_client_response_max(i->r->source) : CHUNK), i->size - i->pos);
+    buf_put_uvarint(&b, i->asked);
     i->call = (struct bus_call){.worker = i->r->w, .done = got_chunk};
     i->under_way = true;
-    bus_shard_call(i->r->o.bus, i->r->index, i->from, BUS_SNAPSHOT_READ, buf_slice(&b), CALL_TIMEOUT_MS, &i->call);
+    replica_call(i->r, i->from, &i->key, BUS_SNAPSHOT_READ, buf_slice(&b), CALL_TIMEOUT_MS, &i->call);
     buf_fini(&b);
 }
 
@@ -221,7 +224,7 @@ static void ask_open(struct install *i)
         buf_put_uvarint(&b, (uint64_t)i->l->part->epoch);
     i->call = (struct bus_call){.worker = i->r->w, .done = got_open};
     i->under_way = true;
-    bus_shard_call(i->r->o.bus, i->r->index, i->from, BUS_SNAPSHOT_OPEN, buf_slice(&b), i->pulled ? CALL_TIMEOUT_MS : OPEN_TIMEOUT_MS, &i->call);
+    replica_call(i->r, i->from, &i->key, BUS_SNAPSHOT_OPEN, buf_slice(&b), i->pulled ? CALL_TIMEOUT_MS : OPEN_TIMEOUT_MS, &i->call);
     buf_fini(&b);
 }
 
@@ -259,8 +262,12 @@ static int install_checkpoint(struct install *i)
 static int install_snapshot(struct install *i)
 {
     struct partition *p = i->l->part->p;
-    int err = i->start < log_start(i->l->log) ? partition_prepare_cut(p, i->start) : 0;
+    int err = i->start < log_start(i->l->log) || i->from == SOURCE_NODE ? partition_prepare_cut(p, i->start) : 0;
+    uint8_t cluster_id[16];
 
+    topology_cluster_id(i->r->o.topology, cluster_id);
+    if (err == 0 && i->from == SOURCE_NODE)
+        err = kv_snapshot_adopt(i->fd, cluster_id);
     return err != 0 ? err : partition_snapshot_install(p, i->start, i->fd);
 }
 

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 #define TOPIC_INDEX_BITS 20 /* of a topic log's identity, as src/stream makes it */
@@ -273,6 +274,7 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     CHECK(part->working == WORK_NONE && !l->busy);
     pieces_cancel(l);
     work_forget_first(l);
+    link_log_free(l);
     r->unnamed -= l->unnamed;
     if (l->log != NULL) {
         log_set_watch(l->log, NULL); /* it is not called any more */
@@ -534,7 +536,7 @@ static bool engine_ends_it(struct rlog *l)
 {
     uint64_t now = replication_now_us();
 
-    if (l->key.kind != LOG_QUEUE || l->part->role != PARTITION_LEADER || log_failed(l->log) != 0)
+    if (l->key.kind != LOG_QUEUE || l->part->role != PARTITION_LEADER || rpart_leads_standby(l->part) || log_failed(l->log) != 0)
         return false;
     if (l->gone_us == 0)
         l->gone_us = now;

@@ -14,6 +14,8 @@
 #include "cluster/bus/shards.h"
 #include "cluster/replicate/codec.h"
 #include "cluster/replicate/replicate.h"
+#include "cluster/topology/cluster_link.h"
+#include "cluster/wan/client.h"
 #include "partition/apply_received.h"
 #include "queue/queue.h"
 
@@ -48,6 +50,7 @@ struct part_record {
     uint8_t factor;   /* its own replication factor; 0: the cluster's */
     bool mine;        /* this node is a member */
     bool lease_may_run; /* the former leader's, by what the topology says of it */
+    enum link_role link_role; /* of the cluster */
 };
 /* Member i's bit, or -1. */
 int record_member(const struct part_record *rec, uint32_t node);
@@ -84,6 +87,9 @@ struct rpart {
     int32_t epoch;       /* of that role */
     uint32_t leader;     /* node followed, 0: none */
     bool replicated;     /* atomic: logs opened by engines are replicated */
+    enum link_role link_role;
+    uint64_t link_point; /* the recovery point whose ends were marked in this role */
+    bool link_verified, link_reached; /* link_standby_point.c */
     struct list logs;    /* of struct rlog */
     struct rlog *main;
     /* work.c */
@@ -193,6 +199,7 @@ struct rlog {
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
     bool unnamed;         /* counted in r->unnamed */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
+    struct link_log *link; /* owned; may be NULL */
     /* following */
     struct list report;   /* in the fetcher's list: its position is to be told */
     bool busy;            /* cut or installed by work: answers are dropped */
@@ -288,6 +295,7 @@ struct replication {
     uint32_t count;         /* atomic; grows under `lock` */
     struct mail start_mail;
     uint64_t discard_after_us;    /* atomic */
+    struct wan_throttle link_throttle;
     unsigned installs_running[2]; /* atomic; by install.seeds */
     unsigned snapshots_open;      /* atomic */
     uint32_t handing_over; /* atomic: handovers under way */
@@ -361,6 +369,9 @@ struct repl_shard {
     bool seeds_sync; /* fsync_before_isr_join.c */
     bool followers_fsync;           /* all nodes support ack level synced */
     unsigned replication_factor;
+    struct wan_client *source; /* owned; NULL until this cluster is a standby */
+    struct list link_polling;  /* of struct link_log */
+    char link_problem[LINK_PROBLEM_SIZE];
 };
 
 /* shards.c */
@@ -393,6 +404,17 @@ static inline struct session *follower_session(const struct rpart *part, const s
 static inline bool rpart_leads(const struct rpart *part)
 {
     return part->role == PARTITION_LEADER || part->role == PARTITION_PARKED;
+}
+
+static inline bool rpart_leads_standby(const struct rpart *part)
+{
+    return rpart_leads(part) && part->link_role != LINK_SOURCE;
+}
+
+/* The engines apply what another node wrote. */
+static inline bool rpart_follows(const struct rpart *part)
+{
+    return part->role == PARTITION_FOLLOWER || rpart_leads_standby(part);
 }
 
 static inline bool rpart_in_sync(const struct rpart *part, uint32_t node)
@@ -441,6 +463,7 @@ void work_init(struct rpart *part);
 void work_kick(struct rpart *part);
 void work_cut(struct rlog *l, int64_t to);       /* log_truncate, and memory with it */
 void work_install(struct rlog *l);
+int work_truncate(struct rlog *l, int64_t to); /* work_cut at once, within other work */
 void work_follow(struct rlog *l, bool durable);  /* a queue's log grew */
 void work_restart(struct rlog *l, int64_t start); /* R13: a topic's log begins anew at its leader's start */
 /* ... which lies within this batch: the log begins with it. It is given as bytes, or as what arrived (taken). */
@@ -451,6 +474,7 @@ void work_forget_first(struct rlog *l);
 void step_plan(struct rpart *part);
 void step_run(struct rpart *part);
 void step_done(struct rpart *part);
+void step_resubscribe_followers(struct rpart *part);
 void step_forget(struct rpart *part); /* frees what leading needed */
 
 /* follower.c */
@@ -466,6 +490,8 @@ bool follower_begins_within(const struct rlog *l, const struct batch_header *h);
 bool follower_lacks_checkpoint(struct rlog *l, struct slice batches); /* for a hole up to them */
 void follower_take_senders(struct rlog *l, const struct fetch_log *a); /* before its start */
 void follower_follow_start(struct rlog *l);
+void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log *a); /* DATA or LONG */
+void follower_committed(struct rlog *l, bool advanced); /* acts on the high watermark and the leader's start */
 void follower_work_done(struct rlog *l); /* a log that was cut or installed is fetched on */
 bool follower_has_room(const struct rlog *l, size_t bytes); /* on the disk; else it falls behind and leaves the in-sync set */
 void follower_appended(struct rlog *l, int err, size_t bytes); /* what follows an append: the leader is told, or it is tried again */
@@ -514,6 +540,7 @@ bool synced_fears_a_tail(const struct rlog *l); /* leading: it commits nothing u
 
 /* synced_offset.c */
 void synced_offset_update(struct rlog *l);
+bool synced_offset_request(struct rlog *l, int64_t end); /* true: all electable replicas have fsynced it */
 bool synced_offset_reached_by(struct rpart *part, struct follower *f); /* in all logs; if not, it is asked to fsync */
 bool synced_offset_is_stalled_by(struct rpart *part, struct follower *f, uint64_t now);
 bool synced_offset_drain(struct rpart *part); /* before a handover; false: a commit may still wait for fsyncs */

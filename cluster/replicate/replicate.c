@@ -7,6 +7,7 @@
 #include "base/memory_barrier.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 uint64_t replication_now_us(void)
@@ -82,6 +83,7 @@ static void plan_all(struct repl_shard *r)
 {
     seed_follow_throttle(r);
     synced_follow_topology(r);
+    link_follow_topology(r);
     r->awaits_partition = false;
     RPART_FOREACH (part, r) {
         if (part->main == NULL && partition_state(part->p) < PARTITION_OPEN) {
@@ -131,6 +133,7 @@ static void fire_soon(struct worker *w, struct io_timer *t)
     seeds_soon(r);
     sessions_soon(r, now);
     fetchers_soon(r, now);
+    link_fetch_soon(r, now);
     pulls_tick(r);
     RPART_FOREACH (part, r) {
         if (part->apply_wanted)
@@ -217,6 +220,7 @@ struct repl_shard *shard_new(struct replication *all, unsigned index)
     list_init(&r->installs);
     list_init(&r->pieces);
     list_init(&r->pulls);
+    list_init(&r->link_polling);
     list_init(&r->repairs);
     list_init(&r->handovers);
     list_init(&r->seed.held);
@@ -260,6 +264,8 @@ static void deliver_stop(struct worker *w, struct mail *m)
     io_timer_stop(w, &r->soon);
     r->stopping = true;
     sessions_stop(r);
+    wan_client_free(r->source);
+    r->source = NULL;
     ships_soon(r); /* what is held is answered */
     ASTORE(&r->stopped, true);
 }

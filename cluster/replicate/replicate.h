@@ -27,6 +27,7 @@ struct replication_options {
     struct partitions *partitions;
     struct stream_table *streams;
     struct log_store *logs;
+    struct tls *link_tls; /* borrowed; NULL: this node cannot fetch from another cluster */
     uint32_t replica_lag_max_ms;
     uint32_t lease_ms; /* cluster.lease; 0: 1000 */
     uint32_t min_insync; /* cluster.min_insync */

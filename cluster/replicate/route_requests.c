@@ -1,5 +1,6 @@
 /* Chooses the shard that handles a request from another node (payloads in codec.h). A malformed request may go
  * to any shard, whose handler rejects it. */
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 static unsigned valid_or_first(const struct replication *all, uint64_t shard)
@@ -43,6 +44,7 @@ void requests_register(struct replication *all)
     bus_handle_sharded(bus, BUS_FETCH, by_leader_shard, session_handle_fetch, all);
     bus_handle_sharded(bus, BUS_LOG_ENDS, by_varint_partition, ends_handle, all);
     bus_handle_sharded(bus, BUS_LOG_READ, by_varint_partition, pull_handle_read, all);
+    bus_handle_sharded(bus, BUS_LINK_LOG, by_varint_partition, link_handle_log_request, all);
     bus_handle_sharded(bus, BUS_QUEUE_CARRY, by_be32_partition, carry_handle, all);
     bus_handle_sharded(bus, BUS_SNAPSHOT_OPEN, by_varint_partition, ship_handle_open, all);
     bus_handle_sharded(bus, BUS_SNAPSHOT_READ, by_handle, ship_handle_read, all);

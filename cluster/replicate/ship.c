@@ -18,13 +18,14 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/rand.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 #include "partition/cache_mode.h"
 
 #define SHIPS_MAX 16
 #define IDLE_US 60000000
 #define HELD_MAX_US 15000000 /* half of the time after which a follower gives a read up */
-#define CHUNK (256u << 10)
 
 struct ship {
     struct list node;
@@ -209,6 +210,11 @@ static bool serves(const struct rlog *l, uint32_t node)
     return rpart_leads(l->part) || (l->key.kind == LOG_QUEUE && l->part->rec.leader == node && !l->busy);
 }
 
+static bool may_copy(const struct rlog *l, uint32_t node)
+{
+    return !l->busy && ((node & STANDBY_NODE_BIT) || record_member(&l->part->rec, node) >= 0);
+}
+
 void ship_handle_open(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
     struct repl_shard *r = requests_shard(arg);
@@ -219,7 +225,7 @@ void ship_handle_open(void *arg, const struct bus_peer *from, struct bus_request
     int err = log_key_get(&rd, &key);
 
     l = err == 0 ? rlog_find(r, &key) : NULL;
-    if (err == 0 && (l == NULL || l->log == NULL || !serves(l, from->node_id) || record_member(&l->part->rec, from->node_id) < 0))
+    if (err == 0 && (l == NULL || l->log == NULL || !serves(l, from->node_id) || !may_copy(l, from->node_id)))
         err = ERR_NOT_LEADER;
     if (err == 0 && key.kind == LOG_TOPIC)
         err = ERR_INVALID; /* R13 serves those */
@@ -408,7 +414,7 @@ void ship_handle_read(void *arg, const struct bus_peer *from, struct bus_request
     struct read_job *j;
     struct rlog *l;
 
-    if (s == NULL || len == 0 || len > (s->batch ? PIECE_BYTES : CHUNK) || pos > s->size || len > s->size - pos || r->stopping) {
+    if (s == NULL || len == 0 || len > (s->batch ? PIECE_BYTES : LINK_READ_MAX) || pos > s->size || len > s->size - pos || r->stopping) {
         bus_reply(r->o.bus, req, s == NULL ? ERR_NOT_FOUND : ERR_INVALID, SLICE_NONE);
         return;
     }
@@ -500,7 +506,9 @@ void ship_init(struct repl_shard *r)
     r->ships->r = r;
     list_init(&r->ships->all);
     list_init(&r->ships->held);
-    r->ships->next_handle = (uint64_t)r->index << HANDLE_SHARD_SHIFT;
+    /* Random, because a standby's request may reach the next leader. */
+    rand_secure(&r->ships->next_handle, sizeof(r->ships->next_handle));
+    r->ships->next_handle = (uint64_t)r->index << HANDLE_SHARD_SHIFT | r->ships->next_handle >> 16;
 }
 
 void ship_free(struct repl_shard *r)

@@ -9,6 +9,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/partition.h"
 #include "stream/follower_state.h"
@@ -21,10 +22,18 @@ static enum partition_role wanted(const struct repl_shard *r, const struct part_
     return rec->leader == r->node_id ? PARTITION_LEADER : PARTITION_FOLLOWER;
 }
 
+/* A standby needs a high watermark even with one replica. */
+static bool has_watermark(const struct part_record *rec)
+{
+    return rec->count > 1 || rec->link_role != LINK_SOURCE;
+}
+
 static bool plays(const struct rpart *part, const struct part_record *rec)
 {
     enum partition_role want = wanted(part->r, rec);
 
+    if (part->link_role != rec->link_role)
+        return false;
     if (want == PARTITION_LEADER)
         return rpart_leads(part) && part->epoch == rec->epoch;
     return part->role == (uint32_t)want && (want == PARTITION_NONE || (part->epoch == rec->epoch && part->leader == rec->leader));
@@ -73,6 +82,11 @@ static void followers_set(struct rpart *part)
         session_resubscribe(follower_session(part, &now[i]), part);
 }
 
+void step_resubscribe_followers(struct rpart *part)
+{
+    followers_set(part);
+}
+
 static void followers_clear(struct rpart *part)
 {
     struct follower *old;
@@ -111,7 +125,7 @@ static bool same_members(const struct part_record *a, const struct part_record *
 static void adjust(struct rpart *part, const struct part_record *before)
 {
     if (rpart_leads(part)) {
-        bool replicated = part->rec.count > 1;
+        bool replicated = has_watermark(&part->rec);
 
         if (!same_members(before, &part->rec))
             followers_set(part);
@@ -170,7 +184,7 @@ void step_plan(struct rpart *part)
     } else {
         part->step_wanted = true;
         pull_forget(part);
-        if (part->role == PARTITION_FOLLOWER)
+        if (rpart_follows(part))
             fetcher_unfollow(part); /* R14: what comes from the old leader is not taken any more */
     }
     work_kick(part);
@@ -219,7 +233,7 @@ static void check_files(struct rpart *part, struct rlog *l)
 
 static void replicate_on(struct rpart *part, struct rlog *l)
 {
-    bool replicated = part->target.count > 1;
+    bool replicated = has_watermark(&part->target);
 
     if (log_replicated(l->log) != replicated)
         log_set_replicated(l->log, replicated, part->was_none ? log_hw_stored(l->log) : log_hw(l->log));
@@ -234,7 +248,7 @@ static void set_epoch(struct rpart *part, struct rlog *l)
 static int open_leader(struct rpart *part)
 {
     struct partition *p = part->p;
-    bool led = rpart_leads(part);
+    bool led = rpart_leads(part) && !rpart_leads_standby(part);
     int err, me = record_member(&part->target, part->r->node_id);
 
     if (led)
@@ -247,6 +261,9 @@ static int open_leader(struct rpart *part)
         return ERR_CORRUPT; /* D6: a copy with a hole does not lead */
     if (!led && part->carried_epoch >= 0 && carry_was_given_up(part))
         queue_shelf_clear(partition_queues(p), 0);
+    err = link_open_promoted(part);
+    if (err != 0)
+        return err;
     each_log(part, replicate_on);
     err = partition_apply(p, INT64_MAX);
     if (err != 0 || partition_state(p) != PARTITION_OPEN)
@@ -267,6 +284,8 @@ void step_run(struct rpart *part)
     struct partition *p = part->p;
 
     part->was_none = part->role == PARTITION_NONE;
+    if (want == PARTITION_LEADER && part->target.link_role != LINK_SOURCE)
+        want = PARTITION_FOLLOWER; /* to the engines */
     if (want == PARTITION_LEADER) {
         part->work_err = open_leader(part);
         return;
@@ -277,22 +296,58 @@ void step_run(struct rpart *part)
     part->carried_epoch = -1;
     if (want == PARTITION_NONE)
         queue_unfollow(partition_queues(p), 0);
-    if (rpart_leads(part)) {
+    if (rpart_leads(part) && !rpart_leads_standby(part)) {
         /* Nothing is appended any more, and then: who waits for what was may be undone. */
         stream_table_close_partition(part->r->o.streams, part->index);
         fail_commits(part);
     }
     each_log(part, recover);
+    if (part->target.link_role == LINK_RESETTING)
+        part->work_err = link_reset_logs(part);
     if (want == PARTITION_NONE && part->discards)
         discard_run(part);
     if (want == PARTITION_FOLLOWER && part->was_none)
         each_log(part, check_files);
     if (want == PARTITION_FOLLOWER)
         each_log(part, replicate_on);
-    ASTORE(&part->replicated, want == PARTITION_FOLLOWER && part->target.count > 1);
+    ASTORE(&part->replicated, want == PARTITION_FOLLOWER && has_watermark(&part->target));
+    if (wanted(part->r, &part->target) == PARTITION_LEADER && repair_is_due(part, &part->target))
+        part->work_err = ERR_CORRUPT;
 }
 
 /* ---- after it, on the data worker --------------------------------------------------------------------------------------------------- */
+
+static void reset_link_state(struct rpart *part)
+{
+    bool changed = part->link_role != part->target.link_role;
+
+    part->link_role = part->target.link_role;
+    part->link_point = 0;
+    part->link_verified = false;
+    LIST_FOREACH(node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        link_log_free(l);
+        if (changed) {
+            l->covers = -1;
+            l->covers_read = false;
+        }
+    }
+}
+
+static void begin_leading_standby(struct rpart *part)
+{
+    part->role = PARTITION_LEADER;
+    part->leader = SOURCE_NODE;
+    part->apply_wanted = true;
+    partition_leader_heard(part->p);
+    LIST_FOREACH(node, &part->logs) {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log != NULL)
+            l->epoch_start = MIN_OF(log_end(l->log), link_commit_limit(l));
+    }
+}
 
 static void begin_leading(struct rpart *part)
 {
@@ -347,11 +402,14 @@ void step_done(struct rpart *part)
     part->role = partition_role(part->p);
     part->epoch = part->target.epoch;
     part->leader = part->role == PARTITION_FOLLOWER ? part->target.leader : 0;
+    reset_link_state(part);
+    if (part->leader == r->node_id)
+        begin_leading_standby(part);
     leads = rpart_leads(part);
     if (leads)
         begin_leading(part);
     if (r->o.role_changed != NULL && (led || leads || (held && part->role == PARTITION_NONE)))
-        r->o.role_changed(r->o.arg, part->index, leads);
+        r->o.role_changed(r->o.arg, part->index, leads && !rpart_leads_standby(part));
     if (!plays(part, &part->rec)) {
         part->step_wanted = true; /* the record went on meanwhile */
         return;

@@ -10,6 +10,7 @@
  *   2. The next fetch response tells each follower the offset, usually together with the records.
  *   3. The follower fsyncs and reports its durable offset at once.
  *   4. The leader advances the synced offset, which completes the commit. */
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 /* ---- leader ---- */
@@ -105,6 +106,15 @@ void synced_offset_update(struct rlog *l)
     log_set_synced(l->log, synced);
 }
 
+bool synced_offset_request(struct rlog *l, int64_t end)
+{
+    bool on_followers = request_from_followers(l, end) >= end;
+
+    if (log_durable(l->log) < end)
+        log_request_sync(l->log);
+    return on_followers && log_durable(l->log) >= end && partition_quorum_ok(l->part->p);
+}
+
 bool synced_offset_reached_by(struct rpart *part, struct follower *f)
 {
     bool reached = true;
@@ -119,6 +129,8 @@ bool synced_offset_reached_by(struct rpart *part, struct follower *f)
         pos = &l->pos[f - part->followers];
         /* The synced offsets of earlier leaders are unknown, but not above the start of this epoch. */
         needed = MAX_OF(log_synced(l->log), l->epoch_start);
+        if (l->link != NULL)
+            needed = MAX_OF(needed, l->link->required_end);
         request_fsync(pos, needed);
         reached &= durable_of(pos) >= needed;
     }
@@ -144,7 +156,7 @@ bool synced_offset_drain(struct rpart *part)
 {
     bool drained = true;
 
-    if (!has_majority(part))
+    if (!has_majority(part) || rpart_leads_standby(part))
         return true;
     LIST_FOREACH (node, &part->logs) {
         struct log *log = LIST_ENTRY(node, struct rlog, node)->log;

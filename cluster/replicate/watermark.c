@@ -7,6 +7,7 @@
  *     f   where answers wait for a sync, no last known replica may have other records there (fsync_before_isr_join.c)
  *
  * and while a former leader may believe in its lease, nothing is committed (rule 20). It never goes back here. */
+#include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 
 #define RECENT_US 1000000 /* caught up so lately that it is waited for until it is in the set (R16) */
@@ -52,6 +53,8 @@ static void advance(struct rlog *l)
     hw = end = log_end(l->log);
     if (log_hw(l->log) >= end)
         return;
+    if (part->link_role != LINK_SOURCE)
+        hw = end = MIN_OF(end, link_commit_limit(l));
     if (count_bits(part->rec.insync) < needed(part, l) || part->rec.eligible != 0)
         return;
     if (part->rec.last_known != 0 && synced_fears_a_tail(l)) {
@@ -84,6 +87,8 @@ static void advance(struct rlog *l)
     if (hw <= log_hw(l->log))
         return;
     log_set_hw(l->log, hw);
+    if (part->link_role != LINK_SOURCE && !l->busy)
+        follower_committed(l, true);
     if (l->key.kind == LOG_MAIN)
         waiters_notify(part);
 }

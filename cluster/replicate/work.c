@@ -63,6 +63,32 @@ void work_forget_first(struct rlog *l)
     l->first_long = NULL;
 }
 
+static void run_cut(struct rpart *part, struct rlog *l)
+{
+    int64_t start = log_start(l->log);
+
+    l->needs_checkpoint = false;
+    if (l->key.kind == LOG_QUEUE)
+        part->work_err = prepare_cut(l, &l->needs_checkpoint);
+    else if (l->key.kind == LOG_MAIN)
+        part->work_err = partition_prepare_cut(part->p, l->cut_to);
+    else
+        part->work_err = prepare_topic_cut(l);
+    if (part->work_err == 0)
+        part->work_err = cut_log(l);
+    if (part->work_err == 0)
+        part->work_err = append_first(l, start);
+    if (part->work_err == 0 && l->key.kind == LOG_MAIN)
+        part->work_err = partition_apply_cut(part->p, l->cut_to);
+}
+
+int work_truncate(struct rlog *l, int64_t to)
+{
+    l->cut_to = to;
+    run_cut(l->part, l);
+    return l->part->work_err;
+}
+
 static void run(struct bg_job *job)
 {
     struct rpart *part = CONTAINER_OF(job, struct rpart, job);
@@ -85,25 +111,9 @@ static void run(struct bg_job *job)
         queue_unfollow(partition_queues(part->p), 0);
         part->work_err = repair_run(part);
         break;
-    case WORK_CUT: {
-        struct rlog *l = part->work_log;
-        int64_t start = log_start(l->log);
-
-        l->needs_checkpoint = false;
-        if (l->key.kind == LOG_QUEUE)
-            part->work_err = prepare_cut(l, &l->needs_checkpoint);
-        else if (l->key.kind == LOG_MAIN)
-            part->work_err = partition_prepare_cut(part->p, l->cut_to);
-        else
-            part->work_err = prepare_topic_cut(l);
-        if (part->work_err == 0)
-            part->work_err = cut_log(l);
-        if (part->work_err == 0)
-            part->work_err = append_first(l, start);
-        if (part->work_err == 0 && l->key.kind == LOG_MAIN)
-            part->work_err = partition_apply_cut(part->p, l->cut_to);
+    case WORK_CUT:
+        run_cut(part, part->work_log);
         break;
-    }
     case WORK_INSTALL:
         if (part->work_log->key.kind == LOG_QUEUE) {
             queue_await_writers(partition_queues(part->p));
@@ -230,7 +240,7 @@ static struct rlog *pop_follow(struct rpart *part)
 {
     struct list *n;
 
-    while (part->role == PARTITION_FOLLOWER && (n = list_pop_front(&part->follows)) != NULL) {
+    while (rpart_follows(part) && (n = list_pop_front(&part->follows)) != NULL) {
         struct rlog *l = LIST_ENTRY(n, struct rlog, follow_node);
 
         if (l->log != NULL && !l->busy && log_failed(l->log) == 0)
@@ -270,7 +280,7 @@ void work_kick(struct rpart *part)
     } else if ((n = list_pop_front(&part->cuts)) != NULL) {
         part->work_log = LIST_ENTRY(n, struct rlog, cut_node);
         submit(part, part->work_log->install != NULL ? WORK_INSTALL : WORK_CUT);
-    } else if (part->apply_wanted && part->role == PARTITION_FOLLOWER && part->main != NULL && part->main->log != NULL) {
+    } else if (part->apply_wanted && rpart_follows(part) && part->main != NULL && part->main->log != NULL) {
         part->apply_wanted = false;
         part->apply_to = log_hw(part->main->log);
         partition_apply_received(part->p, &part->received, part->apply_to);

@@ -12,6 +12,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/state_private.h"
 #include "log/effect.h"
 
 #define EACH(map, type, body)                                                                                \
@@ -643,4 +644,39 @@ int topo_state_decode(struct topo_state *s, struct slice in)
     int err = topo_state_read(s, &r);
 
     return err == 0 && reader_left(&r) != 0 ? ERR_CORRUPT : err;
+}
+
+/* ---- single objects, for images ---- */
+
+#define OBJECTS(map, letters) {offsetof(struct topology, map), encode_##map, letters}
+
+static const struct {
+    size_t map;
+    bool (*encode)(struct slice key, void *value, void *arg);
+    const char *letters;
+} objects[] = {
+    [IMAGE_VHOST] = OBJECTS(vhosts, "VF"),          [IMAGE_USER] = OBJECTS(users, "Uuvch"),
+    [IMAGE_PERMISSION] = OBJECTS(permissions, "P"), [IMAGE_RULE] = OBJECTS(rules, "A"),
+    [IMAGE_PARAMETER] = OBJECTS(parameters, "p"),   [IMAGE_EXCHANGE] = OBJECTS(exchanges, "X"),
+    [IMAGE_QUEUE] = OBJECTS(queues, "Q"),           [IMAGE_BINDING] = OBJECTS(bindings, "B"),
+    [IMAGE_TOPIC] = OBJECTS(topics, "TH"),          [IMAGE_SETTING] = OBJECTS(configs, "C"),
+};
+
+struct pmap *topo_object_map(struct topology *v, enum image_kind kind)
+{
+    return (struct pmap *)((char *)v + objects[kind].map);
+}
+
+void topo_object_encode(enum image_kind kind, void *object, struct buf *out)
+{
+    (void)objects[kind].encode(SLICE_NONE, object, out);
+}
+
+void topo_object_decode(struct topo_state *s, enum image_kind kind, struct slice in)
+{
+    struct reader r = reader_of(in);
+
+    for (uint8_t letter; (letter = reader_u8(&r)) != 0;)
+        if (strchr(objects[kind].letters, letter) == NULL || decode[letter](s, &r) != 0)
+            return;
 }

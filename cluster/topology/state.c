@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/acl/topics_exposing_keys.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
@@ -179,6 +180,8 @@ void topo_insert_config(struct topo_state *s, const struct topo_config_item *fro
     struct topo_config_item *o = topo_config_item_copy(from);
 
     topo_retire_object(s, pmap_put(&s->v.configs, o->name, o, &s->retired.nodes));
+    if (slice_eq(o->name, SLICE_LIT(LINK_SETTING)))
+        topo_note_link_setting(&s->v);
 }
 
 /* ---- applying ---------------------------------------------------------------------------------------------------------- */
@@ -227,6 +230,8 @@ int topo_apply_command(struct topo_state *s, struct reader *r, struct topo_resul
         return ERR_CORRUPT;
     if (topo_command_since(cmd) > s->v.level && cmd != TOPO_CMD_FORM)
         return ERR_UNSUPPORTED;
+    if (topo_is_standby(&s->v) && apply[cmd] != NULL && !topo_standby_accepts((enum topo_command)cmd, *r))
+        return ERR_STANDBY;
     return apply[cmd] == NULL ? ERR_LEVEL : apply[cmd](s, r, ret);
 }
 

@@ -16,7 +16,7 @@ void topo_insert_rule(struct topo_state *s, const struct topo_rule *from)
     buf_fini(&key);
 }
 
-static void remove_rule(struct topo_state *s, const struct topo_rule *r)
+void topo_unlink_rule(struct topo_state *s, const struct topo_rule *r)
 {
     struct buf key = {0};
 
@@ -54,7 +54,7 @@ int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_
         bool add = reader_u8(&again) != 0;
 
         rule_read(&again, &rule);
-        (add ? topo_insert_rule : remove_rule)(s, &rule);
+        (add ? topo_insert_rule : topo_unlink_rule)(s, &rule);
         of_redis |= rule_kinds[rule.kind].face == FACE_REDIS;
     }
     /* Subscribers must be rechecked now; other clients see the change on their next request. */
@@ -78,7 +78,7 @@ static bool remove_if_orphaned(const struct topo_rule *r, void *arg)
 
     if (rule_kinds[r->kind].face != FACE_KAFKA && slice_eq(by_user ? r->user : vhost, gone) &&
         !slice_eq(gone, RULE_ANY))
-        remove_rule(l->state, r);
+        topo_unlink_rule(l->state, r);
     return true;
 }
 

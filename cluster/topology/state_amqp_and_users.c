@@ -50,8 +50,7 @@ static bool exchange_has_bindings(const struct topology *v, uint64_t id)
     return found;
 }
 
-/* Adds the source to `unused` if it is an auto-delete exchange with no other binding. */
-static void remove_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
+void topo_unlink_binding(struct topo_state *s, const struct topo_binding *x)
 {
     const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
     struct buf b = {0};
@@ -65,6 +64,14 @@ static void remove_binding(struct topo_state *s, const struct topo_binding *x, s
     topo_map_remove(s, &s->v.bindings_by_destination, buf_slice(&b));
     buf_fini(&b);
     topo_retire_object(s, (void *)x);
+}
+
+/* Adds the source to `unused` if it is an auto-delete exchange with no other binding. */
+static void remove_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
+{
+    const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
+
+    topo_unlink_binding(s, x);
     if (source != NULL && source->auto_delete && source->had_binding &&
         !exchange_has_bindings(&s->v, source->id))
         (void)gather_one(source, unused);
@@ -139,10 +146,9 @@ void topo_add_queue_deleted(struct topo_state *s, const struct topo_queue *q)
         memcpy(bytes + q->vhost.len, q->args.data, q->args.len);
 }
 
-static void remove_queue(struct topo_state *s, const struct topo_queue *q)
+void topo_unlink_queue(struct topo_state *s, const struct topo_queue *q)
 {
     struct topo_vhost *vhost = pmap_get(&s->v.vhosts, q->vhost);
-    struct gather unused = {0};
     struct buf b = {0};
     uint8_t id[8];
 
@@ -154,11 +160,18 @@ static void remove_queue(struct topo_state *s, const struct topo_queue *q)
     topo_map_remove(s, &s->v.queues, buf_slice(&b));
     topo_map_remove(s, &s->v.queues_by_id, topo_key_id(id, q->id));
     buf_fini(&b);
+    topo_retire_object(s, (void *)q);
+}
+
+static void remove_queue(struct topo_state *s, const struct topo_queue *q)
+{
+    struct gather unused = {0};
+
+    topo_unlink_queue(s, q);
     remove_bindings_to(s, TOPO_TO_QUEUE, q->id, &unused);
     remove_exchanges(s, &unused);
     if (q->owns_topic && topo_stream_topic(&s->v, q) != NULL)
         topo_remove_topic(s, topo_stream_topic(&s->v, q));
-    topo_retire_object(s, (void *)q);
 }
 
 void topo_remove_queue(struct topo_state *s, const struct topo_queue *q)

@@ -32,7 +32,7 @@ void topo_insert_parameter(struct topo_state *s, const struct topo_parameter *fr
     buf_fini(&key);
 }
 
-static void remove_parameter(struct topo_state *s, const struct topo_parameter *p)
+void topo_unlink_parameter(struct topo_state *s, const struct topo_parameter *p)
 {
     struct buf key = {0};
 
@@ -97,7 +97,7 @@ int topo_apply_parameter_delete(struct topo_state *s, struct reader *r, struct t
         return ERR_CORRUPT;
     if (topo_parameter_find(&s->v, o.component, o.scope, o.name) == NULL)
         return ERR_NOT_FOUND;
-    remove_parameter(s, &o);
+    topo_unlink_parameter(s, &o);
     notify(s, &o);
     return 0;
 }
@@ -105,13 +105,13 @@ int topo_apply_parameter_delete(struct topo_state *s, struct reader *r, struct t
 static bool remove_of_vhost(const struct topo_parameter *p, void *arg)
 {
     if (!slice_eq(p->component, PARAMETER_USER_LIMITS))
-        remove_parameter(arg, p);
+        topo_unlink_parameter(arg, p);
     return true;
 }
 
 static bool remove_of_user(const struct topo_parameter *p, void *arg)
 {
-    remove_parameter(arg, p);
+    topo_unlink_parameter(arg, p);
     return true;
 }
 

@@ -2,6 +2,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_STATE_PRIVATE_H
 #define GM_CLUSTER_TOPOLOGY_STATE_PRIVATE_H
 
+#include "cluster/topology/image.h"
 #include "cluster/topology/object.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/state.h"
@@ -71,5 +72,23 @@ void topo_partitions_without(struct topo_state *s, uint32_t node, bool unclean);
 void topo_partitions_elect(struct topo_state *s);
 /* Takes the node out of every set; false, and nothing changed, when a partition would lose its last copy. */
 bool topo_partitions_forget(struct topo_state *s, uint32_t node);
+
+/* These remove one object, but not its dependents. */
+void topo_unlink_queue(struct topo_state *s, const struct topo_queue *q);
+void topo_unlink_binding(struct topo_state *s, const struct topo_binding *x);
+void topo_unlink_topic(struct topo_state *s, const struct topo_topic *o);
+void topo_unlink_rule(struct topo_state *s, const struct topo_rule *r);
+void topo_unlink_parameter(struct topo_state *s, const struct topo_parameter *p);
+void topo_notify_topic(struct topo_state *s, enum topology_change_kind kind, const struct topo_topic *o);
+
+/* codec.c: the kinds from IMAGE_VHOST to IMAGE_SETTING */
+struct pmap *topo_object_map(struct topology *v, enum image_kind kind);
+void topo_object_encode(enum image_kind kind, void *object, struct buf *out);
+void topo_object_decode(struct topo_state *s, enum image_kind kind, struct slice in); /* inserts it if it is valid */
+
+/* state_image.c, state_cluster_link.c */
+void topo_apply_image_patch(struct topo_state *s, struct slice patch);
+bool topo_standby_accepts(enum topo_command command, struct reader fields);
+void topo_note_link_setting(struct topology *v);
 
 #endif

@@ -9,7 +9,7 @@
 #define TOPIC_NAME_MAX 249 /* Kafka's limit */
 #define TOPIC_PARTITIONS_MAX 100000
 
-static void notify(struct topo_state *s, enum topology_change_kind kind, const struct topo_topic *o)
+void topo_notify_topic(struct topo_state *s, enum topology_change_kind kind, const struct topo_topic *o)
 {
     struct topology_change *c = topo_add_change(s, kind, o->name);
 
@@ -25,18 +25,23 @@ void topo_add_topic(struct topo_state *s, struct topo_topic *o)
     o->id = s->v.next_id++;
     o->in_primary = topo_is_redis_stream(o) && topo_key_layout(&s->v).primary;
     topo_insert_topic(s, o);
-    notify(s, TOPO_TOPIC_CREATED, topo_topic_find(&s->v, o->name));
+    topo_notify_topic(s, TOPO_TOPIC_CREATED, topo_topic_find(&s->v, o->name));
 }
 
-void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
+void topo_unlink_topic(struct topo_state *s, const struct topo_topic *o)
 {
-    notify(s, TOPO_TOPIC_DELETED, o);
-    topo_release_topic(s, o);
+    topo_notify_topic(s, TOPO_TOPIC_DELETED, o);
     s->v.topic_changes++;
     s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);
     topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
     topo_retire_object(s, (void *)o);
+}
+
+void topo_remove_topic(struct topo_state *s, const struct topo_topic *o)
+{
+    topo_unlink_topic(s, o);
+    topo_release_topic(s, o);
 }
 
 int topo_apply_topic_create(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -97,7 +102,7 @@ int topo_apply_topic_delete(struct topo_state *s, struct reader *r, struct topo_
 static void change(struct topo_state *s, const struct topo_topic *o)
 {
     topo_insert_topic(s, o);
-    notify(s, TOPO_TOPIC_CHANGED, o);
+    topo_notify_topic(s, TOPO_TOPIC_CHANGED, o);
 }
 
 int topo_apply_topic_partitions(struct topo_state *s, struct reader *r, struct topo_result *ret)

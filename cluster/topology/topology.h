@@ -266,6 +266,8 @@ struct topology {
     uint32_t next_node_id;
     bool had_streams; /* false: there is no stream queue; not stored */
     bool had_confined; /* false: no user is confined, or has a Redis ACL or a restricted permission; not stored */
+    uint8_t link_role;        /* these two are copies from cluster_link.h; not stored */
+    uint32_t link_generation;
     /* persistent maps; use the finders below */
     /* total_partitions records by index, replaced in chunks of eight; NULL before the first placement. Lock-free: topo_partition_at is two loads. */
     struct topo_partition_table *partitions;

@@ -1,6 +1,7 @@
 /* Class connection: login, tuning, opening a vhost, ending. Section 2.2.4 and RabbitMQ's rabbit_reader. */
 #include "base/diag.h"
 #include "base/mem.h"
+#include "cluster/topology/cluster_link.h"
 #include "protocols/amqp/batch.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/channel_close.h"
@@ -231,6 +232,10 @@ int amqp_on_connection_open(struct amqp_session *s, const struct amqp_connection
         return wrong_state(s);
     if (!vhost_allowed(s, m->virtual_host))
         return 0;
+    if (topo_is_standby(amqp_session_view(s))) {
+        amqp_connection_fail(s, AMQP_NOT_ALLOWED, "%s", err_text(ERR_STANDBY));
+        return 0;
+    }
     admitted = amqp_limits_admit_connection(s, m->virtual_host);
     if (admitted != 0)
         return admitted == AMQP_AGAIN ? AMQP_AGAIN : 0;

@@ -133,7 +133,8 @@ static void send_batch(struct amqp_remote *q)
         return;
     buf_clear(text);
     remote_put_head(q, text, epoch, b->commit ? FORWARD_COMMIT : 0);
-    buf_put_be64(text, (uint64_t)AMQP_PRODUCER_ID(topology_node_id(topology), worker_index(aw->worker), topology_node_epoch(topology)));
+    buf_put_be64(text, AMQP_PRODUCER_GENERATION(topology_view(topology)) |
+                           (uint64_t)AMQP_PRODUCER_ID(topology_node_id(topology), worker_index(aw->worker), topology_node_epoch(topology)));
     buf_put_be16(text, (uint16_t)q->incarnation);
     buf_put_be32(text, (uint32_t)q->number);
     buf_put_uvarint(text, b->count);

@@ -75,8 +75,10 @@ void amqp_remote_fini(struct amqp_worker *aw);          /* the bus is closed and
 
 /* The id of who numbers batches: node, worker, node epoch. */
 #define AMQP_PRODUCER_ID(node, worker, epoch) ((int64_t)((uint64_t)(node) << 40 | (uint64_t)(worker) << 32 | (uint32_t)(epoch)))
-#define AMQP_PRODUCER_NODE(id) ((uint32_t)((uint64_t)(id) >> 40))
+#define AMQP_PRODUCER_NODE(id) ((uint32_t)((uint64_t)(id) >> 40 & UINT16_MAX))
 #define AMQP_PRODUCER_EPOCH(id) ((uint32_t)(id))
+/* Linked clusters have the same node ids, so the first byte counts their promotions. */
+#define AMQP_PRODUCER_GENERATION(view) ((uint64_t)((view)->link_generation & INT8_MAX) << 56)
 /* n: its node as the topology has it (NULL: it has not); next_node_id: of the node that joins next. */
 static inline bool amqp_producer_ended(const struct topo_node *n, uint32_t next_node_id, int64_t id)
 {

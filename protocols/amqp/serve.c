@@ -93,6 +93,8 @@ static bool producer_ended(void *arg, int64_t id)
 {
     const struct topology *v = ((struct ended_arg *)arg)->view;
 
+    if (((uint64_t)id ^ AMQP_PRODUCER_GENERATION(v)) >> 56 != 0)
+        return true;
     return amqp_producer_ended(topo_node_find(v, AMQP_PRODUCER_NODE(id)), v->next_node_id, id);
 }
 

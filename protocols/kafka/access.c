@@ -231,7 +231,10 @@ struct stream *kafka_walked_stream(struct kafka_session *s, uint32_t operation, 
                                    struct kafka_open **open, int16_t *ret_code)
 {
     *ret_code = kafka_topic_refusal(s, operation, w->topic, w->ref.name);
-    return *ret_code != 0 ? NULL : kafka_stream_of(s, w->topic, w->index, open, ret_code);
+    if (*ret_code != 0)
+        return NULL;
+    return (operation == MAY_DELETE ? kafka_stream_of : kafka_stream_to_describe)(s, w->topic, w->index, open,
+                                                                                  ret_code);
 }
 
 int16_t kafka_creation_refusal(struct kafka_session *s, struct slice topic)

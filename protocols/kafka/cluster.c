@@ -8,6 +8,7 @@
 #include "protocols/kafka/listeners.h"
 
 #include "base/err.h"
+#include "cluster/topology/cluster_link.h"
 
 static struct partition *partition_of(const struct kafka_session *s, uint32_t partition)
 {
@@ -164,8 +165,16 @@ void kafka_put_nodes(struct kout *o, const char *field, const struct topo_replic
     kout_list_end(o);
 }
 
+bool kafka_leads_standby(const struct kafka_session *s, uint32_t partition)
+{
+    return topo_is_standby(kafka_view(s)) && partition_role(partition_of(s, partition)) == PARTITION_FOLLOWER &&
+           kafka_leadership_of(s, partition).leader == kafka_node_id(s);
+}
+
 int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition)
 {
+    if (GM_UNLIKELY(kafka_leads_standby(s, partition)))
+        return 0;
     if (partition_role(partition_of(s, partition)) != PARTITION_LEADER)
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     return partitions_lease_ok(s->front->options.partitions) ? 0 : KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
@@ -296,6 +305,8 @@ int16_t kafka_coordinator_code(int err)
     case ERR_NOT_LEADER:
     case ERR_NO_LEASE:
         return KAFKA_ERR_NOT_COORDINATOR;
+    case ERR_STANDBY:
+        return kafka_error_of(err);
     case ERR_AUTH: /* kafka_enter_group */
         return KAFKA_ERR_GROUP_AUTHORIZATION_FAILED;
     case ERR_INVALID:
@@ -310,6 +321,8 @@ int16_t kafka_coordinator_code(int err)
 
 int kafka_enter_coordinator(struct kafka_session *s, uint32_t partition, struct partition_guard *g)
 {
+    if (topo_is_standby(kafka_view(s)))
+        return ERR_STANDBY;
     if (partition_role(partition_of(s, partition)) == PARTITION_LEADER && !partition_quorum_ok(partition_of(s, partition)))
         return ERR_NO_REPLICAS; /* rule 14 */
     return kafka_enter(s, partition, g);

@@ -280,10 +280,12 @@ static int put_group_topics(struct fetched *x, struct kin *in)
     struct kafka_iter w;
     int err;
 
+    if (entered == ERR_NOT_LEADER && kafka_leads_standby(x->s, partition))
+        entered = partition_enter_stale(partitions_get(x->s->front->options.partitions, partition), PARTITION_NO_KEYS, NULL, &g);
     if (entered != 0)
         return entered;
     x->kv = &g.kv;
-    x->refusal = member_code(x, &g, partition);
+    x->refusal = g.stale ? 0 : member_code(x, &g, partition);
     if (x->refusal != 0) {
         (void)kafka_group_leave(x->s->front, &g, partition, NULL);
         return ERR_FENCED;

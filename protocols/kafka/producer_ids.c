@@ -1,5 +1,6 @@
 /* InitProducerId 0-5 (KIP-98): ids come from the topology in blocks of a thousand a node and are never given
  * twice (rule 14). A transactional id is its coordinator's matter (txn_requests.c). */
+#include "cluster/topology/cluster_link.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/coordinator/txn.h"
 
@@ -35,9 +36,15 @@ static void block_arrived(struct topology_proposal *p)
 int64_t kafka_take_producer_id(void *front)
 {
     struct kafka_front *f = front;
+    uint32_t generation = topology_pin(f->options.topology)->link_generation;
     int64_t id = -1;
 
+    topology_unpin(f->options.topology);
     mutex_lock(&f->ids_mu);
+    if (generation > f->ids_generation) { /* the former source may have issued these ids */
+        f->ids_generation = generation;
+        f->ids_next = f->ids_end;
+    }
     if (f->ids_next != f->ids_end)
         id = f->ids_next++;
     mutex_unlock(&f->ids_mu);
@@ -84,7 +91,7 @@ int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request 
     kin_init(&in, rq->api->request, rq->version, rq->body);
     if (kin_string(&in, "TransactionalId").data != NULL)
         return kafka_txn_init(s, rq);
-    code = kafka_idempotence_refusal(s);
+    code = topo_is_standby(kafka_view(s)) ? kafka_error_of(ERR_STANDBY) : kafka_idempotence_refusal(s);
     if (code == 0 && engine_budget_exhausted(ENGINE_TOPICS, ENGINE_MEMORY))
         code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     if (code == 0) {

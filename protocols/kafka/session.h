@@ -143,6 +143,7 @@ struct kafka_front {
     struct kafka_txn_part *txn_parts;
     struct kafka_scratch *scratch; /* one a worker */
     struct mutex ids_mu;
+    uint32_t ids_generation GUARDED_BY(ids_mu); /* of the cluster link */
     int64_t ids_next GUARDED_BY(ids_mu), ids_end
         GUARDED_BY(ids_mu); /* of this node's block of producer ids */
     struct mutex away_mu;
@@ -275,6 +276,9 @@ struct stream *kafka_stream_of(struct kafka_session *s, const struct topo_topic 
 /* The same for reading: of a follower too. */
 struct stream *kafka_stream_to_read(struct kafka_session *s, const struct topo_topic *t, int32_t index,
                                     struct kafka_open **open, int16_t *ret_code);
+/* As kafka_stream_of, but also on a standby. */
+struct stream *kafka_stream_to_describe(struct kafka_session *s, const struct topo_topic *t, int32_t index,
+                                        struct kafka_open **open, int16_t *ret_code);
 
 /* ---- settings of topics: config_table.c --------------------------------------------------------------- */
 /* The effective value of a numeric topic setting (topic_configs.def): the topic's, else the node's, else the
@@ -327,6 +331,7 @@ void kafka_put_node_endpoints(const struct kafka_session *s, struct buf *b, cons
 /* 0, or NOT_LEADER_OR_FOLLOWER: whether this node may answer as the leader, or as a replica that is read. */
 int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition);
 int16_t kafka_reader_code(const struct kafka_session *s, uint32_t partition);
+bool kafka_leads_standby(const struct kafka_session *s, uint32_t partition); /* it serves only reads */
 /* misrouted.c. Call the first when a request is refused because this node does not lead the partition. */
 void kafka_note_misrouted(struct conn *c, uint32_t partition);
 bool kafka_close_if_misrouted(struct kafka_session *s);

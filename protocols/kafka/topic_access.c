@@ -1,4 +1,5 @@
 /* Topics as requests name them, and the streams behind them; this node as clients see it. */
+#include "cluster/topology/cluster_link.h"
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/session.h"
 
@@ -94,6 +95,13 @@ static struct stream *stream_for(struct kafka_session *s, const struct topo_topi
 
 struct stream *kafka_stream_of(struct kafka_session *s, const struct topo_topic *t, int32_t index,
                                struct kafka_open **open, int16_t *ret_code)
+{
+    *ret_code = KAFKA_ERR_POLICY_VIOLATION;
+    return topo_is_standby(kafka_view(s)) ? NULL : stream_for(s, t, index, false, open, ret_code);
+}
+
+struct stream *kafka_stream_to_describe(struct kafka_session *s, const struct topo_topic *t, int32_t index,
+                                        struct kafka_open **open, int16_t *ret_code)
 {
     return stream_for(s, t, index, false, open, ret_code);
 }

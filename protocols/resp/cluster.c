@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/standby.h"
 #include "protocols/resp/primary/primary.h"
 
 enum {
@@ -261,7 +262,7 @@ bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too)
 
     if (role == PARTITION_LEADER || role == PARTITION_OPENING || role == PARTITION_PARKED)
         return true;
-    if (role == PARTITION_FOLLOWER && replica_too)
+    if (role == PARTITION_FOLLOWER && (replica_too || partitions_are_standby(f->o.partitions)))
         return true;
     cluster_refuse(x, slot, ERR_NOT_LEADER, !x->in_exec && x->guards_count == 0);
     return false;

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/blocked.h"
@@ -168,7 +169,7 @@ static void not_entered(struct exec *x, int err)
  * the leader, where commands serve it. */
 static bool may_be_stale(const struct exec *x)
 {
-    if (primary_mode(x->w->front))
+    if (primary_mode(x->w->front) || partitions_are_standby(x->w->front->o.partitions))
         return primary_replica_serves(x);
     return x->s->readonly && x->cmd != NULL && (x->cmd->flags & (CMD_READONLY | CMD_BLOCKING)) == CMD_READONLY;
 }

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "partition/redis_mode_key_copy.h"
+#include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
@@ -176,6 +177,10 @@ bool exec_refuse(struct exec *x)
     }
     if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
         return true;
+    if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && primary_command_writes(x)) {
+        reply_err(&x->r, ERR_STANDBY);
+        return true;
+    }
     if (cluster_on(f) && primary_mode(f) && primary_reject_write(x))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))

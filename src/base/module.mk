@@ -29,3 +29,5 @@ check-commit:
 .PHONY: check-commit
 dist-hook:
 	$(srcdir)/%D%/source_commit $(srcdir) >$(distdir)/.commit || rm -f $(distdir)/.commit
+libbase_a_SOURCES += \
+	%D%/sorted_pairs.c %D%/sorted_pairs.h

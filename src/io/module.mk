@@ -6,3 +6,5 @@ libio_a_SOURCES = \
 	%D%/resolver.c %D%/resolver.h %D%/worker.c %D%/worker.h
 libio_a_SOURCES += %D%/proxy_accept.c %D%/proxy_accept.h %D%/proxy_header.c %D%/proxy_header.h
 libio_a_SOURCES += %D%/certificate_name.c %D%/certificate_name.h %D%/principal_rules.c %D%/principal_rules.h
+libio_a_SOURCES += \
+	%D%/tls_psk.c

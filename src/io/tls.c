@@ -332,6 +332,19 @@ static void set_trust(SSL_CTX *ctx, const struct tls_set *set)
                              (set->crl != NULL ? X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL : 0));
 }
 
+static void set_io_options(SSL_CTX *ctx, bool kernel)
+{
+    /* All our protocols are framed, so truncation is detected even without close_notify. */
+    SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
+                                 SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA |
+                                 SSL_OP_IGNORE_UNEXPECTED_EOF | (kernel ? SSL_OP_ENABLE_KTLS : 0));
+    SSL_CTX_set_mode(ctx,
+                     SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    /* A flood of key updates must not keep a worker inside one read. */
+    SSL_CTX_clear_mode(ctx, SSL_MODE_AUTO_RETRY);
+    SSL_CTX_set_read_ahead(ctx, 1);
+}
+
 static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_CTX **ret, struct buf *why)
 {
     SSL_CTX *ctx = *ret = SSL_CTX_new(TLS_method());
@@ -339,15 +352,7 @@ static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_C
     if (ctx == NULL)
         return refuse(why, "certificate", o->certificate, tls_last_error());
     SSL_CTX_set_min_proto_version(ctx, o->only_1_3 ? TLS1_3_VERSION : TLS1_2_VERSION);
-    /* All our protocols are framed, so truncation is detected even without close_notify. */
-    SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
-                                 SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA |
-                                 SSL_OP_IGNORE_UNEXPECTED_EOF | (o->kernel ? SSL_OP_ENABLE_KTLS : 0));
-    SSL_CTX_set_mode(ctx,
-                     SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-    /* A flood of key updates must not keep a worker inside one read. */
-    SSL_CTX_clear_mode(ctx, SSL_MODE_AUTO_RETRY);
-    SSL_CTX_set_read_ahead(ctx, 1);
+    set_io_options(ctx, o->kernel);
     SSL_CTX_set_max_cert_list(ctx, PEER_CHAIN_MAX);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_session_id_context(ctx, (const unsigned char *)"gomsg", 5);
@@ -462,6 +467,20 @@ int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why
     else
         *ret = tls;
     return err;
+}
+
+struct tls *tls_new_psk(const char *secret) NO_THREAD_SAFETY_ANALYSIS
+{
+    enum { HANDSHAKE_MS = 10000 };
+    struct tls *tls = mem_zalloc(sizeof(*tls));
+
+    tls->options.handshake_timeout_ms = HANDSHAKE_MS;
+    mutex_init(&tls->lock);
+    tls->set = mem_zalloc(sizeof(*tls->set));
+    atomic_init(&tls->set->refs, 1);
+    tls->set->nodes = tls_psk_context(secret);
+    set_io_options(tls->set->nodes, false);
+    return tls;
 }
 
 void tls_free(struct tls *tls)

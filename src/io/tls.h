@@ -56,6 +56,8 @@ struct tls_options {
 int tls_new(const struct tls_options *options, struct tls **ret, struct buf *why);
 /* The same; on failure the old configuration stays in effect. */
 int tls_reload(struct tls *tls, struct buf *why);
+/* For TLS_FOR_NODES with a pre-shared key instead of certificates. `secret` is borrowed. No reloads. */
+struct tls *tls_new_psk(const char *secret);
 void tls_free(struct tls *tls); /* NULL is fine */
 
 struct tls_certificate {

@@ -239,6 +239,8 @@ void tls_dial(struct conn_impl *c, struct tls *tls, const char *host)
         fail(c, SSL_ERROR_SSL);
         return;
     }
+    /* Also with a pre-shared key, or any server could answer with a certificate instead. */
+    SSL_set_verify(t->ssl, SSL_VERIFY_PEER, SSL_get_verify_callback(t->ssl));
     SSL_set_connect_state(t->ssl);
     watch(c, false, true);
 }

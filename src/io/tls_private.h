@@ -45,6 +45,9 @@ void tls_set_unref(struct tls_set *set); /* NULL is fine */
 /* Returns this thread's oldest OpenSSL error as a static string, and clears the error queue. */
 const char *tls_last_error(void);
 
+/* tls_psk.c */
+SSL_CTX *tls_psk_context(const char *secret);
+
 /* tls_read_write.c */
 struct tls_conn *tls_conn_new(struct tls *tls, enum tls_use use);
 /* Sets `error` and `failure` after a fatal OpenSSL error. */

@@ -199,6 +199,8 @@ struct log {
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
     struct log *dirty_next;
     uint64_t start_round; /* atomic: the sync round that records the last log_advance_start; UINT64_MAX during one */
+    int64_t hold_from;      /* atomic, as the next: retention_hold.h */
+    uint64_t hold_until_us;
     struct log *table_next;
     uint64_t log_id;
     char *dir; /* owned */

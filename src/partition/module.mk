@@ -5,3 +5,5 @@ libpartition_a_SOURCES = \
 	%D%/slot_routing.c %D%/slot_routing.h %D%/slot_split.c %D%/slot_split.h \
 	%D%/delete_replica.h %D%/outbox.c %D%/outbox.h %D%/suspend_with_locked_keys.c %D%/suspend_with_locked_keys.h \
 	%D%/queues.c %D%/queues.h %D%/recover.c %D%/replay.c %D%/replay.h %D%/role.c %D%/set.c %D%/snapshots.c %D%/backup_pause.c %D%/backup_pause.h %D%/snapshot_triggers.c %D%/change_hook.h
+libpartition_a_SOURCES += \
+	%D%/standby.h

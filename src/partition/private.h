@@ -170,6 +170,7 @@ struct partitions {
     struct partition_tapper *tapper; /* atomic, borrowed; NULL: none so far */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     bool serving_ended;      /* atomic */
+    bool standby;            /* atomic */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 
     struct mutex mutex;

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
+#include "partition/standby.h"
 
 #define TRANSIT_US 1000000 /* of a partition whose logs are all empty no word comes from its leader */
 
@@ -131,7 +132,8 @@ int partition_stale_refusal(const struct partition *p)
     case PARTITION_FOLLOWER:
         if (!partition_keys_are_current(p))
             return ERR_NOT_LEADER;
-        if (applied < ALOAD(&p->replay_end))
+        /* A standby's log may stay ahead of its high watermark until it is promoted. */
+        if (applied < ALOAD(&p->replay_end) && (!partitions_are_standby(p->ps) || applied < log_hw(p->main)))
             return ERR_AGAIN;
         return applied >= ALOADX(&p->stale_from) && applied <= log_hw(p->main) ? 0 : ERR_AGAIN;
     case PARTITION_NONE:
@@ -184,4 +186,19 @@ bool partition_quorum_ok(const struct partition *p)
 void partition_set_quorum_ok(struct partition *p, bool ok)
 {
     ASTOREX(&p->quorum_missing, !ok);
+}
+
+void partitions_set_standby(struct partitions *ps, bool standby)
+{
+    ASTOREX(&ps->standby, standby);
+}
+
+bool partitions_are_standby(const struct partitions *ps)
+{
+    return ALOADX(&ps->standby);
+}
+
+int64_t partition_consistent_from(const struct partition *p)
+{
+    return ALOAD(&p->stale_from);
 }

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "kv/snapshot.h"
+#include "log/retention_hold.h"
 #include "partition/private.h"
 
 #define DURABLE_WAIT_US (60u * 1000000)
@@ -128,6 +129,7 @@ static int cut_log(struct partition *p, int64_t snapshot) NO_THREAD_SAFETY_ANALY
         return 0;
     }
     start = MIN_OF(start, ALOADX(&p->pinned));
+    start = MIN_OF(start, log_held_from(p->main));
     n = log_segments(p->main, NULL, 0);
     segs = mem_calloc(n, sizeof(segs[0]));
     n = MIN_OF(n, log_segments(p->main, segs, n));

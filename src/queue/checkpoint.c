@@ -33,6 +33,7 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/fileio.h"
+#include "log/retention_hold.h"
 #include "queue/feature_state_checkpoint.h"
 
 #define CHECKPOINT_VERSION 3
@@ -710,6 +711,8 @@ void queue_checkpoint_tick(struct queue *q)
         q->bytes_since = q->settled_since = 0;
     }
     j = q->checkpoint;
+    if (j != NULL && log_held_from(q->log) < j->end)
+        return;
     if (j != NULL && !j->submitted &&
         (!waits_for_sync(q) || log_durable(q->log) >= j->end) && log_hw(q->log) >= j->end) { /* rule 7: S <= HW */
         j->submitted = true;

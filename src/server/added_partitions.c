@@ -8,9 +8,11 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/slots.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/slot_map.h"
 #include "partition/partition.h"
 #include "partition/slot_routing.h"
+#include "partition/standby.h"
 #include "protocols/kafka/front.h"
 #include "server/split/split.h"
 
@@ -86,6 +88,7 @@ void server_follow_partitions(void *server, const struct topology *next)
 
     if (s->partitions == NULL || next->total_partitions == 0)
         return;
+    partitions_set_standby(s->partitions, topo_is_standby(next));
     partitions_grow(s->partitions, next->total_partitions);
     if (partitions_ready(s->partitions))
         __atomic_store_n(&s->recovered, partitions_count(s->partitions), __ATOMIC_RELAXED);

@@ -14,6 +14,7 @@
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "server/admin/admin.h"
+#include "server/link/link.h"
 #include "server/redis_mode/layout.h"
 #include "server/split/split.h"
 #include "server/status/status.h"
@@ -159,6 +160,13 @@ static const struct verb {
     {{"acl", "add"}, 3, 10, true, false, admin_acl_add},
     {{"acl", "delete"}, 3, 10, true, false, admin_acl_delete},
     {{"acl", "explain"}, 3, 9, false, true, admin_acl_explain},
+    {{"link", "list"}, 0, 0, false, false, admin_link_list},
+    {{"link", "create"}, 2, 3, true, false, admin_link_create},
+    {{"link", "throttle"}, 2, 2, true, false, admin_link_throttle},
+    {{"link", "switchover"}, 1, 1, true, false, admin_link_switchover},
+    {{"link", "promote"}, 1, 3, true, false, admin_link_promote},
+    {{"link", "rejoin"}, 1, 2, true, false, admin_link_rejoin},
+    {{"link", "delete"}, 1, 1, true, false, admin_link_delete},
     {{"backup"}, 1, 6, true, false, NULL},
     {{"snapshot"}, 0, 0, true, false, admin_snapshot},
     {{"shutdown"}, 0, 1, true, true, admin_shutdown},
@@ -200,6 +208,8 @@ static const char *name_of(const struct verb *v, char text[VERB_NAME_MAX])
 static bool is_about_rules(struct slice first_word)
 {
     if (slice_ieq(first_word, "backup")) /* it has the hashes of all passwords */
+        return true;
+    if (slice_ieq(first_word, "link")) /* it replaces all users and data */
         return true;
     if (slice_ieq(first_word, "keys")) /* a sink lets the writers of its topic write keys */
         return true;

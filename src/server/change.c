@@ -6,15 +6,19 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/member/member.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "metrics/metrics.h"
+#include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
+#include "protocols/amqp/stats/client_list.h"
 #include "protocols/resp/resp.h"
 #include "queue/dead_letters.h"
 #include "server/cdc/capture.h"
 #include "server/internal.h"
+#include "server/link/link.h"
 #include "server/monitor/monitor.h"
 #include "server/outbox/outbox.h"
 #include "server/topic_backed_streams.h"
@@ -38,12 +42,37 @@ static void let_letters_leave(struct partition_guard *g, uint64_t id, const stru
     }
 }
 
+/* A standby may get a deleted object's id again from its source, so a deletion that is replayed at startup must
+ * not remove its logs. The sweep after recovery removes those that are really gone. */
+static bool id_may_be_reused(struct server *s, const struct topology_change *deleted)
+{
+    const struct topology *v = topology_pin(s->topology);
+    const struct topo_topic *t = deleted->kind == TOPO_TOPIC_DELETED ? topo_topic_find(v, deleted->name) : NULL;
+    bool exists = deleted->kind == TOPO_TOPIC_DELETED ? t != NULL && t->id == deleted->id : topo_queue_by_id(v, deleted->id) != NULL;
+
+    topology_unpin(s->topology);
+    return exists || (links_are_enabled(s) && topology_node_epoch(s->topology) == 0);
+}
+
+static void follow_link_role(struct server *s)
+{
+    bool standby = partitions_are_standby(s->partitions);
+
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return;
+    diag_info("the cluster's role has changed", "accepts_writes=%s", standby ? "no" : "yes");
+    if (standby)
+        amqp_client_list_close(s->amqp, &(struct amqp_conn_filter){0}, slice_str(err_text(ERR_STANDBY)));
+}
+
 void server_topology_changed(void *arg, const struct topology_change *c)
 {
     struct server *s = arg;
     struct partition_guard g;
     int state;
 
+    if ((c->kind == TOPO_QUEUE_DELETED || c->kind == TOPO_TOPIC_DELETED) && id_may_be_reused(s, c))
+        return;
     switch (c->kind) {
     case TOPO_QUEUE_DELETED:
         if (!partitions_ready(s->partitions)) /* its main log may not be open yet; the sweep after recovery takes the queue's */
@@ -82,12 +111,15 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         server_policies_changed(s->internal->policies);
         break;
     case TOPO_CONFIG_CHANGED:
+        if (slice_eq(c->name, SLICE_LIT(LINK_SETTING)))
+            follow_link_role(s);
         if (slice_eq(c->name, SLICE_LIT("amqp.quorum_queue_ack")))
             server_policies_changed(s->internal->policies);
         captures_reload(s);
         resp_front_settings_changed(s->resp);
         break;
     case TOPO_TOPIC_CREATED:
+        stream_table_reuse_id(s->streams, c->id);
         server_notify_new_stream(s, c);
         break;
     case TOPO_TOPIC_CHANGED:

@@ -27,6 +27,7 @@
 #include "log/effect.h"
 #include "log/partition_usage.h"
 #include "metrics/metrics.h"
+#include "partition/standby.h"
 #include "partition/usage.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/http/http.h"
@@ -35,6 +36,7 @@
 #include "protocols/resp/resp.h"
 #include "cluster/rpc/connectivity.h"
 #include "server/cdc/capture.h"
+#include "server/link/link.h"
 #include "server/topology_events_push.h"
 #include "server/internal.h"
 #include "server/lost_manifest.h"
@@ -125,7 +127,7 @@ int server_open_bus(struct server *s)
         .workers = s->workers,
         .control = workers_extra(s->workers, 0),
         .data = workers_extra(s->workers, 1),
-        .data_count = workers_count(s->workers) - worker_index(workers_extra(s->workers, 1)),
+        .data_count = workers_count(s->workers) - worker_index(workers_extra(s->workers, 1)) - links_are_enabled(s),
         .listen = s->config->cluster_listen.items[0],
         .secret = s->config->cluster_secret,
         .former_secret = s->config->cluster_former_secret,
@@ -303,10 +305,10 @@ void server_cluster_leading(void *arg, bool leading, uint64_t term)
 }
 
 /* Of a partition's main log. Replay takes its time by bytes, too: long records count as one for each RECORD_BYTES. */
-static uint64_t records_lacking(struct partition *p)
+static uint64_t records_lacking(struct partition *p, bool standby)
 {
     struct log *log = partition_main_log(p);
-    int64_t start = log_start(log), end = log_end(log), lacks = end - partition_applied(p);
+    int64_t start = log_start(log), end = log_end(log), lacks = (standby ? log_hw(log) : end) - partition_applied(p);
 
     if (lacks <= 0 || end <= start)
         return 0;
@@ -330,7 +332,7 @@ static uint64_t unapplied(struct server *s)
 
         if (record == NULL || !topo_is_replica(record, self) || partition_state(p) != PARTITION_OPEN)
             continue;
-        s->internal->unapplied += records_lacking(p);
+        s->internal->unapplied += records_lacking(p, partitions_are_standby(s->partitions));
     }
     return s->internal->unapplied;
 }
@@ -566,6 +568,7 @@ int server_start_cluster(struct server *s)
         .partitions = s->partitions,
         .streams = s->streams,
         .logs = s->logs,
+        .link_tls = links_tls(s),
         .data_dir = s->config->node_data_dir,
         .replica_lag_max_ms = (uint32_t)s->config->cluster_replica_lag_max_ms,
         .lease_ms = (uint32_t)s->config->cluster_lease_ms,
@@ -638,6 +641,7 @@ void server_cluster_ready(struct server *s)
     __atomic_store_n(&s->internal->replicating, true, __ATOMIC_RELEASE);
     replication_topology_changed(s->internal->replication); /* what was published in between */
     member_serve(s->member);
+    links_start(s, s->internal->replication);
     connectivity_start(s->internal->connectivity);
     server_endpoints(s, endpoints);
     topology_set_endpoints(s->topology, endpoints);

@@ -38,6 +38,7 @@
 #include "io/runtime_limits.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
+#include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/http/http.h"
@@ -48,6 +49,7 @@
 #include "server/added_partitions.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
+#include "server/link/link.h"
 #include "server/no_effect_settings.h"
 #include "server/split/split.h"
 #include "server/topology_events_push.h"
@@ -404,7 +406,7 @@ static int open_workers(struct server *s)
     if (o.count == 0)
         o.count = MIN_OF(cgroup_available_cpus(), 256u);
     if (server_is_clustered(s))
-        o.extra += data_thread_count(s->config, o.count);
+        o.extra += data_thread_count(s->config, o.count) + links_are_enabled(s);
     err = workers_new(&o, &s->workers);
     if (err < 0)
         diag_error("cannot create the worker threads", "err=\"%s\"", err_text(err));
@@ -436,7 +438,7 @@ static bool is_about_to_lead(struct server *s)
 
     if (!server_is_clustered(s) || clock_mono_us() > s->started_us + s->internal->recovery_us + FIRST_LEAD_US)
         return false;
-    only = topology_pin(s->topology)->nodes.count == 1;
+    only = topology_pin(s->topology)->nodes.count == 1 && !partitions_are_standby(s->partitions);
     topology_unpin(s->topology);
     for (uint32_t i = 0; only && i < partitions_count(s->partitions); i++)
         if (partition_role(partitions_get(s->partitions, i)) != PARTITION_LEADER)
@@ -1068,10 +1070,13 @@ static int start(struct server *s)
         err = sentinel_listeners_open(s);
     if (err == 0)
         err = open_forwarding(s);
+    if (err == 0)
+        err = links_open(s);
     if (err < 0)
         return err;
     server_register_gauges(s);
     server_register_tls_gauges(s);
+    links_register_metrics(s);
     s->internal->memory_there = budget_of_system();
     budget_set((uint64_t)s->config->node_memory_limit);
     io_timer_init(&s->internal->memory_timer, look_at_memory);
@@ -1099,6 +1104,7 @@ static void stop(struct server *s)
     monitor_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    links_stop(s);
     layout_stop(s);
     splits_stop(s);
     node_queries_stop(s->queries);
@@ -1151,6 +1157,7 @@ static void stop(struct server *s)
         listener_unref(s->listeners[i].listener);
     workers_free(s->workers);
     tls_free(s->tls);
+    links_free(s);
     if (s->internal->lock_fd >= 0)
         close(s->internal->lock_fd);
 }

@@ -58,6 +58,8 @@ void stream_ref(struct stream *s);
 void stream_unref(struct stream *s); /* NULL is fine */
 /* The topic is gone from the topology: open or not, its data goes. Background threads. */
 void stream_delete(struct stream_table *t, const struct stream_place *place);
+/* Lets a deleted topic's id be opened again: a standby gets its ids from its source. */
+void stream_table_reuse_id(struct stream_table *t, uint64_t topic_id);
 /* Whether streams of a partition take appends, be they open or opened later; all do at first. A node that hands over or stops leading shuts the
  * partition before it looks at the ends of its logs: who looked at the role before and appends after that gets ERR_NOT_LEADER (rule 21). Any thread;
  * shutting waits for appends under way. */

@@ -312,6 +312,15 @@ static void note_topic_gone(struct stream_table *t, uint64_t topic_id)
     mutex_unlock(&t->gone_mu);
 }
 
+void stream_table_reuse_id(struct stream_table *t, uint64_t topic_id)
+{
+    mutex_lock(&t->gone_mu);
+    for (unsigned i = 0; i < GONE_MAX; i++)
+        if (t->gone[i] == topic_id)
+            t->gone[i] = 0;
+    mutex_unlock(&t->gone_mu);
+}
+
 /* Puts a stream that was read into the table, unless the partition's role changed meanwhile: what was read may not be so any more. */
 static bool publish(struct stream_table *t, struct stripe *st, uint64_t hash, struct stream *s, uint32_t closings)
 {

@@ -242,12 +242,9 @@ static void find_created(struct diff *d)
         if (x != NULL)
             emit_named(d, EVENT_VHOST_CREATED, x->vhost, SLICE_NONE);
     }
-    for (uint64_t id = d->before->next_id; id < d->after->next_id; id++) {
-        const struct topo_queue *q = topo_queue_by_id(d->after, id);
-
-        if (q != NULL)
-            emit_queue(d, EVENT_QUEUE_CREATED, q);
-    }
+    for (const struct topo_queue *q = topo_queue_from(d->after, d->before->next_id); q != NULL;
+         q = topo_queue_from(d->after, q->id + 1))
+        emit_queue(d, EVENT_QUEUE_CREATED, q);
 }
 
 static void emit_topic(struct diff *d, enum topo_event_type type, const struct topology_change *c)

@@ -6,6 +6,7 @@
 #include "cluster/topology/partition.h"
 #include "config/config.h"
 #include "partition/redis_mode_key_copy.h"
+#include "partition/standby.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/transaction.h"
@@ -72,19 +73,20 @@ static uint32_t flags_of(const struct exec *x)
     return x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
 }
 
-static bool writes(const struct exec *x)
+bool primary_command_writes(const struct exec *x)
 {
     return (flags_of(x) & (CMD_WRITE | CMD_OUTBOX)) != 0;
 }
 
 bool primary_replica_serves(const struct exec *x)
 {
-    return !writes(x) && primary_is_follower(x->w->front);
+    return !primary_command_writes(x) &&
+           (primary_is_follower(x->w->front) || partitions_are_standby(x->w->front->o.partitions));
 }
 
 static bool may_write(const struct exec *x)
 {
-    return writes(x) || (flags_of(x) & CMD_MAY_REPLICATE);
+    return primary_command_writes(x) || (flags_of(x) & CMD_MAY_REPLICATE);
 }
 
 /* A client that a deposed primary disconnected may reconnect before Sentinel names the successor. Some clients,
@@ -123,7 +125,7 @@ static void reply_readonly(struct exec *x)
 
 bool primary_reject_write(struct exec *x)
 {
-    if (!must_reconnect(x) && (!writes(x) || !primary_is_follower(x->w->front)))
+    if (!must_reconnect(x) && (!primary_command_writes(x) || !primary_is_follower(x->w->front)))
         return false;
     reply_readonly(x);
     return true;

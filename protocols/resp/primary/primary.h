@@ -26,6 +26,7 @@ bool primary_link_is_up(const struct resp_front *f);
 bool primary_replica_serves(const struct exec *x);
 /* Returns true after answering a write on a follower with READONLY. */
 bool primary_reject_write(struct exec *x);
+bool primary_command_writes(const struct exec *x); /* for EXEC: any of its commands */
 /* cluster_refuse in this mode. */
 void primary_refuse(struct exec *x, int err, bool may_wait);
 /* Disconnects all clients if this node has stopped being the primary since the last call. Any thread. */

@@ -8,10 +8,7 @@
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
-#include "config/size.h"
 #include "server/admin/admin.h"
-
-enum { THROTTLE_MIN = 64 << 10 };
 
 /* Proposes and frees the command. Deleting something that is already gone succeeds. */
 static int propose(struct server *s, struct buf *command)
@@ -233,31 +230,13 @@ json_t *admin_cluster_rebalance(struct server *s, unsigned argc, const struct sl
     return succeeded(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;
 }
 
-static bool rate_arg(struct slice arg, int64_t *ret, struct buf *why)
-{
-    char *text = mem_strdup_slice(arg);
-    int err;
-
-    buf_put_str(why, "the rate ");
-    err = config_parse_rate(text, ret, why);
-    mem_free(text);
-    if (err != 0)
-        return false;
-    if (*ret != 0 && *ret < THROTTLE_MIN) {
-        buf_put_str(why, "must be at least 64KiB, or off");
-        return false;
-    }
-    buf_clear(why);
-    return true;
-}
-
 json_t *admin_cluster_throttle_moves(struct server *s, unsigned argc, const struct slice *argv,
                                      struct buf *why)
 {
     struct buf command = {0};
     int64_t rate;
 
-    if (!rate_arg(argv[0], &rate, why) || !moves_supported(s, why))
+    if (!admin_rate_arg(argv[0], &rate, why) || !moves_supported(s, why))
         return NULL;
     topo_cmd_throttle(&command, (uint64_t)rate);
     return succeeded(propose(s, &command), why) ? admin_cluster_moves(s, argc, argv, why) : NULL;

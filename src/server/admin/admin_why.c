@@ -7,6 +7,7 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
 #include "server/admin/advice.h"
+#include "server/link/link.h"
 #include "server/status/kafka_groups.h"
 #include "server/status/status.h"
 
@@ -425,6 +426,26 @@ static void check_lag(struct diagnosis *q)
     json_decref(result);
 }
 
+static void check_link(struct diagnosis *q)
+{
+    json_t *rows = admin_link_list(q->server, 0, NULL, NULL);
+    const char *name = "", *role = "source", *state = "following", *problem = "";
+    json_int_t lag_us = -1, lag_bytes = 0;
+
+    (void)json_unpack(rows, "[{s:s, s:s, s:s, s:s, s?I, s?I}]", "name", &name, "role", &role, "state", &state,
+                      "problem", &problem, "lag_us", &lag_us, "lag_bytes", &lag_bytes);
+    if (strcmp(role, "source") != 0)
+        report(q, "ok", ADVICE_STANDBY, "this cluster is a standby, and refuses writes and AMQP connections");
+    if (strcmp(state, "following") != 0)
+        report(q, "warn", problem[0] != '\0' ? "" : ADVICE_LINK_LAG, "link %s is %s%s%s", name, state,
+               problem[0] != '\0' ? ": " : "", problem);
+    if (lag_us >= 0)
+        report(q, lag_us / 1000 > LINK_LAG_WARNING_MS ? "warn" : "ok", "",
+               "the standby is %.1f s and about %lld bytes behind", (double)lag_us / 1e6,
+               (long long)lag_bytes);
+    json_decref(rows);
+}
+
 /* ---- the subcommand ---- */
 
 static const struct {
@@ -434,6 +455,7 @@ static const struct {
     {"nodes", check_nodes},   {"writes", check_writes},           {"memory", check_memory},
     {"disk", check_disks},    {"connections", check_connections}, {"publishers", check_publishers},
     {"queues", check_queues}, {"outbox", check_outboxes},         {"lag", check_lag},
+    {"link", check_link},
 };
 
 static bool has_refusal(struct server *s)

@@ -34,4 +34,8 @@
 #define ADVICE_DISK_FAILED "replace the disk and restart the node; the other nodes keep serving"
 #define ADVICE_MEMORY "delete keys, let consumers empty queues, or raise node.memory_limit"
 
+#define ADVICE_STANDBY "send writes to the source, or run gomsgctl link switchover NAME"
+#define ADVICE_LINK_LAG                                                                                      \
+    "check the bandwidth between the clusters, and the throttle shown by gomsgctl link list"
+
 #endif

@@ -66,6 +66,7 @@ struct server {
     struct policy_cache *policy_cache; /* atomic; NULL while a request uses it */
     struct captures *captures;         /* atomic */
     struct layout *layout;
+    struct links *links; /* NULL without cluster.link_listen */
     struct monitor *monitor;
     struct node_queries *queries;
     struct sinks *sinks;
@@ -76,6 +77,7 @@ struct server {
 bool server_is_clustered(const struct server *s);
 bool server_has_majority(const struct server *s); /* the node has a lease, or is standalone */
 uint32_t server_connections(struct server *s, const char *protocol);
+bool admin_rate_arg(struct slice arg, int64_t *ret, struct buf *why); /* bytes per second; 0: off */
 
 /* ---- json.c ---- */
 json_t *admin_json_slice(struct slice s); /* a JSON string; bytes that are not UTF-8 become U+FFFD */

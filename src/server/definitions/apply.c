@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/thread.h"
+#include "partition/standby.h"
 #include "server/definitions/private.h"
 
 enum { RETRY_MS = 200, GIVE_UP_US = 120000000 };
@@ -89,7 +90,7 @@ int definitions_apply(const struct definitions *d, struct server *s, enum defini
 {
     uint64_t until_us;
 
-    if (d == NULL)
+    if (d == NULL || partitions_are_standby(s->partitions)) /* a standby has its source's definitions */
         return 0;
     until_us = clock_mono_us() + GIVE_UP_US;
     while (!stop_is_requested()) {

@@ -1,6 +1,7 @@
 /* Makes this node follow the stored layout. Any thread freezes the keys as soon as it sees a new generation.
  * The layout thread then waits for running commands, so that placement never changes during one. */
 #include "cluster/topology/commands.h"
+#include "partition/standby.h"
 #include "protocols/resp/mode_change.h"
 #include "server/cdc/capture.h"
 #include "server/redis_mode/private.h"
@@ -180,6 +181,7 @@ static uint64_t step(void *arg)
         l->level_reported = true;
     }
     if (!has_work(&state) || !state.supported || !state.agreed ||
+        partitions_are_standby(l->server->partitions) ||
         state.coordinator != topology_node_id(l->server->topology)) {
         if (!participant_drop_stale_image(l->participant))
             return clock_mono_us() + RETRY_US;

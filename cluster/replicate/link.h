@@ -1,0 +1,40 @@
+/* What the coordinators of a cluster link ask a node about its logs (docs/internals/cluster-links.md). */
+#ifndef GM_CLUSTER_REPLICATE_LINK_H
+#define GM_CLUSTER_REPLICATE_LINK_H
+
+#include "cluster/replicate/replicate.h"
+#include "cluster/topology/cluster_link.h"
+
+/* The numbers are on the wire. Each query covers the partitions that this node leads, unless noted. */
+enum link_query_kind {
+    LINK_MARK_ENDS,  /* notes the end offsets; the partitions must be paused */
+    LINK_LIST_ENDS,  /* `result`: those offsets, as link_end pairs; ready once they are committed */
+    LINK_FETCH_TO,   /* `ends`: what differs from the stored point. `result`: logs that the source deleted */
+    LINK_CHECK_ROLE, /* of all partitions: ready once the local replica has the role */
+    LINK_LIST_DIVERGENT, /* `ends`: the peer's promotion point. `result`: the ranges beyond it */
+};
+
+struct link_query {
+    enum link_query_kind kind;
+    enum link_role role;                /* partitions in another role are skipped */
+    uint64_t point;                     /* a random id */
+    struct slice ends;                  /* borrowed */
+    void (*done)(struct link_query *q); /* on a data worker */
+
+    /* The answer. The caller zeroes it and frees the buffers. */
+    struct buf ready; /* be32 partition indexes */
+    struct buf result;
+    bool unreachable; /* this point can no longer be reached */
+    uint64_t missing_bytes;
+    char problem[LINK_PROBLEM_SIZE];
+
+    /* private */
+    struct mail mail;
+    struct replication *replication;
+    unsigned shard;
+};
+
+/* Any thread. */
+void replication_link_query(struct replication *r, struct link_query *q);
+
+#endif

@@ -1,0 +1,203 @@
+/* Serves a standby's requests for one log. Any node of the source accepts them and relays them to the leader
+ * as BUS_LINK_LOG. The standby gets only committed records, and no commit waits for it.
+ *
+ *   request     log key | be32 the standby's node | u8 bus type | the payload of that type (codec.h)
+ *   LOG_READ    request: a position | u max bytes      response: a log, as in FETCH | be32 log_purges |
+ *               u log_cleaned. ERR_INELIGIBLE: its queue or topic was deleted */
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/replicate/link_private.h"
+#include "log/topic_compaction.h"
+#include "log/trimmed_outbox_dedup.h"
+#include "partition/cache_mode.h"
+
+struct link_read {
+    struct bg_job job;
+    struct repl_shard *r;
+    struct bus_request *req;
+    uint32_t node;
+    struct fetch_position from;
+    size_t max_bytes;
+    struct log_span span;
+    bool prefetched;
+};
+
+static void serve_read(struct link_read *read);
+
+static bool was_deleted(struct repl_shard *r, const struct log_key *key)
+{
+    const struct topology *v = topology_view(r->o.topology);
+
+    if (key->kind == LOG_MAIN || key->id >= v->next_id)
+        return false;
+    return key->kind == LOG_QUEUE ? topo_queue_by_id(v, key->id) == NULL : record_topic(r, key->id) == NULL;
+}
+
+static int find_led_log(struct repl_shard *r, const struct log_key *key, struct rlog **ret)
+{
+    struct rpart *part = rpart_find(r, key->partition);
+
+    if (part == NULL || !rpart_leads(part) || part->working == WORK_STEP || part->link_role > LINK_DEMOTED ||
+        r->stopping || !partitions_lease_ok(r->o.partitions))
+        return ERR_NOT_LEADER;
+    if (was_deleted(r, key))
+        return ERR_INELIGIBLE;
+    if (key->kind == LOG_MAIN &&
+        (key->id != key->partition || key->index != 0 || partitions_in_cache_mode(r->o.partitions)))
+        return ERR_UNSUPPORTED;
+    *ret = rlog_get(part, key);
+    return rlog_open(*ret) != 0 ? ERR_AGAIN : log_failed((*ret)->log);
+}
+
+/* ---- reading ---- */
+
+static void prefetch(struct bg_job *job)
+{
+    struct link_read *read = CONTAINER_OF(job, struct link_read, job);
+    struct buf unused = {0};
+
+    (void)log_span_copy(&read->span, &unused); /* an error shows in the real read */
+    buf_fini(&unused);
+    log_span_release(&read->span);
+}
+
+static void prefetched(struct bg_job *job)
+{
+    struct link_read *read = CONTAINER_OF(job, struct link_read, job);
+    struct repl_shard *r = read->r;
+
+    read->prefetched = true;
+    serve_read(read);
+    __atomic_sub_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
+}
+
+/* ERR_PARKED: the range is not cached, and the request is served again after a background read. */
+static int read_batches(struct link_read *read, struct rlog *l, struct fetch_log *a, struct buf *bytes)
+{
+    struct log_span *span = &read->span;
+    int err = read->prefetched
+                  ? log_read(l->log, read->from.end, a->hw, read->max_bytes, false, span)
+                  : log_read_nowait(l->log, read->from.end, LOG_NOWHERE, a->hw, read->max_bytes, false, span);
+
+    if (err == 0 && span->len > LONG_BYTES) {
+        a->status = FETCH_LONG;
+        a->handle = ship_batch(read->r, read->node, &l->key, l->part->epoch, span, bytes);
+        return a->handle != 0 ? 0 : ERR_IO;
+    }
+    if (!read->prefetched && (err == ERR_AGAIN || (err == 0 && span->len != 0 && !log_span_is_warm(span)))) {
+        read->job = (struct bg_job){.run = prefetch, .done = prefetched, .reply_to = read->r->w};
+        __atomic_add_fetch(&read->r->jobs, 1, __ATOMIC_ACQ_REL);
+        bg_submit(read->r->o.workers, BG_DISK, &read->job);
+        return ERR_PARKED;
+    }
+    if (err != 0)
+        return err;
+    if (span->len != 0) {
+        a->status = FETCH_DATA;
+        err = log_span_copy(span, bytes);
+        batches_begin_at(bytes->data, bytes->len, read->from.end);
+    }
+    log_span_release(span);
+    return err;
+}
+
+static void put_response(struct rlog *l, struct fetch_log *a, uint32_t purges, struct buf *out)
+{
+    struct buf senders = {0};
+
+    log_senders_put(l->log, a->start, &senders);
+    a->senders = buf_slice(&senders);
+    fetch_log_put(out, a);
+    if (a->status == FETCH_DATA)
+        buf_put_lslice(out, a->data);
+    buf_put_be32(out, purges);
+    buf_put_uvarint(out, l->key.kind == LOG_TOPIC ? (uint64_t)log_cleaned(l->log) : 0);
+    buf_fini(&senders);
+}
+
+static int read_log(struct link_read *read, struct rlog *l, struct buf *out)
+{
+    const struct fetch_position from = read->from;
+    struct fetch_log a = {
+        .key = l->key, .epoch = l->part->epoch, .status = FETCH_POSITION, .start = log_start(l->log)};
+    bool continues = session_agrees(l->log, from.end, from.epoch);
+    uint32_t purges = log_purges(l->log);
+    struct buf bytes = {0};
+    int err = 0;
+
+    a.hw = log_hw(l->log);
+    if (l->key.kind == LOG_TOPIC && from.end < log_cleaned(l->log))
+        log_defer_purges(l->log);
+    link_hold_log(l, continues ? from.end : a.start, !continues);
+    if (!continues)
+        session_tell_where(l->log, from.end, from.epoch, &a);
+    else if (from.end < a.hw)
+        err = read_batches(read, l, &a, &bytes);
+    if (err == 0 && log_purges(l->log) != purges)
+        err = ERR_AGAIN;
+    a.data = buf_slice(&bytes);
+    if (err == 0)
+        put_response(l, &a, purges, out);
+    buf_fini(&bytes);
+    return err;
+}
+
+static void serve_read(struct link_read *read)
+{
+    struct buf out = {0};
+    struct rlog *l = NULL;
+    int err = find_led_log(read->r, &read->from.key, &l);
+
+    if (err == 0)
+        err = read_log(read, l, &out);
+    if (err == ERR_PARKED)
+        return;
+    bus_reply(read->r->o.bus, read->req, err, buf_slice(&out));
+    buf_fini(&out);
+    mem_free(read);
+}
+
+static void handle_read(struct repl_shard *r, uint32_t node, struct bus_request *req, struct slice payload)
+{
+    struct reader in = reader_of(payload);
+    struct link_read read = {.r = r, .req = req, .node = node};
+    int err = fetch_position_get(&in, &read.from);
+    uint64_t max_bytes = reader_uvarint(&in);
+
+    read.max_bytes = (size_t)MIN_OF(max_bytes, (uint64_t)LINK_READ_MAX);
+    if (err != 0 || in.bad)
+        bus_reply(r->o.bus, req, ERR_MALFORMED, SLICE_NONE);
+    else
+        serve_read(memcpy(mem_alloc(sizeof(read)), &read, sizeof(read)));
+}
+
+void link_handle_log_request(void *arg, const struct bus_peer *from, struct bus_request *req,
+                             struct slice payload)
+{
+    struct repl_shard *r = requests_shard(arg);
+    struct reader in = reader_of(payload);
+    struct log_key key;
+    int err = log_key_get(&in, &key);
+    struct bus_peer standby = {.node_id = reader_be32(&in) | STANDBY_NODE_BIT};
+    uint8_t type = reader_u8(&in);
+    struct slice inner = reader_slice(&in, reader_left(&in));
+    struct rlog *l;
+
+    (void)from;
+    if (err == 0)
+        err = in.bad ? ERR_MALFORMED : find_led_log(r, &key, &l);
+    if (err != 0) {
+        bus_reply(r->o.bus, req, err, SLICE_NONE);
+    } else if (type == BUS_LOG_READ) {
+        handle_read(r, standby.node_id, req, inner);
+    } else if (type == BUS_SNAPSHOT_OPEN) {
+        ship_handle_open(arg, &standby, req, inner);
+    } else if (type == BUS_SNAPSHOT_READ) {
+        ship_handle_read(arg, &standby, req, inner);
+    } else if (type == BUS_SNAPSHOT_CLOSE) {
+        ship_handle_close(arg, &standby, NULL, inner);
+        bus_reply(r->o.bus, req, 0, SLICE_NONE);
+    } else {
+        bus_reply(r->o.bus, req, ERR_UNSUPPORTED, SLICE_NONE);
+    }
+}

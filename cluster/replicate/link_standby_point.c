@@ -1,0 +1,148 @@
+/* Decides whether a standby's logs have reached a recovery point, and starts fetching those that have not.
+ *
+ * The high watermark never passes the stored point. Snapshots, checkpoints and compaction stay below the high
+ * watermark, so every log can be truncated to that point, unless it had to be copied again. */
+#include <stdio.h>
+
+#include "cluster/replicate/link_private.h"
+#include "partition/standby.h"
+#include "queue/queue.h"
+
+int64_t link_commit_limit(const struct rlog *l)
+{
+    struct link_end e = link_end_of(l);
+
+    if (l->part->link_role <= LINK_DEMOTED)
+        return INT64_MAX;
+    return topo_link_end(topology_view(l->part->r->o.topology), &e) ? e.end : 0;
+}
+
+/* The lowest offset at which the log has a valid state. */
+static int64_t earliest_state(struct rlog *l)
+{
+    int64_t earliest = MAX_OF(log_hw(l->log), l->link->valid_from);
+
+    if (l->key.kind == LOG_MAIN)
+        return MAX_OF(earliest, partition_consistent_from(l->part->p));
+    if (l->key.kind == LOG_QUEUE && !l->covers_read) {
+        l->covers_read = true;
+        l->covers = queue_checkpoint_covers(l->part->r->o.data_dir, l->key.partition, l->key.id);
+    }
+    return MAX_OF(earliest, l->covers);
+}
+
+static bool has_records(const struct rlog *l, const struct link_end *e)
+{
+    if (log_end(l->log) < e->end)
+        return false;
+    return e->epoch < 0 || e->end <= log_start(l->log) || log_epoch_at(l->log, e->end - 1) == e->epoch;
+}
+
+static void fetch_for(struct rlog *l, const struct link_end *e, struct link_query *q)
+{
+    struct link_log *k = l->link;
+    int64_t missing = MAX_OF(e->end, k->source_hw) - MAX_OF(log_end(l->log), e->start);
+    uint64_t bytes = missing <= 0 ? 0 : (uint64_t)missing * e->record_bytes;
+
+    q->missing_bytes += bytes;
+    if (k->exhausted_point == q->point) {
+        q->unreachable = true;
+        return;
+    }
+    if (k->wanted_point != q->point) {
+        k->wanted_point = q->point;
+        k->next_fetch_us = 0;
+        k->fetch_bytes = MAX_OF(k->fetch_bytes, (size_t)MIN_OF(2 * bytes, (uint64_t)LINK_READ_MAX));
+    }
+    link_fetch_start(l);
+}
+
+static bool has_reached(struct rlog *l, const struct link_end *e, struct link_query *q)
+{
+    struct link_log *k = link_log_of(l);
+    bool can_truncate;
+
+    if (k->deleted && q->role == LINK_STANDBY) {
+        link_end_put_deletion(&q->result, e);
+        return true;
+    }
+    if (l->busy || rlog_open(l) != 0 || log_failed(l->log) != 0)
+        return false;
+    can_truncate = earliest_state(l) <= e->end;
+    if (q->role != LINK_STANDBY) {
+        q->unreachable |= !can_truncate || !has_records(l, e);
+        return true;
+    }
+    q->unreachable |= !can_truncate;
+    if (!can_truncate || !has_records(l, e) || e->start > MAX_OF(log_start(l->log), l->leader_start)) {
+        fetch_for(l, e, q);
+        return false;
+    }
+    k->required_end = e->end;
+    return synced_offset_request(l, e->end);
+}
+
+static bool exists(struct repl_shard *r, const struct link_end *e)
+{
+    if (e->kind == LOG_QUEUE)
+        return topo_queue_by_id(topology_view(r->o.topology), e->id) != NULL;
+    return e->kind == LOG_MAIN || record_topic(r, e->id) != NULL;
+}
+
+/* A new leader, or one that copied a log again, must also check the logs that the point does not change. */
+static bool has_unchanged_logs(struct rpart *part, struct link_query *q)
+{
+    struct buf stored = {0};
+    struct link_end e;
+    bool reached = true;
+
+    topo_link_ends_of(topology_view(part->r->o.topology), part->index, &stored);
+    for (struct reader in = reader_of(buf_slice(&stored)); link_end_next(&in, &e);) {
+        struct rlog *l = exists(part->r, &e) ? link_log_at(part->r, q, &e) : NULL;
+
+        if (l != NULL && link_log_of(l)->point != q->point)
+            reached &= has_reached(l, &e, q);
+    }
+    buf_fini(&stored);
+    return reached;
+}
+
+static void check_changed_log(struct repl_shard *r, const struct link_end *e, struct link_query *q)
+{
+    struct rpart *part = rpart_find(r, e->partition);
+    struct rlog *l;
+
+    if (part == NULL || !link_query_covers(q, part))
+        return;
+    l = exists(r, e) ? link_log_at(r, q, e) : NULL;
+    if (l == NULL) { /* the source deleted it while it took the point */
+        link_end_put_deletion(&q->result, e);
+        return;
+    }
+    link_log_of(l)->point = q->point;
+    part->link_reached &= has_reached(l, e, q);
+}
+
+void link_fetch_to(struct repl_shard *r, struct link_query *q)
+{
+    struct link_end e;
+
+    RPART_FOREACH (part, r)
+        part->link_reached = link_query_covers(q, part);
+    for (struct reader in = reader_of(q->ends); link_end_next(&in, &e);) {
+        check_changed_log(r, &e, q);
+    }
+    RPART_FOREACH (part, r) {
+        if (!link_query_covers(q, part))
+            continue;
+        if (!part->link_verified || q->role != LINK_STANDBY)
+            part->link_verified = has_unchanged_logs(part, q) && part->link_reached;
+        if (part->link_reached && part->link_verified)
+            buf_put_be32(&q->ready, part->index);
+        else if (!partition_quorum_ok(part->p))
+            snprintf(q->problem, sizeof(q->problem), "partition %u has too few in-sync replicas",
+                     part->index);
+        else if (r->link_problem[0] != '\0')
+            memcpy(q->problem, r->link_problem, sizeof(q->problem));
+    }
+}

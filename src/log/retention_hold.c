@@ -1,0 +1,27 @@
+#include "log/retention_hold.h"
+
+#include "base/clock.h"
+#include "log/private.h"
+
+#define DISK_LEFT_MIN (UINT64_C(1) << 30)
+
+void log_hold_from(struct log *l, int64_t offset)
+{
+    ASTOREX(&l->hold_from, offset);
+}
+
+void log_hold_until(struct log *l, uint64_t mono_us)
+{
+    ASTOREX(&l->hold_until_us, mono_us);
+}
+
+int64_t log_held_from(const struct log *l)
+{
+    uint64_t until_us = ALOADX(&l->hold_until_us);
+
+    if (until_us == 0 || clock_mono_us() > until_us ||
+        log_store_engine_disk_left(l->store, l->kind == LOG_QUEUE ? ENGINE_QUEUES : ENGINE_KEYS) <
+            DISK_LEFT_MIN)
+        return INT64_MAX;
+    return ALOADX(&l->hold_from);
+}

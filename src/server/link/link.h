@@ -1,0 +1,37 @@
+/* The link between a source and its standby cluster (docs/internals/cluster-links.md).
+ *
+ *   link.c            setup, and updates of the stored state
+ *   peer.c            blocking requests to the other cluster
+ *   serve_peer.c      answers them
+ *   nodes.c           blocking requests to this cluster's nodes
+ *   serve_nodes.c     answers them
+ *   take_point.c      the source takes a recovery point
+ *   follow.c          the standby's controller advances from point to point
+ *   create.c          subcommands that make a cluster a standby
+ *   switch.c          switchover, promotion and deletion
+ *   status.c          the listing and the metrics */
+#ifndef GM_SERVER_LINK_LINK_H
+#define GM_SERVER_LINK_LINK_H
+
+#include "server/common/context.h"
+
+struct replication;
+
+enum { LINK_LAG_WARNING_MS = 10000 };
+
+/* Whether the node needs the link's worker, which is the last one. */
+bool links_are_enabled(const struct server *s);
+
+/* On the main thread, in this order. All accept a server without links. */
+int links_open(struct server *s); /* before the workers start */
+struct tls *links_tls(const struct server *s);
+void links_start(struct server *s, struct replication *replication);
+void links_stop(struct server *s); /* while the workers and the bus run */
+void links_free(struct server *s);
+
+void links_register_metrics(struct server *s);
+
+admin_handler admin_link_list, admin_link_create, admin_link_rejoin, admin_link_throttle,
+    admin_link_switchover, admin_link_promote, admin_link_delete;
+
+#endif

@@ -1,0 +1,144 @@
+#include "server/link/private.h"
+
+enum { DEFAULT_TIMEOUT_MS = 10000, LARGE_TIMEOUT_MS = 60000, STOP_CHECK_US = 100000 };
+
+struct peer_call {
+    struct bus_call call;
+    struct links *links;
+    const struct cluster_link *link;
+    struct peer_request request;
+    struct buf response;
+    int err;
+    bool finished; /* under the lock */
+};
+
+static void on_response(struct bus_call *call, int err, struct slice payload)
+{
+    struct peer_call *c = CONTAINER_OF(call, struct peer_call, call);
+    struct links *l = c->links;
+
+    buf_put_slice(&c->response, payload);
+    c->err = err;
+    mutex_lock(&l->lock);
+    c->finished = true;
+    pthread_cond_broadcast(&l->finished);
+    mutex_unlock(&l->lock);
+}
+
+static void send_request(struct worker *w, void *arg)
+{
+    struct peer_call *c = arg;
+    struct wan_client **client = c->request.client;
+    char *addresses = cluster_link_all_addresses(c->link);
+
+    if (*client == NULL)
+        *client = wan_client_new(&(struct wan_client_options){.worker = w, .tls = c->links->tls});
+    wan_client_set_peer(*client, addresses, topology_view(c->links->server->topology)->cluster_id,
+                        c->link->peer_id);
+    wan_call(*client, c->request.type, c->request.payload, 0, &c->call);
+    mem_free(addresses);
+}
+
+static void free_client(struct worker *w, void *client)
+{
+    (void)w;
+    wan_client_free(client);
+}
+
+void link_disconnect(struct links *l, struct wan_client **client)
+{
+    if (*client != NULL)
+        worker_run(l->worker, free_client, *client);
+    *client = NULL;
+}
+
+static bool await_response(struct links *l, const struct peer_call *c)
+{
+    uint64_t timeout_ms = c->request.timeout_ms != 0 ? c->request.timeout_ms : DEFAULT_TIMEOUT_MS;
+    uint64_t until_us = clock_mono_us() + timeout_ms * 1000;
+    bool finished;
+
+    mutex_lock(&l->lock);
+    while (!c->finished && clock_mono_us() < until_us &&
+           __atomic_load_n(&l->server->state, __ATOMIC_ACQUIRE) != SERVER_STOPPING)
+        (void)cond_wait_until(&l->finished, &l->lock, clock_mono_us() + STOP_CHECK_US);
+    finished = c->finished;
+    mutex_unlock(&l->lock);
+    return finished;
+}
+
+int link_call_peer(struct links *l, const struct cluster_link *link, struct peer_request q,
+                   struct buf *response, struct buf *why)
+{
+    struct peer_call c = {.call.done = on_response, .links = l, .link = link, .request = q};
+    struct wan_client *temporary = NULL;
+    char text[2 * LINK_PROBLEM_SIZE];
+
+    if (q.client == NULL)
+        c.request.client = &temporary;
+    worker_run(l->worker, send_request, &c);
+    if (!await_response(l, &c) || q.client == NULL)
+        link_disconnect(l, c.request.client);
+    if (c.err == ERR_CANCELLED) {
+        c.err = link_fail(why, ERR_TIMEOUT, "the other cluster does not respond");
+    } else if (c.err != 0) {
+        link_copy_text(text, sizeof(text),
+                       c.response.len != 0 ? buf_slice(&c.response) : slice_str(err_text(c.err)));
+        (void)link_fail(why, c.err, "%s", text);
+    } else if (response != NULL) {
+        buf_put_slice(response, buf_slice(&c.response));
+    }
+    buf_fini(&c.response);
+    return c.err;
+}
+
+void link_put_status(struct server *s, struct buf *out)
+{
+    const struct topology *v = topology_view(s->topology);
+    struct cluster_link link;
+
+    topo_cluster_link(v, &link);
+    buf_put(out, v->cluster_id, sizeof(v->cluster_id));
+    buf_put_be32(out, v->level);
+    buf_put_be32(out, v->formed_partitions);
+    buf_put_varint(out, link_lag_ms(&link));
+    cluster_link_encode(&link, out);
+}
+
+int link_peer_status(struct links *l, const struct cluster_link *link, uint64_t timeout_ms,
+                     struct peer_status *ret, struct buf *why)
+{
+    struct buf response = {0};
+    int err = link_call_peer(l, link, (struct peer_request){.type = WAN_STATUS, .timeout_ms = timeout_ms},
+                             &response, why);
+    struct reader r = reader_of(buf_slice(&response));
+    const uint8_t *id = reader_take(&r, sizeof(ret->id));
+
+    ret->level = reader_be32(&r);
+    ret->formed_partitions = reader_be32(&r);
+    ret->lag_ms = reader_varint(&r);
+    if (cluster_link_decode(reader_slice(&r, reader_left(&r)), &ret->link) && id != NULL)
+        memcpy(ret->id, id, sizeof(ret->id));
+    else if (err == 0)
+        err = link_fail(why, ERR_MALFORMED, "the other cluster sent a malformed status");
+    buf_fini(&response);
+    return err;
+}
+
+int link_adopt_promotion_point(struct links *l, const struct cluster_link *link, struct buf *point,
+                               struct buf *patch, struct buf *why)
+{
+    struct peer_request q = {.type = WAN_PROMOTION_POINT, .timeout_ms = LARGE_TIMEOUT_MS};
+    struct buf stored = {0};
+    int err = link_call_peer(l, link, q, point, why);
+
+    if (err != 0)
+        return err;
+    if (!sorted_pairs_are_valid(buf_slice(point)))
+        return link_fail(why, ERR_MALFORMED, "the other cluster sent a malformed recovery point");
+    topo_image_ends(topology_pin(l->server->topology), &stored);
+    topology_unpin(l->server->topology);
+    sorted_pairs_diff(buf_slice(&stored), buf_slice(point), patch);
+    buf_fini(&stored);
+    return 0;
+}

@@ -1,0 +1,159 @@
+/* Payloads between the clusters, after the cluster ids:
+ *
+ *                    request                                response
+ *   STATUS           -                                      struct peer_status; see link_put_status
+ *   ATTACH           lslice name | lslice addresses         -
+ *   POINT            be64 previous point | lslice addresses | be32 level
+ *                                                           be64 point | u8 flags | lslice addresses | a patch
+ *   DEMOTE           -                                      -
+ *   PROMOTION_POINT  -                                      link_end pairs
+ *
+ * Functions that take `why` may block, and describe their errors there. */
+#ifndef GM_SERVER_LINK_PRIVATE_H
+#define GM_SERVER_LINK_PRIVATE_H
+
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/service_thread.h"
+#include "cluster/replicate/link.h"
+#include "cluster/topology/image.h"
+#include "cluster/wan/client.h"
+#include "cluster/wan/server.h"
+#include "server/link/link.h"
+
+enum point_flag {
+    POINT_WHOLE = 1, /* the patch applies to an empty image */
+    POINT_FINAL = 2, /* the source is demoted */
+};
+
+/* An image with the log positions of one recovery point. */
+struct recovery_point {
+    uint64_t id; /* 0: none */
+    struct buf image;
+};
+
+struct links {
+    struct server *server;
+    struct replication *replication; /* atomic; NULL until the node serves */
+    struct worker *worker;
+    struct bus *bus;
+    struct tls *tls;           /* owned */
+    struct listener *listener; /* owned */
+    uint16_t port;
+    struct wan_server wan;
+    bool stopping;    /* atomic */
+    unsigned running; /* atomic: requests of nodes that still use the bus */
+
+    struct mutex lock;
+    pthread_cond_t finished;               /* a blocking request */
+    struct list requests GUARDED_BY(lock); /* of the peer, for `serving` */
+
+    struct {            /* the worker's */
+        uint64_t point; /* 0: not paused */
+        struct buf partitions;
+        struct io_timer timer;
+    } pause;
+
+    struct service_thread serving;
+    struct { /* that thread's */
+        struct recovery_point last;
+        struct buf definitions;
+        uint64_t definitions_index, next_us;
+        uint32_t pause_ms;
+    } source;
+
+    struct service_thread following;
+    struct { /* that thread's */
+        struct wan_client *peer;
+        struct recovery_point next;
+        struct buf stored; /* the image of this cluster at `stored_version` */
+        uint64_t stored_version, updated_us;
+    } standby;
+};
+
+/* ---- link.c ---- */
+
+__attribute__((format(printf, 3, 4))) int link_fail(struct buf *why, int err, const char *format, ...);
+bool links_sleep_ms(struct links *l, uint64_t ms); /* false: the node is stopping */
+uint64_t link_random_id(void);
+void link_copy_text(char *to, size_t size, struct slice text); /* truncates */
+
+void link_read(struct server *s, struct cluster_link *ret);
+/* Stores `next` and increments its version. ERR_MISMATCH: the state has changed since it was read. */
+int link_update(struct server *s, struct cluster_link *next, struct slice patch, struct buf *why);
+/* Repeats read, `edit` and update until no other update interferes. ERR_MISMATCH: the role is not `role`. */
+int link_edit(struct server *s, enum link_role role, void (*edit)(struct cluster_link *, const void *),
+              const void *arg, struct buf *why);
+/* For subcommands: links must be enabled, and the link must have this name. */
+int link_find(struct server *s, struct slice name, struct cluster_link *ret, struct buf *why);
+void link_put_own_addresses(struct server *s, struct buf *out); /* an lslice */
+
+/* ---- peer.c ---- */
+
+struct peer_status {
+    uint8_t id[16];
+    uint32_t level, formed_partitions;
+    int64_t lag_ms; /* -1: no recovery point */
+    struct cluster_link link;
+};
+
+struct peer_request {
+    enum wan_type type;
+    struct slice payload;
+    uint64_t timeout_ms;        /* 0: a default for small messages */
+    struct wan_client **client; /* keeps the connection for the next request; may be NULL */
+};
+
+/* `response` may be NULL. */
+int link_call_peer(struct links *l, const struct cluster_link *link, struct peer_request q,
+                   struct buf *response, struct buf *why);
+void link_disconnect(struct links *l, struct wan_client **client);
+int link_peer_status(struct links *l, const struct cluster_link *link, uint64_t timeout_ms,
+                     struct peer_status *ret, struct buf *why);
+void link_put_status(struct server *s, struct buf *out);
+/* Appends a patch that replaces the stored recovery point with the one at which the peer was promoted. */
+int link_adopt_promotion_point(struct links *l, const struct cluster_link *link, struct buf *point,
+                               struct buf *patch, struct buf *why);
+
+/* ---- serve_peer.c ---- */
+
+void link_serve_peer(struct wan_server *wan, const struct wan_request *q, struct slice payload);
+service_step_fn link_serve_queued;
+void link_drop_queued(struct links *l);
+
+/* ---- nodes.c, serve_nodes.c ----
+ *
+ *   BUS_LINK_PAUSE   u8 pause_step | u8 role | be64 point | be32 time limit in ms
+ *   BUS_LINK_QUERY   u8 link_query_kind | u8 role | be64 point | link_end pairs
+ *                    response: be64 topology index | u8 unreachable | be64 missing bytes | lslice problem |
+ *                    lslice ready | result */
+
+enum pause_step { PAUSE_BEGIN, PAUSE_MARK, PAUSE_END };
+
+struct node_answers {
+    bool complete; /* every partition is ready on its leader, or for LINK_CHECK_ROLE on every node */
+    bool unreachable;
+    uint64_t missing_bytes, topology_index;
+    char problem[LINK_PROBLEM_SIZE];
+    struct buf result; /* sorted; owned */
+};
+
+/* Replaces *answers, which is zero at first. */
+void link_query_nodes(struct links *l, const struct link_query *q, struct node_answers *answers);
+/* Has all leaders mark their end offsets during one common pause. */
+int link_mark_point(struct links *l, enum link_role role, uint64_t point, uint32_t pause_ms, struct buf *why);
+
+void link_serve_nodes(struct links *l); /* registers the handlers */
+void link_end_pause(struct links *l);   /* on the worker */
+
+/* ---- take_point.c, follow.c, status.c ---- */
+
+int link_take_point(struct links *l, enum link_role role, struct recovery_point *ret, struct buf *why);
+uint64_t link_follow(struct links *l); /* on the controller; returns the time of the next call */
+void link_stop_following(struct links *l);
+int64_t link_lag_ms(const struct cluster_link *link); /* -1: no recovery point */
+const char *link_role_name(enum link_role role);
+
+#endif

@@ -1,0 +1,255 @@
+/* The worker answers status requests and relays log requests to the leaders. Requests that block are queued
+ * for a thread. */
+#include "cluster/rpc/leader_call.h"
+#include "partition/cache_mode.h"
+#include "server/link/private.h"
+
+#define CACHE_MODE_REFUSAL "the source has kv.persistence: none, so its keys are in no log"
+
+/* ---- relaying ---- */
+
+struct relay {
+    struct leader_call call;
+    struct server *server;
+    struct wan_request request;
+    struct buf payload;
+    uint32_t partition;
+};
+
+/* Requests for this node use the bus too, which takes them to the partition's data thread. */
+static struct leader locate_leader(struct leader_call *call)
+{
+    struct relay *r = CONTAINER_OF(call, struct relay, call);
+    const struct topo_partition *p = topo_partition_at(topology_view(r->server->topology), r->partition);
+
+    if (p == NULL || __atomic_load_n(&r->server->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return (struct leader){0};
+    return (struct leader){p->leader, p->epoch, p->index};
+}
+
+static void relay_response(struct leader_call *call, int err, struct slice response)
+{
+    struct relay *r = CONTAINER_OF(call, struct relay, call);
+
+    wan_respond(&r->request, err, response);
+    __atomic_sub_fetch(&r->server->links->running, 1, __ATOMIC_SEQ_CST);
+    buf_fini(&r->payload);
+    mem_free(r);
+}
+
+static void relay_request(struct links *l, const struct wan_request *q, struct slice payload)
+{
+    /* The leader may have to write a snapshot first. */
+    static const struct leader_call_ops ops = {
+        .locate = locate_leader, .done = relay_response, .timeout_ms = 600000, .watch_ms = 100};
+    struct relay *r = mem_zalloc(sizeof(*r));
+    struct reader in = reader_of(payload);
+
+    __atomic_add_fetch(&l->running, 1, __ATOMIC_SEQ_CST);
+    r->server = l->server;
+    r->request = *q;
+    r->partition = (uint32_t)reader_uvarint(&in);
+    buf_put_slice(&r->payload, payload);
+    leader_call_init(&r->call, &ops, l->worker, l->server->bus, BUS_LINK_LOG, &r->payload);
+    leader_call_start(&r->call);
+}
+
+/* ---- requests that block ---- */
+
+struct queued_request {
+    struct list node;
+    struct mail mail;
+    struct wan_request request;
+    struct buf payload, response;
+    int err;
+};
+
+static int check_request(const struct cluster_link *link, const struct wan_request *q, struct buf *why)
+{
+    bool is_peer = link->name[0] != '\0' && memcmp(link->peer_id, q->sender, sizeof(q->sender)) == 0;
+
+    if (link->role > (q->type == WAN_ATTACH ? LINK_SOURCE : LINK_DEMOTED))
+        return link_fail(why, ERR_STANDBY, "the other cluster is a standby itself");
+    if (q->type == WAN_ATTACH && !is_peer && link->name[0] != '\0')
+        return link_fail(why, ERR_EXISTS,
+                         "the source already has a standby; to replace it, run gomsgctl link delete %s there",
+                         link->name);
+    if (q->type != WAN_ATTACH && !is_peer)
+        return link_fail(why, ERR_ACCESS, "the link was deleted on the other cluster");
+    return 0;
+}
+
+static int attach(struct links *l, struct cluster_link *link, const struct wan_request *q, struct reader *in,
+                  struct buf *why)
+{
+    link_copy_text(link->name, sizeof(link->name), reader_lslice(in));
+    link_copy_text(link->advertised, sizeof(link->advertised), reader_lslice(in));
+    memcpy(link->peer_id, q->sender, sizeof(link->peer_id));
+    if (in->bad || link->name[0] == '\0')
+        return ERR_MALFORMED;
+    if (partitions_in_cache_mode(l->server->partitions))
+        return link_fail(why, ERR_UNSUPPORTED, CACHE_MODE_REFUSAL);
+    return link_update(l->server, link, SLICE_NONE, why);
+}
+
+static int send_point(struct links *l, struct cluster_link *link, struct reader *in, struct buf *out)
+{
+    struct recovery_point *last = &l->source.last, next = {0};
+    bool whole = reader_be64(in) != last->id || last->id == 0;
+    struct slice addresses = reader_lslice(in);
+    uint32_t level = reader_be32(in);
+    int err = in->bad ? ERR_MALFORMED : 0;
+
+    if (partitions_in_cache_mode(l->server->partitions))
+        return link_fail(out, ERR_UNSUPPORTED, CACHE_MODE_REFUSAL);
+    if (level < log_store_level(l->server->logs))
+        return link_fail(out, ERR_UNSUPPORTED,
+                         "the source runs a newer version; upgrade all nodes of the standby");
+    if (err == 0 && !slice_eq(addresses, slice_str(link->advertised))) {
+        link_copy_text(link->advertised, sizeof(link->advertised), addresses);
+        err = link_update(l->server, link, SLICE_NONE, out);
+    }
+    if (err == 0)
+        err = link_take_point(l, link->role, &next, out);
+    if (err != 0)
+        return err;
+    buf_put_be64(out, next.id);
+    buf_put_u8(out, (whole ? POINT_WHOLE : 0) | (link->role == LINK_DEMOTED ? POINT_FINAL : 0));
+    link_put_own_addresses(l->server, out);
+    sorted_pairs_diff(whole ? SLICE_NONE : buf_slice(&last->image), buf_slice(&next.image), out);
+    buf_fini(&last->image);
+    *last = next;
+    return 0;
+}
+
+static int demote(struct links *l, struct cluster_link *link, struct buf *why)
+{
+    struct peer_status standby;
+    int err = link_peer_status(l, link, 0, &standby, why);
+
+    if (err != 0)
+        return link_fail(
+            why, err,
+            "the source could not follow this cluster afterwards (check cluster.link_advertise): %.*s",
+            (int)why->len, (const char *)why->data);
+    if (standby.link.role != LINK_STANDBY)
+        return link_fail(why, ERR_MISMATCH, "this cluster is no longer a standby");
+    link->role = LINK_DEMOTED;
+    link->throttle = standby.link.throttle;
+    return link_update(l->server, link, SLICE_NONE, why);
+}
+
+static int execute(struct links *l, struct queued_request *q)
+{
+    struct reader in = reader_of(buf_slice(&q->payload));
+    struct cluster_link link;
+    int err;
+
+    link_read(l->server, &link);
+    err = check_request(&link, &q->request, &q->response);
+    if (err != 0)
+        return err;
+    switch (q->request.type) {
+    case WAN_ATTACH:
+        return attach(l, &link, &q->request, &in, &q->response);
+    case WAN_POINT:
+        return send_point(l, &link, &in, &q->response);
+    case WAN_DEMOTE:
+        return demote(l, &link, &q->response);
+    case WAN_PROMOTION_POINT:
+        topo_image_ends(topology_pin(l->server->topology), &q->response);
+        topology_unpin(l->server->topology);
+        return 0;
+    default:
+        return ERR_UNSUPPORTED;
+    }
+}
+
+static void free_request(struct queued_request *q)
+{
+    buf_fini(&q->payload);
+    buf_fini(&q->response);
+    mem_free(q);
+}
+
+static void deliver_response(struct worker *w, struct mail *m)
+{
+    struct queued_request *q = CONTAINER_OF(m, struct queued_request, mail);
+
+    (void)w;
+    wan_respond(&q->request, q->err, buf_slice(&q->response));
+    free_request(q);
+}
+
+static struct queued_request *dequeue(struct links *l)
+{
+    struct list *node;
+
+    mutex_lock(&l->lock);
+    node = list_pop_front(&l->requests);
+    mutex_unlock(&l->lock);
+    return node == NULL ? NULL : LIST_ENTRY(node, struct queued_request, node);
+}
+
+uint64_t link_serve_queued(void *arg)
+{
+    struct links *l = arg;
+    struct queued_request *q = dequeue(l);
+
+    if (q == NULL)
+        return SERVICE_IDLE;
+    q->err = execute(l, q);
+    q->mail.deliver = deliver_response;
+    worker_post(l->worker, &q->mail);
+    return SERVICE_AGAIN;
+}
+
+void link_drop_queued(struct links *l)
+{
+    for (struct queued_request *q; (q = dequeue(l)) != NULL;)
+        free_request(q);
+}
+
+static void enqueue(struct links *l, const struct wan_request *request, struct slice payload)
+{
+    struct queued_request *q = mem_zalloc(sizeof(*q));
+
+    q->request = *request;
+    buf_put_slice(&q->payload, payload);
+    mutex_lock(&l->lock);
+    list_push_back(&l->requests, &q->node);
+    mutex_unlock(&l->lock);
+    (void)service_thread_wake(&l->serving);
+}
+
+/* ---- dispatch ---- */
+
+static bool is_for_us(const struct topology *v, const struct wan_request *q)
+{
+    static const uint8_t any[16];
+
+    return memcmp(q->receiver, v->cluster_id, sizeof(any)) == 0 ||
+           (q->type == WAN_STATUS && memcmp(q->receiver, any, sizeof(any)) == 0);
+}
+
+void link_serve_peer(struct wan_server *wan, const struct wan_request *q, struct slice payload)
+{
+    struct links *l = CONTAINER_OF(wan, struct links, wan);
+    const struct topology *v = topology_view(l->server->topology);
+    struct cluster_link link;
+    struct buf out = {0};
+    int err = 0;
+
+    topo_cluster_link(v, &link);
+    if (!is_for_us(v, q))
+        err = link_fail(&out, ERR_FOREIGN, "another cluster answers at the peer's address");
+    else if (q->type == WAN_STATUS)
+        link_put_status(l->server, &out);
+    else
+        err = check_request(&link, q, &out);
+    if (err != 0 || q->type == WAN_STATUS)
+        wan_respond(q, err, buf_slice(&out));
+    else
+        (q->type == WAN_LOG ? relay_request : enqueue)(l, q, payload);
+    buf_fini(&out);
+}

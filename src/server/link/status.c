@@ -1,0 +1,126 @@
+/* The standby's topology has the lag, so each of its nodes reports it. The source asks the standby. */
+#include "metrics/metrics.h"
+#include "server/link/private.h"
+
+enum { PROBE_MS = 1500 };
+
+const char *link_role_name(enum link_role role)
+{
+    static const char *const names[] = {"source", "demoted", "resetting", "standby", "promoting"};
+
+    return names[role];
+}
+
+int64_t link_lag_ms(const struct cluster_link *link)
+{
+    return link->point_ms == 0 ? -1 : MAX_OF(clock_wall_ms() - link->point_ms, (int64_t)0);
+}
+
+static void set_state(json_t *row, const char *state, struct slice problem)
+{
+    json_object_set_new(row, "state", json_string(state));
+    json_object_set_new(row, "problem", admin_json_slice(problem));
+}
+
+static const char *standby_state(const struct cluster_link *link, int64_t lag_ms)
+{
+    if (link->role == LINK_DEMOTED || link->role == LINK_PROMOTING)
+        return "switching";
+    if (link->problem[0] != '\0')
+        return "interrupted";
+    if (lag_ms < 0)
+        return "copying";
+    return lag_ms > LINK_LAG_WARNING_MS ? "lagging" : "following";
+}
+
+static void describe_standby(json_t *row, const struct cluster_link *link, int64_t lag_ms)
+{
+    set_state(row, standby_state(link, lag_ms), slice_str(link->problem));
+    if (link->role == LINK_DEMOTED)
+        return;
+    if (lag_ms >= 0)
+        json_object_set_new(row, "lag_us", json_integer(MIN_OF(lag_ms, INT64_MAX / 1000) * 1000));
+    json_object_set_new(row, "lag_bytes", json_integer((json_int_t)link->lag_bytes));
+    if (link->throttle != 0)
+        json_object_set_new(row, "throttle", json_integer((json_int_t)link->throttle));
+}
+
+static void describe_peer(json_t *row, struct server *s, const struct cluster_link *link)
+{
+    struct peer_status peer;
+    struct buf text = {0};
+
+    if (s->links == NULL) {
+        set_state(row, "interrupted", SLICE_LIT("this node has no cluster.link_listen"));
+    } else if (link_peer_status(s->links, link, PROBE_MS, &peer, &text) != 0) {
+        set_state(row, "interrupted", buf_slice(&text));
+    } else if (peer.link.role == LINK_SOURCE) {
+        buf_printf(&text, "both clusters accept writes; on %s cluster, run gomsgctl link rejoin %s",
+                   peer.link.generation > link->generation ? "this" : "the other", link->name);
+        set_state(row, "diverged", buf_slice(&text));
+    } else {
+        describe_standby(row, &peer.link, peer.lag_ms);
+    }
+    buf_fini(&text);
+}
+
+json_t *admin_link_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct cluster_link link;
+    json_t *row;
+
+    (void)argc, (void)argv, (void)why;
+    link_read(s, &link);
+    if (link.name[0] == '\0')
+        return json_array();
+    row = json_pack("{s:s, s:s, s:s}", "name", link.name, "role", link_role_name(link.role), "peer",
+                    link.addresses[0] != '\0' ? link.addresses : link.advertised);
+    if (link.role == LINK_SOURCE)
+        describe_peer(row, s, &link);
+    else
+        describe_standby(row, &link, link_lag_ms(&link));
+    return json_pack("[o]", row);
+}
+
+/* ---- metrics ---- */
+
+static void write_standby(struct buf *out, const char *name, void *server)
+{
+    struct cluster_link link;
+
+    link_read(server, &link);
+    if (link.name[0] != '\0')
+        buf_printf(out, "%s{link=\"%s\"} %d\n", name, link.name, link.role != LINK_SOURCE);
+}
+
+static void write_lag_seconds(struct buf *out, const char *name, void *server)
+{
+    struct cluster_link link;
+
+    link_read(server, &link);
+    if (link.role > LINK_DEMOTED && link.point_ms == 0)
+        buf_printf(out, "%s{link=\"%s\"} +Inf\n", name, link.name);
+    else if (link.role > LINK_DEMOTED)
+        buf_printf(out, "%s{link=\"%s\"} %.3f\n", name, link.name, (double)link_lag_ms(&link) / 1000);
+}
+
+static void write_lag_bytes(struct buf *out, const char *name, void *server)
+{
+    struct cluster_link link;
+
+    link_read(server, &link);
+    if (link.role > LINK_DEMOTED)
+        buf_printf(out, "%s{link=\"%s\"} %llu\n", name, link.name, (unsigned long long)link.lag_bytes);
+}
+
+void links_register_metrics(struct server *s)
+{
+    metrics_collector_register("gomsg_link_standby",
+                               "1 if this cluster is the standby of its link, 0 if it is the source", 0,
+                               write_standby, s);
+    metrics_collector_register("gomsg_link_lag_seconds", "Age of the standby's recovery point", 0,
+                               write_lag_seconds, s);
+    metrics_collector_register("gomsg_link_lag_bytes",
+                               "Estimate of the log bytes that the standby has not fetched", 0,
+                               write_lag_bytes, s);
+}

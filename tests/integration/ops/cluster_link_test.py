@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""gomsgctl link: standby clusters, switchover, promotion and rejoin."""
+
+import random
+import site
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from backup_load import LANES, Load, Redis, amqp, brokers, drain
+from kafka_txn import Consumer
+from linked_clusters import Region, regions
+from node import eventually
+from runner import run_tests
+from wire import AmqpClosed, RespError, batch
+
+POLICY_VIOLATION = 44
+
+
+def error_of(function, *args):
+    try:
+        function(*args)
+    except (RespError, AmqpClosed) as e:
+        return str(e)
+    raise AssertionError(f"{args} was accepted")
+
+
+def publish(region, queue, bodies):
+    """Through every node in turn."""
+    for i, node in enumerate(region.members):
+        c = amqp(node)
+        c.declare(queue)
+        c.confirm_select()
+        for body in bodies[i :: len(region.members)]:
+            c.publish(queue, body)
+            assert c.confirmed()[0]
+        c.close()
+
+
+def check_refuses_writes(region):
+    node = region.members[0]
+    assert error_of(node.resp().call, "SET", "k", "v").startswith("READONLY")
+    assert node.kafka().produce("lanes", 0, batch([b"no"]))[0] == POLICY_VIOLATION
+    assert "standby" in error_of(amqp, node)
+    assert "standby" in error_of(region.gomsg, "vhost", "add", "no")
+
+
+def a_switchover_loses_nothing_and_reverses_the_link():
+    with regions(3, 2) as (a, b):
+        with Load(a.members, pause=0.02) as load:
+            load.mark()
+            b.link("create", a.address)
+            b.catch_up()
+            load.mark()
+        mark = [client.done for client in load.clients]
+        b.catch_up()
+        check_refuses_writes(b)
+        eventually(lambda: int(Redis(b.members).call("GET", "key:0")) == mark[0])
+        assert brokers(b.members).offset("readers", "lanes") == (0, mark[1])
+        for i in range(LANES):
+            copies = [Consumer("lanes", i).read(brokers(r.members)) for r in (a, b)]
+            assert copies[0] == copies[1] and copies[0]
+        assert a.status()["state"] == "following"
+        assert "switchover" in b.link("promote", code=1)
+        bodies = [b"%d" % i for i in range(18)]
+        publish(a, "both", bodies[:6])
+        assert b.link("switchover")["lossless"]
+        check_refuses_writes(a)
+        load.check(b.members, mark)
+        publish(b, "both", bodies[6:12])
+        a.catch_up()
+        a.link("switchover")
+        publish(a, "both", bodies[12:])
+        assert sorted(drain(amqp(a.members[0]), "both"), key=int) == bodies
+        assert drain(amqp(a.members[0]), "last") == []
+
+
+def a_promotion_is_consistent_and_the_old_source_rejoins():
+    with regions(3, 3) as (a, b):
+        b.link("create", a.address)
+        with Load(a.members, pause=0.02) as load:
+            b.catch_up()
+            for victim in b.members[2], a.members[2]:
+                load.mark()
+                victim.kill()
+                load.mark()
+                b.catch_up()
+                victim.start()
+                victim.cluster.wait_healthy(60)
+            mark = load.mark()
+            b.catch_up()
+            load.mark()
+            promoted = b.link("promote", "--force")
+            assert promoted["consistent"] and not promoted["lossless"] and promoted["age_ms"] > 0
+            load.mark()
+        load.check(b.members, mark)
+        assert a.status()["state"] == b.status()["state"] == "diverged"
+        Redis(a.members).call("SET", "only-a", 1)
+        Redis(b.members).call("SET", "only-b", 1)
+        lanes = [Consumer("lanes", i).read(brokers(b.members)) for i in range(LANES)]
+        assert "former source" in b.link("rejoin", code=1)
+        assert {"lanes", "first"} <= {row.get("name") for row in a.link("rejoin")}
+        assert a.status()["role"] == "source"
+        a.link("rejoin", "--discard")
+        a.catch_up()
+        b.kill()
+        a.restart()
+        assert a.link("promote")["consistent"]
+        assert [Redis(a.members).call("GET", key) for key in ("only-a", "only-b")] == [None, b"1"]
+        assert [Consumer("lanes", i).read(brokers(a.members)) for i in range(LANES)] == lanes
+
+
+def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
+    with regions(1, 2, {"resp.mode": "primary", "kv.snapshot_log_bytes": "1MiB"}) as (a, b):
+        redis, large = Redis(a.members), random.randbytes(5 << 20)
+        for i in range(100):
+            redis.call("SET", f"k{i % 5}", b"%-50000d" % i)
+        a.gomsg("snapshot")
+        publish(a, "q", [bytes(100000)] * 200)
+        drain(amqp(a.members[0]), "q")
+        eventually(lambda: list(Path(a.members[0].data).glob("p-*/queue/*/checkpoint")), 30)
+        publish(a, "q", [b"kept"])
+        redis.call("SET", "large", large)
+        b.link("create", a.address)
+        b.catch_up()
+        for kind in 0, 1:
+            assert f"kind={kind}" in a.members[0].log(), f"no log of kind {kind} was trimmed"
+        for node in b.members:
+            eventually(lambda node=node: node.resp().call("GET", "large") == large, 30)
+            assert int(node.resp().call("GET", "k4")) == 99
+        a.kill()
+        assert b.link("promote")["consistent"]
+        assert drain(amqp(b.members[0]), "q") == [b"kept"]
+
+
+def create_checks_its_peer_and_discards_only_on_request():
+    with regions(1, 1) as (a, b), Region(1, {"cluster.link_secret": "x" * 32}) as stranger:
+        stranger.start().wait_healthy(60)
+        assert "cluster.link_secret" in stranger.link("create", a.address, code=1)
+        assert "itself" in b.link("create", b.address, code=1)
+        assert "HOST:PORT" in b.link("create", "nowhere", code=1)
+        for region, value in (a, b"a"), (b, b"b"):
+            region.gomsg("topics", "create", "same")  # with the same id in both
+            assert region.members[0].kafka().produce("same", 0, batch([value])) == (0, 0)
+            Redis(region.members).call("SET", b"{k}" + value, 1)
+        assert "--discard" in b.link("create", a.address, code=1)
+        b.link("create", a.address, "--discard")
+        b.catch_up()
+        a.link("delete")
+        eventually(lambda: "deleted" in b.status()["problem"], 30)
+        b.restart()
+        assert b.link("promote", "--force")["consistent"]
+        assert Redis(b.members).call("KEYS", "*") == [b"{k}a"]
+        assert Consumer("same", 0).read(brokers(b.members)) == ["a"]
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            create_checks_its_peer_and_discards_only_on_request,
+            a_switchover_loses_nothing_and_reverses_the_link,
+            a_promotion_is_consistent_and_the_old_source_rejoins,
+            a_late_standby_gets_snapshots_checkpoints_and_large_batches,
+        ]
+    )

@@ -1,0 +1,86 @@
+"""Two clusters on loopback, of which one is the standby of the other."""
+
+import contextlib
+import json
+import time
+
+from backups import ctl
+from node import eventually, free_port
+from rig import Cluster
+from wire import Resp
+
+NAME = "dr"
+CONFIG = {
+    "cluster.total_partitions": 4,
+    "node.threads": 1,
+    "log.segment_bytes": "1MiB",
+    "kv.ack": "quorum",
+    "cluster.link_secret": "0123456789abcdef" * 2,
+}
+
+
+class Region(Cluster):
+    def __init__(self, count, config=None):
+        super().__init__(count, loopback=True, config=CONFIG | (config or {}))
+        port = free_port()
+        self.members = list(self.nodes.values())
+        self.address = f"{self.members[0].host}:{port}"
+        for node in self.members:
+            node.extra.append(f"--cluster.link_listen={node.host}:{port}")
+
+    def __exit__(self, kind, value, trace):
+        try:
+            if kind is None:
+                for node in self.living():
+                    node.process.terminate()
+                for node in self.members:
+                    if node.process is not None:
+                        node.reap(expected=node.process.wait(120) == 0)
+                    assert all(expected for *_, expected in node.deaths), node.tail(60)
+        finally:
+            super().__exit__(kind, value, trace)
+
+    def wait_healthy(self, timeout=60):
+        for node in self.living():
+            node.wait_ready(timeout)
+        return super().wait_healthy(timeout)
+
+    def gomsg(self, *words):
+        return json.loads(Resp(self.living()[0].data + "/ctl.sock").call("GOMSG", *words))
+
+    def link(self, action, *words, code=0):
+        return ctl("-d", self.living()[0].data, "link", action, NAME, *words, code=code)
+
+    def status(self):
+        return self.gomsg("link", "list")[0]
+
+    def catch_up(self):
+        """Waits until the recovery point has everything that the source has acknowledged."""
+        begun = time.monotonic()
+
+        def has_later_point():
+            waited, status = time.monotonic() - begun, self.status()
+            assert status["role"] == "standby" and status.get("lag_us", 1e18) / 1e6 < waited, status
+            return True
+
+        eventually(has_later_point, 60)
+
+    def kill(self):
+        for node in self.members:
+            node.kill()
+
+    def restart(self):
+        self.kill()
+        self.start().wait_healthy(60)
+
+
+@contextlib.contextmanager
+def regions(source_nodes, standby_nodes, config=None):
+    """Two formed clusters without a link. `config` applies to the first."""
+    with Region(source_nodes, config) as source, Region(standby_nodes) as standby:
+        for region in source, standby:
+            region.start()
+        for region in source, standby:
+            region.wait_healthy(60)
+        eventually(lambda: source.add_user() is None, 30)
+        yield source, standby
