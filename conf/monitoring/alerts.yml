@@ -172,3 +172,10 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has growing lag on {{ $labels.topic }}"
           description: "gomsgctl group lag shows the partitions and their members."
+      - alert: GomsgStandbyLags
+        expr: min by (job, link) (gomsg_link_lag_seconds{job="gomsg"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby of link {{ $labels.link }} is more than a minute behind"
+          description: "gomsgctl why link shows the cause."

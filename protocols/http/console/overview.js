@@ -103,8 +103,21 @@ async function events() {
   return rows?.length > 0 && card("Latest events", eventTable(rows));
 }
 
+async function link() {
+  const rows = await verbIfAllowed("link.list");
+  return rows?.length > 0 && card("Cluster link", table([
+    {head: "Name", cell: l => l.name},
+    {head: "This cluster", cell: l => l.role},
+    {head: "State", cell: l => badge(l.state, l.state === "following" ? "good" : "warn")},
+    {head: "Lag", cell: l => l.lag_us === undefined ? "" : `${(l.lag_us / 1e6).toFixed(1)} s`},
+    {head: "Behind", cell: l => l.lag_bytes === undefined ? "" : size(l.lag_bytes)},
+    {head: "Notes", kind: "wide", cell: l => l.problem},
+  ], rows, ""));
+}
+
 export const overview = page => [
   title("Overview", subtitle(page.session.clustered ? "Live status of the cluster." : "Live status of this node.")),
   page.lacks("monitor", "The overview") ??
-    [page.live(health, 10000), page.live(pulse, 2000), page.session.clustered && page.live(events, 10000)],
+    [page.live(health, 10000), page.session.clustered && page.live(link, 5000), page.live(pulse, 2000),
+      page.session.clustered && page.live(events, 10000)],
 ];

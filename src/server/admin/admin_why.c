@@ -435,7 +435,7 @@ static void check_link(struct diagnosis *q)
     (void)json_unpack(rows, "[{s:s, s:s, s:s, s:s, s?I, s?I}]", "name", &name, "role", &role, "state", &state,
                       "problem", &problem, "lag_us", &lag_us, "lag_bytes", &lag_bytes);
     if (strcmp(role, "source") != 0)
-        report(q, "ok", ADVICE_STANDBY, "this cluster is a standby, and refuses writes and AMQP connections");
+        report(q, "note", ADVICE_STANDBY, "this cluster is a standby, and refuses writes and AMQP connections");
     if (strcmp(state, "following") != 0)
         report(q, "warn", problem[0] != '\0' ? "" : ADVICE_LINK_LAG, "link %s is %s%s%s", name, state,
                problem[0] != '\0' ? ": " : "", problem);
