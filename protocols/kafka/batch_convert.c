@@ -14,6 +14,7 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "log/imported_batch.h"
 #include "log/legacy_message_set.h"
 #include "protocols/kafka/config_table.h"
 
@@ -83,11 +84,12 @@ static int find_keyless(const struct batch_header *h, struct slice records, size
 {
     struct record_iter it;
     struct record r;
+    int64_t next = h->base_offset;
     int rc;
 
     record_iter_init(&it, h, records);
     for (uint32_t n = 0; (rc = record_iter_next(&it, &r)) == 1; n++) {
-        if (r.offset != h->base_offset + n)
+        if (!batch_accept_offset(h, r.offset, &next))
             return ERR_MALFORMED;
         if (r.key.data == NULL && ret->len < max * sizeof(n))
             buf_put_be32(ret, n);
@@ -188,6 +190,8 @@ bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_top
         return false;
     if (batch_header_read(records, len, &h) != 0 || h.length != len || codec_of(records) > BATCH_ZSTD ||
         (codec_of(records) == BATCH_ZSTD && version < 7))
+        return false;
+    if (batch_is_imported(&h) && h.record_count == 0) /* a filler is never compressed */
         return false;
     choose(s, t, version, slice_of(records, len), &r);
     return !r.keep || !check_inline(records, &h, &r, room);

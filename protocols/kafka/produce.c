@@ -13,9 +13,11 @@
 #include "base/check.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/config_table.h"
+#include "stream/import_check.h"
 
 #define LONG_REQUEST (1u << 20) /* from here on a background thread writes it */
 #define HANDOVER_LOOK_MS 5
@@ -31,6 +33,7 @@ struct produce_part {
     struct stream *stream; /* counted */
     const struct topo_topic *t; /* of the view that the worker looked at last */
     struct stream_rules rules;
+    bool imported; /* an authorized imported batch: log/imported_batch.h */
     bool enough; /* replicas in sync */
     bool flushes; /* it is answered when it is on this node's disk */
     int64_t flush_ms;
@@ -264,6 +267,25 @@ static bool reaches_flush_messages(const struct produce_part *part)
            stream_reaches_flush(part->stream, most, h.record_count);
 }
 
+/* An imported batch can skip offsets, which cannot be undone, so the write permission is not enough. */
+static void authorize_import(struct kafka_session *s, struct produce_part *part)
+{
+    struct batch_header h;
+    int16_t code;
+
+    if (part->records == NULL || batch_header_read(part->records, part->len, &h) != 0 || !batch_is_imported(&h))
+        return;
+    code = kafka_topic_refusal(s, MAY_ALTER, part->t, SLICE_NONE);
+    if (code != 0)
+        refuse(part, code, "preserving offsets requires the alter permission on the topic");
+    else if (log_store_level(s->front->options.logs) < IMPORT_OFFSETS_LEVEL)
+        refuse(part, KAFKA_ERR_UNSUPPORTED_VERSION, "preserving offsets requires that all nodes are upgraded");
+    else if (topo_is_redis_stream(part->t))
+        refuse(part, KAFKA_ERR_POLICY_VIOLATION, "a topic that backs a Redis stream cannot preserve offsets");
+    else
+        part->imported = true;
+}
+
 /* What the topic asks for; the rest of it needs no view of the topology. */
 static void look_up_rules(const struct kafka_session *s, const struct produce *p, struct produce_part *part)
 {
@@ -292,7 +314,7 @@ static void append_part(const struct kafka_front *f, int version, const struct p
         refuse(part, KAFKA_ERR_INVALID_RECORD, "a partition's data holds no batch");
         return;
     }
-    fault = stream_check(part->records, part->len, &part->rules, now_ms, &h, &part->why);
+    fault = (part->imported ? stream_check_imported : stream_check)(part->records, part->len, &part->rules, now_ms, &h, &part->why);
     if (fault != STREAM_OK) {
         part->code = code_of_fault(fault);
         return;
@@ -754,6 +776,8 @@ int kafka_handle_produce(struct kafka_session *s, struct kafka_request *rq)
         return KAFKA_RETRY;
     }
     for (unsigned i = 0; i < p.count; i++) {
+        if (!p.parts[i].empty && p.parts[i].code == 0)
+            authorize_import(s, &p.parts[i]);
         if (!p.parts[i].empty && p.parts[i].code == 0)
             look_up_rules(s, &p, &p.parts[i]);
         syncs |= p.parts[i].flushes;

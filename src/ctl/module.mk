@@ -12,7 +12,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/bench/bench.c %D%/bench/bench.h %D%/bench/bench_amqp.c %D%/bench/bench_kafka.c %D%/bench/bench_common.c %D%/bench/bench_resp.c \
 	%D%/migrate/kafka/kafka_compare.c %D%/migrate/kafka/kafka_copy.c %D%/migrate/kafka/kafka_groups.c %D%/migrate/kafka/offset_map_topic.c %D%/client/kafka.c %D%/client/kafka.h \
 	%D%/migrate/kafka/kafka_migrate.c %D%/migrate/kafka/kafka_migrate.h %D%/client/kafka_reader.c %D%/client/kafka_reader.h %D%/client/kafka_cluster.c %D%/client/kafka_cluster.h \
-	%D%/migrate/kafka/kafka_topics.c %D%/migrate/kafka/offset_map.c %D%/migrate/kafka/offset_map.h \
+	%D%/migrate/kafka/kafka_topics.c %D%/migrate/kafka/offset_map.c %D%/migrate/kafka/offset_map.h %D%/migrate/kafka/preserve_offsets.c \
 	%D%/shell_completion.c %D%/shell_completion.h %D%/subcommand_options.c %D%/subcommand_options.h %D%/top/rates.c %D%/top/rates.h \
 	%D%/json_output_schema.c %D%/schema.def %D%/json_output_schema.h %D%/top/terminal_io.c %D%/top/terminal_io.h %D%/top/top.c %D%/top/top.h \
 	%D%/container/container.h %D%/container/entrypoint.c %D%/container/image_settings.c \

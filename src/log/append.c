@@ -461,7 +461,7 @@ static inline __attribute__((always_inline)) int append_bytes(struct log *l, uin
     if (!replica)
         epoch = ALOADX(&l->epoch);
     h = l->hot;
-    if (replica && count > (int64_t)len)
+    if (h != NULL && GM_UNLIKELY(l->end - h->file->base + count > INT32_MAX))
         h = NULL; /* fillers: make_room sees to it that a segment's offsets fit its index */
     if (GM_LIKELY(h != NULL && len < SMALL_APPEND) && l->pos + len <= ALOADX(&l->segment_bytes) && !l->store->fp_any &&
         (GM_LIKELY(l->pos + len <= ALOAD(&h->zeroed)) || extend_here(l, h, len))) {
@@ -687,6 +687,8 @@ int log_append_replica(struct log *l, const uint8_t *data, size_t len, int64_t *
         for (n = 0; at + n < len; n += h.length) {
             CHECK(batch_header_read(data + at + n, len - at - n, &h) == 0);
             if (n > 0 && (h.base_offset != next || h.leader_epoch != first.leader_epoch || n + h.length > room))
+                break;
+            if (n > 0 && next - first.base_offset + h.last_offset_delta >= INT32_MAX)
                 break;
             next = h.base_offset + h.last_offset_delta + 1;
             max_ts = MAX_OF(max_ts, h.max_timestamp);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "log/imported_batch.h"
 
 #define CRC_AT 17
 #define CRC_FROM 21
@@ -160,7 +161,7 @@ static int validate_records(const struct batch_header *h, struct slice records)
 
     record_iter_init(&it, h, records);
     while ((rc = record_iter_next(&it, &rec)) == 1) {
-        if (rec.offset != expected++ || !headers_ok(&rec))
+        if (!batch_accept_offset(h, rec.offset, &expected) || !headers_ok(&rec))
             return ERR_MALFORMED;
     }
     if (rc < 0 || reader_left(&it.r) != 0)
@@ -235,7 +236,7 @@ int batch_recode(const uint8_t *data, const struct batch_header *h, enum batch_c
 
     if (err == 0)
         err = validate_records(h, buf_slice(&plain));
-    if (err == ERR_MALFORMED && (h->attributes & BATCH_ATTR_CODEC) != BATCH_NONE)
+    if (err == ERR_MALFORMED && (h->attributes & BATCH_ATTR_CODEC) != BATCH_NONE && !batch_is_imported(h))
         err = renumber(h, &plain);
     buf_put(out, data, BATCH_HEADER_SIZE);
     if (err == 0)

@@ -14,3 +14,4 @@ liblog_a_SOURCES += %D%/detect_deleted.c %D%/detect_deleted.h
 liblog_a_SOURCES += %D%/journal.c %D%/journal.h %D%/journal_replay.c %D%/sync_set.c %D%/sync_set.h
 liblog_a_SOURCES += \
 	%D%/retention_hold.c %D%/retention_hold.h
+liblog_a_SOURCES += %D%/imported_batch.h

@@ -4,6 +4,8 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "log/topic_compaction.h"
+#include "stream/import_check.h"
 
 static enum stream_fault fault(enum stream_fault f, const char *phrase, const char **why)
 {
@@ -21,7 +23,7 @@ static void set_max_time(uint8_t *data, struct batch_header *h, int64_t ms)
 
 bool stream_check_records(uint8_t *data, struct batch_header *h, struct slice records)
 {
-    int64_t newest = h->max_timestamp;
+    int64_t newest = h->max_timestamp, next = h->base_offset;
     struct record_iter it;
     struct record rec;
     int32_t n = 0;
@@ -29,8 +31,9 @@ bool stream_check_records(uint8_t *data, struct batch_header *h, struct slice re
 
     record_iter_init(&it, h, records);
     while ((got = record_iter_next(&it, &rec)) == 1) {
-        if (rec.offset != h->base_offset + n++)
+        if (!batch_accept_offset(h, rec.offset, &next))
             return false;
+        n++;
         newest = MAX_OF(newest, rec.timestamp);
     }
     if (got != 0 || n != h->record_count)
@@ -49,10 +52,9 @@ static void stamp_append_time(uint8_t *data, struct batch_header *h, int64_t now
     set_max_time(data, h, now_ms);
 }
 
-enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
-                               struct batch_header *ret, const char **why)
+static enum stream_fault check_framing(const uint8_t *data, size_t len, const struct stream_rules *rules,
+                                       struct batch_header *h, const char **why)
 {
-    struct batch_header *h = ret;
     int err;
 
     if (len < 17)
@@ -74,6 +76,11 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_TOO_LARGE, "the batch is larger than max.message.bytes", why);
     if (!batch_crc_ok(data, h))
         return fault(STREAM_FAULT_CORRUPT, "the batch failed its checksum", why);
+    return STREAM_OK;
+}
+
+static enum stream_fault check_header(const struct batch_header *h, const char **why)
+{
     if (h->base_offset != 0)
         return fault(STREAM_FAULT_INVALID, "the base offset of a produced batch must be 0", why);
     if (h->record_count <= 0 || h->last_offset_delta != h->record_count - 1)
@@ -90,6 +97,25 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_INVALID, "the producer id is outside the range assigned to clients", why);
     if (h->producer_id >= 0 && (h->base_sequence < 0 || h->producer_epoch < 0))
         return fault(STREAM_FAULT_INVALID, "a producer id requires an epoch and a sequence", why);
+    return STREAM_OK;
+}
+
+static enum stream_fault check_imported_header(const struct batch_header *h, const char **why)
+{
+    if (!batch_is_imported(h) || h->base_sequence != -1 || h->attributes > BATCH_ZSTD)
+        return fault(STREAM_FAULT_INVALID, "an imported batch may have a codec, but no other attribute and no sequence", why);
+    if (h->last_offset_delta >= BATCH_IMPORT_OFFSETS_MAX || h->record_count - 1 > h->last_offset_delta)
+        return fault(STREAM_FAULT_INVALID, "the imported batch covers too many or too few offsets", why);
+    if (h->record_count == 0 &&
+        (h->length != BATCH_HEADER_SIZE || h->attributes != 0 || h->base_timestamp != -1 || h->max_timestamp != -1))
+        return fault(STREAM_FAULT_INVALID, "an imported batch without records must have no data, codec or timestamp", why);
+    *why = NULL;
+    return STREAM_OK;
+}
+
+static enum stream_fault check_content(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
+                                       struct batch_header *h, const char **why)
+{
     if ((h->attributes & BATCH_ATTR_CODEC) == BATCH_NONE &&
         !stream_check_records(data, h, slice_of(data + BATCH_HEADER_SIZE, len - BATCH_HEADER_SIZE)))
         return fault(STREAM_FAULT_INVALID, "the batch's records do not parse", why);
@@ -102,6 +128,36 @@ enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_ru
         return fault(STREAM_FAULT_TIMESTAMP, "a timestamp is too far in the past", why);
     *why = NULL;
     return STREAM_OK;
+}
+
+enum stream_fault stream_check(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
+                               struct batch_header *ret, const char **why)
+{
+    enum stream_fault f = check_framing(data, len, rules, ret, why);
+
+    if (f == STREAM_OK)
+        f = check_header(ret, why);
+    return f != STREAM_OK ? f : check_content(data, len, rules, now_ms, ret, why);
+}
+
+enum stream_fault stream_check_imported(uint8_t *data, size_t len, const struct stream_rules *rules, int64_t now_ms,
+                                        struct batch_header *ret, const char **why)
+{
+    enum stream_fault f = check_framing(data, len, rules, ret, why);
+
+    if (f == STREAM_OK)
+        f = check_imported_header(ret, why);
+    return f != STREAM_OK || ret->record_count == 0 ? f : check_content(data, len, rules, now_ms, ret, why);
+}
+
+/* Checks an imported batch's position, and removes its producer id. */
+static int admit_imported(struct stream *s, uint8_t *data, struct batch_header *h) REQUIRES(s->mu)
+{
+    if (h->base_offset != log_end(s->log))
+        return ERR_OUT_OF_ORDER;
+    h->producer_id = BATCH_NO_PRODUCER;
+    batch_header_write(data, h);
+    return 0;
 }
 
 static int append_locked(struct stream *s, uint8_t *data, const struct batch_header *h, int64_t voucher, int64_t now_ms,
@@ -117,7 +173,9 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
         return ERR_NOT_FOUND;
     if (s->closed || !stream_table_admits(s->table, s->partition))
         return ERR_NOT_LEADER;
-    if (h->producer_id >= 0)
+    if (GM_UNLIKELY(batch_is_imported(h)))
+        err = admit_imported(s, data, &appended);
+    else if (h->producer_id >= 0)
         err = producers_check(&s->producers, h, &repeated);
     if (err == ERR_DUPLICATE) {
         ret->base = repeated->base_offset;
@@ -138,7 +196,7 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
             err = log_append_encoded(s->log, data, h->length, &ret->base);
         if (err != 0)
             return err;
-        ret->next = ret->base + h->record_count;
+        ret->next = ret->base + h->last_offset_delta + 1;
         appended.base_offset = ret->base;
         stream_note_batch(s, &appended, now_ms);
         if (s->producers_end == ret->base)

@@ -72,6 +72,7 @@ integration_tests = \
 	%D%/kafka/group_test.py \
 	%D%/kafka/log_test.py \
 	%D%/kafka/migrate_test.py \
+	%D%/kafka/preserve_offsets_test.py \
 	%D%/kafka/share_group_test.py \
 	%D%/kafka/misrouted_test.py \
 	%D%/kafka/streams_group_test.py \

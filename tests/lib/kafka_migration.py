@@ -1,12 +1,15 @@
 """What the tests of `gomsgctl import kafka` and `export kafka` do to a cluster, and the verbs themselves."""
 
+import contextlib
 import gzip
 import json
 import os
 import signal
+import socket
 import struct
 import subprocess
 import tempfile
+import threading
 import time
 from typing import Any, NamedTuple
 
@@ -124,6 +127,32 @@ class Side(Brokers):  # type: ignore[misc]
 
     def values(self, topic: str, index: int = 0, offset: int = 0) -> list[bytes | None]:
         return [r.value for _, r in self.read(topic, index, offset)]
+
+
+class Between:
+    """Passes a connection's requests on to a node, and its answers back; `hook` may change or keep them."""
+
+    def __init__(self, port: int, hook: Any) -> None:
+        self.port, self.hook, self.listener = port, hook, socket.create_server(("127.0.0.1", 0))
+        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        while True:
+            threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def serve(self, client: socket.socket) -> None:
+        def frame(s: socket.socket) -> bytes:
+            return s.recv(struct.unpack(">i", s.recv(4, socket.MSG_WAITALL))[0], socket.MSG_WAITALL)
+
+        def forward(request: bytes) -> bytes:
+            with socket.create_connection(("127.0.0.1", self.port)) as node:
+                node.sendall(struct.pack(">i", len(request)) + request)
+                return frame(node)
+
+        with client, contextlib.suppress(OSError, struct.error):
+            while (answer := self.hook(frame(client), forward)) is not None:
+                client.sendall(struct.pack(">i", len(answer)) + answer)
 
 
 class Move:

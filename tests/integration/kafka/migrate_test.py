@@ -7,16 +7,13 @@ both directions, against an Apache Kafka without topics (tests/bench/peers start
 import contextlib
 import random
 import site
-import socket
-import struct
 import sys
-import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import rig
 from admin_tools import admin
-from kafka_migration import NOW, Move, Record, Side, once
+from kafka_migration import NOW, Between, Move, Record, Side, once
 from kafka_records import nullable
 from kafka_txn import Producer
 from node import Node, eventually
@@ -219,32 +216,6 @@ def a_throttled_copy_is_killed_and_goes_on():
         assert pair.target.latest(pair.prefix, 0, False) < 1000
         pair.once()
         assert pair.target.read(pair.prefix) == pair.source.read(pair.prefix)
-
-
-class Between:
-    """Passes a connection's requests on to a node, and its answers back; `hook` may change or keep them."""
-
-    def __init__(self, port, hook):
-        self.port, self.hook, self.listener = port, hook, socket.create_server(("127.0.0.1", 0))
-        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
-
-    def serve(self, client):
-        def frame(s):
-            return s.recv(struct.unpack(">i", s.recv(4, socket.MSG_WAITALL))[0], socket.MSG_WAITALL)
-
-        def forward(request):
-            with socket.create_connection(("127.0.0.1", self.port)) as node:
-                node.sendall(struct.pack(">i", len(request)) + request)
-                return frame(node)
-
-        with client, contextlib.suppress(OSError, struct.error):
-            while (answer := self.hook(frame(client), forward)) is not None:
-                client.sendall(struct.pack(">i", len(answer)) + answer)
 
 
 def a_batch_that_is_late_or_unanswered_comes_once():

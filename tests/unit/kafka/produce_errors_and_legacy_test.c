@@ -2,6 +2,8 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
+#include "base/features.h"
+#include "log/imported_batch.h"
 #include "log/legacy_message_set.h"
 #include "node.h"
 
@@ -109,6 +111,20 @@ static struct slice fetch(int version, const char *topic, int64_t offset)
     cr_assert(kin_item(&c.in));
     cr_assert_eq(kin_i16(&c.in, "ErrorCode", -1), 0);
     return kin_bytes(&c.in, "Records");
+}
+
+Test(producers, an_imported_batch_is_rejected_until_all_nodes_are_upgraded)
+{
+    int64_t base;
+
+    node_level = IMPORT_OFFSETS_LEVEL - 1;
+    begin();
+    create("t", NULL, NULL, 0);
+    (void)two_records();
+    batch_set_producer(&builder, BATCH_IMPORT_PRODUCER, -1, -1);
+    cr_assert_eq(produce(7, "t", batch_finish(&builder), &base), KAFKA_ERR_UNSUPPORTED_VERSION);
+    batch_builder_fini(&builder);
+    end();
 }
 
 Test(producers, message_sets_of_old_clients_are_kept_as_batches_and_given_back)

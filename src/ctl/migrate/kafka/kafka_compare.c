@@ -275,7 +275,8 @@ bool move_compare(struct move *m, json_t *rows)
 
     for (size_t i = 0; i < m->count; i++)
         total += 2 * (uint64_t)(m->lanes[i]->offset_map.target -
-                                offset_map_translate(&m->lanes[i]->offset_map, 0));
+                                offset_map_translate(&m->lanes[i]->offset_map,
+                                                     m->lanes[i]->offset_map.source_start));
     progress_begin(&c.progress, "compare", total);
     for (size_t i = 0; ok && i < m->topic_count; i++)
         ok = m->topics[i] == NULL || compare_topic(&c, m->topics[i], rows);

@@ -20,6 +20,7 @@ struct group {
     struct slice name;
     struct buf offsets; /* array of struct offset, indexed by lane.in_group */
     size_t count;
+    bool preserve_offsets;
     bool same;    /* translation changes no offset */
     int16_t code; /* the first error about one of its offsets */
 };
@@ -62,6 +63,9 @@ static void read_offset(struct group *g, struct lane *lane, struct kin *in, bool
     added.wanted = offset_map_translate(&lane->offset_map, committed);
     /* An offset below the log start would reset the consumer, by default to the log end. */
     added.wanted = MAX_OF(added.wanted, lane->to->offset);
+    /* A preserved offset that is out of range at the source too, or not copied yet, also stays unchanged. */
+    if (g->preserve_offsets && (committed < lane->from.part->offset || committed > added.wanted))
+        added.wanted = committed;
     buf_put_slice(&added.metadata, metadata);
     buf_put(&g->offsets, &added, sizeof(added));
     lane->in_group = g->count++;
@@ -188,7 +192,7 @@ static json_t *row_of(struct move *m, const struct group *g)
 
 static bool move_group(struct move *m, struct slice name, json_t *rows)
 {
-    struct group g = {.name = name, .same = true};
+    struct group g = {.name = name, .preserve_offsets = m->preserve_offsets, .same = true};
     bool ok = read_offsets(m, &m->source, &g) &&
               (g.count == 0 || (read_offsets(m, &m->target, &g) && write_offsets(m, &g)));
 
@@ -261,7 +265,8 @@ static bool list_all_groups(struct move *m, json_t *names)
 bool move_groups(struct move *m, json_t *rows)
 {
     json_t *names = json_object();
-    bool ok = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START);
+    bool ok = list_all_groups(m, names) && side_offsets(&m->target, m->target_parts, m->count, SIDE_START) &&
+              (!m->preserve_offsets || side_offsets(&m->source, m->source_parts, m->count, SIDE_START));
 
     for (void *at = json_object_iter(names); ok && at != NULL; at = json_object_iter_next(names, at)) {
         if (json_is_true(json_object_iter_value(at)))

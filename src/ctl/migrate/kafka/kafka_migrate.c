@@ -56,7 +56,7 @@ static bool refresh_topics(struct move *m)
         if (!side_retry(&m->source))
             return false;
     side_recovered(&m->source);
-    return move_add_topics(m);
+    return move_add_topics(m) && (!m->preserve_offsets || (move_flush(m) && move_set_start_offsets(m)));
 }
 
 /* Sets each cursor's end to its partition's end offset. Returns the number of offsets left, or -1. */
@@ -172,6 +172,7 @@ static bool parse_args(struct move *m, const struct ctl_line *l, const struct ve
                                {"--groups", FLAG_TEXT, 0, 0, &m->group_patterns},
                                {"--peer-mechanism", FLAG_TEXT, 0, 0, &mechanism},
                                {"--address", FLAG_TEXT, 0, 0, ret_address},
+                               {"--preserve-offsets", FLAG_SWITCH, 0, 0, &m->preserve_offsets},
                                {0}};
 
     if (!transfer_parse(&m->transfer, l, v, own))

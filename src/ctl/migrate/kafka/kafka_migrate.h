@@ -25,10 +25,12 @@ struct lane {
     int64_t producer;
     struct buf batch; /* the batch in flight */
     int32_t batch_records;
-    size_t in_group; /* kafka_groups.c */
-    bool fresh;      /* the journal has not been read for it */
-    bool unsure;     /* the outcome of its last batch is unknown */
-    bool reversed;   /* previously copied in the opposite direction */
+    int32_t batch_offsets; /* more than its records if it preserves gaps */
+    size_t in_group;       /* kafka_groups.c */
+    bool fresh;            /* the journal has not been read for it */
+    bool unsure;           /* the outcome of its last batch is unknown */
+    bool reversed;         /* previously copied in the opposite direction */
+    bool start_is_set;     /* preserve_offsets.c */
 };
 
 struct move_topic {
@@ -44,6 +46,7 @@ struct move {
     struct transfer transfer;
     struct side source, target;
     const char *topic_patterns, *group_patterns;
+    bool preserve_offsets;
     struct move_topic **topics; /* owned; indexed like source.topics; NULL if not copied */
     size_t topic_count;
     /* Owned arrays with one element per lane, grouped by topic. */
@@ -52,8 +55,9 @@ struct move {
     struct side_part **source_parts, **target_parts;
     size_t count;
     struct batch_builder builder, entries;
-    uint64_t copied; /* records, by this run */
-    bool differs;    /* a mismatch was reported */
+    uint64_t copied;   /* records, by this run */
+    uint64_t advanced; /* target offsets, by this run */
+    bool differs;      /* a mismatch was reported */
 };
 
 int move_kafka_main(const struct ctl_line *l, const struct verb *v); /* returns the exit code */
@@ -82,7 +86,13 @@ bool move_write_positions(struct move *m, bool only_fresh); /* the lanes must no
 bool move_reconcile(struct move *m); /* resolves `unsure` from the target's end offsets */
 /* Copies the result of one fetch. *ret_fine is false if the source had a transient error. */
 bool move_round(struct move *m, bool *ret_fine);
+/* Produces what is fetched. With --preserve-offsets, each target partition then ends at its cursor. */
+bool move_flush(struct move *m);
 int32_t move_fetch_bytes(const struct move *m);
+
+/* preserve_offsets.c */
+bool move_check_offset_mode(struct move *m, const struct lane *lane); /* against that of earlier runs */
+bool move_set_start_offsets(struct move *m);                          /* after move_flush */
 
 /* kafka_groups.c, kafka_compare.c: each appends its rows to the summary table. */
 bool move_groups(struct move *m, json_t *rows);

@@ -364,6 +364,9 @@ static bool start_lanes(struct move *m)
     for (size_t i = 0; i < m->count; i++)
         if (m->lanes[i]->fresh && !m->lanes[i]->offset_map.begun)
             cursor_seek(m->cursors[i], m->source_parts[i]->offset);
+    for (size_t i = 0; i < m->count; i++)
+        if (m->lanes[i]->fresh && !move_check_offset_mode(m, m->lanes[i]))
+            return false;
     if (!create_journal(&m->target) || !move_write_positions(m, true))
         return false;
     for (size_t i = 0; i < m->count; i++)

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 
-enum { FORMAT = 1 };
+enum { FORMAT = 1, FORMAT_PRESERVED = 2 };
 #define OFFSET_MAX ((uint64_t)INT64_MAX / 2)
 
 struct run {
@@ -14,6 +14,7 @@ struct run {
 struct entry {
     int64_t target, target_next, source_next;
     struct reader runs;
+    bool preserved;
 };
 
 static struct run *runs_of(const struct offset_map *l, size_t *ret_count)
@@ -51,7 +52,7 @@ void offset_map_draft_finish(struct offset_map_draft *d, const struct offset_map
                              struct buf *out)
 {
     end_run(d);
-    buf_put_u8(out, FORMAT);
+    buf_put_u8(out, d->preserved ? FORMAT_PRESERVED : FORMAT);
     buf_put_uvarint(out, (uint64_t)l->target);
     buf_put_uvarint(out, (uint64_t)source_next);
     buf_put_slice(out, buf_slice(&d->runs));
@@ -64,7 +65,8 @@ static bool read_entry(struct slice bytes, struct entry *ret)
     uint8_t format = reader_u8(&r);
     uint64_t target = reader_uvarint(&r), source_next = reader_uvarint(&r), prev_end = 0, records = 0;
 
-    if (format != FORMAT || target > OFFSET_MAX || source_next > OFFSET_MAX)
+    ret->preserved = format == FORMAT_PRESERVED;
+    if ((format != FORMAT && !ret->preserved) || target > OFFSET_MAX || source_next > OFFSET_MAX)
         return false;
     ret->runs = r;
     while (reader_left(&r) != 0) {
@@ -97,6 +99,7 @@ static void adopt(struct offset_map *l, struct entry *e)
         l->target += next.count;
     }
     l->source = e->source_next;
+    l->preserved = e->preserved;
 }
 
 bool offset_map_resolve(struct offset_map *l, int64_t end)
@@ -132,6 +135,8 @@ bool offset_map_apply(struct offset_map *l, struct slice entry)
         buf_fini(&l->pending);
         l->target = e.target;
     }
+    if (!l->begun && e.target_next == 0)
+        l->source_start = e.source_next;
     l->begun = true;
     if (e.target_next == e.target)
         l->source = MAX_OF(l->source, e.source_next);
@@ -183,13 +188,18 @@ int64_t offset_map_translate(const struct offset_map *l, int64_t source_offset)
     return low == n ? l->target : runs[low].target + MAX_OF(source_offset - runs[low].source, (int64_t)0);
 }
 
-bool offset_map_keeps_offsets(const struct offset_map *l)
+bool offset_map_shifts_records(const struct offset_map *l)
 {
     size_t n;
     const struct run *runs = runs_of(l, &n);
 
     for (size_t i = 0; i < n; i++)
         if (runs[i].source != runs[i].target)
-            return false;
-    return l->source == l->target;
+            return true;
+    return false;
+}
+
+bool offset_map_keeps_offsets(const struct offset_map *l)
+{
+    return !offset_map_shifts_records(l) && l->source == l->target;
 }
