@@ -68,7 +68,10 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
 
     if (m->passive)
         return declare_passive(ch, m);
-    if (!topo_exchange_type_of(m->type, &type))
+    /* RabbitMQ's federation links declare this type, and also apply its hop limit themselves. */
+    if (slice_eq(m->type, SLICE_LIT("x-federation-upstream")))
+        type = TOPO_FANOUT;
+    else if (!topo_exchange_type_of(m->type, &type))
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "unknown exchange type '%.*s'", SLICE_FMT(m->type));
     if (topo_exchange_type_since(type) > amqp_session_view(s)->level)
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "exchange type '%.*s' needs all nodes to be upgraded",

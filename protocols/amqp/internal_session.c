@@ -7,22 +7,34 @@
 #include "base/mem.h"
 #include "cluster/topology/acl/principal.h"
 #include "protocols/amqp/methods.h"
+#include "protocols/amqp/remote.h"
 
 /* Longer than a handler waits for the topology or for a queue's leader. */
 enum { TIMEOUT_MS = 30000, READ_SIZE = 16 << 10, FRAME_ANY = 1 << 30 };
 
-/* No tick: an internal session has no heartbeats and no login that could expire. */
-#define INTERNAL_OPS(audit_name)                                                                             \
+/* An internal session has no heartbeats and no login that could expire. */
+static void tick_shovel(struct conn *c, uint64_t now_us)
+{
+    struct amqp_session *s = c->session;
+
+    (void)now_us;
+    if (s->state == AMQP_RUNNING && !amqp_close_if_isolated(s))
+        amqp_end_denied_consumers(s);
+}
+
+#define INTERNAL_OPS(audit_name, on_tick)                                                                    \
     {                                                                                                        \
         .protocol = CONN_AMQP, .name = (audit_name), .open = amqp_session_open, .input = amqp_session_input, \
-        .writable = amqp_session_writable, .closed = amqp_session_closed,                                    \
+        .tick = (on_tick), .writable = amqp_session_writable, .closed = amqp_session_closed,                 \
         .input_max = (size_t)AMQP_INTERNAL_SESSION_FRAME_MAX * 2, .output_hard_max = (size_t)1 << 31         \
     }
-static const struct conn_ops http_ops = INTERNAL_OPS("http"), ctl_ops = INTERNAL_OPS("ctl");
+static const struct conn_ops http_ops = INTERNAL_OPS("http", NULL), ctl_ops = INTERNAL_OPS("ctl", NULL);
+static const struct conn_ops shovel_ops = INTERNAL_OPS(AMQP_SHOVEL_CONN_NAME, tick_shovel);
 
 struct open_args {
     struct amqp_front *front;
     const struct amqp_internal_client *who;
+    const struct conn_ops *ops;
     int fd;
 };
 
@@ -34,7 +46,7 @@ static void open_session(struct worker *w, void *arg)
     struct amqp_session *s;
     struct conn *c;
 
-    if (conn_adopt(w, a->fd, who->address != NULL && !who->is_ctl ? &http_ops : &ctl_ops, a->front, &c) < 0)
+    if (conn_adopt(w, a->fd, a->ops, a->front, &c) < 0)
         return;
     conn_speak_for(c, who->address != NULL ? who->address : &here);
     s = c->session;
@@ -45,6 +57,8 @@ static void open_session(struct worker *w, void *arg)
     s->visit = true;
     s->all_rights = who->all_rights;
     s->frame_max = AMQP_INTERNAL_SESSION_FRAME_MAX;
+    s->channel_max = 1;
+    s->capabilities = AMQP_CAP_CANCEL_NOTIFY;
     s->state = AMQP_RUNNING;
     if (amqp_may_enter(s, s->vhost))
         (void)amqp_channel_new(s, AMQP_INTERNAL_SESSION_CHANNEL);
@@ -62,20 +76,31 @@ static bool fail(struct amqp_internal_session *v, unsigned code, struct slice te
     return false;
 }
 
-void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_front *f,
-                                 const struct amqp_internal_client *who)
+static int connect_session(struct amqp_front *f, const struct amqp_internal_client *who,
+                           const struct conn_ops *ops)
 {
     static unsigned turn;
     unsigned index = __atomic_fetch_add(&turn, 1, __ATOMIC_RELAXED) % workers_client_count(f->o.workers);
     int pair[2];
 
-    *v = (struct amqp_internal_session){.fd = -1};
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) < 0) {
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) < 0)
+        return -1;
+    worker_run(workers_get(f->o.workers, index), open_session, &(struct open_args){f, who, ops, pair[1]});
+    return pair[0];
+}
+
+int amqp_internal_session_for_shovel(struct amqp_front *f, const struct amqp_internal_client *who)
+{
+    return connect_session(f, who, &shovel_ops);
+}
+
+void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_front *f,
+                                 const struct amqp_internal_client *who)
+{
+    *v = (struct amqp_internal_session){
+        .fd = connect_session(f, who, who->address != NULL && !who->is_ctl ? &http_ops : &ctl_ops)};
+    if (v->fd < 0)
         fail(v, AMQP_RESOURCE_ERROR, SLICE_LIT("the node is out of file descriptors"));
-        return;
-    }
-    v->fd = pair[0];
-    worker_run(workers_get(f->o.workers, index), open_session, &(struct open_args){f, who, pair[1]});
 }
 
 /* Waits after a read or write that made no progress. Returns false if retrying is pointless. */

@@ -33,6 +33,11 @@ struct amqp_internal_session {
     char text[256]; /* without the name of the code */
 };
 
+/* Starts a long-lived session for a shovel or federation link, with its channel open. Returns the client's
+ * non-blocking socket, or -1 if the node has no file descriptors left. */
+int amqp_internal_session_for_shovel(struct amqp_front *f, const struct amqp_internal_client *who);
+#define AMQP_SHOVEL_CONN_NAME "shovel" /* conn_ops.name of such a session */
+
 /* Always call amqp_internal_session_end afterwards. A failure is reported by amqp_internal_session_recv. */
 void amqp_internal_session_begin(struct amqp_internal_session *v, struct amqp_front *f,
                                  const struct amqp_internal_client *who);

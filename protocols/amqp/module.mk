@@ -26,3 +26,4 @@ libamqp_a_SOURCES = \
 	%D%/no_effect.c %D%/no_effect.def %D%/no_effect.h \
 	%D%/unacked.c
 libamqp_a_SOURCES += %D%/session_principal.h
+libamqp_a_SOURCES += %D%/client/link.c %D%/client/link.h

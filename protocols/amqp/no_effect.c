@@ -4,6 +4,7 @@
 #include "protocols/amqp/table.h"
 
 #define REPLICATED "cluster.replication_factor sets the replicas of every durable queue"
+#define LINK_FILTERS "the downstream federation link drops the messages that exceed its hop limit"
 #define ONE_FORMAT "all queues use one storage format, which keeps backlogs on disk"
 
 /* An object has all bits that describe it. */
@@ -119,6 +120,12 @@ static bool check_exchange(const struct topo_exchange *x, void *report)
     return true;
 }
 
+/* src/server/shovel implements these policy keys and components, and reports on them. */
+static bool is_for_shovels(struct slice name)
+{
+    return slice_eq(name, SLICE_LIT("shovel")) || slice_begins_with(name, SLICE_LIT("federation-upstream"));
+}
+
 static void check_policy(const struct topo_parameter *p, struct no_effect_report *report)
 {
     const json_t *definition = json_object_get(p->json, "definition");
@@ -130,6 +137,8 @@ static void check_policy(const struct topo_parameter *p, struct no_effect_report
         if (policy_keys[i].argument != NULL || json_object_get(definition, policy_keys[i].name) == NULL)
             continue;
         key.name = slice_str(policy_keys[i].name);
+        if (is_for_shovels(key.name))
+            continue;
         explain(&key, key.name);
         no_effect_add(report, &key);
     }
@@ -152,7 +161,8 @@ static bool check_parameter(const struct topo_parameter *p, void *report)
         check_policy(p, report);
     } else if (slice_eq(p->component, PARAMETER_GLOBAL)) {
         check_global(p, report);
-    } else if (parameter_is_listed(p->component) && !slice_eq(p->component, PARAMETER_VHOST_LIMITS)) {
+    } else if (parameter_is_listed(p->component) && !slice_eq(p->component, PARAMETER_VHOST_LIMITS) &&
+               !is_for_shovels(p->component)) {
         explain(&setting, p->component);
         no_effect_add(report, &setting);
     }

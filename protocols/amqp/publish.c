@@ -9,6 +9,7 @@
 #include "protocols/amqp/deadletter/death_headers.h"
 #include "protocols/amqp/session_principal.h"
 #include "protocols/amqp/stats/exchange_counters.h"
+#include "protocols/amqp/internal_session.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
@@ -146,6 +147,9 @@ static bool may_impersonate(const struct amqp_session *s)
     struct topo_user space;
     const struct topo_user *u = principal_user(amqp_session_view(s), amqp_principal(s), &space);
 
+    if (s->conn != NULL && strcmp(s->conn->ops->name, AMQP_SHOVEL_CONN_NAME) == 0 &&
+        (s->all_rights || (u != NULL && topo_user_rights(u) == TOPO_ADMINISTERS)))
+        return true;
     return u != NULL && topo_user_has_tag(u, "impersonator");
 }
 

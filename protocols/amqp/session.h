@@ -16,7 +16,7 @@
  * This header has the data and what every file may call. The files form layers; each calls only those that
  * stand before it here (tests/docs/layers_test.py):
  *
- *     bytes      table policy no_effect codec header_trim rates sample_history death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
+ *     bytes      table policy no_effect codec link header_trim rates sample_history death_headers jms_selector plugins queue_arguments publish_counters stats forward ids hash_random route unacked
  *     session    alarm exchange_counters session_suspend block_publisher resource_names exceptions access connection_limits consumer_timeout queue_type queue_locator channel_table exclusive_queues publish_buffer tx hint trace
  *     delivery   publish_backpressure reply publish_burst_detect publisher_confirms consumer delivery_source remote_queue unreachable_leader attach remote auto_delete_handoff keep_unacked_on_failover large_message_append
  *     streams    stream_message_convert stream_seek_and_filter stream_leader stream_leader_call stream_write stream_consumer stream_retention

@@ -27,6 +27,7 @@
     X(queue_charts, js)                                                                                      \
     X(connections, js)                                                                                       \
     X(policies, js)                                                                                          \
+    X(shovels, js)                                                                                           \
     X(vhosts, js)                                                                                            \
     X(definitions, js)                                                                                       \
     X(users, js)

@@ -8,3 +8,4 @@ libio_a_SOURCES += %D%/proxy_accept.c %D%/proxy_accept.h %D%/proxy_header.c %D%/
 libio_a_SOURCES += %D%/certificate_name.c %D%/certificate_name.h %D%/principal_rules.c %D%/principal_rules.h
 libio_a_SOURCES += \
 	%D%/tls_psk.c
+libio_a_SOURCES += %D%/wire.c %D%/wire.h %D%/wire_connect.c %D%/wire_connect.h

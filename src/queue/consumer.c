@@ -2,6 +2,7 @@
  * each in turn, as RabbitMQ deals them) without deciding which message, and it wakes no more consumers than
  * there are messages. */
 #include "base/memory_barrier.h"
+#include "queue/demand.h"
 #include "queue/feature_state_checkpoint.h"
 
 static uint32_t room_of(const struct queue_consumer *c)
@@ -52,6 +53,12 @@ void queue_turn_update(struct queue_consumer *c)
         list_remove(&c->turn);
     else if (c->turn.next == NULL)
         turn_insert(q, c);
+}
+
+bool queue_has_demand(const struct queue *q)
+{
+    return q->ready <= q->granted && q->failed == 0 && !list_empty(&q->turn) &&
+           LIST_ENTRY(q->turn.next, struct queue_consumer, turn)->priority >= 0;
 }
 
 static void tell(struct queue_consumer *c)

@@ -16,6 +16,7 @@
 #include "server/admin/admin.h"
 #include "server/link/link.h"
 #include "server/redis_mode/layout.h"
+#include "server/shovel/shovel.h"
 #include "server/split/split.h"
 #include "server/status/status.h"
 #include "server/api/api.h"
@@ -71,6 +72,13 @@ static const struct verb {
     {{"keys", "unsink"}, 1, 1, true, false, admin_keys_unsink},
     {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},
     {{"keys", "lag"}, 1, 1, false, false, admin_keys_lag},
+    {{"shovel", "list"}, 0, 1, false, false, admin_shovel_list},
+    {{"shovel", "enable"}, 1, 2, true, false, admin_shovel_enable},
+    {{"shovel", "restart"}, 1, 2, true, false, admin_shovel_restart},
+    {{"shovel", "delete"}, 1, 2, true, false, admin_shovel_delete},
+    {{"federation", "list"}, 0, 1, false, false, admin_federation_list},
+    {{"federation", "enable"}, 1, 2, true, false, admin_federation_enable},
+    {{"federation", "restart"}, 1, 1, true, false, admin_federation_restart},
     {{"queues"}, 0, 1, false, false, admin_queues},
     {{"queue", "create"}, 1, 64, true, false, NULL},
     {{"queue", "delete"}, 1, 4, true, false, NULL},
@@ -212,6 +220,8 @@ static bool is_about_rules(struct slice first_word)
     if (slice_ieq(first_word, "link")) /* it replaces all users and data */
         return true;
     if (slice_ieq(first_word, "keys")) /* a sink lets the writers of its topic write keys */
+        return true;
+    if (slice_ieq(first_word, "shovel") || slice_ieq(first_word, "federation")) /* they may read any queue */
         return true;
     if (slice_ieq(first_word, "cdc")) /* it lets the readers of a topic read any key */
         return true;

@@ -23,6 +23,7 @@
 #include "server/internal.h"
 #include "server/common/system_limits.h"
 #include "server/redis_mode/layout.h"
+#include "server/shovel/shovel.h"
 #include "server/status/status.h"
 
 enum level { OK, WARN, BAD };
@@ -479,6 +480,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     doctor_check_token_keys(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);
+    doctor_check_shovels(s, out);
     check_key_layout(s, out);
     return out;
 }

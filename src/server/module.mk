@@ -59,6 +59,14 @@ libserver_a_SOURCES += \
 	%D%/status/node_query.h %D%/status/node_stats.c %D%/status/outbox_stats.c %D%/status/queue_counts.c \
 	%D%/status/queue_id_map.c %D%/status/queue_id_map.h %D%/status/message_stats_json.c %D%/status/message_stats_json.h \
 	%D%/status/rate_samples.c %D%/status/status.h
+libserver_a_SOURCES += \
+	%D%/shovel/connect.c %D%/shovel/dynamic_shovel.c %D%/shovel/federated_exchange.c \
+	%D%/shovel/federated_queue.c %D%/shovel/headers.c %D%/shovel/headers.h %D%/shovel/manager.c \
+	%D%/shovel/plan.c %D%/shovel/plan.h %D%/shovel/rights.c %D%/shovel/rights.h %D%/shovel/settings.c \
+	%D%/shovel/settings.def %D%/shovel/settings.h %D%/shovel/shovel.h %D%/shovel/status.c \
+	%D%/shovel/stored.c %D%/shovel/stored.h %D%/shovel/subcommands.c %D%/shovel/task.c %D%/shovel/task.h \
+	%D%/shovel/transfer.c %D%/shovel/uri.c %D%/shovel/uri.h %D%/api/shovels.c %D%/common/json_table.c \
+	%D%/common/json_table.h
 
 sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c

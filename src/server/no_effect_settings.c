@@ -7,6 +7,7 @@
 #include "protocols/kafka/configs_without_effect.h"
 #include "protocols/resp/admin/config_parameters.h"
 #include "server/common/context.h"
+#include "server/shovel/shovel.h"
 
 /* A scan visits every topic and queue. The pause after it limits scans to 1% of a core. */
 enum { PAUSE_MIN_US = 500 * 1000, PAUSE_PER_SCAN_TIME = 100 };
@@ -18,6 +19,7 @@ static void collect(struct server *s, struct no_effect_report *r)
     kafka_find_no_effect(v, r);
     parameters_find_no_effect(s->resp, r);
     amqp_find_no_effect(v, r);
+    shovels_find_no_effect(v, r);
     topology_unpin(s->topology);
 }
 

@@ -51,6 +51,7 @@
 #include "server/cdc/capture.h"
 #include "server/link/link.h"
 #include "server/no_effect_settings.h"
+#include "server/shovel/shovel.h"
 #include "server/split/split.h"
 #include "server/topology_events_push.h"
 #include "server/out_of_range_db_warning.h"
@@ -374,6 +375,7 @@ static void look_at_memory(struct worker *w, struct io_timer *t)
     }
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY) {
         budgets_update(s);
+        shovels_poll(s);
         no_effect_watch_poll(s->internal->no_effect);
     }
     if (is_short == s->internal->told_memory)
@@ -762,6 +764,7 @@ static int open_fronts(struct server *s)
     node_queries_register(s->queries, API_QUERY_LISTING, cluster_listing_report);
     node_queries_register(s->queries, API_QUERY_SPLIT, splits_respond);
     s->sinks = sinks_new(s);
+    shovels_open(s);
     layout_open(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
@@ -1104,6 +1107,7 @@ static void stop(struct server *s)
     monitor_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
+    shovels_stop(s);
     links_stop(s);
     layout_stop(s);
     splits_stop(s);
@@ -1127,6 +1131,7 @@ static void stop(struct server *s)
     node_queries_free(s->queries);
     api_fini(s);
     sinks_free(s->sinks);
+    shovels_free(s);
     topology_close(s->topology);
     if (s->workers != NULL) /* the last changes may have begun jobs, which use the fronts */
         bg_await(s->workers);

@@ -38,7 +38,7 @@ integration_tests = \
 	%D%/amqp/management_test.py \
 	%D%/amqp/migrate_test.py \
 	%D%/amqp/non_durable_failover_test.py \
-	%D%/amqp/monitoring_test.py \
+	%D%/amqp/monitoring_test.py %D%/amqp/shovel_test.py \
 	%D%/amqp/policy_test.py \
 	%D%/amqp/requeue_and_close_test.py \
 	%D%/amqp/plugin_exchange_failover_test.py \

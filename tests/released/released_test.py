@@ -1,5 +1,6 @@
 """What released builds left on disk opens whole: a node alone and three, stopped in order and killed."""
 
+import json
 import os
 import site
 import tarfile
@@ -9,6 +10,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from access_clients import Client
+from admin_tools import admin
 from corruption import set_boot_id
 from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
@@ -20,6 +22,7 @@ from redis_failover_client import Client as KeyClient
 from redis_mode import await_mode, await_phase, change_mode
 from runner import named, run_tests
 from sample_data import check
+from wire import Amqp
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
 
@@ -62,6 +65,34 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         assert eventually(lambda: [keep_for_ever()], 30) == [35]  # UNSUPPORTED_VERSION
         c.members[2].begin()
         eventually(lambda: keep_for_ever() == 0, 30)
+
+
+def shovels_from_before_the_upgrade_wait_to_be_enabled():
+    shovel = {"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
+    values = {"shovel": shovel, "federation-upstream": {"uri": "amqp:///shop"}}
+    definitions = {
+        "parameters": [{"component": key, "name": "old", "value": value} for key, value in values.items()],
+        "policies": [{"name": "p", "pattern": "amq.topic", "definition": {"federation-upstream": "old"}}],
+    }
+    with Cluster(3, start=False) as c:
+        unpack(HERE / "88918cd1", "three-stopped", c.members)
+        node = c.members[0]
+        for member in c.members[:2]:
+            member.begin()
+        eventually(lambda: admin(node, "status")["state"] == "ready", 60)
+        admin(node, "definitions", "import", json.dumps(definitions), "/")
+        c.members[2].begin()
+        healthy(c)
+        c.learn()
+        client = Amqp(node.ports["amqp"])
+        client.declare("from")
+        client.publish("from", b"m")
+        eventually(lambda: client.declare("from") == ("from", 1, 0))
+        for noun in "federation", "shovel":
+            assert f"gomsgctl {noun} enable" in str(admin(node, "doctor")) and client.declare("from")[1] == 1
+            admin(node, noun, "enable", "old")
+            eventually(lambda noun=noun: admin(node, noun, "list")[0]["state"] == "running", 60)
+        eventually(lambda: client.declare("to")[1] == 1, 60)
 
 
 def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
@@ -137,6 +168,7 @@ run_tests(
     + [
         primary_mode_waits_for_the_last_node,
         defaults_of_topics_wait_for_the_last_node_of_level_6,
+        shovels_from_before_the_upgrade_wait_to_be_enabled,
         an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory,
         an_upgraded_cluster_keeps_the_fixed_snapshot_sizes,
     ]

@@ -9,6 +9,7 @@ import {nodes} from "./nodes.js";
 import {forgetSamples, overview} from "./overview.js";
 import {policies} from "./policies.js";
 import {exchange, exchanges, queue, queues} from "./queues.js";
+import {shovels} from "./shovels.js";
 import {topicSettings} from "./topic_edit.js";
 import {topicSearch} from "./topic_search.js";
 import {topic, topics} from "./topics.js";
@@ -18,7 +19,7 @@ import {vhosts} from "./vhosts.js";
 const SECTIONS = [
   ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}],
   ["Topics", {topics, topic, "topic-search": topicSearch, "topic-settings": topicSettings}],
-  ["Groups", {groups, group}], ["Queues", {queues, queue}], ["Exchanges", {exchanges, exchange}],
+  ["Groups", {groups, group}], ["Queues", {queues, queue, shovels}], ["Exchanges", {exchanges, exchange}],
   ["Connections", {connections, connection, channels}], ["Policies", {policies}], ["Vhosts", {vhosts}],
   ["Definitions", {definitions}], ["Users", {users, user}],
 ];

@@ -3,6 +3,7 @@ import {get, path, query, send} from "./api.js";
 import {PAGE_SIZE, askFirst, back, badge, card, choice, code, danger, drawer, facts, field, form, h, href,
   jsonField, link, message, nameFilter, note, pager, paging, pairs, subtitle, table, title} from "./dom.js";
 import {queueCharts, sampleQuery} from "./queue_charts.js";
+import {mover, shovelsLink} from "./shovels.js";
 import {counted, number, rate} from "./text.js";
 
 const DEFAULT_EXCHANGE = "amq.default";
@@ -51,6 +52,7 @@ export const queues = page => [
   nameFilter(page), page.live(() => loadQueues(page)),
   page.session.may.manage && declaring(page, "queue", ["classic", "quorum", "stream"], '{"x-max-length": 1000}',
     (type, args) => ({durable: true, arguments: {"x-queue-type": type, ...args}})),
+  page.session.may.manage && note(shovelsLink("Shovels and federation links")),
 ];
 
 async function loadExchanges(page) {
@@ -190,7 +192,8 @@ export function queue(page) {
       bindings(page, "Bindings", () => path`queues/${vhost}/${name}/bindings`, "from"),
       getter(page, vhost, name), publisher(page, vhost, DEFAULT_EXCHANGE, name),
       binder(page, field("From exchange", "source", {required: true}),
-        {vhost, destination: name, destination_type: "queue"})],
+        {vhost, destination: name, destination_type: "queue"}),
+      page.session.may.set_policies && mover(page, vhost, name)],
   ];
 }
 

@@ -109,7 +109,7 @@ static void poll_io(struct run *r, uint64_t wait_ns)
 
         if (link->c != NULL && !bench_transfer(b, link, false))
             return;
-        fds[i] = (struct pollfd){.fd = link->c == NULL ? -1 : link->c->fd,
+        fds[i] = (struct pollfd){.fd = link->c == NULL ? -1 : link->fd,
                                  .events = (short)(POLLIN | (link->out.len != 0 ? POLLOUT : 0))};
     }
     (void)ppoll(fds, count, &(struct timespec){.tv_nsec = (long)wait_ns}, NULL);

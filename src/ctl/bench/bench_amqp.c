@@ -24,13 +24,16 @@ static bool expect(struct bench *b, struct amqp_link *link, uint32_t id)
 
 static bool enter(struct bench *b, struct amqp_link *link)
 {
-    struct amqp_endpoint login = {.user = "guest", .password = "guest"};
+    struct amqp_link_login login = {
+        .user = "guest", .password = "guest", .vhost = b->vhost, .product = "gomsgctl bench"};
 
     if (!bench_dial(b, b->address, &link->wire))
         return false;
-    if (b->options.user != NULL)
-        login = (struct amqp_endpoint){.user = b->options.user, .password = client_password(&b->options)};
-    return amqp_link_handshake(link, &login, b->vhost, "gomsgctl bench") || report_failure(b, link);
+    if (b->options.user != NULL) {
+        login.user = b->options.user;
+        login.password = client_password(&b->options);
+    }
+    return amqp_link_handshake(link, &login) || report_failure(b, link);
 }
 
 /* ---- queues ---- */

@@ -29,9 +29,8 @@ bool bench_dial(struct bench *b, const char *address, struct wire *link)
 
     o.server = address;
     o.user = NULL; /* so that no Redis AUTH is sent */
-    link->c = client_connect(&o, false, &b->code);
     link->timeout_ms = o.timeout_ms;
-    return link->c != NULL;
+    return wire_adopt_context(link, client_connect(&o, false, &b->code));
 }
 
 bool bench_io_error(struct bench *b, const struct wire *link)

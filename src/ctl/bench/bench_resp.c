@@ -66,8 +66,8 @@ static bool add_lanes(void *arg, const struct ctl_options *leader)
 
         if (b->lane_count == BENCH_LANES_MAX)
             return bench_fail(b, "more than %d clients in total: lower --clients", BENCH_LANES_MAX);
-        lane->writer.c = client_connect(leader, false, &b->code);
-        if (lane->writer.c == NULL || (i == 0 && !has_memory(b, lane->writer.c)))
+        if (!wire_adopt_context(&lane->writer, client_connect(leader, false, &b->code)) ||
+            (i == 0 && !has_memory(b, lane->writer.c)))
             return false;
         o->leaders[b->lane_count++] = leader;
     }

@@ -1,13 +1,9 @@
-/* An AMQP 0-9-1 client connection with one channel. A call that returns false stores the reason in wire.why;
- * after that only amqp_link_close is valid. Nothing is printed, except a notice when the server blocks
- * publishers. Single-threaded. */
+/* Connects the AMQP client with the options of gomsgctl. */
 #ifndef GM_CTL_CLIENT_AMQP_H
 #define GM_CTL_CLIENT_AMQP_H
 
 #include "ctl/client/socket.h"
-#include "protocols/amqp/codec.h"
-
-enum { AMQP_LINK_CHANNEL = 1, AMQP_LINK_FRAME_MAX = 131072 };
+#include "protocols/amqp/client/link.h"
 
 /* A server's address and credentials. All fields are borrowed. */
 struct amqp_endpoint {
@@ -15,36 +11,7 @@ struct amqp_endpoint {
     const char *address, *user, *password;
 };
 
-struct amqp_link { /* zero-initialised: closed */
-    struct wire wire;
-    size_t at; /* bytes of wire.in already consumed */
-    uint32_t frame_max;
-    uint16_t code; /* reply code if the server closed the channel or connection, else 0 */
-    bool open, blocked;
-};
-
-struct amqp_received {
-    uint32_t id;         /* method id; 0 on timeout */
-    struct slice fields; /* borrowed until the link is used again */
-};
-
-bool amqp_link_open(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost);
-/* The same on a wire that the caller has connected. `product` is the client's name. */
-bool amqp_link_handshake(struct amqp_link *l, const struct amqp_endpoint *door, const char *vhost,
-                         const char *product);
-/* Closes gracefully if possible, so that the server has released the connection's resources on return. */
-void amqp_link_close(struct amqp_link *l);
-bool amqp_link_fail(struct amqp_link *l, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Whether reconnecting may fix the failure. */
-bool amqp_link_may_recover(const struct amqp_link *l);
-
-/* Sends wire.out and waits `ms` for a method. If `ms` is negative, a timeout is an error. */
-bool amqp_link_recv(struct amqp_link *l, int ms, struct amqp_received *ret);
-/* Fails unless the next method is `id`. `ret` may be NULL. */
-bool amqp_link_expect(struct amqp_link *l, uint32_t id, struct slice *ret);
-/* Appends the properties and the body that follow a delivery to the two buffers. */
-bool amqp_link_content(struct amqp_link *l, struct buf *properties, struct buf *body);
-/* The next method that is already in wire.in, skipping message content. Does not wait. */
-bool amqp_link_next_buffered(struct amqp_link *l, struct amqp_received *ret);
+/* The link prints a notice when the server blocks publishers. */
+bool amqp_link_open(struct amqp_link *l, const struct amqp_endpoint *server, const char *vhost);
 
 #endif

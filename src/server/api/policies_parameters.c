@@ -5,10 +5,11 @@
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/policy/policy.h"
 #include "server/api/pagination.h"
+#include "server/shovel/shovel.h"
 
 json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form)
 {
-    json_t *value = parameter_value(p), *object;
+    json_t *value = shovel_parameter_value(p), *object;
 
     if (!in_own_form)
         return json_pack("{s:o, s:o, s:o, s:o}", "value", value, "vhost", api_text(p->scope), "component",
@@ -89,11 +90,58 @@ void api_parameter_get(struct api_request *r)
 
 /* ---- changing ---- */
 
+static bool is_stored(const struct topology *v, const struct topo_parameter *p)
+{
+    const struct topo_parameter *old = topo_parameter_find(v, p->component, p->scope, p->name);
+    json_t *value = old == NULL ? NULL : shovel_parameter_value(old);
+    bool same = json_equal(value, p->json);
+
+    json_decref(value);
+    return same;
+}
+
+static bool check_shovel(const struct topology *v, const struct topo_parameter *p,
+                         const struct shovel_owner *owner, struct buf *why)
+{
+    buf_put_str(why, "Validation failed\n\n");
+    if (v->level < SHOVEL_LEVEL) {
+        buf_put_str(why, SHOVELS_NEED_UPGRADE);
+    } else if (shovel_check_value(p->component, p->json, why) && shovel_check_rights(v, p, owner, why)) {
+        buf_fini(why);
+        return true;
+    }
+    buf_put_u8(why, '\n');
+    return false;
+}
+
+/* Definitions may contain any value, and the status reports one that cannot run. Unchanged node.definitions
+ * do not enable a parameter that an earlier release stored. */
+static bool put_shovel(struct api_request *r, const struct topo_parameter *p)
+{
+    struct shovel_owner owner = {.principal = r->route == NULL ? SLICE_NONE : r->user,
+                                 .administrator = r->route == NULL || (r->tags & API_ADMINISTRATOR)};
+    const struct topology *v = api_pin(r);
+    struct buf command = {0}, why = {0};
+    bool ok;
+
+    memcpy(owner.host, r->host, sizeof(owner.host));
+    ok = r->item != NULL || check_shovel(v, p, &owner, &why);
+    if (ok && !(r->at_start && is_stored(v, p)))
+        ok = v->level < SHOVEL_LEVEL ? parameter_put(&command, p->component, p->scope, p->name, p->json, &why)
+                                     : shovel_parameter_put(&command, p, &owner, &why);
+    api_unpin(r);
+    return ok ? command.len == 0 || api_propose(r, &command) : api_bad_take(r, &why);
+}
+
 bool api_put_parameter(struct api_request *r, struct slice component, struct slice scope, struct slice name,
                        const json_t *value)
 {
     struct buf command = {0}, why = {0};
 
+    if (shovel_is_component(component))
+        return put_shovel(r,
+                          &(struct topo_parameter){
+                              .component = component, .scope = scope, .name = name, .json = (json_t *)value});
     if (!parameter_put(&command, component, scope, name, value, &why))
         return api_bad_take(r, &why);
     return api_propose(r, &command);

@@ -15,6 +15,7 @@
  *   API_QUERY_HISTORY  sample_history.h                the same
  *   API_QUERY_LISTING  server/cluster_listing.c        JSON
  *   API_QUERY_CONSOLE  console.h                       JSON
+ *   API_QUERY_SHOVELS  server/shovel/manager.c         JSON
  *   API_QUERY_CONSOLE_WRITE  console_write.c           the same */
 #ifndef GM_SERVER_STATUS_NODE_QUERY_H
 #define GM_SERVER_STATUS_NODE_QUERY_H
@@ -36,6 +37,7 @@ enum api_query {
     API_QUERY_HISTORY,
     API_QUERY_LISTING,
     API_QUERY_CONSOLE_WRITE,
+    API_QUERY_SHOVELS,
     API_QUESTIONS
 };
 

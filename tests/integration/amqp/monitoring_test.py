@@ -131,7 +131,9 @@ def settings_without_effect_are_reported():
         c.expect(60, 21)
         for path, body in {
             "policies/%2F/p": {"pattern": "", "definition": {"federation-upstream": "u", "message-ttl": 5}},
-            "parameters/shovel/%2F/s": {"value": {"src-uri": "amqp://u:hunter2@localhost"}},
+            "parameters/shovel/%2F/s": {
+                "value": {"src-protocol": "amqp10", "src-uri": "amqp://ada:hunter2@", "dest-uri": "amqp://"}
+            },
             "vhost-limits/%2F/max-queues": {"value": 9},
         }.items():
             assert request(node, "/api/" + path, "ada", put=body)[0] < 300, path

@@ -394,6 +394,28 @@ def manage_rabbitmq(b, node, root):
 
 
 @again_if_disturbed
+def messages_are_moved():
+    with Node().start() as node, browser(node) as b:
+        root = user(node, "root", "administrator")
+        root("PUT", "/queues/%2F/dead", {"durable": True})
+        root("PUT", "/queues/%2F/work", {"arguments": {"x-max-length": 1, "x-overflow": "reject-publish"}})
+        for body in "12":
+            root.publish("%2F", "amq.default", "dead", body)
+        b.open("keys", "Prefix")
+        b.use("Log in")
+        b.log_in("root", "s3cret")
+        b.open("queue?name=dead", "Move messages")
+        b.click("Move messages")
+        for target, answer in ("typo", "no queue with this name"), ("work", "Started"):
+            b.fill(target=target)
+            b.click("Move")
+            b.sees(answer)
+        b.open("shovels", "Move from dead", "blocked", "Federation links")
+        b.submit("Delete", "Delete")
+        eventually(lambda: [q["messages_ready"] for q in root.get("/queues")] == [1, 1], 30)
+
+
+@again_if_disturbed
 def keys_topics_and_rabbitmq_objects_are_managed():
     with Node().start() as node, browser(node) as b:
         root = user(node, "root", "administrator")
@@ -528,6 +550,7 @@ if __name__ == "__main__":
         run_tests([
             forms_change_what_they_say,
             keys_topics_and_rabbitmq_objects_are_managed,
+            messages_are_moved,
             a_move_is_no_trouble_and_a_dead_node_is_not_active,
             pages_with_a_million_keys_and_100000_queues,
         ])  # fmt: skip

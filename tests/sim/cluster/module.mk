@@ -19,7 +19,7 @@ cluster_sim_SOURCES += \
 	%D%/features/amqp_workloads.c %D%/features/bridge_workloads.c %D%/features/feature.h \
 	%D%/features/features.def %D%/features/items.c %D%/features/items.h \
 	%D%/features/kafka_cleanup_workloads.c %D%/features/kafka_coordinator_workloads.c %D%/features/kafka_items.c \
-	%D%/features/redis_items.c %D%/features/redis_workloads.c %D%/features/runner.c \
+	%D%/features/redis_items.c %D%/features/redis_workloads.c %D%/features/shovel_workload.c %D%/features/runner.c \
 	%D%/features/runner.h %D%/features/reassignment_workload.c %D%/features/share_group_workload.c
 cluster_sim_SOURCES += %D%/features/backup_restore.c %D%/features/backup_restore.h %D%/features/ctl_transport.c \
 	src/ctl/backup.c src/ctl/backup_client.c src/ctl/progress.c

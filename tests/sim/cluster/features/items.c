@@ -81,6 +81,8 @@ bool items_check_latest(const struct items *items, int64_t n)
 void view_add(struct view *v, unsigned n)
 {
     check_written(v->items, v->name, n);
+    if (v->seen[n] && v->allows_duplicates)
+        return;
     if (v->seen[n])
         world_fail("%s: %s has item %u twice", v->items->name, v->name, n);
     v->seen[n] = true;

@@ -27,6 +27,7 @@ struct view {
     const struct items *items; /* borrowed */
     const char *name;
     bool ordered; /* acknowledged items must be added in ascending order */
+    bool allows_duplicates;
     unsigned count, last_acknowledged;
     bool seen[ITEMS_MAX];
     uint16_t order[ITEMS_MAX]; /* the items as they were added */

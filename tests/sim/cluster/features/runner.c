@@ -13,6 +13,7 @@ enum {
     USES_TIMERS = 1,
     USES_VOLATILE_KEYS = 2, /* at most one of these runs, because eviction would take the other's keys */
     SKIP_AFTER_RESTORE = 4,
+    ONLY_BY_NAME = 8, /* "features" does not draw it; these rows come last */
 };
 enum {
     DRAWS = 4,
@@ -85,12 +86,15 @@ static bool select_feature(struct feature *f)
 
 bool features_select(void)
 {
+    unsigned drawable = 0;
+
     for (unsigned i = 0; i < ARRAY_LEN(features); i++) {
+        drawable += (features[i].flags & ONLY_BY_NAME) == 0;
         if (world_has_workload(features[i].name) && !select_feature(&features[i]))
             world_fail("%s cannot run with the other workloads", features[i].name);
     }
     for (unsigned i = 0; i < DRAWS && world_has_workload("features"); i++)
-        select_feature(&features[sched_below(ARRAY_LEN(features))]);
+        select_feature(&features[sched_below(drawable)]);
     with_backup = world_has_workload("backup") || (world_has_workload("features") && sched_below(5) == 0);
     if (with_backup && count == 0)
         world_fail("backup needs another feature workload");

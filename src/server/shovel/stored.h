@@ -1,0 +1,21 @@
+/* The stored form of an enabled shovel, upstream or upstream set:
+ *
+ *   a space | {"value": the user's value, "owner": [administrator, 16 host bytes, principal bytes...]}
+ *
+ * Releases without shovels stored compact JSON, which never begins with a space. Their parameters are
+ * therefore disabled, and cannot name an owner. Pure; any thread. */
+#ifndef GM_SERVER_SHOVEL_STORED_H
+#define GM_SERVER_SHOVEL_STORED_H
+
+#include "server/shovel/shovel.h"
+
+/* Returns the object above (owned). It has no "owner" if the parameter is disabled. */
+json_t *shovel_stored(const struct topo_parameter *p);
+/* The result borrows from `space`, which starts empty. */
+struct shovel_owner shovel_owner_read(const json_t *owner, struct buf *space);
+/* Why a parameter with this stored form has no effect (owned), or NULL. */
+char *shovel_stored_problem(struct slice component, const json_t *stored);
+/* Appends a guard: the next command applies only if the parameter is still as in `v`. */
+void shovel_guard(struct buf *out, const struct topology *v, const struct topo_parameter *p);
+
+#endif

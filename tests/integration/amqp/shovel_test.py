@@ -1,0 +1,371 @@
+"""Shovels and federation (docs/rabbitmq/shovels.md).
+
+--long adds the slower tests. --rabbitmq=AMQP_PORT,HTTP_PORT runs the tests between two brokers in both
+directions against a local RabbitMQ with the management plugins for shovels and federation.
+"""
+
+import contextlib
+import json
+import site
+import sys
+import time
+import uuid
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin, ctl, rows
+from amqp_cluster import amqp, formed
+from amqp_methods import bind, count, delete_queue, exchange, publish, table
+from console_fixtures import user, visitor
+from linked_clusters import regions
+from management import Api
+from node import Node, eventually
+from runner import named, run_tests
+from tls_nodes import Authority, secure_node
+from wire import Amqp
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+SMALL = ("--node.threads=2", "--cluster.total_partitions=4")
+
+
+def soon(check):
+    return eventually(check, 90, 0.1)
+
+
+def dashed(**values):
+    return {key.replace("_", "-"): value for key, value in values.items()}
+
+
+class Vhost:
+    """A new vhost of a broker."""
+
+    def __init__(self, port, http_port, login=("ada", "s3cret")):
+        self.api, self.name = Api(http_port, *login), uuid.uuid4().hex[:8]
+        self.api("PUT", f"/vhosts/{self.name}")
+        self.api("PUT", f"/permissions/{self.name}/{login[0]}", ALL)
+        self.local, self.uri = f"amqp:///{self.name}", f"amqp://{':'.join(login)}@127.0.0.1:{port}/{self.name}"
+        self.c = Amqp(port, *login, self.name, timeout=90)
+
+    def fill(self, queue, messages=0, **arguments):
+        self.c.declare(queue, arguments=table(**arguments))
+        assert publish(self.c, range(messages), key=queue) == 0
+
+    def shovel(self, name, api=None, status=0, **value):
+        value = dashed(src_uri=self.local, dest_uri=self.local, reconnect_delay=1) | dashed(**value)
+        return (api or self.api)("PUT", f"/parameters/shovel/{self.name}/{name}", {"value": value}, status)
+
+    def upstream(self, name, **value):
+        self.api("PUT", f"/parameters/federation-upstream/{self.name}/{name}", {"value": dashed(**value)})
+
+    def policy(self, pattern, **definition):
+        self.api("PUT", f"/policies/{self.name}/p", {"pattern": pattern, "definition": dashed(**definition)})
+
+    def list(self, kind):
+        return self.api.get(f"/{kind}/{self.name}")
+
+    def reports(self, text, kind="shovels"):
+        def check():
+            assert text in json.dumps(status := self.list(kind)), status
+            return True
+
+        soon(check)
+
+    def holds(self, queue, messages):
+        soon(lambda: count(self.c, queue) == messages)
+
+    def has_link_bindings(self, *keys):
+        def check():
+            bindings = self.api.get(f"/exchanges/{self.name}/x/bindings/source")
+            return sorted(b["routing_key"] for b in bindings if b["destination_type"] == "exchange") == list(keys)
+
+        soon(check)
+
+    def take(self, queue):
+        return self.api.take(self.name, queue, count=1000)
+
+
+def vhost_of(node):
+    return Vhost(node.ports["amqp"], node.ports["http"])
+
+
+@contextlib.contextmanager
+def started(node=None):
+    with node or Node(*SMALL) as running:
+        user(running.start(), "ada", "administrator")
+        yield running
+        running.stop()
+        assert "s3cret" not in running.log()
+
+
+def numbers(messages):
+    return [int(m["payload"]) for m in messages]
+
+
+# ---- between two brokers: `here` runs the shovel or link ----
+
+
+def shovels_pull_and_push(here, there):
+    there.fill("out", 300)
+    there.fill("back")
+    here.shovel("pull", src_uri=there.uri, src_queue="out", dest_queue="via", dest_add_forward_headers=True)
+    here.shovel("push", src_queue="via", dest_uri=there.uri, dest_queue="back", dest_publish_properties={"app_id": "a"})
+    there.holds("back", 300)
+    messages = there.take("back")
+    properties = messages[0]["properties"]
+    assert numbers(messages) == list(range(300)) and (properties["app_id"], properties["delivery_mode"]) == ("a", 2)
+    assert properties["headers"]["x-shovelled"][0]["shovel-name"] == "pull"
+    soon(lambda: [s["state"] for s in here.list("shovels")] == ["running"] * 2)
+    assert "s3cret" not in json.dumps([properties, here.list("shovels")])
+    for name in "pull", "push":
+        here.api("DELETE", f"/shovels/vhost/{here.name}/{name}")
+    soon(lambda: there.c.declare("out", passive=True) == ("out", 0, 0))
+
+
+def exchanges_federate_both_ways(here, there):
+    for v in here, there:
+        exchange(v.c, "x", "topic")
+        v.fill("q")
+        bind(v.c, "q", "x", "a.*")
+    for v, other in (here, there), (there, here):
+        v.upstream("u", uri=other.uri)
+        v.policy("^x$", federation_upstream_set="all")
+    for v in here, there:
+        v.reports('"status": "running"', "federation-links")
+    bind(here.c, "q", "x", "b")
+    there.has_link_bindings("a.*", "b")
+    publish(there.c, [0], "x", "unbound")
+    publish(there.c, [1], "x", "b")
+    publish(there.c, [2], "x", "a.z")
+    here.holds("q", 2)
+    publish(here.c, [3], "x", "a.z")  # an echo of 2 would precede it
+    there.holds("q", 2)
+    received = here.take("q")
+    assert numbers(received) == [1, 2, 3] and numbers(there.take("q")) == [2, 3]
+    (hop,) = received[0]["properties"]["headers"]["x-received-from"]
+    assert (hop["exchange"], hop["vhost"]) == ("x", there.name) and "@" not in hop["uri"], hop
+    here.api("DELETE", f"/bindings/{here.name}/e/x/q/q/b")
+    there.has_link_bindings("a.*")
+    for v in here, there:
+        v.api("DELETE", f"/policies/{v.name}/p")
+    there.has_link_bindings()
+    soon(lambda: [q["name"] for q in there.list("queues")] == ["q"])
+
+
+def queues_federate_on_demand(here, there):
+    there.fill("jobs", 60)
+    here.fill("q")
+    here.upstream("u", uri=there.uri, prefetch_count=5)
+    members = [{"upstream": "u", "queue": "jobs"}]
+    here.api("PUT", f"/parameters/federation-upstream-set/{here.name}/set", {"value": members})
+    here.policy("^q$", federation_upstream_set="set")
+    here.reports('"status": "running"', "federation-links")
+    assert there.c.declare("jobs", passive=True) == ("jobs", 60, 0)
+    here.c.qos(1)
+    here.c.consume("q")
+    for n in range(60):
+        tag, _, body = here.c.delivery()
+        assert int(body) == n
+        if n == 0:  # the consumer is busy
+            soon(lambda: there.c.declare("jobs", passive=True)[2] == 0)
+            assert count(there.c, "jobs") > 0
+        here.c.ack(tag)
+    here.api("DELETE", f"/policies/{here.name}/p")
+
+
+def between(test, rabbitmq=None, runs_here=True):
+    with started() as node:
+        ends = [vhost_of(node), Vhost(*rabbitmq, ("guest", "guest")) if rabbitmq else vhost_of(node)]
+        test(*(ends if runs_here else reversed(ends)))
+
+
+# ---- one node ----
+
+
+def a_move_ends_by_itself():
+    with started() as node:
+        v = vhost_of(node)
+        v.fill("a", 50)
+        v.fill("b")
+        for limit, moved in (7, 7), (7, 14), ("queue-length", 50), ("queue-length", 50):
+            v.shovel("move", src_queue="a", dest_queue="b", src_delete_after=limit)
+            soon(lambda: v.list("parameters/shovel") == [])
+            v.holds("a", 50 - moved)
+        assert numbers(v.take("b")) == list(range(50))
+
+
+def bad_values_are_refused():
+    with started() as node:
+        v = vhost_of(node)
+        uris = ["http://", "amqp://u:1/s3cret@", "amqp://:0", "amqp://[::1", "amqp:///a/b", "amqp://?verify=x", [], 5]
+        values = [{"ack_mode": "x"}, {"typo": 1}, {"src_exchange": "x"}, {"dest_queue": "q" * 256}]
+        values += [{"src_delete_after": -1}, {"dest_publish_properties": {"priority": 256}}, {"src_queue_args": 1}]
+        for value in values + [{"src_uri": uri} for uri in uris]:
+            reason = v.shovel("s", status=400, src_queue="a", **value)["reason"]
+            assert reason.startswith("Validation failed") and "s3cret" not in reason
+        for component in "shovel", "federation-upstream", "federation-upstream-set":
+            for value in {}, [{}], "text":
+                v.api("PUT", f"/parameters/{component}/{v.name}/s", {"value": value}, 400)
+        v.api("DELETE", f"/shovels/vhost/{v.name}/s/restart", None, 404)
+        for noun in "shovel", "federation":
+            for action in "enable", "restart", "show":
+                assert "no such" in ctl(node, noun, action, "s", code=1)
+        v.shovel("s", src_protocol="amqp10", src_address="a")
+        assert "AMQP 1.0" in rows(node, "shovel", "show", "s", v.name)["notes"]
+        assert "AMQP 1.0" in str(admin(node, "doctor"))
+        ctl(node, "shovel", "delete", "s", v.name)
+        assert v.list("shovels") == []
+
+
+def local_uris_have_the_rights_of_their_user():
+    with started() as node:
+        v, other, bob = vhost_of(node), vhost_of(node), user(node, "bob", "policymaker")
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL | {"read": "^own$"})
+        v.fill("private", 1)
+        v.fill("own", 1)
+        for uri in other.local, f"amqp://ada@/{v.name}", v.uri + "?keyfile=node.key":
+            v.shovel("s", bob, 400, src_uri=uri, src_queue="own")
+        v.shovel("s", bob, src_queue="private", dest_queue="to")
+        v.reports("ACCESS_REFUSED")
+        v.shovel("s", bob, src_uri=f"amqp://127.0.0.1:{node.ports['amqp']}", src_queue="own")
+        v.reports("only an administrator")
+        v.shovel("s", bob, src_queue="own", dest_queue="to")
+        v.holds("to", 1)
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL | {"read": ""})
+        v.reports("may not read")
+        assert count(v.c, "private") == 1 and "may not read" in str(admin(node, "doctor"))
+        other.shovel("hidden", src_queue="q")
+        assert [s["name"] for s in bob.get("/shovels")] == ["s"]
+        user(node, "eve", "management").get("/shovels", 401)
+
+
+def a_failing_destination_loses_nothing():
+    with started() as node:
+        v, received = vhost_of(node), []
+        v.fill("a", 20, x_queue_type="quorum", x_delivery_limit=0)
+        v.fill("b", x_max_length=8, x_overflow="reject-publish")
+        v.shovel("s", src_queue="a", dest_exchange="x")
+        v.reports("NOT_FOUND")
+        bind(v.c, "b", "amq.fanout")
+        exchange(v.c, "x", "fanout", table(alternate_exchange="amq.fanout"))
+        v.reports('"blocked"')
+        soon(lambda: received.extend(numbers(v.take("b"))) or len(received) == 20)
+        assert sorted(received) == list(range(20))
+        v.shovel("s", src_exchange="amq.direct", src_exchange_key="k", dest_queue="b")
+        v.reports('"amq.direct"', "bindings")
+        delete_queue(v.c, "b")
+        v.api.publish(v.name, "amq.direct", "k", "1")
+        v.reports('"forwarded": 1,')
+        assert numbers(v.take("b")) == [1]
+        v.api("DELETE", f"/shovels/vhost/{v.name}/s/restart")
+        v.reports('"forwarded": 0,')
+
+
+def max_hops_limits_a_ring():
+    with started() as node:
+        ring = [vhost_of(node) for _ in range(3)]
+        for v in ring:
+            exchange(v.c, "x", "direct")
+            v.fill("q")
+            bind(v.c, "q", "x", "k")
+            v.policy("^x$", federation_upstream_pattern="^prev")
+        for hops, reach in (1, 2), (5, 3):
+            for i, v in enumerate(ring):
+                v.upstream("previous", uri=ring[i - 1].local, max_hops=hops)
+            for v in ring:
+                v.has_link_bindings(*"k" * (reach - 1))
+            ctl(node, "federation", "restart", rows(node, "federation", "list", ring[1].name)[0]["id"])
+            ring[0].api.publish(ring[0].name, "x", "k", "1", user_id="ada")
+            ring[reach - 1].holds("q", 1)
+            time.sleep(0.5)  # for copies that must not arrive
+            received = [v.take("q") for v in ring]
+            assert [len(r) for r in received] == [1, 1, reach - 2] and "user_id" not in received[1][0]["properties"]
+        assert ring[0].api.get("/cluster-name")["name"].startswith("gomsg-")
+
+
+def amqps_verifies_the_server():
+    with Authority("127.0.0.1") as ca, started(secure_node(ca)) as node:
+        v, body = vhost_of(node), "x" * 3_000_000
+        uri = f"amqps://ada:s3cret@127.0.0.1:{node.ports['amqp_tls']}/{v.name}"
+        trusted = f"{uri}?cacertfile={ca.file('ca.crt')}"
+        v.fill("a")
+        v.api.publish(v.name, "amq.default", "a", body)
+        for source, error in (uri, "not trusted"), (trusted + "&server_name_indication=other", "mismatch"):
+            v.shovel("s", src_uri=source, src_queue="a", dest_queue="b")
+            v.reports(error)
+        v.shovel("s", src_uri=[uri, trusted], src_queue="a", dest_uri=uri + "?verify=verify_none", dest_queue="b")
+        v.holds("b", 1)
+        assert v.take("b")[0]["payload"] == body
+
+
+# ---- clusters ----
+
+A_TO_B = dashed(src_uri="amqp://", src_queue="a", dest_uri="amqp://", dest_queue="b", reconnect_delay=1)
+
+
+def receive_all(node, queue, total):
+    c, missing = amqp(node), set(range(total))
+    c.sock.settimeout(90)
+    c.consume(queue, no_ack=True)
+    while missing:
+        missing.discard(int(c.delivery()[2]))
+
+
+def the_node_fails(kind):
+    """The destination is full, so the node dies with unconfirmed messages."""
+    with formed() as cluster:
+        api, c = visitor(cluster.nodes[1], "rig", "rig"), amqp(cluster.nodes[1])
+        c.declare("b", arguments=table(x_max_length=100, x_overflow="reject-publish"))
+        if kind == "shovels":
+            c.declare("a")
+            bind(c, "a", "amq.direct")
+            api("PUT", "/parameters/shovel/%2F/s", {"value": A_TO_B})
+        else:
+            bind(c, "b", "amq.fanout")
+            upstream = dashed(uri="amqp://", exchange="amq.direct", reconnect_delay=1)
+            api("PUT", "/parameters/federation-upstream/%2F/u", {"value": upstream})
+            api("PUT", "/policies/%2F/p", {"pattern": "fanout", "definition": {"federation-upstream": "u"}})
+        soon(lambda: api.get("/" + kind)[0]["state" if kind == "shovels" else "status"] == "running")
+        assert publish(c, range(400), "amq.direct") == 0
+        soon(lambda: api.get("/" + kind)[0]["blocked_status"] == "blocked")
+        name = api.get("/" + kind)[0]["node"]
+        next(n for n in cluster.living() if name == "gomsg@" + n.name).kill()
+        survivor = cluster.living()[0]
+        soon(lambda: visitor(survivor, "rig", "rig").get("/" + kind)[0]["pending"] > 0)
+        receive_all(survivor, "b", 400)
+
+
+def a_standby_waits_for_its_promotion():
+    with started() as remote, regions(1, 1) as (a, b):
+        v = vhost_of(remote)
+        v.fill("a", 1)
+        shovel = {"vhost": "/", "component": "shovel", "name": "s", "value": A_TO_B | {"src-uri": v.uri}}
+        a.gomsg("definitions", "import", json.dumps({"parameters": [shovel]}))
+        soon(lambda: a.gomsg("shovel", "list")[0]["forwarded"] == 1)
+        b.link("create", a.address)
+        b.catch_up()
+        a.kill()
+        soon(lambda: v.c.declare("a", passive=True)[2] == 0)
+        publish(v.c, [1], key="a")
+        assert "standby" in b.gomsg("shovel", "list")[0]["notes"] and count(v.c, "a") == 1
+        b.link("promote")
+        receive_all(b.members[0], "b", 2)
+
+
+def main():
+    pairs = [shovels_pull_and_push, exchanges_federate_both_ways, queues_federate_on_demand]
+    for option in sys.argv:
+        if option.startswith("--rabbitmq="):
+            ports = [int(port) for port in option.split("=")[1].split(",")]
+            runners = {"gomsg": True, "rabbitmq": False}
+            run_tests([named(f"{t.__name__}_in_{r}", between, t, ports, runners[r]) for t in pairs for r in runners])
+    tests = [named(test.__name__, between, test) for test in pairs]
+    tests += [a_move_ends_by_itself, bad_values_are_refused, local_uris_have_the_rights_of_their_user]
+    if "--long" in sys.argv:
+        tests += [a_failing_destination_loses_nothing, max_hops_limits_a_ring, amqps_verifies_the_server]
+        tests += [named(f"{kind}_survive_their_node", the_node_fails, kind) for kind in ("shovels", "federation-links")]
+        tests += [a_standby_waits_for_its_promotion]
+    run_tests(tests)
+
+
+if __name__ == "__main__":
+    main()
