@@ -6,6 +6,7 @@ directions against a local RabbitMQ with the management plugins for shovels and 
 
 import contextlib
 import json
+import signal
 import site
 import sys
 import time
@@ -14,7 +15,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl, rows
-from amqp_cluster import amqp, formed
+from amqp_cluster import amqp, formed, roles
 from amqp_methods import bind, count, delete_queue, exchange, publish, table
 from console_fixtures import user, visitor
 from linked_clusters import regions
@@ -272,6 +273,7 @@ def max_hops_limits_a_ring():
             for i, v in enumerate(ring):
                 v.upstream("previous", uri=ring[i - 1].local, max_hops=hops)
             for v in ring:
+                v.reports(f'"hops": {hops}', "bindings")
                 v.has_link_bindings(*"k" * (reach - 1))
             ctl(node, "federation", "restart", rows(node, "federation", "list", ring[1].name)[0]["id"])
             ring[0].api.publish(ring[0].name, "x", "k", "1", user_id="ada")
@@ -295,6 +297,35 @@ def amqps_verifies_the_server():
         v.shovel("s", src_uri=[uri, trusted], src_queue="a", dest_uri=uri + "?verify=verify_none", dest_queue="b")
         v.holds("b", 1)
         assert v.take("b")[0]["payload"] == body
+
+
+def a_client_certificate_logs_in():
+    with Authority("127.0.0.1") as ca, started(secure_node(ca, "--tls.client_certificates=required")) as node:
+        v = vhost_of(node)
+        v.fill("a", 1)
+        ca.sign("ada", "/CN=ada", 1, "extendedKeyUsage=clientAuth")
+        files = f"cacertfile={ca.file('ca.crt')}&certfile={ca.file('ada.crt')}&keyfile={ca.file('ada.key')}"
+        uri = f"amqps://127.0.0.1:{node.ports['amqp_tls']}/{v.name}?{files}&auth_mechanism=external"
+        v.shovel("s", src_uri=uri, src_queue="a", dest_queue="b")
+        v.reports('"forwarded": 1,')
+
+
+def a_silent_or_deleted_source_is_reported():
+    with started() as node, started() as remote:
+        v, source, local = vhost_of(node), vhost_of(remote), vhost_of(node)
+        source.fill("a", 1)
+        v.shovel("s", src_uri=source.uri + "?heartbeat=1", src_queue="a", dest_queue="b")
+        v.reports('"forwarded": 1,')
+        remote.signal(signal.SIGSTOP)
+        v.reports("missed its heartbeats")
+        remote.signal(signal.SIGCONT)
+        publish(source.c, [1], key="a")
+        soon(lambda: 1 in numbers(v.take("b")))
+        local.fill("a", 5)
+        v.shovel("s", src_uri=local.local, src_queue="a", dest_queue="b")
+        v.reports('"forwarded": 5,')
+        v.api("DELETE", f"/vhosts/{local.name}")
+        v.reports('"terminated"')
 
 
 # ---- clusters ----
@@ -334,6 +365,21 @@ def the_node_fails(kind):
         receive_all(survivor, "b", 400)
 
 
+def a_queue_link_follows_its_leader():
+    with started() as remote, formed() as cluster:
+        v, (queue, leader, others) = vhost_of(remote), roles(cluster)
+        api, c = visitor(others[0], "rig", "rig"), amqp(others[0])
+        v.fill(queue, 1)
+        c.declare(queue)
+        api("PUT", "/parameters/federation-upstream/%2F/u", {"value": dashed(uri=v.uri, reconnect_delay=1)})
+        api("PUT", "/policies/%2F/p", {"pattern": f"^{queue}$", "definition": {"federation-upstream": "u"}})
+        c.consume(queue, no_ack=True)
+        assert int(c.delivery()[2]) == 0 and api.get("/federation-links")[0]["node"] == "gomsg@" + leader.name
+        leader.kill()
+        publish(v.c, [1], key=queue)
+        soon(lambda: int(c.delivery()[2]) == 1)
+
+
 def a_standby_waits_for_its_promotion():
     with started() as remote, regions(1, 1) as (a, b):
         v = vhost_of(remote)
@@ -363,7 +409,8 @@ def main():
     if "--long" in sys.argv:
         tests += [a_failing_destination_loses_nothing, max_hops_limits_a_ring, amqps_verifies_the_server]
         tests += [named(f"{kind}_survive_their_node", the_node_fails, kind) for kind in ("shovels", "federation-links")]
-        tests += [a_standby_waits_for_its_promotion]
+        tests += [a_client_certificate_logs_in, a_silent_or_deleted_source_is_reported]
+        tests += [a_queue_link_follows_its_leader, a_standby_waits_for_its_promotion]
     run_tests(tests)
 
 
