@@ -379,3 +379,17 @@ tests:
             exp_annotations:
               summary: "Group billing has growing lag on orders"
               description: "gomsgctl group lag shows the partitions and their members."
+  - interval: 1m
+    input_series:
+      - series: gomsg_link_lag_seconds{job="gomsg", instance="a", link="dr"}
+        values: 0+60x60
+      - series: gomsg_link_lag_seconds{job="gomsg", instance="b", link="fine"}
+        values: 0.4+0x60
+    alert_rule_test:
+      - alertname: GomsgStandbyLags
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: gomsg, link: dr, severity: warning}
+            exp_annotations:
+              summary: "The standby of link dr is more than a minute behind"
+              description: "gomsgctl why link shows the cause."
