@@ -26,7 +26,8 @@ TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
 class Lag(contextlib.AbstractContextManager):
     """The test's side."""
 
-    def __init__(self, net, indexes: list[int]) -> None:
+    def __init__(self, net, indexes: list[int], regions=()) -> None:
+        """Packets within one of the `regions`, which are groups of indexes, are not delayed."""
         devices = {net.address(i): self.device(net, i) for i in indexes}
         argv, pipes = [sys.executable, "-B", __file__, json.dumps(devices)], subprocess.PIPE
         self.process = subprocess.Popen(argv, stdin=pipes, stdout=pipes, bufsize=0, pass_fds=list(devices.values()))
@@ -34,7 +35,7 @@ class Lag(contextlib.AbstractContextManager):
             os.close(fd)
         self.delay(0, 0)  # it runs
         for i in indexes:
-            for peer in set(indexes) - {i}:
+            for peer in set(indexes).difference({i}, *(r for r in regions if i in r)):
                 sh("ip", "-n", net.name(i), "route", "add", net.address(peer), "dev", "lag", "src", net.address(i))
 
     @staticmethod

@@ -270,7 +270,7 @@ class Node:
 class Cluster:
     """count nodes; `independent` starts them as nodes alone (no seeds), for tests of the rig itself."""
 
-    def __init__(self, count=3, config=None, loopback=None, independent=False, keep=False, spare=0):
+    def __init__(self, count=3, config=None, loopback=None, independent=False, keep=False, spare=0, net=None):
         why = netns.probe() if not loopback else None
         if loopback is None:
             loopback = why is not None
@@ -278,7 +278,7 @@ class Cluster:
             need("network namespaces", why)
         self.loopback, self.why_loopback, self.keep = loopback, why, keep
         self.root = tempfile.mkdtemp(prefix="gomsg-fault-")
-        self.net = netns.Loopback(count + spare) if loopback else netns.Network(count + spare)
+        self.net = net or (netns.Loopback(count + spare) if loopback else netns.Network(count + spare))
         self.ports = dict(PORTS) if not loopback else self._free_ports()
         self.seeds = [] if independent else ["%s:%d" % (self.net.address(i), self.ports["cluster"]) for i in range(1, count + 1)]
         self.config = dict(config or {})

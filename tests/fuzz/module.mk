@@ -276,3 +276,13 @@ fuzz_key_layout_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"key_layout\"
 fuzz_key_layout_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_key_layout_LDADD = $(fuzz_kafka_request_LDADD)
 EXTRA_DIST += %D%/corpus/key_layout/failed
+
+check_PROGRAMS += fuzz-cluster_link
+if !FUZZ
+TESTS += fuzz-cluster_link
+endif
+fuzz_cluster_link_SOURCES = %D%/fuzz_cluster_link.c $(FUZZ_MAIN)
+fuzz_cluster_link_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"cluster_link\"
+fuzz_cluster_link_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_cluster_link_LDADD = libwan.a $(fuzz_kafka_request_LDADD)
+EXTRA_DIST += %D%/corpus/cluster_link/patch

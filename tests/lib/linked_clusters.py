@@ -1,4 +1,4 @@
-"""Two clusters on loopback, of which one is the standby of the other."""
+"""Two clusters, of which one is the standby of the other."""
 
 import contextlib
 import json
@@ -20,8 +20,8 @@ CONFIG = {
 
 
 class Region(Cluster):
-    def __init__(self, count, config=None):
-        super().__init__(count, loopback=True, config=CONFIG | (config or {}))
+    def __init__(self, count, config=None, net=None):
+        super().__init__(count, loopback=net is None, net=net, config=CONFIG | (config or {}))
         port = free_port()
         self.members = list(self.nodes.values())
         self.address = f"{self.members[0].host}:{port}"

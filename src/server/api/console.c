@@ -150,6 +150,7 @@ static const struct verb {
     {"cluster.health", false},
     {"cluster.events", true},
     {"cluster.moves", false},
+    {"link.list", false},
 };
 
 struct verb_call {

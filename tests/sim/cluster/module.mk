@@ -4,9 +4,9 @@ SIM_CLUSTER_CPPFLAGS = $(AM_CPPFLAGS) -iquote $(srcdir)/tests/sim
 SIM_CLUSTER_WRAP = $(SIM_OS_WRAP_SCHED) $(SIM_OS_WRAP_NET) $(SIM_OS_WRAP_DISK)
 check_PROGRAMS += sim_gomsgd cluster_sim
 
-sim_gomsgd_SOURCES = src/main.c $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/node_preinit.c %D%/world.h
+sim_gomsgd_SOURCES = src/main.c $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/node_preinit.c %D%/tls_sockets.c %D%/world.h
 sim_gomsgd_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
-sim_gomsgd_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=clock_calibrate
+sim_gomsgd_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=clock_calibrate,--wrap=SSL_set_fd
 # The linker wraps only what is linked into the program: libev is its archive here.
 sim_gomsgd_LDADD = $(GOMSGD_LIBS) -l:libev.a $(JEMALLOC_LIBS) -lpthread -lm
 
@@ -23,6 +23,7 @@ cluster_sim_SOURCES += \
 	%D%/features/runner.h %D%/features/reassignment_workload.c %D%/features/share_group_workload.c
 cluster_sim_SOURCES += %D%/features/backup_restore.c %D%/features/backup_restore.h %D%/features/ctl_transport.c \
 	src/ctl/backup.c src/ctl/backup_client.c src/ctl/progress.c
+cluster_sim_SOURCES += %D%/features/standby.c %D%/features/standby.h
 cluster_sim_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 cluster_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=redisBufferWrite,--wrap=redisGetReply,--wrap=redisFree
 cluster_sim_LDADD = libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a libio.a libconfig.a libmetrics.a libbase.a \

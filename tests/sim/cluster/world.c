@@ -18,6 +18,14 @@ struct world world;
 
 /* ---- processes ---- */
 
+static void list_seeds(const struct machine *m, char *text, size_t size)
+{
+    bool standby = m->host >= STANDBY_HOST;
+
+    for (unsigned i = 0; i < (standby ? world.standby_nodes : world.seeds); i++)
+        snprintf(text + strlen(text), size - strlen(text), "%s10.0.0.%u:9000", i == 0 ? "" : ",", (standby ? STANDBY_HOST : 1) + i);
+}
+
 void machine_start(struct machine *m)
 {
     struct world_shared *shared = sched_shared_of(SCHED_WORLD, sizeof(*shared));
@@ -29,9 +37,7 @@ void machine_start(struct machine *m)
         m->powered = true;
         net_power(m->host, true);
     }
-    for (unsigned i = 1; i <= world.seeds; i++)
-        snprintf(seeds + strlen(seeds), sizeof(seeds) - strlen(seeds), "%s10.0.0.%u:9000", i == 1 ? "" : ",",
-                 i);
+    list_seeds(m, seeds, sizeof(seeds));
     argv[n++] = mem_strdup(world.program);
     argv[n++] = mem_printf("--node.data_dir=%s", disk_root(m->disk));
     argv[n++] = mem_printf("--node.name=%s", m->name);
@@ -47,6 +53,10 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--log.fsync=%s", world.fsync_always ? "always" : "interval");
     if (m->host % 2 == 1) /* the declaring node decides, so both kinds occur */
         argv[n++] = mem_strdup("--amqp.non_durable_queues=memory");
+    if (world_has_workload("standby")) {
+        argv[n++] = mem_printf("--cluster.link_listen=10.0.0.%u:9001", m->host);
+        argv[n++] = mem_printf("--cluster.link_secret=%032d", 0);
+    }
     if (world_has_workload("cache"))
         argv[n++] = mem_strdup("--kv.persistence=none");
     if (world_has_workload("primary-quorum") || world_has_workload("primary-leader") ||
@@ -60,7 +70,7 @@ void machine_start(struct machine *m)
         argv[n++] = mem_strdup("--kv.maxmemory_policy=volatile-lru");
     }
     /* By default, a partition with two replicas needs an operator after a kill and a lost disk. */
-    if (feature_is_selected("reassignment") && world.machines > 1)
+    if (feature_is_selected("reassignment") && world.machines > 1 && m->host < STANDBY_HOST)
         argv[n++] = mem_strdup("--cluster.min_insync=2");
     if (feature_is_selected("compaction"))
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");

@@ -20,7 +20,7 @@
 #include "os/net.h"
 #include "os/sched.h"
 
-enum { MACHINES_MAX = 5, CLIENT_HOST = 15 };
+enum { MACHINES_MAX = 5, STANDBY_HOST = 8, CLIENT_HOST = 15 };
 
 /* What a node's process must know before its main(). */
 struct world_place {
@@ -46,6 +46,7 @@ struct world {
     uint64_t seed;
     unsigned machines; /* there are now; others may come */
     unsigned seeds;    /* those that form the cluster */
+    unsigned standby_nodes; /* from STANDBY_HOST on */
     struct machine machine[MACHINES_MAX + 1];
     const char *program;
     const char *faults, *clients; /* names, joined by commas; NULL: drawn by the seed */
