@@ -114,7 +114,8 @@ static void rewind_log(struct rlog *l, const struct fetch_log *a)
 
 static void skip_to_start(struct rlog *l, const struct fetch_log *a)
 {
-    diag_info("the standby copies a log from the source's start offset", "log=\"%s\" start=%lld", log_dir(l->log), (long long)a->start);
+    diag_info("the standby copies a log from the source's start offset", "log=\"%s\" start=%lld",
+              log_dir(l->log), (long long)a->start);
     if (l->key.kind == LOG_TOPIC)
         work_restart(l, a->start);
     else

@@ -21,7 +21,8 @@ static int bio_read(BIO *bio, char *to, int size)
 
 static int bio_write(BIO *bio, const char *from, int len)
 {
-    return finish(bio, send((int)(intptr_t)BIO_get_data(bio), from, (size_t)len, MSG_NOSIGNAL), BIO_FLAGS_WRITE);
+    return finish(bio, send((int)(intptr_t)BIO_get_data(bio), from, (size_t)len, MSG_NOSIGNAL),
+                  BIO_FLAGS_WRITE);
 }
 
 static long bio_control(BIO *bio, int command, long number, void *pointer)

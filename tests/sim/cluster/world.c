@@ -23,7 +23,8 @@ static void list_seeds(const struct machine *m, char *text, size_t size)
     bool standby = m->host >= STANDBY_HOST;
 
     for (unsigned i = 0; i < (standby ? world.standby_nodes : world.seeds); i++)
-        snprintf(text + strlen(text), size - strlen(text), "%s10.0.0.%u:9000", i == 0 ? "" : ",", (standby ? STANDBY_HOST : 1) + i);
+        snprintf(text + strlen(text), size - strlen(text), "%s10.0.0.%u:9000", i == 0 ? "" : ",",
+                 (standby ? STANDBY_HOST : 1) + i);
 }
 
 void machine_start(struct machine *m)

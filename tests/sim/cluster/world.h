@@ -44,8 +44,8 @@ struct machine {
 
 struct world {
     uint64_t seed;
-    unsigned machines; /* there are now; others may come */
-    unsigned seeds;    /* those that form the cluster */
+    unsigned machines;      /* there are now; others may come */
+    unsigned seeds;         /* those that form the cluster */
     unsigned standby_nodes; /* from STANDBY_HOST on */
     struct machine machine[MACHINES_MAX + 1];
     const char *program;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/clients.h"
 #include "feature.h"
+#include "standby.h"
 
 enum {
     USES_TIMERS = 1,
@@ -46,7 +47,7 @@ static struct feature {
 
 static struct feature *selected[ARRAY_LEN(features)];
 static unsigned count, selected_flags;
-static bool with_backup, warmed_up, stopping;
+static bool with_backup, with_standby, warmed_up, stopping;
 static char pending[400];
 
 bool feature_pending(const char *format, ...)
@@ -95,9 +96,11 @@ bool features_select(void)
     }
     for (unsigned i = 0; i < DRAWS && world_has_workload("features"); i++)
         select_feature(&features[sched_below(drawable)]);
-    with_backup = world_has_workload("backup") || (world_has_workload("features") && sched_below(5) == 0);
-    if (with_backup && count == 0)
-        world_fail("backup needs another feature workload");
+    with_standby = world_has_workload("standby");
+    with_backup = world_has_workload("backup") ||
+                  (world_has_workload("features") && !with_standby && sched_below(5) == 0);
+    if ((with_backup || with_standby) && count == 0)
+        world_fail("backup and standby need another feature workload");
     return count > 0;
 }
 
@@ -171,6 +174,8 @@ void features_start(void)
     warmed_up = true;
     if (with_backup)
         backups_start();
+    if (with_standby)
+        standby_start();
 }
 
 static void verify_all(const char *when, unsigned skipped_flags)
@@ -196,11 +201,17 @@ void features_judge(void)
         CHECK(pthread_join(selected[i]->thread, NULL) == 0);
     if (with_backup)
         backups_join();
+    if (with_standby)
+        standby_join();
     verify_all("after the faults", 0);
 }
 
 void features_judge_backup(void)
 {
+    if (with_standby) {
+        standby_promote();
+        verify_all("after the promotion", SKIP_AFTER_RESTORE);
+    }
     if (!with_backup)
         return;
     backups_restore();

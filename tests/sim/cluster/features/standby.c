@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "../allowed_loss.h"
-#include "../faults.h"
-#include "../resp_client.h"
-#include "../world.h"
+#include "cluster/allowed_loss.h"
+#include "cluster/faults.h"
+#include "cluster/resp_client.h"
+#include "cluster/world.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "os/net.h"
@@ -159,7 +159,8 @@ void standby_promote(void)
 
     await_healthy();
     result = promote();
-    loss_note_restore(sched_now_ns() - (uint64_t)(json_integer_value(json_object_get(result, "age_ms")) + 10) * 1000000);
+    loss_note_restore(sched_now_ns() -
+                      (uint64_t)(json_integer_value(json_object_get(result, "age_ms")) + 10) * 1000000);
     json_decref(result);
     inject_fault();
     await_healthy();
