@@ -73,7 +73,8 @@ void link_follow_topology(struct repl_shard *r)
     addresses = cluster_link_all_addresses(&link);
     wan_client_set_peer(r->source, addresses, v->cluster_id, link.peer_id);
     mem_free(addresses);
-    ASTOREX(&r->all->link_throttle.rate, link.throttle);
+    if (__atomic_exchange_n(&r->all->link_throttle.rate, link.throttle, __ATOMIC_RELAXED) != link.throttle)
+        ASTOREX(&r->all->link_throttle.paid_us, 0);
 }
 
 /* ---- responses ---- */
@@ -97,7 +98,7 @@ static void begin_rewind(struct rlog *l, const char *reason)
     diag_warn("the standby copies part of a log again", "log=\"%s\" end=%lld reason=\"%s\"", log_dir(l->log),
               (long long)log_end(l->log), reason);
     l->link->rewinding = true;
-    l->link->required_end = l->link->valid_from = l->leader_start = 0;
+    l->link->required_end = l->link->valid_from = l->link->source_start = l->leader_start = 0;
 }
 
 /* Keys and queues may have a snapshot or checkpoint of the lost records, so those logs start over. */
@@ -177,7 +178,7 @@ static int take_response(struct rlog *l, const struct link_fetch *f, struct slic
         k->valid_from = MAX_OF(k->valid_from, cleaned);
     k->heard = true;
     k->source_hw = a.hw;
-    l->leader_start = a.start;
+    k->source_start = a.start;
     follower_take_senders(l, &a);
     if (a.status == FETCH_POSITION) {
         stop_polling(k, f->point);

@@ -29,7 +29,7 @@ struct link_log {
     uint64_t point;           /* the last one that changed this log */
     uint64_t wanted_point;    /* the last one that needed a fetch */
     uint64_t exhausted_point; /* the source had nothing more for that one */
-    int64_t source_hw;
+    int64_t source_start, source_hw;
     int64_t required_end; /* a replica joins the ISR only after it has fsynced this */
     int64_t valid_from;   /* earlier states lack records that the source had compacted away */
     uint64_t purge_state; /* the source's when this log was empty; 0: unknown */
@@ -65,6 +65,7 @@ void link_follow_topology(struct repl_shard *r);
 
 /* link_standby_point.c */
 void link_fetch_to(struct repl_shard *r, struct link_query *q);
+void link_follow_start(struct rlog *l);
 int64_t link_commit_limit(const struct rlog *l); /* the high watermark stays at or below it */
 
 /* link_truncate.c */

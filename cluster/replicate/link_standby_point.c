@@ -17,6 +17,18 @@ int64_t link_commit_limit(const struct rlog *l)
     return topo_link_end(topology_view(l->part->r->o.topology), &e) ? e.end : 0;
 }
 
+/* Records that the source has trimmed since the stored point still belong to that point. */
+void link_follow_start(struct rlog *l)
+{
+    struct link_end e = link_end_of(l);
+
+    if (l->link == NULL || l->busy || l->link->source_start <= l->leader_start ||
+        !topo_link_end(topology_view(l->part->r->o.topology), &e) || e.start <= l->leader_start)
+        return;
+    l->leader_start = MIN_OF(e.start, l->link->source_start);
+    follower_committed(l, false);
+}
+
 /* The lowest offset at which the log has a valid state. */
 static int64_t earliest_state(struct rlog *l)
 {
@@ -74,7 +86,7 @@ static bool has_reached(struct rlog *l, const struct link_end *e, struct link_qu
         return true;
     }
     q->unreachable |= !can_truncate;
-    if (!can_truncate || !has_records(l, e) || e->start > MAX_OF(log_start(l->log), l->leader_start)) {
+    if (!can_truncate || !has_records(l, e) || e->start > MAX_OF(log_start(l->log), k->source_start)) {
         fetch_for(l, e, q);
         return false;
     }

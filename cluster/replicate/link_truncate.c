@@ -5,7 +5,9 @@
 #include "cluster/replicate/link_private.h"
 #include "log/delete_replica.h"
 #include "log/effect.h"
+#include "log/topic_compaction.h"
 #include "partition/delete_replica.h"
+#include "partition/standby.h"
 #include "queue/queue.h"
 
 /* Where the log leaves the point's history. After a power failure, that may be before the point. */
@@ -83,6 +85,14 @@ static bool read_stored_end(const struct rlog *l, struct link_end *ret)
     return current;
 }
 
+/* Retention or compaction may have removed records that the other cluster still has. */
+static int64_t reusable_end(const struct rlog *l, const struct link_end *e)
+{
+    int64_t end = shared_end(l->log, e);
+
+    return l->key.kind == LOG_TOPIC && (log_start(l->log) > e->start || log_cleaned(l->log) > end) ? 0 : end;
+}
+
 /* Keys and queues may have a snapshot or checkpoint of the discarded records, so those logs start over. */
 static int reset_log(struct rlog *l, int64_t end)
 {
@@ -108,9 +118,9 @@ int link_reset_logs(struct rpart *part)
         struct link_end e;
         int err;
 
-        if (!is_usable(l) || !read_stored_end(l, &e) || shared_end(l->log, &e) == log_end(l->log))
+        if (!is_usable(l) || !read_stored_end(l, &e) || reusable_end(l, &e) == log_end(l->log))
             continue;
-        err = reset_log(l, shared_end(l->log, &e));
+        err = reset_log(l, reusable_end(l, &e));
         if (err != 0)
             return err;
         changed = true;
@@ -151,6 +161,8 @@ static int open_promoted_log(struct rlog *l, const struct cluster_link *link)
             return ERR_AGAIN;
         if (log_end(l->log) > e.end && log_hw_stored(l->log) <= e.end)
             err = work_truncate(l, e.end);
+        if (err == 0 && l->key.kind == LOG_TOPIC && e.start > log_start(l->log) && e.start <= log_end(l->log))
+            log_advance_start(l->log, e.start);
     }
     if (err == 0 && l->key.kind == LOG_QUEUE && was_last_written_before(l, link->lossy_epoch))
         err = mark_redelivered(l);
@@ -174,7 +186,6 @@ int link_open_promoted(struct rpart *part)
         if (err != 0)
             return err;
     }
-    if (link.lossy_epoch > partition_lossy_epoch(part->p))
-        partition_set_lossy_epoch(part->p, link.lossy_epoch); /* aborts open transactions */
+    partition_set_promotion_epoch(part->p, link.lossy_epoch); /* aborts open transactions */
     return 0;
 }

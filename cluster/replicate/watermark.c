@@ -50,6 +50,8 @@ static void advance(struct rlog *l)
     uint64_t now = replication_now_us();
     int64_t end, hw;
 
+    if (part->link_role == LINK_STANDBY)
+        link_follow_start(l);
     hw = end = log_end(l->log);
     if (log_hw(l->log) >= end)
         return;

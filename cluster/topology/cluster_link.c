@@ -14,6 +14,7 @@ void cluster_link_encode(const struct cluster_link *l, struct buf *out)
     buf_put_be64(out, l->throttle);
     buf_put_be64(out, (uint64_t)l->point_ms);
     buf_put_be64(out, l->lag_bytes);
+    buf_put_u8(out, l->partial);
     buf_put_u8(out, l->lossless);
     buf_put_u8(out, l->truncates);
     buf_put_be32(out, (uint32_t)l->first_epoch);
@@ -46,6 +47,7 @@ bool cluster_link_decode(struct slice in, struct cluster_link *ret)
     ret->throttle = reader_be64(&r);
     ret->point_ms = (int64_t)reader_be64(&r);
     ret->lag_bytes = reader_be64(&r);
+    ret->partial = reader_u8(&r) != 0;
     ret->lossless = reader_u8(&r) != 0;
     ret->truncates = reader_u8(&r) != 0;
     ret->first_epoch = (int32_t)reader_be32(&r);

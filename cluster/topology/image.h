@@ -34,6 +34,9 @@ enum image_kind {
 void topo_image_definitions(const struct topology *v, struct buf *out);
 void topo_image_ends(const struct topology *v, struct buf *out);
 
+/* Whether an entry of a patch replaces a queue or topic with another of the same name. */
+bool topo_image_replaces_logs(const struct topology *v, const struct key_value *change);
+
 /* A log's position at a recovery point. Logs that were never written have none, except for main logs. */
 struct link_end {
     uint32_t partition, index;

@@ -20,6 +20,16 @@ static bool has_id(struct slice value, uint64_t id)
     return value.len >= 9 && be64_get(value.data + 1) == id;
 }
 
+bool topo_image_replaces_logs(const struct topology *v, const struct key_value *change)
+{
+    struct slice key = slice_of(change->key.data + 1, change->key.len - 1);
+    const struct topo_queue *q = change->key.data[0] == IMAGE_QUEUE ? pmap_get(&v->queues, key) : NULL;
+    const struct topo_topic *t = change->key.data[0] == IMAGE_TOPIC ? pmap_get(&v->topics, key) : NULL;
+
+    return change->value.len != 0 &&
+           ((q != NULL && !has_id(change->value, q->id)) || (t != NULL && !has_id(change->value, t->id)));
+}
+
 static void remove_from(struct topo_state *s, struct pmap *map, struct slice key)
 {
     topo_retire_object(s, pmap_remove(map, key, &s->retired.nodes));

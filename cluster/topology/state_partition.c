@@ -3,6 +3,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "base/slots.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
 
@@ -213,9 +214,18 @@ int topo_apply_partitions_place(struct topo_state *s, struct reader *r, struct t
     return 0;
 }
 
+/* Records of earlier epochs predate the last promotion (cluster_link.h). */
+static int32_t first_epoch(const struct topology *v)
+{
+    struct cluster_link link;
+
+    topo_cluster_link(v, &link);
+    return MAX_OF(link.first_epoch, 1);
+}
+
 static void put_added(struct topo_state *s, struct topo_partition_edit *e, uint32_t index, const struct topo_replica_set *replicas)
 {
-    struct topo_partition p = {.index = index, .epoch = 1, .version = 1};
+    struct topo_partition p = {.index = index, .epoch = first_epoch(&s->v), .version = 1};
     struct topo_partition_change c = {.index = index, .leader = replicas->nodes[0], .replicas = *replicas, .insync = *replicas};
 
     for (unsigned i = 0; i < replicas->count; i++)

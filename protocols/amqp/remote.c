@@ -3,6 +3,7 @@
 
 #include "base/memory_budget.h"
 #include "base/diag.h"
+#include "cluster/topology/cluster_link.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
@@ -399,9 +400,22 @@ static void nack_kept_batches(struct amqp_remote *q)
     }
 }
 
+/* Their clients have moved to the other cluster, so none of this may be sent after a switch back. */
+static void abandon_on_standby(struct amqp_remote *q)
+{
+    if (!topo_is_standby(topology_view(q->aw->front->o.topology)))
+        return;
+    if (!q->publishing && !list_empty(&q->batches))
+        begin_again(q);
+    while (!q->publishing && !list_empty(&q->batches))
+        finish_batch(q, ERR_STANDBY, NULL);
+    attach_queue_is_gone(q);
+}
+
 static void tick_one(struct amqp_remote *q, uint64_t now_us)
 {
     turn_to_new_leader(q);
+    abandon_on_standby(q);
     if ((!list_empty(&q->batches) || !list_empty(&q->ops) || !list_empty(&q->attachments)) && !remote_exists(q)) {
         while (!q->publishing && !list_empty(&q->batches))
             finish_batch(q, 0, NULL);

@@ -35,6 +35,8 @@ void listing_report_empty(const struct verb *v)
 
     if (strcmp(v->words, "group lag") == 0)
         what = "offsets";
+    else if (strcmp(v->words, "link rejoin") == 0)
+        what = "records to discard";
     else if (verb_has_action(v, "list"))
         what = noun_of(v)->plural;
     text = mem_strdup(what);

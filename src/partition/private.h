@@ -115,6 +115,7 @@ struct partition {
     int64_t replay_end;         /* atomic: the log end at the last reload; replica reads wait until it is applied */
     int64_t stale_from;         /* atomic: below, memory is a fuzzy snapshot that its log has not made whole yet */
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
+    int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */

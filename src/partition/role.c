@@ -35,6 +35,16 @@ int32_t partition_epoch(const struct partition *p)
     return ALOAD(&p->epoch);
 }
 
+int32_t partition_promotion_epoch(const struct partition *p)
+{
+    return ALOAD(&p->promotion_epoch);
+}
+
+void partition_set_promotion_epoch(struct partition *p, int32_t epoch)
+{
+    ASTORE(&p->promotion_epoch, epoch);
+}
+
 int32_t partition_lossy_epoch(const struct partition *p)
 {
     return ALOAD(&p->lossy_epoch);

@@ -8,7 +8,8 @@ static void store_owners(struct slot_routing *r, const uint16_t *owners)
     uint16_t *table = r->owners != NULL ? r->owners : mem_calloc(SLOT_COUNT, sizeof(*table));
 
     for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
-        ASTORE(&table[slot], owners[slot]);
+        ASTORE(&table[slot],
+               owners != NULL ? owners[slot] : (uint16_t)placement_of_slot(slot, ALOAD(&r->formed)));
     ASTORE(&r->owners, table);
 }
 
@@ -34,7 +35,7 @@ void partitions_set_slots(struct partitions *ps, uint32_t formed, const uint16_t
     __atomic_add_fetch(&ps->slots.version, 1, __ATOMIC_SEQ_CST);
     mark_owners(ps, formed, owners);
     ASTORE(&ps->slots.formed, formed);
-    if (owners != NULL)
+    if (owners != NULL || ps->slots.owners != NULL)
         store_owners(&ps->slots, owners);
     __atomic_add_fetch(&ps->slots.version, 1, __ATOMIC_SEQ_CST);
 }

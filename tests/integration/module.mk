@@ -87,6 +87,8 @@ integration_tests = \
 	%D%/ops/server_log_test.py \
 	%D%/ops/audit_test.py \
 	%D%/ops/backup_test.py \
+	%D%/ops/cluster_link_guards_test.py \
+	%D%/ops/cluster_link_recovery_test.py \
 	%D%/ops/cluster_link_test.py \
 	%D%/ops/per_engine_accounting_test.py \
 	%D%/ops/console_browser_test.py \

@@ -4,6 +4,7 @@ import contextlib
 import json
 import time
 
+from backup_load import amqp
 from backups import ctl
 from node import eventually, free_port
 from rig import Cluster
@@ -84,3 +85,15 @@ def regions(source_nodes, standby_nodes, config=None):
             region.wait_healthy(60)
         eventually(lambda: source.add_user() is None, 30)
         yield source, standby
+
+
+def publish(region, queue, bodies):
+    """Through every node in turn."""
+    for i, node in enumerate(region.members):
+        c = amqp(node)
+        c.declare(queue)
+        c.confirm_select()
+        for body in bodies[i :: len(region.members)]:
+            c.publish(queue, body)
+            assert c.confirmed()[0]
+        c.close()

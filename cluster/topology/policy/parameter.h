@@ -7,7 +7,7 @@
  *   user-limits       user     limits    {"max-connections", "max-channels"}
  *   vhost-metadata    vhost    metadata  {"description", "tags", "default_queue_type", ...}
  *   global            empty    any       anything
- *   any other         vhost    any       anything: stored and listed, without effect
+ *   any other         vhost    any       anything; src/server/shovel reads those of shovels and federation
  *
  * A parameter is deleted with its vhost or user. All functions are pure and run on any thread. Non-worker
  * threads read between topology_pin and topology_unpin, and propose with topology_propose_wait. */

@@ -6,6 +6,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "metrics/metrics.h"
+#include "partition/standby.h"
 #include "stream/txn_offsets.h"
 
 #define MARKERS_KEPT_MS 86400000 /* in groups: longer than any RPC or verification lives */
@@ -23,6 +24,8 @@ static void log_lossy_election(const struct kafka_front *f, struct partition_gua
     if (epoch != 0 && epoch == partition_epoch(g->p) && log_store_level(f->options.logs) >= TXN_LEVEL &&
         !log_store_sync_always(f->options.logs))
         txn_begin_era(&g->kv, epoch);
+    if (partition_promotion_epoch(g->p) != 0)
+        txn_begin_era(&g->kv, partition_promotion_epoch(g->p));
 }
 
 bool kafka_txn_load(const struct kafka_front *f, struct partition_guard *g, struct slice id, struct txn *ret)

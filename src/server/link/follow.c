@@ -5,6 +5,7 @@
  *   3. wait until the in-sync replicas have fsynced all logs up to the point
  *   4. store the point, together with the settings and deletions
  *
+ * A queue or topic that replaces another gets its logs only in step 4, so steps 3 and 4 are then repeated.
  * All progress is in the topology and the logs, so any controller can run the next round. */
 #include "server/link/private.h"
 
@@ -19,7 +20,8 @@ enum {
 struct round {
     struct links *links;
     struct cluster_link link;
-    bool final;
+    bool final, unchanged; /* of the last point received */
+    bool replaces_logs;
     struct buf why;
 };
 
@@ -78,6 +80,7 @@ static int read_point(struct round *r, struct slice response)
     sorted_pairs_patch(&next->image, patch);
     next->id = id;
     r->final = flags & POINT_FINAL;
+    r->unchanged = patch.len == 0;
     link_copy_text(r->link.advertised, sizeof(r->link.advertised), addresses);
     return 0;
 }
@@ -118,28 +121,35 @@ static void load_stored_image(struct round *r)
     l->standby.stored_version = r->link.version;
 }
 
-/* Settings and slots describe the data, and deletions would damage the stored point. Bindings go early because
- * their queue or exchange may be replaced. */
+/* Settings and slots describe the data, and deletions would damage the stored point. Bindings wait because
+ * their queue may be replaced. */
 static bool precedes_data(const struct key_value *change)
 {
     enum image_kind kind = change->key.data[0];
 
-    if (kind == IMAGE_SLOTS || kind >= IMAGE_SETTING)
+    if (kind == IMAGE_SLOTS || kind == IMAGE_EXCHANGE || kind == IMAGE_BINDING || kind >= IMAGE_SETTING)
         return false;
-    return change->value.len != 0 || kind == IMAGE_BINDING || (kind >= IMAGE_USER && kind <= IMAGE_RULE);
+    return change->value.len != 0 || (kind >= IMAGE_USER && kind <= IMAGE_RULE);
 }
 
 static int store_definitions(struct round *r, struct buf *ret_rest)
 {
     struct links *l = r->links;
     struct buf all = {0}, early = {0};
+    const struct topology *v;
     struct key_value change;
     int err;
 
     load_stored_image(r);
     sorted_pairs_diff(buf_slice(&l->standby.stored), buf_slice(&l->standby.next.image), &all);
-    for (struct reader in = reader_of(buf_slice(&all)); sorted_pairs_next(&in, &change);)
-        sorted_pairs_put(precedes_data(&change) ? &early : ret_rest, change.key, change.value);
+    v = topology_pin(l->server->topology);
+    for (struct reader in = reader_of(buf_slice(&all)); sorted_pairs_next(&in, &change);) {
+        bool replaces = topo_image_replaces_logs(v, &change);
+
+        r->replaces_logs |= replaces;
+        sorted_pairs_put(precedes_data(&change) && !replaces ? &early : ret_rest, change.key, change.value);
+    }
+    topology_unpin(l->server->topology);
     err = early.len == 0 ? 0 : store(r, buf_slice(&early));
     buf_fini(&all);
     buf_fini(&early);
@@ -159,11 +169,13 @@ static int await_data(struct round *r, struct slice patch, struct node_answers *
 {
     const struct link_query q = {
         .kind = LINK_FETCH_TO, .role = LINK_STANDBY, .point = r->links->standby.next.id, .ends = patch};
+    /* A node that has not applied the new definitions would report their logs as deleted. */
+    uint64_t index = link_topology_index(r->links->server);
     int err = 0;
 
     link_query_nodes(r->links, &q, answers);
     *ret_bytes = answers->missing_bytes;
-    for (uint64_t ms = POLL_MIN_MS; err == 0 && !answers->complete;
+    for (uint64_t ms = POLL_MIN_MS; err == 0 && (!answers->complete || answers->oldest_index < index);
          ms = MIN_OF(ms + ms / 4, (uint64_t)POLL_MAX_MS)) {
         err = report(r, slice_str(answers->problem), answers->missing_bytes);
         if (answers->unreachable || !links_sleep_ms(r->links, ms) || !is_current(r))
@@ -190,6 +202,7 @@ static int store_point(struct round *r, struct slice patch, int64_t point_ms, ui
     if (r->link.problem[0] != '\0' || r->link.point_ms == 0)
         diag_info("the standby follows its source", "link=%s", r->link.name);
     r->link.point_ms = point_ms;
+    r->link.partial = false;
     r->link.lag_bytes = lag_bytes;
     r->link.problem[0] = '\0';
     if (r->final) {
@@ -199,23 +212,49 @@ static int store_point(struct round *r, struct slice patch, int64_t point_ms, ui
     return store(r, patch);
 }
 
+/* Steps 2 and 3. Returns the patch for step 4. */
+static int copy_point(struct round *r, struct buf *patch, uint64_t *ret_bytes, bool *ret_partial)
+{
+    struct node_answers answers = {0};
+    int err;
+
+    buf_clear(patch);
+    r->replaces_logs = false;
+    err = store_definitions(r, patch);
+    if (err == 0)
+        err = await_data(r, buf_slice(patch), &answers, ret_bytes);
+    if (err == 0 && answers.result.len != 0)
+        exclude_logs(r->links, buf_slice(&answers.result), patch);
+    *ret_partial = r->replaces_logs && answers.result.len != 0;
+    buf_fini(&answers.result);
+    return err;
+}
+
+/* The switchover may have been cancelled on the source while the last records were fetched. */
+static int confirm_final_point(struct round *r)
+{
+    int err = request_point(r);
+
+    r->final &= r->unchanged;
+    return err;
+}
+
 static int advance(struct round *r)
 {
     int64_t point_ms = clock_wall_ms(); /* our clock, and never later than the point */
-    struct node_answers answers = {0};
     struct buf patch = {0};
     uint64_t lag_bytes = 0;
+    bool partial = false;
     int err = request_point(r);
 
-    if (err == 0)
-        err = store_definitions(r, &patch);
-    if (err == 0)
-        err = await_data(r, buf_slice(&patch), &answers, &lag_bytes);
-    if (err == 0 && answers.result.len != 0)
-        exclude_logs(r->links, buf_slice(&answers.result), &patch);
+    while (err == 0 && (err = copy_point(r, &patch, &lag_bytes, &partial)) == 0 && partial) {
+        r->link.partial = true;
+        err = store(r, buf_slice(&patch));
+    }
+    if (err == 0 && r->final)
+        err = confirm_final_point(r);
     if (err == 0)
         err = store_point(r, buf_slice(&patch), point_ms, lag_bytes);
-    buf_fini(&answers.result);
     buf_fini(&patch);
     return err;
 }
@@ -252,6 +291,7 @@ static int finish_switchover(struct round *r)
     if (err == 0) {
         r->link.role = LINK_STANDBY;
         r->link.generation = peer.link.generation;
+        r->link.partial = false;
         r->link.point_ms = clock_wall_ms() - MAX_OF(peer.lag_ms, (int64_t)0);
         err = store(r, buf_slice(&patch));
     }

@@ -48,6 +48,14 @@ void link_copy_text(char *to, size_t size, struct slice text)
 
 /* ---- the stored state ---- */
 
+uint64_t link_topology_index(struct server *s)
+{
+    uint64_t index = topology_pin(s->topology)->index;
+
+    topology_unpin(s->topology);
+    return index;
+}
+
 void link_read(struct server *s, struct cluster_link *ret)
 {
     topo_cluster_link(topology_pin(s->topology), ret);
@@ -172,6 +180,7 @@ static uint64_t step(void *arg)
 {
     struct links *l = arg;
 
+    link_probe_standby(l, topology_is_leading(l->server->topology));
     if (is_available(&l->wan)) {
         publish_address(l);
         if (topology_is_leading(l->server->topology))

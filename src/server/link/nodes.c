@@ -105,10 +105,13 @@ struct tally {
 static void add_answer(struct slice answer, struct tally *t, struct node_answers *sum)
 {
     struct reader in = reader_of(answer), ready;
-    uint64_t index = reader_be64(&in);
+    uint64_t before = reader_be64(&in), after = reader_be64(&in);
     struct slice problem;
 
-    sum->topology_index = MAX_OF(sum->topology_index, index);
+    if (in.bad)
+        return;
+    sum->oldest_index = MIN_OF(sum->oldest_index, before);
+    sum->newest_index = MAX_OF(sum->newest_index, after);
     sum->unreachable |= reader_u8(&in) != 0;
     sum->missing_bytes += reader_be64(&in);
     problem = reader_lslice(&in);
@@ -142,7 +145,7 @@ void link_query_nodes(struct links *l, const struct link_query *q, struct node_a
     struct tally t = {0};
 
     buf_fini(&answers->result);
-    *answers = (struct node_answers){.complete = true};
+    *answers = (struct node_answers){.complete = true, .oldest_index = UINT64_MAX};
     put_header(&r.request, (uint8_t)q->kind, q->role, q->point);
     buf_put_slice(&r.request, q->ends);
     run_rounds(l, &r);

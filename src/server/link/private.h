@@ -71,6 +71,14 @@ struct links {
         struct buf stored; /* the image of this cluster at `stored_version` */
         uint64_t stored_version, updated_us;
     } standby;
+
+    struct { /* the same thread's, on the source's controller */
+        uint64_t next_us;
+        bool failed;
+        _Atomic bool active;
+        _Atomic int64_t point_ms; /* the standby's last known recovery point, on our clock; 0: none */
+        _Atomic uint64_t lag_bytes;
+    } probe;
 };
 
 /* ---- link.c ---- */
@@ -80,6 +88,7 @@ bool links_sleep_ms(struct links *l, uint64_t ms); /* false: the node is stoppin
 uint64_t link_random_id(void);
 void link_copy_text(char *to, size_t size, struct slice text); /* truncates */
 
+uint64_t link_topology_index(struct server *s);
 void link_read(struct server *s, struct cluster_link *ret);
 /* Stores `next` and increments its version. ERR_MISMATCH: the state has changed since it was read. */
 int link_update(struct server *s, struct cluster_link *next, struct slice patch, struct buf *why);
@@ -127,15 +136,16 @@ void link_drop_queued(struct links *l);
  *
  *   BUS_LINK_PAUSE   u8 pause_step | u8 role | be64 point | be32 time limit in ms
  *   BUS_LINK_QUERY   u8 link_query_kind | u8 role | be64 point | link_end pairs
- *                    response: be64 topology index | u8 unreachable | be64 missing bytes | lslice problem |
- *                    lslice ready | result */
+ *                    response: be64 topology index before | be64 after | u8 unreachable | be64 missing bytes |
+ *                    lslice problem | lslice ready | result */
 
 enum pause_step { PAUSE_BEGIN, PAUSE_MARK, PAUSE_END };
 
 struct node_answers {
     bool complete; /* every partition is ready on its leader, or for LINK_CHECK_ROLE on every node */
     bool unreachable;
-    uint64_t missing_bytes, topology_index;
+    uint64_t missing_bytes;
+    uint64_t oldest_index, newest_index; /* of the topologies that the nodes used */
     char problem[LINK_PROBLEM_SIZE];
     struct buf result; /* sorted; owned */
 };
@@ -153,6 +163,7 @@ void link_end_pause(struct links *l);   /* on the worker */
 int link_take_point(struct links *l, enum link_role role, struct recovery_point *ret, struct buf *why);
 uint64_t link_follow(struct links *l); /* on the controller; returns the time of the next call */
 void link_stop_following(struct links *l);
+void link_probe_standby(struct links *l, bool is_controller);
 int64_t link_lag_ms(const struct cluster_link *link); /* -1: no recovery point */
 const char *link_role_name(enum link_role role);
 

@@ -11,6 +11,7 @@ struct node_request {
     struct links *links;
     struct bus_request *req;
     struct buf payload;
+    uint64_t topology_index; /* on arrival */
     uint8_t step;
 };
 
@@ -59,6 +60,7 @@ static void send_answer(struct link_query *q)
     struct node_request *n = CONTAINER_OF(q, struct node_request, query);
     struct buf out = {0};
 
+    buf_put_be64(&out, n->topology_index);
     buf_put_be64(&out, topology_view(n->links->server->topology)->index);
     buf_put_u8(&out, q->unreachable);
     buf_put_be64(&out, q->missing_bytes);
@@ -77,6 +79,7 @@ static void handle_query(void *links, const struct bus_peer *from, struct bus_re
     (void)from;
     if (n == NULL)
         return;
+    n->topology_index = topology_view(n->links->server->topology)->index;
     n->query.kind = (enum link_query_kind)n->step;
     n->query.done = send_answer;
     replication_link_query(n->links->replication, &n->query);

@@ -2,7 +2,7 @@
 #include "metrics/metrics.h"
 #include "server/link/private.h"
 
-enum { PROBE_MS = 1500 };
+enum { PROBE_MS = 1500, PROBE_INTERVAL_US = 5000000 };
 
 const char *link_role_name(enum link_role role)
 {
@@ -93,14 +93,56 @@ static void write_standby(struct buf *out, const char *name, void *server)
         buf_printf(out, "%s{link=\"%s\"} %d\n", name, link.name, link.role != LINK_SOURCE);
 }
 
+/* The source's controller exports the lag too, so that an alert fires when the whole standby is down. */
+void link_probe_standby(struct links *l, bool is_controller)
+{
+    struct cluster_link link;
+    struct peer_status peer;
+    struct buf why = {0};
+    int err;
+
+    link_read(l->server, &link);
+    if (!is_controller || link.role != LINK_SOURCE || link.name[0] == '\0') {
+        l->probe.active = false;
+        l->probe.point_ms = 0;
+        return;
+    }
+    if (clock_mono_us() < l->probe.next_us)
+        return;
+    err = link_peer_status(l, &link, PROBE_MS, &peer, &why);
+    if (err == 0 && peer.link.role > LINK_DEMOTED && peer.lag_ms >= 0) {
+        l->probe.point_ms = clock_wall_ms() - peer.lag_ms;
+        l->probe.lag_bytes = peer.link.lag_bytes;
+    }
+    if (err != 0 && !l->probe.failed)
+        diag_warn("the standby is unreachable", "link=%s reason=\"%.*s\"", link.name, (int)why.len,
+                  (const char *)why.data);
+    l->probe.failed = err != 0;
+    l->probe.active = true;
+    l->probe.next_us = clock_mono_us() + PROBE_INTERVAL_US;
+    buf_fini(&why);
+}
+
+/* False: this node does not export the lag. */
+static bool read_lag(struct server *s, struct cluster_link *ret)
+{
+    link_read(s, ret);
+    if (ret->role != LINK_SOURCE || ret->name[0] == '\0' || s->links == NULL)
+        return ret->role > LINK_DEMOTED;
+    ret->point_ms = s->links->probe.point_ms;
+    ret->lag_bytes = s->links->probe.lag_bytes;
+    return s->links->probe.active;
+}
+
 static void write_lag_seconds(struct buf *out, const char *name, void *server)
 {
     struct cluster_link link;
 
-    link_read(server, &link);
-    if (link.role > LINK_DEMOTED && link.point_ms == 0)
+    if (!read_lag(server, &link))
+        return;
+    if (link.point_ms == 0)
         buf_printf(out, "%s{link=\"%s\"} +Inf\n", name, link.name);
-    else if (link.role > LINK_DEMOTED)
+    else
         buf_printf(out, "%s{link=\"%s\"} %.3f\n", name, link.name, (double)link_lag_ms(&link) / 1000);
 }
 
@@ -108,8 +150,7 @@ static void write_lag_bytes(struct buf *out, const char *name, void *server)
 {
     struct cluster_link link;
 
-    link_read(server, &link);
-    if (link.role > LINK_DEMOTED)
+    if (read_lag(server, &link))
         buf_printf(out, "%s{link=\"%s\"} %llu\n", name, link.name, (unsigned long long)link.lag_bytes);
 }
 

@@ -24,11 +24,23 @@ static json_t *describe_promotion(struct server *s)
     seconds = (time_t)(link.point_ms / 1000);
     strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&seconds, &tm));
     return json_pack("{s:s, s:b, s:b, s:s, s:I, s:I}", "role", "source", "lossless", false, "consistent",
-                     link.truncates, "recovery_point", text, "recovery_point_ms", (json_int_t)link.point_ms,
-                     "age_ms", (json_int_t)link_lag_ms(&link));
+                     link.truncates && !link.partial, "recovery_point", text, "recovery_point_ms",
+                     (json_int_t)link.point_ms, "age_ms", (json_int_t)link_lag_ms(&link));
 }
 
 /* ---- link switchover ---- */
+
+/* A recent point is not enough: a burst of writes may have followed it. */
+static bool catches_up(struct server *s, struct cluster_link *link)
+{
+    int64_t begun_ms = clock_wall_ms();
+
+    for (unsigned ms = 0;
+         ms < LINK_LAG_WARNING_MS && link->point_ms < begun_ms && links_sleep_ms(s->links, POLL_MS);
+         ms += POLL_MS)
+        link_read(s, link);
+    return link->point_ms >= begun_ms;
+}
 
 /* The controllers complete a switchover once the source is demoted (follow.c). */
 static int switch_over(struct server *s, struct slice name, struct buf *why)
@@ -41,7 +53,7 @@ static int switch_over(struct server *s, struct slice name, struct buf *why)
     if (link.role != LINK_STANDBY)
         return link_fail(why, ERR_INVALID, "this cluster's role is %s; run the command on the standby",
                          link_role_name(link.role));
-    if (link.point_ms == 0 || link_lag_ms(&link) > LINK_LAG_WARNING_MS)
+    if (!catches_up(s, &link))
         return link_fail(why, ERR_AGAIN,
                          "the standby is too far behind, and neither cluster would accept writes until it "
                          "has caught up; see gomsgctl link list");
@@ -86,7 +98,7 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
 }
 
 /* ERR_CORRUPT: some log is not at the recovery point. */
-static int check_point(struct server *s, struct buf *why)
+static int check_point(struct server *s, bool *ret_can_truncate, struct buf *why)
 {
     const struct link_query q = {.kind = LINK_FETCH_TO, .role = LINK_PROMOTING, .point = link_random_id()};
     uint64_t until_us = clock_mono_us() + (uint64_t)WAIT_MS * 1000;
@@ -100,18 +112,19 @@ static int check_point(struct server *s, struct buf *why)
     if (!answers.complete)
         return link_fail(why, ERR_TIMEOUT, "cannot check all partitions: %s",
                          answers.problem[0] != '\0' ? answers.problem : "leaders are changing");
-    if (answers.unreachable || link.point_ms == 0)
+    *ret_can_truncate = !answers.unreachable && link.point_ms != 0;
+    if (!*ret_can_truncate || link.partial)
         return link_fail(why, ERR_CORRUPT,
                          "the standby was still copying, so it has no consistent state; "
-                         "--accept-inconsistent opens each log as it is");
+                         "--accept-inconsistent opens what it has copied");
     return 0;
 }
 
-static void open_for_writes(struct cluster_link *link, const void *consistent)
+static void open_for_writes(struct cluster_link *link, const void *truncates)
 {
     link->role = LINK_SOURCE;
     link->lossless = false;
-    link->truncates = *(const bool *)consistent;
+    link->truncates = *(const bool *)truncates;
     link->problem[0] = '\0';
 }
 
@@ -119,15 +132,16 @@ static int promote_standby(struct server *s, const struct cluster_link *link, st
                            struct buf *why)
 {
     struct buf ignored = {0};
+    bool can_truncate = false;
     int err = options.force ? 0 : check_source_is_gone(s, link, why);
 
     if (err == 0)
         err = link_edit(s, link->role, set_role, &(enum link_role){LINK_PROMOTING}, why);
     if (err != 0)
         return err;
-    err = check_point(s, why);
+    err = check_point(s, &can_truncate, why);
     if (err == 0 || (err == ERR_CORRUPT && options.accept_inconsistent))
-        return link_edit(s, LINK_PROMOTING, open_for_writes, &(bool){err == 0}, why);
+        return link_edit(s, LINK_PROMOTING, open_for_writes, &can_truncate, why);
     (void)link_edit(s, LINK_PROMOTING, set_role, &(enum link_role){LINK_STANDBY}, &ignored);
     buf_fini(&ignored);
     return err;

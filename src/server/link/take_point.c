@@ -32,14 +32,6 @@ static int mark(struct links *l, enum link_role role, uint64_t point, struct buf
     return err;
 }
 
-static uint64_t topology_index(struct server *s)
-{
-    uint64_t index = topology_pin(s->topology)->index;
-
-    topology_unpin(s->topology);
-    return index;
-}
-
 /* Also waits until this node knows every object that a leader knew. */
 static int await_commit(struct links *l, enum link_role role, uint64_t point, struct node_answers *ends,
                         struct buf *why)
@@ -51,7 +43,7 @@ static int await_commit(struct links *l, enum link_role role, uint64_t point, st
         if (!ends->complete)
             link_query_nodes(l, &(struct link_query){.kind = LINK_LIST_ENDS, .role = role, .point = point},
                              ends);
-        if (ends->complete && topology_index(l->server) >= ends->topology_index &&
+        if (ends->complete && link_topology_index(l->server) >= ends->newest_index &&
             sorted_pairs_are_valid(buf_slice(&ends->result)))
             return 0;
     }

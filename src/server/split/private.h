@@ -49,6 +49,7 @@ struct splits {
     struct service_thread thread;
     struct {
         uint32_t switched;
+        const struct topo_slots *map; /* only compared */
         uint64_t attempt;
     } adopted;                   /* only for splits_follow */
     _Atomic uint64_t view_index; /* of the view that last woke the thread */

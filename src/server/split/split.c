@@ -1,5 +1,6 @@
 /* Makes this node follow the slot map, and runs the current split if this node leads its source. */
 #include "base/rand.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/key_layout.h"
 #include "partition/slot_routing.h"
 #include "protocols/resp/resp.h"
@@ -52,13 +53,18 @@ static void notify_lost_slots(struct server *s, const struct topo_split *split)
         resp_front_role_changed(s->resp, split->target);
 }
 
+static void adopt_foreign_keys(struct partitions *ps, const struct topology *v)
+{
+    for (uint32_t i = 0; i < v->total_partitions; i++)
+        partition_set_foreign_keys(partitions_get(ps, i), foreign_keys_of(v, i));
+}
+
 static void adopt_step(struct splits *all, const struct topology *v)
 {
     struct partitions *ps = all->server->partitions;
 
     all->adopted.attempt = v->slots->attempt;
-    for (uint32_t i = 0; i < v->total_partitions; i++)
-        partition_set_foreign_keys(partitions_get(ps, i), foreign_keys_of(v, i));
+    adopt_foreign_keys(ps, v);
     if (all->adopted.switched == v->slots->switched)
         return;
     partitions_set_offset_base(ps, v->slots->offset_base);
@@ -67,12 +73,28 @@ static void adopt_step(struct splits *all, const struct topology *v)
         notify_lost_slots(all->server, &v->slots->splits[all->adopted.switched++]);
 }
 
+/* A standby takes its source's map, which may have fewer or other splits than its own. */
+static void adopt_source_map(struct splits *all, const struct topology *v)
+{
+    struct partitions *ps = all->server->partitions;
+    const struct topo_slots *map = v->slots;
+
+    all->adopted.attempt = map != NULL ? map->attempt : 0;
+    all->adopted.switched = map != NULL ? map->switched : 0;
+    adopt_foreign_keys(ps, v);
+    partitions_set_offset_base(ps, map != NULL ? map->offset_base : 0);
+    partitions_set_slots(ps, v->formed_partitions, map != NULL ? map->owners : NULL);
+}
+
 void splits_follow(struct server *s, const struct topology *next)
 {
     struct splits *all = s->splits;
 
-    if (next->slots != NULL && next->slots->attempt != all->adopted.attempt)
+    if (topo_is_standby(next) && next->slots != all->adopted.map)
+        adopt_source_map(all, next);
+    else if (next->slots != NULL && next->slots->attempt != all->adopted.attempt)
         adopt_step(all, next);
+    all->adopted.map = next->slots;
     if (topo_current_split(next) != NULL) {
         all->view_index = next->index;
         (void)service_thread_wake(&all->thread);

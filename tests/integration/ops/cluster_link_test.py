@@ -8,7 +8,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import LANES, Load, Redis, amqp, brokers, drain
 from kafka_txn import Consumer
-from linked_clusters import Region, regions
+from linked_clusters import Region, publish, regions
 from node import eventually
 from runner import run_tests
 from wire import AmqpClosed, RespError, batch
@@ -22,18 +22,6 @@ def error_of(function, *args):
     except (RespError, AmqpClosed) as e:
         return str(e)
     raise AssertionError(f"{args} was accepted")
-
-
-def publish(region, queue, bodies):
-    """Through every node in turn."""
-    for i, node in enumerate(region.members):
-        c = amqp(node)
-        c.declare(queue)
-        c.confirm_select()
-        for body in bodies[i :: len(region.members)]:
-            c.publish(queue, body)
-            assert c.confirmed()[0]
-        c.close()
 
 
 def check_refuses_writes(region):

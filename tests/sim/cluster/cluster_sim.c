@@ -7,7 +7,8 @@
  *   --clients "a,b"    only these kinds of clients: keys, topics, queues, shuffles; and, only if named,
  *                      backlogs, cache, splits or splits-static, and one of modes, modes-static,
  *                      primary-quorum and primary-leader
- *                      Or, instead of those: names from features/features.def; "features" draws a few
+ *                      Or, instead of those: names from features/features.def; "features" draws a few;
+ *                      "standby" adds a second cluster, which is promoted
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
  *
  * Exit code 0: no violation. */

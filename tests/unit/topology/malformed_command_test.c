@@ -10,6 +10,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/acl/rule.h"
@@ -100,6 +101,7 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_PARTITIONS_ADD: topo_cmd_partitions_add(b, 2, &change.replicas, 1); break;
     case TOPO_CMD_PARTITIONS_RAISE: topo_cmd_partitions_raise(b, 9); break;
     case TOPO_CMD_SPLIT_STEP: topo_cmd_split_step(b, &(struct topo_split_step){SPLIT_SWITCH, 1, 2, 3, 4}); break;
+    case TOPO_CMD_LINK_UPDATE: topo_cmd_link_update(b, &(struct cluster_link){.name = "dr", .role = LINK_STANDBY}, s); break;
     case TOPO_CMD_PARTITION_DAMAGED: topo_cmd_partition_damaged(b, 1, 1, 0); break;
     }
     /* clang-format on */
@@ -224,10 +226,11 @@ static const struct {
     {TOPO_CMD_PARTITIONS_ADD, 0xa3ecc4ec},
     {TOPO_CMD_PARTITIONS_RAISE, 0x013c7739},
     {TOPO_CMD_SPLIT_STEP, 0x00f2f2e6},
+    {TOPO_CMD_LINK_UPDATE, 0xc52d511e},
 };
 static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {
     0,          0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37, 0xa1baf860, 0x5679f013, 0x4bd09e77,
-    0xbc139604, 0xd71f41f0, 0x20dc4983, 0x3d7527e7, 0xcab62f94, 0x0627fb2f}; /* by level */
+    0xbc139604, 0xd71f41f0, 0x20dc4983, 0x3d7527e7, 0xcab62f94, 0x0627fb2f, 0xf1e4f35c}; /* by level */
 
 static uint32_t sum_of_snapshot(struct topo_state *s, uint32_t level)
 {

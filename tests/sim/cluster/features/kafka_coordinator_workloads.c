@@ -84,6 +84,8 @@ void offsets_topic_setup(struct workload *w)
 {
     w->items.level = ACK_QUORUM;
     topic_create(w, MIRRORED, 1, ACK_QUORUM, NULL);
+    for (unsigned i = 0; i < 50 && count_offsets_partitions(w) == 0; i++) /* the first request creates it */
+        world_sleep_ms(100);
     SETUP(count_offsets_partitions(w) != 0);
 }
 

@@ -202,7 +202,7 @@ void features_judge(void)
     if (with_backup)
         backups_join();
     if (with_standby)
-        standby_join();
+        standby_await_faults();
     verify_all("after the faults", 0);
 }
 

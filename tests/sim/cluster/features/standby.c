@@ -17,6 +17,7 @@ enum { WAIT_MS = 60000, POLL_MS = 100 };
 
 static struct machine machines[3];
 static pthread_t thread;
+static bool faults_ended, machines_stopped;
 
 static json_t *ask(const struct machine *m, const char *verb)
 {
@@ -91,6 +92,9 @@ static void *run_faults(void *arg)
     } while (!world.healed && sched_below(3) != 0);
     cut_link(true);
     inject_fault();
+    faults_ended = true;
+    while (!machines_stopped) /* a node is killed when the thread that started it exits */
+        world_sleep_ms(POLL_MS);
     return arg;
 }
 
@@ -112,9 +116,10 @@ void standby_start(void)
     CHECK(pthread_create(&thread, NULL, run_faults, NULL) == 0);
 }
 
-void standby_join(void)
+void standby_await_faults(void)
 {
-    CHECK(pthread_join(thread, NULL) == 0);
+    while (!faults_ended)
+        world_sleep_ms(POLL_MS);
 }
 
 static bool has_logged(const struct machine *m, const char *text)
@@ -174,5 +179,7 @@ void standby_promote(void)
             world_fail("standby: %s does not stop cleanly", machines[i].name);
         disk_close(machines[i].disk, true);
     }
+    machines_stopped = true;
+    CHECK(pthread_join(thread, NULL) == 0);
     faults_await_whole(WAIT_MS, "after the switchover");
 }

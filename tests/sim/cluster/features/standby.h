@@ -4,7 +4,7 @@
 
 /* Creates the link, and starts a thread that injects faults into the standby and finally cuts the link. */
 void standby_start(void);
-void standby_join(void);
+void standby_await_faults(void);
 /* Promotes the standby. The simulated cluster then rejoins it and takes over again, so that the checkers find
  * the promoted state at the usual addresses. */
 void standby_promote(void);

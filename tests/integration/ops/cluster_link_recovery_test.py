@@ -1,0 +1,162 @@
+#!/usr/bin/env python3
+"""What a promotion, a rejoin or a switch back keeps when the two clusters differ."""
+
+import contextlib
+import random
+import site
+import struct
+import threading
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from backup_load import Redis, amqp, brokers, drain
+from kafka_txn import Consumer, Producer, ask
+from linked_clusters import publish, regions
+from node import eventually
+from runner import run_tests
+from wire import AmqpClosed, batch, shortstr
+
+
+def produce(region, topic, values):
+    cluster = brokers(region.members)
+    for value in values:
+        assert cluster.insist(topic, lambda k, value=value: k.produce(topic, 0, batch([value])))[0] == 0
+
+
+def delete_records(region, topic, offset):
+    def request(k):
+        k.request(21, 0, struct.pack(">i", 1) + k.string(topic) + struct.pack(">iiqi", 1, 0, offset, 30000))
+        return struct.unpack(">h", k.response()[-2:])
+
+    assert brokers(region.members).insist(topic, request) == (0,)
+
+
+def records(region, topic):
+    def earliest(k):
+        return ask(k, 2, 2, "ib[s[iq]]", (-1, 0, [(topic, [(0, -2)])]), "i[s[ihqq]]")[1][0][1][0][1:]
+
+    cluster = brokers(region.members)
+    return Consumer(topic, 0, cluster.insist(topic, earliest)[2]).read(cluster)
+
+
+def messages(region, queue):
+    return drain(amqp(region.members[0]), queue)
+
+
+def replace_queue(region, queue, bodies):
+    c = amqp(region.members[0])
+    c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
+    c.expect(50, 41)
+    publish(region, queue, bodies)
+
+
+def raise_partitions(region, count):
+    node = region.members[0]
+    node.ctl("config", "set", "cluster.total_partitions", count)
+    eventually(lambda: node.ctl("partition", "splits")["phase"] == "done", 60)
+
+
+def add_backlog(region):
+    """Three minutes at the lowest throttle."""
+    produce(region, "bulk", [random.randbytes(30000) for _ in range(400)])
+
+
+def follow(source, standby, *topics):
+    for topic in topics:
+        source.gomsg("topics", "create", topic)
+    standby.link("create", source.address)
+    standby.catch_up()
+
+
+def a_promotion_has_nothing_from_after_its_point():
+    with regions(1, 1) as (a, b):
+        follow(a, b, "purged", "transfers", "bulk")
+        produce(a, "purged", [b"1", b"2"])
+        publish(a, "replaced", [b"old"])
+        producer = Producer(brokers(a.members), "x")
+        producer.init()
+        assert producer.send("transfers", 0, "debit") == 0
+        b.catch_up()
+        b.link("throttle", "64KiB/s")
+        b.kill()
+        add_backlog(a)
+        delete_records(a, "purged", 2)
+        replace_queue(a, "replaced", [b"new"])
+        assert producer.send("transfers", 0, "credit") == 0
+        b.restart()
+        assert "too far behind" in b.link("switchover", code=1)
+        a.kill()
+        assert b.link("promote")["consistent"]
+        b.restart()
+        assert (records(b, "purged"), messages(b, "replaced")) == (["1", "2"], [b"old"])
+        producer.brokers = brokers(b.members)
+        assert producer.end(True) != 0
+        assert records(b, "transfers") == []
+
+
+def a_rejoin_undoes_deletions_and_splits():
+    with regions(1, 1) as (a, b):
+        follow(a, b, "t")
+        produce(a, "t", [b"1", b"2", b"3"])
+        publish(a, "q", [b"old"])
+        redis = Redis(a.members)
+        for i in range(100):
+            redis.call("SET", i, i)
+        b.catch_up()
+        b.link("promote", "--force")
+        delete_records(a, "t", 2)
+        replace_queue(a, "q", [b"new"])
+        raise_partitions(a, 6)
+        a.link("rejoin", "--discard")
+        a.catch_up()
+        a.link("switchover")
+        assert (records(a, "t"), messages(a, "q")) == (["1", "2", "3"], [b"old"])
+        assert [redis.call("GET", i) for i in range(100)] == [b"%d" % i for i in range(100)]
+        raise_partitions(a, 8)
+        delete_records(a, "t", 1)
+        b.catch_up()
+        eventually(lambda: records(b, "t") == ["2", "3"], 30)
+        assert [Redis(b.members).call("GET", i) for i in range(100)] == [b"%d" % i for i in range(100)]
+
+
+@contextlib.contextmanager
+def running_until_refused(*actions):
+    def run(action):
+        with contextlib.suppress(OSError, EOFError, AmqpClosed, AssertionError):
+            while not stop.wait(0.001):
+                action()
+
+    stop = threading.Event()
+    threads = [threading.Thread(target=run, args=(action,)) for action in actions]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+def forwarded_messages_do_not_return_after_a_switch_back():
+    with regions(2, 1) as (a, b):
+        publish(a, "q", [b"m"])
+        follow(a, b)
+        clients = [amqp(node) for node in a.members]
+        with running_until_refused(*(lambda c=c: c.publish("q", b"m") for c in clients)):
+            b.link("switchover")
+        assert messages(b, "q")
+        a.catch_up()
+        a.link("switchover")
+        publish(a, "q", [b"last"] * 2)
+        assert messages(a, "q") == [b"last"] * 2
+
+
+if __name__ == "__main__":
+    run_tests(
+        [
+            a_promotion_has_nothing_from_after_its_point,
+            a_rejoin_undoes_deletions_and_splits,
+            forwarded_messages_do_not_return_after_a_switch_back,
+        ]
+    )
