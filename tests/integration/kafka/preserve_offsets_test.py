@@ -4,10 +4,14 @@ import contextlib
 import gzip
 import site
 import struct
+import sys
+import tempfile
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
+from backup_load import USER
+from backups import ctl
 from kafka_migration import NOW, Between, Move, Record, Side, once
 from kafka_records import nullable
 from kafka_txn import Producer, fetch
@@ -250,6 +254,51 @@ def following_continues_after_a_failover():
         eventually(lambda: all(map(is_replicated, cluster.members)), 60)
 
 
+def gaps_survive_catch_up_restore_and_deletion():
+    def assert_all_same(nodes):
+        target = Side([node.ports["kafka"] for node in nodes])
+        for topic, start in starts.items():
+            assert_same(source, target, topic, start)
+        assert starts_at(target, "far", FAR) and starts_at(target, "empty", FAR)
+        return target
+
+    with Node(*SMALL).start() as there, tempfile.TemporaryDirectory() as folder:
+        source = Side([there.ports["kafka"]])
+        starts = create_topics_with_gaps(source)
+        with Cluster(3) as cluster:
+            healthy(cluster)
+            cluster.members[2].kill()
+            once(cluster.members[0], "import", address(there), PRESERVE)
+            cluster.members[2].start()
+            for member in cluster.members:
+                healthy(cluster)
+                member.kill()
+                assert_all_same(m for m in cluster.members if m is not member)
+                member.start()
+            healthy(cluster)
+            admin(cluster.members[0], "user", "add", USER, USER, "administrator")
+            eventually(lambda: all(USER in str(admin(m, "user", "list")) for m in cluster.members))
+            ctl("-s", f"127.0.0.1:{cluster.members[0].ports['resp']}", "-u", USER, "backup", folder + "/backup")
+        with Node(*SMALL) as node:
+            ctl("restore", folder + "/backup", node.data)
+            target, end = assert_all_same([node.start()]), end_of(source, "far")
+            target.cut("far", 0, end - 7)  # inside a gap
+            target = Side([node.restart().ports["kafka"]])
+            assert starts_at(target, "far", end - 7) and end_of(target, "far") == end
+
+
+def a_gap_above_the_limit_is_refused():
+    def hook(request, forward):
+        """Reports the source's start and end offset as 2^44 + 1."""
+        return forward(request).replace(struct.pack(">q", FAR), struct.pack(">q", 2**44 + 1))
+
+    with pair() as (here, peer, source, target):
+        create_at(source, "t", FAR)
+        proxy = Between(int(peer.split(":")[1]), hook)
+        assert "cannot preserve a gap" in once(here, "import", proxy.address, PRESERVE, code=1)[1]
+        assert end_of(target, "t") == 0
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -259,5 +308,7 @@ if __name__ == "__main__":
             small_appends_roll_a_segment_whose_offsets_are_used_up,
             a_kill_at_any_batch_causes_no_duplicate_or_shift,
             following_continues_after_a_failover,
+            a_gap_above_the_limit_is_refused,
         ]
+        + ([gaps_survive_catch_up_restore_and_deletion] if "--long" in sys.argv else [])
     )
