@@ -75,6 +75,16 @@ const char *logins_check_token(struct logins *all, struct slice token, struct bu
     return why;
 }
 
+int64_t logins_token_expiry_ms(struct logins *all, struct slice token)
+{
+    struct buf user = {0};
+    int64_t expires_ms = 0;
+    bool valid = logins_check_token(all, token, &user, &expires_ms) == NULL;
+
+    buf_fini(&user);
+    return valid ? expires_ms : 1;
+}
+
 static bool is_valid(struct logins *all, struct slice token)
 {
     struct buf user = {0};

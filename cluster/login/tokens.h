@@ -15,6 +15,8 @@ bool logins_use_scopes(const struct logins *all);
 
 /* Whether tokens are enabled and the password looks like one. */
 bool logins_is_token(struct logins *all, struct slice password);
+/* When the token expires (wall clock). An invalid token has expired already. */
+int64_t logins_token_expiry_ms(struct logins *all, struct slice token);
 /* Whether a login must wait because its token names an unknown key, which this call then requests. Poll with
  * the same *ticket, initially 0. The wait is limited to a few seconds. */
 bool logins_await_keys(struct logins *all, struct slice secret, uint64_t *ticket);

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/owned_parameter.h"
 #include "cluster/topology/state_private.h"
 
 /* The old cluster kept issuing producer ids after the backup, and those producers may connect to the new
@@ -81,6 +82,7 @@ void topo_from_backup(struct topo_state *s, struct identity *ret)
     place_all(s, self.id);
     topo_remove_queues(s, is_transient, NULL);
     topo_remove_transient_exchanges(s);
+    topo_mark_parameters_restored(s);
     topo_state_clear_changes(s);
 }
 

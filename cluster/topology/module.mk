@@ -1,6 +1,6 @@
 noinst_LIBRARIES += libtopology.a
 libtopology_a_SOURCES = \
-	%D%/policy/parameter.c %D%/policy/parameter.h %D%/policy/parameter_check.c %D%/policy/policy.c \
+	%D%/policy/parameter.c %D%/policy/parameter.h %D%/owned_parameter.h %D%/policy/parameter_check.c %D%/policy/policy.c \
 	%D%/match.h %D%/policy/policy.h %D%/policy/policy_keys.def %D%/acl/rule_regex.c %D%/state_parameter.c \
 	%D%/acl/access.c %D%/acl/access.h %D%/acl/audit.c %D%/acl/audit.h %D%/acl/audit_change.c %D%/acl/resources.def %D%/acl/rule.c %D%/acl/rule.h %D%/acl/rule_text.c %D%/state_acl.c \
 	%D%/acl/principal.c %D%/acl/principal.h \

@@ -2,6 +2,7 @@
  * parameter_check.c validates. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/owned_parameter.h"
 #include "cluster/topology/policy/policy.h"
 #include "cluster/topology/state_private.h"
 
@@ -115,6 +116,52 @@ static bool remove_of_user(const struct topo_parameter *p, void *arg)
     return true;
 }
 
+struct marking {
+    struct topo_state *state;
+    struct slice owner; /* NULL data: any */
+    uint8_t flag;
+};
+
+static bool is_owned_by(const struct topo_parameter *p, struct slice user)
+{
+    const json_t *bytes = json_object_get(json_object_get(p->json, "owner"), "principal");
+
+    for (size_t i = 0; i < user.len; i++)
+        if (json_integer_value(json_array_get(bytes, i)) != user.data[i])
+            return false;
+    return json_array_size(bytes) == user.len;
+}
+
+static bool mark(const struct topo_parameter *p, void *arg)
+{
+    const struct slice prefix = OWNED_PARAMETER_PREFIX;
+    const struct marking *m = arg;
+    struct topo_parameter marked = *p;
+    struct buf text = {0};
+
+    if (p->value.len <= prefix.len || !slice_begins_with(p->value, prefix) ||
+        (m->owner.data != NULL && !is_owned_by(p, m->owner)))
+        return true;
+    buf_put_slice(&text, p->value);
+    text.data[prefix.len] |= m->flag;
+    marked.value = buf_slice(&text);
+    topo_insert_parameter(m->state, &marked);
+    buf_fini(&text);
+    return true;
+}
+
+static void mark_all(struct topo_state *s, struct slice owner, uint8_t flag)
+{
+    const struct topology before = s->v; /* retired objects stay readable */
+
+    topo_each_parameter(&before, SLICE_NONE, SLICE_NONE, mark, &(struct marking){s, owner, flag});
+}
+
+void topo_mark_parameters_restored(struct topo_state *s)
+{
+    mark_all(s, SLICE_NONE, PARAMETER_RESTORED);
+}
+
 void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct slice vhost)
 {
     const struct topology before = s->v; /* retired objects stay readable */
@@ -123,4 +170,6 @@ void topo_remove_parameters_of(struct topo_state *s, struct slice user, struct s
         topo_each_parameter(&before, PARAMETER_USER_LIMITS, user, remove_of_user, s);
     else
         topo_each_parameter(&before, SLICE_NONE, vhost, remove_of_vhost, s);
+    if (user.data != NULL) /* a later user with this name must not become their owner */
+        mark_all(s, user, PARAMETER_OWNER_DELETED);
 }

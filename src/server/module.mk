@@ -60,7 +60,7 @@ libserver_a_SOURCES += \
 	%D%/status/queue_id_map.c %D%/status/queue_id_map.h %D%/status/message_stats_json.c %D%/status/message_stats_json.h \
 	%D%/status/rate_samples.c %D%/status/status.h
 libserver_a_SOURCES += \
-	%D%/shovel/connect.c %D%/shovel/dynamic_shovel.c %D%/shovel/federated_exchange.c \
+	%D%/shovel/connect.c %D%/shovel/countdown.c %D%/shovel/dynamic_shovel.c %D%/shovel/federated_exchange.c \
 	%D%/shovel/federated_queue.c %D%/shovel/headers.c %D%/shovel/headers.h %D%/shovel/manager.c \
 	%D%/shovel/plan.c %D%/shovel/plan.h %D%/shovel/rights.c %D%/shovel/rights.h %D%/shovel/settings.c \
 	%D%/shovel/settings.def %D%/shovel/settings.h %D%/shovel/shovel.h %D%/shovel/status.c \

@@ -42,6 +42,7 @@ struct admitted {
     const struct route *route;
     struct api_path path;
     struct login_identity login;
+    int64_t scopes_expire_ms;
     struct slice words[WORDS_MAX];
     unsigned word_count; /* above WORDS_MAX: matches no route */
     uint8_t bytes[];     /* storage for the path segments */
@@ -191,6 +192,8 @@ static bool log_in(struct api_request *r, struct admitted *a)
                                  SLICE_LIT("Basic realm=\"RabbitMQ Management\""));
         return api_fail(r, 401, "not_authorized", "Not_Authorized");
     }
+    if (!api_method_is(r, "GET") && principal_is_scoped(slice_of(a->login.principal, a->login.principal_len)))
+        a->scopes_expire_ms = logins_token_expiry_ms(r->server->logins, call->password);
     return has_tag(r, a);
 }
 
@@ -345,6 +348,7 @@ static void serve(struct api_request *r, const struct admitted *a)
 
     if (!anonymous && !has_tag(r, a))
         return;
+    r->scopes_expire_ms = a->scopes_expire_ms;
     read_host(&r->call->address, r->host);
     if (!(r->tags & API_ADMINISTRATOR)) {
         r->rights = access_rights_new(api_pin(r), r->user);

@@ -39,6 +39,7 @@ struct api_request {
     unsigned tags;                /* the user's tags, including implied ones */
     struct access_rights *rights; /* owned; NULL for an administrator */
     uint8_t host[16];
+    int64_t scopes_expire_ms;    /* of a scoped token, except for GET; otherwise 0 */
     json_t *body;                /* owned; an object */
     struct buf reason;           /* error text */
     struct api_changes *changes; /* owned; NULL: proposals are synchronous */

@@ -119,6 +119,7 @@ static bool check_shovel(const struct topology *v, const struct topo_parameter *
 static bool put_shovel(struct api_request *r, const struct topo_parameter *p)
 {
     struct shovel_owner owner = {.principal = r->route == NULL ? SLICE_NONE : r->user,
+                                 .expires_ms = r->scopes_expire_ms,
                                  .administrator = r->route == NULL || (r->tags & API_ADMINISTRATOR)};
     const struct topology *v = api_pin(r);
     struct buf command = {0}, why = {0};
@@ -128,7 +129,7 @@ static bool put_shovel(struct api_request *r, const struct topo_parameter *p)
     ok = r->item != NULL || check_shovel(v, p, &owner, &why);
     if (ok && !(r->at_start && is_stored(v, p)))
         ok = v->level < SHOVEL_LEVEL ? parameter_put(&command, p->component, p->scope, p->name, p->json, &why)
-                                     : shovel_parameter_put(&command, p, &owner, &why);
+                                     : shovel_parameter_put(&command, v, p, &owner, &why);
     api_unpin(r);
     return ok ? command.len == 0 || api_propose(r, &command) : api_bad_take(r, &why);
 }

@@ -10,6 +10,24 @@
 
 enum { REPLY_MS = 30000 };
 
+static const char *or_default(const char *text, const char *fallback)
+{
+    return text[0] != '\0' ? text : fallback;
+}
+
+/* The built-in users are protected only by the client's address, and a task has the server's. */
+static bool may_log_in(struct shovel_task *t, struct shovel_end *e)
+{
+    bool administers = shovel_owner_administers(topology_pin(t->server->topology), &t->owner);
+    const char *user = or_default(e->uri.user, "guest");
+
+    topology_unpin(t->server->topology);
+    return administers || (strcmp(user, "guest") != 0 && strcmp(user, "default") != 0) ||
+           !wire_is_loopback(&e->link.wire) ||
+           amqp_link_fail(&e->link, "ACCESS_REFUSED - only an administrator may log in as %s over loopback",
+                          user);
+}
+
 static bool is_allowed(struct shovel_task *t, struct shovel_end *e)
 {
     const struct topology *v = topology_pin(t->server->topology);
@@ -20,6 +38,8 @@ static bool is_allowed(struct shovel_task *t, struct shovel_end *e)
     topology_unpin(t->server->topology);
     if (!allowed)
         (void)amqp_link_fail(&e->link, "ACCESS_REFUSED - %.*s", (int)why.len, (const char *)why.data);
+    else if (e->link.open && e->uri.host[0] != '\0')
+        allowed = may_log_in(t, e);
     buf_fini(&why);
     return shovel_check(t, e, allowed);
 }
@@ -29,7 +49,8 @@ bool shovel_is_still_allowed(struct shovel_task *t)
     uint64_t index = topology_pin(t->server->topology)->rights_index;
 
     topology_unpin(t->server->topology);
-    if (index != t->rights_index && (!is_allowed(t, &t->source) || !is_allowed(t, &t->destination)))
+    if ((index != t->rights_index || shovel_owner_problem(&t->owner) != NULL) &&
+        (!is_allowed(t, &t->source) || !is_allowed(t, &t->destination)))
         return false;
     t->rights_index = index;
     return true;
@@ -66,11 +87,6 @@ static bool connect_locally(struct shovel_task *t, struct shovel_end *e)
     return true;
 }
 
-static const char *or_default(const char *text, const char *fallback)
-{
-    return text[0] != '\0' ? text : fallback;
-}
-
 static bool start_tls(struct shovel_end *e)
 {
     const struct shovel_uri *u = &e->uri;
@@ -82,18 +98,6 @@ static bool start_tls(struct shovel_end *e)
     if (strcmp(u->server_name, "disable") != 0)
         tls.server_name = or_default(u->server_name, u->host);
     return wire_start_tls(&e->link.wire, &tls);
-}
-
-/* The built-in users are protected only by the client's address, and a task has the server's. */
-static bool may_log_in(struct shovel_task *t, struct shovel_end *e, const char *user)
-{
-    bool administers = shovel_owner_administers(topology_pin(t->server->topology), &t->owner);
-
-    topology_unpin(t->server->topology);
-    return administers || (strcmp(user, "guest") != 0 && strcmp(user, "default") != 0) ||
-           !wire_is_loopback(&e->link.wire) ||
-           amqp_link_fail(&e->link, "ACCESS_REFUSED - only an administrator may log in as %s over loopback",
-                          user);
 }
 
 static bool connect_remotely(struct shovel_task *t, struct shovel_end *e)
@@ -114,7 +118,7 @@ static bool connect_remotely(struct shovel_task *t, struct shovel_end *e)
     else
         snprintf(name, sizeof(name), "Federation link (upstream: %s)", t->spec.upstream);
     e->link.wire.timeout_ms = u->connect_ms;
-    return wire_connect(&e->link.wire, u->host, (uint16_t)u->port) && may_log_in(t, e, login.user) &&
+    return wire_connect(&e->link.wire, u->host, (uint16_t)u->port) && may_log_in(t, e) &&
            (!u->tls || start_tls(e)) && amqp_link_handshake(&e->link, &login);
 }
 
@@ -178,6 +182,16 @@ bool shovel_ensure_queue(struct amqp_link *l, struct amqp_queue_declare queue, u
     return declare_queue(l, &(struct amqp_queue_declare){.queue = queue.queue, .passive = true},
                          ret_messages) ||
            (!queue.passive && reopen_if_missing(l) && declare_queue(l, &queue, ret_messages));
+}
+
+void shovel_delete_queue(struct amqp_link *l, struct slice name)
+{
+    struct amqp_received m;
+
+    amqp_put_queue_delete(&l->wire.out, AMQP_LINK_CHANNEL, &(struct amqp_queue_delete){.queue = name});
+    while (amqp_link_next_buffered(l, &m) && m.id != AMQP_ID_queue_delete_ok &&
+           (m.id != 0 || wire_await(&l->wire)))
+        continue;
 }
 
 static bool declare_exchange(struct amqp_link *l, struct amqp_exchange_declare exchange, bool passive)

@@ -1,7 +1,9 @@
-/* A shovel moves the messages of a queue, or copies those of an exchange through an exclusive queue. */
+/* A shovel moves the messages of a queue, or copies those of an exchange through a queue of its own. */
 #include "base/clock.h"
 #include "server/shovel/headers.h"
 #include "server/status/status.h"
+
+enum { UNUSED_QUEUE_MS = 24 * 3600 * 1000, NAME_IN_QUEUE_MAX = 200 };
 
 static bool prepare_destination(struct shovel_task *t)
 {
@@ -23,21 +25,29 @@ static bool prepare_destination(struct shovel_task *t)
     return ok || (queue.passive && l->open && l->code == AMQP_ACCESS_REFUSED && amqp_link_reopen_channel(l));
 }
 
-static bool subscribe_to_exchange(struct shovel_task *t)
+static void name_own_queue(struct shovel_task *t)
 {
-    struct amqp_link *l = &t->source.link;
-    struct amqp_queue_declare_ok declared;
-    struct slice fields;
+    buf_clear(&t->queue);
+    buf_printf(&t->queue, "shovel: %s %016llx", strlen(t->spec.name) <= NAME_IN_QUEUE_MAX ? t->spec.name : "",
+               (unsigned long long)t->spec.subscription);
+}
 
-    amqp_put_queue_declare(&l->wire.out, AMQP_LINK_CHANNEL, &(struct amqp_queue_declare){.exclusive = true});
-    if (!amqp_link_expect(l, AMQP_ID_queue_declare_ok, &fields))
+/* The queue is durable, so it collects messages during a failover. It expires in case clean_up fails. */
+static bool subscribe_to_exchange(struct shovel_task *t, struct buf *arguments, uint32_t *ret_messages)
+{
+    struct amqp_queue_declare queue = {.durable = true};
+    struct amqp_link *l = &t->source.link;
+
+    if (json_object_get(shovel_setting(t->spec.settings, "src-queue-args"), "x-expires") == NULL)
+        amqp_table_put_i64(arguments, "x-expires", UNUSED_QUEUE_MS);
+    name_own_queue(t);
+    queue.queue = buf_slice(&t->queue);
+    queue.arguments = buf_slice(arguments);
+    if (!shovel_ensure_queue(l, queue, ret_messages))
         return false;
-    if (amqp_get_queue_declare_ok(fields, &declared) != 0)
-        return amqp_link_fail(l, "queue.declare-ok is malformed");
-    buf_put_slice(&t->queue, declared.queue);
     amqp_put_queue_bind(
         &l->wire.out, AMQP_LINK_CHANNEL,
-        &(struct amqp_queue_bind){.queue = declared.queue,
+        &(struct amqp_queue_bind){.queue = queue.queue,
                                   .exchange = shovel_text(t->spec.settings, "src-exchange"),
                                   .routing_key = shovel_text(t->spec.settings, "src-exchange-key")});
     return amqp_link_expect(l, AMQP_ID_queue_bind_ok, NULL);
@@ -49,22 +59,32 @@ static bool prepare_source(struct shovel_task *t)
     struct amqp_queue_declare queue = {.queue = shovel_text(settings, "src-queue"),
                                        .durable = true,
                                        .passive = shovel_flag(settings, "src-predeclared")};
-    bool counts = t->remaining < 0 && shovel_says(settings, "src-delete-after", "queue-length"), ok = true;
+    bool counts = shovel_says(settings, "src-delete-after", "queue-length"), ok = true;
     struct buf arguments = {0};
     uint32_t messages = 0;
+    int64_t limit;
 
     shovel_table(settings, "src-consumer-args", &t->consumer_arguments);
     shovel_table(settings, "src-queue-args", &arguments);
     queue.arguments = buf_slice(&arguments);
     buf_put_slice(&t->queue, queue.queue);
     if (queue.queue.len == 0)
-        ok = subscribe_to_exchange(t);
+        ok = subscribe_to_exchange(t, &arguments, &messages);
     else if (counts || !queue.passive)
         ok = shovel_ensure_queue(&t->source.link, queue, &messages);
-    if (ok && counts)
-        t->remaining = messages;
     buf_fini(&arguments);
-    return ok;
+    limit = counts ? messages : shovel_number(settings, "src-delete-after", -1);
+    return ok && (limit < 0 || shovel_countdown_claim(t, limit));
+}
+
+static void clean_up(struct shovel_task *t)
+{
+    if (t->spec.subscription == 0)
+        return;
+    name_own_queue(t);
+    if ((t->source.ready && t->failed == NULL) ||
+        shovel_connect(t, &t->source, shovel_setting(t->spec.settings, "src-uri")))
+        shovel_delete_queue(&t->source.link, buf_slice(&t->queue));
 }
 
 static void add_forward_header(struct shovel_task *t, struct shovel_message *m)
@@ -123,5 +143,7 @@ static bool convert(struct shovel_task *t, struct shovel_message *m)
     return true;
 }
 
-const struct shovel_behavior dynamic_shovel = {
-    .prepare_destination = prepare_destination, .prepare_source = prepare_source, .convert = convert};
+const struct shovel_behavior dynamic_shovel = {.prepare_destination = prepare_destination,
+                                               .prepare_source = prepare_source,
+                                               .convert = convert,
+                                               .clean_up = clean_up};

@@ -274,15 +274,8 @@ static bool prepare_source(struct shovel_task *t)
 /* The internal exchange is deleted automatically with the queue. */
 static void clean_up(struct shovel_task *t)
 {
-    struct amqp_link *l = &t->source.link;
-    struct amqp_received m;
-
-    if (shovel_says(t->spec.settings, "resource-cleanup-mode", "never"))
-        return;
-    amqp_put_queue_delete(&l->wire.out, CHANNEL, &(struct amqp_queue_delete){.queue = buf_slice(&t->queue)});
-    while (amqp_link_next_buffered(l, &m) && m.id != AMQP_ID_queue_delete_ok &&
-           (m.id != 0 || wire_await(&l->wire)))
-        continue;
+    if (t->source.ready && !shovel_says(t->spec.settings, "resource-cleanup-mode", "never"))
+        shovel_delete_queue(&t->source.link, buf_slice(&t->queue));
 }
 
 /* ---- messages ---- */

@@ -69,7 +69,9 @@ static void stop_outdated(struct shovels *all, struct map *plan) REQUIRES(all->l
             shovel_task_stop(t, shovel_plan_is_complete(plan) ? SHOVEL_STOP_AND_CLEAN_UP : SHOVEL_STOP);
             continue;
         }
-        if (!is_same(&t->spec, planned))
+        if (planned->problem == NULL && planned->subscription != t->spec.subscription)
+            shovel_task_stop(t, SHOVEL_STOP_AND_CLEAN_UP);
+        else if (!is_same(&t->spec, planned))
             shovel_task_stop(t, SHOVEL_STOP);
         planned->node = 0;
     }

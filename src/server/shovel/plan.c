@@ -41,6 +41,19 @@ static uint64_t key_of(const struct shovel_spec *spec)
     return hash >> 1;
 }
 
+/* Equal shovels of two clusters get different queues, but a promoted standby continues with the same one. */
+static uint64_t subscription_of(const struct shovel_spec *spec, uint64_t key, uint64_t origin)
+{
+    struct slice exchange = shovel_text(spec->settings, "src-exchange");
+    struct slice binding = shovel_text(spec->settings, "src-exchange-key");
+
+    if (spec->kind != SHOVEL_DYNAMIC || exchange.len == 0)
+        return 0;
+    if (binding.len != 0)
+        key = siphash13(binding.data, binding.len, key, 0);
+    return siphash13(exchange.data, exchange.len, key, origin) | 1;
+}
+
 static void place(const struct planner *p, struct shovel_spec *spec, uint64_t key)
 {
     const struct topo_partition *partition;
@@ -66,7 +79,7 @@ static void add(struct planner *p, struct shovel_spec spec, struct slice name, c
     if (problem.data == NULL && topo_is_standby(p->view))
         problem = SLICE_LIT("this cluster is a standby; it starts after a promotion");
     spec.settings = json_incref(json_object_get(loaded, "value"));
-    spec.owner = json_incref(json_object_get(loaded, "owner"));
+    spec.owner = shovel_stored_owner(loaded);
     object = shovel_text(spec.settings, spec.kind == SHOVEL_QUEUE_LINK ? "queue" : "exchange");
     spec.vhost = mem_strdup_slice(p->vhost);
     spec.name = mem_strdup_slice(name);
@@ -75,6 +88,7 @@ static void add(struct planner *p, struct shovel_spec spec, struct slice name, c
     spec.problem = problem.data == NULL ? NULL : mem_strdup_slice(problem);
     key = key_of(&spec);
     snprintf(spec.id, sizeof(spec.id), "%016llx", (unsigned long long)key);
+    spec.subscription = subscription_of(&spec, key, (uint64_t)shovel_number(loaded, "origin", 0));
     place(p, &spec, key);
     entry = map_insert(p->plan, key, sizeof(*entry));
     shovel_spec_fini(entry); /* a set may name an upstream twice */

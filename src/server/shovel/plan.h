@@ -16,6 +16,7 @@ struct shovel_spec {
     enum shovel_kind kind;
     uint32_t partition, node;         /* node 0: none */
     uint64_t object_id;               /* of the federated exchange or queue */
+    uint64_t subscription;            /* identifies the queue of src-exchange; 0: there is none */
     char *vhost, *name;               /* of the shovel, exchange or queue */
     char *upstream, *upstream_object; /* empty for a shovel */
     json_t *settings, *owner;

@@ -1,14 +1,26 @@
 #include "server/shovel/rights.h"
 
+#include "base/clock.h"
 #include "cluster/topology/acl/access.h"
 #include "cluster/topology/acl/principal.h"
 #include "server/shovel/settings.h"
+
+const char *shovel_owner_problem(const struct shovel_owner *owner)
+{
+    if (owner->deleted)
+        return "the user who set the parameter was deleted; set it again";
+    if (owner->expires_ms != 0 && clock_wall_ms() >= owner->expires_ms)
+        return "the token that set the parameter has expired; set it again";
+    return NULL;
+}
 
 bool shovel_owner_administers(const struct topology *v, const struct shovel_owner *owner)
 {
     const struct topo_user *u;
     struct topo_user space;
 
+    if (shovel_owner_problem(owner) != NULL)
+        return false;
     if (!owner->administrator || owner->principal.len == 0)
         return owner->administrator;
     u = principal_barred(v, owner->principal) == NULL ? principal_user(v, owner->principal, &space) : NULL;
@@ -49,10 +61,15 @@ bool shovel_may_use(const struct topology *v, const struct shovel_owner *owner, 
         .kind = RULE_VHOST, .operations = MAY_USE, .name = vhost, .host = owner->host};
     struct access_request read = {
         .kind = RULE_QUEUE, .operations = MAY_READ, .name = queue, .vhost = vhost, .host = owner->host};
+    const char *problem = shovel_owner_problem(owner);
     bool local = uri->host[0] == '\0';
     bool borrows_identity =
         local ? names_other_user(owner, uri) : uri->certificate[0] != '\0' || uri->key[0] != '\0';
 
+    if (problem != NULL && (local || borrows_identity)) {
+        buf_put_str(why, problem);
+        return false;
+    }
     if (borrows_identity && !shovel_owner_administers(v, owner)) {
         buf_printf(why, "only an administrator may %s",
                    local ? "name another user in a local URI" : "use certfile and keyfile");

@@ -3,7 +3,7 @@
  *
  *   parameters   uri, settings, stored, rights
  *   placement    plan, manager
- *   a task       task, connect, transfer, headers
+ *   a task       task, connect, transfer, headers, countdown
  *   its kinds    dynamic_shovel, federated_exchange, federated_queue
  *   operation    status, subcommands */
 #ifndef GM_SERVER_SHOVEL_SHOVEL_H
@@ -25,13 +25,14 @@ void shovels_poll(struct server *s); /* on one worker, periodically while the no
 void shovels_stop(struct server *s); /* while the workers run */
 void shovels_free(struct server *s);
 
-/* ---- parameters: pure ---- */
+/* ---- parameters: any thread ---- */
 
 /* The user who set a parameter. Its connections to this cluster have that user's rights. */
 struct shovel_owner {
     struct slice principal; /* empty: gomsgctl or node.definitions, with all rights */
     uint8_t host[16];
-    bool administrator;
+    int64_t expires_ms; /* of the token that supplied its scopes; 0: never */
+    bool administrator, deleted;
 };
 
 bool shovel_is_component(struct slice component);
@@ -40,8 +41,8 @@ bool shovel_check_value(struct slice component, const json_t *value, struct buf 
 bool shovel_check_rights(const struct topology *v, const struct topo_parameter *p,
                          const struct shovel_owner *owner, struct buf *why);
 /* Like parameter_put with the value p->json, but the parameter is enabled. */
-bool shovel_parameter_put(struct buf *out, const struct topo_parameter *p, const struct shovel_owner *owner,
-                          struct buf *why);
+bool shovel_parameter_put(struct buf *out, const struct topology *v, const struct topo_parameter *p,
+                          const struct shovel_owner *owner, struct buf *why);
 /* Like parameter_value, without the owner. For any component. */
 json_t *shovel_parameter_value(const struct topo_parameter *p);
 void shovels_find_no_effect(const struct topology *v, struct no_effect_report *r);

@@ -14,7 +14,7 @@ json_t *shovel_stored(const struct topo_parameter *p)
 {
     json_t *value = parameter_value(p);
 
-    return slice_begins_with(p->value, SLICE_LIT(" ")) && json_is_object(value)
+    return slice_begins_with(p->value, OWNED_PARAMETER_PREFIX) && json_is_object(value)
                ? value
                : json_pack("{s:o}", "value", value);
 }
@@ -27,50 +27,87 @@ json_t *shovel_parameter_value(const struct topo_parameter *p)
     return value;
 }
 
+void shovel_stored_put(struct buf *out, const struct topo_parameter *p, const json_t *stored)
+{
+    struct topo_parameter changed = *p;
+    struct buf text = {0};
+
+    buf_put_u8(&text, ' ');
+    (void)json_dump_callback(stored, admin_json_write, &text, JSON_COMPACT);
+    changed.value = buf_slice(&text);
+    topo_cmd_parameter_put(out, &changed);
+    buf_fini(&text);
+}
+
+bool shovel_stored_has_flag(const json_t *stored, int flag)
+{
+    return (shovel_number(stored, "flags", 0) & flag) != 0;
+}
+
 /* A principal may contain NUL, which a parameter's strings may not. */
+static json_t *bytes_json(struct slice bytes)
+{
+    json_t *array = json_array();
+
+    for (size_t i = 0; i < bytes.len; i++)
+        json_array_append_new(array, json_integer(bytes.data[i]));
+    return array;
+}
+
 static json_t *owner_json(const struct shovel_owner *owner)
 {
-    json_t *bytes = json_pack("[i]", (int)owner->administrator);
+    return json_pack("{s:b, s:I, s:o, s:o}", "administrator", owner->administrator, "expires_ms",
+                     (json_int_t)owner->expires_ms, "host",
+                     bytes_json(slice_of(owner->host, sizeof(owner->host))), "principal",
+                     bytes_json(owner->principal));
+}
 
-    for (size_t i = 0; i < sizeof(owner->host); i++)
-        json_array_append_new(bytes, json_integer(owner->host[i]));
-    for (size_t i = 0; i < owner->principal.len; i++)
-        json_array_append_new(bytes, json_integer(owner->principal.data[i]));
-    return bytes;
+json_t *shovel_stored_owner(const json_t *stored)
+{
+    json_t *owner = json_copy(json_object_get(stored, "owner"));
+
+    json_object_set_new(owner, "deleted",
+                        json_boolean(shovel_stored_has_flag(stored, PARAMETER_OWNER_DELETED)));
+    return owner;
 }
 
 struct shovel_owner shovel_owner_read(const json_t *owner, struct buf *space)
 {
-    struct shovel_owner o;
-    struct reader r;
+    const json_t *host = json_object_get(owner, "host"), *principal = json_object_get(owner, "principal");
+    struct shovel_owner o = {.expires_ms = shovel_number(owner, "expires_ms", 0),
+                             .administrator = shovel_flag(owner, "administrator"),
+                             .deleted = shovel_flag(owner, "deleted")};
 
-    for (size_t i = 0; i < json_array_size(owner); i++)
-        buf_put_u8(space, (uint8_t)json_integer_value(json_array_get(owner, i)));
-    r = reader_of(buf_slice(space));
-    o.administrator = reader_u8(&r) != 0;
     for (size_t i = 0; i < sizeof(o.host); i++)
-        o.host[i] = reader_u8(&r);
-    o.principal = reader_slice(&r, reader_left(&r));
+        o.host[i] = (uint8_t)json_integer_value(json_array_get(host, i));
+    for (size_t i = 0; i < json_array_size(principal); i++)
+        buf_put_u8(space, (uint8_t)json_integer_value(json_array_get(principal, i)));
+    o.principal = space->len == 0 ? SLICE_LIT("") : buf_slice(space);
     return o;
 }
 
-bool shovel_parameter_put(struct buf *out, const struct topo_parameter *p, const struct shovel_owner *owner,
-                          struct buf *why)
+static json_int_t origin_of(const struct topology *v, const struct topo_parameter *p)
 {
-    json_t *stored = json_pack("{s:O?, s:o}", "value", p->json, "owner", owner_json(owner));
-    struct topo_parameter enabled = *p;
-    struct buf text = {0};
-    bool valid = parameter_put(&text, p->component, p->scope, p->name, stored, why); /* checks the sizes */
+    const struct topo_parameter *old = topo_parameter_find(v, p->component, p->scope, p->name);
+    json_t *stored = old == NULL ? NULL : shovel_stored(old);
+    int64_t origin = shovel_number(stored, "origin", be32_get(v->cluster_id));
 
-    if (valid) {
-        buf_clear(&text);
-        buf_put_u8(&text, ' ');
-        (void)json_dump_callback(stored, admin_json_write, &text, JSON_COMPACT);
-        enabled.value = buf_slice(&text);
-        topo_cmd_parameter_put(out, &enabled);
-    }
     json_decref(stored);
-    buf_fini(&text);
+    return origin;
+}
+
+bool shovel_parameter_put(struct buf *out, const struct topology *v, const struct topo_parameter *p,
+                          const struct shovel_owner *owner, struct buf *why)
+{
+    json_t *stored = json_pack("{s:i, s:O?, s:o, s:I}", "flags", 0, "value", p->json, "owner",
+                               owner_json(owner), "origin", origin_of(v, p));
+    struct buf unused = {0};
+    bool valid = parameter_put(&unused, p->component, p->scope, p->name, stored, why); /* checks the sizes */
+
+    if (valid)
+        shovel_stored_put(out, p, stored);
+    json_decref(stored);
+    buf_fini(&unused);
     return valid;
 }
 
@@ -86,6 +123,7 @@ void shovel_guard(struct buf *out, const struct topology *v, const struct topo_p
 char *shovel_stored_problem(struct slice component, const json_t *stored)
 {
     const json_t *value = json_object_get(stored, "value");
+    bool restored = shovel_stored_has_flag(stored, PARAMETER_RESTORED);
     struct buf why = {0};
 
     if (!shovel_check_value(component, value, &why)) {
@@ -94,9 +132,10 @@ char *shovel_stored_problem(struct slice component, const json_t *stored)
     }
     if (shovel_uses_amqp_1_0(value))
         return mem_strdup("AMQP 1.0 is not supported, so no messages are moved");
-    if (json_object_get(stored, "owner") == NULL)
-        return mem_printf("it was stored before the upgrade that added shovels and federation; start it with "
-                          "gomsgctl %s enable",
+    if (restored || json_object_get(stored, "owner") == NULL)
+        return mem_printf("it was %s; start it with gomsgctl %s enable",
+                          restored ? "restored from a backup"
+                                   : "stored before the upgrade that added shovels and federation",
                           slice_eq(component, PARAMETER_SHOVEL) ? "shovel" : "federation");
     return NULL;
 }

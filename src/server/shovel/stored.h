@@ -1,16 +1,27 @@
 /* The stored form of an enabled shovel, upstream or upstream set:
  *
- *   a space | {"value": the user's value, "owner": [administrator, 16 host bytes, principal bytes...]}
+ *   a space, then an object:
+ *     flags            the first member; see cluster/topology/owned_parameter.h
+ *     value            the user's value
+ *     owner            {"administrator", "expires_ms", "host": [bytes], "principal": [bytes]}
+ *     origin           identifies the cluster that created it
+ *     remaining, node  optional; see countdown.c
  *
  * Releases without shovels stored compact JSON, which never begins with a space. Their parameters are
  * therefore disabled, and cannot name an owner. Pure; any thread. */
 #ifndef GM_SERVER_SHOVEL_STORED_H
 #define GM_SERVER_SHOVEL_STORED_H
 
+#include "cluster/topology/owned_parameter.h"
 #include "server/shovel/shovel.h"
 
 /* Returns the object above (owned). It has no "owner" if the parameter is disabled. */
 json_t *shovel_stored(const struct topo_parameter *p);
+/* Appends the command that stores a changed result of shovel_stored, which must have an owner. */
+void shovel_stored_put(struct buf *out, const struct topo_parameter *p, const json_t *stored);
+bool shovel_stored_has_flag(const json_t *stored, int flag);
+/* The input of shovel_owner_read (owned), or NULL. */
+json_t *shovel_stored_owner(const json_t *stored);
 /* The result borrows from `space`, which starts empty. */
 struct shovel_owner shovel_owner_read(const json_t *owner, struct buf *space);
 /* Why a parameter with this stored form has no effect (owned), or NULL. */

@@ -1,4 +1,5 @@
 /* GOMSG shovel and GOMSG federation. On an admin thread. */
+#include "server/shovel/rights.h"
 #include "server/shovel/settings.h"
 #include "server/shovel/stored.h"
 #include "server/status/status.h"
@@ -86,7 +87,21 @@ static int propose(struct server *s, struct topology_proposal *p, int err)
     return err;
 }
 
-/* A parameter that is enabled already keeps its owner. */
+static bool check_owner(const json_t *stored, struct buf *why)
+{
+    json_t *json = shovel_stored_owner(stored);
+    struct buf space = {0};
+    struct shovel_owner owner = shovel_owner_read(json, &space);
+    const char *problem = shovel_owner_problem(&owner);
+
+    if (problem != NULL)
+        buf_put_str(why, problem);
+    buf_fini(&space);
+    json_decref(json);
+    return problem == NULL;
+}
+
+/* A parameter that has an owner keeps it. */
 static int put_enabled(struct buf *out, const struct topology *v, struct topo_parameter p, struct buf *why)
 {
     json_t *stored = shovel_stored(&p);
@@ -101,7 +116,14 @@ static int put_enabled(struct buf *out, const struct topology *v, struct topo_pa
         ok = shovel_check_value(p.component, p.json, why);
     if (ok && json_object_get(stored, "owner") == NULL) {
         shovel_guard(out, v, &p);
-        ok = shovel_parameter_put(out, &p, &(struct shovel_owner){.administrator = true}, why);
+        ok = shovel_parameter_put(out, v, &p, &(struct shovel_owner){.administrator = true}, why);
+    } else if (ok && shovel_stored_has_flag(stored, PARAMETER_RESTORED)) {
+        json_object_set_new(stored, "flags",
+                            json_integer(shovel_number(stored, "flags", 0) & ~PARAMETER_RESTORED));
+        shovel_guard(out, v, &p);
+        shovel_stored_put(out, &p, stored);
+    } else if (ok) {
+        ok = check_owner(stored, why);
     }
     json_decref(stored);
     return ok ? 0 : ERR_INVALID;

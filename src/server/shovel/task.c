@@ -112,8 +112,9 @@ static bool open_source(struct shovel_task *t)
         prefetch = UINT16_MAX;
     if (t->remaining > 0 && t->remaining < prefetch)
         prefetch = t->remaining;
+    t->prefetch = (uint16_t)prefetch;
     amqp_put_basic_qos(&l->wire.out, AMQP_LINK_CHANNEL,
-                       &(struct amqp_basic_qos){.prefetch_count = (uint16_t)prefetch});
+                       &(struct amqp_basic_qos){.prefetch_count = t->prefetch});
     return amqp_link_expect(l, AMQP_ID_basic_qos_ok, NULL);
 }
 
@@ -147,18 +148,22 @@ static void close_source(struct shovel_task *t)
 /* ---- the thread ---- */
 
 /* If only the destination has failed, the task keeps its messages. Requeuing them at each attempt would
- * exceed a delivery limit, and the queue of src-exchange ends with its connection. */
+ * exceed a delivery limit, and the queue of src-exchange expires without a consumer. */
 static void recover(struct shovel_task *t)
 {
     int64_t delay_s =
         MIN_OF(shovel_number(t->spec.settings, "reconnect-delay", RECONNECT_S), (int64_t)RECONNECT_S_MAX);
     bool gives_up = delay_s == 0 && t->spec.kind == SHOVEL_DYNAMIC;
-    bool has_messages = t->window.count != 0 || shovel_text(t->spec.settings, "src-exchange").len != 0;
+    bool has_messages = t->window.count != 0 || t->spec.subscription != 0;
     uint64_t until_us =
         gives_up ? UINT64_MAX : clock_mono_us() + (uint64_t)MAX_OF(delay_s, (int64_t)1) * 1000000;
 
     update_status(t);
     t->failed->attempts++;
+    /* A message that closes the channel also cancels the confirms of its predecessors, which each attempt
+     * would then duplicate. */
+    if (!list_empty(&t->window.sent) && !amqp_link_may_recover(&t->destination.link))
+        t->window.singly = t->window.count;
     if (t->failed == &t->source || gives_up || !has_messages || !shovel_is_still_allowed(t))
         close_source(t);
     close_destination(t);
@@ -173,48 +178,31 @@ static void transfer(struct shovel_task *t)
 {
     while (t->remaining != 0 && keep_waiting(t) &&
            !(shovel_task_is_stopping(t) && list_empty(&t->window.sent)) && shovel_is_still_allowed(t) &&
-           shovel_transfer(t))
+           shovel_transfer(t) && shovel_countdown_save(t, false))
         update_status(t);
-}
-
-/* For src-delete-after. Returns false if it must be tried again. */
-static bool delete_parameter(struct shovel_task *t)
-{
-    const struct topology *v = topology_pin(t->server->topology);
-    const struct topo_parameter *p =
-        topo_parameter_find(v, PARAMETER_SHOVEL, slice_str(t->spec.vhost), slice_str(t->spec.name));
-    json_t *value = p == NULL ? NULL : shovel_parameter_value(p);
-    struct topology_proposal proposal = {0};
-    bool done;
-
-    if (p != NULL && json_equal(value, t->spec.settings)) {
-        shovel_guard(&proposal.command, v, p);
-        topo_cmd_parameter_delete(&proposal.command, p->component, p->scope, p->name);
-    }
-    topology_unpin(t->server->topology);
-    done = proposal.command.len == 0 || topology_propose_wait(t->server->topology, &proposal) == 0;
-    buf_fini(&proposal.command);
-    json_decref(value);
-    return done;
+    if (t->failed != &t->source)
+        (void)shovel_countdown_save(t, true);
 }
 
 static void *run(void *arg)
 {
     struct shovel_task *t = arg;
+    bool complete = false;
 
-    while (!shovel_task_is_stopping(t) && t->remaining != 0) {
+    while (!shovel_task_is_stopping(t) && !complete) {
         if (open_ends(t))
             transfer(t);
+        complete = t->failed == NULL && t->remaining == 0;
         if (t->failed != NULL && !shovel_task_is_stopping(t))
             recover(t);
     }
-    if (__atomic_load_n(&t->stop, __ATOMIC_RELAXED) == SHOVEL_STOP_AND_CLEAN_UP && t->source.ready &&
+    if ((complete || __atomic_load_n(&t->stop, __ATOMIC_RELAXED) == SHOVEL_STOP_AND_CLEAN_UP) &&
         t->behavior->clean_up != NULL)
         t->behavior->clean_up(t);
     close_source(t);
     close_destination(t);
-    while (t->remaining == 0 && !delete_parameter(t) && !shovel_task_is_stopping(t))
-        thread_sleep_ms(WIRE_TICK_MS);
+    if (complete)
+        shovel_countdown_finish(t);
     __atomic_store_n(&t->ended, true, __ATOMIC_RELEASE);
     return NULL;
 }
@@ -242,7 +230,7 @@ struct shovel_task *shovel_task_start(struct server *s, struct shovel_spec *spec
     *spec = (struct shovel_spec){.slot = t->spec.slot};
     t->behavior = behaviors[t->spec.kind];
     t->owner = shovel_owner_read(t->spec.owner, &t->owner_bytes);
-    t->remaining = shovel_number(t->spec.settings, "src-delete-after", -1);
+    t->remaining = -1;
     t->source.link.wire = t->destination.link.wire = (struct wire){.keep_waiting = keep_waiting, .arg = t};
     shovel_window_init(&t->window);
     mutex_init(&t->lock);

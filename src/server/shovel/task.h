@@ -40,6 +40,12 @@ struct shovel_window {
     uint64_t sequence; /* of the last publish on this connection */
     uint64_t resend_us;
     unsigned backoff_ms;
+    size_t singly; /* this many are published one at a time */
+
+    /* Confirmed messages that the stored count does not include yet. */
+    struct buf unsaved_acks;
+    size_t unsaved;
+    uint64_t save_us;
 };
 
 struct shovel_task {
@@ -72,6 +78,7 @@ struct shovel_task {
     struct buf queue, consumer_arguments; /* at the source */
     enum { SHOVEL_NOT_CONSUMING, SHOVEL_CONSUMING, SHOVEL_CANCELLING } consumer;
     bool paused, connecting;
+    uint16_t prefetch;
     int64_t forwarded, remaining; /* remaining -1: no limit */
     uint64_t rights_index, give_up_us, delivered_us;
     struct { /* for exchange links */
@@ -117,6 +124,16 @@ void shovel_send_heartbeat(struct shovel_end *e);
 /* These declare an object only if it is missing, so an existing one may have other arguments. */
 bool shovel_ensure_queue(struct amqp_link *l, struct amqp_queue_declare queue, uint32_t *ret_messages);
 bool shovel_ensure_exchange(struct amqp_link *l, struct amqp_exchange_declare exchange);
+void shovel_delete_queue(struct amqp_link *l, struct slice name);
+
+/* ---- countdown.c ---- */
+
+/* Sets `remaining` to the stored count, or to `limit` at the first start. */
+bool shovel_countdown_claim(struct shovel_task *t, int64_t limit);
+void shovel_countdown_add(struct shovel_task *t, uint64_t delivery_tag); /* a confirmed message */
+/* Stores the count if that is due, and then acknowledges the added messages. */
+bool shovel_countdown_save(struct shovel_task *t, bool at_once);
+void shovel_countdown_finish(struct shovel_task *t); /* deletes the parameter */
 
 /* ---- transfer.c ---- */
 

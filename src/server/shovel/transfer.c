@@ -60,6 +60,7 @@ void shovel_window_clear(struct shovel_window *w)
     mark_all_unsent(w);
     LIST_FOREACH_SAFE (n, &w->unsent)
         pending_free(LIST_ENTRY(n, struct pending, node));
+    buf_fini(&w->unsaved_acks);
     shovel_window_init(w);
 }
 
@@ -105,8 +106,11 @@ static void update_consumer(struct shovel_task *t)
 
 static void acknowledge(struct shovel_task *t, struct pending *p)
 {
-    amqp_put_basic_ack(&t->source.link.wire.out, AMQP_LINK_CHANNEL,
-                       &(struct amqp_basic_ack){.delivery_tag = p->delivery_tag});
+    if (t->remaining > 0)
+        shovel_countdown_add(t, p->delivery_tag);
+    else
+        amqp_put_basic_ack(&t->source.link.wire.out, AMQP_LINK_CHANNEL,
+                           &(struct amqp_basic_ack){.delivery_tag = p->delivery_tag});
     pending_free(p);
 }
 
@@ -189,17 +193,19 @@ static void confirm(struct shovel_task *t, struct pending *p)
     t->window.bytes -= size_of(p);
     t->window.backoff_ms = 0;
     t->forwarded++;
-    t->remaining -= t->remaining > 0;
+    t->window.singly -= t->window.singly > 0;
     acknowledge(t, p);
 }
 
 /* basic.ack and basic.nack begin with the same fields. */
-static void settle(struct shovel_task *t, const struct amqp_received *m)
+static bool settle(struct shovel_task *t, const struct amqp_received *m)
 {
     struct reader r = reader_of(m->fields);
     uint64_t sequence = reader_be64(&r);
     bool multiple = reader_u8(&r) & 1;
 
+    if (r.bad || sequence == 0 || sequence > t->window.sequence)
+        return amqp_link_fail(&t->destination.link, "a confirm is malformed or matches no publish");
     LIST_FOREACH_SAFE (n, &t->window.sent) {
         struct pending *p = LIST_ENTRY(n, struct pending, node);
 
@@ -213,6 +219,7 @@ static void settle(struct shovel_task *t, const struct amqp_received *m)
         else
             list_push_back(&t->window.rejected, n);
     }
+    return true;
 }
 
 static bool read_destination(struct shovel_task *t)
@@ -227,7 +234,8 @@ static bool read_destination(struct shovel_task *t)
             return amqp_link_fail(l, "NO_ROUTE - the queue does not exist");
         if (m.id != AMQP_ID_basic_ack && m.id != AMQP_ID_basic_nack)
             return amqp_link_fail(l, "received method %u.%u, expected a confirm", m.id >> 16, m.id & 0xffff);
-        settle(t, &m);
+        if (!settle(t, &m))
+            return false;
     }
     return false;
 }
@@ -246,7 +254,7 @@ static void publish(struct shovel_task *t)
         return;
     /* After a rejection, one message tests whether the destination has room again. */
     while (!list_empty(&w->unsent) && l->wire.out.len < OUTPUT_BYTES &&
-           (w->backoff_ms == 0 || list_empty(&w->sent))) {
+           ((w->backoff_ms == 0 && w->singly == 0) || list_empty(&w->sent))) {
         struct pending *p = LIST_ENTRY(w->unsent.next, struct pending, node);
 
         buf_put_slice(&l->wire.out, buf_slice(&p->publish));

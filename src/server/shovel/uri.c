@@ -1,5 +1,6 @@
 #include "server/shovel/uri.h"
 
+#include <ctype.h>
 #include <stdio.h>
 
 #include "protocols/amqp/client/link.h"
@@ -80,6 +81,15 @@ static bool read_credentials(struct slice text, struct shovel_uri *u)
            decode(text, u->password, sizeof(u->password));
 }
 
+/* Credentials whose separators are percent-encoded must not be shown or resolved as a host. */
+static bool is_host(const char *text)
+{
+    for (; *text != '\0'; text++)
+        if (!isalnum((unsigned char)*text) && strchr(".-_:%", *text) == NULL)
+            return false;
+    return true;
+}
+
 static bool read_address(struct slice text, struct shovel_uri *u)
 {
     struct slice host;
@@ -97,7 +107,7 @@ static bool read_address(struct slice text, struct shovel_uri *u)
     if (host.len == 0 && text.len != 0)
         host = SLICE_LIT("localhost");
     u->port = u->tls ? AMQP_LINK_TLS_PORT : AMQP_LINK_PORT;
-    return decode(host, u->host, sizeof(u->host)) && !contains(host, ' ') &&
+    return decode(host, u->host, sizeof(u->host)) && is_host(u->host) &&
            (text.len == 0 || read_number(text, 1, UINT16_MAX, &u->port));
 }
 

@@ -8,7 +8,10 @@ import contextlib
 import json
 import signal
 import site
+import socket
+import struct
 import sys
+import tempfile
 import time
 import uuid
 from pathlib import Path
@@ -17,13 +20,15 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl, rows
 from amqp_cluster import amqp, formed, roles
 from amqp_methods import bind, count, delete_queue, exchange, publish, table
+from backups import back_up, restored
 from console_fixtures import user, visitor
 from linked_clusters import regions
 from management import Api
-from node import Node, eventually
+from mock_identity_provider import Provider
+from node import PATIENCE, Node, eventually
 from runner import named, run_tests
 from tls_nodes import Authority, secure_node
-from wire import Amqp
+from wire import Amqp, longstr, shortstr
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 SMALL = ("--node.threads=2", "--cluster.total_partitions=4")
@@ -173,6 +178,26 @@ def queues_federate_on_demand(here, there):
     here.api("DELETE", f"/policies/{here.name}/p")
 
 
+def an_exchange_is_read_through_a_durable_queue(here, there):
+    def keys():
+        return [b["routing_key"] for b in there.api.get(f"/exchanges/{there.name}/amq.direct/bindings/source")]
+
+    here.fill("b")
+    for key in "old", "k":
+        value = {"src_uri": there.uri, "src_exchange": "amq.direct", "src_exchange_key": key, "dest_queue": "b"}
+        here.shovel("s", **value)
+        soon(lambda key=key: keys() == [key])
+    here.shovel("s", dest_uri=here.uri + "-missing", **value)
+    here.reports('"terminated"')
+    publish(there.c, range(3), "amq.direct", "k")
+    here.shovel("s", **value)
+    here.holds("b", 3)
+    here.shovel("s", dest_uri=here.uri + "-missing", **value)
+    here.reports('"terminated"')
+    here.api("DELETE", f"/shovels/vhost/{here.name}/s")
+    soon(lambda: there.list("queues") == [])
+
+
 def between(test, rabbitmq=None, runs_here=True):
     with started() as node:
         ends = [vhost_of(node), Vhost(*rabbitmq, ("guest", "guest")) if rabbitmq else vhost_of(node)]
@@ -198,6 +223,7 @@ def bad_values_are_refused():
     with started() as node:
         v = vhost_of(node)
         uris = ["http://", "amqp://u:1/s3cret@", "amqp://:0", "amqp://[::1", "amqp:///a/b", "amqp://?verify=x", [], 5]
+        uris += ["amqp://u%3As3cret%40127.0.0.1", "amqp://u:s3cret@@", "amqp:///%00", "amqp:///" + "v" * 256]
         values = [{"ack_mode": "x"}, {"typo": 1}, {"src_exchange": "x"}, {"dest_queue": "q" * 256}]
         values += [{"src_delete_after": -1}, {"dest_publish_properties": {"priority": 256}}, {"src_queue_args": 1}]
         for value in values + [{"src_uri": uri} for uri in uris]:
@@ -237,6 +263,149 @@ def local_uris_have_the_rights_of_their_user():
         other.shovel("hidden", src_queue="q")
         assert [s["name"] for s in bob.get("/shovels")] == ["s"]
         user(node, "eve", "management").get("/shovels", 401)
+
+
+def a_new_user_does_not_inherit_a_shovel():
+    with started() as node:
+        v, bob = vhost_of(node), user(node, "bob", "policymaker")
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL)
+        v.fill("a", 1)
+        v.shovel("s", bob, src_queue="a", dest_queue="b")
+        v.shovel("remote", bob, src_uri=v.uri, src_queue="c", dest_uri=v.uri, dest_queue="b")
+        v.shovel("other", src_queue="d", dest_queue="c")
+        v.reports('"forwarded": 1,')
+        v.api("DELETE", "/users/bob")
+        user(node, "bob", "policymaker")
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL)
+        v.reports("the user who set the parameter was deleted")
+        v.fill("a", 1)
+        v.fill("d", 2)
+        v.holds("b", 3)
+        assert count(v.c, "a") == 1 and "set it again" in ctl(node, "shovel", "enable", "s", v.name, code=1)
+        v.shovel("s", bob, src_queue="a", dest_queue="b")
+        v.holds("b", 4)
+
+
+def lost_rights_end_open_connections():
+    with started() as node:
+        v, bob = vhost_of(node), user(node, "bob", "administrator")
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL)
+        v.shovel("s", bob, src_queue="a", dest_queue="b")
+        v.reports('"state": "running"')
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL | {"write": ""})
+        v.fill("a", 1)
+        v.reports("destination: ACCESS_REFUSED")
+        assert count(v.c, "b") == 0
+        v.shovel("s", bob, src_uri=f"amqp://127.0.0.1:{node.ports['amqp']}", src_queue="a")
+        v.reports('"state": "running"')
+        v.api("PUT", "/users/bob", {"password": "s3cret", "tags": "policymaker"})
+        v.reports("only an administrator")
+
+
+def scopes_end_with_their_token():
+    with Authority("127.0.0.1") as ca, Provider(ca) as idp:
+        options = *idp.options(), "--security.token_scopes=true"
+        with started(Node(*SMALL, *options)) as node:
+            soon(lambda: node.metric("gomsg_token_keys") == 1)
+            v, scopes = vhost_of(node), "tag:policymaker read:*/* write:*/* configure:*/*"
+            v.fill("a", 1)
+            v.fill("b")
+            v.policy("^b$", federation_upstream="u")
+            api = visitor(node, "bob", idp.token(scopes, sub="bob", exp=time.time() + 10 * PATIENCE))
+            v.shovel("s", api, src_queue="a", dest_queue="b")
+            api("PUT", f"/parameters/federation-upstream/{v.name}/u", {"value": {"uri": v.uri, "queue": "a"}})
+            v.holds("b", 1)
+            for kind in "shovels", "federation-links":
+                v.reports("has expired", kind)
+            soon(lambda: v.c.declare("a", passive=True)[2] == 0)
+            v.fill("a", 1)
+            v.shovel("s", visitor(node, "bob", idp.token(scopes, sub="bob")), src_queue="a", dest_queue="b")
+            v.holds("b", 2)
+
+
+def a_restored_cluster_waits_to_be_enabled():
+    with started() as remote, tempfile.TemporaryDirectory() as folder:
+        source = vhost_of(remote)
+        with started() as node:
+            v = vhost_of(node)
+            v.fill("b")
+            v.shovel("s", src_uri=source.uri, src_queue="a", dest_queue="b")
+            v.upstream("u", uri=source.uri)
+            v.policy("^b$", federation_upstream="u")
+            back_up(node, folder + "/backup")
+        source.fill("a", 3)
+        with restored(folder + "/backup") as node:
+            v.api = visitor(node, "ada")
+            for kind in "shovels", "federation-links":
+                v.reports("restored from a backup", kind)
+            assert count(source.c, "a") == 3 and "restored from a backup" in str(admin(node, "doctor"))
+            ctl(node, "shovel", "enable", "s", v.name)
+            ctl(node, "federation", "enable", "u", v.name)
+            v.reports('"forwarded": 3,')
+            v.reports('"status": "running"', "federation-links")
+            v.api("DELETE", f"/permissions/{v.name}/ada")
+            v.reports("may not connect")
+
+
+def a_refused_message_does_not_multiply_its_predecessors():
+    with started() as node:
+        v, bob = vhost_of(node), user(node, "bob", "policymaker")
+        v.api("PUT", f"/permissions/{v.name}/bob", ALL)
+        v.fill("a", 5)
+        v.api.publish(v.name, "amq.default", "a", "5", user_id="ada")
+        v.shovel("s", bob, src_queue="a", dest_queue="b")
+        v.reports("PRECONDITION_FAILED")
+        v.reports('"forwarded": 5,')
+        assert 5 <= count(v.c, "b") <= 10
+
+
+def frame(kind, payload):
+    return Amqp.frame(None, kind, 1, payload)
+
+
+def method(class_id, method_id, fields=b""):
+    return frame(1, struct.pack(">HH", class_id, method_id) + fields)
+
+
+def malformed_answers():
+    """Rows of the end, all that its server sends, and the expected error."""
+    start = method(10, 10, b"\0\11" + longstr(b"") + longstr("PLAIN") + longstr("en_US"))
+    opened = start + method(10, 30, struct.pack(">HIH", 0, 1, 0)) + method(10, 41, b"\0") + method(20, 11, bytes(4))
+    declared = opened + method(50, 11, shortstr("q") + bytes(8))
+    delivered = declared + method(60, 11) + method(60, 60, b"\0" + struct.pack(">Q", 1) + bytes(3))
+
+    def header(size, properties=bytes(2)):
+        return frame(2, struct.pack(">HHQ", 60, 0, size) + properties)
+
+    return [
+        ("src", b"HTTP/1.1 400 Bad Request\r\n\r\n", "not an AMQP"),
+        ("src", frame(1, b""), "expected a method"),
+        ("src", start + method(10, 30), "tune is malformed"),
+        ("src", start + method(10, 50, b"\1\x93" + shortstr("%n\ninjected") + bytes(4)), "injected"),
+        ("src", opened + method(50, 11), "declare-ok is malformed"),
+        ("src", delivered + header(2**63), "larger than 512 MiB"),
+        ("src", delivered + header(1) + frame(3, b"ab"), "its declared size"),
+        ("src", delivered + header(0, b"\x20\0" + longstr(b"\1aF\xff")), "a message is malformed"),
+        ("src", delivered + method(60, 60), "truncated"),
+        ("dest", declared + method(85, 11) + method(60, 80), "a confirm is malformed"),
+        ("dest", declared + method(85, 11) + method(60, 80, b"\xff" * 9), "matches no publish"),
+    ]
+
+
+def malformed_answers_are_reported():
+    with started() as node, socket.create_server(("127.0.0.1", 0)) as listener:
+        v, uri = vhost_of(node), f"amqp://u:s3cret@127.0.0.1:{listener.getsockname()[1]}"
+        listener.settimeout(90)
+        v.fill("a", 1)
+        for n, (end, answer, error) in enumerate(malformed_answers()):
+            v.shovel(n, src_queue="a", dest_queue="b", reconnect_delay=0, **{end + "_uri": uri})
+            with listener.accept()[0] as peer:
+                peer.sendall(answer)
+                v.reports(error)
+            assert "s3cret" not in str([v.list("shovels"), admin(node, "doctor")])
+            v.api("DELETE", f"/shovels/vhost/{v.name}/{n}")
+        v.holds("a", 1)
+        assert count(v.c, "b") == 0 and "\ninjected" not in node.log()
 
 
 def a_failing_destination_loses_nothing():
@@ -341,7 +510,7 @@ def receive_all(node, queue, total):
         missing.discard(int(c.delivery()[2]))
 
 
-def the_node_fails(kind):
+def the_node_fails(kind, shovel=A_TO_B):
     """The destination is full, so the node dies with unconfirmed messages."""
     with formed() as cluster:
         api, c = visitor(cluster.nodes[1], "rig", "rig"), amqp(cluster.nodes[1])
@@ -349,7 +518,7 @@ def the_node_fails(kind):
         if kind == "shovels":
             c.declare("a")
             bind(c, "a", "amq.direct")
-            api("PUT", "/parameters/shovel/%2F/s", {"value": A_TO_B})
+            api("PUT", "/parameters/shovel/%2F/s", {"value": shovel})
         else:
             bind(c, "b", "amq.fanout")
             upstream = dashed(uri="amqp://", exchange="amq.direct", reconnect_delay=1)
@@ -363,6 +532,24 @@ def the_node_fails(kind):
         survivor = cluster.living()[0]
         soon(lambda: visitor(survivor, "rig", "rig").get("/" + kind)[0]["pending"] > 0)
         receive_all(survivor, "b", 400)
+
+
+def a_count_survives_its_node(limit):
+    with started() as remote, formed() as cluster:
+        v, api, received = vhost_of(remote), visitor(cluster.nodes[1], "rig", "rig"), []
+        v.fill("a", 30)
+        v.fill("b", x_max_length=20, x_overflow="reject-publish")
+        value = A_TO_B | dashed(src_uri=v.uri, dest_uri=v.uri, src_delete_after=limit, src_prefetch_count=5)
+        api("PUT", "/parameters/shovel/%2F/s", {"value": value})
+        v.holds("a", 5)
+        publish(v.c, range(30, 80), key="a")
+        name = api.get("/shovels")[0]["node"]
+        next(n for n in cluster.living() if name == "gomsg@" + n.name).kill()
+        api = visitor(cluster.living()[0], "rig", "rig")
+        soon(lambda: api.get("/shovels")[0]["pending"] > 0)
+        soon(lambda: received.extend(v.take("b")) or api.get("/parameters/shovel") == [])
+        assert sorted(numbers(received + v.take("b"))) == list(range(30))
+        v.holds("a", 50)
 
 
 def a_queue_link_follows_its_leader():
@@ -399,11 +586,13 @@ def a_standby_waits_for_its_promotion():
 
 def main():
     pairs = [shovels_pull_and_push, exchanges_federate_both_ways, queues_federate_on_demand]
+    durable = an_exchange_is_read_through_a_durable_queue
     for option in sys.argv:
         if option.startswith("--rabbitmq="):
             ports = [int(port) for port in option.split("=")[1].split(",")]
             runners = {"gomsg": True, "rabbitmq": False}
-            run_tests([named(f"{t.__name__}_in_{r}", between, t, ports, runners[r]) for t in pairs for r in runners])
+            tests = [named(f"{t.__name__}_in_{r}", between, t, ports, runners[r]) for t in pairs for r in runners]
+            run_tests([*tests, named(durable.__name__, between, durable, ports)])
     tests = [named(test.__name__, between, test) for test in pairs]
     tests += [a_move_ends_by_itself, bad_values_are_refused, local_uris_have_the_rights_of_their_user]
     if "--long" in sys.argv:
@@ -411,6 +600,12 @@ def main():
         tests += [named(f"{kind}_survive_their_node", the_node_fails, kind) for kind in ("shovels", "federation-links")]
         tests += [a_client_certificate_logs_in, a_silent_or_deleted_source_is_reported]
         tests += [a_queue_link_follows_its_leader, a_standby_waits_for_its_promotion]
+        tests += [a_new_user_does_not_inherit_a_shovel, lost_rights_end_open_connections, scopes_end_with_their_token]
+        tests += [a_restored_cluster_waits_to_be_enabled, a_refused_message_does_not_multiply_its_predecessors]
+        tests += [malformed_answers_are_reported, named(durable.__name__, between, durable)]
+        from_exchange = A_TO_B | dashed(src_queue=None, src_exchange="amq.direct")
+        tests += [named("an_exchange_shovel_survives_its_node", the_node_fails, "shovels", from_exchange)]
+        tests += [named(f"a_count_of_{n}_survives", a_count_survives_its_node, n) for n in (30, "queue-length")]
     run_tests(tests)
 
 
