@@ -14,6 +14,12 @@ enum link_query_kind {
     LINK_LIST_DIVERGENT, /* `ends`: the peer's promotion point. `result`: the ranges beyond it */
 };
 
+enum link_gap {
+    LINK_GAP_NEW_LOG = 1,      /* a topic or durable queue was deleted before its records were fetched */
+    LINK_GAP_STORED_LOG = 2,   /* the same, for one that the stored point has */
+    LINK_GAP_STORED_POINT = 4, /* a log can no longer be truncated to the stored point */
+};
+
 struct link_query {
     enum link_query_kind kind;
     enum link_role role;                /* partitions in another role are skipped */
@@ -24,6 +30,7 @@ struct link_query {
     /* The answer. The caller zeroes it and frees the buffers. */
     struct buf ready; /* be32 partition indexes */
     struct buf result;
+    uint8_t gaps;     /* enum link_gap */
     bool unreachable; /* this point can no longer be reached */
     uint64_t missing_bytes;
     char problem[LINK_PROBLEM_SIZE];

@@ -69,15 +69,22 @@ static void fetch_for(struct rlog *l, const struct link_end *e, struct link_quer
     link_fetch_start(l);
 }
 
+static bool exclude_deleted(const struct rlog *l, const struct link_end *e, struct link_query *q)
+{
+    const struct topo_queue *queue = topo_queue_by_id(topology_view(l->part->r->o.topology), e->id);
+
+    if (e->kind == LOG_TOPIC || (queue != NULL && queue->durable))
+        q->gaps |= link_commit_limit(l) != 0 ? LINK_GAP_STORED_LOG : LINK_GAP_NEW_LOG;
+    link_end_put_deletion(&q->result, e);
+    return true;
+}
+
 static bool has_reached(struct rlog *l, const struct link_end *e, struct link_query *q)
 {
     struct link_log *k = link_log_of(l);
+    int64_t stored_end = link_commit_limit(l);
     bool can_truncate;
 
-    if (k->deleted && q->role == LINK_STANDBY) {
-        link_end_put_deletion(&q->result, e);
-        return true;
-    }
     if (l->busy || rlog_open(l) != 0 || log_failed(l->log) != 0)
         return false;
     can_truncate = earliest_state(l) <= e->end;
@@ -86,7 +93,11 @@ static bool has_reached(struct rlog *l, const struct link_end *e, struct link_qu
         return true;
     }
     q->unreachable |= !can_truncate;
+    if (stored_end != 0 && earliest_state(l) > stored_end)
+        q->gaps |= LINK_GAP_STORED_POINT;
     if (!can_truncate || !has_records(l, e) || e->start > MAX_OF(log_start(l->log), k->source_start)) {
+        if (k->deleted)
+            return exclude_deleted(l, e, q);
         fetch_for(l, e, q);
         return false;
     }

@@ -39,7 +39,7 @@ struct cluster_link {
 
     int64_t point_ms; /* the source's writes before this time are in the recovery point; 0: no point yet */
     uint64_t lag_bytes;
-    bool partial; /* the point lacks the logs of queues or topics that were deleted and created again */
+    bool partial; /* some logs are being copied again, so the point is not consistent */
 
     /* The last promotion. The state machine sets the epochs. */
     bool lossless;

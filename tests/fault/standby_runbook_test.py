@@ -117,7 +117,7 @@ class Drill:
         self.west.catch_up()
         for w in self.writers:
             w.nodes = self.east.members + self.west.members
-        assert self.next_command("list")[0]["state"] == "following"
+        assert self.next_command("list")[0]["role"] == "standby"
         self.next_command("throttle")
         self.net.split(EAST, WEST)
         eventually(lambda: self.west.status()["state"] == "interrupted", 60)
@@ -167,7 +167,8 @@ class Drill:
         self.next_command("rejoin")
         self.east.catch_up()
         self.next_command("delete")
-        self.east.link("promote", "--force")
+        self.next_command("promote")
+        self.next_command("delete")
         assert [[int(v) for v in w.read(self.east)] for w in self.writers] == kept
         assert not self.commands
 

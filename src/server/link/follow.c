@@ -12,6 +12,7 @@
 enum {
     ROUND_US = 200000,
     REPORT_US = 1000000,
+    SKIPPED_POINTS_MAX = 3,
     POLL_MIN_MS = 5,
     POLL_MAX_MS = 200,
     POINT_TIMEOUT_MS = 600000
@@ -177,7 +178,12 @@ static int await_data(struct round *r, struct slice patch, struct node_answers *
     *ret_bytes = answers->missing_bytes;
     for (uint64_t ms = POLL_MIN_MS; err == 0 && (!answers->complete || answers->oldest_index < index);
          ms = MIN_OF(ms + ms / 4, (uint64_t)POLL_MAX_MS)) {
-        err = report(r, slice_str(answers->problem), answers->missing_bytes);
+        if ((answers->gaps & LINK_GAP_STORED_POINT) && answers->oldest_index >= index && !r->link.partial) {
+            r->link.partial = true;
+            err = store(r, SLICE_NONE);
+        } else {
+            err = report(r, slice_str(answers->problem), answers->missing_bytes);
+        }
         if (answers->unreachable || !links_sleep_ms(r->links, ms) || !is_current(r))
             return ERR_CANCELLED;
         link_query_nodes(r->links, &q, answers);
@@ -212,6 +218,15 @@ static int store_point(struct round *r, struct slice patch, int64_t point_ms, ui
     return store(r, patch);
 }
 
+/* A later point no longer has the deleted logs. Short-lived queues must not stop the link, though. */
+static bool skips_point(struct links *l, uint8_t gaps)
+{
+    unsigned *count = &l->standby.points_with_gaps;
+
+    *count = gaps & LINK_GAP_NEW_LOG ? *count + 1 : 0;
+    return (gaps & LINK_GAP_STORED_LOG) || (*count != 0 && *count <= SKIPPED_POINTS_MAX);
+}
+
 /* Steps 2 and 3. Returns the patch for step 4. */
 static int copy_point(struct round *r, struct buf *patch, uint64_t *ret_bytes, bool *ret_partial)
 {
@@ -223,6 +238,8 @@ static int copy_point(struct round *r, struct buf *patch, uint64_t *ret_bytes, b
     err = store_definitions(r, patch);
     if (err == 0)
         err = await_data(r, buf_slice(patch), &answers, ret_bytes);
+    if (err == 0 && skips_point(r->links, answers.gaps))
+        err = ERR_CANCELLED;
     if (err == 0 && answers.result.len != 0)
         exclude_logs(r->links, buf_slice(&answers.result), patch);
     *ret_partial = r->replaces_logs && answers.result.len != 0;
@@ -282,7 +299,7 @@ static int finish_switchover(struct round *r)
     struct peer_status peer;
     int err = link_peer_status(r->links, &r->link, 0, &peer, &r->why);
 
-    if (err != 0 || peer.link.generation <= r->link.generation)
+    if (err != 0 || peer.link.role > LINK_DEMOTED || peer.link.generation <= r->link.generation)
         return err;
     if (!peer.link.lossless)
         return link_fail(&r->why, ERR_MISMATCH, "the other cluster was promoted; run gomsgctl link rejoin %s",

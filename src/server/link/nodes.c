@@ -113,6 +113,7 @@ static void add_answer(struct slice answer, struct tally *t, struct node_answers
     sum->oldest_index = MIN_OF(sum->oldest_index, before);
     sum->newest_index = MAX_OF(sum->newest_index, after);
     sum->unreachable |= reader_u8(&in) != 0;
+    sum->gaps |= reader_u8(&in);
     sum->missing_bytes += reader_be64(&in);
     problem = reader_lslice(&in);
     if (problem.len != 0)

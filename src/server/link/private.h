@@ -43,8 +43,9 @@ struct links {
     struct listener *listener; /* owned */
     uint16_t port;
     struct wan_server wan;
-    bool stopping;    /* atomic */
-    unsigned running; /* atomic: requests of nodes that still use the bus */
+    _Atomic unsigned good_address; /* of the peer: the one that last answered a status request */
+    bool stopping;                 /* atomic */
+    unsigned running;              /* atomic: requests of nodes that still use the bus */
 
     struct mutex lock;
     pthread_cond_t finished;               /* a blocking request */
@@ -70,6 +71,7 @@ struct links {
         struct recovery_point next;
         struct buf stored; /* the image of this cluster at `stored_version` */
         uint64_t stored_version, updated_us;
+        unsigned points_with_gaps; /* in a row */
     } standby;
 
     struct { /* the same thread's, on the source's controller */
@@ -105,6 +107,7 @@ struct peer_status {
     uint8_t id[16];
     uint32_t level, formed_partitions;
     int64_t lag_ms; /* -1: no recovery point */
+    bool is_linked; /* to this cluster */
     struct cluster_link link;
 };
 
@@ -136,14 +139,15 @@ void link_drop_queued(struct links *l);
  *
  *   BUS_LINK_PAUSE   u8 pause_step | u8 role | be64 point | be32 time limit in ms
  *   BUS_LINK_QUERY   u8 link_query_kind | u8 role | be64 point | link_end pairs
- *                    response: be64 topology index before | be64 after | u8 unreachable | be64 missing bytes |
- *                    lslice problem | lslice ready | result */
+ *                    response: be64 topology index before | be64 after | u8 unreachable | u8 gaps |
+ *                    be64 missing bytes | lslice problem | lslice ready | result */
 
 enum pause_step { PAUSE_BEGIN, PAUSE_MARK, PAUSE_END };
 
 struct node_answers {
     bool complete; /* every partition is ready on its leader, or for LINK_CHECK_ROLE on every node */
     bool unreachable;
+    uint8_t gaps;
     uint64_t missing_bytes;
     uint64_t oldest_index, newest_index; /* of the topologies that the nodes used */
     char problem[LINK_PROBLEM_SIZE];

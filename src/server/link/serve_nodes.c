@@ -63,6 +63,7 @@ static void send_answer(struct link_query *q)
     buf_put_be64(&out, n->topology_index);
     buf_put_be64(&out, topology_view(n->links->server->topology)->index);
     buf_put_u8(&out, q->unreachable);
+    buf_put_u8(&out, q->gaps);
     buf_put_be64(&out, q->missing_bytes);
     buf_put_lslice(&out, slice_str(q->problem));
     buf_put_lslice(&out, buf_slice(&q->ready));

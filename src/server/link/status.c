@@ -28,7 +28,7 @@ static const char *standby_state(const struct cluster_link *link, int64_t lag_ms
         return "switching";
     if (link->problem[0] != '\0')
         return "interrupted";
-    if (lag_ms < 0)
+    if (lag_ms < 0 || link->partial)
         return "copying";
     return lag_ms > LINK_LAG_WARNING_MS ? "lagging" : "following";
 }
@@ -53,6 +53,10 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
     if (s->links == NULL) {
         set_state(row, "interrupted", SLICE_LIT("this node has no cluster.link_listen"));
     } else if (link_peer_status(s->links, link, PROBE_MS, &peer, &text) != 0) {
+        set_state(row, "interrupted", buf_slice(&text));
+    } else if (!peer.is_linked) {
+        buf_printf(&text, "the other cluster has no link to this one; run gomsgctl link delete %s",
+                   link->name);
         set_state(row, "interrupted", buf_slice(&text));
     } else if (peer.link.role == LINK_SOURCE) {
         buf_printf(&text, "both clusters accept writes; on %s cluster, run gomsgctl link rejoin %s",
@@ -110,7 +114,7 @@ void link_probe_standby(struct links *l, bool is_controller)
     if (clock_mono_us() < l->probe.next_us)
         return;
     err = link_peer_status(l, &link, PROBE_MS, &peer, &why);
-    if (err == 0 && peer.link.role > LINK_DEMOTED && peer.lag_ms >= 0) {
+    if (err == 0 && peer.is_linked && peer.link.role > LINK_DEMOTED && peer.lag_ms >= 0) {
         l->probe.point_ms = clock_wall_ms() - peer.lag_ms;
         l->probe.lag_bytes = peer.link.lag_bytes;
     }

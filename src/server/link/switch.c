@@ -57,6 +57,9 @@ static int switch_over(struct server *s, struct slice name, struct buf *why)
         return link_fail(why, ERR_AGAIN,
                          "the standby is too far behind, and neither cluster would accept writes until it "
                          "has caught up; see gomsgctl link list");
+    err = link_peer_status(s->links, &link, 0, &(struct peer_status){0}, why); /* finds a live node */
+    if (err != 0)
+        return err;
     err = link_call_peer(s->links, &link, (struct peer_request){.type = WAN_DEMOTE, .timeout_ms = DEMOTE_MS},
                          NULL, why);
     if (err != 0) {
@@ -89,7 +92,7 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
 {
     struct peer_status peer;
 
-    if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0)
+    if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0 || !peer.is_linked)
         return 0;
     return link_fail(why, ERR_IN_USE,
                      "the source is reachable; to lose nothing, run gomsgctl link switchover %s; with "

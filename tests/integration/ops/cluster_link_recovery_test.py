@@ -43,10 +43,14 @@ def messages(region, queue):
     return drain(amqp(region.members[0]), queue)
 
 
-def replace_queue(region, queue, bodies):
+def delete_queue(region, queue):
     c = amqp(region.members[0])
     c.method(1, 50, 40, b"\0\0" + shortstr(queue) + b"\0")
     c.expect(50, 41)
+
+
+def replace_queue(region, queue, bodies):
+    delete_queue(region, queue)
     publish(region, queue, bodies)
 
 
@@ -92,6 +96,39 @@ def a_promotion_has_nothing_from_after_its_point():
         producer.brokers = brokers(b.members)
         assert producer.end(True) != 0
         assert records(b, "transfers") == []
+
+
+def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
+    with regions(1, 1) as (a, b):
+        publish(a, "q", [b"old"])
+        follow(a, b, "bulk")
+        b.link("throttle", "64KiB/s")
+        b.kill()
+        Redis(a.members).call("SET", "published", 1)
+        publish(a, "q", [random.randbytes(30000) for _ in range(200)])
+        b.restart()
+        eventually(lambda: b.status()["lag_bytes"] > 1 << 20, 60)
+        add_backlog(a)
+        delete_queue(a, "q")
+        eventually(lambda: b.status()["lag_bytes"] > 8 << 20, 60)
+        assert b.link("promote", "--force")["consistent"]
+        assert (Redis(b.members).call("GET", "published"), messages(b, "q")) == (None, [b"old"])
+
+
+def a_lost_point_is_reported():
+    with regions(1, 1) as (a, b):
+        follow(a, b, "purged", "bulk")
+        produce(a, "purged", [b"1"])
+        b.catch_up()
+        b.link("throttle", "64KiB/s")
+        b.kill()
+        add_backlog(a)
+        produce(a, "purged", [b"2"])
+        delete_records(a, "purged", 2)
+        b.restart()
+        eventually(lambda: b.status()["state"] == "copying", 60)
+        assert "no consistent state" in b.link("promote", "--force", code=1)
+        assert not b.link("promote", "--force", "--accept-inconsistent")["consistent"]
 
 
 def a_rejoin_undoes_deletions_and_splits():
@@ -156,6 +193,8 @@ if __name__ == "__main__":
     run_tests(
         [
             a_promotion_has_nothing_from_after_its_point,
+            a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched,
+            a_lost_point_is_reported,
             a_rejoin_undoes_deletions_and_splits,
             forwarded_messages_do_not_return_after_a_switch_back,
         ]

@@ -6,7 +6,7 @@ import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from backup_load import LANES, Load, Redis, amqp, brokers, drain
+from backup_load import LANES, Churn, Load, Redis, amqp, brokers, drain
 from kafka_txn import Consumer
 from linked_clusters import Region, publish, regions
 from node import eventually
@@ -47,7 +47,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
         for i in range(LANES):
             copies = [Consumer("lanes", i).read(brokers(r.members)) for r in (a, b)]
             assert copies[0] == copies[1] and copies[0]
-        assert a.status()["state"] == "following"
+        eventually(lambda: a.status()["state"] == "following", 30)
         assert "switchover" in b.link("promote", code=1)
         bodies = [b"%d" % i for i in range(18)]
         publish(a, "both", bodies[:6])
@@ -60,6 +60,13 @@ def a_switchover_loses_nothing_and_reverses_the_link():
         publish(a, "both", bodies[12:])
         assert sorted(drain(amqp(a.members[0]), "both"), key=int) == bodies
         assert drain(amqp(a.members[0]), "last") == []
+        b.catch_up()
+        a.members[0].pause()  # the address that the standby was given
+        try:
+            b.catch_up()
+            assert "reachable" in b.link("promote", code=1)
+        finally:
+            a.members[0].resume()
 
 
 def a_promotion_is_consistent_and_the_old_source_rejoins():
@@ -80,8 +87,10 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
             promoted = b.link("promote", "--force")
             assert promoted["consistent"] and not promoted["lossless"] and promoted["age_ms"] > 0
             load.mark()
-        load.check(b.members, mark)
-        assert a.status()["state"] == b.status()["state"] == "diverged"
+        for client, done in zip(load.clients, mark, strict=True):
+            if not isinstance(client, Churn):  # definitions may be newer than the recovery point
+                client.check(b.members, done)
+        eventually(lambda: a.status()["state"] == b.status()["state"] == "diverged", 30)
         Redis(a.members).call("SET", "only-a", 1)
         Redis(b.members).call("SET", "only-b", 1)
         lanes = [Consumer("lanes", i).read(brokers(b.members)) for i in range(LANES)]
@@ -136,7 +145,8 @@ def create_checks_its_peer_and_discards_only_on_request():
         a.link("delete")
         eventually(lambda: "deleted" in b.status()["problem"], 30)
         b.restart()
-        assert b.link("promote", "--force")["consistent"]
+        assert b.link("promote")["consistent"]
+        eventually(lambda: "link delete" in b.status()["problem"], 30)
         assert Redis(b.members).call("KEYS", "*") == [b"{k}a"]
         assert Consumer("same", 0).read(brokers(b.members)) == ["a"]
 
