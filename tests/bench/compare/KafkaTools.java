@@ -7,6 +7,7 @@ import org.apache.kafka.tools.*;
 /** Runs one command per input line, and prints DONE after each. */
 public class KafkaTools {
     static final int PARTITIONS = 6;
+    static final Map<String, Admin> ADMINS = new HashMap<>();
 
     public static void main(String[] unused) throws Exception {
         for (var in = new Scanner(System.in); in.hasNextLine(); System.out.println("DONE")) {
@@ -16,6 +17,7 @@ public class KafkaTools {
                 case "consume" -> ConsumerPerformance.main(args);
                 case "create" -> create(args[0], args[1]);
                 case "delete" -> delete(args[0], args[1]);
+                case "count" -> System.out.println("records: " + count(args[0], args[1]));
                 default -> throw new IllegalArgumentException(words[0]);
             }
         }
@@ -33,6 +35,19 @@ public class KafkaTools {
                     Thread.sleep(50);
                 }
             }
+        }
+    }
+
+    /** Returns 0 while the topic does not exist. */
+    static long count(String address, String topic) throws Exception {
+        Admin admin = ADMINS.computeIfAbsent(address, a -> Admin.create(Map.<String, Object>of("bootstrap.servers", a)));
+        var ends = new HashMap<TopicPartition, OffsetSpec>();
+        for (int i = 0; i < PARTITIONS; i++)
+            ends.put(new TopicPartition(topic, i), OffsetSpec.latest());
+        try {
+            return admin.listOffsets(ends).all().get().values().stream().mapToLong(end -> end.offset()).sum();
+        } catch (ExecutionException notYet) {
+            return 0;
         }
     }
 

@@ -52,6 +52,7 @@ class Server(contextlib.ExitStack):
     def __init__(self, name: str) -> None:
         super().__init__()
         self.name, self.port = name, free_port()
+        self.link_port = 0
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="gomsg-bench-")))
         self.processes: list[subprocess.Popen[bytes]] = []
         self.pids: list[int] = []  # those that are measured
@@ -98,15 +99,18 @@ class Server(contextlib.ExitStack):
 
 
 @contextlib.contextmanager
-def gomsg(settings: Settings, protocol: str, nodes: int, *options: str) -> Iterator[Server]:
+def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_link: bool = False) -> Iterator[Server]:
     with Server("GoMsg") as server:
         members = [{name: free_port() for name in ("resp", "kafka", "amqp", "cluster", "http")} for _ in range(nodes)]
         server.port = members[0][protocol]
-        if nodes > 1:
+        if nodes > 1 or with_link:
             options += ("--cluster.seeds=" + ",".join(f"127.0.0.1:{ports['cluster']}" for ports in members),)
         for i, ports in enumerate(members):
             own = [f"--{name}.listen=127.0.0.1:{port}" for name, port in ports.items()]
             own += [f"--node.data_dir=n{i}", f"--node.name=n{i}", "--node.threads=1"]
+            if with_link:
+                server.link_port = free_port()
+                own.append(f"--cluster.link_listen=127.0.0.1:{server.link_port}")
             server.spawn([settings.build / "gomsgd", *own, *options])
         for ports in members:
             server.wait_until(urllib.request.urlopen, f"http://127.0.0.1:{ports['http']}/readyz")

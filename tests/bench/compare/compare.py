@@ -16,6 +16,7 @@ sys.dont_write_bytecode = True
 import amqp_suite
 import command_sweep
 import kafka_suite
+import link_suite
 import redis_suite
 from bench_report import write_chart, write_table
 from bench_servers import LOAD_CPU, Settings
@@ -26,6 +27,7 @@ SUITES = {
     "commands": command_sweep.commands,
     "kafka": kafka_suite.records,
     "amqp": amqp_suite.messages,
+    "link": link_suite.records,
 }
 
 

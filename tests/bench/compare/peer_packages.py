@@ -6,6 +6,7 @@ from pathlib import Path
 CONDA = {"valkey": "valkey-server=9.1", "redis8": "redis-server=8.8", "rabbit4": "rabbitmq-server=4.2"}
 MAVEN = {
     "kafka4": ["org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0"],
+    "mirrormaker4": [f"org.apache.kafka:{name}:4.3.0" for name in ("kafka_2.13", "kafka-tools", "connect-mirror")],
     "perftest": ["com.rabbitmq:perf-test:2.22.1"],
 }
 

@@ -83,9 +83,8 @@ static unsigned count_offsets_partitions(struct workload *w)
 void offsets_topic_setup(struct workload *w)
 {
     w->items.level = ACK_QUORUM;
+    kafka_use_login(w->kafka); /* anonymous clients cannot read the topic once there are stream queues */
     topic_create(w, MIRRORED, 1, ACK_QUORUM, NULL);
-    for (unsigned i = 0; i < 50 && count_offsets_partitions(w) == 0; i++) /* the first request creates it */
-        world_sleep_ms(100);
     SETUP(count_offsets_partitions(w) != 0);
 }
 
