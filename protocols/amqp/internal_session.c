@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "cluster/topology/acl/principal.h"
+#include "partition/standby.h"
 #include "protocols/amqp/methods.h"
 #include "protocols/amqp/remote.h"
 
@@ -60,11 +61,13 @@ static void open_session(struct worker *w, void *arg)
     s->channel_max = 1;
     s->capabilities = AMQP_CAP_CANCEL_NOTIFY;
     s->state = AMQP_RUNNING;
-    if (amqp_may_enter(s, s->vhost))
-        (void)amqp_channel_new(s, AMQP_INTERNAL_SESSION_CHANNEL);
-    else
+    if (!amqp_may_enter(s, s->vhost))
         amqp_connection_fail(s, AMQP_ACCESS_REFUSED, "access to vhost '%.*s' refused for user '%.*s'",
                              SLICE_FMT(s->vhost), SLICE_FMT(s->user));
+    else if (partitions_are_standby(a->front->o.partitions))
+        amqp_connection_fail(s, AMQP_CONNECTION_FORCED, "%s", err_text(ERR_STANDBY));
+    else
+        (void)amqp_channel_new(s, AMQP_INTERNAL_SESSION_CHANNEL);
 }
 
 static bool fail(struct amqp_internal_session *v, unsigned code, struct slice text)

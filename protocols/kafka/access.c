@@ -265,7 +265,8 @@ int kafka_enter_group(struct kafka_session *s, uint32_t operation, struct slice 
         return ERR_AUTH;
     if (id.len != 0 && memchr(id.data, 0, id.len) != NULL) /* the stored id would be truncated at the NUL */
         return ERR_INVALID;
-    err = kafka_enter_coordinator(s, kafka_group_partition(s, id), g);
+    err = operation == MAY_DESCRIBE ? kafka_enter_to_describe(s, kafka_group_partition(s, id), g)
+                                    : kafka_enter_coordinator(s, kafka_group_partition(s, id), g);
     if (err == ERR_NOT_LEADER)
         kafka_note_misrouted(s->conn, kafka_group_partition(s, id));
     return err;

@@ -67,6 +67,8 @@ static void proposal_done(struct topology_proposal *p)
         kafka_admin_fail(item, KAFKA_ERR_REQUEST_TIMED_OUT, "conflict with concurrent changes: try again");
     else if (p->err == ERR_UNSUPPORTED)
         kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION, "this needs a newer version on all nodes of the cluster");
+    else if (p->err == ERR_STANDBY)
+        kafka_admin_fail(item, kafka_error_of(p->err), "%s", err_text(p->err));
     else if (p->err != 0)
         kafka_admin_fail(item, kafka_error_of(p->err), "%s", kafka_error_text(kafka_error_of(p->err)));
     (void)settle(a);

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "cluster/topology/cluster_link.h"
+#include "partition/standby.h"
 
 static struct partition *partition_of(const struct kafka_session *s, uint32_t partition)
 {
@@ -165,15 +166,14 @@ void kafka_put_nodes(struct kout *o, const char *field, const struct topo_replic
     kout_list_end(o);
 }
 
-bool kafka_leads_standby(const struct kafka_session *s, uint32_t partition)
+static bool leads_standby(const struct kafka_session *s, uint32_t partition)
 {
-    return topo_is_standby(kafka_view(s)) && partition_role(partition_of(s, partition)) == PARTITION_FOLLOWER &&
-           kafka_leadership_of(s, partition).leader == kafka_node_id(s);
+    return partition_leads_standby(partition_of(s, partition)) && kafka_leadership_of(s, partition).leader == kafka_node_id(s);
 }
 
 int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition)
 {
-    if (GM_UNLIKELY(kafka_leads_standby(s, partition)))
+    if (GM_UNLIKELY(leads_standby(s, partition)))
         return 0;
     if (partition_role(partition_of(s, partition)) != PARTITION_LEADER)
         return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
@@ -317,6 +317,21 @@ int16_t kafka_coordinator_code(int err)
     default:
         return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     }
+}
+
+int kafka_enter_for_read(struct kafka_session *s, uint32_t partition, struct partition_guard *g)
+{
+    int err;
+
+    if (!leads_standby(s, partition))
+        return kafka_enter(s, partition, g);
+    err = partition_enter_stale(partition_of(s, partition), PARTITION_NO_KEYS, &s->park, g);
+    return err == ERR_PARKED ? KAFKA_RETRY : err;
+}
+
+int kafka_enter_to_describe(struct kafka_session *s, uint32_t partition, struct partition_guard *g)
+{
+    return topo_is_standby(kafka_view(s)) ? kafka_enter_for_read(s, partition, g) : kafka_enter_coordinator(s, partition, g);
 }
 
 int kafka_enter_coordinator(struct kafka_session *s, uint32_t partition, struct partition_guard *g)

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/standby.h"
 #include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "stream/group_consumer_heartbeat.h"
@@ -186,7 +187,7 @@ int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)
     for (uint32_t i = 0; i < s->front->partition_count && code == 0; i++) {
         struct partition *p = partitions_get(s->front->options.partitions, i);
 
-        if (partition_role(p) == PARTITION_LEADER && partition_state(p) != PARTITION_OPEN)
+        if (partition_role_for_reads(p) == PARTITION_LEADER && partition_state(p) != PARTITION_OPEN)
             code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE; /* of those led elsewhere that node tells */
     }
     kout_i32(l.o, "ThrottleTimeMs", 0);
@@ -194,7 +195,7 @@ int kafka_handle_list_groups(struct kafka_session *s, struct kafka_request *rq)
     kout_array(l.o, "Groups");
     for (uint32_t i = 0; i < s->front->partition_count; i++) {
         struct partition_guard g;
-        int entered = kafka_enter(s, i, &g);
+        int entered = kafka_enter_for_read(s, i, &g);
 
         if (entered == KAFKA_RETRY) {
             kafka_reply_drop(&r);

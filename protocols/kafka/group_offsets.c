@@ -276,12 +276,10 @@ static int put_group_topics(struct fetched *x, struct kin *in)
 {
     uint32_t partition = kafka_group_partition(x->s, x->group);
     struct partition_guard g;
-    int entered = kafka_refusal(x->s, RULE_GROUP, MAY_DESCRIBE, x->group) != 0 ? ERR_AUTH : kafka_enter(x->s, partition, &g);
+    int entered = kafka_refusal(x->s, RULE_GROUP, MAY_DESCRIBE, x->group) != 0 ? ERR_AUTH : kafka_enter_for_read(x->s, partition, &g);
     struct kafka_iter w;
     int err;
 
-    if (entered == ERR_NOT_LEADER && kafka_leads_standby(x->s, partition))
-        entered = partition_enter_stale(partitions_get(x->s->front->options.partitions, partition), PARTITION_NO_KEYS, NULL, &g);
     if (entered != 0)
         return entered;
     x->kv = &g.kv;

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "partition/standby.h"
 #include "protocols/kafka/coordinator/offsets_topic.h"
 #include "protocols/kafka/memory_limits.h"
 #include "stream/group_consumer_heartbeat.h"
@@ -72,7 +73,8 @@ static void kafka_groups_refresh(struct kafka_front *f, struct partition_guard *
     struct kafka_group_part *part = &f->parts[partition];
     int32_t epoch = partition_epoch(g->p);
 
-    if (atomic_load(&part->epoch) != epoch) {
+    /* On a standby, the stored groups change within an epoch. */
+    if (atomic_load(&part->epoch) != epoch || partition_leads_standby(g->p)) {
         groups_clear(&part->groups);
         part->all_loaded = false;
         atomic_store(&part->epoch, epoch);
@@ -252,7 +254,7 @@ int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t
 {
     struct kafka_group_part *part = &f->parts[partition];
 
-    if (group != NULL) {
+    if (group != NULL && !g->stale) {
         if (group->changed)
             kafka_offsets_topic_touch(f, slice_str(group->id));
         group_save(&g->kv, group, g->fx.now_ms);

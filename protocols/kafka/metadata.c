@@ -1,4 +1,5 @@
 /* Metadata 0-13: reports brokers and partition leaders, and auto-creates requested topics (KIP-4). */
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/time_slicing.h"
 
@@ -214,7 +215,7 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
         return;
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) &&
         !kafka_topic_is_internal(name))
-        refusal = kafka_creation_refusal(m->s, name);
+        refusal = partitions_are_standby(m->s->front->options.partitions) ? kafka_error_of(ERR_STANDBY) : kafka_creation_refusal(m->s, name);
     if (refusal == 0 && t == NULL && !by_id && m->creates &&
         kafka_topic_collision(kafka_view(m->s), name) != NULL)
         refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;

@@ -6,6 +6,7 @@
  * when appended, or with log.fsync: always when committed, as is a batch that reaches flush.messages; -1: when committed, later answers waiting behind. That answer is encoded at
  * once and corrected while it is held back, should the leadership be lost, replicas be missing or the time run out (R31). Versions 0 to 2 carry message sets of
  * before KIP-98, which are made into batches first (batch_convert.c). */
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/batch_convert.h"
 #include "protocols/kafka/coordinator/txn.h"
@@ -162,6 +163,8 @@ static int resolve(struct kafka_session *s, struct produce *p, struct kafka_open
             part->code = refusal;
         else
             part->stream = kafka_stream_of(s, t, part->index, open, &part->code);
+        if (part->code == KAFKA_ERR_POLICY_VIOLATION && partitions_are_standby(s->front->options.partitions))
+            part->why = err_text(ERR_STANDBY);
         if (part->code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER && kafka_wait_handover(s, topo_topic_home(t, (uint32_t)part->index)) != 0)
             return KAFKA_RETRY;
     }

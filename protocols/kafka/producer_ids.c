@@ -88,10 +88,12 @@ int kafka_handle_init_producer_id(struct kafka_session *s, struct kafka_request 
     int16_t code;
     int64_t id = -1;
 
+    if (topo_is_standby(kafka_view(s))) /* librdkafka would retry POLICY_VIOLATION indefinitely */
+        return kafka_put_producer_id(s, rq, KAFKA_ERR_CLUSTER_AUTHORIZATION_FAILED, (struct txn_producer){-1, -1});
     kin_init(&in, rq->api->request, rq->version, rq->body);
     if (kin_string(&in, "TransactionalId").data != NULL)
         return kafka_txn_init(s, rq);
-    code = topo_is_standby(kafka_view(s)) ? kafka_error_of(ERR_STANDBY) : kafka_idempotence_refusal(s);
+    code = kafka_idempotence_refusal(s);
     if (code == 0 && engine_budget_exhausted(ENGINE_TOPICS, ENGINE_MEMORY))
         code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     if (code == 0) {

@@ -331,7 +331,6 @@ void kafka_put_node_endpoints(const struct kafka_session *s, struct buf *b, cons
 /* 0, or NOT_LEADER_OR_FOLLOWER: whether this node may answer as the leader, or as a replica that is read. */
 int16_t kafka_leader_code(const struct kafka_session *s, uint32_t partition);
 int16_t kafka_reader_code(const struct kafka_session *s, uint32_t partition);
-bool kafka_leads_standby(const struct kafka_session *s, uint32_t partition); /* it serves only reads */
 /* misrouted.c. Call the first when a request is refused because this node does not lead the partition. */
 void kafka_note_misrouted(struct conn *c, uint32_t partition);
 bool kafka_close_if_misrouted(struct kafka_session *s);
@@ -347,6 +346,9 @@ int32_t kafka_preferred_reader(const struct kafka_session *s, uint32_t partition
 int16_t kafka_coordinator_code(int err);
 /* kafka_enter for a group: its state is always of level quorum (rule 14), ERR_NO_REPLICAS when that cannot be had. */
 int kafka_enter_coordinator(struct kafka_session *s, uint32_t partition, struct partition_guard *g);
+/* As kafka_enter and kafka_enter_coordinator, but a standby's leader gets a stale guard. */
+int kafka_enter_for_read(struct kafka_session *s, uint32_t partition, struct partition_guard *g);
+int kafka_enter_to_describe(struct kafka_session *s, uint32_t partition, struct partition_guard *g);
 
 /* ---- nodes that went away a moment ago: away.c ------------------------------------------------------------ */
 void kafka_away_tick(struct kafka_front *f); /* on worker 0 */

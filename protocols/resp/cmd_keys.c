@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "base/slots.h"
 #include "partition/slot_split.h"
+#include "partition/standby.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keys.h"
@@ -156,7 +157,7 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
     struct partition *p = partitions_get(j->w->front->o.partitions, j->index);
     enum kv_walk_step step = KV_WALK_MORE;
     struct partition_guard g;
-    int err = partition_enter(p, j->db, &j->park, &g);
+    int err = partition_enter_for_read(p, j->db, &j->park, &g);
 
     if (err == ERR_NOT_LEADER && primary_is_follower(j->w->front))
         err = partition_enter_stale(p, j->db, &j->park, &g);

@@ -238,6 +238,8 @@ bool exec_enter_indexes(struct exec *x, uint32_t n)
         err = enter_one(x, w->indexes[0], &w->guards[0]);
     else
         err = partition_enter_set(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
+    if (GM_UNLIKELY(err == ERR_NOT_LEADER) && n != 1 && partitions_are_standby(ps) && may_be_stale(x))
+        err = partition_enter_set_stale(ps, w->indexes, n, x->s->db, &x->s->park, w->guards);
     if (err == 0 && n != 1)
         err = check_routing(x->s, w->guards, n);
     if (err != 0) {

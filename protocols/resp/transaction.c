@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cdc_write_precheck.h"
@@ -554,6 +555,13 @@ static bool one_slot(struct exec *x, struct transaction *tx)
     return true;
 }
 
+/* On a standby, every replica serves reads. */
+static bool serves_watches(const struct resp_front *f, uint32_t partition)
+{
+    return cluster_answers_for(f, partition) ||
+           (partitions_are_standby(f->o.partitions) && partition_role(partitions_get(f->o.partitions, partition)) == PARTITION_FOLLOWER);
+}
+
 /* In a cluster: a watched key went to another node, which knows nothing of the watch: as if it had changed. */
 static bool watches_gone(struct exec *x, struct transaction *tx)
 {
@@ -561,7 +569,7 @@ static bool watches_gone(struct exec *x, struct transaction *tx)
         return true;
     if (cluster_has_slots(x->w->front))
         LIST_FOREACH (node, &tx->watched)
-            if (!cluster_answers_for(x->w->front, LIST_ENTRY(node, struct watched, node)->index))
+            if (!serves_watches(x->w->front, LIST_ENTRY(node, struct watched, node)->index))
                 return true;
     return false;
 }

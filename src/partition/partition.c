@@ -572,6 +572,18 @@ void partition_note_counts(struct partition *p)
 
 /* Nothing may have been written: a follower's memory is what its leader's log says. Should something have been, it is thrown away with the memory it stands for. So is what background work has written by memory that is to be
  * rebuilt: it showed what never happened, or a part of what did. */
+void partition_discard_changes(struct partition_guard *g)
+{
+    struct partition *p = g->p;
+
+    if (!batch_is_empty(g->fx.batch)) {
+        if (!ALOADX(&p->rebuilding))
+            diag_error("changes discarded: this node is not the leader", "partition=%u role=%u", p->index, ALOADX(&p->role));
+        batch_builder_fini(g->fx.batch);
+        partition_rebuild(p, ERR_NOT_LEADER);
+    }
+}
+
 static int leave_reader(struct partition_guard *g)
 {
     struct partition *p = g->p;
@@ -581,12 +593,7 @@ static int leave_reader(struct partition_guard *g)
     partition_tell_left(g, 1, false);
     if (p->queues_stirred)
         queue_table_flush(p->queues.table, NULL); /* exclusive queues live here whoever leads (rule 18) */
-    if (!batch_is_empty(g->fx.batch)) {
-        if (!ALOADX(&p->rebuilding))
-            diag_error("changes discarded: this node is not the leader", "partition=%u role=%u", p->index, ALOADX(&p->role));
-        batch_builder_fini(g->fx.batch);
-        partition_rebuild(p, ERR_NOT_LEADER);
-    }
+    partition_discard_changes(g);
     NOTE_LEFT();
     partition_unlock(p);
     return 0;

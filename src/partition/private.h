@@ -63,6 +63,7 @@ struct partition {
     int32_t epoch;    /* atomic: leader epoch of that role */
     bool leased;      /* atomic: the node's lease is to be looked at */
     bool quorum_missing; /* atomic: fewer than min_insync replicas are in sync */
+    bool leads_standby;  /* atomic */
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
     bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (suspend_with_locked_keys.h) */
@@ -320,6 +321,7 @@ static inline bool partition_keys_rest(const struct partition *p)
     return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC | EXPIRY_FROZEN) || p->reserved ||
            p->keys_paused || partition_has_foreign_keys(p);
 }
+void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
 int partition_stale_refusal(const struct partition *p);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */

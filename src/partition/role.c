@@ -208,6 +208,28 @@ bool partitions_are_standby(const struct partitions *ps)
     return ALOADX(&ps->standby);
 }
 
+void partition_set_leads_standby(struct partition *p, bool leads)
+{
+    ASTOREX(&p->leads_standby, leads);
+}
+
+bool partition_leads_standby(const struct partition *p)
+{
+    return ALOADX(&p->leads_standby) && partition_role(p) == PARTITION_FOLLOWER;
+}
+
+enum partition_role partition_role_for_reads(const struct partition *p)
+{
+    return partition_leads_standby(p) ? PARTITION_LEADER : partition_role(p);
+}
+
+int partition_enter_for_read(struct partition *p, uint32_t db, struct partition_park *park, struct partition_guard *g)
+{
+    int err = partition_enter(p, db, park, g);
+
+    return err == ERR_NOT_LEADER && partition_leads_standby(p) ? partition_enter_stale(p, db, park, g) : err;
+}
+
 int64_t partition_consistent_from(const struct partition *p)
 {
     return ALOAD(&p->stale_from);

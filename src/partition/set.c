@@ -9,9 +9,15 @@
 #include "base/mem.h"
 #include "kv/change_hook.h"
 #include "partition/private.h"
+#include "partition/standby.h"
 
-int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park,
-                        struct partition_guard *guards) NO_THREAD_SAFETY_ANALYSIS
+static int admit(struct partition *p, bool stale, struct partition_park *park)
+{
+    return stale && partition_state(p) == PARTITION_OPEN ? partition_stale_refusal(p) : partition_admit(p, park);
+}
+
+static int enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, bool stale, struct partition_park *park,
+                     struct partition_guard *guards) NO_THREAD_SAFETY_ANALYSIS
 {
     uint32_t locked = 0;
     int err;
@@ -24,12 +30,12 @@ int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t
         struct partition *p = partitions_get(ps, indexes[locked]);
 
         CHECK(locked == 0 || indexes[locked - 1] < indexes[locked]);
-        err = partition_admit(p, park);
+        err = stale && partition_state(p) == PARTITION_OPEN ? 0 : partition_admit(p, park);
         if (err == 0)
-            err = partition_lock_client(p, db, park);
+            err = stale ? partition_lock_worker(p, db, park) : partition_lock_client(p, db, park);
         if (err != 0)
             break;
-        err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_admit(p, park);
+        err = partition_is_frozen(p, db) ? ERR_AGAIN : admit(p, stale, park);
         if (err != 0) {
             partition_unlock(p);
             break;
@@ -45,10 +51,37 @@ int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t
         struct partition *p = partitions_get(ps, indexes[i]);
 
         guard_fill(&guards[i], p, db, &p->builder);
+        guards[i].stale = stale;
         guards[i].in_set = true;
         guards[i].set_at = i;
         guards[i].followed = guards[0].followed;
     }
+    return 0;
+}
+
+int partition_enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park,
+                        struct partition_guard *guards)
+{
+    return enter_set(ps, indexes, n, db, false, park, guards);
+}
+
+int partition_enter_set_stale(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park,
+                              struct partition_guard *guards)
+{
+    return enter_set(ps, indexes, n, db, true, park, guards);
+}
+
+static int leave_stale_set(struct partitions *ps, struct partition_guard *guards, uint32_t n) NO_THREAD_SAFETY_ANALYSIS
+{
+    for (uint32_t i = 0; i < n; i++)
+        if (guards[i].kv.met)
+            partition_expire_met(&guards[i], false);
+    partition_tell_left(guards, n, false);
+    for (uint32_t i = n; i > 0; i--) {
+        partition_discard_changes(&guards[i - 1]);
+        partition_unlock(guards[i - 1].p);
+    }
+    spanning_unlock_shared(ps);
     return 0;
 }
 
@@ -118,6 +151,8 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
     uint32_t written = 0;
     int err;
 
+    if (GM_UNLIKELY(guards[0].stale))
+        return leave_stale_set(ps, guards, n);
     for (uint32_t i = 0; i < n; i++) {
         struct partition *p = guards[i].p;
 

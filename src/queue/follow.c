@@ -7,6 +7,7 @@
  *
  * A queue that this node comes to lead opens with what is kept here and replays only what arrived since the last call: a mebibyte, not a backlog. */
 #include "queue/internal.h"
+#include "queue/replica_size.h"
 
 #define SLICE_BYTES (1u << 20)
 
@@ -82,37 +83,49 @@ void queue_unfollow(struct queue_table *t, uint64_t id)
     }
 }
 
+/* May set *ret also on failure, as log_open does. */
+static int open_log(const struct queue_table *t, uint64_t id, struct log **ret)
+{
+    char dir[64];
+    struct log_options lo = {.dir = dir, .kind = LOG_QUEUE, .log_id = id, .segment_bytes = t->options.segment_bytes};
+
+    queue_dir(t, id, dir, sizeof(dir));
+    return log_open(t->options.store, &lo, ret);
+}
+
 bool queue_is_committed(const struct queue_table *t, uint64_t id, int32_t epoch, int64_t end)
 {
-    struct log_options lo = {.kind = LOG_QUEUE, .log_id = id, .segment_bytes = t->options.segment_bytes};
     struct log *l = NULL;
     int32_t known;
     int64_t epoch_end;
-    char dir[64];
     bool is;
 
-    queue_dir(t, id, dir, sizeof(dir));
-    lo.dir = dir;
     /* A leader that was deposed has its records cut where its successor's epoch begins; before that they lie above the high watermark. */
-    is = log_open(t->options.store, &lo, &l) == 0 && end <= log_hw(l) && log_epoch_end(l, epoch, &known, &epoch_end) == 0 && known == epoch && end <= epoch_end;
+    is = open_log(t, id, &l) == 0 && end <= log_hw(l) && log_epoch_end(l, epoch, &known, &epoch_end) == 0 && known == epoch && end <= epoch_end;
     if (l != NULL)
         log_close(l);
     return is;
 }
 
-static int begin(struct queue_table *t, uint64_t id, struct log *log, struct queue **ret)
+static struct queue *followed_new(struct queue_table *t, uint64_t id, struct log *log)
 {
     struct queue_spec spec;
     struct queue *q;
-    bool found;
-    int err;
 
     queue_spec_init(&spec, id);
     spec.durable = true;
     q = queue_new(t, &spec);
     q->apart = q->followed = q->just_loaded = true;
     q->log = log;
-    err = queue_load_state(q, &found);
+    return q;
+}
+
+static int begin(struct queue_table *t, uint64_t id, struct log *log, struct queue **ret)
+{
+    struct queue *q = followed_new(t, id, log);
+    bool found;
+    int err = queue_load_state(q, &found);
+
     q->bytes_inexact = true; /* replaying does not count them, and its checkpoints must not say so */
     if (err != 0)
         queue_free(q);
@@ -206,4 +219,62 @@ int queue_follow(struct queue_table *t, uint64_t id, struct log *log, bool durab
     else
         queue_free(q);
     return err;
+}
+
+/* ---- replica_size.h ---- */
+
+/* Copies the followed state, or else loads the durable checkpoint. Unlike queue_load_state, it changes no file. */
+static int copy_state(struct queue *copy)
+{
+    struct buf bytes = {0};
+    struct queue *q;
+    int err;
+
+    mutex_lock(&copy->table->follow_mutex);
+    q = find(copy->table, copy->spec.id);
+    if (q != NULL)
+        queue_checkpoint_encode(q, &bytes);
+    mutex_unlock(&copy->table->follow_mutex);
+    ackmap_init(&copy->acks, log_start(copy->log));
+    err = bytes.len != 0 ? queue_checkpoint_decode(copy, buf_slice(&bytes)) : queue_checkpoint_load_durable(copy);
+    buf_fini(&bytes);
+    return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+static int count_live(struct queue_table *t, uint64_t id, struct log *log, uint64_t *ret)
+{
+    struct queue *copy = followed_new(t, id, log);
+    bool more = false;
+    int err = copy_state(copy);
+
+    if (err == 0)
+        queue_follow_start(copy);
+    if (err == 0 && copy->acks.end < log_hw(log))
+        err = queue_replay(copy, log_hw(log), 4 * SLICE_BYTES, &more);
+    if (err == 0 && !more)
+        *ret = copy->acks.live;
+    queue_free(copy);
+    return more ? ERR_AGAIN : err;
+}
+
+int queue_replica_messages(struct queue_table *t, uint64_t id, uint64_t *ret)
+{
+    struct log *log = NULL;
+    int err = open_log(t, id, &log);
+
+    if (err == 0)
+        err = count_live(t, id, log, ret);
+    if (log != NULL)
+        log_close(log);
+    return err;
+}
+
+uint64_t queue_replica_bytes(const struct queue_table *t, uint64_t id)
+{
+    struct log *log = NULL;
+    uint64_t bytes = open_log(t, id, &log) == 0 ? log_bytes(log) : 0;
+
+    if (log != NULL)
+        log_close(log);
+    return bytes;
 }

@@ -21,6 +21,7 @@
 #include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
 #include "server/internal.h"
+#include "server/link/link.h"
 #include "server/common/system_limits.h"
 #include "server/redis_mode/layout.h"
 #include "server/shovel/shovel.h"
@@ -459,6 +460,20 @@ static void check_key_layout(struct server *s, json_t *out)
     json_decref(mode);
 }
 
+static void check_link(struct server *s, json_t *out)
+{
+    json_t *rows = admin_link_list(s, 0, NULL, NULL);
+    const char *name, *role, *state;
+
+    if (json_unpack(rows, "[{s:s, s:s, s:s}]", "name", &name, "role", &role, "state", &state) == 0) {
+        bool healthy = strcmp(state, "following") == 0;
+
+        find(out, "link", healthy ? OK : WARN, healthy ? "" : "see gomsgctl why link", "this cluster is the %s of link %s, which is %s",
+             strcmp(role, "source") == 0 ? "source" : "read-only standby", name, state);
+    }
+    json_decref(rows);
+}
+
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     json_t *out = json_array();
@@ -473,6 +488,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     check_clocks(s, out);
     check_drained(s, out);
     check_partitions(s, out);
+    check_link(s, out);
     check_disk(s, out);
     check_limits(s, out);
     server_check_tls(s, out);

@@ -12,6 +12,7 @@
 #include "cluster/topology/identity.h"
 #include "cluster/rpc/connectivity.h"
 #include "cluster/topology/placement.h"
+#include "partition/standby.h"
 #include "server/internal.h"
 #include "server/status/status.h"
 
@@ -374,7 +375,7 @@ json_t *admin_cluster_partitions(struct server *s, unsigned argc, const struct s
         sets[4] = topo_adding(p);
         row = json_pack("{s:i, s:i, s:i, s:I, s:o, s:o, s:o, s:o, s:o, s:s, s:s}", "partition", (int)i, "leader", (int)p->leader, "epoch", (int)p->epoch, "version", (json_int_t)p->version, "replicas", set_json(&sets[0]),
                         "insync", set_json(&sets[1]), "eligible", set_json(&sets[2]), "last_known", set_json(&sets[3]), "adding", set_json(&sets[4]), "health", partition_health(s, v, p), "role",
-                        roles[partition_role(partitions_get(s->partitions, i))]);
+                        roles[partition_role_for_reads(partitions_get(s->partitions, i))]);
         json_object_set_new(row, "use", json_string(topo_partition_use_name(p)));
         if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE) && p->leader == topology_node_id(s->topology)) {
             n = replication_replicas(s->internal->replication, i, lags, TOPO_REPLICAS_MAX);

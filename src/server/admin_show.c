@@ -10,8 +10,10 @@
 #include "cluster/topology/identity.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "partition/cache_mode.h"
+#include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
+#include "queue/replica_size.h"
 #include "server/internal.h"
 #include "server/status/status.h"
 
@@ -223,6 +225,17 @@ static bool copy_queue(const struct topo_queue *q, void *arg)
     return true;
 }
 
+/* Under the partition's lock. */
+static int measure_on_standby(struct server *s, struct partition *p, uint64_t id, uint64_t *ret_messages, uint64_t *ret_bytes)
+{
+    const struct topo_queue *q = topo_queue_by_id(topology_view(s->topology), id);
+
+    if (q == NULL || !topo_queue_is_on_disk(q))
+        return 0;
+    *ret_bytes = queue_replica_bytes(partition_queues(p), id);
+    return queue_replica_messages(partition_queues(p), id, ret_messages);
+}
+
 /* Entered; this thread may wait while it is opened, but opens none that was deleted meanwhile. */
 static int open_for_looking(struct server *s, struct partition_guard *g, uint64_t id, struct queue **ret)
 {
@@ -262,6 +275,8 @@ static json_t *queue_row(struct server *s, uint64_t id)
     engine = queue_find(partition_queues(g.p), id);
     if (engine == NULL && partition_role(g.p) == PARTITION_LEADER)
         err = open_for_looking(s, &g, id, &engine);
+    else if (engine == NULL && partition_leads_standby(g.p))
+        err = measure_on_standby(s, g.p, id, &info.ready, &bytes);
     else if (engine == NULL && topo_partition_at(topology_view(s->topology), q->partition)->leader == 0)
         snprintf(led, sizeof(led), "its partition has no leader");
     else if (engine == NULL) /* a follower's copy is not opened: what is in it is the leader's business */

@@ -5,8 +5,10 @@
 #include "base/clock.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/topic_place.h"
+#include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
+#include "queue/replica_size.h"
 #include "server/admin/admin.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
@@ -68,7 +70,7 @@ static bool measure_topic(const struct topo_topic *t, void *arg)
         struct stream_place place = stream_place_of(s->partitions, t, i);
         struct stream *stream;
 
-        if (partition_role(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
+        if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
             continue;
         stream = stream_find(s->streams, t->id, i);
         if (stream == NULL &&
@@ -104,6 +106,8 @@ static bool measure_queue(const struct topo_queue *q, void *arg)
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
         engine = queue_find(partition_queues(p), q->id);
         bytes = engine == NULL ? 0 : log_bytes(queue_log(engine));
+        if (partition_leads_standby(p) && topo_queue_is_on_disk(q) && topo_queue_by_id(topology_view(s->topology), q->id) != NULL)
+            bytes = queue_replica_bytes(partition_queues(p), q->id);
         (void)partition_leave(&g);
     }
     if (bytes != 0)

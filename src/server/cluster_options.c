@@ -14,8 +14,10 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
+#include "partition/standby.h"
 #include "server/internal.h"
 
 #define FACTOR "cluster.replication_factor"
@@ -191,6 +193,10 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
     if (!server_has_majority(s)) {
         buf_printf(why, "%s is the same on all nodes, and this one reaches no majority of them\n", name);
         return ERR_NO_LEADER;
+    }
+    if (partitions_are_standby(s->partitions) && !topo_setting_is_local(slice_str(name))) {
+        buf_printf(why, "%s: %s\n", name, err_text(ERR_STANDBY));
+        return ERR_STANDBY;
     }
     if (needs_upgrade(s, value)) {
         buf_printf(why, "%s: synced is available once all nodes are upgraded\n", name);

@@ -5,6 +5,7 @@
 #include "cluster/replicate/replicate.h"
 #include "metrics/metrics.h"
 #include "partition/partition.h"
+#include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
 #include "server/status/status.h"
@@ -311,7 +312,7 @@ static double count_roles(struct server *s, enum partition_role role)
     unsigned n = 0;
 
     for (uint32_t i = 0; i < partitions_count(s->partitions); i++)
-        n += partition_role(partitions_get(s->partitions, i)) == role;
+        n += partition_role_for_reads(partitions_get(s->partitions, i)) == role;
     return n;
 }
 
@@ -372,7 +373,7 @@ static void each_partition(struct server *s, struct buf *out, const char *name, 
 
     for (uint32_t i = 0; i < partitions_count(s->partitions) && n < PARTITION_SERIES_MAX; i++) {
         struct partition *p = partitions_get(s->partitions, i);
-        enum partition_role role = partition_role(p);
+        enum partition_role role = partition_role_for_reads(p);
 
         if (role == PARTITION_NONE || (led_only && role < PARTITION_LEADER))
             continue;
@@ -384,7 +385,7 @@ static void each_partition(struct server *s, struct buf *out, const char *name, 
 static void put_role(struct server *s, struct buf *out, const char *name, struct partition *p)
 {
     (void)s;
-    buf_printf(out, "%s{partition=\"%u\",role=\"%s\"} 1\n", name, partition_index(p), partition_role_name(partition_role(p)));
+    buf_printf(out, "%s{partition=\"%u\",role=\"%s\"} 1\n", name, partition_index(p), partition_role_name(partition_role_for_reads(p)));
 }
 
 static void put_epoch(struct server *s, struct buf *out, const char *name, struct partition *p)

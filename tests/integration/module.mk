@@ -85,6 +85,7 @@ integration_tests = \
 	%D%/ops/proxy_revoked_ca_secrets_test.py \
 	%D%/ops/proxy_protocol_test.py \
 	%D%/ops/server_log_test.py \
+	%D%/ops/standby_clients_test.py \
 	%D%/ops/audit_test.py \
 	%D%/ops/backup_test.py \
 	%D%/ops/cluster_link_guards_test.py \

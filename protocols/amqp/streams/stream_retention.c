@@ -1,6 +1,7 @@
 /* Background work for stream queues: retention, size statistics, startup and shutdown. */
 #include "base/clock.h"
 #include "cluster/topology/topic_cleanup_policy.h"
+#include "partition/standby.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/streams/stream_private.h"
 
@@ -23,7 +24,7 @@ static struct stream *open_if_leader(const struct amqp_front *f, const struct st
 {
     struct stream *s = NULL;
 
-    if (partition_role(partitions_get(f->o.partitions, place->partition)) == PARTITION_LEADER)
+    if (partition_role_for_reads(partitions_get(f->o.partitions, place->partition)) == PARTITION_LEADER)
         (void)stream_open(f->o.streams, place, &s);
     return s;
 }
@@ -143,7 +144,7 @@ static void retain_run(struct bg_job *job)
 
         memcpy(&one, k->kept.data + at, sizeof(one));
         one.place.topic.data = (const uint8_t *)one.topic;
-        s = open_if_leader(k->front, &one.place);
+        s = partitions_are_standby(k->front->o.partitions) ? NULL : open_if_leader(k->front, &one.place);
         if (s != NULL)
             retain(k->front, &one, s);
         stream_unref(s);

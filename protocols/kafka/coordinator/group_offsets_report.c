@@ -5,13 +5,14 @@
 #include "base/err.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
+#include "partition/standby.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "protocols/kafka/coordinator/streams_topology.h"
 #include "stream/group_consumer_heartbeat.h"
 
 static bool is_served_here(const struct kafka_front *f, struct partition *p)
 {
-    return partition_state(p) == PARTITION_OPEN && partition_role(p) >= PARTITION_LEADER &&
+    return partition_state(p) == PARTITION_OPEN && partition_role_for_reads(p) >= PARTITION_LEADER &&
            partitions_lease_ok(f->options.partitions);
 }
 

@@ -1,5 +1,6 @@
 /* Transactions for administrators (KIP-664): DescribeTransactions 0, ListTransactions 0-2, and
  * WriteTxnMarkers 1-2, by which `kafka-transactions abort` ends one in a topic partition. */
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/coordinator/txn.h"
 
@@ -70,7 +71,7 @@ static int describe(struct kafka_session *s, struct kout *o, struct slice id, bo
     struct partition_guard g;
 
     if (code == 0) {
-        int err = kafka_enter(s, kafka_group_partition(s, id), &g);
+        int err = kafka_enter_for_read(s, kafka_group_partition(s, id), &g);
 
         if (err == KAFKA_RETRY)
             return KAFKA_RETRY;
@@ -211,9 +212,9 @@ static int16_t listing_code(const struct kafka_front *f)
     for (uint32_t i = 0; i < f->partition_count; i++) {
         struct partition *p = partitions_get(f->options.partitions, i);
 
-        if (partition_role(p) == PARTITION_OPENING)
+        if (partition_role_for_reads(p) == PARTITION_OPENING)
             return KAFKA_ERR_COORDINATOR_LOAD_IN_PROGRESS;
-        if (partition_role(p) == PARTITION_LEADER && partition_state(p) != PARTITION_OPEN)
+        if (partition_role_for_reads(p) == PARTITION_LEADER && partition_state(p) != PARTITION_OPEN)
             return KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     }
     return 0;
@@ -233,7 +234,7 @@ int kafka_handle_list_transactions(struct kafka_session *s, struct kafka_request
     for (uint32_t i = 0; i < s->front->partition_count && err != KAFKA_RETRY; i++) {
         struct partition_guard g;
 
-        err = kafka_enter(s, i, &g);
+        err = kafka_enter_for_read(s, i, &g);
         if (err != 0)
             continue;
         list_partition(s, &g, &f, o);

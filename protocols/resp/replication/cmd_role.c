@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/replicate.h"
+#include "partition/standby.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/modules/modules.h"
@@ -63,7 +64,7 @@ int64_t role_offset(const struct resp_front *f)
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
         struct partition_info info;
 
-        if (partition_role(partitions_get(f->o.partitions, i)) != PARTITION_LEADER && !primary_mode(f))
+        if (partition_role_for_reads(partitions_get(f->o.partitions, i)) != PARTITION_LEADER && !primary_mode(f))
             continue;
         partition_info(partitions_get(f->o.partitions, i), &info);
         offset += info.log_end;
@@ -109,7 +110,7 @@ void role_describe(struct session *s, struct buf *out)
                "slave_priority:100\r\nslave_read_only:1\r\nreplica_announced:1\r\n",
                up.host, up.port, up.is_up ? "up" : "down", up.is_up ? 0 : -1,
                up.port != 0 && !up.is_up && partitions_lease_ok(s->w->front->o.partitions) &&
-                   partition_role(partitions_get(s->w->front->o.partitions, PRIMARY_PARTITION)) ==
+                   partition_role_for_reads(partitions_get(s->w->front->o.partitions, PRIMARY_PARTITION)) ==
                        PARTITION_FOLLOWER,
                offset, offset);
 }

@@ -17,6 +17,7 @@
 #include "base/thread.h"
 #include "config/config.h"
 #include "partition/slot_split.h"
+#include "partition/standby.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/replication/rdb_serialize.h"
@@ -461,6 +462,10 @@ void cmd_sync(struct exec *x)
     if (!(x->s->rdb & RDB_ONLY) &&
         (x->s->ctl || x->s->track != NULL || monitor_active(x->s) || session_is_subscribed(x->s))) {
         reply_error(&x->r, "ERR a follower needs a connection of its own on the RESP port");
+        return;
+    }
+    if (!(x->s->rdb & RDB_NO_KEYS) && partitions_are_standby(x->w->front->o.partitions)) {
+        reply_error(&x->r, "ERR this cluster is a standby: send SYNC to the source");
         return;
     }
     if (!(x->s->rdb & RDB_NO_KEYS) && primary_is_follower(x->w->front)) {

@@ -1,5 +1,6 @@
 #include "base/mem.h"
 #include "cluster/topology/acl/audit.h"
+#include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
@@ -364,7 +365,10 @@ static bool is_readable(struct exec *x, const struct topic_use *u)
 static bool find_log(struct exec *x, struct topic_use *u, const struct need *need)
 {
     if (x->guards[0].stale) { /* a follower tracks transactions only on demand */
-        cluster_refuse(x, x->slot, ERR_NOT_LEADER, false);
+        if (partitions_are_standby(x->w->front->o.partitions))
+            reply_error(&x->r, "READONLY A standby cluster serves this stream only as a Kafka topic.");
+        else
+            cluster_refuse(x, x->slot, ERR_NOT_LEADER, false);
         return false;
     }
     if (x->in_exec) /* topic_key_multi.c has opened it */

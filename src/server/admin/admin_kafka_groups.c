@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "partition/standby.h"
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/admin/admin.h"
 #include "server/status/status.h"
@@ -304,6 +305,8 @@ static bool select_partitions(struct reset *x, unsigned count, const struct slic
 
 static json_t *refuse_change(struct buf *why, struct slice id, int err)
 {
+    if (err == ERR_STANDBY)
+        return refuse(why, "this cluster is a read-only standby; change group", id, " on the source");
     if (err == ERR_BUSY)
         return refuse(why, "group", id,
                       " is active: stop its consumers first (gomsgctl group members shows them)");
@@ -367,6 +370,8 @@ json_t *admin_groups_reset(struct server *s, unsigned argc, const struct slice *
         return refuse(why, "cannot reset to", argv[1],
                       ": specify earliest, latest, an offset, +N, -N, an age such as 90m, or a time such as "
                       "2030-01-31T12:00:00Z");
+    if (!x.dry && partitions_are_standby(s->partitions))
+        return refuse_change(why, x.id, ERR_STANDBY);
     report = query_groups(s, x.id, argc == 2, why);
     if (report == NULL)
         return NULL;
@@ -384,10 +389,13 @@ json_t *admin_groups_reset(struct server *s, unsigned argc, const struct slice *
 
 json_t *admin_groups_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *report = query_groups(s, argv[0], true, why);
+    json_t *report;
     int err;
 
     (void)argc;
+    if (partitions_are_standby(s->partitions))
+        return refuse_change(why, argv[0], ERR_STANDBY);
+    report = query_groups(s, argv[0], true, why);
     if (report == NULL)
         return NULL;
     err =

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 
 #include "cluster/bus/bus.h"
+#include "partition/standby.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
 #include "server/admin/advice.h"
@@ -319,6 +320,8 @@ static void check_queues(struct diagnosis *q)
     json_t *queues, *queue;
     size_t i;
 
+    if (partitions_are_standby(q->server->partitions)) /* the consumers are on the source */
+        return;
     api_counts_ask(q->server, NULL, 0, &counts);
     queues = server_heaviest_queues(q->server, &counts, backlog_score, NAMED_MAX + 1);
     json_array_foreach (queues, i, queue) {

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
+#include "partition/standby.h"
 #include "server/api/console.h"
 #include "server/api/pagination.h"
 #include "stream/committed_record_iterator.h"
@@ -29,7 +30,7 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
     place.topic = name;
     if (!exists)
         return ERR_NOT_FOUND;
-    if (partition_role(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
+    if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
         return ERR_NOT_LEADER;
     return stream_open(s->streams, &place, ret);
 }

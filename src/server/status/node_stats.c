@@ -9,6 +9,7 @@
 #include "cluster/topology/reassignment_settings.h"
 #include "io/connection_limit.h"
 #include "metrics/protocol_totals.h"
+#include "partition/standby.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "server/status/kafka_groups.h"
 #include "server/common/system_limits.h"
@@ -49,7 +50,7 @@ static void add_partitions(struct server *s, json_t *row)
         struct partition *p = partitions_get(s->partitions, i);
         struct partition_info info;
 
-        if (partition_role(p) < PARTITION_LEADER)
+        if (partition_role_for_reads(p) < PARTITION_LEADER)
             continue;
         partition_info(p, &info);
         keys += info.keys;

@@ -8,10 +8,12 @@
 
 #include "base/clock.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "partition/standby.h"
 #include "protocols/amqp/table.h"
+#include "queue/replica_size.h"
 #include "server/status/status.h"
 
-enum { OPEN_FOR_US = 100000, RETRY_US = 2000, PREFETCH = 32, IDLE_MS = 1000 };
+enum { OPEN_FOR_US = 100000, REPLAY_FOR_US = 500000, RETRY_US = 2000, PREFETCH = 32, IDLE_MS = 1000 };
 enum {
     MEMBERS = sizeof(struct api_count) / sizeof(uint64_t),
     SINGLES = offsetof(struct api_count, now) / sizeof(uint64_t),
@@ -175,6 +177,23 @@ static bool count_queue(struct collector *c, struct partition *p, uint64_t id)
     return true;
 }
 
+/* As count_queue. A standby opens no queues, so each count replays the end of a log. */
+static bool count_standby_queue(struct collector *c, struct partition *p, uint64_t id)
+{
+    const struct topo_queue *q = topo_queue_by_id(topology_view(c->server->topology), id);
+    struct api_count count = {.id = id};
+    uint64_t began_us = clock_mono_us();
+    int err;
+
+    if (q == NULL || c->sampling || c->opening_us > REPLAY_FOR_US)
+        return true;
+    err = topo_queue_is_on_disk(q) ? queue_replica_messages(partition_queues(p), id, &count.now.ready) : 0;
+    c->opening_us += clock_mono_us() - began_us;
+    if (err == 0)
+        put_count(c, &count);
+    return err != ERR_AGAIN;
+}
+
 /* Returns false if some queues remain to be counted. */
 static bool count_partition(struct collector *c, uint32_t index)
 {
@@ -191,7 +210,7 @@ static bool count_partition(struct collector *c, uint32_t index)
         do {
             if (i % PREFETCH == 0) /* cache misses dominate with very many queues */
                 queue_foresee(partition_queues(p), ids + i, MIN_OF(count - i, (size_t)PREFETCH));
-            if (!count_queue(c, p, ids[i]))
+            if (!(partition_leads_standby(p) ? count_standby_queue(c, p, ids[i]) : count_queue(c, p, ids[i])))
                 ids[left++] = ids[i];
         } while (++i < count && !partition_is_wanted(p));
         (void)partition_leave(&g);
