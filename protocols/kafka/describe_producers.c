@@ -1,5 +1,7 @@
 /* DescribeProducers 0 (KIP-664): the idempotent producers a topic partition remembers. Two walks over the
  * request: the first finds which streams have to be opened, the second answers. */
+#include "base/err.h"
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 
 /* A partition may be named again and again: beyond this many bytes the rest of the answer is refused. */
@@ -31,6 +33,10 @@ static void put_partition(struct kafka_session *s, const struct kafka_iter *w, s
     }
     if (w->topic == NULL || code == KAFKA_ERR_TOPIC_AUTHORIZATION_FAILED)
         why = kafka_error_text(code);
+    if (code == 0 && partitions_are_standby(s->front->options.partitions)) { /* it does not track producers */
+        code = kafka_error_of(ERR_STANDBY);
+        why = err_text(ERR_STANDBY);
+    }
     if (code == 0 && o->b->len - begin > ANSWER_MAX) {
         code = KAFKA_ERR_INVALID_REQUEST;
         why = "too many producers for one answer";

@@ -215,7 +215,9 @@ static void put_wanted_topic(struct metadata *m, struct slice name, const uint8_
         return;
     if (refusal == 0 && t == NULL && !by_id && m->creates && kafka_topic_name_ok(name) &&
         !kafka_topic_is_internal(name))
-        refusal = partitions_are_standby(m->s->front->options.partitions) ? kafka_error_of(ERR_STANDBY) : kafka_creation_refusal(m->s, name);
+        refusal = partitions_are_standby(m->s->front->options.partitions)
+                      ? kafka_error_of(ERR_STANDBY)
+                      : kafka_creation_refusal(m->s, name);
     if (refusal == 0 && t == NULL && !by_id && m->creates &&
         kafka_topic_collision(kafka_view(m->s), name) != NULL)
         refusal = KAFKA_ERR_INVALID_TOPIC_EXCEPTION;

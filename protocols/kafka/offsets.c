@@ -2,6 +2,7 @@
  * so what is more than a look at a number runs on a background thread over a copy of the request; the reply
  * is encoded there and sent from the worker. */
 #include "base/features.h"
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/coordinator/internode_rpc_transport.h"
@@ -255,7 +256,8 @@ static bool watermark_is_known(const struct offsets_job *j, struct stream *st)
     int32_t epoch;
     int64_t began;
 
-    if (!log_replicated(stream_log(st)))
+    /* A standby's log is ahead of its high watermark whenever the source is written to. */
+    if (!log_replicated(stream_log(st)) || partition_leads_standby(owner(j, st)))
         return true;
     if (log_epoch_end(stream_log(st), partition_epoch(owner(j, st)) - 1, &epoch, &began) != 0)
         return true;
@@ -335,6 +337,8 @@ static void write_list(struct offsets_job *j, struct kout *o)
         at = kin_i64(w.in, "Timestamp", AT_LATEST);
         if (code == 0 && (at >= 0 || at == AT_LATEST || at == AT_MAX_TIMESTAMP) && !watermark_is_known(j, st))
             code = version >= 5 ? KAFKA_ERR_OFFSET_NOT_AVAILABLE : KAFKA_ERR_LEADER_NOT_AVAILABLE;
+        if (code == 0 && committed && worker_current() == NULL && partition_leads_standby(owner(j, st)))
+            stream_refresh_stable(st);
         if (code == 0)
             code = find_offset(st, at, committed, &offset, &timestamp);
         kout_i32(o, "PartitionIndex", w.index);
@@ -360,9 +364,16 @@ static bool asks_for_time(const struct kafka_request *rq)
     return time;
 }
 
+static bool always(const struct kafka_request *rq)
+{
+    (void)rq;
+    return true;
+}
+
+/* A standby may have to read a log for its last stable offset. */
 int kafka_handle_list_offsets(struct kafka_session *s, struct kafka_request *rq)
 {
-    return run(s, rq, asks_for_time, write_list);
+    return run(s, rq, partitions_are_standby(s->front->options.partitions) ? always : asks_for_time, write_list);
 }
 
 /* ---- OffsetForLeaderEpoch (KIP-320) ------------------------------------------------------------------- */
@@ -405,12 +416,6 @@ int kafka_handle_offset_for_leader_epoch(struct kafka_session *s, struct kafka_r
 }
 
 /* ---- DeleteRecords (KIP-107) -------------------------------------------------------------------------- */
-
-static bool always(const struct kafka_request *rq)
-{
-    (void)rq;
-    return true;
-}
 
 static void write_deleted(struct offsets_job *j, struct kout *o)
 {

@@ -65,7 +65,8 @@ static int handle_error(const struct node *node, const char *error, struct buf *
     bool first = why->len == 0;
     char *text = client_format_error(error);
     bool final = denied || strncmp(error, "WRONGPASS ", 10) == 0 ||
-                 strstr(text, "does not support the subcommand") != NULL;
+                 strstr(text, "does not support the subcommand") != NULL ||
+                 strstr(text, err_text(ERR_STANDBY)) != NULL;
     int err = final ? ERR_ACCESS : ERR_AGAIN;
 
     fail(node, err, text, why);

@@ -13,9 +13,11 @@ bool partition_leads_standby(const struct partition *p);
 /* As partition_role, but a standby's leader is PARTITION_LEADER. Only for code that does not write. */
 enum partition_role partition_role_for_reads(const struct partition *p);
 /* As partition_enter, but a standby's leader gets a stale guard. */
-int partition_enter_for_read(struct partition *p, uint32_t db, struct partition_park *park, struct partition_guard *g);
+int partition_enter_for_read(struct partition *p, uint32_t db, struct partition_park *park,
+                             struct partition_guard *g);
 /* As partition_enter_set, with stale guards. */
-int partition_enter_set_stale(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, struct partition_park *park, struct partition_guard *guards);
+int partition_enter_set_stale(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db,
+                              struct partition_park *park, struct partition_guard *guards);
 
 /* The offset up to which the log must be applied before the loaded fuzzy snapshot is consistent. */
 int64_t partition_consistent_from(const struct partition *p);

@@ -13,6 +13,7 @@
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/offsets_topic_name.h"
+#include "partition/standby.h"
 #include "server/admin/admin.h"
 #include "server/link/link.h"
 #include "server/redis_mode/layout.h"
@@ -417,6 +418,11 @@ static void run(struct admin *a, struct resp_admin_call *call)
     }
     if (!v->early && __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) != SERVER_READY) {
         fail(call, ERR_AGAIN, "the node is recovering");
+        return;
+    }
+    if (is_backup(v) && slice_ieq(call->argv[1], "begin") && partitions_are_standby(a->server->partitions)) {
+        call->err = ERR_STANDBY;
+        buf_printf(&call->answer, "%s; take backups on the source", err_text(ERR_STANDBY));
         return;
     }
     if (is_backup(v)) {

@@ -106,7 +106,8 @@ static bool measure_queue(const struct topo_queue *q, void *arg)
         partition_enter_background(p, PARTITION_NO_KEYS, &g);
         engine = queue_find(partition_queues(p), q->id);
         bytes = engine == NULL ? 0 : log_bytes(queue_log(engine));
-        if (partition_leads_standby(p) && topo_queue_is_on_disk(q) && topo_queue_by_id(topology_view(s->topology), q->id) != NULL)
+        if (partition_leads_standby(p) && topo_queue_is_on_disk(q) &&
+            topo_queue_by_id(topology_view(s->topology), q->id) != NULL)
             bytes = queue_replica_bytes(partition_queues(p), q->id);
         (void)partition_leave(&g);
     }

@@ -431,6 +431,12 @@ void stream_catch_up(struct stream *s)
         stream_notify(s);
 }
 
+void stream_refresh_stable(struct stream *s)
+{
+    if (log_txn_news(s->log) != s->news_seen && learn(s, false) == 0)
+        stream_notify(s);
+}
+
 /* Only the format with transactions stores this flag. */
 static bool any_has_gap(const struct producers *ps)
 {

@@ -181,6 +181,7 @@ void stream_each_aborted(struct stream *s, int64_t from, int64_t to,
  * background thread, which tells the waiters. */
 bool stream_claim_catch_up(struct stream *s);
 void stream_catch_up(struct stream *s);
+void stream_refresh_stable(struct stream *s); /* catches up now, if needed; background threads */
 
 /* ---- offsets and retention: stream/offsets.c ---------------------------------------------------------- */
 /* The first record at or after the time; ERR_NOT_FOUND. May read the disk. */

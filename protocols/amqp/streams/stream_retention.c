@@ -43,6 +43,8 @@ bool amqp_stream_size(const struct amqp_front *f, const struct topology *v, cons
         all &= s != NULL;
         if (s == NULL)
             continue;
+        if (partitions_are_standby(f->o.partitions))
+            stream_refresh_stable(s);
         *ret_messages += (uint64_t)MAX_OF(stream_last_stable(s) - stream_start(s), 0);
         *ret_bytes += log_bytes(stream_log(s));
         stream_unref(s);

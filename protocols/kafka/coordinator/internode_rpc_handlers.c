@@ -181,7 +181,8 @@ void rpc_perform(struct kafka_front *f, struct rpc_result *r, bool open, struct 
         r->code = code_of(check_start(f, &r->order, open));
         return;
     }
-    err = r->order.kind == RPC_SHARE_READ ? partition_enter_for_read(p, PARTITION_NO_KEYS, NULL, &g) : partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
+    err = r->order.kind == RPC_SHARE_READ ? partition_enter_for_read(p, PARTITION_NO_KEYS, NULL, &g)
+                                          : partition_enter(p, PARTITION_NO_KEYS, NULL, &g);
     if (err == 0 && r->order.kind >= RPC_SHARE_ENROL) {
         if (r->order.kind >= RPC_GROUP_RESET)
             r->code = group_rpc_step(f, &g, &r->order);

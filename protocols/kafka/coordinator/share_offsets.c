@@ -112,7 +112,8 @@ static bool enter(struct kafka_session *s, uint32_t operation, struct slice id, 
     e->code = kafka_share_refusal(s, operation, id);
     if (e->code != 0)
         return true;
-    err = operation == MAY_DESCRIBE ? kafka_enter_to_describe(s, partition, &e->g) : kafka_enter_coordinator(s, partition, &e->g);
+    err = operation == MAY_DESCRIBE ? kafka_enter_to_describe(s, partition, &e->g)
+                                    : kafka_enter_coordinator(s, partition, &e->g);
     if (err == KAFKA_RETRY)
         return false;
     e->code = kafka_coordinator_code(err);

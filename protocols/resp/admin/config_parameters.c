@@ -468,7 +468,7 @@ static const char *set_option(struct exec *x, const char *name, const char *text
         x->w->front->o.config == NULL ? ERR_INVALID : config_set(x->w->front->o.config, name, text, &errors);
 
     buf_fini(&errors);
-    return err == 0 ? NULL : OUT_OF_RANGE;
+    return err == 0 ? NULL : err == ERR_STANDBY ? err_text(err) : OUT_OF_RANGE;
 }
 
 /* The password itself is not stored. GET returns its hash as in ACL LIST, and setting that hash is a

@@ -64,7 +64,8 @@ int64_t role_offset(const struct resp_front *f)
     for (uint32_t i = 0; i < partitions_key_count(f->o.partitions); i++) {
         struct partition_info info;
 
-        if (partition_role_for_reads(partitions_get(f->o.partitions, i)) != PARTITION_LEADER && !primary_mode(f))
+        if (partition_role_for_reads(partitions_get(f->o.partitions, i)) != PARTITION_LEADER &&
+            !primary_mode(f))
             continue;
         partition_info(partitions_get(f->o.partitions, i), &info);
         offset += info.log_end;

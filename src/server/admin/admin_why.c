@@ -438,11 +438,14 @@ static void check_link(struct diagnosis *q)
     (void)json_unpack(rows, "[{s:s, s:s, s:s, s:s, s?I, s?I}]", "name", &name, "role", &role, "state", &state,
                       "problem", &problem, "lag_us", &lag_us, "lag_bytes", &lag_bytes);
     if (strcmp(role, "source") != 0)
-        report(q, "note", ADVICE_STANDBY, "this cluster is a standby, and refuses writes and AMQP connections");
+        report(q, "note", ADVICE_STANDBY,
+               "this cluster is a standby, and refuses writes and AMQP connections");
     if (strcmp(state, "following") != 0)
         report(q, "warn", problem[0] != '\0' ? "" : ADVICE_LINK_LAG, "link %s is %s%s%s", name, state,
                problem[0] != '\0' ? ": " : "", problem);
-    if (lag_us >= 0)
+    if (lag_us >= 0 && strcmp(state, "interrupted") == 0) /* the source's log ends are unknown */
+        report(q, "warn", "", "the standby is %.1f s behind", (double)lag_us / 1e6);
+    else if (lag_us >= 0)
         report(q, lag_us / 1000 > LINK_LAG_WARNING_MS ? "warn" : "ok", "",
                "the standby is %.1f s and about %lld bytes behind", (double)lag_us / 1e6,
                (long long)lag_bytes);

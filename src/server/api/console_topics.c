@@ -23,6 +23,7 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
     const struct topo_topic *t = topo_topic_find(topology_pin(s->topology), name);
     bool exists = t != NULL && index < t->partitions;
     struct stream_place place = {0};
+    int err;
 
     if (exists)
         place = stream_place_of(s->partitions, t, (uint32_t)index);
@@ -32,7 +33,10 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
         return ERR_NOT_FOUND;
     if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
         return ERR_NOT_LEADER;
-    return stream_open(s->streams, &place, ret);
+    err = stream_open(s->streams, &place, ret);
+    if (err == 0 && partitions_are_standby(s->partitions))
+        stream_refresh_stable(*ret);
+    return err;
 }
 
 /* Returns [partitions counted, total offsets, total bytes]. */

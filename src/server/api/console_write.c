@@ -3,6 +3,7 @@
  *
  *   query     u8 enum console_write | u8 from loopback | user, host, peer, path name, JSON body (lslices)
  *   response  be16 HTTP status | JSON body (lslice) */
+#include "partition/standby.h"
 #include "sasl/base64.h"
 #include "server/api/console.h"
 
@@ -100,6 +101,10 @@ void console_write_on_leader(struct api_request *r, uint32_t partition, enum con
     struct api_reports reports;
     struct buf query;
 
+    if (partitions_are_standby(r->server->partitions)) {
+        api_fail(r, 503, "service_unavailable", "%s", err_text(ERR_STANDBY));
+        return;
+    }
     if (node == 0) {
         console_forward(r, NULL);
         return;

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "io/connection_limit.h"
 #include "io/tls.h"
+#include "partition/standby.h"
 #include "server/admin/admin.h"
 #include "server/api/handler_util.h"
 
@@ -40,6 +41,11 @@ void api_aliveness(struct api_request *r)
 {
     struct buf method = {0};
 
+    if (partitions_are_standby(
+            r->server->partitions)) { /* it refuses AMQP, but must not be restarted for that */
+        api_check_serves(r);
+        return;
+    }
     amqp_put_basic_qos(&method, AMQP_INTERNAL_SESSION_CHANNEL, &(struct amqp_basic_qos){0});
     if (api_amqp(r, &method))
         api_check_serves(r);
