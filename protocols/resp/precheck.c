@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "cluster/topology/cluster_link.h"
 #include "partition/redis_mode_key_copy.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
@@ -146,6 +147,24 @@ static bool allowed_while_frozen(const struct command *c)
     return (c->flags & CMD_LOADING) || c->id == COMMAND_SCRIPT_KILL || c->id == COMMAND_FUNCTION_KILL;
 }
 
+/* Until the first recovery point, existing keys would read as missing. */
+static bool refuse_on_standby(struct exec *x)
+{
+    struct cluster_link link;
+
+    if (primary_command_writes(x)) {
+        reply_err(&x->r, ERR_STANDBY);
+        return true;
+    }
+    if ((x->cmd->flags & CMD_LOADING) || !(x->cmd->flags & (CMD_READONLY | CMD_MAY_REPLICATE)))
+        return false;
+    topo_cluster_link(topology_view(x->w->front->o.topology), &link);
+    if (link.point_ms != 0 || link.role == LINK_SOURCE || link.role == LINK_DEMOTED)
+        return false;
+    reply_error(&x->r, "LOADING This standby cluster is still copying its source");
+    return true;
+}
+
 bool exec_refuse(struct exec *x)
 {
     struct resp_front *f = x->w->front;
@@ -177,10 +196,8 @@ bool exec_refuse(struct exec *x)
     }
     if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
         return true;
-    if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && primary_command_writes(x)) {
-        reply_err(&x->r, ERR_STANDBY);
+    if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && refuse_on_standby(x))
         return true;
-    }
     if (cluster_on(f) && primary_mode(f) && primary_reject_write(x))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What clients and operators see on a standby cluster."""
 
+import os
 import site
 from pathlib import Path
 
@@ -167,6 +168,7 @@ def queue_counts_follow_acknowledgements(source, standby):
 
 
 def a_switchover_exchanges_the_behaviour(source, standby):
+    standby.link("throttle", "64KiB/s")  # for the next test
     standby.link("switchover")
     source.catch_up()
     reports_match_the_source(standby, source)
@@ -174,6 +176,16 @@ def a_switchover_exchanges_the_behaviour(source, standby):
     assert len(drain(amqp(standby.members[0]), "q")) == 49
     run(standby, "group delete g")
     assert not any("changes discarded" in node.log() for node in source.members + standby.members)
+
+
+def redis_reads_are_refused_during_the_first_copy(source, standby):
+    source.link("promote", "--force")
+    publish(source, 100, os.urandom(120_000)).close()
+    standby.link("rejoin", "--discard")
+    c = standby.members[0].resp()
+    for command in ["GET", "k1"], ["DBSIZE"], ["EVAL", "return 1", 0]:
+        assert error_of(c, *command).startswith("LOADING")
+    assert c.call("PING") == b"PONG"
 
 
 def main():
@@ -188,6 +200,7 @@ def main():
         reports_match_the_source,
         queue_counts_follow_acknowledgements,
         a_switchover_exchanges_the_behaviour,
+        redis_reads_are_refused_during_the_first_copy,
     ]
     with regions(1, 2) as (source, standby):
         fill(source)
