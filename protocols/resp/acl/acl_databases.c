@@ -71,7 +71,8 @@ bool acl_databases_allow(const struct acl_databases *d, uint32_t selected, const
 {
     if (!d->limited)
         return true;
-    if (c->id == COMMAND_FLUSHALL || c->id == COMMAND_SYNC)
+    if (c->id == COMMAND_FLUSHALL || c->id == COMMAND_SYNC || c->id == COMMAND_MONITOR ||
+        c->id == COMMAND_DEBUG)
         return false;
     for (uint32_t i = 1; i < argc; i++) {
         int64_t db;

@@ -97,7 +97,7 @@ def database_permissions(node: Node) -> None:
     for line in "GET k", "SET k v", "SCAN 0", "DBSIZE", "FLUSHDB", "WATCH k", "SELECT 3", "XREAD STREAMS s 0":
         assert ask(r, line) == DENIED, line
     assert r.pipeline([("MULTI",), ("SELECT", 1), ("SET", "k", 1), ("EXEC",)])[3] == [b"OK", b"OK"]
-    for line in "FLUSHALL", "SYNC", "SWAPDB 1 0", "MOVE k 0", "COPY k j DB 2 DB 0":
+    for line in "FLUSHALL", "SYNC", "MONITOR", "DEBUG DIGEST", "SWAPDB 1 0", "MOVE k 0", "COPY k j DB 2 DB 0":
         assert ask(r, line) == DENIED, line
     assert "access database" in str(ask(r, "EVAL server.call('SELECT',0) 0"))
     assert "administrator" in str(ask(r, "CONFIG SET log.fsync never")), "it counts as a restricted user"
