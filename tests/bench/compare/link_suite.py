@@ -15,12 +15,13 @@ from typing import Any
 from bench_report import Row, Sample, medians, titled
 from bench_servers import Server, Settings, accepts, free_port, gomsg
 from java_tools import Tools, java_tools
-from kafka_suite import JVM_OPTIONS, LOADS, WARM_UP_S, Load, kafka, payload_file
+from kafka_suite import JVM_OPTIONS, LOADS, Load, kafka, payload_file
 from peer_packages import class_path
 
 TOPIC = "mirrored"
 DELAY_MS = 40  # in each direction
 LAG_SECONDS = 15
+WARM_UP_S = 120
 
 
 def link(settings: Settings, server: Server, *words: str) -> Any:
@@ -106,20 +107,20 @@ def lag_at_half_load(settings: Settings, tools: Tools, nodes: int, load: Load) -
 
 
 def records(settings: Settings) -> Iterator[Row]:
+    """The compared clusters have one node each, because seven JVMs on one core do not get warm."""
     jars = class_path(settings.peers, "mirrormaker4")
-    loads, lags = [load for load in LOADS if settings.rows.search(load.title)], []
+    loads = [load for load in LOADS if settings.rows.search(load.title)]
     with java_tools(jars, "KafkaTools.java") as tools:
-        for nodes in settings.sizes:
-            with mirrored(jars, nodes) as peer, linked(settings, nodes) as ours:
-                for servers in ours, peer:
-                    list(tools(f"create 127.0.0.1:{servers[0].port} {TOPIC}"))
-                    replicate(tools, servers, loads[0])
-                warm_at = time.monotonic() + WARM_UP_S[nodes] * settings.scale
-                while time.monotonic() < warm_at:
-                    for load in loads:
-                        replicate(tools, peer, load)
+        with mirrored(jars, 1) as peer, linked(settings, 1) as ours:
+            for servers in ours, peer:
+                list(tools(f"create 127.0.0.1:{servers[0].port} {TOPIC}"))
+                replicate(tools, servers, loads[0])
+            warm_at = time.monotonic() + WARM_UP_S * settings.scale
+            while time.monotonic() < warm_at:
                 for load in loads:
-                    rounds = [{s[0].name: replicate(tools, s, load) for s in (ours, peer)} for _ in range(3)]
-                    yield Row(titled(load.title, nodes), {name: medians(r[name] for r in rounds) for name in rounds[0]})
-            lags += [lag_at_half_load(settings, tools, nodes, load) for load in loads]
-    print("", *lags, sep="\n")
+                    replicate(tools, peer, load)
+            for load in loads:
+                rounds = [{s[0].name: replicate(tools, s, load) for s in (ours, peer)} for _ in range(3)]
+                yield Row(load.title, {name: medians(r[name] for r in rounds) for name in rounds[0]})
+        for load in loads:
+            print("\n" + lag_at_half_load(settings, tools, max(settings.sizes), load))
