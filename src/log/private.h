@@ -197,10 +197,10 @@ struct log {
 
     uint32_t opens; /* under table_mutex */
     int refs; /* atomic: table, everybody who opened it, dirty stack, janitor, commits that wait */
+    uint32_t hold_until_s; /* atomic: retention_hold.h */
     struct log *dirty_next;
     uint64_t start_round; /* atomic: the sync round that records the last log_advance_start; UINT64_MAX during one */
-    int64_t hold_from;      /* atomic, as the next: retention_hold.h */
-    uint64_t hold_until_us;
+    int64_t hold_from;      /* atomic: retention_hold.h */
     struct log *table_next;
     uint64_t log_id;
     char *dir; /* owned */

@@ -12,12 +12,12 @@ void log_hold_from(struct log *l, int64_t offset)
 
 void log_hold_until(struct log *l, uint64_t mono_us)
 {
-    ASTOREX(&l->hold_until_us, mono_us);
+    ASTOREX(&l->hold_until_s, (uint32_t)(mono_us / 1000000));
 }
 
 int64_t log_held_from(const struct log *l)
 {
-    uint64_t until_us = ALOADX(&l->hold_until_us);
+    uint64_t until_us = (uint64_t)ALOADX(&l->hold_until_s) * 1000000;
 
     if (until_us == 0 || clock_mono_us() > until_us ||
         log_store_engine_disk_left(l->store, l->kind == LOG_QUEUE ? ENGINE_QUEUES : ENGINE_KEYS) <
