@@ -338,7 +338,7 @@ def log_dump_reads_and_verifies():
 
 
 def manuals_hold_what_the_tables_hold():
-    page = subprocess.run(["mandoc", "-T", "ascii", os.path.join(TOP, "man", "gomsgctl.1")], capture_output=True, text=True, check=True).stdout
+    page = subprocess.run(["mandoc", "-T", "ascii", "-O", "width=100", os.path.join(TOP, "man", "gomsgctl.1")], capture_output=True, text=True, check=True).stdout
     lines = {line.strip().split("  ")[0] for line in re.sub(".\b", "", page).splitlines()}
     said = [line for line in ctl(None, "--help").splitlines()[1:] if re.match("  {,4}\\S", line)]
     assert len(said) > 40
