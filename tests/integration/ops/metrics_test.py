@@ -196,6 +196,7 @@ def a_node_counts_known_traffic_under_the_dashboards_names():
             assert any(its == name and set(labels) <= set(has) for its, has, _ in page), (name, labels)
         ours = (CONF / "dashboard.json").read_text() + (CONF / "alerts.yml").read_text()
         missing = set(re.findall(r"\b(?:gomsg|redis|kafka|rabbitmq)_\w+", ours)) - names_of(page)
+        missing.discard("gomsg_link_lag_seconds")  # needs a link; see cluster_link_guards_test.py
         assert missing <= {"gomsg_tls_certificate_expiry_timestamp_seconds", "gomsg_request_errors_total"}, missing
         assert promtool("check", "metrics", text=node.http("/metrics")) == ""
 
