@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from bench_report import Row, Sample, medians, titled
-from bench_servers import Server, Settings, accepts, free_port, gomsg
+from bench_servers import Server, Settings, accepts, gomsg
 from java_tools import Tools, java_tools
 from kafka_suite import JVM_OPTIONS, LOADS, Load, kafka, payload_file
 from peer_packages import class_path
