@@ -459,6 +459,7 @@ void amqp_session_closed(struct conn *c, int reason)
     amqp_log_lost_connection(s, reason);
     io_timer_stop(s->aw->worker, &s->beat);
     amqp_block_cancel_retry(s);
+    partition_park_cancel(&s->park); /* a stopping node might never wake it */
     login_fini(&s->login);
     c->session = NULL;
     s->conn = NULL;
