@@ -15,6 +15,7 @@
 #include "queue/queue.h"
 #include "queue/replica_size.h"
 #include "server/internal.h"
+#include "server/readiness.h"
 #include "server/status/status.h"
 
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)

@@ -39,6 +39,7 @@
 #include "server/link/link.h"
 #include "server/topology_events_push.h"
 #include "server/internal.h"
+#include "server/listeners.h"
 #include "server/lost_manifest.h"
 #include "server/synced_partitions.h"
 #include "server/redis_mode/layout.h"

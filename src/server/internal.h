@@ -47,7 +47,6 @@ struct server_internal {
 };
 
 void server_recover(struct server *s); /* begins it; once */
-const char *server_state_text(const struct server *s); /* "starting", "recovering", …, "without a majority"; any thread */
 
 /* ---- cluster.c: what a node of a cluster does beside; all on the main thread unless it says otherwise ------------------------- */
 bool server_has_only_copy(void *arg, uint32_t partition); /* partitions_options.only_copy */
@@ -173,11 +172,6 @@ bool server_ask_claims(void *arg, uint32_t partition, uint64_t queue_id, uint64_
 void server_open_expiring_queues(struct server *s);
 /* This node began to lead a partition: those of it, in the background. Any thread. */
 void server_leads(struct server *s, uint32_t partition);
-
-/* Says so, with who has the port where that can be told. */
-void server_listen_failed(const char *protocol, bool tls, const char *address, int err);
-/* Registers an open listener, which the server closes when it stops. Before the workers start, or on worker 0. */
-void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls);
 
 /* ---- tls_certificates.c ---------------------------------------------------------------------------------------------------------------- */
 int server_open_tls(struct server *s);

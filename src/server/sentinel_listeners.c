@@ -7,6 +7,7 @@
 #include "cluster/topology/commands.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "server/internal.h"
+#include "server/listeners.h"
 
 enum { CHECK_MS = 100 };
 

@@ -23,7 +23,6 @@
 #include "base/fileio.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/find_process_on_port.h"
 #include "base/rand.h"
 #include "cluster/login/amqp_delay.h"
 #include "base/version.h"
@@ -35,7 +34,6 @@
 #include "cluster/topology/slot_map.h"
 #include "config/seeds.h"
 #include "io/proxy_accept.h"
-#include "io/runtime_limits.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 #include "partition/standby.h"
@@ -50,6 +48,7 @@
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
 #include "server/link/link.h"
+#include "server/listeners.h"
 #include "server/no_effect_settings.h"
 #include "server/shovel/shovel.h"
 #include "server/split/split.h"
@@ -63,18 +62,12 @@
 #include "server/monitor/monitor.h"
 #include "server/notify.h"
 #include "server/outbox/outbox.h"
+#include "server/readiness.h"
 #include "server/sentinel_listeners.h"
 #include "server/topic_to_keys/sink.h"
 #include "server/topic_backed_streams.h"
 #include "server/snapshot_thresholds.h"
 #include "server/status/status.h"
-
-static const char *state_name(enum server_state state)
-{
-    static const char *const names[] = {"starting", "recovering", "ready", "stopping"};
-
-    return names[state];
-}
 
 /* ---- the process -------------------------------------------------------------------------------------------------- */
 
@@ -155,101 +148,7 @@ static char *own_host_name(void)
     return mem_strdup(name);
 }
 
-/* ---- listeners ------------------------------------------------------------------------------------------------------- */
-
-void server_listen_failed(const char *protocol, bool tls, const char *address, int err)
-{
-    const char *colon = strncmp(address, "unix:", 5) == 0 ? NULL : strrchr(address, ':');
-    int port = colon == NULL ? 0 : atoi(colon + 1);
-    const char *section = strcmp(protocol, "forward") == 0 ? "resp." : strcmp(protocol, "metrics") == 0 ? "http." : "";
-    char *holder = err == ERR_ADDR_IN_USE && port != 0 ? port_holder((uint16_t)port) : NULL;
-    const char *advice = "";
-
-    if (err == ERR_ACCESS && port > 0 && port < 1024)
-        advice = "ports below 1024 need root: choose another";
-    else if (err == ERR_NOT_FOUND && colon != NULL)
-        advice = "no interface of this machine has this address, or its name is unknown";
-#define FIELDS "protocol=%s address=%s option=%s%s%s%slisten err=\"%s\""
-    diag_error("a listener cannot be opened", holder != NULL ? FIELDS " held_by=\"%s\"" : FIELDS " advice=\"%s\"", protocol, address,
-               section, protocol, section[0] != '\0' ? "_" : ".", tls ? "tls_" : "", err_text(err), holder != NULL ? holder : advice);
-#undef FIELDS
-    mem_free(holder);
-}
-
-void server_add_listener(struct server *s, struct listener *l, const char *protocol, bool tls)
-{
-    CHECK(s->listener_count < SERVER_LISTENERS_MAX);
-    listener_ref(l); /* commands look at it for as long as workers run */
-    s->listeners[s->listener_count] = (struct server_listener){l, protocol, tls};
-    __atomic_store_n(&s->listener_count, s->listener_count + 1, __ATOMIC_RELEASE);
-    diag_info("listening", "protocol=%s%s address=%s", protocol, tls ? "_tls" : "", listener_address(l));
-}
-
-static int open_listener(struct server *s, const char *protocol, bool tls, const char *address, const struct conn_ops *ops, void *arg,
-                         uint32_t max, const char *refuse)
-{
-    struct listener_options o = {.address = address, .ops = ops, .arg = arg, .max_connections = max, .refuse = refuse, .tls = tls ? s->tls : NULL};
-    struct listener *l;
-    int err;
-
-    err = listener_open(s->workers, &o, &l);
-    if (err < 0) {
-        server_listen_failed(protocol, tls, address, err);
-        return err;
-    }
-    server_add_listener(s, l, protocol, tls);
-    return 0;
-}
-
-static int open_listeners(struct server *s, const char *protocol, const struct config_list *plain, const struct config_list *secure,
-                          const struct conn_ops *ops, void *arg, uint32_t max, const char *refuse)
-{
-    for (unsigned i = 0; i < plain->count + secure->count; i++) {
-        bool tls = i >= plain->count;
-        const char *address = tls ? secure->items[i - plain->count] : plain->items[i];
-        int err = open_listener(s, protocol, tls, address, ops, arg == s->kafka ? kafka_front_listener_arg(s->kafka, address) : arg, max, refuse);
-
-        if (err < 0)
-            return err;
-    }
-    return 0;
-}
-
-/* A path beyond what the address of a unix socket holds goes by the directory, which stays open; gomsgctl does the same. */
-static char *control_address(struct server *s)
-{
-    const char *dir = s->config->node_data_dir;
-    int fd;
-
-    if (strlen(dir) + strlen("/ctl.sock") <= UNIX_PATH_MAX_LEN)
-        return mem_printf("unix:%s/ctl.sock", dir);
-    fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    return mem_printf("unix:/proc/self/fd/%d/ctl.sock", fd);
-}
-
-static int open_resp(struct server *s)
-{
-    char *ctl = control_address(s);
-    int err = open_listener(s, "ctl", false, ctl, resp_front_ctl_ops(s->resp), s->resp, 256, resp_refuse_text);
-
-    mem_free(ctl);
-    if (err < 0)
-        return err;
-    err = open_listeners(s, "resp", &s->config->resp_listen, &s->config->resp_tls_listen, resp_front_ops(s->resp), s->resp,
-                         (uint32_t)CONFIG_GET(s->config, resp_max_connections), resp_refuse_text);
-    if (err == 0 && s->config->resp_listen.count > 0)
-        resp_front_set_port(s->resp, false, listener_port(s->listeners[1].listener));
-    if (err == 0 && s->config->resp_tls_listen.count > 0)
-        resp_front_set_port(s->resp, true, listener_port(s->listeners[1 + s->config->resp_listen.count].listener));
-    return err;
-}
-
-static int open_forwarding(struct server *s)
-{
-    s->internal->forward = forward_new(s->resp, s->bus);
-    return open_listeners(s, "forward", &s->config->resp_forward_listen, &s->config->resp_forward_tls_listen, &forward_listener_ops,
-                          s->internal->forward, (uint32_t)CONFIG_GET(s->config, resp_max_connections), resp_refuse_text);
-}
+/* ---- callbacks ------------------------------------------------------------------------------------------------------- */
 
 static void elect(void *arg, uint32_t partition, bool unclean)
 {
@@ -257,40 +156,6 @@ static void elect(void *arg, uint32_t partition, bool unclean)
 
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         member_elect(s->member, partition, unclean);
-}
-
-static int open_kafka_and_amqp(struct server *s)
-{
-    int err = open_listeners(s, "kafka", &s->config->kafka_listen, &s->config->kafka_tls_listen, kafka_front_ops(s->kafka), s->kafka,
-                             (uint32_t)s->config->kafka_max_connections, NULL);
-
-    if (err < 0)
-        return err;
-    return open_listeners(s, "amqp", &s->config->amqp_listen, &s->config->amqp_tls_listen, amqp_front_ops(s->amqp), s->amqp,
-                          (uint32_t)s->config->amqp_max_connections, NULL);
-}
-
-/* Listeners belong to worker 0, which accepts for all: once the workers run, they are opened and closed there. */
-struct on_first {
-    struct server *server;
-    int (*fn)(struct server *s);
-    int err;
-};
-
-static void run_on_first(struct worker *w, void *arg)
-{
-    struct on_first *o = arg;
-
-    if (worker_index(w) == 0)
-        o->err = o->fn(o->server);
-}
-
-static int on_first_worker(struct server *s, int (*fn)(struct server *s))
-{
-    struct on_first o = {s, fn, 0};
-
-    workers_run_each(s->workers, run_on_first, &o);
-    return o.err;
 }
 
 /* The front is there before the first partition is. */
@@ -328,26 +193,6 @@ static void server_keys_swept(void *arg, uint64_t us)
 
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_STOPPING)
         resp_front_swept(s->resp, us);
-}
-
-static uint64_t server_refused_resp(void *arg)
-{
-    struct server *s = arg;
-    unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
-    uint64_t n = 0;
-
-    for (unsigned i = 0; i < count; i++)
-        if (strcmp(s->listeners[i].protocol, "resp") == 0)
-            n += listener_refused(s->listeners[i].listener);
-    return n;
-}
-
-static int close_listeners(struct server *s)
-{
-    sentinel_listeners_stop(s);
-    for (unsigned i = 0; i < s->listener_count; i++)
-        listener_close(s->listeners[i].listener);
-    return 0;
 }
 
 /* ---- memory --------------------------------------------------------------------------------------------------------------- */
@@ -419,126 +264,6 @@ static int open_workers(struct server *s)
         workers_add_proxy_network(s->workers, &network);
     }
     return err;
-}
-
-#define WITHOUT_MAJORITY "without a majority"
-
-const char *server_state_text(const struct server *s)
-{
-    enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
-
-    return state == SERVER_READY && !server_has_majority(s) ? WITHOUT_MAJORITY : state_name(state);
-}
-
-enum { FIRST_LEAD_US = 10000000 };
-
-/* The only node of a cluster is elected a moment after its start, and no other serves meanwhile. A partition
- * that does not open then is a matter of `check healthy`. */
-static bool is_about_to_lead(struct server *s)
-{
-    bool only;
-
-    if (!server_is_clustered(s) || clock_mono_us() > s->started_us + s->internal->recovery_us + FIRST_LEAD_US)
-        return false;
-    only = topology_pin(s->topology)->nodes.count == 1 && !partitions_are_standby(s->partitions);
-    topology_unpin(s->topology);
-    for (uint32_t i = 0; only && i < partitions_count(s->partitions); i++)
-        if (partition_role(partitions_get(s->partitions, i)) != PARTITION_LEADER)
-            return true;
-    return false;
-}
-
-static bool server_is_ready(struct server *s, const char **ret_state)
-{
-    enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
-
-    *ret_state = state_name(state);
-    if (state != SERVER_READY)
-        return false;
-    if (log_store_health(s->logs) != 0)
-        *ret_state = "unable to write: a sync of its disk failed";
-    else if (!server_has_majority(s))
-        *ret_state = WITHOUT_MAJORITY;
-    else if (connectivity_is_impaired(s->internal->connectivity))
-        *ret_state = "partly disconnected from other active nodes";
-    else if (is_about_to_lead(s))
-        *ret_state = "about to lead its partitions";
-    else if (layout_delays_startup(s))
-        *ret_state = "applying resp.mode";
-    else
-        return true;
-    return false;
-}
-
-static bool render_ready(void *arg, struct buf *out)
-{
-    struct server *s = arg;
-    enum server_state state = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE);
-    const char *words;
-    bool ready = server_is_ready(s, &words);
-
-    buf_printf(out, "{\"ready\":%s,\"state\":\"%s\",\"partitions_recovered\":%u,\"partitions\":%lld",
-               ready ? "true" : "false", words, __atomic_load_n(&s->recovered, __ATOMIC_RELAXED),
-               (long long)MAX_OF(CONFIG_GET(s->config, cluster_total_partitions), (int64_t)__atomic_load_n(&s->recovered, __ATOMIC_RELAXED)));
-    if (server_is_clustered(s) && state != SERVER_STARTING) {
-        struct topology_group g;
-        static const char *const phases[] = {"loading", "forming", "member", "failed"};
-
-        topology_group_get(s->topology, &g);
-        buf_printf(out, ",\"cluster\":\"%s: ", phases[g.phase]);
-        for (const char *c = g.text; *c != '\0'; c++)
-            buf_put_u8(out, *c == '"' || *c == '\\' || (unsigned char)*c < ' ' ? '\'' : (uint8_t)*c);
-        buf_put_str(out, "\"");
-    }
-    buf_put_str(out, "}\n");
-    return ready;
-}
-
-static bool render_primary(void *arg, struct buf *out)
-{
-    struct server *s = arg;
-    bool primary = __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY && forward_is_primary(s->internal->forward);
-
-    buf_printf(out, "{\"primary\":%s}", primary ? "true" : "false");
-    return primary;
-}
-
-static void say_http(const char *protocol, const char *address, uint16_t port)
-{
-    if (address != NULL)
-        diag_info("listening", "protocol=%s address=%.*s:%u", protocol, (int)(strrchr(address, ':') - address), address, port);
-}
-
-static int open_http(struct server *s)
-{
-    struct http_options o = {.metrics = monitor_render, .may_monitor = server_may_monitor, .awaits_keys = server_awaits_token_keys, .ready = render_ready, .primary = render_primary, .arg = s};
-    const char *failed = NULL;
-    int err;
-
-    if (s->config->http_listen.count + s->config->http_tls_listen.count + s->config->http_metrics_listen.count == 0)
-        return 0;
-    o.address = s->config->http_listen.count == 0 ? NULL : s->config->http_listen.items[0];
-    o.tls_address = s->config->http_tls_listen.count == 0 ? NULL : s->config->http_tls_listen.items[0];
-    o.tls = s->tls;
-    o.metrics_address = s->config->http_metrics_listen.count == 0 ? NULL : s->config->http_metrics_listen.items[0];
-    o.ret_failed = &failed;
-    o.object_metrics = monitor_render_objects;
-    o.admit = api_admit;
-    o.serve = api_serve;
-    o.spill_dir = s->config->node_data_dir;
-    err = http_start(&o, &s->internal->http);
-    if (err < 0) {
-        if (failed == NULL)
-            failed = o.address != NULL ? o.address : o.tls_address != NULL ? o.tls_address : o.metrics_address;
-        server_listen_failed(failed == o.metrics_address ? "metrics" : "http", failed == o.tls_address, failed, err);
-        return err;
-    }
-    s->http_ports[0] = http_port(s->internal->http);
-    s->http_ports[1] = http_tls_port(s->internal->http);
-    say_http("metrics", o.metrics_address, http_metrics_port(s->internal->http));
-    say_http("http", o.address, http_port(s->internal->http));
-    say_http("http_tls", o.tls_address, http_tls_port(s->internal->http));
-    return 0;
 }
 
 static int open_topology(struct server *s)
@@ -784,16 +509,6 @@ static int open_fronts(struct server *s)
     return err;
 }
 
-static void set_resp_max_connections(struct server *s)
-{
-    for (unsigned i = 0; i < __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE); i++) {
-        const char *protocol = s->listeners[i].protocol;
-
-        if (strcmp(protocol, "resp") == 0 || strcmp(protocol, "forward") == 0 || strcmp(protocol, "sentinel") == 0)
-            listener_set_max_connections(s->listeners[i].listener, (uint32_t)CONFIG_GET(s->config, resp_max_connections));
-    }
-}
-
 /* What of the options was copied when its owner was made, anew: by whatever way one was changed (config_on_change). All else reads the option when it needs it. */
 static void apply_config(void *arg)
 {
@@ -813,7 +528,7 @@ static void apply_config(void *arg)
         set_outbox_limits(s);
     if (s->partitions != NULL)
         partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
-    set_resp_max_connections(s);
+    server_set_resp_max_connections(s);
     hidden_databases_warn(s);
     layout_refresh(s);
     server_set_logins(s);
@@ -906,7 +621,7 @@ static int become_ready(struct server *s)
     if (err == 0)
         err = apply_declared_metadata(s);
     if (err == 0)
-        err = on_first_worker(s, open_kafka_and_amqp);
+        err = server_open_kafka_and_amqp(s);
     if (err < 0)
         return err;
     server_warn_of_partitions_option(s);
@@ -1048,7 +763,7 @@ static int start(struct server *s)
     if (err == 0)
         err = open_workers(s);
     if (err == 0)
-        err = open_http(s);
+        err = server_open_http(s);
     if (err == 0 && server_is_clustered(s))
         err = server_open_bus(s);
     if (err == 0)
@@ -1068,11 +783,11 @@ static int start(struct server *s)
     config_on_change(s->config, apply_config, s);
     if (server_is_clustered(s))
         config_on_share(s->config, server_share_option, s);
-    err = open_resp(s);
+    err = server_open_resp(s);
     if (err == 0)
         err = sentinel_listeners_open(s);
     if (err == 0)
-        err = open_forwarding(s);
+        err = server_open_forwarding(s);
     if (err == 0)
         err = links_open(s);
     if (err < 0)
@@ -1115,7 +830,7 @@ static void stop(struct server *s)
     server_policies_stop(s->internal->policies);
     captures_stop(s);
     if (s->workers != NULL)
-        on_first_worker(s, close_listeners);
+        server_close_listeners(s);
     forward_stop(s->internal->forward);
     server_audit_leave(s);
     sinks_stop(s->sinks);
