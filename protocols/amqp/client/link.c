@@ -116,7 +116,9 @@ bool amqp_link_recv(struct amqp_link *l, int ms, struct amqp_received *ret)
 
     *ret = (struct amqp_received){0};
     while (next_frame(l, until_us, &f)) {
-        if (f.type == 0 && ms < 0 && l->blocked) { /* an alarm can last indefinitely */
+        if (f.type == 0 && ms < 0 && l->blocked) {
+            if (l->on_blocked == NULL)
+                return l->open = wire_fail(&l->wire, "the server has blocked the connection");
             until_us = deadline(l, ms);
             continue;
         }

@@ -29,8 +29,9 @@ struct amqp_link { /* zero-initialised: closed */
     uint32_t frame_max;
     uint16_t code; /* reply code if the server closed the channel or connection, else 0 */
     bool open, blocked;
-    void (*on_blocked)(void); /* may be NULL */
-    char cluster_name[256];   /* as the server announced it */
+    /* May be NULL. If it is set, replies have no timeout while the server blocks the connection. */
+    void (*on_blocked)(void);
+    char cluster_name[256]; /* as the server announced it */
 };
 
 struct amqp_received {

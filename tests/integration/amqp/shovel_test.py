@@ -408,6 +408,17 @@ def malformed_answers_are_reported():
         assert count(v.c, "b") == 0 and "\ninjected" not in node.log()
 
 
+def a_connection_blocked_during_setup_is_reported_and_retried():
+    with started() as node, socket.create_server(("127.0.0.1", 0)) as listener:
+        v, uri = vhost_of(node), f"amqp://u:s3cret@127.0.0.1:{listener.getsockname()[1]}?connection_timeout=2000"
+        listener.settimeout(90)
+        v.shovel("s", src_queue="a", dest_queue="b", dest_uri=uri)
+        with contextlib.ExitStack() as peers:
+            for _ in range(3):
+                peers.enter_context(listener.accept()[0]).sendall(method(10, 60, shortstr("low on disk")))
+            v.reports("has blocked the connection")
+
+
 def a_failing_destination_loses_nothing():
     with started() as node:
         v, received = vhost_of(node), []
@@ -603,6 +614,7 @@ def main():
         tests += [a_new_user_does_not_inherit_a_shovel, lost_rights_end_open_connections, scopes_end_with_their_token]
         tests += [a_restored_cluster_waits_to_be_enabled, a_refused_message_does_not_multiply_its_predecessors]
         tests += [malformed_answers_are_reported, named(durable.__name__, between, durable)]
+        tests += [a_connection_blocked_during_setup_is_reported_and_retried]
         from_exchange = A_TO_B | dashed(src_queue=None, src_exchange="amq.direct")
         tests += [named("an_exchange_shovel_survives_its_node", the_node_fails, "shovels", from_exchange)]
         tests += [named(f"a_count_of_{n}_survives", a_count_survives_its_node, n) for n in (30, "queue-length")]
