@@ -272,6 +272,15 @@ void sock_connect(struct sock *s, const struct place *to)
     try_to_connect(s);
 }
 
+void sock_pair(struct sock *ret[2])
+{
+    ret[0] = sock_new(OPEN);
+    ret[1] = sock_new(OPEN);
+    ret[0]->peer = index_of(ret[1]);
+    ret[1]->peer = index_of(ret[0]);
+    ret[0]->unix_name = ret[1]->unix_name = true;
+}
+
 struct sock *sock_accept(struct sock *listener)
 {
     struct sock *s = sock_at(listener->next);

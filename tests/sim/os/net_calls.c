@@ -104,6 +104,7 @@ static int put_address(const struct sock *s, const struct place *p, struct socka
 /* ---- sockets ---- */
 
 int __real_socket(int domain, int type, int protocol);
+int __real_socketpair(int domain, int type, int protocol, int *fds);
 int __real_bind(int fd, const struct sockaddr *a, socklen_t len);
 int __real_listen(int fd, int backlog);
 int __real_accept4(int fd, struct sockaddr *a, socklen_t *len, int flags);
@@ -126,6 +127,19 @@ int __wrap_socket(int domain, int type, int protocol)
     s = sock_new((type & 0xf) == SOCK_STREAM ? FRESH : DATAGRAM);
     s->unix_name = domain == AF_UNIX;
     return new_fd(s);
+}
+
+int __wrap_socketpair(int domain, int type, int protocol, int *fds)
+{
+    struct sock *ends[2];
+
+    if (!sched_on())
+        return __real_socketpair(domain, type, protocol, fds);
+    sched_point("socketpair");
+    sock_pair(ends);
+    fds[0] = new_fd(ends[0]);
+    fds[1] = new_fd(ends[1]);
+    return 0;
 }
 
 int __wrap_bind(int fd, const struct sockaddr *a, socklen_t len)

@@ -68,6 +68,7 @@ void sock_notify(struct sock *s, uint64_t at);
 uint32_t sock_events(struct sock *s, uint64_t *next);
 int sock_bind(struct sock *s, const struct place *at); /* 0 or an errno */
 void sock_connect(struct sock *s, const struct place *to);
+void sock_pair(struct sock *ret[2]);
 struct sock *sock_accept(struct sock *listener);
 /* Number of bytes; -1 with errno. */
 int64_t sock_send(struct sock *s, const void *data, size_t n);

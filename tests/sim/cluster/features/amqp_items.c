@@ -41,6 +41,15 @@ void queue_create_stream(const char *queue)
     SETUP(declare(queue, "x-queue-type=stream"));
 }
 
+bool exchange_create(const char *name, const char *type, const char *arguments, const char *queue)
+{
+    struct amqp *c = amqp_open(1, FEATURE_TIMEOUT_MS);
+    bool created = c != NULL && amqp_declare_exchange(c, name, type, arguments) && amqp_bind(c, queue, name);
+
+    amqp_close(c);
+    return created;
+}
+
 enum outcome queue_write(struct workload *w, const char *exchange, const char *key, const char *headers,
                          unsigned n)
 {

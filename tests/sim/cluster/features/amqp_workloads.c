@@ -34,23 +34,14 @@ static const struct {
     const char *queue, *arguments;
 } sources[] = {{"expired", "x-message-ttl=1500"}, {"rejected", ""}, {"overflowed", "x-max-length=15"}};
 
-static bool create_exchange(const char *name, const char *type, const char *arguments, const char *queue)
-{
-    struct amqp *c = amqp_open(1, FEATURE_TIMEOUT_MS);
-    bool created = c != NULL && amqp_declare_exchange(c, name, type, arguments) && amqp_bind(c, queue, name);
-
-    amqp_close(c);
-    return created;
-}
-
 void dead_letters_setup(struct workload *w)
 {
     w->items.level = feature_draw_level();
     queue_create("dead", feature_draw_level(), "");
     topic_create(w, "dead-stream", 1, ACK_QUORUM, NULL);
     queue_create_stream("dead-stream");
-    SETUP(create_exchange("dlx", "fanout", "", "dead") &&
-          create_exchange("dlx", "fanout", "", "dead-stream"));
+    SETUP(exchange_create("dlx", "fanout", "", "dead") &&
+          exchange_create("dlx", "fanout", "", "dead-stream"));
     for (unsigned i = 0; i < ARRAY_LEN(sources); i++) {
         char arguments[100];
 
@@ -87,7 +78,7 @@ void delays_setup(struct workload *w)
 {
     w->items.level = ACK_QUORUM;
     queue_create("due", feature_draw_level(), "");
-    SETUP(create_exchange("later", "x-delayed-message", "x-delayed-type=fanout", "due"));
+    SETUP(exchange_create("later", "x-delayed-message", "x-delayed-type=fanout", "due"));
 }
 
 bool delays_step(struct workload *w)

@@ -58,6 +58,8 @@ void queue_disconnect(struct amqp **c);
 /* A quorum queue for ack level synced, otherwise a classic one. */
 void queue_create(const char *queue, enum ack_level level, const char *arguments);
 void queue_create_stream(const char *queue);
+/* Also binds the queue to it. */
+bool exchange_create(const char *name, const char *type, const char *arguments, const char *queue);
 enum outcome queue_write(struct workload *w, const char *exchange, const char *key, const char *headers,
                          unsigned n);
 /* Receives one message on w->consumer. */
