@@ -56,7 +56,8 @@ class Region(Cluster):
         return self.gomsg("link", "list")[0]
 
     def catch_up(self):
-        """Waits until the recovery point has everything that the source has acknowledged."""
+        """Waits until the recovery point has everything that the source has acknowledged. Reads show it a
+        moment later, when each replica has applied the point."""
         begun = time.monotonic()
 
         def has_later_point():

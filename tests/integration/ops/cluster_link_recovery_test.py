@@ -3,15 +3,19 @@
 
 import contextlib
 import random
+import select
 import site
 import struct
+import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import Redis, amqp, brokers, drain
 from kafka_txn import Consumer, Producer, ask
 from linked_clusters import publish, regions
+from migration import Relay
 from node import eventually
 from runner import run_tests
 from wire import AmqpClosed, batch, shortstr
@@ -189,6 +193,43 @@ def forwarded_messages_do_not_return_after_a_switch_back():
         assert messages(a, "q") == [b"last"] * 2
 
 
+class PausedRelay(Relay):
+    """Accepts connections for a region's link port, and forwards nothing until `resumed` is set."""
+
+    def __init__(self, region):
+        host, port = region.address.split(":")
+        self.resumed, self.client_waits = threading.Event(), threading.Event()
+        super().__init__(int(port), host)
+
+    def carry(self, source, sink, upwards):
+        hangup = select.poll()
+        hangup.register(source, select.POLLRDHUP)
+        if upwards and not self.resumed.wait(3) and not hangup.poll(0):  # the periodic probe gives up sooner
+            self.client_waits.set()
+        self.resumed.wait()
+        super().carry(source, sink, upwards)
+
+
+def a_cancelled_switchover_does_not_promote_the_standby():
+    with regions(1, 1) as (a, b), ThreadPoolExecutor() as pool:
+        relay = PausedRelay(b)
+        b.members[0].extra.append(f"--cluster.link_advertise={relay.address}")
+        b.restart()
+        follow(a, b, "bulk")
+        b.link("throttle", "64KiB/s")
+        switchover = pool.submit(b.link, "switchover", code=1)
+        assert relay.client_waits.wait(60), switchover.result()  # the source's last check before its demotion
+        produce(a, "bulk", [random.randbytes(150000) for _ in range(6)])
+        relay.resumed.set()
+        eventually(lambda: b.status()["lag_bytes"] > 100000, 60)
+        assert "--force cancels it" in a.link("promote", code=1), switchover.result()
+        a.link("promote", "--force")
+        Redis(a.members).call("SET", "later", 1)
+        b.catch_up()
+        eventually(lambda: Redis(b.members).call("GET", "later") == b"1")
+        assert "link list" in switchover.result()
+
+
 if __name__ == "__main__":
     run_tests(
         [
@@ -198,4 +239,5 @@ if __name__ == "__main__":
             a_rejoin_undoes_deletions_and_splits,
             forwarded_messages_do_not_return_after_a_switch_back,
         ]
+        + ([a_cancelled_switchover_does_not_promote_the_standby] if "--long" in sys.argv else [])
     )

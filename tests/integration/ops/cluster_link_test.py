@@ -43,10 +43,11 @@ def a_switchover_loses_nothing_and_reverses_the_link():
         b.catch_up()
         check_refuses_writes(b)
         eventually(lambda: int(Redis(b.members).call("GET", "key:0")) == mark[0])
-        assert brokers(b.members).offset("readers", "lanes") == (0, mark[1])
+        eventually(lambda: brokers(b.members).offset("readers", "lanes") == (0, mark[1]))
         for i in range(LANES):
-            copies = [Consumer("lanes", i).read(brokers(r.members)) for r in (a, b)]
-            assert copies[0] == copies[1] and copies[0]
+            expected = Consumer("lanes", i).read(brokers(a.members))
+            assert expected
+            eventually(lambda i=i, expected=expected: Consumer("lanes", i).read(brokers(b.members)) == expected)
         eventually(lambda: a.status()["state"] == "following", 30)
         assert "switchover" in b.link("promote", code=1)
         bodies = [b"%d" % i for i in range(18)]
