@@ -15,6 +15,7 @@ import os
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 
 PREFIX = "gmf"
@@ -75,6 +76,25 @@ def _remove(tag):
             sh("ip", "link", "del", link, check=False)
 
 
+_exclusive = threading.local()
+
+
+@contextlib.contextmanager
+def exclusive():
+    """No other test program creates or removes a network meanwhile. Reentrant."""
+    if getattr(_exclusive, "held", False):
+        yield
+        return
+    with open(LOCKS % "all" + ".guard", "w") as guard:
+        fcntl.flock(guard, fcntl.LOCK_EX)
+        _exclusive.held = True
+        try:
+            yield
+        finally:
+            _exclusive.held = False
+
+
+@exclusive()
 def remove_stale():
     """Removes what runs that no longer live left behind: their lock files can be locked. Returns their tags."""
     gone = []
@@ -95,6 +115,7 @@ def remove_stale():
 class Network:
     """N nodes, numbered from 1. Use as a context manager; stop the processes inside before it ends."""
 
+    @exclusive()
     def __init__(self, count):
         remove_stale()
         self.count, self.tag, self.subnet = count, None, None
@@ -224,6 +245,7 @@ class Network:
         return sum(int(row[0]) for row in rows if row[2:3] == ["DROP"])
 
     # ---- the end ------------------------------------------------------------------------------------------------------------
+    @exclusive()
     def close(self):
         if self.tag is None:
             return

@@ -60,19 +60,24 @@ def cuts_cut_and_heal():
                 p.kill()
                 p.wait()
         tag = net.tag
-    assert "gmf%sn" % tag not in netns.sh("ip", "netns", "list").stdout
-    assert "gmf%sbr" % tag not in netns.sh("ip", "link").stdout
+        with netns.exclusive():
+            net.close()
+            assert "gmf%sn" % tag not in netns.sh("ip", "netns", "list").stdout
+            assert "gmf%sbr" % tag not in netns.sh("ip", "link").stdout
 
 
 def what_a_killed_run_left_behind_is_removed():
     need("network namespaces", netns.probe())
-    code = "import sys,os;sys.path.insert(0,%r)\nimport netns\nn=netns.Network(1)\nprint(n.tag,flush=True)\nos.kill(os.getpid(),9)" % os.path.dirname(os.path.abspath(__file__))
-    tag = subprocess.run([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True).stdout.strip()
-    assert "gmf%sn1" % tag in netns.sh("ip", "netns", "list").stdout
-    with netns.Network(1) as living:
-        assert living.tag == tag or "gmf%sn1" % tag not in netns.sh("ip", "netns", "list").stdout
-        assert living.tag not in netns.remove_stale(), "a living one was taken for stale"
-        assert reach_bridge(living)
+    code = "import sys,os;sys.path.insert(0,%r)\nimport netns\nn=netns.Network(1)\nprint(n.tag,flush=True)\nsys.stdin.read()\nos.kill(os.getpid(),9)" % os.path.dirname(os.path.abspath(__file__))
+    child = subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    tag = child.stdout.readline().strip()
+    with netns.exclusive():
+        child.communicate()
+        assert "gmf%sn1" % tag in netns.sh("ip", "netns", "list").stdout
+        with netns.Network(1) as living:
+            assert living.tag == tag or "gmf%sn1" % tag not in netns.sh("ip", "netns", "list").stdout
+            assert living.tag not in netns.remove_stale(), "a living one was taken for stale"
+            assert reach_bridge(living)
 
 
 def reach_bridge(net):
