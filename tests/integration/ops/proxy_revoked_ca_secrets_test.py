@@ -10,6 +10,7 @@ import socket
 import ssl
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
@@ -192,13 +193,17 @@ def secrets_stay_out_of_all_logs():
 
 
 def hundreds_of_concurrent_api_requests_are_all_served():
+    def connect(port, tls):
+        c = http.client.HTTPConnection("127.0.0.1")
+        c.sock = Stream(port, tls=tls, timeout=60 * PATIENCE).sock
+        return c
+
     with Authority() as ca, secure_node(ca).start() as node:
         for port, tls in ("http", None), ("http_tls", ca.context()):
-            clients = []
             # All must connect within the idle timeout, and sanitizers slow the handshakes.
-            for _ in range(300 if tls is None else 40 if SHORT else 120):
-                clients.append(http.client.HTTPConnection("127.0.0.1"))
-                clients[-1].sock = Stream(node.ports[port], tls=tls, timeout=60 * PATIENCE).sock
+            count = 300 if tls is None else 40 if SHORT else 120
+            with ThreadPoolExecutor(40) as pool:
+                clients = list(pool.map(connect, [node.ports[port]] * count, [tls] * count))
             node.signal(signal.SIGSTOP)  # so that all requests arrive together
             try:
                 for i, c in enumerate(clients):
