@@ -594,6 +594,15 @@ static void follow_soon(struct rlog *l)
         l->retry_us = replication_now_us() + FOLLOW_AGAIN_US;
 }
 
+void follower_replay_backlog(struct rlog *l)
+{
+    if (l->key.kind == LOG_QUEUE && !l->looked && !l->busy) {
+        l->looked = true;
+        if (log_bytes(l->log) >= FOLLOW_BYTES)
+            work_follow(l, false);
+    }
+}
+
 void follower_committed(struct rlog *l, bool advanced)
 {
     struct rpart *part = l->part;
@@ -604,11 +613,7 @@ void follower_committed(struct rlog *l, bool advanced)
     if (l->key.kind == LOG_TOPIC && l->leader_start > log_start(l->log) && l->leader_start <= trimmable)
         log_advance_start(l->log, l->leader_start); /* R20 */
     follower_follow_start(l);
-    if (l->key.kind == LOG_QUEUE && !l->looked && !l->busy) {
-        l->looked = true;
-        if (log_bytes(l->log) >= FOLLOW_BYTES)
-            work_follow(l, false);
-    }
+    follower_replay_backlog(l);
     if (l->key.kind == LOG_MAIN && log_hw(l->log) > partition_applied(part->p)) {
         part->apply_wanted = true;
         replication_arm_soon(part->r);
@@ -864,7 +869,9 @@ void fetchers_soon(struct repl_shard *r, uint64_t now)
 void fetchers_tick(struct repl_shard *r, uint64_t now)
 {
     RPART_FOREACH (part, r) {
-        if (part->followed_us != 0 && now - part->followed_us > FOLLOW_KEPT_US && part->working == WORK_NONE) {
+        /* A standby's leader needs the replayed state to report queue lengths. */
+        if (part->followed_us != 0 && now - part->followed_us > FOLLOW_KEPT_US && part->working == WORK_NONE &&
+            !rpart_leads_standby(part)) {
             part->followed_us = 0;
             queue_unfollow(partition_queues(part->p), 0);
         }

@@ -491,6 +491,7 @@ bool follower_lacks_checkpoint(struct rlog *l, struct slice batches); /* for a h
 void follower_take_senders(struct rlog *l, const struct fetch_log *a); /* before its start */
 void follower_follow_start(struct rlog *l);
 void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log *a); /* DATA or LONG */
+void follower_replay_backlog(struct rlog *l); /* of a large queue, once after each change of role */
 void follower_committed(struct rlog *l, bool advanced); /* acts on the high watermark and the leader's start */
 void follower_work_done(struct rlog *l); /* a log that was cut or installed is fetched on */
 bool follower_has_room(const struct rlog *l, size_t bytes); /* on the disk; else it falls behind and leaves the in-sync set */

@@ -328,6 +328,7 @@ static void reset_link_state(struct rpart *part)
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
         link_log_free(l);
+        l->looked = false;
         if (changed) {
             l->covers = -1;
             l->covers_read = false;

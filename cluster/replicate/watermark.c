@@ -101,6 +101,8 @@ void watermark_update(struct rlog *l)
         return;
     advance(l);
     synced_offset_update(l);
+    if (rpart_leads_standby(l->part))
+        follower_replay_backlog(l);
 }
 
 void watermark_update_all(struct rpart *part)

@@ -88,6 +88,12 @@ def regions(source_nodes, standby_nodes, config=None):
         yield source, standby
 
 
+def await_key(region, key, value):
+    """Each node answers LOADING until it has applied the first recovery point."""
+    for node in region.members:
+        eventually(lambda node=node: node.resp().pipeline([["GET", key]]) == [value], 30)
+
+
 def publish(region, queue, bodies):
     """Through every node in turn."""
     for i, node in enumerate(region.members):

@@ -3,12 +3,14 @@
 
 import random
 import site
+import sys
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import LANES, Churn, Load, Redis, amqp, brokers, drain
 from kafka_txn import Consumer
-from linked_clusters import Region, publish, regions
+from linked_clusters import Region, await_key, publish, regions
 from node import eventually
 from runner import run_tests
 from wire import AmqpClosed, RespError, batch
@@ -122,12 +124,31 @@ def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
         b.catch_up()
         for kind in 0, 1:
             assert f"kind={kind}" in a.members[0].log(), f"no log of kind {kind} was trimmed"
-        for node in b.members:
-            eventually(lambda node=node: node.resp().call("GET", "large") == large, 30)
-            assert int(node.resp().call("GET", "k4")) == 99
+        await_key(b, "large", large)
+        assert [int(node.resp().call("GET", "k4")) for node in b.members] == [99, 99]
         a.kill()
         assert b.link("promote")["consistent"]
         assert drain(amqp(b.members[0]), "q") == [b"kept"]
+
+
+def an_idle_backlog_is_counted_on_the_standby():
+    def check_count(region):
+        eventually(lambda: region.gomsg("queues")[0]["ready"] == 60, 30)
+
+    with regions(1, 1) as (a, b):
+        publish(a, "q", [bytes(100000)] * 60)  # more than one count replays
+        b.link("create", a.address)
+        b.catch_up()
+        check_count(b)
+        if "--long" in sys.argv:
+            time.sleep(65)  # ordinary followers now drop their replayed state
+            check_count(b)
+        b.link("switchover")
+        check_count(a)
+        a.catch_up()
+        b.kill()
+        a.restart()
+        check_count(a)
 
 
 def create_checks_its_peer_and_discards_only_on_request():
@@ -138,16 +159,16 @@ def create_checks_its_peer_and_discards_only_on_request():
         assert "HOST:PORT" in b.link("create", "nowhere", code=1)
         for region, value in (a, b"a"), (b, b"b"):
             region.gomsg("topics", "create", "same")  # with the same id in both
-            assert region.members[0].kafka().produce("same", 0, batch([value])) == (0, 0)
+            assert brokers(region.members).insist("same", lambda k, v=value: k.produce("same", 0, batch([v]))) == (0, 0)
             Redis(region.members).call("SET", b"{k}" + value, 1)
         assert "--discard" in b.link("create", a.address, code=1)
         b.link("create", a.address, "--discard")
         b.catch_up()
         a.link("delete")
-        eventually(lambda: "deleted" in b.status()["problem"], 30)
+        eventually(lambda: "deleted" in b.status().get("problem", ""), 30)
         b.restart()
         assert b.link("promote")["consistent"]
-        eventually(lambda: "link delete" in b.status()["problem"], 30)
+        eventually(lambda: "link delete" in b.status().get("problem", ""), 30)
         assert Redis(b.members).call("KEYS", "*") == [b"{k}a"]
         assert Consumer("same", 0).read(brokers(b.members)) == ["a"]
 
@@ -159,5 +180,6 @@ if __name__ == "__main__":
             a_switchover_loses_nothing_and_reverses_the_link,
             a_promotion_is_consistent_and_the_old_source_rejoins,
             a_late_standby_gets_snapshots_checkpoints_and_large_batches,
+            an_idle_backlog_is_counted_on_the_standby,
         ]
     )

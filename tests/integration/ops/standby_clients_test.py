@@ -12,7 +12,7 @@ from backups import ctl
 from kafka_flexible import describe_group, list_groups
 from kafka_groups import Consumer, commit
 from kafka_txn import Producer, ask
-from linked_clusters import regions
+from linked_clusters import await_key, regions
 from management import Api
 from node import eventually
 from runner import named, run_tests
@@ -148,9 +148,13 @@ def administrative_changes_are_refused(_, standby):
 
 
 def reports_match_the_source(source, standby):
-    for words, field in ("topic list", "records"), ("group lag g", "lag"), ("queue list", "ready"):
+    def matches(words, field):
         expected, found = ([row[field] for row in run(region, words)] for region in (source, standby))
         assert found == expected and all(found), (words, found, expected)
+        return True
+
+    for column in ("topic list", "records"), ("group lag g", "lag"), ("queue list", "ready"):
+        eventually(lambda column=column: matches(*column), 30)
     assert run(standby, "queue list")[0]["bytes"] > 0
     run(standby, "check lag g 5")
     assert not [row for row in run(standby, "why") if "leader" in row["finding"] or "no consumer" in row["finding"]]
@@ -206,7 +210,8 @@ def main():
         fill(source)
         standby.link("create", source.address)
         standby.catch_up()
-        eventually(lambda: all(node.resp().call("GET", key) for node in standby.members for key in KEYS), 30)
+        for key in KEYS:
+            await_key(standby, key, b"v")
         try:
             run_tests([named(test.__name__, test, source, standby) for test in tests])
         except SystemExit as e:  # a normal exit from the block checks that the nodes stop cleanly
