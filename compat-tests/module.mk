@@ -24,7 +24,7 @@ compat_kafka_LDADD = $(RDKAFKA_LIBS)
 endif
 
 TESTS += %D%/check
-EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/node.py %D%/lib/install_packages.py %D%/lib/suites.py \
+EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/servers.py %D%/lib/install_packages.py %D%/lib/suites.py \
 	%D%/resp/clients.py %D%/resp/redis_cli.py %D%/resp/redis_py.py %D%/resp/side_by_side %D%/resp/random_commands.py %D%/resp/compare_replies.py %D%/resp/suite %D%/resp/KNOWN.md %D%/resp/post_7_2_commands.py %D%/resp/hash_field_ttl.py %D%/resp/streams.py %D%/resp/wire.py \
 	%D%/resp/suite_acl_setup.py \
 	%D%/amqp/policies_and_limits.py %D%/amqp/quorum_and_edge_cases.py %D%/amqp/handshake_and_extensions.py \

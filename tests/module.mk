@@ -37,24 +37,26 @@ include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-docs_tests = %D%/docs/unused_exports_test.py %D%/docs/examples_test.py %D%/docs/layers_test.py %D%/docs/links_and_versions_test.py %D%/docs/rule_citations_test.py \
-	%D%/docs/python_test_imports_test.py %D%/docs/skipped_test_reporting_test.py
-TESTS += $(docs_tests)
 EXTRA_DIST += %D%/deploy
 EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
-	$(docs_tests) %D%/lib/paths.pth $(srcdir)/%D%/lib/*.py
+	%D%/run $(srcdir)/%D%/docs/*.py $(srcdir)/%D%/harness/*.py %D%/lib/paths.pth $(srcdir)/%D%/lib/*.py
 
-# ./bootstrap starts the longest programs first, so that none of them runs alone at the end.
-longest_tests = \
-	compat-tests/check %D%/sim/storage/run %D%/fault/fault_test.py %D%/integration/cluster_member_test.py \
-	%D%/integration/cluster_form_test.py %D%/integration/cluster_replicate_test.py %D%/released/released_test.py \
-	%D%/integration/amqp/back_pressure_test.py %D%/integration/cluster/simultaneous_shutdown_test.py \
-	%D%/integration/cluster_resp_test.py %D%/integration/cluster_damage_test.py \
-	%D%/integration/ops/noisy_neighbour_test.py %D%/integration/resp_test.py \
-	%D%/integration/kafka/txn_failover_test.py %D%/integration/amqp/handover_test.py
-.PHONY: list-tests
+# TESTS holds the compiled programs and the scripts that run them. tests/run finds the Python tests by itself.
+AM_TESTS_ENVIRONMENT = build='$(abs_top_builddir)'; export build; \
+	LSAN_OPTIONS='suppressions=$(abs_top_srcdir)/tests/lsan.supp:print_suppressions=0'; export LSAN_OPTIONS;
+check-local: $(sbin_PROGRAMS) $(bin_PROGRAMS)
+	$(top_srcdir)/%D%/run --build . --python-only
+clean-local:
+	rm -rf results pycache
+
+.PHONY: list-tests test-programs
 list-tests:
-	@printf '%s\n' $(longest_tests) $(TESTS) | awk '!seen[$$0]++'
+	@printf '%s\n' $(TESTS)
+
+# The unit tests' own code is not optimised: that would take the compiler longer than they run.
+test-programs: all
+	$(MAKE) CFLAGS='-O0 -g' all $$(printf '%s\n' $(check_PROGRAMS) | grep '^unit-')
+	$(MAKE) $(check_PROGRAMS)
 
 .PHONY: lint
 lint:

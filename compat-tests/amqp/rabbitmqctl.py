@@ -10,7 +10,7 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from node import Gomsgd
+from servers import Gomsgd
 
 # The node is this process' child, so the program only hands its words over.
 PROGRAM = """#!/bin/sh

@@ -13,7 +13,7 @@ from collections.abc import Callable
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.join(HERE, "..", "lib"))
 from install_packages import Packages  # noqa: E402
-from node import TOP, Gomsgd, Peer  # noqa: E402
+from servers import TOP, Gomsgd, Peer  # noqa: E402
 
 LIMIT_S = 300
 REAL = {"resp": "redis", "amqp": "rabbitmq"}

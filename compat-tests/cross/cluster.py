@@ -9,7 +9,7 @@ import redis
 from redis.cluster import ClusterNode, RedisCluster
 
 from compat import command, contains, main, same, test, until
-from node import DevCluster
+from servers import DevCluster
 
 GOMSGCTL = os.path.join(os.path.dirname(os.environ["GOMSGD"]), "gomsgctl")
 

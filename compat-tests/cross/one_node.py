@@ -8,7 +8,7 @@ import pika
 import redis
 
 from compat import command, contains, main, same, test, unique, until
-from node import Gomsgd
+from servers import Gomsgd
 
 
 class Node:

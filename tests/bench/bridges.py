@@ -39,7 +39,7 @@ HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 RUN = runpy.run_path(str(HERE / "run"))  # it also adds the folder of node.py to the path
 from amqp_workloads import Measures, cpu_s
-from node import Gomsgd, NotReady, Peer, free_port
+from servers import Gomsgd, NotReady, Peer, free_port
 
 ON_SERVER_CPU = ["taskset", "-a", "-c", RUN["SERVER_CPU"]]
 ON_LOAD_CPU = ["taskset", "-c", RUN["LOAD_CPU"]]

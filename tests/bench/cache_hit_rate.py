@@ -98,7 +98,7 @@ def main() -> None:
     chance = random.Random(1)
     with contextlib.ExitStack() as stack:
         clusters = [{n.ports["resp"]: n for n in stack.enter_context(deployment(3))}, start_redis(stack, sys.argv[1])]
-        caches = eventually(lambda: [Cache(list(c)) for c in clusters], 30, every=0.5)
+        caches = eventually(lambda: [Cache(list(c)) for c in clusters], every=0.5)
         for cache in caches:
             cache.limit()
         print("| phase | GoMsg | Redis Cluster |")

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
-from node import DevCluster, Gomsgd, Peer
+from servers import DevCluster, Gomsgd, Peer
 
 SERVER_CPU, LOAD_CPU = 0, 1
 MIB = 1 << 20

@@ -20,7 +20,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "compat-tests" / "lib"))
-from node import Gomsgd
+from servers import Gomsgd
 
 LOGIN = {"Authorization": "Basic " + base64.b64encode(b"bench:bench").decode()}
 PATHS = [

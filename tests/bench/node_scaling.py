@@ -24,13 +24,13 @@ from access_clients import pack
 from amqp_cluster import confirmed_to
 from amqp_methods import table
 from kafka_flexible import describe_partitions
-from local_cluster import Cluster, Member, healthy, node_id, partitions, slot_of
-from node import eventually
+from local_cluster import Cluster, healthy, node_id, partitions, slot_of
+from node import Node, eventually
 from wire import Amqp, Kafka, Resp, batch
 
 BATCH = 200  # operations per request
 VALUE = b"x" * 100
-Nodes = dict[int, Member]
+Nodes = dict[int, Node]
 Requests = list[Iterator[None]]  # each step reads the previous response and sends the next request
 
 

@@ -20,7 +20,9 @@ import time
 sys.dont_write_bytecode = True
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_resp import slot_of  # noqa: E402
-from rig import Cluster, QUEUE_PARTITIONS, eventually, partition_of_queue  # noqa: E402
+from local_cluster import QUEUE_PARTITIONS, partition_of_queue  # noqa: E402
+from node import eventually  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 from wire import Amqp, Resp  # noqa: E402
 
 WATCH_S = 6  # how long the partition is watched from the failure on
@@ -154,7 +156,7 @@ def measure(cluster, how, queue, key, rng):
 
 def one(how, count, size, seed, rest):
     rng = random.Random(seed)
-    with Cluster(1 if how == "alone" else 3, loopback=True) as cluster:
+    with fault_cluster(1 if how == "alone" else 3, loopback=True) as cluster:
         cluster.start()
         eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
         cluster.add_user()
@@ -171,7 +173,7 @@ def one(how, count, size, seed, rest):
         out["settled"] = settled
         for n in cluster.living():
             if how == "stop":
-                eventually(lambda: len(cluster.living()) == 2, 30)
+                eventually(lambda: len(cluster.living()) == 2)
         return out
 
 

@@ -24,8 +24,10 @@ site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 os.environ.setdefault("build", os.getcwd())
 from history import OK
 from load_resp import RespCluster, tag_of_partition
+from local_cluster import Cluster
+from node import Node, eventually
 from reassignment_fixture import addresses, ids, join
-from rig import Cluster, Node, eventually
+from rig import fault_cluster
 
 TAG = "{%s}" % tag_of_partition(0, 32)
 
@@ -117,7 +119,7 @@ def main() -> int:
     p.add_argument("--handovers", type=int, default=20)
     p.add_argument("--only", default="handover,restart,join")
     o = p.parse_args()
-    with Cluster(3, loopback=True, spare=1, config={"kv.ack": "quorum"}) as cluster:
+    with fault_cluster(3, loopback=True, spare=1, config={"kv.ack": "quorum"}) as cluster:
         cluster.start()
         cluster.wait_formed(60)
         fill(cluster, o.megabytes, os.urandom(o.value))

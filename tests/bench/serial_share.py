@@ -28,8 +28,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from local_cluster import Cluster, Member, healthy
-from node import BUILD, eventually
+from local_cluster import Cluster, healthy
+from node import BUILD, Node, eventually
 
 LOADS = {
     "redis": "resp --clients 32 --depth 1",
@@ -47,7 +47,7 @@ LOCK_SYMBOLS = re.compile(r"mutex|lll_lock|futex|spanning_|^calls_|inbox|^peer_l
 Times = dict[tuple[str, str], float]  # CPU seconds by thread id and name
 
 
-def thread_times(member: Member) -> Times:
+def thread_times(member: Node) -> Times:
     times = {}
     for task in Path(f"/proc/{member.pid}/task").iterdir():
         try:
@@ -58,7 +58,7 @@ def thread_times(member: Member) -> Times:
     return times
 
 
-def cpu_rates(members: list[Member], seconds: int) -> list[Times]:
+def cpu_rates(members: list[Node], seconds: int) -> list[Times]:
     before, begin = [thread_times(m) for m in members], time.monotonic()
     time.sleep(seconds)
     took = time.monotonic() - begin
@@ -78,7 +78,7 @@ def shares(busy: Times, idle: Times, workers: int) -> list[tuple[float, str]]:
     return [(100 * rate / total, name) for rate, name in used]
 
 
-def lock_share(members: list[Member]) -> float:
+def lock_share(members: list[Node]) -> float:
     with tempfile.TemporaryDirectory() as directory:
         profile, pids = f"{directory}/perf.data", ",".join(str(m.pid) for m in members)
         subprocess.run(["perf", "record", "-qNB", "-ecpu-clock", "-o", profile, "-p", pids, "sleep", "2"], check=True)
@@ -87,7 +87,7 @@ def lock_share(members: list[Member]) -> float:
 
 
 @contextlib.contextmanager
-def steady_load(member: Member, words: str, seconds: int) -> Iterator[None]:
+def steady_load(member: Node, words: str, seconds: int) -> Iterator[None]:
     """Excludes the creation and deletion of the load's topic or queues."""
     command = [f"{BUILD}/gomsgctl", "-s", f"127.0.0.1:{member.ports['resp']}", "bench", *words.split()]
     before = member.metric(FETCHED)
@@ -98,7 +98,7 @@ def steady_load(member: Member, words: str, seconds: int) -> Iterator[None]:
     assert bench.returncode == 0, command
 
 
-def measure(members: list[Member], load: str, idle: list[Times], args: argparse.Namespace) -> bool:
+def measure(members: list[Node], load: str, idle: list[Times], args: argparse.Namespace) -> bool:
     if args.baseline_rate:
         with steady_load(members[0], f"{LOADS[load]} --rate {args.baseline_rate}", args.seconds):
             idle = cpu_rates(members, args.seconds)

@@ -16,13 +16,14 @@ sys.dont_write_bytecode = True
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from kafka_cluster import KafkaCluster
 from kafka_txn import Brokers
-from local_cluster import Member, healthy
+from local_cluster import healthy
+from node import Node
 from wire import batch
 
 BATCH_BYTES = 500_000
 
 
-def bytes_read(members: list[Member]) -> int:
+def bytes_read(members: list[Node]) -> int:
     return sum(int(Path(f"/proc/{m.pid}/io").read_text().split()[1]) for m in members)
 
 

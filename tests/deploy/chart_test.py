@@ -12,7 +12,7 @@ from container_runtime import volume
 from control_plane import CORE, NAMESPACE, ApiError, api, start_control_plane
 from helm_release import TEST_VALUES, Release, ctl
 from kubelet import DOMAIN, ZONES, Kubelet
-from runner import run_tests
+from runner import run_tests, test
 
 
 def evict(pod):
@@ -23,6 +23,7 @@ def evict(pod):
         return error.errno
 
 
+@test
 def only_a_scale_down_removes_nodes():
     # With four nodes, the cluster would accept a mistaken decommission.
     with Release(KUBELET, "gomsg", replicas=4) as release:
@@ -49,6 +50,7 @@ def only_a_scale_down_removes_nodes():
             release.wait_until(lambda: not (volume("data-gomsg-3") / "data.removed").exists())
 
 
+@test
 def one_pod_grows_to_three_with_external_access():
     external = {"enabled": True, "type": "NodePort", "advertiseRedis": True}
     with Release(KUBELET, "gomsg-grow", replicas=1, external=external, spread={"rackFromNode": True}) as release:
@@ -97,6 +99,7 @@ def check_certificate_renewal(release):
     release.wait_until(lambda: ssl.get_server_certificate((pod.address, 6380)) == renewed["stringData"]["tls.crt"])
 
 
+@test
 def primary_mode_with_tls_definitions_and_metrics():
     api(CORE + "secrets", "POST", issue_certificate("gomsg-tls"))
     files = {"rabbitmq.json": json.dumps({"vhosts": [{"name": "declared"}]})}
@@ -123,10 +126,7 @@ def primary_mode_with_tls_definitions_and_metrics():
         check_certificate_renewal(release)
 
 
-start_control_plane()
-KUBELET = Kubelet()
-run_tests([
-    primary_mode_with_tls_definitions_and_metrics,
-    one_pod_grows_to_three_with_external_access,
-    only_a_scale_down_removes_nodes,
-])
+if __name__ == "__main__":
+    start_control_plane()
+    KUBELET = Kubelet()
+    run_tests()

@@ -12,7 +12,7 @@ import confluent_kafka
 import pika
 import redis
 from container_network import background
-from rig import eventually
+from node import eventually
 
 WRITE_INTERVAL = 0.05
 SHARDS = ["load-%d" % i for i in range(12)]  # names of sets and of queues

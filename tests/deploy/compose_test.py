@@ -8,8 +8,8 @@ import redis
 from client_load import Endpoints, Load, check_clients
 from container_network import ADDRESSES, WORK, Dns, PublishedPort, create_bridge, run
 from container_runtime import ENTRYPOINT, Container, volume
-from rig import eventually
-from runner import TOP, named, run_tests
+from node import eventually
+from runner import TOP, run_tests, test
 
 PASSWORD = "the test's password"
 ENVIRONMENT = {**os.environ, "GOMSG_PASSWORD": PASSWORD, "GOMSG_CLUSTER_SECRET": "the test's cluster secret"}
@@ -54,6 +54,7 @@ def without_container_names():
         run("umount", "/etc/resolv.conf")
 
 
+@test(cases={"single_node": ("single-node.yaml",), "three_nodes": ("three-nodes.yaml",)})
 def serves_host_and_containers(file):
     command = ["docker-compose", "--file", TOP / "conf/compose" / file, "config", "--format=json"]
     project = json.loads(run(*command, env=ENVIRONMENT))
@@ -68,9 +69,7 @@ def serves_host_and_containers(file):
             up(project, ADDRESSES[1:], containers)  # each container gets the address of the next
 
 
-create_bridge()
-DNS = Dns("options ndots:0\n")
-run_tests([
-    named("single_node", serves_host_and_containers, "single-node.yaml"),
-    named("three_nodes", serves_host_and_containers, "three-nodes.yaml"),
-])
+if __name__ == "__main__":
+    create_bridge()
+    DNS = Dns("options ndots:0\n")
+    run_tests()

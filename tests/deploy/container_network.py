@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from rig import eventually
+from node import eventually
 
 if os.getpid() != 1:
     sys.exit("start this test with tests/deploy/run, which isolates its network and mounts")

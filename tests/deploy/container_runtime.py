@@ -15,7 +15,7 @@ import subprocess
 from pathlib import Path
 
 from container_network import WORK, run, spawn
-from rig import BUILD, eventually
+from node import BUILD, eventually
 from runner import TOP
 
 CONTAINERFILE = (TOP / "conf/Containerfile").read_text()

@@ -8,7 +8,7 @@ import ssl
 import threading
 
 from container_network import GATEWAY, WORK, create_bridge, run, spawn
-from rig import eventually
+from node import eventually
 from runner import TOP
 
 CHART = TOP / "conf/helm/gomsg"

@@ -7,7 +7,7 @@ from client_load import Endpoints
 from container_network import WORK, run
 from control_plane import NAMESPACE, api, helm
 from kubelet import DOMAIN, secret_data
-from rig import eventually
+from node import eventually
 
 CLUSTER = {"total_partitions": 8, "replace_after": "10s"}
 TEST_VALUES = {

@@ -2,8 +2,8 @@
 
 from container_network import run
 from control_plane import CORE, NAMESPACE, api, helm, start_control_plane
-from rig import eventually
-from runner import run_tests
+from node import eventually
+from runner import run_tests, test
 
 VARIANTS = [
     {},
@@ -40,6 +40,7 @@ def error_of(*argv, values):
     return ""
 
 
+@test
 def every_variant_passes_lint_and_installs():
     for values in VARIANTS:
         helm("lint", "--strict", values=values)
@@ -48,11 +49,13 @@ def every_variant_passes_lint_and_installs():
     run("helm", "uninstall", "variants")
 
 
+@test
 def invalid_values_are_explained():
     for values, expected in INVALID:
         assert expected in error_of("template", values=values), values
 
 
+@test
 def scaling_keeps_the_secrets_and_the_pod_template():
     def state():
         statefulset = api("/apis/apps/v1/namespaces/%s/statefulsets/gomsg" % NAMESPACE)
@@ -65,9 +68,6 @@ def scaling_keeps_the_secrets_and_the_pod_template():
     assert "cannot scale down" in error_of("upgrade", "gomsg", values={"replicas": 1})
 
 
-start_control_plane()
-run_tests([
-    every_variant_passes_lint_and_installs,
-    invalid_values_are_explained,
-    scaling_keeps_the_secrets_and_the_pod_template,
-])
+if __name__ == "__main__":
+    start_control_plane()
+    run_tests()

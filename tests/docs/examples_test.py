@@ -1,5 +1,6 @@
 """The programs of docs/examples work against a node: Python's; with --long those of all languages."""
 
+import contextlib
 import os
 import re
 import shlex
@@ -12,13 +13,12 @@ sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from install_packages import Packages
-from node import BUILD, SHORT, Node, eventually
+from node import BUILD, Node, eventually
 from redis_peer import Redis
-from runner import run_tests, skip_program
+from runner import Skip, run_tests, skip_if_sanitized, test
 from wire import Amqp, Resp
 
 EXAMPLES = TOP / "docs" / "examples"
-LONG = "--long" in sys.argv
 PROTOCOLS = {"6379": "resp", "5672": "amqp", "9092": "kafka", "6380": "old"}
 # What each example of one protocol prints before its language's name.
 KINDS = {"keys": "hello", "queues": "job", "streams": "event"}
@@ -84,7 +84,8 @@ def output_of(language, kind, where, node, **others):
 
 def work(language):
     where = installed(language)
-    assert where is not None, "the clients cannot be installed"
+    if where is None:
+        raise Skip(f"the {language} clients cannot be installed")
     with Node("--kafka.group_initial_rebalance_delay=0") as node:
         node.start()
         for kind, word in KINDS.items():
@@ -102,6 +103,7 @@ def work(language):
         assert Resp(node.ports["resp"]).call("GET", "user:0") == b"Alan"
 
 
+@test
 def the_page_has_the_commands_that_are_run():
     page = (TOP / "docs/start/examples.md").read_text()
     for language, (_, install, file, command) in LANGUAGES.items():
@@ -110,6 +112,7 @@ def the_page_has_the_commands_that_are_run():
             assert "(../examples/%s/%s)" % (language.lower(), named(file, kind)) in page, (language, kind)
 
 
+@test("downloads")
 def the_script_of_the_page_sets_and_publishes():
     command = re.search(r"^    (EVAL .*\n.*)", (TOP / "docs/bridges/outbox.md").read_text(), re.MULTILINE)[1]
     with Node() as node:
@@ -121,26 +124,30 @@ def the_script_of_the_page_sets_and_publishes():
         assert b"order 2 is paid" in eventually(lambda: amqp.get("mail"))
 
 
+@test("downloads")
 def pythons_examples_work():
     work("Python")
 
 
+@test("long", "downloads")
 def nodes_examples_work():
     work("Node")
 
 
+@test("long", "downloads")
 def gos_examples_work():
     work("Go")
 
 
+@test("long", "downloads")
 def javas_examples_work():
     work("Java")
 
 
-if not LONG and SHORT:
-    skip_program("sanitized build: the plain build runs the examples")
-if not LONG and installed("Python") is None:
-    skip_program("the Python clients cannot be installed")
-others = [nodes_examples_work, gos_examples_work, javas_examples_work] if LONG else []
-pages = [the_page_has_the_commands_that_are_run, the_script_of_the_page_sets_and_publishes]
-run_tests([*pages, pythons_examples_work, *others])
+@contextlib.contextmanager
+def without_sanitizers():
+    skip_if_sanitized("the plain build runs the examples")
+    yield
+
+
+run_tests(without_sanitizers)

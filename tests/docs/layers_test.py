@@ -9,7 +9,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 HEADER = TOP / "protocols" / "amqp" / "session.h"
 ROW = re.compile(r"^ \*     [a-z]+   +([a-z_ ]+?)(?: \*/)?$", re.MULTILINE)
@@ -121,11 +121,13 @@ def layer_of(path: Path) -> str:
     return "/".join(path.parent.parts[:2])
 
 
+@test
 def every_folder_is_listed() -> None:
     difference = {str(path.parent) for path in sources()} ^ {*LAYERS, *PUBLIC}
     assert not difference, f"not listed, or without source files: {sorted(difference)}"
 
 
+@test
 def the_architecture_page_lists_the_layers_in_order() -> None:
     section = (TOP / "ARCHITECTURE.md").read_text().split("## Layers")[1].split("\n## ")[0]
     heads = " ".join(re.findall(r"^ *\* (`.+?`):", section, re.MULTILINE))
@@ -134,6 +136,7 @@ def the_architecture_page_lists_the_layers_in_order() -> None:
     assert [name for name in listed if name in PUBLIC] == SERVER_ORDER[:-1], listed
 
 
+@test
 def layers_include_only_lower_layers() -> None:
     allowed: dict[str, set[str]] = {}
     for layer, lower in LAYERS.items():
@@ -144,6 +147,7 @@ def layers_include_only_lower_layers() -> None:
         assert layer not in ENGINES or other != "src/io", f"the engine {user} includes {header}"
 
 
+@test
 def server_folders_have_no_cycle() -> None:
     for user, header in includes():
         if layer_of(user) == layer_of(header) == "src/server":
@@ -151,6 +155,7 @@ def server_folders_have_no_cycle() -> None:
             assert str(header.parent) in lower, f"{user} includes {header}"
 
 
+@test
 def only_public_headers_are_included_from_outside() -> None:
     for user, header in includes():
         if str(header.parent) not in LAYERS:
@@ -177,6 +182,7 @@ def calls(library: Path) -> list[tuple[str, str, str]]:
     return [(user, symbol, defined[symbol]) for user, symbol in wanted if symbol in defined]
 
 
+@test
 def each_file_calls_those_before_it() -> None:
     order = " ".join(ROW.findall(HEADER.read_text())).split()
     files = {path.stem for path in HEADER.parent.rglob("*.c")}
@@ -186,13 +192,4 @@ def each_file_calls_those_before_it() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_folder_is_listed,
-            the_architecture_page_lists_the_layers_in_order,
-            layers_include_only_lower_layers,
-            server_folders_have_no_cycle,
-            only_public_headers_are_included_from_outside,
-            each_file_calls_those_before_it,
-        ]
-    )
+    run_tests()

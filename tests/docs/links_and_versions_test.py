@@ -8,7 +8,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "compat-tests" / "README.md"])
 REDIS = (TOP / "docs" / "redis" / "compatibility.md").read_text()
@@ -24,6 +24,7 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
 
 
+@test
 def every_link_leads_somewhere():
     assert len(PAGES) > 10, PAGES
     for page in PAGES:
@@ -34,12 +35,14 @@ def every_link_leads_somewhere():
             assert not anchor or anchor in anchors(where), "%s links to %s" % (page.name, target)
 
 
+@test
 def every_file_that_is_named_is_there():
     for page in PAGES:
         for name in re.findall(FILES, page.read_text()):
             assert (TOP / name).exists(), "%s names %s" % (page.name, name)
 
 
+@test
 def every_test_that_is_named_is_there():
     found = re.findall(TESTS, re.sub(r"\s+", " ", (TOP / "ARCHITECTURE.md").read_text()))
     assert len(found) > 8, found
@@ -52,6 +55,7 @@ def every_test_that_is_named_is_there():
         assert mark + name in text, "ARCHITECTURE.md names %s of %s" % (name, program)
 
 
+@test
 def commands_that_are_served_are_not_called_missing():
     rows = (TOP / "protocols" / "resp" / "commands.def").read_text()
     names = re.findall(r'^COMMAND\(\w+, \w+, "([^"]+)"', rows, re.MULTILINE)
@@ -64,6 +68,7 @@ def commands_that_are_served_are_not_called_missing():
     assert not served & missing, "listed as not supported: %s" % sorted(served & missing)
 
 
+@test
 def versions_of_kafkas_apis_are_those_served():
     rows = (TOP / "protocols" / "kafka" / "apis.def").read_text()
     served = {
@@ -77,12 +82,4 @@ def versions_of_kafkas_apis_are_those_served():
     assert len(served) > 20 and served == told, set(served.items()) ^ set(told.items())
 
 
-run_tests(
-    [
-        every_link_leads_somewhere,
-        every_file_that_is_named_is_there,
-        every_test_that_is_named_is_there,
-        commands_that_are_served_are_not_called_missing,
-        versions_of_kafkas_apis_are_those_served,
-    ]
-)
+run_tests()

@@ -1,4 +1,4 @@
-"""Tests share code through tests/lib, their imports resolve, and `make check` runs all of them."""
+"""Tests share code through tests/lib, their imports resolve, and tests/run finds all of them."""
 
 import ast
 import re
@@ -7,7 +7,7 @@ import symtable
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 
 TESTS = TOP / "tests"
 INTEGRATION = TESTS / "integration"
@@ -33,6 +33,7 @@ SOURCES = filter(is_python, [*TESTS.rglob("*"), *(TOP / "compat-tests").rglob("*
 IMPORTS = [found for path in SOURCES for found in imports_of(path)]
 
 
+@test
 def nothing_imports_a_test():
     """The tests of the first release, directly in tests/integration, may import each other."""
     assert len(IMPORTS) > 1000, len(IMPORTS)
@@ -40,6 +41,7 @@ def nothing_imports_a_test():
     assert not wrong, wrong
 
 
+@test
 def every_library_is_used_and_has_the_imported_names():
     """This also covers the benchmarks and tools that `make check` does not run."""
     for library in TESTS.glob("lib/*.py"):
@@ -50,12 +52,12 @@ def every_library_is_used_and_has_the_imported_names():
             assert names <= defined, f"{path}: {library.name} lacks {names - defined}"
 
 
-def make_check_lists_every_integration_test():
-    listed = set(re.findall(r"%D%/(\S+_test\.py)", (INTEGRATION / "module.mk").read_text()))
-    present = {str(path.relative_to(INTEGRATION)) for path in INTEGRATION.rglob("*_test.py")}
-    assert listed == present, listed ^ present
+@test
+def only_programs_register_tests():
+    """tests/run would not find a test in another file."""
+    users = {path for path, module, names in IMPORTS if module == "runner" and "test" in names}
+    assert len(users) > 100, len(users)
+    assert not [path for path in users if not path.name.endswith("_test.py")]
 
 
-run_tests(
-    [nothing_imports_a_test, every_library_is_used_and_has_the_imported_names, make_check_lists_every_integration_test]
-)
+run_tests()

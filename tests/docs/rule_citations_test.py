@@ -10,7 +10,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 PAGE = TOP / "docs/internals/rules.md"
 FOLDERS = ("src", "protocols", "cluster", "tests")
@@ -56,6 +56,7 @@ def citations(top):
     return found
 
 
+@test
 def every_citation_has_a_row():
     rows = ROW.findall(PAGE.read_text())
     assert len(rows) == len(set(rows)), "two rows have one number"
@@ -65,6 +66,7 @@ def every_citation_has_a_row():
     assert not missing, "docs/internals/rules.md has no row for %s" % missing
 
 
+@test
 def every_file_and_test_that_the_page_names_is_there():
     text = PAGE.read_text()
     files = set(re.findall(r"`((?:src|protocols|cluster|tests)/[\w./-]+)`", text))
@@ -78,6 +80,7 @@ def every_file_and_test_that_the_page_names_is_there():
     assert not gone, "docs/internals/rules.md names the tests %s" % gone
 
 
+@test
 def a_citation_without_a_row_is_found():
     with tempfile.TemporaryDirectory() as where:
         source = Path(where) / "src" / "a.c"
@@ -94,10 +97,4 @@ def a_citation_without_a_row_is_found():
             assert set(citations(Path(where))) == numbers, text
 
 
-run_tests(
-    [
-        every_citation_has_a_row,
-        every_file_and_test_that_the_page_names_is_there,
-        a_citation_without_a_row_is_found,
-    ]
-)
+run_tests()

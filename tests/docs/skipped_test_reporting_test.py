@@ -10,16 +10,21 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 PROGRAM = """
-from runner import need_program, report_skip, run_tests, unsanitized
+from runner import need_program, report_skip, run_tests, skip_if_sanitized, test
+@test
 def passes(): need_program("sh")
+@test
 def fails(): assert False
+@test
 def lacks_tool(): need_program("gomsg-no-such-tool")
+@test
 def partial(): report_skip("one check", "two\\nlines")
-def memory(): pass
-run_tests([passes, fails, lacks_tool, partial, *unsanitized("it keeps freed memory", memory)])
+@test
+def memory(): skip_if_sanitized("it keeps freed memory")
+run_tests()
 """
 
 
@@ -46,6 +51,7 @@ def summary(code, log, build="build", ci=False):
         return last_line(done.returncode, done.stdout)
 
 
+@test
 def the_runner_counts_whole_and_partial_skips():
     assert last_line(*run()) == (1, "3 passed, 1 failed, 2 skipped")
     assert last_line(*run("lacks_tool")) == (77, "0 passed, 0 failed, 1 skipped")
@@ -53,6 +59,7 @@ def the_runner_counts_whole_and_partial_skips():
     assert summary(*run()) == (1, "4 passed, 1 failed, 2 skipped")
 
 
+@test
 def a_missing_tool_fails_only_in_ci():
     result = run("passes", "lacks_tool")
     assert summary(*result) == (0, "2 passed, 0 failed, 1 skipped")
@@ -60,22 +67,26 @@ def a_missing_tool_fails_only_in_ci():
         assert summary(*result, build, ci=True) == (1, "2 passed, 1 failed, 0 skipped")
 
 
+@test
 def a_sanitizer_skip_is_expected_only_in_a_sanitized_build():
     result = run("memory", short="1")
     assert summary(*result, "build-asan", ci=True) == (0, "1 passed, 0 failed, 1 skipped")
     assert summary(*result, "build", ci=True) == (1, "1 passed, 1 failed, 0 skipped")
 
 
+@test
 def namespaces_may_lack_kernel_support_but_not_tools():
     assert summary(77, "skip cut - network namespaces: ip netns add x: Operation not permitted\n", ci=True)[0] == 0
     assert summary(77, "skip cut - network namespaces: no iptables\n", ci=True)[0] == 1
 
 
+@test
 def a_program_skipped_without_a_reason_is_unexpected():
     assert summary(77, "") == (0, "1 passed, 0 failed, 1 skipped")
     assert summary(77, "", ci=True) == (1, "1 passed, 1 failed, 0 skipped")
 
 
+@test
 def criterion_skips_are_counted():
     log = (
         "[SKIP] mem::huge: this kernel has no huge pages\n[SKIP] mem::other: Test is disabled\n"
@@ -85,13 +96,4 @@ def criterion_skips_are_counted():
     assert summary(0, log, ci=True) == (1, "5 passed, 1 failed, 1 skipped")
 
 
-run_tests(
-    [
-        the_runner_counts_whole_and_partial_skips,
-        a_missing_tool_fails_only_in_ci,
-        a_sanitizer_skip_is_expected_only_in_a_sanitized_build,
-        namespaces_may_lack_kernel_support_but_not_tools,
-        a_program_skipped_without_a_reason_is_unexpected,
-        criterion_skips_are_counted,
-    ]
-)
+run_tests()

@@ -10,7 +10,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 TOP = Path(__file__).resolve().parents[2]
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 ROW = re.compile(r"^(\S+)\.o:[0-9a-f ]* (\w) (\S+)$", re.MULTILINE)
 # Made by rows of tables, called by the like or not: AMQP's codec has both directions of each method.
@@ -34,6 +34,7 @@ def uncalled(table: str) -> dict[str, str]:
     return {symbol: member for symbol, member in offered.items() if not wanted[symbol] - {member}}
 
 
+@test
 def every_function_has_a_caller_elsewhere() -> None:
     found = libraries()
     assert len(found) > 15, found
@@ -44,10 +45,11 @@ def every_function_has_a_caller_elsewhere() -> None:
     assert not alone, "only their own files call: %s" % alone
 
 
+@test
 def one_without_a_caller_is_found() -> None:
     table = "libx.a:a.o:0 T called\nlibx.a:a.o:1 T alone\nlibx.a:a.o:2 t own\nlibx.a:b.o: U called\n"
     assert uncalled(table) == {"alone": "libx.a:a"}
 
 
 if __name__ == "__main__":
-    run_tests([every_function_has_a_caller_elsewhere, one_without_a_caller_is_found])
+    run_tests()

@@ -375,18 +375,6 @@ def check_recovery(ops, since, limit, what, until=INFINITE):
 
 # ---- C8: nothing crashed or leaked ----------------------------------------------------------------------------------------------------------
 # What the process says when it ends by a bug of its own: assertions (level=fatal), sanitizers, glibc.
-CRASH = re.compile(r"Sanitizer|runtime error:|level=fatal|[Aa]ssertion|stack smashing|double free|Segmentation fault")
-
-
-def check_lines(node, lines):
-    return ["C8 node %s says: %s" % (node, line.strip()[:300]) for line in lines if CRASH.search(line)][:5]
-
-
-def check_deaths(deaths):
-    """deaths: [(node, exit code, expected)]; expected is whether the test ended it."""
-    return ["C8 node %s died by itself with code %s" % (node, code) for node, code, expected in deaths if not expected]
-
-
 def check_resources(before, after, sockets_slack=32, memory_factor=2.0, memory_slack=256 << 20):
     """before, after: {node: (open sockets, resident bytes)}, both without clients."""
     problems = []

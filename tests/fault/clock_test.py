@@ -1,15 +1,15 @@
 """Keys expire in due time after a wall clock that was wrong has been set right."""
 
 import site
-import sys
 import time
 import urllib.request
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from kafka_records import keyed
-from rig import Cluster, eventually
-from runner import Skip, run_tests, skip_program
+from node import eventually
+from rig import fault_cluster
+from runner import run_tests, test
 from sinks import INCR
 
 ONE_WORKER = {"node.threads": 1}
@@ -25,11 +25,12 @@ def jump(node, offset):
         return abs(r.call("SLOWLOG", "GET", 1)[0][1] - time.time() - offset) < 600
 
     node.set_clock(offset)
-    eventually(noticed, 10)
+    eventually(noticed)
 
 
+@test
 def after_a_clock_that_was_ahead():
-    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+    with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
         n.set_clock(0)
         n.start().wait_ready()
@@ -40,16 +41,17 @@ def after_a_clock_that_was_ahead():
             r = n.resp(15)
             r.call("SET", "{a}until", "v", "EXAT", int(time.time()) + 1800)
             r.call("SET", "{a}short", "v", "PX", 50)
-            eventually(lambda r=r: r.call("GET", "{a}short") is None, 10)
+            eventually(lambda r=r: r.call("GET", "{a}short") is None)
             assert 1200 < r.call("TTL", "{a}until") <= 1800, life
             n.kill()
             n.start().wait_ready()
             assert n.resp(15).call("MGET", "{a}until", "{a}short") == [b"v", None]
 
 
+@test
 def a_sink_goes_by_the_time_of_keys():
     """It enters the partition by the internal database, as transactions and groups do."""
-    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+    with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
         n.set_clock(0)
         r = n.start().wait_ready().resp(15)
@@ -61,12 +63,13 @@ def a_sink_goes_by_the_time_of_keys():
         assert kafka.create_topic("t", 1) == 0
         n.ctl("keys", "sink", "t")
         assert kafka.produce("t", 0, keyed([("{a}count", "1", INCR)]))[0] == 0
-        eventually(lambda: r.call("GET", "{a}count") != b"10", 10)
+        eventually(lambda: r.call("GET", "{a}count") != b"10")
         assert r.call("GET", "{a}count") == b"11"
 
 
+@test
 def after_a_clock_that_was_behind():
-    with Cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
+    with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
         n.set_clock(0)
         r = n.start().wait_ready().resp(15)
@@ -76,26 +79,19 @@ def after_a_clock_that_was_behind():
         assert 1200 < r.call("TTL", "{a}lock") <= 1800
 
 
+@test("long")
 def only_the_node_that_is_off_has_the_metric():
     def off():
         pages = [f"http://{n.host}:{n.ports['http']}/metrics" for n in c.nodes.values()]
         return [b"\ngomsg_clock_off 1\n" in urllib.request.urlopen(p, timeout=10).read() for p in pages]
 
-    with Cluster(3, loopback=True, config=ONE_WORKER) as c:
+    with fault_cluster(3, loopback=True, config=ONE_WORKER) as c:
         c.nodes[2].set_clock(0)
         c.start().wait_formed()
         for offset in (3600, 0):
             c.nodes[2].set_clock(offset)
-            eventually(lambda expected=[False, offset != 0, False]: off() == expected, 30)
+            eventually(lambda expected=[False, offset != 0, False]: off() == expected)
 
 
 if __name__ == "__main__":
-    try:
-        with Cluster(1, loopback=True, independent=True) as probe:
-            probe.nodes[1].set_clock(0)
-    except Skip as why:
-        skip_program(why)
-    run_tests(
-        [after_a_clock_that_was_ahead, a_sink_goes_by_the_time_of_keys, after_a_clock_that_was_behind]
-        + [only_the_node_that_is_off_has_the_metric] * ("--long" in sys.argv)
-    )
+    run_tests()

@@ -12,7 +12,7 @@ from history import OK
 from load_amqp import USER
 from load_kafka import KafkaCluster
 from load_resp import RespCluster, slot_of
-from rig import eventually
+from node import eventually
 from wire import Amqp, AmqpClosed, Resp, batch
 
 PATIENT_S = 15  # for an answer that has to come
@@ -80,7 +80,7 @@ def replace_disk(r, node) -> None:
     other = r.others(node)[0]
     number = row_of(other, node)["node"]
     node.kill()
-    node.deaths = [d for d in node.deaths if d[2] or d[1] < 0]
+    node.accept_error_exit()
     r.expect(lambda: other.ctl("cluster", "remove", number) is not None, f"{node.name} can be removed")
     node.wipe()
     r.mark(f"{node.name} is removed and starts with an empty disk")
@@ -176,7 +176,7 @@ def messages(node, queue: str) -> list[bytes]:
         with amqp(node) as a:
             return [[got[3] for got in iter(lambda: a.get(queue), None)]]
 
-    return eventually(once, 30)[0]
+    return eventually(once)[0]
 
 
 def beside(action: Callable[[], object]) -> None:

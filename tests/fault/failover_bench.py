@@ -27,7 +27,9 @@ sys.dont_write_bytecode = True
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_kafka import KafkaCluster  # noqa: E402
 from load_resp import slot_of  # noqa: E402
-from rig import BUILD, Cluster, QUEUE_PARTITIONS, eventually, partition_of_queue  # noqa: E402
+from local_cluster import QUEUE_PARTITIONS, partition_of_queue  # noqa: E402
+from node import BUILD, WaitTimeout, eventually  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 from wire import Amqp, batch  # noqa: E402
 
 TOPIC, PARTITIONS = "failover", 12
@@ -117,9 +119,9 @@ def fill(cluster, partitions):
     for t in range((partitions + 99) // 100):
         topic, count = "many-%d" % t, min(100, partitions - t * 100)
         assert client.connection(client.any_nodes()[0]).create_topic(topic, count) in (0, 36)
-        eventually(lambda topic=topic, count=count: len(client.refresh(topic)) == count, 20)
+        eventually(lambda topic=topic, count=count: len(client.refresh(topic)) == count)
         for p, node in client.leaders.items():
-            assert eventually(lambda p=p, node=node, topic=topic: client.connection(node).produce(topic, p, batch([b"x"], timestamp=int(time.time() * 1000)))[0] == 0, 20)
+            assert eventually(lambda p=p, node=node, topic=topic: client.connection(node).produce(topic, p, batch([b"x"], timestamp=int(time.time() * 1000)))[0] == 0)
     client.close()
     print("%d topic partitions with a record each after %.1f s" % (partitions, time.monotonic() - begin), flush=True)
 
@@ -133,7 +135,7 @@ class Bench:
         self.o, self.exe, self.results, self.number = options, python(), {}, 0
 
     def level(self, level):
-        with Cluster(3, config={"kv.ack": level}, spare=0) as cluster:
+        with fault_cluster(3, config={"kv.ack": level}, spare=0) as cluster:
             cluster.start()
             print("level %s: cluster healthy after %.2f s" % (level, cluster.wait_formed(60)), flush=True)
             if "kafka" in self.o.clients:
@@ -177,7 +179,7 @@ class Bench:
                 clients["amqp-direct"] = Client(self.exe, "amqp", nodes("amqp", [victim] + others), queue, acks)
         controller = cluster.controller()
         try:
-            eventually(lambda: all(len(x.writes) > 20 for x in clients.values()), 20)
+            eventually(lambda: all(len(x.writes) > 20 for x in clients.values()))
             time.sleep(random.uniform(0, 0.3))
             if not still_led(cluster, victim, key, topic, queue):
                 raise Moved()
@@ -192,7 +194,7 @@ class Bench:
                 cluster.net.split([victim.index], [n.index for n in others])
             try:
                 eventually(lambda: all(x.outage(t) is not None for x in clients.values()), LIMIT_S)
-            except TimeoutError:
+            except WaitTimeout:
                 pass
             took = {name: x.outage(t) or LIMIT_S for name, x in clients.items()}
         finally:
@@ -213,7 +215,7 @@ class Bench:
             self.leave_trace(cluster, clients, wall, "%03d-%s-%s" % (self.number, level, fault), took)
         if not victim.alive():
             victim.start()
-        eventually(cluster.formed, 30)
+        eventually(cluster.formed)
 
     def leave_trace(self, cluster, clients, wall, name, took):
         """What was said from just before the fault on, seconds after it in front."""

@@ -3,6 +3,7 @@
 A fault gets a Round: the cluster, the load that runs, a random generator, and mark() and recovered() for the timeline. When it returns, the network is healed and every
 node runs again; run.py then waits until the cluster is whole, stops the load and lets the checkers look at everything. Numbers are those of the project's fault list.
 """
+import signal
 import dataclasses
 import os
 import re
@@ -18,7 +19,8 @@ from load_amqp import USER
 from load_kafka import BROKEN
 from load_resp import slot_of
 from logs import read_segment
-from rig import PATIENCE, Node, NotFormed, eventually
+from local_cluster import NotFormed
+from node import PATIENCE, eventually
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 FAULTS = []  # rows in order
@@ -106,14 +108,14 @@ class Round:
     def leader(self):
         """A node that leads something the load writes."""
         tag = self.rng.choice(list(self.load.part("resp").tags.values()))
-        node = eventually(lambda: self.cluster.leader_of_slot(slot_of("{%s}" % tag)), 10)
+        node = eventually(lambda: self.cluster.leader_of_slot(slot_of("{%s}" % tag)))
         return node
 
     def others(self, *nodes):
         return [n for n in self.cluster.nodes.values() if n not in nodes]
 
     def controller(self):
-        return eventually(self.cluster.controller, 10)
+        return eventually(self.cluster.controller)
 
     def sleep(self, seconds):
         """Lets the load run, and ends early when one of its threads has died of a bug."""
@@ -166,9 +168,9 @@ def kill_in_a_row(r):
 def kill_all(r):
     r.mark("kill -9 of all")
     for n in r.cluster.nodes.values():
-        n.process.kill()
+        n.signal(signal.SIGKILL)
     for n in r.cluster.nodes.values():
-        n.reap(expected=True)
+        n.wait()
     r.sleep(0.3)
     t = r.mark("restart of all")
     r.cluster.start()
@@ -550,7 +552,7 @@ def old_disk(r):
     node.resume()
     r.mark("copied the disk of %s" % node.name)
     # The topology goes on too: what the copy knows of it is old.
-    eventually(lambda: r.cluster.living()[0].kafka(10).create_topic("after-%s" % r.load.name, 3) in (0, 36), 10)
+    eventually(lambda: r.cluster.living()[0].kafka(10).create_topic("after-%s" % r.load.name, 3) in (0, 36))
     r.sleep(3)
     t = r.mark("kill -9 %s, its old disk in place of the new" % node.name)
     node.kill()
@@ -574,7 +576,7 @@ def old_disk(r):
         ids = [x["node"] for x in other.ctl("cluster", "nodes") if x["name"] == node.name]
         if node.alive():
             node.kill()
-        node.deaths = [d for d in node.deaths if d[2] or d[1] < 0]  # to end by itself is right, too, unless by a crash
+        node.accept_error_exit()
         for i in ids:
             other.ctl("cluster", "remove", str(i))
         node.wipe()
@@ -591,8 +593,7 @@ def twin(r):
     copy = node.copy_disk("twin")
     node.resume()
     index = r.cluster.net.count
-    spare = Node(r.cluster, index)
-    spare.name = "twin"
+    spare = r.cluster.new_node(index, name="twin")
     spare.restore_disk(copy)
     t = r.mark("a copy of %s starts at %s" % (node.name, spare.host))
     r.cluster.nodes["twin"] = spare
@@ -617,8 +618,8 @@ def twin(r):
         if not node.alive():
             r.wrong("26: the true %s ended because of its twin" % node.name)
     finally:
-        spare.kill()
-        spare.deaths = []
+        spare.accept_error_exit()
+        r.problems += spare.close()
         del r.cluster.nodes["twin"]
     t = r.mark("twin killed")
     r.recovered("twin gone", t)

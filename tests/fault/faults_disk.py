@@ -239,7 +239,7 @@ def fail_sync(r, node, pattern: str) -> None:
     with r.load.lock:
         r.load.odd[:] = [text for text in r.load.odd if not any(words in text for words in refusals)]
     node.alive()
-    node.deaths = [d for d in node.deaths if d[2] or d[1] != 1]  # to end with an error is right, too
+    node.accept_error_exit()
     restart(r, node)
     whole(r)
 

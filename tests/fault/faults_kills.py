@@ -38,8 +38,7 @@ def unfinished(node) -> list[str]:
 def died(r, node, what: str) -> None:
     """By the shim's hand; it starts again."""
     r.struck(lambda: node.disk.hit and not node.alive(), f"{node.name} dies {what}", 60)
-    assert node.deaths[-1][1] == -signal.SIGKILL, node.deaths
-    node.deaths.pop()
+    assert node.wait() == -signal.SIGKILL, node.exit_code
     r.mark(f"its last call: {node.disk.hit.decode()}")
     node.start()
 

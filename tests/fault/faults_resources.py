@@ -26,7 +26,7 @@ from faults import proven_fault
 from faults_disk import lead_ballast
 from history import INFINITE, OK
 from load import hung_up
-from rig import partition_of_queue
+from local_cluster import partition_of_queue
 from wire import RespError, Stream, shortstr
 
 # ---- 16: wall clocks; each node has its own (clock_shim.c) ----
@@ -129,7 +129,7 @@ DESCRIPTORS = 256
 
 
 def few_descriptors(cluster) -> None:
-    cluster.nodes[1].wrapper = ["prlimit", f"--nofile={DESCRIPTORS}:{DESCRIPTORS}"]
+    cluster.nodes[1].prefix += ["prlimit", f"--nofile={DESCRIPTORS}:{DESCRIPTORS}"]
 
 
 def processor_share(r, node) -> float:

@@ -11,7 +11,7 @@ import time
 from cluster_query_helpers import row_of, verb, whole
 from faults import proven_fault
 from history import OK
-from rig import BUILD
+from node import BUILD
 
 # What sends a client elsewhere. AMQP has no redirect: a node that stops closes its connections with 320.
 REDIRECTS = re.compile(r"NOT_LEADER_OR_FOLLOWER|NOT_COORDINATOR|COORDINATOR_LOAD_IN_PROGRESS|UNBLOCKED |320 ")
@@ -73,6 +73,6 @@ def rolling_upgrade(r) -> None:
         one.program = old
         one.start()
         r.expect(lambda: not one.alive() and "newer version" in one.last_run(), "the release refuses the new level")
-        assert one.deaths.pop()[1] > 0
+        assert one.wait() > 0
         one.program = new
         one.start()

@@ -9,8 +9,9 @@ import site
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from runner import run_tests, skip_program  # noqa: E402
-from rig import Cluster, Node, eventually  # noqa: E402
+from runner import run_tests, skip_if_sanitized, test  # noqa: E402
+from node import WaitTimeout, eventually  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 from wire import RespError  # noqa: E402
 
 
@@ -25,13 +26,13 @@ def write(cluster, value):
                 if not str(e).startswith("MOVED "):
                     raise
         return False
-    eventually(done, 10)
+    eventually(done)
 
 
 def misfit(cluster, index, *extra, data=None):
     """A node beside the cluster's, at a spare address, with arguments of its own."""
-    n = Node(cluster, index)
-    n.extra = list(extra)
+    n = cluster.new_node(index)
+    n.args = list(extra)
     if data is not None:
         n.restore_disk(data)
     return n.start()
@@ -52,7 +53,7 @@ def is_refused(cluster, node, *words):
         return any(all(re.search(w, x) for w in words) for x in lines)
     try:
         eventually(said, 15)
-    except TimeoutError:
+    except WaitTimeout:
         raise AssertionError("it does not say %s:\n%s" % (words, node.tail())) from None
     assert not node.alive() or not acknowledges(node), "a misfit acknowledged a write"
     write(cluster, node.name)
@@ -60,8 +61,10 @@ def is_refused(cluster, node, *words):
     node.kill()
 
 
+@test
 def misfits_are_refused_without_harm():
-    with Cluster(3, spare=4) as c:
+    skip_if_sanitized("too slow for the timeouts under test")
+    with fault_cluster(3, spare=4) as c:
         c.start()
         c.wait_formed(60)
         write(c, "before")
@@ -70,17 +73,19 @@ def misfits_are_refused_without_harm():
         # A cluster of one with data of its own does not merge with another.
         own = "%s:%d" % (c.net.address(6), c.ports["cluster"])
         other = misfit(c, 6, "--cluster.seeds=" + own)
-        eventually(lambda: acknowledges(other), 15)
+        eventually(lambda: acknowledges(other))
         other.stop()
-        other.extra = []
+        other.args = []
         other.start()
         is_refused(c, other, "cluster")
         problems = c.problems()
         assert not problems, problems
 
 
+@test
 def a_node_with_a_clock_an_hour_off_does_not_lead():
-    with Cluster(3) as c:
+    skip_if_sanitized("too slow for the timeouts under test")
+    with fault_cluster(3) as c:
         bad = c.nodes[3]
         bad.set_clock(3600)
         c.start()
@@ -88,7 +93,7 @@ def a_node_with_a_clock_an_hour_off_does_not_lead():
 
         def leads_nothing():
             return all(c.leader_of_slot(slot) is not bad for slot in range(0, 16384, 512))
-        eventually(leads_nothing, 30)
+        eventually(leads_nothing)
         assert re.search(r"level=(warn|error).*clock", "".join(n.log() for n in c.nodes.values())), "nobody warns of the clock"
         write(c, "skewed")
         bad.set_clock(0)
@@ -96,8 +101,10 @@ def a_node_with_a_clock_an_hour_off_does_not_lead():
         assert not c.problems(), c.problems()
 
 
+@test
 def a_cluster_forms_only_when_all_seeds_are_there():
-    with Cluster(3) as c:
+    skip_if_sanitized("too slow for the timeouts under test")
+    with fault_cluster(3) as c:
         c.start(1, 2)
         time.sleep(3)
         for n in c.living():
@@ -116,19 +123,18 @@ def a_cluster_forms_only_when_all_seeds_are_there():
         assert not c.problems(), c.problems()
 
 
+@test
 def a_later_node_joins():
-    with Cluster(3, spare=1) as c:
+    skip_if_sanitized("too slow for the timeouts under test")
+    with fault_cluster(3, spare=1) as c:
         c.start()
         c.wait_formed(60)
-        c.nodes[4] = Node(c, 4)
+        c.nodes[4] = c.new_node(4)
         c.start(4)
-        eventually(lambda: c.formed(4), 30)
+        eventually(lambda: c.formed(4))
         write(c, "four")
         assert not c.problems(), c.problems()
 
 
 if __name__ == "__main__":
-    if os.environ.get("GOMSG_TEST_SHORT"):
-        skip_program("sanitized build: too slow for the timeouts under test")
-    run_tests([a_cluster_forms_only_when_all_seeds_are_there, misfits_are_refused_without_harm, a_later_node_joins,
-               a_node_with_a_clock_an_hour_off_does_not_lead])
+    run_tests()

@@ -6,16 +6,17 @@ import time
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from history import OK, History  # noqa: E402
 from load import Load  # noqa: E402
-from runner import run_tests  # noqa: E402
-from rig import Cluster  # noqa: E402
+from runner import run_tests, test  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 
 
 def endpoints(cluster):
     return {p: [(n.host, n.ports[p]) for n in cluster.nodes.values()] for p in ("resp", "kafka", "amqp")}
 
 
+@test
 def the_load_is_consistent_across_kills_of_a_node_alone():
-    with Cluster(1, loopback=True, independent=True, config={"kv.ack": "quorum", "log.fsync_interval": "50ms"}) as c:
+    with fault_cluster(1, loopback=True, independent=True, config={"kv.ack": "quorum", "log.fsync_interval": "50ms"}) as c:
         node = c.nodes[1]
         c.start()
         node.wait_ready()
@@ -59,4 +60,4 @@ def plant(h, load):
 
 
 if __name__ == "__main__":
-    run_tests([the_load_is_consistent_across_kills_of_a_node_alone])
+    run_tests()

@@ -5,7 +5,7 @@ import sys
 import time
 from collections.abc import Callable, Collection
 
-from runner import named, run_tests
+from runner import Test, run_and_exit
 
 
 def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callable[[str, str, int], None]) -> int:
@@ -20,4 +20,4 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
         print("rows: %s\nfaults: %s" % (" ".join(rows), " ".join(columns)))
         return 0 if o.list else 2
     print("seed %d" % o.seed, flush=True)
-    return run_tests([named(f"{row}:{column}", run, row, column, o.seed) for row, column in cells], argv=[])
+    return run_and_exit([Test(f"{row}:{column}", run, (row, column, o.seed), ("faults",)) for row, column in cells])

@@ -115,6 +115,8 @@ def remove_stale():
 class Network:
     """N nodes, numbered from 1. Use as a context manager; stop the processes inside before it ends."""
 
+    loopback = False
+
     @exclusive()
     def __init__(self, count):
         remove_stale()
@@ -265,7 +267,10 @@ class Network:
 class Loopback:
     """The same addresses' shape without namespaces: node N is 127.X.Y.N. Kills and pauses work, cuts do not."""
 
-    def __init__(self, count):
+    loopback = True
+
+    def __init__(self, count, why=None):
+        self.why = why  # this machine has no namespaces
         seed = int.from_bytes(os.urandom(2), "big")
         self.count, self.subnet = count, "127.%d.%d" % (1 + seed // 256 % 250, seed % 256)
 

@@ -11,7 +11,8 @@ import os
 import subprocess
 from pathlib import Path
 
-import rig  # isort: skip (it makes the next one found)
+from local_cluster import Cluster
+from node import Node, eventually
 from runner import report_skip
 
 SIZE = 4 << 30  # sparse
@@ -21,7 +22,7 @@ HOLD = f'mount -t ext4 -o {OPTIONS} "$0" "$1" && echo mounted && exec cat'
 
 
 class Disk:
-    def __init__(self, node: rig.Node) -> None:
+    def __init__(self, node: Node) -> None:
         self.node, self.image, self.folder = node, Path(node.root, "disk.img"), Path(node.root, "disk")
         self.mounted = node.cluster.owned.enter_context(contextlib.ExitStack())
         self.folder.mkdir()
@@ -54,7 +55,7 @@ class Disk:
     def cut(self) -> list[str]:
         """Of a node that was killed. Returns the files that have lost something."""
         copy, cached = self.image.with_suffix(".cut"), Path(self.node.data)
-        rig.eventually(lambda: self.copy_to(copy), 60)
+        eventually(lambda: self.copy_to(copy), 60)
         copy.replace(self.image)
         with self.mounted.pop_all():
             self.mount()
@@ -63,7 +64,7 @@ class Disk:
         return changed + gone
 
 
-def looped(cluster: rig.Cluster) -> dict[rig.Node, Disk]:
+def looped(cluster: Cluster) -> dict[Node, Disk]:
     """A disk for each node, or none where this machine cannot mount loop files."""
     folders = {node: node.data for node in cluster.nodes.values()}
     try:

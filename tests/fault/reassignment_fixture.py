@@ -9,7 +9,8 @@ from checkers import check_one_leader, check_replicas
 from history import OK, History
 from load import Load
 from load_resp import RespCluster, tag_of_partition
-from rig import PATIENCE, Cluster, Node, eventually
+from local_cluster import Cluster
+from node import PATIENCE, Node, eventually
 
 PARTITIONS = 8
 CONFIG = {"kv.ack": "quorum", "cluster.total_partitions": PARTITIONS}
@@ -23,9 +24,9 @@ def join(cluster: Cluster) -> tuple[Node, int]:
     index = max(cluster.nodes) + 1
     asked = cluster.living()[0]
     known = {n["node"] for n in asked.ctl("cluster", "nodes")}
-    node = cluster.nodes[index] = Node(cluster, index).start()
+    node = cluster.nodes[index] = cluster.new_node(index).start()
     rows = eventually(lambda: [n for n in asked.ctl("cluster", "nodes")
-                               if n["node"] not in known and n["state"] == "active"], 30)
+                               if n["node"] not in known and n["state"] == "active"])
     return node, rows[0]["node"]
 
 
@@ -46,7 +47,7 @@ def fill(cluster: Cluster, size: int, partitions: int = PARTITIONS) -> dict[str,
         for i in range(size // VALUE):
             key = "{%s}fill:%d" % (tag, i)
             data[key] = os.urandom(VALUE)
-            eventually(lambda key=key: client.call(key, "SET", key, data[key])[0] == OK, 30)
+            eventually(lambda key=key: client.call(key, "SET", key, data[key])[0] == OK)
     client.close()
     return data
 
@@ -54,7 +55,7 @@ def fill(cluster: Cluster, size: int, partitions: int = PARTITIONS) -> dict[str,
 def assert_kept(cluster: Cluster, data: dict[str, bytes]) -> None:
     client = RespCluster(addresses(cluster, "resp"), 30 * PATIENCE)
     for key, value in data.items():
-        answer = eventually(lambda key=key: (a := client.call(key, "GET", key))[0] == OK and a, 30)
+        answer = eventually(lambda key=key: (a := client.call(key, "GET", key))[0] == OK and a)
         assert answer[1] == value, key
     client.close()
 
@@ -65,8 +66,7 @@ def seeding(asked: Node) -> list[dict[str, Any]]:
 
 def ended(cluster: Cluster, node: Node) -> None:
     """A node that was removed ends by itself, and says why."""
-    eventually(lambda: node.process.poll() is not None, 30)
-    node.reap(expected=True)
+    node.wait()
     assert "was removed from its cluster" in node.last_run(), node.tail()
     del cluster.nodes[node.index]
 
@@ -107,4 +107,4 @@ def loaded(cluster: Cluster, gateways: list[Node], strict: bool, seed: int = 0) 
         differences = check_replicas([(n, p, newest[p] if e < 0 else e, *rest) for n, p, e, *rest in states])
         assert not differences, differences
         return True
-    eventually(replicas_agree, 20, every=0.3)
+    eventually(replicas_agree, every=0.3)

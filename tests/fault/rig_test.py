@@ -7,8 +7,8 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import netns  # noqa: E402
-from runner import report_skip, run_tests  # noqa: E402
-from rig import Cluster, need  # noqa: E402
+from runner import report_skip, run_tests, test  # noqa: E402
+from rig import need, fault_cluster  # noqa: E402
 
 LISTENER = "import socket,sys\ns=socket.create_server(('0.0.0.0',7000))\nprint('up',flush=True)\nwhile True:\n c,_=s.accept()\n c.sendall(b'x')\n c.close()"
 CONNECT = "import socket,sys\ntry:\n s=socket.create_connection((sys.argv[1],7000),0.6); s.settimeout(0.6); sys.exit(0 if s.recv(1)==b'x' else 3)\nexcept ConnectionError: sys.exit(2)\nexcept OSError: sys.exit(1)"
@@ -19,6 +19,7 @@ def reach(net, a, b):
     return subprocess.run(net.inside(a) + [sys.executable, "-c", CONNECT, net.address(b)], timeout=10).returncode
 
 
+@test
 def cuts_cut_and_heal():
     need("network namespaces", netns.probe())
     with netns.Network(3) as net:
@@ -66,6 +67,7 @@ def cuts_cut_and_heal():
             assert "gmf%sbr" % tag not in netns.sh("ip", "link").stdout
 
 
+@test
 def what_a_killed_run_left_behind_is_removed():
     need("network namespaces", netns.probe())
     code = "import sys,os;sys.path.insert(0,%r)\nimport netns\nn=netns.Network(1)\nprint(n.tag,flush=True)\nsys.stdin.read()\nos.kill(os.getpid(),9)" % os.path.dirname(os.path.abspath(__file__))
@@ -84,12 +86,13 @@ def reach_bridge(net):
     return netns.sh(*net.inside(1), "ip", "route", "get", net.subnet + ".254", check=False).returncode == 0
 
 
+@test
 def nodes_start_pause_die_and_are_counted():
     for loopback in (False, True):
         if not loopback and (why := netns.probe()) is not None:
             report_skip("nodes in namespaces", "network namespaces: " + why)
             continue
-        with Cluster(2, loopback=loopback, independent=True) as c:
+        with fault_cluster(2, loopback=loopback, independent=True) as c:
             c.start()
             for n in c.nodes.values():
                 n.wait_ready()
@@ -106,7 +109,7 @@ def nodes_start_pause_die_and_are_counted():
             a.resume()
             assert a.resp().call("PING") == b"PONG"
             a.kill()
-            assert a.deaths[-1] == ("n1", -9, True) and not c.problems()
+            assert a.exit_code == -9 and not c.problems()
             a.start().wait_ready()
             assert a.resp().call("GET", "who") == b"n1"
             a.stop()
@@ -121,13 +124,14 @@ def nodes_start_pause_die_and_are_counted():
             # a death that nobody ordered is a finding
             os.kill(b.pid, 6)
             b.process.wait()
-            assert any("n2 died by itself" in p for p in c.problems()), c.problems()
+            assert any("n2 exited by itself" in p for p in c.problems())
             root = c.root
         assert not os.path.exists(root)
 
 
+@test
 def a_clock_can_be_an_hour_off_and_jump():
-    with Cluster(1, loopback=True, independent=True) as c:
+    with fault_cluster(1, loopback=True, independent=True) as c:
         n = c.nodes[1]
 
         def off():
@@ -142,4 +146,4 @@ def a_clock_can_be_an_hour_off_and_jump():
 
 
 if __name__ == "__main__":
-    run_tests([cuts_cut_and_heal, what_a_killed_run_left_behind_is_removed, nodes_start_pause_die_and_are_counted, a_clock_can_be_an_hour_off_and_jump])
+    run_tests()

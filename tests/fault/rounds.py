@@ -20,7 +20,9 @@ from history import History
 from load import Load
 from logs import read_logs
 from runner import print_totals, report_skip
-from rig import BUILD, PATIENCE, Cluster, eventually
+from server_checks import ServerProblem, begin_test
+from node import BUILD, PATIENCE, WaitTimeout, eventually
+from rig import fault_cluster
 
 CONFIG = {
     "kv.ack": "quorum",
@@ -41,7 +43,7 @@ class Judge:
     # ---- clusters -------------------------------------------------------------------------------------------------------------
     def fresh(self, nodes, own):
         self.drop()
-        self.cluster = Cluster(nodes, config={**CONFIG, **own.config, **self.options.config}, loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
+        self.cluster = fault_cluster(nodes, config={**CONFIG, **own.config, **self.options.config}, loopback=True if self.options.loopback else None, keep=self.options.keep, spare=1,
                                independent=self.options.alone)
         self.cluster.replaced = False
         self.nodes = nodes
@@ -56,8 +58,10 @@ class Judge:
 
     def drop(self):
         if self.cluster is not None:
-            self.cluster.close()
-            self.cluster = None
+            problems, self.cluster = self.cluster.close(), None
+            if problems:
+                self.failed += 1
+                print("not ok the end of the cluster", *problems, sep="\n  * ", flush=True)
 
     def keep_evidence(self, name, history, problems):
         folder = os.path.join(BUILD, "fault-failures", "%d-%d-%s" % (self.options.seed, self.count, name))
@@ -80,6 +84,7 @@ class Judge:
     # ---- one fault --------------------------------------------------------------------------------------------------------------
     def run(self, fault, seed):
         self.count += 1
+        begin_test(faults=True)
         rng = random.Random(seed)
         history, problems, begin = History(), [], time.monotonic()
         print("fault %s: %s (seed %d)" % (fault.number, fault.title, seed), flush=True)
@@ -113,7 +118,7 @@ class Judge:
             problems += self.judge(load, history, round_)
         except Exception as e:
             problems.append("the run broke off: %s: %s" % (type(e).__name__, e))
-            if not isinstance(e, (AssertionError, OSError, TimeoutError, SystemError)) or self.options.verbose:
+            if not isinstance(e, (AssertionError, OSError, SystemError, ServerProblem)) or self.options.verbose:
                 traceback.print_exc(file=sys.stdout)
             if self.cluster is not None:
                 problems += self.cluster.problems()
@@ -165,7 +170,7 @@ class Judge:
 
         try:
             eventually(same, 10, every=0.5)
-        except TimeoutError:
+        except WaitTimeout:
             return check_logs(logs, whole)
         if not any(logs.values()):
             return ["C5 is blind: no log was found"]
@@ -178,7 +183,7 @@ class Judge:
 
         try:
             eventually(equal, 10, every=0.3)
-        except TimeoutError:
+        except WaitTimeout:
             return check_replicas(states)
         if states is None:
             report_skip("check C5", "the nodes have no `partitions hash` command")

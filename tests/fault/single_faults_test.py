@@ -11,16 +11,16 @@ import disks
 from cluster_query_helpers import amqp, counts_nowhere, metric, row_of, verb
 from load import hung_up
 from load_resp import RespCluster, slot_of
-from node import thread_held
-from rig import Cluster, eventually
-from runner import run_tests
+from node import eventually, thread_held
+from rig import fault_cluster
+from runner import run_tests, test
 from wire import AmqpClosed, Stream
 
 
 @contextlib.contextmanager
 def formed(count, prepare=lambda cluster: None, threads=1):
     config = {"cluster.total_partitions": 4, "log.fsync_interval": "100ms", "node.threads": threads}
-    with Cluster(count, config=config, loopback=True) as cluster:
+    with fault_cluster(count, config=config, loopback=True) as cluster:
         prepare(cluster)
         cluster.start().wait_formed(60)
         yield cluster
@@ -32,21 +32,23 @@ def writer(cluster):
     return lambda: client.call("k", "SET", "k", "v")
 
 
+@test
 def a_controller_whose_sync_fails_is_fenced_like_any_node():
     with formed(3, disks.shimmed) as cluster:
-        node, write = eventually(cluster.controller, 30), writer(cluster)
+        node, write = eventually(cluster.controller), writer(cluster)
         other = next(n for n in cluster.living() if n is not node)
         node.disk.arm(disks.FAIL, "sync */@(ledger|journal|journal.2)")
-        eventually(lambda: write() and node.disk.hit, 30)
-        eventually(lambda: counts_nowhere(other, node), 30)
+        eventually(lambda: write() and node.disk.hit)
+        eventually(lambda: counts_nowhere(other, node))
 
 
+@test
 def a_slow_disk_is_not_quick_between_its_syncs():
     with formed(1, disks.shimmed) as cluster:
         node, write = cluster.nodes[1], writer(cluster)
         node.disk.sync_ms = 200
-        rounds = eventually(lambda: write() and node.disk.waited and [metric(node, "gomsg_log_sync_rounds_total")], 30)
-        eventually(lambda: write() and metric(node, "gomsg_log_sync_rounds_total") > rounds[0] + 1, 30)
+        rounds = eventually(lambda: write() and node.disk.waited and [metric(node, "gomsg_log_sync_rounds_total")])
+        eventually(lambda: write() and metric(node, "gomsg_log_sync_rounds_total") > rounds[0] + 1)
         for _ in range(30):  # over some rounds
             write()
             assert row_of(node, node)["sync_age_ms"] >= 200
@@ -55,19 +57,21 @@ def a_slow_disk_is_not_quick_between_its_syncs():
         eventually(lambda: write() and row_of(node, node)["sync_age_ms"] < 200, 60)
 
 
+@test
 def strangers_on_the_port_of_the_nodes_leave_descriptors_for_files():
     def few(cluster):
-        cluster.nodes[1].wrapper = ["prlimit", "--nofile=256:256"]
+        cluster.nodes[1].prefix += ["prlimit", "--nofile=256:256"]
 
     with formed(1, few) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[1]
         node.pause()  # so that all of them come at once
         held = [stack.enter_context(contextlib.closing(Stream(node.ports["cluster"], node.host))) for _ in range(300)]
         node.resume()
-        eventually(lambda: hung_up(held[-1]), 30)
+        eventually(lambda: hung_up(held[-1]))
         assert "reserved for files" in node.log() and "out of file descriptors" not in node.log(), node.tail(5)
 
 
+@test
 def a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot():
     with formed(1) as cluster:
         node = cluster.nodes[1]
@@ -96,27 +100,20 @@ def client_of_worker(node, worker):
         others.append(c)
 
 
+@test
 def an_element_that_was_popped_before_a_handover_reaches_its_client():
     with formed(3, threads=2) as cluster:
         partition, node = slot_of("k") * 4 // 16384, cluster.leader_of_slot(slot_of("k"))
         other = next(n for n in cluster.living() if n is not node)
         pusher, popper, number = client_of_worker(node, 0), client_of_worker(node, 1), row_of(other, other)["node"]
         popper.send(popper.encode("BLPOP", "k", 0))
-        eventually(lambda: b"blocked_clients:1" in pusher.call("INFO", "clients"), 30)
+        eventually(lambda: b"blocked_clients:1" in pusher.call("INFO", "clients"))
         with thread_held(node.pid, "worker-1"):
             assert pusher.call("RPUSH", "k", "element") == 1
             verb(other, "cluster", "transfer-leader", partition, number)
-            eventually(lambda: str(pusher.pipeline([("LLEN", "k")])[0]).startswith("MOVED"), 30)
+            eventually(lambda: str(pusher.pipeline([("LLEN", "k")])[0]).startswith("MOVED"))
         assert popper.reply() == [b"k", b"element"]
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_controller_whose_sync_fails_is_fenced_like_any_node,
-            a_slow_disk_is_not_quick_between_its_syncs,
-            strangers_on_the_port_of_the_nodes_leave_descriptors_for_files,
-            a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot,
-            an_element_that_was_popped_before_a_handover_reaches_its_client,
-        ]
-    )
+    run_tests()

@@ -5,19 +5,21 @@ import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from rig import Cluster, eventually
-from runner import Skip, run_tests, skip_program
+from node import eventually
+from rig import fault_cluster
+from runner import run_tests, test
 
 
 def uuid(node):
     return re.search(r"node_uuid: (\S+)", Path(node.data, "node.id").read_text())[1]
 
 
+@test
 def a_slow_founder_and_a_slow_member():
-    with Cluster(3, {"node.threads": 1, "cluster.total_partitions": 3}, loopback=True) as c:
+    with fault_cluster(3, {"node.threads": 1, "cluster.total_partitions": 3}, loopback=True) as c:
         for node in c.nodes.values():  # one at a time: they draw their uuids, and found nothing
             node.start()
-            eventually(lambda node=node: "protocol=resp" in node.last_run(), 30)
+            eventually(lambda node=node: "protocol=resp" in node.last_run())
             node.stop()
         slow = max(c.nodes.values(), key=uuid)  # the lowest founds, and tells the others
         slow.preload("slow_thread_start")
@@ -25,16 +27,11 @@ def a_slow_founder_and_a_slow_member():
             node.start()
         for _ in range(2):
             slow.wait_ready(60)
-            eventually(lambda: slow.ctl("cluster", "health")["healthy"], 30)
+            eventually(lambda: slow.ctl("cluster", "health")["healthy"])
             assert c.problems() == []
             slow.kill()
             slow.start()
 
 
 if __name__ == "__main__":
-    try:
-        with Cluster(1, loopback=True, independent=True) as probe:
-            probe.nodes[1].preload("slow_thread_start")
-    except Skip as why:
-        skip_program(why)
-    run_tests([a_slow_founder_and_a_slow_member])
+    run_tests()

@@ -17,8 +17,9 @@ from backups import ctl
 from kafka_txn import Consumer
 from linked_clusters import Region
 from network_delay import Lag
-from rig import eventually, need
-from runner import TOP, run_tests
+from node import eventually
+from rig import need
+from runner import TOP, run_tests, test
 from wire import AmqpClosed, RespError, batch
 
 RUNBOOK = TOP / "docs/operate/standby.md"
@@ -28,6 +29,8 @@ FAILURES = (OSError, EOFError, RespError, AmqpClosed, AssertionError)
 
 class Half:
     """Three namespaces of a network, numbered from 1."""
+
+    loopback = False
 
     def __init__(self, net, indexes):
         self.address = lambda i: net.address(indexes[i - 1])
@@ -173,6 +176,7 @@ class Drill:
         assert not self.commands
 
 
+@test
 def the_runbook_accounts_for_every_acknowledged_write():
     need("network namespaces", netns.probe())
     with contextlib.ExitStack() as stack:
@@ -195,4 +199,4 @@ def the_runbook_accounts_for_every_acknowledged_write():
 
 
 if __name__ == "__main__":
-    run_tests([the_runbook_accounts_for_every_acknowledged_write])
+    run_tests()

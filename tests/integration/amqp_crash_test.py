@@ -16,7 +16,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import Node, PATIENCE, SHORT, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, shortstr
 
 QUEUES = {"small": 24, "middle": 1024, "large": 20000}
@@ -174,6 +174,7 @@ def disk_usage(path):
     return total
 
 
+@test
 def queues_survive_kills_between_checkpoints():
     rounds = option("rounds", 2 if SHORT else 6)
     seed = option("seed", int(time.time()))
@@ -213,6 +214,7 @@ def queues_survive_kills_between_checkpoints():
         node.stop()
 
 
+@test
 def an_unused_queue_expires_after_a_restart_too():
     expires = shortstr("x-expires") + b"I" + struct.pack(">i", 1500)
     with Node() as node:
@@ -236,4 +238,4 @@ def an_unused_queue_expires_after_a_restart_too():
 
 
 if __name__ == "__main__":
-    run_tests([queues_survive_kills_between_checkpoints, an_unused_queue_expires_after_a_restart_too])
+    run_tests()

@@ -3,7 +3,6 @@ import os
 import select
 import site
 import struct
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, publish_bytes, queue_led_by, roles
 from node import PATIENCE, THREADS, eventually
-from runner import run_tests
-from rig import partition_of_queue
+from runner import run_tests, test
+from local_cluster import partition_of_queue
 from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
 
 
@@ -21,6 +20,7 @@ def notified(node):
 
 
 # ---- one node answers for another ------------------------------------------------------------------------------------------------
+@test
 def declared_on_one_published_through_another_consumed_through_the_third():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -58,6 +58,7 @@ def fan_out_to_every_node(p, c):
         assert [c.get(name, no_ack=True)[3] for _ in range(2)] == [b"first", b"second"]
 
 
+@test
 def gets_purges_and_large_messages_through_another_node():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -92,6 +93,7 @@ def gets_purges_and_large_messages_through_another_node():
         assert body == b"1" and redelivered
 
 
+@test
 def a_message_longer_than_a_connections_usual_output_gets_through():
     with formed(cluster_replica_lag_max="30s") as cluster:  # a sanitizer takes seconds for each copy of it
         q, leader, (a, b) = roles(cluster)
@@ -122,11 +124,12 @@ def a_message_longer_than_a_connections_usual_output_gets_through():
             time.sleep(0.5)
             return cluster.leader_of_queue(q) is b
 
-        eventually(moved, 30)
+        eventually(moved)
         getting.join(30)
         assert got and got[0] is not None and got[0][3] == huge
 
 
+@test("long")
 def a_long_message_is_answered_when_the_bus_breaks_under_it():
     with formed(cluster_replica_lag_max="30s") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -141,11 +144,12 @@ def a_long_message_is_answered_when_the_bus_breaks_under_it():
             time.sleep(6.5)  # the data channel bears five seconds of silence
             node.resume()
             confirmed += number not in confirmed_to(c, number)
-            eventually(lambda: healthy(cluster), 30)
+            eventually(lambda: healthy(cluster))
             assert confirmed <= amqp(b).declare(q, passive=True)[1] <= number
         assert confirmed > 0
 
 
+@test
 def a_message_that_could_not_go_to_other_nodes_is_refused():
     """Whoever leads its queue: what one node takes the next must be able to give."""
     with formed(amqp_message_max_bytes="512MiB") as cluster:
@@ -163,6 +167,7 @@ def a_message_that_could_not_go_to_other_nodes_is_refused():
                 assert e.code == 406 and "larger than configured max size 163577856" in e.text, e
 
 
+@test
 def unsettled_deliveries_come_back_when_their_connection_or_channel_ends():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -186,6 +191,7 @@ def unsettled_deliveries_come_back_when_their_connection_or_channel_ends():
         assert [x[2] for x in back] == [b"%d" % i for i in range(10) if i != 2] and all(x[1] for x in back)
 
 
+@test
 def exclusive_queues_stay_with_their_connection_and_replies_find_them():
     with formed() as cluster:
         for where in cluster.living():
@@ -209,6 +215,7 @@ def exclusive_queues_stay_with_their_connection_and_replies_find_them():
         eventually(lambda: name not in [q["name"] for q in cluster.nodes[1].ctl("queues")])
 
 
+@test
 def a_deleted_queue_ends_its_consumers_on_other_nodes():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -225,6 +232,7 @@ def a_deleted_queue_ends_its_consumers_on_other_nodes():
         assert amqp(a).declare(q) == (q, 0, 0)  # another queue of that name
 
 
+@test
 def server_properties_tell_where_queues_are_led():
     with formed() as cluster:
         told = notified(cluster.nodes[2]).server_properties
@@ -235,6 +243,7 @@ def server_properties_tell_where_queues_are_led():
 
 
 # ---- failover ----------------------------------------------------------------------------------------------------------------------
+@test
 def the_queues_leader_is_killed_and_nothing_confirmed_is_lost():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -270,6 +279,7 @@ def the_queues_leader_is_killed_and_nothing_confirmed_is_lost():
         eventually(lambda: amqp(a).declare(q, passive=True)[1] == 0)
 
 
+@test
 def what_a_client_holds_survives_the_leader():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -283,7 +293,7 @@ def what_a_client_holds_survives_the_leader():
         c.consume(q)
         held = [c.delivery() for _ in range(10)]
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), 20)
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
         # What it holds is not delivered again, to it or to others; when it acknowledges, the rest comes.
         for tag, _, _ in held:
             c.ack(tag)
@@ -295,6 +305,7 @@ def what_a_client_holds_survives_the_leader():
         eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1))
 
 
+@test
 def followers_do_not_lead_with_what_they_saw_before():
     with formed() as cluster:
         q, leader, others = roles(cluster)
@@ -308,15 +319,15 @@ def followers_do_not_lead_with_what_they_saw_before():
         for n in others:  # a queue that expires is looked at when a node starts, and any by who lists them
             n.stop()
             n.start()
-            eventually(lambda: healthy(cluster), 30)
-            row = next(x for x in eventually(lambda n=n: n.ctl("queues", "--local"), 30) if x["name"] == q)
+            eventually(lambda: healthy(cluster))
+            row = next(x for x in eventually(lambda n=n: n.ctl("queues", "--local")) if x["name"] == q)
             assert row["ready"] == 0 and "led by node" in row["error"], row
         assert next(x for x in leader.ctl("queues") if x["name"] == q)["ready"] == 5
         for i in range(5, 15):
             p.publish(q, b"%d" % i)
         assert confirmed_to(p, 15) == []
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), 20)
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
         c = amqp(others[0])
         c.consume(q)
         held = [c.delivery() for _ in range(15)]
@@ -326,6 +337,7 @@ def followers_do_not_lead_with_what_they_saw_before():
         eventually(lambda: amqp(others[1]).declare(q, arguments=expiring)[1:] == (0, 1))
 
 
+@test
 def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -340,7 +352,7 @@ def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
         held = [c.delivery() for _ in range(5)]
         assert [x[2] for x in held] == [b"%d" % i for i in range(5)]
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), 20)
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
         for tag, _, _ in held:
             c.ack(tag)  # of messages that are no more
         c.sync()
@@ -354,6 +366,7 @@ def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
         assert amqp(a).declare(q, durable=False, passive=True)[1:] == (0, 1)
 
 
+@test
 def settlements_turn_from_a_silent_leader_to_the_next():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -378,6 +391,7 @@ def settlements_turn_from_a_silent_leader_to_the_next():
         eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1))
 
 
+@test
 def a_shared_prefetch_is_one_bound_for_queues_of_several_nodes():
     with formed() as cluster:
         queues = [queue_led_by(cluster, n) for n in cluster.nodes.values()]
@@ -435,6 +449,7 @@ def a_shared_prefetch_is_one_bound_for_queues_of_several_nodes():
             assert {d.delivery()[2], d.delivery()[2]} == {b"1", b"2"}
 
 
+@test
 def a_client_on_the_leader_follows_its_queue_to_the_next():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -448,7 +463,7 @@ def a_client_on_the_leader_follows_its_queue_to_the_next():
         c.consume(q)
         held = [c.delivery() for _ in range(5)]
         cluster.nodes[2].ctl("cluster", "transfer-leader", str(partition_of_queue(q)), str(node_id(cluster, cluster.nodes[2])))
-        eventually(lambda: cluster.leader_of_queue(q) is cluster.nodes[2], 20)
+        eventually(lambda: cluster.leader_of_queue(q) is cluster.nodes[2])
         for tag, _, _ in held:
             c.ack(tag)
         rest = [c.delivery() for _ in range(5)]
@@ -460,6 +475,7 @@ def a_client_on_the_leader_follows_its_queue_to_the_next():
         assert c.delivery()[2] == b"after"
 
 
+@test
 def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_are_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -478,7 +494,7 @@ def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_ar
         a.resume()
         b.resume()
         confirmed_to(c, 6)  # whatever the answer: it comes, and none was confirmed before
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         for i in range(5):
             c.publish(q, b"after %d" % i)
         assert confirmed_to(c, 11) == []
@@ -492,6 +508,7 @@ def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_ar
         assert got >= {b"before"} | {b"after %d" % i for i in range(5)}, got
 
 
+@test
 def what_a_dead_gateways_clients_held_comes_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -516,6 +533,7 @@ def what_a_dead_gateways_clients_held_comes_back():
         assert all(x[1] for x in got[:5]), got  # those that were delivered before
 
 
+@test
 def batches_count_once_while_the_leadership_wanders():
     """Rule 16: what is sent again after a change of leader is dropped when it came already; nothing is lost, doubled or reordered."""
     with formed() as cluster:
@@ -547,6 +565,7 @@ def batches_count_once_while_the_leadership_wanders():
         assert idle(c, 0.3)
 
 
+@test("long")
 def more_than_the_bus_holds_is_taken_without_acknowledgements():
     """48 clients of another node, 16 MiB each, all at once."""
     with formed(cluster_replication_factor=1, cluster_min_insync=1) as cluster:
@@ -573,11 +592,4 @@ def more_than_the_bus_holds_is_taken_without_acknowledgements():
                 assert all(pool.map(take, clients, queues))
 
 
-run_tests([declared_on_one_published_through_another_consumed_through_the_third, gets_purges_and_large_messages_through_another_node,
-           a_message_longer_than_a_connections_usual_output_gets_through, a_message_that_could_not_go_to_other_nodes_is_refused,
-           unsettled_deliveries_come_back_when_their_connection_or_channel_ends, exclusive_queues_stay_with_their_connection_and_replies_find_them,
-           a_deleted_queue_ends_its_consumers_on_other_nodes, the_queues_leader_is_killed_and_nothing_confirmed_is_lost, what_a_client_holds_survives_the_leader,
-           server_properties_tell_where_queues_are_led, the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_are_back, a_client_on_the_leader_follows_its_queue_to_the_next,
-           a_queue_in_memory_goes_on_empty_when_its_leader_is_killed, followers_do_not_lead_with_what_they_saw_before, settlements_turn_from_a_silent_leader_to_the_next, a_shared_prefetch_is_one_bound_for_queues_of_several_nodes,
-           what_a_dead_gateways_clients_held_comes_back, batches_count_once_while_the_leadership_wanders]
-          + [more_than_the_bus_holds_is_taken_without_acknowledgements, a_long_message_is_answered_when_the_bus_breaks_under_it] * ("--long" in sys.argv))
+run_tests()

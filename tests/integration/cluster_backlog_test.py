@@ -8,8 +8,8 @@ import urllib.request
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from corruption import cut_power  # noqa: E402
 from node import PATIENCE, SHORT, eventually  # noqa: E402
-from runner import run_tests  # noqa: E402
-from rig import Cluster  # noqa: E402
+from runner import run_tests, test  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 from wire import Amqp, AmqpClosed  # noqa: E402
 
 SIZE = 1024
@@ -59,7 +59,7 @@ def take(node, queue, n, settle):
 
 
 def formed(**config):
-    cluster = Cluster(3, loopback=True, config=config)
+    cluster = fault_cluster(3, loopback=True, config=config)
     cluster.start()
     eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
     cluster.add_user()
@@ -70,6 +70,7 @@ def whole(cluster):
     return eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
 
 
+@test
 def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
     queue = "backlog"
     with formed() as cluster:
@@ -85,7 +86,7 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
             if turn == 0:
                 eventually(lambda: all(replayed(n, "following") >= COUNT - LEFT // 2 for n in followers), 60)
             leader.kill()
-            eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), 30)
+            eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
             now = cluster.leader_of_queue(queue)
             before = replayed(now, "opening"), replayed(now, "opening_locked")
             publish(now, queue, last, 10)
@@ -97,7 +98,7 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
             assert [i for i, _ in got] == expected
             assert all(redelivered for i, redelivered in got if i < COUNT), "what was delivered before does not say so"
             expected = [i for i in expected if i % 5 != 0]
-            eventually(lambda: amqp(now).declare(queue, passive=True)[1] == len(expected), 20)
+            eventually(lambda: amqp(now).declare(queue, passive=True)[1] == len(expected))
             leader.start()
             leader.wait_ready()
             whole(cluster)
@@ -105,10 +106,11 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
         now = cluster.leader_of_queue(queue)
         assert amqp(now).purge(queue) == len(expected)
         now.kill()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, now), 30)
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, now))
         assert amqp(cluster.leader_of_queue(queue)).declare(queue, passive=True)[1] == 0
 
 
+@test
 def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
     queue = "handed"
     with formed() as cluster:
@@ -120,7 +122,7 @@ def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
         assert [int(c.get(queue)[3][:8]) for _ in range(3)] == [0, 1, 2]
         c.sock.close()
         leader.stop()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), 30)
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
         now = cluster.leader_of_queue(queue)
         got = take(now, queue, COUNT, lambda i: True)
         assert [i for i, _ in got] == list(range(COUNT))
@@ -128,6 +130,7 @@ def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
         assert [i for i, redelivered in got if redelivered] == [0, 1, 2]
 
 
+@test
 def a_queue_is_deleted_and_declared_anew_around_a_failover():
     queue = "renewed"
     with formed() as cluster:
@@ -135,7 +138,7 @@ def a_queue_is_deleted_and_declared_anew_around_a_failover():
         publish(cluster.nodes[1], queue, 0, COUNT // 2)
         leader = cluster.leader_of_queue(queue)
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), 30)
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
         now = cluster.leader_of_queue(queue)
         c, d = amqp(now), amqp(next(n for n in cluster.living() if n is not now))
         d.method(1, 60, 20, b"\0\0" + bytes([len(queue)]) + queue.encode() + b"\0\0\0\0\0\0")  # a consumer attaches while it is being opened, or before, or never
@@ -150,9 +153,10 @@ def a_queue_is_deleted_and_declared_anew_around_a_failover():
         assert [i for i, _ in take(now, queue, 100, lambda i: True)] == list(range(100))
 
 
+@test
 def a_node_alone_opens_a_backlog_beside_its_lock():
     queue = "alone"
-    with Cluster(1, loopback=True) as cluster:
+    with fault_cluster(1, loopback=True) as cluster:
         cluster.start()
         node = cluster.nodes[1]
         eventually(lambda: node.ctl("cluster", "health").get("healthy"), 60)
@@ -163,7 +167,7 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         node.kill()
         node.start()
         node.wait_ready()
-        eventually(lambda: cluster.leader_of_queue(queue) is node, 30)
+        eventually(lambda: cluster.leader_of_queue(queue) is node)
         rows = node.ctl("queues")
         assert [x["ready"] for x in rows if x["name"] == queue] == [len(range(0, COUNT, 3))], rows
         got = take(node, queue, len(range(0, COUNT, 3)), lambda i: True)
@@ -172,6 +176,7 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         assert replayed(node, "opening_locked") == 0
 
 
+@test
 def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
     queue, count, settled = "trimmed", 6000, 5900
     with formed(**{"log.fsync": "always", "log.fsync_interval": "1h", "cluster.total_partitions": 1}) as cluster:
@@ -187,7 +192,7 @@ def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
         take(leader, queue, count, lambda i: i < settled)
         publish(leader, queue, count, count)  # enough for another checkpoint
         for n in nodes:
-            n.process.send_signal(signal.SIGSTOP)
+            n.signal(signal.SIGSTOP)
         for n in nodes:
             n.kill()
             cut_power(n)
@@ -199,6 +204,4 @@ def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
         assert [i for i, _ in take(first, queue, len(expected), lambda i: True)] == expected
 
 
-run_tests([killed_leaders_of_a_backlog_are_followed_by_exact_copies, a_stopped_leader_hands_over_and_only_what_was_delivered_says_so,
-           a_queue_is_deleted_and_declared_anew_around_a_failover, a_node_alone_opens_a_backlog_beside_its_lock,
-           a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always])
+run_tests()

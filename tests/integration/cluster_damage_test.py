@@ -4,7 +4,6 @@ import os
 import site
 import struct
 import subprocess
-import sys
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
@@ -12,7 +11,7 @@ from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, fli
 from redis_failover_client import Client, UNKNOWN, equal
 from damage_test import tail_of
 from node import BUILD, eventually
-from runner import run_tests
+from runner import run_tests, test
 from stream_queues import STREAM, consume, take
 from wire import Amqp, AmqpClosed, Kafka, RespError, batch
 
@@ -59,12 +58,13 @@ def leader_of(cluster, partition):
     return next(m for m in cluster.members if m.status()["node_id"] == rows[partition]["leader"])
 
 
+@test
 def a_damaged_copy_is_fetched_anew():
     """Of a follower and of a leader that was killed, in each kind of log: what comes back is equal to the leader's, byte for byte."""
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
-        eventually(lambda: equal(c), timeout=20)
+        eventually(lambda: equal(c))
         repaired = 0
         for kind in ("main", "topic", "queue"):
             path = files(c.members[0], kind)[0]
@@ -76,7 +76,7 @@ def a_damaged_copy_is_fetched_anew():
                 member.kill()
                 flip(mine)
                 member.begin()
-                eventually(member.is_ready, timeout=30)
+                eventually(member.is_ready)
                 eventually(lambda: member.metric("gomsg_replica_repaired_total") > 0, timeout=40)
                 repaired += 1
                 whole(c)
@@ -84,14 +84,15 @@ def a_damaged_copy_is_fetched_anew():
                 log = member.log()
                 assert "is corrupt" in log and "follower log reset" not in log.split("is corrupt")[0][-200:]
                 other = next(m for m in c.members if m is not member)
-                eventually(lambda: written(mine) == written(os.path.join(other.data, relative)), timeout=20)
-                eventually(lambda: equal(c), timeout=20)
+                eventually(lambda: written(mine) == written(os.path.join(other.data, relative)))
+                eventually(lambda: equal(c))
                 texts = [e["event"] for e in other.gomsg("cluster", "events")]
                 assert any("the replica on node %d is corrupt" % member.status()["node_id"] in t for t in texts), texts
         assert repaired == 6
         check(c)
 
 
+@test
 def a_damaged_snapshot_is_fetched_anew():
     """A snapshot that cannot be read, and a log that begins above the only snapshot there is."""
     with DamageCluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=2mb", "--kv.snapshot_keep_bytes=1mb", *ARGS) as c:
@@ -101,10 +102,10 @@ def a_damaged_snapshot_is_fetched_anew():
                 pass
         for m in c.members:
             m.gomsg("snapshot")
-        eventually(lambda: equal(c), timeout=20)
+        eventually(lambda: equal(c))
         victim = c.members[1]
         snapshots = lambda: glob.glob(os.path.join(victim.data, "p-*/kv/snapshot-*"))
-        eventually(lambda: len(snapshots()) > 0, timeout=20)
+        eventually(lambda: len(snapshots()) > 0)
         for how in ("flip", "gone"):
             victim.kill()
             for s in snapshots():
@@ -113,16 +114,17 @@ def a_damaged_snapshot_is_fetched_anew():
                 else:
                     os.unlink(s)
             victim.begin()
-            eventually(victim.is_ready, timeout=30)
+            eventually(victim.is_ready)
             whole(c)
-            eventually(lambda: equal(c), timeout=30)
+            eventually(lambda: equal(c))
             victim.gomsg("snapshot")
-            eventually(lambda: len(snapshots()) > 0, timeout=20)
+            eventually(lambda: len(snapshots()) > 0)
         for i in range(550, 600):
             assert client.get("k%d" % (i % 50)) == ("%d:" % i + "v" * 20000).encode()
         client.close()
 
 
+@test
 def a_leaders_damage_is_found_by_whoever_copies_it():
     """A log that was closed cleanly is not scanned, so its leader serves without knowing that it is damaged; a follower that has to fetch all of it cannot take it, and then the leader looks."""
     with DamageCluster(3, *ARGS) as c:
@@ -138,7 +140,7 @@ def a_leaders_damage_is_found_by_whoever_copies_it():
         leader.stop()
         flip(os.path.join(leader.data, relative), at=tail_of(os.path.join(leader.data, relative))[1] // 2)
         leader.begin()
-        eventually(leader.is_ready, timeout=30)
+        eventually(leader.is_ready)
         whole(c)
 
         def leads():
@@ -154,16 +156,17 @@ def a_leaders_damage_is_found_by_whoever_copies_it():
         copier.kill()
         flip(os.path.join(copier.data, relative))
         copier.begin()
-        eventually(copier.is_ready, timeout=30)
+        eventually(copier.is_ready)
         eventually(lambda: copier.metric("gomsg_replica_repaired_total") > 0, timeout=40)
         eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=40)
         whole(c)
         third = next(m for m in c.members if m is not leader and m is not copier)
         for m in (leader, copier):
-            eventually(lambda: written(os.path.join(m.data, relative)) == written(os.path.join(third.data, relative)), timeout=20)
+            eventually(lambda: written(os.path.join(m.data, relative)) == written(os.path.join(third.data, relative)))
         check(c)
 
 
+@test("long")
 def a_follower_misses_a_file_that_nobody_reads():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -175,12 +178,13 @@ def a_follower_misses_a_file_that_nobody_reads():
         follower.stop()
         os.unlink(files(follower, "topic")[0])
         follower.begin()
-        eventually(lambda: "a segment is missing" in follower.log(), timeout=20)
+        eventually(lambda: "a segment is missing" in follower.log())
         eventually(lambda: follower.metric("gomsg_replica_repaired_total") > 0, timeout=40)
         whole(c)
         assert [written(p) for p in files(follower, "topic")] == [sound]
 
 
+@test("long")
 def a_backup_has_its_leaders_damage_repaired():
     with DamageCluster(3, *ARGS) as c:
         def ctl(*words):
@@ -190,12 +194,13 @@ def a_backup_has_its_leaders_damage_repaired():
         leader = leader_of(c, partition_of(files(c.members[0], "topic")[0]))
         assert ctl("user", "add", "ada", "a password", "administrator") == 0
         flip(files(leader, "topic")[0])
-        eventually(lambda: ctl("-u", "ada", "backup", leader.data + ".backup") == 0, timeout=20)
+        eventually(lambda: ctl("-u", "ada", "backup", leader.data + ".backup") == 0)
         eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=40)
         whole(c)
         check(c)
 
 
+@test
 def so_is_an_epoch_that_no_sum_covers():
     """Lower in the first batch that a follower lacks, which it refuses; higher in the last, which it must not take."""
     for first, epoch in ((True, 0), (False, 1 << 20)):
@@ -220,9 +225,10 @@ def so_is_an_epoch_that_no_sum_covers():
             copier.begin()
             eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=40)
             whole(c)
-            eventually(lambda: all([written(p) for p in files(m, "topic")] == [sound] for m in c.members), timeout=20)
+            eventually(lambda: all([written(p) for p in files(m, "topic")] == [sound] for m in c.members))
 
 
+@test
 def so_is_what_a_stream_queue_cannot_read():
     with DamageCluster(3, *ARGS) as c:
         def send(m):
@@ -231,7 +237,7 @@ def so_is_what_a_stream_queue_cannot_read():
             a.publish("s", b"pay 100")
             return True
         on_some(c, send)
-        eventually(lambda: all(any(b"pay 100" in written(p) for p in files(m, "topic")) for m in c.members), timeout=20)
+        eventually(lambda: all(any(b"pay 100" in written(p) for p in files(m, "topic")) for m in c.members))
         whole(c)
         leader = leader_of(c, partition_of(files(c.members[0], "topic")[0]))
         (path,) = files(leader, "topic")
@@ -240,6 +246,7 @@ def so_is_what_a_stream_queue_cannot_read():
         eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=60)
 
 
+@test
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
     with DamageCluster(3, "--log.segment_bytes=1MiB", "--log.scrub_interval=200ms", "--log.scrub_rate=1GiB", *ARGS) as c:
@@ -258,7 +265,7 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
             said_before = len(victim.log())
             flip(path, 700000)
             eventually(lambda: victim.metric("gomsg_replica_repaired_total") > repaired, timeout=60)
-            eventually(lambda: victim.metric("gomsg_logs_suspect") == 0, timeout=20)
+            eventually(lambda: victim.metric("gomsg_logs_suspect") == 0)
             said = victim.log()[said_before:]
             assert "segment checksum mismatch: data on disk" in said
             assert ("handing over leadership" in said.split("replica of a partition is corrupt")[0]) == (who == "leader"), said
@@ -268,6 +275,7 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
         check(c, topic=False)
 
 
+@test
 def a_queue_that_cannot_be_read_back_is_led_elsewhere():
     """Found when the queue is opened, by its leader: a checkpoint that is none. The leader steps back, another serves, and its own copy becomes whole again."""
     with DamageCluster(3, *ARGS) as c:
@@ -280,7 +288,7 @@ def a_queue_that_cannot_be_read_back_is_led_elsewhere():
         with open(os.path.join(os.path.dirname(os.path.join(victim.data, os.path.relpath(path, c.members[0].data))), "checkpoint"), "wb") as f:
             f.write(b"GMQC" + b"?" * 100)
         victim.begin()
-        eventually(victim.is_ready, timeout=30)
+        eventually(victim.is_ready)
         whole(c)
         me = victim.status()["node_id"]
 
@@ -302,6 +310,7 @@ def a_queue_that_cannot_be_read_back_is_led_elsewhere():
         check(c)
 
 
+@test
 def damage_found_when_all_come_back():
     """All nodes die at once and one of them is damaged: the others lead, whoever led before."""
     with DamageCluster(3, *ARGS) as c:
@@ -318,7 +327,7 @@ def damage_found_when_all_come_back():
             for m in c.members:
                 eventually(m.is_ready, timeout=40)
             whole(c)
-            eventually(lambda: equal(c), timeout=30)
+            eventually(lambda: equal(c))
         check(c)
 
 
@@ -330,6 +339,7 @@ def recovers(member, partition):
         return False
 
 
+@test
 def the_last_copies_wait_for_people():
     """min_insync 1: two of three go on without the third, and both are damaged then. What the third has is older, so nobody leads until somebody decides, and nothing is deleted until then."""
     with DamageCluster(3, "--cluster.min_insync=1", *ARGS) as c:
@@ -341,7 +351,7 @@ def the_last_copies_wait_for_people():
         old, others = c.members[2], c.members[:2]
         synced(c)
         old.kill()
-        eventually(lambda: row(others[0])["insync"] in ("1,2", "2,1") and row(others[0])["eligible"] == "", timeout=20)
+        eventually(lambda: row(others[0])["insync"] in ("1,2", "2,1") and row(others[0])["eligible"] == "")
         main = files(others[0], "main")
         main = os.path.relpath(next(f for f in main if partition_of(f) == partition), others[0].data)
         for m in others:
@@ -357,15 +367,16 @@ def the_last_copies_wait_for_people():
         assert row(old)["leader"] == 0
         for m, bytes_ in zip(others, kept):
             assert written(os.path.join(m.data, main)) == bytes_
-            eventually(lambda: "gomsgctl partitions recover %d --accept-loss" % partition in m.log(), timeout=10)
+            eventually(lambda: "gomsgctl partitions recover %d --accept-loss" % partition in m.log())
             assert any(f["level"] == "bad" and "corrupt" in f["finding"] for f in m.gomsg("doctor"))
         assert any("was the last eligible leader" in e["event"] for e in old.gomsg("cluster", "events"))
-        eventually(lambda: recovers(old, partition), timeout=20)
+        eventually(lambda: recovers(old, partition))
         whole(c)
-        eventually(lambda: equal(c), timeout=30)
+        eventually(lambda: equal(c))
         check(c)  # all of it was acknowledged before the third went
 
 
+@test("long")
 def the_word_opens_a_partition_whose_best_copy_is_damaged():
     """Two copies have the latest keys and have lost a topic; the third has the topic. One word brings both together."""
     with DamageCluster(3, "--cluster.min_insync=1", *ARGS) as c:
@@ -375,7 +386,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         partition = partition_of(files(old, "topic")[0])
         synced(c)
         old.kill()
-        eventually(lambda: [row_of(others[0], partition)[k] for k in ("insync", "eligible")] in (["1,2", ""], ["2,1", ""]), timeout=20)
+        eventually(lambda: [row_of(others[0], partition)[k] for k in ("insync", "eligible")] in (["1,2", ""], ["2,1", ""]))
         client = Client(c)
         for k in KEYS:
             while client.call(k, "SET", "{%s}later" % k, "v") is UNKNOWN:
@@ -390,7 +401,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         for m in others:
             eventually(lambda m=m: "gomsgctl partitions recover %d --accept-loss" % partition in m.log(), timeout=40)
         eventually(lambda: any("the last replicas of partition %d are corrupt" % partition in r for r in old.gomsg("cluster", "health")["reasons"]))
-        eventually(lambda: recovers(old, partition), timeout=20)
+        eventually(lambda: recovers(old, partition))
         whole(c)
         check(c)
         client = Client(c)
@@ -398,6 +409,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         client.close()
 
 
+@test
 def a_power_cut_is_not_forgotten_before_the_cluster_knows():
     """Two lose power, and start and die once more while they are alone: the third, which was only killed, has all that was acknowledged, and leads."""
     with DamageCluster(3, "--cluster.total_partitions=4", "--kv.ack=quorum", "--log.fsync_interval=1h") as c:
@@ -418,16 +430,15 @@ def a_power_cut_is_not_forgotten_before_the_cluster_knows():
         for m in c.members[1:]:
             m.begin()
         for m in c.members[1:]:
-            eventually(lambda m=m: m.status()["leader"] != 0, timeout=20)
+            eventually(lambda m=m: m.status()["leader"] != 0)
         time.sleep(3)  # the third is fenced; the two could elect among themselves
         c.members[0].begin()
         client = Client(c)
         for k in acked:
             assert client.get(k) == ("value of " + k).encode(), k
         client.close()
-        eventually(lambda: not any(os.path.exists(os.path.join(m.data, "power-lost")) for m in c.members), timeout=20)
+        eventually(lambda: not any(os.path.exists(os.path.join(m.data, "power-lost")) for m in c.members))
 
 
 if __name__ == "__main__":
-    run_tests([a_damaged_copy_is_fetched_anew, a_damaged_snapshot_is_fetched_anew, a_leaders_damage_is_found_by_whoever_copies_it, so_is_an_epoch_that_no_sum_covers, so_is_what_a_stream_queue_cannot_read, what_a_disk_changed_is_found_before_anybody_reads_it, a_queue_that_cannot_be_read_back_is_led_elsewhere, damage_found_when_all_come_back, the_last_copies_wait_for_people, a_power_cut_is_not_forgotten_before_the_cluster_knows]
-              + [the_word_opens_a_partition_whose_best_copy_is_damaged, a_follower_misses_a_file_that_nobody_reads, a_backup_has_its_leaders_damage_repaired] * ("--long" in sys.argv))
+    run_tests()

@@ -10,10 +10,11 @@ import time
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from local_cluster import Cluster, add_vhost, vhosts
 from node import Node, StartError, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, RespError
 
 
+@test
 def three_start_in_any_order_and_form_one_cluster():
     for order in ((0, 1, 2), (2, 0, 1)):
         with Cluster(start=False) as c:
@@ -32,6 +33,7 @@ def three_start_in_any_order_and_form_one_cluster():
                     eventually(lambda: "v%d" % i in vhosts(other))
 
 
+@test
 def one_missing_is_waited_for_by_name():
     with Cluster(start=False) as c:
         a, b, late = c.members
@@ -51,10 +53,11 @@ def one_missing_is_waited_for_by_name():
         eventually(lambda: "has not joined a cluster yet" in a.log() and late.address in a.log())
         late.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=15)
+            eventually(m.is_ready)
         assert len(c.cluster_ids()) == 1
 
 
+@test
 def an_administrator_may_leave_one_out_and_it_joins_later():
     with Cluster(start=False) as c:
         a, b, late = c.members
@@ -65,22 +68,24 @@ def an_administrator_may_leave_one_out_and_it_joins_later():
         eventually(a.is_ready)
         eventually(b.is_ready)
         late.begin()
-        eventually(late.is_ready, timeout=15)
+        eventually(late.is_ready)
         assert len(c.cluster_ids()) == 1
         assert late.status()["node_id"] == 3
         eventually(lambda: sum(x["voter"] for x in a.status()["members"]) == 3)
 
 
+@test
 def a_seed_that_names_only_itself_is_a_cluster_of_one():
-    with Cluster(n=1) as c:
+    with Cluster(1) as c:
         c.members[0].status()["leader"] == 1
         other = c.add("n2")
         other.begin()
-        eventually(other.is_ready, timeout=15)
+        eventually(other.is_ready)
         assert other.status()["node_id"] == 2
         assert len(c.cluster_ids()) == 1
 
 
+@test
 def a_cluster_of_one_takes_writes_when_it_says_that_it_is_ready():
     with Cluster(1, start=False) as c, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         m = c.members[0]
@@ -96,6 +101,7 @@ def a_cluster_of_one_takes_writes_when_it_says_that_it_is_ready():
             m.stop()
 
 
+@test
 def a_cluster_that_grows_is_healthy_only_once_three_vote():
     one_copy = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.total_partitions=1")  # nothing else to wait for
     with Cluster(1, *one_copy) as c:
@@ -126,8 +132,9 @@ def kept_in(member):
     return value
 
 
+@test
 def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
-    with Cluster(n=1, start=False) as c:
+    with Cluster(1, start=False) as c:
         one = c.members[0]
         one.seeds = []
         one.start()
@@ -139,17 +146,17 @@ def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
         one.seeds = [one.address, other.address]
         one.begin()
         # It serves, with or without the others, and says who is missing.
-        eventually(one.is_ready, timeout=15)
-        eventually(lambda: Resp(one.ports["resp"]).call("SET", "k", "v") == b"OK", timeout=5)
+        eventually(one.is_ready)
+        eventually(lambda: Resp(one.ports["resp"]).call("SET", "k", "v") == b"OK")
         assert "old" in vhosts(one)
         peers = [f["finding"] for f in one.gomsg("doctor") if f["check"] == "peers"]
         assert len(peers) == 1 and other.address in peers[0], peers
         other.begin()
-        eventually(other.is_ready, timeout=15)
+        eventually(other.is_ready)
         assert "old" in vhosts(other)
         # What was swapped into database 0 is the cluster's only one, on every node.
         for m in (one, other):
-            eventually(lambda: kept_in(m) == b"here", timeout=15)
+            eventually(lambda: kept_in(m) == b"here")
         assert len(c.cluster_ids()) == 1
         # Back alone it would have half a cluster's topology for its own.
         other.stop()
@@ -163,6 +170,7 @@ def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
         other.start()
 
 
+@test
 def each_restarts_and_comes_back_with_what_it_knew():
     with Cluster() as c:
         add_vhost(c.members[0], "kept")
@@ -175,10 +183,11 @@ def each_restarts_and_comes_back_with_what_it_knew():
         for m in c.members:
             m.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=20)
+            eventually(m.is_ready)
             eventually(lambda: "kept" in vhosts(m))
 
 
+@test
 def a_killed_controller_is_replaced_within_two_seconds():
     with Cluster() as c:
         worst = 0
@@ -190,12 +199,13 @@ def a_killed_controller_is_replaced_within_two_seconds():
             add_vhost(rest[i % 2], "after%d" % i)
             worst = max(worst, time.monotonic() - begin)
             lead.begin()
-            eventually(lead.is_ready, timeout=20)
+            eventually(lead.is_ready)
             eventually(lambda: "after%d" % i in vhosts(lead))
         print("worst %.2f s" % worst)
         assert worst < 8, worst
 
 
+@test
 def a_controller_that_stops_hands_over_first():
     with Cluster() as c:
         lead = c.controller()
@@ -214,6 +224,7 @@ def looks_beside_a_change(member):
     return not select.select([change.sock], [], [], 0)[0]
 
 
+@test
 def without_a_majority_a_change_is_refused_in_bounded_time():
     with Cluster() as c:
         a, b, x = c.members
@@ -228,16 +239,17 @@ def without_a_majority_a_change_is_refused_in_bounded_time():
         assert time.monotonic() - begin < 30
         assert any(looks_beside_a_change(a) for _ in range(5)), "who looks waits for who changes"
         b.begin()
-        eventually(b.is_ready, timeout=20)
+        eventually(b.is_ready)
         add_vhost(a, "found")
 
 
+@test
 def a_fourth_joins_and_learns():
     with Cluster() as c:
         add_vhost(c.members[0], "before")
         four = c.add("n4")
         four.begin()
-        eventually(four.is_ready, timeout=15)
+        eventually(four.is_ready)
         assert four.status()["node_id"] == 4
         assert "before" in vhosts(four)
         assert [x["voter"] for x in four.status()["members"]] == [True, True, True, False]
@@ -249,13 +261,14 @@ def a_fourth_joins_and_learns():
         assert four.status()["node_id"] == 4
 
 
+@test
 def a_node_that_was_away_answers_a_controller_that_came_since():
     with Cluster(3, "--cluster.replace_after=1s") as c:
         away = c.members[2]
         away.kill()
         four = c.add("n4", "--cluster.replace_after=1s")
         four.begin()
-        eventually(lambda: four.is_ready() and [x["voter"] for x in four.status()["members"]] == [True, True, False, True], timeout=30)
+        eventually(lambda: four.is_ready() and [x["voter"] for x in four.status()["members"]] == [True, True, False, True])
 
         def four_controls():
             m = eventually(c.controller)
@@ -267,16 +280,17 @@ def a_node_that_was_away_answers_a_controller_that_came_since():
 
         eventually(four_controls, timeout=60)
         away.begin()
-        eventually(away.is_ready, timeout=15)
+        eventually(away.is_ready)
 
 
+@test
 def an_empty_disk_at_the_address_of_a_member_is_a_new_node():
     with Cluster() as c:
         lost = c.members[2]
         lost.stop()
         shutil.rmtree(lost.data)
         lost.begin()
-        eventually(lost.is_ready, timeout=15)
+        eventually(lost.is_ready)
         assert lost.status()["node_id"] == 4
         assert len(c.cluster_ids()) == 1
         eventually(lambda: any("joins with an empty disk at the address of another" in m.log() and "old_node=3" in m.log() for m in c.members[:2]))
@@ -293,41 +307,45 @@ def stranger(c, *args, words=(), seeds=None):
     m = c.add("stranger", *args, seeds=seeds)
     m.begin()
     for w in words:
-        eventually(lambda: w in m.log() + m.state(), timeout=15)
+        eventually(lambda: w in m.log() + m.state())
     assert not m.is_ready()
     unharmed(c)
     return m
 
 
+@test
 def another_number_of_partitions_is_refused():
     with Cluster() as c:
         stranger(c, "--cluster.total_partitions=16", words=("total_partitions",))
 
 
+@test
 def a_wrong_or_missing_secret_is_refused():
     with Cluster(3, "--cluster.secret=right") as c:
         stranger(c, "--cluster.secret=wrong", words=("cluster.secret",))
         stranger(c, words=("cluster.secret",))
 
 
+@test
 def two_clusters_never_merge():
-    with Cluster() as c, Cluster(n=1) as d:
+    with Cluster() as c, Cluster(1) as d:
         one = d.members[0]
         add_vhost(one, "mine")
         one.stop()
         one.seeds = c.seeds + one.seeds
         one.begin()
-        eventually(lambda: "another cluster" in one.log(), timeout=15)
-        eventually(lambda: one.is_ready(), timeout=15)  # it goes on as what it is
+        eventually(lambda: "another cluster" in one.log())
+        eventually(lambda: one.is_ready())  # it goes on as what it is
         assert "mine" in vhosts(one) and "mine" not in vhosts(c.members[0])
         unharmed(c)
         # An empty node that sees both keeps out of either.
         lost = c.add("lost", seeds=[c.seeds[0], one.address])
         lost.begin()
-        eventually(lambda: "never merge" in lost.state(), timeout=15)
+        eventually(lambda: "never merge" in lost.state())
         unharmed(c)
 
 
+@test
 def another_list_of_seeds_is_named():
     with Cluster(start=False) as c:
         a, b, x = c.members
@@ -335,28 +353,30 @@ def another_list_of_seeds_is_named():
         x.seeds = c.seeds[:2] + ["127.0.0.1:%d" % c.spare[0]]
         for m in c.members:
             m.begin()
-        eventually(lambda: "a different list" in a.state() and x.address in a.state(), timeout=15)
+        eventually(lambda: "a different list" in a.state() and x.address in a.state())
         assert not a.is_ready() and not b.is_ready()
         x.kill()
         x.seeds = c.seeds
         x.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=15)
+            eventually(m.is_ready)
 
 
+@test
 def a_node_that_is_no_seed_never_forms():
-    with Cluster(n=2, start=False) as c:
+    with Cluster(2, start=False) as c:
         extra = c.add("extra")
         extra.begin()
         c.members[0].begin()
-        eventually(lambda: c.members[1].address in extra.state(), timeout=15)
+        eventually(lambda: c.members[1].address in extra.state())
         c.members[1].begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=15)
+            eventually(m.is_ready)
         assert extra.status()["node_id"] == 3
         assert len(c.cluster_ids()) == 1
 
 
+@test
 def a_copy_of_a_disk_that_is_in_use_is_refused():
     with Cluster() as c:
         m = c.members[2]
@@ -365,7 +385,7 @@ def a_copy_of_a_disk_that_is_in_use_is_refused():
         shutil.copytree(m.data, copy.data, ignore=shutil.ignore_patterns("ctl.sock", "gomsgd.pid", "lock"))
         m.signal(signal.SIGCONT)
         copy.begin()
-        eventually(lambda: "another process with this node's identity" in copy.log() + copy.state(), timeout=15)
+        eventually(lambda: "another process with this node's identity" in copy.log() + copy.state())
         time.sleep(1)
         assert not copy.is_ready()
         unharmed(c)
@@ -399,12 +419,12 @@ def is_shut_out(c, m):
         finding = any("the node's disk is older" in f["finding"] for f in x.gomsg("doctor"))
         return finding and any("disk is older" in e["event"] for e in x.gomsg("cluster", "events"))
 
-    eventually(says_so, timeout=20)
+    eventually(says_so)
     assert not m.alive() or not m.is_ready()
     for x in others:
         add_vhost(x, "still%d" % time.monotonic_ns())
         if m.alive():
-            eventually(lambda: seen(x), timeout=20)
+            eventually(lambda: seen(x))
 
 
 def removed(m, number):
@@ -419,21 +439,22 @@ def removed(m, number):
 def comes_back_empty(c, m):
     other = next(x for x in c.members if x is not m)
     m.kill()  # it may have ended by itself
-    eventually(lambda: removed(other, "3"), timeout=30)
+    eventually(lambda: removed(other, "3"))
     shutil.rmtree(m.data)
     m.begin()
-    eventually(m.is_ready, timeout=30)
+    eventually(m.is_ready)
     assert m.status()["node_id"] == 4, m.status()
     eventually(lambda: "second" in vhosts(m))
 
 
+@test
 def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
     with Cluster() as c:
         m = c.members[2]
         m.stop()
         kept = keep(m)
         m.begin()
-        eventually(m.is_ready, timeout=20)
+        eventually(m.is_ready)
         add_vhost(m, "second")
         eventually(lambda: all("second" in vhosts(x) for x in c.members))
         m.stop()
@@ -451,11 +472,12 @@ def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
                 x.begin()
         for x in c.members:
             if x is not m:
-                eventually(x.is_ready, timeout=30)
+                eventually(x.is_ready)
         is_shut_out(c, m)
         comes_back_empty(c, m)
 
 
+@test
 def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
     with Cluster(start=False) as c:
         m = c.members[2]
@@ -473,25 +495,26 @@ def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
         away.begin()
         m.begin()
         # Two of three voters, one of which has forgotten everything.
-        eventually(lambda: "disk is older" in m.state() and "gomsgctl cluster remove" in m.state(), timeout=20)
+        eventually(lambda: "disk is older" in m.state() and "gomsgctl cluster remove" in m.state())
         assert away.status()["leader"] == 0 and not away.is_ready()
         eventually(lambda: any("this node's disk is older" in f["finding"] for f in m.gomsg("doctor")))
         assert "refused" in m.gomsg("why")[0]["advice"]
         rest.begin()
         for x in (away, rest):
-            eventually(x.is_ready, timeout=30)
+            eventually(x.is_ready)
             assert "second" in vhosts(x)
         is_shut_out(c, m)
         comes_back_empty(c, m)
 
 
+@test
 def a_disk_that_forgot_within_one_start_is_shut_out_too():
     with Cluster() as c:
         m = c.members[2]
         if c.controller() is m:
             m.stop()
             m.begin()
-            eventually(m.is_ready, timeout=20)
+            eventually(m.is_ready)
         lead = c.controller()
         assert lead is not m
         m.signal(signal.SIGSTOP)
@@ -510,6 +533,7 @@ def a_disk_that_forgot_within_one_start_is_shut_out_too():
         comes_back_empty(c, m)
 
 
+@test
 def garbage_on_the_bus_harms_nobody():
     with Cluster() as c:
         for text in (b"GET / HTTP/1.1\r\n\r\n", os.urandom(4096), b"\x00" * 4096, b"\xff" * 64):
@@ -524,6 +548,7 @@ def garbage_on_the_bus_harms_nobody():
         unharmed(c)
 
 
+@test
 def a_non_loopback_bus_needs_a_secret_or_the_word():
     with Node("--cluster.seeds=192.0.2.1:9000", "--cluster.listen=0.0.0.0:0") as node:
         try:
@@ -534,14 +559,4 @@ def a_non_loopback_bus_needs_a_secret_or_the_word():
 
 
 if __name__ == "__main__":
-    run_tests([three_start_in_any_order_and_form_one_cluster, one_missing_is_waited_for_by_name, an_administrator_may_leave_one_out_and_it_joins_later,
-               a_seed_that_names_only_itself_is_a_cluster_of_one, a_cluster_that_grows_is_healthy_only_once_three_vote,
-               a_cluster_of_one_takes_writes_when_it_says_that_it_is_ready,
-               a_node_that_was_alone_becomes_a_cluster_with_what_it_has, each_restarts_and_comes_back_with_what_it_knew,
-               a_killed_controller_is_replaced_within_two_seconds, a_controller_that_stops_hands_over_first,
-               without_a_majority_a_change_is_refused_in_bounded_time, a_fourth_joins_and_learns, a_node_that_was_away_answers_a_controller_that_came_since,
-               an_empty_disk_at_the_address_of_a_member_is_a_new_node, another_number_of_partitions_is_refused, a_wrong_or_missing_secret_is_refused,
-               two_clusters_never_merge, another_list_of_seeds_is_named, a_node_that_is_no_seed_never_forms, a_copy_of_a_disk_that_is_in_use_is_refused,
-               a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do, a_disk_from_before_the_founding_is_refused_and_says_what_to_do,
-               a_disk_that_forgot_within_one_start_is_shut_out_too, garbage_on_the_bus_harms_nobody,
-               a_non_loopback_bus_needs_a_secret_or_the_word])
+    run_tests()

@@ -13,7 +13,7 @@ import time
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from kafka_cluster import KafkaCluster
 from node import PATIENCE, eventually
-from runner import need_program, run_tests
+from runner import need_program, run_tests, test
 from wire import Kafka, batch
 
 NOT_LEADER = 6
@@ -23,6 +23,7 @@ def read_all(c, topic, **kwargs):
     return c.kcat("-C", "-t", topic, "-e", "-q", **kwargs).split()
 
 
+@test
 def any_node_is_a_way_in():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -42,6 +43,7 @@ def any_node_is_a_way_in():
             assert len(got) == 600 and set(got) == want, (len(got), len(set(got)))
 
 
+@test
 def what_another_leads_is_refused_and_named():
     with KafkaCluster() as c:
         c.create("t")
@@ -127,6 +129,7 @@ class Producer:
         return "\n".join(said)
 
 
+@test
 def a_leaders_death_loses_nothing_and_repeats_nothing():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -144,12 +147,13 @@ def a_leaders_death_loses_nothing_and_repeats_nothing():
         assert read_all(c, "t") == p.lines, "in order, each once"
         # it comes back, catches up and is a way in again
         c.member(old).begin()
-        eventually(c.member(old).is_ready, timeout=20)
+        eventually(c.member(old).is_ready)
         c.learn()
-        eventually(lambda: old in [r["id"] for r in c.metadata("t")["topics"][0]["partitions"][0]["isrs"]], timeout=30)
+        eventually(lambda: old in [r["id"] for r in c.metadata("t")["topics"][0]["partitions"][0]["isrs"]])
         assert read_all(c, "t", port=c.member(old).ports["kafka"]) == p.lines
 
 
+@test
 def every_node_dies_in_turn_under_load():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -160,7 +164,7 @@ def every_node_dies_in_turn_under_load():
             m.kill()
             p.feed(500)
             m.begin()
-            eventually(m.is_ready, timeout=30)
+            eventually(m.is_ready)
             c.learn()
             eventually(lambda: all(len(x["isrs"]) == 3 for x in c.metadata("t")["topics"][0]["partitions"]), timeout=60)
         p.finish()
@@ -168,6 +172,7 @@ def every_node_dies_in_turn_under_load():
         assert sorted(got) == p.lines, (len(got), len(p.lines), sorted(set(p.lines) - set(got))[:5])
 
 
+@test
 def a_group_goes_on_with_its_next_coordinator():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -183,7 +188,7 @@ def a_group_goes_on_with_its_next_coordinator():
         try:
             p = Producer(c, "t", "-X", "enable.idempotence=true")
             p.feed(500)
-            eventually(lambda: len(got) >= 300, timeout=30)  # kcat reads its input in blocks
+            eventually(lambda: len(got) >= 300)  # kcat reads its input in blocks
             time.sleep(0.5)  # offsets are committed every 200 ms
             coordinator = c.coordinator(group)
             c.member(coordinator).kill()
@@ -201,7 +206,7 @@ def a_group_goes_on_with_its_next_coordinator():
             for t in threads:
                 t.join()
         # who comes later begins where the group left off
-        eventually(lambda: committed(c, group, "t") == len(p.lines), timeout=20)
+        eventually(lambda: committed(c, group, "t") == len(p.lines))
 
 
 def committed(c, group, topic):
@@ -219,6 +224,7 @@ def committed(c, group, topic):
     return total
 
 
+@test
 def without_a_majority_nothing_is_acknowledged():
     with KafkaCluster() as c:
         c.create("t", 4)
@@ -230,13 +236,13 @@ def without_a_majority_nothing_is_acknowledged():
         for m in c.members[1:]:
             m.kill()
         # Its lease runs out within a second; then acks=1 is refused as well.
-        eventually(lambda: Kafka(alone.ports["kafka"]).produce("t", index, batch([b"x"]), acks=1)[0] == NOT_LEADER, timeout=10)
+        eventually(lambda: Kafka(alone.ports["kafka"]).produce("t", index, batch([b"x"]), acks=1)[0] == NOT_LEADER)
         code = Kafka(alone.ports["kafka"]).produce("t", index, batch([b"x"]))[0]
         assert code in (NOT_LEADER, 19), code
         for m in c.members[1:]:
             m.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=30)
+            eventually(m.is_ready)
         c.learn()
 
         def back():
@@ -249,10 +255,11 @@ def without_a_majority_nothing_is_acknowledged():
             assert values[:1] == [b"before"] and b"after" in values, values
             return True
 
-        eventually(back, timeout=30)
+        eventually(back)
         eventually(kept)
 
 
+@test
 def who_waits_at_a_leader_that_is_cut_off_is_sent_away():
     """However long the client would wait: the answer cannot come any more, and another node knows more. Whoever comes back is sent away when it asks who leads."""
     with KafkaCluster() as c:
@@ -275,16 +282,8 @@ def who_waits_at_a_leader_that_is_cut_off_is_sent_away():
         finally:
             for m in c.members[1:]:
                 m.signal(signal.SIGCONT)
-        eventually(lambda: Kafka(c.member(c.leaders("t")[index]).ports["kafka"]).produce("t", index, batch([b"after"]))[0] == 0, timeout=30)
+        eventually(lambda: Kafka(c.member(c.leaders("t")[index]).ports["kafka"]).produce("t", index, batch([b"after"]))[0] == 0)
 
 
 if __name__ == "__main__":
-    run_tests([
-        any_node_is_a_way_in,
-        what_another_leads_is_refused_and_named,
-        a_leaders_death_loses_nothing_and_repeats_nothing,
-        every_node_dies_in_turn_under_load,
-        a_group_goes_on_with_its_next_coordinator,
-        without_a_majority_nothing_is_acknowledged,
-        who_waits_at_a_leader_that_is_cut_off_is_sent_away,
-    ])
+    run_tests()

@@ -8,10 +8,9 @@ import time
 import urllib.error
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from local_cluster import PARTITIONS, healthy, is_healthy, key_of, node_id, partitions
-from local_cluster import Cluster
+from local_cluster import PARTITIONS, Cluster, healthy, is_healthy, key_of, node_id, partitions
 from node import BUILD, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Notified, Resp, RespError
 
 ONE_PARTITION = "--cluster.total_partitions=1"  # balance has nothing to move
@@ -47,7 +46,7 @@ def ask(member, *command):
 
 def write(member, key, value):
     """Writes at this node until it takes it."""
-    return eventually(lambda: ask(member, "SET", key, value) == b"OK", timeout=20)
+    return eventually(lambda: ask(member, "SET", key, value) == b"OK")
 
 
 def ask_leader(cluster, partition, *command):
@@ -60,6 +59,7 @@ def ctl(member, *words):
     return subprocess.run([os.path.join(BUILD, "gomsgctl"), "-d", member.data] + list(words), stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=120, text=True)
 
 
+@test
 def three_nodes_hold_every_partition_and_share_the_leaderships():
     with Cluster(3) as c:
         healthy(c)
@@ -71,7 +71,7 @@ def three_nodes_hold_every_partition_and_share_the_leaderships():
         led = [sum(p["leader"] == n for p in rows) for n in (1, 2, 3)]
         assert max(led) - min(led) <= 1, led
         for m in c.members:
-            eventually(lambda m=m: [p["role"] for p in partitions(m)].count("leader") == led[node_id(m) - 1], timeout=20)
+            eventually(lambda m=m: [p["role"] for p in partitions(m)].count("leader") == led[node_id(m) - 1])
             assert m.metric("gomsg_cluster_lease") == 1
         assert sum(m.metric("gomsg_cluster_controller") for m in c.members) == 1
         for n in (1, 2, 3):
@@ -85,6 +85,7 @@ def three_nodes_hold_every_partition_and_share_the_leaderships():
         assert ctl(c.members[0], "cluster", "transfer-leader", "99").returncode == 1
 
 
+@test
 def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
     with Cluster(3) as c:
         healthy(c)
@@ -93,7 +94,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
         number, before = node_id(victim), {p["partition"]: p for p in partitions(watcher)}
         begin = time.monotonic()
         victim.kill()
-        eventually(lambda: no_longer_leads(watcher, number), timeout=20, every=0.005)
+        eventually(lambda: no_longer_leads(watcher, number), every=0.005)
         print("   leaders elsewhere after %.0f ms" % ((time.monotonic() - begin) * 1000))
         for p in partitions(watcher):
             old = before[p["partition"]]
@@ -118,6 +119,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
         assert watcher.metric("gomsg_cluster_fencings_total") >= 1
 
 
+@test
 def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choice():
     with Cluster(3) as c:
         healthy(c)
@@ -128,7 +130,7 @@ def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choic
         answer = c.members[1].gomsg("cluster", "transfer-leader", "0", str(target))
         assert answer == {"partition": 0, "leader": target}, answer
         eventually(lambda: any("led by node %d instead of node %d" % (target, first) in e for e in events(c.members[0])))
-        eventually(lambda: ask(by_id(c, target), "GET", key) == b"v1", timeout=20)
+        eventually(lambda: ask(by_id(c, target), "GET", key) == b"v1")
         assert partitions(c.members[0])[0]["replicas"][0] == str(target)
         # One that was away comes back to what it is the first choice of.
         victim = others(c, c.controller())[0]
@@ -137,15 +139,16 @@ def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choic
         def leaders_of_its_own():  # balance may make another node the first choice meanwhile
             return {p["leader"] for p in partitions(watcher) if members(p["replicas"][:1]) == {number}}
 
-        eventually(lambda: leaders_of_its_own() == {number}, timeout=20)
+        eventually(lambda: leaders_of_its_own() == {number})
         victim.kill()
-        eventually(lambda: no_longer_leads(watcher, number), timeout=20)
+        eventually(lambda: no_longer_leads(watcher, number))
         victim.start()
         eventually(lambda: leaders_of_its_own() == {number}, timeout=60)
         healthy(c)
         assert partitions(watcher)[0]["leader"] == target
 
 
+@test
 def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
     with Cluster(3) as c:
         healthy(c)
@@ -159,7 +162,7 @@ def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
         begin = time.monotonic()
         victim.signal(signal.SIGSTOP)
         try:
-            eventually(lambda: no_longer_leads(watcher, number), timeout=30, every=0.01)
+            eventually(lambda: no_longer_leads(watcher, number), every=0.01)
             print("   leaders elsewhere after %.0f ms" % ((time.monotonic() - begin) * 1000))
             leader = by_id_of(watcher, c, led["partition"], victim)
             write(leader, key, "new")
@@ -175,7 +178,7 @@ def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
                 break
             assert isinstance(answer, RespError), answer
         healthy(c)
-        eventually(lambda: ask_leader(c, led["partition"], "GET", key) == b"new", timeout=20)
+        eventually(lambda: ask_leader(c, led["partition"], "GET", key) == b"new")
         # Only who was the controller then tells the reason.
         eventually(lambda: any("node %d is to be fenced: silent" % number in e for m in others(c, victim) for e in events(m)))
 
@@ -185,6 +188,7 @@ def by_id_of(watcher, cluster, partition, *but):
     return next(m for m in others(cluster, *but) if node_id(m) == number)
 
 
+@test
 def the_controller_that_leads_partitions_is_replaced_in_both():
     with Cluster(3) as c:
         healthy(c)
@@ -194,7 +198,7 @@ def the_controller_that_leads_partitions_is_replaced_in_both():
         assert any(p["leader"] == number for p in partitions(watcher))
         begin = time.monotonic()
         victim.kill()
-        eventually(lambda: no_longer_leads(watcher, number), timeout=30, every=0.005)
+        eventually(lambda: no_longer_leads(watcher, number), every=0.005)
         print("   leaders elsewhere after %.0f ms" % ((time.monotonic() - begin) * 1000))
         status = watcher.gomsg("cluster", "status")
         assert status["controller"] not in (0, number), status
@@ -202,6 +206,7 @@ def the_controller_that_leads_partitions_is_replaced_in_both():
         healthy(c)
 
 
+@test
 def the_controller_that_sleeps_is_replaced_and_loses_its_lease():
     with Cluster(3) as c:
         healthy(c)
@@ -211,7 +216,7 @@ def the_controller_that_sleeps_is_replaced_and_loses_its_lease():
         begin = time.monotonic()
         victim.signal(signal.SIGSTOP)
         try:
-            eventually(lambda: no_longer_leads(watcher, number), timeout=30, every=0.01)
+            eventually(lambda: no_longer_leads(watcher, number), every=0.01)
             print("   leaders elsewhere after %.0f ms" % ((time.monotonic() - begin) * 1000))
         finally:
             victim.signal(signal.SIGCONT)
@@ -224,7 +229,7 @@ def says_that_it_hears_no_majority(member):
     assert not health["healthy"], health
     assert any("no majority" in r for r in health["reasons"]), health
     # Those that are missing are named, when their silence has lasted.
-    eventually(lambda: any(r.partition("no connection to")[2].count("node ") == 2 for r in member.gomsg("cluster", "health")["reasons"]), timeout=10)
+    eventually(lambda: any(r.partition("no connection to")[2].count("node ") == 2 for r in member.gomsg("cluster", "health")["reasons"]))
     assert member.gomsg("status")["state"] == "without a majority"
     assert "no majority" in str(ask(member, "GOMSG", "snapshot"))
     try:
@@ -239,6 +244,7 @@ def says_that_it_hears_no_majority(member):
     eventually(lambda: "cannot reach a majority" in member.log())
 
 
+@test
 def a_minority_of_one_has_no_lease_and_gets_it_back():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
@@ -252,7 +258,7 @@ def a_minority_of_one_has_no_lease_and_gets_it_back():
         for m in others(c, last):
             m.signal(signal.SIGSTOP)
         try:
-            eventually(lambda: not last.gomsg("cluster", "status")["lease"], timeout=20)
+            eventually(lambda: not last.gomsg("cluster", "status")["lease"])
             led = [p for p in partitions(last) if p["leader"] == node_id(last)]
             assert led, "nobody could take anything from it"
             answer = ask(last, "SET", key_of(led[0]["partition"]), "x")
@@ -269,6 +275,7 @@ def a_minority_of_one_has_no_lease_and_gets_it_back():
         healthy(c)
 
 
+@test
 def all_processes_killed_come_back_with_a_leader_for_everything():
     with Cluster(3) as c:
         healthy(c)
@@ -281,10 +288,11 @@ def all_processes_killed_come_back_with_a_leader_for_everything():
         for m in c.members:
             m.start(wait="resp")
         # What a node reads from its disk tells of leaders that are no more, and looks healthy: every partition gets a new epoch first.
-        eventually(lambda: all(p["leader"] != 0 and p["epoch"] > before[p["partition"]] for p in partitions(c.members[0])), timeout=30)
+        eventually(lambda: all(p["leader"] != 0 and p["epoch"] > before[p["partition"]] for p in partitions(c.members[0])))
         healthy(c)
 
 
+@test
 def a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with():
     with Cluster(1) as c:
         healthy(c)
@@ -299,6 +307,7 @@ def a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with():
         healthy(c)
 
 
+@test
 def a_node_that_joins_gets_nothing_below_the_threshold():
     """cluster.rebalance_threshold: how far below the mean (here of six) a node has to be; none can be further than the whole of it."""
     with Cluster(3, "--cluster.rebalance_threshold=1") as c:
@@ -308,7 +317,7 @@ def a_node_that_joins_gets_nothing_below_the_threshold():
         def newcomer():
             return next((n for n in c.members[0].gomsg("cluster", "nodes") if n["node"] == 4 and n["state"] == "active"), None)
 
-        eventually(newcomer, timeout=30)
+        eventually(newcomer)
         time.sleep(9)  # with the default it gets its first replica five seconds after it is active
         assert newcomer()["replicas"] == 0, newcomer()
     with Cluster(3) as c:
@@ -317,6 +326,7 @@ def a_node_that_joins_gets_nothing_below_the_threshold():
         eventually(lambda: next(n for n in c.members[0].gomsg("cluster", "nodes") if n["node"] == 4)["replicas"] >= 4, timeout=60)
 
 
+@test
 def a_node_is_drained_for_maintenance_and_takes_its_share_again():
     with Cluster(3) as c:
         healthy(c)
@@ -329,7 +339,7 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
         assert all(members(p["insync"]) == {1, 2, 3} for p in partitions(watcher))
         row = next(n for n in watcher.gomsg("cluster", "nodes") if n["node"] == number)
         assert row["state"] == "draining" and "leaderships" in row["notes"] and row["leads"] == 0 and row["replicas"] == PARTITIONS, row
-        eventually(lambda: c.controller() is not victim, timeout=20)
+        eventually(lambda: c.controller() is not victim)
         assert any("node %d is draining" % number in e for e in events(watcher))
         assert any("undrain %d" % number in f["advice"] for f in watcher.gomsg("doctor"))
         for node, reason in ((number, "is drained"), (9, "there is no node 9")):
@@ -343,8 +353,8 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
             now = next(n for n in watcher.gomsg("cluster", "nodes") if n["node"] == number)
             return now["epoch"] > row["epoch"] and now["state"] in ("active", "draining") and now
 
-        assert eventually(again, timeout=30)["state"] == "draining"
-        eventually(lambda: all(members(p["insync"]) == {1, 2, 3} for p in partitions(watcher)), timeout=30)
+        assert eventually(again)["state"] == "draining"
+        eventually(lambda: all(members(p["insync"]) == {1, 2, 3} for p in partitions(watcher)))
         time.sleep(1)
         assert all(p["leader"] != number for p in partitions(watcher))
         assert ctl(watcher, "cluster", "undrain", str(number)).returncode == 0
@@ -354,13 +364,14 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
         assert ctl(watcher, "cluster", "drain", "9").returncode == 1
 
 
+@test
 def a_transfer_whose_target_loses_its_copy_says_so():
     with Cluster(3, "--cluster.failure_timeout=5m", "--cluster.replica_lag_max=5m") as c:
         healthy(c)
         asked = c.controller()
         leader, target = others(c, asked)
         first, to = node_id(leader), node_id(target)
-        partition = eventually(lambda: [p for p in partitions(asked) if p["leader"] == first], timeout=30)[0]["partition"]
+        partition = eventually(lambda: [p for p in partitions(asked) if p["leader"] == first])[0]["partition"]
         admin, drain = Resp(asked.control), Resp(target.control)
         leader.signal(signal.SIGSTOP)  # it hands nothing over, and is not fenced
         try:
@@ -377,6 +388,7 @@ def a_transfer_whose_target_loses_its_copy_says_so():
             leader.signal(signal.SIGCONT)
 
 
+@test
 def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy: only votes are waited for
@@ -389,12 +401,13 @@ def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
         victim = next(m for m in c.members[1:3] if m is not c.controller())
         number = node_id(victim)
         victim.kill()
-        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", str(number)) == b'{"ok":true}', timeout=30)
-        eventually(lambda: is_healthy(first), timeout=30, every=0.002)
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", str(number)) == b'{"ok":true}')
+        eventually(lambda: is_healthy(first), every=0.002)
         voters = {m["node_id"] for m in first.status()["members"] if m["voter"]}
         assert voters == {1, 2, 3, 4} - {number}, voters
 
 
+@test
 def the_controller_of_two_is_not_removed_before_it_has_handed_over():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy
@@ -404,17 +417,18 @@ def the_controller_of_two_is_not_removed_before_it_has_handed_over():
         second.start()
         healthy(c)
         first.gomsg("cluster", "drain", "1")
-        eventually(lambda: c.controller() is second, timeout=30)
+        eventually(lambda: c.controller() is second)
         first.gomsg("cluster", "undrain", "1")
         answer = ask(first, "GOMSG", "cluster", "remove", "2")
         assert "cluster drain 2" in str(answer), answer
         first.gomsg("cluster", "drain", "2")
-        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "2") == b'{"ok":true}', timeout=30)
-        eventually(lambda: [m["node_id"] for m in first.status()["members"]] == [1], timeout=30)
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "2") == b'{"ok":true}')
+        eventually(lambda: [m["node_id"] for m in first.status()["members"]] == [1])
         second.kill()  # it may have ended by itself
-        eventually(lambda: is_healthy(first), timeout=30)
+        eventually(lambda: is_healthy(first))
 
 
+@test
 def a_voter_is_not_removed_while_the_majority_needs_it():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:
@@ -424,20 +438,21 @@ def a_voter_is_not_removed_while_the_majority_needs_it():
             c.add(name, *args).start()
             healthy(c)
         c.members[2].kill()
-        eventually(lambda: [n["state"] == "active" for n in first.gomsg("cluster", "nodes")] == [True, True, False], timeout=30)
+        eventually(lambda: [n["state"] == "active" for n in first.gomsg("cluster", "nodes")] == [True, True, False])
         answer = ask(first, "GOMSG", "cluster", "remove", "2")
         assert "too few voters" in str(answer), answer
-        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "3") == b'{"ok":true}', timeout=30)
-        eventually(lambda: is_healthy(first), timeout=30)
+        eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "3") == b'{"ok":true}')
+        eventually(lambda: is_healthy(first))
 
 
+@test
 def a_node_is_emptied_and_removed():
     with Cluster(3) as c:
         healthy(c)
         c.add("n4").start()
         eventually(lambda: any(4 in members(p["replicas"]) for p in partitions(c.members[0])), timeout=60)
         for i in range(PARTITIONS):
-            eventually(lambda: ask_leader(c, i, "SET", key_of(i), "v%d" % i) == b"OK", timeout=20)
+            eventually(lambda: ask_leader(c, i, "SET", key_of(i), "v%d" % i) == b"OK")
         victim = c.members[2]
         refused = ctl(c.members[0], "cluster", "remove", "3")
         assert refused.returncode == 1 and "drain 3 --replicas" in refused.stderr, refused
@@ -445,19 +460,20 @@ def a_node_is_emptied_and_removed():
         assert done.returncode == 0, done
         assert all(3 not in members(p["replicas"]) for p in partitions(c.members[0]))
         assert ctl(c.members[0], "cluster", "remove", "3").returncode == 0
-        eventually(lambda: not victim.alive() and "was removed from its cluster" in victim.log(), timeout=20)
-        eventually(lambda: all(members(p["insync"]) == {1, 2, 4} for p in partitions(c.members[0])), timeout=30)
+        eventually(lambda: not victim.alive() and "was removed from its cluster" in victim.log())
+        eventually(lambda: all(members(p["insync"]) == {1, 2, 4} for p in partitions(c.members[0])))
         for i in range(PARTITIONS):
-            eventually(lambda: ask_leader(c, i, "GET", key_of(i)) == b"v%d" % i, timeout=20)
+            eventually(lambda: ask_leader(c, i, "GET", key_of(i)) == b"v%d" % i)
         victim.kill()
         # With two nodes left there are two copies of everything, which is not what was asked for.
         assert not [f for f in c.members[0].gomsg("doctor") if f["check"] == "copies"]
         c.members[3].kill()
-        eventually(lambda: ctl(c.members[0], "cluster", "remove", "4").returncode == 0, timeout=30)
-        eventually(lambda: is_healthy(c.members[0]), timeout=30)
+        eventually(lambda: ctl(c.members[0], "cluster", "remove", "4").returncode == 0)
+        eventually(lambda: is_healthy(c.members[0]))
         assert [f["level"] for f in c.members[0].gomsg("doctor") if f["check"] == "copies"] == ["warn"]
 
 
+@test
 def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
     with Cluster(3) as c:
         healthy(c)
@@ -467,12 +483,12 @@ def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
         victim.args.append("--log.disk_reserve=%d" % (1 << 55))
         victim.start(wait="resp")
         for m in c.members:
-            eventually(lambda m=m: any("the disk of node %d (%s) is full" % (number, victim.name) in r for r in m.gomsg("cluster", "health")["reasons"]), timeout=20)
+            eventually(lambda m=m: any("the disk of node %d (%s) is full" % (number, victim.name) in r for r in m.gomsg("cluster", "health")["reasons"]))
         watcher = others(c, victim)[0]
-        eventually(lambda: all(p["leader"] not in (0, number) for p in partitions(watcher)), timeout=20)
+        eventually(lambda: all(p["leader"] not in (0, number) for p in partitions(watcher)))
         for p in partitions(watcher):
             write(by_id(c, p["leader"]), key_of(p["partition"]), "v")
-        eventually(lambda: all(members(p["insync"]) == {1, 2, 3} - {number} for p in partitions(watcher)), timeout=20)
+        eventually(lambda: all(members(p["insync"]) == {1, 2, 3} - {number} for p in partitions(watcher)))
         # Its clients are served by those that have room.
         for p in partitions(watcher):
             said = ask(victim, "SET", key_of(p["partition"]), "w")
@@ -494,6 +510,7 @@ def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
         healthy(c)
 
 
+@test
 def a_secret_changes_and_a_node_moves_while_the_others_run():
     with Cluster(3, start=False) as c:
         def tell(m, secret, former=""):
@@ -538,6 +555,7 @@ def value_of(member, option):
     return member.gomsg("config", "get", option)[0]["value"]
 
 
+@test
 def options_that_all_nodes_have_alike_are_the_clusters():
     with Cluster(3, "--cluster.lease=900ms") as c:
         healthy(c)
@@ -566,6 +584,7 @@ def options_that_all_nodes_have_alike_are_the_clusters():
         assert not any("kv.ack" in f["finding"] for f in new.gomsg("doctor"))
 
 
+@test
 def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
     with Cluster(3) as c:
         healthy(c)
@@ -577,11 +596,11 @@ def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
         survivor = others(c, victim)[0]
         # Writes to its partitions make it sync, until a round fails.
         keys = [key_of(p["partition"]) for p in partitions(survivor)]
-        eventually(lambda: [by.append(ask(m, "SET", k, "v")) for by in ([],) for m in c.members for k in keys] and "it stops leading" in victim.log(), timeout=30, every=0.2)
+        eventually(lambda: [by.append(ask(m, "SET", k, "v")) for by in ([],) for m in c.members for k in keys] and "it stops leading" in victim.log(), every=0.2)
         for m in others(c, victim):
-            eventually(lambda m=m: all(p["leader"] not in (0, number) and number not in members(p["insync"]) for p in partitions(m)), timeout=20)
+            eventually(lambda m=m: all(p["leader"] not in (0, number) and number not in members(p["insync"]) for p in partitions(m)))
         for k in keys:
-            eventually(lambda k=k: any(ask(m, "SET", k, "w") == b"OK" for m in others(c, victim)), timeout=10)
+            eventually(lambda k=k: any(ask(m, "SET", k, "w") == b"OK" for m in others(c, victim)))
         assert isinstance(ask(victim, "SET", keys[0], "x"), RespError)
         victim.ports["http"] = int(re.findall(r'msg="listening" protocol=http address=\S+:(\d+)', victim.log())[-1])
         assert victim.metric("gomsg_log_sync_failed") == 1
@@ -591,12 +610,4 @@ def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
 
 
 if __name__ == "__main__":
-    run_tests([three_nodes_hold_every_partition_and_share_the_leaderships, a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets,
-               leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choice, a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed, the_controller_that_leads_partitions_is_replaced_in_both,
-               the_controller_that_sleeps_is_replaced_and_loses_its_lease, a_minority_of_one_has_no_lease_and_gets_it_back,
-               all_processes_killed_come_back_with_a_leader_for_everything, a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with,
-               a_node_that_joins_gets_nothing_below_the_threshold, a_node_is_drained_for_maintenance_and_takes_its_share_again, a_node_is_emptied_and_removed,
-               a_transfer_whose_target_loses_its_copy_says_so, the_vote_of_a_removed_node_does_not_make_a_cluster_healthy,
-               the_controller_of_two_is_not_removed_before_it_has_handed_over, a_voter_is_not_removed_while_the_majority_needs_it,
-               a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named, a_secret_changes_and_a_node_moves_while_the_others_run,
-               options_that_all_nodes_have_alike_are_the_clusters, a_node_whose_disk_fails_leads_no_more_and_counts_no_more])
+    run_tests()

@@ -1,4 +1,5 @@
 """Partitions on three nodes (rules 2, 3, 12, 13): what is acknowledged at level quorum survives its leader, replicas are equal, who was away comes back by log or by snapshot."""
+import types
 import glob
 import os
 import re
@@ -11,7 +12,7 @@ site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 from redis_failover_client import Client, LEASE, UNKNOWN, equal
 from local_cluster import Cluster
 from node import PATIENCE, THREADS, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Resp, RespError
 
 SHORT = os.environ.get("GOMSG_TEST_SHORT") == "1"
@@ -26,6 +27,7 @@ def led_by(cluster, client, keys):
     return max(count, key=count.get)
 
 
+@test
 def replicas_hold_the_same():
     with Cluster() as c:
         client = Client(c)
@@ -52,10 +54,10 @@ def replicas_hold_the_same():
             (first, _), (second, _) = client.call(x, "XRANGE", x, "-", "+", "COUNT", 2)
             client.call(x, "XACK", x, group, first)
             client.call(x, "XDEL", x, second)
-        eventually(lambda: equal(c), timeout=10)
+        eventually(lambda: equal(c))
         c.members[0].kill()
         c.members[0].start()
-        eventually(lambda: equal(c), timeout=20)
+        eventually(lambda: equal(c))
 
         def tells_its_roles(m):  # what each is to each partition, for dashboards
             page, n = m.http("/metrics"), len(m.gomsg("cluster", "partitions"))
@@ -69,6 +71,7 @@ def replicas_hold_the_same():
         client.close()
 
 
+@test
 def what_is_acknowledged_at_quorum_survives_its_leader():
     rounds, writers = (3, 4) if SHORT else (8, 6)
     with Cluster(3, "--kv.ack=quorum") as c:
@@ -103,7 +106,7 @@ def what_is_acknowledged_at_quorum_survives_its_leader():
             victim.kill()
             time.sleep(2.5)
             victim.begin()
-            eventually(victim.is_ready, timeout=20)
+            eventually(victim.is_ready)
             time.sleep(1)
         stop.set()
         for t in threads:
@@ -114,10 +117,11 @@ def what_is_acknowledged_at_quorum_survives_its_leader():
                 assert int(probe.get(key) or 0) >= n, "%s was acknowledged as %d" % (key, n)
         total = sum(max(a.values(), default=0) for a in acked)
         print("%d writes, longest gap %.2f s" % (total, max(gaps)))
-        eventually(lambda: equal(c), timeout=20)
+        eventually(lambda: equal(c))
         probe.close()
 
 
+@test
 def a_value_of_any_size_survives_its_leader():
     """Longer than any message between nodes: it goes to the followers in pieces, and the other keys of the node go on meanwhile."""
     size = (40 if THREADS else 170) << 20  # ThreadSanitizer replicates a few MB a second
@@ -150,6 +154,7 @@ def a_value_of_any_size_survives_its_leader():
         client.close()
 
 
+@test
 def who_is_the_last_waits_for_no_snapshot_when_it_stops():
     """A snapshot is valid when others have what it shows; nobody is there any more."""
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=1mb", *LEASE) as c:
@@ -174,23 +179,25 @@ def who_is_the_last_waits_for_no_snapshot_when_it_stops():
         assert time.monotonic() - begin < 15 * PATIENCE, time.monotonic() - begin
 
 
+@test
 def who_asks_for_two_copies_gets_them_of_two():
     """Rule 12: with two replicas the bar is 1 when nobody asked; cluster.min_insync: 2 in so many words is 2."""
     for asked, health in ((False, "degraded"), (True, "below min_insync")):
         with Cluster(3, "--cluster.replication_factor=2", *(["--cluster.min_insync=2"] if asked else [])) as c:
             rows = lambda: c.members[0].gomsg("cluster", "partitions")
-            eventually(lambda: len(rows()) > 0 and all(r["health"] == "ok" for r in rows()), timeout=20)
+            eventually(lambda: len(rows()) > 0 and all(r["health"] == "ok" for r in rows()))
             c.members[2].kill()
-            eventually(lambda: {r["health"] for r in rows() if "3" in r["replicas"].split(",")} == {health}, timeout=20)
+            eventually(lambda: {r["health"] for r in rows() if "3" in r["replicas"].split(",")} == {health})
             eventually(lambda: {r["health"] for r in rows() if "3" not in r["replicas"].split(",")} <= {"ok"})
 
 
+@test
 def who_was_away_gets_a_snapshot():
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=4mb", "--kv.snapshot_keep_bytes=1mb") as c:
         client = Client(c)
         away = c.members[2]
         client.call("a", "SET", "a", "b")
-        eventually(lambda: equal(c), timeout=10)
+        eventually(lambda: equal(c))
         away.kill()
         time.sleep(2)
         for i in range(4000):
@@ -199,17 +206,18 @@ def who_was_away_gets_a_snapshot():
             m.gomsg("snapshot")
         client.call("a", "SET", "a", "c")
         away.begin()
-        eventually(away.is_ready, timeout=20)
+        eventually(away.is_ready)
         eventually(lambda: equal(c), timeout=40)
         eventually(lambda: away.metric("gomsg_replica_snapshots_total") > 0)
         client.close()
 
 
+@test
 def followers_drop_what_is_settled_in_a_queue():
     """One message stays, all that come after it are acknowledged: the segments in between go on every node, not on the leader alone (rule 7)."""
     with Cluster(3, "--log.segment_bytes=1mb") as c:
         for m in c.members:
-            eventually(lambda: "protocol=amqp" in m.log(), timeout=20)
+            eventually(lambda: "protocol=amqp" in m.log())
         ports = [int(re.findall(r'protocol=amqp address=\S+:(\d+)', m.log())[-1]) for m in c.members]
         a = Amqp(ports[0])
         a.declare("q")
@@ -244,7 +252,7 @@ def followers_drop_what_is_settled_in_a_queue():
         for m in c.members:
             m.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=30)
+            eventually(m.is_ready)
         ports = [int(re.findall(r'protocol=amqp address=\S+:(\d+)', m.log())[-1]) for m in c.members]
 
         def kept():
@@ -255,9 +263,10 @@ def followers_drop_what_is_settled_in_a_queue():
                 return got is not None and got[3] == b"stays"
             except (OSError, EOFError, AmqpClosed):
                 return False
-        eventually(kept, timeout=30, every=0.1)
+        eventually(kept, every=0.1)
 
 
+@test
 def who_is_stopped_hands_over_first():
     with Cluster() as c:
         client = Client(c)
@@ -281,17 +290,18 @@ def who_is_stopped_hands_over_first():
         client.close()
 
 
+@test
 def who_is_stopped_outwaits_a_successor_that_stalls():
     """It would lead next, and lacks what was answered at level leader: more than its socket holds."""
     for returns in (True, False):
         with Cluster(3, "--cluster.total_partitions=1", "--kv.ack=leader", "--cluster.failure_timeout=%s" % ("60s" if returns else "3s"), "--cluster.lease=2s") as c:
             client = Client(c)
             assert client.call("k", "SET", "k", "0") == b"OK"
-            eventually(lambda: equal(c) and all(m.gomsg("cluster", "health")["healthy"] for m in c.members), timeout=20)
+            eventually(lambda: equal(c) and all(m.gomsg("cluster", "health")["healthy"] for m in c.members))
             _, second, _ = (c.members[int(n) - 1] for n in c.members[0].gomsg("cluster", "partitions")[0]["replicas"].split(","))
             if second is eventually(c.controller):  # its stall would end the lease
                 second.gomsg("cluster", "transfer-leader", "0", str(c.members.index(second) + 1))
-                eventually(lambda: equal(c), timeout=20)
+                eventually(lambda: equal(c))
                 _, second, _ = (c.members[int(n) - 1] for n in second.gomsg("cluster", "partitions")[0]["replicas"].split(","))
             assert client.call("k", "SET", "k", "1") == b"OK"
             leaver = client.last["k"]
@@ -300,7 +310,7 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
                 assert client.call("k", "SET", "k", b"%02d" % n + os.urandom(1 << 20)) == b"OK"
             stopping = threading.Thread(target=leaver.stop)
             stopping.start()
-            eventually(lambda: "handover aborted" in leaver.log() or not stopping.is_alive(), timeout=20)
+            eventually(lambda: "handover aborted" in leaver.log() or not stopping.is_alive())
             if not returns:
                 stopping.join()
             second.signal(signal.SIGCONT)
@@ -310,19 +320,20 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
             client.close()
 
 
+@test
 def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
     """One would lead next, without what was answered at level leader. They leave before the stop, or during it."""
     for before in (True, False):
         with Cluster(5, "--cluster.total_partitions=1", "--kv.ack=leader", "--cluster.failure_timeout=60s") as c:
             client = Client(c)
             assert client.call("k", "SET", "k", "0") == b"OK"
-            eventually(lambda: all(m.gomsg("cluster", "health")["healthy"] for m in c.members), timeout=20)
+            eventually(lambda: all(m.gomsg("cluster", "health")["healthy"] for m in c.members))
             replicas = [c.members[int(n) - 1] for n in c.members[0].gomsg("cluster", "partitions")[0]["replicas"].split(",")]
             leaver, controller = replicas[0], eventually(c.controller)
             if controller in replicas[1:]:  # its stall would end the lease
                 leaver = controller
                 leaver.gomsg("cluster", "transfer-leader", "0", str(c.members.index(leaver) + 1))
-            eventually(lambda: client.call("k", "SET", "k", "1") == b"OK" and client.last["k"] is leaver, timeout=20)
+            eventually(lambda: client.call("k", "SET", "k", "1") == b"OK" and client.last["k"] is leaver)
             followers = [m for m in replicas if m is not leaver]
             for m in followers:
                 m.signal(signal.SIGSTOP)
@@ -331,7 +342,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             stopping = threading.Thread(target=leaver.stop)
             if not before:
                 stopping.start()
-            eventually(lambda: leaver.log().count("left the ISR") >= 2, timeout=20)
+            eventually(lambda: leaver.log().count("left the ISR") >= 2)
             if before:
                 stopping.start()
             stopping.join(1)
@@ -343,6 +354,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             client.close()
 
 
+@test
 def a_paused_leader_takes_nothing_with_it():
     """Cut off by a pause: whoever led comes back as a follower, and what it took without its lease is nobody's promise."""
     with Cluster(3, "--kv.ack=quorum") as c:
@@ -352,8 +364,7 @@ def a_paused_leader_takes_nothing_with_it():
             assert client.call(k, "SET", k, str(i)) == b"OK"
         victim = led_by(c, client, keys)
         victim.signal(signal.SIGSTOP)
-        others = Cluster.__new__(Cluster)
-        others.members = [m for m in c.members if m is not victim]
+        others = types.SimpleNamespace(members=[m for m in c.members if m is not victim])
         rest = Client(others)
         begin = time.monotonic()
         for i, k in enumerate(keys):
@@ -361,7 +372,7 @@ def a_paused_leader_takes_nothing_with_it():
                 pass
         print("paused leader: all keys written after %.2f s" % (time.monotonic() - begin))
         victim.signal(signal.SIGCONT)
-        eventually(lambda: equal(c), timeout=20)
+        eventually(lambda: equal(c))
         for i, k in enumerate(keys):
             assert int(rest.get(k)) == 1000 + i
         client.close()
@@ -369,4 +380,4 @@ def a_paused_leader_takes_nothing_with_it():
 
 
 if __name__ == "__main__":
-    run_tests([replicas_hold_the_same, who_is_stopped_hands_over_first, who_is_stopped_outwaits_a_successor_that_stalls, who_is_stopped_waits_for_followers_that_left_the_in_sync_set, what_is_acknowledged_at_quorum_survives_its_leader, a_paused_leader_takes_nothing_with_it, followers_drop_what_is_settled_in_a_queue, a_value_of_any_size_survives_its_leader, who_is_the_last_waits_for_no_snapshot_when_it_stops, who_asks_for_two_copies_gets_them_of_two, who_was_away_gets_a_snapshot])
+    run_tests()

@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import BUILD, PATIENCE, eventually, thread_held  # noqa: E402
-from runner import run_tests  # noqa: E402
-from rig import Cluster  # noqa: E402
+from runner import run_tests, test  # noqa: E402
+from rig import fault_cluster  # noqa: E402
 from wire import RespError  # noqa: E402
 
 SLOTS = 16384
@@ -49,7 +49,7 @@ def refused(c, *command):
 
 
 def formed(**config):
-    cluster = Cluster(3, loopback=True, config={k.replace("_", ".", 1): v for k, v in config.items()})
+    cluster = fault_cluster(3, loopback=True, config={k.replace("_", ".", 1): v for k, v in config.items()})
     cluster.start()
     cluster.wait_formed()
     return cluster
@@ -67,7 +67,7 @@ def served(cluster, key, *command):
         answers = node.resp().pipeline([command])
         assert not isinstance(answers[0], RespError), answers
         return answers
-    return eventually(ask, timeout=15)[0]
+    return eventually(ask)[0]
 
 
 def other_than(cluster, *nodes):
@@ -80,6 +80,7 @@ def key_led_by(cluster, node, tag=""):
 
 
 # ---- what the nodes say of the cluster --------------------------------------------------------------------------------
+@test
 def every_slot_has_one_leader_and_nodes_have_addresses():
     with formed() as cluster:
         for n in cluster.nodes.values():
@@ -115,6 +116,7 @@ def every_slot_has_one_leader_and_nodes_have_addresses():
         assert len(ids) == 3
 
 
+@test
 def links_are_listed_both_ways():
     with formed() as cluster:
         ids = {i: bytes(n.resp().call("CLUSTER", "MYID")) for i, n in cluster.nodes.items()}
@@ -136,6 +138,7 @@ def links_are_listed_both_ways():
         eventually(lambda: not any(x[b"node"] == ids[3] for x in c.call("CLUSTER", "LINKS")))
 
 
+@test
 def what_the_controller_does_is_refused_with_a_hint():
     with formed() as cluster:
         c = cluster.nodes[1].resp()
@@ -150,6 +153,7 @@ def what_the_controller_does_is_refused_with_a_hint():
         assert c.call("SELECT", "0") == b"OK" and c.call("ASKING") == b"OK"
 
 
+@test
 def a_cluster_may_have_several_databases():
     with formed() as cluster:
         key = "k"
@@ -167,7 +171,7 @@ def a_cluster_may_have_several_databases():
         assert refused(c, "SWAPDB", "0", "1") == "ERR SWAPDB is not allowed in cluster mode"
         assert c.call("WAIT", "2", "5000") == 2
         leader.kill()
-        eventually(lambda: node_of(cluster, key) not in (None, leader), 20)
+        eventually(lambda: node_of(cluster, key) not in (None, leader))
         c = node_of(cluster, key).resp()
         got = []
         for db in range(4):
@@ -178,6 +182,7 @@ def a_cluster_may_have_several_databases():
 
 
 # ---- redirects -----------------------------------------------------------------------------------------------------------
+@test
 def keys_are_redirected_to_their_leader():
     with formed() as cluster:
         for i in range(60):
@@ -213,6 +218,7 @@ def keys_are_redirected_to_their_leader():
         assert len(owner.call("CLUSTER", "GETKEYSINSLOT", slot, 1)) == 1
 
 
+@test
 def keys_with_values_are_of_one_slot():
     """MSETEX counts its keys, with a value behind each."""
     with formed() as cluster:
@@ -224,6 +230,7 @@ def keys_with_values_are_of_one_slot():
         assert refused(other_than(cluster, leader).resp(), "MSETEX", 2, "{t}a", 1, "{t}b", 2).startswith("MOVED %d " % slot_of("{t}a"))
 
 
+@test
 def transactions_stay_in_a_slot():
     with formed() as cluster:
         leader = node_of(cluster, "{t}a")
@@ -256,6 +263,7 @@ def transactions_stay_in_a_slot():
                 assert f"{option} option of SORT denied in Cluster mode" in refused(c, "SORT", "{t}a", option, pattern)
 
 
+@test
 def functions_are_on_every_node():
     """Clients load a library on each node, and delete it on each; one does for all."""
     library = "#!lua name=l\nredis.register_function('up', function(keys) return redis.call('INCR', keys[1]) end)"
@@ -308,6 +316,7 @@ def users_are_on_every_node(cluster, nodes):
     assert nodes[1].resp().call("ACL", "WHOAMI") == b"default"
 
 
+@test
 def replicas_answer_reads_that_allow_it():
     with formed() as cluster:
         leader = node_of(cluster, "r")
@@ -335,6 +344,7 @@ def replicas_answer_reads_that_allow_it():
 
 
 # ---- publish and subscribe ---------------------------------------------------------------------------------------------
+@test
 def messages_reach_subscribers_on_every_node():
     with formed() as cluster:
         subscribers = [n.resp(timeout=10 * PATIENCE) for n in cluster.nodes.values()]
@@ -350,6 +360,7 @@ def messages_reach_subscribers_on_every_node():
                 assert (b"message", b"news", b"from %d" % i) in got and (b"pmessage", b"n*", b"news", b"from %d" % i) in got, got
 
 
+@test
 def a_message_reaches_all_nodes_or_is_refused():
     with formed() as cluster:
         subscribers = [cluster.nodes[i].resp(timeout=60 * PATIENCE) for i in (1, 2)]
@@ -365,6 +376,7 @@ def a_message_reaches_all_nodes_or_is_refused():
             assert c.reply() == [b"message", b"news", b"short"]
 
 
+@test
 def shard_channels_belong_to_a_slot():
     with formed() as cluster:
         leader = node_of(cluster, "sc")
@@ -381,6 +393,7 @@ def shard_channels_belong_to_a_slot():
 
 
 # ---- failures -------------------------------------------------------------------------------------------------------------
+@test
 def shard_channels_end_where_the_last_replica_goes():
     with formed() as cluster:
         number = 3
@@ -397,6 +410,7 @@ def shard_channels_end_where_the_last_replica_goes():
         eventually(lambda: refused(gone.resp(), "SSUBSCRIBE", channel).startswith("MOVED "))
 
 
+@test
 def blocked_clients_are_sent_on():
     """The partition of a client that waits in BLPOP is handed to another node: it is told where, and an element pushed there is not lost."""
     with formed() as cluster:
@@ -549,6 +563,7 @@ def first_line_of_last(c, commands):
     return c.line()
 
 
+@test
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
     with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
@@ -578,6 +593,7 @@ def who_is_sent_to_a_successor_is_not_sent_back():
             case(at, key, to)
 
 
+@test
 def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
     with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
         at = cluster.controller()
@@ -622,6 +638,7 @@ def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
         assert min(waited) > 0.9, waited
 
 
+@test
 def a_killed_leader_is_replaced_and_clients_find_the_next():
     with formed(kv_ack="quorum") as cluster:
         keys = ["key:%d" % i for i in range(200)]
@@ -641,6 +658,7 @@ def a_killed_leader_is_replaced_and_clients_find_the_next():
             assert served(cluster, k, "GET", k) == b"after"
 
 
+@test
 def a_reader_waits_for_what_a_lost_consumer_had():
     """XREADGROUP with CLAIM: how long it has been pending is known to the next leader, which answers when that is long enough."""
     with formed(kv_ack="quorum") as cluster:
@@ -657,7 +675,7 @@ def a_reader_waits_for_what_a_lost_consumer_had():
                 return n.resp(timeout=20 * PATIENCE).call(*"XREADGROUP GROUP g next BLOCK 0 CLAIM 4000 STREAMS jobs >".split())
             except RespError as e:  # it is not ready yet
                 raise AssertionError from e
-        [[_, [[number, _, idle, times]]]] = eventually(read, timeout=15)
+        [[_, [[number, _, idle, times]]]] = eventually(read)
         assert number == b"1-1" and idle >= 4000 and times == 1, (number, idle, times)
         eventually(lambda: node_of(cluster, "jobs").resp().call("XPENDING", "jobs", "g")[3] == [[b"next", b"1"]])
 
@@ -681,6 +699,7 @@ def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
     assert [str(e)[:15] for e in changed[1:]] == ["ERR no majority"] * 2, changed
 
 
+@test
 def writes_need_as_many_followers_in_sync_as_asked_for():
     with formed() as cluster:
         node = cluster.nodes[1]
@@ -691,11 +710,12 @@ def writes_need_as_many_followers_in_sync_as_asked_for():
         c.call("CONFIG", "SET", "min-replicas-to-write", 2)
         eventually(lambda: c.pipeline([("SET", mine, 1)]) == [b"OK"])
         cluster.nodes[3].kill()
-        eventually(lambda: str(c.pipeline([("SET", mine, 2)])[0]).startswith("NOREPLICAS"), timeout=15)
+        eventually(lambda: str(c.pipeline([("SET", mine, 2)])[0]).startswith("NOREPLICAS"))
         c.call("CONFIG", "SET", "min-replicas-to-write", 1)
         eventually(lambda: c.pipeline([("SET", mine, 3)]) == [b"OK"])
 
 
+@test
 def a_busy_script_ends_when_its_partition_goes_to_another_node():
     with formed() as cluster:
         node = cluster.nodes[1]
@@ -708,6 +728,7 @@ def a_busy_script_ends_when_its_partition_goes_to_another_node():
         assert other.call("PING") == b"PONG"
 
 
+@test
 def the_minority_refuses():
     with formed(kv_ack="quorum") as cluster:
         survivor = cluster.nodes[1]
@@ -719,7 +740,7 @@ def the_minority_refuses():
 
         def down():
             return refused(survivor.resp(timeout=10 * PATIENCE), "SET", mine, "2").startswith("CLUSTERDOWN")
-        eventually(down, timeout=15)
+        eventually(down)
         assert "cluster_state:fail" in survivor.resp().call("CLUSTER", "INFO").decode()
         # EXEC holds all others of the node back while it changes the cluster: it does not wait for a majority.
         c = survivor.resp(timeout=3)
@@ -752,6 +773,7 @@ def keys_go_into_a_file_and_back(cluster):
     assert [sorted(c.call("KEYS", "*")) for c in here] == before and all(before), before
 
 
+@test
 def redis_cli_follows_redirects():
     with formed() as cluster:
         n = cluster.nodes[2]
@@ -774,14 +796,15 @@ def wait_does_not_vouch_for_a_write_that_a_failover_took(cluster):
         time.sleep(0.1)
         c.call("SET", key, "last")
         at.pause()
-    eventually(lambda: any(n.resp().pipeline([("SET", "{%s}" % key, 1)] * 3) == [b"OK"] * 3 for n in (a, b)), 20)
+    eventually(lambda: any(n.resp().pipeline([("SET", "{%s}" % key, 1)] * 3) == [b"OK"] * 3 for n in (a, b)))
     at.resume()
     cluster.wait_healthy()
-    eventually(lambda: node_of(cluster, key) is at or ask_for_handover(a, key, at).reply() is None, 20)
+    eventually(lambda: node_of(cluster, key) is at or ask_for_handover(a, key, at).reply() is None)
     value, [told] = served(cluster, key, "GET", key), c.pipeline([("WAIT", 1, 0)])
     assert value == b"last" or (str(told).startswith("UNBLOCKED") and is_closed(c)), (value, told)
 
 
+@test
 def many_writers_at_level_leader_see_their_own_writes():
     with formed(node_threads=2) as cluster:
         leaders = {i: node_of(cluster, "w:%d" % i) for i in range(30)}
@@ -808,10 +831,4 @@ def many_writers_at_level_leader_see_their_own_writes():
         wait_does_not_vouch_for_a_write_that_a_failover_took(cluster)
 
 
-run_tests([every_slot_has_one_leader_and_nodes_have_addresses, links_are_listed_both_ways, what_the_controller_does_is_refused_with_a_hint, a_cluster_may_have_several_databases, keys_are_redirected_to_their_leader,
-           keys_with_values_are_of_one_slot, transactions_stay_in_a_slot, functions_are_on_every_node, replicas_answer_reads_that_allow_it,
-           writes_need_as_many_followers_in_sync_as_asked_for, a_busy_script_ends_when_its_partition_goes_to_another_node,
-           messages_reach_subscribers_on_every_node, a_message_reaches_all_nodes_or_is_refused, shard_channels_belong_to_a_slot, shard_channels_end_where_the_last_replica_goes,
-           blocked_clients_are_sent_on, who_is_sent_to_a_successor_is_not_sent_back,
-           transactions_shard_channels_and_idle_clients_wait_for_a_successor_too, a_killed_leader_is_replaced_and_clients_find_the_next, a_reader_waits_for_what_a_lost_consumer_had, the_minority_refuses, redis_cli_follows_redirects,
-           many_writers_at_level_leader_see_their_own_writes])
+run_tests()

@@ -14,7 +14,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import Node, SHORT
-from runner import run_tests
+from runner import LONG, run_tests, test
 from wire import Amqp, Kafka, Resp, batch, batch_values
 
 SPREAD = ["spread:%d" % i for i in range(8)]  # keys that hash to several partitions
@@ -209,8 +209,9 @@ class AmqpConsume(Load):
         c.close()
 
 
+@test
 def nothing_acknowledged_is_lost():
-    rounds = option("rounds", 4 if SHORT else 10)
+    rounds = option("rounds", 50 if LONG else 4 if SHORT else 10)
     seed = option("seed", int(time.time()))
     seconds = option("seconds", 0.6)
     print("rounds=%d seed=%d" % (rounds, seed), flush=True)
@@ -250,6 +251,7 @@ def nothing_acknowledged_is_lost():
                 r + 1, resp["acked"] + stream["acked"], sum(len(s["acked"]) for s in topics), len(amqp["confirmed"]), len(amqp["settled"]), took), flush=True)
 
 
+@test
 def deleted_records_stay_deleted():
     """No batch says where a log starts, and here no sync round comes by itself before the kill."""
     with Node("--kafka.num_partitions=1", "--log.fsync=never") as node:
@@ -267,4 +269,4 @@ def deleted_records_stay_deleted():
 
 
 if __name__ == "__main__":
-    run_tests([nothing_acknowledged_is_lost, deleted_records_stay_deleted])
+    run_tests()

@@ -13,10 +13,11 @@ import termios
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from admin_tools import GOMSGCTL, ctl
 from node import Node
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
 
 
+@test
 def every_verb_answers():
     with Node() as node:
         node.start()
@@ -49,6 +50,7 @@ def every_verb_answers():
         assert via_port.returncode == 0 and "ready" in via_port.stdout
 
 
+@test
 def settings_users_and_vhosts_change():
     with Node() as node:
         node.start()
@@ -126,6 +128,7 @@ def slips_are_taken_with_a_warning(node):
         assert said(meant) == "", meant
 
 
+@test
 def users_are_let_in_and_kept_out():
     with Node() as node:
         node.start()
@@ -181,6 +184,7 @@ def users_are_let_in_and_kept_out():
         assert 'msg="login refused" protocol=amqp' in node.log() and 'user="mallory? x=?"' in node.log()
 
 
+@test
 def byte_order_marks_are_passed_over():
     with Node() as node:
         node.start()
@@ -190,6 +194,7 @@ def byte_order_marks_are_passed_over():
         assert "shop" in ctl(node, "vhost", "list")
 
 
+@test
 def names_of_any_kind_are_shown():
     with Node() as node:
         node.start()
@@ -206,6 +211,7 @@ def names_of_any_kind_are_shown():
         assert "\x9b" not in ctl(node, "--json", "queues")
 
 
+@test
 def help_is_at_hand():
     assert "list topics" in ctl(None, "topic", "--help") == ctl(None, "help", "topic")
     assert "did you mean queues?" in ctl(None, "queus", code=2)
@@ -237,6 +243,7 @@ def on_terminal(columns, *args, program=GOMSGCTL):
     return said.decode().splitlines()
 
 
+@test
 def tables_fit_a_terminal():
     """Columns are left out there only; in a pipe and without a header each keeps its place."""
     with Node() as node:
@@ -252,6 +259,7 @@ def tables_fit_a_terminal():
             assert max(map(len, on_terminal(80, "-d", node.data, "--no-header", *verb))) > 80
 
 
+@test
 def long_texts_are_folded_on_a_terminal_only():
     gomsgd = os.path.join(os.path.dirname(GOMSGCTL), "gomsgd")
     for program, *args in ((gomsgd, "--help"), (gomsgd, "--print-config"), (GOMSGCTL, "help", "cdc", "enable")):
@@ -269,6 +277,7 @@ def long_texts_are_folded_on_a_terminal_only():
         assert "".join(line[narrow[0].index("DEFINITION"):].strip() for line in narrow[1:]) == definition, narrow
 
 
+@test
 def a_shell_completes_verbs_and_options():
     def completed(line):
         script = '. "$1"; COMP_WORDS=("$2" %s); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _gomsgctl; echo "${COMPREPLY[*]}"' % line
@@ -281,6 +290,7 @@ def a_shell_completes_verbs_and_options():
     assert completed("queues --js") == ["--json"] and completed("queues --w") == ["--wide"]
 
 
+@test
 def a_node_is_found():
     """A cluster of gomsgctl dev in this directory, also when its first node is down; options stand anywhere."""
     with Node() as node, tempfile.TemporaryDirectory() as here:
@@ -300,6 +310,7 @@ def a_node_is_found():
         assert "./data/ctl.sock: no node is running here" in ctl(None, "status", code=3, cwd=here, env=env)
 
 
+@test
 def exit_codes():
     with Node() as node:
         node.start()
@@ -319,6 +330,7 @@ def exit_codes():
     assert r.returncode == 3 and "cannot reach" in r.stderr, r
 
 
+@test
 def log_dump_reads_and_verifies():
     import glob
     with Node() as node:
@@ -337,6 +349,7 @@ def log_dump_reads_and_verifies():
         assert r.returncode == 1, r
 
 
+@test
 def manuals_hold_what_the_tables_hold():
     page = subprocess.run(["mandoc", "-T", "ascii", "-O", "width=100", os.path.join(TOP, "man", "gomsgctl.1")], capture_output=True, text=True, check=True).stdout
     lines = {line.strip().split("  ")[0] for line in re.sub(".\b", "", page).splitlines()}
@@ -353,6 +366,7 @@ def manuals_hold_what_the_tables_hold():
         assert "%s.%s" % (section, name) in page, "gomsg.yaml(5) does not name: %s.%s" % (section, name)
 
 
+@test
 def manuals_are_clean():
     for page in ("gomsgd.8", "gomsgctl.1", "gomsg.yaml.5", "gomsg-events.7"):
         r = subprocess.run(["mandoc", "-T", "lint", os.path.join(TOP, "man", page)], capture_output=True, text=True)
@@ -361,6 +375,7 @@ def manuals_are_clean():
         assert not lines, lines
 
 
+@test
 def commands_of_examples_are_not_broken():
     for page in ("gomsgd.8", "gomsgctl.1", "gomsg.yaml.5"):
         path = os.path.join(TOP, "man", page)
@@ -374,6 +389,4 @@ def commands_of_examples_are_not_broken():
 
 
 if __name__ == "__main__":
-    run_tests([every_verb_answers, settings_users_and_vhosts_change, users_are_let_in_and_kept_out, byte_order_marks_are_passed_over, names_of_any_kind_are_shown, help_is_at_hand,
-               long_texts_are_folded_on_a_terminal_only, tables_fit_a_terminal, a_shell_completes_verbs_and_options, a_node_is_found, exit_codes, log_dump_reads_and_verifies, manuals_hold_what_the_tables_hold,
-               manuals_are_clean, commands_of_examples_are_not_broken])
+    run_tests()

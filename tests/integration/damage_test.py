@@ -11,7 +11,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import Node, SHORT, eventually
-from runner import Skip, run_tests
+from runner import Skip, run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 KEYS = ["k:%d" % i for i in range(12)]
@@ -39,6 +39,7 @@ def tail_of(path):
     return last, at
 
 
+@test
 def kills_between_appends_of_one_command():
     """MSET and EXEC over several partitions, killed after the first, second, … append: all of it or nothing."""
     for n in range(1, 6 if SHORT else 13):
@@ -73,6 +74,7 @@ def kills_between_appends_of_one_command():
                 assert set(Resp(node.ports["resp"]).call("MGET", *KEYS)) == values
 
 
+@test
 def a_torn_tail_is_cut():
     """Half a batch at the end of each kind of log: everything before it is there."""
     with Node("--log.fsync=never") as node:
@@ -119,6 +121,7 @@ def check(node, count=200):
     assert a.get("q") is None
 
 
+@test
 def foreign_batches_behind_the_tail_are_not_taken():
     """Whole, valid batches of the same size from earlier in the log behind its end: their offsets do not fit."""
     with Node("--log.fsync=never") as node:
@@ -141,6 +144,7 @@ def foreign_batches_behind_the_tail_are_not_taken():
         check(node)
 
 
+@test
 def a_flip_below_the_mark_stops_that_partition_only():
     with Node("--log.fsync_interval=50ms") as node:
         node.start()
@@ -181,6 +185,7 @@ def a_flip_below_the_mark_stops_that_partition_only():
         assert failed == bad
 
 
+@test
 def a_flip_above_the_mark_is_a_torn_tail():
     with Node("--log.fsync=never") as node:
         node.start()
@@ -201,6 +206,7 @@ def a_flip_above_the_mark_is_a_torn_tail():
         assert values[:49] == [b"v"] * 49 and values[49] is None, values.count(b"v")
 
 
+@test
 def snapshots_at_random_moments_agree_with_replay():
     rng = random.Random(11)
     with Node() as node:
@@ -259,6 +265,7 @@ def a_lack_of_inodes_is_told(node):
         os.unlink(path)
 
 
+@test
 def a_full_disk_refuses_growth_and_serves_the_rest():
     """On a small tmpfs, in a mount namespace of its own."""
     if os.environ.get("GOMSG_IN_NAMESPACE") is None:
@@ -344,6 +351,7 @@ def error_of(c: Resp, *command: object) -> object:
         return e
 
 
+@test
 def what_a_refused_push_brought_is_given_to_nobody() -> None:
     """A client waits in BLPOP while the push that would serve it finds the disk full."""
     for _ in range(5):
@@ -357,6 +365,7 @@ def what_a_refused_push_brought_is_given_to_nobody() -> None:
                 assert isinstance(answer, RespError), answer
 
 
+@test
 def an_old_fetch_gives_damage_no_new_checksum() -> None:
     """Below version 4 a fetch gets messages with sums that the node makes, so the node has to check."""
     with Node().start() as node:
@@ -378,6 +387,4 @@ def an_old_fetch_gives_damage_no_new_checksum() -> None:
 
 
 if __name__ == "__main__":
-    run_tests([kills_between_appends_of_one_command, a_torn_tail_is_cut, foreign_batches_behind_the_tail_are_not_taken,
-               a_flip_below_the_mark_stops_that_partition_only, a_flip_above_the_mark_is_a_torn_tail, snapshots_at_random_moments_agree_with_replay,
-               a_full_disk_refuses_growth_and_serves_the_rest, what_a_refused_push_brought_is_given_to_nobody, an_old_fetch_gives_damage_no_new_checksum])
+    run_tests()

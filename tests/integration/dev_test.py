@@ -13,7 +13,7 @@ import urllib.request
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import BUILD, PATIENCE, eventually, free_port, sanitizer_report
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp
 
 GOMSGCTL = os.path.join(BUILD, "gomsgctl")
@@ -102,12 +102,13 @@ def queues_of_others_are_not_counted(dev, rows):
     assert all(line[2] == "D" and line[4:7] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
 
 
+@test
 def a_cluster_comes_up_is_broken_and_mended():
     with Dev() as dev:
         assert "create one with gomsgctl dev up" in dev.run("status", code=1)
         rows = json.loads(dev.run("up", "-n", 3, "--base-port", "auto"))
         assert [r["node"] for r in rows] == [1, 2, 3] and all(r["state"] == "running" for r in rows), rows
-        eventually(dev.healthy, timeout=20)
+        eventually(dev.healthy)
         if dev.is_alone():
             with tempfile.TemporaryDirectory() as elsewhere:
                 r = subprocess.run([GOMSGCTL, "--json", "dev", "status"], capture_output=True, text=True, cwd=elsewhere)
@@ -117,23 +118,22 @@ def a_cluster_comes_up_is_broken_and_mended():
         assert r.stdout.strip() == "OK", r
         dev.run("kill", 2)
         eventually(lambda: dev.states() == ["running", "stopped", "running"])
-        eventually(lambda: not dev.healthy(), timeout=20)
+        eventually(lambda: not dev.healthy())
         # Unhealthy may mean that the controller is gone; the partitions change when the next one has fenced it.
-        eventually(lambda: dev.ctl(1, "cluster", "health")["active"] == 2, timeout=20)
+        eventually(lambda: dev.ctl(1, "cluster", "health")["active"] == 2)
         findings = dev.ctl(1, "doctor")
         assert any(f["check"] == "peers" and f["level"] == "bad" for f in findings), findings
         assert any(f["check"] == "partitions" and f["level"] == "warn" for f in findings), findings
         dev.run("start", 2)
-        eventually(dev.healthy, timeout=30)
+        eventually(dev.healthy)
         # connections and clocks are heard of with the first heartbeats after the start
-        eventually(lambda: not any(f["check"] in ("peers", "partitions", "addresses", "clocks") and f["level"] != "ok" for f in dev.ctl(1, "doctor")),
-                   timeout=30, every=0.2)
+        eventually(lambda: not any(f["check"] in ("peers", "partitions", "addresses", "clocks") and f["level"] != "ok" for f in dev.ctl(1, "doctor")), every=0.2)
         queues_of_others_are_not_counted(dev, rows)
         os.kill(json.loads(dev.run("status"))[1]["pid"], signal.SIGTERM)
-        eventually(lambda: not serves(rows[1]["http"]), timeout=10)
+        eventually(lambda: not serves(rows[1]["http"]))
         dev.run("start", 2)  # it may not have ended yet
         assert serves(rows[1]["http"]) and dev.states() == ["running"] * 3
-        eventually(dev.healthy, timeout=30)
+        eventually(dev.healthy)
         dev.run("pause", 3)
         eventually(lambda: dev.states() == ["running", "running", "paused"])
         dev.run("resume", 3)
@@ -151,6 +151,7 @@ def a_cluster_comes_up_is_broken_and_mended():
         assert not os.path.exists(dev.dir)
 
 
+@test
 def only_what_was_made_is_deleted():
     with Dev() as dev:
         os.makedirs(os.path.join(dev.dir, "notes"))
@@ -159,6 +160,7 @@ def only_what_was_made_is_deleted():
         assert os.listdir(dev.dir) == ["notes"]
 
 
+@test
 def a_refused_start_leaves_no_folder():
     """One would hide the service's node from the other verbs."""
     with Dev() as dev, socket.create_server(("127.0.0.1", free_port())) as taken:
@@ -167,4 +169,4 @@ def a_refused_start_leaves_no_folder():
 
 
 if __name__ == "__main__":
-    run_tests([a_cluster_comes_up_is_broken_and_mended, only_what_was_made_is_deleted, a_refused_start_leaves_no_folder])
+    run_tests()

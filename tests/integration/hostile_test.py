@@ -12,7 +12,7 @@ site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 import kafka_share
 import kafka_txn
 from kafka_flexible import heartbeat
-from runner import KEEPS_FREED_MEMORY, report_skip, run_tests, skip_if_sanitized
+from runner import KEEPS_FREED_MEMORY, report_skip, run_tests, skip_if_sanitized, test
 from node import Node, SHORT, eventually
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
@@ -34,6 +34,7 @@ def answer_to(port, data, half_close=False):
     return s.buffer
 
 
+@test
 def resp_lengths_that_lie():
     with Node() as node:
         node.start()
@@ -55,6 +56,7 @@ def resp_lengths_that_lie():
         still_serves(node)
 
 
+@test
 def kafka_lengths_that_lie():
     with Node() as node:
         node.start()
@@ -81,6 +83,7 @@ def kafka_lengths_that_lie():
         still_serves(node)
 
 
+@test
 def a_kafka_request_that_is_too_long_is_told_with_its_option():
     with Node("--kafka.max_request_bytes=1MiB") as node:
         node.start()
@@ -89,6 +92,7 @@ def a_kafka_request_that_is_too_long_is_told_with_its_option():
         still_serves(node)
 
 
+@test
 def amqp_frames_that_lie():
     with Node() as node:
         node.start()
@@ -130,6 +134,7 @@ def amqp_frames_that_lie():
         still_serves(node)
 
 
+@test
 def random_bytes_do_no_harm():
     with Node() as node:
         node.start()
@@ -145,6 +150,7 @@ def random_bytes_do_no_harm():
         still_serves(node)
 
 
+@test
 def the_wrong_protocol_is_answered_by_what_it_is():
     with Node() as node:
         node.start()
@@ -165,6 +171,7 @@ def the_wrong_protocol_is_answered_by_what_it_is():
         still_serves(node)
 
 
+@test
 def http_requests_and_silent_connections_come_all_at_once():
     with Node(prefix=["prlimit", "--nofile=512"]) as node:  # 64 HTTP connections
         node.start()
@@ -184,6 +191,7 @@ def http_requests_and_silent_connections_come_all_at_once():
         still_serves(node)
 
 
+@test
 def memory_does_not_follow_a_promise():
     """Lengths announce gigabytes; nothing above 64 KiB may be allocated before the bytes come."""
     with Node() as node:
@@ -209,6 +217,7 @@ def memory_does_not_follow_a_promise():
         still_serves(node)
 
 
+@test
 def a_client_that_never_reads_costs_a_bound():
     with Node("--resp.output_max_bytes=16MiB") as node:
         node.start()
@@ -231,6 +240,7 @@ def a_client_that_never_reads_costs_a_bound():
         still_serves(node)
 
 
+@test
 def a_subscriber_that_never_reads_is_let_go():
     with Node("--resp.output_max_bytes=4MiB") as node:
         node.start()
@@ -243,7 +253,7 @@ def a_subscriber_that_never_reads_is_let_go():
             c.pipeline([("PUBLISH", "news", b"x" * 100000)] * 20)
             return c.call("PUBLISH", "news", "?") == 0
 
-        eventually(gone, timeout=20)
+        eventually(gone)
         assert "client closed: it does not read" in node.log()
         long = b"x" * 10_000_000
         for i in range(3):
@@ -252,6 +262,7 @@ def a_subscriber_that_never_reads_is_let_go():
         still_serves(node)
 
 
+@test
 def bodies_wait_for_who_does_not_read_them():
     with Node("--amqp.message_max_bytes=1MiB", "--amqp.frame_max_bytes=2MiB") as node:
         node.start()
@@ -271,6 +282,7 @@ def bodies_wait_for_who_does_not_read_them():
         still_serves(node)
 
 
+@test
 def memory_runs_out_and_comes_back():
     """Each protocol refuses what there is no memory for; nobody else notices, and nothing is left of it."""
     skip_if_sanitized(KEEPS_FREED_MEMORY)
@@ -311,6 +323,7 @@ def memory_runs_out_and_comes_back():
         still_serves(node)
 
 
+@test
 def new_groups_and_transactional_ids_wait_for_memory():
     """They stay for days, and applications make them up. Those that exist go on."""
     not_available = 15
@@ -350,6 +363,7 @@ def new_groups_and_transactional_ids_wait_for_memory():
         eventually(lambda: set(codes("new").values()) == {0})
 
 
+@test
 def scripts_watches_subscriptions_and_declarations_wait_for_memory():
     """What exists can be declared again, so that consumers come back."""
     with Node() as node:
@@ -389,6 +403,7 @@ def scripts_watches_subscriptions_and_declarations_wait_for_memory():
         assert refused() == [False] * 5 and declared("new", "new", "new") == "all"
 
 
+@test
 def names_bring_no_controls_into_the_diagnostics():
     with Node("--diag.level=debug") as node:
         node.start()
@@ -400,6 +415,7 @@ def names_bring_no_controls_into_the_diagnostics():
             assert "a?[1m??1m????\xa0\u00db\u2013z".encode() in f.read()
 
 
+@test
 def tracked_keys_take_a_part_of_the_memory():
     with Node("--node.memory_limit=16MiB") as node:
         node.start()
@@ -426,6 +442,7 @@ def refuses(c, *command):
         return True
 
 
+@test
 def consumers_that_never_read_do_not_stop_the_others():
     with Node() as node:
         node.start()
@@ -444,6 +461,7 @@ def consumers_that_never_read_do_not_stop_the_others():
         still_serves(node)
 
 
+@test
 def peers_that_vanish():
     """Connections cut in the middle of anything: blocked pops, subscriptions, long polls, half a publish, transactions."""
     with Node() as node:
@@ -475,6 +493,7 @@ def peers_that_vanish():
         still_serves(node)
 
 
+@test
 def file_descriptors_run_out_and_come_back():
     def limit():
         resource.setrlimit(resource.RLIMIT_NOFILE, (150, 150))
@@ -511,6 +530,7 @@ def file_descriptors_run_out_and_come_back():
         still_serves(node)
 
 
+@test
 def ten_thousand_idle_connections():
     count = 1000 if SHORT else 10000
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -538,10 +558,4 @@ def ten_thousand_idle_connections():
 
 
 if __name__ == "__main__":
-    run_tests([resp_lengths_that_lie, kafka_lengths_that_lie, a_kafka_request_that_is_too_long_is_told_with_its_option, amqp_frames_that_lie, random_bytes_do_no_harm,
-               the_wrong_protocol_is_answered_by_what_it_is, memory_does_not_follow_a_promise, a_client_that_never_reads_costs_a_bound,
-               http_requests_and_silent_connections_come_all_at_once,
-               a_subscriber_that_never_reads_is_let_go, bodies_wait_for_who_does_not_read_them, memory_runs_out_and_comes_back, consumers_that_never_read_do_not_stop_the_others, peers_that_vanish,
-               new_groups_and_transactional_ids_wait_for_memory, tracked_keys_take_a_part_of_the_memory,
-               scripts_watches_subscriptions_and_declarations_wait_for_memory, names_bring_no_controls_into_the_diagnostics,
-               file_descriptors_run_out_and_come_back, ten_thousand_idle_connections])
+    run_tests()

@@ -10,7 +10,7 @@ import time
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from kafka_admin import delete_topic
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, batch
 
 RETRIABLE = (3, 5, 6, 14, 15, 56)
@@ -18,7 +18,7 @@ RETRIABLE = (3, 5, 6, 14, 15, 56)
 
 def connected(node):
     """A connection, however often the node dies meanwhile."""
-    return eventually(lambda: Kafka(node.ports["kafka"], timeout=5), timeout=30)
+    return eventually(lambda: Kafka(node.ports["kafka"], timeout=5))
 
 
 def insist(node, state, ask):
@@ -63,6 +63,7 @@ def kill_rounds(node, rounds):
         node.start()
 
 
+@test
 def idempotent_producer_has_everything_once():
     with Node("--kafka.num_partitions=1") as node:
         node.start()
@@ -88,6 +89,7 @@ def idempotent_producer_has_everything_once():
         assert sent[0] > 100 and state.get("again", 0) >= 1, (sent, state)
 
 
+@test
 def committed_offsets_never_go_back():
     with Node("--kafka.num_partitions=1") as node:
         node.start()
@@ -112,6 +114,7 @@ def committed_offsets_never_go_back():
         assert committed(connected(node), "g", "t") == done[0] > 10
 
 
+@test
 def a_topic_made_again_keeps_its_records_over_restarts():
     """Killed before a sync round has told the ledger of it, stopped in order, and killed again."""
     with Node() as node:
@@ -130,4 +133,4 @@ def a_topic_made_again_keeps_its_records_over_restarts():
 
 
 if __name__ == "__main__":
-    run_tests([a_topic_made_again_keeps_its_records_over_restarts, idempotent_producer_has_everything_once, committed_offsets_never_go_back])
+    run_tests()

@@ -7,7 +7,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import Node, SHORT
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, batch
 
 COUNT = 500 if SHORT else 10000
@@ -26,6 +26,7 @@ def limited(node, **kwargs):
         subprocess.Popen = real
 
 
+@test
 def ten_thousand_topic_partitions_and_queues():
     with Node() as node:
         limited(node)
@@ -75,4 +76,4 @@ def ten_thousand_topic_partitions_and_queues():
 
 
 if __name__ == "__main__":
-    run_tests([ten_thousand_topic_partitions_and_queues])
+    run_tests()

@@ -1,11 +1,15 @@
-"""Real gomsgd processes for the integration tests: start, kill, restart, look at what they say.
+"""Real gomsgd processes for the tests: start, kill, restart, look at what they say.
 
-Python's standard library only. A Node owns a data directory (removed at the end unless asked to be kept) and at most one process. Everything listens on
-loopback on free ports; a restart keeps the ports, so that clients can come back.
+Python's standard library only. A Node owns a data directory (removed at the end unless asked to be kept) and at most one process. A restart keeps the ports, so
+that clients can come back.
+
+A test fails if its node exits undeclared, or logs a crash, a sanitizer report or an undeclared error (server_checks.py). kill(), stop() and wait() declare an exit,
+and so does catching StartError.
 """
 import contextlib
 import ctypes
 import fcntl
+import json
 import os
 import pathlib
 import random
@@ -14,28 +18,21 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.request
 
-BUILD = os.environ.get("build") or os.path.join(os.getcwd())
-SHORT = bool(os.environ.get("GOMSG_TEST_SHORT"))
-# ThreadSanitizer takes seconds for one copy of 64 MiB: more than the bus and a gateway wait for a worker.
-THREADS = bool(os.environ.get("GOMSG_TEST_THREADS"))
-# Sanitized builds are slow; every wait is scaled.
-PATIENCE = float(os.environ.get("GOMSG_TEST_PATIENCE", "3" if SHORT else "1"))
+from harness_settings import BUILD, PATIENCE, SHORT, THREADS  # noqa: F401
+from server_checks import FENCING, crash_report, declared, expect_errors, fail_on, open_nodes, require_faults, sanitizer_report, undeclared_errors  # noqa: F401
+from waiting import UNREACHABLE, CtlError, WaitTimeout, eventually  # noqa: F401
+from wire import Kafka, Resp
+
 PROTOCOLS = ("resp", "kafka", "amqp", "http")
+LOG_MARKERS = {"ready": 'msg="ready"', "resp": 'msg="listening" protocol=resp'}
 
 
 class StartError(Exception):
     """The node refused to start; str() is what it said."""
-
-
-def sanitizer_report(said):
-    """What a sanitizer (address, leak, undefined, thread) has said in these diagnostics, from its first line on; None: nothing."""
-    found = re.search(r"^.*(Sanitizer|runtime error:)", said, re.MULTILINE)
-    return None if found is None else said[found.start():][:6000]
 
 
 class Ports:
@@ -77,17 +74,31 @@ def free_port():
 
 
 class Node:
-    def __init__(self, *args, data=None, env=None, prefix=(), keep=False):
+    """Standalone on 127.0.0.1, unless a Cluster (tests/lib/local_cluster.py) has made it."""
+
+    cluster = None
+    name = "gomsgd"
+    host = "127.0.0.1"
+    start_waits_for = "ready"
+
+    def __init__(self, *args, data=None, env=None, prefix=(), keep=False, ports=None):
         self.args = list(args)
-        self.env = dict(os.environ, **(env or {}))
-        self.prefix = list(prefix)
+        self.env = dict(env or {})  # in addition to ours
+        self.prefix = list(prefix)  # words in front of the program that keep its process id
+        self.program = os.path.join(BUILD, "gomsgd")
         self.keep = keep
         self.root = data or tempfile.mkdtemp(prefix="gomsg-it-")
         self.data = os.path.join(self.root, "data")
         self.log_path = os.path.join(self.root, "gomsgd.log")
-        self.ports = {p: free_port() for p in PROTOCOLS}
+        self.ports = ports or {p: free_port() for p in PROTOCOLS}
         self.process = None
+        self.paused = False
         self.starts = 0
+        self.exit_code = None       # of the last process
+        self.undeclared_exits = []  # their exit codes
+        self._raised = []
+        self._run_start = self._checked = self._log_size()  # offsets in the log
+        open_nodes.append(self)
 
     def __enter__(self):
         return self
@@ -96,55 +107,66 @@ class Node:
         try:
             # Nothing is wrong: end it in order, which also tells what a sanitizer has to say.
             if kind is None and self.alive():
-                self.stop()
-            report = sanitizer_report(self.log())
-            assert report is None, report
+                self._terminate()
+                self._await_clean_exit()
         finally:
-            self.kill()
-            if kind is None and not self.keep:
-                shutil.rmtree(self.root, ignore_errors=True)
-        if kind is not None:
-            sys.stderr.write("---- %s (last lines)\n" % self.log_path)
-            sys.stderr.write("\n".join(self.log().splitlines()[-30:]) + "\n")
+            fail_on(self.close(show_log=kind is not None))
+
+    def close(self, show_log=False):
+        """Kills the process and removes its files. Returns the problems that were not reported yet."""
+        self._kill()
+        problems = self.problems()
+        if show_log:
+            print("---- %s (last lines)" % self.log_path, self.tail(), sep="\n", flush=True)
         if not self.keep:
             shutil.rmtree(self.root, ignore_errors=True)
+        if self in open_nodes:
+            open_nodes.remove(self)
+        return problems
 
     # ---- the process -----------------------------------------------------------------------------------------------
-    def command(self):
-        listens = ["--%s.listen=127.0.0.1:%d" % (p, self.ports[p]) for p in PROTOCOLS]
-        return self.prefix + [os.path.join(BUILD, "gomsgd"), "--node.data_dir=" + self.data] + listens + self.args
+    def listen_options(self):
+        return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS]
 
-    def start(self, wait="ready", timeout=30, env=None):
-        """Starts the process and waits until it is ready (or only listening for RESP, or not at all)."""
-        assert self.process is None
-        mark = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
+    def command(self):
+        options = self.listen_options() if self.cluster is None else self.cluster.options_of(self)
+        if self.cluster is None and declared.threads:  # no test depends on the number of cores
+            options.append("--node.threads=%d" % declared.threads)
+        return self.prefix + [self.program, "--node.data_dir=" + self.data] + options + self.args
+
+    def start(self, wait="default", timeout=30, env=None):
+        """Starts the process and waits until it is "ready", or only listening for "resp", or (None) not at all."""
+        assert not self.alive(), "%s runs already" % self.name
+        self.check()
+        self._run_start = self._log_size()
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.command(), stderr=log, stdout=log, stdin=subprocess.DEVNULL,
-                                            env=dict(self.env, **(env or {})))
+            self.process = subprocess.Popen(self.command(), stderr=log, stdout=log, stdin=subprocess.DEVNULL, env={**os.environ, **self.env, **(env or {})})
         self.starts += 1
-        deadline = time.monotonic() + timeout * PATIENCE
-        pattern = {"ready": 'msg="ready"', "resp": 'msg="listening" protocol=resp', None: ""}[wait]
-        while True:
-            said = self.log()[mark:] if mark == 0 else self._log_from(mark)
-            if pattern in said:
-                break
-            if self.process.poll() is not None:
-                self.process = None
-                raise StartError(self._log_from(mark))
-            if time.monotonic() > deadline:
-                raise StartError("not %s after %d s:\n%s" % (wait, timeout, self._log_from(mark)))
-            time.sleep(0.01)
-        for p, address in re.findall(r'msg="listening" protocol=(\w+) address=\S+:(\d+)', self._log_from(mark)):
-            self.ports[p] = int(address)
+        if wait := self.start_waits_for if wait == "default" else wait:
+            self._await_log(wait, timeout)
         return self
 
-    def _log_from(self, mark):
-        with open(self.log_path, "rb") as f:
-            f.seek(mark)
-            return f.read().decode(errors="replace")
+    def begin(self):
+        """Starts a node that cannot become ready without others."""
+        return self.start(wait="resp")
 
-    def log(self):
-        return self._log_from(0) if os.path.exists(self.log_path) else ""
+    def wait_ready(self, timeout=30):
+        self._await_log("ready", timeout)
+        return self
+
+    def _await_log(self, state, timeout):
+        deadline = time.monotonic() + timeout * PATIENCE
+        while LOG_MARKERS[state] not in self.last_run():
+            if not self.alive():
+                self.accept_error_exit()
+                if crash_report(self.last_run()) is None:  # its errors are in the exception
+                    self._checked = self._log_size()
+                raise StartError(self.last_run())
+            if time.monotonic() > deadline:
+                raise StartError("not %s after %d s:\n%s" % (state, timeout, self.last_run()))
+            time.sleep(0.01)
+        for p, address in re.findall(r'msg="listening" protocol=(\w+) address=\S+:(\d+)', self.last_run()):
+            self.ports[p] = int(address)
 
     @property
     def control(self):
@@ -152,45 +174,216 @@ class Node:
         return os.path.join(self.data, "ctl.sock")
 
     @property
+    def address(self):
+        """Of the cluster bus."""
+        return "%s:%d" % (self.host, self.bus)
+
+    @property
     def pid(self):
         return self.process.pid
 
+    def _inject_fault(self):
+        if self.cluster is not None:
+            require_faults(not self.cluster.long_timers)
+
     def signal(self, number):
+        if number in (signal.SIGSTOP, signal.SIGKILL, signal.SIGTERM):
+            self._inject_fault()
         if number == signal.SIGSTOP:
             stop_process(self.pid)
         else:
             self.process.send_signal(number)
+        self.paused = {signal.SIGSTOP: True, signal.SIGCONT: False}.get(number, self.paused)
+
+    def pause(self):
+        self.signal(signal.SIGSTOP)
+
+    def resume(self):
+        if self.process is not None:
+            self.signal(signal.SIGCONT)
+
+    def _reap(self, expected):
+        """Waits for the process, and records its exit unless expected(exit code)."""
+        process = self.process
+        if process is None:  # another thread has reaped it
+            return
+        self.exit_code = process.wait()
+        self.process, self.paused = None, False
+        if not expected(self.exit_code):
+            self.undeclared_exits.append(self.exit_code)
+
+    def alive(self):
+        process = self.process
+        if process is not None and process.poll() is not None:
+            self._reap(lambda code: False)
+        return self.process is not None
 
     def kill(self):
         """SIGKILL, as a crash would end it."""
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
-            self.process = None
+        self._inject_fault()
+        self._kill()
 
-    def wait(self, timeout=30):
-        """Waits for the process to end by itself; its exit code (negative: the signal)."""
-        code = self.process.wait(timeout * PATIENCE)
-        self.process = None
-        return code
+    def _kill(self):
+        if self.alive():
+            self.process.kill()
+            self._reap(lambda code: code == -signal.SIGKILL)
+
+    def wait(self, timeout=30, crash=False):
+        """Waits for an exit that the test has caused; its exit code (negative: the signal). A crash must be declared."""
+        self._inject_fault()
+        if self.process is not None:
+            self.process.wait(timeout * PATIENCE)
+            self._reap(lambda code: False)
+        if self.undeclared_exits and (crash or self.exit_code >= 0 or -self.exit_code in (signal.SIGKILL, signal.SIGTERM)):
+            self.undeclared_exits.pop()
+        if crash:
+            self._checked = self._log_size()
+        return self.exit_code
+
+    def accept_error_exit(self):
+        """Declares that the node may have exited by itself, but not by a signal."""
+        self.alive()
+        self.undeclared_exits = [code for code in self.undeclared_exits if code < 0]
 
     def stop(self, timeout=30):
         """SIGTERM, an orderly end."""
-        self.signal(signal.SIGTERM)
-        code = self.wait(timeout)
-        assert code == 0, "exit code %d\n%s" % (code, sanitizer_report(self.log()) or self.log()[-3000:])
+        self._inject_fault()
+        if self.alive():
+            self._terminate()
+            self._await_clean_exit(timeout)
+        self.check()
+
+    def _terminate(self):
+        self.resume()
+        self.process.terminate()
+
+    def _await_clean_exit(self, timeout=30):
+        try:
+            self.process.wait(timeout * PATIENCE)
+        except subprocess.TimeoutExpired:
+            raise AssertionError("%s has not exited %d s after SIGTERM:\n%s" % (self.name, timeout * PATIENCE, self.tail())) from None
+        self._reap(lambda code: code == 0)
 
     def restart(self, **kwargs):
         self.kill()
         return self.start(**kwargs)
 
-    def alive(self):
-        return self.process is not None and self.process.poll() is None
+    # ---- what fails a test --------------------------------------------------------------------------------------------
+    def problems(self):
+        """Undeclared exits, crashes and errors since the last call."""
+        self.alive()
+        size = self._log_size()
+        log = self._log_from(self._checked, size)
+        self._checked = size
+        found = ["exited by itself with code %d:\n%s" % (code, self.tail(10)) for code in self.undeclared_exits]
+        self.undeclared_exits = []
+        found += ["crashed: " + report for report in [crash_report(log)] if report]
+        found += ["logged an undeclared error: " + line for line in undeclared_errors(log)[:5]]
+        if self.cluster is not None and self.cluster.forbids_fencing:
+            found += ["logged a fencing in a test without faults: " + line for line in log.splitlines() if FENCING in line]
+        found, self._raised = self._raised + ["%s %s" % (self.name, problem) for problem in found], []
+        return found
+
+    def check(self):
+        self._raised = self.problems()  # reported again at the end, in case the test catches the exception
+        fail_on(self._raised)
+
+    # ---- its disk -------------------------------------------------------------------------------------------------------------
+    def wipe(self):
+        """An empty disk in place of the old one; the process must have ended."""
+        assert self.process is None
+        shutil.rmtree(self.data, ignore_errors=True)
+
+    def copy_disk(self, name="copy"):
+        """Copies the data directory of a node that does not run (or is paused); restore_disk puts it back."""
+        assert self.process is None or self.paused
+        target = os.path.join(self.root, name)
+        shutil.rmtree(target, ignore_errors=True)
+        subprocess.run(["cp", "-a", "--reflink=auto", "--sparse=always", self.data, target], check=True)
+        for leaf in ("ctl.sock", "gomsgd.pid"):
+            path = os.path.join(target, leaf)
+            if os.path.exists(path):
+                os.unlink(path)
+        return target
+
+    def restore_disk(self, path):
+        assert self.process is None
+        shutil.rmtree(self.data, ignore_errors=True)
+        subprocess.run(["cp", "-a", "--reflink=auto", "--sparse=always", path, self.data], check=True)
+
+    def preload(self, name):
+        """From the next start on it runs with tests/fault/NAME_shim.c. The path of the page of zeros through which that is told what to do."""
+        path, variable = os.path.join(self.root, name), name.upper() + "_SHIM"
+        if variable not in self.env:
+            self.env.update({"LD_PRELOAD": self.cluster.shim(name), variable: path,
+                             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+            with open(path, "wb") as f:
+                f.truncate(4096)
+        return path
+
+    def set_clock(self, offset_s):
+        """The wall clock is off by so much: from the next start on the first time, at once afterwards. Monotonic clocks are left alone."""
+        with open(self.preload("clock"), "r+b") as f:  # in one write, as the process reads it at any time
+            f.write((b"%+d" % int(offset_s * 1e6)).ljust(64, b"\0"))
 
     # ---- looking at it ------------------------------------------------------------------------------------------------
+    def _log_size(self):
+        return os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
+
+    def _log_from(self, start, end=None):
+        if not os.path.exists(self.log_path):
+            return ""
+        with open(self.log_path, "rb") as f:
+            f.seek(start)
+            return f.read(-1 if end is None else max(end - start, 0)).decode(errors="replace")
+
+    def log(self):
+        return self._log_from(0)
+
+    def last_run(self):
+        return self._log_from(self._run_start)
+
+    def tail(self, n=30):
+        return "\n".join(self.log().splitlines()[-n:])
+
+    def resp(self, timeout=6 * PATIENCE):
+        return Resp(self.ports["resp"], host=self.host, timeout=timeout)
+
+    def kafka(self, timeout=6 * PATIENCE):
+        return Kafka(self.ports["kafka"], host=self.host, timeout=timeout)
+
+    def gomsg(self, *words):
+        return json.loads(self.resp(20 * PATIENCE).call("GOMSG", *words))
+
+    def status(self):
+        return self.gomsg("cluster", "group")
+
+    def ctl(self, *verb, timeout=30, check=True):
+        """gomsgctl over the node's control socket: the JSON it answers, or the text when it is none. `check`: an exit code that is not 0 is an error."""
+        argv = [os.path.join(BUILD, "gomsgctl"), "--data-dir=" + self.data, "--json"] + [str(v) for v in verb]
+        r = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, timeout=timeout * PATIENCE, stdin=subprocess.DEVNULL)
+        if r.returncode != 0 and (check or not r.stdout):
+            raise CtlError("gomsgctl %s on %s: %s" % (" ".join(map(str, verb)), self.name, (r.stderr or r.stdout).strip()[:500]))
+        try:
+            return json.loads(r.stdout)
+        except ValueError:
+            return r.stdout
+
     def http(self, path):
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (self.ports["http"], path), timeout=10) as r:
+        with urllib.request.urlopen("http://%s:%d%s" % (self.host, self.ports["http"], path), timeout=10 * PATIENCE) as r:
             return r.read().decode()
+
+    def ready(self):
+        try:
+            return json.loads(self.http("/readyz"))
+        except OSError as e:
+            return json.loads(e.read().decode()) if hasattr(e, "read") else {}
+
+    def state(self):
+        return self.ready().get("cluster", "")
+
+    def is_ready(self):
+        return self.ready().get("ready", False)
 
     def metric(self, name):
         """The sum of a metric over its labels; 0 when it was never seen."""
@@ -213,8 +406,17 @@ class Node:
     def open_files(self):
         return len(os.listdir("/proc/%d/fd" % self.pid))
 
+    def open_sockets(self):
+        """Descriptors of files come and go with the logs; those of clients must go with them."""
+        n, folder = 0, "/proc/%d/fd" % self.pid
+        for fd in os.listdir(folder):
+            try:
+                n += os.readlink(os.path.join(folder, fd)).startswith("socket:")
+            except OSError:
+                pass
+        return n
 
-# ---- a test program -----------------------------------------------------------------------------------------------------
+
 @contextlib.contextmanager
 def thread_held(pid, name):
     """One thread of a child process stands still, as if the scheduler had forgotten it."""
@@ -247,19 +449,3 @@ def stop_process(pid, patience=10):
             return
         assert time.monotonic() < deadline, "threads %s of %d do not stop" % (running, pid)
         time.sleep(0.001)
-
-
-def eventually(check, timeout=10, every=0.02):
-    """Repeats check() until it is true or raises nothing; the last failure counts."""
-    deadline = time.monotonic() + timeout * PATIENCE
-    while True:
-        try:
-            result = check()
-            if result:
-                return result
-            error = AssertionError("not true after %.1f s" % timeout)
-        except (AssertionError, OSError, EOFError) as e:
-            error = e
-        if time.monotonic() > deadline:
-            raise error
-        time.sleep(every)

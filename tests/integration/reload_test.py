@@ -13,7 +13,7 @@ import time
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node_stats_readers import metric, rounds
 from node import BUILD, Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from kafka_txn import Brokers, Producer
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, Stream, batch, longstr, shortstr
 
@@ -306,12 +306,14 @@ OF_QUEUES = ["amqp.non_durable_queues", "amqp.queue_leader_locator"]  # amqp/non
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py
 
 
+@test
 def every_option_that_can_be_changed_has_a_row():
     with open(os.path.join(TOP, "src", "config", "options.def")) as f:
         table = re.findall(r"^OPTION\((\w+), (\w+), [^\n]* (?:RELOAD|SHARED), ", f.read(), re.M)
     assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
 
 
+@test
 def each_is_followed_when_gomsgctl_sets_it():
     with Node() as node:
         started(node)
@@ -319,6 +321,7 @@ def each_is_followed_when_gomsgctl_sets_it():
             follows(node, name, ctl_sets)
 
 
+@test
 def what_has_copies_is_followed_when_a_client_sets_it():
     with Node() as node:
         started(node)
@@ -329,6 +332,7 @@ def what_has_copies_is_followed_when_a_client_sets_it():
         eventually(lambda: write_waits_for_a_sync(node))
 
 
+@test
 def what_has_copies_is_followed_after_sighup():
     with Node() as node:
         started(node)
@@ -337,5 +341,4 @@ def what_has_copies_is_followed_after_sighup():
 
 
 if __name__ == "__main__":
-    run_tests([every_option_that_can_be_changed_has_a_row, each_is_followed_when_gomsgctl_sets_it, what_has_copies_is_followed_when_a_client_sets_it,
-               what_has_copies_is_followed_after_sighup])
+    run_tests()

@@ -10,7 +10,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import Node, SHORT, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, RespError
 
 SECONDS = 2 if SHORT else 5
@@ -195,18 +195,22 @@ def crowd_of_clients(*args):
             check(Resp(node.ports["resp"]))
 
 
+@test
 def many_clients_at_level_leader():
     crowd_of_clients()
 
 
+@test
 def many_clients_at_level_quorum():
     crowd_of_clients("--kv.ack=quorum")
 
 
+@test
 def many_clients_with_a_sync_before_every_answer():
     crowd_of_clients("--log.fsync=always")
 
 
+@test
 def a_blocked_client_is_served_in_order_and_across_workers():
     with Node("--node.threads=3") as node:
         node.start()
@@ -238,6 +242,7 @@ def a_blocked_client_is_served_in_order_and_across_workers():
         assert all(w.at_end() for w in waiters)
 
 
+@test
 def who_waits_to_move_an_element_is_served_in_turn():
     """The lists are in different partitions. Nobody waits for ever beside an element that somebody else was called for and left."""
     with Node("--node.threads=3") as node:
@@ -270,6 +275,7 @@ def who_waits_to_move_an_element_is_served_in_turn():
             assert w.call("BLMOVE", "first", "second", "LEFT", "LEFT", "0.01") is None
 
 
+@test
 def very_many_keys_cost_in_proportion():
     keys = ["k%d" % i for i in range(100000)]
     with Node("--node.threads=2") as node:
@@ -288,6 +294,7 @@ def very_many_keys_cost_in_proportion():
         assert time.monotonic() - begun < 20, time.monotonic() - begun
 
 
+@test
 def a_transaction_that_fails_to_queue_runs_nothing():
     with Node() as node:
         node.start()
@@ -308,6 +315,7 @@ def a_transaction_that_fails_to_queue_runs_nothing():
         assert c.call("EXISTS", "a") == 0
 
 
+@test
 def a_pipeline_answers_each_command_in_its_place():
     """Commands of one partition run under one acquisition: what is refused among them, or fails, is answered where it stands, and
     the rest runs."""
@@ -354,6 +362,7 @@ def a_pipeline_answers_each_command_in_its_place():
         assert Resp(node.ports["resp"]).call("GET", "{t}c") == b"2"
 
 
+@test
 def long_strings_are_answered_in_their_place():
     """They are written and read on another thread than their worker's; nobody can tell but by the time."""
     long = b"v" * 3_000_000
@@ -392,6 +401,7 @@ def long_strings_are_answered_in_their_place():
         assert Resp(node.ports["resp"]).call("MGET", "{t}a", "left", "last") == [long] * 3
 
 
+@test
 def every_command_may_stand_in_a_transaction():
     """Nothing of the table ends the server or the connection when it is queued and run with plain arguments."""
     with Node("--node.threads=2") as node:
@@ -419,6 +429,7 @@ def every_command_may_stand_in_a_transaction():
         assert len(c.call("EXEC")) == 7
 
 
+@test
 def a_transaction_may_change_users_functions_and_databases():
     """Each command finds what those before it did, nobody comes in between, and who breaks off leaves no half."""
     library = "#!lua name=l\nredis.register_function('seven', function() return 7 end)"
@@ -456,6 +467,7 @@ def a_transaction_may_change_users_functions_and_databases():
         assert first == last != None
 
 
+@test
 def what_clients_ask_about_a_node_is_told():
     """INFO, the slow log, events of new keys and DEBUG OBJECT say what Redis says."""
     with Node("--resp.enable_debug_command=yes") as node:
@@ -537,6 +549,7 @@ def list_keys(crowd, c, stable):
         crowd.add("listed", 1)
 
 
+@test
 def keys_goes_in_slices_and_is_exact():
     n = 60000
     for options in (["--node.threads=1"], ["--node.threads=2", "--kv.ack=quorum"]):
@@ -579,6 +592,7 @@ def keys_goes_in_slices_and_is_exact():
             assert c.call("PING") == b"PONG"
 
 
+@test
 def a_hyperloglog_is_the_same_after_a_kill():
     """One element changes a few of its 12 KiB, and only those are in the log."""
     with Node() as node:
@@ -599,6 +613,7 @@ def a_hyperloglog_is_the_same_after_a_kill():
         assert c.call("GET", "singly")[16:] == want[16:] and c.call("GET", "at once") == want
 
 
+@test
 def newer_commands_are_whole_after_a_kill():
     """Commands that came after Redis 7.2 write what others do: what they took away stays away, and an expiry goes with its key."""
     with Node() as node:
@@ -634,6 +649,7 @@ def newer_commands_are_whole_after_a_kill():
         assert state() == whole, (state(), whole)
 
 
+@test
 def keys_make_room_for_others_and_stay_away_after_a_kill():
     """Wherever the writes go, none is refused, and a key that is used stays."""
     def tells(name):
@@ -662,6 +678,7 @@ def keys_make_room_for_others_and_stay_away_after_a_kill():
         assert c.call("DBSIZE") == left and c.call("GET", "used") == b"1"
 
 
+@test
 def hits_and_misses_of_every_reader_are_counted_and_told():
     with Node() as node:
         node.start()
@@ -676,6 +693,7 @@ def hits_and_misses_of_every_reader_are_counted_and_told():
         assert re.findall(rb"keyspace_(?:hits|misses):(\d+)", c.call("INFO", "stats")) == [b"3", b"5"]
 
 
+@test
 def a_hash_of_512_fields_keeps_their_order():
     with Node() as node:
         node.start()
@@ -685,6 +703,7 @@ def a_hash_of_512_fields_keeps_their_order():
         assert (c.call("HSET", "h", "more", 1), c.call("OBJECT", "ENCODING", "h")) == (1, b"hashtable")
 
 
+@test
 def no_call_of_a_library_of_lua_ends_the_node():
     deep = "string.rep('a', 300000), string.rep('a?', 300000)"
     wide = "local s, t = string.rep('x', 1000000), {} for i = 1, 2300 do t[i] = s end "
@@ -715,6 +734,7 @@ def no_call_of_a_library_of_lua_ends_the_node():
         assert set(iter(c.line, b"+PONG")) == {b"*2", b"-ERR reached lua stack limit"}
 
 
+@test
 def what_a_script_wants_unreplicated_is_kept_all_the_same():
     with Node() as node:
         node.start()
@@ -725,6 +745,7 @@ def what_a_script_wants_unreplicated_is_kept_all_the_same():
         assert Resp(node.ports["resp"]).call("GET", "k") == b"1"
 
 
+@test
 def subscriptions_are_confirmed_whatever_client_reply_says():
     """As Redis has it: they are pushes, which CLIENT REPLY holds none of back."""
     with Node() as node:
@@ -738,6 +759,7 @@ def subscriptions_are_confirmed_whatever_client_reply_says():
             c.close()
 
 
+@test
 def shutdown_ends_the_node_in_order():
     """Nobody is answered, all connections end, and what was answered before is there again, a library of functions, too."""
     with Node() as node:
@@ -753,6 +775,7 @@ def shutdown_ends_the_node_in_order():
         assert n == 3 and b'by=SHUTDOWN' in node.log().encode()
 
 
+@test
 def databases_keep_their_places_after_a_kill():
     with Node("--node.threads=3") as node:
         node.start()
@@ -777,14 +800,4 @@ def databases_keep_their_places_after_a_kill():
 
 
 if __name__ == "__main__":
-    run_tests([many_clients_at_level_leader, many_clients_at_level_quorum, many_clients_with_a_sync_before_every_answer,
-               a_blocked_client_is_served_in_order_and_across_workers, who_waits_to_move_an_element_is_served_in_turn, very_many_keys_cost_in_proportion,
-               a_transaction_that_fails_to_queue_runs_nothing, keys_goes_in_slices_and_is_exact,
-               long_strings_are_answered_in_their_place, every_command_may_stand_in_a_transaction, a_pipeline_answers_each_command_in_its_place,
-               a_hyperloglog_is_the_same_after_a_kill, newer_commands_are_whole_after_a_kill,
-               keys_make_room_for_others_and_stay_away_after_a_kill, subscriptions_are_confirmed_whatever_client_reply_says,
-               hits_and_misses_of_every_reader_are_counted_and_told, a_hash_of_512_fields_keeps_their_order,
-               no_call_of_a_library_of_lua_ends_the_node,
-               what_a_script_wants_unreplicated_is_kept_all_the_same,
-               shutdown_ends_the_node_in_order, databases_keep_their_places_after_a_kill,
-               a_transaction_may_change_users_functions_and_databases, what_clients_ask_about_a_node_is_told])
+    run_tests()

@@ -13,7 +13,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from node import BUILD, Node, SHORT, StartError, eventually
-from runner import report_skip, run_tests
+from runner import report_skip, run_tests, test
 from wire import Amqp, Kafka, Resp, batch
 
 GOMSGD = os.path.join(BUILD, "gomsgd")
@@ -29,6 +29,7 @@ def refused(node, *words, **kwargs):
     raise AssertionError("the node started")
 
 
+@test
 def a_first_start_makes_little():
     with Node() as node:
         node.start()
@@ -41,6 +42,7 @@ def a_first_start_makes_little():
         assert not files, ("a first start makes nothing a partition", files)
 
 
+@test
 def an_orderly_end_keeps_everything():
     with Node() as node:
         node.start()
@@ -61,6 +63,7 @@ def an_orderly_end_keeps_everything():
         assert (body, redelivered) == (b"m", False)
 
 
+@test
 def a_directory_in_use_is_refused_with_the_pid():
     with Node() as one:
         one.start()
@@ -70,6 +73,7 @@ def a_directory_in_use_is_refused_with_the_pid():
         assert one.alive()
 
 
+@test
 def a_file_in_the_place_of_the_data_directory_is_named():
     with Node() as node:
         with open(node.data, "w"):
@@ -78,6 +82,7 @@ def a_file_in_the_place_of_the_data_directory_is_named():
         os.unlink(node.data)
 
 
+@test
 def a_taken_port_is_named():
     with socket.socket() as s, Node() as node:
         s.bind(("127.0.0.1", 0))
@@ -86,6 +91,7 @@ def a_taken_port_is_named():
         refused(node, "address already in use", "protocol=kafka", str(node.ports["kafka"]), 'held_by="python3, pid %d"' % os.getpid())
 
 
+@test
 def a_long_path_is_no_obstacle():
     with Node(data=os.path.join(tempfile.mkdtemp(prefix="gomsg-it-"), "x" * 100)) as node:
         os.makedirs(node.root)
@@ -97,6 +103,7 @@ def a_long_path_is_no_obstacle():
     os.rmdir(os.path.dirname(node.root))
 
 
+@test
 def foreign_newer_and_headless_directories_are_refused():
     with Node() as node:
         node.start()
@@ -122,6 +129,7 @@ def foreign_newer_and_headless_directories_are_refused():
         node.start()
 
 
+@test
 def configuration_errors_have_a_place_and_a_hint():
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as f:
         f.write("resp:\n  listen: 127.0.0.1:0\nlog:\n  fsnyc: always\n  segment_bytes: lots\n")
@@ -150,6 +158,7 @@ def configuration_errors_have_a_place_and_a_hint():
         assert again.stdout == r.stdout, "what is printed is read back"
 
 
+@test
 def configure_refuses_machines_that_cannot_run_it():
     configure = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "configure")
     with tempfile.TemporaryDirectory() as d:
@@ -158,6 +167,7 @@ def configure_refuses_machines_that_cannot_run_it():
             assert r.returncode == 1 and word in r.stderr, r
 
 
+@test
 def sighup_reloads_what_can_be():
     with Node() as node:
         path = os.path.join(node.root, "gomsg.yaml")
@@ -177,6 +187,7 @@ def sighup_reloads_what_can_be():
         assert Resp(node.ports["resp"]).call("PING") == b"PONG"
 
 
+@test
 def systemd_is_told():
     with tempfile.TemporaryDirectory() as d, Node() as node:
         path = os.path.join(d, "notify")
@@ -192,6 +203,7 @@ def systemd_is_told():
                 seen += s.recv(4096) + b"\n"
 
 
+@test
 def health_and_metrics_answer():
     with Node() as node:
         node.start()
@@ -207,6 +219,7 @@ def health_and_metrics_answer():
             assert line.startswith("#") or re.match(r'^[a-zA-Z_:][a-zA-Z0-9_:]*(\{[^}]*\})? [-+0-9.eEInfNa]+$', line), line
 
 
+@test
 def signals_and_connections_together_end_within_reason():
     with Node() as node:
         node.start()
@@ -233,7 +246,4 @@ def signals_and_connections_together_end_within_reason():
 
 
 if __name__ == "__main__":
-    run_tests([a_first_start_makes_little, an_orderly_end_keeps_everything, a_directory_in_use_is_refused_with_the_pid,
-               a_file_in_the_place_of_the_data_directory_is_named,
-               a_taken_port_is_named, a_long_path_is_no_obstacle, foreign_newer_and_headless_directories_are_refused, configuration_errors_have_a_place_and_a_hint,
-               configure_refuses_machines_that_cannot_run_it, sighup_reloads_what_can_be, systemd_is_told, health_and_metrics_answer, signals_and_connections_together_end_within_reason])
+    run_tests()

@@ -7,7 +7,7 @@ import socket
 import struct
 import time
 
-from node import PATIENCE
+from harness_settings import PATIENCE
 
 
 class Stream:

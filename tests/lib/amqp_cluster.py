@@ -1,11 +1,13 @@
 """Clusters of real nodes with AMQP clients at any of them: what the tests of queues that other nodes lead share."""
+
 import contextlib
 import select
 import struct
 import time
 
+from local_cluster import partition_of_queue
 from node import PATIENCE, eventually
-from rig import Cluster, partition_of_queue
+from rig import fault_cluster
 from wire import Amqp, shortstr
 
 
@@ -14,10 +16,12 @@ def healthy(cluster):
 
 
 def formed(loopback=True, spare=0, **config):
-    cluster = Cluster(3, loopback=loopback, spare=spare, config={k.replace("_", ".", 1): v for k, v in config.items()})
+    cluster = fault_cluster(
+        3, loopback=loopback, spare=spare, config={k.replace("_", ".", 1): v for k, v in config.items()}
+    )
     with contextlib.ExitStack() as if_it_fails:
         if_it_fails.enter_context(cluster).start()
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         cluster.add_user()
         if_it_fails.pop_all()
     return cluster
@@ -61,11 +65,13 @@ def confirmed_to(c, last):
 
 def publish_bytes(queue, body, frame=131000):
     """One persistent message in frames of at most so much."""
-    parts = [body[i:i + frame] for i in range(0, len(body), frame)]
+    parts = [body[i : i + frame] for i in range(0, len(body), frame)]
     f = Amqp.frame
-    return (f(None, 1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr("") + shortstr(queue) + b"\0")
-            + f(None, 2, 1, struct.pack(">HHQHB", 60, 0, len(body), 0x1000, 2))
-            + b"".join(f(None, 3, 1, x) for x in parts))
+    return (
+        f(None, 1, 1, struct.pack(">HHH", 60, 40, 0) + shortstr("") + shortstr(queue) + b"\0")
+        + f(None, 2, 1, struct.pack(">HHQHB", 60, 0, len(body), 0x1000, 2))
+        + b"".join(f(None, 3, 1, x) for x in parts)
+    )
 
 
 def idle(c, seconds):
@@ -86,4 +92,4 @@ def move_leader(cluster, queue, to):
         time.sleep(0.1)
         return False
 
-    eventually(moved, 20)
+    eventually(moved)

@@ -118,7 +118,7 @@ class Transactions:
 
     def check(self, nodes: list[Any], mark: int) -> None:
         at = brokers(nodes)
-        eventually(lambda: at.describe("counter")[2].startswith(("Complete", "Empty")), 30)
+        eventually(lambda: at.describe("counter")[2].startswith(("Complete", "Empty")))
         for i in range(LANES):
             assert at.latest("lanes", i, True) == at.latest("lanes", i, False), "it hangs"
         lanes = [[int(v) for v in Consumer("lanes", i).read(at)] for i in range(LANES)]
@@ -163,7 +163,7 @@ class Letters:
             found.extend(int(body) for body in drain(c, CHAIN[-1]))
             return 0 in found
 
-        eventually(all_came, 30)
+        eventually(all_came)
         assert len(set(found)) == len(found), Counter(found).most_common(3)
         due = {n for n in self.confirmed if n <= max(mark, *found)}
         assert due <= set(found), sorted(due - set(found))[:10]

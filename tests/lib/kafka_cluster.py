@@ -17,7 +17,7 @@ class KafkaCluster(Cluster):
             m.args.append("--kafka.group_initial_rebalance_delay=250ms")
         super().form(order)
         self.learn()
-        eventually(lambda: len(self.metadata()["brokers"]) == len(self.members), timeout=20)
+        eventually(lambda: len(self.metadata()["brokers"]) == len(self.members))
 
     def ports(self):
         return [m.ports["kafka"] for m in self.members if m.alive()]
@@ -55,7 +55,7 @@ class KafkaCluster(Cluster):
             found[:] = struct.unpack(">i", body[at : at + 4])
             return code == 0 and self.member(found[0]).alive()
 
-        eventually(ask, timeout=20)
+        eventually(ask)
         return found[0]
 
     def create(self, topic, partitions=4):
@@ -66,5 +66,4 @@ class KafkaCluster(Cluster):
                 lambda port=port: (
                     set(self.leaders(topic, port).values()) - {-1, 0} and len(self.leaders(topic, port)) == partitions
                 ),
-                timeout=10,
             )

@@ -56,7 +56,7 @@ def await_contents(nodes, expected, databases=(0,)):
         except (RespError, TypeError):
             return False
 
-    eventually(matches, 30)
+    eventually(matches)
 
 
 def back_up_cluster(node, folder):

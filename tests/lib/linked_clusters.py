@@ -6,8 +6,9 @@ import time
 
 from backup_load import amqp
 from backups import ctl
+from local_cluster import Cluster
+from netns import Loopback
 from node import eventually, free_port
-from rig import Cluster
 from wire import Resp
 
 NAME = "dr"
@@ -22,24 +23,11 @@ CONFIG = {
 
 class Region(Cluster):
     def __init__(self, count, config=None, net=None):
-        super().__init__(count, loopback=net is None, net=net, config=CONFIG | (config or {}))
+        super().__init__(count, start=False, net=net or Loopback(count), config=CONFIG | (config or {}))
         port = free_port()
-        self.members = list(self.nodes.values())
         self.address = f"{self.members[0].host}:{port}"
         for node in self.members:
-            node.extra.append(f"--cluster.link_listen={node.host}:{port}")
-
-    def __exit__(self, kind, value, trace):
-        try:
-            if kind is None:
-                for node in self.living():
-                    node.process.terminate()
-                for node in self.members:
-                    if node.process is not None:
-                        node.reap(expected=node.process.wait(120) == 0)
-                    assert all(expected for *_, expected in node.deaths), node.tail(60)
-        finally:
-            super().__exit__(kind, value, trace)
+            node.args.append(f"--cluster.link_listen={node.host}:{port}")
 
     def wait_healthy(self, timeout=60):
         for node in self.living():
@@ -84,14 +72,14 @@ def regions(source_nodes, standby_nodes, config=None):
             region.start()
         for region in source, standby:
             region.wait_healthy(60)
-        eventually(lambda: source.add_user() is None, 30)
+        eventually(lambda: source.add_user() is None)
         yield source, standby
 
 
 def await_key(region, key, value):
     """Each node answers LOADING until it has applied the first recovery point."""
     for node in region.members:
-        eventually(lambda node=node: node.resp().pipeline([["GET", key]]) == [value], 30)
+        eventually(lambda node=node: node.resp().pipeline([["GET", key]]) == [value])
 
 
 def publish(region, queue, bodies):

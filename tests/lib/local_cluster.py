@@ -1,98 +1,229 @@
-"""A cluster of gomsgd processes on loopback. tests/fault/rig.py adds network, disk and clock faults."""
+"""A cluster of gomsgd processes, with its timers and the queries that tests share.
 
+    with Cluster(3, "--kv.ack=quorum") as cluster:
+        cluster.nodes[1].stop()
+
+By default, the nodes are small, use different ports of 127.0.0.1 and take their options from the command line. With
+a `net` (see fault_cluster in tests/fault/rig.py), each has its own address, and all read the same gomsg.yaml.
+"""
+
+import atexit
 import contextlib
 import json
 import os
 import re
+import shutil
+import socket
+import subprocess
+import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
 
-from node import SHORT, Node, eventually, free_port
-from wire import Resp
+from checkers import leaderships
+from harness_settings import TOP
+from node import Node, free_port
+from runner import Skip
+from server_checks import declared, fail_on
+from waiting import UNREACHABLE, eventually
+from wire import Resp, RespError
 
-TIMERS = []  # the defaults
-PARTITIONS = 8  # as Member forms them
+PARTITIONS = 8
+SMALL = ["--node.threads=1", f"--cluster.total_partitions={PARTITIONS}"]
+USUAL_PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672, "cluster": 9000}
+# For tests without faults: no stall of a busy machine ends a lease, fences a node or shrinks an ISR. The Raft
+# election timeout stays: formation waits for it, and these leases outlast an election.
+LONG_TIMERS = {"cluster.lease": "80s", "cluster.failure_timeout": "120s", "cluster.replica_lag_max": "120s"}
+FNV_OFFSET, FNV_PRIME = 0x811C9DC5, 0x01000193
+QUEUE_PARTITIONS = 32  # the server's default of cluster.total_partitions
 
 
-class Member(Node):
-    def __init__(self, cluster, name, bus, *args, seeds=None):
-        super().__init__(*args)
-        self.cluster, self.name, self.bus = cluster, name, bus
-        self.seeds = cluster.seeds if seeds is None else seeds
+class NotFormed(Exception):
+    pass
 
-    def command(self):
-        return (
-            super().command()
-            + [
-                "--node.name=" + self.name,
-                "--node.threads=1",
-                "--cluster.listen=127.0.0.1:%d" % self.bus,
-                "--cluster.seeds=" + ",".join(self.seeds),
-                "--cluster.total_partitions=8",
-            ]
-            + TIMERS
-            + self.args
-        )
 
-    @property
-    def address(self):
-        return "127.0.0.1:%d" % self.bus
-
-    def begin(self):
-        return self.start(wait="resp")
-
-    def ready(self):
-        try:
-            return json.loads(self.http("/readyz"))
-        except OSError as e:
-            return json.loads(e.read().decode()) if hasattr(e, "read") else {}
-
-    def state(self):
-        return self.ready().get("cluster", "")
-
-    def is_ready(self):
-        return self.ready().get("ready", False)
-
-    def gomsg(self, *words):
-        c = Resp(self.ports["resp"])
-        answer = c.call("GOMSG", *words)
-        return json.loads(answer)
-
-    def status(self):
-        return self.gomsg("cluster", "group")
+FORMING = (UNREACHABLE, NotFormed, "LOADING", "CLUSTERDOWN")
 
 
 class Cluster:
-    def __init__(self, n=3, *args, start=True):
-        ports = [free_port() for _ in range(n + 2)]
-        self.seeds = ["127.0.0.1:%d" % p for p in ports[:n]]
-        self.spare = ports[n:]
-        self.members = [Member(self, "n%d" % (i + 1), ports[i], *args) for i in range(n)]
+    """`nodes` maps the numbers from 1 to the nodes. `independent` nodes have no seeds, so each is standalone."""
+
+    def __init__(self, count=3, *args, start=True, net=None, config=None, independent=False, keep=False):
+        self.net, self.keep, self.failed = net, keep, False
+        self.long_timers = self.forbids_fencing = not declared.faults and not independent
+        self.root = tempfile.mkdtemp(prefix="gomsg-cluster-")
+        self.owned = contextlib.ExitStack()  # closed after the nodes
+        self.nodes = {}
+        if net is None:
+            self.spare = [free_port() for _ in range(count + 2)]  # ports for the bus
+            self.seeds = ["127.0.0.1:%d" % port for port in self.spare[:count]]
+        else:
+            self.ports = self._common_ports() if self.loopback else dict(USUAL_PORTS)
+            self.seeds = ["%s:%d" % (net.address(i), self.ports["cluster"]) for i in range(1, count + 1)]
+            self.seeds *= not independent
+            self.config, self.config_path = dict(config or {}), os.path.join(self.root, "gomsg.yaml")
+            self.write_config()
+        for i in range(1, count + 1):
+            self.add("n%d" % i, *args)
+        atexit.register(self._release)
         if start:
-            self.form()
+            with contextlib.ExitStack() as if_it_fails:
+                if_it_fails.enter_context(self).form()
+                if_it_fails.pop_all()
+
+    # ---- nodes and their options
+
+    @property
+    def members(self):
+        return list(self.nodes.values())
+
+    @property
+    def loopback(self):
+        return self.net is None or self.net.loopback
+
+    def new_node(self, index, *args, name=None):
+        """A node for the address with this number. It is not among `nodes` yet."""
+        name = name or "n%d" % index
+        root = tempfile.mkdtemp(prefix=name + "-", dir=self.root)
+        node = Node(*args, data=root, keep=True, ports=None if self.net is None else dict(self.ports))
+        node.cluster, node.index, node.name, node.seeds = self, index, name, self.seeds
+        if self.net is None:
+            node.bus = self.spare.pop(0)
+        else:
+            node.host, node.bus = self.net.address(index), self.ports["cluster"]
+            node.prefix = self.net.inside(index)
+            node.start_waits_for = None  # these tests start nodes that cannot reach a majority
+        return node
+
+    def add(self, name, *args, seeds=None):
+        index = max(self.nodes, default=0) + 1
+        node = self.nodes[index] = self.new_node(index, *args, name=name)
+        node.seeds = self.seeds if seeds is None else seeds
+        return node
+
+    def timers(self, options):
+        """The long timers that a test without faults gets. The lease and the failure timeout depend on each other."""
+        named = {name for name in LONG_TIMERS if name in options}
+        if named & {"cluster.lease", "cluster.failure_timeout"}:
+            named |= {"cluster.lease", "cluster.failure_timeout"}
+        return {name: value for name, value in LONG_TIMERS.items() if self.long_timers and name not in named}
+
+    def options_of(self, node):
+        options = ["--node.name=" + node.name]
+        if self.net is None:
+            options += [*node.listen_options(), "--cluster.listen=" + node.address, *SMALL]
+            options += ["--%s=%s" % timer for timer in self.timers(" ".join(node.args)).items()]
+            return [*options, "--cluster.seeds=" + ",".join(node.seeds)]
+        if self.loopback:
+            options += node.listen_options() + ["--cluster.listen=" + node.address] * bool(self.seeds)
+        return ["--config=" + self.config_path, *options]
+
+    def _common_ports(self):
+        """A port for each protocol that is free on every node's address."""
+
+        def is_free(port):
+            try:
+                for i in range(1, self.net.count + 1):
+                    with socket.socket() as s:
+                        s.bind((self.net.address(i), port))
+            except OSError:
+                return False
+            return True
+
+        return {protocol: next(filter(is_free, iter(free_port, None))) for protocol in USUAL_PORTS}
+
+    def write_config(self, **changes):
+        """Writes gomsg.yaml. An option whose value is None is left out."""
+        self.config.update(changes)
+        settings = {"security.allow_unauthenticated": True, "kafka.group_initial_rebalance_delay": "250ms"}
+        settings["node.threads"] = declared.threads or None
+        if self.seeds:
+            settings |= {"cluster.secret": "the rig's", "cluster.seeds": self.seeds} | self.timers(self.config)
+        if not self.loopback:
+            listeners = [p for p in USUAL_PORTS if p != "cluster" or self.seeds]
+            settings |= {p + ".listen": ["0.0.0.0:%d" % self.ports[p]] for p in listeners}
+        sections = {}
+        for name, value in (settings | self.config).items():
+            section, key = name.split(".", 1)
+            if value is not None:
+                sections.setdefault(section, []).append("  %s: %s\n" % (key, json.dumps(value)))
+        with open(self.config_path, "w") as f:
+            f.writelines("%s:\n%s" % (section, "".join(lines)) for section, lines in sections.items())
+
+    def shim(self, name):
+        """Compiles the library that changes one process's clock, disk or threads, and returns its path."""
+        path = os.path.join(self.root, name + "_shim.so")
+        if not os.path.exists(path):
+            source = TOP / "tests" / "fault" / (name + "_shim.c")
+            try:
+                subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", path, source], check=True)
+            except FileNotFoundError:
+                raise Skip("cc is not installed") from None
+        return path
+
+    # ---- starting and stopping
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, value, trace):
-        with contextlib.ExitStack() as each:  # also behind one that fails
-            for m in reversed(self.members):
-                each.callback(m.__exit__, kind, value, trace)
-            # Stopped one by one, the last node waits two seconds for a handover. Sanitized builds keep that order.
-            if kind is None and not SHORT:
-                with ThreadPoolExecutor() as pool:
-                    list(pool.map(Node.stop, [m for m in self.members if m.alive()]))
+        failed = True
+        try:
+            if kind is None:
+                self._shut_down()
+                failed = False
+        finally:
+            fail_on(self.close(failed))
 
-    def add(self, name, *args, seeds=None):
-        m = Member(self, name, self.spare.pop(0), *args, seeds=seeds)
-        self.members.append(m)
-        return m
+    def _shut_down(self):
+        """Every node must exit cleanly on SIGTERM, which also lets the sanitizers report leaks."""
+        for node in self.members:
+            node.check()
+        self.forbids_fencing = False
+        running = [node for node in self.members if node.alive()]
+        for node in running:
+            node._terminate()
+        for node in running:
+            node._await_clean_exit(60)
+
+    def close(self, failed=False):
+        """Kills the nodes and removes their files. Returns the problems that were not reported yet."""
+        self.failed |= failed
+        problems = self.problems()
+        self.forbids_fencing = False
+        problems += [problem for node in self.members for problem in node.close(show_log=failed)]
+        self._release()
+        return problems
+
+    def _release(self):
+        atexit.unregister(self._release)
+        for node in self.members:
+            node._kill()
+        self.owned.close()
+        if self.net is not None:
+            self.net.close()
+        if self.failed and self.keep:
+            print("kept: %s" % self.root)
+        else:
+            shutil.rmtree(self.root, ignore_errors=True)
+
+    def start(self, *indexes):
+        """Starts these nodes, or all, and does not wait for them."""
+        for i in indexes or self.nodes:
+            self.nodes[i].start(wait=None)
+        return self
 
     def form(self, order=None):
+        """Starts the members at these positions, or all, and waits until all are ready."""
         for i in order or range(len(self.members)):
             self.members[i].begin()
         for m in self.members:
-            eventually(m.is_ready, timeout=15)
+            eventually(m.is_ready)
+
+    def stop(self):
+        for node in self.members:
+            node.stop()
+
+    def living(self):
+        return [n for n in self.members if n.alive() and not n.paused]
 
     def learn(self):
         """Waits until every protocol listens, and reads the ports from the logs."""
@@ -100,6 +231,79 @@ class Cluster:
             eventually(lambda m=m: "protocol=kafka" in m.log() and "protocol=amqp" in m.log())
             for p, port in re.findall(r'msg="listening" protocol=(\w+) address=\S+:(\d+)', m.log()):
                 m.ports[p] = int(port)
+
+    # ---- queries
+
+    def formed(self, members=None):
+        """True when every living node says that the cluster is ok and knows all members; else NotFormed."""
+        members = members or len(self.nodes)
+        if not self.seeds:
+            return all('msg="ready"' in n.last_run() for n in self.living())
+        for n in self.living():
+            info = n.resp(2).call("CLUSTER", "INFO").decode()
+            fields = dict(line.split(":", 1) for line in info.split("\r\n") if ":" in line)
+            if fields.get("cluster_state") != "ok":
+                raise NotFormed("%s: cluster_state:%s" % (n.name, fields.get("cluster_state")))
+            if int(fields.get("cluster_known_nodes", 0)) < members:
+                raise NotFormed("%s knows %s nodes" % (n.name, fields.get("cluster_known_nodes")))
+            if int(fields.get("cluster_slots_ok", 0)) != 16384:
+                raise NotFormed("%s: %s slots ok" % (n.name, fields.get("cluster_slots_ok")))
+        return True
+
+    def wait_formed(self, timeout=30, members=None):
+        """Returns the seconds from the last node's first answer until the cluster was healthy."""
+        for n in self.living():
+            eventually(lambda n=n: n.check() or n.resp(2).call("PING") == b"PONG", timeout, retry=FORMING)
+        begin = time.monotonic()
+        eventually(lambda: self.formed(members), timeout, retry=FORMING)
+        self.wait_healthy(timeout)
+        took = time.monotonic() - begin
+        eventually(lambda: self.add_user() is None, retry=UNREACHABLE)
+        return took
+
+    def add_user(self):
+        """The user of the AMQP clients: guest may come from loopback only."""
+        for n in self.living():
+            if "rig" in json.dumps(n.ctl("user", "list")):
+                continue
+            n.ctl("user", "add", "rig", "rig", "administrator")
+
+    def wait_healthy(self, timeout=30):
+        """Until every partition has its leader and all its replicas in sync."""
+        return eventually(self.healthy, timeout, every=0.05, retry=FORMING)
+
+    def healthy(self):
+        for n in self.living() if self.seeds else ():
+            health = n.ctl("cluster", "health", check=False)
+            # An emptied node's old id stays fenced until it is removed, so "healthy" would ask for too much.
+            if health["whole"] != health["partitions"]:
+                raise NotFormed("%s: %s" % (n.name, json.dumps(health)[:300]))
+        return True
+
+    def by_host(self, host):
+        return next((n for n in self.nodes.values() if n.host == host), None)
+
+    def leader_of_slot(self, slot):
+        """The node that leads a slot, as the living nodes say; the first answer counts."""
+        if not self.seeds:
+            return self.nodes[1]
+        for n in self.living():
+            try:
+                for row in n.resp(2).call("CLUSTER", "SLOTS"):
+                    if row[0] <= slot <= row[1]:
+                        return self.by_host(row[2][0].decode())
+            except (OSError, EOFError, RespError):
+                continue
+        return None
+
+    def leader_of_queue(self, queue):
+        """The node that leads a queue's partition, as the first living node says; None: nobody does."""
+        partition = partition_of_queue(queue)
+        for n in self.living():
+            names = {x["node"]: x["name"] for x in n.ctl("cluster", "nodes")}
+            leader = next(x["leader"] for x in n.ctl("cluster", "partitions") if x["partition"] == partition)
+            return next((m for m in self.nodes.values() if m.name == names.get(leader)), None)
+        return None
 
     def cluster_ids(self):
         ids = set()
@@ -109,12 +313,51 @@ class Cluster:
         return ids
 
     def controller(self):
-        for m in self.members:
-            if m.alive():
-                s = m.status()
-                if s["leader"] != 0 and s["leader"] == s["node_id"]:
-                    return m
-        raise AssertionError("no controller")
+        """Waits until a living node leads the Raft group, and returns the one with the highest term."""
+
+        def leader():
+            terms = {}
+            for node in self.living():
+                with contextlib.suppress(*UNREACHABLE), contextlib.closing(Resp(node.control, timeout=5)) as c:
+                    group = json.loads(c.call("GOMSG", "cluster", "group"))
+                    if group["leader"] != 0 and group["leader"] == group["node_id"]:
+                        terms[group["term"]] = node
+            return terms and terms[max(terms)]
+
+        return eventually(leader, retry="LOADING") if self.seeds else self.nodes[1]
+
+    def problems(self):
+        """Undeclared exits, crashes and errors since the last call (check C8)."""
+        return [problem for node in self.members for problem in node.problems()]
+
+    def opened(self):
+        """(node, partition, epoch) of every leadership in the nodes' logs (check C6)."""
+        return [x for n in self.members for x in leaderships(n.name, n.log().splitlines())]
+
+    def resources(self):
+        return {n.name: (n.open_sockets(), n.rss()) for n in self.living()}
+
+    def states(self):
+        """(node, partition, epoch, offset, hash) of every replica (check C5); None if a release lacks the command."""
+        out = []
+        for n in self.living():
+            try:
+                rows = n.ctl("partitions", "hash", timeout=30)
+            except OSError as e:
+                if re.search(r"[Uu]nknown|no such|usage", str(e)):
+                    return None
+                raise
+            rows = rows.get("partitions", rows) if isinstance(rows, dict) else rows
+            out += [(n.name, r["partition"], r["epoch"], r["offset"], r["hash"]) for r in rows]
+        return out
+
+
+def partition_of_queue(queue, vhost="/"):
+    """By FNV-1a of its name, as src/partition/placement.c."""
+    h = FNV_OFFSET
+    for b in (vhost + "/" + queue).encode():
+        h = (h ^ b) * FNV_PRIME & 0xFFFFFFFF
+    return h % QUEUE_PARTITIONS
 
 
 def add_vhost(member, name, timeout=10):
@@ -156,8 +399,8 @@ def is_healthy(member):
 def healthy(cluster):
     for m in cluster.members:
         healthy_member(m)
-    eventually(lambda: all(map(is_healthy, cluster.members)), timeout=30)
+    eventually(lambda: all(map(is_healthy, cluster.members)))
 
 
 def healthy_member(member):
-    eventually(lambda: is_healthy(member), timeout=30)
+    eventually(lambda: is_healthy(member))

@@ -34,7 +34,7 @@ def at_the_leader(nodes: Sequence[Node], ask: Callable[[Kafka], int]) -> None:
         finally:
             kafka.close()
 
-    eventually(lambda: any(tried(node) for node in nodes), timeout=30)
+    eventually(lambda: any(tried(node) for node in nodes))
 
 
 def produce(nodes: Sequence[Node], topic: str, partition: int, count: int) -> None:

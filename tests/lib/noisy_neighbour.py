@@ -15,7 +15,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-from local_cluster import Cluster, healthy
+from local_cluster import QUEUE_PARTITIONS, Cluster, healthy
 from node import PATIENCE, SHORT, Node, eventually
 from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Notified, Resp, RespError, batch
@@ -47,14 +47,9 @@ def deployment(count):
         else:
             cluster = stack.enter_context(Cluster(count, start=False))
             nodes = cluster.members
-            for member in nodes:
-                member.command = lambda m=member: [  # default timers, threads and partitions
-                    *Node.command(m),
-                    f"--node.name={m.name}",
-                    f"--cluster.listen={m.address}",
-                    "--cluster.seeds=" + ",".join(m.seeds),
-                    *([f"--cluster.replica_lag_max={10 * PATIENCE:.0f}s"] if SHORT else []),  # sanitizers slow replicas
-                ]
+            for member in nodes:  # the default threads and partitions on two cores
+                member.args += ["--node.threads=2", f"--cluster.total_partitions={QUEUE_PARTITIONS}"]
+                member.args += [f"--cluster.replica_lag_max={10 * PATIENCE:.0f}s"] * SHORT  # sanitizers slow replicas
         for node in nodes if has_small_disks() else ():
             os.mkdir(node.data)
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m,mode=700", "tmpfs", node.data], check=True)

@@ -77,7 +77,7 @@ class Writers:
 
     def go_on(self):
         before = {key: len(acked) for key, acked in self.acked.items()}
-        eventually(lambda: all(len(self.acked[key]) > n + 40 for key, n in before.items()), 30)
+        eventually(lambda: all(len(self.acked[key]) > n + 40 for key, n in before.items()))
 
     def stop(self):
         self.stopped = True

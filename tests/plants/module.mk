@@ -1,5 +1,4 @@
 # Planted bugs: make check holds their places against the code; `make check-plants` (tests/plants/run) plants each one and runs the test that must find it.
-TESTS += %D%/plants_test.py
 EXTRA_DIST += %D%/plants_test.py %D%/run $(srcdir)/%D%/*/*.plants
 .PHONY: check-plants
 check-plants:

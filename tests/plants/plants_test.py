@@ -11,7 +11,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 site.addsitedir(str(HERE.parent / "lib"))
-from runner import run_tests
+from runner import run_tests, test
 
 loader = importlib.machinery.SourceFileLoader("plants_run", str(HERE / "run"))
 run = importlib.util.module_from_spec(importlib.util.spec_from_loader(loader.name, loader))
@@ -42,6 +42,7 @@ def refused(text):
     return ""
 
 
+@test
 def a_plant_is_read_and_held_against_its_file():
     with tempfile.TemporaryDirectory() as where:
         path = Path(where) / "x.plants"
@@ -63,6 +64,7 @@ def a_plant_is_read_and_held_against_its_file():
                 assert not good and "'the sign is lost' stands" in str(e), e
 
 
+@test
 def a_file_that_is_wrong_is_named_with_its_line():
     assert "x.plants:2: expected" in refused("plant: a\nplants: b\n")
     assert "has no 'test'" in refused(GOOD.replace("test: false\n", ""))
@@ -70,6 +72,7 @@ def a_file_that_is_wrong_is_named_with_its_line():
     assert "no '--- end'" in refused(GOOD.replace("--- end\n", ""))
 
 
+@test
 def every_plant_has_its_place():
     plants = [p for f in sorted(HERE.rglob("*.plants")) for p in run.read_plants(f)]
     assert plants
@@ -81,9 +84,4 @@ def every_plant_has_its_place():
     assert len(names) == len(set(names)), "two plants have one name"
 
 
-TESTS = [
-    a_plant_is_read_and_held_against_its_file,
-    a_file_that_is_wrong_is_named_with_its_line,
-    every_plant_has_its_place,
-]
-run_tests(TESTS)
+run_tests()

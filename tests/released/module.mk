@@ -1,5 +1,4 @@
 # Data directories of released builds, which every later build opens whole; `make` there makes them.
-TESTS += %D%/released_test.py
 EXTRA_DIST += %D%/released_test.py %D%/sample_data.py %D%/make %D%/upgrade \
 	%D%/b3d4023/one-killed.tar.xz %D%/b3d4023/one-stopped.tar.xz \
 	%D%/b3d4023/three-killed.tar.xz %D%/b3d4023/three-stopped.tar.xz \

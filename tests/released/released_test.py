@@ -20,7 +20,7 @@ from noisy_neighbour import engine_metric
 from redis_failover_client import UNKNOWN
 from redis_failover_client import Client as KeyClient
 from redis_mode import await_mode, await_phase, change_mode
-from runner import named, run_tests
+from runner import run_tests, test
 from sample_data import check
 from wire import Amqp
 
@@ -38,6 +38,7 @@ def unpack(release, name, nodes):
                 set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
+@test(cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("one-stopped", "one-killed")})
 def opens_alone(release, name):
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, name, [node])
@@ -46,6 +47,7 @@ def opens_alone(release, name):
         Node.start(node)  # what it was turned into opens, too
 
 
+@test(cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("three-stopped", "three-killed")})
 def opens_in_three(release, name):
     with Cluster(3, "--kv.ack=quorum", start=False) as c:
         unpack(release, name, c.members)
@@ -54,6 +56,7 @@ def opens_in_three(release, name):
         check(c.members)
 
 
+@test
 def defaults_of_topics_wait_for_the_last_node_of_level_6():
     def keep_for_ever():
         return alter(Client(c.members[0]), ALL, (RETENTION, SET, "-1"))[0]
@@ -62,11 +65,12 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         unpack(HERE / "level-6", "three-stopped", c.members)
         for member in c.members[:2]:
             member.begin()
-        assert eventually(lambda: [keep_for_ever()], 30) == [35]  # UNSUPPORTED_VERSION
+        assert eventually(lambda: [keep_for_ever()]) == [35]  # UNSUPPORTED_VERSION
         c.members[2].begin()
-        eventually(lambda: keep_for_ever() == 0, 30)
+        eventually(lambda: keep_for_ever() == 0)
 
 
+@test
 def shovels_from_before_the_upgrade_wait_to_be_enabled():
     shovel = {"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
     values = {"shovel": shovel, "federation-upstream": {"uri": "amqp:///shop"}}
@@ -95,6 +99,7 @@ def shovels_from_before_the_upgrade_wait_to_be_enabled():
         eventually(lambda: client.declare("to")[1] == 1, 60)
 
 
+@test
 def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
     with Cluster(3, "--node.memory_limit=65GiB", start=False) as c:
         unpack(HERE / "88918cd1", "three-stopped", c.members)
@@ -111,6 +116,7 @@ def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
         assert engine_metric(node, "budget_bytes", "keys", "memory") >> 30 == 63
 
 
+@test
 def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
     """New keys never trigger a proportional snapshot, and it would keep no log for replicas that are in sync."""
 
@@ -132,6 +138,7 @@ def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
             assert largest(member)["log_bytes"] > 64 * MIB
 
 
+@test(cases={f"{r.name}_to_primary_mode": (r,) for r in RELEASES})
 def moves_to_primary_mode(release):
     with Node("--cluster.total_partitions=8", "--resp.mode=primary") as node:
         unpack(release, "one-killed", [node])
@@ -139,37 +146,20 @@ def moves_to_primary_mode(release):
         check([node])
 
 
+@test
 def primary_mode_waits_for_the_last_node():
     with Cluster(3, "--resp.mode=primary", start=False) as c:
         unpack(HERE / "88918cd1", "three-stopped", c.members)
         for member in c.members[:2]:
             member.begin()
-        eventually(c.members[0].is_ready, 30)
+        eventually(c.members[0].is_ready)
         assert "newer version" in await_phase(c.members[0], "refused")["reason"]
-        eventually(c.members[2].begin().is_ready, 30)
+        eventually(c.members[2].begin().is_ready)
         await_mode(c.members, "primary")
         change_mode(c.members, "cluster")
         healthy(c)
         check(c.members)
 
 
-def test_of(opens, release, name):
-    return named(f"{release.name}_{name}", opens, release, name)
-
-
 assert RELEASES
-run_tests(
-    [
-        test_of(opens_in_three if name.startswith("three") else opens_alone, release, name)
-        for release in RELEASES
-        for name in ("one-stopped", "one-killed", "three-stopped", "three-killed")
-    ]
-    + [named(f"{release.name}_to_primary_mode", moves_to_primary_mode, release) for release in RELEASES]
-    + [
-        primary_mode_waits_for_the_last_node,
-        defaults_of_topics_wait_for_the_last_node_of_level_6,
-        shovels_from_before_the_upgrade_wait_to_be_enabled,
-        an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory,
-        an_upgraded_cluster_keeps_the_fixed_snapshot_sizes,
-    ]
-)
+run_tests()

@@ -27,7 +27,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.join(HERE, "..", "..", "lib"))
-from node import DevCluster  # noqa: E402
+from servers import DevCluster  # noqa: E402
 from install_packages import Packages  # noqa: E402
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(HERE)))

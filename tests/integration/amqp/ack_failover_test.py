@@ -10,9 +10,9 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
+from local_cluster import Cluster, partition_of_queue
 from node import Node, eventually
-from rig import Cluster, partition_of_queue
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
 
 
@@ -35,6 +35,7 @@ def filled(c: Amqp, queue: str, n: int) -> None:
         c.step()
 
 
+@test
 def what_another_node_refuses_leaves_the_acknowledgement_undone() -> None:
     with formed() as cluster:
         gateway, leader, other = cluster.nodes[1], cluster.nodes[2], cluster.nodes[3]
@@ -61,6 +62,7 @@ def what_another_node_refuses_leaves_the_acknowledgement_undone() -> None:
             assert redelivered and body == b"0"
 
 
+@test
 def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leader_died() -> None:
     with formed() as cluster:
         gateway, leader, other = cluster.nodes[1], cluster.nodes[2], cluster.nodes[3]
@@ -74,7 +76,7 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             c.ack(held[2][0], multiple=True)
             if killed:
                 leader.kill()
-                eventually(lambda q=queue: cluster.leader_of_queue(q) not in (None, leader), 20)
+                eventually(lambda q=queue: cluster.leader_of_queue(q) not in (None, leader))
                 publisher = amqp(other)
                 publisher.confirm_select()
                 publisher.publish(queue, b"new")  # behind all that is held, of which nothing may come again
@@ -94,6 +96,7 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             assert [d.get(queue)[3] for _ in left] == left
 
 
+@test
 def a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all() -> None:
     for appends in range(1, 20):
         with Node() as node:
@@ -122,8 +125,8 @@ def a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all() -> None:
 
 def move(cluster: Cluster, queue: str, to: Node) -> None:
     words = "cluster", "transfer-leader", str(partition_of_queue(queue)), str(node_id(cluster, to))
-    eventually(lambda: to.ctl(*words), 20)  # refused while a slow sync makes the node unfit
-    eventually(lambda: cluster.leader_of_queue(queue) is to, 20)
+    eventually(lambda: to.ctl(*words))  # refused while a slow sync makes the node unfit
+    eventually(lambda: cluster.leader_of_queue(queue) is to)
 
 
 def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
@@ -136,6 +139,7 @@ def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
         f.write(struct.pack(">II", size, crc32c(head)) + head + ledger[8 + size:])
 
 
+@test
 def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
     with formed() as cluster:
         nodes = list(cluster.nodes.values())
@@ -151,7 +155,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
             p.send(b"".join(p.publish_bytes(queue, b"x" * 6000) for _ in range(100)))
         for _ in range(1510):
             c.delivery()
-        eventually(lambda: glob.glob(os.path.join(nodes[0].data, "p-*/queue/*/checkpoint")), 20)
+        eventually(lambda: glob.glob(os.path.join(nodes[0].data, "p-*/queue/*/checkpoint")))
         for n in nodes:
             n.kill()
         for n, ledger in zip(nodes, ledgers):
@@ -169,6 +173,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         eventually(lambda: c.sync() is None and {x[2] for x in c.deliveries} >= {b"new %d" % i for i in range(2500)})
 
 
+@test
 def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None:
     with formed() as cluster:
         leader, a, b = (cluster.nodes[i] for i in (1, 2, 3))
@@ -197,7 +202,7 @@ def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None
         leader.pause()
         a.resume()
         b.resume()
-        eventually(lambda: cluster.leader_of_queue(queue) in (a, b), 20)
+        eventually(lambda: cluster.leader_of_queue(queue) in (a, b))
         leader.resume()
         time.sleep(1)
         try:
@@ -214,6 +219,7 @@ def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None
         assert not (vouched and back), back
 
 
+@test
 def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> None:
     """A node that was given up and returns: its clients hold what others were sent since."""
     with formed() as cluster:
@@ -227,22 +233,23 @@ def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> No
         b.consume(queue)
         assert sorted(b.delivery()[2] for _ in range(5)) == [b"%d" % i for i in range(5)]
         gateway.resume()
-        eventually(lambda: healthy(cluster), 20)
+        eventually(lambda: healthy(cluster))
         a.ack(tags[2], multiple=True)
         a.sync()
         b.close()
         # what it still holds does not come to it a second time
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (0, 1), 20)
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (0, 1))
         a.sync()
         assert a.deliveries == [], a.deliveries
         a.nack(tags[3], requeue=True)  # until it gives that back
         assert a.delivery()[2] == b"3"
         a.close()
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (2, 0), 20)
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (2, 0))
         c = amqp(other)
         assert [c.get(queue)[3] for _ in range(2)] == [b"3", b"4"]
 
 
+@test
 def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -> None:
     with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
         leader = cluster.controller()  # so that who is paused stays in sync, however long that takes
@@ -260,6 +267,7 @@ def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -
             c.expect(60, 72)
 
 
+@test
 def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
     with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
         leader = cluster.controller()
@@ -285,11 +293,4 @@ def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
         assert c.delivery()[2] != b"0"
 
 
-run_tests([what_was_given_back_is_given_back_once_though_the_answer_is_lost,
-           what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile,
-           what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty,
-           what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint,
-           a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all,
-           a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership,
-           what_another_node_refuses_leaves_the_acknowledgement_undone,
-           what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leader_died])
+run_tests()

@@ -19,10 +19,11 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, publish_bytes, queue_led_by, roles
 from amqp_methods import bind, count, into, table
+from local_cluster import Cluster
 from management import Api
 from node import PATIENCE, Node, eventually
-from rig import Cluster
-from runner import KEEPS_FREED_MEMORY, TOP, Skip, run_tests, skip_if_sanitized
+from rig import fault_cluster
+from runner import KEEPS_FREED_MEMORY, TOP, Skip, run_tests, skip_if_sanitized, test
 from wire import Amqp, AmqpClosed, Notified, Resp, shortstr
 
 MIB = 1 << 20
@@ -129,6 +130,7 @@ def check_disk_alarm(cluster: Cluster) -> None:
     eventually(lambda: count(other, stream) == len(sent[stream]))
 
 
+@test
 def a_disk_alarm_blocks_publishers_and_drops_nothing() -> None:
     if "GOMSG_IN_NAMESPACE" not in os.environ:
         unshare = ["unshare", "-m" if os.getuid() == 0 else "-rm"]
@@ -138,18 +140,19 @@ def a_disk_alarm_blocks_publishers_and_drops_nothing() -> None:
         subprocess.run(again, env=dict(os.environ, GOMSG_IN_NAMESPACE="1"), check=True)
         return
     for size in 1, 3:
-        with Cluster(size, loopback=True, independent=size == 1, config={"log.disk_reserve": "64MiB"}) as cluster:
+        with fault_cluster(size, loopback=True, independent=size == 1, config={"log.disk_reserve": "64MiB"}) as cluster:
             for node in cluster.nodes.values():
                 subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m", "tmpfs", node.root], check=True)
                 cluster.owned.callback(subprocess.run, ["umount", "-l", node.root], check=True)
             cluster.start()
             cluster.nodes[1].wait_ready()
             if size > 1:
-                eventually(functools.partial(healthy, cluster), 30)
+                eventually(functools.partial(healthy, cluster))
             cluster.add_user()
             check_disk_alarm(cluster)
 
 
+@test
 def a_write_that_finds_the_disk_full_is_repeated_for_its_queue_alone() -> None:
     for size, kind in (8, "classic"), (2 * MIB, "classic"), (8, "stream"):
         with Node("--cluster.total_partitions=1").start(env={"GOMSG_FAILPOINT": "append:2:enospc"}) as node:
@@ -167,6 +170,7 @@ def a_write_that_finds_the_disk_full_is_repeated_for_its_queue_alone() -> None:
                     expect_exactly(c, q, bodies)
 
 
+@test
 def a_memory_alarm_blocks_publishers_and_drops_nothing() -> None:
     with Node().start() as node:
         other, control = Amqp(node.ports["amqp"]), Resp(node.control)
@@ -192,6 +196,7 @@ def a_memory_alarm_blocks_publishers_and_drops_nothing() -> None:
             expect_exactly(other, q, sent[q])
 
 
+@test
 def a_large_message_waits_out_a_memory_alarm() -> None:
     with Node().start() as node, ThreadPoolExecutor(1) as pool:
         c, control, bodies = Notified(node.ports["amqp"]), Resp(node.control), numbered(1, 3 * MIB)
@@ -230,6 +235,7 @@ def publish_together(node: Node, bodies: list[bytes], transaction: bool) -> list
         return list(pool.map(publish, [Amqp(node.ports["amqp"], timeout=60 * PATIENCE) for _ in range(16)]))
 
 
+@test
 def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=96MiB").start() as node:
@@ -241,6 +247,7 @@ def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
         assert committed > 0 and count(c, "q") == 20 * committed
 
 
+@test
 def a_backlog_larger_than_memory_is_paged_and_handed_over() -> None:
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with formed(amqp_non_durable_queues="memory", node_memory_limit="96MiB") as cluster:
@@ -248,13 +255,14 @@ def a_backlog_larger_than_memory_is_paged_and_handed_over() -> None:
         c, bodies = amqp(gateway), numbered(2000, 60_000)
         c.declare(q, durable=False)
         send(c, q, bodies)
-        eventually(lambda: count(c, q) == len(bodies), 30)
+        eventually(lambda: count(c, q) == len(bodies))
         assert allocated(leader.data, "paging/*") > 96 * MIB
         move_leader(cluster, q, successor)
         expect_exactly(c, q, bodies)
-        eventually(lambda: not any(allocated(node.data, "paging/*") for node in cluster.living()), 30)
+        eventually(lambda: not any(allocated(node.data, "paging/*") for node in cluster.living()))
 
 
+@test
 def long_messages_of_equal_size_come_back_from_a_page_file() -> None:
     with Node("--amqp.memory_budget=2MiB").start() as node:
         c, bodies = Amqp(node.ports["amqp"]), numbered(4, 2 * MIB)
@@ -264,6 +272,7 @@ def long_messages_of_equal_size_come_back_from_a_page_file() -> None:
         expect_exactly(c, "q", bodies)
 
 
+@test
 def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
     with formed(amqp_disk_budget="4MiB") as cluster:
         node = cluster.nodes[1]
@@ -286,6 +295,7 @@ def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
         assert not confirmed_to(streaming, 2) and count(c, "stream") == 2
 
 
+@test
 def held_messages_keep_no_segments_on_any_replica() -> None:
     """The backlog is acknowledged at the end, by a few bytes. One follower copies the compacted log."""
     with formed() as cluster:
@@ -315,6 +325,7 @@ def held_messages_keep_no_segments_on_any_replica() -> None:
         expect_exactly(amqp(late), q, held)
 
 
+@test
 def short_idle_logs_are_compacted_on_every_replica() -> None:
     with formed() as cluster:
         c, queues = amqp(cluster.nodes[1]), "abcdef"
@@ -330,6 +341,7 @@ def short_idle_logs_are_compacted_on_every_replica() -> None:
             expect_exactly(amqp(cluster.nodes[2]), q, [b"held"])
 
 
+@test
 def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
     with Node().start() as node:
         c, control = Amqp(node.ports["amqp"]), Resp(node.control)
@@ -353,7 +365,7 @@ def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
         overflow("unroutable", "missing", x_dead_letter_strategy="at-least-once")
         control.call("GOMSG", "config", "set", "amqp.dead_letter_overflow", "wait")
         overflow("released", "full")
-        eventually(lambda: node.metric("gomsg_amqp_letters_pending") == 600, 30)
+        eventually(lambda: node.metric("gomsg_amqp_letters_pending") == 600)
         for q in "safe", "unroutable", "released":
             assert pending(q) == api.get("/queues/%2F/" + q)["messages_dlx"] == 200
             eventually(functools.partial(purged, q))
@@ -363,6 +375,7 @@ def dead_letters_for_a_full_target_are_dropped_or_wait_visibly() -> None:
         assert pending("safe") == pending("unroutable") == 0
 
 
+@test
 def an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise() -> None:
     with Node("--cluster.total_partitions=8") as node:
         with tarfile.open(TOP / "tests/released/level-6/one-stopped.tar.xz") as archive:
@@ -379,19 +392,4 @@ def an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_disk_alarm_blocks_publishers_and_drops_nothing,
-            a_write_that_finds_the_disk_full_is_repeated_for_its_queue_alone,
-            a_memory_alarm_blocks_publishers_and_drops_nothing,
-            a_large_message_waits_out_a_memory_alarm,
-            publishers_that_together_exceed_the_memory_do_not_deadlock,
-            a_backlog_larger_than_memory_is_paged_and_handed_over,
-            long_messages_of_equal_size_come_back_from_a_page_file,
-            a_disk_budget_blocks_its_own_publishers_until_there_is_room,
-            held_messages_keep_no_segments_on_any_replica,
-            short_idle_logs_are_compacted_on_every_replica,
-            dead_letters_for_a_full_target_are_dropped_or_wait_visibly,
-            an_upgraded_node_keeps_dead_letters_waiting_until_told_otherwise,
-        ]
-    )
+    run_tests()

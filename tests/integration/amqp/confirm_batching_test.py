@@ -8,7 +8,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node
 from node_stats_readers import rounds
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp
 
 
@@ -33,6 +33,7 @@ class Publisher(Amqp):
             pass
 
 
+@test
 def a_burst_takes_one_round():
     with quiet_node() as node:
         c, taken = Publisher(node.start()), []
@@ -46,6 +47,7 @@ def a_burst_takes_one_round():
             taken.append(rounds(node) - before)
 
 
+@test
 def a_burst_of_the_usual_length_waits_for_no_lull():
     """Another client never rests, so the lull would come after twenty naps."""
     with quiet_node() as node:
@@ -61,6 +63,7 @@ def a_burst_of_the_usual_length_waits_for_no_lull():
             early.append(turns < 30)
 
 
+@test
 def bursts_of_any_length_are_confirmed():
     for coalesce in ("0", "100us", "10ms"):
         with quiet_node(coalesce) as node:
@@ -70,6 +73,7 @@ def bursts_of_any_length_are_confirmed():
                 c.wait_for_all()
 
 
+@test
 def a_publisher_that_never_rests_is_confirmed_meanwhile():
     with quiet_node() as node:
         c = Publisher(node.start())
@@ -79,6 +83,7 @@ def a_publisher_that_never_rests_is_confirmed_meanwhile():
         c.wait_for_all()
 
 
+@test
 def a_consumer_gets_the_burst_of_a_publisher_that_left():
     """Its first delivery waits for a reservation, whose sync round is the burst's."""
     with quiet_node() as node:
@@ -90,6 +95,7 @@ def a_consumer_gets_the_burst_of_a_publisher_that_left():
             consumer.expect(60, 60)
 
 
+@test
 def a_publisher_that_leaves_amid_its_burst_holds_no_other_up():
     with quiet_node() as node:
         stays = Publisher(node.start())
@@ -101,6 +107,7 @@ def a_publisher_that_leaves_amid_its_burst_holds_no_other_up():
             stays.wait_for_all()
 
 
+@test
 def each_of_equal_messages_is_returned():
     with quiet_node() as node:
         c = Publisher(node.start())
@@ -110,14 +117,4 @@ def each_of_equal_messages_is_returned():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_burst_takes_one_round,
-            a_burst_of_the_usual_length_waits_for_no_lull,
-            bursts_of_any_length_are_confirmed,
-            a_publisher_that_never_rests_is_confirmed_meanwhile,
-            a_consumer_gets_the_burst_of_a_publisher_that_left,
-            a_publisher_that_leaves_amid_its_burst_holds_no_other_up,
-            each_of_equal_messages_is_returned,
-        ]
-    )
+    run_tests()

@@ -17,12 +17,12 @@ from amqp_cluster import amqp, formed, healthy, move_leader, queue_led_by
 from amqp_methods import bind, count, exchange, into, publish, table
 from corruption import cut_power
 from node import Node, eventually
-from runner import report_skip, run_tests
+from runner import report_skip, run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
 
 def has_once(c, queue, numbers):
-    eventually(lambda: count(c, queue) >= len(numbers), 30)
+    eventually(lambda: count(c, queue) >= len(numbers))
     c.qos(10000)
     c.method(1, 60, 20, b"\0\0" + shortstr(queue) + shortstr("") + b"\0" + longstr(table(x_stream_offset="first")))
     tag = c.expect(60, 21)[1:].decode()
@@ -38,6 +38,7 @@ def alone(node):
     return Amqp(node.ports["amqp"])
 
 
+@test
 def queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut():
     with Node() as node:
         node.start()
@@ -60,6 +61,7 @@ def queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut():
         has_once(c, "end", range(3000))
 
 
+@test
 def what_waits_in_a_transient_exchange_is_not_kept_in_memory():
     with Node() as node:
         node.start()
@@ -74,6 +76,7 @@ def what_waits_in_a_transient_exchange_is_not_kept_in_memory():
         eventually(lambda: not glob.glob(logs))
 
 
+@test
 def a_policy_sends_on_what_is_there_and_permissions_are_asked():
     with Node() as node:
         node.start()
@@ -98,6 +101,7 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
                 assert e.code == 403 and what in str(e), e
 
 
+@test
 def a_chain_over_all_nodes_loses_and_repeats_nothing():
     with formed(loopback=None) as cluster:  # with a network that can be cut, where this machine has one
         a, b, d = cluster.living()
@@ -118,18 +122,18 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
 
         def kill(node, via):
             node.kill()
-            eventually(lambda: all(cluster.leader_of_queue(q) not in (None, node) for q in (first, second, end)), 20)
+            eventually(lambda: all(cluster.leader_of_queue(q) not in (None, node) for q in (first, second, end)))
             node.start()
             node.wait_ready()
 
         def pause(node, via):
             node.pause()
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
             node.resume()
 
         def cut(node, via):
             cluster.net.split([node.index], [n.index for n in cluster.living() if n is not node])
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
             cluster.net.heal()
 
         def hand_over(node, via):
@@ -141,16 +145,16 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
         if not cluster.loopback:
             faults += [(cut, second), (cut, end)]
         else:
-            report_skip("network partitions", f"network namespaces: {cluster.why_loopback}")
+            report_skip("network partitions", f"network namespaces: {cluster.net.why}")
         for i, (fault, queue) in enumerate(faults):
             node = cluster.leader_of_queue(queue)
             via = next(n for n in (a, b, d) if n is not node)
             c = amqp(via)
             before = count(c, end)
             assert not publish(c, range(i * 600, i * 600 + 600), "later", "", lambda n: table(x_delay=1 + n % 600))
-            eventually(lambda c=c, n=before: count(c, end) > n, 20)
+            eventually(lambda c=c, n=before: count(c, end) > n)
             fault(node, via)
-            eventually(lambda: healthy(cluster), 30)
+            eventually(lambda: healthy(cluster))
         everything = range(600 * len(faults))
         has_once(amqp(b), end, everything)
         has_once(amqp(b), stream, everything)
@@ -160,6 +164,7 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
         assert len(set(got)) == 5, got
 
 
+@test
 def queues_that_nobody_opens_go_on_after_a_move_under_the_same_leader():
     with formed(cluster_total_partitions=1, cluster_replication_factor=2) as cluster:
         node = cluster.nodes[1]
@@ -213,13 +218,14 @@ def each_step_waits_for_its_commit(cluster):
     eventually(lambda: count(looks, "heir") == 1)
 
 
+@test
 def through_a_gateway_returns_are_counted_and_refusals_go_on():
     with formed() as cluster:
         each_step_waits_for_its_commit(cluster)
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         gateway, leader, _ = cluster.living()
         for node in (gateway, leader):  # if it was fenced, it leads nothing until it has settled
-            eventually(lambda n=node: len({p["leader"] for p in n.ctl("cluster", "partitions")}) == 3, 30)
+            eventually(lambda n=node: len({p["leader"] for p in n.ctl("cluster", "partitions")}) == 3)
         queue, small = queue_led_by(cluster, leader), queue_led_by(cluster, leader, "small")
         c = amqp(gateway)
         c.declare("end")
@@ -259,13 +265,4 @@ def through_a_gateway_returns_are_counted_and_refusals_go_on():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            queues_that_nobody_opens_go_on_after_a_kill_and_a_power_cut,
-            what_waits_in_a_transient_exchange_is_not_kept_in_memory,
-            a_policy_sends_on_what_is_there_and_permissions_are_asked,
-            a_chain_over_all_nodes_loses_and_repeats_nothing,
-            queues_that_nobody_opens_go_on_after_a_move_under_the_same_leader,
-            through_a_gateway_returns_are_counted_and_refusals_go_on,
-        ]
-    )
+    run_tests()

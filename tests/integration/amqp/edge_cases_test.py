@@ -2,20 +2,20 @@
 """What other AMQP servers were publicly reported to get wrong, mostly where two features meet. All but the last
 test share one node."""
 
+import contextlib
 import itertools
 import json
 import site
 import struct
-import sys
 import time
 from pathlib import Path
 from typing import Any
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import confirmed_to, formed, queue_led_by
+from local_cluster import partition_of_queue
 from node import Node, eventually
-from rig import partition_of_queue
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Notified, Resp, longstr, shortstr
 
 REPLY_TO = "amq.rabbitmq.reply-to"
@@ -134,6 +134,7 @@ def check_burst(publisher: Client, consumer: Client, queue: str, **limit: Any) -
     assert consumer.bodies(49) == numbered(50)[1:]
 
 
+@test
 def a_length_limit_spares_what_a_consumer_has_room_for() -> None:
     limits: list[dict[str, Any]] = [
         {"x_max_length": 2},
@@ -147,6 +148,7 @@ def a_length_limit_spares_what_a_consumer_has_room_for() -> None:
         check_burst(Client(), Client(), "burst%d" % i, **limit)
 
 
+@test
 def drop_head_takes_the_highest_priority() -> None:
     """As RabbitMQ 4.2.5 does."""
     kinds: list[dict[str, Any]] = [{"x_max_priority": 9}, {"x_queue_type": "quorum"}]
@@ -158,6 +160,7 @@ def drop_head_takes_the_highest_priority() -> None:
         assert c.drain(q) == [b"c", b"d", b"e"]
 
 
+@test
 def only_a_quorum_queue_takes_the_message_that_crosses_its_bytes() -> None:
     """The answers of RabbitMQ 4.2.5."""
     for i, (kind, sizes, refused) in enumerate(
@@ -173,6 +176,7 @@ def only_a_quorum_queue_takes_the_message_that_crosses_its_bytes() -> None:
         assert c.put(q, [bytes(size) for size in sizes]) == refused, (kind, sizes)
 
 
+@test
 def a_dead_letter_that_can_never_fit_does_not_hold_up_others() -> None:
     c = Client()
     target = c.queue("narrow", x_max_length_bytes=10, x_overflow="reject-publish")
@@ -195,6 +199,7 @@ def check_refusals_are_true(c: Client, queue: str) -> None:
     assert refused and c.drain(queue) == [body for n, body in enumerate(bodies, 2) if n not in refused]
 
 
+@test
 def a_length_limit_holds_behind_a_slow_consumer() -> None:
     for shared in False, True:
         for overflow, refused, kept in ("drop-head", 0, [b"008", b"009"]), ("reject-publish", 5, [b"003", b"004"]):
@@ -208,6 +213,7 @@ def a_length_limit_holds_behind_a_slow_consumer() -> None:
             assert c.drain(q) == kept
 
 
+@test
 def a_length_limit_holds_behind_a_consumer_that_does_not_read() -> None:
     for overflow in "drop-head", "reject-publish":
         c, deaf = Client(), Client()
@@ -221,6 +227,7 @@ def a_length_limit_holds_behind_a_consumer_that_does_not_read() -> None:
         deaf.close()
 
 
+@test
 def a_ttl_of_zero_heeds_a_shared_prefetch() -> None:
     c, slow = Client(), Client()
     slow.call(60, 10, struct.pack(">IHB", 0, 2, 1))
@@ -229,6 +236,7 @@ def a_ttl_of_zero_heeds_a_shared_prefetch() -> None:
     assert slow.bodies(2) == numbered(2) and c.depth("instant") == 0
 
 
+@test
 def a_short_ttl_ends_what_no_consumer_has_room_for() -> None:
     c, slow = Client(), Client()
     q = c.queue("short", x_message_ttl=1, x_dead_letter_exchange="", x_dead_letter_routing_key=c.queue("late"))
@@ -239,6 +247,7 @@ def a_short_ttl_ends_what_no_consumer_has_room_for() -> None:
     eventually(lambda: c.depth("late") == 7)
 
 
+@test
 def what_comes_back_to_a_full_queue_that_refuses_is_kept() -> None:
     c = Client()
     q = c.queue("refusing", x_max_length=2, x_overflow="reject-publish")
@@ -260,10 +269,12 @@ def check_declared_again(c: Client, queue: str) -> None:
     assert is_missing(c, 50, queue)
 
 
+@test
 def an_auto_delete_queue_may_be_declared_again_once_its_channel_is_closed() -> None:
     check_declared_again(Client(), "again")
 
 
+@test
 def an_auto_delete_queue_is_gone_once_its_connection_is_closed() -> None:
     other = Client()
     for _ in range(5):
@@ -286,6 +297,7 @@ def check_exchange_goes_with_queue(c: Client, queue: str) -> None:
         assert is_missing(c, 40, "fleeting")
 
 
+@test
 def so_is_an_auto_delete_exchange_whose_last_queue_it_was() -> None:
     c = Client()
     c.put(c.queue("beside"), [b"held"])
@@ -299,6 +311,7 @@ def so_is_an_auto_delete_exchange_whose_last_queue_it_was() -> None:
         assert is_missing(c, 40, "passing")
 
 
+@test
 def a_declaration_does_not_find_a_queue_that_is_being_deleted() -> None:
     c = Client()
     for _ in range(5):
@@ -307,6 +320,7 @@ def a_declaration_does_not_find_a_queue_that_is_being_deleted() -> None:
         c.method(1, 60, 30, shortstr(c.consume("going")) + b"\1")  # basic.cancel with nowait
 
 
+@test
 def a_new_ttl_reaches_messages_behind_a_higher_priority() -> None:
     c = Client()
     q = c.queue("ranked", x_max_priority=5, x_dead_letter_exchange="", x_dead_letter_routing_key=c.queue("old"))
@@ -318,6 +332,7 @@ def a_new_ttl_reaches_messages_behind_a_higher_priority() -> None:
     assert c.drain("old") == [b"low", b"high"]
 
 
+@test
 def a_higher_policy_takes_the_limit_of_a_lower_one_away() -> None:
     c = Client()
     policy(c.queue("limited"), {"max-length-bytes": 6})
@@ -326,6 +341,7 @@ def a_higher_policy_takes_the_limit_of_a_lower_one_away() -> None:
     eventually(lambda: c.put("limited", numbered(9)) == [] and c.drain("limited") == numbered(9)[1:])
 
 
+@test
 def a_consumer_that_only_requeues_gives_way_to_a_higher_priority() -> None:
     low, high = Client(), Client()
     q = low.queue("single", x_single_active_consumer=True, x_delivery_limit=-1, **QUORUM)
@@ -339,6 +355,7 @@ def a_consumer_that_only_requeues_gives_way_to_a_higher_priority() -> None:
     assert high.bodies(3) == [b"002", b"000", b"001"]  # without a delivery limit, requeues go to the back
 
 
+@test
 def a_tag_is_used_again_while_its_deliveries_are_out() -> None:
     c = Client()
     q = c.queue("tagged", **QUORUM)
@@ -355,6 +372,7 @@ def a_tag_is_used_again_while_its_deliveries_are_out() -> None:
     assert c.bodies(2) == [b"000", b"001"]
 
 
+@test
 def a_shared_prefetch_may_fall_below_what_is_out() -> None:
     c = Client()
     c.put(c.queue("shared"), numbered(8))
@@ -370,6 +388,7 @@ def a_shared_prefetch_may_fall_below_what_is_out() -> None:
     assert c.bodies(3) == numbered(8)[5:]
 
 
+@test
 def a_purge_leaves_no_publish_unconfirmed() -> None:
     c = Client()
     c.confirm_select()
@@ -378,6 +397,7 @@ def a_purge_leaves_no_publish_unconfirmed() -> None:
     assert confirmed_to(c, 200) == []
 
 
+@test
 def a_channel_follows_a_queue_that_comes_back_as_another_type() -> None:
     c, admin = Client(), Client()
     c.put(admin.queue("retyped"), [b"old"])
@@ -391,6 +411,7 @@ def a_channel_follows_a_queue_that_comes_back_as_another_type() -> None:
     assert c.drain("retyped") == [b"new"]
 
 
+@test
 def a_hash_exchange_routes_by_the_bindings_that_are_left() -> None:
     c = Client()
     c.exchange("hash", "x-consistent-hash", auto_delete=True)
@@ -406,6 +427,7 @@ def a_hash_exchange_routes_by_the_bindings_that_are_left() -> None:
     assert is_missing(c, 40, "hash")
 
 
+@test
 def a_transaction_is_not_cut_short_by_the_memory_for_its_keys() -> None:
     c, other, control = Client(), Notified(node.ports["amqp"]), Resp(node.control)
     queues = c.queue("keyed", x_message_deduplication=True), c.queue("unkeyed")
@@ -424,6 +446,7 @@ def a_transaction_is_not_cut_short_by_the_memory_for_its_keys() -> None:
     eventually(lambda: c.depth(queues[0]) == 31)
 
 
+@test
 def a_key_is_free_however_its_message_has_left() -> None:
     c = Client()
     q = c.queue("unique", x_message_deduplication=True, x_max_length=1)
@@ -442,6 +465,7 @@ def a_key_is_free_however_its_message_has_left() -> None:
         c.sync()
 
 
+@test
 def purges_counts_and_delays_outlive_a_kill() -> None:
     c = Client()
     for q in c.queue("plain"), c.queue("prior", x_max_priority=2):
@@ -484,10 +508,12 @@ def check_direct_replies(asker: Client, server: Client) -> str:
     return name
 
 
+@test
 def direct_replies_all_arrive_in_order_and_end_with_their_channel() -> None:
     assert is_missing(Client(), 50, check_direct_replies(Client(), Client()))
 
 
+@test
 def the_same_holds_through_other_nodes() -> None:
     with formed() as cluster:
         a, b, leader = cluster.living()
@@ -503,39 +529,12 @@ def the_same_holds_through_other_nodes() -> None:
             check_burst(Client(a), Client(at), next(names), x_message_ttl=1)
 
 
-TESTS = [
-    a_length_limit_spares_what_a_consumer_has_room_for,
-    drop_head_takes_the_highest_priority,
-    only_a_quorum_queue_takes_the_message_that_crosses_its_bytes,
-    a_dead_letter_that_can_never_fit_does_not_hold_up_others,
-    a_length_limit_holds_behind_a_slow_consumer,
-    a_length_limit_holds_behind_a_consumer_that_does_not_read,
-    a_ttl_of_zero_heeds_a_shared_prefetch,
-    a_short_ttl_ends_what_no_consumer_has_room_for,
-    what_comes_back_to_a_full_queue_that_refuses_is_kept,
-    an_auto_delete_queue_may_be_declared_again_once_its_channel_is_closed,
-    an_auto_delete_queue_is_gone_once_its_connection_is_closed,
-    so_is_an_auto_delete_exchange_whose_last_queue_it_was,
-    a_declaration_does_not_find_a_queue_that_is_being_deleted,
-    a_new_ttl_reaches_messages_behind_a_higher_priority,
-    a_higher_policy_takes_the_limit_of_a_lower_one_away,
-    a_consumer_that_only_requeues_gives_way_to_a_higher_priority,
-    a_tag_is_used_again_while_its_deliveries_are_out,
-    a_shared_prefetch_may_fall_below_what_is_out,
-    a_purge_leaves_no_publish_unconfirmed,
-    a_channel_follows_a_queue_that_comes_back_as_another_type,
-    a_hash_exchange_routes_by_the_bindings_that_are_left,
-    a_transaction_is_not_cut_short_by_the_memory_for_its_keys,
-    a_key_is_free_however_its_message_has_left,
-    direct_replies_all_arrive_in_order_and_end_with_their_channel,
-    purges_counts_and_delays_outlive_a_kill,
-    the_same_holds_through_other_nodes,
-]
+@contextlib.contextmanager
+def shared_node():
+    global node
+    with Node("--node.threads=2", "--cluster.total_partitions=2").start() as node:
+        yield
+
 
 if __name__ == "__main__":
-    with Node("--node.threads=2", "--cluster.total_partitions=2").start() as node:
-        try:
-            run_tests(TESTS)
-        except SystemExit as e:  # the node still has to end in order, and a sanitizer to be heard
-            status = e.code
-    sys.exit(status)
+    run_tests(shared_node)

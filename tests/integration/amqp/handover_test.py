@@ -5,7 +5,6 @@ import re
 import site
 import socket
 import struct
-import sys
 import threading
 import time
 from collections import Counter
@@ -13,13 +12,16 @@ from collections.abc import Callable
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import netns
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
+from local_cluster import Cluster
 from node import PATIENCE, eventually
-from rig import Cluster, netns
-from runner import Skip, run_tests
+from rig import fault_cluster
+from runner import Skip, run_tests, test
 from wire import AmqpClosed, shortstr
 
 
+@test
 def a_slow_consumer_without_acknowledgements_gets_all_it_is_owed() -> None:
     with formed(cluster_replica_lag_max="30s") as cluster:  # 32 MB take their time
         q, leader, (a, b) = roles(cluster)
@@ -39,6 +41,7 @@ def a_slow_consumer_without_acknowledgements_gets_all_it_is_owed() -> None:
         assert idle(c, 0.3)
 
 
+@test
 def a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too() -> None:
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -56,6 +59,7 @@ def a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too() -> None:
             assert e.code == 404, e
 
 
+@test("long")
 def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_still() -> None:
     with formed() as cluster:
         left, still, (a, b) = roles(cluster)
@@ -78,11 +82,11 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
             eventually(lambda: consumers(empty) == 1)
         still.pause()
         gone.sock.close()  # its client gives up, and goes to another node
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), 20)
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
         third.consume(left)
         eventually(lambda: consumers(forwarded) == 0)
         still.resume()
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         eventually(lambda: [consumers(q) for q in (left, forwarded, empty, used)] == [1, 1, 1, 1])
 
         # Above it is left to chance whether the node sees the closed socket before its successor.
@@ -97,7 +101,7 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
         assert third.at_end()
         for node in a, still:
             node.resume()
-        eventually(lambda: amqp(b).declare("behind its deletion"), 30)
+        eventually(lambda: amqp(b).declare("behind its deletion"))
         assert consumers(last) == 0
 
 
@@ -106,12 +110,13 @@ def a_cut_between_two_is_told_by_the_third(cluster: Cluster) -> None:
         return bool(third.ctl("check", "quorum-critical", check=False)[0]["state"] == "ok")
 
     a, b, third = sorted(cluster.living(), key=lambda n: n is cluster.controller())
-    eventually(may_stop, 30, every=0.2)
+    eventually(may_stop, every=0.2)
     cluster.net.cut(a.index, b.index, reject=True)
-    eventually(lambda: not may_stop(), 30, every=0.2)
-    eventually(lambda: "though both are running" in str(third.ctl("why", "nodes")), 30, every=0.2)
+    eventually(lambda: not may_stop(), every=0.2)
+    eventually(lambda: "though both are running" in str(third.ctl("why", "nodes")), every=0.2)
 
 
+@test("long")
 def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() -> None:
     why = netns.probe()
     if why is not None:
@@ -124,14 +129,15 @@ def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() ->
         gone.consume(q)
         cluster.net.split([cut.index], [a.index, b.index])
         gone.sock.close()  # while the lease runs
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), 20)
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
         stays.consume(q)
         cluster.net.heal()
-        eventually(lambda: amqp(cut).declare("behind its deletion"), 30)
+        eventually(lambda: amqp(cut).declare("behind its deletion"))
         assert amqp(b).declare(q, passive=True)[2] == 1
         a_cut_between_two_is_told_by_the_third(cluster)
 
 
+@test("long")
 def auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use() -> None:
     with formed() as cluster:
         still, a, b = sorted(cluster.living(), key=lambda n: n is cluster.controller())
@@ -146,7 +152,7 @@ def auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use() -> 
         still.pause()
         gone.sock.close()
         late.method(1, 60, 30, shortstr(tag) + b"\0")  # basic.cancel
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), 20)
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
         stays.consume(cancelled)
         stays.declare(declared, auto_delete=True)
         still.resume()
@@ -160,12 +166,13 @@ def queues(cluster: Cluster) -> set[str]:
     return {row["name"] for node in cluster.living() for row in node.ctl("queues")}
 
 
+@test("long")
 def a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared() -> None:
-    with Cluster(3, loopback=True) as cluster:
+    with fault_cluster(3, loopback=True) as cluster:
         for node in cluster.nodes.values():
             node.set_clock(0)
         cluster.start()
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         cluster.add_user()
         still, a, b = sorted(cluster.living(), key=lambda n: n is cluster.controller())
         c, ahead, behind = amqp(still), queue_led_by(cluster, a), queue_led_by(cluster, b)
@@ -174,7 +181,7 @@ def a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared() -> None:
             c.consume(q)
         began = time.monotonic()
         still.pause()
-        eventually(lambda: amqp(a).declare(ahead, passive=True)[2] == amqp(b).declare(behind, passive=True)[2] == 0, 20)
+        eventually(lambda: amqp(a).declare(ahead, passive=True)[2] == amqp(b).declare(behind, passive=True)[2] == 0)
         a.set_clock(3600)
         b.set_clock(-3600)
         eventually(lambda: ahead not in {row["name"] for row in a.ctl("queues")}, 60)
@@ -183,12 +190,13 @@ def a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared() -> None:
         still.resume()
 
 
+@test
 def a_leader_without_a_successor_stops_cleanly_while_other_nodes_consume() -> None:
-    with Cluster(3, loopback=True, config={"cluster.replication_factor": 1, "cluster.min_insync": 1}) as cluster:
+    with fault_cluster(3, loopback=True, config={"cluster.replication_factor": 1, "cluster.min_insync": 1}) as cluster:
         for node in cluster.nodes.values():
             node.env["MALLOC_CONF"] = "junk:true"  # what was freed is overwritten
         cluster.start()
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         cluster.add_user()
         q, leader, (a, _) = roles(cluster)
         c, process = amqp(a), leader.process
@@ -198,6 +206,7 @@ def a_leader_without_a_successor_stops_cleanly_while_other_nodes_consume() -> No
         assert process.returncode == 0
 
 
+@test
 def cancelling_a_consumer_without_acknowledgements_loses_nothing() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -222,6 +231,7 @@ def cancelling_a_consumer_without_acknowledgements_loses_nothing() -> None:
         assert amqp(a).declare(q, passive=True)[1:] == (count - len(numbers), 0)
 
 
+@test
 def what_a_client_holds_goes_to_nobody_else() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -260,6 +270,7 @@ def what_a_client_holds_goes_to_nobody_else() -> None:
         assert amqp(b).declare(q, passive=True)[1:] == (0, 1)
 
 
+@test
 def an_exclusive_consumer_stays_the_one() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -299,6 +310,7 @@ def an_exclusive_consumer_stays_the_one() -> None:
         assert c.delivery()[2] == b"1"
 
 
+@test
 def queues_in_memory_go_along() -> None:
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -343,6 +355,7 @@ def queues_in_memory_go_along() -> None:
         assert amqp(b).declare(q, durable=False, passive=True)[1:] == (0, 1)
 
 
+@test
 def clients_do_not_notice() -> None:
     """Confirms, transactions, gets and consumers at every node, while two leaderships wander:
     no error, no refusal, and each message arrives once."""
@@ -438,12 +451,4 @@ def clients_do_not_notice() -> None:
         assert got == sent, (len(sent), list((sent - got).items())[:5], list((got - sent).items())[:5])
 
 
-run_tests([clients_do_not_notice, a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too,
-           cancelling_a_consumer_without_acknowledgements_loses_nothing,
-           a_leader_without_a_successor_stops_cleanly_while_other_nodes_consume,
-           queues_in_memory_go_along, what_a_client_holds_goes_to_nobody_else, an_exclusive_consumer_stays_the_one,
-           a_slow_consumer_without_acknowledgements_gets_all_it_is_owed]
-          + [queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_still,
-             auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use,
-             a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared,
-             a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader] * ("--long" in sys.argv))
+run_tests()

@@ -11,7 +11,7 @@ from amqp_cluster import amqp, confirmed_to, formed, idle, queue_led_by, roles
 from amqp_methods import bind, count, exchange, into, publish, table
 from management import Api
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Notified, Resp, Stream, longstr, shortstr
 
 
@@ -49,6 +49,7 @@ class Strict(Amqp):
         return kind, channel, payload
 
 
+@test
 def what_the_server_adds_gives_way_first():
     with Node().start() as node:
         c = Strict(node.ports["amqp"])
@@ -64,6 +65,7 @@ def what_the_server_adds_gives_way_first():
             assert seen == (summaries, time) and len(c.headers["a"]) == size, (size, seen)
 
 
+@test
 def a_channel_that_cancels_and_never_acknowledges_is_closed():
     """Each cancelled consumer is remembered for the sake of its message, and a channel has 65,536 places."""
     most, at_once = 65536, 1024
@@ -93,6 +95,7 @@ def a_channel_that_cancels_and_never_acknowledges_is_closed():
                 assert other.get(queue)[1:] == (True, most // 2, f"{queue} 0".encode())
 
 
+@test
 def what_the_publisher_wrote_is_never_cut():
     sent = {"trace": "\u20ac" * 40_000, "id": "7"}
     with Node().start() as node:
@@ -112,6 +115,7 @@ def what_the_publisher_wrote_is_never_cut():
         assert len(whole["properties"]["headers"]["a"]) == 130_950 and "x-last-death-queue" in str(whole)
 
 
+@test
 def the_key_of_dead_letters_needs_the_topic_permission():
     with Node().start() as node:
         admin(node, "user", "add", "u", "secret")
@@ -140,6 +144,7 @@ class Anonymous(Amqp):
         super().method(channel, klass, method, args)
 
 
+@test
 def anonymous_is_guest_until_that_has_another_password():
     with Node().start() as node:
         assert b" ANONYMOUS" in Notified(node.ports["amqp"]).server_properties
@@ -155,6 +160,7 @@ def anonymous_is_guest_until_that_has_another_password():
         raise AssertionError("it was let in")
 
 
+@test
 def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (gateway, _) = roles(cluster)
@@ -167,7 +173,7 @@ def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
         assert eventually(lambda: strict.get(q)) and "x-death" in strict.headers
         for limit, told in ((1, (10, 60, shortstr("low on memory"))), (0, (10, 61, b""))):
             cluster.write_config(**{"node.memory_limit": limit})
-            leader.process.send_signal(signal.SIGHUP)
+            leader.signal(signal.SIGHUP)
             assert c.expect(*told[:2]) == told[2]
             c.publish(q, b"m")
             c.sent += 1
@@ -175,6 +181,7 @@ def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
         assert not confirmed_to(c, c.sent) and count(strict, q) == 2
 
 
+@test
 def a_full_disk_blocks_publishers():
     with Node().start() as node:
         Amqp(node.ports["amqp"]).declare("q")
@@ -195,6 +202,7 @@ def closing_text(call):
     return None
 
 
+@test
 def a_client_beyond_the_nodes_limit_is_told():
     with Node("--amqp.max_connections=2") as node:
         port, check = node.start().ports["amqp"], "/health/checks/below-node-connection-limit"
@@ -223,6 +231,7 @@ def is_turned_away(port, kept):
     return False
 
 
+@test
 def an_expiration_may_have_a_sign_and_zeros():
     def send(c, text, source=""):
         c.method(1, 60, 40, b"\0\0" + shortstr(source) + shortstr("q") + b"\0")
@@ -250,6 +259,7 @@ def an_expiration_may_have_a_sign_and_zeros():
             c.open_channel(1)
 
 
+@test
 def a_new_secret_cancels_the_consumers_that_lost_access():
     told = shortstr("capabilities") + b"F" + longstr(shortstr("consumer_cancel_notify") + b"t\1")
     with formed() as cluster:
@@ -280,17 +290,4 @@ def a_new_secret_cancels_the_consumers_that_lost_access():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            what_the_server_adds_gives_way_first,
-            what_the_publisher_wrote_is_never_cut,
-            the_key_of_dead_letters_needs_the_topic_permission,
-            a_channel_that_cancels_and_never_acknowledges_is_closed,
-            anonymous_is_guest_until_that_has_another_password,
-            the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes,
-            a_full_disk_blocks_publishers,
-            a_client_beyond_the_nodes_limit_is_told,
-            an_expiration_may_have_a_sign_and_zeros,
-            a_new_secret_cancels_the_consumers_that_lost_access,
-        ]
-    )
+    run_tests()

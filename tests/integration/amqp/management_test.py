@@ -23,7 +23,7 @@ from management import Api
 from node import Node, eventually, thread_held
 from node_stats_readers import audit_events, with_audit_file
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Amqp, AmqpClosed, Resp, longstr, shortstr
 
@@ -42,6 +42,7 @@ def begun(node, api, line, length, more=""):
     return s
 
 
+@test
 def rules_and_the_audit_stream_hold_as_on_amqp():
     node, path = with_audit_file()
     with node.start():
@@ -78,6 +79,7 @@ def rules_and_the_audit_stream_hold_as_on_amqp():
         assert "s3cret" not in text and '"peer":"127.0.0.7:' in next(x for x in text.splitlines() if "refusal" in x)
 
 
+@test
 def nobody_gains_rights():
     with Node().start() as node:
         guest = Api(node.ports["http"], "guest", "guest")
@@ -105,6 +107,7 @@ def nobody_gains_rights():
         assert late.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 401"
 
 
+@test
 def an_imported_user_has_only_what_the_file_gave():
     def redis(name, *command):
         r = Resp(node.ports["resp"])
@@ -143,6 +146,7 @@ def an_imported_user_has_only_what_the_file_gave():
             root("PUT", "/users/" + name, {"password": "word", "tags": ""}, 400)
 
 
+@test
 def no_plugin_leads_around_a_rule():
     with Node().start() as node:
         root, ada = api_user(node, "root", "administrator"), api_user(node, "ada", "management")
@@ -162,6 +166,7 @@ def no_plugin_leads_around_a_rule():
         assert root.get("/queues/%2F/closed")["messages"] == 1
 
 
+@test
 def costly_and_unreadable_input_is_refused():
     with Node().start() as node:
         api = api_user(node, "root", "administrator")
@@ -181,6 +186,7 @@ def costly_and_unreadable_input_is_refused():
         assert api.get("/queues")[0]["operator_policy"] == "o" and "policies skipped" in node.log()
 
 
+@test
 def bad_requests_get_clear_answers():
     with Node().start() as node:
         api, long = api_user(node, "root", "administrator"), "n" * 300
@@ -233,6 +239,7 @@ def bad_requests_get_clear_answers():
             assert s.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
 
 
+@test
 def a_slow_reader_holds_nobody_up():
     """Long answers wait in files: more of them than there are threads, and a stop with all of them open."""
     with Node().start() as node:
@@ -299,6 +306,7 @@ def definitions_of_rabbitmq(count):
     }
 
 
+@test
 def a_node_stops_while_requests_are_served_and_wait():
     with Node().start() as node:
         api = api_user(node, "root", "administrator")
@@ -311,6 +319,7 @@ def a_node_stops_while_requests_are_served_and_wait():
         node.stop()
 
 
+@test
 def definitions_move_by_gomsgctl_and_counts_outlive_a_kill():
     with Node().start() as node, Node().start() as other:
         file = os.path.join(node.root, "definitions.json")
@@ -344,6 +353,7 @@ def bound_by(arguments, queue="q"):
     return {"source": "amq.match", "destination": queue, "destination_type": "queue", "arguments": arguments}
 
 
+@test
 def a_failed_import_names_its_item():
     with Node() as node:
         api = api_user(node.start(), "root", "administrator")
@@ -360,6 +370,7 @@ def a_failed_import_names_its_item():
         assert "(users[0])" in said and "s3cret" not in said, said
 
 
+@test
 def imported_arguments_bind_once_however_they_are_spelled():
     with Node() as node:
         api, c = api_user(node.start(), "root", "administrator"), Amqp(node.ports["amqp"])
@@ -372,6 +383,7 @@ def imported_arguments_bind_once_however_they_are_spelled():
             assert len(api.get("/bindings/%2F/e/amq.match/q/q")) == 300
 
 
+@test
 def the_metadata_store_has_data_while_there_is_a_vhost():
     with Node() as node:
         api = api_user(node.start(), "root", "administrator")
@@ -380,6 +392,7 @@ def the_metadata_store_has_data_while_there_is_a_vhost():
         api.get("/health/checks/metadata-store/initialized/with-data", 503)
 
 
+@test
 def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
     def hashed(name, algorithm):
         salted = base64.b64encode(b"salt" + hashlib.new(algorithm, b"saltword").digest()).decode()
@@ -412,6 +425,7 @@ def hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported():
         assert root.get("/users/md5")["hashing_algorithm"] == users[1]["hashing_algorithm"]
 
 
+@test
 def streams_delays_and_the_firehose_are_shown():
     with Node().start() as node:
         api = api_user(node, "root", "administrator")
@@ -428,6 +442,7 @@ def streams_delays_and_the_firehose_are_shown():
         assert api.get("/vhosts/%2F")["tracing"] and [q["name"] for q in api.get("/definitions")["queues"]] == ["s"]
 
 
+@test
 def a_list_says_what_its_queues_say_while_policies_change():
     """Lists are written as text, and remember which policies match."""
     with Node().start() as node:
@@ -465,6 +480,7 @@ def without_repeats(pairs):
     return dict(pairs)
 
 
+@test
 def arguments_are_the_same_in_lists_and_in_definitions():
     """Those are written as text where they are plain; what is asked for by itself never is."""
     plain = [("s", b"S" + longstr('"\\\n\u00e4')), ("l", b"l" + struct.pack(">q", -(2**63))), ("", b"t\1")]
@@ -504,6 +520,7 @@ def arguments_are_the_same_in_lists_and_in_definitions():
             ]
 
 
+@test
 def each_of_many_queues_is_listed_with_its_own_counts():
     with Node().start() as node:
         api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
@@ -521,6 +538,7 @@ def each_of_many_queues_is_listed_with_its_own_counts():
         assert [(q["messages"], q["name"]) for q in page] == by_count[333:666]
 
 
+@test
 def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
     with Node().start() as node:
         api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
@@ -541,11 +559,12 @@ def lists_are_sorted_by_any_kind_of_value_and_have_any_column():
             "messages,x": "abcdefgh",
         }.items():
             assert "".join(q["name"] for q in api.get(f"/queues?sort={key}")) == order, key
-        eventually(lambda: "idle_since" in api.get("/queues?sort=idle_since")[-1], 30, 0.2)  # h has none
+        eventually(lambda: "idle_since" in api.get("/queues?sort=idle_since")[-1], every=0.2)  # h has none
         for column in api.get("/queues")[0].keys() - {"idle_since"}:
             assert api.get(f"/queues?columns=name,{column}")[0].keys() == {"name", column}
 
 
+@test
 def neighbours_in_a_list_share_only_what_they_have_alike():
     """Whole rows are copied in parts; with `columns` each is written by itself."""
     with formed() as cluster:
@@ -570,6 +589,7 @@ def neighbours_in_a_list_share_only_what_they_have_alike():
         assert whole == api.get("/queues?columns=" + ",".join(set().union(*whole)))
 
 
+@test
 def a_queue_that_is_deleted_while_a_list_waits_is_left_out():
     """A list chooses its queues, waits a second for the counts of a silent node, and then writes its rows."""
     with formed() as cluster, ThreadPoolExecutor() as pool:
@@ -586,13 +606,14 @@ def a_queue_that_is_deleted_while_a_list_waits_is_left_out():
                 page = rows.result()
             return page["total_count"] == 3 and [q["name"] for q in page["items"]] == ["a", "c"]
 
-        eventually(is_left_out, 20)
+        eventually(is_left_out)
 
 
 def sleeps(node, thread):
     return any(f"({thread}) S " in path.read_text() for path in Path(f"/proc/{node.pid}/task").glob("*/stat"))
 
 
+@test
 def sizes_are_true_or_absent():
     with Node().start() as node:
         api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
@@ -629,6 +650,7 @@ def sizes_are_true_or_absent():
         assert sizes() == [2, 2, 0]
 
 
+@test
 def counters_have_rates_that_follow_them():
     with Node().start() as node:
         api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
@@ -707,6 +729,7 @@ def counters_have_rates_that_follow_them():
         assert api.get("/exchanges/%2F/x0")["message_stats"]["publish_in_details"] == {"rate": 0}
 
 
+@test
 def the_tls_port_serves_it():
     with Authority() as ca, secure_node(ca).start() as node:
         api = Api(node.ports["http_tls"], "guest", "guest", tls=ca.context())
@@ -719,6 +742,7 @@ def the_tls_port_serves_it():
         assert api.get("/health/checks/certificate-expiration/99/years", 503)["expired"]
 
 
+@test
 def every_node_answers_for_the_cluster():
     with formed() as cluster:
         queue, leader, (asked, third) = roles(cluster)
@@ -759,38 +783,11 @@ def every_node_answers_for_the_cluster():
         eventually(lambda: api.get(path)["messages_ready"] == 2)
         leader.kill()
         assert api.get(path).get("messages", 2) == 2  # right or absent
-        eventually(lambda: api.get(path).get("messages") == 2, 30)
+        eventually(lambda: api.get(path).get("messages") == 2)
         assert sorted(n["running"] for n in api.get("/nodes")) == [False, True, True]
         api.get("/health/checks/node-is-quorum-critical", 503)
         assert [m["payload"] for m in api.take("%2F", queue)] == ["b", "c"]
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            rules_and_the_audit_stream_hold_as_on_amqp,
-            nobody_gains_rights,
-            an_imported_user_has_only_what_the_file_gave,
-            no_plugin_leads_around_a_rule,
-            costly_and_unreadable_input_is_refused,
-            bad_requests_get_clear_answers,
-            a_slow_reader_holds_nobody_up,
-            a_node_stops_while_requests_are_served_and_wait,
-            definitions_move_by_gomsgctl_and_counts_outlive_a_kill,
-            a_failed_import_names_its_item,
-            imported_arguments_bind_once_however_they_are_spelled,
-            the_metadata_store_has_data_while_there_is_a_vhost,
-            hashes_of_each_algorithm_of_rabbitmq_log_in_and_are_exported,
-            streams_delays_and_the_firehose_are_shown,
-            a_list_says_what_its_queues_say_while_policies_change,
-            arguments_are_the_same_in_lists_and_in_definitions,
-            each_of_many_queues_is_listed_with_its_own_counts,
-            lists_are_sorted_by_any_kind_of_value_and_have_any_column,
-            neighbours_in_a_list_share_only_what_they_have_alike,
-            a_queue_that_is_deleted_while_a_list_waits_is_left_out,
-            sizes_are_true_or_absent,
-            counters_have_rates_that_follow_them,
-            the_tls_port_serves_it,
-            every_node_answers_for_the_cluster,
-        ]
-    )
+    run_tests()

@@ -21,15 +21,15 @@ from typing import Any
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import confirmed_to, formed, move_leader
+from local_cluster import partition_of_queue
 from management import Api
 from migration import Move, Relay
 from node import Node, eventually, free_port
-from rig import partition_of_queue
-from runner import run_tests
+from runner import LONG, Skip, run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Amqp, longstr, shortstr
 
-REAL, LONG = "--real" in sys.argv, "--long" in sys.argv
+REAL = "--real" in sys.argv
 SMALL = "--node.threads=1", "--cluster.total_partitions=2"
 PUBLISH, ACK = struct.pack(">HHH", 60, 40, 0), struct.pack(">IHH", 13, 60, 80)
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
@@ -154,6 +154,7 @@ def by_queue(rows: Any) -> dict[str, Any]:
     return {row["queue"]: row for row in rows}
 
 
+@test
 def all_moves_in_and_out_again() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -206,6 +207,7 @@ def all_moves_in_and_out_again() -> None:
         assert got == {"safe": bodies, "brief": bodies, "log": [*bodies, b"new"]}, shown
 
 
+@test
 def kills_at_each_step_lose_and_repeat_nothing() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -242,6 +244,7 @@ def kills_at_each_step_lose_and_repeat_nothing() -> None:
         assert stream(node, "log") == numbered(900)
 
 
+@test
 def equal_messages_are_rather_repeated_than_lost() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -261,6 +264,7 @@ def equal_messages_are_rather_repeated_than_lost() -> None:
         assert drain(node, "ticks") == bodies and row["maybe_twice"] == 8, row
 
 
+@test
 def repeats_behind_higher_priorities_are_counted() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -277,6 +281,7 @@ def repeats_behind_higher_priorities_are_counted() -> None:
         assert set(got) == {b"a", b"b", b"0", b"1"} and len(got) - 4 <= row["maybe_twice"], (got, row)
 
 
+@test
 def limits_of_the_target_drop_nothing() -> None:
     def policy(name: str, pattern: str, priority: int, definition: Any) -> Any:
         return {"vhost": "shop", "name": name, "pattern": pattern, "priority": priority, "definition": definition}
@@ -303,6 +308,7 @@ def limits_of_the_target_drop_nothing() -> None:
         assert "may be dropping" in rows["foreign"]["note"] and rows["foreign"]["moved"] == 1, rows
 
 
+@test
 def a_task_of_celery_can_be_retried() -> None:
     """A retry goes to the exchange and the key of the delivery, with its headers."""
     with peer_server() as peer, Node(*SMALL).start() as node:
@@ -317,8 +323,11 @@ def a_task_of_celery_can_be_retried() -> None:
         assert depth(node, "tasks") == 2
 
 
+@test("long")
 def a_quorum_queue_moves_at_once() -> None:
     """For --real: RabbitMQ still counts the consumer of the last flight."""
+    if not REAL:
+        raise Skip("needs --real")
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
         define(peer, {"safe": {"x-queue-type": "quorum"}})
@@ -326,6 +335,7 @@ def a_quorum_queue_moves_at_once() -> None:
         assert move(node, "import", peer, "--once").end()[0]["at_target"] == 5000
 
 
+@test
 def what_is_held_or_has_vanished_fails_the_cut_over() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -344,6 +354,7 @@ def what_is_held_or_has_vanished_fails_the_cut_over() -> None:
         assert "consumers" in rows["held"]["note"] and "fewer" in rows["fleeting"]["note"], rows
 
 
+@test
 def what_cannot_move_stays_and_is_named() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -377,6 +388,7 @@ def what_cannot_move_stays_and_is_named() -> None:
         assert drain(node, "busy") == numbered(10)
 
 
+@test("long")
 def a_stream_that_is_still_written_fails_the_cut_over() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -390,6 +402,7 @@ def a_stream_that_is_still_written_fails_the_cut_over() -> None:
             assert "still arriving" in moving.end(1)[0]["note"]
 
 
+@test
 def logins_tls_and_strange_answers() -> None:
     with Authority("127.0.0.1") as ca, secure_node(ca).start() as peer, Node(*SMALL).start() as node:
         with_boss(peer), with_boss(node)
@@ -419,6 +432,7 @@ def logins_tls_and_strange_answers() -> None:
                     assert "frame" in moving.end(1)[0]["note"]
 
 
+@test
 def management_api_failures_are_reported() -> None:
     chunked = b'Transfer-Encoding: chunked\r\n\r\n5\r\n{"rea\r\na\r\nson":"no"}\r\n0\r\n\r\n'
     with Node(*SMALL).start() as node, socket.create_server(("127.0.0.1", 0)) as listener:
@@ -449,6 +463,7 @@ def management_api_failures_are_reported() -> None:
                 assert moving.end(code) is None and text in moving.said(), moving.said()
 
 
+@test
 def a_cluster_takes_and_gives_each_message_once() -> None:
     count, chance = (20000 if LONG else 600), random.Random()
     with peer_server() as peer, formed() as cluster:
@@ -477,32 +492,21 @@ def a_cluster_takes_and_gives_each_message_once() -> None:
             cluster.wait_healthy(60)
             assert by_queue(moving.cut_over())[queue]["at_target"] == count
         with move(door, "export", peer, "--once", "--rate", "100k" if LONG else "20k") as moving:
-            eventually(lambda: depth(peer, queue) > 0, 30)
+            eventually(lambda: depth(peer, queue) > 0)
             move_leader(cluster, beside, next(n for n in cluster.living() if n is not cluster.leader_of_queue(beside)))
             moving.end()
         assert drain(peer, queue) == numbered(count)
 
 
-if __name__ == "__main__":
-    rabbit = Rabbit() if REAL else None
+@contextlib.contextmanager
+def real_rabbitmq():
+    global rabbit
+    rabbit = Rabbit()
     try:
-        run_tests(
-            [
-                all_moves_in_and_out_again,
-                kills_at_each_step_lose_and_repeat_nothing,
-                equal_messages_are_rather_repeated_than_lost,
-                repeats_behind_higher_priorities_are_counted,
-                limits_of_the_target_drop_nothing,
-                a_task_of_celery_can_be_retried,
-                what_is_held_or_has_vanished_fails_the_cut_over,
-                *([a_quorum_queue_moves_at_once] if REAL else []),
-                what_cannot_move_stays_and_is_named,
-                *([a_stream_that_is_still_written_fails_the_cut_over] if LONG else []),
-                logins_tls_and_strange_answers,
-                management_api_failures_are_reported,
-                a_cluster_takes_and_gives_each_message_once,
-            ]
-        )
+        yield
     finally:
-        if rabbit is not None:
-            rabbit.stop()
+        rabbit.stop()
+
+
+if __name__ == "__main__":
+    run_tests(real_rabbitmq if REAL else None)

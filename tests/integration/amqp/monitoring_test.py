@@ -4,14 +4,13 @@ import base64
 import http.client
 import json
 import site
-import sys
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, formed, move_leader, roles
 from amqp_methods import exchange, publish, table
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Resp, longstr, shortstr
 
 RANGES = "?lengths_age=120&lengths_incr=1&msg_rates_age=100&msg_rates_incr=1"
@@ -38,6 +37,7 @@ def fill(c, queue):
     return c
 
 
+@test
 def the_metrics_port_has_series_per_object():
     with Node("--http.metrics_listen=127.0.0.1:0") as node:
         c = fill(Amqp(node.start().ports["amqp"]), "q")
@@ -63,6 +63,7 @@ def the_metrics_port_has_series_per_object():
             assert request(node, path, "guest", "metrics")[0] == 404, path
 
 
+@test
 def open_metrics_do_not_expose_names():
     with Node("--security.open_protocols=metrics", "--security.trust_loopback=false") as node:
         add_administrator(node.start())
@@ -85,6 +86,7 @@ def values(found):
     return [point["sample"] for point in found.get("samples", [])]
 
 
+@test
 def the_api_returns_samples():
     with Node() as node:
         c = fill(Amqp(node.start().ports["amqp"]), "q")
@@ -104,6 +106,7 @@ def the_api_returns_samples():
         c.sync()
 
 
+@test("long")
 def samples_continue_after_a_leader_change():
     with formed() as cluster:
         queue, _, (gateway, successor) = roles(cluster)
@@ -121,6 +124,7 @@ def samples_continue_after_a_leader_change():
         assert published == sorted(published, reverse=True) and published[0] == 4 and 3 in published, published
 
 
+@test
 def settings_without_effect_are_reported():
     with Node() as node:
         add_administrator(node.start())
@@ -146,6 +150,4 @@ def settings_without_effect_are_reported():
 
 
 if __name__ == "__main__":
-    short = [the_metrics_port_has_series_per_object, open_metrics_do_not_expose_names, the_api_returns_samples]
-    long = [samples_continue_after_a_leader_change] if "--long" in sys.argv else []
-    run_tests([*short, settings_without_effect_are_reported, *long])
+    run_tests()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import confirmed_to, formed, move_leader, queue_led_by, roles
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, longstr, shortstr
 
 CANCEL_NOTIFY = shortstr("capabilities") + b"F" + longstr(shortstr("consumer_cancel_notify") + b"t\1")
@@ -32,6 +32,7 @@ def receive(c):
     return body
 
 
+@test
 def a_replicated_queue_survives_and_a_lost_one_cancels_its_consumers():
     with formed() as cluster:
         queue, gateway, (other, _) = roles(cluster)
@@ -53,8 +54,4 @@ def a_replicated_queue_survives_and_a_lost_one_cancels_its_consumers():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_replicated_queue_survives_and_a_lost_one_cancels_its_consumers,
-        ]
-    )
+    run_tests()

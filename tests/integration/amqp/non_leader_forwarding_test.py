@@ -13,9 +13,9 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, roles
 from amqp_methods import count, into, publish, table
 from load_resp import slot_of
+from local_cluster import QUEUE_PARTITIONS, partition_of_queue
 from node import eventually
-from rig import QUEUE_PARTITIONS, partition_of_queue
-from runner import run_tests
+from runner import run_tests, test
 from wire import RespError, longstr, shortstr
 
 
@@ -80,6 +80,7 @@ def job_bytes(c, queue, size=0, channel=1):
     return c.frame(1, channel, method) + c.frame(2, channel, header)
 
 
+@test
 @through_each_node
 def a_message_that_kills_its_consumers_reaches_the_delivery_limit(node, queue):
     p = amqp(node)
@@ -96,6 +97,7 @@ def a_message_that_kills_its_consumers_reaches_the_delivery_limit(node, queue):
     assert int(eventually(lambda: p.get("poison", no_ack=True))[3]) == 0
 
 
+@test
 @through_each_node
 def the_next_single_consumer_begins_with_what_the_last_one_held(node, queue):
     first, second = amqp(node), amqp(node)
@@ -109,6 +111,7 @@ def the_next_single_consumer_begins_with_what_the_last_one_held(node, queue):
         c.close()
 
 
+@test
 @through_each_node
 def a_length_limit_drops_the_oldest_of_what_a_connection_leaves(node, queue):
     p, c = amqp(node), amqp(node)
@@ -120,6 +123,7 @@ def a_length_limit_drops_the_oldest_of_what_a_connection_leaves(node, queue):
     assert eventually(lambda: p.get(queue))[3] == b"3"
 
 
+@test
 @through_each_node
 def counts_and_purges_follow_the_publishes_before_them(node, queue):
     c = amqp(node)
@@ -131,6 +135,7 @@ def counts_and_purges_follow_the_publishes_before_them(node, queue):
     assert c.purge(queue) == 10000
 
 
+@test
 @through_each_node
 def a_message_is_no_duplicate_of_one_that_was_acknowledged_before_it(node, queue):
     c, header = amqp(node), table(x_deduplication_header="job")
@@ -145,6 +150,7 @@ def a_message_is_no_duplicate_of_one_that_was_acknowledged_before_it(node, queue
         move_leader(cluster, queue, node)  # then its acknowledgements alone go over the bus
 
 
+@test
 @through_each_node
 def the_last_of_many_changes_of_a_shared_prefetch_holds(node, queue):
     def share(prefetch):
@@ -165,6 +171,7 @@ def the_last_of_many_changes_of_a_shared_prefetch_holds(node, queue):
     assert [int(c.delivery()[2]) for _ in range(4)] == [1, 2, 3, 4]
 
 
+@test
 def the_next_single_consumer_does_not_skip_ahead_while_a_crowded_channel_ends():
     queue = "single"
     node = eventually(lambda: cluster.leader_of_queue(queue))
@@ -184,6 +191,7 @@ def the_next_single_consumer_does_not_skip_ahead_while_a_crowded_channel_ends():
     c.close()
 
 
+@test
 def publishes_keep_their_order_when_the_leader_changes_amid_a_read():
     """Messages that are slow to route stretch the reads. A handover parks each connection after one."""
     first, node, (other, _) = roles(cluster)
@@ -218,6 +226,7 @@ def holder_of_a_job(node, queue):
     return c, ack_bytes(c, eventually(lambda: c.get(queue))[0])
 
 
+@test
 def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
     node, other, queue, beside = two_partitions("left")
     c, ack = holder_of_a_job(node, queue)
@@ -228,6 +237,7 @@ def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
     assert count(c, queue) == 1
 
 
+@test
 def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back():
     """A long one is written apart from the rest of its batch."""
     for frames in 0, 11:
@@ -244,6 +254,7 @@ def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back(
         assert count(c, queue) == 1, frames
 
 
+@test
 def a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader():
     node, other, queue, beside = two_partitions("returned")
     c, watcher = amqp(node), amqp(other)
@@ -257,6 +268,7 @@ def a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader():
         assert count(watcher, queue) == 1
 
 
+@test
 def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits():
     node, other, _, beside = two_partitions("unused")
     first, second, queue = amqp(node), amqp(other), queue_led_by(cluster, other, "single")
@@ -274,6 +286,7 @@ def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits()
     assert int(second.delivery()[2]) == 0
 
 
+@test
 def counts_and_refusals_do_not_wait_for_missing_replicas():
     with formed(cluster_min_insync=3) as strict:
         queue, leader, others = roles(strict)
@@ -293,23 +306,13 @@ def counts_and_refusals_do_not_wait_for_missing_replicas():
         missing.resume()
 
 
-if __name__ == "__main__":
+@contextlib.contextmanager
+def shared_cluster():
+    global cluster
     os.environ["GOMSG_FAILPOINT_SCRIPT_LOCKS"] = "1"
-    cluster = formed(resp_busy_reply_threshold="100ms")  # it ends with the process
-    run_tests(
-        [
-            a_message_that_kills_its_consumers_reaches_the_delivery_limit,
-            the_next_single_consumer_begins_with_what_the_last_one_held,
-            a_length_limit_drops_the_oldest_of_what_a_connection_leaves,
-            counts_and_purges_follow_the_publishes_before_them,
-            a_message_is_no_duplicate_of_one_that_was_acknowledged_before_it,
-            the_last_of_many_changes_of_a_shared_prefetch_holds,
-            the_next_single_consumer_does_not_skip_ahead_while_a_crowded_channel_ends,
-            publishes_keep_their_order_when_the_leader_changes_amid_a_read,
-            a_forwarded_message_stays_behind_an_acknowledgement_that_waits,
-            a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back,
-            a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader,
-            the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits,
-            counts_and_refusals_do_not_wait_for_missing_replicas,
-        ]
-    )
+    with formed(resp_busy_reply_threshold="100ms") as cluster:
+        yield
+
+
+if __name__ == "__main__":
+    run_tests(shared_cluster)

@@ -9,7 +9,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, formed, move_leader, queue_led_by, roles
 from amqp_methods import bind, exchange, publish_confirmed, table
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Resp, shortstr
 
 BATCH_HEADER_BYTES = 61
@@ -58,6 +58,7 @@ def traces(c, queue, n):
     return found
 
 
+@test
 def keys_history_and_firehose_outlive_a_kill():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
@@ -88,6 +89,7 @@ def keys_history_and_firehose_outlive_a_kill():
         assert drain(c, "late") == [b"%d" % i for i in range(5, 25)]
 
 
+@test
 def a_fan_out_writes_each_log_once_for_many_messages():
     with Node("--cluster.total_partitions=1").start() as node:
         c = Amqp(node.ports["amqp"])
@@ -101,6 +103,7 @@ def a_fan_out_writes_each_log_once_for_many_messages():
         assert drain(c, "q29") == bodies
 
 
+@test
 def a_get_does_not_overtake_a_waiting_consumer():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
@@ -202,6 +205,7 @@ def keys_and_histories_outlive_their_leader(cluster):
         assert drain(c, behind) == names
 
 
+@test
 def in_a_cluster():
     with formed() as cluster:
         hashes_agree(cluster)
@@ -211,11 +215,4 @@ def in_a_cluster():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            keys_history_and_firehose_outlive_a_kill,
-            a_fan_out_writes_each_log_once_for_many_messages,
-            a_get_does_not_overtake_a_waiting_consumer,
-            in_a_cluster,
-        ]
-    )
+    run_tests()

@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, move_leader, roles
 from amqp_methods import count
 from node import BUILD, PATIENCE, Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
 
@@ -41,6 +41,7 @@ def refusal(func, *args):
     return ""
 
 
+@test
 def gomsgctl_shows_what_was_set_and_says_what_is_wrong():
     with Node() as node:
         node.start()
@@ -77,6 +78,7 @@ def gomsgctl_shows_what_was_set_and_says_what_is_wrong():
             assert text in ctl(node, *words, code=1), words
 
 
+@test
 def policies_reach_queues_that_nobody_has_opened():
     with Node() as node:
         node.start()
@@ -93,6 +95,7 @@ def policies_reach_queues_that_nobody_has_opened():
         eventually(lambda: (count(c, "long"), count(c, "stale")) == (3, 0))
 
 
+@test
 def a_policy_reaches_every_open_queue():
     with Node() as node:
         node.start()
@@ -106,6 +109,7 @@ def a_policy_reaches_every_open_queue():
         eventually(lambda: {row["ready"] for row in ctl(node, "queues")} == {1})
 
 
+@test
 def policies_and_limits_hold_over_the_nodes():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -130,6 +134,7 @@ def policies_and_limits_hold_over_the_nodes():
         assert refusal(amqp, b) == ""
 
 
+@test
 def changes_that_are_made_at_once_all_hold():
     """Each writes more than it was asked to change, and starts from its node's view."""
     with formed() as cluster, ThreadPoolExecutor(2) as pool:
@@ -200,12 +205,4 @@ def changes_that_are_made_at_once_all_hold():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            gomsgctl_shows_what_was_set_and_says_what_is_wrong,
-            policies_reach_queues_that_nobody_has_opened,
-            a_policy_reaches_every_open_queue,
-            policies_and_limits_hold_over_the_nodes,
-            changes_that_are_made_at_once_all_hold,
-        ]
-    )
+    run_tests()

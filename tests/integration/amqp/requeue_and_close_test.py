@@ -10,7 +10,7 @@ from access_clients import Admin
 from amqp_cluster import amqp, formed, roles
 from amqp_methods import count, into, publish, table
 from node import Node, eventually
-from runner import named, run_tests
+from runner import run_tests, test
 from wire import Amqp
 
 
@@ -66,6 +66,7 @@ def delivery_count_passes_through_a_retry_queue(port):
         settle(tag)
 
 
+@test
 def a_closed_channel_on_a_gateway_keeps_the_order():
     with formed() as cluster:
         queue, _, (gateway, _) = roles(cluster)
@@ -79,6 +80,7 @@ def a_closed_channel_on_a_gateway_keeps_the_order():
             Client.reopen(c, 0)
 
 
+@test
 def a_policy_with_a_requeue_order_still_applies_to_classic_queues():
     with Node().start() as node:
         Admin(node)('policy set / all .* {"requeue-order":"requeued","max-length":2}')
@@ -98,18 +100,18 @@ def each_close_is_answered_and_the_socket_then_closes(port):
     assert c.sock.recv(1) == b""
 
 
+ON_A_NODE = [
+    requeue_order,
+    delivery_count_passes_through_a_retry_queue,
+    each_close_is_answered_and_the_socket_then_closes,
+]
+
+
+@test(cases={check.__name__: (check,) for check in ON_A_NODE})
+def on_a_node(check):
+    with Node() as node:
+        check(node.start().ports["amqp"])
+
+
 if __name__ == "__main__":
-    tests = [
-        requeue_order,
-        delivery_count_passes_through_a_retry_queue,
-        each_close_is_answered_and_the_socket_then_closes,
-    ]
-
-    def on_a_node(test):
-        with Node() as node:
-            test(node.start().ports["amqp"])
-
-    run_tests(
-        [named(test.__name__, on_a_node, test) for test in tests]
-        + [a_closed_channel_on_a_gateway_keeps_the_order, a_policy_with_a_requeue_order_still_applies_to_classic_queues]
-    )
+    run_tests()

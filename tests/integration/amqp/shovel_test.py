@@ -26,7 +26,7 @@ from linked_clusters import regions
 from management import Api
 from mock_identity_provider import Provider
 from node import PATIENCE, Node, eventually
-from runner import named, run_tests
+from runner import Test, run_and_exit, run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Amqp, longstr, shortstr
 
@@ -198,15 +198,22 @@ def an_exchange_is_read_through_a_durable_queue(here, there):
     soon(lambda: there.list("queues") == [])
 
 
-def between(test, rabbitmq=None, runs_here=True):
+PAIRS = [shovels_pull_and_push, exchanges_federate_both_ways, queues_federate_on_demand]
+DURABLE = an_exchange_is_read_through_a_durable_queue
+
+
+@test(cases={check.__name__: (check,) for check in PAIRS})
+@test("long", cases={DURABLE.__name__: (DURABLE,)})
+def between(check, rabbitmq=None, runs_here=True):
     with started() as node:
         ends = [vhost_of(node), Vhost(*rabbitmq, ("guest", "guest")) if rabbitmq else vhost_of(node)]
-        test(*(ends if runs_here else reversed(ends)))
+        check(*(ends if runs_here else reversed(ends)))
 
 
 # ---- one node ----
 
 
+@test
 def a_move_ends_by_itself():
     with started() as node:
         v = vhost_of(node)
@@ -219,6 +226,7 @@ def a_move_ends_by_itself():
         assert numbers(v.take("b")) == list(range(50))
 
 
+@test
 def bad_values_are_refused():
     with started() as node:
         v = vhost_of(node)
@@ -243,6 +251,7 @@ def bad_values_are_refused():
         assert v.list("shovels") == []
 
 
+@test
 def local_uris_have_the_rights_of_their_user():
     with started() as node:
         v, other, bob = vhost_of(node), vhost_of(node), user(node, "bob", "policymaker")
@@ -265,6 +274,7 @@ def local_uris_have_the_rights_of_their_user():
         user(node, "eve", "management").get("/shovels", 401)
 
 
+@test("long")
 def a_new_user_does_not_inherit_a_shovel():
     with started() as node:
         v, bob = vhost_of(node), user(node, "bob", "policymaker")
@@ -286,6 +296,7 @@ def a_new_user_does_not_inherit_a_shovel():
         v.holds("b", 4)
 
 
+@test("long")
 def lost_rights_end_open_connections():
     with started() as node:
         v, bob = vhost_of(node), user(node, "bob", "administrator")
@@ -302,6 +313,7 @@ def lost_rights_end_open_connections():
         v.reports("only an administrator")
 
 
+@test("long")
 def scopes_end_with_their_token():
     with Authority("127.0.0.1") as ca, Provider(ca) as idp:
         options = *idp.options(), "--security.token_scopes=true"
@@ -323,6 +335,7 @@ def scopes_end_with_their_token():
             v.holds("b", 2)
 
 
+@test("long")
 def a_restored_cluster_waits_to_be_enabled():
     with started() as remote, tempfile.TemporaryDirectory() as folder:
         source = vhost_of(remote)
@@ -347,6 +360,7 @@ def a_restored_cluster_waits_to_be_enabled():
             v.reports("may not connect")
 
 
+@test("long")
 def a_refused_message_does_not_multiply_its_predecessors():
     with started() as node:
         v, bob = vhost_of(node), user(node, "bob", "policymaker")
@@ -392,6 +406,7 @@ def malformed_answers():
     ]
 
 
+@test("long")
 def malformed_answers_are_reported():
     with started() as node, socket.create_server(("127.0.0.1", 0)) as listener:
         v, uri = vhost_of(node), f"amqp://u:s3cret@127.0.0.1:{listener.getsockname()[1]}"
@@ -408,6 +423,7 @@ def malformed_answers_are_reported():
         assert count(v.c, "b") == 0 and "\ninjected" not in node.log()
 
 
+@test("long")
 def a_connection_blocked_during_setup_is_reported_and_retried():
     with started() as node, socket.create_server(("127.0.0.1", 0)) as listener:
         v, uri = vhost_of(node), f"amqp://u:s3cret@127.0.0.1:{listener.getsockname()[1]}?connection_timeout=2000"
@@ -419,6 +435,7 @@ def a_connection_blocked_during_setup_is_reported_and_retried():
             v.reports("has blocked the connection")
 
 
+@test("long")
 def a_failing_destination_loses_nothing():
     with started() as node:
         v, received = vhost_of(node), []
@@ -441,6 +458,7 @@ def a_failing_destination_loses_nothing():
         v.reports('"forwarded": 0,')
 
 
+@test("long")
 def max_hops_limits_a_ring():
     with started() as node:
         ring = [vhost_of(node) for _ in range(3)]
@@ -464,6 +482,7 @@ def max_hops_limits_a_ring():
         assert ring[0].api.get("/cluster-name")["name"].startswith("gomsg-")
 
 
+@test("long")
 def amqps_verifies_the_server():
     with Authority("127.0.0.1") as ca, started(secure_node(ca)) as node:
         v, body = vhost_of(node), "x" * 3_000_000
@@ -479,6 +498,7 @@ def amqps_verifies_the_server():
         assert v.take("b")[0]["payload"] == body
 
 
+@test("long")
 def a_client_certificate_logs_in():
     with Authority("127.0.0.1") as ca, started(secure_node(ca, "--tls.client_certificates=required")) as node:
         v = vhost_of(node)
@@ -490,6 +510,7 @@ def a_client_certificate_logs_in():
         v.reports('"forwarded": 1,')
 
 
+@test("long")
 def a_silent_or_deleted_source_is_reported():
     with started() as node, started() as remote:
         v, source, local = vhost_of(node), vhost_of(remote), vhost_of(node)
@@ -521,6 +542,11 @@ def receive_all(node, queue, total):
         missing.discard(int(c.delivery()[2]))
 
 
+FROM_EXCHANGE = A_TO_B | dashed(src_queue=None, src_exchange="amq.direct")
+
+
+@test("long", cases={f"{kind}_survive_their_node": (kind,) for kind in ("shovels", "federation-links")})
+@test("long", cases={"an_exchange_shovel_survives_its_node": ("shovels", FROM_EXCHANGE)})
 def the_node_fails(kind, shovel=A_TO_B):
     """The destination is full, so the node dies with unconfirmed messages."""
     with formed() as cluster:
@@ -545,6 +571,7 @@ def the_node_fails(kind, shovel=A_TO_B):
         receive_all(survivor, "b", 400)
 
 
+@test("long", cases={f"a_count_of_{n}_survives": (n,) for n in (30, "queue-length")})
 def a_count_survives_its_node(limit):
     with started() as remote, formed() as cluster:
         v, api, received = vhost_of(remote), visitor(cluster.nodes[1], "rig", "rig"), []
@@ -563,6 +590,7 @@ def a_count_survives_its_node(limit):
         v.holds("a", 50)
 
 
+@test("long")
 def a_queue_link_follows_its_leader():
     with started() as remote, formed() as cluster:
         v, (queue, leader, others) = vhost_of(remote), roles(cluster)
@@ -578,6 +606,7 @@ def a_queue_link_follows_its_leader():
         soon(lambda: int(c.delivery()[2]) == 1)
 
 
+@test("long")
 def a_standby_waits_for_its_promotion():
     with started() as remote, regions(1, 1) as (a, b):
         v = vhost_of(remote)
@@ -595,31 +624,14 @@ def a_standby_waits_for_its_promotion():
         receive_all(b.members[0], "b", 2)
 
 
-def main():
-    pairs = [shovels_pull_and_push, exchanges_federate_both_ways, queues_federate_on_demand]
-    durable = an_exchange_is_read_through_a_durable_queue
-    for option in sys.argv:
-        if option.startswith("--rabbitmq="):
-            ports = [int(port) for port in option.split("=")[1].split(",")]
-            runners = {"gomsg": True, "rabbitmq": False}
-            tests = [named(f"{t.__name__}_in_{r}", between, t, ports, runners[r]) for t in pairs for r in runners]
-            run_tests([*tests, named(durable.__name__, between, durable, ports)])
-    tests = [named(test.__name__, between, test) for test in pairs]
-    tests += [a_move_ends_by_itself, bad_values_are_refused, local_uris_have_the_rights_of_their_user]
-    if "--long" in sys.argv:
-        tests += [a_failing_destination_loses_nothing, max_hops_limits_a_ring, amqps_verifies_the_server]
-        tests += [named(f"{kind}_survive_their_node", the_node_fails, kind) for kind in ("shovels", "federation-links")]
-        tests += [a_client_certificate_logs_in, a_silent_or_deleted_source_is_reported]
-        tests += [a_queue_link_follows_its_leader, a_standby_waits_for_its_promotion]
-        tests += [a_new_user_does_not_inherit_a_shovel, lost_rights_end_open_connections, scopes_end_with_their_token]
-        tests += [a_restored_cluster_waits_to_be_enabled, a_refused_message_does_not_multiply_its_predecessors]
-        tests += [malformed_answers_are_reported, named(durable.__name__, between, durable)]
-        tests += [a_connection_blocked_during_setup_is_reported_and_retried]
-        from_exchange = A_TO_B | dashed(src_queue=None, src_exchange="amq.direct")
-        tests += [named("an_exchange_shovel_survives_its_node", the_node_fails, "shovels", from_exchange)]
-        tests += [named(f"a_count_of_{n}_survives", a_count_survives_its_node, n) for n in (30, "queue-length")]
-    run_tests(tests)
+def run_with_rabbitmq(ports):
+    sides = {"gomsg": True, "rabbitmq": False}
+    tests = [Test(f"{t.__name__}_in_{side}", between, (t, ports, sides[side])) for t in PAIRS for side in sides]
+    run_and_exit([*tests, Test(DURABLE.__name__, between, (DURABLE, ports))])
 
 
 if __name__ == "__main__":
-    main()
+    for option in sys.argv:
+        if option.startswith("--rabbitmq="):
+            run_with_rabbitmq([int(port) for port in option.split("=")[1].split(",")])
+    run_tests()

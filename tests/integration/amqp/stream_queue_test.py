@@ -15,13 +15,14 @@ from kafka_records import EAGER, QUICK, create, read
 from kafka_txn import Brokers, Producer
 from node import Node, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from stream_queues import STREAM, consume, produce_unreadable, take, text
 from wire import Amqp, Kafka, batch, longstr, shortstr
 
 TWIN = "S"  # its topic lies in the partition of "s"
 
 
+@test
 def a_queue_is_no_way_around_its_topics_rules():
     with Node() as n:
         admin = Admin(n.start())
@@ -49,6 +50,7 @@ def a_queue_is_no_way_around_its_topics_rules():
         assert refusal(Rabbit(n, "bob").send_to, "", "pay") == no
 
 
+@test
 def letters_and_histories_are_no_way_around_them():
     with Node() as n:
         admin = Admin(n.start())
@@ -75,6 +77,7 @@ def letters_and_histories_are_no_way_around_them():
         assert take(reader, 1) == [b"x"]
 
 
+@test
 def a_topic_is_no_way_around_its_queues_rules():
     with Node() as n:
         admin = Admin(n.start())
@@ -97,6 +100,7 @@ def a_topic_is_no_way_around_its_queues_rules():
         assert refusal(Rabbit(n, "ada", "shop").declare, "pay", passive=True).startswith("404")
 
 
+@test
 def confirmed_messages_survive_a_kill_and_are_read_from_disk():
     bodies = [b"%d" % i + b"." * 2000 for i in range(1000)] + [b"." * 100_000]
     with Node() as n:
@@ -115,6 +119,7 @@ def confirmed_messages_survive_a_kill_and_are_read_from_disk():
         assert [(q["ready"], q["flags"]) for q in Admin(n)("queues")] == [(len(bodies), "SD")]
 
 
+@test
 def a_batch_that_cannot_be_read_ends_the_channel():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -126,6 +131,7 @@ def a_batch_that_cannot_be_read_ends_the_channel():
         assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
 
 
+@test
 def so_does_one_that_says_another_offset():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -140,6 +146,7 @@ def so_does_one_that_says_another_offset():
         assert "cannot be read at offset 1 of partition 0" in refusal(c.delivery)
 
 
+@test
 def a_policy_ages_a_stream_but_not_a_topic_that_kafka_made():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -151,10 +158,11 @@ def a_policy_ages_a_stream_but_not_a_topic_that_kafka_made():
         assert confirmed_to(c, 3) == []
         Side([n.ports["kafka"]]).alter("kept", "cleanup.policy", "")  # neither compact nor delete
         Admin(n)("policy set / short .", '{"max-age": "1s"}')
-        eventually(lambda: c.declare("own", passive=True)[1] == 0, 20)
+        eventually(lambda: c.declare("own", passive=True)[1] == 0)
         assert [c.declare(name, passive=True)[1] for name in ("kafkas", "kept")] == [1, 1]
 
 
+@test
 def only_committed_transactions_are_delivered():
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
@@ -177,6 +185,7 @@ def only_committed_transactions_are_delivered():
         assert take(last, 2) == [b"c", b"d"]
 
 
+@test
 def a_compacted_topic_is_read_over_its_gaps_and_needs_keys():
     with Node(QUICK) as n:
         k, c = Kafka(n.start().ports["kafka"]), Amqp(n.ports["amqp"])
@@ -214,9 +223,10 @@ class Load(threading.Thread):
 
     def goes_on(self):
         before = self.sent
-        eventually(lambda: self.sent > before + 200, 30)
+        eventually(lambda: self.sent > before + 200)
 
 
+@test
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     with formed() as cluster:
         gateway, second, third = cluster.nodes.values()
@@ -232,7 +242,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
                 return False
 
             wanted = node_id(cluster, to)
-            eventually(moved, 30, every=0.2)
+            eventually(moved, every=0.2)
             load.goes_on()
 
         load = Load(gateway)
@@ -242,7 +252,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         third.kill()
         load.goes_on()
         third.start()
-        eventually(lambda: healthy(cluster), 30)
+        eventually(lambda: healthy(cluster))
         move(second)
         # The next leader gets this batch, but this one stops before it can answer: it is sent again.
         late = amqp(gateway)
@@ -276,17 +286,4 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_queue_is_no_way_around_its_topics_rules,
-            letters_and_histories_are_no_way_around_them,
-            a_topic_is_no_way_around_its_queues_rules,
-            a_policy_ages_a_stream_but_not_a_topic_that_kafka_made,
-            only_committed_transactions_are_delivered,
-            a_compacted_topic_is_read_over_its_gaps_and_needs_keys,
-            confirmed_messages_survive_a_kill_and_are_read_from_disk,
-            a_batch_that_cannot_be_read_ends_the_channel,
-            so_does_one_that_says_another_offset,
-            nothing_is_lost_or_doubled_through_kills_and_handovers,
-        ]
-    )
+    run_tests()

@@ -7,7 +7,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import bind, count, exchange, table
 from node import Node, eventually
-from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized
+from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized, test
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 TEXT = "a" * 2000
@@ -47,6 +47,7 @@ def refusal(c, klass, method):
     raise AssertionError("it was taken")
 
 
+@test
 def a_message_that_takes_too_many_steps_reaches_no_queue():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
@@ -75,6 +76,7 @@ def a_message_that_takes_too_many_steps_reaches_no_queue():
         eventually(lambda: count(c, "q") == 1)  # it was taken before, and must not be lost
 
 
+@test
 def costly_messages_take_a_turn_each():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
@@ -100,6 +102,7 @@ def costly_messages_take_a_turn_each():
         assert count(t, "q") == 17
 
 
+@test
 def a_wide_fan_out_takes_several_turns():
     with Node().start() as node:
         c = Amqp(node.ports["amqp"])
@@ -111,6 +114,7 @@ def a_wide_fan_out_takes_several_turns():
         assert len(c.confirms) > 1, c.confirms
 
 
+@test
 def a_transaction_is_refused_before_it_outgrows_the_memory():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     for queues, messages in ((0, 600_000), (50, 30_000)):
@@ -128,11 +132,4 @@ def a_transaction_is_refused_before_it_outgrows_the_memory():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_message_that_takes_too_many_steps_reaches_no_queue,
-            costly_messages_take_a_turn_each,
-            a_wide_fan_out_takes_several_turns,
-            a_transaction_is_refused_before_it_outgrows_the_memory,
-        ]
-    )
+    run_tests()

@@ -23,7 +23,7 @@ from kafka_flexible import heartbeat
 from kafka_txn import Brokers, Producer, ask
 from node import Node, eventually, thread_held
 from resp_commands import WRITES, rows
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 TABLE = TOP / "protocols/resp/commands.def"
@@ -164,6 +164,7 @@ class Sweep:
         self.must_wait(cases)
 
 
+@test
 def every_write_command_has_a_row():
     swept = [row.replace("-", " ") + " " for t in (WRITES, LONE_WRITES, NOT_IN_THE_LOG) for row in rows(t)]
     names = re.findall(r"^(?:SUB)?COMMAND\((\w+),[^(]*\bCMD_WRITE\b", TABLE.read_text(), re.MULTILINE)
@@ -213,6 +214,7 @@ def waitaof(sweep):
         sweep.must_wait([(write, c, [["CLIENT", "REPLY", "SKIP"], write.split(), ["WAITAOF", 1, 0, 0]], 1)])
 
 
+@test
 def redis_answers_wait():
     with Node("--log.fsync=always") as node, Node() as other:
         admin = Admin(node.start())
@@ -307,6 +309,7 @@ def shares(k, port):
     yield "DeleteShareGroupOffsets", lambda c: kafka_share.forget(c, "forgotten", "t")
 
 
+@test
 def kafka_answers_wait_and_so_do_those_of_retries():
     """A retry may find all done and write nothing. Its answer vouches for the first attempt."""
     with Node("--log.fsync=always") as node:
@@ -328,4 +331,4 @@ def kafka_answers_wait_and_so_do_those_of_retries():
 
 
 if __name__ == "__main__":
-    run_tests([every_write_command_has_a_row, redis_answers_wait, kafka_answers_wait_and_so_do_those_of_retries])
+    run_tests()

@@ -2,6 +2,7 @@
 """Ack level synced in the three protocols, and recovery from a majority (docs/operate/durability.md)."""
 
 import contextlib
+import signal
 import site
 import struct
 import time
@@ -12,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
 from local_cluster import Cluster, healthy, node_id, partitions
 from node import Node, eventually, thread_held
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch, longstr, shortstr
 
 QUORUM_QUEUE = shortstr("x-queue-type") + b"S" + longstr("quorum")
@@ -85,6 +86,7 @@ def check_while_disks_hang(nodes, waiting, answered):
     assert not early, early
 
 
+@test
 def only_synced_writes_wait_for_the_followers_disks():
     with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s", "--kv.ack=synced") as cluster:
         leader, *followers = roles(cluster)
@@ -121,6 +123,7 @@ def only_synced_writes_wait_for_the_followers_disks():
         check_while_disks_hang(followers, answered, {})
 
 
+@test
 def a_standalone_node_can_answer_acks_all_without_an_fsync():
     with Node("--log.fsync_interval=60s") as node:
         node.start()
@@ -131,6 +134,7 @@ def a_standalone_node_can_answer_acks_all_without_an_fsync():
         check_while_disks_hang([node], others, plain)
 
 
+@test
 def the_followers_recover_a_quorum_queue_without_its_leader():
     with Cluster(3, *ONE_PARTITION) as cluster:
         leader, *followers = roles(cluster)
@@ -138,9 +142,9 @@ def the_followers_recover_a_quorum_queue_without_its_leader():
         for _ in range(20):
             write()
         for member in cluster.members:
-            member.process.kill()
+            member.signal(signal.SIGKILL)
         for member in cluster.members:
-            member.kill()
+            member.wait()
         for member in followers:
             cut_power(member)
             member.begin()
@@ -154,10 +158,4 @@ def the_followers_recover_a_quorum_queue_without_its_leader():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            only_synced_writes_wait_for_the_followers_disks,
-            a_standalone_node_can_answer_acks_all_without_an_fsync,
-            the_followers_recover_a_quorum_queue_without_its_leader,
-        ]
-    )
+    run_tests()

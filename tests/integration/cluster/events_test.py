@@ -14,7 +14,7 @@ from access_clients import Admin, Client, Rabbit, redis, write
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
 from node import BUILD, PATIENCE, Node, eventually
 from reassignment_fixture import fill, join
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
 
 CHANNEL, TOPIC, EXCHANGE = "__gomsg__:events", "__gomsg_events", "amq.gomsg.events"
@@ -74,6 +74,7 @@ def without_id_and_time(texts):
     return [{k: v for k, v in json.loads(text).items() if k not in ("id", "time")} for text in texts]
 
 
+@test
 def three_protocols_carry_the_same_text():
     with Node().start() as node:
         admin, kafka, other = Admin(node), Client(node), Amqp(node.ports["amqp"])
@@ -118,6 +119,7 @@ def three_protocols_carry_the_same_text():
         assert ids(again) == sorted(set(ids(again)))
 
 
+@test
 def the_topic_goes_on_when_ids_step_back():
     with Node().start() as node:
         ask_for_topic(Client(node))
@@ -134,6 +136,7 @@ def the_topic_goes_on_when_ids_step_back():
         in_topic(Client(node), vhost="after")
 
 
+@test
 def no_client_forges_an_event():
     with Node().start() as node:
         admin = Admin(node)
@@ -164,6 +167,7 @@ def no_client_forges_an_event():
             until(source, type="vhost.created")  # all before it is JSON
 
 
+@test
 def only_who_may_run_the_verb_listens():
     with Node().start() as node:
         admin = Admin(node)
@@ -187,6 +191,7 @@ def only_who_may_run_the_verb_listens():
         assert r.at_end()
 
 
+@test
 def gomsgctl_follows():
     with Node().start() as node:
         command = [f"{BUILD}/gomsgctl", f"--data-dir={node.data}", "cluster", "events", "--follow"]
@@ -234,6 +239,7 @@ def settled(cluster):
     eventually(even, 60, 0.1)
 
 
+@test
 def a_drain_is_told_to_listeners_and_to_redis_clients():
     with formed(cluster_total_partitions=6) as cluster:
         settled(cluster)
@@ -255,6 +261,7 @@ def a_drain_is_told_to_listeners_and_to_redis_clients():
         until(from_channel, type="node.undrained", node=number)
 
 
+@test
 def moves_and_a_removal_are_told():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         node, watcher = cluster.nodes[3], cluster.nodes[1]
@@ -272,6 +279,7 @@ def moves_and_a_removal_are_told():
         node.kill()
 
 
+@test
 def a_join_a_cancelled_move_and_a_full_disk_are_told():
     with formed(spare=1, cluster_total_partitions=4) as cluster:
         watcher = cluster.nodes[1]
@@ -293,7 +301,7 @@ def leader_of_topic(cluster):
     def leads(node):
         return node.kafka().fetch(TOPIC, 0, 0)[0] == 0
 
-    return eventually(lambda: next(filter(leads, cluster.living()), None), 30)
+    return eventually(lambda: next(filter(leads, cluster.living()), None))
 
 
 def lose(cluster, victim, mark):
@@ -318,11 +326,12 @@ def lose(cluster, victim, mark):
     assert holds(told, type="controller.changed") or not was_controller
     assert until(channels[1], **last) == told == until(exclusive, **last)
     assert set(told) <= set(until(shared, **last))
-    eventually(lambda: healthy(cluster), 30, 0.1)
-    texts = eventually(lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last), 30)
+    eventually(lambda: healthy(cluster), every=0.1)
+    texts = eventually(lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last))
     assert texts[-len(told) :] == told and ids(texts) == sorted(set(ids(texts)))
 
 
+@test
 def failovers_leave_no_gap():
     with formed(cluster_total_partitions=6) as cluster:
         settled(cluster)
@@ -334,6 +343,7 @@ def failovers_leave_no_gap():
             lose(cluster, cluster.controller(), "controller")
 
 
+@test
 def the_manual_has_every_type():
     types = re.findall(r'^X\(\w+, "([^"]+)"', (TOP / "cluster/topology/events/events.def").read_text(), re.MULTILINE)
     page = (TOP / "man/gomsg-events.7").read_text()
@@ -342,15 +352,4 @@ def the_manual_has_every_type():
 
 
 if __name__ == "__main__":
-    run_tests([
-        three_protocols_carry_the_same_text,
-        the_topic_goes_on_when_ids_step_back,
-        no_client_forges_an_event,
-        only_who_may_run_the_verb_listens,
-        gomsgctl_follows,
-        a_drain_is_told_to_listeners_and_to_redis_clients,
-        moves_and_a_removal_are_told,
-        a_join_a_cancelled_move_and_a_full_disk_are_told,
-        failovers_leave_no_gap,
-        the_manual_has_every_type,
-    ])  # fmt: skip
+    run_tests()

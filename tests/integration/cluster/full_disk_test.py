@@ -11,8 +11,8 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, healthy, queue_led_by
 from node import eventually
-from rig import Cluster
-from runner import Skip, run_tests, unsanitized
+from rig import fault_cluster
+from runner import Skip, run_tests, skip_if_sanitized, test
 from wire import Resp, RespError
 
 VALUE = os.urandom(50_000)  # nothing makes it shorter
@@ -54,11 +54,11 @@ def fill(c):
 
 
 def with_small_disks():
-    cluster = Cluster(3, loopback=True, config={"log.disk_reserve": "64MiB"})
+    cluster = fault_cluster(3, loopback=True, config={"log.disk_reserve": "64MiB"})
     for node in cluster.nodes.values():
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=240m", "tmpfs", node.root], check=True)
     cluster.start()
-    eventually(lambda: healthy(cluster), 30)
+    eventually(lambda: healthy(cluster))
     return cluster
 
 
@@ -87,7 +87,9 @@ def elsewhere(test):
     return True
 
 
+@test
 def deletes_make_room_when_every_disk_is_full():
+    skip_if_sanitized("replicas lag for too long")
     if elsewhere("deletes_make_room_when_every_disk_is_full"):
         return
     with with_small_disks() as cluster:
@@ -98,15 +100,17 @@ def deletes_make_room_when_every_disk_is_full():
             assert c.call("STRLEN", "k%d" % i) == len(VALUE), i
         for node in cluster.living():
             crowd(node.root)
-        eventually(lambda: all_full(cluster), 30, every=0.5)
+        eventually(lambda: all_full(cluster), every=0.5)
         for i in range(taken):
             assert c.call("DEL", "k%d" % i) == 1, i
         eventually(lambda: healthy(cluster), 60, every=1)
         for i in range(taken // 10):
-            eventually(lambda i=i: c.call("SET", "k%d" % i, VALUE), 10)
+            eventually(lambda i=i: c.call("SET", "k%d" % i, VALUE))
 
 
+@test
 def what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged():
+    skip_if_sanitized("replicas lag for too long")
     if elsewhere("what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged"):
         return
     with with_small_disks() as cluster:
@@ -135,9 +139,8 @@ def what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged():
         c.sync()
         leader.kill()
         c.close()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), 20)
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1] == n // 2, 10)
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1] == n // 2)
 
 
-run_tests(unsanitized("replicas lag for too long", deletes_make_room_when_every_disk_is_full,
-                      what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged))
+run_tests()

@@ -8,7 +8,6 @@ import itertools
 import random
 import signal
 import site
-import sys
 import threading
 from pathlib import Path
 
@@ -18,11 +17,10 @@ from kafka_cluster import KafkaCluster
 from local_cluster import healthy
 from node import eventually
 from outbox_load import Writers, values
-from runner import run_tests
+from runner import LONG, run_tests, test
 from txn_bank import ACCOUNTS, bank
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError
 
-LONG = "--long" in sys.argv
 ENDINGS = [signal.SIGKILL, signal.SIGTERM] * 4 if LONG else [signal.SIGKILL]
 FEW = "--cluster.total_partitions=4"  # so that logs share them
 
@@ -45,6 +43,7 @@ def amqp(c):
     return Amqp(random.choice(c.members).ports["amqp"])
 
 
+@test
 def outboxes_stay_with_their_keys():
     """Level leader is promised only to nodes that start within seconds, which a busy machine may not do."""
     with KafkaCluster(3, FEW, "--kv.ack=" + ("leader" if LONG else "quorum")) as c:
@@ -66,9 +65,10 @@ def outboxes_stay_with_their_keys():
         restart_all(c, w.go_on)
         w.stop()
         total = sum(map(len, w.lists().values()))
-        assert w.check(eventually(arrived, 30), amqp(c)), "an acknowledged one is lost"
+        assert w.check(eventually(arrived), amqp(c)), "an acknowledged one is lost"
 
 
+@test("long")
 def confirmed_messages_become_dead_letters_once_and_in_order():
     with KafkaCluster(3, FEW) as c, concurrent.futures.ThreadPoolExecutor(1) as pool:
         stop, numbers, confirmed = threading.Event(), itertools.count(), []
@@ -84,7 +84,7 @@ def confirmed_messages_become_dead_letters_once_and_in_order():
 
         def go_on():
             goal = len(confirmed) + 200
-            eventually(lambda: len(confirmed) >= goal or writer.done(), 30)
+            eventually(lambda: len(confirmed) >= goal or writer.done())
 
         healthy(c)
         amqp(c).declare("end")
@@ -105,6 +105,7 @@ def confirmed_messages_become_dead_letters_once_and_in_order():
         assert set(confirmed) <= set(got), "lost"
 
 
+@test("long")
 def transfers_are_whole_and_once():
     with KafkaCluster(3, FEW) as c:
         c.create("bank", ACCOUNTS)
@@ -112,5 +113,4 @@ def transfers_are_whole_and_once():
 
 
 if __name__ == "__main__":
-    long_ones = [confirmed_messages_become_dead_letters_once_and_in_order, transfers_are_whole_and_once]
-    run_tests([outboxes_stay_with_their_keys, *long_ones * LONG])
+    run_tests()

@@ -1,6 +1,7 @@
 """A replica that lacks data it once had never counts as complete, and does not block the intact ones."""
 
 import shutil
+import signal
 import site
 import time
 from pathlib import Path
@@ -10,7 +11,7 @@ from amqp_methods import count, publish, table
 from corruption import cut_power, flip
 from local_cluster import Cluster, healthy, node_id, partitions
 from node import PATIENCE, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Resp
 
 OPTIONS = "--cluster.total_partitions=1", "--node.threads=1"
@@ -31,9 +32,9 @@ def fill(cluster: Cluster) -> list:
 
 def kill_all(cluster: Cluster) -> None:
     for member in cluster.members:
-        member.process.kill()
+        member.signal(signal.SIGKILL)
     for member in cluster.members:
-        member.kill()
+        member.wait()
 
 
 def delete_logs(member) -> None:
@@ -49,6 +50,7 @@ def check_queue(cluster: Cluster) -> None:
     assert count(Amqp(cluster.members[0].ports["amqp"]), "orders") == 20
 
 
+@test
 def a_node_without_its_logs_is_not_preferred_after_a_power_failure() -> None:
     with Cluster(3, *OPTIONS) as cluster:
         leader, *followers = fill(cluster)
@@ -61,6 +63,7 @@ def a_node_without_its_logs_is_not_preferred_after_a_power_failure() -> None:
         eventually(lambda: not Path(leader.data, "incomplete").exists(), WAIT)
 
 
+@test
 def the_last_in_sync_replica_does_not_lead_without_its_logs() -> None:
     with Cluster(3, *OPTIONS, "--cluster.replication_factor=2") as cluster:
         leader, stale, other = fill(cluster)
@@ -89,6 +92,7 @@ def nodes_seen_by(member) -> list:
     return member.gomsg("cluster", "nodes")
 
 
+@test
 def an_intact_majority_recovers_beside_a_corrupt_replica() -> None:
     with Cluster(3, *OPTIONS, "--kv.ack=synced") as cluster:
         leader, *_ = fill(cluster)
@@ -103,10 +107,4 @@ def an_intact_majority_recovers_beside_a_corrupt_replica() -> None:
         check_queue(cluster)
 
 
-run_tests(
-    [
-        a_node_without_its_logs_is_not_preferred_after_a_power_failure,
-        the_last_in_sync_replica_does_not_lead_without_its_logs,
-        an_intact_majority_recovers_beside_a_corrupt_replica,
-    ]
-)
+run_tests()

@@ -4,21 +4,21 @@ import os
 import pty
 import site
 import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
+from node import BUILD, eventually
 from reassignment_fixture import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
-from rig import BUILD, Cluster, eventually
-from runner import run_tests
+from rig import fault_cluster
+from runner import run_tests, test
 from wire import RespError
 
 
 def formed(nodes, **config):
-    cluster = Cluster(nodes, loopback=True, spare=2, config=dict(CONFIG, **config))
+    cluster = fault_cluster(nodes, loopback=True, spare=2, config=dict(CONFIG, **config))
     cluster.start()
     cluster.wait_formed(60)
     return cluster
@@ -58,6 +58,7 @@ def bytes_on_disk(node):
                for folder, _, names in os.walk(node.data) if "/p-0" in folder or "/trash" in folder for name in names)
 
 
+@test
 def nodes_join_are_replaced_and_leave_and_no_request_fails():
     with formed(3) as c:
         first, old, third = c.nodes.values()
@@ -72,13 +73,14 @@ def nodes_join_are_replaced_and_leave_and_no_request_fails():
             code, shown = on_a_terminal(first, "cluster", "replace", ids(first)[old.name], five, "--wait")
             assert code == 0 and "replacement [" in shown and "removed" in shown, shown
             ended(c, old)
-            assert old.deaths[-1][1] == 3  # RestartPreventExitStatus in conf/gomsgd.service
+            assert old.exit_code == 3  # RestartPreventExitStatus in conf/gomsgd.service
             assert fourth.ctl("cluster", "decommission", four, "--wait", timeout=120)["removed"]
             ended(c, fourth)
         assert [n["replicas"] for n in first.ctl("cluster", "nodes")] == [PARTITIONS] * 3
         assert first.ctl("cluster", "moves")["jobs"] == []
 
 
+@test
 def single_copies_are_throttled_cancelled_moved_and_deleted():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "cluster.replace_after": "1s"}) as c:
         first, second = c.nodes.values()
@@ -101,13 +103,13 @@ def single_copies_are_throttled_cancelled_moved_and_deleted():
 
         begin = time.monotonic()
         third, three = join(c)
-        move = eventually(lambda: [m for m in seeding(second) if m.get("left", 0) < m.get("bytes", 0)], 30)[0]
+        move = eventually(lambda: [m for m in seeding(second) if m.get("left", 0) < m.get("bytes", 0)])[0]
         assert (move["to"], move["why"]) == (three, "balance"), move
         # However slow the machine is, no more was sent than the time allows, and one read.
         assert move["bytes"] - move["left"] <= (time.monotonic() - begin + 1) * (64 << 10), move
         answer = second.ctl("cluster", "moves", "--cancel")
         assert len(answer["held"]) == PARTITIONS
-        eventually(lambda: not any(p["adding"] for p in first.ctl("cluster", "partitions")), 30)
+        eventually(lambda: not any(p["adding"] for p in first.ctl("cluster", "partitions")))
         assert not seeding(first) and first.ctl("cluster", "rebalance", "--plan")["moves"] != []
         assert first.ctl("cluster", "moves")["held"] != []
 
@@ -115,12 +117,13 @@ def single_copies_are_throttled_cancelled_moved_and_deleted():
         number = ids(first)[second.name]
         assert bytes_on_disk(second) > 2 << 20
         first.ctl("cluster", "drain", number, "--replicas", "--wait", timeout=120)
-        eventually(lambda: bytes_on_disk(second) < 1 << 20, 30)
+        eventually(lambda: bytes_on_disk(second) < 1 << 20)
         assert sum(p["keys"] for p in second.ctl("partitions")) == 0
         assert_kept(c, data)
         assert not c.problems(), c.problems()
 
 
+@test("long")
 def single_copies_are_balanced_come_back_and_leave_for_good():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "cluster.replace_after": "1s"}) as c:
         first, second = c.nodes.values()
@@ -131,7 +134,7 @@ def single_copies_are_balanced_come_back_and_leave_for_good():
             assert share(first, three) == (2, 2)
             number = ids(first)[second.name]
             first.ctl("cluster", "drain", number, "--replicas", "--wait", timeout=120)
-            eventually(lambda: second.log().count("deleted the local copy") >= 4, 30)
+            eventually(lambda: second.log().count("deleted the local copy") >= 4)
             first.ctl("cluster", "undrain", number)
             first.ctl("cluster", "rebalance", "--wait", timeout=120)
             assert share(first, number) == (2, 2)
@@ -140,6 +143,7 @@ def single_copies_are_balanced_come_back_and_leave_for_good():
         assert_kept(c, data)
 
 
+@test("long")
 def single_copies_that_moved_outlive_a_power_cut():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "log.fsync_interval": "1h"}) as c:
         first, second = c.nodes.values()
@@ -151,42 +155,45 @@ def single_copies_that_moved_outlive_a_power_cut():
         assert_kept(c, data)
 
 
+@test("long")
 def few_long_values_that_memory_lacks_count_as_many():
     with formed(3, **{"cluster.min_insync": 3, "kv.ack": "leader"}) as c:
         c.nodes[3].stop()  # nothing is committed any more, so followers apply nothing
         asked = c.nodes[1]
-        eventually(lambda: c.leader_of_slot(0) in c.living(), 30)
-        eventually(lambda: c.leader_of_slot(0).resp(30).call("SET", "", b"x" * (8 << 20)), 30)
-        eventually(lambda: max(n.get("unapplied", 0) for n in asked.ctl("cluster", "nodes")) > 100, 10)
+        eventually(lambda: c.leader_of_slot(0) in c.living())
+        eventually(lambda: c.leader_of_slot(0).resp(30).call("SET", "", b"x" * (8 << 20)))
+        eventually(lambda: max(n.get("unapplied", 0) for n in asked.ctl("cluster", "nodes")) > 100)
 
 
+@test("long")
 def a_decommission_is_cancelled_or_outlives_the_controller():
     with formed(4) as c:
         data = fill(c, 1 << 20)
-        controller = eventually(c.controller, 10)
+        controller = eventually(c.controller)
         leaver, asked = [n for n in c.living() if n is not controller][:2]
         number = ids(asked)[leaver.name]
         asked.ctl("snapshot")
         asked.ctl("cluster", "moves", "--throttle", "64KiB")
         asked.ctl("cluster", "decommission", number)
-        move = eventually(lambda: seeding(asked), 30)[0]
+        move = eventually(lambda: seeding(asked))[0]
         assert "undrain %d" % number in refusal(asked, "cluster", "moves", "--cancel", move["partition"])
         assert asked.ctl("cluster", "moves", "--cancel")["jobs"] == []
-        eventually(lambda: not any(p["adding"] for p in asked.ctl("cluster", "partitions")), 30)
+        eventually(lambda: not any(p["adding"] for p in asked.ctl("cluster", "partitions")))
         assert asked.ctl("cluster", "decommission", number)["jobs"][0]["job"] == "decommission"
-        eventually(lambda: seeding(asked), 30)
+        eventually(lambda: seeding(asked))
         controller.kill()
-        eventually(c.controller, 30)
+        eventually(c.controller)
         controller.start()
-        answer = eventually(lambda: asked.ctl("cluster", "moves"), 30)
+        answer = eventually(lambda: asked.ctl("cluster", "moves"))
         assert answer["throttle"] == 64 << 10 and answer["jobs"][0]["node"] == number, answer
-        eventually(lambda: asked.ctl("cluster", "moves", "--throttle", "off"), 30)
+        eventually(lambda: asked.ctl("cluster", "moves", "--throttle", "off"))
         eventually(lambda: leaver.name not in ids(asked), 120)
         ended(c, leaver)
         assert_kept(c, data)
         assert not c.problems(), c.problems()
 
 
+@test("long")
 def decommissions_at_once_leave_enough_nodes():
     with formed(4) as c:
         asked, *others = c.nodes.values()
@@ -200,6 +207,7 @@ def decommissions_at_once_leave_enough_nodes():
         eventually(lambda: [n["replicas"] for n in asked.ctl("cluster", "nodes")] == [PARTITIONS] * 3, 60)
 
 
+@test("long")
 def lost_nodes_are_replaced_or_forgotten():
     with formed(4, **{"cluster.replace_after": "1h"}) as c:
         data = fill(c, 64 << 10)
@@ -207,7 +215,7 @@ def lost_nodes_are_replaced_or_forgotten():
         for lost, verb in ((c.nodes[2], "replace"), (c.nodes[3], "forget")):
             number = ids(asked)[lost.name]
             lost.kill()
-            eventually(lambda number=number: asked.ctl("cluster", "moves")["away"] == [number], 30)
+            eventually(lambda number=number: asked.ctl("cluster", "moves")["away"] == [number])
             assert "is down" in refusal(asked, "cluster", "rebalance", "--wait")
             more = [join(c)[1], "--wait"] if verb == "replace" else []
             asked.ctl("cluster", verb, number, *more, timeout=120)
@@ -217,12 +225,4 @@ def lost_nodes_are_replaced_or_forgotten():
 
 
 if __name__ == "__main__":
-    short = [nodes_join_are_replaced_and_leave_and_no_request_fails,
-             single_copies_are_throttled_cancelled_moved_and_deleted]
-    more = [single_copies_are_balanced_come_back_and_leave_for_good,
-            single_copies_that_moved_outlive_a_power_cut,
-            few_long_values_that_memory_lacks_count_as_many,
-            a_decommission_is_cancelled_or_outlives_the_controller,
-            decommissions_at_once_leave_enough_nodes,
-            lost_nodes_are_replaced_or_forgotten]
-    run_tests(short + more if len(sys.argv) > 1 else short)
+    run_tests()

@@ -14,7 +14,7 @@ from local_cluster import Cluster, healthy, node_id, partitions
 from management import Api
 from node import PATIENCE, Node, eventually
 from routed_clients import RoutedKafka, RoutedRedis
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Resp, shortstr
 
 RARE_SYNCS = "--log.fsync_interval=1h", "--node.threads=1"
@@ -45,6 +45,7 @@ def after_a_power_failure(cluster):
     return Clients(cluster)
 
 
+@test
 def what_a_target_has_received_survives_with_its_source():
     """No periodic fsync happens, so only what the steps fsync themselves can survive."""
     with Cluster(3, *RARE_SYNCS, "--cluster.total_partitions=3") as cluster:
@@ -73,6 +74,7 @@ def what_a_target_has_received_survives_with_its_source():
         eventually(lambda: c.redis.call("GET", "price") == b"5", WAIT)
 
 
+@test
 def moves_continue_on_one_of_two_replicas():
     options = "--cluster.total_partitions=1", "--cluster.replication_factor=2", "--resp.mode=primary"
     with Cluster(3, "--node.threads=1", *options) as cluster:
@@ -102,6 +104,7 @@ def moves_continue_on_one_of_two_replicas():
             write.result()
 
 
+@test
 def swapdb_survives_only_with_the_writes_before_it():
     with Node(*RARE_SYNCS).start() as node:
         fill = [("SELECT", 1), *(("SET", i, "new") for i in range(100))]
@@ -123,6 +126,7 @@ def is_deleted_if_empty(node, queue):
     return True
 
 
+@test
 def waiting_messages_are_content_and_outlive_their_target():
     with Cluster(3, "--node.threads=1", "--cluster.total_partitions=3") as cluster:
         c = Clients(cluster).amqp
@@ -148,6 +152,7 @@ def waiting_messages_are_content_and_outlive_their_target():
         eventually(lambda: is_deleted_if_empty(cluster.members[0], "jobs"), WAIT)
 
 
+@test
 def rerouting_skips_targets_that_have_the_message():
     with Node("--node.threads=1").start() as node:
         c = Amqp(node.ports["amqp"])
@@ -168,6 +173,7 @@ def rerouting_skips_targets_that_have_the_message():
         assert [count(c, queue) for queue in ("jobs", "audit", "larger")] == [0, 10, 10]
 
 
+@test
 def a_target_that_is_declared_again_gets_messages_that_also_route_elsewhere():
     with Node("--node.threads=1").start() as node:
         c = Amqp(node.ports["amqp"])
@@ -196,13 +202,4 @@ def a_target_that_is_declared_again_gets_messages_that_also_route_elsewhere():
         assert count(c, "audit") == 10
 
 
-run_tests(
-    [
-        what_a_target_has_received_survives_with_its_source,
-        moves_continue_on_one_of_two_replicas,
-        swapdb_survives_only_with_the_writes_before_it,
-        waiting_messages_are_content_and_outlive_their_target,
-        rerouting_skips_targets_that_have_the_message,
-        a_target_that_is_declared_again_gets_messages_that_also_route_elsewhere,
-    ]
-)
+run_tests()

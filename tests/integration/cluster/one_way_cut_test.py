@@ -1,17 +1,16 @@
 """Health and readiness report a one-way network cut, and AMQP requests across it end."""
 
 import site
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import confirmed_to, formed, healthy, queue_led_by
-from rig import PATIENCE, Cluster, eventually
-from runner import named, run_tests
+from node import PATIENCE, eventually
+from rig import fault_cluster
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
-LONG = "--long" in sys.argv
 STREAMS = ["stream%d" % i for i in range(12)]  # so many that every node leads one
 
 
@@ -115,12 +114,14 @@ def roles(cluster):
 def heal(cluster, gateway, leader):
     cluster.net.heal()
     eventually(lambda: healthy(cluster) and all(map(is_ready, cluster.living())), 60)
-    queue = eventually(lambda: next(q for q in gateway.ctl("queues") if gateway.name + "full" in q["name"]), 30)["name"]
+    queue = eventually(lambda: next(q for q in gateway.ctl("queues") if gateway.name + "full" in q["name"]))["name"]
     publish(connect(gateway), queue, *STREAMS)
     assert connect(leader).declare(queue)[1] >= 16  # five of the 21 were delivered at most
     assert not cluster.problems(), cluster.problems()
 
 
+@test(cases={"connections_blocked_between_followers": (block_connections,)})
+@test("long", cases={"packets_dropped_between_followers": (drop_packets,)})
 def between_followers(cut):
     # The long election timeout keeps the controller in place on a loaded machine.
     with formed(False, cluster_raft_election_timeout="1s", cluster_lease="3s", cluster_failure_timeout="4s") as cluster:
@@ -130,45 +131,38 @@ def between_followers(cut):
         forward, _ = run_requests(*requests)
         assert forward["publish"] == forward["get"] == forward["consume"] == 541, forward
         assert forward["ack"] != "ok", forward
-        eventually(lambda: all("(%s) cannot connect to" % a.name in reasons(n) for n in cluster.living()), 30)
-        eventually(lambda: is_ready(controller) and not is_ready(a) and not is_ready(b), 30)
+        eventually(lambda: all("(%s) cannot connect to" % a.name in reasons(n) for n in cluster.living()))
+        eventually(lambda: is_ready(controller) and not is_ready(a) and not is_ready(b))
         assert "cannot connect to this node" in str(b.ctl("doctor", check=False))
         heal(cluster, a, b)
 
 
+@test("long", cases={"packets_dropped_to_controller": (drop_packets, False)})
+@test("long", cases={"packets_dropped_from_controller": (drop_packets, True)})
+@test("long", cases={"connections_blocked_to_controller": (block_connections, False)})
+@test("long", cases={"connections_blocked_from_controller": (block_connections, True)})
 def with_controller(cut, from_controller):
     with formed(False) as cluster:
         controller, a, other = roles(cluster)
         requests = prepare_requests(cluster, a, controller), prepare_requests(cluster, controller, a)
         cut(cluster, *((controller, a) if from_controller else (a, controller)))
         run_requests(*requests)
-        eventually(lambda: all(map(reasons, cluster.living())), 30)
-        eventually(lambda: is_ready(other) and not (is_ready(a) and is_ready(controller)), 30)
+        eventually(lambda: all(map(reasons, cluster.living())))
+        eventually(lambda: is_ready(other) and not (is_ready(a) and is_ready(controller)))
         heal(cluster, a, controller)
 
 
+@test
 def one_unreachable_node_leaves_the_others_ready():
-    with Cluster(4, loopback=False) as cluster:
+    with fault_cluster(4, loopback=False) as cluster:
         cluster.start()
         eventually(lambda: healthy(cluster), 60)
         controller, faulty, *others = roles(cluster)
         for node in others:
             block_connections(cluster, node, faulty)
-        eventually(lambda: not is_ready(faulty) and all(map(reasons, cluster.living())), 30)
-        eventually(lambda: all(map(is_ready, [controller, *others])), 30)
+        eventually(lambda: not is_ready(faulty) and all(map(reasons, cluster.living())))
+        eventually(lambda: all(map(is_ready, [controller, *others])))
 
-
-TESTS = [
-    named("connections_blocked_between_followers", between_followers, block_connections),
-    one_unreachable_node_leaves_the_others_ready,
-]
-LONG_TESTS = [
-    named("packets_dropped_between_followers", between_followers, drop_packets),
-    named("packets_dropped_to_controller", with_controller, drop_packets, False),
-    named("packets_dropped_from_controller", with_controller, drop_packets, True),
-    named("connections_blocked_to_controller", with_controller, block_connections, False),
-    named("connections_blocked_from_controller", with_controller, block_connections, True),
-]
 
 if __name__ == "__main__":
-    run_tests(TESTS + (LONG_TESTS if LONG else []))
+    run_tests()

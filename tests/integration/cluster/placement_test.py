@@ -4,7 +4,6 @@
 import site
 import socket
 import struct
-import sys
 import tempfile
 import time
 from collections import Counter
@@ -21,7 +20,7 @@ from key_moves import await_contents, contents, fill
 from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
 from node import Node, eventually
 from redis_mode import change_mode
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 NOT_ENOUGH_REPLICAS, INVALID_FACTOR, INVALID_ASSIGNMENT, ELECTION_NOT_NEEDED = 19, 38, 39, 84
@@ -65,11 +64,11 @@ class Admin:
 
     def fill(self, name):
         for index in range(len(self.leaders(name))):
-            eventually(lambda index=index: self.produce(name, index) == 0, 30)
+            eventually(lambda index=index: self.produce(name, index) == 0)
 
     def check_records(self, name):
         for index in range(len(self.leaders(name))):
-            eventually(lambda i=index: (0, name.encode()) in self.at(self.leaders(name)[i]).read_all(name, i), 30)
+            eventually(lambda i=index: (0, name.encode()) in self.at(self.leaders(name)[i]).read_all(name, i))
 
 
 def check_creation(a):
@@ -112,14 +111,15 @@ def check_plan(a):
 def check_failure(a):
     assert a.create("strict", lists=[[1, 3]], configs=[("min.insync.replicas", "2")]) == 0
     a.nodes[3].kill()
-    eventually(lambda: a.leaders("manual")[0] == 1 and a.leaders("rf1")[0] == -1, 30, 0.1)
-    eventually(lambda: a.produce("manual") == 0, 30)
+    eventually(lambda: a.leaders("manual")[0] == 1 and a.leaders("rf1")[0] == -1, every=0.1)
+    eventually(lambda: a.produce("manual") == 0)
     assert a.produce("strict") == NOT_ENOUGH_REPLICAS
     assert b"cluster_state:ok" in Resp(a.nodes[1].ports["resp"]).call("CLUSTER", "INFO")
     assert a.nodes[1].is_ready()
     a.nodes[3].start()
 
 
+@test
 def topics_have_the_replicas_that_they_request():
     names = "rf1", "rf2", "rf3", "manual"
     with KafkaCluster(3) as c, tempfile.TemporaryDirectory() as folder:
@@ -141,6 +141,7 @@ def topics_have_the_replicas_that_they_request():
             assert all((0, name.encode()) in k.read_all(name, i) for name in names for i in range(3))
 
 
+@test("long")
 def a_replaced_node_passes_on_its_topics():
     with KafkaCluster(3, "--kafka.max_dedicated_partitions=2", "--cluster.replication_factor=2") as c:
         a = Admin(c)
@@ -151,7 +152,7 @@ def a_replaced_node_passes_on_its_topics():
             a.fill(name)
         assert "a topic with 3 replicas" in ctl("-d", a.nodes[1].data, "cluster", "decommission", 3, code=1)
         a.nodes[4] = c.add("n4", "--cluster.replication_factor=2").start()
-        eventually(lambda: a.nodes[1].gomsg("cluster", "nodes")[3]["state"] == "active", 30, 0.1)
+        eventually(lambda: a.nodes[1].gomsg("cluster", "nodes")[3]["state"] == "active", every=0.1)
         a.nodes[1].gomsg("cluster", "replace", 3, 4)
         a.nodes[3].wait(90)
         assert a.replicas("alone") == [[4]] and sorted(a.replicas("wide")[0]) == [1, 2, 4]
@@ -179,7 +180,7 @@ def check_redis_replica_stays(a):
 def check_full_disk_blocks_no_queue(a):
     a.nodes[3].args.append("--log.disk_reserve=1000000GiB")
     a.nodes[3].start()
-    eventually(lambda: a.at(3).fetch("alone", 0, 0)[0] == 0, 30, 0.1)
+    eventually(lambda: a.at(3).fetch("alone", 0, 0)[0] == 0, every=0.1)
     time.sleep(1.2)  # an alarm would have reached the other nodes
     client = Amqp(a.nodes[1].ports["amqp"])
     client.declare("q")
@@ -187,6 +188,7 @@ def check_full_disk_blocks_no_queue(a):
     eventually(lambda: client.get("q"))
 
 
+@test
 def a_topic_with_one_replica_does_not_affect_keys_or_maintenance():
     with KafkaCluster(3, "--cluster.total_partitions=3") as c:
         a = Admin(c)
@@ -198,8 +200,8 @@ def a_topic_with_one_replica_does_not_affect_keys_or_maintenance():
         check_redis_replica_stays(a)
         assert ctl("-d", node.data, "cluster", "drain", 3, "--wait")["leads"] == 1
         a.nodes[3].stop()
-        eventually(lambda: a.leaders("alone") == [-1], 30, 0.1)
-        eventually(lambda: ctl("-d", node.data, "keys", "sinks")[0]["applied"] == 0, 30, 0.1)
+        eventually(lambda: a.leaders("alone") == [-1], every=0.1)
+        eventually(lambda: ctl("-d", node.data, "keys", "sinks")[0]["applied"] == 0, every=0.1)
         assert "delete the topics" in ctl("-d", node.data, "cluster", "forget", 3, code=1)
         change_mode(survivors, "primary")
         fill(a.nodes[partitions(node)[0]["leader"]], size=3)
@@ -250,6 +252,7 @@ def check_subcommands_obey_kafka_acls(node):
         assert "NOPERM" in str(reply), (words, reply)
 
 
+@test
 def shared_topics_keep_the_cluster_factor_and_locators_place_queues():
     with KafkaCluster(3, "--kafka.topic_placement=shared") as c:
         a = Admin(c)
@@ -261,6 +264,7 @@ def shared_topics_keep_the_cluster_factor_and_locators_place_queues():
         check_subcommands_obey_kafka_acls(a.nodes[1])
 
 
+@test("long")
 def busy_partitions_get_different_leaders():
     with KafkaCluster(3) as c:
         node = Admin(c).nodes[1]
@@ -273,10 +277,4 @@ def busy_partitions_get_different_leaders():
 
 
 if __name__ == "__main__":
-    TESTS = [
-        topics_have_the_replicas_that_they_request,
-        a_topic_with_one_replica_does_not_affect_keys_or_maintenance,
-        shared_topics_keep_the_cluster_factor_and_locators_place_queues,
-    ]
-    LONG = [a_replaced_node_passes_on_its_topics, busy_partitions_get_different_leaders]
-    run_tests(TESTS + (LONG if "--long" in sys.argv else []))
+    run_tests()

@@ -10,7 +10,7 @@ from local_cluster import Cluster, healthy, key_of
 from node import eventually
 from redis_failover_client import Client
 from refusals import answer_or_error
-from runner import run_tests
+from runner import run_tests, test
 
 PARTITIONS = 8
 
@@ -20,6 +20,7 @@ def key(i):
     return "{%s}:%d" % (key_of(i % PARTITIONS), i)
 
 
+@test
 def the_last_node_goes_on_with_all_that_was_acknowledged():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
@@ -34,8 +35,8 @@ def the_last_node_goes_on_with_all_that_was_acknowledged():
             shutil.rmtree(m.data)
         last.begin()  # it has to tell from its log alone what there is
         lost[0].begin()  # with a new disk, before anybody gave the old one up
-        eventually(lambda: "the cluster has no controller" in lost[0].state(), timeout=20)
-        eventually(lambda: isinstance(answer_or_error(last, "cluster", "recover"), dict), timeout=10)
+        eventually(lambda: "the cluster has no controller" in lost[0].state())
+        eventually(lambda: isinstance(answer_or_error(last, "cluster", "recover"), dict))
         said = last.gomsg("cluster", "recover")
         assert (said["voters"], said["voters_left"], sorted(said["lost_nodes"])) == (3, 1, [2, 3]), said
         assert said["partitions_gone"] == 0 and said["partitions_whole"] + said["partitions_behind"] == PARTITIONS, said
@@ -43,7 +44,7 @@ def the_last_node_goes_on_with_all_that_was_acknowledged():
 
         said = last.gomsg("cluster", "recover", "--accept-loss")
         assert said["not_removed"] == [], said
-        eventually(lambda: last.gomsg("cluster", "health")["healthy"], timeout=20)
+        eventually(lambda: last.gomsg("cluster", "health")["healthy"])
         client = Client(c)  # the node with the new disk joins meanwhile, and may lead by now
         for i in range(100):
             assert client.get(key(i)) == b"%d" % i
@@ -52,7 +53,7 @@ def the_last_node_goes_on_with_all_that_was_acknowledged():
         for m in lost:  # the machines come back with new disks, and join as new nodes
             if not m.alive():
                 m.begin()
-            eventually(m.is_ready, timeout=30)
+            eventually(m.is_ready)
         healthy(c)
         assert sorted(n["node"] for n in last.gomsg("cluster", "nodes")) == [1, 4, 5]
 
@@ -61,6 +62,7 @@ def reasons(member):
     return "; ".join(member.gomsg("cluster", "health")["reasons"])
 
 
+@test
 def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
     with Cluster(3) as c:
         healthy(c)
@@ -73,16 +75,15 @@ def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
         shutil.rmtree(old.data)
         shutil.move(old.data + ".old", old.data)
         old.begin()
-        eventually(lambda: reasons(old).count("is older than the cluster's record") == 2, timeout=20)
+        eventually(lambda: reasons(old).count("is older than the cluster's record") == 2)
         assert "has not reached its cluster" in reasons(old) and "not formed" not in reasons(old)
         for words in (["--accept-loss"], []):
             assert "is not lost, it refuses this one" in answer_or_error(old, "cluster", "recover", *words)
         for m in others:
             m.kill()
             shutil.rmtree(m.data)
-        eventually(lambda: isinstance(answer_or_error(old, "cluster", "recover"), dict), timeout=20)
+        eventually(lambda: isinstance(answer_or_error(old, "cluster", "recover"), dict))
         assert "older than" not in json.dumps(old.gomsg("doctor")), "nobody is there who refuses it"
 
 
-run_tests([the_last_node_goes_on_with_all_that_was_acknowledged,
-           an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last])
+run_tests()

@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import site
-import sys
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -13,7 +12,7 @@ from corruption import ARGS, DamageCluster, check, fill, flip, whole
 from local_cluster import add_vhost, vhosts
 from node import Node, StartError, eventually
 from refusals import answer_or_error
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, crc32c
 
 
@@ -49,9 +48,10 @@ def grow_until_snapshots(c):
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
     for version in range(10):
         Resp(c.members[0].ports["resp"], timeout=30).call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
-    eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members), timeout=30)
+    eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members))
 
 
+@test
 def a_snapshot_comes_back_and_the_data_stays():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -62,7 +62,7 @@ def a_snapshot_comes_back_and_the_data_stays():
         number = hurt.status()["node_id"]
         hurt.kill()
         damaged = damage(hurt, "snapshot-*[0-9]")
-        eventually(hurt.begin().is_ready, timeout=30)
+        eventually(hurt.begin().is_ready)
         whole(c)
         assert put_aside(hurt, "snapshot-*[0-9]") == [damaged]
         assert hurt.status()["node_id"] == number
@@ -73,6 +73,7 @@ def a_snapshot_comes_back_and_the_data_stays():
         check(c)
 
 
+@test
 def it_elects_nobody_who_lacks_what_it_had():
     """Only `holder` and `hurt` have a change. With the vote of `hurt`, `behind` would lead without it."""
     with DamageCluster(3, *ARGS) as c:
@@ -84,20 +85,21 @@ def it_elects_nobody_who_lacks_what_it_had():
         hurt.kill()
         damaged = damage(hurt)
         hurt.begin()
-        eventually(lambda: "cannot be read" in hurt.log() and "does not vote" in hurt.state(), timeout=30)
+        eventually(lambda: "cannot be read" in hurt.log() and "does not vote" in hurt.state())
         hurt.kill()  # the next start finds no damage, only an empty log
         hurt.begin()
         behind.begin()
-        eventually(lambda: "with intact Raft logs" in hurt.log() or behind.status()["leader"], timeout=30)
-        eventually(lambda: "cannot be reached yet" in behind.log() or behind.status()["leader"], timeout=30)
+        eventually(lambda: "with intact Raft logs" in hurt.log() or behind.status()["leader"])
+        eventually(lambda: "cannot be reached yet" in behind.log() or behind.status()["leader"])
         assert behind.status()["leader"] == 0 and "does not vote" in hurt.state()
         holder.begin()
         for m in c.members:
-            eventually(m.is_ready, timeout=30)
+            eventually(m.is_ready)
             assert "acknowledged" in vhosts(m)
         assert put_aside(hurt, "log-*") == [damaged]
 
 
+@test("long")
 def without_a_whole_majority_the_rest_goes_on_by_a_word():
     with DamageCluster(2, *ARGS) as c:
         last, hurt = c.members
@@ -105,14 +107,14 @@ def without_a_whole_majority_the_rest_goes_on_by_a_word():
         hurt.kill()
         damage(hurt)
         hurt.begin()
-        eventually(lambda: "does not vote" in hurt.state(), timeout=30)
+        eventually(lambda: "does not vote" in hurt.state())
         assert "use a node whose log is intact" in answer_or_error(hurt, "cluster", "recover", "--accept-loss")
-        eventually(lambda: "only when they are stopped" in answer_or_error(last, "cluster", "recover"), timeout=30)
+        eventually(lambda: "only when they are stopped" in answer_or_error(last, "cluster", "recover"))
         hurt.kill()
-        eventually(lambda: "'not_removed': []" in str(answer_or_error(last, "cluster", "recover", "--accept-loss")), 30)
+        eventually(lambda: "'not_removed': []" in str(answer_or_error(last, "cluster", "recover", "--accept-loss")))
         assert "acknowledged" in vhosts(last)
         hurt.begin()
-        eventually(lambda: "was removed" in hurt.log(), timeout=30)
+        eventually(lambda: "was removed" in hurt.log())
         hurt.kill()
 
 
@@ -124,6 +126,7 @@ def set_level(node, level):
         f.write(f"{text}sum: {crc32c(text.encode()):08x}\n")
 
 
+@test
 def what_cannot_be_repaired_is_refused_and_left():
     with DamageCluster(2, *ARGS) as c:
         old, mute = c.members
@@ -148,6 +151,7 @@ def what_cannot_be_repaired_is_refused_and_left():
         assert not raft_files(alone, "damaged-*")
 
 
+@test("long")
 def files_that_are_deleted_under_a_leader_come_back():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -159,22 +163,11 @@ def files_that_are_deleted_under_a_leader_come_back():
         whole(c)
         check(c)
         hurt.kill()
-        eventually(hurt.begin().is_ready, timeout=30)
+        eventually(hurt.begin().is_ready)
         whole(c)
         check(c)
         assert not raft_files(hurt, "damaged-*")
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_snapshot_comes_back_and_the_data_stays,
-            it_elects_nobody_who_lacks_what_it_had,
-            what_cannot_be_repaired_is_refused_and_left,
-        ]
-        + [
-            without_a_whole_majority_the_rest_goes_on_by_a_word,
-            files_that_are_deleted_under_a_leader_come_back,
-        ]
-        * ("--long" in sys.argv)
-    )
+    run_tests()

@@ -12,7 +12,8 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from netns import Network, probe
 from node import BUILD, eventually
-from runner import TOP, run_tests, skip_program
+from rig import need
+from runner import TOP, run_tests, test
 
 SASL = ["-Xsecurity.protocol=sasl_plaintext", "-Xsasl.mechanism=SCRAM-SHA-512"]
 SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
@@ -31,7 +32,9 @@ def said(argv, **kwargs):
     return r.stdout.strip() if r.returncode == 0 else "exit %d: %s%s" % (r.returncode, r.stdout, r.stderr)
 
 
+@test
 def three_machines_form_a_cluster_and_serve_each_other():
+    need("network namespaces", probe())
     processes = []
     with Network(3) as net, tempfile.TemporaryDirectory() as d:
         config = os.path.join(d, "gomsg.yaml")
@@ -44,7 +47,7 @@ def three_machines_form_a_cluster_and_serve_each_other():
                     argv = [*net.inside(i), BUILD + "/gomsgd", "--config", config]
                     processes.append(subprocess.Popen(argv, cwd="%s/n%d" % (d, i), stdout=log, stderr=log))
             ctl = [*net.inside(1), BUILD + "/gomsgctl", "-d", d + "/n1/data"]
-            eventually(lambda: "yes" in said([*ctl, "cluster", "health"]).splitlines()[0], timeout=30)
+            eventually(lambda: "yes" in said([*ctl, "cluster", "health"]).splitlines()[0])
             # Other machines get nothing without a login.
             assert "gomsgctl user add" in said(["redis-cli", "-h", net.address(2), "GET", "k"])
             assert said(["kcat", "-L", "-m", "1", "-b", net.address(2) + ":9092"]).startswith("exit 1")
@@ -84,8 +87,10 @@ def three_machines_form_a_cluster_and_serve_each_other():
                 p.wait()
 
 
+@test
 def seeds_may_be_names_that_debian_keeps_on_loopback():
     """Each machine's /etc/hosts has its own name as 127.0.1.1."""
+    need("network namespaces", probe())
     with Network(2) as net, tempfile.TemporaryDirectory() as d, contextlib.ExitStack() as stack:
 
         def on(i):
@@ -101,7 +106,7 @@ def seeds_may_be_names_that_debian_keeps_on_loopback():
             stack.enter_context(node)
             stack.callback(node.terminate)
         health = [*on(1), BUILD + "/gomsgctl", "-d", "data", "cluster", "health"]
-        eventually(lambda: "yes" in said(health).splitlines()[0], timeout=30)
+        eventually(lambda: "yes" in said(health).splitlines()[0])
         # Clients are sent to these names, also on the machine that has one.
         assert said([*on(1), "redis-cli", "-h", "one", "PING"]) == "PONG"
         assert "NOAUTH" in said([*on(2), "redis-cli", "-h", "one", "PING"])
@@ -111,7 +116,9 @@ def seeds_may_be_names_that_debian_keeps_on_loopback():
         assert 'listen: ["%s:9000"]' % net.address(1) in shown, shown
 
 
+@test
 def the_first_error_names_the_one_setting():
+    need("network namespaces", probe())
     with Network(1) as net, tempfile.TemporaryDirectory() as d:
         config = os.path.join(d, "gomsg.yaml")
         with open(config, "w") as f:
@@ -120,13 +127,4 @@ def the_first_error_names_the_one_setting():
         assert text.count("cluster.secret") == 1 and net.address(1) in text, text
 
 
-why = probe()
-if why is not None:
-    skip_program("network namespaces: " + why)
-run_tests(
-    [
-        three_machines_form_a_cluster_and_serve_each_other,
-        seeds_may_be_names_that_debian_keeps_on_loopback,
-        the_first_error_names_the_one_setting,
-    ]
-)
+run_tests()

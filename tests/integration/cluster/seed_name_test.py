@@ -14,9 +14,9 @@ import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from local_cluster import Cluster, Member, add_vhost, healthy, node_id, vhosts
-from node import BUILD, eventually
-from runner import run_tests, skip_program
+from local_cluster import Cluster, add_vhost, healthy, node_id, vhosts
+from node import BUILD, Node, eventually
+from runner import Skip, run_tests, test
 from wire import Resp
 
 SIOCSIFFLAGS, SIOCSIFADDR, IFF_UP = 0x8914, 0x8916, 1
@@ -38,11 +38,12 @@ def serve_dns(server):
             server.sendto(query[:2] + header + question + b"".join(answers), peer)
 
 
-def enter_namespace():
+@contextlib.contextmanager
+def namespace_with_dns():
     if "--inside" not in sys.argv:
         unshare = ["unshare", "-nm" if os.getuid() == 0 else "-rnm"]
         if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
-            skip_program("no network namespace is available")
+            raise Skip("no network namespace is available")
         os.execvp("unshare", [*unshare, sys.executable, "-B", *sys.argv, "--inside"])
     server = socket.socket(type=socket.SOCK_DGRAM)
     fcntl.ioctl(server, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
@@ -52,19 +53,14 @@ def enter_namespace():
         f.write("nameserver 127.0.0.1\nsearch other test\noptions ndots:5\n")
         subprocess.run(["mount", "--bind", f.name, "/etc/resolv.conf"], check=True)
     threading.Thread(target=serve_dns, args=(server,), daemon=True).start()
-
-
-class Pod(Member):
-    ip = None
-
-    def command(self):
-        return [*super().command(), f"--cluster.listen={self.ip}:9000", "--cluster.replace_after=2s"]
+    yield
 
 
 def add_pod(c, number, *args):
-    pod = Pod(c, f"pod{number}", 9000, *args, seeds=["all:9000"])
+    c.spare.append(9000)
+    pod = c.add(f"pod{number}", *args, "--cluster.replace_after=2s", seeds=["all:9000"])
     pod.ip = f"127.0.1.{number}"
-    c.members.append(pod)
+    pod.command = lambda: [*Node.command(pod), f"--cluster.listen={pod.ip}:9000"]
     return pod
 
 
@@ -83,12 +79,12 @@ def pods(count, *args):
 
 
 def await_state(member, text):
-    eventually(lambda: text in member.state(), timeout=30)
+    eventually(lambda: text in member.state())
 
 
 def await_voters(c):
     for m in c.members:
-        eventually(m.is_ready, timeout=30)
+        eventually(m.is_ready)
     wanted = {(node_id(m), True) for m in c.members}
     eventually(lambda: {(m["node_id"], m["voter"]) for m in c.members[0].status()["members"]} == wanted, timeout=60)
     healthy(c)
@@ -103,6 +99,7 @@ def restart_at(c, hosts):
         m.begin()
 
 
+@test
 def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
     with pods(5, EXPECT_THREE) as c:
         for m in c.members:
@@ -118,6 +115,7 @@ def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
         await_voters(c)
 
 
+@test
 def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
     with pods(0) as c:
         for number in (1, 2, 3):
@@ -138,6 +136,7 @@ def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
                 eventually(lambda other=other, address=address: address in other.call("CLUSTER", "NODES"))
 
 
+@test
 def a_lost_volume_waits_for_its_cluster_and_replaces_its_identity():
     with pods(3, EXPECT_THREE) as c:
         first, second, third = c.members
@@ -165,6 +164,7 @@ def a_lost_volume_waits_for_its_cluster_and_replaces_its_identity():
         add_vhost(first, "without-dns", timeout=30)
 
 
+@test
 def a_shared_name_without_a_count_is_refused():
     with pods(2) as c:
         publish(c.members)
@@ -174,6 +174,7 @@ def a_shared_name_without_a_count_is_refused():
             await_state(m, "set cluster.expected_nodes")
 
 
+@test
 def a_stale_name_of_another_node_is_not_advertised():
     with pods(2, "--cluster.secret=s") as c:
         first, second = c.members
@@ -188,6 +189,7 @@ def a_stale_name_of_another_node_is_not_advertised():
             assert f" {m.name}.test:{m.ports['resp']}".encode() in Resp(m.ports["resp"]).call("CLUSTER", "NODES")
 
 
+@test
 def a_dns_failure_does_not_expose_an_open_node_on_all_interfaces():
     silent.clear()
     argv = [BUILD + "/gomsgd", "--print-config", "--cluster.secret=s", "--cluster.seeds=unknown.test:9000"]
@@ -202,14 +204,4 @@ def a_dns_failure_does_not_expose_an_open_node_on_all_interfaces():
 
 
 if __name__ == "__main__":
-    enter_namespace()
-    run_tests(
-        [
-            more_nodes_than_expected_form_one_cluster_and_shrink_and_grow,
-            nodes_known_by_ip_start_in_order_and_return_with_other_addresses,
-            a_lost_volume_waits_for_its_cluster_and_replaces_its_identity,
-            a_shared_name_without_a_count_is_refused,
-            a_stale_name_of_another_node_is_not_advertised,
-            a_dns_failure_does_not_expose_an_open_node_on_all_interfaces,
-        ]
-    )
+    run_tests(namespace_with_dns)

@@ -6,7 +6,6 @@ import os
 import random
 import signal
 import site
-import sys
 import threading
 import time
 from pathlib import Path
@@ -17,12 +16,12 @@ from kafka_cluster import KafkaCluster
 from local_cluster import healthy
 from node import eventually
 from redis_failover_client import LEASE, Client
-from runner import run_tests
+from runner import LONG, run_tests, test
 from wire import Kafka, Resp, RespError, batch
 
 KEYS = [f"key:{i}" for i in range(24)]
 PARTITIONS, RECORD = 8, batch([b"r"])
-ROUNDS = 25 if "--long" in sys.argv else 3
+ROUNDS = 25 if LONG else 3
 
 
 def counted(member, answered):
@@ -80,7 +79,7 @@ def rounds(nodes, leaving, how):
                 c.form()
             client = Client(c)
             found = {key: int(client.get(key) or 0) for key in KEYS}
-            found |= {i: eventually(lambda i=i: end_of(c, i), timeout=20)[0] for i in range(PARTITIONS)}
+            found |= {i: eventually(lambda i=i: end_of(c, i))[0] for i in range(PARTITIONS)}
             client.close()
             lost = {key: count - found[key] for key, count in answered.items() if found[key] < count}
             assert not lost, lost
@@ -90,14 +89,17 @@ def rounds(nodes, leaving, how):
     assert written > 0
 
 
+@test
 def all_nodes_are_stopped_at_once():
     rounds(3, 3, signal.SIGTERM)
 
 
+@test
 def all_nodes_are_killed_at_once():
     rounds(3, 3, signal.SIGKILL)
 
 
+@test
 def two_of_five_are_stopped_at_once():
     rounds(5, 2, signal.SIGTERM)
 
@@ -130,11 +132,12 @@ def begin_last(c, last):
 
 
 def topic_comes_to_hold(c, values):
-    eventually(lambda: all(m.is_ready() for m in c.members), timeout=15)
+    eventually(lambda: all(m.is_ready() for m in c.members))
     c.learn()
-    eventually(lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values, timeout=20)
+    eventually(lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values)
 
 
+@test
 def what_the_last_leader_alone_has_is_there_after_the_start():
     """Its followers have gone first. It comes back last, when another is elected already.
     No sync round has told the ledgers of the topic."""
@@ -155,6 +158,7 @@ def what_the_last_leader_alone_has_is_there_after_the_start():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
+@test
 def so_is_what_it_has_of_a_topic_that_was_made_again():
     """The ledgers know the one before."""
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
@@ -175,6 +179,7 @@ def so_is_what_it_has_of_a_topic_that_was_made_again():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
+@test
 def of_two_tails_the_later_leaders_is_taken():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         first = leader_of_all(c)
@@ -196,6 +201,7 @@ def of_two_tails_the_later_leaders_is_taken():
         client.close()
 
 
+@test
 def a_former_leader_gives_its_tail_up_for_the_last_ones():
     """It is eligible, and the only other copy was lost before."""
     with KafkaCluster(5, "--cluster.total_partitions=1", *LEASE) as c:
@@ -205,7 +211,7 @@ def a_former_leader_gives_its_tail_up_for_the_last_ones():
         replicas = (c.member(int(n)) for n in first.gomsg("cluster", "partitions")[0]["replicas"].split(","))
         lost, last = (m for m in replicas if m is not first)
         lost.kill()
-        eventually(lambda: first.gomsg("cluster", "partitions")[0]["insync"].count(",") == 1, timeout=20)
+        eventually(lambda: first.gomsg("cluster", "partitions")[0]["insync"].count(",") == 1)
         last.signal(signal.SIGSTOP)
         for _ in range(12):  # more than its socket holds
             assert client.call("k", "SET", "tail", os.urandom(1 << 20)) == b"OK"
@@ -220,6 +226,7 @@ def a_former_leader_gives_its_tail_up_for_the_last_ones():
         client.close()
 
 
+@test
 def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         assert Kafka(c.ports()[0]).create_topic("t", 1) == 0
@@ -233,7 +240,7 @@ def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
         assert client.get("k") is None
         c.learn()
         later = batch([b"later"])
-        eventually(lambda: any(Kafka(port).produce("t", 0, later)[0] == 0 for port in c.ports()), timeout=20)
+        eventually(lambda: any(Kafka(port).produce("t", 0, later)[0] == 0 for port in c.ports()))
         for m in others:
             m.kill()
         c.form([c.members.index(m) for m in (*others, last)])
@@ -241,6 +248,7 @@ def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
         client.close()
 
 
+@test
 def young_logs_that_cannot_be_read_are_named():
     """No other replica has them, and no client asks for them."""
     with KafkaCluster(3, "--cluster.total_partitions=1", "--log.fsync_interval=1h", *LEASE) as c:
@@ -254,21 +262,9 @@ def young_logs_that_cannot_be_read_are_named():
         Path(last.data, "p-0000/queue").write_bytes(b"no folder")
         c.form()
         for words in ("identity file is corrupt", "a log directory cannot be read", "corrupt replica quarantined"):
-            eventually(lambda words=words: words in last.log(), timeout=20)
+            eventually(lambda words=words: words in last.log())
         healthy(c)
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            all_nodes_are_stopped_at_once,
-            all_nodes_are_killed_at_once,
-            two_of_five_are_stopped_at_once,
-            what_the_last_leader_alone_has_is_there_after_the_start,
-            so_is_what_it_has_of_a_topic_that_was_made_again,
-            of_two_tails_the_later_leaders_is_taken,
-            a_former_leader_gives_its_tail_up_for_the_last_ones,
-            who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later,
-            young_logs_that_cannot_be_read_are_named,
-        ]
-    )
+    run_tests()

@@ -17,7 +17,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, gomsgctl
 from local_cluster import Cluster, healthy_member
 from node import eventually
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import SaslKafka
 from tls_nodes import Authority, add_listeners, reload, secure_cluster
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch
@@ -85,6 +85,7 @@ def told_ports(member, tls):
     return {"resp" + kind: resp, "kafka" + kind: kafka, "amqp" + kind: amqp}
 
 
+@test
 def clients_stay_on_their_kind_of_port_and_survive_a_node():
     def told_rightly(everywhere):
         for m in c.members:
@@ -126,9 +127,10 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
         add_listeners(victim, ca)  # it comes back on other ports
         victim.start()
         healthy_member(victim)
-        eventually(lambda: told_rightly(everywhere=False), timeout=30)  # it leads nothing yet
+        eventually(lambda: told_rightly(everywhere=False))  # it leads nothing yet
 
 
+@test
 def advertised_addresses_count_for_their_kind_of_port():
     told = ["--resp.advertise=r:1", "--resp.tls_advertise=s:2", "--kafka.advertise=k.example:3"]
     with Authority() as ca, secure_cluster(ca, *told) as c:
@@ -152,12 +154,13 @@ def advertised_addresses_count_for_their_kind_of_port():
         assert "as k.example, which its certificate does not name" in findings(m, "tls")
 
 
+@test
 def an_export_from_nodes_without_plain_ports_says_where_to_go():
     with Authority() as ca, secure_cluster(ca, "--resp.listen=") as c:
         for m in c.members:
             m.start(wait=None)
         node = c.members[0]
-        eventually(lambda: gomsgctl("-d", node.data, "cluster", "health").returncode == 0, 30)
+        eventually(lambda: gomsgctl("-d", node.data, "cluster", "health").returncode == 0)
         export = ("export", "rdb", ca.file("dump"))
         assert "resp.tls_listen" in gomsgctl("-d", node.data, *export).stderr
         secure = ("-s", f"127.0.0.1:{node.ports['resp_tls']}", "--cacert", ca.file("ca.crt"))
@@ -228,6 +231,7 @@ def restart_each(c, writer, change):
         writer.goes_on()
 
 
+@test
 def a_cluster_gets_users_and_tls_without_a_failed_request():
     with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
         first = c.members[0]
@@ -271,6 +275,7 @@ def bus_answer(member, context):
             return str(e)
 
 
+@test
 def only_nodes_get_onto_the_bus():
     with Authority() as ca, Authority() as foreign:
         ca.sign("any", "/CN=any", 90, "subjectAltName=IP:127.0.0.1")
@@ -300,6 +305,7 @@ def only_nodes_get_onto_the_bus():
             plain.start()
 
 
+@test
 def a_cluster_for_development_has_tls_if_asked():
     with tempfile.TemporaryDirectory(prefix="gomsg-it-") as top:
         at = ["--dir", os.path.join(top, "it's here"), "--json"]
@@ -315,13 +321,4 @@ def a_cluster_for_development_has_tls_if_asked():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            clients_stay_on_their_kind_of_port_and_survive_a_node,
-            advertised_addresses_count_for_their_kind_of_port,
-            an_export_from_nodes_without_plain_ports_says_where_to_go,
-            a_cluster_gets_users_and_tls_without_a_failed_request,
-            only_nodes_get_onto_the_bus,
-            a_cluster_for_development_has_tls_if_asked,
-        ]
-    )
+    run_tests()

@@ -14,7 +14,7 @@ from kafka_admin import settings
 from kafka_cluster import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
 from node import BUILD, Node, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, batch, longstr
 
 UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
@@ -50,6 +50,7 @@ def brokers(k):
     return {b[0]: (b[1], b[2]) for b in k.ask(3, 1, [["isis"]], [])[0]}
 
 
+@test
 def empty_and_contradicting_fields_mean_what_they_do_in_kafka():
     with Node("--cluster.total_partitions=2", "--node.threads=1").start() as node:
         k = Client(node)
@@ -60,6 +61,7 @@ def empty_and_contradicting_fields_mean_what_they_do_in_kafka():
             assert ask(k, 20, 6, ["i", ["suhs"]], [("t", topic_id)], 5000)[1][0][2] == code
 
 
+@test
 def settings_that_are_changed_at_once_all_hold():
     """One request names the topic or group several times; each entry starts from the same view."""
 
@@ -88,6 +90,7 @@ def settings_that_are_changed_at_once_all_hold():
         assert change(("retention.bytes", 0, "+1000000000"))["retention.bytes"] == "1000000000"
 
 
+@test
 def a_node_alone_answers_the_tools():
     with Node("--cluster.total_partitions=2", "--node.threads=1").start() as node:
         k = Client(node)
@@ -137,6 +140,7 @@ def quotas(k, *components):
     return [(dict(entity), {key: struct.unpack(">d", i64(v))[0] for key, v in values}) for entity, values in entries]
 
 
+@test
 def quotas_throttle_and_pause():
     produce = pack(NULL, b"\0\1", 5000, [("t", [(0, longstr(batch([b"x" * 20000])))])])
 
@@ -179,6 +183,7 @@ def quotas_throttle_and_pause():
         assert writer.ask(16, 1, "i") == [0]
 
 
+@test
 def each_listener_tells_its_own_addresses():
     for item in "outside=:1", "outside=:1=a:2", "outside=127.0.0.1:9092=a:2":
         said = subprocess.run(
@@ -206,11 +211,12 @@ def each_listener_tells_its_own_addresses():
         )
 
 
+@test
 def replicas_move_as_wished_and_leaders_are_elected():
     with KafkaCluster(3, "--cluster.replication_factor=2") as c:
         k = Client(c.members[0])
         assert k.create_topic("t", 73) == 0
-        eventually(lambda: len(placement(k)[2]) == 2 and moves(k) == {}, 20, 0.1)
+        eventually(lambda: len(placement(k)[2]) == 2 and moves(k) == {}, every=0.1)
         leader, (first, second), _ = placement(k)
         (third,) = {1, 2, 3} - {first, second}
         node_of = {m.status()["node_id"]: m for m in c.members}
@@ -224,23 +230,23 @@ def replicas_move_as_wished_and_leaders_are_elected():
 
         k = Client(node_of[second])
         node_of[third].kill()
-        eventually(lambda: third not in [b[0] for b in ask(k, 60, 0, ["ihssi", ["isis"]], b"\0")[5]], 20, 0.1)
+        eventually(lambda: third not in [b[0] for b in ask(k, 60, 0, ["ihssi", ["isis"]], b"\0")[5]], every=0.1)
         assert reassign(k, (0, [third, second])) == [0]
         assert moves(k)[0] == moves(k)[72] == [[third, second, first], [third], [first]]
         assert reassign(k, (0, None)) == [0]
-        eventually(lambda: 0 not in moves(k), 20, 0.1)
+        eventually(lambda: 0 not in moves(k), every=0.1)
         assert (placement(k)[1], reassign(k, (0, None))) == ([first, second], [NONE_IN_PROGRESS])
 
         node_of[third].start()
         assert reassign(k, (0, [third, second])) == [0]
-        eventually(lambda: placement(k)[1][0] == third, 20, 0.05)
-        eventually(lambda: elect(k) in (0, NOT_NEEDED), 20, 0.05)
+        eventually(lambda: placement(k)[1][0] == third, every=0.05)
+        eventually(lambda: elect(k) in (0, NOT_NEEDED), every=0.05)
         assert placement(k)[0] == third
-        eventually(lambda: placement(k) == (third, [third, second], sorted([third, second])), 20, 0.1)
+        eventually(lambda: placement(k) == (third, [third, second], sorted([third, second])), every=0.1)
         assert 0 not in moves(k) and elect(k) == elect(k, kind=1) == NOT_NEEDED
-        eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], 20, 0.1)
+        eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], every=0.1)
         assert ("t", 0) in sizes(k)
-        eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), 20, 0.1)
+        eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), every=0.1)
 
         # A transfer by hand changes the wish's first choice too, so the controller does not take it back.
         (home,) = (d.parts[-3].removeprefix("p-") for d in Path(node_of[third].data).glob("p-*/topic/t-0"))
@@ -253,21 +259,14 @@ def replicas_move_as_wished_and_leaders_are_elected():
         # The follower falls behind, the leader dies: only an unclean election brings the partition back.
         node_of[second].kill()
         k = Client(node_of[first])
-        eventually(lambda: placement(k)[2] == [third], 20, 0.1)
+        eventually(lambda: placement(k)[2] == [third], every=0.1)
         node_of[third].kill()
         node_of[second].start(wait="resp")
-        eventually(lambda: placement(k)[0] != third, 30, 0.1)
+        eventually(lambda: placement(k)[0] != third, every=0.1)
         assert elect(k) == PREFERRED_AWAY
-        eventually(lambda: elect(k, kind=1) in (0, NOT_NEEDED), 30, 0.2)
+        eventually(lambda: elect(k, kind=1) in (0, NOT_NEEDED), every=0.2)
         assert placement(k)[0] == second
 
 
 if __name__ == "__main__":
-    run_tests([
-        empty_and_contradicting_fields_mean_what_they_do_in_kafka,
-        settings_that_are_changed_at_once_all_hold,
-        a_node_alone_answers_the_tools,
-        quotas_throttle_and_pause,
-        each_listener_tells_its_own_addresses,
-        replicas_move_as_wished_and_leaders_are_elected,
-    ])  # fmt: skip
+    run_tests()

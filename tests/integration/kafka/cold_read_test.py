@@ -7,7 +7,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Resp, batch
 
 VALUES = [b"%d" % i + b"." * 20_000 for i in range(120)]
@@ -32,6 +32,7 @@ def ask(c, *offsets, wait_ms, min_bytes, max_bytes=1 << 20):
     c.request(1, 4, struct.pack(">iiiibi", -1, wait_ms, min_bytes, max_bytes, 0, 1) + c.string("t") + parts)
 
 
+@test
 def others_are_served_while_an_index_is_read():
     with Node("--node.threads=1", "--log.segment_bytes=1048576") as node:
         index = stored(node)
@@ -44,6 +45,7 @@ def others_are_served_while_an_index_is_read():
         assert VALUES[20] in c.response()
 
 
+@test
 def a_fetch_whose_time_is_up_seeks_no_more_than_fills_it():
     with Node("--log.segment_bytes=1048576") as node:
         index = stored(node)
@@ -54,6 +56,7 @@ def a_fetch_whose_time_is_up_seeks_no_more_than_fills_it():
         assert VALUES[70] in c.response()
 
 
+@test
 def what_left_the_page_cache_comes_whole():
     with Node("--log.segment_bytes=1048576") as node:
         for path in stored(node).parent.iterdir():
@@ -63,10 +66,4 @@ def what_left_the_page_cache_comes_whole():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            others_are_served_while_an_index_is_read,
-            a_fetch_whose_time_is_up_seeks_no_more_than_fills_it,
-            what_left_the_page_cache_comes_whole,
-        ]
-    )
+    run_tests()

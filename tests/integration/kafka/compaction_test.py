@@ -27,10 +27,11 @@ from kafka_records import (
 )
 from kafka_txn import Brokers, Consumer, Producer, ask, fetch, transactional
 from node import Node, eventually
-from runner import report_skip, run_tests
+from runner import report_skip, run_tests, test
 from wire import Kafka, Resp, batch
 
 
+@test
 def the_last_record_of_each_key_stays():
     with Node(QUICK) as node:
         k = Kafka(node.start().ports["kafka"])
@@ -56,6 +57,7 @@ def the_last_record_of_each_key_stays():
         assert read(k, "t") == want
 
 
+@test
 def the_cleaners_options_are_followed_while_it_runs():
     with Node("--log.cleaner_interval=1h", "--log.cleaner_rate=64KiB", "--log.cleaner_memory=64KiB") as node:
         k = Kafka(node.start().ports["kafka"])
@@ -66,7 +68,7 @@ def the_cleaners_options_are_followed_while_it_runs():
             before = node.metric("gomsg_cleaner_passes_total")
             assert Resp(node.ports["resp"]).call("CONFIG", "SET", name, value) == b"OK"
             offset = put(k, topic, *pairs, pairs[-1]) + len(pairs) - 1
-            eventually(lambda: read(k, topic, offset)[0][0] > offset, timeout=20)
+            eventually(lambda: read(k, topic, offset)[0][0] > offset)
             return node.metric("gomsg_cleaner_passes_total") - before
 
         passes_for("interval", [(b"a", b"1")], "log.cleaner_interval", "20ms")
@@ -76,6 +78,7 @@ def the_cleaners_options_are_followed_while_it_runs():
         assert passes_for("much", keys, "log.cleaner_memory", "64MiB") <= 2
 
 
+@test
 def what_a_compacted_topic_refuses():
     with Node() as node:
         k = Kafka(node.start().ports["kafka"])
@@ -94,6 +97,7 @@ def what_a_compacted_topic_refuses():
             assert struct.unpack(">h", k.response()[-2:])[0] == code
 
 
+@test
 def records_that_are_too_old_are_refused():
     with Node() as node:
         k = Kafka(node.start().ports["kafka"])
@@ -114,6 +118,7 @@ def abort_is_purged(k):
     return b"aborted" not in data and b"\x08\0\0\0\0\x0c" not in data  # the key of its marker
 
 
+@test
 def aborted_records_go_and_no_purged_marker_is_waited_for():
     with Node(QUICK) as node:
         k = Kafka(node.start().ports["kafka"])
@@ -133,6 +138,7 @@ def aborted_records_go_and_no_purged_marker_is_waited_for():
             node.start()
 
 
+@test
 def without_the_ledger_no_snapshot_from_before_a_purge_is_believed():
     with Node(IDLE) as node:
         k = Kafka(node.start().ports["kafka"])
@@ -156,6 +162,7 @@ def without_the_ledger_no_snapshot_from_before_a_purge_is_believed():
         assert Consumer("t", 0).read(brokers) == ["plain", "committed"]
 
 
+@test
 def kills_in_the_midst_of_passes_lose_no_key():
     with Node("--log.cleaner_interval=10ms") as node:
         k = Kafka(node.start().ports["kafka"])
@@ -175,7 +182,7 @@ def kills_in_the_midst_of_passes_lose_no_key():
         put(k, "t", (b"last", b"1"))
         table[b"last"] = b"1"
         live = sorted((pair for pair in table.items() if pair[1] is not None), key=repr)
-        eventually(lambda: sorted(on_disk(node, "t"), key=repr) == live, timeout=20)
+        eventually(lambda: sorted(on_disk(node, "t"), key=repr) == live)
 
 
 def bystander(c, leader):
@@ -184,6 +191,7 @@ def bystander(c, leader):
     return next(m for m in c.members if m not in (leader, controller))
 
 
+@test
 def replicas_that_were_away_bring_no_deleted_key_back():
     with KafkaCluster(3, QUICK) as c:
         create(Kafka(c.ports()[0]), "t", {**EAGER, "delete.retention.ms": "0"})
@@ -193,7 +201,7 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         eventually(lambda: k.produce("t", 0, keyed([(b"gone", b"1"), (b"kept", b"1")]))[0] == 0)
 
         def has(member, *pairs):
-            eventually(lambda: on_disk(member, "t") == list(pairs), timeout=30)
+            eventually(lambda: on_disk(member, "t") == list(pairs))
 
         # It ends within what is one filler at its leader, and goes on from there.
         put(k, "t", (b"x", b"1"))
@@ -213,16 +221,17 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         away.start()
         for m in c.members:
             has(m, *rest)
-        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, timeout=20)
+        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3)
         leader.kill()
 
         def served():
             next_leader = c.member(c.leaders("t")[0])
             return [r[1:] for r in read(Kafka(next_leader.ports["kafka"]), "t")] == rest
 
-        eventually(served, timeout=20)
+        eventually(served)
 
 
+@test
 def a_new_replica_copies_a_purged_log_once():
     with KafkaCluster(3, QUICK) as c:
         sizes = {"segment.bytes": str(1 << 20), "max.message.bytes": str(2 << 20)}
@@ -232,26 +241,14 @@ def a_new_replica_copies_a_purged_log_once():
         late.kill()
         k = Kafka(leader.ports["kafka"])
         big = (b"big", b"x" * (1 << 20))  # it is a segment and a fetch by itself
-        eventually(lambda: k.produce("t", 0, keyed([big]))[0] == 0, timeout=20)
+        eventually(lambda: k.produce("t", 0, keyed([big]))[0] == 0)
         for pair in ((b"gone", b"1"), (b"gone", None), (b"last", b"1")):
             put(k, "t", pair)
-        eventually(lambda: on_disk(leader, "t") == [big, (b"last", b"1")], timeout=20)
+        eventually(lambda: on_disk(leader, "t") == [big, (b"last", b"1")])
         late.start()
-        eventually(lambda: on_disk(late, "t") == [big, (b"last", b"1")], timeout=20)
+        eventually(lambda: on_disk(late, "t") == [big, (b"last", b"1")])
         assert "copies the log again" not in leader.log()
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            the_last_record_of_each_key_stays,
-            the_cleaners_options_are_followed_while_it_runs,
-            what_a_compacted_topic_refuses,
-            records_that_are_too_old_are_refused,
-            aborted_records_go_and_no_purged_marker_is_waited_for,
-            without_the_ledger_no_snapshot_from_before_a_purge_is_believed,
-            kills_in_the_midst_of_passes_lose_no_key,
-            replicas_that_were_away_bring_no_deleted_key_back,
-            a_new_replica_copies_a_purged_log_once,
-        ]
-    )
+    run_tests()

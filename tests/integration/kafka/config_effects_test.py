@@ -13,7 +13,7 @@ from kafka_admin import BROKER, DELETE, SET, TOPIC, alter
 from kafka_groups import SMALL
 from kafka_records import INVALID_TIMESTAMP, create, put
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import crc32c, varint
 
 HOUR = 3600000
@@ -35,6 +35,7 @@ def described(k, topic):
     return {c[0] for c in k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(TOPIC), topic, -1)], i8(0))[1][0][4]}
 
 
+@test
 def timestamp_limits_apply_to_every_record():
     with Node(*SMALL).start() as node:
         k, limit = Client(node), str(5 * HOUR)
@@ -50,6 +51,7 @@ def timestamp_limits_apply_to_every_record():
             assert codes == [0, INVALID_TIMESTAMP], (topic, codes)
 
 
+@test
 def configs_of_kafka_3_are_accepted():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -67,6 +69,7 @@ def configs_of_kafka_3_are_accepted():
         assert b"metadata.version\0\x1d" in k.response()
 
 
+@test
 def doctor_and_the_log_report_configs_without_effect():
     def reported():
         return {r["finding"].split()[0]: r["level"] for r in Admin(node)("doctor") if r["check"] == "no effect"}
@@ -86,8 +89,4 @@ def doctor_and_the_log_report_configs_without_effect():
 
 
 if __name__ == "__main__":
-    run_tests([
-        timestamp_limits_apply_to_every_record,
-        configs_of_kafka_3_are_accepted,
-        doctor_and_the_log_report_configs_without_effect,
-    ])  # fmt: skip
+    run_tests()

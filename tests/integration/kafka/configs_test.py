@@ -4,7 +4,6 @@
 import itertools
 import os
 import site
-import sys
 import time
 from pathlib import Path
 
@@ -18,7 +17,7 @@ from kafka_flexible import ask
 from kafka_groups import SMALL
 from kafka_records import EAGER, EARLIEST, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
 from node import Node, eventually
-from runner import need_program, run_tests
+from runner import need_program, run_tests, test
 from wire import Amqp, Resp, RespError, batch
 
 OF_TOPIC, OF_BROKER, OF_CLUSTER, STATIC, BY_DEFAULT = range(1, 6)
@@ -46,6 +45,7 @@ def stored_codec(k, topic):
     return k.fetch(topic, 0, offset)[2][22] & 7
 
 
+@test
 def the_nearest_value_wins_also_after_a_kill():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -74,6 +74,7 @@ def the_nearest_value_wins_also_after_a_kill():
         assert all_settings(k)["log.retention.hours"] == "168", "the cluster's, as its log.retention.ms"
 
 
+@test
 def lists_are_changed_from_what_is_in_force():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -85,6 +86,7 @@ def lists_are_changed_from_what_is_in_force():
         assert describe(k, TOPIC, "t")["cleanup.policy"][0] == ("compact", OF_TOPIC)
 
 
+@test
 def a_refusal_says_why_and_changes_nothing():
     with Node(*SMALL).start() as node:
         k, good = Client(node), ("log.roll.ms", SET, "5")
@@ -111,6 +113,7 @@ def a_refusal_says_why_and_changes_nothing():
         assert describe(k, BROKER, "1") == before
 
 
+@test
 def defaults_hold_at_once_for_every_protocol():
     def is_refused(*command):
         try:
@@ -153,6 +156,7 @@ def make_topics_of_others(node):
     return ["changes", "queue", "redis", "sink"]
 
 
+@test
 def compaction_by_default_takes_nothing_from_other_protocols():
     with Node(*SMALL, QUICK).start() as node:
         k = Client(node)
@@ -174,6 +178,7 @@ def compaction_by_default_takes_nothing_from_other_protocols():
         eventually(lambda: len(read(k, "changes")) == 1)
 
 
+@test
 def an_open_log_follows_the_size_of_segments():
     def is_rolled():
         assert k.produce("t", 0, data)[0] == 0
@@ -184,9 +189,10 @@ def an_open_log_follows_the_size_of_segments():
         create(k, "t", {})
         assert not is_rolled()
         configure(k, ALL, {"log.segment.bytes": "1048576"})
-        eventually(is_rolled, 20, 0.3)
+        eventually(is_rolled, every=0.3)
 
 
+@test
 def the_leader_decides_and_replicas_compact_alike():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -200,13 +206,14 @@ def the_leader_decides_and_replicas_compact_alike():
         assert describe(k, TOPIC, "t")["min.insync.replicas"] == [("2", STATIC)]
         eventually(lambda: stored_codec(k, "t") == ZSTD)
         c.member(leader).kill()
-        eventually(lambda: c.leaders("t")[0] not in (leader, -1), 30)
+        eventually(lambda: c.leaders("t")[0] not in (leader, -1))
         k = Client(c.member(c.leaders("t")[0]))
         eventually(lambda: stored_codec(k, "t") == GZIP)
         configure(k, ALL, {"min.insync.replicas": "3"})
         assert k.produce("t", 0, batch([b"x"]))[0] == 19  # NOT_ENOUGH_REPLICAS
 
 
+@test
 def a_node_without_a_lease_compacts_nothing():
     need_program("kcat")
     with KafkaCluster(3, IDLE) as c:
@@ -214,11 +221,11 @@ def a_node_without_a_lease_compacts_nothing():
         configure(Client(c.members[0]), "t", EAGER, TOPIC)
         c.kcat("-P", "-t", "t", "-K:", "-X", "enable.idempotence=true", data=b"k:1\nk:2\n")
         node, *others = c.members
-        eventually(lambda: len(on_disk(node, "t")) == 2, 30)
+        eventually(lambda: len(on_disk(node, "t")) == 2)
         time.sleep(1)  # a follower hears of the high watermark later
         for m in others:
             m.kill()
-        eventually(lambda: not node.gomsg("cluster", "status")["lease"], 30)
+        eventually(lambda: not node.gomsg("cluster", "status")["lease"])
         Admin(node)("config set log.cleaner_interval 20ms")
         time.sleep(2.5)  # the cleaner looks at its interval once a second
         assert (b"k", b"1") in on_disk(node, "t")
@@ -227,17 +234,18 @@ def a_node_without_a_lease_compacts_nothing():
         eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
 
 
+@test
 def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
     need_program("kcat")
     with KafkaCluster(3) as c:
         Amqp(c.members[0].ports["amqp"]).declare("q", arguments=table(x_queue_type="stream", x_max_age="4s"))
-        leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0), 30))
+        leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0)))
         others = [m for m in c.members if m is not leader]
         c.kcat("-P", "-t", "q", "-K:", "-X", "enable.idempotence=true", data=b"k:kept\n")
         old_at = time.monotonic() + 4
         for m in others:
             m.kill()
-        eventually(lambda: not leader.gomsg("cluster", "status")["lease"], 30)
+        eventually(lambda: not leader.gomsg("cluster", "status")["lease"])
         if time.monotonic() < old_at - 1:  # else it may have gone in time
             time.sleep(old_at + 3 - time.monotonic())  # a round of retention comes every 2 s
             assert [t["records"] for t in leader.gomsg("topics")] == [1]
@@ -246,13 +254,14 @@ def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
         eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60)
 
 
+@test
 def a_round_of_compaction_follows_settings_that_keep_more():
     """The pass over b takes a minute until the rate is raised. Topic a tells that the round has begun."""
     lag, twice = "log.cleaner.min.compaction.lag.ms", [(b"k", b"1"), (b"k", b"2")]
 
     def await_rounds():
         put(k, "d", *twice)
-        eventually(lambda: len(read(k, "d")) == 1, 30)
+        eventually(lambda: len(read(k, "d")) == 1)
 
     for change in {POLICY: "delete"}, {lag: WEEK}:
         with Node(*SMALL, IDLE, "--log.cleaner_rate=256KiB").start() as node:
@@ -269,13 +278,14 @@ def a_round_of_compaction_follows_settings_that_keep_more():
             k = Client(node.restart())
             configure(k, ALL, {lag: None})
             Admin(node)("config set log.cleaner_interval 20ms")
-            eventually(lambda k=k: len(read(k, "a")) == 1, 30)
+            eventually(lambda k=k: len(read(k, "a")) == 1)
             configure(k, ALL, change)
             Admin(node)("config set log.cleaner_rate 1GiB")
             await_rounds()
             assert [read(k, topic)[0] for topic in "bc"] == [(0, b"k", b"1")] * 2, change
 
 
+@test
 def a_node_that_lost_its_id_keeps_its_defaults():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -284,12 +294,13 @@ def a_node_that_lost_its_id_keeps_its_defaults():
         r, library = Resp(node.ports["resp"]), "#!lua name=l\nredis.register_function('f', function() end) --"
         for _ in range(25):  # functions fill the Raft log
             r.call("FUNCTION", "LOAD", "REPLACE", library + os.urandom(100_000).hex())
-        eventually(lambda: any(Path(node.data).glob("raft/snapshot-*[0-9]")), 30)
+        eventually(lambda: any(Path(node.data).glob("raft/snapshot-*[0-9]")))
         node.stop()
         Path(node.data, "node.id").unlink()
         assert describe(Client(node.start()), TOPIC, "t")["retention.ms"][0] == ("-1", OF_BROKER)
 
 
+@test("long")
 def retention_follows_the_latest_default_after_a_start():
     def start_of(topic):
         return k.ask(2, 1, [["s", ["ihqq"]]], -1, [(topic, [(0, -1, EARLIEST)])])[0][0][1][0][3]
@@ -308,6 +319,7 @@ def retention_follows_the_latest_default_after_a_start():
         assert {start_of(topic) for topic in [*others, "fresh"]} == {0}
 
 
+@test
 def white_space_around_a_value_does_not_count():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -353,6 +365,7 @@ def a_topic_that_is_named_twice_is_told_once(k):
     assert [t[1] for t in k.ask(3, 4, form, names * 2, i8(0))[-1]] == names
 
 
+@test
 def described_settings_can_be_given_back_and_are_then_the_topics_own():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -367,19 +380,4 @@ def described_settings_can_be_given_back_and_are_then_the_topics_own():
 
 
 if __name__ == "__main__":
-    run_tests([
-        the_nearest_value_wins_also_after_a_kill,
-        lists_are_changed_from_what_is_in_force,
-        a_refusal_says_why_and_changes_nothing,
-        white_space_around_a_value_does_not_count,
-        described_settings_can_be_given_back_and_are_then_the_topics_own,
-        defaults_hold_at_once_for_every_protocol,
-        compaction_by_default_takes_nothing_from_other_protocols,
-        an_open_log_follows_the_size_of_segments,
-        the_leader_decides_and_replicas_compact_alike,
-        a_node_without_a_lease_compacts_nothing,
-        a_node_without_a_lease_drops_nothing_of_a_stream_queue,
-        a_round_of_compaction_follows_settings_that_keep_more,
-        a_node_that_lost_its_id_keeps_its_defaults,
-        *([retention_follows_the_latest_default_after_a_start] if "--long" in sys.argv else []),  # a minute
-    ])  # fmt: skip
+    run_tests()

@@ -5,7 +5,6 @@ import gzip
 import site
 import struct
 import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,7 +15,7 @@ from kafka_groups import SMALL, commit
 from kafka_records import EAGER, EARLIEST, MAX_TIME, QUICK, create, read
 from kafka_txn import UNSTABLE, Brokers, Consumer, Producer, ask
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, batch, batch_values, crc32c, longstr, varint
 
 CORRUPT_MESSAGE, ILLEGAL_GENERATION, INVALID_TIMESTAMP, FENCED_INSTANCE, INVALID_RECORD = 2, 22, 32, 82, 87
@@ -64,6 +63,7 @@ def producer(node, name="p"):
     return p
 
 
+@test
 def a_batch_without_its_maximum_timestamp_gets_it():
     with started() as node:
         k, t = Client(node), now()
@@ -79,6 +79,7 @@ def a_batch_without_its_maximum_timestamp_gets_it():
                 assert k.produce(topic, 0, timed(t, t + 2 * HOUR, zipped=zipped, newest=-1))[0] == INVALID_TIMESTAMP
 
 
+@test
 def a_maximum_timestamp_that_is_too_low_is_raised():
     """A short batch is unpacked by the worker, a long one in the background."""
     with started() as node:
@@ -109,6 +110,7 @@ def packed(codec, data, count=3):
     return sealed(struct.pack(">hiqqqhii", codec, count - 1, now(), now() + 1000, -1, -1, -1, count) + data)
 
 
+@test
 def padding_and_concatenated_streams_are_taken():
     """Kafka 3.9 stores each of these as it came, and librdkafka reads only the first."""
 
@@ -139,6 +141,7 @@ def padding_and_concatenated_streams_are_taken():
         assert k.produce("t", 0, packed(2, xerial(records) + bytes(8)))[0] == CORRUPT_MESSAGE
 
 
+@test
 def wrong_offset_deltas_in_a_compressed_batch_are_set_right():
     with started() as node:
         k = Client(node)
@@ -155,6 +158,7 @@ def wrong_offset_deltas_in_a_compressed_batch_are_set_right():
                 assert k.produce(topic, 0, packed(1, gzip.compress(records)))[0] == INVALID_RECORD
 
 
+@test
 def a_compressed_batch_that_no_consumer_could_read_is_refused():
     with started("--kafka.max_request_bytes=1MiB") as node:
         k, t = Client(node), now()
@@ -167,6 +171,7 @@ def a_compressed_batch_that_no_consumer_could_read_is_refused():
         assert k.produce("t", 0, timed(t, zipped=True, value=bytes(2 << 20))) == (0, 0), "too long to be looked at"
 
 
+@test
 def a_silent_connection_is_closed_unless_it_waits():
     with started() as node:
         k, admin = Client(node), Resp(node.ports["resp"])
@@ -181,6 +186,7 @@ def a_silent_connection_is_closed_unless_it_waits():
         assert b"awaited" in k.response()
 
 
+@test
 def a_search_by_time_finds_no_deleted_record():
     with started() as node:
         k, t = Client(node), now()
@@ -192,6 +198,7 @@ def a_search_by_time_finds_no_deleted_record():
             assert listed(k, topic, t) == (t + 2, 3)
 
 
+@test
 def the_newest_record_is_found_when_a_newer_one_was_deleted():
     with started() as node:
         k, t = Client(node), now()
@@ -201,6 +208,7 @@ def the_newest_record_is_found_when_a_newer_one_was_deleted():
         assert listed(k, "t", MAX_TIME) == (t + 8, 3)
 
 
+@test
 def a_search_by_time_stops_at_an_open_transaction():
     with started() as node:
         k, t, p = Client(node), now(), producer(node)
@@ -218,6 +226,7 @@ def fetch_at_least(k, offset, min_bytes, part_bytes, max_bytes=50 << 20, wait_ms
     return [at for at, _ in batch_values(part[5])]
 
 
+@test
 def a_consumer_that_is_behind_does_not_wait_for_min_bytes():
     with started() as node:
         k = Client(node)
@@ -229,6 +238,7 @@ def a_consumer_that_is_behind_does_not_wait_for_min_bytes():
             assert fetch_at_least(k, offset, 100_000, 1 << 20)[0] == offset
 
 
+@test
 def a_consumer_that_has_caught_up_waits_for_min_bytes():
     with started() as node:
         k, other = Client(node), Client(node)
@@ -240,6 +250,7 @@ def a_consumer_that_has_caught_up_waits_for_min_bytes():
         assert len(k.response()) > 1200
 
 
+@test
 def an_old_consumer_gets_past_markers():
     with started() as node:
         k, p, q = Client(node), producer(node), producer(node, "q")
@@ -252,6 +263,7 @@ def an_old_consumer_gets_past_markers():
             assert (code, messages[:8]) == (0, i64(4))
 
 
+@test
 def aborted_transactions_are_named_only_to_consumers_of_committed_records():
     with started() as node:
         k, p = Client(node), producer(node)
@@ -263,6 +275,7 @@ def aborted_transactions_are_named_only_to_consumers_of_committed_records():
             assert (part[4], batch_values(part[5])[0]) == (aborted, (0, b"x"))
 
 
+@test
 def a_transaction_whose_beginning_was_deleted_stays_aborted():
     with started() as node:
         k, p = Client(node), producer(node)
@@ -275,6 +288,7 @@ def a_transaction_whose_beginning_was_deleted_stays_aborted():
         assert Consumer("t", 0, 1).read(p.brokers) == ["committed"]
 
 
+@test
 def a_producer_is_known_when_its_records_were_deleted():
     with started() as node:
         k = Client(node)
@@ -287,6 +301,7 @@ def a_producer_is_known_when_its_records_were_deleted():
         assert [k.produce("t", 0, batches[n]) for n in (1, 3, 2)] == [(0, 1), (45, -1), (0, 2)]
 
 
+@test
 def a_producer_is_known_after_deletions_and_a_kill():
     with started() as node:
         k = Client(node)
@@ -306,6 +321,7 @@ def all_offsets(k, group):
     return {(topic, p[0]): p[1] for topic, partitions in topics for p in partitions}
 
 
+@test
 def a_topic_made_again_has_only_its_own_offsets():
     def store(group, index, offset):
         assert k.code(8, 2, "isii", group, -1, "", i64(-1), [("t", [(index, i64(offset), "")])]) == 0
@@ -322,6 +338,7 @@ def a_topic_made_again_has_only_its_own_offsets():
             assert all_offsets(k, f"g{index}") == {("t", index): 1}
 
 
+@test
 def a_deleted_group_stays_deleted():
     with started() as node:
         k, p = Client(node), producer(node)
@@ -332,6 +349,7 @@ def a_deleted_group_stays_deleted():
         assert (all_offsets(k, "g"), k.ask(16, 0, ["h", ["ss"]])) == ({}, [0, []])
 
 
+@test
 def a_static_members_new_id_outlasts_a_kill():
     def join():
         fields = "g", 30000, 30000, "", "instance", "consumer", [("range", longstr(b""))]
@@ -347,6 +365,7 @@ def a_static_members_new_id_outlasts_a_kill():
         assert [k.code(12, 3, "i", "g", *who, "instance") for who in (former, present)] == [FENCED_INSTANCE, 0]
 
 
+@test
 def a_static_member_that_came_back_in_a_rebalance_outlasts_a_kill():
     def join(protocol, member=""):
         fields = "g", 30000, 30000, member, "instance", "consumer", [(protocol, longstr(b""))]
@@ -367,6 +386,7 @@ def a_static_member_that_came_back_in_a_rebalance_outlasts_a_kill():
         assert sync(*join("sticky", present[1])) == 0
 
 
+@test
 def a_static_member_that_left_and_came_back_outlasts_a_kill():
     def join(instance, member=""):
         fields = "g", 30000, 30000, member, instance, "consumer", [("range", longstr(b""))]
@@ -392,6 +412,7 @@ def a_static_member_that_left_and_came_back_outlasts_a_kill():
         assert sync(b) == ILLEGAL_GENERATION
 
 
+@test
 def records_without_a_time_wait_for_the_compaction_lag():
     def offsets(topic):
         return [record[0] for record in read(k, topic)]
@@ -407,16 +428,18 @@ def records_without_a_time_wait_for_the_compaction_lag():
         assert offsets("waits") == [0, 1]
 
 
+@test("long")
 def an_offset_does_not_expire_under_an_open_transaction():
     with started("--kafka.offsets_retention=1s") as node:
         k, p = Client(node), producer(node)
         create(k, "t", {})
         assert [commit(k, "g"), p.send_offset("g", "t", 9), commit(k, "witness")] == [0] * 3
-        eventually(lambda: all_offsets(k, "witness") == {}, 30, 0.2)
+        eventually(lambda: all_offsets(k, "witness") == {}, every=0.2)
         assert p.brokers.offset("g", "t")[0] == UNSTABLE
         assert all_offsets(k, "g") == {("t", 0): 7}
 
 
+@test("long")
 def retention_takes_what_is_old_and_nothing_else():
     with started(QUICK) as node:
         k, t = Client(node), now()
@@ -451,6 +474,7 @@ def retention_takes_what_is_old_and_nothing_else():
         assert starts() == wanted, {t: (s, wanted[t]) for t, s in starts().items() if s != wanted[t]}
 
 
+@test
 def a_search_by_time_finds_nothing_in_an_empty_partition_or_behind_the_end():
     with started() as node:
         k, t = Client(node), now()
@@ -463,30 +487,4 @@ def a_search_by_time_finds_nothing_in_an_empty_partition_or_behind_the_end():
 
 
 if __name__ == "__main__":
-    LONG = [an_offset_does_not_expire_under_an_open_transaction, retention_takes_what_is_old_and_nothing_else]
-    run_tests([
-        a_batch_without_its_maximum_timestamp_gets_it,
-        a_maximum_timestamp_that_is_too_low_is_raised,
-        padding_and_concatenated_streams_are_taken,
-        wrong_offset_deltas_in_a_compressed_batch_are_set_right,
-        a_compressed_batch_that_no_consumer_could_read_is_refused,
-        a_silent_connection_is_closed_unless_it_waits,
-        a_search_by_time_finds_no_deleted_record,
-        a_search_by_time_finds_nothing_in_an_empty_partition_or_behind_the_end,
-        the_newest_record_is_found_when_a_newer_one_was_deleted,
-        a_search_by_time_stops_at_an_open_transaction,
-        a_consumer_that_is_behind_does_not_wait_for_min_bytes,
-        a_consumer_that_has_caught_up_waits_for_min_bytes,
-        an_old_consumer_gets_past_markers,
-        aborted_transactions_are_named_only_to_consumers_of_committed_records,
-        a_transaction_whose_beginning_was_deleted_stays_aborted,
-        a_producer_is_known_when_its_records_were_deleted,
-        a_producer_is_known_after_deletions_and_a_kill,
-        a_topic_made_again_has_only_its_own_offsets,
-        a_deleted_group_stays_deleted,
-        a_static_members_new_id_outlasts_a_kill,
-        a_static_member_that_came_back_in_a_rebalance_outlasts_a_kill,
-        a_static_member_that_left_and_came_back_outlasts_a_kill,
-        records_without_a_time_wait_for_the_compaction_lag,
-        *LONG * ("--long" in sys.argv),
-    ])  # fmt: skip
+    run_tests()

@@ -8,7 +8,7 @@ from kafka_cluster import KafkaCluster
 from kafka_txn import Brokers, Consumer, Producer, ask
 from local_cluster import healthy
 from node import eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, batch
 
 MIB = 1 << 20
@@ -40,6 +40,7 @@ def fill(brokers, mib):
         assert produce(brokers, data)[0] == 0
 
 
+@test
 def a_new_leader_does_not_read_the_log():
     with KafkaCluster(3) as cluster:
         leader, followers = roles(cluster)
@@ -49,7 +50,7 @@ def a_new_leader_does_not_read_the_log():
         assert (aborted.init(), aborted.send("t", 0, "aborted"), aborted.end(False)) == (0, 0, 0)
         assert (unfinished.init(600000), unfinished.send("t", 0, "unfinished")) == (0, 0)
         fill(brokers, 34)
-        eventually(lambda: all(any(Path(m.data).glob("p-*/topic/t-0/producers")) for m in followers), 30)
+        eventually(lambda: all(any(Path(m.data).glob("p-*/topic/t-0/producers")) for m in followers))
         fill(brokers, 12)  # not in the snapshots
         before = bytes_read(followers)
         leader.kill()
@@ -60,10 +61,11 @@ def a_new_leader_does_not_read_the_log():
         assert read < 6 * MIB, read
         assert Consumer("t", 0).read_all(brokers) == ["0"]
         assert unfinished.end(True) == 0
-        eventually(lambda: brokers.latest("t", 0, True) > 90, 30)
+        eventually(lambda: brokers.latest("t", 0, True) > 90)
         assert Consumer("t", 0).read_all(brokers)[:2] == ["0", "unfinished"]
 
 
+@test
 def followers_remember_deleted_batches_across_a_restart():
     with KafkaCluster(3) as cluster:
         leader, followers = roles(cluster)
@@ -81,9 +83,4 @@ def followers_remember_deleted_batches_across_a_restart():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_new_leader_does_not_read_the_log,
-            followers_remember_deleted_batches_across_a_restart,
-        ]
-    )
+    run_tests()

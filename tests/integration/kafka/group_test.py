@@ -26,7 +26,7 @@ from kafka_groups import (
 from kafka_txn import Brokers, Producer
 from kafka_txn import ask as txn_ask
 from node import SHORT, Node, eventually
-from runner import report_skip, run_tests
+from runner import report_skip, run_tests, test
 from wire import Resp, longstr
 
 NOT_AVAILABLE, ID_REQUIRED = 15, 79
@@ -39,6 +39,7 @@ def fetch(k, group, member=None, epoch=-1):
     return code or [t[0] for t in topics]
 
 
+@test
 def the_answer_to_leaving_waits_for_librdkafkas_callbacks():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0", "--log.fsync=never").start() as node:
         k, hasty = Client(node), Client(node)
@@ -59,6 +60,7 @@ def the_answer_to_leaving_waits_for_librdkafkas_callbacks():
             assert unpack("ih", k.response()) == [0, UNKNOWN_MEMBER]
 
 
+@test
 def groups_go_on_and_do_not_grow_without_memory():
     def store(index, metadata=""):
         return k.code(8, 2, "isii", "offsets", -1, "", i64(-1), [("t", [(index, i64(8), metadata)])])
@@ -92,6 +94,7 @@ def groups_go_on_and_do_not_grow_without_memory():
         assert heartbeat(k, "new", "b", names=["t"])[0] == 0
 
 
+@test
 def members_share_partitions_and_survive_a_kill():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -128,6 +131,7 @@ def members_share_partitions_and_survive_a_kill():
         assert describe_group(k, "g") == (0, "Empty", {})
 
 
+@test
 def a_change_that_a_full_disk_refused_is_not_built_on():
     with Node(*SMALL).start(env={"GOMSG_FAILPOINT": "append:4:enospc"}) as node:
         k = Client(node)
@@ -139,6 +143,7 @@ def a_change_that_a_full_disk_refused_is_not_built_on():
         assert describe_group(Client(node.restart()), "g") == answered
 
 
+@test
 def bad_heartbeats_are_refused_and_make_no_group():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -153,6 +158,7 @@ def bad_heartbeats_are_refused_and_make_no_group():
         assert list_groups(k) == {}
 
 
+@test
 def a_transaction_commits_offsets_only_at_the_members_epoch():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -166,6 +172,7 @@ def a_transaction_commits_offsets_only_at_the_members_epoch():
         eventually(lambda: fetch(k, "g") == ["t"])
 
 
+@test
 def a_group_has_times_of_its_own():
     def change(op, value="", key="consumer.session.timeout.ms"):
         return k.code(44, 0, "ii", [(i8(32), "g", [(key, i8(op), value)])], i8(0))
@@ -181,6 +188,7 @@ def a_group_has_times_of_its_own():
         assert (change(1), change(1), ask(k, 74, 1, ["ih", ["sb"]], [i8(32)])[2]) == (0, 0, [])
 
 
+@test
 def a_group_migrates_there_and_back_while_it_runs():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -210,6 +218,7 @@ def a_group_migrates_there_and_back_while_it_runs():
         assert (Classic(k, [1]).owned, fetch(k, "g")) == ([1], ["t"])
 
 
+@test
 def silent_members_offsets_and_groups_end_by_themselves():
     with (
         Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node,
@@ -223,10 +232,11 @@ def silent_members_offsets_and_groups_end_by_themselves():
         reader = Consumer(h, "a")
         assert [commit(h, "g", "a", reader.epoch, topic) for topic in ("t", "unread")] == [0, 0]
         Consumer(k, "silent")
-        eventually(lambda: list_groups(k) == {"both": ("Empty", "classic"), "g": ("Empty", "consumer")}, 20, 0.2)
-        eventually(lambda: (list(list_groups(h)), fetch(h, "g")) == (["g"], ["t"]), 20, 0.2)
+        eventually(lambda: list_groups(k) == {"both": ("Empty", "classic"), "g": ("Empty", "consumer")}, every=0.2)
+        eventually(lambda: (list(list_groups(h)), fetch(h, "g")) == (["g"], ["t"]), every=0.2)
 
 
+@test
 def the_first_rebalance_waits_for_further_members():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=5m").start() as node:
         first, k = Client(node), Client(node)
@@ -237,6 +247,7 @@ def the_first_rebalance_waits_for_further_members():
         assert list_groups(k)["g"] == ("PreparingRebalance", "classic")
 
 
+@test
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         Client(c.members[0]).create_topic("t", 6)
@@ -248,11 +259,12 @@ def the_next_coordinator_goes_on_with_the_members():
         before = describe_group(k, "g")
         assert heartbeat(Client(next(m for m in c.members if m is not former)), "g", "a", a.epoch)[0] == 16
         former.kill()
-        eventually(lambda: describe_group(Client(c.member(c.coordinator("g"))), "g") == before, 20, 0.1)
+        eventually(lambda: describe_group(Client(c.member(c.coordinator("g"))), "g") == before, every=0.1)
         a.k = b.k = Client(c.member(c.coordinator("g")))
         assert (settle(a, b), describe_group(a.k, "g")) == ([3, 3], before)
 
 
+@test
 def what_is_named_again_and_again_is_not_answered_without_end():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -285,6 +297,7 @@ def what_is_named_again_and_again_is_not_answered_without_end():
         assert "the response to its request is too long" in node.log()
 
 
+@test
 def a_short_request_does_not_cost_without_end():
     long = "x" * 30000
 
@@ -322,18 +335,4 @@ def a_short_request_does_not_cost_without_end():
 
 
 if __name__ == "__main__":
-    run_tests([
-        members_share_partitions_and_survive_a_kill,
-        a_change_that_a_full_disk_refused_is_not_built_on,
-        groups_go_on_and_do_not_grow_without_memory,
-        bad_heartbeats_are_refused_and_make_no_group,
-        a_transaction_commits_offsets_only_at_the_members_epoch,
-        a_group_has_times_of_its_own,
-        what_is_named_again_and_again_is_not_answered_without_end,
-        a_short_request_does_not_cost_without_end,
-        a_group_migrates_there_and_back_while_it_runs,
-        silent_members_offsets_and_groups_end_by_themselves,
-        the_first_rebalance_waits_for_further_members,
-        the_answer_to_leaving_waits_for_librdkafkas_callbacks,
-        the_next_coordinator_goes_on_with_the_members,
-    ])  # fmt: skip
+    run_tests()

@@ -19,7 +19,7 @@ from kafka_records import EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING, LATEST, LA
 from kafka_txn import Brokers, ask, fetch
 from node import Node, eventually
 from node_stats_readers import rounds
-from runner import need_program, run_tests
+from runner import need_program, run_tests, test
 from wire import Amqp, Resp, batch
 
 OUT_OF_RANGE, OF_TOPIC, BY_DEFAULT = 1, 1, 5
@@ -35,6 +35,7 @@ def delete_before(k, offset):
     return ask(k, 21, 2, "[s[iq]]i", ([("t", [(0, offset)])], 5000), "i[s[iqh]]")[1][0][1][0][2]
 
 
+@test
 def offsets_are_listed_in_every_mode():
     with Node(*SMALL).start() as node:
         k, now = Client(node), int(time.time() * 1000)
@@ -49,6 +50,7 @@ def offsets_are_listed_in_every_mode():
         assert {listed(k, at) for at in (LATEST_TIERED, EARLIEST_PENDING, now + 31)} == {(0, -1, -1)}
 
 
+@test
 def a_setting_is_told_with_its_synonyms():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -60,6 +62,7 @@ def a_setting_is_told_with_its_synonyms():
         ]  # fmt: skip
 
 
+@test
 def flush_messages_bounds_what_a_power_cut_takes():
     for fsync in "interval", "never":
         for most, sent, kept in (1, 2, 2), (3, 5, 3):  # wherever a sync for another reason falls
@@ -72,6 +75,7 @@ def flush_messages_bounds_what_a_power_cut_takes():
                 assert kept <= listed(Client(node.start()), LATEST)[2] <= sent
 
 
+@test
 def flush_messages_holds_for_redis_and_amqp_too():
     def xadd(node):
         Resp(node.ports["resp"]).call("XADD", "t", "*", "a", "b")
@@ -92,6 +96,7 @@ def flush_messages_holds_for_redis_and_amqp_too():
             assert listed(Client(node.start()), LATEST)[2] == n, write
 
 
+@test
 def flush_ms_brings_a_sync_whoever_writes():
     with Node(*SMALL, "--log.fsync_interval=1h").start() as node:
         k, amqp = Client(node), Amqp(node.ports["amqp"])
@@ -109,6 +114,7 @@ def flush_ms_brings_a_sync_whoever_writes():
             eventually(lambda before=before: rounds(node) > before)
 
 
+@test
 def deleted_records_stay_deleted_at_the_next_leader():
     with KafkaCluster() as c:
         c.create("t", 1)
@@ -125,7 +131,7 @@ def deleted_records_stay_deleted_at_the_next_leader():
         finally:
             for m in others:
                 m.signal(signal.SIGCONT)
-        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, 30, 0.2)
+        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, every=0.2)
         former = c.member(c.leaders("t")[0])
         assert b.insist("t", lambda k: [delete_before(k, 6)]) == [0]
         former.kill()
@@ -133,6 +139,7 @@ def deleted_records_stay_deleted_at_the_next_leader():
         assert b.insist("t", lambda k: fetch(k, "t", 0, 0))[0] == OUT_OF_RANGE
 
 
+@test
 def a_dead_follower_holds_no_deletion_up():
     with KafkaCluster() as c:
         c.create("t", 1)
@@ -142,6 +149,7 @@ def a_dead_follower_holds_no_deletion_up():
         assert Brokers(c.ports()).insist("t", lambda k: [delete_before(k, -1)]) == [0]
 
 
+@test
 def a_batch_of_100_mb_is_replicated_and_read():
     need_program("kcat")
     with KafkaCluster() as c, tempfile.NamedTemporaryFile() as f:
@@ -156,13 +164,4 @@ def a_batch_of_100_mb_is_replicated_and_read():
 
 
 if __name__ == "__main__":
-    run_tests([
-        offsets_are_listed_in_every_mode,
-        a_setting_is_told_with_its_synonyms,
-        flush_messages_bounds_what_a_power_cut_takes,
-        flush_messages_holds_for_redis_and_amqp_too,
-        flush_ms_brings_a_sync_whoever_writes,
-        deleted_records_stay_deleted_at_the_next_leader,
-        a_dead_follower_holds_no_deletion_up,
-        a_batch_of_100_mb_is_replicated_and_read,
-    ])  # fmt: skip
+    run_tests()

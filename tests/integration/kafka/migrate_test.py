@@ -17,12 +17,11 @@ from kafka_migration import NOW, Between, Move, Record, Side, once
 from kafka_records import nullable
 from kafka_txn import Producer
 from node import Node, eventually
-from runner import run_tests
+from runner import LONG, run_tests, test
 from sasl_clients import SaslKafka
 from tls_nodes import Authority, secure_node
 from wire import varint
 
-LONG = "--long" in sys.argv
 REAL = sys.argv.pop(sys.argv.index("--real") + 1) if "--real" in sys.argv else None
 SMALL = ("--node.threads=1", "--cluster.total_partitions=2", "--log.cleaner_interval=20ms")
 
@@ -69,6 +68,7 @@ def numbered(first, end, size=0):
     return [Record(b"k%d" % n, b"%d" % n + b"." * size) for n in range(first, end)]
 
 
+@test
 @in_both_directions
 def records_and_settings_arrive_as_they_are(pair, source, target, topic):
     settings = {"retention.ms": "-1", "segment.ms": "123456789", "max.message.bytes": "3000"}
@@ -96,6 +96,7 @@ def records_and_settings_arrive_as_they_are(pair, source, target, topic):
     assert target.offset("g" + topic, topic, 2) == (0, 120)
 
 
+@test
 @in_both_directions
 def groups_go_on_where_they_were_among_gaps(pair, source, target, topic):
     source.create(topic)
@@ -125,6 +126,7 @@ def groups_go_on_where_they_were_among_gaps(pair, source, target, topic):
     assert target.offset(f"{topic}-7", topic) == (0, 2)
 
 
+@test
 @in_both_directions
 def it_follows_until_the_cut_over_and_there_is_a_way_back(pair, source, target, topic):
     source.create(topic)
@@ -149,6 +151,7 @@ def it_follows_until_the_cut_over_and_there_is_a_way_back(pair, source, target, 
     assert source.values(topic, 0, 2) == target.values(topic) == [r.value for r in numbered(2, 12)]
 
 
+@test
 @in_both_directions
 def foreign_records_are_refused_and_missing_ones_are_seen(pair, source, target, topic):
     source.create(topic, 2, {"segment.ms": "123456789"})
@@ -181,6 +184,7 @@ def foreign_records_are_refused_and_missing_ones_are_seen(pair, source, target, 
     assert (row["source"], row["target"]) == (6, 5) and row["source_checksum"] != row["target_checksum"]
 
 
+@test
 def a_compacted_topic_is_compared_by_its_last_records():
     with nodes() as (here, there):
         pair = Pair(here, address(there), "import")
@@ -196,6 +200,7 @@ def a_compacted_topic_is_compared_by_its_last_records():
         assert pair.once()[0][topic]["target"] == 19
 
 
+@test
 @in_both_directions
 def records_without_a_key_do_not_hold_up_a_compacted_topic(pair, source, target, topic):
     source.create(topic, 1, {"min.compaction.lag.ms": "3600000"})
@@ -206,6 +211,7 @@ def records_without_a_key_do_not_hold_up_a_compacted_topic(pair, source, target,
     assert target.values(topic) == [b"b", b"d"] and target.offset("g" + topic, topic) == (0, 1)
 
 
+@test
 def a_throttled_copy_is_killed_and_goes_on():
     with nodes() as (here, there):
         pair = Pair(here, address(there), "import")
@@ -218,6 +224,7 @@ def a_throttled_copy_is_killed_and_goes_on():
         assert pair.target.read(pair.prefix) == pair.source.read(pair.prefix)
 
 
+@test
 def a_batch_that_is_late_or_unanswered_comes_once():
     def carries_records(request):
         return request[:2] == b"\0\0" and b"__gomsg_move" not in request
@@ -249,6 +256,7 @@ def a_batch_that_is_late_or_unanswered_comes_once():
         assert not plan and target.read("t") == source.read("t")
 
 
+@test
 def a_server_that_talks_nonsense_gets_an_error():
     def hook(request, forward):
         answer = forward(request)
@@ -273,6 +281,7 @@ def a_server_that_talks_nonsense_gets_an_error():
         eventually(lambda: "closed the connection" in once(here, *hasty, code=3)[1])
 
 
+@test
 def what_the_sums_do_not_cover_is_said():
     def hook(request, forward):
         if request[1] == 16 and late:  # the groups are listed when the copy has ended
@@ -313,6 +322,7 @@ def what_the_sums_do_not_cover_is_said():
         assert "cleanup.policy=compact was rejected" in once(here, "import", address(there), code=1)[1]
 
 
+@test
 def tls_and_logins():
     strict = "--security.trust_loopback=false"
     with Authority() as ca, secure_node(ca, strict).start() as there, Node(*SMALL).start() as here:
@@ -350,10 +360,11 @@ def hurt(cluster, fault):
     cluster.wait_formed(60)
 
 
+@test
 def nothing_is_lost_or_doubled_under_faults():
     """Into a cluster of three and out of it again, at the same time; throttled, so that both are under way."""
     config = {"cluster.total_partitions": 4, "node.threads": 1}
-    with rig.Cluster(3, config, loopback=None if LONG else True) as cluster, nodes() as (first, last):
+    with rig.fault_cluster(3, config, loopback=None if LONG else True) as cluster, nodes() as (first, last):
         cluster.start().wait_formed()
         own = cluster.nodes[1]
         source, target = Side([first.ports["kafka"]]), Side([last.ports["kafka"]])
@@ -402,6 +413,7 @@ def nothing_is_lost_or_doubled_under_faults():
             assert target.read("t", index) == list(enumerate(numbered(0, written, 50)))
 
 
+@test
 @in_both_directions
 def the_timestamp_limit_of_kafka_3_is_copied(pair, source, target, topic):
     limit = {"message.timestamp.difference.max.ms": "60000"}
@@ -410,23 +422,5 @@ def the_timestamp_limit_of_kafka_3_is_copied(pair, source, target, topic):
     assert target.settings(topic).items() >= limit.items()
 
 
-CONTENT = [
-    records_and_settings_arrive_as_they_are,
-    groups_go_on_where_they_were_among_gaps,
-    it_follows_until_the_cut_over_and_there_is_a_way_back,
-    foreign_records_are_refused_and_missing_ones_are_seen,
-    records_without_a_key_do_not_hold_up_a_compacted_topic,
-]
-OTHERS = [
-    the_timestamp_limit_of_kafka_3_is_copied,
-    a_compacted_topic_is_compared_by_its_last_records,
-    a_throttled_copy_is_killed_and_goes_on,
-    a_batch_that_is_late_or_unanswered_comes_once,
-    a_server_that_talks_nonsense_gets_an_error,
-    what_the_sums_do_not_cover_is_said,
-    tls_and_logins,
-    nothing_is_lost_or_doubled_under_faults,
-]
-
 if __name__ == "__main__":
-    run_tests(CONTENT if REAL else CONTENT + OTHERS)
+    run_tests()

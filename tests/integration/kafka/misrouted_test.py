@@ -7,7 +7,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from kafka_cluster import KafkaCluster
 from local_cluster import healthy
 from node import PATIENCE, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, batch
 
 NOT_LEADER = 6
@@ -21,6 +21,7 @@ def is_disconnected(client):
     return False
 
 
+@test
 def only_a_client_that_keeps_asking_the_wrong_node_is_disconnected():
     with KafkaCluster(3, "--node.threads=1", "--cluster.total_partitions=3") as c:
         healthy(c)
@@ -33,4 +34,4 @@ def only_a_client_that_keeps_asking_the_wrong_node_is_disconnected():
         assert not is_disconnected(redirected)
 
 
-run_tests([only_a_client_that_keeps_asking_the_wrong_node_is_disconnected])
+run_tests()

@@ -13,7 +13,7 @@ from kafka_records import parse
 from kafka_txn import Brokers, Producer
 from local_cluster import node_id
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import RespError
 
 TOPIC = "__consumer_offsets"
@@ -39,6 +39,7 @@ def offsets(*clients):
     return {key[1]: value and unpack("hq", value)[1] for key, value in commits}
 
 
+@test
 def commits_members_and_deletions_are_mirrored():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)
@@ -65,6 +66,7 @@ def commits_members_and_deletions_are_mirrored():
         assert len(records(k)) == before + 1
 
 
+@test
 def reading_needs_access_to_all_groups_and_nobody_writes():
     with Node(*SMALL).start() as node:
         admin, k = Admin(node), Client(node)
@@ -96,6 +98,7 @@ def reading_needs_access_to_all_groups_and_nobody_writes():
         eventually(lambda: offsets(root) == {"g": 1})
 
 
+@test
 def reading_needs_access_to_all_stream_queues():
     with Node(*SMALL).start() as node:
         admin = Admin(node)
@@ -111,11 +114,12 @@ def reading_needs_access_to_all_stream_queues():
         assert (ada.fetch(TOPIC, 0, 0)[0], bob.fetch(TOPIC, 0, 0)[0]) == (DENIED, 0)
 
 
+@test
 def the_topic_and_the_controller_id_follow_a_failover():
     def check(offset):
         alive = [m for m in c.members if m.alive()]
         clients = [Client(m) for m in alive]
-        eventually(lambda: offsets(*clients) == {"g": offset}, timeout=30)
+        eventually(lambda: offsets(*clients) == {"g": offset})
         eventually(lambda: {c.metadata(port=port)["controllerid"] for port in c.ports()} == {node_id(c.controller())})
 
     def commit_at_coordinator(offset):
@@ -124,16 +128,11 @@ def the_topic_and_the_controller_id_follow_a_failover():
     with KafkaCluster(3, *SMALL) as c:
         c.create("t", 1)
         c.metadata(TOPIC)
-        eventually(lambda: commit_at_coordinator(1), timeout=30)
+        eventually(lambda: commit_at_coordinator(1))
         check(1)
-        eventually(lambda: commit_at_coordinator(2), timeout=30).kill()
+        eventually(lambda: commit_at_coordinator(2)).kill()
         check(2)
 
 
 if __name__ == "__main__":
-    run_tests([
-        commits_members_and_deletions_are_mirrored,
-        reading_needs_access_to_all_groups_and_nobody_writes,
-        reading_needs_access_to_all_stream_queues,
-        the_topic_and_the_controller_id_follow_a_failover,
-    ])  # fmt: skip
+    run_tests()

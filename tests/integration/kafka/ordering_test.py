@@ -10,12 +10,13 @@ from admin_tools import admin
 from backups import SMALL, back_up, restored
 from kafka_txn import Brokers, Consumer, Producer
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Resp, batch
 
 OUT_OF_ORDER = 45
 
 
+@test
 def a_transaction_starts_at_sequence_zero():
     with Node().start() as node:
         assert Kafka(node.ports["kafka"]).create_topic("t", 1) == 0
@@ -33,6 +34,7 @@ def a_transaction_starts_at_sequence_zero():
         eventually(lambda: Consumer("t", 0).read_all(brokers) == ["0", "1"])
 
 
+@test
 def ids_ascend_after_a_trim_and_a_restore():
     ahead = int(time.time() + 1800) * 1000
     with Node(*SMALL).start() as node, tempfile.TemporaryDirectory() as folder:
@@ -47,9 +49,4 @@ def ids_ascend_after_a_trim_and_a_restore():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_transaction_starts_at_sequence_zero,
-            ids_ascend_after_a_trim_and_a_restore,
-        ]
-    )
+    run_tests()

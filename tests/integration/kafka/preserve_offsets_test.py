@@ -4,7 +4,6 @@ import contextlib
 import gzip
 import site
 import struct
-import sys
 import tempfile
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from kafka_records import nullable
 from kafka_txn import Producer, fetch
 from local_cluster import Cluster, healthy
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import crc32c, varint
 
 SMALL = ("--node.threads=1", "--cluster.total_partitions=2", "--log.cleaner_interval=20ms")
@@ -107,6 +106,7 @@ def create_topics_with_gaps(source):
     return {"empty": FAR, "far": FAR, "compacted": 100, "txn": 0}
 
 
+@test
 def every_kind_of_gap_survives_import_restart_and_rollback():
     with pair() as (here, peer, source, _):
         starts = create_topics_with_gaps(source)
@@ -132,6 +132,7 @@ def every_kind_of_gap_survives_import_restart_and_rollback():
             assert_same(source, target, topic, start)
 
 
+@test
 def other_records_and_mixed_modes_are_refused():
     with pair() as (here, peer, source, target):
         create_at(source, "t", 5)
@@ -155,6 +156,7 @@ def other_records_and_mixed_modes_are_refused():
         assert [offset for offset, _ in target.read("t", 0, 5)] == [5, 6, 7, 10]
 
 
+@test
 def imported_batches_are_validated_and_authorized():
     with pair() as (here, peer, source, target):
         target.create("v")
@@ -183,6 +185,7 @@ def imported_batches_are_validated_and_authorized():
         assert starts_at(target, "t", 5)
 
 
+@test
 def small_appends_roll_a_segment_whose_offsets_are_used_up():
     with Node(*SMALL).start() as node:
         side = Side([node.ports["kafka"]])
@@ -195,6 +198,7 @@ def small_appends_roll_a_segment_whose_offsets_are_used_up():
         assert sorted(int(file.stem) for file in Path(node.data).glob("p-*/topic/t-0/*.log")) == [0, SPAN_MAX]
 
 
+@test
 def a_kill_at_any_batch_causes_no_duplicate_or_shift():
     """Each run is killed with a batch in flight, which arrives just before the next run's first batch."""
 
@@ -222,6 +226,7 @@ def a_kill_at_any_batch_causes_no_duplicate_or_shift():
         assert starts_at(target, "t", 2**31 + 9)
 
 
+@test
 def following_continues_after_a_failover():
     def write():
         assert send(source, "t", imported(end_of(source, "t"), 9, (2, 3, 6))) == 0
@@ -254,6 +259,7 @@ def following_continues_after_a_failover():
         eventually(lambda: all(map(is_replicated, cluster.members)), 60)
 
 
+@test("long")
 def gaps_survive_catch_up_restore_and_deletion():
     def assert_all_same(nodes):
         target = Side([node.ports["kafka"] for node in nodes])
@@ -287,6 +293,7 @@ def gaps_survive_catch_up_restore_and_deletion():
             assert starts_at(target, "far", end - 7) and end_of(target, "far") == end
 
 
+@test
 def a_gap_above_the_limit_is_refused():
     def hook(request, forward):
         """Reports the source's start and end offset as 2^44 + 1."""
@@ -300,15 +307,4 @@ def a_gap_above_the_limit_is_refused():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_kind_of_gap_survives_import_restart_and_rollback,
-            other_records_and_mixed_modes_are_refused,
-            imported_batches_are_validated_and_authorized,
-            small_appends_roll_a_segment_whose_offsets_are_used_up,
-            a_kill_at_any_batch_causes_no_duplicate_or_shift,
-            following_continues_after_a_failover,
-            a_gap_above_the_limit_is_refused,
-        ]
-        + ([gaps_survive_catch_up_restore_and_deletion] if "--long" in sys.argv else [])
-    )
+    run_tests()

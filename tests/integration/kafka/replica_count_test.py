@@ -11,7 +11,7 @@ from kafka_cluster import KafkaCluster
 from kafka_txn import ask
 from local_cluster import healthy
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Kafka, Resp
 
 INVALID_FACTOR, INVALID_ASSIGNMENT, INVALID_CONFIG = 38, 39, 40
@@ -34,6 +34,7 @@ def refused_queue_types(node, replicas):
     return refused
 
 
+@test
 def a_cluster_refuses_more_than_its_factor():
     with KafkaCluster(3, "--cluster.replication_factor=2", "--kafka.topic_placement=shared") as cluster:
         healthy(cluster)
@@ -52,6 +53,7 @@ def a_cluster_refuses_more_than_its_factor():
         eventually(lambda: b"1 topics requested more replicas" in Resp(node.control).call("GOMSG", "doctor"))
 
 
+@test
 def a_standalone_node_answers_like_one_kafka_or_rabbitmq_node():
     with Node().start() as node:
         assert create(node, "t", factor=3) == INVALID_FACTOR
@@ -60,9 +62,4 @@ def a_standalone_node_answers_like_one_kafka_or_rabbitmq_node():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_cluster_refuses_more_than_its_factor,
-            a_standalone_node_answers_like_one_kafka_or_rabbitmq_node,
-        ]
-    )
+    run_tests()

@@ -36,7 +36,7 @@ from kafka_share import (
 from kafka_txn import Brokers, Producer, ask, encode
 from local_cluster import healthy
 from node import Node, eventually
-from runner import need_program, run_tests
+from runner import need_program, run_tests, test
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
@@ -56,6 +56,7 @@ def sessions(node, *names, group="g", topic="t", **settings):
     return [Session(Client(node), name, topic_id(k, topic), group=group) for name in names]
 
 
+@test
 def members_share_partitions_and_keep_their_type():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -86,6 +87,7 @@ def members_share_partitions_and_keep_their_type():
         assert (delete(k, "g"), commit(k, "g")) == (0, 0)
 
 
+@test
 def records_are_held_by_one_member_until_it_says_what_became_of_them():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -128,6 +130,7 @@ def records_are_held_by_one_member_until_it_says_what_became_of_them():
         assert again.ack((14, 14, ACCEPT)) == 0, "the end of its earlier session has not released it"
 
 
+@test
 def the_first_fetch_brings_as_many_records_as_it_asks_for():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -138,6 +141,7 @@ def the_first_fetch_brings_as_many_records_as_it_asks_for():
         assert (a.fetch(most=50), a.fetch(most=50)) == ([(0, 49, 1)], [(50, 59, 1)])
 
 
+@test
 def a_damaged_header_hides_no_record():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -157,6 +161,7 @@ def a_damaged_header_hides_no_record():
         assert node.metric("gomsg_logs_suspect") == 1
 
 
+@test
 def bad_requests_are_refused():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -184,6 +189,7 @@ def bad_requests_are_refused():
         assert configure(k, "g", isolation_level="x") == configure(k, "g", record_lock_duration_ms=999) == 40
 
 
+@test
 def locks_end_unless_they_are_renewed_and_are_bounded():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -200,6 +206,7 @@ def locks_end_unless_they_are_renewed_and_are_bounded():
         assert (a.ack((7, 119, ACCEPT)), b.acquired()) == (0, [(120, 120 + 95 + 2000 - 1, 1)])
 
 
+@test
 def a_group_begins_where_it_is_told_and_passes_over_what_is_no_record():
     with Node(*SMALL, QUICK).start() as node:
         k = Client(node)
@@ -235,6 +242,7 @@ def a_group_begins_where_it_is_told_and_passes_over_what_is_no_record():
         assert (a.fetch(max_bytes=100), a.values) == ([(0, 0, 1)], {0: bytes(2100000)})
 
 
+@test
 def administrators_move_and_delete_empty_groups():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -258,9 +266,10 @@ def administrators_move_and_delete_empty_groups():
         node.args.append("--kafka.offsets_retention=1s")  # not before: g could end between those steps
         k = Client(node.restart())
         assert beat(k, "left", "a", names=["t"])[0] == beat(k, "left", "a", -1)[0] == 0
-        eventually(lambda: list(list_groups(k)) == ["kept"], 20, 0.2)
+        eventually(lambda: list(list_groups(k)) == ["kept"], every=0.2)
 
 
+@test
 def an_offset_behind_the_end_becomes_the_end_of_that_moment():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -272,6 +281,7 @@ def an_offset_behind_the_end_becomes_the_end_of_that_moment():
         assert (offsets(k, "g"), a.fetch()) == ({("t", 0): (4, 3)}, [(4, 6, 1)])
 
 
+@test
 def a_former_member_leaves_no_state_to_a_deleted_group():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -286,6 +296,7 @@ def a_former_member_leaves_no_state_to_a_deleted_group():
             assert (describe(k, group)[0], offsets(k, group, [("t", [0])])) == (NOT_FOUND, {("t", 0): (-1, -1)})
 
 
+@test
 def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
     """Behind its enrolment the fetch reads a large batch of one partition before it comes to the other."""
     need_program("kcat")
@@ -305,6 +316,7 @@ def a_first_fetch_that_a_deletion_overtakes_leaves_no_state():
             assert set(offsets(k, group, [("t", [0, 1])]).values()) == {(-1, -1)}
 
 
+@test
 def a_waiting_fetch_gets_nothing_once_its_group_is_denied():
     with Node(*SMALL).start() as node:
         admin, k = Admin(node), Client(node)
@@ -319,6 +331,7 @@ def a_waiting_fetch_gets_nothing_once_its_group_is_denied():
         assert (a.acquired(), a.fetch(), a.code) == ([], [], DENIED)
 
 
+@test
 def an_empty_group_keeps_its_type_through_a_kill():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -331,6 +344,7 @@ def an_empty_group_keeps_its_type_through_a_kill():
         assert {heartbeat(k, "g", "a", names=["t"])[0], commit(k, "g")} == {NOT_FOUND}
 
 
+@test
 def the_bar_on_joining_outlives_its_coordinator():
     with KafkaCluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as c:
         c.create("t", 6)
@@ -341,10 +355,10 @@ def the_bar_on_joining_outlives_its_coordinator():
             home.kill()
             for m in members:
                 m.begin()
-            eventually(lambda: describe(Client(home), "g")[0] == 0, 30, 0.1)
+            eventually(lambda: describe(Client(home), "g")[0] == 0, every=0.1)
             return Client(home)
 
-        eventually(lambda: alter(Client(home), "g", "t", {index: 0}) == 0, 20)
+        eventually(lambda: alter(Client(home), "g", "t", {index: 0}) == 0)
         far.kill()
         began = time.time()
         assert alter(Client(home), "g", "t", {index: 0}) != 0
@@ -353,25 +367,27 @@ def the_bar_on_joining_outlives_its_coordinator():
         assert code == LOADING or time.time() > began + 30
         if code == 0:  # the bar has run out, and only an empty group is altered
             assert beat(k, "g", "a", -1)[0] == 0
-        eventually(lambda: alter(k, "g", "t", {index: 0}) == 0, 20)
+        eventually(lambda: alter(k, "g", "t", {index: 0}) == 0)
         assert beat(restart(home), "g", "a", names=["t"])[0] == 0, "it was lifted"
 
 
+@test
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         c.create("t", 2)
         former = c.member(c.coordinator("g"))
-        eventually(lambda: beat(Client(former), "g", "a", names=["t"]) == (0, 1, {0, 1}), 20)
+        eventually(lambda: beat(Client(former), "g", "a", names=["t"]) == (0, 1, {0, 1}))
         _, epoch, _ = beat(Client(former), "g", "b", names=["t"])
         assert beat(Client(former), "g", "a", 1)[:2] == (0, epoch)
         told = describe(Client(former), "g")
         former.kill()
-        eventually(lambda: describe(Client(c.member(c.coordinator("g"))), "g") == told, 20, 0.1)
+        eventually(lambda: describe(Client(c.member(c.coordinator("g"))), "g") == told, every=0.1)
         k = Client(c.member(c.coordinator("g")))
         assert [beat(k, "g", member, epoch) for member in "ab"] == [(0, epoch, None)] * 2
         assert heartbeat(k, "g", "c", names=["t"])[0] == NOT_FOUND
 
 
+@test
 def the_work_for_repeated_groups_is_bounded():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -387,6 +403,7 @@ def the_work_for_repeated_groups_is_bounded():
         assert (codes[0], set(codes[1:-1]), codes[-1], delete(k, "h")) == (0, {NOT_FOUND}, LOADING, 0)
 
 
+@test
 def records_in_the_place_of_lost_ones_are_delivered():
     """All nodes lose power, and the state has reached their disks before the last records."""
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
@@ -408,12 +425,12 @@ def records_in_the_place_of_lost_ones_are_delivered():
         def files():
             return {p: p.stat().st_size for m in c.members for p in Path(m.data).glob("p-*/topic/t-0/*.log")}
 
-        eventually(lambda: put(4), 20)
-        eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0, 20)
-        eventually(lambda: len(files()) == 3 and len(set(files().values())) == 1, 20)
+        eventually(lambda: put(4))
+        eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0)
+        eventually(lambda: len(files()) == 3 and len(set(files().values())) == 1)
         sizes = files()
         assert put(4)
-        eventually(resume, 20)
+        eventually(resume)
         assert (found[1], found[0].ack((0, 7, ACCEPT))) == ([(0, 7, 1)], 0)
         for m in c.members:
             m.kill()
@@ -423,11 +440,12 @@ def records_in_the_place_of_lost_ones_are_delivered():
             m.begin()
         for m in c.members:
             m.ready()
-        eventually(lambda: put(6), 20, 0.1)
-        eventually(resume, 20, 0.1)
+        eventually(lambda: put(6), every=0.1)
+        eventually(resume, every=0.1)
         assert found[1][0][0] == 4, found[1]
 
 
+@test
 def what_was_acknowledged_stays_so_through_failover_and_handover():
     with KafkaCluster() as c:
         k = Client(c.members[0])
@@ -473,15 +491,15 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
         assert not early, "it was answered before another node had it"
         assert a.acknowledged() == 0
         former.kill()
-        eventually(resume, 20, 0.1)
+        eventually(resume, every=0.1)
         second, a, got = found
         assert (got, a.ack((3, 3, ACCEPT), (8, 8, ACCEPT))) == ([(3, 4, 2), (7, 9, 2)], 0)
         former.begin()
         former.ready()
         c.learn()
-        eventually(lambda: len(describe_partitions(Client(second), ["t"])[0][0][2][index][3]) == 3, 20, 0.1)
+        eventually(lambda: len(describe_partitions(Client(second), ["t"])[0][0][2][index][3]) == 3, every=0.1)
         second.stop()
-        eventually(resume, 20, 0.1)
+        eventually(resume, every=0.1)
         assert found[2] == [(4, 4, 3), (7, 7, 3), (9, 9, 3)]
         k = Client(c.member(c.coordinator("g")))
         eventually(lambda: offsets(k, "g", [("t", [index])]) == {("t", index): (4, 3)})
@@ -490,23 +508,4 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
 
 
 if __name__ == "__main__":
-    run_tests([
-        members_share_partitions_and_keep_their_type,
-        records_are_held_by_one_member_until_it_says_what_became_of_them,
-        the_first_fetch_brings_as_many_records_as_it_asks_for,
-        a_damaged_header_hides_no_record,
-        bad_requests_are_refused,
-        locks_end_unless_they_are_renewed_and_are_bounded,
-        a_group_begins_where_it_is_told_and_passes_over_what_is_no_record,
-        administrators_move_and_delete_empty_groups,
-        an_offset_behind_the_end_becomes_the_end_of_that_moment,
-        a_former_member_leaves_no_state_to_a_deleted_group,
-        a_first_fetch_that_a_deletion_overtakes_leaves_no_state,
-        a_waiting_fetch_gets_nothing_once_its_group_is_denied,
-        an_empty_group_keeps_its_type_through_a_kill,
-        the_bar_on_joining_outlives_its_coordinator,
-        the_next_coordinator_goes_on_with_the_members,
-        the_work_for_repeated_groups_is_bounded,
-        records_in_the_place_of_lost_ones_are_delivered,
-        what_was_acknowledged_stays_so_through_failover_and_handover,
-    ])  # fmt: skip
+    run_tests()

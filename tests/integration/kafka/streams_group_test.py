@@ -23,7 +23,7 @@ from kafka_streams import (
 )
 from kafka_txn import Brokers
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import longstr
 
 INCONSISTENT_PROTOCOL, INVALID_TOPOLOGY, OTHER_TOPOLOGY = 23, 130, 131
@@ -49,6 +49,7 @@ def settle(*members):
         beat(m, members)
 
 
+@test
 def internal_topics_follow_from_the_topology():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
@@ -84,6 +85,7 @@ def internal_topics_follow_from_the_topology():
             assert m.beat() == 0 and detail in m.status[status] and not m.active, m.status
 
 
+@test
 def invalid_topologies_create_no_group():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
@@ -106,6 +108,7 @@ def invalid_topologies_create_no_group():
         assert list_groups(k) == {}
 
 
+@test
 def tasks_have_one_owner_through_random_changes_and_kills():
     with Node(*OPTIONS).start() as node:
         k, rng, members = Client(node), random.Random(1), []
@@ -134,6 +137,7 @@ def tasks_have_one_owner_through_random_changes_and_kills():
                 assert max(len(m.active) for m in members) - min(len(m.active) for m in members) <= 1
 
 
+@test
 def a_standby_takes_over_and_endpoints_follow():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
@@ -152,6 +156,7 @@ def a_standby_takes_over_and_endpoints_follow():
         assert (a.beat(0), a.status) == (0, {})
 
 
+@test
 def commits_are_fenced_only_by_a_revocation():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
@@ -173,6 +178,7 @@ def commits_are_fenced_only_by_a_revocation():
         assert (b.beat(0), b.active) == (0, set())
 
 
+@test
 def only_an_empty_group_changes_its_type_or_topology():
     with Node(*OPTIONS).start() as node:
         k = Client(node)
@@ -193,11 +199,4 @@ def only_an_empty_group_changes_its_type_or_topology():
 
 
 if __name__ == "__main__":
-    run_tests([
-        internal_topics_follow_from_the_topology,
-        invalid_topologies_create_no_group,
-        tasks_have_one_owner_through_random_changes_and_kills,
-        a_standby_takes_over_and_endpoints_follow,
-        commits_are_fenced_only_by_a_revocation,
-        only_an_empty_group_changes_its_type_or_topology,
-    ])  # fmt: skip
+    run_tests()

@@ -5,7 +5,6 @@ import concurrent.futures
 import random
 import signal
 import site
-import sys
 import threading
 from pathlib import Path
 
@@ -14,12 +13,12 @@ from corruption import cut_power
 from kafka_cluster import KafkaCluster
 from kafka_txn import FENCED, OLD_EPOCH, UNSTABLE, Brokers, Consumer, Producer, ask
 from node import Node, eventually
-from runner import run_tests
+from runner import LONG, run_tests, test
 from txn_bank import ACCOUNTS, bank, progress
 from txn_lists import LISTS, Appender, Attempt, check_lists
 from wire import Kafka
 
-FAULTS = ["kill", "pause", "stop"] * 5 if "--long" in sys.argv else ["kill", "pause"]
+FAULTS = ["kill", "pause", "stop"] * 5 if LONG else ["kill", "pause"]
 
 
 def hurt(member, fault, go_on):
@@ -33,7 +32,7 @@ def hurt(member, fault, go_on):
         member.kill() if fault == "kill" else member.stop()
         go_on()
         member.begin()
-    eventually(member.is_ready, timeout=30)
+    eventually(member.is_ready)
     go_on()
 
 
@@ -41,18 +40,20 @@ def whole(c, topic="bank"):
     return all(len(p["isrs"]) == 3 for p in c.metadata(topic)["topics"][0]["partitions"])
 
 
+@test
 def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
     with KafkaCluster() as c:
 
         def faults(tellers, go_on):
             for fault in FAULTS:
                 hurt(c.member(c.coordinator(random.choice(tellers).name)), fault, go_on)
-                eventually(lambda: whole(c), timeout=30, every=0.2)
+                eventually(lambda: whole(c), every=0.2)
 
         c.create("bank", ACCOUNTS)
         bank(c.ports(), faults)
 
 
+@test
 def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leaders_and_coordinators():
     with KafkaCluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
         c.create("lists", LISTS)
@@ -62,7 +63,7 @@ def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leade
             progress(appenders, works)
             for fault in FAULTS:
                 hurt(c.member(c.coordinator(random.choice(appenders).name)), fault, lambda: progress(appenders, works))
-                eventually(lambda: whole(c, "lists"), timeout=30, every=0.2)
+                eventually(lambda: whole(c, "lists"), every=0.2)
         finally:
             stop.set()
         for w in works:
@@ -72,6 +73,7 @@ def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leade
         check_lists(appenders, [Consumer("lists", i).read_all(b) for i in range(LISTS)])
 
 
+@test
 def each_anomaly_of_a_list_is_found():
     def verdict(elements, view=(), seen_at=9):
         a = Appender([], "a", False)
@@ -108,22 +110,25 @@ def power_cuts(nodes, count):
     return faults
 
 
+@test
 def transfers_are_whole_and_once_through_power_cuts_of_a_node_alone():
     with Node("--cluster.total_partitions=4", "--log.fsync_interval=1h").start() as node:
         assert Kafka(node.ports["kafka"]).create_topic("bank", ACCOUNTS) == 0
         bank([node.ports["kafka"]], power_cuts([node], len(FAULTS) * 2))
 
 
+@test
 def transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always():
     with KafkaCluster(3, "--log.fsync=always", "--log.fsync_interval=1h") as c:
         c.create("bank", ACCOUNTS)
         bank(c.ports(), power_cuts(c.members, len(FAULTS) // 2))
 
 
+@test
 def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
         c.create("bank", ACCOUNTS)
-        eventually(lambda: whole(c), timeout=30, every=0.2)
+        eventually(lambda: whole(c), every=0.2)
         b = Brokers(c.ports(), timeout=2)
         begun, idle = Producer(b, "begun"), Producer(b, "idle", renews=True)
         assert (begun.init(), idle.init(), begun.send("bank", 0, "synced")) == (0, 0, 0)
@@ -131,12 +136,12 @@ def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
             m.stop()
         for m in c.members:
             m.begin()
-        eventually(lambda: whole(c), timeout=30, every=0.2)
+        eventually(lambda: whole(c), every=0.2)
         assert (begun.send("bank", 1, "lost"), idle.send("bank", 1, "lost")) == (0, 0), "a restart fences nobody"
         power_cuts(c.members, 1)(None, lambda: None)
-        eventually(lambda: b.latest("bank", 0, True) == 2, timeout=30)  # long before its timeout
+        eventually(lambda: b.latest("bank", 0, True) == 2)  # long before its timeout
         assert (begun.end(True), idle.send("bank", 2, "half")) == (FENCED, OLD_EPOCH)
-        eventually(lambda: whole(c), timeout=30, every=0.2)
+        eventually(lambda: whole(c), every=0.2)
         c.member(c.coordinator("idle")).kill()
         assert idle.send("bank", 2, "half") == OLD_EPOCH, "the next coordinator knows it, too"
         new = Producer(b, "idle", renews=True)
@@ -144,6 +149,7 @@ def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
         assert [Consumer("bank", i).read_all(b) for i in range(3)] == [["kept"], [], []]
 
 
+@test
 def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
     with KafkaCluster() as c:
         c.create("bank", ACCOUNTS)
@@ -168,19 +174,9 @@ def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
         assert b.describe(name)[2] in ("Ongoing", "PrepareCommit", "CompleteCommit")
         if b.describe(name)[2] == "Ongoing":
             assert decided.end(True) == 0
-        eventually(lambda: b.latest("bank", far, True) == 4 and b.offset("g", "bank") == (0, 7), timeout=30)
+        eventually(lambda: b.latest("bank", far, True) == 4 and b.offset("g", "bank") == (0, 7))
         assert Consumer("bank", far).read(b) == ["kept"]
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators,
-            lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leaders_and_coordinators,
-            each_anomaly_of_a_list_is_found,
-            transfers_are_whole_and_once_through_power_cuts_of_a_node_alone,
-            transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always,
-            nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction,
-            the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked,
-        ]
-    )
+    run_tests()

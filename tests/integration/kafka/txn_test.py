@@ -23,7 +23,7 @@ from kafka_txn import (
     transactional,
 )
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, batch
 
 
@@ -44,6 +44,7 @@ def read(brokers, index=0, offset=0, **how):
     return Consumer("t", index, offset).read(brokers, **how)
 
 
+@test
 def consumers_see_what_is_committed_also_after_a_kill_and_deletion():
     with one_node() as (node, b):
         one, two = producer(b, "one"), producer(b, "two", renews=True)
@@ -63,6 +64,7 @@ def consumers_see_what_is_committed_also_after_a_kill_and_deletion():
         assert (one.end(True), read(b, offset=3)) == (0, ["c", "open"])
 
 
+@test
 def a_waiting_fetch_is_woken_by_the_marker():
     with one_node() as (node, b):
         p, got = producer(b, "p"), []
@@ -75,6 +77,7 @@ def a_waiting_fetch_is_woken_by_the_marker():
         assert got[0][:2] == (0, 3), got
 
 
+@test
 def a_new_instance_fences_the_old_one_and_aborts_its_transaction():
     with one_node() as (_, b):
         for renews in (False, True):
@@ -91,6 +94,7 @@ def a_new_instance_fences_the_old_one_and_aborts_its_transaction():
         assert read(b) == ["kept", "kept"]
 
 
+@test
 def nothing_is_written_that_no_marker_would_end():
     with one_node() as (node, b):
         p = producer(b, "p")
@@ -111,6 +115,7 @@ def nothing_is_written_that_no_marker_would_end():
         assert ask(k, 28, 4, "ssqhiss[s[iqis]]", values, "i[s[ih]]")[1][0][1] == [[0, ABORTABLE]]
 
 
+@test
 def a_late_end_does_not_hit_the_next_transaction_of_a_producer_that_renews():
     with one_node() as (_, b):
         p = producer(b, "p", renews=True)
@@ -121,6 +126,7 @@ def a_late_end_does_not_hit_the_next_transaction_of_a_producer_that_renews():
         assert (p.end(False), p.end(False), p.end(True), read(b)) == (0, 0, BAD_STATE, ["a"])
 
 
+@test
 def offsets_wait_for_their_transaction_and_go_by_the_generation():
     with one_node() as (node, b):
         p = producer(b, "p")
@@ -141,6 +147,7 @@ def offsets_wait_for_their_transaction_and_go_by_the_generation():
         assert (p.end(True), b.offset("g", "t")) == (0, (0, 8))
 
 
+@test
 def offsets_that_are_deleted_or_committed_meanwhile_stay_so():
     with one_node() as (node, b):
         k, p = Kafka(node.ports["kafka"]), producer(b, "p")
@@ -157,6 +164,7 @@ def offsets_that_are_deleted_or_committed_meanwhile_stay_so():
             assert (p.end(True), b.offset("g", "t")) == (0, (0, then)), api
 
 
+@test
 def a_transaction_times_out_though_nobody_asks_its_coordinator():
     def opened():
         """One slow sync uses up the timeout."""
@@ -170,7 +178,7 @@ def a_transaction_times_out_though_nobody_asks_its_coordinator():
             if killed:
                 node.kill()
                 node.start()
-            eventually(lambda: b.latest("t", 0, True) == b.latest("t", 0, False), timeout=20)
+            eventually(lambda: b.latest("t", 0, True) == b.latest("t", 0, False))
             assert (read(b), p.end(True)) == ([], FENCED)
             if killed:  # a newer instance prevents the recovery
                 producer(b, "p")
@@ -181,6 +189,7 @@ def a_transaction_times_out_though_nobody_asks_its_coordinator():
         eventually(lambda: [node.metric(name) for name in names] == [1, 2, 1])
 
 
+@test
 def administrators_see_transactions_and_abort_one():
     with one_node() as (node, b):
         k, p, idle = Kafka(node.ports["kafka"]), producer(b, "p"), producer(b, "idle")
@@ -217,6 +226,7 @@ def administrators_see_transactions_and_abort_one():
         assert (p.end(False), p.send("t", 0, "a"), p.end(True), read(b)) == (0, 0, 0, ["a"])
 
 
+@test
 def a_deleted_topic_holds_no_transaction_up():
     with one_node() as (node, b):
         k, p = Kafka(node.ports["kafka"]), producer(b, "p")
@@ -226,6 +236,7 @@ def a_deleted_topic_holds_no_transaction_up():
         assert (p.end(True), b.describe("p")[2], read(b)) == (0, "CompleteCommit", ["a"])
 
 
+@test
 def topics_are_named_by_id_from_produce_13_on():
     with one_node() as (node, b):
         k = Kafka(node.ports["kafka"])
@@ -237,18 +248,4 @@ def topics_are_named_by_id_from_produce_13_on():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            consumers_see_what_is_committed_also_after_a_kill_and_deletion,
-            a_waiting_fetch_is_woken_by_the_marker,
-            a_new_instance_fences_the_old_one_and_aborts_its_transaction,
-            nothing_is_written_that_no_marker_would_end,
-            a_late_end_does_not_hit_the_next_transaction_of_a_producer_that_renews,
-            offsets_wait_for_their_transaction_and_go_by_the_generation,
-            offsets_that_are_deleted_or_committed_meanwhile_stay_so,
-            a_transaction_times_out_though_nobody_asks_its_coordinator,
-            administrators_see_transactions_and_abort_one,
-            a_deleted_topic_holds_no_transaction_up,
-            topics_are_named_by_id_from_produce_13_on,
-        ]
-    )
+    run_tests()

@@ -34,7 +34,7 @@ from local_cluster import Cluster
 from management import Api
 from node import Node, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import Issuer, SaslAmqp, SaslKafka
 from tls_nodes import Authority, secure_node
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, longstr, shortstr
@@ -238,6 +238,7 @@ def mismatches(credential, rights):
             yield f"{credential.name}, {port}, {name}: {'refused' if expected else 'allowed'}"
 
 
+@test
 def each_user_on_each_port_has_only_its_own_rights():
     with Authority() as ca:
         issuer = Issuer(ca.dir)
@@ -262,6 +263,7 @@ def each_user_on_each_port_has_only_its_own_rights():
             assert listed == narrowed - {"anonymous"} | {"ANONYMOUS", "amq.letters"}, listed ^ narrowed
 
 
+@test
 def explicit_grants_open_bridges():
     with Node(*SMALL).start() as node:
         admin = create_bridges(node)
@@ -282,6 +284,7 @@ def explicit_grants_open_bridges():
         assert app.call("CONFIG", "SET", "kafka.num_partitions", 2) == b"OK"
 
 
+@test
 def no_port_leads_around_requirepass():
     with Node(*SMALL).start() as node:
         admin, guest, kafka = create_bridges(node), Resp(node.ports["resp"]), SaslKafka(node.ports["kafka"])
@@ -310,6 +313,7 @@ def no_port_leads_around_requirepass():
         assert redis(node, "guest").call("GET", "k") == b"v"
 
 
+@test
 def no_port_leads_around_kafka_acls():
     with Node(*SMALL).start() as node:
         admin, guest = create_bridges(node), Resp(node.ports["resp"])
@@ -336,6 +340,7 @@ def no_port_leads_around_kafka_acls():
         assert write(kafka, "plain") == 0
 
 
+@test
 def vhost_verbs_do_not_bypass_the_acl_of_a_stream_queue():
     with Node(*SMALL).start() as node:
         admin, guest = create_bridges(node), Resp(node.ports["resp"])
@@ -348,6 +353,7 @@ def vhost_verbs_do_not_bypass_the_acl_of_a_stream_queue():
             assert guest.call("GOMSG", *(line % "other").split())
 
 
+@test
 def a_restricted_default_user_monitors_but_does_not_change_durability():
     with Node(*SMALL).start() as node:
         admin, client = Admin(node), Resp(node.ports["resp"])
@@ -358,6 +364,7 @@ def a_restricted_default_user_monitors_but_does_not_change_durability():
         assert client.call("CONFIG", "SET", "appendfsync", "no") == b"OK"
 
 
+@test
 def scopes_hold_on_every_node_and_for_open_connections():
     with Cluster(3, *SMALL) as cluster:
         first = cluster.members[0]
@@ -377,12 +384,4 @@ def scopes_hold_on_every_node_and_for_open_connections():
 
 
 if __name__ == "__main__":
-    run_tests([
-        each_user_on_each_port_has_only_its_own_rights,
-        explicit_grants_open_bridges,
-        no_port_leads_around_requirepass,
-        no_port_leads_around_kafka_acls,
-        vhost_verbs_do_not_bypass_the_acl_of_a_stream_queue,
-        a_restricted_default_user_monitors_but_does_not_change_durability,
-        scopes_hold_on_every_node_and_for_open_connections,
-    ])  # fmt: skip
+    run_tests()

@@ -46,7 +46,7 @@ from kafka_flexible import ask, describe_group, describe_partitions, heartbeat
 from local_cluster import Cluster
 from node import BUILD, Node, eventually
 from refusals import refusal
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Resp, batch, longstr, shortstr
 
 KINDS = {
@@ -288,6 +288,7 @@ def check_kind(node, admin, kind):
     return asked
 
 
+@test
 def every_request_goes_by_the_rules():
     assert set(MATRIX) == {kind for kind, operations in KINDS.items() if operations}
     options = "--security.trust_loopback=false", "--cluster.total_partitions=2", "--kafka.group_session_timeout=30m"
@@ -314,6 +315,7 @@ def every_request_goes_by_the_rules():
         assert {name for name, key in apis if int(key) not in asked} == OPEN_APIS
 
 
+@test
 def what_one_face_writes_the_others_show():
     with Node().start() as node:
         admin, k, r = Admin(node), Client(node), Resp(node.control)
@@ -363,6 +365,7 @@ def what_one_face_writes_the_others_show():
         assert admin.rules("ada") == ["allow read group:g.*"]
 
 
+@test
 def mistakes_are_named():
     with Node().start() as node:
         admin, k = Admin(node), Client(node)
@@ -392,6 +395,7 @@ def mistakes_are_named():
         assert (k.describe_acls(0), k.delete_acls(1, NULL, 0), k.describe_acls()) == (42, 42, [])
 
 
+@test
 def kafkas_filters_and_hosts():
     with Node().start() as node:
         admin, k = Admin(node), Client(node)
@@ -422,6 +426,7 @@ def session_answer(k):
     return session, [(p[1], bool(p[-1])) for t in topics for p in t[1]]
 
 
+@test
 def a_changed_rule_holds_for_open_connections():
     with Node().start() as node:
         admin = Admin(node)
@@ -482,6 +487,7 @@ def a_changed_rule_holds_for_open_connections():
         assert "read access to queue 'q' in vhost '/' refused" in refusal(rabbit.delivery)
 
 
+@test
 def no_wildcard_binds_a_routing_key_that_is_denied():
     with Node().start() as node:
         admin = Admin(node)
@@ -500,6 +506,7 @@ def no_wildcard_binds_a_routing_key_that_is_denied():
         assert bound("asia.*", "asia.news") == ["asia.news"]
 
 
+@test
 def no_zero_byte_gets_past_a_denial():
     with Node().start() as node:
         admin = Admin(node)
@@ -509,6 +516,7 @@ def no_zero_byte_gets_past_a_denial():
         assert refusal(Rabbit(node, "ada").send_to, "amq.topic", "eu.\0.pay")
 
 
+@test
 def administrators_stay_in_and_nobody_becomes_one():
     with Node().start() as node:
         admin = Admin(node)
@@ -539,6 +547,7 @@ def administrators_stay_in_and_nobody_becomes_one():
         Rabbit(node, "root").declare("q")
 
 
+@test
 def rules_hold_on_every_node_and_after_a_crash():
     with Cluster(3, "--cluster.total_partitions=2") as cluster:
         first, *others = cluster.members
@@ -556,14 +565,4 @@ def rules_hold_on_every_node_and_after_a_crash():
 
 
 if __name__ == "__main__":
-    run_tests([
-        every_request_goes_by_the_rules,
-        what_one_face_writes_the_others_show,
-        mistakes_are_named,
-        kafkas_filters_and_hosts,
-        a_changed_rule_holds_for_open_connections,
-        no_wildcard_binds_a_routing_key_that_is_denied,
-        no_zero_byte_gets_past_a_denial,
-        administrators_stay_in_and_nobody_becomes_one,
-        rules_hold_on_every_node_and_after_a_crash,
-    ])  # fmt: skip
+    run_tests()

@@ -13,7 +13,7 @@ from local_cluster import Cluster, healthy
 from node import Node, StartError, eventually
 from node_stats_readers import audit_events, with_audit_file
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, batch_values
 
 AUDIT = "__gomsg_audit"
@@ -27,6 +27,7 @@ def topic_lines(kafka, partitions):
     return lines
 
 
+@test
 def all_is_told_in_file_and_topic_but_no_password():
     node, path = with_audit_file("--audit.topic=true", "--cluster.total_partitions=2")
     with node.start():
@@ -102,6 +103,7 @@ def all_is_told_in_file_and_topic_but_no_password():
         assert audit_events(path.read_bytes().splitlines())[-1] == "verb | ctl |  | shutdown |  | ok"
 
 
+@test
 def a_file_that_takes_nothing_holds_nobody_up():
     node, path = with_audit_file()
     os.mkfifo(path)
@@ -130,6 +132,7 @@ def a_file_that_takes_nothing_holds_nobody_up():
     os.close(pipe)
 
 
+@test
 def it_is_off_unless_asked_for_and_a_bad_file_stops_the_start():
     with Node().start() as node:
         Admin(node).user("root", "administrator")
@@ -143,6 +146,7 @@ def it_is_off_unless_asked_for_and_a_bad_file_stops_the_start():
         assert not node.alive()
 
 
+@test
 def every_node_writes_the_topic(formed=3):
     with Cluster(3, "--audit.topic=true", f"--cluster.total_partitions={formed}") as cluster:
         healthy(cluster)
@@ -153,22 +157,17 @@ def every_node_writes_the_topic(formed=3):
             readers = [Client(member, "root") for member in cluster.members]
             return {json.loads(line)["node"] for reader in readers for line in topic_lines(reader, 3)}
 
-        eventually(lambda: len(nodes_heard_of()) == formed, timeout=30, every=0.1)
+        eventually(lambda: len(nodes_heard_of()) == formed, every=0.1)
         for partition in range(formed):  # leaves only added partitions for the other nodes
             admin(f"cluster transfer-leader {partition} {partition + 1}")
         admin("config set cluster.total_partitions 3")
-        eventually(lambda: len(nodes_heard_of()) == 3, timeout=30, every=0.1)
+        eventually(lambda: len(nodes_heard_of()) == 3, every=0.1)
 
 
+@test
 def the_leader_of_an_added_partition_writes_the_topic():
     every_node_writes_the_topic(formed=2)
 
 
 if __name__ == "__main__":
-    run_tests([
-        all_is_told_in_file_and_topic_but_no_password,
-        a_file_that_takes_nothing_holds_nobody_up,
-        it_is_off_unless_asked_for_and_a_bad_file_stops_the_start,
-        every_node_writes_the_topic,
-        the_leader_of_an_added_partition_writes_the_topic,
-    ])  # fmt: skip
+    run_tests()

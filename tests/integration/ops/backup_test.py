@@ -28,12 +28,11 @@ from kafka_records import EAGER, QUICK, create, put, read
 from kafka_txn import Consumer, Producer
 from local_cluster import healthy_member
 from node import PATIENCE, Node, StartError, eventually
-from rig import Cluster
-from runner import run_tests
+from rig import fault_cluster
+from runner import LONG, run_tests, test
 from tls_nodes import Authority, secure_cluster
 from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr
 
-LONG = "--long" in sys.argv
 LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"
 
 
@@ -107,6 +106,7 @@ def publish_delayed(c, body, delay_ms):
     assert c.confirmed()[0]
 
 
+@test
 def all_of_a_node_comes_back():
     with alone() as (node, folder):
         sample_data.fill([node])
@@ -138,6 +138,7 @@ def all_of_a_node_comes_back():
             assert Resp(new.control).call("EXISTS", "before", "after") == 2
 
 
+@test
 def a_kept_backup_restores():
     with tempfile.TemporaryDirectory() as root, tarfile.open(HERE / "backup_v1.tar.gz") as tar:
         tar.extractall(root)
@@ -163,6 +164,7 @@ def grow(node, megabytes):
         r.call("RPUSH", "list", random.randbytes(100000))
 
 
+@test
 def only_what_is_new_is_fetched():
     with alone() as (node, folder):
         grow(node, 3)
@@ -190,6 +192,7 @@ def only_what_is_new_is_fetched():
             assert lists[0] == lists[1]
 
 
+@test
 def a_queue_with_holes_comes_back():
     """One message is held while megabytes behind it are settled, and their segments go."""
     with alone() as (node, folder):
@@ -223,6 +226,7 @@ def a_queue_with_holes_comes_back():
             assert drain(amqp(new), "holes") == [b"held", b"ready"]
 
 
+@test
 def what_was_delivered_after_the_cut_is_not_new():
     with alone() as (node, folder):
         c = amqp(node)
@@ -251,6 +255,7 @@ def producers_of_one_checksum():
     raise AssertionError("none are alike")
 
 
+@test
 def producers_that_have_changed_are_fetched():
     with alone() as (node, folder):
         k = Kafka(node.ports["kafka"])
@@ -264,6 +269,7 @@ def producers_that_have_changed_are_fetched():
             assert data in [piece.read_bytes() for piece in pieces(folder)]
 
 
+@test
 def topics_that_lost_records_come_back():
     with alone(QUICK) as (node, folder):
         k = Kafka(node.ports["kafka"])
@@ -285,6 +291,7 @@ def topics_that_lost_records_come_back():
             assert read(k, "emptied", 2) == [(2, b"c", b"1")]
 
 
+@test("long")
 def many_queues():
     """Prints what it took; BACKUP_QUEUES says how many: a multiple of 100."""
     count = int(os.environ.get("BACKUP_QUEUES", "10000"))
@@ -325,6 +332,7 @@ def with_sum(manifest):
     return manifest[:-4] + struct.pack(">I", crc32c(manifest[:-4]))
 
 
+@test
 def damage_is_found():
     with alone() as (node, folder):
         fill_more(node)
@@ -375,6 +383,7 @@ def damage_is_found():
             assert not new.alive() and "raft/) is missing" in new.log()
 
 
+@test
 def damage_on_the_node_is_not_taken_for_a_backup():
     with alone() as (node, folder):
         back_up(node, folder)
@@ -395,6 +404,7 @@ def damage_on_the_node_is_not_taken_for_a_backup():
         assert ctl("backup", "verify", folder)["total_bytes"] == 0
 
 
+@test
 def a_damaged_snapshot_and_checkpoint_are_written_again():
     with alone() as (node, folder):
         files = Path(node.data).glob
@@ -425,6 +435,7 @@ def refusal(r, *words):
     return ""
 
 
+@test
 def it_is_for_administrators():
     with tempfile.NamedTemporaryFile("r") as audit, alone("--audit.file=" + audit.name) as both:
         node, folder = both
@@ -446,6 +457,7 @@ def it_is_for_administrators():
             back_up(node, folder, *words, code=2)
 
 
+@test
 def a_refused_login_is_not_tried_again():
     with alone() as (node, folder):
         grow(node, 1)
@@ -461,6 +473,7 @@ def begin(r):
     return struct.unpack(">Q", r.call("GOMSG", "backup", "begin", "plain")[:8])[0]
 
 
+@test
 def writes_wait_for_a_cut_and_not_for_one_that_is_left():
     with alone() as (node, _):
         r, client = Resp(node.control), Resp(node.ports["resp"])
@@ -498,6 +511,7 @@ def relay_until_the_cut(client, port, cuts):
             (server if ready is client else client).sendall(data)
 
 
+@test("long")
 def cuts_that_fail_do_not_hold_the_node_again_and_again():
     with alone() as (node, folder), socket.create_server(("127.0.0.1", 0)) as relay:
         at = ["-u", USER, "-s", f"127.0.0.1:{relay.getsockname()[1]}", "--timeout", 2]
@@ -511,6 +525,7 @@ def cuts_that_fail_do_not_hold_the_node_again_and_again():
         assert 1 <= len(cuts) <= 2, len(cuts)
 
 
+@test("long")
 def a_backup_that_is_left_ends_by_itself():
     with alone() as (node, _):
         begin(Resp(node.control))
@@ -518,6 +533,7 @@ def a_backup_that_is_left_ends_by_itself():
         eventually(lambda: not links(node), 90, every=0.5)
 
 
+@test
 def a_node_under_load():
     with alone() as (node, folder):
         marks = []
@@ -536,7 +552,7 @@ def a_node_under_load():
 def cluster_of(count):
     config = {"cluster.total_partitions": 8, "node.threads": 1, "log.segment_bytes": "1MiB"}
     config["kv.ack"] = "quorum"  # else the failover may take a write from between two that stay
-    return Cluster(count, loopback=True, config=config)
+    return fault_cluster(count, loopback=True, config=config)
 
 
 def check_in_cluster(folder, load, mark, count):
@@ -580,6 +596,7 @@ def back_up_and_kill(nodes, folder, anywhere):
     return victim, "new backup point" in said
 
 
+@test
 def a_cluster_under_load_loses_a_node():
     with cluster_of(4) as old:
         old.start().wait_formed()
@@ -605,6 +622,7 @@ def a_cluster_under_load_loses_a_node():
             check_in_cluster(f"{folder}-{i}", load, mark, 3)
 
 
+@test("long")
 def all_nodes_are_reached_with_tls():
     with Authority() as ca, secure_cluster(ca) as cluster:
         cluster.form()
@@ -624,25 +642,4 @@ if __name__ == "__main__":
     if "--make-kept" in sys.argv:
         make_kept(sys.argv[-1])
         sys.exit(0)
-    run_tests(
-        [
-            all_of_a_node_comes_back,
-            a_kept_backup_restores,
-            only_what_is_new_is_fetched,
-            a_queue_with_holes_comes_back,
-            what_was_delivered_after_the_cut_is_not_new,
-            producers_that_have_changed_are_fetched,
-            topics_that_lost_records_come_back,
-            damage_is_found,
-            damage_on_the_node_is_not_taken_for_a_backup,
-            a_damaged_snapshot_and_checkpoint_are_written_again,
-            it_is_for_administrators,
-            a_refused_login_is_not_tried_again,
-            writes_wait_for_a_cut_and_not_for_one_that_is_left,
-            a_node_under_load,
-            a_cluster_under_load_loses_a_node,
-            *([all_nodes_are_reached_with_tls, many_queues] if LONG else []),
-            *([cuts_that_fail_do_not_hold_the_node_again_and_again] if LONG else []),
-            *([a_backup_that_is_left_ends_by_itself] if LONG else []),
-        ]
-    )
+    run_tests()

@@ -19,7 +19,7 @@ from backup_load import Redis
 from linked_clusters import CONFIG, NAME, Region
 from migration import Relay
 from node import eventually
-from runner import named, run_tests
+from runner import run_tests, test
 from tls_nodes import Authority
 from wire import RespError
 
@@ -68,6 +68,7 @@ def traffic_of(value, a, b, relay):
     return relay.traffic[begin:]
 
 
+@test
 def traffic_is_encrypted(a, b, relay):
     value = random.randbytes(64 * KIB)  # compression leaves it unchanged
     traffic = traffic_of(value, a, b, relay)
@@ -75,11 +76,13 @@ def traffic_is_encrypted(a, b, relay):
     assert not any(value[at : at + 16] in traffic for at in range(0, len(value), KIB))
 
 
+@test
 def traffic_is_compressed(a, b, relay):
     value = b"compress" * (64 * KIB)
     assert 0 < len(traffic_of(value, a, b, relay)) < len(value) / 2
 
 
+@test
 def a_server_with_only_a_certificate_is_refused(a, b, relay):
     def handshake():
         connection = listener.accept()[0]
@@ -97,6 +100,7 @@ def a_server_with_only_a_certificate_is_refused(a, b, relay):
     assert b.status()["peer"] == relay.address
 
 
+@test
 def only_administrators_change_a_link(a, b, relay):
     def reply_to(user, region, action, *words):
         c = region.members[0].resp()
@@ -124,6 +128,7 @@ def only_administrators_change_a_link(a, b, relay):
     assert (metric(a, "standby"), metric(b, "standby")) == (0, 1)
 
 
+@test
 def the_throttle_limits_traffic_and_the_lag_is_reported(a, b, relay):
     b.link("throttle", "64KiB/s")
     b.catch_up()
@@ -141,6 +146,7 @@ def the_throttle_limits_traffic_and_the_lag_is_reported(a, b, relay):
     eventually(lambda: metric(b, "lag_bytes") == 0, 60)
 
 
+@test
 def an_interruption_is_reported_and_the_link_resumes(a, b, relay):
     relay.closed = True
     relay.cut()
@@ -153,6 +159,7 @@ def an_interruption_is_reported_and_the_link_resumes(a, b, relay):
     eventually(lambda: "warn" not in findings(a) + findings(b), 60)
 
 
+@test
 def the_secret_is_never_shown(a, b, relay):
     assert SECRET.encode() not in relay.traffic
     for region in a, b:
@@ -160,29 +167,17 @@ def the_secret_is_never_shown(a, b, relay):
         assert "link_secret" in shown and SECRET not in shown + region.members[0].log()
 
 
-def main():
-    tests = [
-        traffic_is_encrypted,
-        traffic_is_compressed,
-        a_server_with_only_a_certificate_is_refused,
-        only_administrators_change_a_link,
-        the_throttle_limits_traffic_and_the_lag_is_reported,
-        an_interruption_is_reported_and_the_link_resumes,
-        the_secret_is_never_shown,
-    ]
+@contextlib.contextmanager
+def linked_regions():
     with Region(1) as a, Region(1) as b:
         relay = RecordingRelay(a)
-        a.members[0].extra.append(f"--cluster.link_advertise={relay.address}")
+        a.members[0].args.append(f"--cluster.link_advertise={relay.address}")
         for region in a.start(), b.start():
             region.wait_healthy(60)
         b.link("create", relay.address)
         b.catch_up()
-        try:
-            run_tests([named(test.__name__, test, a, b, relay) for test in tests])
-        except SystemExit as e:  # after a success, the regions check their shutdown
-            if e.code != 0:
-                raise
+        yield a, b, relay
 
 
 if __name__ == "__main__":
-    main()
+    run_tests(linked_regions)

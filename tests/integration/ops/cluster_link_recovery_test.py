@@ -6,7 +6,6 @@ import random
 import select
 import site
 import struct
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,7 +16,7 @@ from kafka_txn import Consumer, Producer, ask
 from linked_clusters import publish, regions
 from migration import Relay
 from node import eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import AmqpClosed, batch, shortstr
 
 
@@ -76,6 +75,7 @@ def follow(source, standby, *topics):
     standby.catch_up()
 
 
+@test
 def a_promotion_has_nothing_from_after_its_point():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "transfers", "bulk")
@@ -102,6 +102,7 @@ def a_promotion_has_nothing_from_after_its_point():
         assert records(b, "transfers") == []
 
 
+@test
 def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
     with regions(1, 1) as (a, b):
         publish(a, "q", [b"old"])
@@ -119,6 +120,7 @@ def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
         assert (Redis(b.members).call("GET", "published"), messages(b, "q")) == (None, [b"old"])
 
 
+@test
 def a_lost_point_is_reported():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "bulk")
@@ -135,6 +137,7 @@ def a_lost_point_is_reported():
         assert not b.link("promote", "--force", "--accept-inconsistent")["consistent"]
 
 
+@test
 def a_rejoin_undoes_deletions_and_splits():
     with regions(1, 1) as (a, b):
         follow(a, b, "t")
@@ -156,7 +159,7 @@ def a_rejoin_undoes_deletions_and_splits():
         raise_partitions(a, 8)
         delete_records(a, "t", 1)
         b.catch_up()
-        eventually(lambda: records(b, "t") == ["2", "3"], 30)
+        eventually(lambda: records(b, "t") == ["2", "3"])
         assert [Redis(b.members).call("GET", i) for i in range(100)] == [b"%d" % i for i in range(100)]
 
 
@@ -179,6 +182,7 @@ def running_until_refused(*actions):
             thread.join()
 
 
+@test
 def forwarded_messages_do_not_return_after_a_switch_back():
     with regions(2, 1) as (a, b):
         publish(a, "q", [b"m"])
@@ -210,10 +214,11 @@ class PausedRelay(Relay):
         super().carry(source, sink, upwards)
 
 
+@test("long")
 def a_cancelled_switchover_does_not_promote_the_standby():
     with regions(1, 1) as (a, b), ThreadPoolExecutor() as pool:
         relay = PausedRelay(b)
-        b.members[0].extra.append(f"--cluster.link_advertise={relay.address}")
+        b.members[0].args.append(f"--cluster.link_advertise={relay.address}")
         b.restart()
         follow(a, b, "bulk")
         b.link("throttle", "64KiB/s")
@@ -231,13 +236,4 @@ def a_cancelled_switchover_does_not_promote_the_standby():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_promotion_has_nothing_from_after_its_point,
-            a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched,
-            a_lost_point_is_reported,
-            a_rejoin_undoes_deletions_and_splits,
-            forwarded_messages_do_not_return_after_a_switch_back,
-        ]
-        + ([a_cancelled_switchover_does_not_promote_the_standby] if "--long" in sys.argv else [])
-    )
+    run_tests()

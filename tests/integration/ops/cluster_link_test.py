@@ -3,7 +3,6 @@
 
 import random
 import site
-import sys
 import time
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from backup_load import LANES, Churn, Load, Redis, amqp, brokers, drain
 from kafka_txn import Consumer
 from linked_clusters import Region, await_key, publish, regions
 from node import eventually
-from runner import run_tests
+from runner import LONG, run_tests, test
 from wire import AmqpClosed, RespError, batch
 
 POLICY_VIOLATION = 44
@@ -34,6 +33,7 @@ def check_refuses_writes(region):
     assert "standby" in error_of(region.gomsg, "vhost", "add", "no")
 
 
+@test
 def a_switchover_loses_nothing_and_reverses_the_link():
     with regions(3, 2) as (a, b):
         with Load(a.members, pause=0.02) as load:
@@ -50,7 +50,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
             expected = Consumer("lanes", i).read(brokers(a.members))
             assert expected
             eventually(lambda i=i, expected=expected: Consumer("lanes", i).read(brokers(b.members)) == expected)
-        eventually(lambda: a.status()["state"] == "following", 30)
+        eventually(lambda: a.status()["state"] == "following")
         assert "switchover" in b.link("promote", code=1)
         bodies = [b"%d" % i for i in range(18)]
         publish(a, "both", bodies[:6])
@@ -72,6 +72,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
             a.members[0].resume()
 
 
+@test
 def a_promotion_is_consistent_and_the_old_source_rejoins():
     with regions(3, 3) as (a, b):
         b.link("create", a.address)
@@ -93,7 +94,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         for client, done in zip(load.clients, mark, strict=True):
             if not isinstance(client, Churn):  # definitions may be newer than the recovery point
                 client.check(b.members, done)
-        eventually(lambda: a.status()["state"] == b.status()["state"] == "diverged", 30)
+        eventually(lambda: a.status()["state"] == b.status()["state"] == "diverged")
         Redis(a.members).call("SET", "only-a", 1)
         Redis(b.members).call("SET", "only-b", 1)
         lanes = [Consumer("lanes", i).read(brokers(b.members)) for i in range(LANES)]
@@ -109,6 +110,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         assert [Consumer("lanes", i).read(brokers(a.members)) for i in range(LANES)] == lanes
 
 
+@test
 def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
     with regions(1, 2, {"resp.mode": "primary", "kv.snapshot_log_bytes": "1MiB"}) as (a, b):
         redis, large = Redis(a.members), random.randbytes(5 << 20)
@@ -117,7 +119,7 @@ def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
         a.gomsg("snapshot")
         publish(a, "q", [bytes(100000)] * 200)
         drain(amqp(a.members[0]), "q")
-        eventually(lambda: list(Path(a.members[0].data).glob("p-*/queue/*/checkpoint")), 30)
+        eventually(lambda: list(Path(a.members[0].data).glob("p-*/queue/*/checkpoint")))
         publish(a, "q", [b"kept"])
         redis.call("SET", "large", large)
         b.link("create", a.address)
@@ -131,16 +133,17 @@ def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
         assert drain(amqp(b.members[0]), "q") == [b"kept"]
 
 
+@test
 def an_idle_backlog_is_counted_on_the_standby():
     def check_count(region):
-        eventually(lambda: region.gomsg("queues")[0]["ready"] == 60, 30)
+        eventually(lambda: region.gomsg("queues")[0]["ready"] == 60)
 
     with regions(1, 1) as (a, b):
         publish(a, "q", [bytes(100000)] * 60)  # more than one count replays
         b.link("create", a.address)
         b.catch_up()
         check_count(b)
-        if "--long" in sys.argv:
+        if LONG:
             time.sleep(65)  # ordinary followers now drop their replayed state
             check_count(b)
         b.link("switchover")
@@ -151,6 +154,7 @@ def an_idle_backlog_is_counted_on_the_standby():
         check_count(a)
 
 
+@test
 def create_checks_its_peer_and_discards_only_on_request():
     with regions(1, 1) as (a, b), Region(1, {"cluster.link_secret": "x" * 32}) as stranger:
         stranger.start().wait_healthy(60)
@@ -165,21 +169,13 @@ def create_checks_its_peer_and_discards_only_on_request():
         b.link("create", a.address, "--discard")
         b.catch_up()
         a.link("delete")
-        eventually(lambda: "deleted" in b.status().get("problem", ""), 30)
+        eventually(lambda: "deleted" in b.status().get("problem", ""))
         b.restart()
         assert b.link("promote")["consistent"]
-        eventually(lambda: "link delete" in b.status().get("problem", ""), 30)
+        eventually(lambda: "link delete" in b.status().get("problem", ""))
         assert Redis(b.members).call("KEYS", "*") == [b"{k}a"]
         assert Consumer("same", 0).read(brokers(b.members)) == ["a"]
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            create_checks_its_peer_and_discards_only_on_request,
-            a_switchover_loses_nothing_and_reverses_the_link,
-            a_promotion_is_consistent_and_the_old_source_rejoins,
-            a_late_standby_gets_snapshots_checkpoints_and_large_batches,
-            an_idle_backlog_is_counted_on_the_standby,
-        ]
-    )
+    run_tests()

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD
-from runner import run_tests
+from runner import run_tests, test
 
 PROGRAMS = Path(BUILD).resolve()
 REDIS = """port 7000
@@ -71,6 +71,7 @@ def convert(*texts, others=None):
     )
 
 
+@test
 def several_files_in_any_encoding():
     for encoding, newline in ("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-8", "\r"):
         texts = REDIS, KAFKA, RABBITMQ, "user bob on nopass ~a:* +get"
@@ -94,6 +95,7 @@ def several_files_in_any_encoding():
         assert ("0:9", "ignored", "made-up") in r.findings
 
 
+@test
 def includes_apply_in_order():
     r = convert(
         "timeout 1\ninclude /elsewhere/more.conf\ndatabases 3", others={"more.conf": "timeout 2\ndatabases 2\nhz 5"}
@@ -102,6 +104,7 @@ def includes_apply_in_order():
     assert r.findings == [("./more.conf:3", "ignored", "hz")], r
 
 
+@test
 def only_an_open_server_stays_open():
     for text, security in (
         ("port 6379", {}),
@@ -119,6 +122,7 @@ def only_an_open_server_stays_open():
         assert r.options and {k: v for k, v in r.options.items() if k.startswith("security.")} == security, (text, r)
 
 
+@test
 def unsupported_settings_fail_with_their_line():
     for line in (
         'rename-command FLUSHALL ""',
@@ -134,6 +138,7 @@ def unsupported_settings_fail_with_their_line():
         assert "# 0:2: unsupported" in r.files["gomsg.yaml"]
 
 
+@test
 def invalid_input_writes_nothing():
     for text in "", "hello", b"port\0", "include 0", "include none", 'requirepass "s3 ', "port 99999", "#" * 2**21:
         r = convert(text)
@@ -144,6 +149,7 @@ def invalid_input_writes_nothing():
     assert r.code == 1 and r.files == {"gomsg.yaml": "mine"}, r
 
 
+@test
 def identity_settings_are_mapped():
     oauth = """auth_backends.1 = oauth2
 auth_oauth2.resource_server_id = rabbitmq
@@ -179,13 +185,4 @@ ssl.principal.mapping.rules=RULE:^CN=(.*?),.*$/$1/L,DEFAULT
     assert convert(oauth).code == 1 and convert(kafka.replace("https", "http")).code == 1
 
 
-run_tests(
-    [
-        identity_settings_are_mapped,
-        several_files_in_any_encoding,
-        includes_apply_in_order,
-        only_an_open_server_stays_open,
-        unsupported_settings_fail_with_their_line,
-        invalid_input_writes_nothing,
-    ]
-)
+run_tests()

@@ -24,7 +24,7 @@ from console_fixtures import commit, fill, timed, user, visitor
 from node import Node, eventually
 from reassignment_fixture import fill as fill_partitions
 from reassignment_fixture import join, seeding
-from runner import run_tests, skip_program
+from runner import Skip, Test, run_and_exit, run_tests, test
 from wire import Amqp, Kafka, Resp, batch
 
 SYSTEM_PYTHON = "/usr/bin/python3"
@@ -55,7 +55,7 @@ class Browser:
             assert all(t in text for t in texts) and "Loading…" not in text, (texts, text)
             return text
 
-        return eventually(shown, 30, 0.05)
+        return eventually(shown, every=0.05)
 
     def open(self, page, *texts):
         self.driver.get(self.base + "#/" + page)
@@ -82,7 +82,7 @@ class Browser:
         script = """const scope = document.querySelector('dialog') ?? document.querySelector('main');
             const e = [...scope.querySelectorAll('button, a, summary')].find(e => e.textContent === arguments[0]);
             e?.click(); return !!e"""
-        eventually(lambda: self.run(script, text), 30, 0.05)
+        eventually(lambda: self.run(script, text), every=0.05)
 
     def fill(self, **values):
         script = """const scope = document.querySelector('dialog') ?? document;
@@ -103,7 +103,7 @@ class Browser:
         self.click(opener)
         self.fill(**values)
         self.click(label)
-        eventually(closed, 30, 0.05)
+        eventually(closed, every=0.05)
 
     def log_in(self, name, password):
         self.sees("Password or token")
@@ -157,6 +157,7 @@ def again_if_disturbed(test):
     return run
 
 
+@test
 @again_if_disturbed
 def every_page_by_keyboard_on_a_narrow_screen():
     with Node().start() as node, browser(node) as b:
@@ -218,6 +219,7 @@ def every_page_by_keyboard_on_a_narrow_screen():
         assert "Overview" not in b.sees("Password or token")
 
 
+@test("long")
 @again_if_disturbed
 def forms_change_what_they_say():
     with Node().start() as node, browser(node) as b:
@@ -356,7 +358,7 @@ def manage_rabbitmq(b, node, root):
     b.click("Edit")
     b.fill(definition='{"max-length": 9007199254740993}')
     b.click("Save")
-    eventually(lambda: "would round" in b.run("return document.querySelector('dialog').innerText"), 30)
+    eventually(lambda: "would round" in b.run("return document.querySelector('dialog').innerText"))
     b.click("Cancel")
     root("PUT", "/queues/a%2Fb/big", {"durable": True, "arguments": {"x-id": 2**53 + 1}})
 
@@ -364,7 +366,7 @@ def manage_rabbitmq(b, node, root):
     export = Path(node.root) / "definitions.json"
     b.open("definitions", "Export")
     b.click("Download")
-    eventually(lambda: export.exists() and export.stat().st_size, 30)
+    eventually(lambda: export.exists() and export.stat().st_size)
     b.open("vhosts?name=a/b", MARKUP)
     b.submit("Delete", "Delete")
     assert root.get("/policies") == []
@@ -393,6 +395,7 @@ def manage_rabbitmq(b, node, root):
     assert b"CONNECTION_FORCED" in client.read_frame()[-1]
 
 
+@test("long")
 @again_if_disturbed
 def messages_are_moved():
     with Node().start() as node, browser(node) as b:
@@ -412,9 +415,10 @@ def messages_are_moved():
             b.sees(answer)
         b.open("shovels", "Move from dead", "blocked", "Federation links")
         b.submit("Delete", "Delete")
-        eventually(lambda: [q["messages_ready"] for q in root.get("/queues")] == [1, 1], 30)
+        eventually(lambda: [q["messages_ready"] for q in root.get("/queues")] == [1, 1])
 
 
+@test("long")
 @again_if_disturbed
 def keys_topics_and_rabbitmq_objects_are_managed():
     with Node().start() as node, browser(node) as b:
@@ -427,6 +431,7 @@ def keys_topics_and_rabbitmq_objects_are_managed():
         manage_rabbitmq(b, node, root)
 
 
+@test("long")
 def pages_with_a_million_keys_and_100000_queues():
     with Node().start() as node, browser(node) as b:
         fill(node, 1000000, 100000)
@@ -478,13 +483,14 @@ def keep_busy(cluster, done):
         a.get("emails", no_ack=True)
 
 
+@test("long")
 @again_if_disturbed
 def a_move_is_no_trouble_and_a_dead_node_is_not_active():
     with formed(spare=1, cluster_total_partitions=8) as cluster, browser(cluster.nodes[1]) as b:
         fill_partitions(cluster, 4 << 20)
         cluster.nodes[1].ctl("cluster", "moves", "--throttle", "64KiB/s")
         join(cluster)
-        eventually(lambda: seeding(cluster.nodes[1]), 30)
+        eventually(lambda: seeding(cluster.nodes[1]))
         b.open("", "Healthy", "Moving: ", "8 of 8 partitions in sync")
         b.open("nodes", "seeding", "balance")
         for index in (2, 3, 4):
@@ -536,22 +542,19 @@ def pictures():
                 shoot(b, folder, name + "-dialog")
         client.close()
         cluster.nodes[3].kill()
-        eventually(lambda: not cluster.nodes[1].ctl("cluster", "health", check=False)["healthy"], 30, 0.5)
+        eventually(lambda: not cluster.nodes[1].ctl("cluster", "health", check=False)["healthy"], every=0.5)
         b.open("", "Needs attention")
         shoot(b, folder, "trouble")
 
 
-if __name__ == "__main__":
+@contextlib.contextmanager
+def browser_installed():
     if webdriver is None or not (shutil.which("chromium") and shutil.which("chromedriver")):
-        skip_program("it needs the Debian packages chromium, chromium-driver and python3-selenium")
+        raise Skip("it needs the Debian packages chromium, chromium-driver and python3-selenium")
+    yield
+
+
+if __name__ == "__main__":
     if any(a.startswith("--shots=") for a in sys.argv):
-        run_tests([pictures])
-    if "--long" in sys.argv:
-        run_tests([
-            forms_change_what_they_say,
-            keys_topics_and_rabbitmq_objects_are_managed,
-            messages_are_moved,
-            a_move_is_no_trouble_and_a_dead_node_is_not_active,
-            pages_with_a_million_keys_and_100000_queues,
-        ])  # fmt: skip
-    run_tests([every_page_by_keyboard_on_a_narrow_screen])
+        run_and_exit([Test("pictures", pictures, tags=("faults",))], browser_installed)
+    run_tests(browser_installed)

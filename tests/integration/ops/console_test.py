@@ -8,7 +8,6 @@ import re
 import site
 import socket
 import struct
-import sys
 from collections import Counter
 from pathlib import Path
 from urllib.parse import quote, urlencode
@@ -18,7 +17,7 @@ from admin_tools import admin
 from amqp_cluster import formed
 from console_fixtures import commit, fill, timed, user, visitor
 from node import Node, eventually
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Amqp, Kafka, Resp, batch, crc32c
 
 ROUTES = ("session", "pulse", "verbs/status", "keys", "key?name=k", "topics?page=1", "topics/t/messages", "queues")
@@ -63,6 +62,7 @@ def zipped(values):
     return struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail)) + tail
 
 
+@test
 def the_files_are_served_under_a_strict_policy():
     with Node().start() as node:
         c = http.client.HTTPConnection("127.0.0.1", node.ports["http"], timeout=30)
@@ -78,6 +78,7 @@ def the_files_are_served_under_a_strict_policy():
         assert c.getresponse().status == 404
 
 
+@test
 def keys_are_folded_and_values_come_in_windows():
     with Node().start() as node:
         r, api, many = Resp(node.ports["resp"]), visitor(node), [b"%d" % i for i in range(700)]
@@ -118,6 +119,7 @@ def keys_are_folded_and_values_come_in_windows():
             assert ask(api, "key", name=name, db=3, **{"from": f"{2**64 - 1}-{2**64 - 1}"})["next"] is None
 
 
+@test
 def topics_messages_groups_and_counters():
     with Node().start() as node:
         k, ada = Kafka(node.ports["kafka"]), user(node, "ada")
@@ -155,6 +157,7 @@ def topics_messages_groups_and_counters():
         assert grown == {"commands": 7, "keys": 7, "published": 1, "delivered": 1} and now["records_in"] == 61
 
 
+@test
 def without_a_login_it_shows_no_more_than_the_redis_port():
     with Node().start() as node:
         r, nobody, ada = Resp(node.ports["resp"]), visitor(node), user(node, "ada")
@@ -198,6 +201,7 @@ def without_a_login_it_shows_no_more_than_the_redis_port():
         assert open_routes(visitor(node, "default")) == set(ROUTES)
 
 
+@test
 def the_clients_of_a_proxy_are_not_local():
     with Node().start() as node:
         nobody, guest, ada = visitor(node), visitor(node, "guest", "guest"), user(node, "ada")
@@ -216,6 +220,7 @@ def the_clients_of_a_proxy_are_not_local():
             api("GET", "/console/" + route, None, status, Via="1.1 proxy")
 
 
+@test
 def a_users_rules_hold_for_keys_topics_and_verbs():
     with Node().start() as node:
         r, k, ada = Resp(node.ports["resp"]), Kafka(node.ports["kafka"]), user(node, "ada")
@@ -251,9 +256,10 @@ def a_users_rules_hold_for_keys_topics_and_verbs():
 
 def on_leaders(cluster, attempt):
     """Until it is true on some node: the one that leads."""
-    eventually(lambda: any(attempt(node) for node in cluster.living()), 30)
+    eventually(lambda: any(attempt(node) for node in cluster.living()))
 
 
+@test
 def any_node_shows_the_whole_cluster():
     with formed() as cluster:
         names = {b"k%d" % i for i in range(300)}
@@ -274,6 +280,7 @@ def any_node_shows_the_whole_cluster():
         assert eventually(lambda: not ask(api, "pulse")["whole"] and ask(api, "keys")["missing"])
 
 
+@test("long")
 def a_million_keys_and_100000_queues():
     with Node().start() as node:
         fill(node, 1000000, 100000)
@@ -289,13 +296,4 @@ def a_million_keys_and_100000_queues():
 
 
 if __name__ == "__main__":
-    SHORT_ONES = [
-        the_files_are_served_under_a_strict_policy,
-        keys_are_folded_and_values_come_in_windows,
-        topics_messages_groups_and_counters,
-        without_a_login_it_shows_no_more_than_the_redis_port,
-        the_clients_of_a_proxy_are_not_local,
-        a_users_rules_hold_for_keys_topics_and_verbs,
-        any_node_shows_the_whole_cluster,
-    ]
-    run_tests([a_million_keys_and_100000_queues] if "--long" in sys.argv else SHORT_ONES)
+    run_tests()

@@ -12,7 +12,7 @@ from console_fixtures import commit, user, visitor
 from local_cluster import Cluster, healthy, key_of
 from node import Node, eventually
 from node_stats_readers import audit_events, with_audit_file
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Resp, batch
 
 BINARY = b"\0\xff\r\n :name"
@@ -35,7 +35,7 @@ def post(api, route, body, status=200):
         assert response[0] != 503, response
         return response
 
-    got, answer = eventually(attempt, 30)
+    got, answer = eventually(attempt)
     assert got == status, (body, got, answer)
     return answer
 
@@ -76,6 +76,7 @@ def committed(node):
     return [row["committed"] for row in admin(node, "groups", "lag", "g")]
 
 
+@test
 def keys_of_every_type_are_edited():
     with Node().start() as node:
         r, api = Resp(node.ports["resp"]), user(node, "root", "administrator")
@@ -123,6 +124,7 @@ def keys_of_every_type_are_edited():
         assert r.pipeline([("SELECT", 3), ("GET", BINARY)])[1] == b"other"
 
 
+@test
 def truncated_stale_and_invalid_edits_change_nothing():
     with Node().start() as node:
         r, api, long = Resp(node.ports["resp"]), user(node, "root", "administrator"), b"x" * 70000
@@ -146,6 +148,7 @@ def truncated_stale_and_invalid_edits_change_nothing():
         assert r.call("DBSIZE") == 4
 
 
+@test
 def topics_are_managed_searched_and_offsets_reset():
     with Node().start() as node:
         k, api = Kafka(node.ports["kafka"]), user(node, "root", "administrator")
@@ -204,6 +207,7 @@ KAFKA_WRITES = (
 )
 
 
+@test
 def writes_need_the_native_rights_and_are_audited():
     node, audit = with_audit_file()
     with node.start():
@@ -227,7 +231,7 @@ def writes_need_the_native_rights_and_are_audited():
         edit(ada, "hash.edit", "shop:h", field="f", value="2", previous="1", db=3)
         assert r.call("HTTL", "shop:h", "FIELDS", 1, "f")[0] > 0
         assert raw(ada.get("/console/key?db=3&name=shop:h")["items"][0]["value"]) == b"2"
-        assert eventually(lambda: ada.get("/console/keys?db=3&match=*")["keys"], 30)
+        assert eventually(lambda: ada.get("/console/keys?db=3&match=*")["keys"])
         ada.get("/console/key?name=shop:h", 401)
         ada.get("/console/keys?match=*", 401)
         ada.get(TOPIC + "/search?text=a", 401)
@@ -244,10 +248,11 @@ def writes_need_the_native_rights_and_are_audited():
             "verb | http | ada | groups.reset | g 0 t | ok",
             "change | kafka | ada | topic-delete | topic:t | ok",
         }
-        eventually(lambda: expected <= set(audit_events(audit.read_text().split("\n")[:-1])), 30)
+        eventually(lambda: expected <= set(audit_events(audit.read_text().split("\n")[:-1])))
         assert "private" not in audit.read_text()
 
 
+@test
 def writes_need_a_login_and_the_same_site():
     with Node("--security.max_user_connections=5").start() as node:
         r, root = Resp(node.ports["resp"]), user(node, "root", "administrator")
@@ -285,34 +290,28 @@ def write_through_every_node(mode):
                 edit(api, "string.create", name, value="1", ttl_ms=900000)
                 edit(api, "string.edit", name, value=BINARY, previous="1")
                 edit(ada, "delete", name, 401)
-                assert eventually(lambda api=api, name=name: shown(api, name), 30) == BINARY
-            eventually(lambda api=api: len(find_keys(api, "?*")) == len(names), 30)
+                assert eventually(lambda api=api, name=name: shown(api, name)) == BINARY
+            eventually(lambda api=api: len(find_keys(api, "?*")) == len(names))
             for name in names:
                 edit(api, "delete", name)
             api("POST", TOPIC + "/configs", {"configs": {"retention.ms": f"900000{turn}"}})
             for p in range(3):
                 assert post(api, TOPIC + "/messages", {"partition": p, "value": b64(node.name)})["offset"] == turn
-            eventually(lambda a=api, n=node, t=turn: search(a, n.name) == [(p, t) for p in range(3)], 30)
-            eventually(lambda api=api: reset(api, "latest"), 30)
-            eventually(lambda turn=turn: committed(first) == [turn + 1] * 3, 30)
+            eventually(lambda a=api, n=node, t=turn: search(a, n.name) == [(p, t) for p in range(3)])
+            eventually(lambda api=api: reset(api, "latest"))
+            eventually(lambda turn=turn: committed(first) == [turn + 1] * 3)
         api("DELETE", TOPIC)
 
 
+@test
 def any_node_writes_in_cluster_mode():
     write_through_every_node("cluster")
 
 
+@test
 def any_node_writes_in_primary_mode():
     write_through_every_node("primary")
 
 
 if __name__ == "__main__":
-    run_tests([
-        keys_of_every_type_are_edited,
-        truncated_stale_and_invalid_edits_change_nothing,
-        topics_are_managed_searched_and_offsets_reset,
-        writes_need_the_native_rights_and_are_audited,
-        writes_need_a_login_and_the_same_site,
-        any_node_writes_in_cluster_mode,
-        any_node_writes_in_primary_mode,
-    ])  # fmt: skip
+    run_tests()

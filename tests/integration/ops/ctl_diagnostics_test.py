@@ -15,7 +15,7 @@ from ctl_terminal import FAST, Terminal, fill
 from kafka_groups import SMALL, Consumer
 from kafka_txn import ask
 from node import PATIENCE, Node, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Kafka, Notified, Resp, batch
 
@@ -31,6 +31,7 @@ def start(node, *args):
     return subprocess.Popen([GOMSGCTL, "-d", node.data, *args], stdout=subprocess.PIPE, text=True)
 
 
+@test
 def top_and_stat_tell_what_happens():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -59,6 +60,7 @@ def top_and_stat_tell_what_happens():
             ctl(node, "top", *words.split(), code=2)
 
 
+@test
 def top_follows_its_terminal():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -86,6 +88,7 @@ def found(node, subject):
     return " ".join(r["finding"] for r in rows(node, "why", subject))
 
 
+@test
 def why_and_check_know_what_is_wrong():
     with Node(*SMALL).start() as node:
         assert [r["level"] for r in rows(node, "why")] == ["ok"]
@@ -126,6 +129,7 @@ def why_and_check_know_what_is_wrong():
         assert holds(node)[:2] == [1, 1]
 
 
+@test
 def the_only_node_of_a_cluster_serves_once_it_is_ready():
     bus = "127.0.0.1:%d" % free_port()
     with Node(*SMALL, "--cluster.listen=" + bus, "--cluster.seeds=" + bus, "--cluster.secret=s").start() as node:
@@ -135,6 +139,7 @@ def the_only_node_of_a_cluster_serves_once_it_is_ready():
         assert r.pipeline([("GET", key) for key in range(100)]) == [None] * 100
 
 
+@test
 def why_tells_what_kind_of_lag_it_is():
     with Node(*SMALL).start() as node:
         k = Kafka(node.ports["kafka"])
@@ -151,6 +156,7 @@ def why_tells_what_kind_of_lag_it_is():
         assert found(node, "lag").endswith("50 of them were deleted before it read them")
 
 
+@test
 def bench_measures_and_leaves_nothing():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -179,6 +185,7 @@ def bench_measures_and_leaves_nothing():
         assert r.call("GET", "key") == b"value"
 
 
+@test
 def bench_logs_in_over_tls():
     with Authority() as ca, secure_node(ca, *SMALL, "--security.trust_loopback=false").start() as node:
         ctl(node, "user", "add", "ada", "secret", "administrator")
@@ -191,14 +198,4 @@ def bench_logs_in_over_tls():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            top_and_stat_tell_what_happens,
-            top_follows_its_terminal,
-            why_and_check_know_what_is_wrong,
-            the_only_node_of_a_cluster_serves_once_it_is_ready,
-            why_tells_what_kind_of_lag_it_is,
-            bench_measures_and_leaves_nothing,
-            bench_logs_in_over_tls,
-        ]
-    )
+    run_tests()

@@ -14,7 +14,7 @@ from ctl_terminal import fill
 from kafka_groups import SMALL
 from local_cluster import Cluster, healthy, key_of
 from node import Node, eventually
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Amqp, Resp, batch
 
 GRAMMAR = Path(TOP, "src/ctl/nouns.def").read_text()
@@ -52,6 +52,7 @@ def publish(client, queue, count):
         assert client.confirmed()[0]
 
 
+@test
 def every_object_follows_the_rule():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -93,6 +94,7 @@ def every_object_follows_the_rule():
         assert f".It {words} Ta {old}\n" in Path(TOP, "man/gomsgctl.1").read_text()
 
 
+@test
 def deleting_needs_the_native_permissions():
     with Node(*SMALL).start() as node:
 
@@ -127,6 +129,7 @@ def deleting_needs_the_native_permissions():
         assert ask(node, "topic list") == []
 
 
+@test
 def an_existing_user_keeps_its_tags():
     with Node(*SMALL).start() as node:
         for words, warning, tags in [
@@ -141,6 +144,7 @@ def an_existing_user_keeps_its_tags():
             Amqp(node.ports["amqp"], user="ada", password=words[0]).close()
 
 
+@test
 def rates_have_units():
     with Node(*SMALL).start() as node, tempfile.TemporaryDirectory() as folder:
         run(node, f"backup {folder} --rate 50MiB/s")
@@ -153,6 +157,7 @@ def rates_have_units():
         assert run(node, "import redis --rate 1MiB/s", 2).startswith("usage")
 
 
+@test
 def listings_cover_the_cluster():
     with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
         nodes = first, second, third = cluster.living()
@@ -184,9 +189,10 @@ def listings_cover_the_cluster():
         said = gomsgctl("-d", first.data, "topics")
         assert [len(row.split()) for row in said.stdout.splitlines()] == [5, 6, 6] and "this node only" in said.stderr
         assert "ready" not in run(first, f"queue show {queue}") and ask(first, "topic show t")["error"]
-        eventually(lambda: advice(first, "why", "is down") == advice(first, "doctor", "no connection") != set(), 30)
+        eventually(lambda: advice(first, "why", "is down") == advice(first, "doctor", "no connection") != set())
 
 
+@test
 def replicas_do_not_multiply_figures():
     with Cluster(3, "--resp.mode=cluster") as cluster:
         healthy(cluster)
@@ -197,14 +203,14 @@ def replicas_do_not_multiply_figures():
         client.confirm_select()
         publish(client, "full", 1)
         for node in cluster.members:
-            eventually(lambda n=node: ask(n, "cdc show c")["state"] == "live", 30)
+            eventually(lambda n=node: ask(n, "cdc show c")["state"] == "live")
         clients = [Resp(n.ports["resp"]) for n in cluster.members]
         for key in map(key_of, range(8)):
             write = [("MULTI",), ("SET", key, 1), ("GOMSG", "PUBLISH", "", "full", "m"), ("EXEC",)]
-            eventually(lambda w=write: any(isinstance(c.pipeline(w)[-1], list) for c in clients), 30)
+            eventually(lambda w=write: any(isinstance(c.pipeline(w)[-1], list) for c in clients))
         for node in cluster.members:
-            eventually(lambda n=node: [row["waiting"] for row in ask(n, "outbox show full")] == [1] * 8, 30)
-            eventually(lambda n=node: ask(n, "topic show changes")["records"] == 8, 30)
+            eventually(lambda n=node: [row["waiting"] for row in ask(n, "outbox show full")] == [1] * 8)
+            eventually(lambda n=node: ask(n, "topic show changes")["records"] == 8)
             assert [(c["name"], c["lost"]) for c in ask(node, "cdc list")] == [("c", 0)]
 
 
@@ -233,6 +239,7 @@ def strings_of(path):
     return re.findall(r'"((?:[^"\\\n]|\\.)*)"', source)
 
 
+@test
 def advice_is_documented_and_parses():
     server = Path(TOP, "src/server")
     page = Path(TOP, "docs/operate/troubleshooting.md").read_text()
@@ -250,14 +257,4 @@ def advice_is_documented_and_parses():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_object_follows_the_rule,
-            deleting_needs_the_native_permissions,
-            an_existing_user_keeps_its_tags,
-            rates_have_units,
-            listings_cover_the_cluster,
-            replicas_do_not_multiply_figures,
-            advice_is_documented_and_parses,
-        ]
-    )
+    run_tests()

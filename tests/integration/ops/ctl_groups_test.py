@@ -12,7 +12,7 @@ from amqp_cluster import formed
 from kafka_groups import SMALL, Classic, Consumer, commit, settle
 from kafka_txn import ask
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, batch
 
 DAY = 86400000
@@ -36,6 +36,7 @@ def started():
     return node, k
 
 
+@test
 def groups_with_members_are_shown_and_left_alone():
     node, k = started()
     with node:
@@ -62,6 +63,7 @@ def groups_with_members_are_shown_and_left_alone():
         assert "no group" in ctl(node, "groups", "lag", "other", code=1)
 
 
+@test
 def offsets_go_where_they_are_told():
     node, k = started()
     with node:
@@ -100,6 +102,7 @@ def offsets_go_where_they_are_told():
         assert offsets(Client(node.restart()), "g") == [-1, -1] and rows(node, "groups") == []
 
 
+@test
 def a_share_group_is_reset_and_deleted():
     node, k = started()
     with node:
@@ -114,6 +117,7 @@ def a_share_group_is_reset_and_deleted():
         assert kafka_share.offsets(k, "s", [("t", [0])]) == {("t", 0): (-1, -1)}
 
 
+@test
 def any_node_answers_for_the_cluster():
     with formed(cluster_total_partitions=6) as cluster:
         first, second, third = cluster.living()
@@ -141,12 +145,12 @@ def any_node_answers_for_the_cluster():
         eventually(lambda: [r["state"] for r in first.ctl("check", "quorum-critical") or ()] == ["ok"])
         third.kill()
         ctl(first, "check", "quorum-critical", code=1)  # before the cluster has noticed
-        eventually(lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11, 30)
+        eventually(lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11)
         eventually(lambda: "is down" in ctl(first, "why", "nodes"))
         ctl(first, "check", "quorum-critical", code=1)
         ctl(first, "check", "healthy", code=1)
         second.kill()
-        eventually(lambda: "no majority" in ctl(first, "why", "writes"), 30)
+        eventually(lambda: "no majority" in ctl(first, "why", "writes"))
         assert "are missing" in ctl(first, "groups")
         picture = rows(first, "top", "--interval=50ms")
         assert "keys" not in picture["totals"] and ["no majority"] in [n["alarms"] for n in picture["nodes"]]
@@ -160,11 +164,4 @@ def leader(cluster, i):
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            groups_with_members_are_shown_and_left_alone,
-            offsets_go_where_they_are_told,
-            a_share_group_is_reset_and_deleted,
-            any_node_answers_for_the_cluster,
-        ]
-    )
+    run_tests()

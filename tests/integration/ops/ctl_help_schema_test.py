@@ -17,7 +17,7 @@ from amqp_cluster import formed
 from ctl_terminal import FAST, Terminal, fill
 from kafka_groups import SMALL
 from node import BUILD, Node, eventually
-from runner import TOP, report_skip, run_tests
+from runner import TOP, report_skip, run_tests, test
 from wire import Amqp
 
 VERBS = re.findall(r'^X\("([^"]+)", "([^"]*)"', Path(TOP, "src/ctl/verbs.def").read_text(), re.MULTILINE)
@@ -32,12 +32,14 @@ NOT_ALWAYS = {  # members that an idle node alone does not tell
 }
 
 
+@test
 def every_verb_has_help():
     for words, arguments in VERBS:
         said = ctl(None, *words.split(), "--help")
         assert f"{words} {arguments}".strip() + "\n      " in said and (words == "help" or len(said) < 3000), words
 
 
+@test
 def the_manual_has_these_verbs_and_no_others():
     page = Path(TOP, "man/gomsgctl.1").read_text().partition(".Ss Subcommands")[2]
     section = re.split(r"\n\.S[hs] ", page)[0]
@@ -52,6 +54,7 @@ def offers(node, *words):
     return {line.split("\t")[0] for line in said.splitlines()}
 
 
+@test
 def completions_follow_the_table():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -87,9 +90,9 @@ def tab_completes(node, shell):
         Path(home, ".zshrc").write_text(ZSHRC)
         path = os.path.dirname(GOMSGCTL) + ":" + os.environ["PATH"]
         with Terminal(argv, columns=200, HOME=home, PATH=path, GOMSG_DATA_DIR=node.data) as t:
-            eventually(lambda: "ready:" in t.read(), 30)
+            eventually(lambda: "ready:" in t.read())
             t.type("gomsgctl --timeout=30 grou\tres\tbil\tlat\t--dry\t--js\t\n")
-            eventually(lambda: '"after":3,"lag":0,"applied":false' in t.read(), 30)
+            eventually(lambda: '"after":3,"lag":0,"applied":false' in t.read())
 
 
 def members(schema, path=""):
@@ -111,6 +114,7 @@ def values(value, path=""):
         yield from values(inner, path + ".*")
 
 
+@test
 def json_is_as_its_schema_says():
     document = json.loads(ctl(None, "schema"))
     schemas = {words: members(schema) for words, schema in document["$defs"].items()}
@@ -151,6 +155,7 @@ def lacking(words, *answers):
     return {path.rpartition(".")[2] for path in set(schema) - dict(seen).keys()} - {"*"}
 
 
+@test
 def a_node_that_leaves_is_told_of():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         first = cluster.living()[0]
@@ -168,6 +173,7 @@ def a_node_that_leaves_is_told_of():
         assert lacking("cluster decommission", begun) <= {"to", "bytes", "left", "node", "removed"}
 
 
+@test
 def an_older_server_is_called_so():
     def serve(listener):
         with listener.accept()[0] as client:
@@ -182,6 +188,7 @@ def an_older_server_is_called_so():
             assert "older than gomsgctl" in said and "again" not in said, said
 
 
+@test
 def a_value_may_stand_behind_an_equals_sign():
     with Node(*SMALL).start() as node, tempfile.TemporaryDirectory() as folder:
         ctl(node, "topics", "create", "t", "--partitions=3")
@@ -192,6 +199,7 @@ def a_value_may_stand_behind_an_equals_sign():
         assert "1 to 249" in ctl(node, "topics", "create", "--", "--partitions=3", code=1)
 
 
+@test
 def the_server_fails_when_its_output_is_lost():
     for option in ("--print-config", "--check-config", "--version", "--help"):
         with open("/dev/full", "w") as full:
@@ -200,15 +208,4 @@ def the_server_fails_when_its_output_is_lost():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_verb_has_help,
-            the_manual_has_these_verbs_and_no_others,
-            completions_follow_the_table,
-            json_is_as_its_schema_says,
-            a_node_that_leaves_is_told_of,
-            an_older_server_is_called_so,
-            a_value_may_stand_behind_an_equals_sign,
-            the_server_fails_when_its_output_is_lost,
-        ]
-    )
+    run_tests()

@@ -12,7 +12,7 @@ from admin_tools import GOMSGCTL, api_user, ctl
 from amqp_cluster import amqp, formed
 from management import Api
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp, RespError
 
 CRITICAL = "/health/checks/node-is-quorum-critical"
@@ -22,16 +22,18 @@ def api_of(node):
     return Api(node.ports["http"], "rig", "rig", node.host)
 
 
+@test
 def a_node_is_needed_for_its_vote():
     with formed(cluster_total_partitions=3, cluster_min_insync=1) as cluster:
         first, _, third = cluster.living()
         eventually(lambda: ctl(first, "check", "quorum-critical"))
         third.kill()
-        eventually(lambda: "is down" in ctl(first, "why", "nodes"), 30)
+        eventually(lambda: "is down" in ctl(first, "why", "nodes"))
         ctl(first, "check", "quorum-critical", code=1)
-        eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"], 30)
+        eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"])
 
 
+@test
 def the_last_node_does_not_say_that_all_is_well():
     with formed(cluster_total_partitions=3) as cluster:
         first, *others = cluster.living()
@@ -40,7 +42,7 @@ def the_last_node_does_not_say_that_all_is_well():
         for node in others:
             node.kill()
         api_of(first).get(CRITICAL, 503)
-        eventually(lambda: {p["health"] for p in first.ctl("cluster", "partitions")} == {"unknown: no majority"}, 30)
+        eventually(lambda: {p["health"] for p in first.ctl("cluster", "partitions")} == {"unknown: no majority"})
         api_of(first).get(CRITICAL, 503)
         missed = {n["name"] for n in first.ctl("cluster", "nodes") if "no connection" in n["notes"]}
         assert missed == {n.name for n in others}, missed
@@ -50,6 +52,7 @@ def the_last_node_does_not_say_that_all_is_well():
         assert said.stderr.count(b"may be missing") == 2, said
 
 
+@test
 def a_queue_without_a_leader_says_so():
     with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
         first, _, third = cluster.living()
@@ -57,9 +60,10 @@ def a_queue_without_a_leader_says_so():
         for i in range(12):
             client.declare(f"q{i}")
         third.kill()
-        eventually(lambda: "has no leader" in ctl(first, "queues"), 30, every=0.2)
+        eventually(lambda: "has no leader" in ctl(first, "queues"), every=0.2)
 
 
+@test
 def a_failed_sync_is_an_alarm():
     with Node() as node:
         node.start(env={"GOMSG_FAILPOINT": "sync:8:eio"})
@@ -79,6 +83,7 @@ def a_failed_sync_is_an_alarm():
         node.kill()
 
 
+@test
 def a_wrong_password_is_not_waited_out():
     with Node().start() as node:
         api_user(node, "ada", "management")
@@ -87,6 +92,7 @@ def a_wrong_password_is_not_waited_out():
         assert said.count("invalid username-password") == 1, said
 
 
+@test
 def an_export_without_room_leaves_the_one_before():
     with Node().start() as node:
         file = Path(node.root, "definitions.json")
@@ -105,6 +111,7 @@ def an_export_without_room_leaves_the_one_before():
         assert "shop" in ctl(node, "definitions", "export", "/dev/stdout")
 
 
+@test
 def a_saved_refusal_is_not_imported():
     with Node().start() as node:
         for text in ('{"error": "not_authorized", "reason": "Not_Authorized"}', '[{"name": "q"}]'):
@@ -114,14 +121,4 @@ def a_saved_refusal_is_not_imported():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_node_is_needed_for_its_vote,
-            the_last_node_does_not_say_that_all_is_well,
-            a_queue_without_a_leader_says_so,
-            a_failed_sync_is_an_alarm,
-            a_wrong_password_is_not_waited_out,
-            an_export_without_room_leaves_the_one_before,
-            a_saved_refusal_is_not_imported,
-        ]
-    )
+    run_tests()

@@ -14,7 +14,7 @@ from admin_tools import admin, ctl
 from local_cluster import Cluster
 from node import BUILD, Node, StartError, eventually
 from refusals import command_error, refusal
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import PASSWORD_MECHANISMS, SaslAmqp, SaslKafka
 from wire import Resp
 
@@ -108,6 +108,7 @@ def raft_bytes_of_restart(node):
     return len(raft_log(node)) - before
 
 
+@test
 def a_restart_applies_only_what_changed():
     with mounted(FILES) as folder, Node(*SMALL, "--node.definitions=" + folder) as node:
         check_declared(node.start())
@@ -122,6 +123,7 @@ def a_restart_applies_only_what_changed():
         assert changed > unchanged == raft_bytes_of_restart(node)
 
 
+@test
 def all_nodes_apply_at_once_and_nobody_gets_in_earlier():
     with mounted(FILES) as folder, Cluster(3, "--node.definitions=" + folder, start=False) as cluster:
         first, *others = cluster.members
@@ -139,6 +141,7 @@ def all_nodes_apply_at_once_and_nobody_gets_in_earlier():
         assert mentions_in_raft_log(first) == before
 
 
+@test
 def errors_name_the_place_and_no_password():
     for name, text, expected in [
         ("a.json", '{"users":\n[hunter2]}', ":2: invalid JSON"),
@@ -164,6 +167,7 @@ def errors_name_the_place_and_no_password():
             assert (done.returncode, name + expected in done.stderr, "hunter2" in done.stderr) == (2, True, False), done
 
 
+@test
 def a_missing_reference_stops_the_start():
     files = {"a.json": json.dumps({"bindings": [{**BINDING, "vhost": "/"}]})}
     with mounted(files) as folder, Node(*SMALL, "--node.definitions=" + folder) as node:
@@ -173,6 +177,7 @@ def a_missing_reference_stops_the_start():
         assert "a.json: bindings[0]: no " in node.log()
 
 
+@test
 def sigterm_interrupts_a_long_list_of_users():
     with Node("--node.threads=1", "--cluster.total_partitions=1") as node:
         path = Path(node.root, "users.acl")
@@ -184,12 +189,4 @@ def sigterm_interrupts_a_long_list_of_users():
         assert "cannot apply" not in node.log()
 
 
-run_tests(
-    [
-        a_restart_applies_only_what_changed,
-        all_nodes_apply_at_once_and_nobody_gets_in_earlier,
-        errors_name_the_place_and_no_password,
-        a_missing_reference_stops_the_start,
-        sigterm_interrupts_a_long_list_of_users,
-    ]
-)
+run_tests()

@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl
 from local_cluster import Cluster, healthy
 from node import BUILD, Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 
 SHIPPED = Path(__file__).resolve().parents[3] / "conf" / "gomsg.yaml"
 
@@ -29,12 +29,14 @@ def values(*args, **variables):
     return dict(re.findall(r"^  (\w+): (.*)", gomsgd("--print-config", *args, **variables), re.MULTILINE))
 
 
+@test
 def the_environment_ranks_between_file_and_command_line():
     got = values("-c", SHIPPED, "--node.rack=b", NODE_RACK="a", KV_MAXMEMORY="512Mi", NODE_THREADS="", AUDIT_FILE="/a")
     assert [got[name] for name in ("rack", "maxmemory", "threads", "file")] == ["b", "512MiB", "0", "/a"]
     assert "GOMSG_NODE_THREADS: node.threads must be" in gomsgd("--check-config", code=2, NODE_THREADS="x")
 
 
+@test
 def files_are_read_and_never_shown():
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "value")
@@ -45,6 +47,7 @@ def files_are_read_and_never_shown():
         assert "only one" in gomsgd("--check-config", code=2, CLUSTER_SECRET_FILE=path, CLUSTER_SECRET="x")
 
 
+@test
 def mistakes_get_a_warning_and_service_links_do_not():
     said = gomsgd("--check-config", KV_MAXMEMROY="1", CLUSTER_SECRET="${HUNTER}", NODE_NAME="$(POD)")
     assert "did you mean GOMSG_KV_MAXMEMORY?" in said
@@ -56,6 +59,7 @@ def mistakes_get_a_warning_and_service_links_do_not():
     assert values(**links) == values()
 
 
+@test
 def a_reload_reads_files_again_and_gomsgctl_finds_the_node():
     with Node("--node.threads=1", "--cluster.total_partitions=1", env={"GOMSG_AMQP_CHANNEL_MAX": "77"}) as node:
         path = Path(node.root, "limit")
@@ -70,6 +74,7 @@ def a_reload_reads_files_again_and_gomsgctl_finds_the_node():
         assert "environment GOMSG_AMQP_CHANNEL_MAX" in shown
 
 
+@test
 def timers_derive_from_those_that_are_set():
     names = ("health_check_interval", "lease", "failure_timeout")
     for given, expected in {
@@ -87,6 +92,7 @@ def timers_derive_from_those_that_are_set():
     assert "must be shorter" in gomsgd("--check-config", code=2, CLUSTER_LEASE="1s", CLUSTER_FAILURE_TIMEOUT="1s")
 
 
+@test
 def an_interval_above_the_stored_lease_does_not_fence_the_node():
     with Cluster(3) as c:
         healthy(c)
@@ -96,17 +102,8 @@ def an_interval_above_the_stored_lease_does_not_fence_the_node():
         member.start()
         healthy(c)
         time.sleep(4)  # longer than the stored failure timeout
-        eventually(member.is_ready, timeout=4)
+        eventually(member.is_ready)
         assert "heartbeat interval is too long" in member.log()
 
 
-run_tests(
-    [
-        the_environment_ranks_between_file_and_command_line,
-        files_are_read_and_never_shown,
-        mistakes_get_a_warning_and_service_links_do_not,
-        a_reload_reads_files_again_and_gomsgctl_finds_the_node,
-        timers_derive_from_those_that_are_set,
-        an_interval_above_the_stored_lease_does_not_fence_the_node,
-    ]
-)
+run_tests()

@@ -13,7 +13,7 @@ from local_cluster import Cluster, healthy
 from mock_identity_provider import Provider
 from node import Node, StartError, eventually, free_port
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import SaslAmqp, SaslKafka
 from tls_nodes import Authority, secure_node
 from token_clients import KafkaClient, amqp, http, redis
@@ -39,6 +39,7 @@ def start(node):
     eventually(lambda: finding(node).startswith("ok"), 60)
 
 
+@test
 def the_first_login_with_a_new_key_works():
     with Authority("127.0.0.1") as ca, Provider(ca) as idp, Node(*SMALL, FAR, *idp.options()) as node:
         began = time.monotonic()
@@ -66,6 +67,7 @@ def the_first_login_with_a_new_key_works():
         assert token not in node.log()
 
 
+@test
 def an_outage_keeps_the_keys_and_a_removal_revokes_them():
     often = "--security.token_keys_refresh=100ms"
     with Authority("127.0.0.1") as ca, Provider(ca) as idp, Node(*SMALL, SCOPES, often, *idp.options()) as node:
@@ -93,6 +95,7 @@ def an_outage_keeps_the_keys_and_a_removal_revokes_them():
         assert refusal(redis, node, token)
 
 
+@test
 def the_provider_must_be_trusted():
     with Authority("127.0.0.1") as ca, Provider(ca) as idp:
         with Node(*SMALL, f"--security.token_keys_url={idp.url}/keys") as node:
@@ -185,6 +188,7 @@ def check_stored_user_and_expiry(node, other, idp):
     assert lasting.at_end() and refusal(redis, node, idp.token()) and brief.at_end()
 
 
+@test
 def scopes_define_the_rights_on_three_nodes():
     options = (
         SCOPES,
@@ -209,6 +213,7 @@ def scopes_define_the_rights_on_three_nodes():
         check_stored_user_and_expiry(node, other, idp)
 
 
+@test
 def certificates_name_users():
     spiffe = "spiffe://example.org/ns/shop"
     with Authority("127.0.0.1") as ca:
@@ -232,12 +237,4 @@ def certificates_name_users():
                 assert served == [True, False], source
 
 
-run_tests(
-    [
-        the_first_login_with_a_new_key_works,
-        an_outage_keeps_the_keys_and_a_removal_revokes_them,
-        the_provider_must_be_trusted,
-        scopes_define_the_rights_on_three_nodes,
-        certificates_name_users,
-    ]
-)
+run_tests()

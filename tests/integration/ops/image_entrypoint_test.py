@@ -7,7 +7,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from image_container import Container
-from runner import run_tests
+from runner import run_tests, test
 
 RABBITMQ_CHECKS = [
     *(
@@ -40,6 +40,7 @@ def passing(c, checks):
     return [check for check in checks if c.shell(check).returncode == 0]
 
 
+@test
 def nothing_opens_until_a_server_is_named():
     with Container() as c:
         assert c.start(REDIS_URL="redis://x", KAFKA_PORT="tcp://192.0.2.1:9092", RABBITMQ_HOST="x", REDIS_PASSWORD="")
@@ -56,6 +57,7 @@ def nothing_opens_until_a_server_is_named():
         assert c.start(KAFKA_LISTENERS="PLAINTEXT://:9092") and open_protocols(c) == []
 
 
+@test
 def redis_command_password_and_volume():
     with Container() as c:
         data = c.mount("/data")
@@ -77,6 +79,7 @@ def redis_command_password_and_volume():
         assert c.shell("valkey-cli -a next get k").stdout == "v\n" and "NOAUTH" in c.client(cli + "get k").stdout
 
 
+@test
 def redis_tls_and_acl_file():
     with Container() as c:
         tls = c.mount("/tls")
@@ -90,6 +93,7 @@ def redis_tls_and_acl_file():
         assert c.client(cli + "set app:k v").stdout == "OK\n" and "NOPERM" in c.client(cli + "get k").stdout
 
 
+@test
 def volumes_that_need_a_decision_stop_the_start():
     with Container() as c:
         data = c.mount("/data")
@@ -106,6 +110,7 @@ def volumes_that_need_a_decision_stop_the_start():
         assert c.start() and (own / "gomsgd.pid").exists() and not list(other.iterdir())
 
 
+@test
 def rabbitmq_user_and_health_checks():
     with Container() as c:
         data = c.mount("/var/lib/rabbitmq")
@@ -127,6 +132,7 @@ def rabbitmq_user_and_health_checks():
         assert passing(c, [check.replace("2", "0.2") for check in RABBITMQ_CHECKS]) == []
 
 
+@test
 def health_checks_fail_until_the_node_is_ready():
     with Container() as c:
         seeds = "--cluster.seeds=127.0.0.1:9000,127.0.0.1:9001,127.0.0.1:9002"
@@ -140,6 +146,7 @@ def health_checks_fail_until_the_node_is_ready():
         assert passing(c, checks) == [], passing(c, checks)
 
 
+@test
 def rabbitmq_definitions_and_the_password_of_guest():
     with Container() as c:
         assert c.start(RABBITMQ_DEFAULT_PASS="other")
@@ -152,6 +159,7 @@ def rabbitmq_definitions_and_the_password_of_guest():
         assert c.start() and amqp_accepts(c, "app:pw") and not amqp_accepts(c, "guest:guest")
 
 
+@test
 def kafka_listeners_and_health_checks():
     with Container() as c:
         data = c.mount("/var/lib/kafka/data")
@@ -171,6 +179,7 @@ def kafka_listeners_and_health_checks():
         assert passing(c, KAFKA_CHECKS) == []
 
 
+@test
 def kafka_users_get_only_kafka():
     with Container() as c:
         module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -186,6 +195,7 @@ def kafka_users_get_only_kafka():
         assert "NOPERM" in c.client("redis-cli -u redis://ada:pw@broker get k").stdout
 
 
+@test
 def unsupported_settings_are_named():
     with Container() as c:
         c.mount("/empty", "")
@@ -203,6 +213,7 @@ def unsupported_settings_are_named():
             assert not c.start(*command, **env) and f'setting="{name}"' in c.log(), name
 
 
+@test
 def a_shared_environment_does_not_open_existing_data():
     with Container() as c:
         assert c.start() and c.shell("redis-cli set k v").stdout == "OK\n"
@@ -211,18 +222,4 @@ def a_shared_environment_does_not_open_existing_data():
         assert c.shell("redis-cli get k").stdout == "v\n" and "created without it" in c.log()
 
 
-run_tests(
-    [
-        nothing_opens_until_a_server_is_named,
-        redis_command_password_and_volume,
-        redis_tls_and_acl_file,
-        volumes_that_need_a_decision_stop_the_start,
-        rabbitmq_user_and_health_checks,
-        health_checks_fail_until_the_node_is_ready,
-        rabbitmq_definitions_and_the_password_of_guest,
-        kafka_listeners_and_health_checks,
-        kafka_users_get_only_kafka,
-        unsupported_settings_are_named,
-        a_shared_environment_does_not_open_existing_data,
-    ]
-)
+run_tests()

@@ -9,7 +9,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, publish_bytes, roles
 from node import PATIENCE, Node
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
 
 MB = 1 << 20
@@ -41,6 +41,7 @@ def waits_beside(node, request):
     return took[0], worst
 
 
+@test
 def others_are_served_while_long_requests_are_written():
     """One worker for all connections, and a disk that takes three seconds for each write of a megabyte."""
     with Node("--node.threads=1", env={"GOMSG_FAILPOINT": "write:1000000:slow"}) as node:
@@ -91,6 +92,7 @@ def check_all(c, queue, bodies):
     c.sync()
 
 
+@test
 def long_messages_arrive_as_they_were_also_behind_a_crash():
     with Node() as node:
         node.start()
@@ -104,6 +106,7 @@ def long_messages_arrive_as_they_were_also_behind_a_crash():
         check_all(Amqp(node.ports["amqp"], timeout=60), "q", bodies)
 
 
+@test
 def published_and_acknowledged_in_one_go():
     """Settlements, short and long messages of one queue in one batch keep their order."""
     with Node() as node:
@@ -121,6 +124,7 @@ def published_and_acknowledged_in_one_go():
         assert c.declare("q", passive=True)[1:] == (0, 1)
 
 
+@test
 def a_client_that_leaves_in_the_midst_takes_nothing_along():
     with Node(env={"GOMSG_FAILPOINT": "write:1000000:slow"}) as node:
         node.start()
@@ -145,6 +149,7 @@ def a_client_that_leaves_in_the_midst_takes_nothing_along():
         assert [v for _, v in k.read_all("t", 0)] == [b"short", RECORD, b"behind"]
 
 
+@test
 def one_of_several_consumers_gets_a_long_message():
     """All of them wait, and there is one message at a time."""
     with Node() as node:
@@ -159,6 +164,7 @@ def one_of_several_consumers_gets_a_long_message():
             assert c.delivery()[2] == body(b"%d" % n, 2 * MB)
 
 
+@test
 def long_messages_through_another_node():
     with formed() as cluster:
         q, _, (a, b) = roles(cluster)
@@ -171,6 +177,4 @@ def long_messages_through_another_node():
         check_all(c, q, bodies)
 
 
-run_tests([others_are_served_while_long_requests_are_written, long_messages_arrive_as_they_were_also_behind_a_crash,
-           published_and_acknowledged_in_one_go, a_client_that_leaves_in_the_midst_takes_nothing_along,
-           one_of_several_consumers_gets_a_long_message, long_messages_through_another_node])
+run_tests()

@@ -19,7 +19,7 @@ from amqp_cluster import formed
 from local_cluster import Cluster
 from node import Node, StartError, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import HASHES, PASSWORD_MECHANISMS, Issuer, SaslAmqp, SaslKafka
 from tls_nodes import Authority, reload, secure_node
 from wire import AmqpClosed, Resp, RespError, Stream, batch
@@ -67,6 +67,7 @@ def ways_in(node, user, password):
     return ways | ({"resp"} if refusal(resp, node, user, password) is None else set())
 
 
+@test
 def one_password_serves_every_protocol_and_mechanism():
     with Node(*FAR) as node:
         node.start()
@@ -89,6 +90,7 @@ def one_password_serves_every_protocol_and_mechanism():
         assert metrics(node, "ada", "correct-horse") == 403 and ways_in(node, "ada", "correct-horse") == ALL
 
 
+@test
 def no_verifier_outlives_its_password():
     with Node(*SMALL, "--security.login_failure_rate=0") as node:
         node.start()
@@ -112,6 +114,7 @@ def no_verifier_outlives_its_password():
         assert ways_in(node, "default", "eight") == ALL
 
 
+@test
 def kafka_describes_and_alters_credentials():
     with Node(*FAR) as node:
         node.start()
@@ -132,6 +135,7 @@ def kafka_describes_and_alters_credentials():
         assert kafka(node).alter("root", 1, "mine") == 31, "every account of the machine could do that"
 
 
+@test
 def refusals_do_not_tell_who_is_a_user():
     with Node(*FAR) as node:
         node.start()
@@ -151,6 +155,7 @@ def refusals_do_not_tell_who_is_a_user():
         assert None not in without and seen() == without
 
 
+@test
 def strangers_are_told_to_log_in_until_that_is_switched_off():
     with Node(*FAR) as node:
         node.start()
@@ -171,6 +176,7 @@ def strangers_are_told_to_log_in_until_that_is_switched_off():
         assert r.at_end() and k.at_end() and known.is_served()
 
 
+@test
 def a_login_keeps_to_its_order():
     with Node(*SMALL) as node:
         node.start()
@@ -192,6 +198,7 @@ def a_login_keeps_to_its_order():
         assert "WRONGPASS" in str(answers[0]) and "WRONGPASS" in str(answers[3][0]) and answers[4] == b"PONG"
 
 
+@test
 def a_kafka_login_is_renewed_or_ends():
     with Node(*SMALL, "--kafka.max_reauth=300ms") as node:
         node.start()
@@ -203,6 +210,7 @@ def a_kafka_login_is_renewed_or_ends():
         assert idle.login("ada", "pw", "SCRAM-SHA-512").is_served()
 
 
+@test
 def tokens_log_in_and_expire():
     with Node(*FAR) as node:
         issuer, other = Issuer(node.root), Issuer(node.root, "other")
@@ -240,6 +248,7 @@ def tokens_log_in_and_expire():
         assert refusal(amqp, node, "", good) and refusal(amqp, node, "", other.token("ada")) is None
 
 
+@test
 def a_certificate_logs_in():
     with Authority("127.0.0.1") as ca, secure_node(ca, FAR[-1], "--tls.client_certificates=optional") as node:
         ca.make("client", "ada")
@@ -262,6 +271,7 @@ def a_certificate_logs_in():
         assert not any(doors("ada"))
 
 
+@test
 def connections_end_with_their_user_on_every_node():
     with formed() as cluster:
         control, node = Resp(os.path.join(cluster.nodes[1].data, "ctl.sock")), cluster.nodes[2]
@@ -278,6 +288,7 @@ def connections_end_with_their_user_on_every_node():
             other.declare("q")
 
 
+@test
 def a_node_that_starts_calls_no_password_wrong():
     with Cluster(2, FAR[-1]) as c:
         node, other = c.members
@@ -290,10 +301,11 @@ def a_node_that_starts_calls_no_password_wrong():
             assert refusal(resp, node, *login).startswith("LOADING")
         assert metrics(node, "ada", "pw") == 503
         other.begin()
-        eventually(node.is_ready, timeout=15)
+        eventually(node.is_ready)
         assert resp(node).pipeline([("AUTH", "ada", "pw"), ("PING",)]) == [b"OK", b"PONG"]
 
 
+@test
 def the_user_default_logs_in_with_a_password_from_gomsgctl():
     with Node(*FAR) as node:
         node.start()
@@ -302,6 +314,7 @@ def the_user_default_logs_in_with_a_password_from_gomsgctl():
         assert resp(node, "pw").call("PING") == b"PONG" and refusal(resp, node, "wrong")
 
 
+@test
 def who_named_the_user_default_stays_when_others_change():
     with Node(*SMALL) as node:
         node.start()
@@ -310,12 +323,13 @@ def who_named_the_user_default_stays_when_others_change():
         assert c.call("PING") == b"PONG"
 
 
+@test
 def an_import_without_a_login_says_so():
     with Cluster(2) as c:
         node = c.members[0]
         dump, password = node.root + "/dump.rdb", node.root + "/password"
         admin(node, "user", "add", "ada", "pw")
-        eventually(lambda: admin(node, "cluster", "health")["healthy"], timeout=30)
+        eventually(lambda: admin(node, "cluster", "health")["healthy"])
         for m in c.members:
             resp(m).pipeline([("SET", i, "x") for i in range(20)])
         assert gomsgctl("-d", node.data, "export", "rdb", dump).returncode == 0
@@ -331,6 +345,7 @@ def an_import_without_a_login_says_so():
         assert gomsgctl(*login, "import", "rdb", "--replace", dump).returncode == 0
 
 
+@test
 def a_stranger_who_reads_nothing_is_closed():
     with Node(*FAR, "--security.login_timeout=1h") as node:
         node.start()
@@ -340,6 +355,7 @@ def a_stranger_who_reads_nothing_is_closed():
             raise AssertionError("all was taken")
 
 
+@test
 def a_user_has_so_many_connections():
     with Node(*SMALL) as node:
         node.start()
@@ -353,6 +369,7 @@ def a_user_has_so_many_connections():
         eventually(lambda: refusal(amqp, node, "ada", "pw") is None)
 
 
+@test
 def a_stranger_has_little_time_and_room():
     with Node(*FAR, "--security.max_pending_logins=3") as node:
         node.start()
@@ -383,6 +400,7 @@ def a_stranger_has_little_time_and_room():
         assert known[0].call("PING") == b"PONG" and known[1].is_served()
 
 
+@test
 def guessing_is_slowed_and_others_are_served():
     with Node("--node.threads=1", FAR[1], FAR[2]) as node:
         node.start()
@@ -399,25 +417,4 @@ def guessing_is_slowed_and_others_are_served():
             c.close()
 
 
-run_tests(
-    [
-        one_password_serves_every_protocol_and_mechanism,
-        no_verifier_outlives_its_password,
-        kafka_describes_and_alters_credentials,
-        refusals_do_not_tell_who_is_a_user,
-        strangers_are_told_to_log_in_until_that_is_switched_off,
-        a_login_keeps_to_its_order,
-        a_kafka_login_is_renewed_or_ends,
-        tokens_log_in_and_expire,
-        a_certificate_logs_in,
-        connections_end_with_their_user_on_every_node,
-        a_node_that_starts_calls_no_password_wrong,
-        the_user_default_logs_in_with_a_password_from_gomsgctl,
-        who_named_the_user_default_stays_when_others_change,
-        an_import_without_a_login_says_so,
-        a_stranger_who_reads_nothing_is_closed,
-        a_user_has_so_many_connections,
-        a_stranger_has_little_time_and_room,
-        guessing_is_slowed_and_others_are_served,
-    ]
-)
+run_tests()

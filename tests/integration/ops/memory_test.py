@@ -8,7 +8,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, eventually
-from runner import KEEPS_FREED_MEMORY, run_tests, unsanitized
+from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized, test
 from wire import Amqp, Resp, RespError, longstr, shortstr
 
 LIMIT, VALUE, TIMES = 128 << 20, 20_000_000, 12
@@ -25,7 +25,9 @@ def fill(c):
     raise AssertionError("500 MB were taken")
 
 
+@test
 def publishers_are_told_when_memory_is_short_and_when_it_is_over():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     asks = shortstr("capabilities") + b"F" + longstr(shortstr("connection.blocked") + b"t\x01")
     with Node("--node.memory_limit=%d" % LIMIT, "--node.engine_reserve=0") as node:
         node.start()
@@ -66,8 +68,10 @@ def transaction(command, last=b"PING"):
     return b"MULTI\r\n" + (command + b"\r\n") * TIMES + last + b"\r\nEXEC\r\n"
 
 
+@test
 def long_replies_are_refused_before_they_are_built():
     """Each would take the node far beyond its limit."""
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     many = b"EVAL \"local t = {} for i = 1, %d do t[i] = redis.call('%s', 'k') end return t\" 1 k\r\n"
     requests = {
         "reads": transaction(b"GET k"),
@@ -97,7 +101,9 @@ def long_replies_are_refused_before_they_are_built():
             assert peak < LIMIT + VALUE, (name, peak)
 
 
+@test
 def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     def streams(last):
         return ["STREAMS"] + ["s"] * 10000 + [last] * 10000
 
@@ -123,7 +129,9 @@ def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
             assert said.startswith(b"-OOM ") and peak < LIMIT + VALUE, (request[:2], said, peak)
 
 
+@test
 def groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=%d" % LIMIT).start() as node:
         c, readers = Resp(node.ports["resp"]), [Resp(node.ports["resp"]) for _ in range(40)]
         for group, r in enumerate(readers):
@@ -137,7 +145,9 @@ def groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit():
         assert [c.call("XPENDING", "s", group)[0] == 0 for group in range(40)] == refused
 
 
+@test
 def a_script_that_wrote_says_so_when_its_reply_is_refused():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=%d" % LIMIT) as node:
         node.start()
         c = Resp(node.ports["resp"])
@@ -151,7 +161,9 @@ def a_script_that_wrote_says_so_when_its_reply_is_refused():
         assert c.call("GET", "n") == b"1"
 
 
+@test
 def a_table_that_stands_in_many_places_takes_no_memory_beyond_the_limit():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     many = b"local t = %s for i = 1, %d do t = {t, t} end "
     for script, words in (
         (many % (b"string.rep('x', 100000)", 11) + b"return #cjson.encode(t)", b"not enough memory"),
@@ -165,12 +177,4 @@ def a_table_that_stands_in_many_places_takes_no_memory_beyond_the_limit():
 
 
 if __name__ == "__main__":
-    run_tests(unsanitized(
-        KEEPS_FREED_MEMORY,
-        publishers_are_told_when_memory_is_short_and_when_it_is_over,
-        long_replies_are_refused_before_they_are_built,
-        a_name_that_is_repeated_takes_no_reply_beyond_the_limit,
-        groups_that_wait_for_one_entry_take_no_replies_beyond_the_limit,
-        a_script_that_wrote_says_so_when_its_reply_is_refused,
-        a_table_that_stands_in_many_places_takes_no_memory_beyond_the_limit,
-    ))
+    run_tests()

@@ -17,7 +17,7 @@ from kafka_share import alter, beat
 from local_cluster import Cluster
 from metrics_traffic import commit, produce, read_page, use_keys, use_queues
 from node import Node, eventually, thread_held
-from runner import TOP, report_skip, run_tests
+from runner import TOP, report_skip, run_tests, test
 from wire import Amqp, Kafka, Resp, longstr, shortstr
 
 HERE = Path(__file__).resolve().parent
@@ -134,7 +134,7 @@ def shows(nodes, expected):
         assert not wrong, f"(shown, expected): {wrong}"
         return page
 
-    return eventually(look, timeout=20, every=0.1)
+    return eventually(look, every=0.1)
 
 
 def promtool(*words, text=None):
@@ -187,6 +187,7 @@ def names_of(page):
     return {name for name, _, _ in page}
 
 
+@test
 def a_node_counts_known_traffic_under_the_dashboards_names():
     with Node(NAMED, "--kafka.group_initial_rebalance_delay=0ms") as node:
         node.start()
@@ -226,6 +227,7 @@ def a_silent_node_holds_up_no_scrape(nodes):
         assert total(page, "gomsg_metrics_survey_age_seconds") > 0.7  # it waited a second for the answer
 
 
+@test
 def sums_over_a_cluster_count_everything_once():
     with Cluster(3, NAMED, "--kafka.group_initial_rebalance_delay=0ms") as cluster:
         nodes = cluster.members
@@ -243,6 +245,7 @@ def sums_over_a_cluster_count_everything_once():
         shows(nodes[:2], {name: EXPECTED[name] for name in kept} | fewer)
 
 
+@test
 def a_share_group_has_a_lag_too():
     with Node(NAMED) as node:
         client = Client(node.start())
@@ -258,6 +261,7 @@ def declare_bytes(amqp, name):
     amqp.method(1, 50, 10, b"\0\0" + bytes([len(name)]) + name + b"\x12" + longstr(b""))  # durable, no-wait
 
 
+@test
 def names_are_shown_when_asked_for_and_whatever_their_bytes():
     queues = {b'se"cr\\et': r"se\"cr\\et", "secret-é€😀".encode(): "secret-é€😀", b"secret\x01}": "secret\ufffd01}"}
     groups = {
@@ -299,6 +303,7 @@ def is_refused(node):
     return False
 
 
+@test
 def clients_that_do_not_read_cannot_keep_many_long_pages():
     with Node(NAMED) as node, contextlib.ExitStack() as slow:
         node.start()
@@ -318,6 +323,7 @@ def clients_that_do_not_read_cannot_keep_many_long_pages():
         eventually(lambda: not is_refused(node))
 
 
+@test
 def probes_do_not_wait_for_scrapes():
     with Node().start() as node, contextlib.ExitStack() as stack:
 
@@ -341,6 +347,7 @@ def probes_do_not_wait_for_scrapes():
         node.stop()
 
 
+@test
 def alerts_fire_when_they_should():
     assert promtool("check", "config", str(CONF / "prometheus.yml")) == ""
     assert promtool("test", "rules", str(HERE / "alerts_cases.yml")) == ""
@@ -349,14 +356,4 @@ def alerts_fire_when_they_should():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_node_counts_known_traffic_under_the_dashboards_names,
-            sums_over_a_cluster_count_everything_once,
-            a_share_group_has_a_lag_too,
-            names_are_shown_when_asked_for_and_whatever_their_bytes,
-            clients_that_do_not_read_cannot_keep_many_long_pages,
-            probes_do_not_wait_for_scrapes,
-            alerts_fire_when_they_should,
-        ]
-    )
+    run_tests()

@@ -9,7 +9,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl, gomsgctl
 from node import Node
 from refusals import command_error
-from runner import named, run_tests
+from runner import run_tests, test
 from sasl_clients import RefusedError, SaslAmqp, SaslKafka
 from wire import AmqpClosed, Kafka, Resp, RespError, batch
 
@@ -45,6 +45,15 @@ def works(way, node):
     return True
 
 
+@test(
+    cases={
+        "the_default_is_closed": ("guest=local",),
+        "guest": ("guest=open", "amqp", "api"),
+        "redis": ("open_protocols=redis", "redis"),
+        "kafka_and_metrics": ("open_protocols=kafka,metrics", "kafka", "metrics"),
+        "development": ("development=true", *WAYS),
+    }
+)
 def opens(option, *expected):
     with Node(*REMOTE, "--security." + option) as node:
         node.start()
@@ -56,6 +65,7 @@ def opens(option, *expected):
             assert "NOPERM" in command_error(Resp(node.ports["resp"]), "GOMSG", "PRODUCE", "k", "t", "v")
 
 
+@test
 def open_kafka_reaches_keys_only_if_redis_is_open_too():
     for protocols, error in ("kafka", TOPIC_AUTHORIZATION_FAILED), ("kafka,redis", 0):
         with Node(*REMOTE, "--security.open_protocols=" + protocols).start() as node:
@@ -73,13 +83,4 @@ def open_kafka_reaches_keys_only_if_redis_is_open_too():
             assert [kafka.fetch(topic, 0, 0)[0] for topic in ("changes", "stream")] == [0, error]
 
 
-run_tests(
-    [
-        named("the_default_is_closed", opens, "guest=local"),
-        named("guest", opens, "guest=open", "amqp", "api"),
-        named("redis", opens, "open_protocols=redis", "redis"),
-        named("kafka_and_metrics", opens, "open_protocols=kafka,metrics", "kafka", "metrics"),
-        named("development", opens, "development=true", *WAYS),
-        open_kafka_reaches_keys_only_if_redis_is_open_too,
-    ]
-)
+run_tests()

@@ -14,7 +14,7 @@ from node import Node, eventually
 from node_stats_readers import info
 from noisy_neighbour import MIB, configure, engine_metric
 from routed_clients import RoutedKafka, RoutedRedis
-from runner import KEEPS_FREED_MEMORY, run_tests, unsanitized
+from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized, test
 from wire import Amqp, Resp, RespError, batch
 
 VALUE = os.urandom(10_000)
@@ -26,6 +26,7 @@ def set_pages(redis, numbers):
         assert redis.call("SET", f"page:{i}", VALUE) == b"OK"
 
 
+@test
 def queues_offsets_and_connections_evict_no_key():
     with Node("--kv.maxmemory=2MiB", LRU) as node:
         redis, kafka = RoutedRedis([node.start()]), RoutedKafka([node])
@@ -47,6 +48,7 @@ def queues_offsets_and_connections_evict_no_key():
         assert engine_metric(node, "used_bytes", "keys", "memory") <= used
 
 
+@test
 def a_burst_is_refused_at_maxmemory_in_any_database():
     with Node("--kv.maxmemory=4MiB") as node:
         redis = Resp(node.start().ports["resp"])
@@ -58,6 +60,7 @@ def a_burst_is_refused_at_maxmemory_in_any_database():
         assert redis.call("SET", "k", "v") == b"OK"
 
 
+@test
 def a_clustered_cache_keeps_its_capacity_through_a_failover():
     with Cluster(3, "--kv.maxmemory=3MiB", LRU, "--cluster.total_partitions=9") as cluster:
         healthy(cluster)
@@ -70,11 +73,12 @@ def a_clustered_cache_keeps_its_capacity_through_a_failover():
         eventually(lambda: all(info(n, "used_memory_replicas") > 4 * MIB for n in cluster.members))
         cluster.members[0].stop()
         redis = RoutedRedis(cluster.members[1:])
-        eventually(lambda: holds_nine_mib(cluster.members[1:]), 30)
+        eventually(lambda: holds_nine_mib(cluster.members[1:]))
         set_pages(redis, range(1500, 3000))
         eventually(lambda: holds_nine_mib(cluster.members[1:]))
 
 
+@test
 def a_promotion_under_writes_evicts_no_key():
     with Cluster(3, "--kv.maxmemory=4MiB", LRU, "--cluster.total_partitions=3") as cluster:
         healthy(cluster)
@@ -84,12 +88,13 @@ def a_promotion_under_writes_evicts_no_key():
         writes = [command for key in "abc" for command in (("SET", key, VALUE * 3), ("DEL", key))]
         with ThreadPoolExecutor() as pool:
             stopped = pool.submit(leaving.stop)
-            eventually(lambda: sum(c.pipeline(writes).count(b"OK") for c in clients) == 3, 30, 0)
+            eventually(lambda: sum(c.pipeline(writes).count(b"OK") for c in clients) == 3, every=0)
             stopped.result()
         eventually(lambda: sum(c.call("DBSIZE") for c in clients) >= 800)
         assert [info(n, "evicted_keys") for n in others] == [0, 0]
 
 
+@test
 def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
     for option in ("--kv.maxmemory=6MiB --kv.maxmemory_scope=node", "--kv.memory_budget=6MiB"):
         with Cluster(3, LRU, *option.split(), start=False) as cluster:
@@ -103,23 +108,28 @@ def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
             assert all(info(n, "used_memory_dataset") > MIB / 2 for n in cluster.members)
 
 
+@test
 def a_fragmented_cache_does_not_stay_at_the_node_limit():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=64MiB", "--kv.maxmemory=36MiB", "--kv.maxmemory_policy=allkeys-random") as node:
         redis = Resp(node.start().ports["resp"])
         for size in 900, 2900, 9000:
             for mib in range(40):
                 commands = [("SET", f"{size}:{mib}:{i}", VALUE[:size]) for i in range(MIB // size)]
-                eventually(lambda commands=commands: set(redis.pipeline(commands)) == {b"OK"}, 30, 0.2)
+                eventually(lambda commands=commands: set(redis.pipeline(commands)) == {b"OK"}, every=0.2)
         assert info(node, "evicted_keys") > 0 and redis.call("DBSIZE") > 0
 
 
+@test
 def led_keys_leave_room_for_replicas():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Cluster(3, LRU, "--kv.maxmemory=1GiB", "--node.memory_limit=96MiB", "--cluster.total_partitions=3") as cluster:
         healthy(cluster)
         set_pages(RoutedRedis(cluster.members), (f"{{one-partition}}{i}" for i in range(3000)))
         eventually(lambda: 16 * MIB < sum(info(n, "used_memory_dataset") for n in cluster.members) < 24 * MIB)
 
 
+@test
 def disk_usage_survives_restarts_and_follows_deletions():
     with Node() as node:
         kafka, amqp = RoutedKafka([node.start()]), Amqp(node.ports["amqp"])
@@ -144,6 +154,7 @@ def disk_usage_survives_restarts_and_follows_deletions():
         eventually(lambda: used_mib() == [1, 2, 0])
 
 
+@test
 def an_exhausted_budget_is_reported_and_refuses_only_its_engine():
     with Node() as node:
         redis, kafka = RoutedRedis([node.start()]), RoutedKafka([node])
@@ -176,6 +187,7 @@ def an_exhausted_budget_is_reported_and_refuses_only_its_engine():
             configure([node], option, 0)
 
 
+@test
 def deleting_a_third_of_the_keys_frees_their_disk_budget():
     with Node() as node:
         node.start()
@@ -185,9 +197,10 @@ def deleting_a_third_of_the_keys_frees_their_disk_budget():
         configure([node], "kv.disk_budget", 8 * MIB)
         eventually(lambda: engine_metric(node, "budget_exhausted", "keys", "disk"))
         assert redis.call("DEL", *keys[:300]) == 300
-        eventually(lambda: redis.pipeline([("SET", "k", "v")]) == [b"OK"], 20)
+        eventually(lambda: redis.pipeline([("SET", "k", "v")]) == [b"OK"])
 
 
+@test
 def the_reserve_is_kept_from_each_budget():
     with Node("--node.memory_limit=65GiB") as node:
         node.start()
@@ -197,18 +210,4 @@ def the_reserve_is_kept_from_each_budget():
 
 
 if __name__ == "__main__":
-    near_the_limit = [a_fragmented_cache_does_not_stay_at_the_node_limit, led_keys_leave_room_for_replicas]
-    run_tests(
-        [
-            queues_offsets_and_connections_evict_no_key,
-            a_burst_is_refused_at_maxmemory_in_any_database,
-            a_clustered_cache_keeps_its_capacity_through_a_failover,
-            a_promotion_under_writes_evicts_no_key,
-            replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node,
-            *unsanitized(KEEPS_FREED_MEMORY, *near_the_limit),
-            disk_usage_survives_restarts_and_follows_deletions,
-            an_exhausted_budget_is_reported_and_refuses_only_its_engine,
-            deleting_a_third_of_the_keys_frees_their_disk_budget,
-            the_reserve_is_kept_from_each_budget,
-        ]
-    )
+    run_tests()

@@ -11,7 +11,7 @@ from unittest import mock
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, StartError
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from sasl_clients import SaslKafka
 from tls_nodes import Authority, secure_node
 from wire import Amqp, AmqpClosed, Resp, Stream
@@ -44,6 +44,7 @@ def through_proxy(header):
     return mock.patch("socket.create_connection", connect)
 
 
+@test
 def every_protocol_sees_the_clients_address():
     with Authority() as ca, secure_node(ca, NETWORKS, "--security.allow_unauthenticated=true").start() as node:
         admin = Resp(node.control)
@@ -59,6 +60,7 @@ def every_protocol_sees_the_clients_address():
             assert str(admin.call("GOMSG", "connections")).count(client + ":4711") == 3
 
 
+@test
 def a_proxied_client_is_never_local():
     with Node(NETWORKS).start() as node:
         for header in v1("127.0.0.1"), b"PROXY UNKNOWN\r\n", V2_SIGNATURE + b"\x20\0\0\0":
@@ -72,6 +74,7 @@ def a_proxied_client_is_never_local():
                 raise AssertionError("guest logged in")
 
 
+@test
 def the_header_is_required_from_proxies_and_refused_from_others():
     with Node(NETWORKS).start() as node:
         with through_proxy(b""):
@@ -88,6 +91,7 @@ def the_header_is_required_from_proxies_and_refused_from_others():
         assert unfinished.at_end()
 
 
+@test
 def an_invalid_network_is_a_configuration_error():
     with Node("--security.proxy_networks=10.0.0.0/40") as node:
         try:
@@ -98,11 +102,4 @@ def an_invalid_network_is_a_configuration_error():
             raise AssertionError("the node started")
 
 
-run_tests(
-    [
-        every_protocol_sees_the_clients_address,
-        a_proxied_client_is_never_local,
-        the_header_is_required_from_proxies_and_refused_from_others,
-        an_invalid_network_is_a_configuration_error,
-    ]
-)
+run_tests()

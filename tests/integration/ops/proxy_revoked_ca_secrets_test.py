@@ -19,7 +19,7 @@ from admin_tools import admin
 from local_cluster import Cluster
 from node import PATIENCE, PROTOCOLS, SHORT, Node, eventually
 from refusals import refusal
-from runner import Skip, run_tests
+from runner import Skip, run_tests, test
 from sasl_clients import SaslKafka
 from tls_nodes import Authority, openssl, reload, secure_node
 from wire import Amqp, AmqpClosed, Resp, RespError, Stream
@@ -54,6 +54,7 @@ def served_without_a_login(node, ca, source, destination):
     return outcomes
 
 
+@test
 def sidecars_and_http_proxies_are_not_local():
     with Authority() as ca, secure_node(ca, "--security.login_failure_rate=0").start() as node:
         assert served_without_a_login(node, ca, "127.0.0.1", "127.0.0.1") == {True}
@@ -74,6 +75,7 @@ def check_destinations_in_namespace():
         assert served_without_a_login(node, ca, "127.0.0.1", "192.0.2.1") == {False}
 
 
+@test
 def a_client_of_a_non_loopback_address_is_not_local():
     unshare = ["unshare", "--map-root-user", "--net"]
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
@@ -111,6 +113,7 @@ def tls_error(port, context):
     return None
 
 
+@test
 def every_certificate_of_a_chain_is_checked_for_revocation():
     with Authority() as ca:
         issue(ca, "root", None, "basicConstraints=critical,CA:true")
@@ -138,6 +141,7 @@ def every_certificate_of_a_chain_is_checked_for_revocation():
                         assert Resp(node.ports["resp_tls"], tls=ca.context("app")).call("ACL", "WHOAMI") == b"app"
 
 
+@test
 def a_node_of_a_revoked_ca_is_refused_on_the_bus():
     with Authority() as ca:
         issue(ca, "root", None, "basicConstraints=critical,CA:true")
@@ -155,10 +159,11 @@ def a_node_of_a_revoked_ca_is_refused_on_the_bus():
             concatenate(ca, "crl", ["root.empty", "issuing.empty"])
             last.kill()
             last.start(wait=None)
-            eventually(lambda: "revoked" in first.log() + last.log(), 30)
+            eventually(lambda: "revoked" in first.log() + last.log())
             last.kill()
 
 
+@test
 def secrets_stay_out_of_all_logs():
     with Node("--diag.level=debug") as node:
         audit = Path(node.root, "audit")
@@ -192,6 +197,7 @@ def secrets_stay_out_of_all_logs():
             assert "hunter2" not in str(text), text
 
 
+@test
 def hundreds_of_concurrent_api_requests_are_all_served():
     def connect(port, tls):
         c = http.client.HTTPConnection("127.0.0.1")
@@ -218,11 +224,4 @@ if __name__ == "__main__":
     if "--in-namespace" in sys.argv:
         check_destinations_in_namespace()
     else:
-        run_tests([
-            sidecars_and_http_proxies_are_not_local,
-            a_client_of_a_non_loopback_address_is_not_local,
-            every_certificate_of_a_chain_is_checked_for_revocation,
-            a_node_of_a_revoked_ca_is_refused_on_the_bus,
-            secrets_stay_out_of_all_logs,
-            hundreds_of_concurrent_api_requests_are_all_served,
-        ])  # fmt: skip
+        run_tests()

@@ -16,7 +16,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Client
 from kafka_groups import SMALL, Classic, Consumer
 from node import BUILD, PATIENCE, Node, eventually
-from runner import TOP, run_tests, skip_if_sanitized
+from runner import TOP, run_tests, skip_if_sanitized, test
 from wire import Amqp, AmqpClosed, Stream
 
 
@@ -39,6 +39,7 @@ def cause_channel_error(node, queue):
     return peer
 
 
+@test
 def channel_errors_name_the_client_and_are_rate_limited():
     with json_node() as node:
         queue, start = 'größe" user="root\\', time.monotonic()
@@ -52,6 +53,7 @@ def channel_errors_name_the_client_and_are_rate_limited():
         assert 100 <= len(events(node, "amqp channel error")) <= 101 + time.monotonic() - start
 
 
+@test
 def rebalances_name_the_group_and_the_reason():
     with json_node("--kafka.group_initial_rebalance_delay=0") as node:
         kafka = Client(node)
@@ -68,6 +70,7 @@ def version_of(program):
     return subprocess.check_output([Path(BUILD, program), "--version"], text=True).strip().split(" ", 1)[1]
 
 
+@test
 def the_version_names_the_commit():
     known = subprocess.run([TOP / "src/base/source_commit", TOP], capture_output=True, check=False).returncode == 0
     release = re.search(r"AC_INIT.*", (TOP / "configure.ac").read_text())[0]
@@ -81,13 +84,14 @@ def thread_ids(node, prefix):
     return [int(task.name) for task in tasks if (task / "comm").read_text().startswith(prefix)]
 
 
+@test
 def a_fatal_signal_on_any_thread_leaves_a_report():
     skip_if_sanitized("the sanitizer reports fatal signals")
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     for number, thread in (signal.SIGSEGV, "worker"), (signal.SIGBUS, "sync"), (signal.SIGABRT, "gomsgd"):
         with json_node() as node:
             os.kill(thread_ids(node, thread)[0], number)  # Linux prefers that thread unless it blocks the signal
-            assert node.wait() == -number
+            assert node.wait(crash=True) == -number
             (crash,) = events(node, "crashed")
             assert (crash["signal"], crash["version"]) == (number.name, version_of("gomsgd"))
             assert crash["thread"].startswith(thread) and crash["sender_pid"] == os.getpid()
@@ -95,12 +99,14 @@ def a_fatal_signal_on_any_thread_leaves_a_report():
             assert len(functions - {"?"}) >= 1 and (thread != "gomsgd" or "server_run" in functions), functions
 
 
+@test
 def the_default_thread_count_follows_cpu_affinity():
     pinned = ["taskset", "-c", str(min(os.sched_getaffinity(0)))]
     with Node(prefix=pinned).start() as node, Node("--node.threads=1").start() as reference:
         assert len(thread_ids(node, "worker")) == len(thread_ids(reference, "worker")) > 0
 
 
+@test
 def advice_for_a_wrong_port_is_a_field_of_its_own():
     with json_node() as node, contextlib.closing(Stream(node.ports["resp"])) as client:
         client.send(b"\x16\3\1\0\x40\1\0\0\x3c\3\3" + bytes(58))
@@ -108,13 +114,4 @@ def advice_for_a_wrong_port_is_a_field_of_its_own():
         assert event["client"] == "%s:%d" % client.sock.getsockname() and "tls_listen" in event["advice"], event
 
 
-run_tests(
-    [
-        channel_errors_name_the_client_and_are_rate_limited,
-        rebalances_name_the_group_and_the_reason,
-        the_version_names_the_commit,
-        a_fatal_signal_on_any_thread_leaves_a_report,
-        the_default_thread_count_follows_cpu_affinity,
-        advice_for_a_wrong_port_is_a_field_of_its_own,
-    ]
-)
+run_tests()

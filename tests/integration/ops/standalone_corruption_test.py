@@ -11,7 +11,7 @@ from typing import Any
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD, Node, StartError, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from sinks import INCR, Sunk
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
 
@@ -64,6 +64,7 @@ def names(node: Node, what: str) -> None:
     assert node.metric("gomsg_logs_failed") + node.metric("gomsg_partitions_failed") > 0
 
 
+@test
 def what_is_out_of_service_is_named() -> None:
     """Each kind of log, with its last segment shortened and with it missing; also in a cluster of one."""
     for hurt, args in ((shorten, []), (os.unlink, []), (shorten, cluster_of_one())):
@@ -89,6 +90,7 @@ def what_is_out_of_service_is_named() -> None:
                 names(node, what + " is out")
 
 
+@test
 def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
     """One that was sealed long ago, which nobody looks at when it is opened; the connection has other topics, too."""
     with Node("--log.segment_bytes=1MiB") as node:
@@ -107,6 +109,7 @@ def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
         names(node, "partition 0 of topic long is out")
 
 
+@test
 def a_queue_is_named_when_a_message_cannot_be_read() -> None:
     """Found when it is to be delivered: nobody reads so long a log back at a start."""
     with Node("--log.segment_bytes=1MiB") as node:
@@ -134,6 +137,7 @@ def a_queue_is_named_when_a_message_cannot_be_read() -> None:
         names(node, "queue work of virtual host / is out")
 
 
+@test
 def a_topology_that_lost_its_end_takes_no_data_with_it() -> None:
     for args in ([], cluster_of_one()):
         with Node(*args) as node:
@@ -156,6 +160,7 @@ def a_topology_that_lost_its_end_takes_no_data_with_it() -> None:
             assert Amqp(node.ports["amqp"]).get("work")[3] == b"m"
 
 
+@test
 def a_sink_applies_what_comes_after_its_topic_lost_its_end() -> None:
     """The new records have offsets that the sink has seen. The second time all of the topic is gone."""
     with Node("--cluster.total_partitions=2") as node:
@@ -181,6 +186,7 @@ def refusal_to_start(node: Node) -> str:
     raise AssertionError("the node started")
 
 
+@test
 def node_id_is_made_again() -> None:
     with Node("--cluster.total_partitions=2") as node:
         Resp(node.start().ports["resp"]).call("SET", "k", "v")
@@ -207,6 +213,7 @@ def node_id_is_made_again() -> None:
         assert Resp(node.start().ports["resp"]).call("GET", "k") == b"v"
 
 
+@test
 def a_lost_vote_is_made_again() -> None:
     for hurt, args in ((os.unlink, []), (shorten, cluster_of_one())):
         with Node("--cluster.total_partitions=2", *args) as node:
@@ -218,6 +225,7 @@ def a_lost_vote_is_made_again() -> None:
             assert Resp(node.ports["resp"]).call("GET", "k") == b"v"
 
 
+@test
 def what_is_deleted_under_the_node_is_written_again_or_named() -> None:
     with Node("--cluster.total_partitions=1") as node:
         start_well(node)
@@ -241,7 +249,4 @@ def what_is_deleted_under_the_node_is_written_again_or_named() -> None:
 
 
 if __name__ == "__main__":
-    run_tests([what_is_out_of_service_is_named, a_consumer_is_told_of_a_segment_that_lost_its_end,
-               a_queue_is_named_when_a_message_cannot_be_read, a_topology_that_lost_its_end_takes_no_data_with_it,
-               a_sink_applies_what_comes_after_its_topic_lost_its_end, node_id_is_made_again,
-               a_lost_vote_is_made_again, what_is_deleted_under_the_node_is_written_again_or_named])
+    run_tests()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What clients and operators see on a standby cluster."""
 
+import contextlib
 import os
 import site
 from pathlib import Path
@@ -15,7 +16,7 @@ from kafka_txn import Producer, ask
 from linked_clusters import await_key, regions
 from management import Api
 from node import eventually
-from runner import named, run_tests
+from runner import run_tests, test
 from wire import RespError, batch
 
 CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION = 31, 44
@@ -63,6 +64,7 @@ def fill(source):
     publish(source, 5, b"x").close()
 
 
+@test
 def redis_reads_cover_all_partitions(_, standby):
     clients = [node.resp() for node in standby.members]
     assert sorted(key for c in clients for key in c.call("KEYS", "k*")) == KEYS
@@ -72,20 +74,22 @@ def redis_reads_cover_all_partitions(_, standby):
         assert error_of(c, "EVAL", "return redis.call('flushall')", 0).startswith("READONLY")
 
 
+@test
 def watch_fails_only_after_a_change(source, standby):
     transaction = [["MULTI"], ["GET", "k0"], ["EXEC"]]
     clients = [node.resp() for node in standby.members]
     for c in clients:
-        eventually(lambda c=c: c.call("GET", "k0") == b"v", 30)
+        eventually(lambda c=c: c.call("GET", "k0") == b"v")
         c.call("WATCH", "k0")
         assert c.pipeline(transaction)[-1] == [b"v"]
         c.call("WATCH", "k0")
     Redis(source.members).call("SET", "k0", "new")
     for c in clients:
-        eventually(lambda c=c: c.call("GET", "k0") == b"new", 30)
+        eventually(lambda c=c: c.call("GET", "k0") == b"new")
         assert c.pipeline(transaction)[-1] is None
 
 
+@test
 def redis_refusals_name_the_standby(_, standby):
     c = standby.members[0].resp()
     for command in "CONFIG SET maxmemory-policy allkeys-lru", "XREAD BLOCK 0 STREAMS s $", "XRANGE events - +", "SYNC":
@@ -94,6 +98,7 @@ def redis_refusals_name_the_standby(_, standby):
     run(standby, "config set log.fsync interval")
 
 
+@test
 def kafka_describes_current_groups_and_transactions(source, standby):
     clients, cluster = [node.kafka() for node in standby.members], brokers(standby.members)
 
@@ -105,22 +110,24 @@ def kafka_describes_current_groups_and_transactions(source, standby):
 
     assert groups() == ["g", "shared"]
     member = Consumer(source.members[0].kafka(), "m", "live")
-    eventually(lambda: members() == ["m"], 30)
+    eventually(lambda: members() == ["m"])
     assert groups() == ["g", "live", "shared"]
     member.leave()
-    eventually(lambda: members() == [], 30)
-    eventually(lambda: {("t", 0): (4, 6)} in [kafka_share.offsets(k, "shared") for k in clients], 30)
+    eventually(lambda: members() == [])
+    eventually(lambda: {("t", 0): (4, 6)} in [kafka_share.offsets(k, "shared") for k in clients])
     assert cluster.describe("txn")[:3] == [0, "txn", "Empty"]
     assert [t[0] for k in clients for t in ask(k, 66, 0, "{s}{q}", ([], []), "ih{s}[sqs]")[3]] == ["txn"]
 
 
+@test
 def the_last_stable_offset_advances_without_a_fetch(source, standby):
     producer, cluster = Producer(brokers(source.members), "txn"), brokers(standby.members)
     assert cluster.latest("t", 0, True) == 10
     assert producer.init() == producer.send("t", 0, "x") == producer.end(True) == 0
-    eventually(lambda: cluster.latest("t", 0, True) == 12, 30)
+    eventually(lambda: cluster.latest("t", 0, True) == 12)
 
 
+@test
 def kafka_refusals_are_final(_, standby):
     k = standby.members[0].kafka()
     for name in None, "txn":
@@ -133,6 +140,7 @@ def kafka_refusals_are_final(_, standby):
     assert code == POLICY_VIOLATION and "standby" in message
 
 
+@test
 def administrative_changes_are_refused(_, standby):
     backup = f"backup {standby.members[0].data}-backup"
     for words in "queue purge q", "queue delete q", "group delete g", "group reset g earliest", backup:
@@ -147,6 +155,7 @@ def administrative_changes_are_refused(_, standby):
         assert status >= 400 and "standby" in answer["reason"], (request, answer)
 
 
+@test
 def reports_match_the_source(source, standby):
     def matches(words, field):
         expected, found = ([row[field] for row in run(region, words)] for region in (source, standby))
@@ -154,7 +163,7 @@ def reports_match_the_source(source, standby):
         return True
 
     for column in ("topic list", "records"), ("group lag g", "lag"), ("queue list", "ready"):
-        eventually(lambda column=column: matches(*column), 30)
+        eventually(lambda column=column: matches(*column))
     assert run(standby, "queue list")[0]["bytes"] > 0
     run(standby, "check lag g 5")
     assert not [row for row in run(standby, "why") if "leader" in row["finding"] or "no consumer" in row["finding"]]
@@ -164,6 +173,7 @@ def reports_match_the_source(source, standby):
         assert http(standby, "GET", path)[0] == 200, path
 
 
+@test
 def queue_counts_follow_acknowledgements(source, standby):
     c = publish(source, 45, bytes(120_000))  # more than one count replays
     c.get("q", no_ack=True)
@@ -171,6 +181,7 @@ def queue_counts_follow_acknowledgements(source, standby):
     c.close()
 
 
+@test
 def a_switchover_exchanges_the_behaviour(source, standby):
     standby.link("throttle", "64KiB/s")  # for the next test
     standby.link("switchover")
@@ -182,6 +193,7 @@ def a_switchover_exchanges_the_behaviour(source, standby):
     assert not any("changes discarded" in node.log() for node in source.members + standby.members)
 
 
+@test
 def redis_reads_are_refused_during_the_first_copy(source, standby):
     source.link("promote", "--force")
     publish(source, 100, os.urandom(120_000)).close()
@@ -192,32 +204,16 @@ def redis_reads_are_refused_during_the_first_copy(source, standby):
     assert c.call("PING") == b"PONG"
 
 
-def main():
-    tests = [
-        redis_reads_cover_all_partitions,
-        watch_fails_only_after_a_change,
-        redis_refusals_name_the_standby,
-        kafka_describes_current_groups_and_transactions,
-        the_last_stable_offset_advances_without_a_fetch,
-        kafka_refusals_are_final,
-        administrative_changes_are_refused,
-        reports_match_the_source,
-        queue_counts_follow_acknowledgements,
-        a_switchover_exchanges_the_behaviour,
-        redis_reads_are_refused_during_the_first_copy,
-    ]
+@contextlib.contextmanager
+def linked_regions():
     with regions(1, 2) as (source, standby):
         fill(source)
         standby.link("create", source.address)
         standby.catch_up()
         for key in KEYS:
             await_key(standby, key, b"v")
-        try:
-            run_tests([named(test.__name__, test, source, standby) for test in tests])
-        except SystemExit as e:  # a normal exit from the block checks that the nodes stop cleanly
-            if e.code != 0:
-                raise
+        yield source, standby
 
 
 if __name__ == "__main__":
-    main()
+    run_tests(linked_regions)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD, Node
-from runner import TOP, Skip, run_tests, skip_if_sanitized
+from runner import TOP, Skip, run_tests, skip_if_sanitized, test
 from wire import Amqp, Kafka, Resp, batch
 
 UNIT = "conf/unit/gomsgd.service"
@@ -76,6 +76,7 @@ def run_confined(command):
     os.execv(command[0], command)
 
 
+@test
 def the_installed_unit_names_what_is_there():
     with tempfile.TemporaryDirectory() as root:
         env = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "MFLAGS"))}
@@ -90,18 +91,21 @@ def the_installed_unit_names_what_is_there():
         )
 
 
+@test
 def the_unit_lets_the_audit_file_be_where_the_docs_put_it():
     page = TOP.joinpath("docs", "security", "authorization.md").read_text()
     (folder,) = re.findall(r"file: /var/log/(\w+)/", page)
     assert dict(settings(os.path.join(BUILD, UNIT))).get("LogsDirectory") == folder
 
 
+@test
 def systemd_rates_the_exposure_below_2():
     command = ["systemd-analyze", "security", "--offline=true", "--threshold=19", os.path.join(BUILD, UNIT)]
     said = subprocess.run(command, capture_output=True, text=True, check=False)
     assert said.returncode == 0 and "Overall exposure" in said.stdout, said
 
 
+@test
 def the_daemon_lives_with_the_units_filter():
     """Any call that the unit denies ends the process here; the unit itself answers EPERM."""
     assert "ProcSubset" not in dict(settings(os.path.join(BUILD, UNIT))), "/proc/sys/kernel/random/boot_id is hidden"
@@ -133,11 +137,4 @@ def the_daemon_lives_with_the_units_filter():
 
 if sys.argv[1:2] == ["--confined"]:
     run_confined(sys.argv[2:])
-run_tests(
-    [
-        the_installed_unit_names_what_is_there,
-        the_unit_lets_the_audit_file_be_where_the_docs_put_it,
-        systemd_rates_the_exposure_below_2,
-        the_daemon_lives_with_the_units_filter,
-    ]
-)
+run_tests()

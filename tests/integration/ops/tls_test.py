@@ -17,7 +17,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import gomsgctl
 from node import Node, StartError, eventually
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority, openssl, reload, secure_node
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch, batch_values
 
@@ -35,6 +35,7 @@ def serial(port, context, **kwargs):
     return Stream(port, tls=context, **kwargs).sock.getpeercert()["serialNumber"]
 
 
+@test
 def three_protocols_beside_their_plain_ports():
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -107,6 +108,7 @@ class ByHand:
             pass
 
 
+@test
 def what_openssl_holds_is_read_without_more_from_the_socket():
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -132,6 +134,7 @@ def what_openssl_holds_is_read_without_more_from_the_socket():
         assert c.read(28) == b"*2\r\n$4\r\nlist\r\n$1\r\nv\r\n+PONG\r\n"
 
 
+@test
 def a_client_that_ends_its_side_gets_its_replies():
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -154,6 +157,7 @@ def a_client_that_ends_its_side_gets_its_replies():
         eventually(lambda: b"blocked_clients:0" in other.call("INFO", "clients"))
 
 
+@test
 def a_long_script_is_killed_over_tls():
     with Authority() as ca, secure_node(ca, "--node.threads=1", "--resp.busy_reply_threshold=20ms") as node:
         port = node.start().ports["resp_tls"]
@@ -166,6 +170,7 @@ def a_long_script_is_killed_over_tls():
         assert "killed by user" in str(runner.reply()) and runner.reply() == long
 
 
+@test
 def a_slow_reader_gets_every_byte():
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -178,6 +183,7 @@ def a_slow_reader_gets_every_byte():
         assert all(r.reply() == values[i % 7] for i in range(350))
 
 
+@test
 def the_wrong_kind_of_client_is_told_so():
     with Authority() as ca, secure_node(ca, "--tls.handshake_timeout=1s") as node:
         node.start()
@@ -203,6 +209,7 @@ def the_wrong_kind_of_client_is_told_so():
         assert Resp(node.ports["resp"]).call("GET", "forged") is None
 
 
+@test
 def client_certificates_are_judged():
     with Authority() as ca, Authority() as foreign:
         stranger = ca.context()
@@ -235,6 +242,7 @@ def talk(port, context, session=None):
         return s.session, s.session_reused
 
 
+@test
 def a_revoked_certificate_is_refused_also_with_a_ticket():
     with Authority() as ca:
         with open(ca.file("ca.conf"), "w") as f:
@@ -261,6 +269,7 @@ def a_revoked_certificate_is_refused_also_with_a_ticket():
                 assert "REVOKED" in str(e), e
 
 
+@test
 def versions_ciphers_and_resumption():
     with Authority() as ca:
         old = ca.context()
@@ -276,6 +285,7 @@ def versions_ciphers_and_resumption():
             assert "PROTOCOL_VERSION" in refused(node.start().ports["resp_tls"], old)
 
 
+@test
 def the_host_that_is_asked_for_chooses_the_certificate():
     with Authority() as ca:
         os.mkdir(ca.file("more"))
@@ -289,6 +299,7 @@ def the_host_that_is_asked_for_chooses_the_certificate():
             assert Resp(port, tls=tls, name="x.b.example").call("PING") == b"PONG"
 
 
+@test
 def sighup_takes_new_certificates_and_no_bad_ones():
     with Authority() as ca, secure_node(ca) as node:
         port, tls = node.start().ports["resp_tls"], ca.context()
@@ -307,6 +318,7 @@ def sighup_takes_new_certificates_and_no_bad_ones():
         assert stays.call("PING") == b"PONG"
 
 
+@test
 def monitoring_over_tls():
     with Authority() as ca, secure_node(ca, "--tls.client_certificates=required") as node:
         port = node.start().ports["http_tls"]
@@ -329,6 +341,7 @@ def monitoring_over_tls():
         eventually(lambda: node.open_files() <= files)
 
 
+@test
 def the_end_of_a_certificate_is_told_in_time():
     def check(*days):
         done = gomsgctl("-d", node.data, "--json", "check", "certificates", *days)
@@ -359,6 +372,7 @@ def the_end_of_a_certificate_is_told_in_time():
         assert node.metric("gomsg_tls_reload_failed") == 0
 
 
+@test
 def gomsgctl_connects_with_tls():
     with Authority() as ca, secure_node(ca, "--tls.client_certificates=required") as node:
         node.start()
@@ -387,6 +401,7 @@ def gomsgctl_connects_with_tls():
         assert "hostname mismatch" in gomsgctl(*server, *trust, *show, "status").stderr
 
 
+@test
 def handshakes_that_stand_still_keep_nobody_out():
     with Authority() as ca, secure_node(ca, "--node.threads=1", "--tls.handshake_timeout=10m") as node:
         port = node.start().ports["resp_tls"]
@@ -399,6 +414,7 @@ def handshakes_that_stand_still_keep_nobody_out():
         assert Resp(port, tls=ca.context()).call("PING") == b"PONG"
 
 
+@test
 def a_client_that_gave_up_waiting_costs_no_signature():
     with Authority() as ca, secure_node(ca, "--node.threads=1", "--tls.handshake_timeout=10m") as node:
         port = node.start().ports["resp_tls"]
@@ -415,6 +431,7 @@ def a_client_that_gave_up_waiting_costs_no_signature():
         assert "the peer hung up" in node.log()
 
 
+@test
 def a_start_with_bad_settings_says_what_is_wrong():
     with Authority() as ca:
         good = ca.options()
@@ -433,6 +450,7 @@ def a_start_with_bad_settings_says_what_is_wrong():
                     assert words in str(e), e
 
 
+@test
 def the_authority_keeps_what_it_has():
     with Authority("db.example", "192.0.2.7") as ca:
         for host in (["-verify_hostname", "db.example"], ["-verify_ip", "192.0.2.7"]):
@@ -451,25 +469,4 @@ def the_authority_keeps_what_it_has():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            three_protocols_beside_their_plain_ports,
-            what_openssl_holds_is_read_without_more_from_the_socket,
-            a_client_that_ends_its_side_gets_its_replies,
-            a_long_script_is_killed_over_tls,
-            a_slow_reader_gets_every_byte,
-            the_wrong_kind_of_client_is_told_so,
-            client_certificates_are_judged,
-            a_revoked_certificate_is_refused_also_with_a_ticket,
-            versions_ciphers_and_resumption,
-            the_host_that_is_asked_for_chooses_the_certificate,
-            sighup_takes_new_certificates_and_no_bad_ones,
-            monitoring_over_tls,
-            the_end_of_a_certificate_is_told_in_time,
-            gomsgctl_connects_with_tls,
-            handshakes_that_stand_still_keep_nobody_out,
-            a_client_that_gave_up_waiting_costs_no_signature,
-            a_start_with_bad_settings_says_what_is_wrong,
-            the_authority_keeps_what_it_has,
-        ]
-    )
+    run_tests()

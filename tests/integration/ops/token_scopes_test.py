@@ -10,7 +10,7 @@ from access_clients import PASSWORD, Admin, Rabbit, create, write
 from mock_identity_provider import Provider, encoded
 from node import Node, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority
 from token_clients import KafkaClient, amqp, http, redis
 from wire import Resp, longstr, shortstr
@@ -40,6 +40,7 @@ def survives_login(node, admin, token, command, *credentials):
     return bool(admin.call("CLIENT", "LIST", "ID", client_id))
 
 
+@test
 def another_login_ends_what_only_the_token_allowed():
     with scoped_node() as (node, idp, admin):
         admin.call("ACL", "SETUSER", "weak", "on", ">" + PASSWORD, "+ping")
@@ -53,12 +54,14 @@ def another_login_ends_what_only_the_token_allowed():
         assert survives_login(node, admin, full, "PING", weak)
 
 
+@test
 def operators_can_close_the_connections_of_a_token_user():
     with scoped_node() as (node, idp, admin):
         r = redis(node, idp.token())
         assert admin.call("CLIENT", "KILL", "USER", "ada") == 1 and r.at_end()
 
 
+@test
 def claims_cannot_widen_patterns():
     with scoped_node() as (node, idp, admin):
         admin("queue create q")
@@ -70,6 +73,7 @@ def claims_cannot_widen_patterns():
         assert "ACCESS_REFUSED" in refusal(amqp(node, idp.token("read:*/q", sub=".*")).declare, "ada-2")
 
 
+@test
 def invalid_tokens_are_rejected():
     with scoped_node() as (node, idp, _):
         _, body, signature = idp.token().split(".")
@@ -80,6 +84,7 @@ def invalid_tokens_are_rejected():
         assert not accepted, accepted
 
 
+@test
 def a_token_of_the_maximum_size_works():
     with scoped_node() as (node, idp, admin):
         admin("config set security.trust_loopback false")
@@ -90,6 +95,7 @@ def a_token_of_the_maximum_size_works():
         assert amqp(node, token)
 
 
+@test
 def the_name_of_an_administrator_grants_nothing():
     with scoped_node() as (node, idp, admin):
         admin.user("root", "administrator")
@@ -112,6 +118,7 @@ def the_name_of_an_administrator_grants_nothing():
             assert all((error is None) == works for error in errors), errors
 
 
+@test
 def dead_letters_need_a_rule_to_reach_keys():
     def text(name, value):
         return shortstr(name) + b"S" + longstr(value)
@@ -134,6 +141,7 @@ def dead_letters_need_a_rule_to_reach_keys():
         assert admin.allows("amq.letters write topic:shared")
 
 
+@test
 def a_node_without_token_keys_ignores_bearer_tokens():
     """An authenticating proxy may add its own token to each request."""
     with Node(*SMALL).start() as node:
@@ -142,15 +150,4 @@ def a_node_without_token_keys_ignores_bearer_tokens():
         assert "No such user" in refusal(Resp(node.ports["resp"]).call, "CLIENT", "KILL", "USER", "ada")
 
 
-run_tests(
-    [
-        another_login_ends_what_only_the_token_allowed,
-        operators_can_close_the_connections_of_a_token_user,
-        claims_cannot_widen_patterns,
-        invalid_tokens_are_rejected,
-        a_token_of_the_maximum_size_works,
-        the_name_of_an_administrator_grants_nothing,
-        dead_letters_need_a_rule_to_reach_keys,
-        a_node_without_token_keys_ignores_bearer_tokens,
-    ]
-)
+run_tests()

@@ -8,7 +8,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import run_tests, test
 from sinks import FEW, INCR, Sunk
 from wire import Resp
 
@@ -17,6 +17,7 @@ def entries(s, key):
     return [dict(zip(e[1][::2], e[1][1::2], strict=True)) for e in s.redis("XRANGE", key, "-", "+")]
 
 
+@test
 def a_transaction_feeds_a_sink_whose_changes_a_redis_stream_shows():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -33,6 +34,7 @@ def a_transaction_feeds_a_sink_whose_changes_a_redis_stream_shows():
         assert after[0]["expires_at"], "a record with a time to live is one change"
 
 
+@test
 def a_redis_stream_is_a_sink_but_no_sink_hides_one():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -45,6 +47,7 @@ def a_redis_stream_is_a_sink_but_no_sink_hides_one():
         assert s.redis("TYPE", "shared") in ("stream", b"stream") and len(entries(s, "shared")) == 1
 
 
+@test
 def a_capture_and_a_sink_make_no_loop():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -53,6 +56,7 @@ def a_capture_and_a_sink_make_no_loop():
         assert "endless loop" in refusal(s.admin, "keys sink all")
 
 
+@test
 def a_sink_waits_for_a_capture_that_takes_nothing():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -67,11 +71,4 @@ def a_sink_waits_for_a_capture_that_takes_nothing():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_transaction_feeds_a_sink_whose_changes_a_redis_stream_shows,
-            a_redis_stream_is_a_sink_but_no_sink_hides_one,
-            a_capture_and_a_sink_make_no_loop,
-            a_sink_waits_for_a_capture_that_takes_nothing,
-        ]
-    )
+    run_tests()

@@ -16,7 +16,7 @@ from kafka_admin import delete_topic
 from kafka_txn import Brokers
 from node import Node, eventually
 from resp_commands import client
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
 
 NEVER_BUSY = ("--resp.busy_reply_threshold=1h", "--resp.script_max_time=0")
@@ -47,6 +47,7 @@ def use_both(node, name):
     use_amqp(Amqp(node.ports["amqp"]), name)
 
 
+@test
 def scripts_functions_and_transactions_that_have_written():
     script = COUNT + WAIT + COUNT + "return 1"
     forms = [[("EVAL", script, 0)], [("FCALL", "f", 0)], [("MULTI",), ("EVAL", script, 0), ("EXEC",)]]
@@ -67,6 +68,7 @@ def scripts_functions_and_transactions_that_have_written():
             assert client(n.start()).call("MGET", *KEYS) == [b"6"] * len(KEYS)
 
 
+@test
 def a_crash_keeps_the_offsets_and_nothing_of_the_script():
     with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
         c = client(n.start())
@@ -81,6 +83,7 @@ def a_crash_keeps_the_offsets_and_nothing_of_the_script():
         assert Brokers([n.ports["kafka"]]).offset("g", "t") == (0, 7)
 
 
+@test
 def blocked_clients_and_captures_see_only_the_result():
     with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
         c = Resp(n.start().control)
@@ -98,6 +101,7 @@ def blocked_clients_and_captures_see_only_the_result():
         eventually(lambda: len(kafka.read_all("changes", 0)) >= len(KEYS))
 
 
+@test
 def one_endless_library_call():
     pattern = "string.find(string.rep('a', 200), string.rep('a-', 20) .. 'b')"
     with Node("--node.threads=1", "--cluster.total_partitions=4", "--resp.busy_reply_threshold=20ms") as n:
@@ -107,6 +111,7 @@ def one_endless_library_call():
         n.kill()
 
 
+@test
 def concurrent_medium_scripts_stay_atomic():
     pauses = ("for i = 1, 200000 do end ", "string.find(string.rep('a', 120), 'a-a-b') ", "")
     with Node("--node.threads=2", "--cluster.total_partitions=4", *NEVER_BUSY) as n:
@@ -132,6 +137,7 @@ def concurrent_medium_scripts_stay_atomic():
         assert client(n.start()).call("MGET", *KEYS) == [b"%d" % (2 * len(seen))] * len(KEYS)
 
 
+@test
 def eviction_and_the_outbox_keep_up_with_a_series_of_scripts():
     script = (
         "for i = 1, 10 do redis.call('set', ARGV[1] .. ':' .. i, ARGV[2]) end "
@@ -150,6 +156,7 @@ def eviction_and_the_outbox_keep_up_with_a_series_of_scripts():
         assert client(n).call("DBSIZE") < rounds * 10 / 2
 
 
+@test
 def keys_expire_under_a_series_of_scripts():
     renew = "if redis.call('dbsize') == 0 then redis.call('set', 'k', 1, 'px', 1) return 1 end return 0"
     script = ("EVAL", "redis.call('dbsize') for i = 1, 5000000 do end " + renew, 0)
@@ -161,9 +168,10 @@ def keys_expire_under_a_series_of_scripts():
             renewed.extend(send(runner, script).reply() for runner in runners)
             return sum(renewed) > 15
 
-        eventually(expired_often, 30, every=0)
+        eventually(expired_often, every=0)
 
 
+@test
 def deleting_a_shared_stream_blocks_no_declaration():
     with Node("--node.threads=2", "--cluster.total_partitions=1", *NEVER_BUSY) as n:
         c = client(n.start())
@@ -188,6 +196,7 @@ def api(node, path):
         return json.load(response)
 
 
+@test
 def questions_about_keys_and_sinks_block_no_queue_report():
     with formed(resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         asked, busy, _ = cluster.living()
@@ -205,6 +214,7 @@ def questions_about_keys_and_sinks_block_no_queue_report():
         release(busy, runner)
 
 
+@test
 def a_script_on_every_node_of_a_cluster():
     with formed(resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         nodes = cluster.living()
@@ -219,17 +229,4 @@ def a_script_on_every_node_of_a_cluster():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            scripts_functions_and_transactions_that_have_written,
-            a_crash_keeps_the_offsets_and_nothing_of_the_script,
-            blocked_clients_and_captures_see_only_the_result,
-            one_endless_library_call,
-            concurrent_medium_scripts_stay_atomic,
-            eviction_and_the_outbox_keep_up_with_a_series_of_scripts,
-            keys_expire_under_a_series_of_scripts,
-            deleting_a_shared_stream_blocks_no_declaration,
-            questions_about_keys_and_sinks_block_no_queue_report,
-            a_script_on_every_node_of_a_cluster,
-        ]
-    )
+    run_tests()

@@ -14,7 +14,7 @@ from busy_script import WAIT, release, start_script, use_kafka
 from kafka_txn import Brokers
 from node import BUILD, Node, eventually
 from resp_commands import client
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, RespError
 
 CACHE, FEW = "--kv.persistence=none", "--cluster.total_partitions=4"
@@ -47,7 +47,7 @@ def at_leaders(nodes, commands):
                 replies.update((i, a) for i, a in answers if not isinstance(a, RespError))
         return len(replies) == len(commands)
 
-    eventually(all_answered, 30)
+    eventually(all_answered)
     return [replies[i] for i in range(len(commands))]
 
 
@@ -67,7 +67,7 @@ def replicas_agree(cluster):
         return len(states[0]) == 4 and all(state == states[0] for state in states)
 
     cluster.wait_healthy(60)
-    eventually(agree, 30)
+    eventually(agree)
 
 
 def restart_all(cluster):
@@ -77,6 +77,7 @@ def restart_all(cluster):
     replicas_agree(cluster)
 
 
+@test
 def a_node_logs_no_keys_and_says_so():
     with Node(CACHE, FEW) as n:
         c = client(n.start())
@@ -93,6 +94,7 @@ def a_node_logs_no_keys_and_says_so():
         assert values([n.start()]) == {None}
 
 
+@test
 def offsets_and_the_outbox_survive_a_crash_and_a_backup():
     with Node(CACHE, FEW) as n, Node(FEW) as restored:
         assert Kafka(n.start().ports["kafka"]).create_topic("t", 1) == 0
@@ -116,6 +118,7 @@ def offsets_and_the_outbox_survive_a_crash_and_a_backup():
             assert [consumer.delivery()[-1] for _ in range(3)] == [b"m"] * 3
 
 
+@test
 def switching_keeps_the_keys_of_a_node():
     with Node(FEW) as n:
         fill([n.start()])
@@ -124,7 +127,7 @@ def switching_keeps_the_keys_of_a_node():
         n.stop()
         n.args.append(CACHE)
         assert values([n.start()]) == {VALUE}
-        eventually(lambda: not on_disk(n), 30)
+        eventually(lambda: not on_disk(n))
         fill([n], b"newer")
         Resp(n.control).call("GOMSG", "config", "set", "kv.persistence", "log")
         eventually(lambda: info(n, "aof_enabled") == 1)
@@ -135,6 +138,7 @@ def switching_keeps_the_keys_of_a_node():
         assert client(n).call("LRANGE", "list", 0, 1) == [b"first", b"key2"] and client(n).call("TTL", "list") > 0
 
 
+@test
 def keys_survive_failovers_but_not_the_loss_of_all_nodes():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -154,6 +158,7 @@ def keys_survive_failovers_but_not_the_loss_of_all_nodes():
         assert values(nodes) == {None} and brokers.offset("g", "t") == (0, 7)
 
 
+@test
 def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         stalled, *others = cluster.living()
@@ -171,6 +176,7 @@ def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
         eventually(lambda: not any(info(node, "cache_backlog_bytes") for node in cluster.living()))
 
 
+@test
 def a_script_delays_no_resynchronisation_from_other_leaders():
     with formed(kv_persistence="none", resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         idle, busy, restarted = cluster.living()
@@ -183,13 +189,14 @@ def a_script_delays_no_resynchronisation_from_other_leaders():
 
         runner = start_script(busy, ("EVAL", "redis.call('dbsize') " + WAIT, 0))
         restarted.kill()
-        eventually(lambda: in_sync_counts() == {2}, 30)
+        eventually(lambda: in_sync_counts() == {2})
         cluster.start(restarted.index)
-        eventually(lambda: in_sync_counts() == {3}, 30)
+        eventually(lambda: in_sync_counts() == {3})
         release(busy, runner)
         cluster.wait_healthy(60)
 
 
+@test
 def switching_keeps_the_keys_of_a_cluster():
     with formed(kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -200,20 +207,10 @@ def switching_keeps_the_keys_of_a_cluster():
         assert values(nodes) == {VALUE}
         fill(nodes, b"newer")
         nodes[0].ctl("config", "set", "kv.persistence", "log")
-        eventually(lambda: all(info(node, "aof_enabled") for node in nodes), 30)
+        eventually(lambda: all(info(node, "aof_enabled") for node in nodes))
         restart_all(cluster)
         assert values(nodes) == {b"newer"}
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_node_logs_no_keys_and_says_so,
-            offsets_and_the_outbox_survive_a_crash_and_a_backup,
-            switching_keeps_the_keys_of_a_node,
-            keys_survive_failovers_but_not_the_loss_of_all_nodes,
-            the_backlog_is_bounded_and_a_stalled_replica_resynchronises,
-            a_script_delays_no_resynchronisation_from_other_leaders,
-            switching_keeps_the_keys_of_a_cluster,
-        ]
-    )
+    run_tests()

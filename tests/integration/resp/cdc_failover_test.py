@@ -5,7 +5,6 @@ import collections
 import itertools
 import random
 import site
-import sys
 import threading
 from pathlib import Path
 
@@ -16,9 +15,8 @@ from cdc_mirror import Mirror
 from load_kafka import KafkaCluster
 from load_resp import OK, RespCluster, slot_of
 from node import PATIENCE, eventually
-from runner import run_tests
+from runner import LONG, run_tests, test
 
-LONG = "--long" in sys.argv
 OLD = 1000
 
 
@@ -38,7 +36,7 @@ class Counter(threading.Thread):
 
     def go_on(self):
         n = len(self.answers)
-        eventually(lambda: len(self.answers) > n + 10, 30)
+        eventually(lambda: len(self.answers) > n + 10)
 
     def value(self):
         outcome, answer = self.client.call(self.key, "GET", self.key)
@@ -56,6 +54,7 @@ def read(cluster, *mirrors):
     return True
 
 
+@test
 def nothing_is_lost_or_repeated():
     with formed(loopback=None if LONG else True, kv_ack="quorum", kv_outbox_max_bytes="256KiB") as cluster:
         nodes = cluster.living()
@@ -63,11 +62,11 @@ def nothing_is_lost_or_repeated():
         partition = slot_of("{a}") * len(nodes[0].ctl("cluster", "partitions")) // 16384
 
         def replaced(node, via):
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
 
         def hand_over(node, via):
             eventually(lambda: via.ctl("cluster", "transfer-leader", partition, ids[via]) is not None)
-            eventually(lambda: via.ctl("cluster", "partitions")[partition]["leader"] != ids[node], 20)
+            eventually(lambda: via.ctl("cluster", "partitions")[partition]["leader"] != ids[node])
 
         def kill(node, via):
             node.kill()
@@ -104,7 +103,7 @@ def nothing_is_lost_or_repeated():
                 counter.go_on()
             node = eventually(lambda: cluster.leader_of_slot(slot_of("{a}")))
             fault(node, next(n for n in nodes if n is not node))
-            eventually(lambda: healthy(cluster), 30)
+            eventually(lambda: healthy(cluster))
         for counter in counters:
             counter.go_on()
             counter.stop.set()
@@ -119,8 +118,8 @@ def nothing_is_lost_or_repeated():
 
         eventually(lambda: all(map(through, nodes)), 60)
         # Leaderships go back to who has returned, and no node lists the outbox of a partition on its way.
-        lasts = [eventually(counter.value, 30) for counter in counters]
-        eventually(lambda: read(cluster, old, live) and len(old.changes) >= OLD and len(live.changes) >= sum(lasts), 30)
+        lasts = [eventually(counter.value) for counter in counters]
+        eventually(lambda: read(cluster, old, live) and len(old.changes) >= OLD and len(live.changes) >= sum(lasts))
         assert sorted(int(x["after"]["value"]) for x in old.changes) == list(range(OLD))
         told = collections.defaultdict(list)
         for change in live.changes:
@@ -130,4 +129,4 @@ def nothing_is_lost_or_repeated():
 
 
 if __name__ == "__main__":
-    run_tests([nothing_is_lost_or_repeated])
+    run_tests()

@@ -6,7 +6,6 @@ import random
 import site
 import struct
 import subprocess
-import sys
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -15,11 +14,9 @@ from amqp_methods import bind, count, table
 from cdc_mirror import Mirror, any_command, state_of
 from node import BUILD, Node, StartError, eventually
 from refusals import command_error
-from runner import run_tests
+from runner import LONG, run_tests, test
 from stream_queues import STREAM
 from wire import Amqp, Kafka, Resp, RespError
-
-LONG = "--long" in sys.argv
 
 
 def enable(node, match, topic, *options):
@@ -49,6 +46,7 @@ def alone(*args):
     return Node("--kafka.num_partitions=1", "--cluster.total_partitions=4", "--log.fsync=never", *args)
 
 
+@test
 def each_way_that_a_key_changes_is_a_record():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -122,6 +120,7 @@ def each_way_that_a_key_changes_is_a_record():
         assert news(node, m) == [("u", "set", "user:late", None, "6")]
 
 
+@test
 def random_writes_are_mirrored_whole_and_by_element():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -137,6 +136,7 @@ def random_writes_are_mirrored_whole_and_by_element():
         assert sum("changes" in (c["after"] or {}) for c in mirrors[1].changes) > 300
 
 
+@test
 def large_values_go_in_parts_and_small_writes_stay_small():
     n = 100000 if LONG else 4000
     with alone("--kv.outbox_max_bytes=256KiB") as node:
@@ -178,6 +178,7 @@ def large_values_go_in_parts_and_small_writes_stay_small():
         assert m.state() == state_of(r, "k:*")
 
 
+@test
 def a_long_transaction_stops_repeating_the_value():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -188,6 +189,7 @@ def a_long_transaction_stops_repeating_the_value():
         assert m.state() == state_of(r, "k")
 
 
+@test
 def an_exchange_gets_them_and_a_full_outbox_refuses():
     with alone("--kv.outbox_max_bytes=4KiB") as node:
         r, c = Resp(node.start().ports["resp"]), Amqp(node.ports["amqp"])
@@ -235,6 +237,7 @@ def limit_messages(node, topic, size):
     k.response()
 
 
+@test
 def a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop():
     with alone("--kv.outbox_max_bytes=4KiB") as node:
         r, c = Resp(node.start().ports["resp"]), Amqp(node.ports["amqp"])
@@ -262,6 +265,7 @@ def a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop():
         assert [x["lost"] for x in admin(node, "cdc", "list")] == [0, 0, 0]
 
 
+@test
 def what_would_make_too_many_records_is_refused():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -285,6 +289,7 @@ def what_would_make_too_many_records_is_refused():
             assert "256 MiB of records" in command_error(r, "EVAL", endless, 1, "k:n")
 
 
+@test
 def a_deleted_topic_begins_again_and_bad_captures_are_refused():
     with alone("--kv.captures=--match a:* --topic a; --match b:* --exchange b --name bees") as node:
         r, control = Resp(node.start().ports["resp"]), Resp(node.control)
@@ -335,6 +340,7 @@ def a_deleted_topic_begins_again_and_bad_captures_are_refused():
             assert "kv.captures" in str(e)
 
 
+@test
 def a_flush_of_too_many_is_refused():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -344,16 +350,4 @@ def a_flush_of_too_many_is_refused():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            each_way_that_a_key_changes_is_a_record,
-            random_writes_are_mirrored_whole_and_by_element,
-            large_values_go_in_parts_and_small_writes_stay_small,
-            a_long_transaction_stops_repeating_the_value,
-            an_exchange_gets_them_and_a_full_outbox_refuses,
-            a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop,
-            what_would_make_too_many_records_is_refused,
-            a_deleted_topic_begins_again_and_bad_captures_are_refused,
-            a_flush_of_too_many_is_refused,
-        ]
-    )
+    run_tests()

@@ -12,7 +12,7 @@ from backups import SMALL, back_up, restored
 from cdc_mirror import Mirror
 from local_cluster import Cluster, healthy
 from node import Node, eventually, stop_process
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Resp
 
 ALL = "--resp.databases=256"
@@ -46,6 +46,7 @@ def check_limit(node: Node, count: int) -> None:
     assert [str(reply) for reply in r.pipeline(commands)] == ["ERR DB index is out of range"] * 4
 
 
+@test
 def keys_survive_replay_snapshots_backup_and_export() -> None:
     with Node(*SMALL, ALL).start() as node:
         check_limit(node, 256)
@@ -58,7 +59,7 @@ def keys_survive_replay_snapshots_backup_and_export() -> None:
             connect(node).call(command)
             node.kill()
             assert contents(node.start()) == expected
-        eventually(lambda: 'redis_db_keys{db="db16"} 2' in node.http("/metrics"), 30)
+        eventually(lambda: 'redis_db_keys{db="db16"} 2' in node.http("/metrics"))
         back_up(node, Path(node.root, "backup"))
         with restored(Path(node.root, "backup")) as copy:
             ctl(copy, "config", "set", "resp.databases", "256")
@@ -70,6 +71,7 @@ def keys_survive_replay_snapshots_backup_and_export() -> None:
         assert contents(node) == expected
 
 
+@test
 def events_tracking_expiry_and_eviction_cover_high_databases() -> None:
     with Node(*SMALL, ALL).start() as node:
         for db in (16, 255):
@@ -83,6 +85,7 @@ def events_tracking_expiry_and_eviction_cover_high_databases() -> None:
             assert listener.reply()[2] == b"evicted"
 
 
+@test
 def a_capture_covers_only_its_database() -> None:
     with Node(*SMALL, ALL, "--kafka.num_partitions=1").start() as node:
         admin(node, "cdc", "enable", "--match", "*", "--topic", "changes", "--db", "255")
@@ -93,11 +96,12 @@ def a_capture_covers_only_its_database() -> None:
             mirror.poll(lambda _: kafka)
             return {(change["source"]["db"], change["after"]["value"]) for change in mirror.changes}
 
-        assert eventually(captured, 30) == {(255, "255")}
+        assert eventually(captured) == {(255, "255")}
         allowed, refused = connect(node).pipeline([("SWAPDB", 31, 127), ("SWAPDB", 1, 255)])
         assert allowed == b"OK" and "captured" in str(refused)
 
 
+@test
 def lowering_the_option_keeps_the_keys_and_warns() -> None:
     with Node(*SMALL).start() as node:
         check_limit(node, 16)
@@ -115,6 +119,7 @@ def lowering_the_option_keeps_the_keys_and_warns() -> None:
         assert contents(node) == FILLED
 
 
+@test
 def cache_mode_stores_no_database() -> None:
     with Node(*SMALL, ALL, "--kv.persistence=none").start() as node:
         fill(node)
@@ -123,7 +128,7 @@ def cache_mode_stores_no_database() -> None:
         assert not in_use(node)
         fill(node)
         ctl(node, "config", "set", "kv.persistence", "log")
-        eventually(lambda: node.log().count("persistence=log") >= 4, 30)
+        eventually(lambda: node.log().count("persistence=log") >= 4)
         node.args.remove("--kv.persistence=none")
         node.restart()
         assert contents(node) == FILLED
@@ -131,9 +136,10 @@ def cache_mode_stores_no_database() -> None:
 
 def primary_of(cluster: Cluster) -> Any:
     running = [m for m in cluster.members if m.alive()]
-    return eventually(lambda: next((m for m in running if connect(m).call("ROLE")[0] == b"master"), None), 30)
+    return eventually(lambda: next((m for m in running if connect(m).call("ROLE")[0] == b"master"), None))
 
 
+@test
 def swapdb_waits_until_earlier_writes_are_replicated() -> None:
     with Cluster(3, "--resp.mode=primary", "--cluster.min_insync=3") as cluster:
         healthy(cluster)
@@ -150,6 +156,7 @@ def swapdb_waits_until_earlier_writes_are_replicated() -> None:
             replica.signal(signal.SIGCONT)
 
 
+@test
 def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
     with Cluster(3, "--resp.mode=primary") as cluster:
@@ -163,15 +170,16 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
         try:
             for version in range(15):  # fills the replica's socket buffer
                 r.call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
-            eventually(lambda: r.pipeline([("SWAPDB", 0, 1)]) == [b"OK"], 30)
+            eventually(lambda: r.pipeline([("SWAPDB", 0, 1)]) == [b"OK"])
             for version in range(120):  # compacts the Raft log without changing a setting
                 r.call("ACL", "SETUSER", "filler", "reset", f"~{version}" + "x" * 50_000)
         finally:
             replica.signal(signal.SIGCONT)
         healthy(cluster)
-        eventually(lambda: in_use(replica) == [1], 30)
+        eventually(lambda: in_use(replica) == [1])
 
 
+@test
 def replicas_have_all_databases() -> None:
     with Cluster(3, "--resp.mode=primary", "--kv.ack=quorum", ALL) as cluster:
         healthy(cluster)
@@ -181,19 +189,8 @@ def replicas_have_all_databases() -> None:
         first.kill()
         primary_of(cluster)
         expected = FILLED | {16: FILLED[255], 255: FILLED[16]}
-        eventually(lambda: all(contents(m) == expected for m in cluster.members if m.alive()), 30)
+        eventually(lambda: all(contents(m) == expected for m in cluster.members if m.alive()))
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            keys_survive_replay_snapshots_backup_and_export,
-            events_tracking_expiry_and_eviction_cover_high_databases,
-            a_capture_covers_only_its_database,
-            lowering_the_option_keeps_the_keys_and_warns,
-            cache_mode_stores_no_database,
-            swapdb_waits_until_earlier_writes_are_replicated,
-            a_replica_learns_a_swap_from_a_raft_snapshot,
-            replicas_have_all_databases,
-        ]
-    )
+    run_tests()

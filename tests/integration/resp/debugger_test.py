@@ -10,8 +10,8 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import PATIENCE, Node, eventually
 from resp_commands import client
-from rig import Cluster
-from runner import run_tests
+from rig import fault_cluster
+from runner import run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Resp, RespError
 
@@ -87,6 +87,7 @@ def is_busy(c: Resp) -> bool:
     return str(ask(c, "GET", "other")).startswith("BUSY")
 
 
+@test
 def the_commands_answer_in_both_modes() -> None:
     with small_node() as node:
         node.start()
@@ -116,6 +117,7 @@ def the_commands_answer_in_both_modes() -> None:
             assert client(node).call("GET", "k") == left
 
 
+@test
 def a_forked_session_leaves_no_trace() -> None:
     with small_node() as node:
         node.start()
@@ -143,8 +145,9 @@ def a_forked_session_leaves_no_trace() -> None:
         assert client(node).call("KEYS", "*") == [b"k"] and client(node).call("GET", "k") == b"kept"
 
 
+@test
 def no_node_of_a_cluster_hears_of_a_forked_session() -> None:
-    with Cluster(3, loopback=True) as cluster:
+    with fault_cluster(3, loopback=True) as cluster:
         cluster.start()
         cluster.wait_formed()
         leader = cluster.leader_of_slot(cluster.living()[0].resp(WAIT).call("CLUSTER", "KEYSLOT", "k"))
@@ -162,6 +165,7 @@ def no_node_of_a_cluster_hears_of_a_forked_session() -> None:
         assert str(finish(astray, "EVAL return 1 k")).startswith("ERR debug this script on the node")
 
 
+@test
 def children_are_few_and_end_with_their_client_or_node() -> None:
     with small_node() as node:
         node.start()
@@ -180,6 +184,7 @@ def children_are_few_and_end_with_their_client_or_node() -> None:
             sessions.append(begin(client(node), "YES"))
 
 
+@test
 def a_forked_session_ends_when_it_is_killed_or_its_user_deleted() -> None:
     with small_node() as node:
         node.start()
@@ -196,6 +201,7 @@ def a_forked_session_ends_when_it_is_killed_or_its_user_deleted() -> None:
         assert say(other, "p KEYS") == ['<value> {"k"}']
 
 
+@test
 def any_key_can_be_looked_at() -> None:
     with small_node() as node:
         node.start()
@@ -204,6 +210,7 @@ def any_key_can_be_looked_at() -> None:
         assert [say(c, f"r get {key}")[1] for key in "abcd"] == [f'<reply> "{key}"' for key in "abcd"]
 
 
+@test
 def a_script_that_cannot_be_debugged_does_not_run() -> None:
     write = "return redis.call('set', 'k', 'v')"
     with small_node() as node:
@@ -233,6 +240,7 @@ def a_script_that_cannot_be_debugged_does_not_run() -> None:
         assert "not run" in str(ask(c, "EVAL", write, 0))
 
 
+@test
 def the_client_stays_within_sandbox_rules_and_bounds() -> None:
     stubborn = "while true do xpcall(function()\nlocal a = 1\nend, function() while true do end end) end"
     with small_node() as node:
@@ -258,6 +266,7 @@ def the_client_stays_within_sandbox_rules_and_bounds() -> None:
         eventually(lambda: ask(admin, "PING") == b"PONG", WAIT)
 
 
+@test
 def a_sync_session_is_a_long_script() -> None:
     with small_node("--resp.busy_reply_threshold=50ms") as node:
         node.start()
@@ -281,6 +290,7 @@ def a_sync_session_is_a_long_script() -> None:
         assert client(node).call("GET", "k") == b"v"
 
 
+@test
 def a_silent_client_loses_its_session() -> None:
     with small_node("--resp.idle_timeout=3s") as node:
         node.start()
@@ -289,6 +299,7 @@ def a_silent_client_loses_its_session() -> None:
             eventually(lambda left=left: ask(client(node), "GET", "k") == left, WAIT)
 
 
+@test
 def redis_cli_debugs_with_and_without_tls() -> None:
     with Authority() as ca, secure_node(ca) as node:
         node.start()
@@ -312,18 +323,4 @@ def redis_cli_debugs_with_and_without_tls() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            the_commands_answer_in_both_modes,
-            a_forked_session_leaves_no_trace,
-            no_node_of_a_cluster_hears_of_a_forked_session,
-            children_are_few_and_end_with_their_client_or_node,
-            a_forked_session_ends_when_it_is_killed_or_its_user_deleted,
-            any_key_can_be_looked_at,
-            a_script_that_cannot_be_debugged_does_not_run,
-            the_client_stays_within_sandbox_rules_and_bounds,
-            a_sync_session_is_a_long_script,
-            a_silent_client_loses_its_session,
-            redis_cli_debugs_with_and_without_tls,
-        ]
-    )
+    run_tests()

@@ -9,7 +9,6 @@ import os
 import site
 import socket
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,11 +16,9 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD, Node, eventually
 from resp_commands import client
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Resp, RespError
-
-LONG = "--long" in sys.argv
 
 
 @contextlib.contextmanager
@@ -51,6 +48,7 @@ def blocked(node: Node, c: Resp, commands: str) -> Resp:
     return waiter
 
 
+@test
 def a_waiter_is_served_before_the_next_command_of_a_pipeline() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "BLPOP list 0")
@@ -65,6 +63,7 @@ def a_waiter_is_served_before_the_next_command_of_a_pipeline() -> None:
         assert waiter.reply() == [[b"s", [[b"1-1", [b"f", b"v"]]]]]
 
 
+@test
 def client_reply_holds_back_answers_that_come_later() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "CLIENT REPLY SKIP; BLPOP list 0; ECHO next")
@@ -86,6 +85,7 @@ def client_reply_holds_back_answers_that_come_later() -> None:
         assert c.call("WAIT", 1, 1) == 0
 
 
+@test
 def a_client_that_has_closed_its_side_gets_every_answer() -> None:
     with serving() as (node, c):
         commands = ("CLIENT LIST", "SWAPDB 1 2", "ACL SETUSER somebody", "SAVE")
@@ -99,6 +99,7 @@ def a_client_that_has_closed_its_side_gets_every_answer() -> None:
         eventually(lambda: count_blocked(c) == 0)
 
 
+@test
 def a_waiter_that_says_more_and_leaves_takes_nothing() -> None:
     with serving() as (node, c):
         for more in ("PING", "SET k " + "v" * 300000):
@@ -113,6 +114,7 @@ def a_waiter_that_says_more_and_leaves_takes_nothing() -> None:
             assert [waiter.reply() for _ in range(3)][::2] == [[b"list", b"a"], b"last"]
 
 
+@test
 def a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all() -> None:
     with serving() as (node, c), socket.create_server(("127.0.0.1", 0)) as target:
         c.call("SET", "k", "v")
@@ -130,6 +132,7 @@ def a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all() -> Non
         assert piper.reply() == 1 and piper.at_end()
 
 
+@test
 def a_paused_client_that_says_more_and_leaves_changes_nothing() -> None:
     with serving() as (node, c):
         for n, more in enumerate(("PING", "SET k " + "v" * 300000), 1):
@@ -143,6 +146,7 @@ def a_paused_client_that_says_more_and_leaves_changes_nothing() -> None:
             assert [stays.reply() for _ in range(3)][::2] == [n, b"last"]
 
 
+@test
 def long_commands_that_gather_behind_a_wait_stay_whole() -> None:
     with serving() as (node, c):
         values = [os.urandom(2200000) for _ in range(5)]
@@ -153,6 +157,7 @@ def long_commands_that_gather_behind_a_wait_stay_whole() -> None:
         assert c.call("LRANGE", "long", 0, -1) == values
 
 
+@test
 def a_waiter_that_says_more_over_tls_and_leaves_takes_nothing() -> None:
     with Authority() as ca, secure_node(ca) as node:
         c = client(node.start())
@@ -167,6 +172,7 @@ def a_waiter_that_says_more_over_tls_and_leaves_takes_nothing() -> None:
         assert run(c, "RPUSH list a; LPOP list") == [1, b"a"]
 
 
+@test
 def noloop_does_not_hide_what_a_woken_client_changes() -> None:
     with serving() as (node, c):
         waiter = blocked(node, c, "BLMOVE {a}from {a}to LEFT LEFT 0")
@@ -177,6 +183,7 @@ def noloop_does_not_hide_what_a_woken_client_changes() -> None:
         assert cache.call("PING") == [b"invalidate", [b"{a}to"]]
 
 
+@test
 def client_caching_is_used_up_by_a_command_that_is_refused() -> None:
     with serving() as (node, c):
         cache = client(node)
@@ -188,6 +195,7 @@ def client_caching_is_used_up_by_a_command_that_is_refused() -> None:
             assert cache.reply() == b"PONG"
 
 
+@test
 def a_key_may_be_waited_for_twice_in_one_command() -> None:
     with serving() as (node, c):
         first, second = blocked(node, c, "BLPOP list list 0"), blocked(node, c, "BLPOP list 0")
@@ -198,6 +206,7 @@ def a_key_may_be_waited_for_twice_in_one_command() -> None:
         assert waiter.reply() == [[b"s", [[b"1-1", [b"f", b"v"]]]]]
 
 
+@test
 def a_hash_whose_fields_have_all_expired_is_not_sent_anywhere() -> None:
     with serving() as (node, c), serving() as (other, there):
         run(c, "DEBUG SET-ACTIVE-EXPIRE 0; SET k v; HSET h f v; HPEXPIRE h 1 FIELDS 1 f")
@@ -212,6 +221,7 @@ def a_hash_whose_fields_have_all_expired_is_not_sent_anywhere() -> None:
         assert there.call("KEYS", "*") == [b"k"]
 
 
+@test
 def a_watch_sees_a_field_expire_before_the_sweep() -> None:
     def seen_alive(watcher: Resp, field: str) -> bool:
         return bool(
@@ -231,6 +241,7 @@ def a_watch_sees_a_field_expire_before_the_sweep() -> None:
             assert run(c, "MULTI; PING; EXEC")[-1] is None
 
 
+@test
 def a_move_into_a_key_of_another_type_leaves_the_element_to_the_next() -> None:
     with serving() as (node, c):
         c.call("SET", "text", "x")
@@ -241,6 +252,7 @@ def a_move_into_a_key_of_another_type_leaves_the_element_to_the_next() -> None:
             assert popper.reply() == [b"list", b"a"]
 
 
+@test
 def a_reader_of_a_group_hears_that_its_stream_has_gone() -> None:
     with serving() as (node, c):
         c.call("SADD", "set", 1)
@@ -258,6 +270,7 @@ def a_reader_of_a_group_hears_that_its_stream_has_gone() -> None:
             assert str(waiter.reply()).startswith(error), command
 
 
+@test
 def a_paused_pop_cannot_be_unblocked_and_keeps_its_timeout() -> None:
     with serving() as (node, c):
         c.call("CLIENT", "PAUSE", 600000, "WRITE")
@@ -267,12 +280,14 @@ def a_paused_pop_cannot_be_unblocked_and_keeps_its_timeout() -> None:
         assert waiter.reply() is None
 
 
+@test
 def prefixes_that_overlap_are_refused_wherever_they_stand() -> None:
     with serving() as (_, c):
         refusal, info = run(c, "CLIENT TRACKING ON BCAST PREFIX x PREFIX y PREFIX y; CLIENT TRACKINGINFO")
         assert "overlaps" in str(refusal) and info[1] == [b"off"]
 
 
+@test
 def corners_of_groups_and_fields_outlive_a_kill_and_a_snapshot() -> None:
     def state(c: Resp) -> list[Any]:
         groups, pending, fields = run(c, "XINFO GROUPS s; XPENDING s g - + 9; HPEXPIRETIME h FIELDS 2 a b")
@@ -297,6 +312,7 @@ def corners_of_groups_and_fields_outlive_a_kill_and_a_snapshot() -> None:
         assert state(client(node.restart())) == before
 
 
+@test("long")
 def the_idle_timeout_spares_monitors_and_clients_that_wait() -> None:
     with serving() as (node, c):
         monitor = client(node)
@@ -313,6 +329,7 @@ def the_idle_timeout_spares_monitors_and_clients_that_wait() -> None:
             pass
 
 
+@test
 def time_stands_still_within_a_transaction() -> None:
     with serving() as (node, c), socket.create_server(("127.0.0.1", 0)) as silent:
         sleep = ("DEBUG", "SLEEP", 0.03)
@@ -336,6 +353,7 @@ def time_stands_still_within_a_transaction() -> None:
             assert done[0] == done[2] != c.call(*script), done
 
 
+@test("long")
 def a_long_transaction_has_one_time_in_all_partitions() -> None:
     with Node("--cluster.total_partitions=256").start() as node:
         c, keys = client(node), [f"k{i}" for i in range(400)]
@@ -345,6 +363,7 @@ def a_long_transaction_has_one_time_in_all_partitions() -> None:
             assert done[len(sets) :] == [b"v"] * len(keys)
 
 
+@test
 def no_string_grows_past_the_longest_that_may_be_sent() -> None:
     """The answers are those of Redis 8.8."""
     most = 1 << 20
@@ -370,6 +389,7 @@ def no_string_grows_past_the_longest_that_may_be_sent() -> None:
         assert c.call("STRLEN", "s") == most and c.call("GETRANGE", "old", 2 * most, -1) == b"xy"
 
 
+@test
 def scripts_of_eval_are_evicted_by_use_and_by_size() -> None:
     def sha(text: str) -> str:
         return hashlib.sha1(text.encode()).hexdigest()
@@ -396,6 +416,7 @@ def scripts_of_eval_are_evicted_by_use_and_by_size() -> None:
         assert int(c.call("INFO", "memory").partition(b"used_memory_lua:")[2].split()[0]) < 24 << 20
 
 
+@test
 def info_follows_what_clients_do() -> None:
     def told(*names: str) -> list[int]:
         fields = dict(line.split(":", 1) for line in c.call("INFO").decode().splitlines() if ":" in line)
@@ -425,6 +446,7 @@ def info_follows_what_clients_do() -> None:
         assert b"used_memory_dataset:%d\r" % dataset in c.call("INFO", "memory")
 
 
+@test
 def a_small_set_of_integers_ascends() -> None:
     numbers = [5, -10, 100, 0, 2**63 - 1, -9, 20, -(2**63), 19, -11]
     wanted = [b"%d" % n for n in sorted(numbers)]
@@ -435,6 +457,7 @@ def a_small_set_of_integers_ascends() -> None:
         assert client(node.restart()).call("SMEMBERS", "s") == wanted
 
 
+@test
 def a_script_reads_protected_tables_raw_and_walks_them() -> None:
     with serving() as (_, c):
         c.call("SET", "k", "v")
@@ -451,6 +474,7 @@ def a_script_reads_protected_tables_raw_and_walks_them() -> None:
             assert "readonly" in str(c.reply())
 
 
+@test
 def a_key_that_is_set_with_a_past_time_ends_once() -> None:
     with serving() as (node, c):
         listener = client(node)
@@ -459,6 +483,7 @@ def a_key_that_is_set_with_a_past_time_ends_once() -> None:
         assert [listener.reply()[2] for _ in range(4)] == [b"set", b"expire", b"expired", b"rpush"]
 
 
+@test
 def numbers_of_scripts_are_those_of_lua_5_1() -> None:
     with serving() as (_, c):
         for expression, wanted in (
@@ -470,6 +495,7 @@ def numbers_of_scripts_are_those_of_lua_5_1() -> None:
             assert c.call("EVAL", "return " + expression, "0") == wanted
 
 
+@test
 def a_pipeline_of_moves_that_wait_loses_no_answer() -> None:
     with serving() as (node, c):
         worker = blocked(node, c, ";".join(["BRPOPLPUSH waiting active 0"] * 3))
@@ -478,36 +504,4 @@ def a_pipeline_of_moves_that_wait_loses_no_answer() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_waiter_is_served_before_the_next_command_of_a_pipeline,
-            client_reply_holds_back_answers_that_come_later,
-            a_client_that_has_closed_its_side_gets_every_answer,
-            a_waiter_that_says_more_and_leaves_takes_nothing,
-            a_client_that_has_closed_its_side_outlasts_a_command_that_holds_all,
-            a_paused_client_that_says_more_and_leaves_changes_nothing,
-            long_commands_that_gather_behind_a_wait_stay_whole,
-            a_waiter_that_says_more_over_tls_and_leaves_takes_nothing,
-            noloop_does_not_hide_what_a_woken_client_changes,
-            client_caching_is_used_up_by_a_command_that_is_refused,
-            a_key_may_be_waited_for_twice_in_one_command,
-            a_hash_whose_fields_have_all_expired_is_not_sent_anywhere,
-            a_watch_sees_a_field_expire_before_the_sweep,
-            a_move_into_a_key_of_another_type_leaves_the_element_to_the_next,
-            a_reader_of_a_group_hears_that_its_stream_has_gone,
-            a_paused_pop_cannot_be_unblocked_and_keeps_its_timeout,
-            prefixes_that_overlap_are_refused_wherever_they_stand,
-            corners_of_groups_and_fields_outlive_a_kill_and_a_snapshot,
-            time_stands_still_within_a_transaction,
-            *([a_long_transaction_has_one_time_in_all_partitions] if LONG else []),
-            no_string_grows_past_the_longest_that_may_be_sent,
-            scripts_of_eval_are_evicted_by_use_and_by_size,
-            info_follows_what_clients_do,
-            a_small_set_of_integers_ascends,
-            a_script_reads_protected_tables_raw_and_walks_them,
-            a_key_that_is_set_with_a_past_time_ends_once,
-            numbers_of_scripts_are_those_of_lua_5_1,
-            a_pipeline_of_moves_that_wait_loses_no_answer,
-            *([the_idle_timeout_spares_monitors_and_clients_that_wait] if LONG else []),
-        ]
-    )
+    run_tests()

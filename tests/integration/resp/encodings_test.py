@@ -9,7 +9,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node
 from redis_peer import Redis, value_of
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp
 
 
@@ -29,6 +29,7 @@ def compare(commands, keys):
             assert value_of(ours, key) == value_of(redis, key), key
 
 
+@test
 def integer_sets_of_every_width():
     rand, commands = random.Random(1), []
     edges = [sign * 2**bits + step for sign in (1, -1) for bits in (15, 31) for step in (-1, 0)] + [2**63 - 1, -(2**63)]
@@ -42,6 +43,7 @@ def integer_sets_of_every_width():
     compare(commands, keys)
 
 
+@test
 def stored_sorted_sets_of_every_size():
     rand, commands = random.Random(2), []
     sizes = (3, 17, 128, 129, 2000)
@@ -53,6 +55,7 @@ def stored_sorted_sets_of_every_size():
     compare(commands, [*sizes, *(f"c{n}" for n in sizes)])
 
 
+@test
 def bitmaps_of_every_length():
     rand, commands = random.Random(3), []
     for n in [*range(1, 40), 255, 256, 257, 1023, 1024, 1025, 5000] * 2:
@@ -67,6 +70,7 @@ def bitmaps_of_every_length():
     compare(commands, ["c"])
 
 
+@test
 def dense_hyperloglogs():
     rand, commands = random.Random(4), []
     for key in "ab":
@@ -75,6 +79,7 @@ def dense_hyperloglogs():
     compare([*commands, ("PFCOUNT", "a", "b"), ("PFMERGE", "c", "a", "b"), ("PFCOUNT", "c")], ["c"])
 
 
+@test
 def scores_have_their_shortest_text():
     rand = random.Random(5)
     scores = [rand.uniform(-1, 1) * 2.0 ** rand.randrange(-9, 54) for _ in range(10000)]
@@ -86,6 +91,7 @@ def scores_have_their_shortest_text():
             assert Decimal(text.decode()) == Decimal(repr(score)), (score, text)
 
 
+@test
 def small_collections_have_little_overhead():
     with Node() as node:
         r = Resp(node.start().ports["resp"])
@@ -96,6 +102,7 @@ def small_collections_have_little_overhead():
             assert r.call("MEMORY", "USAGE", key) <= limit, key
 
 
+@test
 def lua_hashes_every_byte_of_a_string():
     order = """local t, order = {}, {}
         for i = 1, 9 do t[string.rep('x', 40) .. i .. 'y'] = i end
@@ -109,21 +116,11 @@ def lua_hashes_every_byte_of_a_string():
     compare([("EVAL", order, 0), ("EVAL", collected, 0)], [])
 
 
+@test
 def scripts_reach_keys_with_a_suffix():
     script = "for i = 1, 40 do redis.call('INCR', KEYS[1] .. i .. '}') end"
     prefixes = ["{tag}", "plain", "{}", "{open", "{}{x}"]
     compare([("EVAL", script, 1, prefix) for prefix in prefixes], [prefix + "40}" for prefix in prefixes])
 
 
-run_tests(
-    [
-        integer_sets_of_every_width,
-        stored_sorted_sets_of_every_size,
-        bitmaps_of_every_length,
-        dense_hyperloglogs,
-        scores_have_their_shortest_text,
-        small_collections_have_little_overhead,
-        lua_hashes_every_byte_of_a_string,
-        scripts_reach_keys_with_a_suffix,
-    ]
-)
+run_tests()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp
 
 
@@ -32,6 +32,7 @@ def expired(c, *keys):
     time.sleep(0.005)
 
 
+@test
 def a_reader_removes_the_expired_keys_that_it_meets():
     with debuggable() as node:
         c = started(node)
@@ -52,6 +53,7 @@ def a_reader_removes_the_expired_keys_that_it_meets():
         assert started(node).call("DBSIZE") == 0
 
 
+@test
 def the_latest_time_is_told_in_seconds():
     with Node() as node:
         c = Resp(node.start().ports["resp"])
@@ -59,6 +61,7 @@ def the_latest_time_is_told_in_seconds():
         assert c.call("EXPIRETIME", "k") == 9223372036854776
 
 
+@test
 def a_stream_is_restored_over_a_key_that_has_expired():
     with debuggable() as node:
         c = started(node)
@@ -76,6 +79,7 @@ def blocked(node, c, db, *command):
     return waiter
 
 
+@test
 def clients_wait_on_behind_swapdb():
     with debuggable() as node:
         c = started(node)
@@ -93,6 +97,7 @@ def clients_wait_on_behind_swapdb():
         assert later.reply() == b"y" and c.call("LRANGE", "to", 0, -1) == [b"y"]
 
 
+@test
 def a_client_that_was_served_is_not_counted_as_blocked():
     with debuggable("--node.threads=2") as node:
         c = started(node)
@@ -102,6 +107,7 @@ def a_client_that_was_served_is_not_counted_as_blocked():
             assert waiter.reply() == [b"l", b"x"]
 
 
+@test
 def swapdb_changes_a_watched_key_only_where_there_is_one():
     def outcome(before, behind=()):
         other.pipeline([("FLUSHALL",), *before])
@@ -122,6 +128,7 @@ def swapdb_changes_a_watched_key_only_where_there_is_one():
         assert eventually(lambda: outcome(put(0, "PX", 1) + put(1, "PX", 1))) == [b"PONG"]
 
 
+@test
 def a_change_that_was_answered_is_told_before_the_next_reply():
     with debuggable("--node.threads=1") as node:
         c, other = started(node), Resp(node.ports["resp"])
@@ -138,6 +145,7 @@ def a_change_that_was_answered_is_told_before_the_next_reply():
         assert info(other, "tracking_total_keys") == 0
 
 
+@test
 def a_client_with_noloop_hears_of_the_expired_key_that_it_meets():
     with debuggable() as node:
         c = started(node)
@@ -147,6 +155,7 @@ def a_client_with_noloop_hears_of_the_expired_key_that_it_meets():
         assert c.call("GET", "k") is None and c.reply() == [b"invalidate", [b"k"]]
 
 
+@test
 def the_table_of_tracked_keys_keeps_to_its_bound():
     with debuggable() as node:
         c, other = started(node), Resp(node.ports["resp"])
@@ -158,6 +167,7 @@ def the_table_of_tracked_keys_keeps_to_its_bound():
             assert info(other, "tracking_total_keys") == 1
 
 
+@test
 def what_is_freed_in_the_background_is_counted():
     with debuggable() as node:
         c = started(node)
@@ -167,6 +177,7 @@ def what_is_freed_in_the_background_is_counted():
         assert info(c, "lazyfreed_objects") == 0
 
 
+@test
 def objects_are_described_as_redis_does():
     with debuggable() as node:
         c = started(node)
@@ -183,6 +194,7 @@ def objects_are_described_as_redis_does():
         assert told == [b"quicklist", b"quicklist", b"listpack"]
 
 
+@test
 def a_line_without_an_end_does_not_keep_its_connection():
     def is_reset():
         try:
@@ -196,6 +208,7 @@ def a_line_without_an_end_does_not_keep_its_connection():
         eventually(is_reset, every=0.001)
 
 
+@test
 def a_seed_gives_a_script_the_numbers_of_redis():
     draw = "math.randomseed(ARGV[1]) return {math.random(1000000), tostring(math.random()), math.random(-5, 500000)}"
     with Node() as node:
@@ -207,6 +220,7 @@ def a_seed_gives_a_script_the_numbers_of_redis():
             assert words in str(c.pipeline([("EVAL", "return math.random(%s)" % wrong, 0)])[0])
 
 
+@test
 def info_tells_the_memory_of_scripts():
     with Node() as node:
         c = Resp(node.start().ports["resp"])
@@ -219,21 +233,4 @@ def info_tells_the_memory_of_scripts():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_reader_removes_the_expired_keys_that_it_meets,
-            the_latest_time_is_told_in_seconds,
-            a_stream_is_restored_over_a_key_that_has_expired,
-            clients_wait_on_behind_swapdb,
-            a_client_that_was_served_is_not_counted_as_blocked,
-            swapdb_changes_a_watched_key_only_where_there_is_one,
-            a_change_that_was_answered_is_told_before_the_next_reply,
-            a_client_with_noloop_hears_of_the_expired_key_that_it_meets,
-            the_table_of_tracked_keys_keeps_to_its_bound,
-            what_is_freed_in_the_background_is_counted,
-            objects_are_described_as_redis_does,
-            a_line_without_an_end_does_not_keep_its_connection,
-            a_seed_gives_a_script_the_numbers_of_redis,
-            info_tells_the_memory_of_scripts,
-        ]
-    )
+    run_tests()

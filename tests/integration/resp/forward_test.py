@@ -14,7 +14,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster, healthy, node_id
 from node import Node, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority
 from wire import Resp, crc32c
 
@@ -48,7 +48,7 @@ def error_of(client, *command):
 
 def wait_for_reply(node, expected, *command):
     """Retries on new connections, also after an error reply."""
-    eventually(lambda: forwarded(node).pipeline([command]) == [expected], 30)
+    eventually(lambda: forwarded(node).pipeline([command]) == [expected])
 
 
 def probe(node):
@@ -61,7 +61,7 @@ def probe(node):
 
 def roles(members):
     """The primary, then the others."""
-    primary = eventually(lambda: next((m for m in members if probe(m) == 200), None), 30)
+    primary = eventually(lambda: next((m for m in members if probe(m) == 200), None))
     return primary, *(m for m in members if m is not primary)
 
 
@@ -79,7 +79,7 @@ def start(cluster):
 
 
 def wait_for_blocked(primary, count):
-    eventually(lambda: b"\nblocked_clients:%d\r" % count in Resp(primary.control).call("INFO", "clients"), 30)
+    eventually(lambda: b"\nblocked_clients:%d\r" % count in Resp(primary.control).call("INFO", "clients"))
 
 
 def block(node, primary):
@@ -134,7 +134,7 @@ def check_protocol_error_closes(relay):
             return False
         return True
 
-    eventually(is_reset, 30)
+    eventually(is_reset)
 
 
 def check_back_pressure(primary, relay):
@@ -190,6 +190,7 @@ def check_only_members_open_tunnels(primary, relay):
     assert open_tunnel(primary, stranger, SECRET) == REFUSED
 
 
+@test
 def every_node_relays_to_the_primary():
     with new_cluster(f"--resp.max_connections={MAX_CONNECTIONS}", "--resp.output_max_bytes=4MiB") as cluster:
         for member in cluster.members:
@@ -208,6 +209,7 @@ def every_node_relays_to_the_primary():
         wait_for_reply(relay, b"3", "GET", "a")
 
 
+@test
 def clients_keep_their_certificates_on_a_tls_bus():
     with (
         Authority("127.0.0.1") as ca,
@@ -227,6 +229,7 @@ def clients_keep_their_certificates_on_a_tls_bus():
         check_half_close(primary, relay)
 
 
+@test
 def connections_close_when_the_primary_changes():
     with new_cluster("--kv.ack=quorum") as cluster:
         primary, relay, _ = start(cluster)
@@ -261,6 +264,7 @@ def connections_close_when_the_primary_changes():
         healthy(cluster)
 
 
+@test
 def a_standalone_node_serves_and_cluster_mode_refuses():
     with listen(Node("--cluster.total_partitions=2")).start() as node:
         assert probe(node) == 200 and forwarded(node).call("INCR", "a") == 1
@@ -274,11 +278,4 @@ def a_standalone_node_serves_and_cluster_mode_refuses():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_node_relays_to_the_primary,
-            clients_keep_their_certificates_on_a_tls_bus,
-            connections_close_when_the_primary_changes,
-            a_standalone_node_serves_and_cluster_mode_refuses,
-        ]
-    )
+    run_tests()

@@ -6,7 +6,6 @@ import os
 import pty
 import site
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ from amqp_cluster import formed, node_id
 from migration import Move, Relay
 from node import BUILD, Node, eventually, free_port
 from redis_peer import LIBRARY, Redis, all_databases, fill
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority
 from wire import Resp
 
@@ -27,6 +26,7 @@ def port_of(r: Resp) -> int:
     return int(r.sock.getpeername()[1])
 
 
+@test
 def an_export_follows_until_the_cut_over() -> None:
     with Redis() as redis, Node(*SMALL).start() as node:
         ours = Resp(node.ports["resp"])
@@ -53,6 +53,7 @@ def an_export_follows_until_the_cut_over() -> None:
         assert total["there"] == total["here"] - 1 and total["differing"] == 1, total
 
 
+@test
 def a_group_on_a_topic_does_not_restart_the_export() -> None:
     with Redis() as redis, Node(*SMALL).start() as node:
         ours = Resp(node.ports["resp"])
@@ -66,6 +67,7 @@ def a_group_on_a_topic_does_not_restart_the_export() -> None:
             moving.cut_over(1)
 
 
+@test
 def a_rerun_completes_an_interrupted_import() -> None:
     with Node(*SMALL).start() as node:
         r, file, count = Resp(node.ports["resp"]), node.root + "/dump.rdb", 300000
@@ -85,6 +87,7 @@ def a_rerun_completes_an_interrupted_import() -> None:
         assert r.call("KEYS", "*") == [b"jobs"] and r.call("LLEN", "jobs") == count - 1
 
 
+@test
 def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
     buses = free_port(), free_port()
     options = "--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"
@@ -124,6 +127,7 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
         assert ours.call("DBSIZE") == a.call("DBSIZE") < 200
 
 
+@test
 def a_source_without_psync_is_scanned() -> None:
     with Redis("--rename-command", "PSYNC", "") as redis, Node(*SMALL).start() as node:
         ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(redis)}")
@@ -147,6 +151,7 @@ def a_source_without_psync_is_scanned() -> None:
         assert ours.call("DBSIZE") == 1100
 
 
+@test
 def times_of_fields_are_exported() -> None:
     keys, at = ("still", "written", "persisted", "prolonged", "late"), 1 << 42
     with Node(*SMALL).start() as node, Node(*SMALL).start() as target:
@@ -163,6 +168,7 @@ def times_of_fields_are_exported() -> None:
         assert times == [[at, -1], [at, -1], [-1, -1], [at + 1] * 2, [at + 1] * 2], times
 
 
+@test
 def an_older_redis_gets_fields_without_their_times() -> None:
     with Redis() as redis, Node(*SMALL).start() as node:
         ours = Resp(node.ports["resp"])
@@ -178,6 +184,7 @@ def an_older_redis_gets_fields_without_their_times() -> None:
         assert redis.call("HMGET", "written", "f", "g") == [b"1", b"3"]
 
 
+@test
 def an_import_goes_on_after_a_broken_connection() -> None:
     with (
         Redis("--repl-diskless-sync-delay", "0", "--repl-backlog-size", "16384") as redis,
@@ -207,6 +214,7 @@ def an_import_goes_on_after_a_broken_connection() -> None:
         assert ours.call("DBSIZE") == 3
 
 
+@test("long")
 def a_short_timeout_outlasts_the_silence_before_the_file() -> None:
     with Redis("--rdb-key-save-delay", "1500000", "--hz", "1") as redis, Node(*SMALL).start() as node:
         redis.call("SET", "a:1", 1)
@@ -215,6 +223,7 @@ def a_short_timeout_outlasts_the_silence_before_the_file() -> None:
         assert list(total) == ["family", "there", "here", "there_checksum", "here_checksum", "differing"], total
 
 
+@test
 def tls_the_rate_and_the_bar() -> None:
     with Authority("127.0.0.1") as ca, Node(*SMALL).start() as node:
         port, ours = free_port(), Resp(node.ports["resp"])
@@ -234,11 +243,12 @@ def tls_the_rate_and_the_bar() -> None:
             assert redis.call("GET", "back") == b"1"
 
 
+@test
 def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
     def write(keys: range, *command: object) -> None:
         for i in keys:
             eventually(
-                lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living()), 30
+                lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living())
             )
 
     def done(node: Any, command: tuple[object, ...]) -> bool:
@@ -262,18 +272,4 @@ def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            an_export_follows_until_the_cut_over,
-            times_of_fields_are_exported,
-            a_source_without_psync_is_scanned,
-            a_group_on_a_topic_does_not_restart_the_export,
-            a_rerun_completes_an_interrupted_import,
-            a_redis_cluster_is_imported_whole_or_not_at_all,
-            an_older_redis_gets_fields_without_their_times,
-            an_import_goes_on_after_a_broken_connection,
-            *([a_short_timeout_outlasts_the_silence_before_the_file] if "--long" in sys.argv else []),
-            tls_the_rate_and_the_bar,
-            a_cluster_is_exported_through_a_handover_and_a_kill,
-        ]
-    )
+    run_tests()

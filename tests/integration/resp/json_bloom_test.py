@@ -14,7 +14,7 @@ from migration import Move
 from node import Node, eventually
 from refusals import command_error
 from resp_commands import client
-from runner import run_tests
+from runner import run_tests, test
 from wire import Kafka, Resp, RespError
 
 DOCUMENT = '{"n":1,"s":"ab","t":true,"a":[1,2.5,"x",[3]],"o":{"n":7,"s":null,"a":[]}}'
@@ -165,6 +165,7 @@ def payloads_of_redis(r: Resp) -> None:
     assert r.call("DUMP", "f")[:-10] == r.call("DUMP", "theirs")[:-10] == REDIS_FILTER[:-10]
 
 
+@test
 def commands_reply_as_in_redis() -> None:
     with small_node() as node:
         node.start()
@@ -173,6 +174,7 @@ def commands_reply_as_in_redis() -> None:
             client(node).call("FLUSHALL")
 
 
+@test
 def events_watch_acls_and_eviction() -> None:
     with small_node() as node:
         r, other, events = client(node.start()), client(node), client(node)
@@ -196,6 +198,7 @@ def events_watch_acls_and_eviction() -> None:
         eventually(lambda: 0 < len(r.call("KEYS", "d*")) < 60 and 0 < len(r.call("KEYS", "f*")) < 60)
 
 
+@test
 def costly_commands_leave_the_worker() -> None:
     with small_node("--node.threads=1") as node:
         r, other, feed = client(node.start()), client(node), client(node)
@@ -216,7 +219,7 @@ def costly_commands_leave_the_worker() -> None:
             served = any(b"name=busy" in other.call("CLIENT", "LIST") for _ in range(10))
             return [r.reply() for _ in range(3)] == [b"OK", b"[]", b"OK"] and served
 
-        eventually(another_client_is_served_meanwhile, 30)
+        eventually(another_client_is_served_meanwhile)
 
 
 def random_write(rng: random.Random) -> tuple[Any, ...]:
@@ -240,6 +243,7 @@ def fill_large(r: Resp) -> None:
     r.call("BF.INSERT", "large filter", "CAPACITY", 120000, "ITEMS", *range(500))
 
 
+@test
 def cdc_and_a_replica_reproduce_the_keys() -> None:
     rng = random.Random(1)
     with small_node() as node, small_node() as replica:
@@ -264,6 +268,7 @@ def cdc_and_a_replica_reproduce_the_keys() -> None:
         assert seen >= {"put", "merge", "append", "insert", "delete", "remove", "create", "set", "piece"}, seen
 
 
+@test
 def keys_survive_a_kill_and_migration() -> None:
     rng = random.Random(2)
     with small_node() as node, small_node() as target:
@@ -282,12 +287,4 @@ def keys_survive_a_kill_and_migration() -> None:
         assert state_of(client(target), "*") == expected
 
 
-run_tests(
-    [
-        commands_reply_as_in_redis,
-        events_watch_acls_and_eviction,
-        costly_commands_leave_the_worker,
-        cdc_and_a_replica_reproduce_the_keys,
-        keys_survive_a_kill_and_migration,
-    ]
-)
+run_tests()

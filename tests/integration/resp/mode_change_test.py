@@ -17,7 +17,7 @@ from local_cluster import Cluster, healthy, partitions
 from node import Node, StartError, eventually, free_port
 from redis_mode import await_mode, await_phase, change_mode, request_mode
 from routed_clients import RoutedKafka
-from runner import run_tests
+from runner import run_tests, test
 from sinks import FEW, INCR, Sunk
 from wire import Amqp, Kafka, Resp
 
@@ -25,9 +25,10 @@ EIGHT = "--cluster.total_partitions=8"
 
 
 def primary_of(nodes):
-    return eventually(lambda: next((n for n in nodes if connect(n).call("ROLE")[0] == b"master"), None), 30)
+    return eventually(lambda: next((n for n in nodes if connect(n).call("ROLE")[0] == b"master"), None))
 
 
+@test
 def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
     with Cluster(3, "--resp.mode=primary") as cluster:
         for node in cluster.members:
@@ -44,7 +45,7 @@ def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
         first.stop()
         first.args = ["--resp.mode=cluster"]
         for node in first, cluster.add("n4", "--resp.mode=cluster"):
-            eventually(node.begin().is_ready, 30)
+            eventually(node.begin().is_ready)
         await_mode(cluster.members, "primary")
 
 
@@ -56,6 +57,7 @@ def check_backup(nodes, mode, expected, databases):
         assert contents([node], databases) == expected
 
 
+@test
 def a_standalone_node_grows_and_the_cluster_changes_through_kills():
     databases = 0, 9
     with Cluster(3, "--resp.mode=primary", start=False) as cluster:
@@ -87,12 +89,13 @@ def a_standalone_node_grows_and_the_cluster_changes_through_kills():
             release_copying(node for node in nodes if node not in victims)
             for node in victims:
                 node.begin()
-            eventually(lambda: all(node.is_ready() for node in nodes), 30)
+            eventually(lambda: all(node.is_ready() for node in nodes))
             await_mode(nodes, mode)
             healthy(cluster)
             await_contents(nodes, expected, databases)
 
 
+@test
 def a_kill_at_any_append_loses_no_key():
     databases = 0, 16
     options = [FEW, "--resp.databases=17", "--log.fsync=never"]
@@ -116,6 +119,7 @@ def a_kill_at_any_append_loses_no_key():
             assert sum(p["keys"] for p in admin(node, "partitions")) == len(expected)
 
 
+@test
 def only_redis_waits_and_a_change_can_be_cancelled():
     with Node(FEW).start() as node:
         fill(node, size=3)
@@ -154,6 +158,7 @@ def only_redis_waits_and_a_change_can_be_cancelled():
         assert blocked.at_end() and contents([node]) == expected
 
 
+@test
 def running_scripts_and_transactions_finish_first():
     script = """
         redis.call('incr', 'a')
@@ -170,6 +175,7 @@ def running_scripts_and_transactions_finish_first():
             assert connect(node).call("MGET", "a", "b", "c") == [b"%d" % rounds] * 3
 
 
+@test
 def a_change_that_cannot_work_is_refused():
     with Node(FEW).start() as node:
         fill(node)
@@ -192,6 +198,7 @@ def a_change_that_cannot_work_is_refused():
         assert connect(node).call("GET", "k1") == b"0"
 
 
+@test
 def the_outbox_drains_and_cdc_sees_no_move():
     with Node(FEW).start() as node:
         fill(node, size=3)
@@ -216,6 +223,7 @@ def the_outbox_drains_and_cdc_sees_no_move():
         assert not amqp.get("q")
 
 
+@test
 def a_sink_repeats_nothing_of_an_interrupted_window():
     with Node(FEW) as node:
         sink = Sunk(node.start())
@@ -234,6 +242,7 @@ def a_sink_repeats_nothing_of_an_interrupted_window():
             assert set(sink.redis("MGET", *KEYS)) == {b"%d" % (rounds * 100)}
 
 
+@test
 def growing_into_cluster_mode_reports_hidden_databases():
     with Cluster(1, start=False) as cluster:
         (node,) = cluster.members
@@ -246,6 +255,7 @@ def growing_into_cluster_mode_reports_hidden_databases():
         assert contents([node], (1, 5)) == expected
 
 
+@test
 def no_change_hides_a_database_and_the_listeners_follow():
     sentinel, forward = free_port(), free_port()
     listeners = f"--resp.sentinel_port={sentinel}", f"--resp.forward_listen=127.0.0.1:{forward}"
@@ -266,33 +276,20 @@ def no_change_hides_a_database_and_the_listeners_follow():
         assert connect(node).call("GET", "k") == b"1"
 
 
+@test
 def a_restarted_node_serves_while_a_change_cannot_begin():
     with Cluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as cluster:
         healthy(cluster)
         first, restarted, down = cluster.members
         down.kill()
-        eventually(lambda: request_mode(first, "primary") is None, 30)
+        eventually(lambda: request_mode(first, "primary") is None)
         restarted.kill()
         eventually(restarted.begin().is_ready, 60)
         await_phase(restarted, "checking")
-        eventually(lambda: b"OK" in connect(restarted).pipeline([("SET", key, 1) for key in KEYS]), 30)
+        eventually(lambda: b"OK" in connect(restarted).pipeline([("SET", key, 1) for key in KEYS]))
         eventually(down.begin().is_ready, 60)
         await_mode(cluster.members, "primary")
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it,
-            a_standalone_node_grows_and_the_cluster_changes_through_kills,
-            a_kill_at_any_append_loses_no_key,
-            only_redis_waits_and_a_change_can_be_cancelled,
-            running_scripts_and_transactions_finish_first,
-            a_change_that_cannot_work_is_refused,
-            the_outbox_drains_and_cdc_sees_no_move,
-            a_sink_repeats_nothing_of_an_interrupted_window,
-            growing_into_cluster_mode_reports_hidden_databases,
-            no_change_hides_a_database_and_the_listeners_follow,
-            a_restarted_node_serves_while_a_change_cannot_begin,
-        ]
-    )
+    run_tests()

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Command options, scripts and ACL rules of Redis 7.4 and Valkey."""
 
+import functools
 import site
 from collections.abc import Callable
 from pathlib import Path
@@ -9,7 +10,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl
 from local_cluster import Cluster, healthy
 from node import Node, eventually
-from runner import named, run_tests
+from runner import run_tests, test
 from wire import Resp
 
 DENIED = "NOPERM No permissions to access database"
@@ -25,6 +26,17 @@ def ask(r: Resp, line: str) -> object:
     return str(reply) if isinstance(reply, Exception) else reply
 
 
+def on_a_new_node(check: Callable[[Node], None]) -> Callable[[], None]:
+    @functools.wraps(check)
+    def run() -> None:
+        with Node("--node.threads=2", "--cluster.total_partitions=4").start() as node:
+            check(node)
+
+    return run
+
+
+@test
+@on_a_new_node
 def command_options(node: Node) -> None:
     r = connect(node)
     for line, reply in (
@@ -47,6 +59,8 @@ def command_options(node: Node) -> None:
         assert ask(r, line) == reply, line
 
 
+@test
+@on_a_new_node
 def info_fields(node: Node) -> None:
     r = connect(node)
     for line in "HSETEX t EX 9999 FIELDS 1 f v", "HSETEX t PX 1 FIELDS 2 g v h v", "WATCH a b":
@@ -57,12 +71,16 @@ def info_fields(node: Node) -> None:
     assert b"watching_clients:0" in r.pipeline([("MULTI",), ("EXEC",), ("INFO",)])[2]
 
 
+@test
+@on_a_new_node
 def the_slow_log_hides_user_names(node: Node) -> None:
     r = connect(node)
     r.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0), ("ACL", "GETUSER", "ada"), ("ACL", "DELUSER", "ada")])
     assert [entry[3][2] for entry in r.call("SLOWLOG", "GET", 2)] == [b"(redacted)"] * 2
 
 
+@test
+@on_a_new_node
 def scripts_may_say_server(node: Node) -> None:
     r, script = connect(node), b"for i = 1, 20 do server.call('SET', 'undeclared' .. i, i) end return server == redis"
     assert r.call("EVAL", script, 0) == 1
@@ -73,6 +91,8 @@ def scripts_may_say_server(node: Node) -> None:
     assert len(r.call("FCALL", "f", 0)) == 2
 
 
+@test
+@on_a_new_node
 def client_filters(node: Node) -> None:
     r, other = connect(node), connect(node)
     other.pipeline([("CLIENT", "SETNAME", "other"), ("SELECT", 3), ("CLIENT", "SETINFO", "LIB-NAME", "l")])
@@ -88,6 +108,8 @@ def client_filters(node: Node) -> None:
     assert other.at_end()
 
 
+@test
+@on_a_new_node
 def database_permissions(node: Node) -> None:
     root, r = connect(node), connect(node)
     for rule in "db=", "db=1,", "db=x", "db=-1", "db=256":
@@ -111,6 +133,8 @@ def database_permissions(node: Node) -> None:
     assert ask(r, "SELECT 0") == b"OK"
 
 
+@test
+@on_a_new_node
 def a_topic_stream_is_in_database_0(node: Node) -> None:
     root, r = connect(node), connect(node)
     ctl(node, "topics", "create", "events", "--redis-stream")
@@ -120,11 +144,14 @@ def a_topic_stream_is_in_database_0(node: Node) -> None:
         assert str(ask(r, "GOMSG PRODUCE events k v")).startswith(reply), db
 
 
+@test
+@on_a_new_node
 def shutdown_options(node: Node) -> None:
     connect(node).send(b"SHUTDOWN SAFE FAILOVER\r\n")
     assert node.wait() == 0
 
 
+@test
 def replicas_redirect_capable_clients() -> None:
     with Cluster(3, "--resp.mode=primary", "--resp.sentinel_port=0") as cluster:
         healthy(cluster)
@@ -137,21 +164,14 @@ def replicas_redirect_capable_clients() -> None:
             primaries = [f"REDIRECT 127.0.0.1:{port}" for port in replies if replies[port] == b"OK"]
             return [reply for reply in replies.values() if reply != b"OK"] == primaries * 2
 
-        eventually(all_name_the_primary, 30)
+        eventually(all_name_the_primary)
         text = b'"%s"' % (b"x" * (2 << 20))  # the primary would offload these reads
         for r in clients.values():
             r.pipeline([("SET", "large", text), ("JSON.SET", "document", "$", text)])
-        eventually(lambda: all(ask(r, "EXISTS large document") == 2 for r in clients.values()), 30)
+        eventually(lambda: all(ask(r, "EXISTS large document") == 2 for r in clients.values()))
         for r in clients.values():
             assert ask(r, "GET large") == ask(r, "JSON.GET document") == text
 
 
-def on_a_new_node(test: Callable[[Node], None]) -> None:
-    with Node("--node.threads=2", "--cluster.total_partitions=4").start() as node:
-        test(node)
-
-
 if __name__ == "__main__":
-    TESTS = [command_options, info_fields, the_slow_log_hides_user_names, scripts_may_say_server]
-    TESTS += [client_filters, database_permissions, a_topic_stream_is_in_database_0, shutdown_options]
-    run_tests([*(named(test.__name__, on_a_new_node, test) for test in TESTS), replicas_redirect_capable_clients])
+    run_tests()

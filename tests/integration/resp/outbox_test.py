@@ -5,7 +5,6 @@ import binascii
 import itertools
 import site
 import struct
-import sys
 import time
 import types
 from pathlib import Path
@@ -19,10 +18,9 @@ from corruption import cut_power
 from node import Node, eventually
 from outbox_load import Writers, drain, values
 from refusals import command_error
-from runner import run_tests
+from runner import LONG, run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch, longstr, shortstr, unvarint
 
-LONG = "--long" in sys.argv
 PARTITIONS = 32
 
 
@@ -58,6 +56,7 @@ def settled(node):
     eventually(lambda: admin(node, "outbox") == [])
 
 
+@test
 def alone_in_transactions_and_in_scripts():
     with Node() as node:
         node.start()
@@ -111,6 +110,7 @@ def alone_in_transactions_and_in_scripts():
         assert node.metric("gomsg_outbox_carried_total") == 4 * 3000 + 5
 
 
+@test
 def what_is_refused_changes_nothing():
     with Node("--amqp.message_max_bytes=4096", "--kafka.message_max_bytes=2048") as node:
         node.start()
@@ -181,6 +181,7 @@ def rules_are_obeyed(node, control, c):
     assert "NOPERM write access to topic" in command_error(app, "EVAL", "redis.call(unpack(ARGV))", 0, *produce)
 
 
+@test
 def a_full_target_holds_up_only_what_goes_there():
     with Node("--kv.outbox_max_bytes=64KiB") as node:
         node.start()
@@ -228,6 +229,7 @@ def a_full_target_holds_up_only_what_goes_there():
         assert send("full", 0) == [1, 1] and count(c, "free") == 1
 
 
+@test("long")
 def many_lanes_that_are_stuck_take_turns():
     """A slow machine only tries less often."""
     lanes = 1500
@@ -253,6 +255,7 @@ def many_lanes_that_are_stuck_take_turns():
         assert all(count(c, str(queue)) == 1 for queue in range(lanes))
 
 
+@test
 def kills_and_power_cuts_part_nothing():
     with Node("--kv.ack=quorum") as node:
         node.start()
@@ -269,6 +272,7 @@ def kills_and_power_cuts_part_nothing():
         assert w.check([v for p in range(3) for v in values(k, "t", p)], c), "an acknowledged one is lost"
 
 
+@test
 def a_backup_under_load_parts_nothing():
     with Node(*SMALL) as node:
         node.start()
@@ -302,6 +306,7 @@ def trim(k, topic):
     return remembered(k, topic)
 
 
+@test
 def what_was_trimmed_is_remembered():
     """Or a sender that has not noted its arrival would deliver it again."""
     with Node(*SMALL, "--kv.ack=quorum") as node:
@@ -334,9 +339,9 @@ def followers_remember_what_was_trimmed(cluster, ids, connect):
         r = eventually(lambda key=key: connect(key))
         r.sock.settimeout(60)  # who was stopped may hold up commits until it is fenced
         r.call("GOMSG", "PRODUCE", "trimmed", key, key)
-    eventually(lambda: not first.ctl("outbox", "--local") and not there.ctl("outbox", "--local"), 30)
+    eventually(lambda: not first.ctl("outbox", "--local") and not there.ctl("outbox", "--local"))
     turns = itertools.cycle([(first, there), (there, first)])  # leaderships move to even out
-    eventually(lambda: len(set(values(next(turns)[0].kafka(20), "trimmed"))) == 9, 30)  # a parked outbox is not listed
+    eventually(lambda: len(set(values(next(turns)[0].kafka(20), "trimmed"))) == 9)  # a parked outbox is not listed
 
     def trimmed():
         leader, follower = next(turns)
@@ -346,7 +351,7 @@ def followers_remember_what_was_trimmed(cluster, ids, connect):
     senders, follower = eventually(trimmed)
     away.start()
     away.wait_ready()
-    eventually(lambda: healthy(cluster), 30)
+    eventually(lambda: healthy(cluster))
     for node in (away, follower):
         eventually(lambda node=node: node.ctl("cluster", "transfer-leader", partition, ids[node]) is not None)
         found = eventually(lambda node=node: None if (x := remembered(node.kafka(20), "trimmed")) is None else [x])
@@ -373,9 +378,10 @@ def nothing_leaves_before_it_is_committed(cluster):
     in_sync = all(p["insync"].count(",") == 2 for p in leader.ctl("cluster", "partitions"))
     follower.resume()
     assert arrived == 1 or not in_sync, "sent before its intent was committed"
-    eventually(lambda: count(c, queue) == 2 and healthy(cluster), 30)
+    eventually(lambda: count(c, queue) == 2 and healthy(cluster))
 
 
+@test
 def a_cluster_loses_and_repeats_nothing():
     with formed(loopback=None if LONG else True, kv_ack="quorum") as cluster:
         nodes = cluster.living()
@@ -393,7 +399,7 @@ def a_cluster_loses_and_repeats_nothing():
             return r
 
         def replaced(node, via):
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), 20)
+            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
 
         def kill(node, via, key):
             node.kill()
@@ -413,7 +419,7 @@ def a_cluster_loses_and_repeats_nothing():
 
         def hand_over(node, via, key):
             eventually(lambda: via.ctl("cluster", "transfer-leader", partition_of(key), ids[via]) is not None)
-            eventually(lambda: leader_id(via, key) == ids[via], 20)
+            eventually(lambda: leader_id(via, key) == ids[via])
 
         def records(partition):
             for n in nodes:
@@ -427,10 +433,10 @@ def a_cluster_loses_and_repeats_nothing():
             w.go_on()
             node = next(n for n in nodes if ids[n] == leader_id(nodes[0], key))
             fault(node, next(n for n in nodes if n is not node), key)
-            eventually(lambda: healthy(cluster), 30)
+            eventually(lambda: healthy(cluster))
         w.go_on()
         w.stop()
-        eventually(lambda: not any(n.ctl("outbox", "--local") for n in nodes), 30)
+        eventually(lambda: not any(n.ctl("outbox", "--local") for n in nodes))
         total, c = sum(map(len, w.lists().values())), amqp(nodes[1])
 
         def arrived():
@@ -439,20 +445,9 @@ def a_cluster_loses_and_repeats_nothing():
             assert min(len(got), count(c, "q")) >= total, (len(got), total)
             return got
 
-        assert w.check(eventually(arrived, 30), c), "an acknowledged one is lost"
+        assert w.check(eventually(arrived), c), "an acknowledged one is lost"
         followers_remember_what_was_trimmed(cluster, ids, connect)
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            alone_in_transactions_and_in_scripts,
-            what_is_refused_changes_nothing,
-            a_full_target_holds_up_only_what_goes_there,
-            *([many_lanes_that_are_stuck_take_turns] if LONG else []),
-            kills_and_power_cuts_part_nothing,
-            a_backup_under_load_parts_nothing,
-            what_was_trimmed_is_remembered,
-            a_cluster_loses_and_repeats_nothing,
-        ]
-    )
+    run_tests()

@@ -8,7 +8,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from node import Node, eventually
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp
 
 SMALL = "--node.threads=2", "--cluster.total_partitions=2"
@@ -23,6 +23,7 @@ def findings(node: Node) -> dict[str, str]:
     return {row["finding"].split()[0]: row["level"] for row in admin(node, "doctor") if row["check"] == "no effect"}
 
 
+@test
 def parameters_without_effect_are_reported() -> None:
     with Node(*SMALL, "--resp.parameters=appendonly no; repl-backlog-size 1mb").start() as node:
         r, line = connect(node), 'level=warn msg="a setting has no effect" setting="appendonly"'
@@ -37,6 +38,7 @@ def parameters_without_effect_are_reported() -> None:
         assert not findings(node)
 
 
+@test
 def maxclients_applies_to_new_connections() -> None:
     with Node(*SMALL).start() as node:
         r = connect(node)
@@ -46,6 +48,7 @@ def maxclients_applies_to_new_connections() -> None:
         assert connect(node).call("PING") == b"PONG"
 
 
+@test
 def output_limits_apply_by_class() -> None:
     with Node(*SMALL, "--resp.output_max_bytes=1MiB").start() as node:
         r, name = connect(node), "client-output-buffer-limit"
@@ -65,6 +68,7 @@ def output_limits_apply_by_class() -> None:
         eventually(lambda: b"output_buffer_limit_disconnections:3" in connect(node).call("INFO", "stats"))
 
 
+@test
 def the_query_limit_covers_requests_and_transactions() -> None:
     with Node(*SMALL, "--resp.parameters=client-query-buffer-limit 5; maxclients 10000").start() as node:
         r = connect(node)
@@ -77,6 +81,7 @@ def the_query_limit_covers_requests_and_transactions() -> None:
         eventually(lambda: b"query_buffer_limit_disconnections:2" in r.call("INFO", "stats"))
 
 
+@test
 def a_request_may_have_over_a_million_arguments() -> None:
     with Node(*SMALL).start() as node:
         r, count = connect(node), 1100000
@@ -87,12 +92,4 @@ def a_request_may_have_over_a_million_arguments() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            parameters_without_effect_are_reported,
-            maxclients_applies_to_new_connections,
-            output_limits_apply_by_class,
-            the_query_limit_covers_requests_and_transactions,
-            a_request_may_have_over_a_million_arguments,
-        ]
-    )
+    run_tests()

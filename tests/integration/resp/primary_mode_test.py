@@ -19,7 +19,7 @@ from kafka_records import keyed
 from local_cluster import Cluster, healthy, node_id, partitions
 from node import Node, eventually
 from routed_clients import RoutedKafka
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, Resp
 
 
@@ -33,7 +33,7 @@ def info(node):
 
 def roles(members):
     """(the primary, the others)"""
-    primary = eventually(lambda: next((m for m in members if connect(m).call("ROLE")[0] == b"master"), None), 30)
+    primary = eventually(lambda: next((m for m in members if connect(m).call("ROLE")[0] == b"master"), None))
     return primary, [m for m in members if m is not primary]
 
 
@@ -116,6 +116,7 @@ def check_restarted_replica(replica, primary):
         assert code != "0" and time.monotonic() < deadline, code
 
 
+@test
 def the_primary_serves_everything_and_replicas_serve_reads():
     with primary_mode() as cluster:
         primary, replicas = roles(cluster.members)
@@ -134,6 +135,7 @@ def the_primary_serves_everything_and_replicas_serve_reads():
         healthy(cluster)
 
 
+@test
 def outbox_cdc_and_sinks_use_the_primary():
     with primary_mode() as cluster:
         primary, _ = roles(cluster.members)
@@ -156,6 +158,7 @@ def outbox_cdc_and_sinks_use_the_primary():
         assert b"body" in eventually(lambda: amqp.get("q"))
 
 
+@test
 def a_deposed_primary_disconnects_its_clients():
     with primary_mode("--kv.ack=quorum") as cluster:
         old, replicas = roles(cluster.members)
@@ -173,7 +176,7 @@ def a_deposed_primary_disconnects_its_clients():
         assert primary is not old and idle.call("INCR", "a") == 2
         try:
             for replica in replicas:
-                replica.process.send_signal(signal.SIGSTOP)
+                replica.signal(signal.SIGSTOP)
             wait_for_close(idle)
             assert info(primary).items() >= {"role": "slave", "master_link_status": "down"}.items()
             assert codes(connect(primary), ("GET", "a"), ("SET", "a", 0)) == ["MASTERDOWN", "READONLY"]
@@ -182,7 +185,7 @@ def a_deposed_primary_disconnects_its_clients():
             wait_for_close(ignores_readonly)
         finally:
             for replica in replicas:
-                replica.process.send_signal(signal.SIGCONT)
+                replica.signal(signal.SIGCONT)
         healthy(cluster)
 
 
@@ -208,6 +211,7 @@ def failing_first_select(node):
     assert failed.is_set()
 
 
+@test
 def import_and_export_find_the_primary_and_all_databases():
     with tempfile.TemporaryDirectory() as folder:
         first, second = f"{folder}/1.rdb", f"{folder}/2.rdb"
@@ -230,6 +234,7 @@ def import_and_export_find_the_primary_and_all_databases():
             assert connect(cluster.members[0]).pipeline(read) == [b"0", b"OK", b"9"]
 
 
+@test
 def a_starting_node_does_not_claim_to_be_the_primary():
     with Cluster(3, "--resp.mode=primary", start=False) as cluster:
         node = cluster.members[0].begin()
@@ -237,6 +242,7 @@ def a_starting_node_does_not_claim_to_be_the_primary():
         assert codes(connect(node), ("SENTINEL", "MASTERS"), ("GET", "a")) == ["LOADING"] * 2
 
 
+@test
 def dev_up_takes_the_mode():
     with tempfile.TemporaryDirectory() as folder:
         up = "--json", "dev", "up", "-n", "1", "--dir", folder, "--base-port", "auto", "--redis-mode"
@@ -251,13 +257,4 @@ def dev_up_takes_the_mode():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            the_primary_serves_everything_and_replicas_serve_reads,
-            outbox_cdc_and_sinks_use_the_primary,
-            a_deposed_primary_disconnects_its_clients,
-            import_and_export_find_the_primary_and_all_databases,
-            a_starting_node_does_not_claim_to_be_the_primary,
-            dev_up_takes_the_mode,
-        ]
-    )
+    run_tests()

@@ -17,7 +17,7 @@ from key_moves import KEYS, await_contents, back_up_cluster, connect, contents, 
 from local_cluster import Cluster, healthy, slot_of
 from node import Node, StartError, eventually
 from redis_mode import await_phase, change_mode, request_mode
-from runner import run_tests
+from runner import run_tests, test
 from sinks import INCR, Sunk
 from wire import Amqp, Kafka
 
@@ -99,6 +99,7 @@ def scan_from(r, cursor):
             return found
 
 
+@test
 def no_command_fails_or_sees_a_copy():
     with Node(ONE).start() as node:
         fill(node, (3, 9), size=300)
@@ -119,6 +120,7 @@ def no_command_fails_or_sees_a_copy():
         assert contents([node.start()], (3, 9)) == expected
 
 
+@test
 def waiting_clients_follow_their_keys():
     with Node(ONE).start() as node:
         r, watcher = connect(node), connect(node)
@@ -145,6 +147,7 @@ def waiting_clients_follow_their_keys():
         assert watcher.pipeline([("MULTI",), ("SET", HIGH, 2), ("EXEC",)])[-1] is None
 
 
+@test
 def a_kill_at_any_append_loses_no_key():
     for appends in itertools.count(1):
         with Node(ONE, "--log.fsync=never").start() as node:
@@ -165,6 +168,7 @@ def a_kill_at_any_append_loses_no_key():
     assert appends > 4
 
 
+@test
 def bridges_repeat_and_lose_nothing():
     with Node(TWO).start() as node:
         sink, kafka, mirror = Sunk(node), Kafka(node.ports["kafka"]), Mirror("changes", 1)
@@ -195,6 +199,7 @@ def bridges_repeat_and_lose_nothing():
         assert b"body" in amqp.get("q")
 
 
+@test
 def a_cache_keeps_its_keys_off_the_disk():
     with Node(ONE, "--kv.persistence=none").start() as node:
         connect(node).call("SET", HIGH, "only in memory")
@@ -205,6 +210,7 @@ def a_cache_keeps_its_keys_off_the_disk():
         assert not any(b"only in memory" in f.read_bytes() for f in Path(node.data).rglob("*") if f.is_file())
 
 
+@test
 def splits_and_mode_changes_wait_for_each_other():
     with Node(TWO, "--resp.mode=primary").start() as node:
         fill(node, size=3)
@@ -224,6 +230,7 @@ def splits_and_mode_changes_wait_for_each_other():
         assert all(key_counts(node))
 
 
+@test
 def the_count_only_rises_and_a_split_waits_for_memory():
     with Node(TWO).start() as node:
         fill(node, size=3)
@@ -254,6 +261,7 @@ def slot_map_is_right(node, nodes):
     return len(owners) == 16384 and all(owners[slot_of(key)].pipeline([("GET", key)]) == [b"0"] for key in KEYS)
 
 
+@test
 def a_cluster_resumes_after_kills_and_takes_a_new_node():
     with Cluster(3, TWO, start=False) as cluster:
         nodes = cluster.members
@@ -277,20 +285,9 @@ def a_cluster_resumes_after_kills_and_takes_a_new_node():
         joined = cluster.add("n4", f"--{OPTION}=6").begin()
         eventually(lambda: joined.is_ready() and contents([joined]), 120)
         await_contents(nodes, expected)
-        eventually(lambda: slot_map_is_right(joined, nodes), 30)
+        eventually(lambda: slot_map_is_right(joined, nodes))
         check_backup(joined, expected)
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            no_command_fails_or_sees_a_copy,
-            waiting_clients_follow_their_keys,
-            a_kill_at_any_append_loses_no_key,
-            bridges_repeat_and_lose_nothing,
-            a_cache_keeps_its_keys_off_the_disk,
-            splits_and_mode_changes_wait_for_each_other,
-            the_count_only_rises_and_a_split_waits_for_memory,
-            a_cluster_resumes_after_kills_and_takes_a_new_node,
-        ]
-    )
+    run_tests()

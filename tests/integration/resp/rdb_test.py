@@ -15,10 +15,11 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD, Node
 from redis_peer import LIBRARY, Redis, all_databases, contents, fill, stream_of, value_of
 from refusals import command_error
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp
 
 
+@test
 def values_are_exchanged_by_dump_and_restore() -> None:
     with Node() as node, Redis() as redis:
         node.start()
@@ -34,6 +35,7 @@ def values_are_exchanged_by_dump_and_restore() -> None:
             assert redis.call("OBJECT", "ENCODING", key) is not None
 
 
+@test
 def errors_are_those_of_redis() -> None:
     with Node() as node, Redis() as redis:
         node.start()
@@ -82,6 +84,7 @@ def ctl(node: Node, *words: str) -> tuple[int, dict[str, Any], str]:
     return r.returncode, json.loads(r.stdout or "{}"), r.stderr
 
 
+@test
 def a_file_of_redis_is_imported_and_one_for_it_is_exported() -> None:
     """Twice the same keys, in databases 0 and 3; some so large that they go in parts."""
     with tempfile.TemporaryDirectory() as folder, Node() as node:
@@ -148,6 +151,7 @@ ARRAY_14 = bytes.fromhex(
 HASH_80 = bytes.fromhex("16020161c00100409452a30300000162c002ffffffffffffffff5000d7c8efad4b632bce")
 
 
+@test
 def values_and_files_of_redis_8_and_valkey_9_are_read() -> None:
     def item(key: bytes, payload: bytes) -> bytes:
         return payload[:1] + bytes([len(key)]) + key + payload[1:-10]
@@ -183,6 +187,7 @@ def values_and_files_of_redis_8_and_valkey_9_are_read() -> None:
             assert code == 1 and "unknown type" in said and ours.call("EXISTS", "foreign") == 0, said
 
 
+@test
 def a_running_redis_is_followed_until_it_is_left() -> None:
     with Redis() as redis, Node() as node:
         fill(redis)
@@ -232,6 +237,7 @@ def import_after(node: Node, redis: Resp, changes: list[tuple[Any, ...]], *flags
     return moving.returncode, {row["family"]: row for row in json.loads(out)}, said
 
 
+@test
 def values_that_differ_are_found_though_the_counts_agree() -> None:
     with Redis() as redis, Node() as node:
         fill(redis)
@@ -272,6 +278,7 @@ def values_that_differ_are_found_though_the_counts_agree() -> None:
         assert code == 0 and rows["all keys"]["differing"] == 0, (rows, said)
 
 
+@test
 def a_damaged_file_changes_nothing() -> None:
     with Node() as node, tempfile.TemporaryDirectory() as folder:
         node.start()
@@ -300,6 +307,7 @@ def a_damaged_file_changes_nothing() -> None:
         assert code == 1 and "No such file" in said, said
 
 
+@test
 def keys_migrate_to_redis() -> None:
     real = Redis()
     with Node().start() as node, real as theirs:
@@ -320,6 +328,7 @@ def keys_migrate_to_redis() -> None:
         assert ours.call("DBSIZE") == 0 and theirs.call("PTTL", "string") > 0
 
 
+@test
 def commands_and_parameters_of_redis_are_known() -> None:
     with Node().start() as node, Redis() as theirs:
         ours = Resp(node.ports["resp"])
@@ -329,16 +338,4 @@ def commands_and_parameters_of_redis_are_known() -> None:
 
 if __name__ == "__main__":
     os.environ.setdefault("LC_ALL", "C")
-    run_tests(
-        [
-            values_are_exchanged_by_dump_and_restore,
-            errors_are_those_of_redis,
-            keys_migrate_to_redis,
-            commands_and_parameters_of_redis_are_known,
-            a_file_of_redis_is_imported_and_one_for_it_is_exported,
-            values_and_files_of_redis_8_and_valkey_9_are_read,
-            a_running_redis_is_followed_until_it_is_left,
-            values_that_differ_are_found_though_the_counts_agree,
-            a_damaged_file_changes_nothing,
-        ]
-    )
+    run_tests()

@@ -12,7 +12,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, eventually, free_port
 from redis_peer import LIBRARY, Redis, fill, value_of
 from refusals import command_error
-from runner import TOP, run_tests
+from runner import TOP, run_tests, test
 from wire import Resp, RespError
 
 sys.path.insert(0, str(TOP / "compat-tests/resp"))
@@ -79,6 +79,7 @@ def random_writes(generator, r):
     return commands
 
 
+@test
 def random_writes_are_followed():
     rows = [
         row
@@ -126,6 +127,7 @@ def keep_writing(port, number, stop):
         )
 
 
+@test
 def a_follower_that_comes_amid_writes_misses_and_repeats_none():
     with Node("--resp.enable_debug_command=yes") as node, Redis() as theirs:
         node.start()
@@ -150,6 +152,7 @@ def a_follower_that_comes_amid_writes_misses_and_repeats_none():
         assert theirs.call("DBSIZE") == 30000
 
 
+@test
 def functions_messages_and_swaps_reach_a_follower():
     with Node() as node, Redis() as theirs:
         node.start()
@@ -176,6 +179,7 @@ def functions_messages_and_swaps_reach_a_follower():
         eventually(lambda: theirs.pipeline([("GET", "behind")]) == [b"2"])  # it has begun again
 
 
+@test
 def a_node_of_a_cluster_is_followed():
     bus = f"127.0.0.1:{free_port()}"
     with Node(f"--cluster.listen={bus}", f"--cluster.seeds={bus}") as node, Redis() as theirs:
@@ -199,6 +203,7 @@ def sync(port):
     return c
 
 
+@test
 def a_follower_is_told_as_redis_tells():
     with Node() as node:
         node.start()
@@ -221,6 +226,7 @@ def a_follower_is_told_as_redis_tells():
         assert "connection of its own" in command_error(ours, "SYNC")
 
 
+@test
 def a_follower_that_does_not_read_is_closed():
     with Node("--resp.output_max_bytes=1MiB") as node:
         node.start()
@@ -235,6 +241,7 @@ def a_follower_that_does_not_read_is_closed():
         follower.close()
 
 
+@test
 def the_file_of_a_follower_is_not_held_against_it():
     """Amid writes, commands are there for it before the first byte of the file has left."""
     with Node("--resp.output_max_bytes=1MiB", "--node.threads=2") as node:
@@ -263,14 +270,4 @@ def the_file_of_a_follower_is_not_held_against_it():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            random_writes_are_followed,
-            a_follower_that_comes_amid_writes_misses_and_repeats_none,
-            functions_messages_and_swaps_reach_a_follower,
-            a_node_of_a_cluster_is_followed,
-            a_follower_is_told_as_redis_tells,
-            a_follower_that_does_not_read_is_closed,
-            the_file_of_a_follower_is_not_held_against_it,
-        ]
-    )
+    run_tests()

@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl
 from local_cluster import Cluster, healthy
 from node import Node, StartError, eventually, free_port
-from runner import run_tests
+from runner import run_tests, test
 from tls_nodes import Authority, secure_cluster
 from wire import Resp, RespError
 
@@ -66,7 +66,7 @@ def roles(members: list[Any]) -> tuple[Any, list[Any]]:
         named = [connect(m).call(*ADDRESS) for m in members]
         return next((m for m in members if named == [address(m)] * len(members)), None)
 
-    primary = eventually(agreed, 30)
+    primary = eventually(agreed)
     return primary, [m for m in members if m is not primary]
 
 
@@ -106,6 +106,7 @@ def check_discovery(members: list[Any], node: Any, port: str, protocol: int) -> 
     assert s.call("SENTINEL", "ckquorum", "other").startswith(b"OK 3 usable")
 
 
+@test
 def every_node_reports_the_primary_and_its_failure() -> None:
     with primary_mode("--resp.sentinel_masters=mymaster,other") as cluster:
         for node in cluster.members:
@@ -126,7 +127,7 @@ def every_node_reports_the_primary_and_its_failure() -> None:
 def check_minority(primary: Any, replica: Any) -> None:
     s, events = connect(primary), connect(primary)
     events.call("PSUBSCRIBE", "?sdown")
-    replica.process.send_signal(signal.SIGSTOP)
+    replica.signal(signal.SIGSTOP)
     try:
         wait_for_event(events, b"+sdown", b"master mymaster", *address(primary))
         eventually(lambda: s.call(*ADDRESS) is None)
@@ -136,8 +137,8 @@ def check_minority(primary: Any, replica: Any) -> None:
             assert error(connect(primary), handshake).startswith("LOADING")
         assert error(s, *FAILOVER).startswith("NOGOODSLAVE")
     finally:
-        replica.process.send_signal(signal.SIGCONT)
-    eventually(lambda: s.call(*ADDRESS), 30)
+        replica.signal(signal.SIGCONT)
+    eventually(lambda: s.call(*ADDRESS))
 
 
 def increment_until_deposed(client: Any) -> int:
@@ -148,6 +149,7 @@ def increment_until_deposed(client: Any) -> int:
     return acknowledged
 
 
+@test
 def planned_failovers_lose_nothing() -> None:
     with ThreadPoolExecutor() as pool, primary_mode() as cluster:
         old, _ = roles(cluster.members)
@@ -190,6 +192,7 @@ def planned_failovers_lose_nothing() -> None:
         assert roles(cluster.members)[0] is not old
 
 
+@test
 def the_sentinel_port_has_no_data() -> None:
     with standalone(*PRIMARY_MODE).start() as node:
         s, r, events = connect(node), connect(node, "resp"), connect(node)
@@ -217,6 +220,7 @@ def the_sentinel_port_has_no_data() -> None:
         assert s.call(*ADDRESS) == address(node)
 
 
+@test
 def discovery_needs_no_password_unless_required() -> None:
     with standalone(*PRIMARY_MODE, "--security.login_timeout=1s", "--security.max_pending_logins=4").start() as node:
         r = connect(node, "resp")
@@ -253,6 +257,7 @@ def discovery_needs_no_password_unless_required() -> None:
         assert s.pipeline([("AUTH", "secret"), ADDRESS]) == [b"OK", address(node)]
 
 
+@test
 def clients_get_tls_and_advertised_addresses() -> None:
     options = *PRIMARY_MODE, "--resp.sentinel_tls_listen=127.0.0.1:0", "--resp.sentinel_advertise=localhost:7"
     with Authority("127.0.0.1") as ca, secure_cluster(ca, *options) as cluster:
@@ -271,6 +276,7 @@ def clients_get_tls_and_advertised_addresses() -> None:
         wait_for_event(events, b"+switch-master", b"mymaster", *address(old, "resp_tls"), *address(new, "resp_tls"))
 
 
+@test
 def the_default_port_opens_only_in_primary_mode() -> None:
     port = free_port()
     default = f"--resp.sentinel_port={port}"
@@ -278,7 +284,7 @@ def the_default_port_opens_only_in_primary_mode() -> None:
         assert error(connect(node, "resp"), *ADDRESS).startswith("ERR unknown command")
         assert "protocol=sentinel" not in node.log()
     with Cluster(1, default, "--resp.mode=primary") as cluster:
-        eventually(lambda: Resp(port).call(*ADDRESS) == address(cluster.members[0]), 30)
+        eventually(lambda: Resp(port).call(*ADDRESS) == address(cluster.members[0]))
         with standalone(default, "--resp.mode=primary").start() as second:
             eventually(lambda: "default Sentinel port cannot be opened" in second.log())
             assert connect(second, "resp").call(*ADDRESS) == address(second)
@@ -290,13 +296,4 @@ def the_default_port_opens_only_in_primary_mode() -> None:
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_node_reports_the_primary_and_its_failure,
-            planned_failovers_lose_nothing,
-            the_sentinel_port_has_no_data,
-            discovery_needs_no_password_unless_required,
-            clients_get_tls_and_advertised_addresses,
-            the_default_port_opens_only_in_primary_mode,
-        ]
-    )
+    run_tests()

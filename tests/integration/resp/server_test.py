@@ -13,7 +13,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import Node, StartError, eventually, free_port
 from resp_commands import client
-from runner import run_tests
+from runner import run_tests, test
 from wire import Amqp, Kafka, RespError, batch
 
 ENDLESS = "while true do end"
@@ -44,6 +44,7 @@ def counting_until(clients):
     return "while not string.find(redis.call('info', 'clients'), 'connected_clients:%d') do end " % clients
 
 
+@test
 def a_busy_script_is_killed_from_any_connection():
     for threads in (1, 3):
         with Node("--node.threads=%d" % threads, "--resp.busy_reply_threshold=20ms").start() as node:
@@ -73,6 +74,7 @@ def a_busy_script_is_killed_from_any_connection():
             assert "killed by user" in str(runner.reply())
 
 
+@test
 def a_script_without_end_is_ended_unless_it_has_written():
     with Node(*ONE_THREAD, "--resp.script_max_time=200ms").start() as node:
         c = client(node)
@@ -87,6 +89,7 @@ def a_script_without_end_is_ended_unless_it_has_written():
         assert runner.reply() == 7 and fourth.call("GET", "n") == b"1"
 
 
+@test
 def a_script_adds_nothing_below_the_reserve_of_the_disk():
     with Node().start() as node:
         client(node).call("RPUSH", "l", 1, 2)
@@ -99,6 +102,7 @@ def a_script_adds_nothing_below_the_reserve_of_the_disk():
         assert c.call("EVAL", "return redis.call('rpush', 'begun', redis.call('lpop', 'l'))", 0) == 1
 
 
+@test
 def queues_and_topics_go_on_beside_a_busy_script():
     with Node(*ONE_THREAD).start() as node:
         kafka, amqp = Kafka(node.ports["kafka"]), Amqp(node.ports["amqp"])
@@ -119,6 +123,7 @@ def queues_and_topics_go_on_beside_a_busy_script():
         eventually(lambda: other.call("DBSIZE") == 0)
 
 
+@test
 def messages_follow_the_reply_that_is_being_written():
     with Node(*ONE_THREAD).start() as node:
         steps = [("HELLO", 3), ("SUBSCRIBE", "c"), ("MULTI",), ("PING",)]
@@ -129,6 +134,7 @@ def messages_follow_the_reply_that_is_being_written():
         assert replies[-2:] == [[b"PONG", 7, b"PONG"], [b"message", b"c", b"m"]] and third, replies
 
 
+@test
 def what_a_long_script_writes_is_whole():
     """Before and behind turns for others, who enter partitions on the same thread; and after it has lent its own."""
     with Node(*ONE_THREAD).start() as node:
@@ -152,6 +158,7 @@ def what_a_long_script_writes_is_whole():
         assert client(node).pipeline([("SCARD", "early"), ("MGET", "a", "b")]) == [2, [b"1", b"2"]] and crowd
 
 
+@test
 def others_wait_for_a_script_that_is_not_busy_yet():
     with Node("--node.threads=1", "--resp.busy_reply_threshold=1h").start() as node:
         runner, leaver, waiter = client(node), client(node), client(node)
@@ -166,6 +173,7 @@ def others_wait_for_a_script_that_is_not_busy_yet():
         assert str(waiter.reply()).startswith("NOTBUSY")
 
 
+@test
 def a_script_outlives_its_connection_and_its_user():
     with Node(*ONE_THREAD).start() as node:
         client(node).call("ACL", "SETUSER", "ada", "on", ">pw", "+@all", "~a*")
@@ -178,6 +186,7 @@ def a_script_outlives_its_connection_and_its_user():
         eventually(lambda: ask(other, "PING") == b"PONG")
 
 
+@test
 def the_node_ends_within_a_script():
     with Node(*ONE_THREAD).start() as node:
         client(node).call("SET", "k", "old")
@@ -192,6 +201,7 @@ def the_node_ends_within_a_script():
         assert node.wait() == 0 and node.log().count('msg="stopped"') == 1
 
 
+@test
 def debug_sleep_is_a_slow_command():
     with Node("--node.threads=1").start() as node:
         c, blocked = client(node), client(node)
@@ -210,6 +220,7 @@ def debug_sleep_is_a_slow_command():
         eventually(lambda: c.call("LATENCY", "HISTORY", "expire-cycle"))
 
 
+@test
 def a_key_that_expires_under_its_own_command_is_told_despite_noloop():
     with Node().start() as node:
         c = client(node)
@@ -219,6 +230,7 @@ def a_key_that_expires_under_its_own_command_is_told_despite_noloop():
         assert c.reply() == [b"invalidate", [b"k"]]
 
 
+@test
 def debug_object_tells_the_same_time_of_use():
     with Node().start() as node:
         c = client(node)
@@ -227,6 +239,7 @@ def debug_object_tells_the_same_time_of_use():
         assert len({line.split(b" lru:")[1].split()[0] for line in told}) == 1
 
 
+@test
 def errors_of_scripts_are_counted_once():
     with Node().start() as node:
         c = client(node)
@@ -249,6 +262,7 @@ def errors_of_scripts_are_counted_once():
         assert b" qbuf=26 " in c.call("CLIENT", "INFO")
 
 
+@test
 def a_library_that_is_there_is_not_written_again():
     with Node().start() as node:
         c, library = client(node), "#!lua name=l\nredis.register_function('f', function() return 1 end)"
@@ -268,6 +282,7 @@ def a_library_that_is_there_is_not_written_again():
         assert c.call("DEBUG", "RELOAD", "NOFLUSH", "MERGE") == b"OK"
 
 
+@test
 def a_node_alone_has_no_followers_to_write_to():
     with Node().start() as node:
         c, queued = client(node), client(node)
@@ -281,6 +296,7 @@ def a_node_alone_has_no_followers_to_write_to():
         assert c.call("SET", "k", 1) == b"OK"
 
 
+@test
 def config_set_changes_all_or_nothing():
     with Node().start() as node:
         c = client(node)
@@ -305,6 +321,7 @@ def config_set_changes_all_or_nothing():
         eventually(lambda: info(c, "persistence")["rdb_saves"] == "1")
 
 
+@test
 def config_rewrite_outlives_a_restart():
     changed = {"maxmemory": "1073741824", "timeout": "500", "loglevel": "debug", "slowlog-max-len": "7", "save": "9 1"}
     with tempfile.TemporaryDirectory() as folder:
@@ -339,6 +356,7 @@ def config_rewrite_outlives_a_restart():
             assert "hertz 5" in str(e)
 
 
+@test
 def migrate_moves_keys_to_another_node():
     with Node().start() as source, Node().start() as target:
         c, there = client(source), client(target)
@@ -372,6 +390,7 @@ def migrate_moves_keys_to_another_node():
         assert client(source).call("DBSIZE") == 0
 
 
+@test
 def migrate_loses_no_change_of_a_key_on_its_way():
     with Node().start() as source, Node().start() as target:
         c, writer, there = client(source), client(source), client(target)
@@ -396,26 +415,4 @@ def migrate_loses_no_change_of_a_key_on_its_way():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            a_busy_script_is_killed_from_any_connection,
-            a_script_without_end_is_ended_unless_it_has_written,
-            a_script_adds_nothing_below_the_reserve_of_the_disk,
-            queues_and_topics_go_on_beside_a_busy_script,
-            messages_follow_the_reply_that_is_being_written,
-            what_a_long_script_writes_is_whole,
-            others_wait_for_a_script_that_is_not_busy_yet,
-            a_script_outlives_its_connection_and_its_user,
-            the_node_ends_within_a_script,
-            debug_sleep_is_a_slow_command,
-            a_key_that_expires_under_its_own_command_is_told_despite_noloop,
-            debug_object_tells_the_same_time_of_use,
-            errors_of_scripts_are_counted_once,
-            a_library_that_is_there_is_not_written_again,
-            a_node_alone_has_no_followers_to_write_to,
-            config_set_changes_all_or_nothing,
-            config_rewrite_outlives_a_restart,
-            migrate_moves_keys_to_another_node,
-            migrate_loses_no_change_of_a_key_on_its_way,
-        ]
-    )
+    run_tests()

@@ -8,7 +8,6 @@ import random
 import select
 import site
 import struct
-import sys
 import threading
 import time
 from pathlib import Path
@@ -21,11 +20,10 @@ from kafka_records import create, keyed
 from kafka_txn import Brokers, Producer
 from node import Node, eventually
 from refusals import refusal
-from runner import run_tests
+from runner import LONG, run_tests, test
 from stream_queues import STREAM, consume, take
 from wire import Amqp, Kafka, Resp, RespError, batch, crc32c, shortstr, unvarint
 
-LONG = "--long" in sys.argv
 FOR_REDIS = STREAM + shortstr("x-redis-stream") + b"t\1"
 
 
@@ -83,6 +81,7 @@ def blocked(n, line):
     return r
 
 
+@test
 def three_clients_write_and_read_one_log():
     with Node() as n:
         r, k = started(n)
@@ -123,6 +122,7 @@ def three_clients_write_and_read_one_log():
         assert said(r, "DBSIZE") == 1 and b"first-entry" in said(r, "XINFO STREAM s")
 
 
+@test
 def records_of_every_shape_are_read():
     texts = [None, b"", b"x-", b"." * 63, b"." * 64, b"." * 8192]
     headers = [[], [(b"h", None)], [(b"", b"")], [(b"h", b"." * 64), (b"x-h", b"1")], [(b"h", b"1")] * 70]
@@ -135,6 +135,7 @@ def records_of_every_shape_are_read():
             assert fields == [text or b"" for pair in pairs or [(b"value", b"")] for text in pair]
 
 
+@test
 def a_wait_ends_as_others_do():
     with Node() as n:
         r, _ = started(n, "s")
@@ -161,6 +162,7 @@ def a_wait_ends_as_others_do():
         assert said(r, "SET s free") == b"OK"
 
 
+@test
 def a_wait_may_begin_before_its_topic():
     with Node() as n:
         r, _ = started(n)
@@ -177,6 +179,7 @@ def a_wait_may_begin_before_its_topic():
         assert both.reply() == [[b"plain", [[added, [b"new", b"1"]]]]]
 
 
+@test
 def ids_ascend_whatever_producers_say_and_stay_over_a_kill():
     now = int(time.time() * 1000)
     times = [now - 5000, now + 600_000, now - 9000, -1]
@@ -198,6 +201,7 @@ def ids_ascend_whatever_producers_say_and_stay_over_a_kill():
         assert len(said(r, "XREADGROUP GROUP g c STREAMS s >")[0][1]) == 1
 
 
+@test
 def only_committed_transactions_are_read():
     with Node() as n:
         r, _ = started(n, "s")
@@ -224,6 +228,7 @@ def only_committed_transactions_are_read():
         assert "MAXLEN together with Kafka transactions" in said(r, "XTRIM s MAXLEN 2")
 
 
+@test
 def it_answers_as_an_ordinary_stream_with_the_same_entries():
     seed = random.randrange(1 << 30)
     dice, ids, ms = random.Random(seed), [], int(time.time() * 1000) - 1000_000
@@ -278,6 +283,7 @@ def it_answers_as_an_ordinary_stream_with_the_same_entries():
             assert repr(ours) == repr(theirs).replace("b'twin'", "b's'"), (seed, step, line)
 
 
+@test
 def consumers_of_a_group_share_cold_and_compressed_batches():
     with Node() as n:
         r, k = started(n, "s")
@@ -298,6 +304,7 @@ def consumers_of_a_group_share_cold_and_compressed_batches():
         assert 0 < len(said(r, "XREAD STREAMS s 0")[0][1]) < len(said(r, "XRANGE s - +")) == len(texts)
 
 
+@test
 def what_a_log_cannot_do_is_refused_by_name():
     with Node() as n:
         r, k = started(n, "s")
@@ -354,6 +361,7 @@ def transaction(r, *lines):
     return str(reply) if isinstance(reply, RespError) else reply
 
 
+@test
 def a_transaction_of_xadds_is_one_batch_or_nothing():
     add, large = "XADD s * value v", "XADD s * value " + "." * 600_000
     with Node() as n:
@@ -382,6 +390,7 @@ def a_transaction_of_xadds_is_one_batch_or_nothing():
         assert [i for i, _ in said(r, "XRANGE s - +")] == ids[1:]
 
 
+@test
 def a_power_cut_takes_nothing_that_was_read_at_level_quorum():
     with Node("--kv.ack=quorum", "--log.fsync_interval=1h") as n:
         r, k = started(n, "s")
@@ -393,6 +402,7 @@ def a_power_cut_takes_nothing_that_was_read_at_level_quorum():
         assert said(started(n)[0], "XRANGE s - +") == entries
 
 
+@test
 def a_key_is_no_way_around_its_topics_rules():
     with Node() as n:
         started(n, "pay")
@@ -441,7 +451,7 @@ class Load(threading.Thread):
 
     def goes_on(self):
         before = self.steps
-        eventually(lambda: self.steps > before + 3, 30)
+        eventually(lambda: self.steps > before + 3)
 
 
 SLOT = binascii.crc_hqx(b"s", 0) % 16384
@@ -451,6 +461,7 @@ def leader(cluster):
     return cluster.leader_of_slot(SLOT)
 
 
+@test
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     added, read, numbers = {}, [], iter(range(1 << 60))
 
@@ -480,10 +491,10 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert leader(cluster).resp().call("XGROUP", "CREATE", "s", "g", 0) == b"OK"
         clients = Load(cluster, add), Load(cluster, work)
         for _ in range(10 if LONG else 1):
-            eventually(lambda: healthy(cluster), 30)
+            eventually(lambda: healthy(cluster))
             to = next(node for node in cluster.living() if node is not leader(cluster))
             move = "cluster", "transfer-leader", partition, node_id(cluster, to)
-            eventually(lambda to=to, move=move: to.ctl(*move, check=False) and leader(cluster) is to, 30, every=0.1)
+            eventually(lambda to=to, move=move: to.ctl(*move, check=False) and leader(cluster) is to, every=0.1)
             for c in clients:
                 c.goes_on()
             to.kill()
@@ -494,7 +505,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         clients[0].ending = True
         clients[0].join(30)
         stored = leader(cluster).kafka(timeout=20).read_all("s", 0)
-        eventually(lambda: len({i for _, i, _ in read}) == len(stored), 30)
+        eventually(lambda: len({i for _, i, _ in read}) == len(stored))
         clients[1].ending = True
         clients[1].join(30)
         entries = {i: text for _, i, text in read}
@@ -505,6 +516,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert new == sorted(set(new)), "delivered as new twice, or out of order"
 
 
+@test
 def an_id_is_told_only_when_it_is_committed():
     with formed() as cluster:
         cluster.living()[0].ctl("topics", "create", "s", "--redis-stream")
@@ -531,21 +543,4 @@ def an_id_is_told_only_when_it_is_committed():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            three_clients_write_and_read_one_log,
-            records_of_every_shape_are_read,
-            a_wait_ends_as_others_do,
-            a_wait_may_begin_before_its_topic,
-            ids_ascend_whatever_producers_say_and_stay_over_a_kill,
-            only_committed_transactions_are_read,
-            it_answers_as_an_ordinary_stream_with_the_same_entries,
-            consumers_of_a_group_share_cold_and_compressed_batches,
-            what_a_log_cannot_do_is_refused_by_name,
-            a_transaction_of_xadds_is_one_batch_or_nothing,
-            a_power_cut_takes_nothing_that_was_read_at_level_quorum,
-            a_key_is_no_way_around_its_topics_rules,
-            nothing_is_lost_or_doubled_through_kills_and_handovers,
-            an_id_is_told_only_when_it_is_committed,
-        ]
-    )
+    run_tests()

@@ -8,7 +8,6 @@ import random
 import re
 import site
 import struct
-import sys
 import threading
 from pathlib import Path
 
@@ -21,12 +20,10 @@ from kafka_txn import Brokers, Producer, ask, transactional
 from load_resp import slot_of, tag_of_partition
 from node import Node, eventually
 from refusals import refusal
-from runner import report_skip, run_tests
+from runner import LONG, report_skip, run_tests, test
 from sinks import FEW, INCR, Sunk
 from stream_queues import STREAM, produce_unreadable, text
 from wire import Amqp, Resp, RespError, batch_values, longstr, shortstr
-
-LONG = "--long" in sys.argv
 
 
 class KeyProducer(Producer):
@@ -42,6 +39,7 @@ class KeyProducer(Producer):
         return ask(k, 0, 8, "shi[s[iB]]", values, "[s[ihqqq[is]s]]i")[0][0][1][0][1:]
 
 
+@test
 def only_committed_transactions_set_keys():
     with Node(FEW) as n:
         s = Sunk(n.start(), partitions=2)
@@ -59,6 +57,7 @@ def only_committed_transactions_set_keys():
         assert s.redis("MGET", "a", "b", "c", "d") == [None, None, b"yes", b"3"]
 
 
+@test
 def records_mean_commands_or_are_counted_as_skipped():
     with Node(FEW) as n:
         s = Sunk(n.start(), "k*")
@@ -93,6 +92,7 @@ def records_mean_commands_or_are_counted_as_skipped():
         assert s.redis("MGET", "k1", "k4", "other") == [b"y", b"goes on", None]
 
 
+@test
 def clients_of_redis_see_these_writes():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -115,6 +115,7 @@ def clients_of_redis_see_these_writes():
             pass
 
 
+@test
 def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -141,6 +142,7 @@ def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
         eventually(lambda: n.metric("gomsg_sink_lag_records") == n.metric("gomsg_sink_waiting") == 0)
 
 
+@test
 def it_waits_for_a_busy_script():
     with Node(FEW) as n:
         s, looping = Sunk(n.start()), Resp(n.ports["resp"])
@@ -155,6 +157,7 @@ def it_waits_for_a_busy_script():
         assert (s.settled()["skipped"], s.redis("MGET", *"nabc")) == (0, [b"1"] * 4)
 
 
+@test
 def it_waits_for_room_on_the_disk():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -171,6 +174,7 @@ def it_waits_for_room_on_the_disk():
         assert (s.settled()["skipped"], s.redis("GET", "a")) == (0, b"1")
 
 
+@test
 def only_administrators_make_sinks_and_a_later_topic_is_none():
     with Node(FEW) as n:
         s = Sunk(n.start())
@@ -199,6 +203,7 @@ def message(c, key, body, **headers):
     )
 
 
+@test
 def an_amqp_transaction_is_one_batch_that_sets_keys():
     with Node(FEW) as n:
         s, c = Sunk(n.start()), Amqp(n.ports["amqp"])
@@ -221,6 +226,7 @@ def an_amqp_transaction_is_one_batch_that_sets_keys():
         assert len(batch_values(data[: 12 + struct.unpack(">i", data[8:12])[0]])) == 8
 
 
+@test
 def a_kill_between_two_partitions_repeats_nothing():
     keys = [f"k{i}" for i in range(20)]
     for appends in range(1, 9) if LONG else (3, 5):
@@ -240,6 +246,7 @@ def a_kill_between_two_partitions_repeats_nothing():
             assert s.redis("MGET", *keys) == [b"100"] * len(keys)
 
 
+@test
 def a_power_cut_does_not_make_new_records_look_applied():
     with Node(FEW, "--log.fsync=never") as n:
         s = Sunk(n.start())
@@ -253,6 +260,7 @@ def a_power_cut_does_not_make_new_records_look_applied():
         assert s.redis("MGET", "a", "b") == [b"1", b"2"]
 
 
+@test
 def a_restored_backup_goes_on_where_it_was():
     with Node(FEW) as n, Node(FEW) as restored:
         s = Sunk(n.start())
@@ -305,6 +313,7 @@ class Bank:
         return 32 * sum(key.startswith("attempt") for key in wanted)
 
 
+@test
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     faults = ["handover", "kill", "pause", "stop", "cut"] * 3 if LONG else ["handover", "kill"]
     quick = {} if LONG else {"cluster_total_partitions": 6}
@@ -332,6 +341,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         eventually(lambda: [(x["applied"], x["skipped"]) for x in nodes[0].ctl("keys", "sinks")] == [(applied, 0)])
 
 
+@test("long")
 def offsets_that_an_unclean_election_gives_again_are_applied():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         nodes = {node_id(cluster, n): n for n in cluster.nodes.values()}
@@ -376,7 +386,7 @@ def hurt(cluster, node, fault, goes_on):
         cluster.net.heal()
     elif fault in ("pause", "cut"):
         if fault == "cut":
-            report_skip("network partitions", f"network namespaces: {cluster.why_loopback}")
+            report_skip("network partitions", f"network namespaces: {cluster.net.why}")
         node.pause()
         goes_on()
         node.resume()
@@ -400,27 +410,11 @@ def reader(cluster):
                 leaders[slot] = cluster.leader_of_slot(slot) or first
             return bool(got)
 
-        eventually(asked, 30, every=0.001)
+        eventually(asked, every=0.001)
         return got[0]
 
     return get
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            only_committed_transactions_set_keys,
-            records_mean_commands_or_are_counted_as_skipped,
-            clients_of_redis_see_these_writes,
-            it_waits_for_memory_and_pauses_and_tells_what_retention_took,
-            it_waits_for_a_busy_script,
-            it_waits_for_room_on_the_disk,
-            only_administrators_make_sinks_and_a_later_topic_is_none,
-            an_amqp_transaction_is_one_batch_that_sets_keys,
-            a_kill_between_two_partitions_repeats_nothing,
-            a_power_cut_does_not_make_new_records_look_applied,
-            a_restored_backup_goes_on_where_it_was,
-            nothing_is_lost_or_doubled_through_kills_and_handovers,
-        ]
-        + [offsets_that_an_unclean_election_gives_again_are_applied] * LONG
-    )
+    run_tests()

@@ -13,7 +13,7 @@ from node import PATIENCE, Node, eventually
 from node_stats_readers import MIB, disk_held, snapshot_sizes
 from redis_failover_client import UNKNOWN, Client, equal
 from resp_commands import WRITES, rows
-from runner import run_tests
+from runner import run_tests, test
 from wire import Resp
 
 SMALL = 600  # bytes of log; each value below has more than 12,000
@@ -71,6 +71,7 @@ def tagged(words, tag):
     return [f"{{{tag}}}{w}" if isinstance(w, str) and w.startswith("@") else w for w in words]
 
 
+@test
 def every_write_command_logs_only_its_change():
     cases = [REPLACED.get(row, row) for row in rows(WRITES) + rows(MORE) if not re.match(NOT_AUDITED, row)]
     with Node() as node:
@@ -95,6 +96,7 @@ def every_write_command_logs_only_its_change():
         assert too_large == {}, too_large
 
 
+@test
 def storing_over_a_similar_value_gives_the_result():
     r = random.Random(1)
     stores = ("SUNIONSTORE U u", "ZUNIONSTORE Z 1 z", "COPY h H REPLACE", "BITOP OR S s")
@@ -132,6 +134,7 @@ def storing_over_a_similar_value_gives_the_result():
         assert all(read(key.upper()) == read(key) for key in "uzhs")
 
 
+@test
 def a_renamed_stream_keeps_its_groups_through_a_restart():
     with Node() as node:
         node.start()
@@ -145,6 +148,7 @@ def a_renamed_stream_keeps_its_groups_through_a_restart():
         assert c.pipeline([("DBSIZE",), ("SELECT", 3), ("XINFO", "STREAM", "{t}y", "FULL")]) == [0, b"OK", before]
 
 
+@test
 def large_data_is_not_rewritten_for_a_short_log():
     with Node() as node:
         node.start()
@@ -157,6 +161,7 @@ def large_data_is_not_rewritten_for_a_short_log():
         eventually(lambda: disk_held(node) < 8 * MIB, timeout=60)
 
 
+@test
 def replicas_hold_disk_in_proportion_to_their_keys():
     with Cluster(3, "--cluster.total_partitions=4", f"--cluster.failure_timeout={3 * PATIENCE:.0f}s") as cluster:
         client, value = Client(cluster), b"v" * (MIB // 4 - 100)
@@ -171,12 +176,4 @@ def replicas_hold_disk_in_proportion_to_their_keys():
 
 
 if __name__ == "__main__":
-    run_tests(
-        [
-            every_write_command_logs_only_its_change,
-            storing_over_a_similar_value_gives_the_result,
-            a_renamed_stream_keeps_its_groups_through_a_restart,
-            large_data_is_not_rewritten_for_a_short_log,
-            replicas_hold_disk_in_proportion_to_their_keys,
-        ]
-    )
+    run_tests()

@@ -1,16 +1,20 @@
 """Starting and stopping servers for tests and benchmarks: one gomsgd, or one of the real ones."""
+
 import json
 import os
 import random
 import shutil
-import signal
 import socket
 import subprocess
+import sys
 import tempfile
-import time
-import urllib.request
+from pathlib import Path
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+sys.path.insert(0, os.path.join(TOP, "tests", "integration"))
+from node import PROTOCOLS, Node, StartError, WaitTimeout, eventually
+from server_checks import ServerProblem, fail_on, problems_in
+
 PEERS = os.path.join(TOP, "tests", "bench", "peers")
 
 
@@ -18,9 +22,10 @@ class NotReady(Exception):
     pass
 
 
-def free_port(n=1):
-    """The first of n free ports in a row. Below the range from which the kernel takes the ports of outgoing connections:
-    there one that was free a moment ago may be taken, or wait in TIME_WAIT, when the server binds it."""
+def free_port(n: int = 1) -> int:
+    """The first of n free ports in a row. Below the range from which the kernel takes the ports of outgoing
+    connections: there one that was free a moment ago may be taken, or wait in TIME_WAIT, when the server binds
+    it."""
     with open("/proc/sys/net/ipv4/ip_local_port_range") as f:
         low = int(f.read().split()[0])
     while True:
@@ -55,85 +60,50 @@ class DevCluster:
     def __exit__(self, *_):
         try:
             self.dev("down")
+            logs = [log.read_text(errors="replace") for log in Path(self.root).glob("c/*/gomsgd.log")]
+            fail_on([problem for log in logs for problem in problems_in(log)])
         finally:
             shutil.rmtree(self.root, ignore_errors=True)
 
     def dev(self, *args):
-        r = subprocess.run([self.ctl, "--json", "dev"] + list(args) + ["--dir", os.path.join(self.root, "c")], capture_output=True, text=True, timeout=120)
+        r = subprocess.run(
+            [self.ctl, "--json", "dev"] + list(args) + ["--dir", os.path.join(self.root, "c")],
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
         if r.returncode != 0:
             raise AssertionError("gomsgctl dev %s: %s" % (" ".join(args), r.stderr))
         return r.stdout
 
 
-class Gomsgd:
-    """One node with its own data directory, on free ports of 127.0.0.1."""
+class Gomsgd(Node):
+    """A Node that, like a Peer, is removed by stop(), which returns what was wrong instead of raising it."""
 
     def __init__(self, program, args=(), prefix=()):
-        self.program = program
-        self.args = list(args)
-        self.prefix = list(prefix)
-        self.dir = tempfile.mkdtemp(prefix="gomsg-test-")
-        self.ports = {name: free_port() for name in ("resp", "kafka", "amqp", "http")}
-        self.process = None
-        self.log = os.path.join(self.dir, "log")
+        super().__init__(*args, prefix=prefix, ports={name: free_port() for name in PROTOCOLS})
+        self.program, self.dir = program, self.root
 
     def start(self, limit_s=60):
-        argv = self.prefix + [self.program] + ["--%s.listen=127.0.0.1:%d" % item for item in self.ports.items()]
-        argv += ["--node.data_dir=%s" % os.path.join(self.dir, "data")] + self.args
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(argv, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        end = time.monotonic() + limit_s
-        while not self.ready():
-            if self.process.poll() is not None or time.monotonic() > end:
-                raise NotReady("gomsgd did not become ready:\n" + self.tail())
-            time.sleep(0.005)
-
-    def ready(self):
         try:
-            with urllib.request.urlopen("http://127.0.0.1:%d/readyz" % self.ports["http"], timeout=2) as answer:
-                return answer.status == 200
-        except OSError:
-            return False
-
-    @property
-    def pid(self):
-        return self.process.pid
-
-    def tail(self):
-        with open(self.log, errors="replace") as f:
-            return f.read()[-3000:]
-
-    def kill(self):
-        """As a power cut for the process; the data directory stays for the next start."""
-        self.process.kill()
-        self.process.wait()
-        self.process = None
+            super().start(timeout=limit_s)
+            eventually(self.is_ready, limit_s, every=0.005)
+        except (StartError, WaitTimeout) as why:
+            raise NotReady("gomsgd did not become ready:\n%s" % why) from None
 
     def end(self):
-        """Asks the node to end and returns what was wrong with how it did, or None; its data stays."""
-        if self.process is None:
-            return None
-        code = self.process.poll()
-        wrong = None
-        if code is not None:
-            wrong = "gomsgd ended by itself with code %d:\n%s" % (code, self.tail())
-        else:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                code = self.process.wait(20)
-                if code != 0:
-                    wrong = "gomsgd answered SIGTERM with exit code %d:\n%s" % (code, self.tail())
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
-                wrong = "gomsgd did not end within 20 s of SIGTERM:\n%s" % self.tail()
-        self.process = None
-        return wrong
+        """Asks the node to end and returns what was wrong with it, or None; its data stays."""
+        try:
+            super().stop()
+        except (AssertionError, ServerProblem) as wrong:
+            self.kill()
+            return str(wrong)
+        return None
 
     def stop(self):
         """Ends the node and removes its data."""
         wrong = self.end()
-        shutil.rmtree(self.dir, ignore_errors=True)
+        self.close()
         return wrong
 
 

@@ -1,0 +1,64 @@
+"""What the running test has declared about its servers, and which log lines fail it."""
+
+import re
+from dataclasses import dataclass, field
+
+CRASH = re.compile(r'Sanitizer|runtime error:|level=fatal|"level":"fatal"|stack smashing|double free')
+ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"msg":)"(.*)', re.MULTILINE)
+FENCING = "is to be fenced"
+
+
+class ServerProblem(Exception):
+    """A server has exited, crashed or logged an error, and the test did not expect it."""
+
+
+@dataclass
+class Declarations:
+    """The runner replaces these before each test. Benchmarks and other tools keep the defaults."""
+
+    faults: bool = True  # whether nodes of a cluster may be stopped, paused or disconnected
+    errors: list[str] = field(default_factory=list)
+    threads: int = 0  # the default of node.threads; 0 is one per core
+
+
+declared = Declarations()
+open_nodes = []  # the runner checks these after each test
+
+
+def begin_test(faults):
+    declared.faults, declared.errors, declared.threads = True, [""], 2
+
+
+def expect_errors(*messages):
+    """Until the test ends, its nodes may log errors whose message starts with one of these."""
+    declared.errors += messages
+
+
+def require_faults(has_default_timers):
+    assert has_default_timers, 'a test that stops, pauses or disconnects a node of a cluster needs the tag "faults"'
+
+
+def fail_on(problems):
+    if problems:
+        raise ServerProblem("\n".join(problems))
+
+
+def sanitizer_report(log):
+    """The first sanitizer report in the log, or None."""
+    found = re.search(r"^.*(Sanitizer|runtime error:)", log, re.MULTILINE)
+    return None if found is None else log[found.start() :][:6000]
+
+
+def crash_report(log):
+    """The log from its first crash or sanitizer report on, or None."""
+    found = CRASH.search(log)
+    return None if found is None else log[log.rfind("\n", 0, found.start()) + 1 :][:6000]
+
+
+def undeclared_errors(log):
+    return [error[0] for error in ERROR.finditer(log) if not error[1].startswith(tuple(declared.errors))]
+
+
+def problems_in(log):
+    """For the log of a server that is not a Node, such as one of `gomsgctl dev`."""
+    return [*filter(None, [crash_report(log)]), *undeclared_errors(log)]

@@ -1,0 +1,114 @@
+"""Runs jobs in parallel, and writes a log and a result file for tests/summary for each.
+
+Tests with faults rely on the server's default timers, so few of them run at once, and none beside the compiler.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import isolation
+from discovery import Job
+from harness_settings import TOP
+
+CORES = len(os.sched_getaffinity(0))
+MAX_WITH_FAULTS = min(CORES, 2)
+MAX_COMPILED = CORES  # these use the processor; the Python tests mostly wait
+RESULTS = {0: "PASS", 77: "SKIP"}
+# SIGINT makes Python print where it hung, and stop its nodes.
+HANG_LIMIT = ["timeout", "--foreground", "--verbose", "--signal=INT", "--kill-after=30", "60m"]
+
+
+@dataclass
+class Run:
+    job: Job
+    log: Path
+    result: str = ""
+    process: subprocess.Popen[bytes] | None = None
+    scratch: str | None = None
+    started: float = 0.0
+
+    def start(self, build: Path) -> None:
+        env = dict(os.environ, build=str(build), CRITERION_VERBOSITY_LEVEL="1")  # so that Criterion names its skips
+        env["LSAN_OPTIONS"] = f"suppressions={TOP}/tests/lsan.supp:print_suppressions=0"
+        if not isolation.why_unavailable() and not self.job.downloads:  # else it shares the locks on ports
+            self.scratch = env["TMPDIR"] = tempfile.mkdtemp(prefix="gt")
+            os.chmod(self.scratch, 0o1777)
+        command = isolation.isolated([*HANG_LIMIT, *self.job.command], network=not self.job.downloads)
+        self.log.parent.mkdir(parents=True, exist_ok=True)
+        self.started = time.monotonic()
+        with self.log.open("wb") as log:
+            self.process = subprocess.Popen(
+                command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def unreported_tests(self) -> list[str]:
+        log = self.log.read_text(errors="replace")
+        reported = set(re.findall(r"(?:ok|skip) (\S+) [(-]", log))
+        return [] if "skip all tests - " in log else [name for name in self.job.tests if name not in reported]
+
+    def finish(self) -> None:
+        assert self.process is not None
+        self.process.kill()
+        self.result = RESULTS.get(self.process.wait(), "FAIL")
+        if self.result != "FAIL" and (missing := self.unreported_tests()):
+            self.result = "FAIL"
+            with self.log.open("a") as log:
+                log.writelines(f"not ok {name}\n    the program exited without running it\n" for name in missing)
+        self.log.with_suffix(".trs").write_text(f":global-test-result: {self.result}\n")
+        if self.scratch is not None:
+            shutil.rmtree(self.scratch, ignore_errors=True)
+        print(
+            f"{self.result}: {self.job.program} ({self.job.label}, {time.monotonic() - self.started:.0f} s)", flush=True
+        )
+
+
+def may_start(job: Job, running: Sequence[Run], compiling: bool, limit: int) -> bool:
+    if len(running) + compiling >= limit or (compiling and (job.compiled or job.faults)):
+        return False
+    if job.faults:
+        return sum(run.job.faults for run in running) < MAX_WITH_FAULTS
+    return not job.compiled or sum(run.job.compiled for run in running) < MAX_COMPILED
+
+
+def start_compiler(build: Path, log: Path) -> subprocess.Popen[bytes]:
+    log.parent.mkdir(parents=True, exist_ok=True)
+    with log.open("wb") as output:
+        command = ["make", "-C", str(build), "-s", "-k", f"-j{CORES}", "test-programs"]
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+
+def run_all(runs: Sequence[Run], build: Path, results: Path, limit: int) -> None:
+    """Jobs that cannot overlap freely start first, and among them the largest, so that none runs alone at the end."""
+    waiting = sorted(runs, key=lambda run: (not run.job.faults, not run.job.compiled, -len(run.job.tests)))
+    running: list[Run] = []
+    compiler = start_compiler(build, results / "compile.log") if any(run.job.compiled for run in runs) else None
+    try:
+        while waiting or running:
+            if compiler is not None and compiler.poll() is not None:
+                if compiler.returncode != 0:
+                    (results / "compile.trs").write_text(":global-test-result: FAIL\n")
+                    waiting = [run for run in waiting if not run.job.compiled]
+                compiler = None
+            for run in list(running):
+                if run.process is not None and run.process.poll() is not None:
+                    running.remove(run)
+                    run.finish()
+            for run in list(waiting):
+                if may_start(run.job, running, compiler is not None, limit):
+                    waiting.remove(run)
+                    run.start(build)
+                    running.append(run)
+            time.sleep(0.05)
+    finally:
+        for run in running:
+            run.finish()
+        if compiler is not None:
+            compiler.terminate()
+            compiler.wait()
