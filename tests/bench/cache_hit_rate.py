@@ -22,7 +22,7 @@ from typing import Any
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
-from node import eventually, free_port
+from node import UNREACHABLE, eventually, free_port
 from noisy_neighbour import deployment
 from wire import Resp
 
@@ -72,7 +72,7 @@ def start_redis(stack: contextlib.ExitStack, server: str) -> dict[int, Any]:
         )
         stack.callback(processes[port].wait)
         stack.callback(processes[port].kill)
-        eventually(lambda port=port: Resp(port).call("PING"))
+        eventually(lambda port=port: Resp(port).call("PING"), retry=UNREACHABLE)
     addresses = [f"127.0.0.1:{port}" for port in processes]
     create = ["--cluster", "create", *addresses, "--cluster-replicas", "1", "--cluster-yes"]
     subprocess.run([re.sub("server$", "cli", server), *create], check=True, capture_output=True)

@@ -20,7 +20,7 @@ from typing import Any
 
 sys.dont_write_bytecode = True
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from wire import Resp
 
 CASES = {
@@ -36,7 +36,11 @@ def ask(node: Node, words: str) -> Any:
 
 
 def wait_until_through(node: Node) -> None:
-    eventually(lambda: all(c["state"] == "live" for c in ask(node, "cdc list")) and not ask(node, "outbox"), 600)
+    eventually(
+        lambda: all(c["state"] == "live" for c in ask(node, "cdc list")) and not ask(node, "outbox"),
+        600,
+        retry=UNREACHABLE,
+    )
 
 
 def write(options: str, requests: int) -> tuple[float, float]:

@@ -27,7 +27,7 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 from local_cluster import Cluster
-from node import eventually, free_port
+from node import UNREACHABLE, eventually, free_port
 from wire import Resp, RespError
 
 VALUE_BYTES = 1000
@@ -81,7 +81,7 @@ class Deployment:
                 return self.is_healthy()
             return False
 
-        eventually(check, 600, every=0.5)
+        eventually(check, 600, every=0.5, retry=UNREACHABLE)
 
     def cpu_seconds(self) -> float:
         """The total of the three servers' threads."""
@@ -117,7 +117,7 @@ class Valkey(Deployment):
             lines = ['save ""', "appendonly yes", "auto-aof-rewrite-percentage 0", "repl-diskless-sync-delay 0"]
             self.configure(port, lines + ([] if port == first else [f"replicaof 127.0.0.1 {first}"]))
             self.start(port)
-        eventually(lambda: info(first, "replication")["connected_slaves"] == "2")
+        eventually(lambda: info(first, "replication")["connected_slaves"] == "2", retry=UNREACHABLE)
         for port in self.sentinels:
             lines = [f"monitor mymaster 127.0.0.1 {first} 2", "down-after-milliseconds mymaster 1000"]
             self.configure(port, [f"sentinel {line}" for line in [*lines, "failover-timeout mymaster 5000"]])
@@ -195,7 +195,7 @@ def fill(port: int, gigabytes: float) -> None:
 def snapshot(port: int) -> None:
     """Returns when it is complete."""
     Resp(port).call("BGSAVE")
-    eventually(lambda: info(port, "persistence")["rdb_bgsave_in_progress"] == "0", 600, every=0.5)
+    eventually(lambda: info(port, "persistence")["rdb_bgsave_in_progress"] == "0", 600, every=0.5, retry=UNREACHABLE)
 
 
 def slowest_set(port: int, action: Callable[[], object]) -> str:

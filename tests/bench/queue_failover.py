@@ -21,7 +21,7 @@ sys.dont_write_bytecode = True
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_resp import slot_of  # noqa: E402
 from local_cluster import QUEUE_PARTITIONS, partition_of_queue  # noqa: E402
-from node import eventually  # noqa: E402
+from node import UNREACHABLE, eventually  # noqa: E402
 from rig import fault_cluster  # noqa: E402
 from wire import Amqp, Resp  # noqa: E402
 
@@ -158,7 +158,7 @@ def one(how, count, size, seed, rest):
     rng = random.Random(seed)
     with fault_cluster(1 if how == "alone" else 3, loopback=True) as cluster:
         cluster.start()
-        eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
+        eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60, retry=UNREACHABLE)
         cluster.add_user()
         queue = "backlog%d" % seed
         p = partition_of_queue(queue)

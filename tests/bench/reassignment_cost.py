@@ -24,8 +24,8 @@ site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 os.environ.setdefault("build", os.getcwd())
 from history import OK
 from load_resp import RespCluster, tag_of_partition
-from local_cluster import Cluster
-from node import Node, eventually
+from local_cluster import FORMING, Cluster
+from node import UNREACHABLE, Node, eventually
 from reassignment_fixture import addresses, ids, join
 from rig import fault_cluster
 
@@ -65,7 +65,9 @@ def fill(cluster: Cluster, megabytes: int, value: bytes) -> None:
     batch = max(1, (1 << 20) // len(value))
     for n in range(megabytes):
         commands = [("SET", "%s%d:%d" % (TAG, n, i), value) for i in range(batch)]
-        eventually(lambda commands=commands: client.together(TAG, commands, lambda r: r[-1])[0] == OK, 60)
+        eventually(
+            lambda commands=commands: client.together(TAG, commands, lambda r: r[-1])[0] == OK, 60, retry=FORMING
+        )
     client.close()
 
 
@@ -78,7 +80,7 @@ def handovers(cluster: Cluster, writers: Writers, count: int) -> None:
     for _ in range(count):
         cluster.wait_healthy(120)
         writers.longest_ms()
-        eventually(lambda: asked.ctl("cluster", "transfer-leader", 0, timeout=30), 60)
+        eventually(lambda: asked.ctl("cluster", "transfer-leader", 0, timeout=30), 60, retry=UNREACHABLE)
         times.append(writers.longest_ms())
     print("parked writes, %d handovers: median %.1f ms, maximum %.1f ms"
           % (count, statistics.median(times), max(times)))
@@ -93,7 +95,7 @@ def restart(cluster: Cluster, writers: Writers) -> None:
     writers.failed.clear()  # connections to the node that was stopped
     begin = time.monotonic()
     node.start()
-    eventually(lambda: records(asked)[0]["leader"] == number, 600)
+    eventually(lambda: records(asked)[0]["leader"] == number, 600, retry=(AssertionError, UNREACHABLE))
     print("a restarted leader leads again after %.1f s; longest write %.1f ms"
           % (time.monotonic() - begin, writers.longest_ms()))
 

@@ -26,7 +26,7 @@ from typing import Any
 sys.dont_write_bytecode = True
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from local_cluster import Cluster
-from node import Node, eventually, free_port
+from node import UNREACHABLE, Node, eventually, free_port
 from node_stats_readers import MIB, disk_held
 from wire import Resp
 
@@ -126,7 +126,11 @@ def main() -> None:
             nodes[0].start()
         else:
             nodes = members = stack.enter_context(Cluster(3)).members
-            eventually(lambda: {row["health"] for row in members[0].gomsg("cluster", "partitions")} == {"ok"}, 60)
+            eventually(
+                lambda: {row["health"] for row in members[0].gomsg("cluster", "partitions")} == {"ok"},
+                60,
+                retry=UNREACHABLE,
+            )
         measure_disk(nodes, args)
 
 

@@ -29,7 +29,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from local_cluster import Cluster, healthy
-from node import BUILD, Node, eventually
+from node import BUILD, UNREACHABLE, Node, eventually
 
 LOADS = {
     "redis": "resp --clients 32 --depth 1",
@@ -92,7 +92,7 @@ def steady_load(member: Node, words: str, seconds: int) -> Iterator[None]:
     command = [f"{BUILD}/gomsgctl", "-s", f"127.0.0.1:{member.ports['resp']}", "bench", *words.split()]
     before = member.metric(FETCHED)
     with subprocess.Popen([*command, "--time", f"{seconds + 3}s"], stdout=subprocess.DEVNULL) as bench:
-        eventually(lambda: member.metric(FETCHED) > before + 10000, 60, every=0.2)
+        eventually(lambda: member.metric(FETCHED) > before + 10000, 60, every=0.2, retry=UNREACHABLE)
         time.sleep(1.5)
         yield
     assert bench.returncode == 0, command

@@ -12,7 +12,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from kafka_records import keyed
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from sinks import Sunk
 from wire import Resp
 
@@ -27,7 +27,7 @@ def catch_up(s: Sunk, records: int) -> None:
         assert s.kafka.produce("t", n % PARTITIONS, batches[n % PARTITIONS])[0] == 0
     began = time.monotonic()
     s.admin("keys sink t")
-    eventually(lambda: s.row()["applied"] == rounds * BATCH, 600)
+    eventually(lambda: s.row()["applied"] == rounds * BATCH, 600, retry=UNREACHABLE)
     print(f"catching up: {rounds * BATCH / (time.monotonic() - began):,.0f} records of 100 bytes a second")
 
 

@@ -158,7 +158,7 @@ class Load:
             assert not stuck, stuck
             return True
 
-        eventually(has_progressed, 90, 0.2)
+        eventually(has_progressed, 90, 0.2, retry=(AssertionError, OSError))
 
     def __exit__(self, kind, value, trace):
         try:

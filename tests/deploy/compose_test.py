@@ -41,7 +41,9 @@ def up(project, addresses, cleanup):
         for port in service["ports"]:
             target = address, port["target"]
             cleanup.callback(PublishedPort((port["host_ip"], int(port["published"])), lambda t=target: t).close)
-    eventually(lambda: all(c.exec(*command).returncode == 0 for c, command in health_checks), 60, 0.5)
+    eventually(
+        lambda: all(c.exec(*command).returncode == 0 for c, command in health_checks), 60, 0.5, retry=OSError
+    )
 
 
 @contextlib.contextmanager

@@ -58,7 +58,7 @@ class Dns:
         options = "--keep-in-foreground --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --local=//"
         options += " --local-ttl=5 --user=root --pid-file= --log-facility=- --addn-hosts=%s" % self.hosts
         self.process = spawn("dnsmasq", "dnsmasq", *options.split())
-        eventually(lambda: "started" in (WORK / "dnsmasq.log").read_text(), 30)
+        eventually(lambda: "started" in (WORK / "dnsmasq.log").read_text(), 30, retry=OSError)
 
     def publish(self, records):
         text = "".join("%s %s\n" % record for record in sorted(records))

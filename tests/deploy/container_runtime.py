@@ -85,11 +85,15 @@ class Container:
         namespaces = ["--net", "--mount", "--uts", "--pid", "--kill-child"]
         self.process = spawn(self.name, "unshare", *namespaces, "sh", "-ec", "\n".join(script))
         os.chown(WORK / (self.name + ".log"), user, user)
-        self.pid = int(eventually(Path("/proc/%d/task/%d/children" % ((self.process.pid,) * 2)).read_text, 30))
+        self.pid = int(
+            eventually(Path("/proc/%d/task/%d/children" % ((self.process.pid,) * 2)).read_text, 30, retry=OSError)
+        )
         self.link = "veth%d" % self.pid
         run("ip", "link", "add", self.link, "type", "veth", "peer", "name", "eth0", "netns", self.pid)
         run("ip", "link", "set", self.link, "master", "bridge0", "up")
-        eventually(lambda: not self.is_running() or os.stat("/proc/%d" % self.pid).st_uid == user, 60)
+        eventually(
+            lambda: not self.is_running() or os.stat("/proc/%d" % self.pid).st_uid == user, 60, retry=OSError
+        )
 
     def is_running(self):
         return self.process.poll() is None

@@ -95,9 +95,9 @@ def start_control_plane():
         --service-account-signing-key-file={KEY} --service-cluster-ip-range=10.97.0.0/24"""
     spawn("kube-apiserver", "kube-apiserver", *options.split())
     metadata = {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
-    eventually(lambda: api("/api/v1/namespaces", "POST", {"metadata": metadata}), 180, 1)
-    eventually(lambda: kubectl("get", "--raw=/readyz"), 180, 2)
+    eventually(lambda: api("/api/v1/namespaces", "POST", {"metadata": metadata}), 180, 1, retry=OSError)
+    eventually(lambda: kubectl("get", "--raw=/readyz"), 180, 2, retry=OSError)
     options = f"--kubeconfig={WORK}/kubeconfig --controllers={CONTROLLERS} --leader-elect=false --secure-port=0"
     spawn("kube-controller-manager", "kube-controller-manager", *options.split(), "--root-ca-file", CERTIFICATE)
-    eventually(lambda: api(CORE + "configmaps/kube-root-ca.crt"), 180, 1)
+    eventually(lambda: api(CORE + "configmaps/kube-root-ca.crt"), 180, 1, retry=OSError)
     kubectl("create", "--filename=-", stdin=SERVICE_MONITOR_CRD)

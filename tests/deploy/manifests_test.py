@@ -45,7 +45,9 @@ def every_variant_passes_lint_and_installs():
     for values in VARIANTS:
         helm("lint", "--strict", values=values)
         helm("upgrade", "--install", "variants", values=values)
-    eventually(lambda: len(api(CORE + "pods")["items"]) == 3, 60, 1)  # the restricted policy admits them
+    eventually(
+        lambda: len(api(CORE + "pods")["items"]) == 3, 60, 1, retry=OSError
+    )  # the restricted policy admits them
     run("helm", "uninstall", "variants")
 
 

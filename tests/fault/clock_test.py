@@ -7,7 +7,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from kafka_records import keyed
-from node import eventually
+from node import UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import run_tests, test
 from sinks import INCR
@@ -25,10 +25,10 @@ def jump(node, offset):
         return abs(r.call("SLOWLOG", "GET", 1)[0][1] - time.time() - offset) < 600
 
     node.set_clock(offset)
-    eventually(noticed)
+    eventually(noticed, retry=("CLUSTERDOWN", "LOADING"))
 
 
-@test
+@test("faults")
 def after_a_clock_that_was_ahead():
     with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
@@ -41,14 +41,14 @@ def after_a_clock_that_was_ahead():
             r = n.resp(15)
             r.call("SET", "{a}until", "v", "EXAT", int(time.time()) + 1800)
             r.call("SET", "{a}short", "v", "PX", 50)
-            eventually(lambda r=r: r.call("GET", "{a}short") is None)
+            eventually(lambda r=r: r.call("GET", "{a}short") is None, retry=("CLUSTERDOWN", "LOADING"))
             assert 1200 < r.call("TTL", "{a}until") <= 1800, life
             n.kill()
             n.start().wait_ready()
             assert n.resp(15).call("MGET", "{a}until", "{a}short") == [b"v", None]
 
 
-@test
+@test("faults")
 def a_sink_goes_by_the_time_of_keys():
     """It enters the partition by the internal database, as transactions and groups do."""
     with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
@@ -63,11 +63,11 @@ def a_sink_goes_by_the_time_of_keys():
         assert kafka.create_topic("t", 1) == 0
         n.ctl("keys", "sink", "t")
         assert kafka.produce("t", 0, keyed([("{a}count", "1", INCR)]))[0] == 0
-        eventually(lambda: r.call("GET", "{a}count") != b"10")
+        eventually(lambda: r.call("GET", "{a}count") != b"10", retry=("CLUSTERDOWN", "LOADING"))
         assert r.call("GET", "{a}count") == b"11"
 
 
-@test
+@test("faults")
 def after_a_clock_that_was_behind():
     with fault_cluster(1, ONE_WORKER, loopback=True, independent=True) as c:
         n = c.nodes[1]
@@ -79,7 +79,7 @@ def after_a_clock_that_was_behind():
         assert 1200 < r.call("TTL", "{a}lock") <= 1800
 
 
-@test("long")
+@test("long", "faults")
 def only_the_node_that_is_off_has_the_metric():
     def off():
         pages = [f"http://{n.host}:{n.ports['http']}/metrics" for n in c.nodes.values()]
@@ -90,7 +90,7 @@ def only_the_node_that_is_off_has_the_metric():
         c.start().wait_formed()
         for offset in (3600, 0):
             c.nodes[2].set_clock(offset)
-            eventually(lambda expected=[False, offset != 0, False]: off() == expected)
+            eventually(lambda expected=[False, offset != 0, False]: off() == expected, retry=UNREACHABLE)
 
 
 if __name__ == "__main__":

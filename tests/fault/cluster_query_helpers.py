@@ -12,7 +12,7 @@ from history import OK
 from load_amqp import USER
 from load_kafka import KafkaCluster
 from load_resp import RespCluster, slot_of
-from node import eventually
+from node import UNREACHABLE, eventually
 from wire import Amqp, AmqpClosed, Resp, batch
 
 PATIENT_S = 15  # for an answer that has to come
@@ -176,7 +176,7 @@ def messages(node, queue: str) -> list[bytes]:
         with amqp(node) as a:
             return [[got[3] for got in iter(lambda: a.get(queue), None)]]
 
-    return eventually(once)[0]
+    return eventually(once, retry=UNREACHABLE)[0]
 
 
 def beside(action: Callable[[], object]) -> None:

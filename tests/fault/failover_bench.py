@@ -27,8 +27,8 @@ sys.dont_write_bytecode = True
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from load_kafka import KafkaCluster  # noqa: E402
 from load_resp import slot_of  # noqa: E402
-from local_cluster import QUEUE_PARTITIONS, partition_of_queue  # noqa: E402
-from node import BUILD, WaitTimeout, eventually  # noqa: E402
+from local_cluster import FORMING, QUEUE_PARTITIONS, partition_of_queue  # noqa: E402
+from node import BUILD, UNREACHABLE, WaitTimeout, eventually  # noqa: E402
 from rig import fault_cluster  # noqa: E402
 from wire import Amqp, batch  # noqa: E402
 
@@ -119,9 +119,9 @@ def fill(cluster, partitions):
     for t in range((partitions + 99) // 100):
         topic, count = "many-%d" % t, min(100, partitions - t * 100)
         assert client.connection(client.any_nodes()[0]).create_topic(topic, count) in (0, 36)
-        eventually(lambda topic=topic, count=count: len(client.refresh(topic)) == count)
+        eventually(lambda topic=topic, count=count: len(client.refresh(topic)) == count, retry=FORMING)
         for p, node in client.leaders.items():
-            assert eventually(lambda p=p, node=node, topic=topic: client.connection(node).produce(topic, p, batch([b"x"], timestamp=int(time.time() * 1000)))[0] == 0)
+            assert eventually(lambda p=p, node=node, topic=topic: client.connection(node).produce(topic, p, batch([b"x"], timestamp=int(time.time() * 1000)))[0] == 0, retry=UNREACHABLE)
     client.close()
     print("%d topic partitions with a record each after %.1f s" % (partitions, time.monotonic() - begin), flush=True)
 
@@ -215,7 +215,7 @@ class Bench:
             self.leave_trace(cluster, clients, wall, "%03d-%s-%s" % (self.number, level, fault), took)
         if not victim.alive():
             victim.start()
-        eventually(cluster.formed)
+        eventually(cluster.formed, retry=FORMING)
 
     def leave_trace(self, cluster, clients, wall, name, took):
         """What was said from just before the fault on, seconds after it in front."""

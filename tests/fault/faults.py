@@ -19,8 +19,8 @@ from load_amqp import USER
 from load_kafka import BROKEN
 from load_resp import slot_of
 from logs import read_segment
-from local_cluster import NotFormed
-from node import PATIENCE, eventually
+from local_cluster import FORMING
+from node import PATIENCE, UNREACHABLE, WaitTimeout, eventually
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 FAULTS = []  # rows in order
@@ -79,8 +79,8 @@ class Round:
     def expect(self, check, text, timeout=30):
         """What check() returns once that is true; else the round ends here, and `text` says what did not come."""
         try:
-            return eventually(check, timeout, every=0.1)
-        except (AssertionError, OSError, EOFError, RespError, NotFormed) as e:
+            return eventually(check, timeout, every=0.1, retry=(AssertionError, FORMING, "MOVED", "TRYAGAIN"))
+        except WaitTimeout as e:
             raise AssertionError("expected: %s (%s)" % (text, e)) from None
 
     def struck(self, check, text, timeout=30):
@@ -108,7 +108,7 @@ class Round:
     def leader(self):
         """A node that leads something the load writes."""
         tag = self.rng.choice(list(self.load.part("resp").tags.values()))
-        node = eventually(lambda: self.cluster.leader_of_slot(slot_of("{%s}" % tag)))
+        node = eventually(lambda: self.cluster.leader_of_slot(slot_of("{%s}" % tag)), retry=FORMING)
         return node
 
     def others(self, *nodes):
@@ -552,7 +552,7 @@ def old_disk(r):
     node.resume()
     r.mark("copied the disk of %s" % node.name)
     # The topology goes on too: what the copy knows of it is old.
-    eventually(lambda: r.cluster.living()[0].kafka(10).create_topic("after-%s" % r.load.name, 3) in (0, 36))
+    eventually(lambda: r.cluster.living()[0].kafka(10).create_topic("after-%s" % r.load.name, 3) in (0, 36), retry=UNREACHABLE)
     r.sleep(3)
     t = r.mark("kill -9 %s, its old disk in place of the new" % node.name)
     node.kill()
@@ -569,7 +569,7 @@ def old_disk(r):
         info = node.resp(2).call("CLUSTER", "INFO").decode() if node.alive() else ""
         return "taken in" if "cluster_state:ok" in info else None
 
-    said = eventually(verdict, 40)
+    said = eventually(verdict, 40, retry=FORMING)
     r.mark("%s is %s" % (node.name, said))
     if said == "refused":  # what its diagnostics tell to do
         other = r.cluster.living()[0] if r.cluster.living()[0] is not node else r.cluster.living()[1]

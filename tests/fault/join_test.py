@@ -9,6 +9,7 @@ import site
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from local_cluster import FORMING  # noqa: E402
 from runner import run_tests, skip_if_sanitized, test  # noqa: E402
 from node import WaitTimeout, eventually  # noqa: E402
 from rig import fault_cluster  # noqa: E402
@@ -26,7 +27,7 @@ def write(cluster, value):
                 if not str(e).startswith("MOVED "):
                     raise
         return False
-    eventually(done)
+    eventually(done, retry=FORMING)
 
 
 def misfit(cluster, index, *extra, data=None):
@@ -61,7 +62,7 @@ def is_refused(cluster, node, *words):
     node.kill()
 
 
-@test
+@test("faults")
 def misfits_are_refused_without_harm():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3, spare=4) as c:
@@ -73,7 +74,7 @@ def misfits_are_refused_without_harm():
         # A cluster of one with data of its own does not merge with another.
         own = "%s:%d" % (c.net.address(6), c.ports["cluster"])
         other = misfit(c, 6, "--cluster.seeds=" + own)
-        eventually(lambda: acknowledges(other))
+        eventually(lambda: acknowledges(other), retry=FORMING)
         other.stop()
         other.args = []
         other.start()
@@ -82,7 +83,7 @@ def misfits_are_refused_without_harm():
         assert not problems, problems
 
 
-@test
+@test("faults")
 def a_node_with_a_clock_an_hour_off_does_not_lead():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3) as c:
@@ -93,15 +94,15 @@ def a_node_with_a_clock_an_hour_off_does_not_lead():
 
         def leads_nothing():
             return all(c.leader_of_slot(slot) is not bad for slot in range(0, 16384, 512))
-        eventually(leads_nothing)
+        eventually(leads_nothing, retry=FORMING)
         assert re.search(r"level=(warn|error).*clock", "".join(n.log() for n in c.nodes.values())), "nobody warns of the clock"
         write(c, "skewed")
         bad.set_clock(0)
-        eventually(lambda: not leads_nothing(), 60)
+        eventually(lambda: not leads_nothing(), 60, retry=FORMING)
         assert not c.problems(), c.problems()
 
 
-@test
+@test("faults")
 def a_cluster_forms_only_when_all_seeds_are_there():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3) as c:
@@ -131,7 +132,7 @@ def a_later_node_joins():
         c.wait_formed(60)
         c.nodes[4] = c.new_node(4)
         c.start(4)
-        eventually(lambda: c.formed(4))
+        eventually(lambda: c.formed(4), retry=FORMING)
         write(c, "four")
         assert not c.problems(), c.problems()
 

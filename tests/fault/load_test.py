@@ -14,7 +14,7 @@ def endpoints(cluster):
     return {p: [(n.host, n.ports[p]) for n in cluster.nodes.values()] for p in ("resp", "kafka", "amqp")}
 
 
-@test
+@test("faults")
 def the_load_is_consistent_across_kills_of_a_node_alone():
     with fault_cluster(1, loopback=True, independent=True, config={"kv.ack": "quorum", "log.fsync_interval": "50ms"}) as c:
         node = c.nodes[1]

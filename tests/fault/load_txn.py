@@ -8,7 +8,7 @@ import time
 from history import OK, UNKNOWN, Op
 from kafka_txn import Brokers, Consumer
 from load import Client
-from node import eventually
+from node import UNREACHABLE, eventually
 from txn_bank import ACCOUNTS, Teller, check
 from txn_lists import LISTS, Appender, check_lists
 
@@ -42,7 +42,7 @@ class TxnLoad:
         b = Brokers(self.nodes)
         for topic, size in self.sizes.items():
             for node in self.nodes:  # until each knows it
-                eventually(lambda: b.at(node).create_topic(topic, size) == 36)  # noqa: B023
+                eventually(lambda: b.at(node).create_topic(topic, size) == 36, retry=UNREACHABLE)  # noqa: B023
 
     def clients(self):
         return [Worker(self.load, who) for who in self.tellers + self.appenders]

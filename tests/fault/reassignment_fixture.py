@@ -10,7 +10,7 @@ from history import OK, History
 from load import Load
 from load_resp import RespCluster, tag_of_partition
 from local_cluster import Cluster
-from node import PATIENCE, Node, eventually
+from node import PATIENCE, UNREACHABLE, Node, eventually
 
 PARTITIONS = 8
 CONFIG = {"kv.ack": "quorum", "cluster.total_partitions": PARTITIONS}
@@ -26,7 +26,7 @@ def join(cluster: Cluster) -> tuple[Node, int]:
     known = {n["node"] for n in asked.ctl("cluster", "nodes")}
     node = cluster.nodes[index] = cluster.new_node(index).start()
     rows = eventually(lambda: [n for n in asked.ctl("cluster", "nodes")
-                               if n["node"] not in known and n["state"] == "active"])
+                               if n["node"] not in known and n["state"] == "active"], retry=UNREACHABLE)
     return node, rows[0]["node"]
 
 
@@ -47,7 +47,9 @@ def fill(cluster: Cluster, size: int, partitions: int = PARTITIONS) -> dict[str,
         for i in range(size // VALUE):
             key = "{%s}fill:%d" % (tag, i)
             data[key] = os.urandom(VALUE)
-            eventually(lambda key=key: client.call(key, "SET", key, data[key])[0] == OK)
+            eventually(
+                lambda key=key: client.call(key, "SET", key, data[key])[0] == OK
+            )
     client.close()
     return data
 
@@ -55,7 +57,9 @@ def fill(cluster: Cluster, size: int, partitions: int = PARTITIONS) -> dict[str,
 def assert_kept(cluster: Cluster, data: dict[str, bytes]) -> None:
     client = RespCluster(addresses(cluster, "resp"), 30 * PATIENCE)
     for key, value in data.items():
-        answer = eventually(lambda key=key: (a := client.call(key, "GET", key))[0] == OK and a)
+        answer = eventually(
+            lambda key=key: (a := client.call(key, "GET", key))[0] == OK and a
+        )
         assert answer[1] == value, key
     client.close()
 
@@ -107,4 +111,4 @@ def loaded(cluster: Cluster, gateways: list[Node], strict: bool, seed: int = 0) 
         differences = check_replicas([(n, p, newest[p] if e < 0 else e, *rest) for n, p, e, *rest in states])
         assert not differences, differences
         return True
-    eventually(replicas_agree, every=0.3)
+    eventually(replicas_agree, every=0.3, retry=(AssertionError, UNREACHABLE))

@@ -86,7 +86,7 @@ def reach_bridge(net):
     return netns.sh(*net.inside(1), "ip", "route", "get", net.subnet + ".254", check=False).returncode == 0
 
 
-@test
+@test("faults")
 def nodes_start_pause_die_and_are_counted():
     for loopback in (False, True):
         if not loopback and (why := netns.probe()) is not None:
@@ -129,7 +129,7 @@ def nodes_start_pause_die_and_are_counted():
         assert not os.path.exists(root)
 
 
-@test
+@test("faults")
 def a_clock_can_be_an_hour_off_and_jump():
     with fault_cluster(1, loopback=True, independent=True) as c:
         n = c.nodes[1]

@@ -19,9 +19,10 @@ from faults import Own, Round, pick
 from history import History
 from load import Load
 from logs import read_logs
+from local_cluster import FORMING
 from runner import print_totals, report_skip
 from server_checks import ServerProblem, begin_test
-from node import BUILD, PATIENCE, WaitTimeout, eventually
+from node import BUILD, PATIENCE, UNREACHABLE, WaitTimeout, eventually
 from rig import fault_cluster
 
 CONFIG = {
@@ -136,7 +137,7 @@ class Judge:
         for n in self.cluster.nodes.values():
             if not n.alive():
                 raise SystemError("%s does not run: %s" % (n.name, n.tail(5)))
-        eventually(self.cluster.formed, 40)
+        eventually(self.cluster.formed, 40, retry=FORMING)
         self.cluster.wait_healthy(60)
 
     def judge(self, load, history, round_):
@@ -182,7 +183,7 @@ class Judge:
             return states is None or not check_replicas(states)
 
         try:
-            eventually(equal, 10, every=0.3)
+            eventually(equal, 10, every=0.3, retry=UNREACHABLE)
         except WaitTimeout:
             return check_replicas(states)
         if states is None:
@@ -222,7 +223,7 @@ def main(argv=None):
     p.add_argument("--own-once", action="store_true", help="faults that need a cluster of their own only in the first round")
     p.add_argument("--seed", type=int, default=None, help="of the first fault; the others count up")
     p.add_argument("--faults", default="", help="comma list of numbers or names; default: all of the short or long round")
-    p.add_argument("--short", action="store_true", help="the round of make check")
+    p.add_argument("--short", action="store_true", help="the round of the slow tier")
     p.add_argument("--long", action="store_true", help="all faults (the default)")
     p.add_argument("--shuffle", action="store_true", help="in random order")
     p.add_argument("--nodes", type=int, default=3)

@@ -11,9 +11,11 @@ import disks
 from cluster_query_helpers import amqp, counts_nowhere, metric, row_of, verb
 from load import hung_up
 from load_resp import RespCluster, slot_of
-from node import eventually, thread_held
+from local_cluster import FORMING
+from node import UNREACHABLE, eventually, thread_held
 from rig import fault_cluster
 from runner import run_tests, test
+from server_checks import expect_errors
 from wire import AmqpClosed, Stream
 
 
@@ -32,14 +34,15 @@ def writer(cluster):
     return lambda: client.call("k", "SET", "k", "v")
 
 
-@test
+@test("faults")
 def a_controller_whose_sync_fails_is_fenced_like_any_node():
+    expect_errors("disk failure", "this node's logs no longer accept writes")
     with formed(3, disks.shimmed) as cluster:
-        node, write = eventually(cluster.controller), writer(cluster)
+        node, write = eventually(cluster.controller, retry=FORMING), writer(cluster)
         other = next(n for n in cluster.living() if n is not node)
         node.disk.arm(disks.FAIL, "sync */@(ledger|journal|journal.2)")
-        eventually(lambda: write() and node.disk.hit)
-        eventually(lambda: counts_nowhere(other, node))
+        eventually(lambda: write() and node.disk.hit, retry=UNREACHABLE)
+        eventually(lambda: counts_nowhere(other, node), retry=FORMING)
 
 
 @test
@@ -57,7 +60,7 @@ def a_slow_disk_is_not_quick_between_its_syncs():
         eventually(lambda: write() and row_of(node, node)["sync_age_ms"] < 200, 60)
 
 
-@test
+@test("faults")
 def strangers_on_the_port_of_the_nodes_leave_descriptors_for_files():
     def few(cluster):
         cluster.nodes[1].prefix += ["prlimit", "--nofile=256:256"]
@@ -71,7 +74,7 @@ def strangers_on_the_port_of_the_nodes_leave_descriptors_for_files():
         assert "reserved for files" in node.log() and "out of file descriptors" not in node.log(), node.tail(5)
 
 
-@test
+@test("faults")
 def a_node_that_stops_tells_its_amqp_clients_and_a_start_drops_half_a_snapshot():
     with formed(1) as cluster:
         node = cluster.nodes[1]
@@ -100,14 +103,14 @@ def client_of_worker(node, worker):
         others.append(c)
 
 
-@test
+@test("faults")
 def an_element_that_was_popped_before_a_handover_reaches_its_client():
     with formed(3, threads=2) as cluster:
         partition, node = slot_of("k") * 4 // 16384, cluster.leader_of_slot(slot_of("k"))
         other = next(n for n in cluster.living() if n is not node)
         pusher, popper, number = client_of_worker(node, 0), client_of_worker(node, 1), row_of(other, other)["node"]
         popper.send(popper.encode("BLPOP", "k", 0))
-        eventually(lambda: b"blocked_clients:1" in pusher.call("INFO", "clients"))
+        eventually(lambda: b"blocked_clients:1" in pusher.call("INFO", "clients"), retry=("CLUSTERDOWN", "LOADING"))
         with thread_held(node.pid, "worker-1"):
             assert pusher.call("RPUSH", "k", "element") == 1
             verb(other, "cluster", "transfer-leader", partition, number)

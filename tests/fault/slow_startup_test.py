@@ -5,7 +5,7 @@ import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from node import eventually
+from node import UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import run_tests, test
 
@@ -14,7 +14,7 @@ def uuid(node):
     return re.search(r"node_uuid: (\S+)", Path(node.data, "node.id").read_text())[1]
 
 
-@test
+@test("faults")
 def a_slow_founder_and_a_slow_member():
     with fault_cluster(3, {"node.threads": 1, "cluster.total_partitions": 3}, loopback=True) as c:
         for node in c.nodes.values():  # one at a time: they draw their uuids, and found nothing
@@ -27,7 +27,7 @@ def a_slow_founder_and_a_slow_member():
             node.start()
         for _ in range(2):
             slow.wait_ready(60)
-            eventually(lambda: slow.ctl("cluster", "health")["healthy"])
+            eventually(lambda: slow.ctl("cluster", "health")["healthy"], retry=UNREACHABLE)
             assert c.problems() == []
             slow.kill()
             slow.start()

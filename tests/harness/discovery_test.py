@@ -60,7 +60,7 @@ def tree(program):
 @test
 def tags_select_the_tier():
     with tree(TIERED) as run:
-        assert run("--list")[1].split() == "check tests/a_test.py quick check tests/a_test.py scaled".split()
+        assert run("--list")[1].split() == ["check", "tests/a_test.py", "quick", "check", "tests/a_test.py", "scaled"]
         assert run("--list", "--tier", "slow")[1] == "slow.faults tests/a_test.py slower\n"
         assert run("--list", "--tier", "long")[1].split()[2::3] == ["longest", "scaled"]
         code, output = run("--tier", "check,slow,long")

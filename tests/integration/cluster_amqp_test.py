@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, publish_bytes, queue_led_by, roles
-from node import PATIENCE, THREADS, eventually
+from node import PATIENCE, THREADS, UNREACHABLE, eventually
 from runner import run_tests, test
 from local_cluster import partition_of_queue
 from wire import Amqp, AmqpClosed, Notified, longstr, shortstr
@@ -129,7 +129,7 @@ def a_message_longer_than_a_connections_usual_output_gets_through():
         assert got and got[0] is not None and got[0][3] == huge
 
 
-@test("long")
+@test("long", "faults")
 def a_long_message_is_answered_when_the_bus_breaks_under_it():
     with formed(cluster_replica_lag_max="30s") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -144,7 +144,7 @@ def a_long_message_is_answered_when_the_bus_breaks_under_it():
             time.sleep(6.5)  # the data channel bears five seconds of silence
             node.resume()
             confirmed += number not in confirmed_to(c, number)
-            eventually(lambda: healthy(cluster))
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
             assert confirmed <= amqp(b).declare(q, passive=True)[1] <= number
         assert confirmed > 0
 
@@ -243,7 +243,7 @@ def server_properties_tell_where_queues_are_led():
 
 
 # ---- failover ----------------------------------------------------------------------------------------------------------------------
-@test
+@test("faults")
 def the_queues_leader_is_killed_and_nothing_confirmed_is_lost():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -276,10 +276,10 @@ def the_queues_leader_is_killed_and_nothing_confirmed_is_lost():
         assert all(r for body in got.values() for r in body[1:]), "a repeat without redelivered"
         c.sync()
         assert cluster.leader_of_queue(q) is not leader
-        eventually(lambda: amqp(a).declare(q, passive=True)[1] == 0)
+        eventually(lambda: amqp(a).declare(q, passive=True)[1] == 0, retry=UNREACHABLE)
 
 
-@test
+@test("faults")
 def what_a_client_holds_survives_the_leader():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -293,7 +293,7 @@ def what_a_client_holds_survives_the_leader():
         c.consume(q)
         held = [c.delivery() for _ in range(10)]
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), retry=UNREACHABLE)
         # What it holds is not delivered again, to it or to others; when it acknowledges, the rest comes.
         for tag, _, _ in held:
             c.ack(tag)
@@ -302,10 +302,10 @@ def what_a_client_holds_survives_the_leader():
             assert body == b"%d" % i, (i, body)
             c.ack(tag)
         c.sync()
-        eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1))
+        eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1), retry=UNREACHABLE)
 
 
-@test
+@test("faults")
 def followers_do_not_lead_with_what_they_saw_before():
     with formed() as cluster:
         q, leader, others = roles(cluster)
@@ -319,25 +319,25 @@ def followers_do_not_lead_with_what_they_saw_before():
         for n in others:  # a queue that expires is looked at when a node starts, and any by who lists them
             n.stop()
             n.start()
-            eventually(lambda: healthy(cluster))
-            row = next(x for x in eventually(lambda n=n: n.ctl("queues", "--local")) if x["name"] == q)
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
+            row = next(x for x in eventually(lambda n=n: n.ctl("queues", "--local"), retry=UNREACHABLE) if x["name"] == q)
             assert row["ready"] == 0 and "led by node" in row["error"], row
         assert next(x for x in leader.ctl("queues") if x["name"] == q)["ready"] == 5
         for i in range(5, 15):
             p.publish(q, b"%d" % i)
         assert confirmed_to(p, 15) == []
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), retry=UNREACHABLE)
         c = amqp(others[0])
         c.consume(q)
         held = [c.delivery() for _ in range(15)]
         assert [x[2] for x in held] == [b"%d" % i for i in range(15)]
         c.ack(held[-1][0], multiple=True)
         c.sync()
-        eventually(lambda: amqp(others[1]).declare(q, arguments=expiring)[1:] == (0, 1))
+        eventually(lambda: amqp(others[1]).declare(q, arguments=expiring)[1:] == (0, 1), retry=UNREACHABLE)
 
 
-@test
+@test("faults")
 def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -352,7 +352,7 @@ def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
         held = [c.delivery() for _ in range(5)]
         assert [x[2] for x in held] == [b"%d" % i for i in range(5)]
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader))
+        eventually(lambda: cluster.leader_of_queue(q) not in (None, leader), retry=UNREACHABLE)
         for tag, _, _ in held:
             c.ack(tag)  # of messages that are no more
         c.sync()
@@ -366,7 +366,7 @@ def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
         assert amqp(a).declare(q, durable=False, passive=True)[1:] == (0, 1)
 
 
-@test
+@test("faults")
 def settlements_turn_from_a_silent_leader_to_the_next():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -388,7 +388,7 @@ def settlements_turn_from_a_silent_leader_to_the_next():
         leader.resume()
         c.ack(again[4][0], multiple=True)
         c.sync()
-        eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1))
+        eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1), retry=UNREACHABLE)
 
 
 @test
@@ -475,7 +475,7 @@ def a_client_on_the_leader_follows_its_queue_to_the_next():
         assert c.delivery()[2] == b"after"
 
 
-@test
+@test("faults")
 def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_are_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -494,7 +494,7 @@ def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_ar
         a.resume()
         b.resume()
         confirmed_to(c, 6)  # whatever the answer: it comes, and none was confirmed before
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         for i in range(5):
             c.publish(q, b"after %d" % i)
         assert confirmed_to(c, 11) == []
@@ -508,7 +508,7 @@ def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_ar
         assert got >= {b"before"} | {b"after %d" % i for i in range(5)}, got
 
 
-@test
+@test("faults")
 def what_a_dead_gateways_clients_held_comes_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)

@@ -7,7 +7,7 @@ import urllib.request
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from corruption import cut_power  # noqa: E402
-from node import PATIENCE, SHORT, eventually  # noqa: E402
+from node import PATIENCE, SHORT, UNREACHABLE, eventually  # noqa: E402
 from runner import run_tests, test  # noqa: E402
 from rig import fault_cluster  # noqa: E402
 from wire import Amqp, AmqpClosed  # noqa: E402
@@ -61,16 +61,16 @@ def take(node, queue, n, settle):
 def formed(**config):
     cluster = fault_cluster(3, loopback=True, config=config)
     cluster.start()
-    eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
+    eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60, retry=UNREACHABLE)
     cluster.add_user()
     return cluster
 
 
 def whole(cluster):
-    return eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60)
+    return eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60, retry=UNREACHABLE)
 
 
-@test
+@test("faults")
 def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
     queue = "backlog"
     with formed() as cluster:
@@ -84,9 +84,9 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
             followers = [n for n in cluster.living() if n is not leader]
             # Followed but for what a call leaves; before the kill, since what it is about to do is not what is measured. (Who was started since has it from its files, as far as they go.)
             if turn == 0:
-                eventually(lambda: all(replayed(n, "following") >= COUNT - LEFT // 2 for n in followers), 60)
+                eventually(lambda: all(replayed(n, "following") >= COUNT - LEFT // 2 for n in followers), 60, retry=UNREACHABLE)
             leader.kill()
-            eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
+            eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), retry=UNREACHABLE)
             now = cluster.leader_of_queue(queue)
             before = replayed(now, "opening"), replayed(now, "opening_locked")
             publish(now, queue, last, 10)
@@ -98,7 +98,7 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
             assert [i for i, _ in got] == expected
             assert all(redelivered for i, redelivered in got if i < COUNT), "what was delivered before does not say so"
             expected = [i for i in expected if i % 5 != 0]
-            eventually(lambda: amqp(now).declare(queue, passive=True)[1] == len(expected))
+            eventually(lambda: amqp(now).declare(queue, passive=True)[1] == len(expected), retry=UNREACHABLE)
             leader.start()
             leader.wait_ready()
             whole(cluster)
@@ -106,11 +106,11 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
         now = cluster.leader_of_queue(queue)
         assert amqp(now).purge(queue) == len(expected)
         now.kill()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, now))
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, now), retry=UNREACHABLE)
         assert amqp(cluster.leader_of_queue(queue)).declare(queue, passive=True)[1] == 0
 
 
-@test
+@test("faults")
 def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
     queue = "handed"
     with formed() as cluster:
@@ -122,7 +122,7 @@ def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
         assert [int(c.get(queue)[3][:8]) for _ in range(3)] == [0, 1, 2]
         c.sock.close()
         leader.stop()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), retry=UNREACHABLE)
         now = cluster.leader_of_queue(queue)
         got = take(now, queue, COUNT, lambda i: True)
         assert [i for i, _ in got] == list(range(COUNT))
@@ -130,7 +130,7 @@ def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
         assert [i for i, redelivered in got if redelivered] == [0, 1, 2]
 
 
-@test
+@test("faults")
 def a_queue_is_deleted_and_declared_anew_around_a_failover():
     queue = "renewed"
     with formed() as cluster:
@@ -138,7 +138,7 @@ def a_queue_is_deleted_and_declared_anew_around_a_failover():
         publish(cluster.nodes[1], queue, 0, COUNT // 2)
         leader = cluster.leader_of_queue(queue)
         leader.kill()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), retry=UNREACHABLE)
         now = cluster.leader_of_queue(queue)
         c, d = amqp(now), amqp(next(n for n in cluster.living() if n is not now))
         d.method(1, 60, 20, b"\0\0" + bytes([len(queue)]) + queue.encode() + b"\0\0\0\0\0\0")  # a consumer attaches while it is being opened, or before, or never
@@ -153,13 +153,13 @@ def a_queue_is_deleted_and_declared_anew_around_a_failover():
         assert [i for i, _ in take(now, queue, 100, lambda i: True)] == list(range(100))
 
 
-@test
+@test("faults")
 def a_node_alone_opens_a_backlog_beside_its_lock():
     queue = "alone"
     with fault_cluster(1, loopback=True) as cluster:
         cluster.start()
         node = cluster.nodes[1]
-        eventually(lambda: node.ctl("cluster", "health").get("healthy"), 60)
+        eventually(lambda: node.ctl("cluster", "health").get("healthy"), 60, retry=UNREACHABLE)
         cluster.add_user()
         amqp(node).declare(queue)
         publish(node, queue, 0, COUNT)
@@ -167,7 +167,7 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         node.kill()
         node.start()
         node.wait_ready()
-        eventually(lambda: cluster.leader_of_queue(queue) is node)
+        eventually(lambda: cluster.leader_of_queue(queue) is node, retry=UNREACHABLE)
         rows = node.ctl("queues")
         assert [x["ready"] for x in rows if x["name"] == queue] == [len(range(0, COUNT, 3))], rows
         got = take(node, queue, len(range(0, COUNT, 3)), lambda i: True)
@@ -176,7 +176,7 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         assert replayed(node, "opening_locked") == 0
 
 
-@test
+@test("faults")
 def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
     queue, count, settled = "trimmed", 6000, 5900
     with formed(**{"log.fsync": "always", "log.fsync_interval": "1h", "cluster.total_partitions": 1}) as cluster:

@@ -10,6 +10,7 @@ site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, flip, on_some, whole
 from redis_failover_client import Client, UNKNOWN, equal
 from damage_test import tail_of
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from node import BUILD, eventually
 from runner import run_tests, test
 from stream_queues import STREAM, consume, take
@@ -58,9 +59,10 @@ def leader_of(cluster, partition):
     return next(m for m in cluster.members if m.status()["node_id"] == rows[partition]["leader"])
 
 
-@test
+@test("faults")
 def a_damaged_copy_is_fetched_anew():
     """Of a follower and of a leader that was killed, in each kind of log: what comes back is equal to the leader's, byte for byte."""
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
@@ -92,9 +94,10 @@ def a_damaged_copy_is_fetched_anew():
         check(c)
 
 
-@test
+@test("faults")
 def a_damaged_snapshot_is_fetched_anew():
     """A snapshot that cannot be read, and a log that begins above the only snapshot there is."""
+    expect_errors(*CORRUPTION_ERRORS, "a key snapshot is corrupt")
     with DamageCluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=2mb", "--kv.snapshot_keep_bytes=1mb", *ARGS) as c:
         client = Client(c)
         for i in range(600):
@@ -124,9 +127,10 @@ def a_damaged_snapshot_is_fetched_anew():
         client.close()
 
 
-@test
+@test("faults")
 def a_leaders_damage_is_found_by_whoever_copies_it():
     """A log that was closed cleanly is not scanned, so its leader serves without knowing that it is damaged; a follower that has to fetch all of it cannot take it, and then the leader looks."""
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
@@ -166,7 +170,7 @@ def a_leaders_damage_is_found_by_whoever_copies_it():
         check(c)
 
 
-@test("long")
+@test("long", "faults")
 def a_follower_misses_a_file_that_nobody_reads():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -200,9 +204,10 @@ def a_backup_has_its_leaders_damage_repaired():
         check(c)
 
 
-@test
+@test("faults")
 def so_is_an_epoch_that_no_sum_covers():
     """Lower in the first batch that a follower lacks, which it refuses; higher in the last, which it must not take."""
+    expect_errors(*CORRUPTION_ERRORS)
     for first, epoch in ((True, 0), (False, 1 << 20)):
         with DamageCluster(3, *ARGS) as c:
             def produce():
@@ -230,6 +235,7 @@ def so_is_an_epoch_that_no_sum_covers():
 
 @test
 def so_is_what_a_stream_queue_cannot_read():
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         def send(m):
             a = Amqp(m.ports["amqp"])
@@ -249,6 +255,7 @@ def so_is_what_a_stream_queue_cannot_read():
 @test
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
+    expect_errors(*CORRUPTION_ERRORS, "segment checksum mismatch")
     with DamageCluster(3, "--log.segment_bytes=1MiB", "--log.scrub_interval=200ms", "--log.scrub_rate=1GiB", *ARGS) as c:
         fill(c)
         body = os.urandom(100000)
@@ -275,9 +282,10 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
         check(c, topic=False)
 
 
-@test
+@test("faults")
 def a_queue_that_cannot_be_read_back_is_led_elsewhere():
     """Found when the queue is opened, by its leader: a checkpoint that is none. The leader steps back, another serves, and its own copy becomes whole again."""
+    expect_errors(*CORRUPTION_ERRORS, "a queue's checkpoint cannot be read")
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
@@ -310,9 +318,10 @@ def a_queue_that_cannot_be_read_back_is_led_elsewhere():
         check(c)
 
 
-@test
+@test("faults")
 def damage_found_when_all_come_back():
     """All nodes die at once and one of them is damaged: the others lead, whoever led before."""
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
@@ -339,9 +348,10 @@ def recovers(member, partition):
         return False
 
 
-@test
+@test("faults")
 def the_last_copies_wait_for_people():
     """min_insync 1: two of three go on without the third, and both are damaged then. What the third has is older, so nobody leads until somebody decides, and nothing is deleted until then."""
+    expect_errors(*CORRUPTION_ERRORS, "the last replica eligible to lead a partition is corrupt")
     with DamageCluster(3, "--cluster.min_insync=1", *ARGS) as c:
         fill(c)
         whole(c)
@@ -370,13 +380,13 @@ def the_last_copies_wait_for_people():
             eventually(lambda: "gomsgctl partitions recover %d --accept-loss" % partition in m.log())
             assert any(f["level"] == "bad" and "corrupt" in f["finding"] for f in m.gomsg("doctor"))
         assert any("was the last eligible leader" in e["event"] for e in old.gomsg("cluster", "events"))
-        eventually(lambda: recovers(old, partition))
+        eventually(lambda: recovers(old, partition), retry=AssertionError)
         whole(c)
         eventually(lambda: equal(c))
         check(c)  # all of it was acknowledged before the third went
 
 
-@test("long")
+@test("long", "faults")
 def the_word_opens_a_partition_whose_best_copy_is_damaged():
     """Two copies have the latest keys and have lost a topic; the third has the topic. One word brings both together."""
     with DamageCluster(3, "--cluster.min_insync=1", *ARGS) as c:
@@ -401,7 +411,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         for m in others:
             eventually(lambda m=m: "gomsgctl partitions recover %d --accept-loss" % partition in m.log(), timeout=40)
         eventually(lambda: any("the last replicas of partition %d are corrupt" % partition in r for r in old.gomsg("cluster", "health")["reasons"]))
-        eventually(lambda: recovers(old, partition))
+        eventually(lambda: recovers(old, partition), retry=AssertionError)
         whole(c)
         check(c)
         client = Client(c)
@@ -409,7 +419,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         client.close()
 
 
-@test
+@test("faults")
 def a_power_cut_is_not_forgotten_before_the_cluster_knows():
     """Two lose power, and start and die once more while they are alone: the third, which was only killed, has all that was acknowledged, and leads."""
     with DamageCluster(3, "--cluster.total_partitions=4", "--kv.ack=quorum", "--log.fsync_interval=1h") as c:

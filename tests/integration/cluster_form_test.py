@@ -8,6 +8,7 @@ import socket
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from server_checks import expect_errors
 from local_cluster import Cluster, add_vhost, vhosts
 from node import Node, StartError, eventually
 from runner import run_tests, test
@@ -85,7 +86,7 @@ def a_seed_that_names_only_itself_is_a_cluster_of_one():
         assert len(c.cluster_ids()) == 1
 
 
-@test
+@test("faults")
 def a_cluster_of_one_takes_writes_when_it_says_that_it_is_ready():
     with Cluster(1, start=False) as c, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         m = c.members[0]
@@ -132,7 +133,7 @@ def kept_in(member):
     return value
 
 
-@test
+@test("faults")
 def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
     with Cluster(1, start=False) as c:
         one = c.members[0]
@@ -156,7 +157,7 @@ def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
         assert "old" in vhosts(other)
         # What was swapped into database 0 is the cluster's only one, on every node.
         for m in (one, other):
-            eventually(lambda: kept_in(m) == b"here")
+            eventually(lambda: kept_in(m) == b"here", retry=AssertionError)
         assert len(c.cluster_ids()) == 1
         # Back alone it would have half a cluster's topology for its own.
         other.stop()
@@ -170,7 +171,7 @@ def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
         other.start()
 
 
-@test
+@test("faults")
 def each_restarts_and_comes_back_with_what_it_knew():
     with Cluster() as c:
         add_vhost(c.members[0], "kept")
@@ -187,7 +188,7 @@ def each_restarts_and_comes_back_with_what_it_knew():
             eventually(lambda: "kept" in vhosts(m))
 
 
-@test
+@test("faults")
 def a_killed_controller_is_replaced_within_two_seconds():
     with Cluster() as c:
         worst = 0
@@ -205,7 +206,7 @@ def a_killed_controller_is_replaced_within_two_seconds():
         assert worst < 8, worst
 
 
-@test
+@test("faults")
 def a_controller_that_stops_hands_over_first():
     with Cluster() as c:
         lead = c.controller()
@@ -224,7 +225,7 @@ def looks_beside_a_change(member):
     return not select.select([change.sock], [], [], 0)[0]
 
 
-@test
+@test("faults")
 def without_a_majority_a_change_is_refused_in_bounded_time():
     with Cluster() as c:
         a, b, x = c.members
@@ -243,7 +244,7 @@ def without_a_majority_a_change_is_refused_in_bounded_time():
         add_vhost(a, "found")
 
 
-@test
+@test("faults")
 def a_fourth_joins_and_learns():
     with Cluster() as c:
         add_vhost(c.members[0], "before")
@@ -261,7 +262,7 @@ def a_fourth_joins_and_learns():
         assert four.status()["node_id"] == 4
 
 
-@test
+@test("faults")
 def a_node_that_was_away_answers_a_controller_that_came_since():
     with Cluster(3, "--cluster.replace_after=1s") as c:
         away = c.members[2]
@@ -283,7 +284,7 @@ def a_node_that_was_away_answers_a_controller_that_came_since():
         eventually(away.is_ready)
 
 
-@test
+@test("faults")
 def an_empty_disk_at_the_address_of_a_member_is_a_new_node():
     with Cluster() as c:
         lost = c.members[2]
@@ -326,7 +327,7 @@ def a_wrong_or_missing_secret_is_refused():
         stranger(c, words=("cluster.secret",))
 
 
-@test
+@test("faults")
 def two_clusters_never_merge():
     with Cluster() as c, Cluster(1) as d:
         one = d.members[0]
@@ -345,7 +346,7 @@ def two_clusters_never_merge():
         unharmed(c)
 
 
-@test
+@test("faults")
 def another_list_of_seeds_is_named():
     with Cluster(start=False) as c:
         a, b, x = c.members
@@ -376,7 +377,7 @@ def a_node_that_is_no_seed_never_forms():
         assert len(c.cluster_ids()) == 1
 
 
-@test
+@test("faults")
 def a_copy_of_a_disk_that_is_in_use_is_refused():
     with Cluster() as c:
         m = c.members[2]
@@ -439,7 +440,7 @@ def removed(m, number):
 def comes_back_empty(c, m):
     other = next(x for x in c.members if x is not m)
     m.kill()  # it may have ended by itself
-    eventually(lambda: removed(other, "3"))
+    eventually(lambda: removed(other, "3"), retry=AssertionError)
     shutil.rmtree(m.data)
     m.begin()
     eventually(m.is_ready)
@@ -447,7 +448,7 @@ def comes_back_empty(c, m):
     eventually(lambda: "second" in vhosts(m))
 
 
-@test
+@test("faults")
 def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
     with Cluster() as c:
         m = c.members[2]
@@ -477,7 +478,7 @@ def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
         comes_back_empty(c, m)
 
 
-@test
+@test("faults")
 def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
     with Cluster(start=False) as c:
         m = c.members[2]
@@ -507,8 +508,9 @@ def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
         comes_back_empty(c, m)
 
 
-@test
+@test("faults")
 def a_disk_that_forgot_within_one_start_is_shut_out_too():
+    expect_errors("a node lost entries that it had written and is excluded")
     with Cluster() as c:
         m = c.members[2]
         if c.controller() is m:

@@ -129,7 +129,7 @@ class Producer:
         return "\n".join(said)
 
 
-@test
+@test("faults")
 def a_leaders_death_loses_nothing_and_repeats_nothing():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -153,7 +153,7 @@ def a_leaders_death_loses_nothing_and_repeats_nothing():
         assert read_all(c, "t", port=c.member(old).ports["kafka"]) == p.lines
 
 
-@test
+@test("faults")
 def every_node_dies_in_turn_under_load():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -172,7 +172,7 @@ def every_node_dies_in_turn_under_load():
         assert sorted(got) == p.lines, (len(got), len(p.lines), sorted(set(p.lines) - set(got))[:5])
 
 
-@test
+@test("faults")
 def a_group_goes_on_with_its_next_coordinator():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -224,7 +224,7 @@ def committed(c, group, topic):
     return total
 
 
-@test
+@test("faults")
 def without_a_majority_nothing_is_acknowledged():
     with KafkaCluster() as c:
         c.create("t", 4)
@@ -256,10 +256,10 @@ def without_a_majority_nothing_is_acknowledged():
             return True
 
         eventually(back)
-        eventually(kept)
+        eventually(kept, retry=AssertionError)
 
 
-@test
+@test("faults")
 def who_waits_at_a_leader_that_is_cut_off_is_sent_away():
     """However long the client would wait: the answer cannot come any more, and another node knows more. Whoever comes back is sent away when it asks who leads."""
     with KafkaCluster() as c:

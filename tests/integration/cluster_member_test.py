@@ -8,6 +8,7 @@ import time
 import urllib.error
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from server_checks import REMOVAL_ERRORS, expect_errors
 from local_cluster import PARTITIONS, Cluster, healthy, is_healthy, key_of, node_id, partitions
 from node import BUILD, eventually, free_port
 from runner import run_tests, test
@@ -85,7 +86,7 @@ def three_nodes_hold_every_partition_and_share_the_leaderships():
         assert ctl(c.members[0], "cluster", "transfer-leader", "99").returncode == 1
 
 
-@test
+@test("faults")
 def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
     with Cluster(3) as c:
         healthy(c)
@@ -119,7 +120,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
         assert watcher.metric("gomsg_cluster_fencings_total") >= 1
 
 
-@test
+@test("faults")
 def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choice():
     with Cluster(3) as c:
         healthy(c)
@@ -148,7 +149,7 @@ def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choic
         assert partitions(watcher)[0]["leader"] == target
 
 
-@test
+@test("faults")
 def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
     with Cluster(3) as c:
         healthy(c)
@@ -188,7 +189,7 @@ def by_id_of(watcher, cluster, partition, *but):
     return next(m for m in others(cluster, *but) if node_id(m) == number)
 
 
-@test
+@test("faults")
 def the_controller_that_leads_partitions_is_replaced_in_both():
     with Cluster(3) as c:
         healthy(c)
@@ -206,7 +207,7 @@ def the_controller_that_leads_partitions_is_replaced_in_both():
         healthy(c)
 
 
-@test
+@test("faults")
 def the_controller_that_sleeps_is_replaced_and_loses_its_lease():
     with Cluster(3) as c:
         healthy(c)
@@ -244,7 +245,7 @@ def says_that_it_hears_no_majority(member):
     eventually(lambda: "cannot reach a majority" in member.log())
 
 
-@test
+@test("faults")
 def a_minority_of_one_has_no_lease_and_gets_it_back():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
@@ -275,7 +276,7 @@ def a_minority_of_one_has_no_lease_and_gets_it_back():
         healthy(c)
 
 
-@test
+@test("faults")
 def all_processes_killed_come_back_with_a_leader_for_everything():
     with Cluster(3) as c:
         healthy(c)
@@ -326,7 +327,7 @@ def a_node_that_joins_gets_nothing_below_the_threshold():
         eventually(lambda: next(n for n in c.members[0].gomsg("cluster", "nodes") if n["node"] == 4)["replicas"] >= 4, timeout=60)
 
 
-@test
+@test("faults")
 def a_node_is_drained_for_maintenance_and_takes_its_share_again():
     with Cluster(3) as c:
         healthy(c)
@@ -364,7 +365,7 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
         assert ctl(watcher, "cluster", "drain", "9").returncode == 1
 
 
-@test
+@test("faults")
 def a_transfer_whose_target_loses_its_copy_says_so():
     with Cluster(3, "--cluster.failure_timeout=5m", "--cluster.replica_lag_max=5m") as c:
         healthy(c)
@@ -388,7 +389,7 @@ def a_transfer_whose_target_loses_its_copy_says_so():
             leader.signal(signal.SIGCONT)
 
 
-@test
+@test("faults")
 def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy: only votes are waited for
@@ -407,8 +408,9 @@ def the_vote_of_a_removed_node_does_not_make_a_cluster_healthy():
         assert voters == {1, 2, 3, 4} - {number}, voters
 
 
-@test
+@test("faults")
 def the_controller_of_two_is_not_removed_before_it_has_handed_over():
+    expect_errors(*REMOVAL_ERRORS)
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:  # the first node keeps every copy
         first = c.members[0]
@@ -424,11 +426,12 @@ def the_controller_of_two_is_not_removed_before_it_has_handed_over():
         first.gomsg("cluster", "drain", "2")
         eventually(lambda: ask(first, "GOMSG", "cluster", "remove", "2") == b'{"ok":true}')
         eventually(lambda: [m["node_id"] for m in first.status()["members"]] == [1])
-        second.kill()  # it may have ended by itself
+        second.kill()
+        second.accept_error_exit()  # it may have learned of its removal
         eventually(lambda: is_healthy(first))
 
 
-@test
+@test("faults")
 def a_voter_is_not_removed_while_the_majority_needs_it():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
     with Cluster(1, *args) as c:
@@ -445,8 +448,9 @@ def a_voter_is_not_removed_while_the_majority_needs_it():
         eventually(lambda: is_healthy(first))
 
 
-@test
+@test("faults")
 def a_node_is_emptied_and_removed():
+    expect_errors(*REMOVAL_ERRORS)
     with Cluster(3) as c:
         healthy(c)
         c.add("n4").start()
@@ -460,11 +464,10 @@ def a_node_is_emptied_and_removed():
         assert done.returncode == 0, done
         assert all(3 not in members(p["replicas"]) for p in partitions(c.members[0]))
         assert ctl(c.members[0], "cluster", "remove", "3").returncode == 0
-        eventually(lambda: not victim.alive() and "was removed from its cluster" in victim.log())
+        assert victim.wait() == 3 and "was removed from its cluster" in victim.log()
         eventually(lambda: all(members(p["insync"]) == {1, 2, 4} for p in partitions(c.members[0])))
         for i in range(PARTITIONS):
             eventually(lambda: ask_leader(c, i, "GET", key_of(i)) == b"v%d" % i)
-        victim.kill()
         # With two nodes left there are two copies of everything, which is not what was asked for.
         assert not [f for f in c.members[0].gomsg("doctor") if f["check"] == "copies"]
         c.members[3].kill()
@@ -473,7 +476,7 @@ def a_node_is_emptied_and_removed():
         assert [f["level"] for f in c.members[0].gomsg("doctor") if f["check"] == "copies"] == ["warn"]
 
 
-@test
+@test("faults")
 def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
     with Cluster(3) as c:
         healthy(c)
@@ -510,7 +513,7 @@ def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
         healthy(c)
 
 
-@test
+@test("faults")
 def a_secret_changes_and_a_node_moves_while_the_others_run():
     with Cluster(3, start=False) as c:
         def tell(m, secret, former=""):
@@ -555,7 +558,7 @@ def value_of(member, option):
     return member.gomsg("config", "get", option)[0]["value"]
 
 
-@test
+@test("faults")
 def options_that_all_nodes_have_alike_are_the_clusters():
     with Cluster(3, "--cluster.lease=900ms") as c:
         healthy(c)
@@ -565,7 +568,7 @@ def options_that_all_nodes_have_alike_are_the_clusters():
         assert [value_of(m, "kv.ack") for m in c.members] == ["quorum"] * 3
         assert ask(c.members[1], "CONFIG", "SET", "appendfsync", "always") == b"OK"
         for m in c.members:
-            eventually(lambda m=m: value_of(m, "log.fsync") == "always")
+            eventually(lambda m=m: value_of(m, "log.fsync") == "always", retry=AssertionError)
         assert ctl(c.members[0], "config", "set", "cluster.lease", "3s").returncode == 1
         assert ctl(c.members[0], "config", "set", "cluster.lease", "700ms").returncode == 0
         assert ctl(c.members[0], "config", "set", "cluster.min_insync", "1").returncode == 0
@@ -577,15 +580,16 @@ def options_that_all_nodes_have_alike_are_the_clusters():
         new = c.add("n4")
         new.start()
         for m in (odd, new):
-            eventually(lambda m=m: [value_of(m, o) for o in ("kv.ack", "log.fsync", "cluster.lease", "cluster.min_insync")] == ["quorum", "always", "700ms", "1"])
+            eventually(lambda m=m: [value_of(m, o) for o in ("kv.ack", "log.fsync", "cluster.lease", "cluster.min_insync")] == ["quorum", "always", "700ms", "1"], retry=AssertionError)
         eventually(lambda: "option=kv.ack cluster=quorum own=none" in odd.log())
         assert "option=log.fsync" not in odd.log()
         eventually(lambda: any("kv.ack is quorum in this cluster" in f["finding"] for f in odd.gomsg("doctor")))
         assert not any("kv.ack" in f["finding"] for f in new.gomsg("doctor"))
 
 
-@test
+@test("faults")
 def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
+    expect_errors("disk failure", "this node's logs no longer accept writes")
     with Cluster(3) as c:
         healthy(c)
         victim = others(c, c.controller())[0]

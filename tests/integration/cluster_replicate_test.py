@@ -27,7 +27,7 @@ def led_by(cluster, client, keys):
     return max(count, key=count.get)
 
 
-@test
+@test("faults")
 def replicas_hold_the_same():
     with Cluster() as c:
         client = Client(c)
@@ -67,11 +67,11 @@ def replicas_hold_the_same():
             assert len(re.findall(r'^gomsg_partition_lag_records\{partition="\d+",node="[123]"\} \d+$', page, re.M)) == 2 * led
             return True
         for m in c.members:  # leaderships go back to the one that has returned
-            eventually(lambda: tells_its_roles(m))
+            eventually(lambda: tells_its_roles(m), retry=AssertionError)
         client.close()
 
 
-@test
+@test("faults")
 def what_is_acknowledged_at_quorum_survives_its_leader():
     rounds, writers = (3, 4) if SHORT else (8, 6)
     with Cluster(3, "--kv.ack=quorum") as c:
@@ -121,7 +121,7 @@ def what_is_acknowledged_at_quorum_survives_its_leader():
         probe.close()
 
 
-@test
+@test("faults")
 def a_value_of_any_size_survives_its_leader():
     """Longer than any message between nodes: it goes to the followers in pieces, and the other keys of the node go on meanwhile."""
     size = (40 if THREADS else 170) << 20  # ThreadSanitizer replicates a few MB a second
@@ -154,7 +154,7 @@ def a_value_of_any_size_survives_its_leader():
         client.close()
 
 
-@test
+@test("faults")
 def who_is_the_last_waits_for_no_snapshot_when_it_stops():
     """A snapshot is valid when others have what it shows; nobody is there any more."""
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=1mb", *LEASE) as c:
@@ -179,7 +179,7 @@ def who_is_the_last_waits_for_no_snapshot_when_it_stops():
         assert time.monotonic() - begin < 15 * PATIENCE, time.monotonic() - begin
 
 
-@test
+@test("faults")
 def who_asks_for_two_copies_gets_them_of_two():
     """Rule 12: with two replicas the bar is 1 when nobody asked; cluster.min_insync: 2 in so many words is 2."""
     for asked, health in ((False, "degraded"), (True, "below min_insync")):
@@ -191,7 +191,7 @@ def who_asks_for_two_copies_gets_them_of_two():
             eventually(lambda: {r["health"] for r in rows() if "3" not in r["replicas"].split(",")} <= {"ok"})
 
 
-@test
+@test("faults")
 def who_was_away_gets_a_snapshot():
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=4mb", "--kv.snapshot_keep_bytes=1mb") as c:
         client = Client(c)
@@ -212,7 +212,7 @@ def who_was_away_gets_a_snapshot():
         client.close()
 
 
-@test
+@test("faults")
 def followers_drop_what_is_settled_in_a_queue():
     """One message stays, all that come after it are acknowledged: the segments in between go on every node, not on the leader alone (rule 7)."""
     with Cluster(3, "--log.segment_bytes=1mb") as c:
@@ -243,7 +243,7 @@ def followers_drop_what_is_settled_in_a_queue():
             sizes = [size(m) for m in c.members]
             peak = max(peak, *sizes)
             return published > 1000 and max(sizes) < published * 50000 // 2
-        eventually(one_round, timeout=90, every=0.3)
+        eventually(one_round, timeout=90, every=0.3, retry=AssertionError)
         print("%d MB went through; at most %.1f MB lay on a node" % (published // 20, peak / 1e6))
         holder.close()
         a.close()
@@ -266,7 +266,7 @@ def followers_drop_what_is_settled_in_a_queue():
         eventually(kept, every=0.1)
 
 
-@test
+@test("faults")
 def who_is_stopped_hands_over_first():
     with Cluster() as c:
         client = Client(c)
@@ -290,7 +290,7 @@ def who_is_stopped_hands_over_first():
         client.close()
 
 
-@test
+@test("faults")
 def who_is_stopped_outwaits_a_successor_that_stalls():
     """It would lead next, and lacks what was answered at level leader: more than its socket holds."""
     for returns in (True, False):
@@ -320,7 +320,7 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
             client.close()
 
 
-@test
+@test("faults")
 def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
     """One would lead next, without what was answered at level leader. They leave before the stop, or during it."""
     for before in (True, False):
@@ -354,7 +354,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             client.close()
 
 
-@test
+@test("faults")
 def a_paused_leader_takes_nothing_with_it():
     """Cut off by a pause: whoever led comes back as a follower, and what it took without its lease is nobody's promise."""
     with Cluster(3, "--kv.ack=quorum") as c:

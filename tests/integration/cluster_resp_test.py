@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node import BUILD, PATIENCE, eventually, thread_held  # noqa: E402
+from node import BUILD, PATIENCE, UNREACHABLE, eventually, thread_held  # noqa: E402
 from runner import run_tests, test  # noqa: E402
 from rig import fault_cluster  # noqa: E402
 from wire import RespError  # noqa: E402
@@ -67,7 +67,7 @@ def served(cluster, key, *command):
         answers = node.resp().pipeline([command])
         assert not isinstance(answers[0], RespError), answers
         return answers
-    return eventually(ask)[0]
+    return eventually(ask, retry=(AssertionError, UNREACHABLE))[0]
 
 
 def other_than(cluster, *nodes):
@@ -116,7 +116,7 @@ def every_slot_has_one_leader_and_nodes_have_addresses():
         assert len(ids) == 3
 
 
-@test
+@test("faults")
 def links_are_listed_both_ways():
     with formed() as cluster:
         ids = {i: bytes(n.resp().call("CLUSTER", "MYID")) for i, n in cluster.nodes.items()}
@@ -126,7 +126,7 @@ def links_are_listed_both_ways():
                 ends = [(x[b"direction"], x[b"node"]) for x in links]
                 return len(links) == 8 and all(ends.count((d, ids[o])) == 2 for d in (b"to", b"from") for o in ids if o != i) and links
 
-            eventually(whole)
+            eventually(whole, retry=UNREACHABLE)
             now = time.time() * 1000
             for x in whole():
                 assert list(x) == [b"direction", b"node", b"create-time", b"events", b"send-buffer-allocated", b"send-buffer-used"], x
@@ -153,7 +153,7 @@ def what_the_controller_does_is_refused_with_a_hint():
         assert c.call("SELECT", "0") == b"OK" and c.call("ASKING") == b"OK"
 
 
-@test
+@test("faults")
 def a_cluster_may_have_several_databases():
     with formed() as cluster:
         key = "k"
@@ -171,7 +171,7 @@ def a_cluster_may_have_several_databases():
         assert refused(c, "SWAPDB", "0", "1") == "ERR SWAPDB is not allowed in cluster mode"
         assert c.call("WAIT", "2", "5000") == 2
         leader.kill()
-        eventually(lambda: node_of(cluster, key) not in (None, leader))
+        eventually(lambda: node_of(cluster, key) not in (None, leader), retry=UNREACHABLE)
         c = node_of(cluster, key).resp()
         got = []
         for db in range(4):
@@ -263,7 +263,7 @@ def transactions_stay_in_a_slot():
                 assert f"{option} option of SORT denied in Cluster mode" in refused(c, "SORT", "{t}a", option, pattern)
 
 
-@test
+@test("faults")
 def functions_are_on_every_node():
     """Clients load a library on each node, and delete it on each; one does for all."""
     library = "#!lua name=l\nredis.register_function('up', function(keys) return redis.call('INCR', keys[1]) end)"
@@ -407,7 +407,7 @@ def shard_channels_end_where_the_last_replica_goes():
         other = cluster.nodes[1]
         assert b"replicas" in other.resp().call("GOMSG", "cluster", "drain", str(number), "--replicas")
         assert c.reply() == [b"sunsubscribe", channel.encode(), 0]
-        eventually(lambda: refused(gone.resp(), "SSUBSCRIBE", channel).startswith("MOVED "))
+        eventually(lambda: refused(gone.resp(), "SSUBSCRIBE", channel).startswith("MOVED "), retry=AssertionError)
 
 
 @test
@@ -444,7 +444,7 @@ def ask_for_handover(at, key, to):
 def blocked_in(node, *command):
     c = node.resp()
     c.send(c.encode(*command))
-    eventually(lambda: b" flags=b" in node.resp().call("CLIENT", "LIST"))
+    eventually(lambda: b" flags=b" in node.resp().call("CLIENT", "LIST"), retry=UNREACHABLE)
     return c
 
 
@@ -542,7 +542,7 @@ def a_partition_that_is_yet_to_be_opened_is_not_left_out(at, key, to):
     with contextlib.ExitStack() as unopened:
         with thread_held(to.pid, "worker-1"):  # the control worker
             admin = ask_for_handover(at, key, to)
-            eventually(lambda: refused(at.resp(), "GET", key).startswith("MOVED "))
+            eventually(lambda: refused(at.resp(), "GET", key).startswith("MOVED "), retry=(AssertionError, UNREACHABLE))
             unopened.enter_context(thread_held(to.pid, "worker-2"))  # the data worker
         eventually(is_elected)
         with ThreadPoolExecutor(len(asked)) as pool:
@@ -563,7 +563,7 @@ def first_line_of_last(c, commands):
     return c.line()
 
 
-@test
+@test("faults")
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
     with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
@@ -579,7 +579,7 @@ def who_is_sent_to_a_successor_is_not_sent_back():
                 return refused(c, "GET", key).startswith("MOVED ")
 
             admin.send(admin.encode("GOMSG", "cluster", "transfer-leader", str(slot_of(key) * 32 // SLOTS), str(to_id)))
-            eventually(sent_on, every=0.001)
+            eventually(sent_on, every=0.001, retry=AssertionError)
             assert time.monotonic() - asked[-2] > 0.9  # since the last one that was served
         c = to.resp()
         eventually(lambda: c.send(c.encode("SET", key, "v")) or c.reply() == b"OK")
@@ -593,7 +593,7 @@ def who_is_sent_to_a_successor_is_not_sent_back():
             case(at, key, to)
 
 
-@test
+@test("faults")
 def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
     with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
         at = cluster.controller()
@@ -638,7 +638,7 @@ def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
         assert min(waited) > 0.9, waited
 
 
-@test
+@test("faults")
 def a_killed_leader_is_replaced_and_clients_find_the_next():
     with formed(kv_ack="quorum") as cluster:
         keys = ["key:%d" % i for i in range(200)]
@@ -658,7 +658,7 @@ def a_killed_leader_is_replaced_and_clients_find_the_next():
             assert served(cluster, k, "GET", k) == b"after"
 
 
-@test
+@test("faults")
 def a_reader_waits_for_what_a_lost_consumer_had():
     """XREADGROUP with CLAIM: how long it has been pending is known to the next leader, which answers when that is long enough."""
     with formed(kv_ack="quorum") as cluster:
@@ -675,9 +675,9 @@ def a_reader_waits_for_what_a_lost_consumer_had():
                 return n.resp(timeout=20 * PATIENCE).call(*"XREADGROUP GROUP g next BLOCK 0 CLAIM 4000 STREAMS jobs >".split())
             except RespError as e:  # it is not ready yet
                 raise AssertionError from e
-        [[_, [[number, _, idle, times]]]] = eventually(read)
+        [[_, [[number, _, idle, times]]]] = eventually(read, retry=(AssertionError, UNREACHABLE))
         assert number == b"1-1" and idle >= 4000 and times == 1, (number, idle, times)
-        eventually(lambda: node_of(cluster, "jobs").resp().call("XPENDING", "jobs", "g")[3] == [[b"next", b"1"]])
+        eventually(lambda: node_of(cluster, "jobs").resp().call("XPENDING", "jobs", "g")[3] == [[b"next", b"1"]], retry=UNREACHABLE)
 
 
 def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
@@ -699,7 +699,7 @@ def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
     assert [str(e)[:15] for e in changed[1:]] == ["ERR no majority"] * 2, changed
 
 
-@test
+@test("faults")
 def writes_need_as_many_followers_in_sync_as_asked_for():
     with formed() as cluster:
         node = cluster.nodes[1]
@@ -728,7 +728,7 @@ def a_busy_script_ends_when_its_partition_goes_to_another_node():
         assert other.call("PING") == b"PONG"
 
 
-@test
+@test("faults")
 def the_minority_refuses():
     with formed(kv_ack="quorum") as cluster:
         survivor = cluster.nodes[1]
@@ -740,7 +740,7 @@ def the_minority_refuses():
 
         def down():
             return refused(survivor.resp(timeout=10 * PATIENCE), "SET", mine, "2").startswith("CLUSTERDOWN")
-        eventually(down)
+        eventually(down, retry=(AssertionError, UNREACHABLE))
         assert "cluster_state:fail" in survivor.resp().call("CLUSTER", "INFO").decode()
         # EXEC holds all others of the node back while it changes the cluster: it does not wait for a majority.
         c = survivor.resp(timeout=3)
@@ -796,15 +796,15 @@ def wait_does_not_vouch_for_a_write_that_a_failover_took(cluster):
         time.sleep(0.1)
         c.call("SET", key, "last")
         at.pause()
-    eventually(lambda: any(n.resp().pipeline([("SET", "{%s}" % key, 1)] * 3) == [b"OK"] * 3 for n in (a, b)))
+    eventually(lambda: any(n.resp().pipeline([("SET", "{%s}" % key, 1)] * 3) == [b"OK"] * 3 for n in (a, b)), retry=UNREACHABLE)
     at.resume()
     cluster.wait_healthy()
-    eventually(lambda: node_of(cluster, key) is at or ask_for_handover(a, key, at).reply() is None)
+    eventually(lambda: node_of(cluster, key) is at or ask_for_handover(a, key, at).reply() is None, retry=UNREACHABLE)
     value, [told] = served(cluster, key, "GET", key), c.pipeline([("WAIT", 1, 0)])
     assert value == b"last" or (str(told).startswith("UNBLOCKED") and is_closed(c)), (value, told)
 
 
-@test
+@test("faults")
 def many_writers_at_level_leader_see_their_own_writes():
     with formed(node_threads=2) as cluster:
         leaders = {i: node_of(cluster, "w:%d" % i) for i in range(30)}

@@ -246,7 +246,7 @@ def on_terminal(columns, *args, program=GOMSGCTL):
 @test
 def tables_fit_a_terminal():
     """Columns are left out there only; in a pipe and without a header each keeps its place."""
-    with Node() as node:
+    with Node(data=tempfile.mkdtemp(prefix="gomsg-it-", dir="/tmp")) as node:  # PEER shows this path, so its length matters
         node.start()
         for verb, spare in ((["cluster", "nodes"], "CLOCK"), (["connections"], "LOCAL")):
             whole = ctl(node, *verb).splitlines()

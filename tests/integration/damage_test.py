@@ -10,6 +10,7 @@ import sys
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from node import Node, SHORT, eventually
 from runner import Skip, run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch
@@ -146,6 +147,7 @@ def foreign_batches_behind_the_tail_are_not_taken():
 
 @test
 def a_flip_below_the_mark_stops_that_partition_only():
+    expect_errors(*CORRUPTION_ERRORS)
     with Node("--log.fsync_interval=50ms") as node:
         node.start()
         fill(node)
@@ -368,6 +370,7 @@ def what_a_refused_push_brought_is_given_to_nobody() -> None:
 @test
 def an_old_fetch_gives_damage_no_new_checksum() -> None:
     """Below version 4 a fetch gets messages with sums that the node makes, so the node has to check."""
+    expect_errors(*CORRUPTION_ERRORS)
     with Node().start() as node:
         k = Kafka(node.ports["kafka"])
         k.create_topic("t", 1)

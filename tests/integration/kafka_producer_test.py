@@ -9,7 +9,7 @@ import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from kafka_admin import delete_topic
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
 from wire import Kafka, batch
 
@@ -18,7 +18,7 @@ RETRIABLE = (3, 5, 6, 14, 15, 56)
 
 def connected(node):
     """A connection, however often the node dies meanwhile."""
-    return eventually(lambda: Kafka(node.ports["kafka"], timeout=5))
+    return eventually(lambda: Kafka(node.ports["kafka"], timeout=5), retry=UNREACHABLE)
 
 
 def insist(node, state, ask):

@@ -23,7 +23,7 @@ import time
 import urllib.request
 
 from harness_settings import BUILD, PATIENCE, SHORT, THREADS  # noqa: F401
-from server_checks import FENCING, crash_report, declared, expect_errors, fail_on, open_nodes, require_faults, sanitizer_report, undeclared_errors  # noqa: F401
+from server_checks import FENCING, crash_report, declared, fail_on, open_nodes, require_faults, sanitizer_report, undeclared_errors  # noqa: F401
 from waiting import UNREACHABLE, CtlError, WaitTimeout, eventually  # noqa: F401
 from wire import Kafka, Resp
 
@@ -96,7 +96,7 @@ class Node:
         self.starts = 0
         self.exit_code = None       # of the last process
         self.undeclared_exits = []  # their exit codes
-        self._raised = []
+        self._raised, self._may_kill_itself = [], False
         self._run_start = self._checked = self._log_size()  # offsets in the log
         open_nodes.append(self)
 
@@ -142,6 +142,7 @@ class Node:
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command(), stderr=log, stdout=log, stdin=subprocess.DEVNULL, env={**os.environ, **self.env, **(env or {})})
         self.starts += 1
+        self._may_kill_itself = ":kill" in {**self.env, **(env or {})}.get("GOMSG_FAILPOINT", "")
         if wait := self.start_waits_for if wait == "default" else wait:
             self._await_log(wait, timeout)
         return self
@@ -241,9 +242,9 @@ class Node:
         return self.exit_code
 
     def accept_error_exit(self):
-        """Declares that the node may have exited by itself, but not by a signal."""
+        """Declares that the node may have exited by itself, with an error or at a failpoint that kills it."""
         self.alive()
-        self.undeclared_exits = [code for code in self.undeclared_exits if code < 0]
+        self.undeclared_exits = [code for code in self.undeclared_exits if code < 0 and not (self._may_kill_itself and code == -signal.SIGKILL)]
 
     def stop(self, timeout=30):
         """SIGTERM, an orderly end."""
@@ -262,7 +263,8 @@ class Node:
             self.process.wait(timeout * PATIENCE)
         except subprocess.TimeoutExpired:
             raise AssertionError("%s has not exited %d s after SIGTERM:\n%s" % (self.name, timeout * PATIENCE, self.tail())) from None
-        self._reap(lambda code: code == 0)
+        # A process that has just started has not blocked the signal yet.
+        self._reap(lambda code: code == 0 or (code == -signal.SIGTERM and not self.last_run()))
 
     def restart(self, **kwargs):
         self.kill()

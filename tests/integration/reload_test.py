@@ -264,7 +264,7 @@ def sighup_sets(node, name, value):
     with open(os.path.join(node.root, "gomsg.yaml"), "w") as f:
         f.write("%s:\n  %s: %s\n" % (section, key, value))
     node.signal(signal.SIGHUP)
-    eventually(lambda: value_of(node, name) == value)
+    eventually(lambda: value_of(node, name) == value, retry=AssertionError)
 
 
 def value_of(node, name):

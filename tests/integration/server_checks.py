@@ -6,6 +6,16 @@ from dataclasses import dataclass, field
 CRASH = re.compile(r'Sanitizer|runtime error:|level=fatal|"level":"fatal"|stack smashing|double free')
 ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"msg":)"(.*)', re.MULTILINE)
 FENCING = "is to be fenced"
+# Which of these a corrupt or missing file causes depends on who reads it first.
+CORRUPTION_ERRORS = (
+    "a log has failed",
+    "a log cannot be read for a follower",
+    "a segment is missing or a batch is corrupt",
+    "partition failed",
+    "this node's replica of a partition is corrupt",
+)
+# Logged by a node that learns that it was removed from its cluster.
+REMOVAL_ERRORS = ("the node cannot take part in its cluster", "this node leaves the Raft group until it is restarted")
 
 
 class ServerProblem(Exception):
@@ -26,7 +36,7 @@ open_nodes = []  # the runner checks these after each test
 
 
 def begin_test(faults):
-    declared.faults, declared.errors, declared.threads = True, [""], 2
+    declared.faults, declared.errors, declared.threads = faults, [], 2
 
 
 def expect_errors(*messages):

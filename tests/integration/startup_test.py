@@ -12,6 +12,7 @@ import threading
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+from server_checks import expect_errors
 from node import BUILD, Node, SHORT, StartError, eventually
 from runner import report_skip, run_tests, test
 from wire import Amqp, Kafka, Resp, batch
@@ -169,6 +170,7 @@ def configure_refuses_machines_that_cannot_run_it():
 
 @test
 def sighup_reloads_what_can_be():
+    expect_errors("the configuration was not reloaded")
     with Node() as node:
         path = os.path.join(node.root, "gomsg.yaml")
         with open(path, "w") as f:

@@ -24,7 +24,7 @@ def is_named(error, names):
     return str(error).startswith(names) if isinstance(names, str) else isinstance(error, names)
 
 
-def eventually(check, timeout=30, every=0.02, retry=(AssertionError, OSError, EOFError, ValueError, "LOADING", "CLUSTERDOWN", "MOVED")):
+def eventually(check, timeout=30, every=0.02, retry=()):
     """Repeats check() until it returns a true value, and returns that.
 
     `retry` names the transient errors: exception classes, prefixes of error replies ("LOADING"), or tuples of these.

@@ -6,7 +6,7 @@ import struct
 import time
 
 from local_cluster import partition_of_queue
-from node import PATIENCE, eventually
+from node import PATIENCE, UNREACHABLE, eventually
 from rig import fault_cluster
 from wire import Amqp, shortstr
 
@@ -21,7 +21,7 @@ def formed(loopback=True, spare=0, **config):
     )
     with contextlib.ExitStack() as if_it_fails:
         if_it_fails.enter_context(cluster).start()
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         cluster.add_user()
         if_it_fails.pop_all()
     return cluster

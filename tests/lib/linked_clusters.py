@@ -53,7 +53,7 @@ class Region(Cluster):
             assert status["role"] == "standby" and status.get("lag_us", 1e18) / 1e6 < waited, status
             return True
 
-        eventually(has_later_point, 60)
+        eventually(has_later_point, 60, retry=AssertionError)
 
     def kill(self):
         for node in self.members:

@@ -90,7 +90,7 @@ class Writers:
         return answer
 
     def lists(self):
-        return {key: eventually(lambda key=key: self.noted(key)) for key in self.acked}
+        return {key: eventually(lambda key=key: self.noted(key), retry=OSError) for key in self.acked}
 
     def check(self, records, c):
         lists = self.lists()

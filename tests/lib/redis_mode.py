@@ -16,7 +16,7 @@ def await_phase(node, phase, **more):
         assert status.items() >= {"phase": phase, **more}.items(), status
         return status
 
-    return eventually(check, 60)
+    return eventually(check, 60, retry=AssertionError)
 
 
 def await_mode(nodes, mode):

@@ -5,7 +5,7 @@ import subprocess
 import tempfile
 from typing import Any
 
-from node import eventually, free_port
+from node import UNREACHABLE, eventually, free_port
 from wire import Resp, RespError
 
 LONG = "x" * 100
@@ -35,7 +35,7 @@ class Redis:
             eventually(lambda: not isinstance(r.pipeline([("PING",)])[0], RespError))  # it may be loading
             return r
 
-        return eventually(connect)
+        return eventually(connect, retry=UNREACHABLE)
 
     def __exit__(self, *_: object) -> None:
         self.process.terminate()

@@ -4,7 +4,7 @@ import re
 import shutil
 
 from debian_container import Machine, run
-from node import eventually
+from node import UNREACHABLE, eventually
 
 CONFIG = "/etc/gomsg/gomsg.yaml"
 INSTALL = "dpkg -i /packages/gomsg_*.deb /packages/gomsgctl_*.deb"
@@ -20,7 +20,12 @@ def write(client, word):
     client("amqp-publish", *AMQP, "-p", "-r", word, "-b", word)
     # amqp-publish waits for no confirm.
     url = "http://127.0.0.1:15672/api/queues/%2f/" + word
-    eventually(lambda: re.search(r'"messages": ?1\b', client("curl", "-sS", "-u", "guest:guest", url)), 60, 0.2)
+    eventually(
+        lambda: re.search(r'"messages": ?1\b', client("curl", "-sS", "-u", "guest:guest", url)),
+        60,
+        0.2,
+        retry=UNREACHABLE,
+    )
 
 
 def read(client, word):
@@ -112,5 +117,9 @@ def of_a_masked_node(base, debs):
 def beside_another_server(base, debs):
     with Machine(base, debs) as machine:
         machine.run("systemd-run --unit=other --socket-property=ListenStream=127.0.0.1:6379 true; " + INSTALL)
-        eventually(lambda: "127.0.0.1:6379" in machine.run("journalctl -u gomsgd --grep level=error"), 60, 0.2)
+        eventually(
+            lambda: "127.0.0.1:6379" in machine.run("journalctl -u gomsgd --grep level=error"),
+            60,
+            0.2,
+        )
         machine.run("systemctl stop other.socket; systemctl reset-failed; systemctl start gomsgd; gomsgctl status")

@@ -14,7 +14,7 @@ from admin_tools import admin
 from corruption import set_boot_id
 from kafka_admin import ALL, RETENTION, SET, alter
 from local_cluster import Cluster, healthy
-from node import PATIENCE, Node, eventually
+from node import PATIENCE, UNREACHABLE, Node, eventually
 from node_stats_readers import MIB, info, snapshot_sizes
 from noisy_neighbour import engine_metric
 from redis_failover_client import UNKNOWN
@@ -38,7 +38,7 @@ def unpack(release, name, nodes):
                 set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
-@test(cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("one-stopped", "one-killed")})
+@test("faults", cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("one-stopped", "one-killed")})
 def opens_alone(release, name):
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, name, [node])
@@ -47,7 +47,7 @@ def opens_alone(release, name):
         Node.start(node)  # what it was turned into opens, too
 
 
-@test(cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("three-stopped", "three-killed")})
+@test("faults", cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("three-stopped", "three-killed")})
 def opens_in_three(release, name):
     with Cluster(3, "--kv.ack=quorum", start=False) as c:
         unpack(release, name, c.members)
@@ -65,7 +65,7 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         unpack(HERE / "level-6", "three-stopped", c.members)
         for member in c.members[:2]:
             member.begin()
-        assert eventually(lambda: [keep_for_ever()]) == [35]  # UNSUPPORTED_VERSION
+        assert eventually(lambda: [keep_for_ever()], retry=UNREACHABLE) == [35]  # UNSUPPORTED_VERSION
         c.members[2].begin()
         eventually(lambda: keep_for_ever() == 0)
 
@@ -138,7 +138,7 @@ def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
             assert largest(member)["log_bytes"] > 64 * MIB
 
 
-@test(cases={f"{r.name}_to_primary_mode": (r,) for r in RELEASES})
+@test("faults", cases={f"{r.name}_to_primary_mode": (r,) for r in RELEASES})
 def moves_to_primary_mode(release):
     with Node("--cluster.total_partitions=8", "--resp.mode=primary") as node:
         unpack(release, "one-killed", [node])

@@ -11,7 +11,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
 from local_cluster import Cluster, partition_of_queue
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
 from wire import Amqp, AmqpClosed, crc32c, longstr, shortstr
 
@@ -62,7 +62,7 @@ def what_another_node_refuses_leaves_the_acknowledgement_undone() -> None:
             assert redelivered and body == b"0"
 
 
-@test
+@test("faults")
 def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leader_died() -> None:
     with formed() as cluster:
         gateway, leader, other = cluster.nodes[1], cluster.nodes[2], cluster.nodes[3]
@@ -76,7 +76,7 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             c.ack(held[2][0], multiple=True)
             if killed:
                 leader.kill()
-                eventually(lambda q=queue: cluster.leader_of_queue(q) not in (None, leader))
+                eventually(lambda q=queue: cluster.leader_of_queue(q) not in (None, leader), retry=UNREACHABLE)
                 publisher = amqp(other)
                 publisher.confirm_select()
                 publisher.publish(queue, b"new")  # behind all that is held, of which nothing may come again
@@ -91,7 +91,9 @@ def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leade
             commit(c)
             c.close()
             left = [b"3", b"4", b"new"] if killed else [b"3", b"4"]
-            eventually(lambda q=queue, bodies=left: amqp(other).declare(q, passive=True)[1] == len(bodies))
+            eventually(
+                lambda q=queue, bodies=left: amqp(other).declare(q, passive=True)[1] == len(bodies), retry=UNREACHABLE
+            )
             d = amqp(other)
             assert [d.get(queue)[3] for _ in left] == left
 
@@ -125,8 +127,8 @@ def a_transaction_in_one_queue_survives_a_crash_whole_or_not_at_all() -> None:
 
 def move(cluster: Cluster, queue: str, to: Node) -> None:
     words = "cluster", "transfer-leader", str(partition_of_queue(queue)), str(node_id(cluster, to))
-    eventually(lambda: to.ctl(*words))  # refused while a slow sync makes the node unfit
-    eventually(lambda: cluster.leader_of_queue(queue) is to)
+    eventually(lambda: to.ctl(*words), retry=UNREACHABLE)  # refused while a slow sync makes the node unfit
+    eventually(lambda: cluster.leader_of_queue(queue) is to, retry=UNREACHABLE)
 
 
 def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
@@ -139,7 +141,7 @@ def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
         f.write(struct.pack(">II", size, crc32c(head)) + head + ledger[8 + size:])
 
 
-@test
+@test("faults")
 def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
     with formed() as cluster:
         nodes = list(cluster.nodes.values())
@@ -161,7 +163,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         for n, ledger in zip(nodes, ledgers):
             as_if_power_was_cut(n, ledger)
             n.start()
-        eventually(lambda: healthy(cluster), 60)
+        eventually(lambda: healthy(cluster), 60, retry=UNREACHABLE)
         move(cluster, queue, nodes[1])
         p = amqp(nodes[1])
         p.confirm_select()
@@ -173,7 +175,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         eventually(lambda: c.sync() is None and {x[2] for x in c.deliveries} >= {b"new %d" % i for i in range(2500)})
 
 
-@test
+@test("faults")
 def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None:
     with formed() as cluster:
         leader, a, b = (cluster.nodes[i] for i in (1, 2, 3))
@@ -202,7 +204,7 @@ def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None
         leader.pause()
         a.resume()
         b.resume()
-        eventually(lambda: cluster.leader_of_queue(queue) in (a, b))
+        eventually(lambda: cluster.leader_of_queue(queue) in (a, b), retry=UNREACHABLE)
         leader.resume()
         time.sleep(1)
         try:
@@ -213,13 +215,13 @@ def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None
         c.close()
         d, back = amqp(a), set()
         d.consume(queue)
-        eventually(lambda: d.sync() is None and amqp(b).declare(queue, passive=True)[1] == 0)
+        eventually(lambda: d.sync() is None and amqp(b).declare(queue, passive=True)[1] == 0, retry=UNREACHABLE)
         back = {x[2] for x in d.deliveries}
         assert not back & {b"%d" % i for i in range(10)}, back
         assert not (vouched and back), back
 
 
-@test
+@test("faults")
 def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> None:
     """A node that was given up and returns: its clients hold what others were sent since."""
     with formed() as cluster:
@@ -233,23 +235,23 @@ def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> No
         b.consume(queue)
         assert sorted(b.delivery()[2] for _ in range(5)) == [b"%d" % i for i in range(5)]
         gateway.resume()
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         a.ack(tags[2], multiple=True)
         a.sync()
         b.close()
         # what it still holds does not come to it a second time
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (0, 1))
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (0, 1), retry=UNREACHABLE)
         a.sync()
         assert a.deliveries == [], a.deliveries
         a.nack(tags[3], requeue=True)  # until it gives that back
         assert a.delivery()[2] == b"3"
         a.close()
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (2, 0))
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1:] == (2, 0), retry=UNREACHABLE)
         c = amqp(other)
         assert [c.get(queue)[3] for _ in range(2)] == [b"3", b"4"]
 
 
-@test
+@test("faults")
 def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -> None:
     with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
         leader = cluster.controller()  # so that who is paused stays in sync, however long that takes
@@ -267,7 +269,7 @@ def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -
             c.expect(60, 72)
 
 
-@test
+@test("faults")
 def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
     with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
         leader = cluster.controller()
@@ -280,7 +282,7 @@ def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
         behind.pause()
         other = amqp(leader)
         other.publish(queue, b"not committed, so no answer is given")
-        eventually(lambda: amqp(leader).declare(queue, passive=True)[1] == 1)
+        eventually(lambda: amqp(leader).declare(queue, passive=True)[1] == 1, retry=UNREACHABLE)
         c.nack(tag, requeue=True)
         tag = c.delivery()[0]
         gateway.pause()

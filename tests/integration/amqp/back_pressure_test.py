@@ -21,7 +21,7 @@ from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader,
 from amqp_methods import bind, count, into, table
 from local_cluster import Cluster
 from management import Api
-from node import PATIENCE, Node, eventually
+from node import PATIENCE, UNREACHABLE, Node, eventually
 from rig import fault_cluster
 from runner import KEEPS_FREED_MEMORY, TOP, Skip, run_tests, skip_if_sanitized, test
 from wire import Amqp, AmqpClosed, Notified, Resp, shortstr
@@ -147,7 +147,7 @@ def a_disk_alarm_blocks_publishers_and_drops_nothing() -> None:
             cluster.start()
             cluster.nodes[1].wait_ready()
             if size > 1:
-                eventually(functools.partial(healthy, cluster))
+                eventually(functools.partial(healthy, cluster), retry=UNREACHABLE)
             cluster.add_user()
             check_disk_alarm(cluster)
 
@@ -295,7 +295,7 @@ def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
         assert not confirmed_to(streaming, 2) and count(c, "stream") == 2
 
 
-@test
+@test("faults")
 def held_messages_keep_no_segments_on_any_replica() -> None:
     """The backlog is acknowledged at the end, by a few bytes. One follower copies the compacted log."""
     with formed() as cluster:
@@ -318,10 +318,10 @@ def held_messages_keep_no_segments_on_any_replica() -> None:
 
         eventually(lambda: is_small(leader) and is_small(follower), 60)
         late.start()
-        eventually(lambda: is_small(late) and healthy(cluster), 60)
+        eventually(lambda: is_small(late) and healthy(cluster), 60, retry=UNREACHABLE)
         c.close()
         move_leader(cluster, q, late)
-        eventually(lambda: count(amqp(late), q) == len(held))
+        eventually(lambda: count(amqp(late), q) == len(held), retry=UNREACHABLE)
         expect_exactly(amqp(late), q, held)
 
 

@@ -16,7 +16,7 @@ from admin_tools import admin
 from amqp_cluster import amqp, formed, healthy, move_leader, queue_led_by
 from amqp_methods import bind, count, exchange, into, publish, table
 from corruption import cut_power
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import report_skip, run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
@@ -101,7 +101,7 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
                 assert e.code == 403 and what in str(e), e
 
 
-@test
+@test("faults")
 def a_chain_over_all_nodes_loses_and_repeats_nothing():
     with formed(loopback=None) as cluster:  # with a network that can be cut, where this machine has one
         a, b, d = cluster.living()
@@ -122,18 +122,25 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
 
         def kill(node, via):
             node.kill()
-            eventually(lambda: all(cluster.leader_of_queue(q) not in (None, node) for q in (first, second, end)))
+            eventually(
+                lambda: all(cluster.leader_of_queue(q) not in (None, node) for q in (first, second, end)),
+                retry=UNREACHABLE,
+            )
             node.start()
             node.wait_ready()
 
         def pause(node, via):
             node.pause()
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
+            eventually(
+                lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), retry=UNREACHABLE
+            )
             node.resume()
 
         def cut(node, via):
             cluster.net.split([node.index], [n.index for n in cluster.living() if n is not node])
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
+            eventually(
+                lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), retry=UNREACHABLE
+            )
             cluster.net.heal()
 
         def hand_over(node, via):
@@ -154,7 +161,7 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
             assert not publish(c, range(i * 600, i * 600 + 600), "later", "", lambda n: table(x_delay=1 + n % 600))
             eventually(lambda c=c, n=before: count(c, end) > n)
             fault(node, via)
-            eventually(lambda: healthy(cluster))
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         everything = range(600 * len(faults))
         has_once(amqp(b), end, everything)
         has_once(amqp(b), stream, everything)
@@ -218,14 +225,16 @@ def each_step_waits_for_its_commit(cluster):
     eventually(lambda: count(looks, "heir") == 1)
 
 
-@test
+@test("faults")
 def through_a_gateway_returns_are_counted_and_refusals_go_on():
     with formed() as cluster:
         each_step_waits_for_its_commit(cluster)
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         gateway, leader, _ = cluster.living()
         for node in (gateway, leader):  # if it was fenced, it leads nothing until it has settled
-            eventually(lambda n=node: len({p["leader"] for p in n.ctl("cluster", "partitions")}) == 3)
+            eventually(
+                lambda n=node: len({p["leader"] for p in n.ctl("cluster", "partitions")}) == 3, retry=UNREACHABLE
+            )
         queue, small = queue_led_by(cluster, leader), queue_led_by(cluster, leader, "small")
         c = amqp(gateway)
         c.declare("end")

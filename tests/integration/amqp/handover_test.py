@@ -15,7 +15,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import netns
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
 from local_cluster import Cluster
-from node import PATIENCE, eventually
+from node import PATIENCE, UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import Skip, run_tests, test
 from wire import AmqpClosed, shortstr
@@ -59,7 +59,7 @@ def a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too() -> None:
             assert e.code == 404, e
 
 
-@test("long")
+@test("long", "faults")
 def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_still() -> None:
     with formed() as cluster:
         left, still, (a, b) = roles(cluster)
@@ -79,15 +79,15 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
         a.ctl("policy", "set", "/", "soon", "^expires-", '{"expires": 1}')
         for to in (still, a) * 6:
             move_leader(cluster, empty, to)
-            eventually(lambda: consumers(empty) == 1)
+            eventually(lambda: consumers(empty) == 1, retry=UNREACHABLE)
         still.pause()
         gone.sock.close()  # its client gives up, and goes to another node
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), retry=UNREACHABLE)
         third.consume(left)
-        eventually(lambda: consumers(forwarded) == 0)
+        eventually(lambda: consumers(forwarded) == 0, retry=UNREACHABLE)
         still.resume()
-        eventually(lambda: healthy(cluster))
-        eventually(lambda: [consumers(q) for q in (left, forwarded, empty, used)] == [1, 1, 1, 1])
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
+        eventually(lambda: [consumers(q) for q in (left, forwarded, empty, used)] == [1, 1, 1, 1], retry=UNREACHABLE)
 
         # Above it is left to chance whether the node sees the closed socket before its successor.
         last = queue_led_by(cluster, b, "l")
@@ -101,7 +101,7 @@ def queues_in_use_do_not_end_by_themselves_when_leaders_move_or_a_node_stands_st
         assert third.at_end()
         for node in a, still:
             node.resume()
-        eventually(lambda: amqp(b).declare("behind its deletion"))
+        eventually(lambda: amqp(b).declare("behind its deletion"), retry=UNREACHABLE)
         assert consumers(last) == 0
 
 
@@ -110,13 +110,13 @@ def a_cut_between_two_is_told_by_the_third(cluster: Cluster) -> None:
         return bool(third.ctl("check", "quorum-critical", check=False)[0]["state"] == "ok")
 
     a, b, third = sorted(cluster.living(), key=lambda n: n is cluster.controller())
-    eventually(may_stop, every=0.2)
+    eventually(may_stop, every=0.2, retry=UNREACHABLE)
     cluster.net.cut(a.index, b.index, reject=True)
-    eventually(lambda: not may_stop(), every=0.2)
-    eventually(lambda: "though both are running" in str(third.ctl("why", "nodes")), every=0.2)
+    eventually(lambda: not may_stop(), every=0.2, retry=UNREACHABLE)
+    eventually(lambda: "though both are running" in str(third.ctl("why", "nodes")), every=0.2, retry=UNREACHABLE)
 
 
-@test("long")
+@test("long", "faults")
 def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() -> None:
     why = netns.probe()
     if why is not None:
@@ -129,15 +129,15 @@ def a_deletion_that_arrives_after_a_cut_leaves_the_queue_to_its_next_leader() ->
         gone.consume(q)
         cluster.net.split([cut.index], [a.index, b.index])
         gone.sock.close()  # while the lease runs
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), retry=UNREACHABLE)
         stays.consume(q)
         cluster.net.heal()
-        eventually(lambda: amqp(cut).declare("behind its deletion"))
+        eventually(lambda: amqp(cut).declare("behind its deletion"), retry=UNREACHABLE)
         assert amqp(b).declare(q, passive=True)[2] == 1
         a_cut_between_two_is_told_by_the_third(cluster)
 
 
-@test("long")
+@test("long", "faults")
 def auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use() -> None:
     with formed() as cluster:
         still, a, b = sorted(cluster.living(), key=lambda n: n is cluster.controller())
@@ -152,12 +152,12 @@ def auto_delete_queues_end_after_a_change_of_leader_unless_they_are_in_use() -> 
         still.pause()
         gone.sock.close()
         late.method(1, 60, 30, shortstr(tag) + b"\0")  # basic.cancel
-        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")))
+        eventually(lambda: all(p["leader"] != number for p in a.ctl("cluster", "partitions")), retry=UNREACHABLE)
         stays.consume(cancelled)
         stays.declare(declared, auto_delete=True)
         still.resume()
         late.expect(60, 31)
-        eventually(lambda: left not in queues(cluster), 60)
+        eventually(lambda: left not in queues(cluster), 60, retry=UNREACHABLE)
         assert [amqp(b).declare(q, passive=True)[2] for q in (cancelled, declared)] == [1, 0]
 
 
@@ -166,13 +166,13 @@ def queues(cluster: Cluster) -> set[str]:
     return {row["name"] for node in cluster.living() for row in node.ctl("queues")}
 
 
-@test("long")
+@test("long", "faults")
 def a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared() -> None:
     with fault_cluster(3, loopback=True) as cluster:
         for node in cluster.nodes.values():
             node.set_clock(0)
         cluster.start()
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         cluster.add_user()
         still, a, b = sorted(cluster.living(), key=lambda n: n is cluster.controller())
         c, ahead, behind = amqp(still), queue_led_by(cluster, a), queue_led_by(cluster, b)
@@ -181,22 +181,25 @@ def a_step_of_the_clock_changes_nothing_for_a_queue_that_is_spared() -> None:
             c.consume(q)
         began = time.monotonic()
         still.pause()
-        eventually(lambda: amqp(a).declare(ahead, passive=True)[2] == amqp(b).declare(behind, passive=True)[2] == 0)
+        eventually(
+            lambda: amqp(a).declare(ahead, passive=True)[2] == amqp(b).declare(behind, passive=True)[2] == 0,
+            retry=UNREACHABLE,
+        )
         a.set_clock(3600)
         b.set_clock(-3600)
-        eventually(lambda: ahead not in {row["name"] for row in a.ctl("queues")}, 60)
+        eventually(lambda: ahead not in {row["name"] for row in a.ctl("queues")}, 60, retry=UNREACHABLE)
         assert time.monotonic() > began + 10
-        eventually(lambda: behind not in {row["name"] for row in b.ctl("queues")}, 60)
+        eventually(lambda: behind not in {row["name"] for row in b.ctl("queues")}, 60, retry=UNREACHABLE)
         still.resume()
 
 
-@test
+@test("faults")
 def a_leader_without_a_successor_stops_cleanly_while_other_nodes_consume() -> None:
     with fault_cluster(3, loopback=True, config={"cluster.replication_factor": 1, "cluster.min_insync": 1}) as cluster:
         for node in cluster.nodes.values():
             node.env["MALLOC_CONF"] = "junk:true"  # what was freed is overwritten
         cluster.start()
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         cluster.add_user()
         q, leader, (a, _) = roles(cluster)
         c, process = amqp(a), leader.process
@@ -310,7 +313,7 @@ def an_exclusive_consumer_stays_the_one() -> None:
         assert c.delivery()[2] == b"1"
 
 
-@test
+@test("faults")
 def queues_in_memory_go_along() -> None:
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)

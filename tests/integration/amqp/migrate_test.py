@@ -24,7 +24,7 @@ from amqp_cluster import confirmed_to, formed, move_leader
 from local_cluster import partition_of_queue
 from management import Api
 from migration import Move, Relay
-from node import Node, eventually, free_port
+from node import UNREACHABLE, Node, eventually, free_port
 from runner import LONG, Skip, run_tests, test
 from tls_nodes import Authority, secure_node
 from wire import Amqp, longstr, shortstr
@@ -97,7 +97,7 @@ def peer_server() -> Iterator[Any]:
         with Node(*SMALL).start() as node:
             yield with_boss(node)
         return
-    eventually(lambda: api(rabbit).get("/overview") and client(rabbit, "/"), 300, 1)
+    eventually(lambda: api(rabbit).get("/overview") and client(rabbit, "/"), 300, 1, retry=UNREACHABLE)
     api(rabbit).ask("DELETE", "/vhosts/shop")
     yield rabbit
 
@@ -154,7 +154,7 @@ def by_queue(rows: Any) -> dict[str, Any]:
     return {row["queue"]: row for row in rows}
 
 
-@test
+@test("long-form")
 def all_moves_in_and_out_again() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -463,7 +463,7 @@ def management_api_failures_are_reported() -> None:
                 assert moving.end(code) is None and text in moving.said(), moving.said()
 
 
-@test
+@test("long-form", "faults")
 def a_cluster_takes_and_gives_each_message_once() -> None:
     count, chance = (20000 if LONG else 600), random.Random()
     with peer_server() as peer, formed() as cluster:
@@ -492,7 +492,7 @@ def a_cluster_takes_and_gives_each_message_once() -> None:
             cluster.wait_healthy(60)
             assert by_queue(moving.cut_over())[queue]["at_target"] == count
         with move(door, "export", peer, "--once", "--rate", "100k" if LONG else "20k") as moving:
-            eventually(lambda: depth(peer, queue) > 0)
+            eventually(lambda: depth(peer, queue) > 0, retry=UNREACHABLE)
             move_leader(cluster, beside, next(n for n in cluster.living() if n is not cluster.leader_of_queue(beside)))
             moving.end()
         assert drain(peer, queue) == numbered(count)

@@ -32,7 +32,7 @@ def receive(c):
     return body
 
 
-@test
+@test("faults")
 def a_replicated_queue_survives_and_a_lost_one_cancels_its_consumers():
     with formed() as cluster:
         queue, gateway, (other, _) = roles(cluster)

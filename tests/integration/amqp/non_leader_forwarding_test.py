@@ -14,7 +14,7 @@ from amqp_cluster import amqp, confirmed_to, formed, move_leader, queue_led_by, 
 from amqp_methods import count, into, publish, table
 from load_resp import slot_of
 from local_cluster import QUEUE_PARTITIONS, partition_of_queue
-from node import eventually
+from node import UNREACHABLE, eventually
 from runner import run_tests, test
 from wire import RespError, longstr, shortstr
 
@@ -97,7 +97,7 @@ def a_message_that_kills_its_consumers_reaches_the_delivery_limit(node, queue):
     assert int(eventually(lambda: p.get("poison", no_ack=True))[3]) == 0
 
 
-@test
+@test("faults")
 @through_each_node
 def the_next_single_consumer_begins_with_what_the_last_one_held(node, queue):
     first, second = amqp(node), amqp(node)
@@ -150,14 +150,14 @@ def a_message_is_no_duplicate_of_one_that_was_acknowledged_before_it(node, queue
         move_leader(cluster, queue, node)  # then its acknowledgements alone go over the bus
 
 
-@test
+@test("faults")
 @through_each_node
 def the_last_of_many_changes_of_a_shared_prefetch_holds(node, queue):
     def share(prefetch):
         c.method(1, 60, 10, struct.pack(">IHB", 0, prefetch, 1))
         c.expect(60, 11)
 
-    c, leader = amqp(node), eventually(lambda: cluster.leader_of_queue(queue))
+    c, leader = amqp(node), eventually(lambda: cluster.leader_of_queue(queue), retry=UNREACHABLE)
     c.declare(queue)
     assert publish(c, range(5), key=queue) == 0
     share(1)
@@ -226,7 +226,7 @@ def holder_of_a_job(node, queue):
     return c, ack_bytes(c, eventually(lambda: c.get(queue))[0])
 
 
-@test
+@test("faults")
 def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
     node, other, queue, beside = two_partitions("left")
     c, ack = holder_of_a_job(node, queue)
@@ -237,7 +237,7 @@ def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
     assert count(c, queue) == 1
 
 
-@test
+@test("faults")
 def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back():
     """A long one is written apart from the rest of its batch."""
     for frames in 0, 11:
@@ -254,7 +254,7 @@ def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back(
         assert count(c, queue) == 1, frames
 
 
-@test
+@test("faults")
 def a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader():
     node, other, queue, beside = two_partitions("returned")
     c, watcher = amqp(node), amqp(other)
@@ -268,7 +268,7 @@ def a_message_that_a_waiting_batch_gave_back_is_ready_at_the_next_leader():
         assert count(watcher, queue) == 1
 
 
-@test
+@test("faults")
 def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits():
     node, other, _, beside = two_partitions("unused")
     first, second, queue = amqp(node), amqp(other), queue_led_by(cluster, other, "single")
@@ -286,7 +286,7 @@ def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits()
     assert int(second.delivery()[2]) == 0
 
 
-@test
+@test("faults")
 def counts_and_refusals_do_not_wait_for_missing_replicas():
     with formed(cluster_min_insync=3) as strict:
         queue, leader, others = roles(strict)
@@ -300,7 +300,9 @@ def counts_and_refusals_do_not_wait_for_missing_replicas():
         far.publish(queue, b"never committed")
         assert count(far, queue) in (1, 2)
         index = partition_of_queue(queue)
-        eventually(lambda: leader.ctl("cluster", "partitions")[index]["health"] == "below min_insync")
+        eventually(
+            lambda: leader.ctl("cluster", "partitions")[index]["health"] == "below min_insync", retry=UNREACHABLE
+        )
         near.send(ack_bytes(near, tag) + near.publish_bytes(queue, b"m"))
         assert confirmed_to(near, 2) == [2]
         missing.resume()

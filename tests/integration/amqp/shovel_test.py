@@ -35,7 +35,7 @@ SMALL = ("--node.threads=2", "--cluster.total_partitions=4")
 
 
 def soon(check):
-    return eventually(check, 90, 0.1)
+    return eventually(check, 90, 0.1, retry=AssertionError)
 
 
 def dashed(**values):
@@ -406,7 +406,7 @@ def malformed_answers():
     ]
 
 
-@test("long")
+@test("long", "faults")
 def malformed_answers_are_reported():
     with started() as node, socket.create_server(("127.0.0.1", 0)) as listener:
         v, uri = vhost_of(node), f"amqp://u:s3cret@127.0.0.1:{listener.getsockname()[1]}"
@@ -458,7 +458,7 @@ def a_failing_destination_loses_nothing():
         v.reports('"forwarded": 0,')
 
 
-@test("long")
+@test("long", "faults")
 def max_hops_limits_a_ring():
     with started() as node:
         ring = [vhost_of(node) for _ in range(3)]
@@ -545,8 +545,8 @@ def receive_all(node, queue, total):
 FROM_EXCHANGE = A_TO_B | dashed(src_queue=None, src_exchange="amq.direct")
 
 
-@test("long", cases={f"{kind}_survive_their_node": (kind,) for kind in ("shovels", "federation-links")})
-@test("long", cases={"an_exchange_shovel_survives_its_node": ("shovels", FROM_EXCHANGE)})
+@test("long", "faults", cases={f"{kind}_survive_their_node": (kind,) for kind in ("shovels", "federation-links")})
+@test("long", "faults", cases={"an_exchange_shovel_survives_its_node": ("shovels", FROM_EXCHANGE)})
 def the_node_fails(kind, shovel=A_TO_B):
     """The destination is full, so the node dies with unconfirmed messages."""
     with formed() as cluster:
@@ -571,7 +571,7 @@ def the_node_fails(kind, shovel=A_TO_B):
         receive_all(survivor, "b", 400)
 
 
-@test("long", cases={f"a_count_of_{n}_survives": (n,) for n in (30, "queue-length")})
+@test("long", "faults", cases={f"a_count_of_{n}_survives": (n,) for n in (30, "queue-length")})
 def a_count_survives_its_node(limit):
     with started() as remote, formed() as cluster:
         v, api, received = vhost_of(remote), visitor(cluster.nodes[1], "rig", "rig"), []
@@ -590,7 +590,7 @@ def a_count_survives_its_node(limit):
         v.holds("a", 50)
 
 
-@test("long")
+@test("long", "faults")
 def a_queue_link_follows_its_leader():
     with started() as remote, formed() as cluster:
         v, (queue, leader, others) = vhost_of(remote), roles(cluster)
@@ -606,7 +606,7 @@ def a_queue_link_follows_its_leader():
         soon(lambda: int(c.delivery()[2]) == 1)
 
 
-@test("long")
+@test("long", "faults")
 def a_standby_waits_for_its_promotion():
     with started() as remote, regions(1, 1) as (a, b):
         v = vhost_of(remote)

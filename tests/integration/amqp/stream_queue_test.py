@@ -13,9 +13,10 @@ from amqp_methods import delete_queue
 from kafka_migration import Side
 from kafka_records import EAGER, QUICK, create, read
 from kafka_txn import Brokers, Producer
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from refusals import refusal
 from runner import run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from stream_queues import STREAM, consume, produce_unreadable, take, text
 from wire import Amqp, Kafka, batch, longstr, shortstr
 
@@ -133,6 +134,7 @@ def a_batch_that_cannot_be_read_ends_the_channel():
 
 @test
 def so_does_one_that_says_another_offset():
+    expect_errors(*CORRUPTION_ERRORS)
     with Node() as n:
         c = Amqp(n.start().ports["amqp"])
         c.declare("s", arguments=STREAM)
@@ -226,7 +228,7 @@ class Load(threading.Thread):
         eventually(lambda: self.sent > before + 200)
 
 
-@test
+@test("faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     with formed() as cluster:
         gateway, second, third = cluster.nodes.values()
@@ -242,7 +244,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
                 return False
 
             wanted = node_id(cluster, to)
-            eventually(moved, every=0.2)
+            eventually(moved, every=0.2, retry=UNREACHABLE)
             load.goes_on()
 
         load = Load(gateway)
@@ -252,7 +254,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         third.kill()
         load.goes_on()
         third.start()
-        eventually(lambda: healthy(cluster))
+        eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         move(second)
         # The next leader gets this batch, but this one stops before it can answer: it is sent again.
         late = amqp(gateway)

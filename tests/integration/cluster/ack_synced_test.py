@@ -86,7 +86,7 @@ def check_while_disks_hang(nodes, waiting, answered):
     assert not early, early
 
 
-@test
+@test("faults")
 def only_synced_writes_wait_for_the_followers_disks():
     with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s", "--kv.ack=synced") as cluster:
         leader, *followers = roles(cluster)
@@ -134,7 +134,7 @@ def a_standalone_node_can_answer_acks_all_without_an_fsync():
         check_while_disks_hang([node], others, plain)
 
 
-@test
+@test("faults")
 def the_followers_recover_a_quorum_queue_without_its_leader():
     with Cluster(3, *ONE_PARTITION) as cluster:
         leader, *followers = roles(cluster)

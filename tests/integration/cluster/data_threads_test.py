@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import publish
 from kafka_cluster import KafkaCluster
 from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
-from node import eventually, thread_held
+from node import UNREACHABLE, eventually, thread_held
 from outbox_load import values
 from routed_clients import RoutedKafka, RoutedRedis
 from runner import run_tests, test
@@ -73,7 +73,7 @@ def transfer(c, partition, to):
             to.gomsg("cluster", "transfer-leader", partition, node_id(to))
         return all(partitions(m)[partition]["leader"] == node_id(to) for m in living(c))
 
-    eventually(done)
+    eventually(done, retry=UNREACHABLE)
 
 
 def consume_until(member, queue, last):
@@ -100,7 +100,7 @@ def check_everything(c, acked):
         return check(RoutedRedis(c.members).call("LRANGE", KEYS[i], 0, -1), acked[redis_writer][i])
 
     for i, queue in enumerate(QUEUES):
-        eventually(lambda i=i: check_list_and_topic(i))
+        eventually(lambda i=i: check_list_and_topic(i), retry=UNREACHABLE)
         check(consume_until(c.members[i % 3], queue, acked[amqp_writer][i][-1]), acked[amqp_writer][i])
 
 
@@ -110,7 +110,7 @@ def restart_with(c, member, threads):
     healthy(c)
 
 
-@test
+@test("faults")
 def all_protocols_survive_handover_and_failover():
     with KafkaCluster(3, "--kv.ack=quorum", start=False) as c, ThreadPoolExecutor(3) as pool:
         for member, threads in zip(c.members, (4, 3, 1)):
@@ -140,7 +140,7 @@ def all_protocols_survive_handover_and_failover():
         check_everything(c, load.acked)
 
 
-@test
+@test("faults")
 def a_stopped_data_thread_does_not_block_other_partitions():
     with KafkaCluster(3, "--cluster.data_threads=2", "--kv.ack=quorum") as c:
         healthy(c)

@@ -12,7 +12,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Admin, Client, Rabbit, redis, write
 from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
-from node import BUILD, PATIENCE, Node, eventually
+from node import BUILD, PATIENCE, UNREACHABLE, Node, eventually
 from reassignment_fixture import fill, join
 from runner import TOP, run_tests, test
 from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
@@ -236,7 +236,7 @@ def settled(cluster):
     def even():
         return healthy(cluster) and len({n["leads"] for n in cluster.living()[0].ctl("cluster", "nodes")}) == 1
 
-    eventually(even, 60, 0.1)
+    eventually(even, 60, 0.1, retry=UNREACHABLE)
 
 
 @test
@@ -261,7 +261,7 @@ def a_drain_is_told_to_listeners_and_to_redis_clients():
         until(from_channel, type="node.undrained", node=number)
 
 
-@test
+@test("faults")
 def moves_and_a_removal_are_told():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         node, watcher = cluster.nodes[3], cluster.nodes[1]
@@ -279,7 +279,7 @@ def moves_and_a_removal_are_told():
         node.kill()
 
 
-@test
+@test("faults")
 def a_join_a_cancelled_move_and_a_full_disk_are_told():
     with formed(spare=1, cluster_total_partitions=4) as cluster:
         watcher = cluster.nodes[1]
@@ -326,12 +326,14 @@ def lose(cluster, victim, mark):
     assert holds(told, type="controller.changed") or not was_controller
     assert until(channels[1], **last) == told == until(exclusive, **last)
     assert set(told) <= set(until(shared, **last))
-    eventually(lambda: healthy(cluster), every=0.1)
-    texts = eventually(lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last))
+    eventually(lambda: healthy(cluster), every=0.1, retry=UNREACHABLE)
+    texts = eventually(
+        lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last), retry=UNREACHABLE
+    )
     assert texts[-len(told) :] == told and ids(texts) == sorted(set(ids(texts)))
 
 
-@test
+@test("faults")
 def failovers_leave_no_gap():
     with formed(cluster_total_partitions=6) as cluster:
         settled(cluster)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, healthy, queue_led_by
-from node import eventually
+from node import UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import Skip, run_tests, skip_if_sanitized, test
 from wire import Resp, RespError
@@ -58,7 +58,7 @@ def with_small_disks():
     for node in cluster.nodes.values():
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=240m", "tmpfs", node.root], check=True)
     cluster.start()
-    eventually(lambda: healthy(cluster))
+    eventually(lambda: healthy(cluster), retry=UNREACHABLE)
     return cluster
 
 
@@ -103,12 +103,12 @@ def deletes_make_room_when_every_disk_is_full():
         eventually(lambda: all_full(cluster), every=0.5)
         for i in range(taken):
             assert c.call("DEL", "k%d" % i) == 1, i
-        eventually(lambda: healthy(cluster), 60, every=1)
+        eventually(lambda: healthy(cluster), 60, every=1, retry=UNREACHABLE)
         for i in range(taken // 10):
             eventually(lambda i=i: c.call("SET", "k%d" % i, VALUE))
 
 
-@test
+@test("faults")
 def what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged():
     skip_if_sanitized("replicas lag for too long")
     if elsewhere("what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged"):
@@ -139,8 +139,8 @@ def what_a_full_disk_does_not_take_is_not_said_to_be_acknowledged():
         c.sync()
         leader.kill()
         c.close()
-        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader))
-        eventually(lambda: amqp(other).declare(queue, passive=True)[1] == n // 2)
+        eventually(lambda: cluster.leader_of_queue(queue) not in (None, leader), retry=UNREACHABLE)
+        eventually(lambda: amqp(other).declare(queue, passive=True)[1] == n // 2, retry=UNREACHABLE)
 
 
 run_tests()

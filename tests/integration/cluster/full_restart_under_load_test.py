@@ -15,7 +15,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import count, into, publish
 from kafka_cluster import KafkaCluster
 from local_cluster import healthy
-from node import eventually
+from node import UNREACHABLE, eventually
 from outbox_load import Writers, values
 from runner import LONG, run_tests, test
 from txn_bank import ACCOUNTS, bank
@@ -43,7 +43,7 @@ def amqp(c):
     return Amqp(random.choice(c.members).ports["amqp"])
 
 
-@test
+@test("long-form", "faults")
 def outboxes_stay_with_their_keys():
     """Level leader is promised only to nodes that start within seconds, which a busy machine may not do."""
     with KafkaCluster(3, FEW, "--kv.ack=" + ("leader" if LONG else "quorum")) as c:
@@ -65,10 +65,10 @@ def outboxes_stay_with_their_keys():
         restart_all(c, w.go_on)
         w.stop()
         total = sum(map(len, w.lists().values()))
-        assert w.check(eventually(arrived), amqp(c)), "an acknowledged one is lost"
+        assert w.check(eventually(arrived, retry=(AssertionError, UNREACHABLE)), amqp(c)), "an acknowledged one is lost"
 
 
-@test("long")
+@test("long", "faults")
 def confirmed_messages_become_dead_letters_once_and_in_order():
     with KafkaCluster(3, FEW) as c, concurrent.futures.ThreadPoolExecutor(1) as pool:
         stop, numbers, confirmed = threading.Event(), itertools.count(), []
@@ -105,7 +105,7 @@ def confirmed_messages_become_dead_letters_once_and_in_order():
         assert set(confirmed) <= set(got), "lost"
 
 
-@test("long")
+@test("long", "faults")
 def transfers_are_whole_and_once():
     with KafkaCluster(3, FEW) as c:
         c.create("bank", ACCOUNTS)

@@ -50,7 +50,7 @@ def check_queue(cluster: Cluster) -> None:
     assert count(Amqp(cluster.members[0].ports["amqp"]), "orders") == 20
 
 
-@test
+@test("faults")
 def a_node_without_its_logs_is_not_preferred_after_a_power_failure() -> None:
     with Cluster(3, *OPTIONS) as cluster:
         leader, *followers = fill(cluster)
@@ -63,7 +63,7 @@ def a_node_without_its_logs_is_not_preferred_after_a_power_failure() -> None:
         eventually(lambda: not Path(leader.data, "incomplete").exists(), WAIT)
 
 
-@test
+@test("faults")
 def the_last_in_sync_replica_does_not_lead_without_its_logs() -> None:
     with Cluster(3, *OPTIONS, "--cluster.replication_factor=2") as cluster:
         leader, stale, other = fill(cluster)
@@ -92,7 +92,7 @@ def nodes_seen_by(member) -> list:
     return member.gomsg("cluster", "nodes")
 
 
-@test
+@test("faults")
 def an_intact_majority_recovers_beside_a_corrupt_replica() -> None:
     with Cluster(3, *OPTIONS, "--kv.ack=synced") as cluster:
         leader, *_ = fill(cluster)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
-from node import BUILD, eventually
+from local_cluster import FORMING
+from node import BUILD, UNREACHABLE, eventually
 from reassignment_fixture import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
 from rig import fault_cluster
 from runner import run_tests, test
@@ -58,7 +59,7 @@ def bytes_on_disk(node):
                for folder, _, names in os.walk(node.data) if "/p-0" in folder or "/trash" in folder for name in names)
 
 
-@test
+@test("faults")
 def nodes_join_are_replaced_and_leave_and_no_request_fails():
     with formed(3) as c:
         first, old, third = c.nodes.values()
@@ -68,7 +69,7 @@ def nodes_join_are_replaced_and_leave_and_no_request_fails():
         assert "is running" in refusal(first, "cluster", "forget", 1)
         with loaded(c, [first, third], strict=True):
             fourth, four = join(c)
-            eventually(lambda: share(first, four)[1] >= 5, 60)
+            eventually(lambda: share(first, four)[1] >= 5, 60, retry=UNREACHABLE)
             _, five = join(c)
             code, shown = on_a_terminal(first, "cluster", "replace", ids(first)[old.name], five, "--wait")
             assert code == 0 and "replacement [" in shown and "removed" in shown, shown
@@ -80,7 +81,7 @@ def nodes_join_are_replaced_and_leave_and_no_request_fails():
         assert first.ctl("cluster", "moves")["jobs"] == []
 
 
-@test
+@test("faults")
 def single_copies_are_throttled_cancelled_moved_and_deleted():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "cluster.replace_after": "1s"}) as c:
         first, second = c.nodes.values()
@@ -103,13 +104,15 @@ def single_copies_are_throttled_cancelled_moved_and_deleted():
 
         begin = time.monotonic()
         third, three = join(c)
-        move = eventually(lambda: [m for m in seeding(second) if m.get("left", 0) < m.get("bytes", 0)])[0]
+        move = eventually(
+            lambda: [m for m in seeding(second) if m.get("left", 0) < m.get("bytes", 0)], retry=UNREACHABLE
+        )[0]
         assert (move["to"], move["why"]) == (three, "balance"), move
         # However slow the machine is, no more was sent than the time allows, and one read.
         assert move["bytes"] - move["left"] <= (time.monotonic() - begin + 1) * (64 << 10), move
         answer = second.ctl("cluster", "moves", "--cancel")
         assert len(answer["held"]) == PARTITIONS
-        eventually(lambda: not any(p["adding"] for p in first.ctl("cluster", "partitions")))
+        eventually(lambda: not any(p["adding"] for p in first.ctl("cluster", "partitions")), retry=UNREACHABLE)
         assert not seeding(first) and first.ctl("cluster", "rebalance", "--plan")["moves"] != []
         assert first.ctl("cluster", "moves")["held"] != []
 
@@ -123,7 +126,7 @@ def single_copies_are_throttled_cancelled_moved_and_deleted():
         assert not c.problems(), c.problems()
 
 
-@test("long")
+@test("long", "faults")
 def single_copies_are_balanced_come_back_and_leave_for_good():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "cluster.replace_after": "1s"}) as c:
         first, second = c.nodes.values()
@@ -143,7 +146,7 @@ def single_copies_are_balanced_come_back_and_leave_for_good():
         assert_kept(c, data)
 
 
-@test("long")
+@test("long", "faults")
 def single_copies_that_moved_outlive_a_power_cut():
     with formed(2, **{"cluster.replication_factor": 1, "cluster.min_insync": 1, "log.fsync_interval": "1h"}) as c:
         first, second = c.nodes.values()
@@ -155,45 +158,47 @@ def single_copies_that_moved_outlive_a_power_cut():
         assert_kept(c, data)
 
 
-@test("long")
+@test("long", "faults")
 def few_long_values_that_memory_lacks_count_as_many():
     with formed(3, **{"cluster.min_insync": 3, "kv.ack": "leader"}) as c:
         c.nodes[3].stop()  # nothing is committed any more, so followers apply nothing
         asked = c.nodes[1]
-        eventually(lambda: c.leader_of_slot(0) in c.living())
-        eventually(lambda: c.leader_of_slot(0).resp(30).call("SET", "", b"x" * (8 << 20)))
-        eventually(lambda: max(n.get("unapplied", 0) for n in asked.ctl("cluster", "nodes")) > 100)
+        eventually(lambda: c.leader_of_slot(0) in c.living(), retry=FORMING)
+        eventually(
+            lambda: c.leader_of_slot(0).resp(30).call("SET", "", b"x" * (8 << 20)), retry=FORMING
+        )
+        eventually(lambda: max(n.get("unapplied", 0) for n in asked.ctl("cluster", "nodes")) > 100, retry=UNREACHABLE)
 
 
-@test("long")
+@test("long", "faults")
 def a_decommission_is_cancelled_or_outlives_the_controller():
     with formed(4) as c:
         data = fill(c, 1 << 20)
-        controller = eventually(c.controller)
+        controller = eventually(c.controller, retry=FORMING)
         leaver, asked = [n for n in c.living() if n is not controller][:2]
         number = ids(asked)[leaver.name]
         asked.ctl("snapshot")
         asked.ctl("cluster", "moves", "--throttle", "64KiB")
         asked.ctl("cluster", "decommission", number)
-        move = eventually(lambda: seeding(asked))[0]
+        move = eventually(lambda: seeding(asked), retry=UNREACHABLE)[0]
         assert "undrain %d" % number in refusal(asked, "cluster", "moves", "--cancel", move["partition"])
         assert asked.ctl("cluster", "moves", "--cancel")["jobs"] == []
-        eventually(lambda: not any(p["adding"] for p in asked.ctl("cluster", "partitions")))
+        eventually(lambda: not any(p["adding"] for p in asked.ctl("cluster", "partitions")), retry=UNREACHABLE)
         assert asked.ctl("cluster", "decommission", number)["jobs"][0]["job"] == "decommission"
-        eventually(lambda: seeding(asked))
+        eventually(lambda: seeding(asked), retry=UNREACHABLE)
         controller.kill()
-        eventually(c.controller)
+        eventually(c.controller, retry=FORMING)
         controller.start()
-        answer = eventually(lambda: asked.ctl("cluster", "moves"))
+        answer = eventually(lambda: asked.ctl("cluster", "moves"), retry=UNREACHABLE)
         assert answer["throttle"] == 64 << 10 and answer["jobs"][0]["node"] == number, answer
-        eventually(lambda: asked.ctl("cluster", "moves", "--throttle", "off"))
-        eventually(lambda: leaver.name not in ids(asked), 120)
+        eventually(lambda: asked.ctl("cluster", "moves", "--throttle", "off"), retry=UNREACHABLE)
+        eventually(lambda: leaver.name not in ids(asked), 120, retry=UNREACHABLE)
         ended(c, leaver)
         assert_kept(c, data)
         assert not c.problems(), c.problems()
 
 
-@test("long")
+@test("long", "faults")
 def decommissions_at_once_leave_enough_nodes():
     with formed(4) as c:
         asked, *others = c.nodes.values()
@@ -204,10 +209,12 @@ def decommissions_at_once_leave_enough_nodes():
         assert len(refused) >= 2 and all("too few are left" in r for r in refused), refused
         if len(refused) == 3:  # they leave nothing behind that is in the way
             asked.ctl("cluster", "decommission", numbers[others[0].name])
-        eventually(lambda: [n["replicas"] for n in asked.ctl("cluster", "nodes")] == [PARTITIONS] * 3, 60)
+        eventually(
+            lambda: [n["replicas"] for n in asked.ctl("cluster", "nodes")] == [PARTITIONS] * 3, 60, retry=UNREACHABLE
+        )
 
 
-@test("long")
+@test("long", "faults")
 def lost_nodes_are_replaced_or_forgotten():
     with formed(4, **{"cluster.replace_after": "1h"}) as c:
         data = fill(c, 64 << 10)
@@ -215,7 +222,7 @@ def lost_nodes_are_replaced_or_forgotten():
         for lost, verb in ((c.nodes[2], "replace"), (c.nodes[3], "forget")):
             number = ids(asked)[lost.name]
             lost.kill()
-            eventually(lambda number=number: asked.ctl("cluster", "moves")["away"] == [number])
+            eventually(lambda number=number: asked.ctl("cluster", "moves")["away"] == [number], retry=UNREACHABLE)
             assert "is down" in refusal(asked, "cluster", "rebalance", "--wait")
             more = [join(c)[1], "--wait"] if verb == "replace" else []
             asked.ctl("cluster", verb, number, *more, timeout=120)

@@ -45,7 +45,7 @@ def after_a_power_failure(cluster):
     return Clients(cluster)
 
 
-@test
+@test("faults")
 def what_a_target_has_received_survives_with_its_source():
     """No periodic fsync happens, so only what the steps fsync themselves can survive."""
     with Cluster(3, *RARE_SYNCS, "--cluster.total_partitions=3") as cluster:
@@ -74,7 +74,7 @@ def what_a_target_has_received_survives_with_its_source():
         eventually(lambda: c.redis.call("GET", "price") == b"5", WAIT)
 
 
-@test
+@test("faults")
 def moves_continue_on_one_of_two_replicas():
     options = "--cluster.total_partitions=1", "--cluster.replication_factor=2", "--resp.mode=primary"
     with Cluster(3, "--node.threads=1", *options) as cluster:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import confirmed_to, formed, healthy, queue_led_by
-from node import PATIENCE, eventually
+from node import PATIENCE, UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
@@ -113,15 +113,17 @@ def roles(cluster):
 
 def heal(cluster, gateway, leader):
     cluster.net.heal()
-    eventually(lambda: healthy(cluster) and all(map(is_ready, cluster.living())), 60)
-    queue = eventually(lambda: next(q for q in gateway.ctl("queues") if gateway.name + "full" in q["name"]))["name"]
+    eventually(lambda: healthy(cluster) and all(map(is_ready, cluster.living())), 60, retry=UNREACHABLE)
+    queue = eventually(
+        lambda: next(q for q in gateway.ctl("queues") if gateway.name + "full" in q["name"]), retry=UNREACHABLE
+    )["name"]
     publish(connect(gateway), queue, *STREAMS)
     assert connect(leader).declare(queue)[1] >= 16  # five of the 21 were delivered at most
     assert not cluster.problems(), cluster.problems()
 
 
-@test(cases={"connections_blocked_between_followers": (block_connections,)})
-@test("long", cases={"packets_dropped_between_followers": (drop_packets,)})
+@test("faults", cases={"connections_blocked_between_followers": (block_connections,)})
+@test("long", "faults", cases={"packets_dropped_between_followers": (drop_packets,)})
 def between_followers(cut):
     # The long election timeout keeps the controller in place on a loaded machine.
     with formed(False, cluster_raft_election_timeout="1s", cluster_lease="3s", cluster_failure_timeout="4s") as cluster:
@@ -131,16 +133,18 @@ def between_followers(cut):
         forward, _ = run_requests(*requests)
         assert forward["publish"] == forward["get"] == forward["consume"] == 541, forward
         assert forward["ack"] != "ok", forward
-        eventually(lambda: all("(%s) cannot connect to" % a.name in reasons(n) for n in cluster.living()))
-        eventually(lambda: is_ready(controller) and not is_ready(a) and not is_ready(b))
+        eventually(
+            lambda: all("(%s) cannot connect to" % a.name in reasons(n) for n in cluster.living()), retry=UNREACHABLE
+        )
+        eventually(lambda: is_ready(controller) and not is_ready(a) and not is_ready(b), retry=UNREACHABLE)
         assert "cannot connect to this node" in str(b.ctl("doctor", check=False))
         heal(cluster, a, b)
 
 
-@test("long", cases={"packets_dropped_to_controller": (drop_packets, False)})
-@test("long", cases={"packets_dropped_from_controller": (drop_packets, True)})
-@test("long", cases={"connections_blocked_to_controller": (block_connections, False)})
-@test("long", cases={"connections_blocked_from_controller": (block_connections, True)})
+@test("long", "faults", cases={"packets_dropped_to_controller": (drop_packets, False)})
+@test("long", "faults", cases={"packets_dropped_from_controller": (drop_packets, True)})
+@test("long", "faults", cases={"connections_blocked_to_controller": (block_connections, False)})
+@test("long", "faults", cases={"connections_blocked_from_controller": (block_connections, True)})
 def with_controller(cut, from_controller):
     with formed(False) as cluster:
         controller, a, other = roles(cluster)
@@ -148,19 +152,19 @@ def with_controller(cut, from_controller):
         cut(cluster, *((controller, a) if from_controller else (a, controller)))
         run_requests(*requests)
         eventually(lambda: all(map(reasons, cluster.living())))
-        eventually(lambda: is_ready(other) and not (is_ready(a) and is_ready(controller)))
+        eventually(lambda: is_ready(other) and not (is_ready(a) and is_ready(controller)), retry=UNREACHABLE)
         heal(cluster, a, controller)
 
 
-@test
+@test("faults")
 def one_unreachable_node_leaves_the_others_ready():
     with fault_cluster(4, loopback=False) as cluster:
         cluster.start()
-        eventually(lambda: healthy(cluster), 60)
+        eventually(lambda: healthy(cluster), 60, retry=UNREACHABLE)
         controller, faulty, *others = roles(cluster)
         for node in others:
             block_connections(cluster, node, faulty)
-        eventually(lambda: not is_ready(faulty) and all(map(reasons, cluster.living())))
+        eventually(lambda: not is_ready(faulty) and all(map(reasons, cluster.living())), retry=UNREACHABLE)
         eventually(lambda: all(map(is_ready, [controller, *others])))
 
 

@@ -18,7 +18,7 @@ from kafka_cluster import KafkaCluster
 from kafka_flexible import ask, describe_partitions
 from key_moves import await_contents, contents, fill
 from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from redis_mode import change_mode
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, RespError, batch
@@ -64,11 +64,14 @@ class Admin:
 
     def fill(self, name):
         for index in range(len(self.leaders(name))):
-            eventually(lambda index=index: self.produce(name, index) == 0)
+            eventually(lambda index=index: self.produce(name, index) == 0, retry=UNREACHABLE)
 
     def check_records(self, name):
         for index in range(len(self.leaders(name))):
-            eventually(lambda i=index: (0, name.encode()) in self.at(self.leaders(name)[i]).read_all(name, i))
+            eventually(
+                lambda i=index: (0, name.encode()) in self.at(self.leaders(name)[i]).read_all(name, i),
+                retry=(AssertionError, UNREACHABLE),
+            )
 
 
 def check_creation(a):
@@ -89,7 +92,7 @@ def check_reuse(a):
     counts = set()
     for _ in range(4):
         assert a.create("brief", lists=[[2]]) == 0
-        eventually(lambda: a.at(2).read_all("brief", 0) == [])
+        eventually(lambda: a.at(2).read_all("brief", 0) == [], retry=(AssertionError, UNREACHABLE))
         a.fill("brief")
         delete_topic(a.k, "brief")
         counts.add(len(partitions(a.nodes[1])))
@@ -112,14 +115,14 @@ def check_failure(a):
     assert a.create("strict", lists=[[1, 3]], configs=[("min.insync.replicas", "2")]) == 0
     a.nodes[3].kill()
     eventually(lambda: a.leaders("manual")[0] == 1 and a.leaders("rf1")[0] == -1, every=0.1)
-    eventually(lambda: a.produce("manual") == 0)
+    eventually(lambda: a.produce("manual") == 0, retry=UNREACHABLE)
     assert a.produce("strict") == NOT_ENOUGH_REPLICAS
     assert b"cluster_state:ok" in Resp(a.nodes[1].ports["resp"]).call("CLUSTER", "INFO")
     assert a.nodes[1].is_ready()
     a.nodes[3].start()
 
 
-@test
+@test("faults")
 def topics_have_the_replicas_that_they_request():
     names = "rf1", "rf2", "rf3", "manual"
     with KafkaCluster(3) as c, tempfile.TemporaryDirectory() as folder:
@@ -141,7 +144,7 @@ def topics_have_the_replicas_that_they_request():
             assert all((0, name.encode()) in k.read_all(name, i) for name in names for i in range(3))
 
 
-@test("long")
+@test("long", "faults")
 def a_replaced_node_passes_on_its_topics():
     with KafkaCluster(3, "--kafka.max_dedicated_partitions=2", "--cluster.replication_factor=2") as c:
         a = Admin(c)
@@ -152,7 +155,7 @@ def a_replaced_node_passes_on_its_topics():
             a.fill(name)
         assert "a topic with 3 replicas" in ctl("-d", a.nodes[1].data, "cluster", "decommission", 3, code=1)
         a.nodes[4] = c.add("n4", "--cluster.replication_factor=2").start()
-        eventually(lambda: a.nodes[1].gomsg("cluster", "nodes")[3]["state"] == "active", every=0.1)
+        eventually(lambda: a.nodes[1].gomsg("cluster", "nodes")[3]["state"] == "active", every=0.1, retry=UNREACHABLE)
         a.nodes[1].gomsg("cluster", "replace", 3, 4)
         a.nodes[3].wait(90)
         assert a.replicas("alone") == [[4]] and sorted(a.replicas("wide")[0]) == [1, 2, 4]
@@ -171,7 +174,7 @@ def check_redis_replica_stays(a):
     before = general_epochs()
     with socket.create_connection(("127.0.0.1", a.nodes[1].ports["resp"])) as replica:
         replica.sendall(b"SYNC\r\n")
-        eventually(has_replica)
+        eventually(has_replica, retry=UNREACHABLE)
         assert a.reassign({"alone": [[3]]}) == {0}
         eventually(lambda: a.replicas("alone") == [[3]], 60, 0.1)
         assert has_replica() or general_epochs() != before
@@ -180,7 +183,7 @@ def check_redis_replica_stays(a):
 def check_full_disk_blocks_no_queue(a):
     a.nodes[3].args.append("--log.disk_reserve=1000000GiB")
     a.nodes[3].start()
-    eventually(lambda: a.at(3).fetch("alone", 0, 0)[0] == 0, every=0.1)
+    eventually(lambda: a.at(3).fetch("alone", 0, 0)[0] == 0, every=0.1, retry=(AssertionError, UNREACHABLE))
     time.sleep(1.2)  # an alarm would have reached the other nodes
     client = Amqp(a.nodes[1].ports["amqp"])
     client.declare("q")
@@ -188,7 +191,7 @@ def check_full_disk_blocks_no_queue(a):
     eventually(lambda: client.get("q"))
 
 
-@test
+@test("faults")
 def a_topic_with_one_replica_does_not_affect_keys_or_maintenance():
     with KafkaCluster(3, "--cluster.total_partitions=3") as c:
         a = Admin(c)
@@ -196,12 +199,12 @@ def a_topic_with_one_replica_does_not_affect_keys_or_maintenance():
         assert a.create("alone", lists=[[1]]) == a.create("sunk", 1) == 0
         ctl("-d", node.data, "keys", "sink", "sunk")
         node.gomsg("config", "set", "cluster.total_partitions", 4)  # numbered above the topic's partition
-        eventually(lambda: node.gomsg("partitions", "splits")["phase"] == "done", 60, 0.1)
+        eventually(lambda: node.gomsg("partitions", "splits")["phase"] == "done", 60, 0.1, retry=UNREACHABLE)
         check_redis_replica_stays(a)
         assert ctl("-d", node.data, "cluster", "drain", 3, "--wait")["leads"] == 1
         a.nodes[3].stop()
         eventually(lambda: a.leaders("alone") == [-1], every=0.1)
-        eventually(lambda: ctl("-d", node.data, "keys", "sinks")[0]["applied"] == 0, every=0.1)
+        eventually(lambda: ctl("-d", node.data, "keys", "sinks")[0]["applied"] == 0, every=0.1, retry=UNREACHABLE)
         assert "delete the topics" in ctl("-d", node.data, "cluster", "forget", 3, code=1)
         change_mode(survivors, "primary")
         fill(a.nodes[partitions(node)[0]["leader"]], size=3)

@@ -20,7 +20,7 @@ def key(i):
     return "{%s}:%d" % (key_of(i % PARTITIONS), i)
 
 
-@test
+@test("faults")
 def the_last_node_goes_on_with_all_that_was_acknowledged():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
@@ -62,7 +62,7 @@ def reasons(member):
     return "; ".join(member.gomsg("cluster", "health")["reasons"])
 
 
-@test
+@test("faults")
 def an_old_copy_is_told_what_it_is_and_goes_on_only_when_it_is_the_last():
     with Cluster(3) as c:
         healthy(c)

@@ -51,7 +51,7 @@ def grow_until_snapshots(c):
     eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members))
 
 
-@test
+@test("faults")
 def a_snapshot_comes_back_and_the_data_stays():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -73,7 +73,7 @@ def a_snapshot_comes_back_and_the_data_stays():
         check(c)
 
 
-@test
+@test("faults")
 def it_elects_nobody_who_lacks_what_it_had():
     """Only `holder` and `hurt` have a change. With the vote of `hurt`, `behind` would lead without it."""
     with DamageCluster(3, *ARGS) as c:
@@ -99,7 +99,7 @@ def it_elects_nobody_who_lacks_what_it_had():
         assert put_aside(hurt, "log-*") == [damaged]
 
 
-@test("long")
+@test("long", "faults")
 def without_a_whole_majority_the_rest_goes_on_by_a_word():
     with DamageCluster(2, *ARGS) as c:
         last, hurt = c.members
@@ -126,7 +126,7 @@ def set_level(node, level):
         f.write(f"{text}sum: {crc32c(text.encode()):08x}\n")
 
 
-@test
+@test("faults")
 def what_cannot_be_repaired_is_refused_and_left():
     with DamageCluster(2, *ARGS) as c:
         old, mute = c.members
@@ -151,7 +151,7 @@ def what_cannot_be_repaired_is_refused_and_left():
         assert not raft_files(alone, "damaged-*")
 
 
-@test("long")
+@test("long", "faults")
 def files_that_are_deleted_under_a_leader_come_back():
     with DamageCluster(3, *ARGS) as c:
         fill(c)
@@ -159,7 +159,10 @@ def files_that_are_deleted_under_a_leader_come_back():
         hurt = eventually(c.controller)
         for path in glob.glob(os.path.join(hurt.data, "p-*")) + [os.path.join(hurt.data, "raft")]:
             shutil.rmtree(path)
-        eventually(lambda: raft_files(hurt, "log-*[0-9]") and hurt.metric("gomsg_replica_repaired_total"), timeout=60)
+        eventually(
+            lambda: raft_files(hurt, "log-*[0-9]") and hurt.metric("gomsg_replica_repaired_total"),
+            timeout=60,
+        )
         whole(c)
         check(c)
         hurt.kill()

@@ -17,6 +17,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster, add_vhost, healthy, node_id, vhosts
 from node import BUILD, Node, eventually
 from runner import Skip, run_tests, test
+from server_checks import REMOVAL_ERRORS, expect_errors
 from wire import Resp
 
 SIOCSIFFLAGS, SIOCSIFADDR, IFF_UP = 0x8914, 0x8916, 1
@@ -99,8 +100,9 @@ def restart_at(c, hosts):
         m.begin()
 
 
-@test
+@test("faults")
 def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
+    expect_errors(*REMOVAL_ERRORS)
     with pods(5, EXPECT_THREE) as c:
         for m in c.members:
             await_state(m.begin(), "to resolve")
@@ -115,7 +117,7 @@ def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
         await_voters(c)
 
 
-@test
+@test("faults")
 def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
     with pods(0) as c:
         for number in (1, 2, 3):
@@ -133,10 +135,12 @@ def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
             for m in c.members:
                 other = Resp(c.members[c.members.index(m) - 1].ports["resp"])
                 address = f"{m.ip}:{m.ports['resp']}".encode()
-                eventually(lambda other=other, address=address: address in other.call("CLUSTER", "NODES"))
+                eventually(
+                    lambda other=other, address=address: address in other.call("CLUSTER", "NODES")
+                )
 
 
-@test
+@test("faults")
 def a_lost_volume_waits_for_its_cluster_and_replaces_its_identity():
     with pods(3, EXPECT_THREE) as c:
         first, second, third = c.members

@@ -17,6 +17,7 @@ from local_cluster import healthy
 from node import eventually
 from redis_failover_client import LEASE, Client
 from runner import LONG, run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from wire import Kafka, Resp, RespError, batch
 
 KEYS = [f"key:{i}" for i in range(24)]
@@ -89,17 +90,17 @@ def rounds(nodes, leaving, how):
     assert written > 0
 
 
-@test
+@test("long-form", "faults")
 def all_nodes_are_stopped_at_once():
     rounds(3, 3, signal.SIGTERM)
 
 
-@test
+@test("long-form", "faults")
 def all_nodes_are_killed_at_once():
     rounds(3, 3, signal.SIGKILL)
 
 
-@test
+@test("long-form", "faults")
 def two_of_five_are_stopped_at_once():
     rounds(5, 2, signal.SIGTERM)
 
@@ -134,10 +135,12 @@ def begin_last(c, last):
 def topic_comes_to_hold(c, values):
     eventually(lambda: all(m.is_ready() for m in c.members))
     c.learn()
-    eventually(lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values)
+    eventually(
+        lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values
+    )
 
 
-@test
+@test("faults")
 def what_the_last_leader_alone_has_is_there_after_the_start():
     """Its followers have gone first. It comes back last, when another is elected already.
     No sync round has told the ledgers of the topic."""
@@ -145,7 +148,9 @@ def what_the_last_leader_alone_has_is_there_after_the_start():
         assert Kafka(c.ports()[0]).create_topic("t", 1) == 0
         values = [b"short", os.urandom(5 << 20), b"behind one that comes in pieces"]
         last = leader_of_all(c)
-        eventually(lambda: Kafka(last.ports["kafka"]).produce("t", 0, batch([b"all have it"]))[0] == 0)
+        eventually(
+            lambda: Kafka(last.ports["kafka"]).produce("t", 0, batch([b"all have it"]))[0] == 0
+        )
         kill_all_but(c, last)
         for i, value in enumerate(values):
             assert Resp(last.ports["resp"]).call("SET", f"k{i}", value) == b"OK"
@@ -158,7 +163,7 @@ def what_the_last_leader_alone_has_is_there_after_the_start():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
-@test
+@test("faults")
 def so_is_what_it_has_of_a_topic_that_was_made_again():
     """The ledgers know the one before."""
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
@@ -179,7 +184,7 @@ def so_is_what_it_has_of_a_topic_that_was_made_again():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
-@test
+@test("faults")
 def of_two_tails_the_later_leaders_is_taken():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         first = leader_of_all(c)
@@ -201,7 +206,7 @@ def of_two_tails_the_later_leaders_is_taken():
         client.close()
 
 
-@test
+@test("faults")
 def a_former_leader_gives_its_tail_up_for_the_last_ones():
     """It is eligible, and the only other copy was lost before."""
     with KafkaCluster(5, "--cluster.total_partitions=1", *LEASE) as c:
@@ -226,7 +231,7 @@ def a_former_leader_gives_its_tail_up_for_the_last_ones():
         client.close()
 
 
-@test
+@test("faults")
 def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         assert Kafka(c.ports()[0]).create_topic("t", 1) == 0
@@ -248,9 +253,10 @@ def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
         client.close()
 
 
-@test
+@test("faults")
 def young_logs_that_cannot_be_read_are_named():
     """No other replica has them, and no client asks for them."""
+    expect_errors(*CORRUPTION_ERRORS, "a log directory cannot be read")
     with KafkaCluster(3, "--cluster.total_partitions=1", "--log.fsync_interval=1h", *LEASE) as c:
         last = leader_of_all(c)
         k = Kafka(last.ports["kafka"])

@@ -85,7 +85,7 @@ def told_ports(member, tls):
     return {"resp" + kind: resp, "kafka" + kind: kafka, "amqp" + kind: amqp}
 
 
-@test
+@test("faults")
 def clients_stay_on_their_kind_of_port_and_survive_a_node():
     def told_rightly(everywhere):
         for m in c.members:
@@ -100,7 +100,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
         c.form()
         first, second, _ = c.members
         healthy_member(first)
-        eventually(lambda: told_rightly(everywhere=True))
+        eventually(lambda: told_rightly(everywhere=True), retry=AssertionError)
         assert findings(first, "tls") == ""
 
         for i in range(8):
@@ -108,7 +108,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
         assert Kafka(first.ports["kafka_tls"], tls=tls).create_topic("t", 1, 3) == 0
         brokers = [Kafka(m.ports["kafka_tls"], tls=tls) for m in c.members]
         data = batch([b"kept"])
-        at = eventually(lambda: [i for i in range(3) if brokers[i].produce("t", 0, data)[0] == 0])
+        at = eventually(lambda: [i for i in range(3) if brokers[i].produce("t", 0, data)[0] == 0], retry=AssertionError)
         victim = c.members[at[0]]
         other = second if victim is first else first
         a = Amqp(victim.ports["amqp_tls"], tls=tls)
@@ -119,7 +119,9 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
 
         victim.kill()
         for i in range(8):
-            assert eventually(lambda i=i: follow(other.ports["resp_tls"], tls, "GET", i)) == big[i:]
+            assert (
+                eventually(lambda i=i: follow(other.ports["resp_tls"], tls, "GET", i), retry=AssertionError) == big[i:]
+            )
         del brokers[at[0]]
         eventually(lambda: any(b"kept" in k.fetch("t", 0, 0)[2] for k in brokers))
         assert Amqp(other.ports["amqp_tls"], tls=tls).get("q")[3] == b"kept"
@@ -127,7 +129,7 @@ def clients_stay_on_their_kind_of_port_and_survive_a_node():
         add_listeners(victim, ca)  # it comes back on other ports
         victim.start()
         healthy_member(victim)
-        eventually(lambda: told_rightly(everywhere=False))  # it leads nothing yet
+        eventually(lambda: told_rightly(everywhere=False), retry=AssertionError)  # it leads nothing yet
 
 
 @test
@@ -231,7 +233,7 @@ def restart_each(c, writer, change):
         writer.goes_on()
 
 
-@test
+@test("faults")
 def a_cluster_gets_users_and_tls_without_a_failed_request():
     with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
         first = c.members[0]
@@ -275,7 +277,7 @@ def bus_answer(member, context):
             return str(e)
 
 
-@test
+@test("faults")
 def only_nodes_get_onto_the_bus():
     with Authority() as ca, Authority() as foreign:
         ca.sign("any", "/CN=any", 90, "subjectAltName=IP:127.0.0.1")

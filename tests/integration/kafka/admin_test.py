@@ -211,7 +211,7 @@ def each_listener_tells_its_own_addresses():
         )
 
 
-@test
+@test("faults")
 def replicas_move_as_wished_and_leaders_are_elected():
     with KafkaCluster(3, "--cluster.replication_factor=2") as c:
         k = Client(c.members[0])
@@ -230,7 +230,11 @@ def replicas_move_as_wished_and_leaders_are_elected():
 
         k = Client(node_of[second])
         node_of[third].kill()
-        eventually(lambda: third not in [b[0] for b in ask(k, 60, 0, ["ihssi", ["isis"]], b"\0")[5]], every=0.1)
+        eventually(
+            lambda: third not in [b[0] for b in ask(k, 60, 0, ["ihssi", ["isis"]], b"\0")[5]],
+            every=0.1,
+            retry=AssertionError,
+        )
         assert reassign(k, (0, [third, second])) == [0]
         assert moves(k)[0] == moves(k)[72] == [[third, second, first], [third], [first]]
         assert reassign(k, (0, None)) == [0]
@@ -246,7 +250,7 @@ def replicas_move_as_wished_and_leaders_are_elected():
         assert 0 not in moves(k) and elect(k) == elect(k, kind=1) == NOT_NEEDED
         eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], every=0.1)
         assert ("t", 0) in sizes(k)
-        eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), every=0.1)
+        eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), every=0.1, retry=AssertionError)
 
         # A transfer by hand changes the wish's first choice too, so the controller does not take it back.
         (home,) = (d.parts[-3].removeprefix("p-") for d in Path(node_of[third].data).glob("p-*/topic/t-0"))

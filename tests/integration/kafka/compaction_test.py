@@ -191,7 +191,7 @@ def bystander(c, leader):
     return next(m for m in c.members if m not in (leader, controller))
 
 
-@test
+@test("faults")
 def replicas_that_were_away_bring_no_deleted_key_back():
     with KafkaCluster(3, QUICK) as c:
         create(Kafka(c.ports()[0]), "t", {**EAGER, "delete.retention.ms": "0"})
@@ -231,7 +231,7 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         eventually(served)
 
 
-@test
+@test("faults")
 def a_new_replica_copies_a_purged_log_once():
     with KafkaCluster(3, QUICK) as c:
         sizes = {"segment.bytes": str(1 << 20), "max.message.bytes": str(2 << 20)}

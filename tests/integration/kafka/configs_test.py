@@ -189,10 +189,10 @@ def an_open_log_follows_the_size_of_segments():
         create(k, "t", {})
         assert not is_rolled()
         configure(k, ALL, {"log.segment.bytes": "1048576"})
-        eventually(is_rolled, every=0.3)
+        eventually(is_rolled, every=0.3, retry=AssertionError)
 
 
-@test
+@test("faults")
 def the_leader_decides_and_replicas_compact_alike():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -204,16 +204,16 @@ def the_leader_decides_and_replicas_compact_alike():
         assert "--entity-default" in alter(k, str(leader), (POLICY, SET, "compact"))[1]
         assert "cluster.min_insync" in alter(k, ALL, ("min.insync.replicas", SET, "1"))[1]
         assert describe(k, TOPIC, "t")["min.insync.replicas"] == [("2", STATIC)]
-        eventually(lambda: stored_codec(k, "t") == ZSTD)
+        eventually(lambda: stored_codec(k, "t") == ZSTD, retry=AssertionError)
         c.member(leader).kill()
         eventually(lambda: c.leaders("t")[0] not in (leader, -1))
         k = Client(c.member(c.leaders("t")[0]))
-        eventually(lambda: stored_codec(k, "t") == GZIP)
+        eventually(lambda: stored_codec(k, "t") == GZIP, retry=AssertionError)
         configure(k, ALL, {"min.insync.replicas": "3"})
         assert k.produce("t", 0, batch([b"x"]))[0] == 19  # NOT_ENOUGH_REPLICAS
 
 
-@test
+@test("faults")
 def a_node_without_a_lease_compacts_nothing():
     need_program("kcat")
     with KafkaCluster(3, IDLE) as c:
@@ -234,7 +234,7 @@ def a_node_without_a_lease_compacts_nothing():
         eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
 
 
-@test
+@test("faults")
 def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
     need_program("kcat")
     with KafkaCluster(3) as c:
@@ -251,7 +251,7 @@ def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
             assert [t["records"] for t in leader.gomsg("topics")] == [1]
         for m in others:
             m.begin()
-        eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60)
+        eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60, retry=AssertionError)
 
 
 @test

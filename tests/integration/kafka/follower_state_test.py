@@ -40,7 +40,7 @@ def fill(brokers, mib):
         assert produce(brokers, data)[0] == 0
 
 
-@test
+@test("faults")
 def a_new_leader_does_not_read_the_log():
     with KafkaCluster(3) as cluster:
         leader, followers = roles(cluster)
@@ -65,7 +65,7 @@ def a_new_leader_does_not_read_the_log():
         assert Consumer("t", 0).read_all(brokers)[:2] == ["0", "unfinished"]
 
 
-@test
+@test("faults")
 def followers_remember_deleted_batches_across_a_restart():
     with KafkaCluster(3) as cluster:
         leader, followers = roles(cluster)

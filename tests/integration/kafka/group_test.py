@@ -247,7 +247,7 @@ def the_first_rebalance_waits_for_further_members():
         assert list_groups(k)["g"] == ("PreparingRebalance", "classic")
 
 
-@test
+@test("faults")
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         Client(c.members[0]).create_topic("t", 6)

@@ -46,14 +46,16 @@ def commits_members_and_deletions_are_mirrored():
         k.create_topic("t", 1)
         assert commit(k, "early", 1) == 0 and TOPIC not in k.topics()[0]
         assert k.topics([TOPIC])[0][TOPIC][0] == 0
-        ((key, value),) = eventually(lambda: records(k))
+        ((key, value),) = eventually(lambda: records(k), retry=AssertionError)
         assert (unpack("hssi", key), unpack("hqisq", value)[:4]) == ([1, "early", "t", 0], [3, 1, -1, "note"])
         p = Producer(Brokers([node.ports["kafka"]]), "p")
         assert (p.init(), p.send_offset("aborted", "t", 2), p.end(False), p.send_offset("txn", "t", 3)) == (0,) * 4
         member = Classic(k, [0])
         assert commit(k, "early", 4) == commit(k, "", 5) == commit(k, "other", 6) == 0
         eventually(lambda: offsets(k) == {"early": 4, "": 5, "other": 6})
-        group = unpack(["hsiss", ["sssiiBB"]], eventually(lambda: dict(records(k)).get(b"\0\2\0\1g")))
+        group = unpack(
+            ["hsiss", ["sssiiBB"]], eventually(lambda: dict(records(k)).get(b"\0\2\0\1g"), retry=AssertionError)
+        )
         assert group[:5] == [1, "consumer", member.generation, "sticky", member.id]
         assert unpack(["h", ["s", ["i"]]], group[5][0][6])[1] == [["t", [[0]]]]
         assert p.end(True) == k.code(42, 0, "iis", ["early"]) == k.code(47, 0, "", "other", [("t", [0])]) == 0
@@ -114,12 +116,12 @@ def reading_needs_access_to_all_stream_queues():
         assert (ada.fetch(TOPIC, 0, 0)[0], bob.fetch(TOPIC, 0, 0)[0]) == (DENIED, 0)
 
 
-@test
+@test("faults")
 def the_topic_and_the_controller_id_follow_a_failover():
     def check(offset):
         alive = [m for m in c.members if m.alive()]
         clients = [Client(m) for m in alive]
-        eventually(lambda: offsets(*clients) == {"g": offset})
+        eventually(lambda: offsets(*clients) == {"g": offset}, retry=AssertionError)
         eventually(lambda: {c.metadata(port=port)["controllerid"] for port in c.ports()} == {node_id(c.controller())})
 
     def commit_at_coordinator(offset):

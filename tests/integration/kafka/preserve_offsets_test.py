@@ -15,7 +15,7 @@ from kafka_migration import NOW, Between, Move, Record, Side, once
 from kafka_records import nullable
 from kafka_txn import Producer, fetch
 from local_cluster import Cluster, healthy
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
 from wire import crc32c, varint
 
@@ -102,7 +102,7 @@ def create_topics_with_gaps(source):
     assert producer.init() == 0
     for value in ("aborted", "a", "aborted", "b", "aborted"):
         assert producer.send("txn", 0, value) == producer.end(value != "aborted") == 0
-    eventually(lambda: source.latest("txn", 0, True) == 10)
+    eventually(lambda: source.latest("txn", 0, True) == 10, retry=UNREACHABLE)
     return {"empty": FAR, "far": FAR, "compacted": 100, "txn": 0}
 
 
@@ -226,7 +226,7 @@ def a_kill_at_any_batch_causes_no_duplicate_or_shift():
         assert starts_at(target, "t", 2**31 + 9)
 
 
-@test
+@test("faults")
 def following_continues_after_a_failover():
     def write():
         assert send(source, "t", imported(end_of(source, "t"), 9, (2, 3, 6))) == 0
@@ -259,7 +259,7 @@ def following_continues_after_a_failover():
         eventually(lambda: all(map(is_replicated, cluster.members)), 60)
 
 
-@test("long")
+@test("long", "faults")
 def gaps_survive_catch_up_restore_and_deletion():
     def assert_all_same(nodes):
         target = Side([node.ports["kafka"] for node in nodes])
@@ -283,7 +283,7 @@ def gaps_survive_catch_up_restore_and_deletion():
                 member.start()
             healthy(cluster)
             admin(cluster.members[0], "user", "add", USER, USER, "administrator")
-            eventually(lambda: all(USER in str(admin(m, "user", "list")) for m in cluster.members))
+            eventually(lambda: all(USER in str(admin(m, "user", "list")) for m in cluster.members), retry=UNREACHABLE)
             ctl("-s", f"127.0.0.1:{cluster.members[0].ports['resp']}", "-u", USER, "backup", folder + "/backup")
         with Node(*SMALL) as node:
             ctl("restore", folder + "/backup", node.data)

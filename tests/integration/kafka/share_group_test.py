@@ -35,8 +35,9 @@ from kafka_share import (
 )
 from kafka_txn import Brokers, Producer, ask, encode
 from local_cluster import healthy
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import need_program, run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from wire import batch
 
 UNKNOWN, NOT_LEADER, UNKNOWN_MEMBER, INVALID, NON_EMPTY, NOT_FOUND, FENCED = 3, 6, 25, 42, 68, 69, 110
@@ -143,6 +144,7 @@ def the_first_fetch_brings_as_many_records_as_it_asks_for():
 
 @test
 def a_damaged_header_hides_no_record():
+    expect_errors(*CORRUPTION_ERRORS)
     with Node(*SMALL).start() as node:
         k = Client(node)
         k.create_topic("t", 1)
@@ -344,7 +346,7 @@ def an_empty_group_keeps_its_type_through_a_kill():
         assert {heartbeat(k, "g", "a", names=["t"])[0], commit(k, "g")} == {NOT_FOUND}
 
 
-@test
+@test("faults")
 def the_bar_on_joining_outlives_its_coordinator():
     with KafkaCluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as c:
         c.create("t", 6)
@@ -355,10 +357,10 @@ def the_bar_on_joining_outlives_its_coordinator():
             home.kill()
             for m in members:
                 m.begin()
-            eventually(lambda: describe(Client(home), "g")[0] == 0, every=0.1)
+            eventually(lambda: describe(Client(home), "g")[0] == 0, every=0.1, retry=UNREACHABLE)
             return Client(home)
 
-        eventually(lambda: alter(Client(home), "g", "t", {index: 0}) == 0)
+        eventually(lambda: alter(Client(home), "g", "t", {index: 0}) == 0, retry=AssertionError)
         far.kill()
         began = time.time()
         assert alter(Client(home), "g", "t", {index: 0}) != 0
@@ -367,11 +369,11 @@ def the_bar_on_joining_outlives_its_coordinator():
         assert code == LOADING or time.time() > began + 30
         if code == 0:  # the bar has run out, and only an empty group is altered
             assert beat(k, "g", "a", -1)[0] == 0
-        eventually(lambda: alter(k, "g", "t", {index: 0}) == 0)
+        eventually(lambda: alter(k, "g", "t", {index: 0}) == 0, retry=AssertionError)
         assert beat(restart(home), "g", "a", names=["t"])[0] == 0, "it was lifted"
 
 
-@test
+@test("faults")
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         c.create("t", 2)
@@ -403,7 +405,7 @@ def the_work_for_repeated_groups_is_bounded():
         assert (codes[0], set(codes[1:-1]), codes[-1], delete(k, "h")) == (0, {NOT_FOUND}, LOADING, 0)
 
 
-@test
+@test("faults")
 def records_in_the_place_of_lost_ones_are_delivered():
     """All nodes lose power, and the state has reached their disks before the last records."""
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
@@ -426,7 +428,7 @@ def records_in_the_place_of_lost_ones_are_delivered():
             return {p: p.stat().st_size for m in c.members for p in Path(m.data).glob("p-*/topic/t-0/*.log")}
 
         eventually(lambda: put(4))
-        eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0)
+        eventually(lambda: alter(Client(c.member(c.coordinator("g"))), "g", "t", {0: 0}) == 0, retry=AssertionError)
         eventually(lambda: len(files()) == 3 and len(set(files().values())) == 1)
         sizes = files()
         assert put(4)
@@ -440,12 +442,12 @@ def records_in_the_place_of_lost_ones_are_delivered():
             m.begin()
         for m in c.members:
             m.ready()
-        eventually(lambda: put(6), every=0.1)
+        eventually(lambda: put(6), every=0.1, retry=UNREACHABLE)
         eventually(resume, every=0.1)
         assert found[1][0][0] == 4, found[1]
 
 
-@test
+@test("faults")
 def what_was_acknowledged_stays_so_through_failover_and_handover():
     with KafkaCluster() as c:
         k = Client(c.members[0])
@@ -475,7 +477,7 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
         assert beat(other, "g", "a", names=["t"])[0] == 14, "nobody joins while the offsets are being set"
         former.signal(signal.SIGCONT)
         k.response()
-        eventually(lambda: alter(k, "g", "t", {index: 1}) == 0)
+        eventually(lambda: alter(k, "g", "t", {index: 1}) == 0, retry=AssertionError)
         wrong = Session(Client(coordinator), "a", topic, index)
         assert (wrong.fetch(), wrong.code, c.member(wrong.leader)) == ([], NOT_LEADER, former)
         eventually(resume)

@@ -174,7 +174,7 @@ def a_transaction_times_out_though_nobody_asks_its_coordinator():
 
     with one_node() as (node, b):
         for killed in (False, True):
-            p = eventually(opened)
+            p = eventually(opened, retry=AssertionError)
             if killed:
                 node.kill()
                 node.start()

@@ -97,7 +97,7 @@ def all_is_told_in_file_and_topic_but_no_password():
 
         path.rename(path.with_suffix(".old"))
         node.signal(signal.SIGHUP)
-        eventually(lambda: b'"reload"' in path.read_bytes())
+        eventually(lambda: b'"reload"' in path.read_bytes(), retry=FileNotFoundError)
         admin("shutdown")
         assert node.wait() == 0
         assert audit_events(path.read_bytes().splitlines())[-1] == "verb | ctl |  | shutdown |  | ok"
@@ -124,7 +124,7 @@ def a_file_that_takes_nothing_holds_nobody_up():
                     return True
             return False
 
-        eventually(all_is_accounted_for, timeout=60, every=0.002)
+        eventually(all_is_accounted_for, timeout=60, every=0.002, retry=BlockingIOError)
         told = [json.loads(line) for line in text.splitlines()]
         dropped = sum(e.get("count", 0) for e in told)
         assert dropped == node.metric("gomsg_audit_dropped_total")

@@ -27,9 +27,10 @@ from backups import SMALL, back_up, ctl, finish, restored, spawn
 from kafka_records import EAGER, QUICK, create, put, read
 from kafka_txn import Consumer, Producer
 from local_cluster import healthy_member
-from node import PATIENCE, Node, StartError, eventually
+from node import PATIENCE, UNREACHABLE, Node, StartError, eventually
 from rig import fault_cluster
 from runner import LONG, run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from tls_nodes import Authority, secure_cluster
 from wire import Kafka, Resp, RespError, batch, crc32c, longstr, shortstr
 
@@ -177,7 +178,7 @@ def only_what_is_new_is_fetched():
 
         Resp(node.control).call("GOMSG", "snapshot")
         slow = spawn("-d", node.data, "backup", folder, "--rate", "0.01")
-        eventually(lambda: (folder / "pieces/unfinished").stat().st_size > 0)
+        eventually(lambda: (folder / "pieces/unfinished").stat().st_size > 0, retry=FileNotFoundError)
         assert "in use" in back_up(node, folder, code=1)
         slow.kill()
         finish(slow, -9)
@@ -385,6 +386,7 @@ def damage_is_found():
 
 @test
 def damage_on_the_node_is_not_taken_for_a_backup():
+    expect_errors(*CORRUPTION_ERRORS)
     with alone() as (node, folder):
         back_up(node, folder)
         grow(node, 1)
@@ -406,6 +408,7 @@ def damage_on_the_node_is_not_taken_for_a_backup():
 
 @test
 def a_damaged_snapshot_and_checkpoint_are_written_again():
+    expect_errors("a backup found a corrupt snapshot or checkpoint")
     with alone() as (node, folder):
         files = Path(node.data).glob
         r, c = Resp(node.control), amqp(node)
@@ -533,7 +536,7 @@ def a_backup_that_is_left_ends_by_itself():
         eventually(lambda: not links(node), 90, every=0.5)
 
 
-@test
+@test("long-form")
 def a_node_under_load():
     with alone() as (node, folder):
         marks = []
@@ -568,7 +571,7 @@ def check_in_cluster(folder, load, mark, count):
             whole = all(row["replicas"] == 8 for row in rows)
             return whole and (not LONG or all(row["leads"] for row in rows))
 
-        eventually(spread, 60)
+        eventually(spread, 60, retry=UNREACHABLE)
         new.wait_healthy(60)
         load.check(nodes, mark)
 
@@ -596,7 +599,7 @@ def back_up_and_kill(nodes, folder, anywhere):
     return victim, "new backup point" in said
 
 
-@test
+@test("long-form", "faults")
 def a_cluster_under_load_loses_a_node():
     with cluster_of(4) as old:
         old.start().wait_formed()
@@ -615,7 +618,7 @@ def a_cluster_under_load_loses_a_node():
                 assert len(marks) < 20, "no backup notices that its node has died"
                 victim.start().wait_ready()
                 old.wait_healthy()
-                eventually(lambda victim=victim: leads(victim), 60)
+                eventually(lambda victim=victim: leads(victim), 60, retry=UNREACHABLE)
         for node in nodes:
             node.kill()
         for i, mark in enumerate(marks, 1):

@@ -75,7 +75,7 @@ def follow(source, standby, *topics):
     standby.catch_up()
 
 
-@test
+@test("faults")
 def a_promotion_has_nothing_from_after_its_point():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "transfers", "bulk")
@@ -102,7 +102,7 @@ def a_promotion_has_nothing_from_after_its_point():
         assert records(b, "transfers") == []
 
 
-@test
+@test("faults")
 def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
     with regions(1, 1) as (a, b):
         publish(a, "q", [b"old"])
@@ -120,7 +120,7 @@ def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
         assert (Redis(b.members).call("GET", "published"), messages(b, "q")) == (None, [b"old"])
 
 
-@test
+@test("faults")
 def a_lost_point_is_reported():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "bulk")
@@ -159,7 +159,7 @@ def a_rejoin_undoes_deletions_and_splits():
         raise_partitions(a, 8)
         delete_records(a, "t", 1)
         b.catch_up()
-        eventually(lambda: records(b, "t") == ["2", "3"])
+        eventually(lambda: records(b, "t") == ["2", "3"], retry=AssertionError)
         assert [Redis(b.members).call("GET", i) for i in range(100)] == [b"%d" % i for i in range(100)]
 
 
@@ -214,7 +214,7 @@ class PausedRelay(Relay):
         super().carry(source, sink, upwards)
 
 
-@test("long")
+@test("long", "faults")
 def a_cancelled_switchover_does_not_promote_the_standby():
     with regions(1, 1) as (a, b), ThreadPoolExecutor() as pool:
         relay = PausedRelay(b)

@@ -10,7 +10,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import LANES, Churn, Load, Redis, amqp, brokers, drain
 from kafka_txn import Consumer
 from linked_clusters import Region, await_key, publish, regions
-from node import eventually
+from node import UNREACHABLE, eventually
 from runner import LONG, run_tests, test
 from wire import AmqpClosed, RespError, batch
 
@@ -33,7 +33,7 @@ def check_refuses_writes(region):
     assert "standby" in error_of(region.gomsg, "vhost", "add", "no")
 
 
-@test
+@test("faults")
 def a_switchover_loses_nothing_and_reverses_the_link():
     with regions(3, 2) as (a, b):
         with Load(a.members, pause=0.02) as load:
@@ -45,11 +45,13 @@ def a_switchover_loses_nothing_and_reverses_the_link():
         b.catch_up()
         check_refuses_writes(b)
         eventually(lambda: int(Redis(b.members).call("GET", "key:0")) == mark[0])
-        eventually(lambda: brokers(b.members).offset("readers", "lanes") == (0, mark[1]))
+        eventually(lambda: brokers(b.members).offset("readers", "lanes") == (0, mark[1]), retry=UNREACHABLE)
         for i in range(LANES):
             expected = Consumer("lanes", i).read(brokers(a.members))
             assert expected
-            eventually(lambda i=i, expected=expected: Consumer("lanes", i).read(brokers(b.members)) == expected)
+            eventually(
+                lambda i=i, expected=expected: Consumer("lanes", i).read(brokers(b.members)) == expected,
+            )
         eventually(lambda: a.status()["state"] == "following")
         assert "switchover" in b.link("promote", code=1)
         bodies = [b"%d" % i for i in range(18)]
@@ -72,7 +74,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
             a.members[0].resume()
 
 
-@test
+@test("faults")
 def a_promotion_is_consistent_and_the_old_source_rejoins():
     with regions(3, 3) as (a, b):
         b.link("create", a.address)
@@ -110,7 +112,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         assert [Consumer("lanes", i).read(brokers(a.members)) for i in range(LANES)] == lanes
 
 
-@test
+@test("faults")
 def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
     with regions(1, 2, {"resp.mode": "primary", "kv.snapshot_log_bytes": "1MiB"}) as (a, b):
         redis, large = Redis(a.members), random.randbytes(5 << 20)
@@ -133,10 +135,10 @@ def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
         assert drain(amqp(b.members[0]), "q") == [b"kept"]
 
 
-@test
+@test("long-form", "faults")
 def an_idle_backlog_is_counted_on_the_standby():
     def check_count(region):
-        eventually(lambda: region.gomsg("queues")[0]["ready"] == 60)
+        eventually(lambda: region.gomsg("queues")[0]["ready"] == 60, retry=UNREACHABLE)
 
     with regions(1, 1) as (a, b):
         publish(a, "q", [bytes(100000)] * 60)  # more than one count replays
@@ -154,7 +156,7 @@ def an_idle_backlog_is_counted_on_the_standby():
         check_count(a)
 
 
-@test
+@test("faults")
 def create_checks_its_peer_and_discards_only_on_request():
     with regions(1, 1) as (a, b), Region(1, {"cluster.link_secret": "x" * 32}) as stranger:
         stranger.start().wait_healthy(60)

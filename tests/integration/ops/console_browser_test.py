@@ -21,7 +21,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from amqp_cluster import amqp, formed
 from console_fixtures import commit, fill, timed, user, visitor
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from reassignment_fixture import fill as fill_partitions
 from reassignment_fixture import join, seeding
 from runner import Skip, Test, run_and_exit, run_tests, test
@@ -55,7 +55,7 @@ class Browser:
             assert all(t in text for t in texts) and "Loading…" not in text, (texts, text)
             return text
 
-        return eventually(shown, every=0.05)
+        return eventually(shown, every=0.05, retry=AssertionError)
 
     def open(self, page, *texts):
         self.driver.get(self.base + "#/" + page)
@@ -103,7 +103,7 @@ class Browser:
         self.click(opener)
         self.fill(**values)
         self.click(label)
-        eventually(closed, every=0.05)
+        eventually(closed, every=0.05, retry=AssertionError)
 
     def log_in(self, name, password):
         self.sees("Password or token")
@@ -483,14 +483,14 @@ def keep_busy(cluster, done):
         a.get("emails", no_ack=True)
 
 
-@test("long")
+@test("long", "faults")
 @again_if_disturbed
 def a_move_is_no_trouble_and_a_dead_node_is_not_active():
     with formed(spare=1, cluster_total_partitions=8) as cluster, browser(cluster.nodes[1]) as b:
         fill_partitions(cluster, 4 << 20)
         cluster.nodes[1].ctl("cluster", "moves", "--throttle", "64KiB/s")
         join(cluster)
-        eventually(lambda: seeding(cluster.nodes[1]))
+        eventually(lambda: seeding(cluster.nodes[1]), retry=UNREACHABLE)
         b.open("", "Healthy", "Moving: ", "8 of 8 partitions in sync")
         b.open("nodes", "seeding", "balance")
         for index in (2, 3, 4):

@@ -259,7 +259,7 @@ def on_leaders(cluster, attempt):
     eventually(lambda: any(attempt(node) for node in cluster.living()))
 
 
-@test
+@test("faults")
 def any_node_shows_the_whole_cluster():
     with formed() as cluster:
         names = {b"k%d" % i for i in range(300)}
@@ -269,7 +269,7 @@ def any_node_shows_the_whole_cluster():
         for p in range(3):
             on_leaders(cluster, lambda node, p=p: node.kafka(20).produce("t", p, batch([b"%d" % p]))[0] == 0)
         api = visitor(cluster.nodes[2], "rig", "rig")
-        assert eventually(lambda: set(browse(api)[0]) == names)
+        assert eventually(lambda: set(browse(api)[0]) == names, retry=AssertionError)
         assert all(raw(items(api, name)[0]["value"]) == name for name in sorted(names)[:20])
         assert eventually(lambda: ask(api, "topics", page=1)["items"][0].get("records") == 3)
         for p in range(3):

@@ -35,7 +35,7 @@ def post(api, route, body, status=200):
         assert response[0] != 503, response
         return response
 
-    got, answer = eventually(attempt)
+    got, answer = eventually(attempt, retry=AssertionError)
     assert got == status, (body, got, answer)
     return answer
 
@@ -290,7 +290,7 @@ def write_through_every_node(mode):
                 edit(api, "string.create", name, value="1", ttl_ms=900000)
                 edit(api, "string.edit", name, value=BINARY, previous="1")
                 edit(ada, "delete", name, 401)
-                assert eventually(lambda api=api, name=name: shown(api, name)) == BINARY
+                assert eventually(lambda api=api, name=name: shown(api, name), retry=AssertionError) == BINARY
             eventually(lambda api=api: len(find_keys(api, "?*")) == len(names))
             for name in names:
                 edit(api, "delete", name)

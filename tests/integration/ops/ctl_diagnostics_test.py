@@ -53,7 +53,7 @@ def top_and_stat_tell_what_happens():
                 return resp["requests"] and resp["p99_us"] and kafka["bytes_in"] and picture["topics"][0]["in"]
 
             try:
-                eventually(is_seen, every=0)
+                eventually(is_seen, every=0, retry=AssertionError)
             finally:
                 top.kill()
         for words in ("--count 0", "--count", "--interval soon", "--depth 1", "more"):

@@ -13,7 +13,7 @@ from amqp_cluster import amqp, formed, node_id
 from ctl_terminal import fill
 from kafka_groups import SMALL
 from local_cluster import Cluster, healthy, key_of
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import TOP, run_tests, test
 from wire import Amqp, Resp, batch
 
@@ -157,7 +157,7 @@ def rates_have_units():
         assert run(node, "import redis --rate 1MiB/s", 2).startswith("usage")
 
 
-@test
+@test("faults")
 def listings_cover_the_cluster():
     with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
         nodes = first, second, third = cluster.living()
@@ -172,11 +172,17 @@ def listings_cover_the_cluster():
             for index in range(3):  # only its leader accepts it
                 node.kafka().produce("t", index, batch([b"x"] * 2))
         for node in nodes:
-            eventually(lambda n=node: [(q["ready"], bool(q["bytes"])) for q in ask(n, "queues")] == [(1, True)] * 9)
-            eventually(lambda n=node: ask(n, "topic show t")["records"] == 6)
-        eventually(lambda: {c["node"] for c in ask(first, "connections") if c["protocol"] == "amqp"} == set(by_id))
-        eventually(lambda: sorted(r["node"] for r in ask(first, "replica list")) == sorted(by_id))
-        eventually(lambda: all("lag_records" in p for p in ask(first, "partition list")))
+            eventually(
+                lambda n=node: [(q["ready"], bool(q["bytes"])) for q in ask(n, "queues")] == [(1, True)] * 9,
+                retry=UNREACHABLE,
+            )
+            eventually(lambda n=node: ask(n, "topic show t")["records"] == 6, retry=UNREACHABLE)
+        eventually(
+            lambda: {c["node"] for c in ask(first, "connections") if c["protocol"] == "amqp"} == set(by_id),
+            retry=UNREACHABLE,
+        )
+        eventually(lambda: sorted(r["node"] for r in ask(first, "replica list")) == sorted(by_id), retry=UNREACHABLE)
+        eventually(lambda: all("lag_records" in p for p in ask(first, "partition list")), retry=UNREACHABLE)
         assert [c["protocol"] for c in ask(first, "connection list --local")].count("amqp") == 1
         queue = next(q["name"] for q in ask(first, "queues") if by_id[q["leader"]] is third)
         assert ask(first, f"queue purge {queue}") == {"messages_deleted": 1}

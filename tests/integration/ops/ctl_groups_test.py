@@ -11,7 +11,7 @@ from admin_tools import ctl, rows
 from amqp_cluster import formed
 from kafka_groups import SMALL, Classic, Consumer, commit, settle
 from kafka_txn import ask
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
 from wire import Kafka, batch
 
@@ -117,21 +117,26 @@ def a_share_group_is_reset_and_deleted():
         assert kafka_share.offsets(k, "s", [("t", [0])]) == {("t", 0): (-1, -1)}
 
 
-@test
+@test("faults")
 def any_node_answers_for_the_cluster():
     with formed(cluster_total_partitions=6) as cluster:
         first, second, third = cluster.living()
         clients = [Kafka(n.ports["kafka"], host=n.host) for n in cluster.living()]
         assert clients[0].create_topic("t", 6, 3) == 0
         for i in range(6):
-            eventually(lambda i=i: any(k.produce("t", i, batch([b"x"] * 2))[0] == 0 for k in clients))
+            eventually(
+                lambda i=i: any(k.produce("t", i, batch([b"x"] * 2))[0] == 0 for k in clients),
+            )
         names = ["g%02d" % i for i in range(12)]
         # A node that is slower than a second counts as silent, so each question may have to be repeated.
         for name in names:
-            eventually(lambda name=name: first.ctl("groups", "reset", name, "1", "t"))
-        eventually(lambda: [(g.get("name"), g.get("lag")) for g in second.ctl("groups")] == [(n, 6) for n in names])
-        eventually(lambda: len({g.get("coordinator") for g in second.ctl("groups")} - {None}) > 1)
-        eventually(lambda: third.ctl("groups", "delete", "g11") == {})
+            eventually(lambda name=name: first.ctl("groups", "reset", name, "1", "t"), retry=UNREACHABLE)
+        eventually(
+            lambda: [(g.get("name"), g.get("lag")) for g in second.ctl("groups")] == [(n, 6) for n in names],
+            retry=UNREACHABLE,
+        )
+        eventually(lambda: len({g.get("coordinator") for g in second.ctl("groups")} - {None}) > 1, retry=UNREACHABLE)
+        eventually(lambda: third.ctl("groups", "delete", "g11") == {}, retry=UNREACHABLE)
         for i in range(9):
             leader(cluster, i).resp(20).call("SET", "k%d" % i, "v")
         for protocol in ("resp", "kafka", "amqp"):
@@ -141,16 +146,20 @@ def any_node_answers_for_the_cluster():
             told = first.ctl("stat", "--count", "1", "--interval", "50ms")
             return [told.get(key) for key in ("answering", "keys", "topic_count", "queue_count", "lag")]
 
-        eventually(lambda: totals() == [3, 9, 1, 0, 66])
-        eventually(lambda: [r["state"] for r in first.ctl("check", "quorum-critical") or ()] == ["ok"])
+        eventually(lambda: totals() == [3, 9, 1, 0, 66], retry=UNREACHABLE)
+        eventually(
+            lambda: [r["state"] for r in first.ctl("check", "quorum-critical") or ()] == ["ok"], retry=UNREACHABLE
+        )
         third.kill()
         ctl(first, "check", "quorum-critical", code=1)  # before the cluster has noticed
-        eventually(lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11)
-        eventually(lambda: "is down" in ctl(first, "why", "nodes"))
+        eventually(
+            lambda: [g.get("lag") for g in first.ctl("groups") if "error" not in g] == [6] * 11, retry=UNREACHABLE
+        )
+        eventually(lambda: "is down" in ctl(first, "why", "nodes"), retry=UNREACHABLE)
         ctl(first, "check", "quorum-critical", code=1)
         ctl(first, "check", "healthy", code=1)
         second.kill()
-        eventually(lambda: "no majority" in ctl(first, "why", "writes"))
+        eventually(lambda: "no majority" in ctl(first, "why", "writes"), retry=UNREACHABLE)
         assert "are missing" in ctl(first, "groups")
         picture = rows(first, "top", "--interval=50ms")
         assert "keys" not in picture["totals"] and ["no majority"] in [n["alarms"] for n in picture["nodes"]]

@@ -16,7 +16,7 @@ from admin_tools import GOMSGCTL, ctl, rows
 from amqp_cluster import formed
 from ctl_terminal import FAST, Terminal, fill
 from kafka_groups import SMALL
-from node import BUILD, Node, eventually
+from node import BUILD, UNREACHABLE, Node, eventually
 from runner import TOP, report_skip, run_tests, test
 from wire import Amqp
 
@@ -155,7 +155,7 @@ def lacking(words, *answers):
     return {path.rpartition(".")[2] for path in set(schema) - dict(seen).keys()} - {"*"}
 
 
-@test
+@test("faults")
 def a_node_that_leaves_is_told_of():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         first = cluster.living()[0]
@@ -166,10 +166,13 @@ def a_node_that_leaves_is_told_of():
             cluster.leader_of_slot(slot).resp(20).call("SET", key, value)
         for words in ("cluster drain", "cluster undrain"):
             assert not lacking(words, rows(first, *words.split(), last))
-        eventually(lambda: first.ctl("cluster", "moves", "--throttle", "64KiB"))
+        eventually(lambda: first.ctl("cluster", "moves", "--throttle", "64KiB"), retry=UNREACHABLE)
         begun = rows(first, "cluster", "decommission", last)
-        eventually(lambda: "leaves the cluster permanently" in ctl(first, "why", "nodes"))
-        eventually(lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= {"to"})
+        eventually(lambda: "leaves the cluster permanently" in ctl(first, "why", "nodes"), retry=UNREACHABLE)
+        eventually(
+            lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= {"to"},
+            retry=(AssertionError, UNREACHABLE),
+        )
         assert lacking("cluster decommission", begun) <= {"to", "bytes", "left", "node", "removed"}
 
 

@@ -11,8 +11,9 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import GOMSGCTL, api_user, ctl
 from amqp_cluster import amqp, formed
 from management import Api
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
+from server_checks import expect_errors
 from wire import Resp, RespError
 
 CRITICAL = "/health/checks/node-is-quorum-critical"
@@ -22,18 +23,18 @@ def api_of(node):
     return Api(node.ports["http"], "rig", "rig", node.host)
 
 
-@test
+@test("faults")
 def a_node_is_needed_for_its_vote():
     with formed(cluster_total_partitions=3, cluster_min_insync=1) as cluster:
         first, _, third = cluster.living()
-        eventually(lambda: ctl(first, "check", "quorum-critical"))
+        eventually(lambda: ctl(first, "check", "quorum-critical"), retry=UNREACHABLE)
         third.kill()
-        eventually(lambda: "is down" in ctl(first, "why", "nodes"))
+        eventually(lambda: "is down" in ctl(first, "why", "nodes"), retry=UNREACHABLE)
         ctl(first, "check", "quorum-critical", code=1)
         eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"])
 
 
-@test
+@test("faults")
 def the_last_node_does_not_say_that_all_is_well():
     with formed(cluster_total_partitions=3) as cluster:
         first, *others = cluster.living()
@@ -42,7 +43,10 @@ def the_last_node_does_not_say_that_all_is_well():
         for node in others:
             node.kill()
         api_of(first).get(CRITICAL, 503)
-        eventually(lambda: {p["health"] for p in first.ctl("cluster", "partitions")} == {"unknown: no majority"})
+        eventually(
+            lambda: {p["health"] for p in first.ctl("cluster", "partitions")} == {"unknown: no majority"},
+            retry=UNREACHABLE,
+        )
         api_of(first).get(CRITICAL, 503)
         missed = {n["name"] for n in first.ctl("cluster", "nodes") if "no connection" in n["notes"]}
         assert missed == {n.name for n in others}, missed
@@ -52,7 +56,7 @@ def the_last_node_does_not_say_that_all_is_well():
         assert said.stderr.count(b"may be missing") == 2, said
 
 
-@test
+@test("faults")
 def a_queue_without_a_leader_says_so():
     with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
         first, _, third = cluster.living()
@@ -60,11 +64,12 @@ def a_queue_without_a_leader_says_so():
         for i in range(12):
             client.declare(f"q{i}")
         third.kill()
-        eventually(lambda: "has no leader" in ctl(first, "queues"), every=0.2)
+        eventually(lambda: "has no leader" in ctl(first, "queues"), every=0.2, retry=UNREACHABLE)
 
 
 @test
 def a_failed_sync_is_an_alarm():
+    expect_errors("disk failure")
     with Node() as node:
         node.start(env={"GOMSG_FAILPOINT": "sync:8:eio"})
         api, client = api_user(node, "ada", "management"), Resp(node.ports["resp"])

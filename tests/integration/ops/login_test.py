@@ -288,7 +288,7 @@ def connections_end_with_their_user_on_every_node():
             other.declare("q")
 
 
-@test
+@test("faults")
 def a_node_that_starts_calls_no_password_wrong():
     with Cluster(2, FAR[-1]) as c:
         node, other = c.members
@@ -391,7 +391,7 @@ def a_stranger_has_little_time_and_room():
             assert refusal(c.call, "PING")
             return c
 
-        waiting = [eventually(stranger) for _ in range(3)]
+        waiting = [eventually(stranger, retry=AssertionError) for _ in range(3)]
         assert all(Stream(node.ports[p]).at_end() for p in ("resp", "kafka", "amqp"))
         assert "security.max_pending_logins" in node.log()
         admin(node, "config", "set", "security.max_pending_logins", "100")

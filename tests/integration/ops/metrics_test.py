@@ -134,7 +134,7 @@ def shows(nodes, expected):
         assert not wrong, f"(shown, expected): {wrong}"
         return page
 
-    return eventually(look, every=0.1)
+    return eventually(look, every=0.1, retry=AssertionError)
 
 
 def promtool(*words, text=None):
@@ -227,7 +227,7 @@ def a_silent_node_holds_up_no_scrape(nodes):
         assert total(page, "gomsg_metrics_survey_age_seconds") > 0.7  # it waited a second for the answer
 
 
-@test
+@test("faults")
 def sums_over_a_cluster_count_everything_once():
     with Cluster(3, NAMED, "--kafka.group_initial_rebalance_delay=0ms") as cluster:
         nodes = cluster.members

@@ -14,7 +14,7 @@ from wire import Resp
 
 
 @test(cases={f"noisy_{noisy}_on_1": (1, noisy) for noisy in NOISES})
-@test(cases={f"noisy_{noisy}_on_3": (3, noisy) for noisy in NOISES})
+@test("faults", cases={f"noisy_{noisy}_on_3": (3, noisy) for noisy in NOISES})
 def the_others_are_served(count, noisy):
     run(count, noisy, seconds=0.7)
 
@@ -27,7 +27,7 @@ def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
             eventually(lambda i=i: redis.pipeline([("SET", f"{{one}}{i % 1900}", BLOCK)]) == [b"OK"])
 
 
-@test
+@test("faults")
 def redis_writers_wait_for_lagging_replicas_but_not_for_stopped_ones():
     with deployment(3) as nodes:
         redis = RoutedRedis(nodes)

@@ -60,7 +60,7 @@ def a_burst_is_refused_at_maxmemory_in_any_database():
         assert redis.call("SET", "k", "v") == b"OK"
 
 
-@test
+@test("faults")
 def a_clustered_cache_keeps_its_capacity_through_a_failover():
     with Cluster(3, "--kv.maxmemory=3MiB", LRU, "--cluster.total_partitions=9") as cluster:
         healthy(cluster)
@@ -78,7 +78,7 @@ def a_clustered_cache_keeps_its_capacity_through_a_failover():
         eventually(lambda: holds_nine_mib(cluster.members[1:]))
 
 
-@test
+@test("faults")
 def a_promotion_under_writes_evicts_no_key():
     with Cluster(3, "--kv.maxmemory=4MiB", LRU, "--cluster.total_partitions=3") as cluster:
         healthy(cluster)

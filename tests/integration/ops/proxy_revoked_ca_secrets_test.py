@@ -141,7 +141,7 @@ def every_certificate_of_a_chain_is_checked_for_revocation():
                         assert Resp(node.ports["resp_tls"], tls=ca.context("app")).call("ACL", "WHOAMI") == b"app"
 
 
-@test
+@test("faults")
 def a_node_of_a_revoked_ca_is_refused_on_the_bus():
     with Authority() as ca:
         issue(ca, "root", None, "basicConstraints=critical,CA:true")

@@ -102,7 +102,7 @@ def a_fatal_signal_on_any_thread_leaves_a_report():
 @test
 def the_default_thread_count_follows_cpu_affinity():
     pinned = ["taskset", "-c", str(min(os.sched_getaffinity(0)))]
-    with Node(prefix=pinned).start() as node, Node("--node.threads=1").start() as reference:
+    with Node("--node.threads=0", prefix=pinned).start() as node, Node("--node.threads=1").start() as reference:
         assert len(thread_ids(node, "worker")) == len(thread_ids(reference, "worker")) > 0
 
 

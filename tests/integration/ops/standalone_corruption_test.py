@@ -12,6 +12,7 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from node import BUILD, Node, StartError, eventually, free_port
 from runner import run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from sinks import INCR, Sunk
 from wire import Amqp, AmqpClosed, Kafka, Resp, RespError, batch
 
@@ -67,6 +68,7 @@ def names(node: Node, what: str) -> None:
 @test
 def what_is_out_of_service_is_named() -> None:
     """Each kind of log, with its last segment shortened and with it missing; also in a cluster of one."""
+    expect_errors(*CORRUPTION_ERRORS)
     for hurt, args in ((shorten, []), (os.unlink, []), (shorten, cluster_of_one())):
         with Node("--cluster.total_partitions=4", *args) as node:
             start_well(node)
@@ -93,6 +95,7 @@ def what_is_out_of_service_is_named() -> None:
 @test
 def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
     """One that was sealed long ago, which nobody looks at when it is opened; the connection has other topics, too."""
+    expect_errors(*CORRUPTION_ERRORS)
     with Node("--log.segment_bytes=1MiB") as node:
         node.start()
         k = Kafka(node.ports["kafka"])
@@ -112,6 +115,7 @@ def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
 @test
 def a_queue_is_named_when_a_message_cannot_be_read() -> None:
     """Found when it is to be delivered: nobody reads so long a log back at a start."""
+    expect_errors(*CORRUPTION_ERRORS, "a queue cannot be read")
     with Node("--log.segment_bytes=1MiB") as node:
         node.start()
         c = Amqp(node.ports["amqp"])
@@ -215,6 +219,7 @@ def node_id_is_made_again() -> None:
 
 @test
 def a_lost_vote_is_made_again() -> None:
+    expect_errors("the Raft vote cannot be read")
     for hurt, args in ((os.unlink, []), (shorten, cluster_of_one())):
         with Node("--cluster.total_partitions=2", *args) as node:
             start_well(node)
@@ -227,6 +232,7 @@ def a_lost_vote_is_made_again() -> None:
 
 @test
 def what_is_deleted_under_the_node_is_written_again_or_named() -> None:
+    expect_errors(*CORRUPTION_ERRORS)
     with Node("--cluster.total_partitions=1") as node:
         start_well(node)
         fill(node)

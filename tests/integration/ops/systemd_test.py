@@ -80,9 +80,9 @@ def run_confined(command):
 def the_installed_unit_names_what_is_there():
     with tempfile.TemporaryDirectory() as root:
         env = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "MFLAGS"))}
-        subprocess.run(
-            ["make", "-s", "-C", BUILD, "install", "DESTDIR=" + root], env=env, check=True, stdout=subprocess.DEVNULL
-        )
+        # Other tests are running these programs, so make must not link them again.
+        install = ["-o", "gomsgd", "-o", "gomsgctl", "-o", "Makefile", "install-exec-am", "install-data-am"]
+        subprocess.run(["make", "-s", *install, "DESTDIR=" + root], cwd=BUILD, env=env, check=True, capture_output=True)
         (unit,) = [os.path.join(d, f) for d, _, files in os.walk(root) for f in files if f == "gomsgd.service"]
         command = dict(settings(unit))["ExecStart"].split()
         config = command[command.index("--config") + 1]

@@ -18,6 +18,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import gomsgctl
 from node import Node, StartError, eventually
 from runner import run_tests, test
+from server_checks import expect_errors
 from tls_nodes import Authority, openssl, reload, secure_node
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch, batch_values
 
@@ -301,6 +302,7 @@ def the_host_that_is_asked_for_chooses_the_certificate():
 
 @test
 def sighup_takes_new_certificates_and_no_bad_ones():
+    expect_errors("the certificates were not reloaded, the previous ones stay in use")
     with Authority() as ca, secure_node(ca) as node:
         port, tls = node.start().ports["resp_tls"], ca.context()
         stays, first = Resp(port, tls=tls), serial(port, tls)
@@ -343,6 +345,7 @@ def monitoring_over_tls():
 
 @test
 def the_end_of_a_certificate_is_told_in_time():
+    expect_errors("the certificates were not reloaded, the previous ones stay in use")
     def check(*days):
         done = gomsgctl("-d", node.data, "--json", "check", "certificates", *days)
         return done.returncode, [(r["role"], r["state"]) for r in json.loads(done.stdout)]

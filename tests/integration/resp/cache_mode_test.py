@@ -12,7 +12,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import formed, node_id
 from busy_script import WAIT, release, start_script, use_kafka
 from kafka_txn import Brokers
-from node import BUILD, Node, eventually
+from node import BUILD, UNREACHABLE, Node, eventually
 from resp_commands import client
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, RespError
@@ -47,7 +47,7 @@ def at_leaders(nodes, commands):
                 replies.update((i, a) for i, a in answers if not isinstance(a, RespError))
         return len(replies) == len(commands)
 
-    eventually(all_answered)
+    eventually(all_answered, retry=UNREACHABLE)
     return [replies[i] for i in range(len(commands))]
 
 
@@ -67,7 +67,7 @@ def replicas_agree(cluster):
         return len(states[0]) == 4 and all(state == states[0] for state in states)
 
     cluster.wait_healthy(60)
-    eventually(agree)
+    eventually(agree, retry=UNREACHABLE)
 
 
 def restart_all(cluster):
@@ -138,7 +138,7 @@ def switching_keeps_the_keys_of_a_node():
         assert client(n).call("LRANGE", "list", 0, 1) == [b"first", b"key2"] and client(n).call("TTL", "list") > 0
 
 
-@test
+@test("faults")
 def keys_survive_failovers_but_not_the_loss_of_all_nodes():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -158,7 +158,7 @@ def keys_survive_failovers_but_not_the_loss_of_all_nodes():
         assert values(nodes) == {None} and brokers.offset("g", "t") == (0, 7)
 
 
-@test
+@test("faults")
 def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         stalled, *others = cluster.living()
@@ -173,10 +173,10 @@ def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
         stalled.resume()
         replicas_agree(cluster)
         assert "keys resynchronised" in stalled.log() and values(cluster.living()) == {VALUE}
-        eventually(lambda: not any(info(node, "cache_backlog_bytes") for node in cluster.living()))
+        eventually(lambda: not any(info(node, "cache_backlog_bytes") for node in cluster.living()), retry=UNREACHABLE)
 
 
-@test
+@test("faults")
 def a_script_delays_no_resynchronisation_from_other_leaders():
     with formed(kv_persistence="none", resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         idle, busy, restarted = cluster.living()
@@ -189,14 +189,14 @@ def a_script_delays_no_resynchronisation_from_other_leaders():
 
         runner = start_script(busy, ("EVAL", "redis.call('dbsize') " + WAIT, 0))
         restarted.kill()
-        eventually(lambda: in_sync_counts() == {2})
+        eventually(lambda: in_sync_counts() == {2}, retry=UNREACHABLE)
         cluster.start(restarted.index)
-        eventually(lambda: in_sync_counts() == {3})
+        eventually(lambda: in_sync_counts() == {3}, retry=UNREACHABLE)
         release(busy, runner)
         cluster.wait_healthy(60)
 
 
-@test
+@test("faults")
 def switching_keeps_the_keys_of_a_cluster():
     with formed(kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -207,7 +207,7 @@ def switching_keeps_the_keys_of_a_cluster():
         assert values(nodes) == {VALUE}
         fill(nodes, b"newer")
         nodes[0].ctl("config", "set", "kv.persistence", "log")
-        eventually(lambda: all(info(node, "aof_enabled") for node in nodes))
+        eventually(lambda: all(info(node, "aof_enabled") for node in nodes), retry=UNREACHABLE)
         restart_all(cluster)
         assert values(nodes) == {b"newer"}
 

@@ -14,7 +14,7 @@ from amqp_methods import bind, count, exchange, table
 from cdc_mirror import Mirror
 from load_kafka import KafkaCluster
 from load_resp import OK, RespCluster, slot_of
-from node import PATIENCE, eventually
+from node import PATIENCE, UNREACHABLE, eventually
 from runner import LONG, run_tests, test
 
 OLD = 1000
@@ -54,7 +54,7 @@ def read(cluster, *mirrors):
     return True
 
 
-@test
+@test("long-form", "faults")
 def nothing_is_lost_or_repeated():
     with formed(loopback=None if LONG else True, kv_ack="quorum", kv_outbox_max_bytes="256KiB") as cluster:
         nodes = cluster.living()
@@ -62,11 +62,15 @@ def nothing_is_lost_or_repeated():
         partition = slot_of("{a}") * len(nodes[0].ctl("cluster", "partitions")) // 16384
 
         def replaced(node, via):
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
+            eventually(
+                lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), retry=UNREACHABLE
+            )
 
         def hand_over(node, via):
-            eventually(lambda: via.ctl("cluster", "transfer-leader", partition, ids[via]) is not None)
-            eventually(lambda: via.ctl("cluster", "partitions")[partition]["leader"] != ids[node])
+            eventually(
+                lambda: via.ctl("cluster", "transfer-leader", partition, ids[via]) is not None, retry=UNREACHABLE
+            )
+            eventually(lambda: via.ctl("cluster", "partitions")[partition]["leader"] != ids[node], retry=UNREACHABLE)
 
         def kill(node, via):
             node.kill()
@@ -94,21 +98,23 @@ def nothing_is_lost_or_repeated():
         nodes[0].ctl("cdc", "enable", "--match", "old:*", "--topic", "old", "--exchange", "brake")
         nodes[1].ctl("cdc", "enable", "--match", "n:*", "--topic", "n", "--before", "--no-snapshot")
         old, live = Mirror("old", 4), Mirror("n", 4)
-        eventually(lambda: count(c, "brake") and read(cluster, old) and old.changes)
+        eventually(
+            lambda: count(c, "brake") and read(cluster, old) and old.changes, retry=(AssertionError, UNREACHABLE)
+        )
 
         counters = [Counter(cluster, key) for key in ("n:{a}", "n:b", "n:c")]
         faults = [hand_over, kill] + [pause] * LONG + [cut] * (not cluster.loopback)
         for fault in itertools.chain(*[faults] * (5 if LONG else 1)):
             for counter in counters:
                 counter.go_on()
-            node = eventually(lambda: cluster.leader_of_slot(slot_of("{a}")))
+            node = eventually(lambda: cluster.leader_of_slot(slot_of("{a}")), retry=UNREACHABLE)
             fault(node, next(n for n in nodes if n is not node))
-            eventually(lambda: healthy(cluster))
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         for counter in counters:
             counter.go_on()
             counter.stop.set()
             counter.join()
-        assert eventually(lambda: read(cluster, old)) and len(old.changes) < OLD
+        assert eventually(lambda: read(cluster, old), retry=(AssertionError, UNREACHABLE)) and len(old.changes) < OLD
         c = amqp(nodes[0])
         c.method(1, 50, 40, b"\0\0\5brake\0")
         c.expect(50, 41)
@@ -118,8 +124,11 @@ def nothing_is_lost_or_repeated():
 
         eventually(lambda: all(map(through, nodes)), 60)
         # Leaderships go back to who has returned, and no node lists the outbox of a partition on its way.
-        lasts = [eventually(counter.value) for counter in counters]
-        eventually(lambda: read(cluster, old, live) and len(old.changes) >= OLD and len(live.changes) >= sum(lasts))
+        lasts = [eventually(counter.value, retry=AssertionError) for counter in counters]
+        eventually(
+            lambda: read(cluster, old, live) and len(old.changes) >= OLD and len(live.changes) >= sum(lasts),
+            retry=(AssertionError, UNREACHABLE),
+        )
         assert sorted(int(x["after"]["value"]) for x in old.changes) == list(range(OLD))
         told = collections.defaultdict(list)
         for change in live.changes:

@@ -120,7 +120,7 @@ def each_way_that_a_key_changes_is_a_record():
         assert news(node, m) == [("u", "set", "user:late", None, "6")]
 
 
-@test
+@test("long-form")
 def random_writes_are_mirrored_whole_and_by_element():
     with alone() as node:
         r = Resp(node.start().ports["resp"])
@@ -136,7 +136,7 @@ def random_writes_are_mirrored_whole_and_by_element():
         assert sum("changes" in (c["after"] or {}) for c in mirrors[1].changes) > 300
 
 
-@test
+@test("long-form")
 def large_values_go_in_parts_and_small_writes_stay_small():
     n = 100000 if LONG else 4000
     with alone("--kv.outbox_max_bytes=256KiB") as node:
@@ -265,7 +265,7 @@ def a_stream_queue_of_the_exchange_is_waited_for_and_closes_no_loop():
         assert [x["lost"] for x in admin(node, "cdc", "list")] == [0, 0, 0]
 
 
-@test
+@test("long-form")
 def what_would_make_too_many_records_is_refused():
     with alone() as node:
         r = Resp(node.start().ports["resp"])

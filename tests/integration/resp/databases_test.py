@@ -136,7 +136,9 @@ def cache_mode_stores_no_database() -> None:
 
 def primary_of(cluster: Cluster) -> Any:
     running = [m for m in cluster.members if m.alive()]
-    return eventually(lambda: next((m for m in running if connect(m).call("ROLE")[0] == b"master"), None))
+    return eventually(
+        lambda: next((m for m in running if connect(m).call("ROLE")[0] == b"master"), None)
+    )
 
 
 @test
@@ -179,7 +181,7 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
         eventually(lambda: in_use(replica) == [1])
 
 
-@test
+@test("faults")
 def replicas_have_all_databases() -> None:
     with Cluster(3, "--resp.mode=primary", "--kv.ack=quorum", ALL) as cluster:
         healthy(cluster)

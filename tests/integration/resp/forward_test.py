@@ -61,7 +61,7 @@ def probe(node):
 
 def roles(members):
     """The primary, then the others."""
-    primary = eventually(lambda: next((m for m in members if probe(m) == 200), None))
+    primary = eventually(lambda: next((m for m in members if probe(m) == 200), None), retry=AssertionError)
     return primary, *(m for m in members if m is not primary)
 
 
@@ -79,7 +79,9 @@ def start(cluster):
 
 
 def wait_for_blocked(primary, count):
-    eventually(lambda: b"\nblocked_clients:%d\r" % count in Resp(primary.control).call("INFO", "clients"))
+    eventually(
+        lambda: b"\nblocked_clients:%d\r" % count in Resp(primary.control).call("INFO", "clients")
+    )
 
 
 def block(node, primary):
@@ -229,7 +231,7 @@ def clients_keep_their_certificates_on_a_tls_bus():
         check_half_close(primary, relay)
 
 
-@test
+@test("faults")
 def connections_close_when_the_primary_changes():
     with new_cluster("--kv.ack=quorum") as cluster:
         primary, relay, _ = start(cluster)
@@ -257,7 +259,7 @@ def connections_close_when_the_primary_changes():
         with paused(relay):
             wait_for_blocked(primary, 0)
             with paused(other):
-                eventually(lambda: probe(primary) == 503)
+                eventually(lambda: probe(primary) == 503, retry=AssertionError)
                 client = forwarded(primary)
                 assert error_of(client, "PING").startswith("MASTERDOWN No primary") and client.at_end()
         assert blocked.at_end()

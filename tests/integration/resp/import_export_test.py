@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl
 from amqp_cluster import formed, node_id
 from migration import Move, Relay
-from node import BUILD, Node, eventually, free_port
+from node import BUILD, UNREACHABLE, Node, eventually, free_port
 from redis_peer import LIBRARY, Redis, all_databases, fill
 from runner import run_tests, test
 from tls_nodes import Authority
@@ -243,12 +243,13 @@ def tls_the_rate_and_the_bar() -> None:
             assert redis.call("GET", "back") == b"1"
 
 
-@test
+@test("faults")
 def a_cluster_is_exported_through_a_handover_and_a_kill() -> None:
     def write(keys: range, *command: object) -> None:
         for i in keys:
             eventually(
-                lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living())
+                lambda i=i: any(done(node, (command[0], f"k:{i}", *command[1:])) for node in cluster.living()),
+                retry=UNREACHABLE,
             )
 
     def done(node: Any, command: tuple[object, ...]) -> bool:

@@ -25,10 +25,12 @@ EIGHT = "--cluster.total_partitions=8"
 
 
 def primary_of(nodes):
-    return eventually(lambda: next((n for n in nodes if connect(n).call("ROLE")[0] == b"master"), None))
+    return eventually(
+        lambda: next((n for n in nodes if connect(n).call("ROLE")[0] == b"master"), None), retry=AssertionError
+    )
 
 
-@test
+@test("faults")
 def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
     with Cluster(3, "--resp.mode=primary") as cluster:
         for node in cluster.members:
@@ -57,7 +59,7 @@ def check_backup(nodes, mode, expected, databases):
         assert contents([node], databases) == expected
 
 
-@test
+@test("faults")
 def a_standalone_node_grows_and_the_cluster_changes_through_kills():
     databases = 0, 9
     with Cluster(3, "--resp.mode=primary", start=False) as cluster:
@@ -95,7 +97,7 @@ def a_standalone_node_grows_and_the_cluster_changes_through_kills():
             await_contents(nodes, expected, databases)
 
 
-@test
+@test("faults")
 def a_kill_at_any_append_loses_no_key():
     databases = 0, 16
     options = [FEW, "--resp.databases=17", "--log.fsync=never"]
@@ -113,6 +115,7 @@ def a_kill_at_any_append_loses_no_key():
                     assert appends < 40
             assert appends > 3
             node.kill()
+            node.accept_error_exit()  # the failpoint may still have been reached
             node.args = options
             await_mode([node.start()], mode)
             assert contents([node], databases) == expected
@@ -223,7 +226,7 @@ def the_outbox_drains_and_cdc_sees_no_move():
         assert not amqp.get("q")
 
 
-@test
+@test("faults")
 def a_sink_repeats_nothing_of_an_interrupted_window():
     with Node(FEW) as node:
         sink = Sunk(node.start())
@@ -276,7 +279,7 @@ def no_change_hides_a_database_and_the_listeners_follow():
         assert connect(node).call("GET", "k") == b"1"
 
 
-@test
+@test("faults")
 def a_restarted_node_serves_while_a_change_cannot_begin():
     with Cluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as cluster:
         healthy(cluster)
@@ -286,7 +289,9 @@ def a_restarted_node_serves_while_a_change_cannot_begin():
         restarted.kill()
         eventually(restarted.begin().is_ready, 60)
         await_phase(restarted, "checking")
-        eventually(lambda: b"OK" in connect(restarted).pipeline([("SET", key, 1) for key in KEYS]))
+        eventually(
+            lambda: b"OK" in connect(restarted).pipeline([("SET", key, 1) for key in KEYS]), retry=AssertionError
+        )
         eventually(down.begin().is_ready, 60)
         await_mode(cluster.members, "primary")
 

@@ -15,7 +15,7 @@ from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
 from amqp_methods import bind, count, exchange, table
 from backups import SMALL, back_up, restored
 from corruption import cut_power
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from outbox_load import Writers, drain, values
 from refusals import command_error
 from runner import LONG, run_tests, test
@@ -255,7 +255,7 @@ def many_lanes_that_are_stuck_take_turns():
         assert all(count(c, str(queue)) == 1 for queue in range(lanes))
 
 
-@test
+@test("long-form")
 def kills_and_power_cuts_part_nothing():
     with Node("--kv.ack=quorum") as node:
         node.start()
@@ -331,30 +331,41 @@ def followers_remember_what_was_trimmed(cluster, ids, connect):
     """One of them was away, and never has the records."""
     nodes = cluster.living()
     assert nodes[0].kafka(20).create_topic("trimmed", 1, 3) == 0
-    first = eventually(lambda: [n for n in nodes if n.kafka(20).produce("trimmed", 0, batch([b""]))[0] == 0])[0]
+    first = eventually(
+        lambda: [n for n in nodes if n.kafka(20).produce("trimmed", 0, batch([b""]))[0] == 0],
+        retry=UNREACHABLE,
+    )[0]
     partition = int(next(Path(first.data).glob("p-*/topic/trimmed-0")).parents[1].name[2:])
     away, there = (n for n in nodes if n is not first)
     away.stop()
     for key in "abcdefgh":
-        r = eventually(lambda key=key: connect(key))
+        r = eventually(lambda key=key: connect(key), retry=(OSError, UNREACHABLE))
         r.sock.settimeout(60)  # who was stopped may hold up commits until it is fenced
         r.call("GOMSG", "PRODUCE", "trimmed", key, key)
-    eventually(lambda: not first.ctl("outbox", "--local") and not there.ctl("outbox", "--local"))
+    eventually(lambda: not first.ctl("outbox", "--local") and not there.ctl("outbox", "--local"), retry=UNREACHABLE)
     turns = itertools.cycle([(first, there), (there, first)])  # leaderships move to even out
-    eventually(lambda: len(set(values(next(turns)[0].kafka(20), "trimmed"))) == 9)  # a parked outbox is not listed
+    eventually(
+        lambda: len(set(values(next(turns)[0].kafka(20), "trimmed"))) == 9, retry=UNREACHABLE
+    )  # a parked outbox is not listed
 
     def trimmed():
         leader, follower = next(turns)
         senders = trim(leader.kafka(20), "trimmed")
         return senders and (senders, follower)
 
-    senders, follower = eventually(trimmed)
+    senders, follower = eventually(trimmed, retry=(AssertionError, UNREACHABLE))
     away.start()
     away.wait_ready()
-    eventually(lambda: healthy(cluster))
+    eventually(lambda: healthy(cluster), retry=UNREACHABLE)
     for node in (away, follower):
-        eventually(lambda node=node: node.ctl("cluster", "transfer-leader", partition, ids[node]) is not None)
-        found = eventually(lambda node=node: None if (x := remembered(node.kafka(20), "trimmed")) is None else [x])
+        eventually(
+            lambda node=node: node.ctl("cluster", "transfer-leader", partition, ids[node]) is not None,
+            retry=UNREACHABLE,
+        )
+        found = eventually(
+            lambda node=node: None if (x := remembered(node.kafka(20), "trimmed")) is None else [x],
+            retry=UNREACHABLE,
+        )
         assert found == [senders]
 
 
@@ -370,18 +381,18 @@ def nothing_leaves_before_it_is_committed(cluster):
     r.call("AUTH", "rig", "rig")
     c.declare(queue, exclusive=True)
     assert r.call("GOMSG", "PUBLISH", "", queue, "first") == 1
-    eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox", "--local"))
+    eventually(lambda: count(c, queue) == 1 and not leader.ctl("outbox", "--local"), retry=UNREACHABLE)
     follower.pause()
     r.send(r.encode("GOMSG", "PUBLISH", "", queue, "second"))
-    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox", "--local"))
+    eventually(lambda: count(c, queue) == 2 or leader.ctl("outbox", "--local"), retry=UNREACHABLE)
     arrived = count(c, queue)
     in_sync = all(p["insync"].count(",") == 2 for p in leader.ctl("cluster", "partitions"))
     follower.resume()
     assert arrived == 1 or not in_sync, "sent before its intent was committed"
-    eventually(lambda: count(c, queue) == 2 and healthy(cluster))
+    eventually(lambda: count(c, queue) == 2 and healthy(cluster), retry=UNREACHABLE)
 
 
-@test
+@test("long-form", "faults")
 def a_cluster_loses_and_repeats_nothing():
     with formed(loopback=None if LONG else True, kv_ack="quorum") as cluster:
         nodes = cluster.living()
@@ -399,7 +410,9 @@ def a_cluster_loses_and_repeats_nothing():
             return r
 
         def replaced(node, via):
-            eventually(lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")))
+            eventually(
+                lambda: all(p["leader"] != ids[node] for p in via.ctl("cluster", "partitions")), retry=UNREACHABLE
+            )
 
         def kill(node, via, key):
             node.kill()
@@ -418,8 +431,11 @@ def a_cluster_loses_and_repeats_nothing():
             cluster.net.heal()
 
         def hand_over(node, via, key):
-            eventually(lambda: via.ctl("cluster", "transfer-leader", partition_of(key), ids[via]) is not None)
-            eventually(lambda: leader_id(via, key) == ids[via])
+            eventually(
+                lambda: via.ctl("cluster", "transfer-leader", partition_of(key), ids[via]) is not None,
+                retry=UNREACHABLE,
+            )
+            eventually(lambda: leader_id(via, key) == ids[via], retry=UNREACHABLE)
 
         def records(partition):
             for n in nodes:
@@ -433,19 +449,24 @@ def a_cluster_loses_and_repeats_nothing():
             w.go_on()
             node = next(n for n in nodes if ids[n] == leader_id(nodes[0], key))
             fault(node, next(n for n in nodes if n is not node), key)
-            eventually(lambda: healthy(cluster))
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         w.go_on()
         w.stop()
-        eventually(lambda: not any(n.ctl("outbox", "--local") for n in nodes))
+        eventually(lambda: not any(n.ctl("outbox", "--local") for n in nodes), retry=UNREACHABLE)
         total, c = sum(map(len, w.lists().values())), amqp(nodes[1])
 
         def arrived():
             """Leaderships go back to who has returned, and no node lists the outbox of a partition on its way."""
-            got = [v for p in range(3) for v in eventually(lambda p=p: records(p)) if v]
+            got = [
+                v
+                for p in range(3)
+                for v in eventually(lambda p=p: records(p), retry=(AssertionError, UNREACHABLE))
+                if v
+            ]
             assert min(len(got), count(c, "q")) >= total, (len(got), total)
             return got
 
-        assert w.check(eventually(arrived), c), "an acknowledged one is lost"
+        assert w.check(eventually(arrived, retry=(AssertionError, UNREACHABLE)), c), "an acknowledged one is lost"
         followers_remember_what_was_trimmed(cluster, ids, connect)
 
 

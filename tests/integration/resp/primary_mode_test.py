@@ -33,7 +33,9 @@ def info(node):
 
 def roles(members):
     """(the primary, the others)"""
-    primary = eventually(lambda: next((m for m in members if connect(m).call("ROLE")[0] == b"master"), None))
+    primary = eventually(
+        lambda: next((m for m in members if connect(m).call("ROLE")[0] == b"master"), None)
+    )
     return primary, [m for m in members if m is not primary]
 
 
@@ -116,7 +118,7 @@ def check_restarted_replica(replica, primary):
         assert code != "0" and time.monotonic() < deadline, code
 
 
-@test
+@test("faults")
 def the_primary_serves_everything_and_replicas_serve_reads():
     with primary_mode() as cluster:
         primary, replicas = roles(cluster.members)
@@ -158,7 +160,7 @@ def outbox_cdc_and_sinks_use_the_primary():
         assert b"body" in eventually(lambda: amqp.get("q"))
 
 
-@test
+@test("faults")
 def a_deposed_primary_disconnects_its_clients():
     with primary_mode("--kv.ack=quorum") as cluster:
         old, replicas = roles(cluster.members)

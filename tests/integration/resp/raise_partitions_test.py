@@ -15,7 +15,7 @@ from cdc_mirror import Mirror, state_of
 from kafka_records import keyed
 from key_moves import KEYS, await_contents, back_up_cluster, connect, contents, fill, hold_copying, release_copying
 from local_cluster import Cluster, healthy, slot_of
-from node import Node, StartError, eventually
+from node import UNREACHABLE, Node, StartError, eventually
 from redis_mode import await_phase, change_mode, request_mode
 from runner import run_tests, test
 from sinks import INCR, Sunk
@@ -36,7 +36,7 @@ def await_status(node, **wanted):
         assert status.items() >= wanted.items(), status
         return status
 
-    return eventually(check, 120)
+    return eventually(check, 120, retry=AssertionError)
 
 
 def raise_to(node, count):
@@ -159,7 +159,11 @@ def a_kill_at_any_append_loses_no_key():
             node.kill()
             with contextlib.suppress(StartError):
                 node.start(env={"GOMSG_FAILPOINT": f"append:{appends}:kill"})
-                eventually(lambda: not node.alive() or admin(node, "partitions", "splits")["phase"] == "done", 60)
+                eventually(
+                    lambda: not node.alive() or admin(node, "partitions", "splits")["phase"] == "done",
+                    60,
+                    retry=UNREACHABLE,
+                )
             if node.alive():
                 break
             node.wait()
@@ -261,7 +265,7 @@ def slot_map_is_right(node, nodes):
     return len(owners) == 16384 and all(owners[slot_of(key)].pipeline([("GET", key)]) == [b"0"] for key in KEYS)
 
 
-@test
+@test("faults")
 def a_cluster_resumes_after_kills_and_takes_a_new_node():
     with Cluster(3, TWO, start=False) as cluster:
         nodes = cluster.members
@@ -283,6 +287,7 @@ def a_cluster_resumes_after_kills_and_takes_a_new_node():
         cluster.form()
         await_status(nodes[2], phase="done", partitions=6)
         joined = cluster.add("n4", f"--{OPTION}=6").begin()
+        nodes.append(joined)
         eventually(lambda: joined.is_ready() and contents([joined]), 120)
         await_contents(nodes, expected)
         eventually(lambda: slot_map_is_right(joined, nodes))

@@ -101,7 +101,9 @@ def random_writes_are_followed():
                 time.sleep(0.002)  # so that those of a millisecond have expired
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
             try:
-                eventually(lambda: not differences(ours, theirs), timeout=3)  # fields go with the sweep
+                eventually(
+                    lambda: not differences(ours, theirs), timeout=3, retry=AssertionError
+                )  # fields go with the sweep
             except AssertionError as e:
                 raise AssertionError((seed, differences(ours, theirs), commands)) from e
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
@@ -237,7 +239,7 @@ def a_follower_that_does_not_read_is_closed():
             assert not any(isinstance(a, RespError) for a in ours.pipeline([("SET", "k", "x" * 50000)] * 20))
             return b"connected_slaves:0" in ours.call("INFO", "replication")
 
-        eventually(is_gone)
+        eventually(is_gone, retry=AssertionError)
         follower.close()
 
 

@@ -12,7 +12,7 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import ctl
 from local_cluster import Cluster, healthy
-from node import Node, StartError, eventually, free_port
+from node import UNREACHABLE, Node, StartError, eventually, free_port
 from runner import run_tests, test
 from tls_nodes import Authority, secure_cluster
 from wire import Resp, RespError
@@ -106,7 +106,7 @@ def check_discovery(members: list[Any], node: Any, port: str, protocol: int) -> 
     assert s.call("SENTINEL", "ckquorum", "other").startswith(b"OK 3 usable")
 
 
-@test
+@test("faults")
 def every_node_reports_the_primary_and_its_failure() -> None:
     with primary_mode("--resp.sentinel_masters=mymaster,other") as cluster:
         for node in cluster.members:
@@ -284,7 +284,7 @@ def the_default_port_opens_only_in_primary_mode() -> None:
         assert error(connect(node, "resp"), *ADDRESS).startswith("ERR unknown command")
         assert "protocol=sentinel" not in node.log()
     with Cluster(1, default, "--resp.mode=primary") as cluster:
-        eventually(lambda: Resp(port).call(*ADDRESS) == address(cluster.members[0]))
+        eventually(lambda: Resp(port).call(*ADDRESS) == address(cluster.members[0]), retry=UNREACHABLE)
         with standalone(default, "--resp.mode=primary").start() as second:
             eventually(lambda: "default Sentinel port cannot be opened" in second.log())
             assert connect(second, "resp").call(*ADDRESS) == address(second)

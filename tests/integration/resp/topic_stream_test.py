@@ -18,7 +18,7 @@ from amqp_cluster import formed, healthy, node_id
 from corruption import cut_power
 from kafka_records import create, keyed
 from kafka_txn import Brokers, Producer
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from refusals import refusal
 from runner import LONG, run_tests, test
 from stream_queues import STREAM, consume, take
@@ -228,7 +228,7 @@ def only_committed_transactions_are_read():
         assert "MAXLEN together with Kafka transactions" in said(r, "XTRIM s MAXLEN 2")
 
 
-@test
+@test("long-form")
 def it_answers_as_an_ordinary_stream_with_the_same_entries():
     seed = random.randrange(1 << 30)
     dice, ids, ms = random.Random(seed), [], int(time.time() * 1000) - 1000_000
@@ -461,7 +461,7 @@ def leader(cluster):
     return cluster.leader_of_slot(SLOT)
 
 
-@test
+@test("long-form", "faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     added, read, numbers = {}, [], iter(range(1 << 60))
 
@@ -491,10 +491,14 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert leader(cluster).resp().call("XGROUP", "CREATE", "s", "g", 0) == b"OK"
         clients = Load(cluster, add), Load(cluster, work)
         for _ in range(10 if LONG else 1):
-            eventually(lambda: healthy(cluster))
+            eventually(lambda: healthy(cluster), retry=UNREACHABLE)
             to = next(node for node in cluster.living() if node is not leader(cluster))
             move = "cluster", "transfer-leader", partition, node_id(cluster, to)
-            eventually(lambda to=to, move=move: to.ctl(*move, check=False) and leader(cluster) is to, every=0.1)
+            eventually(
+                lambda to=to, move=move: to.ctl(*move, check=False) and leader(cluster) is to,
+                every=0.1,
+                retry=UNREACHABLE,
+            )
             for c in clients:
                 c.goes_on()
             to.kill()
@@ -516,7 +520,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert new == sorted(set(new)), "delivered as new twice, or out of order"
 
 
-@test
+@test("faults")
 def an_id_is_told_only_when_it_is_committed():
     with formed() as cluster:
         cluster.living()[0].ctl("topics", "create", "s", "--redis-stream")
@@ -530,7 +534,9 @@ def an_id_is_told_only_when_it_is_committed():
         r.send(r.encode("XADD", "s", "*", "a", "in doubt"))
         logs = list(Path(first.data).glob("p-*/topic/s-0/*.log"))
         # A leader whose lease has ended meanwhile refuses it.
-        eventually(lambda: any(b"in doubt" in p.read_bytes() for p in logs) or select.select([r.sock], [], [], 0)[0])
+        eventually(
+            lambda: any(b"in doubt" in p.read_bytes() for p in logs) or select.select([r.sock], [], [], 0)[0],
+        )
         assert said(first.resp(), "XLEN s") != 2
         first.kill()
         try:

@@ -18,9 +18,10 @@ from corruption import cut_power
 from kafka_records import keyed
 from kafka_txn import Brokers, Producer, ask, transactional
 from load_resp import slot_of, tag_of_partition
-from node import Node, eventually
+from node import UNREACHABLE, Node, eventually
 from refusals import refusal
 from runner import LONG, report_skip, run_tests, test
+from server_checks import expect_errors
 from sinks import FEW, INCR, Sunk
 from stream_queues import STREAM, produce_unreadable, text
 from wire import Amqp, Resp, RespError, batch_values, longstr, shortstr
@@ -117,6 +118,7 @@ def clients_of_redis_see_these_writes():
 
 @test
 def it_waits_for_memory_and_pauses_and_tells_what_retention_took():
+    expect_errors("records were deleted before their sink had applied them")
     with Node(FEW) as n:
         s = Sunk(n.start())
         for hold, why, release in (
@@ -226,7 +228,7 @@ def an_amqp_transaction_is_one_batch_that_sets_keys():
         assert len(batch_values(data[: 12 + struct.unpack(">i", data[8:12])[0]])) == 8
 
 
-@test
+@test("long-form")
 def a_kill_between_two_partitions_repeats_nothing():
     keys = [f"k{i}" for i in range(20)]
     for appends in range(1, 9) if LONG else (3, 5):
@@ -313,7 +315,7 @@ class Bank:
         return 32 * sum(key.startswith("attempt") for key in wanted)
 
 
-@test
+@test("long-form", "faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     faults = ["handover", "kill", "pause", "stop", "cut"] * 3 if LONG else ["handover", "kill"]
     quick = {} if LONG else {"cluster_total_partitions": 6}
@@ -332,16 +334,19 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
                 goes_on()
                 node = random.choice(nodes)
                 hurt(cluster, node, fault, goes_on)
-                eventually(lambda: healthy(cluster), 60)
+                eventually(lambda: healthy(cluster), 60, retry=UNREACHABLE)
         finally:
             bank.stop.set()
         load.result()
         nodes[2].ctl("keys", "lag", "t", "--wait", timeout=90)
         applied = bank.check(reader(cluster))
-        eventually(lambda: [(x["applied"], x["skipped"]) for x in nodes[0].ctl("keys", "sinks")] == [(applied, 0)])
+        eventually(
+            lambda: [(x["applied"], x["skipped"]) for x in nodes[0].ctl("keys", "sinks")] == [(applied, 0)],
+            retry=UNREACHABLE,
+        )
 
 
-@test("long")
+@test("long", "faults")
 def offsets_that_an_unclean_election_gives_again_are_applied():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         nodes = {node_id(cluster, n): n for n in cluster.nodes.values()}
@@ -366,7 +371,7 @@ def offsets_that_an_unclean_election_gives_again_are_applied():
         nodes[ahead].kill()
         nodes[behind].start()
         recover = ("partitions", "recover", source, "--accept-loss")
-        eventually(lambda: nodes[third].ctl(*recover)["recovered"] == 1, 60, every=0.5)
+        eventually(lambda: nodes[third].ctl(*recover)["recovered"] == 1, 60, every=0.5, retry=UNREACHABLE)
         add("100")
         assert reader(cluster)(key) == b"111"
 
@@ -410,7 +415,7 @@ def reader(cluster):
                 leaders[slot] = cluster.leader_of_slot(slot) or first
             return bool(got)
 
-        eventually(asked, every=0.001)
+        eventually(asked, every=0.001, retry=UNREACHABLE)
         return got[0]
 
     return get
