@@ -164,6 +164,9 @@ void store_turn(struct topology_store *t)
         proposals_fail(t, t->failed);
     host_turn(t);
     host_applied(t);
+    /* Commands such as `cluster remove` decide by the leader and the voters, so these cannot wait for the tick. */
+    if (t->group.leader != t->leader || t->group.term != t->term || t->group.applied != t->applied)
+        copy_group(t);
     proposals_everywhere(t);
     join_turn(t);
     proposals_complete(t);

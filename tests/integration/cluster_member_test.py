@@ -431,6 +431,17 @@ def the_controller_of_two_is_not_removed_before_it_has_handed_over():
         eventually(lambda: is_healthy(first))
 
 
+@test
+def the_group_status_is_current_after_each_change():
+    """`cluster remove` decides by this status whether the others could elect a controller."""
+    with Cluster(1, ONE_PARTITION) as c:
+        node = c.members[0]
+        for i in range(20):
+            before = node.status()["applied"]
+            node.gomsg("vhost", "add", "v%d" % i)
+            assert node.status()["applied"] > before
+
+
 @test("faults")
 def a_voter_is_not_removed_while_the_majority_needs_it():
     args = ("--cluster.replication_factor=1", "--cluster.min_insync=1", "--cluster.replace_after=10m", ONE_PARTITION)
