@@ -124,7 +124,7 @@ def the_script_of_the_page_sets_and_publishes():
         assert b"order 2 is paid" in eventually(lambda: amqp.get("mail"))
 
 
-@test("downloads")
+@test("slow", "downloads")
 def pythons_examples_work():
     work("Python")
 

@@ -56,7 +56,7 @@ def citations(top):
     return found
 
 
-@test
+@test("slow")
 def every_citation_has_a_row():
     rows = ROW.findall(PAGE.read_text())
     assert len(rows) == len(set(rows)), "two rows have one number"

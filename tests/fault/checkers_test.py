@@ -109,7 +109,7 @@ def stale_read(rng, ops):
     return read
 
 
-@test
+@test("slow")
 def planted_stale_reads_are_all_found():
     rng = random.Random(SEED + 1)
     planted = 0

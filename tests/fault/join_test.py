@@ -62,7 +62,7 @@ def is_refused(cluster, node, *words):
     node.kill()
 
 
-@test("faults")
+@test("slow", "faults")
 def misfits_are_refused_without_harm():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3, spare=4) as c:
@@ -83,7 +83,7 @@ def misfits_are_refused_without_harm():
         assert not problems, problems
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_with_a_clock_an_hour_off_does_not_lead():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3) as c:
@@ -102,7 +102,7 @@ def a_node_with_a_clock_an_hour_off_does_not_lead():
         assert not c.problems(), c.problems()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_cluster_forms_only_when_all_seeds_are_there():
     skip_if_sanitized("too slow for the timeouts under test")
     with fault_cluster(3) as c:

@@ -11,6 +11,7 @@ from load import Load
 from load_resp import RespCluster, tag_of_partition
 from local_cluster import Cluster
 from node import PATIENCE, UNREACHABLE, Node, eventually
+from server_checks import REMOVAL_ERRORS, expect_errors
 
 PARTITIONS = 8
 CONFIG = {"kv.ack": "quorum", "cluster.total_partitions": PARTITIONS}
@@ -70,6 +71,7 @@ def seeding(asked: Node) -> list[dict[str, Any]]:
 
 def ended(cluster: Cluster, node: Node) -> None:
     """A node that was removed ends by itself, and says why."""
+    expect_errors(*REMOVAL_ERRORS)
     node.wait()
     assert "was removed from its cluster" in node.last_run(), node.tail()
     del cluster.nodes[node.index]

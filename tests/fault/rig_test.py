@@ -19,7 +19,7 @@ def reach(net, a, b):
     return subprocess.run(net.inside(a) + [sys.executable, "-c", CONNECT, net.address(b)], timeout=10).returncode
 
 
-@test
+@test("slow")
 def cuts_cut_and_heal():
     need("network namespaces", netns.probe())
     with netns.Network(3) as net:

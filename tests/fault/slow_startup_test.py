@@ -14,7 +14,7 @@ def uuid(node):
     return re.search(r"node_uuid: (\S+)", Path(node.data, "node.id").read_text())[1]
 
 
-@test("faults")
+@test("slow", "faults")
 def a_slow_founder_and_a_slow_member():
     with fault_cluster(3, {"node.threads": 1, "cluster.total_partitions": 3}, loopback=True) as c:
         for node in c.nodes.values():  # one at a time: they draw their uuids, and found nothing

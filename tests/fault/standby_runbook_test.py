@@ -176,7 +176,7 @@ class Drill:
         assert not self.commands
 
 
-@test("faults")
+@test("slow", "faults")
 def the_runbook_accounts_for_every_acknowledged_write():
     need("network namespaces", netns.probe())
     with contextlib.ExitStack() as stack:

@@ -174,7 +174,7 @@ def disk_usage(path):
     return total
 
 
-@test
+@test("slow")
 def queues_survive_kills_between_checkpoints():
     rounds = option("rounds", 2 if SHORT else 6)
     seed = option("seed", int(time.time()))

@@ -20,7 +20,7 @@ def notified(node):
 
 
 # ---- one node answers for another ------------------------------------------------------------------------------------------------
-@test
+@test("slow")
 def declared_on_one_published_through_another_consumed_through_the_third():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -58,7 +58,7 @@ def fan_out_to_every_node(p, c):
         assert [c.get(name, no_ack=True)[3] for _ in range(2)] == [b"first", b"second"]
 
 
-@test
+@test("slow")
 def gets_purges_and_large_messages_through_another_node():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -93,7 +93,7 @@ def gets_purges_and_large_messages_through_another_node():
         assert body == b"1" and redelivered
 
 
-@test
+@test("slow")
 def a_message_longer_than_a_connections_usual_output_gets_through():
     with formed(cluster_replica_lag_max="30s") as cluster:  # a sanitizer takes seconds for each copy of it
         q, leader, (a, b) = roles(cluster)
@@ -167,7 +167,7 @@ def a_message_that_could_not_go_to_other_nodes_is_refused():
                 assert e.code == 406 and "larger than configured max size 163577856" in e.text, e
 
 
-@test
+@test("slow")
 def unsettled_deliveries_come_back_when_their_connection_or_channel_ends():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -215,7 +215,7 @@ def exclusive_queues_stay_with_their_connection_and_replies_find_them():
         eventually(lambda: name not in [q["name"] for q in cluster.nodes[1].ctl("queues")])
 
 
-@test
+@test("slow")
 def a_deleted_queue_ends_its_consumers_on_other_nodes():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -305,7 +305,7 @@ def what_a_client_holds_survives_the_leader():
         eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1), retry=UNREACHABLE)
 
 
-@test("faults")
+@test("slow", "faults")
 def followers_do_not_lead_with_what_they_saw_before():
     with formed() as cluster:
         q, leader, others = roles(cluster)
@@ -391,7 +391,7 @@ def settlements_turn_from_a_silent_leader_to_the_next():
         eventually(lambda: amqp(a).declare(q, passive=True)[1:] == (0, 1), retry=UNREACHABLE)
 
 
-@test
+@test("slow")
 def a_shared_prefetch_is_one_bound_for_queues_of_several_nodes():
     with formed() as cluster:
         queues = [queue_led_by(cluster, n) for n in cluster.nodes.values()]
@@ -449,7 +449,7 @@ def a_shared_prefetch_is_one_bound_for_queues_of_several_nodes():
             assert {d.delivery()[2], d.delivery()[2]} == {b"1", b"2"}
 
 
-@test
+@test("slow")
 def a_client_on_the_leader_follows_its_queue_to_the_next():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -533,7 +533,7 @@ def what_a_dead_gateways_clients_held_comes_back():
         assert all(x[1] for x in got[:5]), got  # those that were delivered before
 
 
-@test
+@test("slow")
 def batches_count_once_while_the_leadership_wanders():
     """Rule 16: what is sent again after a change of leader is dropped when it came already; nothing is lost, doubled or reordered."""
     with formed() as cluster:

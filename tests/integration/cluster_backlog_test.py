@@ -70,7 +70,7 @@ def whole(cluster):
     return eventually(lambda: all(n.ctl("cluster", "health").get("healthy") for n in cluster.living()), 60, retry=UNREACHABLE)
 
 
-@test("faults")
+@test("slow", "faults")
 def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
     queue = "backlog"
     with formed() as cluster:
@@ -110,7 +110,7 @@ def killed_leaders_of_a_backlog_are_followed_by_exact_copies():
         assert amqp(cluster.leader_of_queue(queue)).declare(queue, passive=True)[1] == 0
 
 
-@test("faults")
+@test("slow", "faults")
 def a_stopped_leader_hands_over_and_only_what_was_delivered_says_so():
     queue = "handed"
     with formed() as cluster:
@@ -153,7 +153,7 @@ def a_queue_is_deleted_and_declared_anew_around_a_failover():
         assert [i for i, _ in take(now, queue, 100, lambda i: True)] == list(range(100))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_alone_opens_a_backlog_beside_its_lock():
     queue = "alone"
     with fault_cluster(1, loopback=True) as cluster:
@@ -176,7 +176,7 @@ def a_node_alone_opens_a_backlog_beside_its_lock():
         assert replayed(node, "opening_locked") == 0
 
 
-@test("faults")
+@test("slow", "faults")
 def a_trimmed_queue_outlives_a_power_cut_of_all_nodes_that_sync_always():
     queue, count, settled = "trimmed", 6000, 5900
     with formed(**{"log.fsync": "always", "log.fsync_interval": "1h", "cluster.total_partitions": 1}) as cluster:

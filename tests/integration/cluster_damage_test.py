@@ -59,7 +59,7 @@ def leader_of(cluster, partition):
     return next(m for m in cluster.members if m.status()["node_id"] == rows[partition]["leader"])
 
 
-@test("faults")
+@test("slow", "faults")
 def a_damaged_copy_is_fetched_anew():
     """Of a follower and of a leader that was killed, in each kind of log: what comes back is equal to the leader's, byte for byte."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -127,7 +127,7 @@ def a_damaged_snapshot_is_fetched_anew():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_leaders_damage_is_found_by_whoever_copies_it():
     """A log that was closed cleanly is not scanned, so its leader serves without knowing that it is damaged; a follower that has to fetch all of it cannot take it, and then the leader looks."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -204,7 +204,7 @@ def a_backup_has_its_leaders_damage_repaired():
         check(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def so_is_an_epoch_that_no_sum_covers():
     """Lower in the first batch that a follower lacks, which it refuses; higher in the last, which it must not take."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -233,7 +233,7 @@ def so_is_an_epoch_that_no_sum_covers():
             eventually(lambda: all([written(p) for p in files(m, "topic")] == [sound] for m in c.members))
 
 
-@test
+@test("slow")
 def so_is_what_a_stream_queue_cannot_read():
     expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
@@ -252,7 +252,7 @@ def so_is_what_a_stream_queue_cannot_read():
         eventually(lambda: leader.metric("gomsg_replica_repaired_total") > 0, timeout=60)
 
 
-@test
+@test("slow")
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
     expect_errors(*CORRUPTION_ERRORS, "segment checksum mismatch")
@@ -318,7 +318,7 @@ def a_queue_that_cannot_be_read_back_is_led_elsewhere():
         check(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def damage_found_when_all_come_back():
     """All nodes die at once and one of them is damaged: the others lead, whoever led before."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -348,7 +348,7 @@ def recovers(member, partition):
         return False
 
 
-@test("faults")
+@test("slow", "faults")
 def the_last_copies_wait_for_people():
     """min_insync 1: two of three go on without the third, and both are damaged then. What the third has is older, so nobody leads until somebody decides, and nothing is deleted until then."""
     expect_errors(*CORRUPTION_ERRORS, "the last replica eligible to lead a partition is corrupt")
@@ -419,7 +419,7 @@ def the_word_opens_a_partition_whose_best_copy_is_damaged():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_power_cut_is_not_forgotten_before_the_cluster_knows():
     """Two lose power, and start and die once more while they are alone: the third, which was only killed, has all that was acknowledged, and leads."""
     with DamageCluster(3, "--cluster.total_partitions=4", "--kv.ack=quorum", "--log.fsync_interval=1h") as c:

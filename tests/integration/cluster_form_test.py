@@ -15,7 +15,7 @@ from runner import run_tests, test
 from wire import Resp, RespError
 
 
-@test
+@test("slow")
 def three_start_in_any_order_and_form_one_cluster():
     for order in ((0, 1, 2), (2, 0, 1)):
         with Cluster(start=False) as c:
@@ -188,7 +188,7 @@ def each_restarts_and_comes_back_with_what_it_knew():
             eventually(lambda: "kept" in vhosts(m))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_killed_controller_is_replaced_within_two_seconds():
     with Cluster() as c:
         worst = 0
@@ -225,7 +225,7 @@ def looks_beside_a_change(member):
     return not select.select([change.sock], [], [], 0)[0]
 
 
-@test("faults")
+@test("slow", "faults")
 def without_a_majority_a_change_is_refused_in_bounded_time():
     with Cluster() as c:
         a, b, x = c.members
@@ -262,7 +262,7 @@ def a_fourth_joins_and_learns():
         assert four.status()["node_id"] == 4
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_that_was_away_answers_a_controller_that_came_since():
     with Cluster(3, "--cluster.replace_after=1s") as c:
         away = c.members[2]
@@ -448,7 +448,7 @@ def comes_back_empty(c, m):
     eventually(lambda: "second" in vhosts(m))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
     with Cluster() as c:
         m = c.members[2]
@@ -478,7 +478,7 @@ def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
         comes_back_empty(c, m)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
     with Cluster(start=False) as c:
         m = c.members[2]
@@ -535,7 +535,7 @@ def a_disk_that_forgot_within_one_start_is_shut_out_too():
         comes_back_empty(c, m)
 
 
-@test
+@test("slow")
 def garbage_on_the_bus_harms_nobody():
     with Cluster() as c:
         for text in (b"GET / HTTP/1.1\r\n\r\n", os.urandom(4096), b"\x00" * 4096, b"\xff" * 64):

@@ -153,7 +153,7 @@ def a_leaders_death_loses_nothing_and_repeats_nothing():
         assert read_all(c, "t", port=c.member(old).ports["kafka"]) == p.lines
 
 
-@test("faults")
+@test("slow", "faults")
 def every_node_dies_in_turn_under_load():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -172,7 +172,7 @@ def every_node_dies_in_turn_under_load():
         assert sorted(got) == p.lines, (len(got), len(p.lines), sorted(set(p.lines) - set(got))[:5])
 
 
-@test("faults")
+@test("slow", "faults")
 def a_group_goes_on_with_its_next_coordinator():
     need_program("kcat")
     with KafkaCluster() as c:
@@ -224,7 +224,7 @@ def committed(c, group, topic):
     return total
 
 
-@test("faults")
+@test("slow", "faults")
 def without_a_majority_nothing_is_acknowledged():
     with KafkaCluster() as c:
         c.create("t", 4)
@@ -259,7 +259,7 @@ def without_a_majority_nothing_is_acknowledged():
         eventually(kept, retry=AssertionError)
 
 
-@test("faults")
+@test("slow", "faults")
 def who_waits_at_a_leader_that_is_cut_off_is_sent_away():
     """However long the client would wait: the answer cannot come any more, and another node knows more. Whoever comes back is sent away when it asks who leads."""
     with KafkaCluster() as c:

@@ -120,7 +120,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
         assert watcher.metric("gomsg_cluster_fencings_total") >= 1
 
 
-@test("faults")
+@test("slow", "faults")
 def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choice():
     with Cluster(3) as c:
         healthy(c)
@@ -293,7 +293,7 @@ def all_processes_killed_come_back_with_a_leader_for_everything():
         healthy(c)
 
 
-@test
+@test("slow")
 def a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with():
     with Cluster(1) as c:
         healthy(c)
@@ -308,7 +308,7 @@ def a_node_that_joins_gets_replicas_and_one_is_enough_to_begin_with():
         healthy(c)
 
 
-@test
+@test("slow")
 def a_node_that_joins_gets_nothing_below_the_threshold():
     """cluster.rebalance_threshold: how far below the mean (here of six) a node has to be; none can be further than the whole of it."""
     with Cluster(3, "--cluster.rebalance_threshold=1") as c:
@@ -327,7 +327,7 @@ def a_node_that_joins_gets_nothing_below_the_threshold():
         eventually(lambda: next(n for n in c.members[0].gomsg("cluster", "nodes") if n["node"] == 4)["replicas"] >= 4, timeout=60)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_is_drained_for_maintenance_and_takes_its_share_again():
     with Cluster(3) as c:
         healthy(c)
@@ -365,7 +365,7 @@ def a_node_is_drained_for_maintenance_and_takes_its_share_again():
         assert ctl(watcher, "cluster", "drain", "9").returncode == 1
 
 
-@test("faults")
+@test("slow", "faults")
 def a_transfer_whose_target_loses_its_copy_says_so():
     with Cluster(3, "--cluster.failure_timeout=5m", "--cluster.replica_lag_max=5m") as c:
         healthy(c)
@@ -598,7 +598,7 @@ def options_that_all_nodes_have_alike_are_the_clusters():
         assert not any("kv.ack" in f["finding"] for f in new.gomsg("doctor"))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
     expect_errors("disk failure", "this node's logs no longer accept writes")
     with Cluster(3) as c:

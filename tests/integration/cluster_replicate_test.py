@@ -27,7 +27,7 @@ def led_by(cluster, client, keys):
     return max(count, key=count.get)
 
 
-@test("faults")
+@test("slow", "faults")
 def replicas_hold_the_same():
     with Cluster() as c:
         client = Client(c)
@@ -71,7 +71,7 @@ def replicas_hold_the_same():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def what_is_acknowledged_at_quorum_survives_its_leader():
     rounds, writers = (3, 4) if SHORT else (8, 6)
     with Cluster(3, "--kv.ack=quorum") as c:
@@ -121,7 +121,7 @@ def what_is_acknowledged_at_quorum_survives_its_leader():
         probe.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_value_of_any_size_survives_its_leader():
     """Longer than any message between nodes: it goes to the followers in pieces, and the other keys of the node go on meanwhile."""
     size = (40 if THREADS else 170) << 20  # ThreadSanitizer replicates a few MB a second
@@ -191,7 +191,7 @@ def who_asks_for_two_copies_gets_them_of_two():
             eventually(lambda: {r["health"] for r in rows() if "3" not in r["replicas"].split(",")} <= {"ok"})
 
 
-@test("faults")
+@test("slow", "faults")
 def who_was_away_gets_a_snapshot():
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=4mb", "--kv.snapshot_keep_bytes=1mb") as c:
         client = Client(c)
@@ -212,7 +212,7 @@ def who_was_away_gets_a_snapshot():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def followers_drop_what_is_settled_in_a_queue():
     """One message stays, all that come after it are acknowledged: the segments in between go on every node, not on the leader alone (rule 7)."""
     with Cluster(3, "--log.segment_bytes=1mb") as c:
@@ -290,7 +290,7 @@ def who_is_stopped_hands_over_first():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def who_is_stopped_outwaits_a_successor_that_stalls():
     """It would lead next, and lacks what was answered at level leader: more than its socket holds."""
     for returns in (True, False):
@@ -320,7 +320,7 @@ def who_is_stopped_outwaits_a_successor_that_stalls():
             client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
     """One would lead next, without what was answered at level leader. They leave before the stop, or during it."""
     for before in (True, False):
@@ -354,7 +354,7 @@ def who_is_stopped_waits_for_followers_that_left_the_in_sync_set():
             client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_paused_leader_takes_nothing_with_it():
     """Cut off by a pause: whoever led comes back as a follower, and what it took without its lease is nobody's promise."""
     with Cluster(3, "--kv.ack=quorum") as c:

@@ -153,7 +153,7 @@ def what_the_controller_does_is_refused_with_a_hint():
         assert c.call("SELECT", "0") == b"OK" and c.call("ASKING") == b"OK"
 
 
-@test("faults")
+@test("slow", "faults")
 def a_cluster_may_have_several_databases():
     with formed() as cluster:
         key = "k"
@@ -230,7 +230,7 @@ def keys_with_values_are_of_one_slot():
         assert refused(other_than(cluster, leader).resp(), "MSETEX", 2, "{t}a", 1, "{t}b", 2).startswith("MOVED %d " % slot_of("{t}a"))
 
 
-@test
+@test("slow")
 def transactions_stay_in_a_slot():
     with formed() as cluster:
         leader = node_of(cluster, "{t}a")
@@ -263,7 +263,7 @@ def transactions_stay_in_a_slot():
                 assert f"{option} option of SORT denied in Cluster mode" in refused(c, "SORT", "{t}a", option, pattern)
 
 
-@test("faults")
+@test("slow", "faults")
 def functions_are_on_every_node():
     """Clients load a library on each node, and delete it on each; one does for all."""
     library = "#!lua name=l\nredis.register_function('up', function(keys) return redis.call('INCR', keys[1]) end)"
@@ -344,7 +344,7 @@ def replicas_answer_reads_that_allow_it():
 
 
 # ---- publish and subscribe ---------------------------------------------------------------------------------------------
-@test
+@test("slow")
 def messages_reach_subscribers_on_every_node():
     with formed() as cluster:
         subscribers = [n.resp(timeout=10 * PATIENCE) for n in cluster.nodes.values()]
@@ -360,7 +360,7 @@ def messages_reach_subscribers_on_every_node():
                 assert (b"message", b"news", b"from %d" % i) in got and (b"pmessage", b"n*", b"news", b"from %d" % i) in got, got
 
 
-@test
+@test("slow")
 def a_message_reaches_all_nodes_or_is_refused():
     with formed() as cluster:
         subscribers = [cluster.nodes[i].resp(timeout=60 * PATIENCE) for i in (1, 2)]
@@ -376,7 +376,7 @@ def a_message_reaches_all_nodes_or_is_refused():
             assert c.reply() == [b"message", b"news", b"short"]
 
 
-@test
+@test("slow")
 def shard_channels_belong_to_a_slot():
     with formed() as cluster:
         leader = node_of(cluster, "sc")
@@ -563,7 +563,7 @@ def first_line_of_last(c, commands):
     return c.line()
 
 
-@test("faults")
+@test("slow", "faults")
 def who_is_sent_to_a_successor_is_not_sent_back():
     """Clients follow MOVED at once and give up after five. So nobody is sent to a successor that has not heard of it yet, for a second."""
     with formed(node_threads=1, cluster_failure_timeout="20s", cluster_replica_lag_max="60s") as cluster:
@@ -593,7 +593,7 @@ def who_is_sent_to_a_successor_is_not_sent_back():
             case(at, key, to)
 
 
-@test("faults")
+@test("slow", "faults")
 def transactions_shard_channels_and_idle_clients_wait_for_a_successor_too():
     with formed(node_threads=1, cluster_failure_timeout="20s") as cluster:
         at = cluster.controller()
@@ -658,7 +658,7 @@ def a_killed_leader_is_replaced_and_clients_find_the_next():
             assert served(cluster, k, "GET", k) == b"after"
 
 
-@test("faults")
+@test("slow", "faults")
 def a_reader_waits_for_what_a_lost_consumer_had():
     """XREADGROUP with CLAIM: how long it has been pending is known to the next leader, which answers when that is long enough."""
     with formed(kv_ack="quorum") as cluster:
@@ -728,7 +728,7 @@ def a_busy_script_ends_when_its_partition_goes_to_another_node():
         assert other.call("PING") == b"PONG"
 
 
-@test("faults")
+@test("slow", "faults")
 def the_minority_refuses():
     with formed(kv_ack="quorum") as cluster:
         survivor = cluster.nodes[1]
@@ -804,7 +804,7 @@ def wait_does_not_vouch_for_a_write_that_a_failover_took(cluster):
     assert value == b"last" or (str(told).startswith("UNBLOCKED") and is_closed(c)), (value, told)
 
 
-@test("faults")
+@test("slow", "faults")
 def many_writers_at_level_leader_see_their_own_writes():
     with formed(node_threads=2) as cluster:
         leaders = {i: node_of(cluster, "w:%d" % i) for i in range(30)}

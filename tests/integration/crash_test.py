@@ -209,7 +209,7 @@ class AmqpConsume(Load):
         c.close()
 
 
-@test("long-form")
+@test("slow", "long-form")
 def nothing_acknowledged_is_lost():
     rounds = option("rounds", 50 if LONG else 4 if SHORT else 10)
     seed = option("seed", int(time.time()))

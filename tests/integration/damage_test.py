@@ -40,7 +40,7 @@ def tail_of(path):
     return last, at
 
 
-@test
+@test("slow")
 def kills_between_appends_of_one_command():
     """MSET and EXEC over several partitions, killed after the first, second, … append: all of it or nothing."""
     for n in range(1, 6 if SHORT else 13):
@@ -208,7 +208,7 @@ def a_flip_above_the_mark_is_a_torn_tail():
         assert values[:49] == [b"v"] * 49 and values[49] is None, values.count(b"v")
 
 
-@test
+@test("slow")
 def snapshots_at_random_moments_agree_with_replay():
     rng = random.Random(11)
     with Node() as node:
@@ -267,7 +267,7 @@ def a_lack_of_inodes_is_told(node):
         os.unlink(path)
 
 
-@test
+@test("slow")
 def a_full_disk_refuses_growth_and_serves_the_rest():
     """On a small tmpfs, in a mount namespace of its own."""
     if os.environ.get("GOMSG_IN_NAMESPACE") is None:

@@ -102,7 +102,7 @@ def queues_of_others_are_not_counted(dev, rows):
     assert all(line[2] == "D" and line[4:7] == ["led", "by", "node"] for line in lines if "led" in line), r.stdout
 
 
-@test("faults")
+@test("slow", "faults")
 def a_cluster_comes_up_is_broken_and_mended():
     with Dev() as dev:
         assert "create one with gomsgctl dev up" in dev.run("status", code=1)

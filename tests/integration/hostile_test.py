@@ -282,7 +282,7 @@ def bodies_wait_for_who_does_not_read_them():
         still_serves(node)
 
 
-@test
+@test("slow")
 def memory_runs_out_and_comes_back():
     """Each protocol refuses what there is no memory for; nobody else notices, and nothing is left of it."""
     skip_if_sanitized(KEEPS_FREED_MEMORY)
@@ -530,7 +530,7 @@ def file_descriptors_run_out_and_come_back():
         still_serves(node)
 
 
-@test
+@test("slow")
 def ten_thousand_idle_connections():
     count = 1000 if SHORT else 10000
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -63,7 +63,7 @@ def kill_rounds(node, rounds):
         node.start()
 
 
-@test
+@test("slow")
 def idempotent_producer_has_everything_once():
     with Node("--kafka.num_partitions=1") as node:
         node.start()
@@ -89,7 +89,7 @@ def idempotent_producer_has_everything_once():
         assert sent[0] > 100 and state.get("again", 0) >= 1, (sent, state)
 
 
-@test
+@test("slow")
 def committed_offsets_never_go_back():
     with Node("--kafka.num_partitions=1") as node:
         node.start()

@@ -26,7 +26,7 @@ def limited(node, **kwargs):
         subprocess.Popen = real
 
 
-@test
+@test("slow")
 def ten_thousand_topic_partitions_and_queues():
     with Node() as node:
         limited(node)

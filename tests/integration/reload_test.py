@@ -313,7 +313,7 @@ def every_option_that_can_be_changed_has_a_row():
     assert sorted([*ROWS, *OF_LOGINS, *OF_METRICS, *OF_CACHE_MODE, *OF_ACK_LEVELS, *OF_DEAD_LETTERS, *OF_QUEUES, *OF_BUDGETS, *OF_THE_CLEANER, *OF_THE_LAYOUT]) == sorted("%s.%s" % o for o in table)
 
 
-@test
+@test("slow")
 def each_is_followed_when_gomsgctl_sets_it():
     with Node() as node:
         started(node)

@@ -195,17 +195,17 @@ def crowd_of_clients(*args):
             check(Resp(node.ports["resp"]))
 
 
-@test
+@test("slow")
 def many_clients_at_level_leader():
     crowd_of_clients()
 
 
-@test
+@test("slow")
 def many_clients_at_level_quorum():
     crowd_of_clients("--kv.ack=quorum")
 
 
-@test
+@test("slow")
 def many_clients_with_a_sync_before_every_answer():
     crowd_of_clients("--log.fsync=always")
 
@@ -429,7 +429,7 @@ def every_command_may_stand_in_a_transaction():
         assert len(c.call("EXEC")) == 7
 
 
-@test
+@test("slow")
 def a_transaction_may_change_users_functions_and_databases():
     """Each command finds what those before it did, nobody comes in between, and who breaks off leaves no half."""
     library = "#!lua name=l\nredis.register_function('seven', function() return 7 end)"
@@ -549,7 +549,7 @@ def list_keys(crowd, c, stable):
         crowd.add("listed", 1)
 
 
-@test
+@test("slow")
 def keys_goes_in_slices_and_is_exact():
     n = 60000
     for options in (["--node.threads=1"], ["--node.threads=2", "--kv.ack=quorum"]):
@@ -649,7 +649,7 @@ def newer_commands_are_whole_after_a_kill():
         assert state() == whole, (state(), whole)
 
 
-@test
+@test("slow")
 def keys_make_room_for_others_and_stay_away_after_a_kill():
     """Wherever the writes go, none is refused, and a key that is used stays."""
     def tells(name):

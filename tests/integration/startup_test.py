@@ -159,7 +159,7 @@ def configuration_errors_have_a_place_and_a_hint():
         assert again.stdout == r.stdout, "what is printed is read back"
 
 
-@test
+@test("slow")
 def configure_refuses_machines_that_cannot_run_it():
     configure = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "configure")
     with tempfile.TemporaryDirectory() as d:

@@ -116,7 +116,7 @@ def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
         assert engine_metric(node, "budget_bytes", "keys", "memory") >> 30 == 63
 
 
-@test
+@test("slow")
 def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
     """New keys never trigger a proportional snapshot, and it would keep no log for replicas that are in sync."""
 
@@ -138,7 +138,7 @@ def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
             assert largest(member)["log_bytes"] > 64 * MIB
 
 
-@test("faults", cases={f"{r.name}_to_primary_mode": (r,) for r in RELEASES})
+@test("slow", "faults", cases={f"{r.name}_to_primary_mode": (r,) for r in RELEASES})
 def moves_to_primary_mode(release):
     with Node("--cluster.total_partitions=8", "--resp.mode=primary") as node:
         unpack(release, "one-killed", [node])

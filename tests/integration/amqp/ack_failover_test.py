@@ -141,7 +141,7 @@ def as_if_power_was_cut(node: Node, ledger: bytes) -> None:
         f.write(struct.pack(">II", size, crc32c(head)) + head + ledger[8 + size:])
 
 
-@test("faults")
+@test("slow", "faults")
 def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
     with formed() as cluster:
         nodes = list(cluster.nodes.values())
@@ -175,7 +175,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         eventually(lambda: c.sync() is None and {x[2] for x in c.deliveries} >= {b"new %d" % i for i in range(2500)})
 
 
-@test("faults")
+@test("slow", "faults")
 def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None:
     with formed() as cluster:
         leader, a, b = (cluster.nodes[i] for i in (1, 2, 3))
@@ -221,7 +221,7 @@ def a_reply_vouches_for_no_acknowledgement_that_went_with_a_leadership() -> None
         assert not (vouched and back), back
 
 
-@test("faults")
+@test("slow", "faults")
 def what_is_acknowledged_counts_though_it_was_given_to_another_meanwhile() -> None:
     """A node that was given up and returns: its clients hold what others were sent since."""
     with formed() as cluster:
@@ -269,7 +269,7 @@ def what_was_got_without_acknowledgement_stays_gone_once_the_queue_was_empty() -
             c.expect(60, 72)
 
 
-@test("faults")
+@test("slow", "faults")
 def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
     with formed(cluster_failure_timeout="60s", cluster_replica_lag_max="60s") as cluster:
         leader = cluster.controller()

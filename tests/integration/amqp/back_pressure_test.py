@@ -130,7 +130,7 @@ def check_disk_alarm(cluster: Cluster) -> None:
     eventually(lambda: count(other, stream) == len(sent[stream]))
 
 
-@test
+@test("slow")
 def a_disk_alarm_blocks_publishers_and_drops_nothing() -> None:
     if "GOMSG_IN_NAMESPACE" not in os.environ:
         unshare = ["unshare", "-m" if os.getuid() == 0 else "-rm"]
@@ -235,7 +235,7 @@ def publish_together(node: Node, bodies: list[bytes], transaction: bool) -> list
         return list(pool.map(publish, [Amqp(node.ports["amqp"], timeout=60 * PATIENCE) for _ in range(16)]))
 
 
-@test
+@test("slow")
 def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=96MiB").start() as node:
@@ -247,7 +247,7 @@ def publishers_that_together_exceed_the_memory_do_not_deadlock() -> None:
         assert committed > 0 and count(c, "q") == 20 * committed
 
 
-@test
+@test("slow")
 def a_backlog_larger_than_memory_is_paged_and_handed_over() -> None:
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with formed(amqp_non_durable_queues="memory", node_memory_limit="96MiB") as cluster:
@@ -272,7 +272,7 @@ def long_messages_of_equal_size_come_back_from_a_page_file() -> None:
         expect_exactly(c, "q", bodies)
 
 
-@test
+@test("slow")
 def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
     with formed(amqp_disk_budget="4MiB") as cluster:
         node = cluster.nodes[1]
@@ -295,7 +295,7 @@ def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
         assert not confirmed_to(streaming, 2) and count(c, "stream") == 2
 
 
-@test("faults")
+@test("slow", "faults")
 def held_messages_keep_no_segments_on_any_replica() -> None:
     """The backlog is acknowledged at the end, by a few bytes. One follower copies the compacted log."""
     with formed() as cluster:
@@ -325,7 +325,7 @@ def held_messages_keep_no_segments_on_any_replica() -> None:
         expect_exactly(amqp(late), q, held)
 
 
-@test
+@test("slow")
 def short_idle_logs_are_compacted_on_every_replica() -> None:
     with formed() as cluster:
         c, queues = amqp(cluster.nodes[1]), "abcdef"

@@ -101,7 +101,7 @@ def a_policy_sends_on_what_is_there_and_permissions_are_asked():
                 assert e.code == 403 and what in str(e), e
 
 
-@test("faults")
+@test("slow", "faults")
 def a_chain_over_all_nodes_loses_and_repeats_nothing():
     with formed(loopback=None) as cluster:  # with a network that can be cut, where this machine has one
         a, b, d = cluster.living()
@@ -171,7 +171,7 @@ def a_chain_over_all_nodes_loses_and_repeats_nothing():
         assert len(set(got)) == 5, got
 
 
-@test
+@test("slow")
 def queues_that_nobody_opens_go_on_after_a_move_under_the_same_leader():
     with formed(cluster_total_partitions=1, cluster_replication_factor=2) as cluster:
         node = cluster.nodes[1]
@@ -225,7 +225,7 @@ def each_step_waits_for_its_commit(cluster):
     eventually(lambda: count(looks, "heir") == 1)
 
 
-@test("faults")
+@test("slow", "faults")
 def through_a_gateway_returns_are_counted_and_refusals_go_on():
     with formed() as cluster:
         each_step_waits_for_its_commit(cluster)

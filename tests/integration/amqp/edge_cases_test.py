@@ -513,7 +513,7 @@ def direct_replies_all_arrive_in_order_and_end_with_their_channel() -> None:
     assert is_missing(Client(), 50, check_direct_replies(Client(), Client()))
 
 
-@test
+@test("slow")
 def the_same_holds_through_other_nodes() -> None:
     with formed() as cluster:
         a, b, leader = cluster.living()

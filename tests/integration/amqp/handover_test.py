@@ -21,7 +21,7 @@ from runner import Skip, run_tests, test
 from wire import AmqpClosed, shortstr
 
 
-@test
+@test("slow")
 def a_slow_consumer_without_acknowledgements_gets_all_it_is_owed() -> None:
     with formed(cluster_replica_lag_max="30s") as cluster:  # 32 MB take their time
         q, leader, (a, b) = roles(cluster)
@@ -41,7 +41,7 @@ def a_slow_consumer_without_acknowledgements_gets_all_it_is_owed() -> None:
         assert idle(c, 0.3)
 
 
-@test
+@test("slow")
 def a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too() -> None:
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -209,7 +209,7 @@ def a_leader_without_a_successor_stops_cleanly_while_other_nodes_consume() -> No
         assert process.returncode == 0
 
 
-@test
+@test("slow")
 def cancelling_a_consumer_without_acknowledgements_loses_nothing() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -234,7 +234,7 @@ def cancelling_a_consumer_without_acknowledgements_loses_nothing() -> None:
         assert amqp(a).declare(q, passive=True)[1:] == (count - len(numbers), 0)
 
 
-@test
+@test("slow")
 def what_a_client_holds_goes_to_nobody_else() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -273,7 +273,7 @@ def what_a_client_holds_goes_to_nobody_else() -> None:
         assert amqp(b).declare(q, passive=True)[1:] == (0, 1)
 
 
-@test
+@test("slow")
 def an_exclusive_consumer_stays_the_one() -> None:
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -313,7 +313,7 @@ def an_exclusive_consumer_stays_the_one() -> None:
         assert c.delivery()[2] == b"1"
 
 
-@test("faults")
+@test("slow", "faults")
 def queues_in_memory_go_along() -> None:
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -358,7 +358,7 @@ def queues_in_memory_go_along() -> None:
         assert amqp(b).declare(q, durable=False, passive=True)[1:] == (0, 1)
 
 
-@test
+@test("slow")
 def clients_do_not_notice() -> None:
     """Confirms, transactions, gets and consumers at every node, while two leaderships wander:
     no error, no refusal, and each message arrives once."""

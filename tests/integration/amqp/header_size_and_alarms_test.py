@@ -65,7 +65,7 @@ def what_the_server_adds_gives_way_first():
             assert seen == (summaries, time) and len(c.headers["a"]) == size, (size, seen)
 
 
-@test
+@test("slow")
 def a_channel_that_cancels_and_never_acknowledges_is_closed():
     """Each cancelled consumer is remembered for the sake of its message, and a channel has 65,536 places."""
     most, at_once = 65536, 1024
@@ -160,7 +160,7 @@ def anonymous_is_guest_until_that_has_another_password():
         raise AssertionError("it was let in")
 
 
-@test
+@test("slow")
 def the_alarm_of_a_queues_leader_blocks_publishers_on_other_nodes():
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (gateway, _) = roles(cluster)

@@ -166,7 +166,7 @@ def no_plugin_leads_around_a_rule():
         assert root.get("/queues/%2F/closed")["messages"] == 1
 
 
-@test
+@test("slow")
 def costly_and_unreadable_input_is_refused():
     with Node().start() as node:
         api = api_user(node, "root", "administrator")
@@ -239,7 +239,7 @@ def bad_requests_get_clear_answers():
             assert s.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
 
 
-@test
+@test("slow")
 def a_slow_reader_holds_nobody_up():
     """Long answers wait in files: more of them than there are threads, and a stop with all of them open."""
     with Node().start() as node:
@@ -650,7 +650,7 @@ def sizes_are_true_or_absent():
         assert sizes() == [2, 2, 0]
 
 
-@test
+@test("slow")
 def counters_have_rates_that_follow_them():
     with Node().start() as node:
         api, c = api_user(node, "root", "administrator"), Amqp(node.ports["amqp"])
@@ -742,7 +742,7 @@ def the_tls_port_serves_it():
         assert api.get("/health/checks/certificate-expiration/99/years", 503)["expired"]
 
 
-@test("faults")
+@test("slow", "faults")
 def every_node_answers_for_the_cluster():
     with formed() as cluster:
         queue, leader, (asked, third) = roles(cluster)

@@ -463,7 +463,7 @@ def management_api_failures_are_reported() -> None:
                 assert moving.end(code) is None and text in moving.said(), moving.said()
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def a_cluster_takes_and_gives_each_message_once() -> None:
     count, chance = (20000 if LONG else 600), random.Random()
     with peer_server() as peer, formed() as cluster:

@@ -191,7 +191,7 @@ def the_next_single_consumer_does_not_skip_ahead_while_a_crowded_channel_ends():
     c.close()
 
 
-@test
+@test("slow")
 def publishes_keep_their_order_when_the_leader_changes_amid_a_read():
     """Messages that are slow to route stretch the reads. A handover parks each connection after one."""
     first, node, (other, _) = roles(cluster)
@@ -237,7 +237,7 @@ def a_forwarded_message_stays_behind_an_acknowledgement_that_waits():
     assert count(c, queue) == 1
 
 
-@test("faults")
+@test("slow", "faults")
 def a_message_stays_behind_an_acknowledgement_when_the_leadership_has_come_back():
     """A long one is written apart from the rest of its batch."""
     for frames in 0, 11:
@@ -286,7 +286,7 @@ def the_next_single_consumer_does_not_skip_ahead_while_an_ending_channel_waits()
     assert int(second.delivery()[2]) == 0
 
 
-@test("faults")
+@test("slow", "faults")
 def counts_and_refusals_do_not_wait_for_missing_replicas():
     with formed(cluster_min_insync=3) as strict:
         queue, leader, others = roles(strict)

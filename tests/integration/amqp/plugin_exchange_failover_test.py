@@ -205,7 +205,7 @@ def keys_and_histories_outlive_their_leader(cluster):
         assert drain(c, behind) == names
 
 
-@test("faults")
+@test("slow", "faults")
 def in_a_cluster():
     with formed() as cluster:
         hashes_agree(cluster)

@@ -109,7 +109,7 @@ def a_policy_reaches_every_open_queue():
         eventually(lambda: {row["ready"] for row in ctl(node, "queues")} == {1})
 
 
-@test("faults")
+@test("slow", "faults")
 def policies_and_limits_hold_over_the_nodes():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)

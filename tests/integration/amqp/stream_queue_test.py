@@ -228,7 +228,7 @@ class Load(threading.Thread):
         eventually(lambda: self.sent > before + 200)
 
 
-@test("faults")
+@test("slow", "faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     with formed() as cluster:
         gateway, second, third = cluster.nodes.values()

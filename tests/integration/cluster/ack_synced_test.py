@@ -134,7 +134,7 @@ def a_standalone_node_can_answer_acks_all_without_an_fsync():
         check_while_disks_hang([node], others, plain)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_followers_recover_a_quorum_queue_without_its_leader():
     with Cluster(3, *ONE_PARTITION) as cluster:
         leader, *followers = roles(cluster)

@@ -110,7 +110,7 @@ def restart_with(c, member, threads):
     healthy(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def all_protocols_survive_handover_and_failover():
     with KafkaCluster(3, "--kv.ack=quorum", start=False) as c, ThreadPoolExecutor(3) as pool:
         for member, threads in zip(c.members, (4, 3, 1)):

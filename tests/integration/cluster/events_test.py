@@ -333,7 +333,7 @@ def lose(cluster, victim, mark):
     assert texts[-len(told) :] == told and ids(texts) == sorted(set(ids(texts)))
 
 
-@test("faults")
+@test("slow", "faults")
 def failovers_leave_no_gap():
     with formed(cluster_total_partitions=6) as cluster:
         settled(cluster)

@@ -87,7 +87,7 @@ def elsewhere(test):
     return True
 
 
-@test
+@test("slow")
 def deletes_make_room_when_every_disk_is_full():
     skip_if_sanitized("replicas lag for too long")
     if elsewhere("deletes_make_room_when_every_disk_is_full"):

@@ -59,7 +59,7 @@ def bytes_on_disk(node):
                for folder, _, names in os.walk(node.data) if "/p-0" in folder or "/trash" in folder for name in names)
 
 
-@test("faults")
+@test("slow", "faults")
 def nodes_join_are_replaced_and_leave_and_no_request_fails():
     with formed(3) as c:
         first, old, third = c.nodes.values()
@@ -212,6 +212,7 @@ def decommissions_at_once_leave_enough_nodes():
         eventually(
             lambda: [n["replicas"] for n in asked.ctl("cluster", "nodes")] == [PARTITIONS] * 3, 60, retry=UNREACHABLE
         )
+        ended(c, next(n for n in others if n.name not in ids(asked)))
 
 
 @test("long", "faults")

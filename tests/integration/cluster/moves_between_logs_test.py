@@ -45,7 +45,7 @@ def after_a_power_failure(cluster):
     return Clients(cluster)
 
 
-@test("faults")
+@test("slow", "faults")
 def what_a_target_has_received_survives_with_its_source():
     """No periodic fsync happens, so only what the steps fsync themselves can survive."""
     with Cluster(3, *RARE_SYNCS, "--cluster.total_partitions=3") as cluster:

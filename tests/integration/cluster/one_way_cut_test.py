@@ -122,7 +122,7 @@ def heal(cluster, gateway, leader):
     assert not cluster.problems(), cluster.problems()
 
 
-@test("faults", cases={"connections_blocked_between_followers": (block_connections,)})
+@test("slow", "faults", cases={"connections_blocked_between_followers": (block_connections,)})
 @test("long", "faults", cases={"packets_dropped_between_followers": (drop_packets,)})
 def between_followers(cut):
     # The long election timeout keeps the controller in place on a loaded machine.

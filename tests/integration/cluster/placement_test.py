@@ -122,7 +122,7 @@ def check_failure(a):
     a.nodes[3].start()
 
 
-@test("faults")
+@test("slow", "faults")
 def topics_have_the_replicas_that_they_request():
     names = "rf1", "rf2", "rf3", "manual"
     with KafkaCluster(3) as c, tempfile.TemporaryDirectory() as folder:

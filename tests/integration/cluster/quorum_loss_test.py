@@ -20,7 +20,7 @@ def key(i):
     return "{%s}:%d" % (key_of(i % PARTITIONS), i)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_last_node_goes_on_with_all_that_was_acknowledged():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)

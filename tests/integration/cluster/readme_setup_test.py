@@ -32,7 +32,7 @@ def said(argv, **kwargs):
     return r.stdout.strip() if r.returncode == 0 else "exit %d: %s%s" % (r.returncode, r.stdout, r.stderr)
 
 
-@test
+@test("slow")
 def three_machines_form_a_cluster_and_serve_each_other():
     need("network namespaces", probe())
     processes = []

@@ -100,7 +100,7 @@ def restart_at(c, hosts):
         m.begin()
 
 
-@test("faults")
+@test("slow", "faults")
 def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
     expect_errors(*REMOVAL_ERRORS)
     with pods(5, EXPECT_THREE) as c:
@@ -117,7 +117,7 @@ def more_nodes_than_expected_form_one_cluster_and_shrink_and_grow():
         await_voters(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
     with pods(0) as c:
         for number in (1, 2, 3):
@@ -140,7 +140,7 @@ def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
                 )
 
 
-@test("faults")
+@test("slow", "faults")
 def a_lost_volume_waits_for_its_cluster_and_replaces_its_identity():
     with pods(3, EXPECT_THREE) as c:
         first, second, third = c.members
@@ -178,7 +178,7 @@ def a_shared_name_without_a_count_is_refused():
             await_state(m, "set cluster.expected_nodes")
 
 
-@test
+@test("slow")
 def a_stale_name_of_another_node_is_not_advertised():
     with pods(2, "--cluster.secret=s") as c:
         first, second = c.members

@@ -90,7 +90,7 @@ def rounds(nodes, leaving, how):
     assert written > 0
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def all_nodes_are_stopped_at_once():
     rounds(3, 3, signal.SIGTERM)
 
@@ -100,7 +100,7 @@ def all_nodes_are_killed_at_once():
     rounds(3, 3, signal.SIGKILL)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def two_of_five_are_stopped_at_once():
     rounds(5, 2, signal.SIGTERM)
 
@@ -140,7 +140,7 @@ def topic_comes_to_hold(c, values):
     )
 
 
-@test("faults")
+@test("slow", "faults")
 def what_the_last_leader_alone_has_is_there_after_the_start():
     """Its followers have gone first. It comes back last, when another is elected already.
     No sync round has told the ledgers of the topic."""
@@ -163,7 +163,7 @@ def what_the_last_leader_alone_has_is_there_after_the_start():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
-@test("faults")
+@test("slow", "faults")
 def so_is_what_it_has_of_a_topic_that_was_made_again():
     """The ledgers know the one before."""
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
@@ -184,7 +184,7 @@ def so_is_what_it_has_of_a_topic_that_was_made_again():
         topic_comes_to_hold(c, [b"all have it", b"one has it"])
 
 
-@test("faults")
+@test("slow", "faults")
 def of_two_tails_the_later_leaders_is_taken():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         first = leader_of_all(c)
@@ -206,7 +206,7 @@ def of_two_tails_the_later_leaders_is_taken():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_former_leader_gives_its_tail_up_for_the_last_ones():
     """It is eligible, and the only other copy was lost before."""
     with KafkaCluster(5, "--cluster.total_partitions=1", *LEASE) as c:
@@ -231,7 +231,7 @@ def a_former_leader_gives_its_tail_up_for_the_last_ones():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
     with KafkaCluster(3, "--cluster.total_partitions=1", *LEASE) as c:
         assert Kafka(c.ports()[0]).create_topic("t", 1) == 0

@@ -85,7 +85,7 @@ def told_ports(member, tls):
     return {"resp" + kind: resp, "kafka" + kind: kafka, "amqp" + kind: amqp}
 
 
-@test("faults")
+@test("slow", "faults")
 def clients_stay_on_their_kind_of_port_and_survive_a_node():
     def told_rightly(everywhere):
         for m in c.members:
@@ -233,7 +233,7 @@ def restart_each(c, writer, change):
         writer.goes_on()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_cluster_gets_users_and_tls_without_a_failed_request():
     with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
         first = c.members[0]
@@ -277,7 +277,7 @@ def bus_answer(member, context):
             return str(e)
 
 
-@test("faults")
+@test("slow", "faults")
 def only_nodes_get_onto_the_bus():
     with Authority() as ca, Authority() as foreign:
         ca.sign("any", "/CN=any", 90, "subjectAltName=IP:127.0.0.1")

@@ -211,7 +211,7 @@ def each_listener_tells_its_own_addresses():
         )
 
 
-@test("faults")
+@test("slow", "faults")
 def replicas_move_as_wished_and_leaders_are_elected():
     with KafkaCluster(3, "--cluster.replication_factor=2") as c:
         k = Client(c.members[0])

@@ -191,7 +191,7 @@ def bystander(c, leader):
     return next(m for m in c.members if m not in (leader, controller))
 
 
-@test("faults")
+@test("slow", "faults")
 def replicas_that_were_away_bring_no_deleted_key_back():
     with KafkaCluster(3, QUICK) as c:
         create(Kafka(c.ports()[0]), "t", {**EAGER, "delete.retention.ms": "0"})

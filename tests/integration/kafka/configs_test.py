@@ -213,7 +213,7 @@ def the_leader_decides_and_replicas_compact_alike():
         assert k.produce("t", 0, batch([b"x"]))[0] == 19  # NOT_ENOUGH_REPLICAS
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_without_a_lease_compacts_nothing():
     need_program("kcat")
     with KafkaCluster(3, IDLE) as c:
@@ -234,7 +234,7 @@ def a_node_without_a_lease_compacts_nothing():
         eventually(lambda: on_disk(node, "t") == [(b"k", b"2")], 60)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
     need_program("kcat")
     with KafkaCluster(3) as c:
@@ -254,7 +254,7 @@ def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
         eventually(lambda: c.kcat("-C", "-t", "q", "-e", "-q") == "", 60, retry=AssertionError)
 
 
-@test
+@test("slow")
 def a_round_of_compaction_follows_settings_that_keep_more():
     """The pass over b takes a minute until the rate is raised. Topic a tells that the round has begun."""
     lag, twice = "log.cleaner.min.compaction.lag.ms", [(b"k", b"1"), (b"k", b"2")]

@@ -40,7 +40,7 @@ def fill(brokers, mib):
         assert produce(brokers, data)[0] == 0
 
 
-@test("faults")
+@test("slow", "faults")
 def a_new_leader_does_not_read_the_log():
     with KafkaCluster(3) as cluster:
         leader, followers = roles(cluster)

@@ -264,7 +264,7 @@ def the_next_coordinator_goes_on_with_the_members():
         assert (settle(a, b), describe_group(a.k, "g")) == ([3, 3], before)
 
 
-@test
+@test("slow")
 def what_is_named_again_and_again_is_not_answered_without_end():
     with Node(*SMALL, "--kafka.group_initial_rebalance_delay=0").start() as node:
         k = Client(node)

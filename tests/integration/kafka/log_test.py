@@ -114,7 +114,7 @@ def flush_ms_brings_a_sync_whoever_writes():
             eventually(lambda before=before: rounds(node) > before)
 
 
-@test("faults")
+@test("slow", "faults")
 def deleted_records_stay_deleted_at_the_next_leader():
     with KafkaCluster() as c:
         c.create("t", 1)
@@ -149,7 +149,7 @@ def a_dead_follower_holds_no_deletion_up():
         assert Brokers(c.ports()).insist("t", lambda k: [delete_before(k, -1)]) == [0]
 
 
-@test("faults")
+@test("slow", "faults")
 def a_batch_of_100_mb_is_replicated_and_read():
     need_program("kcat")
     with KafkaCluster() as c, tempfile.NamedTemporaryFile() as f:

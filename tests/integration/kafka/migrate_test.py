@@ -360,7 +360,7 @@ def hurt(cluster, fault):
     cluster.wait_formed(60)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def nothing_is_lost_or_doubled_under_faults():
     """Into a cluster of three and out of it again, at the same time; throttled, so that both are under way."""
     config = {"cluster.total_partitions": 4, "node.threads": 1}

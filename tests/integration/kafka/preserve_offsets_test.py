@@ -226,7 +226,7 @@ def a_kill_at_any_batch_causes_no_duplicate_or_shift():
         assert starts_at(target, "t", 2**31 + 9)
 
 
-@test("faults")
+@test("slow", "faults")
 def following_continues_after_a_failover():
     def write():
         assert send(source, "t", imported(end_of(source, "t"), 9, (2, 3, 6))) == 0

@@ -244,7 +244,7 @@ def a_group_begins_where_it_is_told_and_passes_over_what_is_no_record():
         assert (a.fetch(max_bytes=100), a.values) == ([(0, 0, 1)], {0: bytes(2100000)})
 
 
-@test
+@test("slow")
 def administrators_move_and_delete_empty_groups():
     with Node(*SMALL).start() as node:
         k = Client(node)
@@ -447,7 +447,7 @@ def records_in_the_place_of_lost_ones_are_delivered():
         assert found[1][0][0] == 4, found[1]
 
 
-@test("faults")
+@test("slow", "faults")
 def what_was_acknowledged_stays_so_through_failover_and_handover():
     with KafkaCluster() as c:
         k = Client(c.members[0])

@@ -40,7 +40,7 @@ def whole(c, topic="bank"):
     return all(len(p["isrs"]) == 3 for p in c.metadata(topic)["topics"][0]["partitions"])
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
     with KafkaCluster() as c:
 
@@ -53,7 +53,7 @@ def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
         bank(c.ports(), faults)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leaders_and_coordinators():
     with KafkaCluster() as c, concurrent.futures.ThreadPoolExecutor(4) as pool:
         c.create("lists", LISTS)
@@ -110,21 +110,21 @@ def power_cuts(nodes, count):
     return faults
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def transfers_are_whole_and_once_through_power_cuts_of_a_node_alone():
     with Node("--cluster.total_partitions=4", "--log.fsync_interval=1h").start() as node:
         assert Kafka(node.ports["kafka"]).create_topic("bank", ACCOUNTS) == 0
         bank([node.ports["kafka"]], power_cuts([node], len(FAULTS) * 2))
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_always():
     with KafkaCluster(3, "--log.fsync=always", "--log.fsync_interval=1h") as c:
         c.create("bank", ACCOUNTS)
         bank(c.ports(), power_cuts(c.members, len(FAULTS) // 2))
 
 
-@test("faults")
+@test("slow", "faults")
 def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
         c.create("bank", ACCOUNTS)
@@ -149,7 +149,7 @@ def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
         assert [Consumer("bank", i).read_all(b) for i in range(3)] == [["kept"], [], []]
 
 
-@test("faults")
+@test("slow", "faults")
 def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
     with KafkaCluster() as c:
         c.create("bank", ACCOUNTS)

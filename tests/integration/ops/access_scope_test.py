@@ -238,7 +238,7 @@ def mismatches(credential, rights):
             yield f"{credential.name}, {port}, {name}: {'refused' if expected else 'allowed'}"
 
 
-@test
+@test("slow")
 def each_user_on_each_port_has_only_its_own_rights():
     with Authority() as ca:
         issuer = Issuer(ca.dir)

@@ -288,7 +288,7 @@ def check_kind(node, admin, kind):
     return asked
 
 
-@test
+@test("slow")
 def every_request_goes_by_the_rules():
     assert set(MATRIX) == {kind for kind, operations in KINDS.items() if operations}
     options = "--security.trust_loopback=false", "--cluster.total_partitions=2", "--kafka.group_session_timeout=30m"

@@ -146,7 +146,7 @@ def it_is_off_unless_asked_for_and_a_bad_file_stops_the_start():
         assert not node.alive()
 
 
-@test
+@test("slow")
 def every_node_writes_the_topic(formed=3):
     with Cluster(3, "--audit.topic=true", f"--cluster.total_partitions={formed}") as cluster:
         healthy(cluster)
@@ -164,7 +164,7 @@ def every_node_writes_the_topic(formed=3):
         eventually(lambda: len(nodes_heard_of()) == 3, every=0.1)
 
 
-@test
+@test("slow")
 def the_leader_of_an_added_partition_writes_the_topic():
     every_node_writes_the_topic(formed=2)
 

@@ -333,7 +333,7 @@ def with_sum(manifest):
     return manifest[:-4] + struct.pack(">I", crc32c(manifest[:-4]))
 
 
-@test
+@test("slow")
 def damage_is_found():
     with alone() as (node, folder):
         fill_more(node)
@@ -536,7 +536,7 @@ def a_backup_that_is_left_ends_by_itself():
         eventually(lambda: not links(node), 90, every=0.5)
 
 
-@test("long-form")
+@test("slow", "long-form")
 def a_node_under_load():
     with alone() as (node, folder):
         marks = []
@@ -599,7 +599,7 @@ def back_up_and_kill(nodes, folder, anywhere):
     return victim, "new backup point" in said
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def a_cluster_under_load_loses_a_node():
     with cluster_of(4) as old:
         old.start().wait_formed()

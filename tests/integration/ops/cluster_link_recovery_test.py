@@ -75,7 +75,7 @@ def follow(source, standby, *topics):
     standby.catch_up()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_promotion_has_nothing_from_after_its_point():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "transfers", "bulk")
@@ -102,7 +102,7 @@ def a_promotion_has_nothing_from_after_its_point():
         assert records(b, "transfers") == []
 
 
-@test("faults")
+@test("slow", "faults")
 def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
     with regions(1, 1) as (a, b):
         publish(a, "q", [b"old"])

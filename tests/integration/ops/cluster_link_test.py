@@ -33,7 +33,7 @@ def check_refuses_writes(region):
     assert "standby" in error_of(region.gomsg, "vhost", "add", "no")
 
 
-@test("faults")
+@test("slow", "faults")
 def a_switchover_loses_nothing_and_reverses_the_link():
     with regions(3, 2) as (a, b):
         with Load(a.members, pause=0.02) as load:
@@ -74,7 +74,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
             a.members[0].resume()
 
 
-@test("faults")
+@test("slow", "faults")
 def a_promotion_is_consistent_and_the_old_source_rejoins():
     with regions(3, 3) as (a, b):
         b.link("create", a.address)
@@ -112,7 +112,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         assert [Consumer("lanes", i).read(brokers(a.members)) for i in range(LANES)] == lanes
 
 
-@test("faults")
+@test("slow", "faults")
 def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
     with regions(1, 2, {"resp.mode": "primary", "kv.snapshot_log_bytes": "1MiB"}) as (a, b):
         redis, large = Redis(a.members), random.randbytes(5 << 20)
@@ -156,7 +156,7 @@ def an_idle_backlog_is_counted_on_the_standby():
         check_count(a)
 
 
-@test("faults")
+@test("slow", "faults")
 def create_checks_its_peer_and_discards_only_on_request():
     with regions(1, 1) as (a, b), Region(1, {"cluster.link_secret": "x" * 32}) as stranger:
         stranger.start().wait_healthy(60)

@@ -303,7 +303,7 @@ def write_through_every_node(mode):
         api("DELETE", TOPIC)
 
 
-@test
+@test("slow")
 def any_node_writes_in_cluster_mode():
     write_through_every_node("cluster")
 

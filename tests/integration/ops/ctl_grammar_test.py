@@ -52,7 +52,7 @@ def publish(client, queue, count):
         assert client.confirmed()[0]
 
 
-@test
+@test("slow")
 def every_object_follows_the_rule():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -157,7 +157,7 @@ def rates_have_units():
         assert run(node, "import redis --rate 1MiB/s", 2).startswith("usage")
 
 
-@test("faults")
+@test("slow", "faults")
 def listings_cover_the_cluster():
     with formed(cluster_total_partitions=3, cluster_replication_factor=1, cluster_min_insync=1) as cluster:
         nodes = first, second, third = cluster.living()

@@ -117,7 +117,7 @@ def a_share_group_is_reset_and_deleted():
         assert kafka_share.offsets(k, "s", [("t", [0])]) == {("t", 0): (-1, -1)}
 
 
-@test("faults")
+@test("slow", "faults")
 def any_node_answers_for_the_cluster():
     with formed(cluster_total_partitions=6) as cluster:
         first, second, third = cluster.living()

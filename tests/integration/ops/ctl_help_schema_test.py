@@ -32,7 +32,7 @@ NOT_ALWAYS = {  # members that an idle node alone does not tell
 }
 
 
-@test
+@test("slow")
 def every_verb_has_help():
     for words, arguments in VERBS:
         said = ctl(None, *words.split(), "--help")
@@ -54,7 +54,7 @@ def offers(node, *words):
     return {line.split("\t")[0] for line in said.splitlines()}
 
 
-@test
+@test("slow")
 def completions_follow_the_table():
     with Node(*SMALL).start() as node:
         fill(node)
@@ -114,7 +114,7 @@ def values(value, path=""):
         yield from values(inner, path + ".*")
 
 
-@test
+@test("slow")
 def json_is_as_its_schema_says():
     document = json.loads(ctl(None, "schema"))
     schemas = {words: members(schema) for words, schema in document["$defs"].items()}
@@ -155,7 +155,7 @@ def lacking(words, *answers):
     return {path.rpartition(".")[2] for path in set(schema) - dict(seen).keys()} - {"*"}
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_that_leaves_is_told_of():
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         first = cluster.living()[0]

@@ -92,7 +92,7 @@ def timers_derive_from_those_that_are_set():
     assert "must be shorter" in gomsgd("--check-config", code=2, CLUSTER_LEASE="1s", CLUSTER_FAILURE_TIMEOUT="1s")
 
 
-@test("faults")
+@test("slow", "faults")
 def an_interval_above_the_stored_lease_does_not_fence_the_node():
     with Cluster(3) as c:
         healthy(c)

@@ -188,7 +188,7 @@ def check_stored_user_and_expiry(node, other, idp):
     assert lasting.at_end() and refusal(redis, node, idp.token()) and brief.at_end()
 
 
-@test
+@test("slow")
 def scopes_define_the_rights_on_three_nodes():
     options = (
         SCOPES,
@@ -213,7 +213,7 @@ def scopes_define_the_rights_on_three_nodes():
         check_stored_user_and_expiry(node, other, idp)
 
 
-@test
+@test("slow")
 def certificates_name_users():
     spiffe = "spiffe://example.org/ns/shop"
     with Authority("127.0.0.1") as ca:

@@ -40,7 +40,7 @@ def passing(c, checks):
     return [check for check in checks if c.shell(check).returncode == 0]
 
 
-@test
+@test("slow")
 def nothing_opens_until_a_server_is_named():
     with Container() as c:
         assert c.start(REDIS_URL="redis://x", KAFKA_PORT="tcp://192.0.2.1:9092", RABBITMQ_HOST="x", REDIS_PASSWORD="")

@@ -41,7 +41,7 @@ def waits_beside(node, request):
     return took[0], worst
 
 
-@test
+@test("slow")
 def others_are_served_while_long_requests_are_written():
     """One worker for all connections, and a disk that takes three seconds for each write of a megabyte."""
     with Node("--node.threads=1", env={"GOMSG_FAILPOINT": "write:1000000:slow"}) as node:

@@ -90,7 +90,7 @@ def one_password_serves_every_protocol_and_mechanism():
         assert metrics(node, "ada", "correct-horse") == 403 and ways_in(node, "ada", "correct-horse") == ALL
 
 
-@test
+@test("slow")
 def no_verifier_outlives_its_password():
     with Node(*SMALL, "--security.login_failure_rate=0") as node:
         node.start()

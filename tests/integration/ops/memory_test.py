@@ -68,7 +68,7 @@ def transaction(command, last=b"PING"):
     return b"MULTI\r\n" + (command + b"\r\n") * TIMES + last + b"\r\nEXEC\r\n"
 
 
-@test
+@test("slow")
 def long_replies_are_refused_before_they_are_built():
     """Each would take the node far beyond its limit."""
     skip_if_sanitized(KEEPS_FREED_MEMORY)
@@ -101,7 +101,7 @@ def long_replies_are_refused_before_they_are_built():
             assert peak < LIMIT + VALUE, (name, peak)
 
 
-@test
+@test("slow")
 def a_name_that_is_repeated_takes_no_reply_beyond_the_limit():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     def streams(last):

@@ -13,13 +13,13 @@ from runner import report_skip, run_tests, test
 from wire import Resp
 
 
-@test(cases={f"noisy_{noisy}_on_1": (1, noisy) for noisy in NOISES})
-@test("faults", cases={f"noisy_{noisy}_on_3": (3, noisy) for noisy in NOISES})
+@test("slow", cases={f"noisy_{noisy}_on_1": (1, noisy) for noisy in NOISES})
+@test("slow", "faults", cases={f"noisy_{noisy}_on_3": (3, noisy) for noisy in NOISES})
 def the_others_are_served(count, noisy):
     run(count, noisy, seconds=0.7)
 
 
-@test
+@test("slow")
 def snapshots_of_one_large_partition_leave_disk_space_to_the_others():
     with deployment(1) as nodes, light_loads(nodes, ("kafka", "amqp"), "snapshots"):
         redis = Resp(nodes[0].ports["resp"])

@@ -60,7 +60,7 @@ def a_burst_is_refused_at_maxmemory_in_any_database():
         assert redis.call("SET", "k", "v") == b"OK"
 
 
-@test("faults")
+@test("slow", "faults")
 def a_clustered_cache_keeps_its_capacity_through_a_failover():
     with Cluster(3, "--kv.maxmemory=3MiB", LRU, "--cluster.total_partitions=9") as cluster:
         healthy(cluster)
@@ -94,7 +94,7 @@ def a_promotion_under_writes_evicts_no_key():
         assert [info(n, "evicted_keys") for n in others] == [0, 0]
 
 
-@test
+@test("slow")
 def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
     for option in ("--kv.maxmemory=6MiB --kv.maxmemory_scope=node", "--kv.memory_budget=6MiB"):
         with Cluster(3, LRU, *option.split(), start=False) as cluster:
@@ -108,7 +108,7 @@ def replicas_do_not_starve_led_keys_under_a_limit_for_the_whole_node():
             assert all(info(n, "used_memory_dataset") > MIB / 2 for n in cluster.members)
 
 
-@test
+@test("slow")
 def a_fragmented_cache_does_not_stay_at_the_node_limit():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Node("--node.memory_limit=64MiB", "--kv.maxmemory=36MiB", "--kv.maxmemory_policy=allkeys-random") as node:

@@ -74,7 +74,7 @@ def a_proxied_client_is_never_local():
                 raise AssertionError("guest logged in")
 
 
-@test
+@test("slow")
 def the_header_is_required_from_proxies_and_refused_from_others():
     with Node(NETWORKS).start() as node:
         with through_proxy(b""):

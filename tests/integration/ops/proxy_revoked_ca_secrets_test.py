@@ -113,7 +113,7 @@ def tls_error(port, context):
     return None
 
 
-@test
+@test("slow")
 def every_certificate_of_a_chain_is_checked_for_revocation():
     with Authority() as ca:
         issue(ca, "root", None, "basicConstraints=critical,CA:true")
@@ -197,7 +197,7 @@ def secrets_stay_out_of_all_logs():
             assert "hunter2" not in str(text), text
 
 
-@test
+@test("slow")
 def hundreds_of_concurrent_api_requests_are_all_served():
     def connect(port, tls):
         c = http.client.HTTPConnection("127.0.0.1")

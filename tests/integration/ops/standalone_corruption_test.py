@@ -65,7 +65,7 @@ def names(node: Node, what: str) -> None:
     assert node.metric("gomsg_logs_failed") + node.metric("gomsg_partitions_failed") > 0
 
 
-@test
+@test("slow")
 def what_is_out_of_service_is_named() -> None:
     """Each kind of log, with its last segment shortened and with it missing; also in a cluster of one."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -92,7 +92,7 @@ def what_is_out_of_service_is_named() -> None:
                 names(node, what + " is out")
 
 
-@test
+@test("slow")
 def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
     """One that was sealed long ago, which nobody looks at when it is opened; the connection has other topics, too."""
     expect_errors(*CORRUPTION_ERRORS)
@@ -141,7 +141,7 @@ def a_queue_is_named_when_a_message_cannot_be_read() -> None:
         names(node, "queue work of virtual host / is out")
 
 
-@test
+@test("slow")
 def a_topology_that_lost_its_end_takes_no_data_with_it() -> None:
     for args in ([], cluster_of_one()):
         with Node(*args) as node:

@@ -76,7 +76,7 @@ def run_confined(command):
     os.execv(command[0], command)
 
 
-@test
+@test("slow")
 def the_installed_unit_names_what_is_there():
     with tempfile.TemporaryDirectory() as root:
         env = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "MFLAGS"))}

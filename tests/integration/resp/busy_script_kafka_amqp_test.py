@@ -156,7 +156,7 @@ def eviction_and_the_outbox_keep_up_with_a_series_of_scripts():
         assert client(n).call("DBSIZE") < rounds * 10 / 2
 
 
-@test
+@test("slow")
 def keys_expire_under_a_series_of_scripts():
     renew = "if redis.call('dbsize') == 0 then redis.call('set', 'k', 1, 'px', 1) return 1 end return 0"
     script = ("EVAL", "redis.call('dbsize') for i = 1, 5000000 do end " + renew, 0)

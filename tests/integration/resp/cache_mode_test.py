@@ -138,7 +138,7 @@ def switching_keeps_the_keys_of_a_node():
         assert client(n).call("LRANGE", "list", 0, 1) == [b"first", b"key2"] and client(n).call("TTL", "list") > 0
 
 
-@test("faults")
+@test("slow", "faults")
 def keys_survive_failovers_but_not_the_loss_of_all_nodes():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()
@@ -158,7 +158,7 @@ def keys_survive_failovers_but_not_the_loss_of_all_nodes():
         assert values(nodes) == {None} and brokers.offset("g", "t") == (0, 7)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:
         stalled, *others = cluster.living()
@@ -176,7 +176,7 @@ def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
         eventually(lambda: not any(info(node, "cache_backlog_bytes") for node in cluster.living()), retry=UNREACHABLE)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_script_delays_no_resynchronisation_from_other_leaders():
     with formed(kv_persistence="none", resp_busy_reply_threshold="1h", resp_script_max_time="0") as cluster:
         idle, busy, restarted = cluster.living()
@@ -196,7 +196,7 @@ def a_script_delays_no_resynchronisation_from_other_leaders():
         cluster.wait_healthy(60)
 
 
-@test("faults")
+@test("slow", "faults")
 def switching_keeps_the_keys_of_a_cluster():
     with formed(kv_ack="quorum", cluster_total_partitions=4) as cluster:
         nodes = cluster.living()

@@ -136,7 +136,7 @@ def random_writes_are_mirrored_whole_and_by_element():
         assert sum("changes" in (c["after"] or {}) for c in mirrors[1].changes) > 300
 
 
-@test("long-form")
+@test("slow", "long-form")
 def large_values_go_in_parts_and_small_writes_stay_small():
     n = 100000 if LONG else 4000
     with alone("--kv.outbox_max_bytes=256KiB") as node:

@@ -158,7 +158,7 @@ def swapdb_waits_until_earlier_writes_are_replicated() -> None:
             replica.signal(signal.SIGCONT)
 
 
-@test
+@test("slow")
 def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
     with Cluster(3, "--resp.mode=primary") as cluster:

@@ -240,7 +240,7 @@ def a_script_that_cannot_be_debugged_does_not_run() -> None:
         assert "not run" in str(ask(c, "EVAL", write, 0))
 
 
-@test
+@test("slow")
 def the_client_stays_within_sandbox_rules_and_bounds() -> None:
     stubborn = "while true do xpcall(function()\nlocal a = 1\nend, function() while true do end end) end"
     with small_node() as node:
@@ -290,7 +290,7 @@ def a_sync_session_is_a_long_script() -> None:
         assert client(node).call("GET", "k") == b"v"
 
 
-@test
+@test("slow")
 def a_silent_client_loses_its_session() -> None:
     with small_node("--resp.idle_timeout=3s") as node:
         node.start()

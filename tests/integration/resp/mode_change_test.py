@@ -59,7 +59,7 @@ def check_backup(nodes, mode, expected, databases):
         assert contents([node], databases) == expected
 
 
-@test("faults")
+@test("slow", "faults")
 def a_standalone_node_grows_and_the_cluster_changes_through_kills():
     databases = 0, 9
     with Cluster(3, "--resp.mode=primary", start=False) as cluster:
@@ -122,7 +122,7 @@ def a_kill_at_any_append_loses_no_key():
             assert sum(p["keys"] for p in admin(node, "partitions")) == len(expected)
 
 
-@test
+@test("slow")
 def only_redis_waits_and_a_change_can_be_cancelled():
     with Node(FEW).start() as node:
         fill(node, size=3)
@@ -201,7 +201,7 @@ def a_change_that_cannot_work_is_refused():
         assert connect(node).call("GET", "k1") == b"0"
 
 
-@test
+@test("slow")
 def the_outbox_drains_and_cdc_sees_no_move():
     with Node(FEW).start() as node:
         fill(node, size=3)
@@ -279,7 +279,7 @@ def no_change_hides_a_database_and_the_listeners_follow():
         assert connect(node).call("GET", "k") == b"1"
 
 
-@test("faults")
+@test("slow", "faults")
 def a_restarted_node_serves_while_a_change_cannot_begin():
     with Cluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as cluster:
         healthy(cluster)

@@ -392,7 +392,7 @@ def nothing_leaves_before_it_is_committed(cluster):
     eventually(lambda: count(c, queue) == 2 and healthy(cluster), retry=UNREACHABLE)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def a_cluster_loses_and_repeats_nothing():
     with formed(loopback=None if LONG else True, kv_ack="quorum") as cluster:
         nodes = cluster.living()

@@ -213,7 +213,7 @@ def failing_first_select(node):
     assert failed.is_set()
 
 
-@test
+@test("slow")
 def import_and_export_find_the_primary_and_all_databases():
     with tempfile.TemporaryDirectory() as folder:
         first, second = f"{folder}/1.rdb", f"{folder}/2.rdb"

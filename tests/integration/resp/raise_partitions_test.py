@@ -147,7 +147,7 @@ def waiting_clients_follow_their_keys():
         assert watcher.pipeline([("MULTI",), ("SET", HIGH, 2), ("EXEC",)])[-1] is None
 
 
-@test
+@test("slow")
 def a_kill_at_any_append_loses_no_key():
     for appends in itertools.count(1):
         with Node(ONE, "--log.fsync=never").start() as node:
@@ -265,7 +265,7 @@ def slot_map_is_right(node, nodes):
     return len(owners) == 16384 and all(owners[slot_of(key)].pipeline([("GET", key)]) == [b"0"] for key in KEYS)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_cluster_resumes_after_kills_and_takes_a_new_node():
     with Cluster(3, TWO, start=False) as cluster:
         nodes = cluster.members

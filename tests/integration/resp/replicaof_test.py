@@ -129,7 +129,7 @@ def keep_writing(port, number, stop):
         )
 
 
-@test
+@test("slow")
 def a_follower_that_comes_amid_writes_misses_and_repeats_none():
     with Node("--resp.enable_debug_command=yes") as node, Redis() as theirs:
         node.start()
@@ -243,7 +243,7 @@ def a_follower_that_does_not_read_is_closed():
         follower.close()
 
 
-@test
+@test("slow")
 def the_file_of_a_follower_is_not_held_against_it():
     """Amid writes, commands are there for it before the first byte of the file has left."""
     with Node("--resp.output_max_bytes=1MiB", "--node.threads=2") as node:

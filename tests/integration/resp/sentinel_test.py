@@ -257,7 +257,7 @@ def discovery_needs_no_password_unless_required() -> None:
         assert s.pipeline([("AUTH", "secret"), ADDRESS]) == [b"OK", address(node)]
 
 
-@test
+@test("slow")
 def clients_get_tls_and_advertised_addresses() -> None:
     options = *PRIMARY_MODE, "--resp.sentinel_tls_listen=127.0.0.1:0", "--resp.sentinel_advertise=localhost:7"
     with Authority("127.0.0.1") as ca, secure_cluster(ca, *options) as cluster:

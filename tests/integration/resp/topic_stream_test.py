@@ -228,7 +228,7 @@ def only_committed_transactions_are_read():
         assert "MAXLEN together with Kafka transactions" in said(r, "XTRIM s MAXLEN 2")
 
 
-@test("long-form")
+@test("slow", "long-form")
 def it_answers_as_an_ordinary_stream_with_the_same_entries():
     seed = random.randrange(1 << 30)
     dice, ids, ms = random.Random(seed), [], int(time.time() * 1000) - 1000_000
@@ -461,7 +461,7 @@ def leader(cluster):
     return cluster.leader_of_slot(SLOT)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     added, read, numbers = {}, [], iter(range(1 << 60))
 

@@ -315,7 +315,7 @@ class Bank:
         return 32 * sum(key.startswith("attempt") for key in wanted)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def nothing_is_lost_or_doubled_through_kills_and_handovers():
     faults = ["handover", "kill", "pause", "stop", "cut"] * 3 if LONG else ["handover", "kill"]
     quick = {} if LONG else {"cluster_total_partitions": 6}

@@ -148,7 +148,7 @@ def a_renamed_stream_keeps_its_groups_through_a_restart():
         assert c.pipeline([("DBSIZE",), ("SELECT", 3), ("XINFO", "STREAM", "{t}y", "FULL")]) == [0, b"OK", before]
 
 
-@test
+@test("slow")
 def large_data_is_not_rewritten_for_a_short_log():
     with Node() as node:
         node.start()
@@ -161,7 +161,7 @@ def large_data_is_not_rewritten_for_a_short_log():
         eventually(lambda: disk_held(node) < 8 * MIB, timeout=60)
 
 
-@test("faults")
+@test("slow", "faults")
 def replicas_hold_disk_in_proportion_to_their_keys():
     with Cluster(3, "--cluster.total_partitions=4", f"--cluster.failure_timeout={3 * PATIENCE:.0f}s") as cluster:
         client, value = Client(cluster), b"v" * (MIB // 4 - 100)
