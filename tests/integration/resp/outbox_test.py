@@ -447,7 +447,8 @@ def a_cluster_loses_and_repeats_nothing():
         faults = [hand_over, kill] + [pause] * LONG + [cut] * (not cluster.loopback)
         for fault, key in zip(faults * (5 if LONG else 1), itertools.cycle(["key0", "key1", "key2"])):
             w.go_on()
-            node = next(n for n in nodes if ids[n] == leader_id(nodes[0], key))
+            leader = eventually(lambda key=key: leader_id(nodes[0], key))  # once, because leaders still move
+            node = next(n for n in nodes if ids[n] == leader)
             fault(node, next(n for n in nodes if n is not node), key)
             eventually(lambda: healthy(cluster), retry=UNREACHABLE)
         w.go_on()
