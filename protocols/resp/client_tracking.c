@@ -13,6 +13,7 @@ enum { STRIPES = 64, WORKER_BITS = 10 };
 #define MAX_KEYS 1000000u     /* Redis' default of tracking-table-max-keys */
 #define MEMORY_SHARE 16       /* the table uses at most 1/N of the node's memory */
 #define INBOX_MAX (16u << 20) /* bytes of pending invalidations per worker */
+#define BATCH_MAX (INBOX_MAX / 4)
 
 /* A key and the connections that read it since its last change. Some may have closed. */
 struct tracked {
@@ -31,7 +32,7 @@ struct stripe {
 
 enum inval_kind {
     INVAL_KEY,     /* to one connection: a key it read */
-    INVAL_BCAST,   /* to all with BCAST: a key */
+    INVAL_BCAST,   /* to all with BCAST: n x (be64 writing connection, lslice key) */
     INVAL_ALL,     /* to all: everything has changed */
     INVAL_FORWARD, /* to a redirect target: keys, or all */
     INVAL_BROKEN,  /* to one connection: its redirect target closed */
@@ -264,11 +265,17 @@ struct changes {
     uint32_t count, cap;
 };
 
-static void changes_add(struct changes *c, struct slice key, uint64_t by)
+static void changes_add(struct changes *c, struct slice payload)
 {
-    VEC_RESERVE(c->all, c->count, c->cap, 16);
-    c->all[c->count] = (struct changed){key, by, c->count};
-    c->count++;
+    struct reader r = reader_of(payload);
+
+    while (reader_left(&r) > 0) {
+        uint64_t by = reader_be64(&r);
+
+        VEC_RESERVE(c->all, c->count, c->cap, 16);
+        c->all[c->count] = (struct changed){reader_lslice(&r), by, c->count};
+        c->count++;
+    }
 }
 
 static int by_key(const void *a, const void *b)
@@ -365,7 +372,7 @@ static void drain_inbox(struct inbox *b, bool by_mail)
             send_key(w, to, by, what);
             break;
         case INVAL_BCAST:
-            changes_add(&changes, what, by);
+            changes_add(&changes, what);
             break;
         case INVAL_ALL:
             invalidate_all(w);
@@ -439,6 +446,55 @@ void tracking_flushed(struct resp_front *f)
             enqueue(t, i, INVAL_ALL, 0, 0, 0, SLICE_NONE);
 }
 
+static _Thread_local struct tracking_batch *open_batch;
+
+struct tracking_batch *tracking_batch_swap(struct tracking_batch *b)
+{
+    struct tracking_batch *previous = open_batch;
+
+    open_batch = b;
+    return previous;
+}
+
+static bool has_bcast_clients(const struct tracking *t, unsigned worker)
+{
+    return __atomic_load_n(&t->inboxes[worker].bcasts, __ATOMIC_ACQUIRE) != 0;
+}
+
+static void send_batch(struct tracking *t, struct tracking_batch *b)
+{
+    for (unsigned i = 0; i < t->f->workers_count && b->changes.len != 0; i++)
+        if (has_bcast_clients(t, i))
+            enqueue(t, i, INVAL_BCAST, 0, 0, 0, buf_slice(&b->changes));
+    buf_fini(&b->changes);
+}
+
+void tracking_batch_begin(struct tracking_batch *b)
+{
+    *b = (struct tracking_batch){.outer = tracking_batch_swap(b)};
+}
+
+void tracking_batch_end(struct resp_front *f, struct tracking_batch *b)
+{
+    open_batch = b->outer;
+    send_batch(f->tracking, b);
+}
+
+static void notify_bcast_clients(struct tracking *t, struct slice key, uint64_t by)
+{
+    struct tracking_batch single = {0}, *b = open_batch != NULL ? open_batch : &single;
+    bool any = false;
+
+    for (unsigned i = 0; i < t->f->workers_count && !any; i++)
+        any = has_bcast_clients(t, i);
+    if (!any)
+        return;
+    buf_put_be64(&b->changes, by);
+    buf_put_lslice(&b->changes, key);
+    if (b == &single || b->changes.len > BATCH_MAX)
+        send_batch(t, b);
+}
+
 void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed)
 {
     struct tracking *t = f->tracking;
@@ -464,9 +520,7 @@ void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool 
     mutex_unlock(&st->mu);
     if (k != NULL)
         notify_readers(t, k, by);
-    for (unsigned i = 0; i < f->workers_count; i++)
-        if (__atomic_load_n(&t->inboxes[i].bcasts, __ATOMIC_ACQUIRE) != 0)
-            enqueue(t, i, INVAL_BCAST, 0, by, 0, key);
+    notify_bcast_clients(t, key, by);
 }
 
 /* ---- reading ---- */

@@ -5,7 +5,8 @@
  * each with a mutex. A read adds the key under its partition's lock. Every change removes it under the same
  * lock, whether by a command, script, expiry or replicated record (kv_options.changed), so none is missed. As
  * in Redis, databases are not distinguished. BCAST does not use the table: every change is sent to the
- * clients with a matching prefix.
+ * clients with a matching prefix. The changes of one command, script or transaction enter the inboxes
+ * together (tracking_batch_begin), so that a client gets one message per prefix.
  *
  * Invalidations collect in one inbox per worker, with a single wakeup mail, and are sent after the replies
  * written by then. An inbox that overflows is replaced by an invalidation of all keys. REDIRECT forwards
@@ -61,6 +62,25 @@ void tracking_changed(struct resp_front *f, uint32_t db, struct slice key, bool 
 /* While on, this thread changes keys for a blocked client, so NOLOOP does not hide those changes from the
  * client whose command is running. */
 void tracking_on_behalf(bool on);
+
+/* The BCAST invalidations that a running command has caused so far. */
+struct tracking_batch {
+    struct buf changes;
+    struct tracking_batch *outer; /* borrowed: the thread's previous batch, or NULL */
+};
+
+static inline bool tracking_is_used(const struct resp_front *f)
+{
+    return __atomic_load_n(f->o.heeded, __ATOMIC_RELAXED) != 0;
+}
+
+/* Collects this thread's changes in `b` until tracking_batch_end, which must precede the command's reply. */
+void tracking_batch_begin(struct tracking_batch *b);
+void tracking_batch_end(struct resp_front *f, struct tracking_batch *b);
+/* Replaces this thread's batch and returns the previous one; either may be NULL. For work that runs inside a
+ * command but is not part of it. */
+struct tracking_batch *tracking_batch_swap(struct tracking_batch *b);
+
 /* Databases were emptied by a command. Any worker. */
 void tracking_flushed(struct resp_front *f);
 

@@ -612,6 +612,23 @@ static void note_command(struct exec *x)
     __atomic_store_n(&x->w->commands, x->w->commands + 1, __ATOMIC_RELAXED);
 }
 
+static __attribute__((noinline)) uint64_t call_tracked(struct exec *x, uint64_t began)
+{
+    struct tracking_batch batch;
+    uint64_t ended;
+
+    tracking_batch_begin(&batch);
+    ended = exec_call(x, began);
+    tracking_batch_end(x->w->front, &batch);
+    return ended;
+}
+
+/* exec_call for a client's command that may change several keys. */
+static inline uint64_t call_multi_key(struct exec *x, uint64_t began)
+{
+    return GM_UNLIKELY(tracking_is_used(x->w->front)) ? call_tracked(x, began) : exec_call(x, began);
+}
+
 enum exec_outcome run_one(struct session *s, const struct request *q, const struct command *cmd)
 {
     struct exec x;
@@ -658,7 +675,7 @@ enum exec_outcome run_one(struct session *s, const struct request *q, const stru
             take_back(&x, mark, err);
             return x.outcome;
         }
-        exec_call(&x, clock_ticks());
+        call_multi_key(&x, clock_ticks());
     }
     err = exec_leave(&x);
     if (x.outcome == EXEC_PARKED) {
@@ -910,7 +927,7 @@ static bool run_msets(struct session *s, const struct request *q, uint32_t n)
         x.argc = q[k].argc;
         keys.last = x.argc - 1;
         prefetch_keys(&x, &keys);
-        ticks = exec_call(&x, ticks);
+        ticks = call_multi_key(&x, ticks);
         note_command(&x);
     }
     err = exec_leave(&x);

@@ -8,6 +8,7 @@
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_write_precheck.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/slowlog.h"
 #include "protocols/resp/swapdb.h"
@@ -133,6 +134,7 @@ static void take_database(struct offload *a)
 static void run(struct bg_job *job)
 {
     struct offload *a = CONTAINER_OF(job, struct offload, job);
+    struct tracking_batch invalidations;
     uint64_t began;
 
     take_database(a);
@@ -152,10 +154,12 @@ static void run(struct bg_job *job)
     began = clock_mono_ns();
     a->x.guards = a->guards;
     a->x.guards_count = a->n;
+    tracking_batch_begin(&invalidations);
     if (a->tx != NULL)
         transaction_run_beside(&a->x, a->tx);
     else
         exec_run_handler(&a->x);
+    tracking_batch_end(a->w->front, &invalidations);
     if (a->tx == NULL && a->guards[0].followed)
         propagate_command(&a->x);
     if (a->x.r.starved) {

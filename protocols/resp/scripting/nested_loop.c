@@ -8,6 +8,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/admin/pause.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/transaction.h"
 
 enum { SLEEP_STEP_MS = 10 };
@@ -102,11 +103,13 @@ void nested_loop_serve(struct exec *x, unsigned wait_ms)
     struct log_hold *hold = w->hold;
     struct session *current = w->current;
     size_t current_len = w->current_len;
+    struct tracking_batch *invalidations = tracking_batch_swap(NULL);
 
     w->hold = NULL;
     w->current = NULL;
     reservation_suspend(&w->nested_loop->keys, x->guards, x->guards_count);
     worker_serve_others(w->worker, wait_ms);
+    (void)tracking_batch_swap(invalidations);
     w->hold = hold;
     w->current = current;
     w->current_len = current_len;

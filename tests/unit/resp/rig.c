@@ -26,7 +26,7 @@ static void adopt(struct worker *w, void *arg)
 
 void rig_init(struct rig *r)
 {
-    *r = (struct rig){.dir = "/tmp/gomsg-resp-XXXXXX", .po.count = 1};
+    *r = (struct rig){.dir = "/tmp/gomsg-resp-XXXXXX", .po.count = 1, .worker_count = 1};
     cr_assert_not_null(mkdtemp(r->dir));
     r->lo.data_dir = r->po.data_dir = r->dir;
 }
@@ -58,7 +58,7 @@ void rig_start(struct rig *r)
 {
     _Atomic bool is_recovered = false;
 
-    cr_assert_eq(workers_new(&(struct workers_options){.count = 1}, &r->po.workers), 0);
+    cr_assert_eq(workers_new(&(struct workers_options){.count = r->worker_count}, &r->po.workers), 0);
     if (r->has_users)
         open_topology(r);
     cr_assert_eq(log_store_open(&r->lo, r->po.workers, &r->po.store), 0);
@@ -83,7 +83,7 @@ void rig_connect(struct rig *r)
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds), 0);
     r->fd = fds[0];
     r->theirs = fds[1];
-    worker_run(workers_get(r->po.workers, 0), adopt, r);
+    worker_run(workers_get(r->po.workers, r->worker), adopt, r);
 }
 
 void rig_stop(struct rig *r)
@@ -103,6 +103,19 @@ void rig_stop(struct rig *r)
 void rig_say(const struct rig *r, const char *line)
 {
     cr_assert_eq(write(r->fd, line, strlen(line)), (ssize_t)strlen(line));
+}
+
+void rig_send(const struct rig *r, struct slice bytes)
+{
+    for (size_t at = 0; at < bytes.len;) {
+        struct pollfd p = {.fd = r->fd, .events = POLLOUT};
+        ssize_t n;
+
+        cr_assert_eq(poll(&p, 1, 30000), 1);
+        n = write(r->fd, bytes.data + at, bytes.len - at);
+        cr_assert_gt(n, 0);
+        at += (size_t)n;
+    }
 }
 
 const char *rig_hear(const struct rig *r, int ms)
