@@ -871,6 +871,11 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
 
             x->cmd = plan->cmds[k];
             if (GM_UNLIKELY(exec_refuse(x))) {
+                if (x->outcome == EXEC_PARKED) { /* it is checked again after the partition is left */
+                    x->outcome = EXEC_DONE;
+                    x->cmd = NULL;
+                    break;
+                }
                 after_refusal(x, before);
                 x->cmd = NULL;
                 k++;

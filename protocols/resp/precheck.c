@@ -94,17 +94,31 @@ static inline bool refuse_while_subscribed(struct exec *x)
     return false;
 }
 
-/* Rejects for lack of memory or disk. As in Redis, a redirect takes precedence: the key's node may have
- * space, and a client that is not redirected would retry here forever. */
-static void redirect_or_fail(struct exec *x, int err)
+/* As in Redis, a redirect takes precedence over a lack of memory or disk: the key's node may have space, and
+ * a client that is not redirected would retry here forever. */
+static bool redirect(struct exec *x)
 {
     struct command_keys keys;
     uint32_t slot;
 
-    if (cluster_has_slots(x->w->front) && command_keys(x->cmd, x->argv, x->argc, &keys) &&
-        (!cluster_common_slot(x, &keys, &slot) || !cluster_check_here(x, slot, false)))
-        return;
-    reply_err(&x->r, err);
+    return cluster_has_slots(x->w->front) && command_keys(x->cmd, x->argv, x->argc, &keys) &&
+           (!cluster_common_slot(x, &keys, &slot) || !cluster_check_here(x, slot, false));
+}
+
+/* Returns false if the shortage has ended since it was measured. */
+static __attribute__((noinline, cold)) bool refuse_for_memory(struct exec *x)
+{
+    if (x->joined) { /* what the preceding commands freed counts only when they leave the partition */
+        x->outcome = EXEC_PARKED;
+        return true;
+    }
+    if (redirect(x) || resp_await_memory(x))
+        return true;
+    if (!resp_is_out_of_memory(x->w->front))
+        return false;
+    cluster_retry_end(x->s);
+    reply_err(&x->r, ERR_NOMEM);
+    return true;
 }
 
 /* Rejects commands that add data, and an EXEC that contains one, while memory or disk is short. Without
@@ -115,13 +129,12 @@ static bool refuse_growth(struct exec *x)
     uint32_t flags = x->cmd->flags | (x->cmd->id == COMMAND_EXEC ? transaction_flags(x->s) : 0);
     bool queues = x->s->in_multi && transaction_queues(x->cmd);
 
-    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f))) {
-        redirect_or_fail(x, ERR_NOMEM);
+    if (((flags & CMD_DENYOOM) || queues) && GM_UNLIKELY(resp_is_out_of_memory(f)) && refuse_for_memory(x))
         return true;
-    }
     if ((flags & CMD_DENYOOM) &&
         GM_UNLIKELY(f->o.store != NULL && !log_store_engine_may_grow(f->o.store, ENGINE_KEYS))) {
-        redirect_or_fail(x, ERR_NOSPACE);
+        if (!redirect(x))
+            reply_err(&x->r, ERR_NOSPACE);
         return true;
     }
     return false;
@@ -135,7 +148,8 @@ static bool refuse_no_replicas(struct exec *x)
 
     if (!writes || !exec_all_lack_followers(x))
         return false;
-    redirect_or_fail(x, ERR_NO_REPLICAS);
+    if (!redirect(x))
+        reply_err(&x->r, ERR_NO_REPLICAS);
     return true;
 }
 

@@ -3,6 +3,7 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "config/config.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/keyspace_events.h"
@@ -14,6 +15,21 @@ static void refuse_with(struct exec *x, const char *text)
 {
     reply_error(&x->r, text);
     session_count_error(x->w, (const uint8_t *)text, strlen(text));
+}
+
+/* Claims memory for a write. Returns true if the command is rejected, or parked until deleted values are
+ * freed. A command of a script or transaction cannot wait. */
+static bool refuse_claim(struct exec *x, uint64_t bytes)
+{
+    bool freeing = !x->in_exec && resp_is_freeing(x->w->front);
+
+    if (budget_claim_data(bytes))
+        return false;
+    if (freeing && cluster_retry_later(x))
+        return true;
+    reply_err(&x->r, ERR_NOMEM);
+    session_count_error(x->w, (const uint8_t *)"OOM ", 4);
+    return true;
 }
 
 /* Estimates a write's size in the log: its arguments, plus the key once more if it had expired and once for
@@ -32,11 +48,8 @@ bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t
         }
     }
     /* The value and its copy for the log. */
-    if ((x->cmd->flags & CMD_DENYOOM) && !budget_claim_data(2 * bytes)) {
-        reply_err(&x->r, ERR_NOMEM);
-        session_count_error(x->w, (const uint8_t *)"OOM ", 4);
+    if ((x->cmd->flags & CMD_DENYOOM) && refuse_claim(x, 2 * bytes))
         return true;
-    }
     need = bytes + 64ull * x->argc + x->argv[1].len * (1 + (bytes - x->argv[1].len) / (KV_SIZE_MAX / 2));
     for (uint32_t i = 0; i < x->guards_count; i++) {
         if (need > partition_guard_room(&x->guards[i])) {

@@ -2,6 +2,7 @@
  * those keys, and the lowest applies. */
 #include "protocols/resp/admin/maxmemory.h"
 
+#include "base/clock.h"
 #include "base/memory_budget.h"
 #include "base/engine_budget.h"
 #include "config/config.h"
@@ -12,6 +13,8 @@
 #include "protocols/resp/session.h"
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/cluster.h"
+
+#define REMEASURE_US 1000
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
@@ -132,4 +135,43 @@ bool resp_is_out_of_memory(const struct resp_front *f)
     return LOAD(f->over_memory) ||
            (!LOAD(f->evicts) && (partitions_exceed_memory(f->o.partitions) ||
                                  engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY)));
+}
+
+bool resp_is_freeing(const struct resp_front *f)
+{
+    uint64_t pending, done;
+
+    partitions_freeing(f->o.partitions, &pending, &done);
+    return pending != 0;
+}
+
+/* Measuring makes the allocator release pages, which is too slow for each of many rejected writes. So a
+ * shortage that this thread has confirmed stays valid for REMEASURE_US, unless keys were freed or the limit
+ * has changed. */
+static void measure_again(struct resp_front *f, uint64_t frees_done)
+{
+    static _Thread_local struct {
+        uint64_t until_us, key_bytes, frees_done, limit;
+    } confirmed;
+    uint64_t key_bytes = engine_usage(ENGINE_KEYS, ENGINE_MEMORY);
+
+    if (clock_mono_us() < confirmed.until_us && key_bytes >= confirmed.key_bytes &&
+        frees_done == confirmed.frees_done && budget_limit() == confirmed.limit)
+        return;
+    if (budget_is_short())
+        budget_sample();
+    maxmemory_enforce(f);
+    confirmed.until_us = resp_is_out_of_memory(f) ? clock_mono_us() + REMEASURE_US : 0;
+    confirmed.key_bytes = key_bytes;
+    confirmed.frees_done = frees_done;
+    confirmed.limit = budget_limit();
+}
+
+bool resp_await_memory(struct exec *x)
+{
+    uint64_t pending, done;
+
+    partitions_freeing(x->w->front->o.partitions, &pending, &done); /* first: they may end meanwhile */
+    measure_again(x->w->front, done);
+    return pending != 0 && budget_is_short() && cluster_retry_later(x);
 }

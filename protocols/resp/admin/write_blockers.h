@@ -4,9 +4,17 @@
 
 #include <stdbool.h>
 
+struct exec;
 struct resp_front;
 
 bool resp_is_out_of_memory(const struct resp_front *f); /* commands that add data get -OOM */
 bool resp_is_paused(const struct resp_front *f);        /* by CLIENT PAUSE */
+
+/* Whether deleted values are still being freed in the background. */
+bool resp_is_freeing(const struct resp_front *f);
+/* Call before rejecting a command for resp_is_out_of_memory, whose measurements are up to 100 ms old, and
+ * with no partition locked. Measures again. Returns true if the command is parked, because memory is still
+ * short but is being freed. On the command's worker. */
+bool resp_await_memory(struct exec *x);
 
 #endif

@@ -653,6 +653,8 @@ static bool refuse_outbox(struct exec *x, const struct script_entry *e, uint32_t
 
 void script_execute(struct exec *x, struct lua_vm *h, const struct script_entry *e, uint32_t keys)
 {
+    if (GM_UNLIKELY(resp_is_out_of_memory(x->w->front)) && !x->in_exec && resp_await_memory(x))
+        return;
     if (refuse_script(x, e) || (!x->in_exec && !enter(x, e, keys)))
         return;
     if (GM_UNLIKELY(e->flags & SCRIPT_OUTBOX) && refuse_outbox(x, e, keys))

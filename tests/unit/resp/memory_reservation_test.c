@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/engine_budget.h"
 #include "base/memory_budget.h"
 #include "base/mem.h"
 #include "rig.h"
@@ -208,4 +209,118 @@ Test(growth, what_is_taken_away_is_there_until_it_can_be_answered)
     expect(&r, "LPOP small 3\r\n", "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n");
     budget_set(0);
     rig_stop(&r);
+}
+
+static const char OOM[] = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
+
+static void await_shortage(const struct rig *r)
+{
+    do
+        rig_say(r, "SET probe 1\r\n");
+    while (strcmp(rig_hear(r, 60000), OOM) != 0);
+}
+
+static void send_set(const struct rig *r, const char *key, unsigned bytes)
+{
+    struct buf b = {0};
+
+    buf_printf(&b, "*3\r\n$3\r\nSET\r\n$%zu\r\n%s\r\n$%u\r\n", strlen(key), key, bytes);
+    memset(buf_reserve(&b, bytes), 'v', bytes);
+    buf_advance(&b, bytes);
+    buf_put_str(&b, "\r\n");
+    rig_send(r, buf_slice(&b));
+    buf_fini(&b);
+}
+
+Test(freed, a_write_succeeds_as_soon_as_a_shortage_has_ended, .timeout = 120)
+{
+    static const char *const writes[] = {"SET k v\r\n", "EVAL \"return redis.call('set', 'k', 'v')\" 0\r\n"};
+    struct rig r;
+
+    rig_init(&r);
+    rig_start(&r);
+    for (size_t i = 0; i < ARRAY_LEN(writes); i++) {
+        budget_set(MIB);
+        await_shortage(&r);
+        budget_set(0);
+        expect(&r, writes[i], "+OK\r\n");
+    }
+    rig_stop(&r);
+}
+
+Test(freed, a_write_counts_what_the_same_pipeline_deleted)
+{
+    struct rig r;
+
+    rig_init(&r);
+    rig_start(&r);
+    expect(&r, "SETRANGE k 4000000 x\r\n", ":4000001\r\n");
+    engine_budget_set(ENGINE_KEYS, ENGINE_MEMORY, MIB);
+    expect(&r, "SET k v\r\n", OOM);
+    /* Inline commands would not share the partition lock. */
+    expect(&r, "*3\r\n$6\r\nEXPIRE\r\n$1\r\nk\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n",
+           ":1\r\n+OK\r\n");
+    rig_stop(&r);
+}
+
+static bool may_free; /* atomic */
+
+static void delay_freeing(struct bg_job *job)
+{
+    (void)job;
+    while (!__atomic_load_n(&may_free, __ATOMIC_ACQUIRE))
+        usleep(1000);
+}
+
+/* Returns once 48 MiB of values are deleted but not yet freed. The memory limit is `headroom` above the usage
+ * that included them. */
+static void flush_without_freeing(struct rig *r, int64_t headroom)
+{
+    static struct bg_job delays[2]; /* one per background thread */
+    char key[16];
+
+    skip_if_sanitized();
+    rig_init(r);
+    rig_start(r);
+    for (unsigned i = 0; i < 48; i++) {
+        snprintf(key, sizeof(key), "k%u", i);
+        send_set(r, key, MIB);
+        expect(r, "", "+OK\r\n");
+    }
+    for (size_t i = 0; i < ARRAY_LEN(delays); i++) {
+        delays[i].run = delay_freeing;
+        bg_submit(r->po.workers, BG_FREE, &delays[i]);
+    }
+    mem_give_back();
+    budget_sample();
+    budget_set((uint64_t)((int64_t)budget_used() + headroom) / 7 * 8);
+    if (headroom < 0)
+        await_shortage(r);
+    expect(r, "FLUSHALL\r\n", "+OK\r\n");
+}
+
+static void expect_success_after_freeing(struct rig *r)
+{
+    cr_assert_str_eq(rig_hear(r, 50), "");
+    __atomic_store_n(&may_free, true, __ATOMIC_RELEASE);
+    expect(r, "", "+OK\r\n");
+    rig_stop(r);
+}
+
+Test(freed, a_write_waits_for_background_freeing, .timeout = 120)
+{
+    struct rig r;
+
+    flush_without_freeing(&r, -8 * MIB);
+    rig_say(&r, "SET k v\r\n");
+    expect_success_after_freeing(&r);
+}
+
+Test(freed, a_large_write_waits_for_background_freeing, .timeout = 120)
+{
+    struct rig r;
+
+    flush_without_freeing(&r, 8 * MIB);
+    send_set(&r, "k", 4 * MIB); /* needs the request, the value and its copy for the log */
+    expect_success_after_freeing(&r);
 }

@@ -68,10 +68,9 @@ Test(dump, what_a_value_expands_to_is_claimed_first)
 
     rig_init(&r);
     rig_start(&r);
-    /* The shortage comes last: the front refuses writes until its next tick after a shortage has ended. */
-    for (int short_of_memory = 0; short_of_memory <= 1; short_of_memory++) {
-        expect(&r, "SET k old\r\n", "+OK\r\n");
-        budget_set(short_of_memory ? MIB : 0);
+    expect(&r, "SET k old\r\n", "+OK\r\n");
+    for (int short_of_memory = 1; short_of_memory >= 0; short_of_memory--) {
+        budget_set(short_of_memory ? budget_used() + MIB / 2 : 0);
         buf_put(&value, "\0\303", 2);
         rdb_put_count(&value, 2 + 3 * REPETITIONS);
         rdb_put_count(&value, 1 + EACH * REPETITIONS);
