@@ -10,6 +10,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "log/journal_erase.h"
 #include "log/private.h"
 
 /* The file grows in steps of ledger_ahead (256 KiB), which is also the most that one log adds to a record. */
@@ -253,6 +254,19 @@ int journal_checkpoint(struct log_store *s)
     mutex_unlock(&j->flush_mutex);
     j->needs_checkpoint = err != 0;
     buf_fini(&j->record);
+    return err;
+}
+
+int log_store_erase_journal(struct log_store *s)
+{
+    struct journal *j = &s->journal;
+    int err;
+
+    journal_lock(j);
+    err = journal_checkpoint(s);
+    if (err == 0 && (j->active.fd >= 0 || j->retired.fd >= 0))
+        err = journal_remove(s);
+    journal_unlock(j);
     return err;
 }
 

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "kv/snapshot.h"
+#include "log/journal_erase.h"
 #include "partition/private.h"
 
 #define RETRY_US (UINT64_C(5) * 1000000)
@@ -70,6 +71,7 @@ void cache_on_loaded(struct partition *p, int64_t start)
     ASTOREX(&c->resync_start, 0);
     ASTOREX(&c->resync_end, 0);
     ASTOREX(&c->purge_end, start);
+    ASTOREX(&c->purged_end, 0);
     /* Replay would find the first stub only after this replica has joined the ISR. */
     ASTOREX(&c->gap, is_wanted(p->ps) && log_end(p->main) > 0);
     update_mode(p, start);
@@ -230,6 +232,35 @@ static void apply_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
     }
 }
 
+/* Whether the log may still hold keys from before the switch to cache mode. */
+static bool is_purging(const struct partition *p)
+{
+    return ALOADX(&p->cache.on) && ALOADX(&p->cache.purged_end) != ALOADX(&p->cache.purge_end);
+}
+
+static void erase_journal(void *arg, int err)
+{
+    struct partition *p = arg;
+
+    if (err == 0)
+        err = log_store_erase_journal(p->ps->o.store);
+    report_failure(p, err);
+    if (err != 0)
+        ASTOREX(&p->cache.purged_end, 0);
+}
+
+/* Once no segment holds the keys from before the switch, their copies in the commit journal are erased. */
+static void finish_purge(struct partition *p)
+{
+    int64_t end = ALOADX(&p->cache.purge_end);
+    struct log_segment_info first;
+
+    if (log_segments(p->main, &first, 1) != 0 && first.bytes != 0 && first.base < end)
+        return;
+    ASTOREX(&p->cache.purged_end, end);
+    partitions_between_snapshots(p->ps, erase_journal, p);
+}
+
 /* Snapshots are small in cache mode. They remove stubs, and the keys from before the switch. */
 static void start_due_snapshot(struct partition *p)
 {
@@ -237,8 +268,7 @@ static void start_due_snapshot(struct partition *p)
     uint64_t now_us = clock_mono_us(),
              share = MAX_OF(NODE_STUB_BYTES / ALOADX(&p->ps->slots.owning), STUB_BYTES_MIN);
     bool grown = log_bytes(p->main) >= ALOADX(&p->snapshot_bytes) + share + 2 * ALOADX(&c->snapshot_bytes);
-    bool purge = log_start(p->main) < ALOADX(&c->purge_end) && ALOADX(&p->pinned) == INT64_MAX &&
-                 now_us >= c->purge_after_us;
+    bool purge = is_purging(p) && ALOADX(&p->pinned) == INT64_MAX && now_us >= c->purge_after_us;
 
     if (!(grown || purge) || ALOADX(&p->snapshot_asked) || now_us < ALOADX(&p->snapshot_retry_us))
         return;
@@ -260,5 +290,7 @@ void cache_maintain(struct partition *p)
     if (!on || partition_role(p) == PARTITION_NONE)
         return;
     cache_limit_backlog(p, MIN_OF(log_hw(p->main), partition_applied(p)));
+    if (is_purging(p))
+        finish_purge(p);
     start_due_snapshot(p);
 }

@@ -17,6 +17,7 @@ struct partition_cache {
      * resync_end on. */
     int64_t resync_start, resync_end;
     int64_t purge_end;       /* the log below may hold keys from before the switch */
+    int64_t purged_end;      /* equals purge_end once that part of the log is deleted */
     uint64_t snapshot_bytes; /* of the last snapshot's file */
     uint64_t purge_after_us;
     uint64_t persist_after_us; /* UINT64_MAX while cache_persist is queued or runs */
