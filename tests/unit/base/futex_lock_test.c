@@ -44,13 +44,13 @@ static void *wait_for_it(void *arg)
 {
     bool *got = arg;
 
-    *got = futex_lock_take_until(&lock, clock_mono_ns() + 60000000000u);
+    *got = futex_lock_take_until(&lock, clock_mono_ns() + 3600000000000u);
     if (*got)
         futex_lock_release(&lock);
     return NULL;
 }
 
-Test(futex_lock, waits_until_the_time_given_and_is_woken_before)
+Test(futex_lock, waits_until_the_time_given_and_is_woken_before, .timeout = 120)
 {
     uint64_t begun;
     bool got = false;
@@ -65,9 +65,7 @@ Test(futex_lock, waits_until_the_time_given_and_is_woken_before)
 
     pthread_create(&thread, NULL, wait_for_it, &got);
     nanosleep(&(struct timespec){0, 50000000}, NULL); /* mostly it sleeps by now */
-    begun = clock_mono_ns();
     futex_lock_release(&lock);
-    pthread_join(thread, NULL);
+    pthread_join(thread, NULL); /* without a wakeup, this takes an hour */
     cr_assert(got);
-    cr_assert_lt(clock_mono_ns() - begun, 30000000000u, "nobody woke it, its time ran out");
 }

@@ -1,3 +1,5 @@
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -161,14 +163,7 @@ Test(bus, large_answers_come_whole_and_small_ones_do_not_wait_behind_them)
     uint8_t *want = mem_alloc(SIZE);
 
     fill_pattern(want, SIZE);
-    for (unsigned i = 0; i < 2; i++)
-        node_open(i, &(struct node_options){.heartbeat_ms = 5000});
-    for (unsigned i = 0; i < 2; i++) {
-        node_targets(i, 3, true);
-        node_start(i);
-    }
-    for (unsigned i = 0; i < 2; i++)
-        wait_at_least(&nodes[i].ups, 1);
+    start_nodes(2);
     call_begin(&big, 0, 2, BUS_QUEUE_CONTROL, SLICE_LIT("big 20971520"), 20000);
     call_begin(&small, 0, 2, BUS_FETCH, SLICE_LIT("nobody handles it"), 10000);
     call_wait(&small);
@@ -224,7 +219,7 @@ Test(bus, what_is_too_large_is_refused_at_once)
 
 Test(bus, many_large_messages_share_a_small_bound_of_half_received_ones)
 {
-    struct node_options tight = {.assembly_max = 1 << 20, .no_compression = true, .heartbeat_ms = 500};
+    struct node_options tight = {.assembly_max = 1 << 20, .no_compression = true};
     struct result r[8];
 
     node_open(0, &tight);
@@ -440,9 +435,18 @@ Test(bus, a_peer_that_leaves_a_ping_unanswered_is_silent_until_it_answers)
 
 /* ---- a peer that takes less than it is sent -------------------------------------------------------------------------------------- */
 
+/* TCP would give up a peer that does not read for 1.5 s (rule 24). */
+static void disable_tcp_timeouts(void)
+{
+    const unsigned none = 0;
+
+    for (int fd = 0; fd < 1024; fd++)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &none, sizeof(none));
+}
+
 static void start_patient_nodes(struct standstill *s, unsigned worker, uint64_t waiting_max)
 {
-    const struct node_options patient = {.heartbeat_ms = 4000, .no_compression = true, .waiting_max = waiting_max};
+    const struct node_options patient = {.no_compression = true, .waiting_max = waiting_max};
 
     for (unsigned i = 0; i < 2; i++)
         node_open(i, &patient);
@@ -451,6 +455,7 @@ static void start_patient_nodes(struct standstill *s, unsigned worker, uint64_t 
         node_start(i);
     }
     wait_at_least(&nodes[0].ups, 1);
+    disable_tcp_timeouts();
     s->mail.deliver = stand_still;
     worker_post(workers_extra(nodes[1].ws, worker), &s->mail);
 }
@@ -485,6 +490,12 @@ static void all_arrived(uint32_t n)
     cr_assert_eq(nodes[0].downs, 0);
 }
 
+static void do_nothing(struct worker *w, void *arg)
+{
+    (void)w;
+    (void)arg;
+}
+
 Test(bus, what_a_peer_does_not_take_waits_and_other_types_pass_it)
 {
     struct standstill s = {0};
@@ -493,6 +504,7 @@ Test(bus, what_a_peer_does_not_take_waits_and_other_types_pass_it)
     start_patient_nodes(&s, 1, 0);
     cr_assert_eq(send_notes(BUS_QUEUE_DELIVER, 1500, 100000), 1500u);
     call_begin(&r, 0, 2, BUS_QUEUE_CONTROL, SLICE_LIT("echo"), 10000);
+    worker_run(workers_extra(nodes[0].ws, 1), do_nothing, NULL); /* the call is queued beside the notes */
     s.may_go = true;
     call_wait(&r);
     cr_assert_eq(r.err, 0);
@@ -505,17 +517,11 @@ Test(bus, what_a_peer_does_not_take_waits_and_other_types_pass_it)
 Test(bus, more_than_may_wait_on_the_control_channel_is_refused_and_the_connection_stays)
 {
     struct standstill s = {0};
-    uint64_t began;
     uint32_t n;
 
     start_patient_nodes(&s, 0, 0);
-    began = clock_mono_us();
     n = send_notes(BUS_RAFT, 200, 1000000);
     s.may_go = true;
-    if (clock_mono_us() - began > 1000000) { /* TCP gives a peer up that does not read for 1.5 s (rule 24) */
-        stop_nodes(2);                       /* one of them still looks at `s` */
-        cr_skip_test("this machine is too slow for it now");
-    }
     cr_assert(n >= 64 && n < 100, "%u were taken", n);
     all_arrived(n);
     stop_nodes(2);

@@ -375,14 +375,15 @@ Test(hostile, a_proven_peer_that_falls_silent_is_down_after_a_few_heartbeats)
 {
     int fd;
 
-    start_nodes(2);
+    node_open(0, &(struct node_options){.heartbeat_ms = 100});
+    node_start(0);
     fd = friendly(0, BUS_CONTROL);
     cr_assert(hung_up(fd)); /* three heartbeats of 100 ms */
     close(fd);
     fd = friendly(0, BUS_DATA);
     cr_assert(hung_up(fd));
     close(fd);
-    stop_nodes(2);
+    stop_nodes(1);
 }
 
 /* ---- a listener that accepts and says nothing: a half-open or stopped node ---- */
@@ -536,7 +537,7 @@ Test(hostile, a_node_on_an_old_copy_of_its_disk_is_refused_also_when_it_is_found
 {
     uint64_t epoch = 1;
 
-    start_nodes(2); /* both of epoch 1 */
+    start_nodes_with(2, &(struct node_options){.heartbeat_ms = 1000}); /* both of epoch 1 */
     worker_run(workers_extra(nodes[0].ws, 0), know_epoch, &epoch);
     cr_assert(is_up(0), "as old as it should be");
     epoch = 2; /* the topology tells of another start */

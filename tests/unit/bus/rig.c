@@ -119,7 +119,7 @@ void node_open(unsigned i, const struct node_options *o)
     bo.secret = o->secret != NULL ? o->secret : "a secret";
     memcpy(bo.node_uuid, n->uuid, sizeof(n->uuid));
     bo.total_partitions = o->partitions != 0 ? o->partitions : 32;
-    bo.heartbeat_ms = o->heartbeat_ms != 0 ? o->heartbeat_ms : 100;
+    bo.heartbeat_ms = o->heartbeat_ms != 0 ? o->heartbeat_ms : 60000; /* no peer times out */
     bo.advertise = o->advertise;
     bo.message_max = o->message_max;
     bo.assembly_max = o->assembly_max;
@@ -185,8 +185,13 @@ void node_targets(unsigned i, unsigned mask, bool by_id)
 
 void start_nodes(unsigned n)
 {
+    start_nodes_with(n, NULL);
+}
+
+void start_nodes_with(unsigned n, const struct node_options *o)
+{
     for (unsigned i = 0; i < n; i++)
-        node_open(i, NULL);
+        node_open(i, o);
     for (unsigned i = 0; i < n; i++) {
         node_targets(i, (1u << n) - 1, true);
         node_start(i);

@@ -48,6 +48,7 @@ void node_stop(unsigned i);
 /* Node i keeps connections to the nodes in the mask, by address alone or with id and uuid. */
 void node_targets(unsigned i, unsigned mask, bool by_id);
 void start_nodes(unsigned n); /* with defaults, all knowing all, and waits until all are up */
+void start_nodes_with(unsigned n, const struct node_options *o);
 void stop_nodes(unsigned n);
 
 /* Waits at most 10 s until *counter >= n. */

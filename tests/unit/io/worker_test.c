@@ -357,18 +357,27 @@ Test(worker, a_grace_period_waits_for_who_is_inside_a_turn_and_not_for_sleepers)
     finish(ws);
 }
 
+struct moment {
+    uint64_t mono_us;
+    int64_t wall_ms;
+};
+
 static void check_clock(struct worker *w, void *arg)
 {
-    (void)arg;
-    cr_assert(llabs((long long)worker_wall_ms(w) - clock_wall_ms()) < 1000);
-    cr_assert(clock_mono_us() - worker_now_us(w) < 1000000);
+    const struct moment *before = arg;
+
+    cr_assert_geq(worker_now_us(w), before->mono_us);
+    cr_assert_leq(worker_now_us(w), clock_mono_us());
+    cr_assert_geq(worker_wall_ms(w), before->wall_ms - 1); /* rounding */
+    cr_assert_leq(worker_wall_ms(w), clock_wall_ms() + 1);
 }
 
 Test(worker, the_clock_of_a_turn_is_right)
 {
+    struct moment before = {clock_mono_us(), clock_wall_ms()};
     struct workers *ws = start(3);
 
-    workers_run_each(ws, check_clock, NULL);
+    workers_run_each(ws, check_clock, &before);
     finish(ws);
 }
 

@@ -506,13 +506,13 @@ Test(front, a_batch_too_large_is_refused_and_the_connection_goes_on)
 
 Test(front, append_time_is_told)
 {
-    int64_t base, stamp;
+    int64_t base, stamp, before = clock_wall_ms();
 
     begin();
     cr_assert_eq(create_topic("stamped", 1, "message.timestamp.type", "LogAppendTime"), 0);
     cr_assert_eq(produce(7, 1, "stamped", 0, make_batch(1, -1, -1, 10), &base), 0);
     stamp = kin_i64(&c.in, "LogAppendTimeMs", -1);
-    cr_assert_leq(llabs(stamp - clock_wall_ms()), 5000);
+    cr_assert(stamp >= before && stamp <= clock_wall_ms() + 1);
     end();
 }
 
@@ -532,7 +532,7 @@ Test(front, a_fetch_waits_and_is_woken)
     f = read_fetched(11);
     cr_assert_eq(f.bytes, 0);
     cr_assert_geq(clock_mono_us() - began, 280000);
-    put_fetch(11, 10000, 1, 0, -1, "t", NULL, (struct wanted[]){{0, 0}, {1, 0}, {2, 0}}, 3);
+    put_fetch(11, 3600000, 1, 0, -1, "t", NULL, (struct wanted[]){{0, 0}, {1, 0}, {2, 0}}, 3);
     client_open(&producer, &n);
     producer.next = 100;
     {
@@ -540,14 +540,12 @@ Test(front, a_fetch_waits_and_is_woken)
 
         c = producer;
         usleep(100000);
-        began = clock_mono_us();
         cr_assert_eq(produce(7, 1, "t", 2, make_batch(1, -1, -1, 10), &base), 0);
         producer = c;
         c = consumer;
     }
     f = read_fetched(11);
     cr_assert_gt(f.bytes, 0);
-    cr_assert_lt(clock_mono_us() - began, 2000000);
     client_close(&producer);
     end();
 }

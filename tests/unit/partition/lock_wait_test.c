@@ -1,11 +1,10 @@
 /* Who finds a partition taken waits, is parked and woken. */
 #include <criterion/criterion.h>
 #include <pthread.h>
-#include <stdio.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/listener.h"
@@ -21,20 +20,17 @@ struct client {
     int first;   /* what the first try said */
     int entered; /* atomic */
     int retried; /* atomic */
-    uint64_t took_us;
 };
 
 static void try_enter(struct client *c)
 {
     struct partition_guard guards[4];
     uint32_t all[4] = {0, 1, 2, 3};
-    uint64_t begun = clock_mono_us();
     int err;
 
     c->park.worker = worker_current();
     err = c->set ? partition_enter_set(c->r->ps, all, 4, 0, &c->park, guards)
                  : partition_enter(partitions_get(c->r->ps, 2), 0, &c->park, &guards[0]);
-    c->took_us = clock_mono_us() - begun;
     if (c->first == 1)
         c->first = err;
     if (err == ERR_PARKED && c->cancel) {
@@ -69,6 +65,12 @@ static void deliver(struct worker *w, struct mail *m)
     try_enter(c);
 }
 
+static void do_nothing(struct worker *w, void *arg)
+{
+    (void)w;
+    (void)arg;
+}
+
 static void park_and_wake(bool set)
 {
     struct rig r;
@@ -86,7 +88,7 @@ static void park_and_wake(bool set)
         c[i].mail.deliver = deliver;
         worker_post(workers_get(r.ws, (unsigned)i % 2), &c[i].mail);
     }
-    usleep(50000);
+    workers_run_each(r.ws, do_nothing, NULL); /* mail is delivered in order */
     cr_assert(partition_is_wanted(partitions_get(r.ps, 2)));
     for (int i = 0; i < 4; i++)
         cr_assert_eq(__atomic_load_n(&c[i].entered, __ATOMIC_ACQUIRE), 0);
@@ -268,24 +270,26 @@ Test(parking, without_a_park_it_is_busy)
     rig_fini(&r);
 }
 
+/* Neither sleeps nor writes. tests/bench/partition_engine.c measures the time. */
 Test(enter, without_contention_it_costs_next_to_nothing)
 {
     enum { N = 200000 };
     struct rig r;
     struct partition_guard g;
-    uint64_t begun, ns;
+    struct rusage before, after;
+    int64_t end;
 
     rig_init(&r, 1);
     rig_open(&r);
-    begun = clock_mono_ns();
+    end = log_end(partition_main_log(partitions_get(r.ps, 0)));
+    getrusage(RUSAGE_THREAD, &before);
     for (int i = 0; i < N; i++) {
         cr_assert_eq(rig_enter(partitions_get(r.ps, 0), &g), 0);
         cr_assert_eq(partition_leave(&g), 0);
     }
-    ns = (clock_mono_ns() - begun) / N;
-    fprintf(stderr, "enter and leave: %llu ns\n", (unsigned long long)ns);
-    /* Generous: the machine may be busy and instrumented. */
-    cr_assert_lt(ns, 5000);
+    getrusage(RUSAGE_THREAD, &after);
+    cr_assert_lt(after.ru_nvcsw - before.ru_nvcsw, N / 100); /* maintenance takes the lock now and then */
+    cr_assert_eq(log_end(partition_main_log(partitions_get(r.ps, 0))), end);
     rig_close(&r);
     rig_fini(&r);
 }

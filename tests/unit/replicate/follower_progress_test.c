@@ -528,11 +528,8 @@ Test(session, who_is_about_to_join_is_waited_for)
     cr_assert(SIM_WAIT(log_hw(main_log(&f)) == second));
     tell(&f, f.session, -1, first, last, 0);
     upto = write_one(&f);
-    while (clock_mono_us() - told_us < 800000) {
-        cr_assert_eq(log_hw(main_log(&f)), second);
-        sim_nap();
-    }
     cr_assert(SIM_WAIT(log_hw(main_log(&f)) == upto)); /* not for ever */
+    cr_assert_geq(clock_mono_us() - told_us, 800000);
     end(&f);
 }
 
