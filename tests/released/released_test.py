@@ -9,6 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+import sample_data_level_13
 from access_clients import Client
 from admin_tools import admin
 from corruption import set_boot_id
@@ -25,6 +26,7 @@ from sample_data import check
 from wire import Amqp
 
 RELEASES = sorted(d for d in HERE.iterdir() if d.is_dir() and any(d.glob("*.tar.xz")))
+FROM_LEVEL_13 = [r for r in RELEASES if r.name not in ("b3d4023", "level-6", "88918cd1")]
 
 
 def unpack(release, name, nodes):
@@ -43,6 +45,8 @@ def opens_alone(release, name):
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, name, [node])
         check([node.start()])
+        if release in FROM_LEVEL_13:
+            sample_data_level_13.check([node])
         node.kill()
         Node.start(node)  # what it was turned into opens, too
 
@@ -54,6 +58,17 @@ def opens_in_three(release, name):
         c.form()
         healthy(c)
         check(c.members)
+        if release in FROM_LEVEL_13:
+            sample_data_level_13.check(c.members)
+
+
+@test("faults", cases={f"{r.name}_{name}": (r, name) for r in FROM_LEVEL_13 for name in sample_data_level_13.VARIANTS})
+def opens_with_other_key_storage(release, name):
+    with Cluster(3, "--kv.ack=quorum", start=False) as c:
+        unpack(release, name, c.members)
+        c.form()
+        healthy(c)
+        sample_data_level_13.VARIANTS[name][1](c.members)
 
 
 @test

@@ -168,7 +168,11 @@ def check(nodes: list[Any]) -> None:
     assert redis(nodes, "LRANGE", "list", 0, -1) == [b"%d" % i for i in range(3, 400)]
     assert set(redis(nodes, "SMEMBERS", "set")) == {b"%d" % i for i in range(0, 900, 3) if i != 3}
     assert redis(nodes, "EXISTS", "gone") == 0
+    check_topics_and_queues(nodes)
 
+
+def check_topics_and_queues(nodes: list[Any]) -> None:
+    """Consumes the messages."""
     for partition in range(3):
         got, offset = [], 15 if partition == 2 else 0
         while offset < RECORDS:
