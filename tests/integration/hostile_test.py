@@ -319,7 +319,7 @@ def memory_runs_out_and_comes_back():
         except OSError:
             pass
         assert c.call("DEL", *["v%d" % i for i in range(kept)]) == kept
-        eventually(lambda: not refuses(c, "SET", "a", b"y" * 8_000_000))
+        assert not refuses(c, "SET", "a", b"y" * 8_000_000)
         still_serves(node)
 
 
@@ -397,7 +397,7 @@ def scripts_watches_subscriptions_and_declarations_wait_for_memory():
         assert Resp(node.control).call("SUBSCRIBE", "a")[0] == b"subscribe"
         assert c.call("WATCH", "a") == b"OK" and refuses(c, "WATCH", "b")
         control.call("GOMSG", "config", "set", "node.memory_limit", "0")
-        eventually(lambda: not refuses(c, "SET", "other", 1))
+        assert not refuses(c, "SET", "other", 1)
         assert c.pipeline([("MULTI",), ("SET", "b", 1), ("EXEC",)])[-1] is None, "b was not watched"
         assert c.pipeline([("WATCH", "a", "b"), ("MULTI",), ("SET", "b", 1), ("EXEC",)])[-1] == [b"OK"]
         assert refused() == [False] * 5 and declared("new", "new", "new") == "all"

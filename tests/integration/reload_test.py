@@ -38,8 +38,8 @@ HALF_A_SECOND = "local t = os.clock() while os.clock() < t + 0.5 do end"
 
 
 def uses_are_counted(node):
-    eventually(lambda: not resp_refuses(node, "SET", "used", "v"))  # a row before this makes memory short
     c = Resp(node.ports["resp"])
+    c.call("SET", "used", "v")
     return not isinstance(c.pipeline([("OBJECT", "FREQ", "used")])[0], RespError)
 
 

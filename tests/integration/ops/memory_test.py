@@ -90,9 +90,7 @@ def long_replies_are_refused_before_they_are_built():
             c.call("FLUSHALL")
             value = b"v" * VALUE
             others = {"fields": ("HSET", "h", "f", value), "a list that is turned": ("RPUSH", "l", value)}
-            write = others.get(name, ("SET", "k", value))
-            # The previous round's memory is freed in the background.
-            eventually(lambda c=c, write=write: not isinstance(c.pipeline([write])[0], RespError), every=0.2)
+            c.call(*others.get(name, ("SET", "k", value)))
             with open("/proc/%d/clear_refs" % node.pid, "w") as f:
                 f.write("5")  # VmHWM begins again
             said = answers(port, request)

@@ -173,8 +173,10 @@ Test(tracking, a_long_script_sends_one_message_to_its_own_worker)
     struct rig writer, client;
 
     start_with_bcast_client(&writer, &client, 0);
-    expect(&writer, "EVAL \"redis.call('set', 'u2', 1) for i = 1, 5e6 do end return redis.call('set', 'u1', 1)\" 0\r\n",
-           "+OK\r\n");
+    expect(
+        &writer,
+        "EVAL \"redis.call('set', 'u2', 1) for i = 1, 5e6 do end return redis.call('set', 'u1', 1)\" 0\r\n",
+        "+OK\r\n");
     expect(&client, "PING\r\n", U1_AND_U2 "+PONG\r\n");
     close(client.fd);
     rig_stop(&writer);
