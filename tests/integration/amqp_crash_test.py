@@ -15,7 +15,7 @@ import threading
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node import Node, PATIENCE, SHORT, eventually
+from node import Node, SHORT, eventually
 from runner import run_tests, test
 from wire import Amqp, AmqpClosed, shortstr
 
@@ -227,7 +227,7 @@ def an_unused_queue_expires_after_a_restart_too():
         c.sync()
         c.close()
         node.restart()
-        time.sleep(4 * PATIENCE)  # nobody asks for it: a declare would be a use
+        eventually(lambda: [q["name"] for q in node.gomsg("queues")] == ["lasting"])  # a declare would be a use
         try:
             Amqp(node.ports["amqp"]).declare("short-lived", passive=True, arguments=expires)
             raise AssertionError("it is still there")

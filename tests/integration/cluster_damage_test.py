@@ -7,7 +7,7 @@ import subprocess
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, flip, on_some, whole
+from corruption import ARGS, DamageCluster, KEYS, N, check, cut_power, fill, flip, on_some, synced, whole
 from redis_failover_client import Client, UNKNOWN, equal
 from damage_test import tail_of
 from server_checks import CORRUPTION_ERRORS, expect_errors
@@ -25,21 +25,6 @@ def files(member, kind):
 def written(path):
     with open(path, "rb") as f:
         return f.read(tail_of(path)[1])
-
-
-def synced(cluster):
-    """A sync round that began after this was called is over on every node: all that was written before lies below the marks. Rounds need something to sync, and a busy disk takes its time."""
-    rounds = lambda m: m.metric("gomsg_log_sync_rounds_total")
-    members = [m for m in cluster.members if m.alive()]
-    before = [rounds(m) for m in members]
-    client = Client(cluster)
-
-    def poke():
-        for i in range(8):
-            client.call("poke%d" % i, "SET", "poke%d" % i, "x")
-        return all(rounds(m) >= b + 2 for m, b in zip(members, before))
-    eventually(poke, timeout=60, every=0.05)
-    client.close()
 
 
 def row_of(member, partition):

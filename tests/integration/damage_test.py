@@ -7,7 +7,6 @@ import site
 import struct
 import subprocess
 import sys
-import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 from server_checks import CORRUPTION_ERRORS, expect_errors
@@ -151,7 +150,7 @@ def a_flip_below_the_mark_stops_that_partition_only():
     with Node("--log.fsync_interval=50ms") as node:
         node.start()
         fill(node)
-        time.sleep(0.5)  # several sync rounds: all of it is below the mark
+        eventually(lambda: all(p["log_durable"] == p["log_end"] for p in node.gomsg("partitions")))
         node.kill()
         path = segments(node, "main")[0]
         with open(path, "r+b") as f:

@@ -122,7 +122,7 @@ def a_topic_made_again_keeps_its_records_over_restarts():
         c = Kafka(node.ports["kafka"])
         assert c.create_topic("t", 1) == 0
         assert c.produce("t", 0, batch([b"old"]))[0] == 0
-        time.sleep(1.5)
+        assert node.resp().pipeline([("SET", "k", "v"), ("WAITAOF", 1, 0, 0)])[1][0] == 1  # a sync round of all logs
         delete_topic(c, "t")
         assert c.create_topic("t", 1) == 0
         assert c.produce("t", 0, batch([b"new"]), acks=1)[0] == 0

@@ -139,3 +139,20 @@ def set_boot_id(member, boot_id):
         head[18:34] = boot_id  # after kind, version and cluster id
         f.seek(4)
         f.write(struct.pack(">I", crc32c(bytes(head))) + head)
+
+
+def synced(cluster):
+    """Waits until all earlier writes lie below the sync marks of every node. Rounds need something to sync."""
+    members = [m for m in cluster.members if m.alive()]
+
+    def rounds():
+        return [m.metric("gomsg_log_sync_rounds_total") for m in members]
+
+    def poke():
+        for i in range(8):
+            client.call("poke%d" % i, "SET", "poke%d" % i, "x")
+        return all(now >= then + 2 for now, then in zip(rounds(), before, strict=True))
+
+    before, client = rounds(), Client(cluster)
+    eventually(poke, timeout=60, every=0.05)
+    client.close()

@@ -18,7 +18,7 @@ class Client:
 
     def _conn(self, member):
         if member not in self.conns:
-            self.conns[member] = Resp(member.ports["resp"])
+            self.conns[member] = Resp(member.ports["resp"], host=member.host)
         return self.conns[member]
 
     def _drop(self, member):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
+from corruption import synced
 from local_cluster import Cluster, partition_of_queue
 from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
@@ -147,7 +148,7 @@ def what_is_confirmed_after_a_power_cut_outlives_a_former_checkpoint() -> None:
         nodes = list(cluster.nodes.values())
         queue = queue_led_by(cluster, nodes[0])
         filled(amqp(nodes[0]), queue, 10)
-        time.sleep(2.5)  # synced
+        synced(cluster)
         for n in nodes:
             n.ctl("config", "set", "log.fsync", "never")
         ledgers = [open(os.path.join(n.data, "ledger"), "rb").read() for n in nodes]

@@ -15,7 +15,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import netns
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
 from local_cluster import Cluster
-from node import PATIENCE, UNREACHABLE, eventually
+from node import UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import Skip, run_tests, test
 from wire import AmqpClosed, shortstr
@@ -51,7 +51,7 @@ def a_queue_in_memory_that_nobody_uses_expires_at_the_next_leader_too() -> None:
         p.publish(q, b"1")
         assert confirmed_to(p, 1) == []
         move_leader(cluster, q, a)
-        time.sleep(6 * PATIENCE)  # who asks for it would use it
+        eventually(lambda: b.gomsg("queues") == [])  # a declare would be a use
         try:
             amqp(b).declare(q, durable=False, passive=True)
             raise AssertionError("it is still there")

@@ -282,7 +282,8 @@ def topics_that_lost_records_come_back():
             put(k, "compact", pair)
             back_up(node, folder)
         left = [(2, b"a", b"2"), (4, b"c", b"1")]
-        eventually(lambda: read(k, "compact") == left)
+        # Removing the tombstone takes two passes, each with about ten fsyncs in sequence.
+        eventually(lambda: read(k, "compact") == left, 120)
         back_up(node, folder)
         with restored(folder) as new:
             k = Kafka(new.ports["kafka"])

@@ -120,8 +120,11 @@ def a_late_standby_gets_snapshots_checkpoints_and_large_batches():
             redis.call("SET", f"k{i % 5}", b"%-50000d" % i)
         a.gomsg("snapshot")
         publish(a, "q", [bytes(100000)] * 200)
+        assert list(Path(a.members[0].data).glob(f"p-*/queue/*/{0:020}.log"))
         drain(amqp(a.members[0]), "q")
-        eventually(lambda: list(Path(a.members[0].data).glob("p-*/queue/*/checkpoint")))
+        # A checkpoint from before the messages were settled trims nothing.
+        eventually(lambda: not list(Path(a.members[0].data).glob(f"p-*/queue/*/{0:020}.log")))
+        assert a.gomsg("partitions")[0]["log_start"] > 0
         publish(a, "q", [b"kept"])
         redis.call("SET", "large", large)
         b.link("create", a.address)
