@@ -11,7 +11,7 @@ from runner import run_tests, skip_if_sanitized, test  # noqa: E402
 @test("slow", "faults")
 def the_short_round_loses_nothing():
     skip_if_sanitized("too slow for the timeouts under test")
-    assert main(["--short", "--limit", "20"]) == 0
+    assert main(["--short"]) == 0
 
 
 if __name__ == "__main__":

@@ -70,7 +70,7 @@ class Round:
         return self.history.mark(text)
 
     def recovered(self, what, since, limit=None, until=None):
-        """From `since` on every lane of every protocol has to write again; limit None: the run's."""
+        """From `since` on every lane of every protocol has to write again. `limit` replaces --limit, if that is given."""
         self.expected.append((what, since, limit, until))
 
     def wrong(self, text):
@@ -94,9 +94,9 @@ class Round:
         """From now on every lane writes again; waits for that."""
         t = self.mark(what)
         self.recovered(what, t, limit)
-        self.wait_recovered(t, max(15, limit or 0))
+        self.wait_recovered(t)
 
-    def wait_recovered(self, since, timeout=15):
+    def wait_recovered(self, since, timeout=60):
         """Until each lane has written something begun after `since`; a lane that does not is reported by C7 later."""
         deadline = time.monotonic() + timeout * PATIENCE
         while time.monotonic() < deadline:
@@ -175,7 +175,7 @@ def kill_all(r):
     t = r.mark("restart of all")
     r.cluster.start()
     r.recovered("all killed, from their restart", t, limit=10)
-    r.wait_recovered(t, 30)
+    r.wait_recovered(t)
 
 
 # ---- 5, 28: processes that stand still -------------------------------------------------------------------------------------------
@@ -183,6 +183,8 @@ def pause(r, node, seconds, what):
     t = r.mark("SIGSTOP %s (%s) for %g s" % (node.name, what, seconds))
     node.pause()
     r.sleep(seconds)
+    if seconds >= 4:
+        r.wait_recovered(t)
     woke = r.mark("SIGCONT " + node.name)
     node.resume()
     if seconds >= 4:
@@ -258,6 +260,7 @@ def stale_leader(r):
     node.pause()
     late.start()
     r.sleep(10)
+    r.wait_recovered(t)
     woke = r.mark("SIGCONT " + node.name)
     node.resume()
     r.recovered("leader paused", t, until=woke)
@@ -450,6 +453,8 @@ def cable(r, node, seconds):
     t = r.mark("link of %s down for %g s" % (node.name, seconds))
     r.cluster.net.link(node.index, False)
     r.sleep(seconds)
+    if seconds >= 5:
+        r.wait_recovered(t)
     r.cluster.net.link(node.index, True)
     up = r.mark("link up")
     if seconds >= 5:

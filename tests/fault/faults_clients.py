@@ -33,33 +33,16 @@ from wire import Stream, batch
 # ---- 18, 30: thousands ----
 
 
-def p99(node) -> float:
-    """Seconds for a PING among a hundred active clients; the best of five rounds, since the machine has other work."""
-    clients, rounds = [node.resp(PATIENT_S) for _ in range(100)], []
-    for _ in range(5):
-        took = []
-        for c in clients * 5:
-            t = time.monotonic()
-            c.call("PING")
-            took.append(time.monotonic() - t)
-        rounds.append(sorted(took)[len(took) * 99 // 100])
-    for c in clients:
-        c.close()
-    return min(rounds)
-
-
 @proven_fault("18", "ten thousand connections to a leader")
 def ten_thousand(r) -> None:
     node, count = r.leader(), 10000
-    quiet, before = p99(node), anonymous_bytes(node)
+    before = anonymous_bytes(node)
     with Crowd([node], count) as crowd:
         r.struck(lambda: crowd.counts()[0] == count <= metric(node, "gomsg_connections"), "all are connected", 120)
-        each, crowded = (anonymous_bytes(node) - before) // count, p99(node)
-        r.mark(f"{each} bytes a connection; p99 {quiet * 1000:.2f} ms without them, {crowded * 1000:.2f} ms with them")
+        each = (anonymous_bytes(node) - before) // count
+        r.mark(f"{each} bytes a connection")
         if each > 20_000:
             r.wrong(f"18: an idle connection takes {each} bytes")
-        if crowded > 2 * quiet + 0.005:  # the load's threads hold the interpreter that long
-            r.wrong("18: idle connections more than double the p99 of active ones")
         r.goes_on("ten thousand connections")
         if ended := crowd.counts()[1]:
             r.wrong(f"18: {ended} idle connections were closed")

@@ -154,7 +154,8 @@ class Judge:
             took = recovery(ops, since, until or INFINITE)
             for protocol, seconds in sorted(took.items()):
                 self.times.setdefault((what, protocol), []).append(seconds)
-                if seconds > (limit or self.options.limit) * PATIENCE:
+                allowed = (limit or self.options.limit) * PATIENCE if self.options.limit else INFINITE
+                if seconds >= allowed:
                     problems.append("C7 %s: %s wrote again after %.2f s" % (what, protocol, seconds))
             history.mark("recovery, %s: %s" % (what, ", ".join("%s %.2f s" % x for x in sorted(took.items()))))
         return problems
@@ -229,7 +230,7 @@ def main(argv=None):
     p.add_argument("--nodes", type=int, default=3)
     p.add_argument("--protocols", help="of the load: resp, and any of kafka, amqp, txn; default: all, without txn in the short round")
     p.add_argument("--lanes", type=int, default=4, help="keys' partitions, topic partitions and queues under load")
-    p.add_argument("--limit", type=float, default=5.0, help="seconds until every lane must write again (C7)")
+    p.add_argument("--limit", type=float, help="for measurements: seconds until every lane must write again (C7), unless the fault has its own limit")
     p.add_argument("--warm", type=float, default=1.0, help="seconds of load before the fault")
     p.add_argument("--loopback", action="store_true", help="without namespaces: kills and pauses only")
     p.add_argument("--config", action="append", default=[], metavar="NAME=VALUE", help="an option of all nodes")

@@ -174,9 +174,9 @@ def who_is_the_last_waits_for_no_snapshot_when_it_stops():
         client.close()
         conn.close()
         time.sleep(2 * PATIENCE)  # the lease is over
-        begin = time.monotonic()
+        eventually(lambda: glob.glob(os.path.join(last.data, "p-*/kv/snapshot-*.tmp")))
         last.stop()
-        assert time.monotonic() - begin < 15 * PATIENCE, time.monotonic() - begin
+        assert re.search("a snapshot failed.*error=CANCELLED", last.log())
 
 
 @test("faults")

@@ -684,17 +684,18 @@ def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
     """Before the node knows that it is alone: its lease still runs when EXEC begins to change the cluster."""
     c, other = survivor.resp(timeout=30 * PATIENCE), survivor.resp(timeout=30 * PATIENCE)
     assert c.pipeline([("MULTI",)] + [("ACL", "SETUSER", "u%d" % i) for i in range(3)])[-1] == b"QUEUED"
+    ordinary = survivor.resp(timeout=30 * PATIENCE)
     for n in rest:
         n.pause()
+    ordinary.send(ordinary.encode("ACL", "SETUSER", "ordinary"))
     c.send(c.encode("EXEC"))
     time.sleep(0.05)  # it holds all others by now
-    began = time.monotonic()
     assert other.call("PING") == b"PONG"
-    took = time.monotonic() - began
+    ended_first = not select.select([ordinary.sock], [], [], 0)[0]
     changed = c.reply()
     for n in rest:
         n.resume()
-    assert took < 2.5 * PATIENCE, took
+    assert ended_first, "EXEC waited as long as an earlier change that holds nobody"
     assert str(changed[0]).startswith(("ERR timed out", "ERR no majority")), changed
     assert [str(e)[:15] for e in changed[1:]] == ["ERR no majority"] * 2, changed
 
@@ -743,7 +744,7 @@ def the_minority_refuses():
         eventually(down, retry=(AssertionError, UNREACHABLE))
         assert "cluster_state:fail" in survivor.resp().call("CLUSTER", "INFO").decode()
         # EXEC holds all others of the node back while it changes the cluster: it does not wait for a majority.
-        c = survivor.resp(timeout=3)
+        c = survivor.resp()
         assert [c.call("MULTI"), c.call("ACL", "SETUSER", "somebody")] == [b"OK", b"QUEUED"]
         changed, = c.call("EXEC")
         assert str(changed).startswith("ERR no majority"), changed

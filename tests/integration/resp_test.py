@@ -281,7 +281,7 @@ def very_many_keys_cost_in_proportion():
     with Node("--node.threads=2") as node:
         node.start()
         waiter, pusher = Resp(node.ports["resp"]), Resp(node.ports["resp"])
-        begun = time.monotonic()
+        cpu_before = node.cpu_seconds()
         assert waiter.call("BLPOP", *keys, "0.1") is None
         waiter.send(waiter.encode("BLPOP", *keys, 0))
         while b"blocked_clients:1\r\n" not in pusher.call("INFO", "clients"):
@@ -291,7 +291,7 @@ def very_many_keys_cost_in_proportion():
         waiter.call("WATCH", *keys)
         pusher.call("SET", "k99999", 1)
         assert waiter.pipeline([("MULTI",), ("PING",), ("EXEC",)])[2] is None
-        assert time.monotonic() - begun < 20, time.monotonic() - begun
+        assert node.cpu_seconds() - cpu_before < 20, "the work is quadratic in the number of keys"
 
 
 @test

@@ -2,8 +2,8 @@
 import hashlib
 import site
 import struct
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -24,21 +24,25 @@ def body(name, size):
 RECORD = body(b"k", MB + 12 - 75)  # its batch is as long as a topic takes, and the request a little more than a MB
 
 
-def waits_beside(node, request):
-    """The request's time, and how long the slowest PING took that another connection sent meanwhile."""
-    other, took = Resp(node.ports["resp"], timeout=20 * PATIENCE), []
-    began = time.monotonic()
-    thread = threading.Thread(target=lambda: (request(), took.append(time.monotonic() - began)))
-    thread.start()
-    worst = 0
-    while thread.is_alive():
-        sent = time.monotonic()
-        assert other.call("PING") == b"PONG"
-        worst = max(worst, time.monotonic() - sent)
-        time.sleep(0.005)
-    thread.join()
-    assert took, "the request failed"
-    return took[0], worst
+def bytes_written(node):
+    """By write calls: of the worker, and of all other threads."""
+    written = {True: 0, False: 0}
+    for thread in Path(f"/proc/{node.pid}/task").iterdir():
+        count = int((thread / "io").read_text().split("wchar:")[1].split()[0])
+        written[(thread / "comm").read_text().startswith("worker")] += count
+    return written[True], written[False]
+
+
+def written_beside_pings(node, request):
+    """bytes_written during the request. Another connection sends PINGs meanwhile."""
+    other, before = Resp(node.ports["resp"]), bytes_written(node)
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(request)
+        while not running.done():
+            assert other.call("PING") == b"PONG"
+            time.sleep(0.1)
+        running.result()
+    return [now - then for now, then in zip(bytes_written(node), before)]
 
 
 @test("slow")
@@ -67,9 +71,8 @@ def others_are_served_while_long_requests_are_written():
             assert queues.confirmed()[0]
 
         for request in (lambda: resp.call("SET", "s", body(b"s", 3 * MB)), transaction, produce, publish):
-            took, worst = waits_beside(node, request)
-            assert took > 2.9, "nothing was slow: %.1f s" % took
-            assert worst < 2.5, "%s held up others for %.1f s" % (request, worst)
+            by_worker, by_others = written_beside_pings(node, request)
+            assert by_worker < MB <= by_others, (request, by_worker, by_others)
         assert resp.call("GET", "a") == body(b"a", 3 * MB)
 
 

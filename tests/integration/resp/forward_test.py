@@ -3,7 +3,6 @@
 
 import contextlib
 import hmac
-import re
 import signal
 import site
 import socket
@@ -246,12 +245,12 @@ def connections_close_when_the_primary_changes():
         primary, relay, other = roles(cluster.members)
         blocked = block(relay, primary)
         with paused(primary):
-            waiting = [forwarded(relay), forwarded(other)]
             assert blocked.at_end() and relay.metric("gomsg_resp_forward_interrupted_total") > 0
-            for client in waiting:  # a loaded machine may not finish the election in time
-                assert re.match("b'3'|MASTERDOWN", error_of(client, "GET", "a"))
+            successor = eventually(lambda: [node for node in (relay, other) if probe(node) == 200])[0]
+            follower = other if successor is relay else relay
+            eventually(lambda: follower.resp().call("ROLE")[2] == successor.ports["resp"])
             for node in relay, other:
-                wait_for_reply(node, b"3", "GET", "a")
+                assert forwarded(node).call("GET", "a") == b"3"
 
         healthy(cluster)
         primary, relay, other = roles(cluster.members)

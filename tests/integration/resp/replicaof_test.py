@@ -101,9 +101,8 @@ def random_writes_are_followed():
                 time.sleep(0.002)  # so that those of a millisecond have expired
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
             try:
-                eventually(
-                    lambda: not differences(ours, theirs), timeout=3, retry=AssertionError
-                )  # fields go with the sweep
+                # Fields go with the sweep.
+                eventually(lambda: not differences(ours, theirs), retry=AssertionError)
             except AssertionError as e:
                 raise AssertionError((seed, differences(ours, theirs), commands)) from e
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/memory_budget.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
@@ -635,13 +636,13 @@ Test(conn, an_aborted_connection_takes_calls_until_the_turn_ends)
 
 Test(conn, ticks_come_once_a_second)
 {
+    uint64_t began = clock_mono_us();
     int fd;
 
     server_start(1, 0);
     fd = client_connect();
-    wait_for(&server.opened, 1);
-    usleep(2500000);
-    cr_assert(server.ticks >= 2 && server.ticks <= 3, "%d ticks in 2.5 s", server.ticks);
+    wait_for(&server.ticks, 3);
+    cr_assert_geq(clock_mono_us() - began, 1900000);
     close(fd);
     server_stop();
 }
