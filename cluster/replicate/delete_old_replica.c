@@ -74,6 +74,7 @@ void discard_run(struct rpart *part)
 {
     int err = 0;
 
+    CHECK(partition_role(part->p) == PARTITION_NONE);
     stream_table_close_partition(part->r->o.streams, part->index);
     queue_await_writers(partition_queues(part->p));
     LIST_FOREACH (node, &part->logs) {

@@ -238,6 +238,7 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
     while (count < POSITIONS_MAX && (n = list_pop_front(&f->subscribe)) != NULL) {
         struct rpart *part = LIST_ENTRY(n, struct rpart, fetch_node);
 
+        CHECK(part->following == f);
         part->told_resync = partition_needs_resync(part->p);
         fetch_part_put(&parts, part->index, FETCH_SUBSCRIBE | FETCH_PIECES | (part->told_resync ? FETCH_NEEDS_RESYNC : 0), part->epoch);
         q.parts++;
@@ -637,6 +638,7 @@ static void take_watermark(struct rlog *l, const struct fetch_log *a)
 
 void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log *a)
 {
+    CHECK(rpart_follows(l->part) && !l->busy && l->part->working != WORK_STEP);
     if (a->status == FETCH_DATA && a->data.len != 0)
         append(l, a->data);
     else if (a->status == FETCH_LONG && continues(l, a->data))
@@ -820,6 +822,7 @@ static void fetched(struct bus_call *c, int err, struct slice payload)
     struct fetcher *f = call->f;
     bool stale = call->session != f->session && call->session != 0;
 
+    CHECK(call->busy && call->number <= f->requests);
     call->busy = false;
     if (f->r->stopping)
         return;

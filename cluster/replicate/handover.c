@@ -107,6 +107,16 @@ void handovers_free(struct repl_shard *r)
 
 static void enter(struct handover *h, enum handover_state state)
 {
+    static const unsigned allowed[] = {
+        [COPYING] = 1u << PARKING | 1u << DRAINING, /* a standby has no clients to park */
+        [PARKING] = 1u << CARRYING | 1u << DRAINING | 1u << RESUMING,
+        [CARRYING] = 1u << DRAINING | 1u << RESUMING,
+        [DRAINING] = 1u << SENT | 1u << RESUMING,
+        [SENT] = 1u << RESUMING,
+        [RESUMING] = 1u << RESUMING, /* the proposal is refused after the record has changed */
+    };
+
+    CHECK(allowed[h->state] >> state & 1);
     h->state = state;
     h->since_us = replication_now_us();
 }
@@ -210,6 +220,8 @@ static void propose(struct rpart *part, const struct topo_partition *tp)
     struct topo_partition_change c;
     struct handover_proposal *hp;
 
+    CHECK(h->state == SENT && h->proposal == NULL && tp->version == h->version);
+    CHECK(part->role == PARTITION_PARKED || rpart_leads_standby(part));
     topo_change_of(&c, tp);
     c.leader = h->to;
     hp = mem_zalloc(sizeof(*hp));
@@ -425,6 +437,7 @@ static void send_pieces(struct rpart *part)
     struct handover *h = part->handover;
     struct buf text = {0};
 
+    CHECK((h->state == COPYING || h->state == CARRYING) && !h->calling);
     carry_put_head(&text, part, h->begun ? 0 : CARRY_BEGIN);
     if (!h->begun)
         h->left_since = h->left;

@@ -316,6 +316,7 @@ static void go_on(struct install *i)
 {
     if (i->under_way || i->r->stopping)
         return;
+    CHECK(i->pos <= i->size);
     if (i->l == NULL) {
         close_there(i);
         end(i);

@@ -34,6 +34,7 @@ static void proposed(struct topology_proposal *p)
     struct rpart *part = i->part;
 
     if (part != NULL) {
+        CHECK(part->proposal == i);
         part->proposal = NULL;
         if (p->err == ERR_TIMEOUT || p->err == ERR_IO)
             part->unsure = i->version; /* it may still be applied: who it adds counts until the record has gone on */
@@ -68,6 +69,9 @@ static void propose(struct rpart *part, uint32_t insync)
                                     .leader_epoch = part->epoch, .version = rec->version};
     struct insync *i;
 
+    CHECK(part->proposal == NULL && rec->leader == r->node_id && rec->epoch == part->epoch);
+    /* A change either adds one replica or removes some. */
+    CHECK((insync & ~rec->insync) == 0 || __builtin_popcount(insync ^ rec->insync) == 1);
     for (unsigned k = 0; k < rec->count; k++) {
         uint64_t epoch = 0;
 

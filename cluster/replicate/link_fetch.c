@@ -95,6 +95,7 @@ static bool may_append(const struct rlog *l)
 
 static void begin_rewind(struct rlog *l, const char *reason)
 {
+    CHECK(l->part->link_role == LINK_STANDBY && !l->busy);
     diag_warn("the standby copies part of a log again", "log=\"%s\" end=%lld reason=\"%s\"", log_dir(l->log),
               (long long)log_end(l->log), reason);
     l->link->rewinding = true;
@@ -207,6 +208,7 @@ static void on_response(struct bus_call *call, int err, struct slice payload)
     struct link_log *k = f.owner;
     struct repl_shard *r;
 
+    CHECK(k == NULL || &k->fetch->call == call);
     mem_free(CONTAINER_OF(call, struct link_fetch, call));
     if (k == NULL)
         return;

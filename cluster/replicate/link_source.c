@@ -125,6 +125,7 @@ static int read_log(struct link_read *read, struct rlog *l, struct buf *out)
     struct buf bytes = {0};
     int err = 0;
 
+    CHECK(rpart_leads(l->part) && l->part->link_role <= LINK_DEMOTED);
     a.hw = log_hw(l->log);
     if (l->key.kind == LOG_TOPIC && from.end < log_cleaned(l->log))
         log_defer_purges(l->log);

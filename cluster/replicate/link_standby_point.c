@@ -56,6 +56,7 @@ static void fetch_for(struct rlog *l, const struct link_end *e, struct link_quer
     int64_t missing = MAX_OF(e->end, k->source_hw) - MAX_OF(log_end(l->log), e->start);
     uint64_t bytes = missing <= 0 ? 0 : (uint64_t)missing * e->record_bytes;
 
+    CHECK(l->part->link_role == LINK_STANDBY);
     q->missing_bytes += bytes;
     if (k->exhausted_point == q->point) {
         q->unreachable = true;

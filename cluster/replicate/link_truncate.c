@@ -110,6 +110,7 @@ int link_reset_logs(struct rpart *part)
 {
     bool changed = false;
 
+    CHECK(part->target.link_role == LINK_RESETTING && partition_role(part->p) < PARTITION_OPENING);
     stream_table_close_partition(part->r->o.streams, part->index);
     queue_await_writers(partition_queues(part->p));
     queue_unfollow(partition_queues(part->p), 0);
@@ -174,6 +175,7 @@ int link_open_promoted(struct rpart *part)
 {
     struct cluster_link link;
 
+    CHECK(part->target.link_role == LINK_SOURCE && partition_role(part->p) == PARTITION_OPENING);
     topo_cluster_link(topology_pin(part->r->o.topology), &link);
     topology_unpin(part->r->o.topology);
     if (link.first_epoch == 0)

@@ -79,6 +79,7 @@ void pull_begin(struct rpart *part)
 
     if (part->pull != NULL)
         return;
+    CHECK(part->role == PARTITION_FOLLOWER && part->rec.leader == r->node_id);
     p = mem_zalloc(sizeof(*p));
     p->part = part;
     p->r = r;
@@ -166,6 +167,7 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
             end(p);
         return;
     }
+    CHECK(p->asked < p->count);
     if (err == 0)
         (void)reader_varint(&rd);
     while (err == 0 && reader_left(&rd) > 0) {
@@ -357,6 +359,7 @@ static void got_read(struct bus_call *c, int err, struct slice payload)
             end(p);
         return;
     }
+    CHECK(p->asked == p->count && p->at < p->n);
     it = &p->items[p->at];
     l = rlog_find(p->r, &it->key);
     if (err == 0)
@@ -473,6 +476,7 @@ static void go_on(struct pull *p)
         return;
     if (!p->recovers_tail || p->took)
         diag_info("finished fetching missing records from the other replicas", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
+    CHECK(part->pull == p && !rpart_leads(part));
     part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;
     end(p);

@@ -117,6 +117,7 @@ static void proposed(struct topology_proposal *proposal)
         end(p);
         return;
     }
+    CHECK(p->stage == PROPOSING);
     if (err == 0) {
         p->stage = WAITING;
         repair_go_on(p->part, replication_now_us());
@@ -201,6 +202,7 @@ int repair_run(struct rpart *part)
     struct repair *p = part->repair;
     int err = 0;
 
+    CHECK(partition_role(part->p) < PARTITION_OPENING);
     stream_table_close_partition(part->r->o.streams, part->index); /* what was read of their logs is true no more */
     for (unsigned i = 0; i < p->count && err == 0; i++)
         err = log_begin_anew(p->logs[i]->log, false);
@@ -218,6 +220,7 @@ void repair_done(struct rpart *part, int err)
 {
     struct repair *p = part->repair;
 
+    CHECK(p->stage == REPAIRING);
     set_busy(p, false);
     if (err != 0) {
         diag_error("cannot quarantine a corrupt replica; retrying", "partition=%u error=%s", part->index, err_name(err));
@@ -281,6 +284,7 @@ void repair_suspects(struct rpart *part, uint64_t now)
 
 static void put_aside(struct repair *p)
 {
+    CHECK(p->stage == WAITING && p->part->role == PARTITION_FOLLOWER);
     p->stage = REPAIRING;
     set_busy(p, true);
     p->part->repair_wanted = true;

@@ -53,6 +53,7 @@ static void session_answer_later(struct session *s)
 
 static void note_behind(struct follower *f, struct rpos *pos, bool behind)
 {
+    CHECK(!pos->behind || f->behind != 0);
     if (pos->behind != behind)
         ASTOREX(&f->behind, f->behind + (behind ? 1 : -1)); /* read by whoever asks for the lag */
     pos->behind = behind;
@@ -66,6 +67,7 @@ static void consider(struct rlog *l, struct rpos *pos)
     int64_t end = log_end(l->log);
     bool data = pos->wrong || !pos->known || end > pos->end;
 
+    CHECK(pos->slot < l->part->follower_count && pos == &l->pos[pos->slot]);
     note_behind(f, pos, data && end > 0);
     if (s == NULL || !f->subscribed || pos->inflight || pos->cold)
         return;
@@ -276,6 +278,7 @@ static void reset_positions(struct rpart *part, struct follower *f, unsigned slo
             ASTOREX(&f->behind, f->behind - 1);
         *pos = (struct rpos){.log = l, .slot = slot, .hw_sent = -1, .start_sent = -1, .caught_us = f->caught_us, .cold = pos->cold, .fresh = pos->fresh};
     }
+    CHECK(f->behind == 0);
     f->sync_look_us = 0;
     __atomic_store_n(&f->main_end, -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, -1, __ATOMIC_RELEASE);
@@ -597,6 +600,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     struct buf senders = {0};
     bool told = true;
 
+    CHECK(rpart_leads(l->part) && !pos->inflight && !(pos->known && pos->wrong));
     if (a.start != pos->start_sent || !pos->known || pos->end < a.start)
         log_senders_put(l->log, a.start, &senders);
     a.senders = buf_slice(&senders);

@@ -268,6 +268,7 @@ static int open_leader(struct rpart *part)
     err = partition_apply(p, INT64_MAX);
     if (err != 0 || partition_state(p) != PARTITION_OPEN)
         return err != 0 ? err : ERR_AGAIN;
+    CHECK(partition_role(p) == PARTITION_OPENING && partition_epoch(p) == part->target.epoch);
     stream_table_promote(part->r->o.streams, part->index);
     each_log(part, set_epoch);
     ASTORE(&part->replicated, part->target.count > 1);
@@ -354,6 +355,9 @@ static void begin_leading(struct rpart *part)
 {
     struct repl_shard *r = part->r;
 
+    CHECK(part->target.leader == r->node_id && partition_epoch(part->p) >= part->epoch);
+    /* Nothing is left of an earlier leadership. */
+    CHECK(part->followers == NULL && part->handover == NULL && part->proposal == NULL && part->pending == 0);
     followers_set(part);
     part->took_part = true;
     part->hold_until_us = part->target.lease_may_run ? replication_now_us() + ALOAD(&r->lease_us) : 0;

@@ -91,6 +91,7 @@ void synced_offset_update(struct rlog *l)
     /* A request from an earlier leadership may refer to truncated records. */
     int64_t wanted = MIN_OF(log_synced_wanted(l->log), log_end(l->log)), synced;
 
+    CHECK(rpart_leads(part) && l->pos != NULL);
     if (wanted == 0 || (part->r->followers_fsync && wanted <= log_synced(l->log)))
         return;
     synced = MIN_OF(log_hw(l->log), log_durable(l->log));
@@ -108,8 +109,10 @@ void synced_offset_update(struct rlog *l)
 
 bool synced_offset_request(struct rlog *l, int64_t end)
 {
-    bool on_followers = request_from_followers(l, end) >= end;
+    bool on_followers;
 
+    CHECK(rpart_leads_standby(l->part) && l->pos != NULL);
+    on_followers = request_from_followers(l, end) >= end;
     if (log_durable(l->log) < end)
         log_request_sync(l->log);
     return on_followers && log_durable(l->log) >= end && partition_quorum_ok(l->part->p);

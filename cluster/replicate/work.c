@@ -190,6 +190,7 @@ static void done(struct bg_job *job)
     enum work_kind was = part->working;
     int err = part->work_err; /* what follows may begin the next piece */
 
+    CHECK(was != WORK_NONE);
     part->working = WORK_NONE;
     __atomic_sub_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
     if (was == WORK_STEP)
@@ -217,6 +218,7 @@ static void done(struct bg_job *job)
 
 static void submit(struct rpart *part, enum work_kind kind)
 {
+    CHECK(part->working == WORK_NONE);
     part->working = kind;
     part->work_err = 0;
     part->job.reply_to = part->r->w;

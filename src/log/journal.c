@@ -121,6 +121,7 @@ static uint8_t *add_write(struct log_store *s, struct journal_file *f, const cha
     struct journal *j = &s->journal;
     uint8_t *bytes;
 
+    CHECK(j->record.len >= JOURNAL_RECORD_HEADER_BYTES); /* journal_begin came first */
     if (!sync_set_contains(&f->paths, path)) {
         mutex_lock(&s->mutex);
         sync_set_add(&f->paths, path);
@@ -143,6 +144,7 @@ bool journal_add_segment(struct log *l, int64_t base, uint64_t from, uint64_t to
     uint8_t *bytes;
     int err;
 
+    CHECK(from < to); /* a write without bytes would be a revocation */
     if (to - from > s->opt.ledger_ahead || before > (size_t)RECORD_STEPS_MAX * s->opt.ledger_ahead)
         return false;
     segment_path(l, base, path, sizeof(path));
@@ -165,11 +167,13 @@ static int append_record(struct log_store *s, struct journal_file *f)
     uint64_t end;
     int err;
 
+    CHECK(!s->journal.needs_checkpoint && sync_set_count(&f->paths) != 0);
     if (f->pos + record->len > (uint64_t)(has_two_files(s) ? STEPS_MAX : RETIRE_STEPS) * s->opt.ledger_ahead)
         return ERR_NOSPACE;
     err = f->fd < 0 ? start_generation(s, f) : 0;
     if (err != 0)
         return err == ERR_IO ? err : ERR_NOSPACE;
+    CHECK(f->pos >= JOURNAL_SECTOR && f->pos % JOURNAL_SECTOR == 0 && f->pos <= f->size);
     be64_put(record->data, f->generation);
     be32_put(record->data + 8, (uint32_t)len);
     be32_put(record->data + 12, crc32c(0, record->data + JOURNAL_RECORD_HEADER_BYTES, len));
@@ -188,6 +192,7 @@ static int append_record(struct log_store *s, struct journal_file *f)
 
 int journal_commit(struct log_store *s, const char *path, uint64_t pos, struct slice bytes)
 {
+    CHECK(bytes.len != 0);
     memcpy(add_write(s, &s->journal.active, path, pos, bytes.len), bytes.data, bytes.len);
     return append_record(s, &s->journal.active);
 }
@@ -204,8 +209,10 @@ static int remove_file(struct log_store *s, struct journal_file *f)
 
 int journal_remove(struct log_store *s)
 {
-    int err = remove_file(s, &s->journal.retired);
+    int err;
 
+    CHECK(journal_is_empty(&s->journal));
+    err = remove_file(s, &s->journal.retired);
     return err != 0 ? err : remove_file(s, &s->journal.active);
 }
 
@@ -285,6 +292,7 @@ bool journal_retire(struct log_store *s)
         return false;
     if (sync_set_count(&j->retired.paths) != 0 || journal_is_empty(j))
         return true;
+    CHECK(empty.pos <= JOURNAL_SECTOR); /* it has no records */
     mutex_lock(&j->flush_mutex);
     mutex_lock(&s->mutex);
     j->retired = j->active;

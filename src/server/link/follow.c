@@ -174,6 +174,7 @@ static int await_data(struct round *r, struct slice patch, struct node_answers *
     uint64_t index = link_topology_index(r->links->server);
     int err = 0;
 
+    CHECK(q.point != 0);
     link_query_nodes(r->links, &q, answers);
     *ret_bytes = answers->missing_bytes;
     for (uint64_t ms = POLL_MIN_MS; err == 0 && (!answers->complete || answers->oldest_index < index);
@@ -205,6 +206,7 @@ static void exclude_logs(struct links *l, struct slice deletions, struct buf *pa
 
 static int store_point(struct round *r, struct slice patch, int64_t point_ms, uint64_t lag_bytes)
 {
+    CHECK(r->link.role == LINK_STANDBY);
     if (r->link.problem[0] != '\0' || r->link.point_ms == 0)
         diag_info("the standby follows its source", "link=%s", r->link.name);
     r->link.point_ms = point_ms;
@@ -289,6 +291,7 @@ static int finish_reset(struct round *r)
     buf_fini(&answers.result);
     if (!answers.complete)
         return link_fail(&r->why, ERR_AGAIN, "%s", answers.problem);
+    CHECK(r->link.role == LINK_RESETTING);
     r->link.role = LINK_STANDBY;
     return store(r, SLICE_NONE);
 }

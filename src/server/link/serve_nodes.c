@@ -128,6 +128,7 @@ static int begin_pause(struct links *l, const struct link_query *q)
     if (limit_ms > PAUSE_MAX_MS || !partitions_quiesce(l->server->partitions, (const uint32_t *)indexes->data,
                                                        index_count(indexes), limit_ms / 2))
         return ERR_BUSY;
+    CHECK(l->pause.point == 0 && q->point != 0); /* link_end_pause releases the locks only then */
     l->pause.point = q->point;
     io_timer_start(l->worker, &l->pause.timer, limit_ms, 0);
     return 0;

@@ -109,6 +109,7 @@ bool copy_partition(struct attempt *a, uint32_t source)
     uint8_t cluster_id[16];
     int err = fetch_image(&c);
 
+    CHECK(a->stored.phase == LAYOUT_COPYING && is_source(source, !a->stored.primary));
     topology_cluster_id(a->server->topology, cluster_id);
     if (err == 0)
         err = kv_snapshot_scan(c.image.fd, cluster_id, source, c.image.start, send_block, &c);

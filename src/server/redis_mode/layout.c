@@ -151,6 +151,7 @@ bool layout_adopt(struct layout *l)
     workers_run_each(s->workers, do_nothing, NULL);
     if (!partitions_keys_idle(s->partitions))
         return false;
+    CHECK(partitions_keys_frozen(s->partitions)); /* only this thread unfreezes them after the start */
     if (state.stored.primary != partitions_in_primary_mode(s->partitions)) {
         participant_reset(l->participant, 0);
         if (__atomic_load_n(&l->has_served, __ATOMIC_RELAXED) || !state.stored.primary)

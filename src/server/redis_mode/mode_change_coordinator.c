@@ -23,6 +23,12 @@ static bool store(struct attempt *a, const struct key_layout *next)
 /* The generation is random, because a guard accepts two coordinators that propose the same value. */
 static bool begin_phase(struct attempt *a, struct key_layout next, enum layout_phase phase)
 {
+    enum layout_phase from = a->stored.phase;
+
+    CHECK(phase != LAYOUT_COPYING || from != LAYOUT_CLEANING);
+    CHECK(phase != LAYOUT_CLEANING || from != LAYOUT_STABLE);
+    CHECK(phase != LAYOUT_STABLE || from == LAYOUT_CLEANING);
+    CHECK(next.primary == a->stored.primary || (from == LAYOUT_COPYING && phase == LAYOUT_CLEANING));
     next.phase = phase;
     rand_secure(&next.generation, sizeof(next.generation));
     next.generation |= 1;
@@ -111,8 +117,10 @@ static bool switch_layout(struct attempt *a)
     struct key_layout next = a->stored;
     uint64_t end_max = 0;
 
-    for (uint32_t i = 0; i < a->count; i++)
+    for (uint32_t i = 0; i < a->count; i++) {
+        CHECK(a->partitions[i].unsent.len == 0);
         end_max = MAX_OF(end_max, a->partitions[i].end);
+    }
     next.primary = !next.primary;
     next.offset_base += end_max;
     return begin_phase(a, next, LAYOUT_CLEANING);

@@ -186,6 +186,7 @@ static enum step_status write_effects(struct participant *p, struct partition_gu
 {
     struct led_partition *led = &p->partitions[q->partition];
 
+    CHECK(led->begun && led->err == 0 && led->received.len <= led->position);
     if (q->number < led->position)
         return STEP_DONE;
     if (q->number > led->position || led->received.len + q->data.len > RECEIVED_MAX)

@@ -74,6 +74,7 @@ bool split_copy_image(struct split_run *r)
     uint8_t cluster_id[16];
     int err;
 
+    CHECK(!x->running && x->image.fd < 0 && r->sent == 0);
     x->source = r->source;
     x->running = true;
     partitions_between_snapshots(r->server->partitions, write_image, x);
@@ -129,6 +130,7 @@ bool split_copy_bridge_state(struct split_run *r)
 {
     struct partition_guard g;
 
+    CHECK(partition_keys_are_paused(r->source) && r->unsent.len == 0);
     partition_enter_background(r->source, PARTITION_NO_KEYS, &g);
     sink_export_split_marks(&g.kv, &r->unsent);
     captures_export_progress(&g.kv, &r->unsent);

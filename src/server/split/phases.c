@@ -18,6 +18,7 @@ static bool propose(struct split_run *r, enum split_step step)
     struct topology_proposal p = {0};
     int err;
 
+    CHECK((step == SPLIT_FINISH) == (r->state.phase == SPLIT_CLEANING));
     topo_cmd_split_step(&p.command,
                         &(struct topo_split_step){step, r->state.attempt, r->state.of[SOURCE].epoch,
                                                   r->state.of[TARGET].epoch, r->ends[SOURCE]});
@@ -144,6 +145,7 @@ static bool copy_rest(struct split_run *r)
  * node stops before the outcome is known. */
 static bool decide_switch(struct split_run *r)
 {
+    CHECK(partition_keys_are_paused(r->source) && r->unsent.len == 0);
     log_phase(r, "switching");
     (void)propose(r, SPLIT_SWITCH);
     while (split_is_current(r)) {

@@ -53,6 +53,7 @@ static enum split_status write_effects(struct call *c, struct partition_guard *g
     const struct split_request *q = &c->request;
     struct split_session *s = c->session;
 
+    CHECK(s->err == 0 && s->received.len <= s->position);
     if (q->number < s->position)
         return SPLIT_DONE;
     if (!receives_keys(c) || q->number > s->position || s->received.len + q->data.len > RECEIVED_MAX)
