@@ -10,6 +10,7 @@
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/detect_deleted.h"
 #include "log/private.h"
 #include "rig.h"
 
@@ -19,17 +20,65 @@ static unsigned flushes, file_system_syncs; /* atomic */
 static bool stalls, has_stalled;            /* atomic: the fsync of the log "stalled" never returns */
 static bool disk_is_full;                   /* atomic */
 
+static __thread bool traces, next_write_finds_no_space;
+static __thread char trace[512];               /* the names of the files that this thread has flushed */
+static void (*before_flush)(const char *name); /* on any thread; may be NULL */
+
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
 int __real_fdatasync(int fd);
 int __wrap_fdatasync(int fd);
 int __real_syncfs(int fd);
 int __wrap_syncfs(int fd);
 
-static void stall_if_selected(int fd)
+static void path_of(int fd, char path[256])
 {
-    char link[64], path[256] = "";
+    char link[64];
 
     snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    if (readlink(link, path, sizeof(path) - 1) < 0 || strstr(path, "/stalled/") == NULL)
+    memset(path, 0, 256);
+    CHECK(readlink(link, path, 255) > 0);
+}
+
+static void note_flush(int fd, bool is_directory)
+{
+    void (*hook)(const char *name) = __atomic_load_n(&before_flush, __ATOMIC_SEQ_CST);
+    const char *name;
+    char path[256];
+
+    if (!traces && hook == NULL)
+        return;
+    path_of(fd, path);
+    name = is_directory ? "directory" : strstr(path, ".log") != NULL ? "segment" : strrchr(path, '/') + 1;
+    if (hook != NULL)
+        hook(name);
+    if (traces)
+        snprintf(trace + strlen(trace), sizeof(trace) - strlen(trace), "%s%s", trace[0] == '\0' ? "" : " ",
+                 name);
+}
+
+__typeof__(file_pwrite_all) __real_file_pwrite_all, __wrap_file_pwrite_all;
+
+int __wrap_file_pwrite_all(int fd, const void *data, size_t n, uint64_t pos)
+{
+    bool fails = next_write_finds_no_space;
+
+    next_write_finds_no_space = false;
+    return fails ? ERR_NOSPACE : __real_file_pwrite_all(fd, data, n, pos);
+}
+
+int __wrap_fsync(int fd)
+{
+    note_flush(fd, true);
+    return __real_fsync(fd);
+}
+
+static void stall_if_selected(int fd)
+{
+    char path[256];
+
+    path_of(fd, path);
+    if (strstr(path, "/stalled/") == NULL)
         return;
     __atomic_store_n(&has_stalled, true, __ATOMIC_SEQ_CST);
     for (unsigned seconds = 0; seconds < 30; seconds++)
@@ -45,6 +94,7 @@ int __wrap_fdatasync(int fd)
     }
     if (__atomic_load_n(&stalls, __ATOMIC_SEQ_CST))
         stall_if_selected(fd);
+    note_flush(fd, false);
     __atomic_add_fetch(&flushes, 1, __ATOMIC_SEQ_CST);
     return __real_fdatasync(fd);
 }
@@ -279,4 +329,229 @@ Test(journal, syncfs_is_avoided_if_other_programs_may_have_unwritten_data)
     cr_expect_not(sync_set_prefers_syncfs(2000, "Zswap: 0 kB\nDirty: 900000 kB\nWriteback:  0 kB\n"));
     cr_expect_not(sync_set_prefers_syncfs(2000, "Zswap: 0 kB\nDirty: 0 kB\nWriteback: 900000 kB\n"));
     cr_expect_not(sync_set_prefers_syncfs(2000, ""));
+}
+
+/* ---- the order of flushes: no record is invalidated before the files that it covers are durable ---- */
+
+static struct rig traced;
+static struct log *traced_log;
+
+static struct log_store *begin_trace(void)
+{
+    rig_init(&traced);
+    traced_log = write_records(&traced);
+    traces = true;
+    return traced.s;
+}
+
+static void expect_flushes(const char *expected)
+{
+    cr_assert_str_eq(trace, expected, "flushed: %s", trace);
+    traces = false;
+    log_close(traced_log);
+    rig_fini(&traced);
+}
+
+/* As journal_retire, but without the janitor. */
+static void retire(struct journal *j)
+{
+    struct journal_file empty = j->retired;
+
+    journal_lock(j);
+    mutex_lock(&traced.s->mutex);
+    j->retired = j->active;
+    j->active = empty;
+    j->retired_is_flushed = false;
+    mutex_unlock(&traced.s->mutex);
+    journal_unlock(j);
+}
+
+static void checkpoint(struct log_store *s)
+{
+    journal_lock(&s->journal);
+    cr_assert_eq(journal_checkpoint(s), 0);
+    journal_unlock(&s->journal);
+}
+
+Test(journal_order, a_checkpoint_flushes_the_files_and_then_the_new_header)
+{
+    checkpoint(begin_trace());
+    expect_flushes("segment ledger journal");
+}
+
+Test(journal_order, a_checkpoint_covers_the_retired_file)
+{
+    retire(&begin_trace()->journal);
+    checkpoint(traced.s);
+    expect_flushes("segment ledger journal");
+}
+
+Test(journal_order, the_janitors_checkpoint_flushes_the_files_first)
+{
+    retire(&begin_trace()->journal);
+    journal_checkpoint_retired(traced.s);
+    expect_flushes("segment ledger journal");
+}
+
+Test(journal_order, a_file_is_flushed_before_its_path_is_revoked_twice)
+{
+    cr_assert_eq(journal_release_path(begin_trace(), "main/00000000000000000000.log"), 0);
+    expect_flushes("segment journal journal");
+}
+
+Test(journal_order, a_direct_write_to_the_manifest_follows_a_checkpoint_and_is_flushed)
+{
+    struct log_store *s = begin_trace();
+    struct buf entries = {0};
+
+    ledger_put_mark(&entries, traced_log, traced_log->mark_off, traced_log->mark_seg, traced_log->mark_pos);
+    cr_assert_eq(ledger_append(s, &entries), 0);
+    buf_fini(&entries);
+    expect_flushes("segment ledger journal ledger");
+}
+
+Test(journal_order, an_empty_direct_write_is_a_checkpoint)
+{
+    cr_assert_eq(ledger_append(begin_trace(), &(struct buf){0}), 0);
+    expect_flushes("segment ledger journal");
+}
+
+static void rewrite_manifest(struct log_store *s, bool clean)
+{
+    mutex_lock(&s->round_mutex);
+    cr_assert_eq(ledger_snapshot(s, clean), 0);
+    mutex_unlock(&s->round_mutex);
+}
+
+Test(journal_order, the_manifest_is_revoked_before_it_is_replaced)
+{
+    rewrite_manifest(begin_trace(), false);
+    expect_flushes("ledger journal journal ledger.tmp directory");
+}
+
+Test(journal_order, a_clean_manifest_follows_a_checkpoint)
+{
+    rewrite_manifest(begin_trace(), true);
+    expect_flushes("segment ledger journal ledger.tmp directory");
+}
+
+Test(journal_order, a_removal_is_flushed)
+{
+    struct log_store *s = begin_trace();
+
+    checkpoint(s);
+    journal_lock(&s->journal);
+    cr_assert_eq(journal_remove(s), 0);
+    journal_unlock(&s->journal);
+    expect_flushes("segment ledger journal directory directory");
+}
+
+static bool segment_was_flushed; /* atomic */
+
+static void note_segment_flush(const char *name)
+{
+    if (strcmp(name, "segment") == 0)
+        __atomic_store_n(&segment_was_flushed, true, __ATOMIC_SEQ_CST);
+}
+
+/* The janitor may be the first to notice. */
+Test(journal_order, the_files_are_flushed_if_the_journal_was_deleted)
+{
+    struct log_store *s = begin_trace();
+
+    traces = false;
+    __atomic_store_n(&before_flush, note_segment_flush, __ATOMIC_SEQ_CST);
+    cr_assert_eq(unlink(path_in(&traced, JOURNAL_FILE)), 0);
+    deleted_files_check(&(struct deleted_files){.due_us = 1}, s);
+    cr_assert(__atomic_load_n(&segment_was_flushed, __ATOMIC_SEQ_CST));
+    expect_flushes("");
+}
+
+Test(journal_order, replayed_writes_are_flushed_before_anything_else)
+{
+    static const char expected[] = "segment ledger ";
+    struct rig r;
+
+    lose_page_cache(&r);
+    traces = true;
+    rig_open(&r);
+    cr_assert_eq(strncmp(trace, expected, strlen(expected)), 0, "flushed: %s", trace);
+    rig_fini(&r);
+}
+
+static struct buf manifest_at_flush;
+
+static void read_manifest_at_journal_flush(const char *name)
+{
+    if (strcmp(name, JOURNAL_FILE) == 0)
+        CHECK(file_read(path_in(&traced, "ledger"), 1 << 24, &manifest_at_flush) == 0);
+}
+
+Test(journal_order, a_sync_mark_is_written_after_its_record_is_flushed)
+{
+    struct buf before = {0};
+
+    (void)begin_trace();
+    cr_assert_eq(file_read(path_in(&traced, "ledger"), 1 << 24, &before), 0);
+    __atomic_store_n(&before_flush, read_manifest_at_journal_flush, __ATOMIC_SEQ_CST);
+    commit(&traced, traced_log, 100);
+    __atomic_store_n(&before_flush, NULL, __ATOMIC_SEQ_CST);
+    cr_assert(slice_eq(buf_slice(&before), buf_slice(&manifest_at_flush)));
+    buf_fini(&before);
+    buf_fini(&manifest_at_flush);
+    expect_flushes("");
+}
+
+/* Later records start at the marks in memory, which the discarded record has moved. */
+Test(journal_order, a_round_without_space_for_its_marks_makes_a_checkpoint)
+{
+    struct log_store *s = begin_trace();
+    struct buf entries = {0};
+
+    memset(buf_reserve(&entries, s->ledger_size), 0, s->ledger_size);
+    buf_advance(&entries, s->ledger_size);
+    next_write_finds_no_space = true;
+    cr_assert_eq(ledger_append(s, &entries), ERR_NOSPACE);
+    buf_fini(&entries);
+    expect_flushes("segment ledger journal");
+}
+
+enum { LONG_BYTES = 3000000 };
+
+static void replace_a_segment_with_a_long_batch(struct rig *r)
+{
+    struct log *l = rig_log(r, LOG_QUEUE, "queue", 1), *leader = rig_log(r, LOG_QUEUE, "leader", 3);
+    struct log_arrival *arrival;
+    struct buf batch = {0};
+    struct log_span span;
+    int64_t end;
+
+    rig_append(r, leader, 1, 100);
+    rig_append(r, leader, 1, LONG_BYTES);
+    cr_assert_eq(log_read(leader, 1, 2, 1, false, &span), 0);
+    cr_assert_eq(log_span_copy(&span, &batch), 0);
+    cr_assert_eq(log_restart_at(l, 1), 0);
+    for (unsigned i = 0; i < ROUNDS; i++)
+        commit(r, l, 100);
+    log_delete(l);
+    l = rig_log(r, LOG_QUEUE, "queue", 2);
+    cr_assert_eq(log_arrival_begin(l, batch.data, &arrival), 0);
+    cr_assert_eq(log_arrival_write(arrival, batch.data + log_arrival_pos(arrival),
+                                   batch.len - log_arrival_pos(arrival)),
+                 0);
+    cr_assert_eq(log_arrival_append(arrival, &end), 0);
+    cr_assert_eq(log_store_sync(r->s), 0);
+}
+
+Test(journal, replay_does_not_overwrite_a_batch_that_arrived_in_chunks)
+{
+    struct log *l;
+    struct rig r;
+
+    crash_after(&r, replace_a_segment_with_a_long_batch);
+    rig_open(&r);
+    l = rig_log(&r, LOG_QUEUE, "queue", 2);
+    cr_assert_eq(rig_check(l, 1, 2), 1);
+    log_close(l);
+    rig_fini(&r);
 }
