@@ -94,7 +94,7 @@ void synced_offset_update(struct rlog *l)
     CHECK(rpart_leads(part) && l->pos != NULL);
     if (wanted == 0 || (part->r->followers_fsync && wanted <= log_synced(l->log)))
         return;
-    synced = MIN_OF(log_hw(l->log), log_durable(l->log));
+    synced = log_durable(l->log); /* log_set_synced limits it to the high watermark */
     if (part->r->followers_fsync) {
         int64_t on_followers = request_from_followers(l, wanted);
 
