@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "cluster/replicate/codec.h"
 #include "fakes.h"
 
@@ -450,6 +451,40 @@ Test(session, who_lacks_what_is_committed_does_not_join)
     }
     tell(&f, f.session, -1, upto, last, 0);
     cr_assert(SIM_WAIT(sim_is_insync(&s, 0, f.node)));
+    end(&f);
+}
+
+/* The former leader may have committed more than this one knows. With mixed versions, no fsync is awaited that
+ * would cover those records too. */
+Test(session, who_lacks_what_the_leader_inherited_does_not_join)
+{
+    struct speaker f;
+    int64_t inherited;
+    int32_t last;
+
+    sim_init(&s, 3, 1);
+    s.level = ACK_SYNCED_LEVEL - 1;
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 3);
+    begin_at(&f, 1);
+    inherited = write_one(&f);
+    last = log_last_epoch(main_log(&f));
+    f.leader = 3;
+    cr_assert(SIM_WAIT(log_end(main_log(&f)) == inherited));
+    sim_stop(&s, 1);
+    sim_fence(&s, f.node, false);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 3, 0)) == PARTITION_LEADER));
+    cr_assert(SIM_WAIT((tell(&f, 0, epoch_of(&f), inherited, last, 0), f.verdict == FETCH_OK)));
+    tell(&f, f.session, -1, inherited - 1, last, 0);
+    cr_assert_lt(log_hw(main_log(&f)), inherited);
+    sim_activate(&s, f.node);
+    for (int i = 0; i < 100; i++) {
+        tell(&f, f.session, -1, inherited - 1, last, 0);
+        cr_assert(!sim_is_insync(&s, 0, f.node));
+        sim_nap();
+    }
+    cr_assert(SIM_WAIT((tell(&f, f.session, -1, inherited, last, 0), sim_is_insync(&s, 0, f.node))));
     end(&f);
 }
 
