@@ -282,6 +282,7 @@ Test(power, a_pull_waits_for_room)
 {
     begin(3, LOG_FSYNC_ALWAYS);
     sim_stop(&s, 2);
+    sim_stop(&s, 3); /* a second copy would be a second try */
     append(1, 1);
     s.failpoint = "append:1:enospc";
     cr_assert_eq(topic_at(cut_power(2)).end, 2);
