@@ -22,6 +22,7 @@ include tests/unit/resp/module.mk
 include tests/unit/kafka/module.mk
 include tests/unit/amqp/module.mk
 include tests/unit/http/module.mk
+include tests/unit/server/module.mk
 else
 TESTS += %D%/unit/missing
 endif

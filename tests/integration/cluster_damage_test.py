@@ -157,6 +157,7 @@ def a_leaders_damage_is_found_by_whoever_copies_it():
 
 @test("long", "faults")
 def a_follower_misses_a_file_that_nobody_reads():
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)
@@ -175,6 +176,7 @@ def a_follower_misses_a_file_that_nobody_reads():
 
 @test("long")
 def a_backup_has_its_leaders_damage_repaired():
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         def ctl(*words):
             return subprocess.run([os.path.join(BUILD, "gomsgctl"), "-d", leader.data, *words], env=dict(os.environ, GOMSG_PASSWORD="a password")).returncode
@@ -374,6 +376,7 @@ def the_last_copies_wait_for_people():
 @test("long", "faults")
 def the_word_opens_a_partition_whose_best_copy_is_damaged():
     """Two copies have the latest keys and have lost a topic; the third has the topic. One word brings both together."""
+    expect_errors(*CORRUPTION_ERRORS, "the last replica eligible to lead a partition is corrupt")
     with DamageCluster(3, "--cluster.min_insync=1", *ARGS) as c:
         fill(c)
         whole(c)

@@ -88,7 +88,7 @@ def three_nodes_hold_every_partition_and_share_the_leaderships():
 
 @test("faults")
 def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
-    with Cluster(3) as c:
+    with Cluster(3, "--cluster.failure_timeout=5m") as c:  # so only the refused connections can fence it
         healthy(c)
         victim = others(c, c.controller())[0]
         watcher = others(c, victim)[0]

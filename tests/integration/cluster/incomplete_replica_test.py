@@ -12,6 +12,7 @@ from corruption import cut_power, flip
 from local_cluster import Cluster, healthy, node_id, partitions
 from node import PATIENCE, eventually
 from runner import run_tests, test
+from server_checks import CORRUPTION_ERRORS, expect_errors
 from wire import Amqp, Resp
 
 OPTIONS = "--cluster.total_partitions=1", "--node.threads=1"
@@ -94,6 +95,7 @@ def nodes_seen_by(member) -> list:
 
 @test("faults")
 def an_intact_majority_recovers_beside_a_corrupt_replica() -> None:
+    expect_errors(*CORRUPTION_ERRORS)
     with Cluster(3, *OPTIONS, "--kv.ack=synced") as cluster:
         leader, *_ = fill(cluster)
         for key in "abc":

@@ -15,6 +15,7 @@ from node import BUILD, UNREACHABLE, eventually
 from reassignment_fixture import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
 from rig import fault_cluster
 from runner import run_tests, test
+from server_checks import REMOVAL_ERRORS, expect_errors
 from wire import RespError
 
 
@@ -200,6 +201,7 @@ def a_decommission_is_cancelled_or_outlives_the_controller():
 
 @test("long", "faults")
 def decommissions_at_once_leave_enough_nodes():
+    expect_errors(*REMOVAL_ERRORS)
     with formed(4) as c:
         asked, *others = c.nodes.values()
         numbers = ids(asked)

@@ -21,6 +21,7 @@ from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
 from node import UNREACHABLE, Node, eventually
 from redis_mode import change_mode
 from runner import run_tests, test
+from server_checks import REMOVAL_ERRORS, expect_errors
 from wire import Amqp, Kafka, Resp, RespError, batch
 
 NOT_ENOUGH_REPLICAS, INVALID_FACTOR, INVALID_ASSIGNMENT, ELECTION_NOT_NEEDED = 19, 38, 39, 84
@@ -146,6 +147,7 @@ def topics_have_the_replicas_that_they_request():
 
 @test("long", "faults")
 def a_replaced_node_passes_on_its_topics():
+    expect_errors(*REMOVAL_ERRORS)
     with KafkaCluster(3, "--kafka.max_dedicated_partitions=2", "--cluster.replication_factor=2") as c:
         a = Admin(c)
         assert a.create("alone", lists=[[3]]) == a.create("wide", 1, 3) == a.create("pooled", lists=[[3, 1]] * 2) == 0

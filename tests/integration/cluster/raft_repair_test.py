@@ -13,6 +13,7 @@ from local_cluster import add_vhost, vhosts
 from node import Node, StartError, eventually
 from refusals import answer_or_error
 from runner import run_tests, test
+from server_checks import CORRUPTION_ERRORS, REMOVAL_ERRORS, expect_errors
 from wire import Resp, crc32c
 
 
@@ -53,6 +54,7 @@ def grow_until_snapshots(c):
 
 @test("faults")
 def a_snapshot_comes_back_and_the_data_stays():
+    expect_errors("the Raft snapshot cannot be read")
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         grow_until_snapshots(c)
@@ -76,6 +78,7 @@ def a_snapshot_comes_back_and_the_data_stays():
 @test("faults")
 def it_elects_nobody_who_lacks_what_it_had():
     """Only `holder` and `hurt` have a change. With the vote of `hurt`, `behind` would lead without it."""
+    expect_errors("the Raft log cannot be read")
     with DamageCluster(3, *ARGS) as c:
         holder = eventually(c.controller)
         hurt, behind = (m for m in c.members if m is not holder)
@@ -101,6 +104,7 @@ def it_elects_nobody_who_lacks_what_it_had():
 
 @test("long", "faults")
 def without_a_whole_majority_the_rest_goes_on_by_a_word():
+    expect_errors(*REMOVAL_ERRORS, "the Raft log cannot be read")
     with DamageCluster(2, *ARGS) as c:
         last, hurt = c.members
         add_vhost(last, "acknowledged", timeout=30)
@@ -153,6 +157,7 @@ def what_cannot_be_repaired_is_refused_and_left():
 
 @test("long", "faults")
 def files_that_are_deleted_under_a_leader_come_back():
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)

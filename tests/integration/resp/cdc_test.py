@@ -285,6 +285,7 @@ def what_would_make_too_many_records_is_refused():
         for store in stores:
             assert "large" in command_error(r, *store), store
         if LONG:
+            r.sock.settimeout(300)  # the script writes 256 MiB of records before it is stopped
             endless = "while true do redis.call('incr', KEYS[1]) end"
             assert "256 MiB of records" in command_error(r, "EVAL", endless, 1, "k:n")
 

@@ -20,5 +20,3 @@ TESTS += stress-replicate
 stress_replicate_SOURCES = %D%/fakes.c %D%/fakes.h %D%/random.c %D%/random.h %D%/sim.c %D%/sim.h %D%/stress.c
 stress_replicate_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/replicate
 stress_replicate_LDADD = $(REPLICATE_LIBS)
-
-include tests/unit/server/module.mk
