@@ -165,7 +165,8 @@ class Letters:
 
         eventually(all_came)
         assert len(set(found)) == len(found), Counter(found).most_common(3)
-        due = {n for n in self.confirmed if n <= max(mark, *found)}
+        last = max(mark, *found)
+        due = {n for n in self.confirmed if n <= last}
         assert due <= set(found), sorted(due - set(found))[:10]
 
 
