@@ -651,9 +651,17 @@ static bool refuse_outbox(struct exec *x, const struct script_entry *e, uint32_t
     return true;
 }
 
+/* Returns true if the script is parked. One that cannot get OOM has no reason to wait. */
+static bool await_memory(struct exec *x, const struct script_entry *e)
+{
+    if (x->in_exec || (x->cmd->flags & CMD_READONLY) || (e->flags & (FLAG_NO_WRITES | FLAG_ALLOW_OOM)))
+        return false;
+    return resp_await_memory(x);
+}
+
 void script_execute(struct exec *x, struct lua_vm *h, const struct script_entry *e, uint32_t keys)
 {
-    if (GM_UNLIKELY(resp_is_out_of_memory(x->w->front)) && !x->in_exec && resp_await_memory(x))
+    if (GM_UNLIKELY(resp_is_out_of_memory(x->w->front)) && await_memory(x, e))
         return;
     if (refuse_script(x, e) || (!x->in_exec && !enter(x, e, keys)))
         return;

@@ -324,3 +324,18 @@ Test(freed, a_large_write_waits_for_background_freeing, .timeout = 120)
     send_set(&r, "k", 4 * MIB); /* needs the request, the value and its copy for the log */
     expect_success_after_freeing(&r);
 }
+
+/* If each waited for its second, the test would time out. */
+Test(freed, a_script_that_needs_no_memory_does_not_wait, .timeout = 120)
+{
+    static const char *const scripts[] = {"EVAL_RO \"return 1\" 0\r\n",
+                                          "EVAL \"#!lua flags=no-writes\\nreturn 1\" 0\r\n",
+                                          "EVAL \"#!lua flags=allow-oom\\nreturn 1\" 0\r\n"};
+    struct rig r;
+
+    flush_without_freeing(&r, -8 * MIB);
+    for (size_t i = 0; i < 150 * ARRAY_LEN(scripts); i++)
+        expect(&r, scripts[i % ARRAY_LEN(scripts)], ":1\r\n");
+    __atomic_store_n(&may_free, true, __ATOMIC_RELEASE);
+    rig_stop(&r);
+}
