@@ -1,8 +1,10 @@
 """tests/run finds every test, puts it in a tier, isolates its program, and reports failure rates."""
 
 import contextlib
+import fcntl
 import os
 import shutil
+import signal
 import site
 import socket
 import subprocess
@@ -15,10 +17,12 @@ import isolation
 from discovery import Job
 from runner import TOP, Skip, run_tests, test
 from scheduler import MAX_WITH_FAULTS, Run, may_start
+from waiting import eventually
 
 HEAD = """
 import os, site, socket
 site.addsitedir(os.path.dirname(__file__) + "/lib")
+from runner import LONG, run_tests, test
 """
 TIERED = """
 @test
@@ -31,11 +35,23 @@ def longest(): assert LONG
 def scaled(): print("long form:", LONG)
 run_tests()
 """
+# The child holds a lock for as long as it lives.
+STARTS_A_CHILD = """
+import fcntl, subprocess, time
+@test
+def starts_a_child():
+    with open("lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.Popen(["sleep", "300"], stdout=lock)
+    open("started", "w").close()
+    time.sleep(300)
+run_tests()
+"""
 
 
 @contextlib.contextmanager
-def tree(program):
-    """A copy of the harness with one test program. Yields a function that calls its tests/run."""
+def copy_of_harness(program):
+    """With one test program. Yields its folder and the command that runs it."""
     with tempfile.TemporaryDirectory() as top:
         tests = Path(top, "tests")
         for folder in "lib", "integration":
@@ -48,10 +64,16 @@ def tree(program):
         (tests / "a_test.py").write_text(HEAD + program)
         Path(top, "gomsgd").touch()
         Path(top, "pycache").symlink_to(sys.pycache_prefix or top)
+        yield Path(top), [sys.executable, tests / "run", "--build", top, "--python-only"]
+
+
+@contextlib.contextmanager
+def tree(program):
+    """Yields a function that calls tests/run in a copy of the harness."""
+    with copy_of_harness(program) as (top, command):
 
         def run(*words):
-            command = [sys.executable, tests / "run", "--build", top, "--python-only", *words]
-            done = subprocess.run(command, cwd=top, capture_output=True, text=True)
+            done = subprocess.run([*command, *words], cwd=top, capture_output=True, text=True)
             return done.returncode, done.stdout + done.stderr
 
         yield run
@@ -123,6 +145,26 @@ run_tests()
         with tree(program) as run:
             code, output = run()
             assert code == 0, output
+
+
+def interrupt_run(number, forbid_namespaces):
+    with copy_of_harness(STARTS_A_CHILD) as (top, command):
+        if forbid_namespaces:
+            (top / "unshare").symlink_to(shutil.which("false"))
+        env = dict(os.environ, PATH=f"{top}:{os.environ['PATH']}")
+        with subprocess.Popen(["env", "--default-signal", *command], cwd=top, env=env) as runner:
+            eventually((top / "started").exists)
+            runner.send_signal(number)
+        assert runner.returncode == 128 + number
+        with (top / "lock").open() as lock:
+            eventually(lambda: fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB) is None, retry=BlockingIOError)
+
+
+@test
+def an_interrupted_run_leaves_no_process():
+    interrupt_run(signal.SIGTERM, forbid_namespaces=False)
+    for number in signal.SIGTERM, signal.SIGINT, signal.SIGHUP:
+        interrupt_run(number, forbid_namespaces=True)
 
 
 @test

@@ -3,9 +3,11 @@
 Tests with faults rely on the server's default timers, so few of them run at once, and none beside the compiler.
 """
 
+import contextlib
 import os
 import re
 import shutil
+import signal
 import subprocess
 import tempfile
 import time
@@ -23,6 +25,7 @@ MAX_COMPILED = CORES  # these use the processor; the Python tests mostly wait
 RESULTS = {0: "PASS", 77: "SKIP"}
 # SIGINT makes Python print where it hung, and stop its nodes.
 HANG_LIMIT = ["timeout", "--foreground", "--verbose", "--signal=INT", "--kill-after=30", "60m"]
+CLEANUP_SECONDS = 10
 
 
 @dataclass
@@ -43,10 +46,22 @@ class Run:
         command = isolation.isolated([*HANG_LIMIT, *self.job.command], network=not self.job.downloads)
         self.log.parent.mkdir(parents=True, exist_ok=True)
         self.started = time.monotonic()
+        group = 0 if isolation.why_unavailable() else None
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
-                command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=group
             )
+
+    def end_processes(self) -> None:
+        """A PID namespace ends with its first process. Without one, the program leads a process group."""
+        assert self.process is not None
+        if isolation.why_unavailable():
+            with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+                os.killpg(self.process.pid, signal.SIGINT)  # lets it stop its daemons and remove its files
+                self.process.wait(CLEANUP_SECONDS)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.kill()
 
     def unreported_tests(self) -> list[str]:
         log = self.log.read_text(errors="replace")
@@ -55,7 +70,7 @@ class Run:
 
     def finish(self) -> None:
         assert self.process is not None
-        self.process.kill()
+        self.end_processes()
         self.result = RESULTS.get(self.process.wait(), "FAIL")
         if self.result != "FAIL" and (missing := self.unreported_tests()):
             self.result = "FAIL"
