@@ -42,7 +42,8 @@ class Ports:
 
     def __init__(self):
         for n in random.sample(range(self.BLOCKS), self.BLOCKS):
-            self.lock = open(os.path.join(tempfile.gettempdir(), "gomsg-it-ports-%d.lock" % n), "a")  # held while this process lives
+            path = os.path.join(tempfile.gettempdir(), "gomsg-it-ports-%d.lock" % n)
+            self.lock = open(path, "r" if os.path.exists(path) else "a")  # it may be another user's; held while this process lives
             try:
                 fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 break
