@@ -4,13 +4,14 @@ import contextlib
 import os
 import signal
 import site
+import tempfile
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from local_cluster import Cluster, healthy
 from node import Node, StartError, WaitTimeout, eventually
 from runner import run_tests, test
-from server_checks import ServerProblem, expect_errors
+from server_checks import ServerProblem, check_dev_logs, expect_errors
 from wire import RespError
 
 SMALL = "--cluster.total_partitions=1"
@@ -69,6 +70,16 @@ def a_log_line_fails_the_test(line):
     expect_errors("partition failed", "assertion failed")
     with raises(ServerProblem, line), Node(SMALL).start() as node:
         append_to_log(node, line)
+
+
+@test
+def the_logs_of_a_development_cluster_are_checked_too():
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "n1").mkdir()
+        for line in LINES.values():
+            Path(folder, "n1", "gomsgd.log").write_text(line)
+            with raises(ServerProblem, line):
+                check_dev_logs(folder)
 
 
 @test

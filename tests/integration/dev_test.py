@@ -12,8 +12,9 @@ import tempfile
 import urllib.request
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node import BUILD, PATIENCE, eventually, free_port, sanitizer_report
+from node import BUILD, PATIENCE, eventually, free_port
 from runner import run_tests, test
+from server_checks import check_dev_logs
 from wire import Amqp
 
 GOMSGCTL = os.path.join(BUILD, "gomsgctl")
@@ -35,14 +36,6 @@ class Dev:
 
     def diags(self):
         return [p for p in (os.path.join(self.dir, "n%d" % n, "gomsgd.log") for n in (1, 2, 3)) if os.path.exists(p)]
-
-    def check_diags(self):
-        """No sanitizer has anything to say; while the directory is still there."""
-        assert len(self.diags()) == 3
-        for path in self.diags():
-            with open(path, errors="replace") as f:
-                report = sanitizer_report(f.read())
-            assert report is None, report
 
     def run(self, *args, code=0):
         r = subprocess.run([GOMSGCTL, "--json", "dev"] + [str(a) for a in args] + ["--dir", self.dir], capture_output=True, text=True,
@@ -146,7 +139,8 @@ def a_cluster_comes_up_is_broken_and_mended():
         r = subprocess.run(["redis-cli", "-c", "-p", redis, "GET", "k"], capture_output=True, text=True, timeout=20 * PATIENCE)
         assert r.stdout.strip() == "v", r
         dev.run("down")
-        dev.check_diags()
+        assert len(dev.diags()) == 3
+        check_dev_logs(dev.dir)
         dev.run("down", "--delete")
         assert not os.path.exists(dev.dir)
 
@@ -156,6 +150,8 @@ def only_what_was_made_is_deleted():
     with Dev() as dev:
         os.makedirs(os.path.join(dev.dir, "notes"))
         dev.run("up", "-n", 1, "--base-port", "auto", "--tls")
+        dev.run("down")
+        check_dev_logs(dev.dir)
         dev.run("down", "--delete")
         assert os.listdir(dev.dir) == ["notes"]
 

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass, field
+from pathlib import Path
 
 CRASH = re.compile(r'Sanitizer|runtime error:|level=fatal|"level":"fatal"|stack smashing|double free')
 ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"msg":)"(.*)', re.MULTILINE)
@@ -72,3 +73,13 @@ def undeclared_errors(log):
 def problems_in(log):
     """For the log of a server that is not a Node, such as one of `gomsgctl dev`."""
     return [*filter(None, [crash_report(log)]), *undeclared_errors(log)]
+
+
+def check_logs(paths):
+    """Fails the test for problems_in these files."""
+    fail_on([f"{path}: {problem}" for path in paths for problem in problems_in(Path(path).read_text(errors="replace"))])
+
+
+def check_dev_logs(folder):
+    """For the nodes that `gomsgctl dev up` has made in this folder."""
+    check_logs(Path(folder).glob("*/gomsgd.log"))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from node import BUILD, eventually
 from runner import TOP, Skip
+from server_checks import crash_report, fail_on, problems_in
 
 ADDRESS = "192.0.2.1"
 UID = 10001
@@ -49,6 +50,7 @@ class Container:
         self.dir = Path(tempfile.mkdtemp(prefix="gomsg-image-"))
         self.root = self.dir / "scratch/root"
         self.holders, self.process, self.env = [], None, {}
+        self.serves = False
         try:
             self._build(names)
         except BaseException:
@@ -105,12 +107,20 @@ class Container:
         eventually(
             lambda: self.process.poll() is not None or self.shell("gomsgctl check " + until).returncode == 0, 60, 0.1
         )
-        return self.process.poll() is None
+        self.serves = self.process.poll() is None
+        return self.serves
 
     def stop(self):
-        if self.process is not None and self.process.poll() is None:
+        """Fails the test if the server crashed, or if it logged an error or exited after it had started."""
+        if self.process is None:
+            return
+        served, self.serves = self.serves, False
+        if self.process.poll() is None:
             os.killpg(self.process.pid, signal.SIGTERM)
             self.process.wait(120)
+        elif served:
+            fail_on([f"the container exited by itself with code {self.process.returncode}:\n{self.log()}"])
+        fail_on(problems_in(self.log()) if served else list(filter(None, [crash_report(self.log())])))
 
     def log(self):
         return (self.dir / "log").read_text()
@@ -125,9 +135,11 @@ class Container:
         return self
 
     def __exit__(self, *error):
-        self.stop()
-        if any(error) and self.process is not None:
-            print(self.log())
-        for holder in self.holders:
-            holder.communicate()
-        shutil.rmtree(self.dir, ignore_errors=True)
+        try:
+            self.stop()
+        finally:
+            if any(error) and self.process is not None:
+                print(self.log())
+            for holder in self.holders:
+                holder.communicate()
+            shutil.rmtree(self.dir, ignore_errors=True)

@@ -14,6 +14,7 @@ from netns import Network, probe
 from node import BUILD, eventually
 from rig import need
 from runner import TOP, run_tests, test
+from server_checks import check_logs
 
 SASL = ["-Xsecurity.protocol=sasl_plaintext", "-Xsasl.mechanism=SCRAM-SHA-512"]
 SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
@@ -32,20 +33,32 @@ def said(argv, **kwargs):
     return r.stdout.strip() if r.returncode == 0 else "exit %d: %s%s" % (r.returncode, r.stdout, r.stderr)
 
 
+@contextlib.contextmanager
+def server(argv, folder):
+    """Unlike a Node, it gets no options but those of the recipe."""
+    with open(folder + "/log", "w") as log, subprocess.Popen(argv, cwd=folder, stdout=log, stderr=log) as process:
+        try:
+            yield
+            assert process.poll() is None, "gomsgd exited by itself with code %d" % process.returncode
+        finally:
+            process.terminate()
+            process.wait()
+            check_logs([log.name])
+    assert process.returncode == 0, "gomsgd exited with code %d after SIGTERM" % process.returncode
+
+
 @test("slow")
 def three_machines_form_a_cluster_and_serve_each_other():
     need("network namespaces", probe())
-    processes = []
     with Network(3) as net, tempfile.TemporaryDirectory() as d:
         config = os.path.join(d, "gomsg.yaml")
         with open(config, "w") as f:
             f.write(recipe(net.subnet))
-        try:
+        with contextlib.ExitStack() as stack:
             for i in (1, 2, 3):
                 os.mkdir("%s/n%d" % (d, i))
-                with open("%s/n%d/log" % (d, i), "w") as log:
-                    argv = [*net.inside(i), BUILD + "/gomsgd", "--config", config]
-                    processes.append(subprocess.Popen(argv, cwd="%s/n%d" % (d, i), stdout=log, stderr=log))
+                argv = [*net.inside(i), BUILD + "/gomsgd", "--config", config]
+                stack.enter_context(server(argv, "%s/n%d" % (d, i)))
             ctl = [*net.inside(1), BUILD + "/gomsgctl", "-d", d + "/n1/data"]
             eventually(lambda: "yes" in said([*ctl, "cluster", "health"]).splitlines()[0])
             # Other machines get nothing without a login.
@@ -81,10 +94,6 @@ def three_machines_form_a_cluster_and_serve_each_other():
             for host, port in told:
                 with socket.create_connection((host, int(port)), timeout=5):
                     pass
-        finally:
-            for p in processes:
-                p.terminate()
-                p.wait()
 
 
 @test
@@ -102,9 +111,7 @@ def seeds_may_be_names_that_debian_keeps_on_loopback():
             os.mkdir("%s/n%d" % (d, i))
             with open("%s/n%d/hosts" % (d, i), "w") as f:
                 f.write("127.0.1.1 %s\n%s %s\n" % (own, net.address(3 - i), other))
-            node = subprocess.Popen([*on(i), BUILD + "/gomsgd", *options], stderr=subprocess.DEVNULL)
-            stack.enter_context(node)
-            stack.callback(node.terminate)
+            stack.enter_context(server([*on(i), BUILD + "/gomsgd", *options], "%s/n%d" % (d, i)))
         health = [*on(1), BUILD + "/gomsgctl", "-d", "data", "cluster", "health"]
         eventually(lambda: "yes" in said(health).splitlines()[0])
         # Clients are sent to these names, also on the machine that has one.

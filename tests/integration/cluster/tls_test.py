@@ -19,6 +19,7 @@ from local_cluster import Cluster, healthy_member
 from node import eventually
 from runner import run_tests, test
 from sasl_clients import SaslKafka
+from server_checks import check_dev_logs
 from tls_nodes import Authority, add_listeners, reload, secure_cluster
 from wire import Amqp, Kafka, Resp, RespError, Stream, batch
 
@@ -320,6 +321,7 @@ def a_cluster_for_development_has_tls_if_asked():
                 assert json.loads(done.stdout)[0]["value"] == "required"
         finally:
             gomsgctl("dev", "down", *at)
+            check_dev_logs(at[1])
 
 
 if __name__ == "__main__":

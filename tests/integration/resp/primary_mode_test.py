@@ -20,6 +20,7 @@ from local_cluster import Cluster, healthy, node_id, partitions
 from node import Node, eventually
 from routed_clients import RoutedKafka
 from runner import run_tests, test
+from server_checks import check_dev_logs
 from wire import Amqp, Kafka, Resp
 
 
@@ -256,6 +257,7 @@ def dev_up_takes_the_mode():
             assert "other Redis mode" in gomsgctl(*up, "cluster").stderr
         finally:
             gomsgctl("dev", "down", "--dir", folder)
+            check_dev_logs(folder)
 
 
 if __name__ == "__main__":
