@@ -28,6 +28,7 @@ from wire import Resp
 
 ROOM, VALUE, KEYS, SKEW = 16 << 20, bytes(1100), 200_000, 0.9
 BATCH, BATCHES, BATCH_SECONDS = 500, 300, 0.05
+NO_PRIMARY = (AssertionError, UNREACHABLE)  # from Cache()
 
 
 class Cache:
@@ -98,7 +99,7 @@ def main() -> None:
     chance = random.Random(1)
     with contextlib.ExitStack() as stack:
         clusters = [{n.ports["resp"]: n for n in stack.enter_context(deployment(3))}, start_redis(stack, sys.argv[1])]
-        caches = eventually(lambda: [Cache(list(c)) for c in clusters], every=0.5)
+        caches = eventually(lambda: [Cache(list(c)) for c in clusters], every=0.5, retry=NO_PRIMARY)
         for cache in caches:
             cache.limit()
         print("| phase | GoMsg | Redis Cluster |")
@@ -106,7 +107,7 @@ def main() -> None:
         measure("steady", caches, chance)
         for cluster in clusters:
             cluster.pop(next(iter(cluster))).kill()
-        caches = eventually(lambda: [Cache(list(c)) for c in clusters], 60, every=0.5)
+        caches = eventually(lambda: [Cache(list(c)) for c in clusters], 60, every=0.5, retry=NO_PRIMARY)
         measure("just after a failover", caches, chance)
         measure("later", caches, chance)
 

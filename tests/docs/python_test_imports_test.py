@@ -54,8 +54,8 @@ def every_library_is_used_and_has_the_imported_names():
 
 @test
 def only_programs_register_tests():
-    """tests/run would not find a test in another file."""
-    users = {path for path, module, names in IMPORTS if module == "runner" and "test" in names}
+    """tests/run would not find a test in another file. A script that is run by hand calls run_and_exit."""
+    users = {path for path, module, names in IMPORTS if module == "runner" and names & {"test", "run_tests"}}
     assert len(users) > 100, len(users)
     assert not [path for path in users if not path.name.endswith("_test.py")]
 

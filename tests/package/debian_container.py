@@ -76,7 +76,7 @@ class Machine:
             self.nspawn = subprocess.Popen(
                 argv, stdin=subprocess.DEVNULL, stdout=out, stderr=out, preexec_fn=self.join_cgroups
             )
-        eventually(lambda: self.nspawn.poll() is not None or self.booted(), timeout=120, every=0.2)
+        eventually(lambda: self.nspawn.poll() is not None or self.booted(), timeout=120, every=0.2, retry=OSError)
         assert self.nspawn.poll() is None, "the machine does not boot:\n" + log.read_text()
 
     def booted(self):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from debian_container import children, client, run
 from install_lifecycle import read, write
-from node import UNREACHABLE, eventually
+from node import eventually
 
 OTHER = "192.0.2.1"  # an address of the container's own network that is not loopback
 
@@ -47,8 +47,8 @@ def running(work, root, settings):
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stderr=log)
     pid = None
     try:
-        pid = eventually(lambda: [child for child in children(process) if is_server(child)], 60)[0]
-        eventually(lambda: client(pid, "curl", "-fsS", "http://%s:15672/readyz" % OTHER), 60, 0.2, retry=UNREACHABLE)
+        pid = eventually(lambda: [child for child in children(process) if is_server(child)], 60, retry=OSError)[0]
+        eventually(lambda: client(pid, "curl", "-fsS", "http://%s:15672/readyz" % OTHER), 60, 0.2, retry=AssertionError)
         yield pid
     finally:
         if pid is None:

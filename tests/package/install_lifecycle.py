@@ -4,7 +4,7 @@ import re
 import shutil
 
 from debian_container import Machine, run
-from node import UNREACHABLE, eventually
+from node import eventually
 
 CONFIG = "/etc/gomsg/gomsg.yaml"
 INSTALL = "dpkg -i /packages/gomsg_*.deb /packages/gomsgctl_*.deb"
@@ -24,7 +24,7 @@ def write(client, word):
         lambda: re.search(r'"messages": ?1\b', client("curl", "-sS", "-u", "guest:guest", url)),
         60,
         0.2,
-        retry=UNREACHABLE,
+        retry=AssertionError,
     )
 
 
@@ -121,5 +121,6 @@ def beside_another_server(base, debs):
             lambda: "127.0.0.1:6379" in machine.run("journalctl -u gomsgd --grep level=error"),
             60,
             0.2,
+            retry=AssertionError,  # journalctl fails while nothing matches
         )
         machine.run("systemctl stop other.socket; systemctl reset-failed; systemctl start gomsgd; gomsgctl status")
