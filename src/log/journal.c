@@ -201,10 +201,10 @@ int journal_commit(struct log_store *s, const char *path, uint64_t pos, struct s
 
 static int remove_file(struct log_store *s, struct journal_file *f)
 {
-    if ((unlinkat(s->dirfd, f->name, 0) < 0 && errno != ENOENT) || fsync(s->dirfd) < 0)
+    if (unlinkat(s->dirfd, f->name, 0) < 0 && errno != ENOENT)
         return err_from_errno(errno);
-    close_file(f);
-    return 0;
+    close_file(f); /* even if the fsync fails: a record in an unlinked file would not survive a restart */
+    return fsync(s->dirfd) < 0 ? err_from_errno(errno) : 0;
 }
 
 int journal_remove(struct log_store *s)

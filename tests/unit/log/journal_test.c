@@ -21,6 +21,7 @@ static bool stalls, has_stalled;            /* atomic: the fsync of the log "sta
 static bool disk_is_full;                   /* atomic */
 
 static __thread bool traces, next_write_finds_no_space;
+static __thread unsigned fsyncs_until_failure;
 static __thread char trace[512];               /* the names of the files that this thread has flushed */
 static void (*before_flush)(const char *name); /* on any thread; may be NULL */
 
@@ -70,6 +71,10 @@ int __wrap_file_pwrite_all(int fd, const void *data, size_t n, uint64_t pos)
 int __wrap_fsync(int fd)
 {
     note_flush(fd, true);
+    if (fsyncs_until_failure != 0 && --fsyncs_until_failure == 0) {
+        errno = EIO;
+        return -1;
+    }
     return __real_fsync(fd);
 }
 
@@ -442,6 +447,20 @@ Test(journal_order, a_removal_is_flushed)
     checkpoint(s);
     journal_lock(&s->journal);
     cr_assert_eq(journal_remove(s), 0);
+    journal_unlock(&s->journal);
+    expect_flushes("segment ledger journal directory directory");
+}
+
+Test(journal_order, an_unlinked_journal_is_closed_although_the_directory_fsync_fails)
+{
+    struct log_store *s = begin_trace();
+
+    checkpoint(s);
+    journal_lock(&s->journal);
+    cr_assert_geq(s->journal.active.fd, 0);
+    fsyncs_until_failure = 2; /* the first one is for the retired file */
+    cr_assert_eq(journal_remove(s), ERR_IO);
+    cr_assert_lt(s->journal.active.fd, 0);
     journal_unlock(&s->journal);
     expect_flushes("segment ledger journal directory directory");
 }
