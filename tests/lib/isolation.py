@@ -15,11 +15,12 @@ ip link add host type bridge && ip addr add 10.98.0.1/24 dev host && ip link set
 OWN_NAMED_NAMESPACES = "mkdir -p /run/netns; mount -t tmpfs tmpfs /run/netns\n"
 
 
-def wrapper(network: bool) -> list[str]:
+def wrapper(network: bool, processes: bool) -> list[str]:
     """The shell stays as process 1, to reap the daemons that tests start."""
     is_root = os.geteuid() == 0
-    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc", *["--net"] * network]
-    script = "set -e\n" + NETWORK * network + OWN_NAMED_NAMESPACES * (network and is_root) + '"$@"\nexit'
+    unshare = ["unshare", "--mount", *["--net"] * network, *["--pid", "--kill-child", "--mount-proc"] * processes]
+    script = "set -e\n" + NETWORK * network + OWN_NAMED_NAMESPACES * (network and is_root)
+    script += '"$@"\nexit' if processes else 'exec "$@"'
     if is_root:
         return [*unshare, "sh", "-c", script, "sh"]
     drop_capabilities = ["setpriv", "--ambient-caps=-all", "--inh-caps=-all"]
@@ -29,11 +30,11 @@ def wrapper(network: bool) -> list[str]:
 @functools.cache
 def why_unavailable() -> str | None:
     try:
-        done = subprocess.run([*wrapper(network=True), "true"], capture_output=True, text=True)
+        done = subprocess.run([*wrapper(network=True, processes=True), "true"], capture_output=True, text=True)
     except OSError as error:
         return str(error)
     return " ".join(done.stderr.split()) or "unshare failed" if done.returncode else None
 
 
-def isolated(command: Sequence[str], network: bool) -> list[str]:
-    return list(command) if why_unavailable() else [*wrapper(network), *command]
+def isolated(command: Sequence[str], network: bool, processes: bool) -> list[str]:
+    return list(command) if why_unavailable() else [*wrapper(network, processes), *command]

@@ -36,17 +36,24 @@ class Run:
     process: subprocess.Popen[bytes] | None = None
     scratch: str | None = None
     started: float = 0.0
+    cpu_seconds: float = 0.0
+
+    @property
+    def has_pid_namespace(self) -> bool:
+        """Criterion and the simulators name files in shared folders by their process id, so it must be unique."""
+        return not self.job.compiled and not isolation.why_unavailable()
 
     def start(self, build: Path) -> None:
-        env = dict(os.environ, build=str(build), CRITERION_VERBOSITY_LEVEL="1")  # so that Criterion names its skips
+        env = dict(os.environ, build=str(build), srcdir=str(TOP))
+        env["CRITERION_VERBOSITY_LEVEL"] = "1"  # so that Criterion names its skips
         env["LSAN_OPTIONS"] = f"suppressions={TOP}/tests/lsan.supp:print_suppressions=0"
         if not isolation.why_unavailable() and not self.job.downloads:  # else it shares the locks on ports
             self.scratch = env["TMPDIR"] = tempfile.mkdtemp(prefix="gt")
             os.chmod(self.scratch, 0o1777)
-        command = isolation.isolated([*HANG_LIMIT, *self.job.command], network=not self.job.downloads)
+        command = isolation.isolated([*HANG_LIMIT, *self.job.command], not self.job.downloads, self.has_pid_namespace)
         self.log.parent.mkdir(parents=True, exist_ok=True)
         self.started = time.monotonic()
-        group = 0 if isolation.why_unavailable() else None
+        group = None if self.has_pid_namespace else 0
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
                 command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=group
@@ -55,7 +62,7 @@ class Run:
     def end_processes(self) -> None:
         """A PID namespace ends with its first process. Without one, the program leads a process group."""
         assert self.process is not None
-        if isolation.why_unavailable():
+        if not self.has_pid_namespace:
             with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
                 os.killpg(self.process.pid, signal.SIGINT)  # lets it stop its daemons and remove its files
                 self.process.wait(CLEANUP_SECONDS)
@@ -68,6 +75,13 @@ class Run:
         reported = set(re.findall(r"(?:ok|skip) (\S+) [(-]", log))
         return [] if "skip all tests - " in log else [name for name in self.job.tests if name not in reported]
 
+    def has_ended(self) -> bool:
+        assert self.process is not None
+        before = os.times()
+        ended = self.process.poll() is not None
+        self.cpu_seconds = sum(os.times()[2:4]) - sum(before[2:4])
+        return ended
+
     def finish(self) -> None:
         assert self.process is not None
         self.end_processes()
@@ -79,9 +93,8 @@ class Run:
         self.log.with_suffix(".trs").write_text(f":global-test-result: {self.result}\n")
         if self.scratch is not None:
             shutil.rmtree(self.scratch, ignore_errors=True)
-        print(
-            f"{self.result}: {self.job.program} ({self.job.label}, {time.monotonic() - self.started:.0f} s)", flush=True
-        )
+        cost = f"{time.monotonic() - self.started:.0f} s, CPU {self.cpu_seconds:.0f} s"
+        print(f"{self.result}: {self.job.program} ({self.job.label}, {cost})", flush=True)
 
 
 def may_start(job: Job, running: Sequence[Run], compiling: bool, limit: int) -> bool:
@@ -112,7 +125,7 @@ def run_all(runs: Sequence[Run], build: Path, results: Path, limit: int) -> None
                     waiting = [run for run in waiting if not run.job.compiled]
                 compiler = None
             for run in list(running):
-                if run.process is not None and run.process.poll() is not None:
+                if run.has_ended():
                     running.remove(run)
                     run.finish()
             for run in list(waiting):

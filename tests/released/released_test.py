@@ -71,7 +71,7 @@ def opens_with_other_key_storage(release, name):
         sample_data_level_13.VARIANTS[name][1](c.members)
 
 
-@test
+@test("faults")
 def defaults_of_topics_wait_for_the_last_node_of_level_6():
     def keep_for_ever():
         return alter(Client(c.members[0]), ALL, (RETENTION, SET, "-1"))[0]
@@ -85,7 +85,7 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         eventually(lambda: keep_for_ever() == 0)
 
 
-@test
+@test("faults")
 def shovels_from_before_the_upgrade_wait_to_be_enabled():
     shovel = {"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
     values = {"shovel": shovel, "federation-upstream": {"uri": "amqp:///shop"}}
@@ -161,7 +161,7 @@ def moves_to_primary_mode(release):
         check([node])
 
 
-@test
+@test("faults")
 def primary_mode_waits_for_the_last_node():
     with Cluster(3, "--resp.mode=primary", start=False) as c:
         unpack(HERE / "88918cd1", "three-stopped", c.members)
