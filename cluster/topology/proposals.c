@@ -643,7 +643,8 @@ void proposals_expire(struct topology_store *t, uint64_t now_us)
 void proposals_fail(struct topology_store *t, int err)
 {
     take_inbox(t);
-    answer_list(&t->queue, err);
+    /* A node that was removed or superseded exits. Its clients can retry elsewhere, as after any shutdown. */
+    answer_list(&t->queue, err == ERR_FENCED ? ERR_CLOSED : err);
     answer_list(&t->sent, ERR_TIMEOUT); /* whatever ended this node's part: they may be in a log */
     for (struct topology_proposal *p = t->applied_list.head, *next; p != NULL; p = next) {
         next = p->next;

@@ -1074,6 +1074,22 @@ Test(group, a_node_that_was_removed_while_it_was_away_is_told_so, .init = setup,
     cr_assert_not_null(strstr(group(2).text, "empty data directory"), "%s", group(2).text);
 }
 
+Test(group, a_removed_node_rejects_proposals_as_in_a_shutdown, .init = setup, .fini = teardown)
+{
+    struct topology_proposal p = {0};
+    uint64_t id;
+
+    form();
+    topo_cmd_node_remove(&p.command, 3);
+    node_close(2);
+    cr_assert_eq(topology_propose_wait(nodes[0].topology, &p), 0);
+    buf_fini(&p.command);
+    eventually(group(0).count == 2);
+    node_open(2);
+    eventually(group(2).phase == TOPOLOGY_FAILED);
+    cr_assert_eq(declare(2, "late", &id), ERR_CLOSED);
+}
+
 Test(group, without_a_majority_a_proposal_ends_in_bounded_time, .init = setup, .fini = teardown)
 {
     uint64_t id;
