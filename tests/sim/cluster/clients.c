@@ -1,5 +1,7 @@
 #include "clients.h"
 
+#include <stdio.h>
+
 #include "world.h"
 
 enum { JUDGE_S = 60 };
@@ -40,6 +42,13 @@ void clients_note_done(void)
 uint64_t clients_done(void)
 {
     return done;
+}
+
+void clients_print_workloads(void)
+{
+    /* Backlogs alone leave the disks idle, so a node could not notice the fault that stalls its fsyncs. */
+    for (unsigned i = 0; i < ARRAY_LEN(kinds); i++)
+        printf("%s%s\n", kinds[i].name, kinds[i].start == backlogs_start ? ",keys" : "");
 }
 
 void clients_start(void)

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* Prints a value of --clients for each kind, one per line. */
+void clients_print_workloads(void);
 void clients_start(void);
 /* Operations that were done since the run began. */
 uint64_t clients_done(void);

@@ -1,6 +1,7 @@
 /* cluster_sim [--seeds N] [--start S]           runs N seeds from S on
  * cluster_sim --seed X [--trace FILE] [--dir D]  replays one; what the nodes say and their disks stay in D
  * cluster_sim --list FILE                        replays the seeds of a file, a line each: seed, ms, a remark
+ * cluster_sim --workloads                        prints a value of --clients for each workload
  *
  *   --ms N             how long each is hurt
  *   --faults "a,b"     only these kinds of faults (faults.c names them), else a few that the seed draws
@@ -239,6 +240,10 @@ int main(int argc, char **argv)
             o.harsh = number(value);
         } else if (strcmp(a, "--list") == 0) {
             o.list = value;
+        } else if (strcmp(a, "--workloads") == 0) {
+            clients_print_workloads();
+            features_print_workloads();
+            return 0;
         } else {
             fprintf(stderr, "cluster_sim: unknown option %s; the head of cluster_sim.c lists them\n", a);
             return 2;

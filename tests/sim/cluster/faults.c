@@ -1,6 +1,5 @@
 #include "faults.h"
 
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,7 +7,10 @@
 
 #include "base/mem.h"
 #include "clients.h"
+#include "faults_private.h"
 #include "features/runner.h"
+#include "node_queries.h"
+#include "operator.h"
 #include "resp_client.h"
 #include "world.h"
 
@@ -22,7 +24,6 @@ static uint64_t heal_at[MACHINES_MAX + 1][MACHINES_MAX + 1], calm_at;
  * that is gone or old, or, as its copies need not be on the disks yet, a power cut. With log.fsync:
  * always power may go as often as it likes. */
 static unsigned power_cuts, disks_lost;
-static bool is_old[MACHINES_MAX + 1];     /* its disk is a copy from before */
 static bool power_goes[MACHINES_MAX + 1]; /* when the call of its disk comes in which it dies */
 
 /* Mostly short ones. */
@@ -40,36 +41,14 @@ static struct machine *any_running(void)
 
 /* ---- health ---- */
 
-static json_int_t number(const json_t *o, const char *name)
-{
-    return json_integer_value(json_object_get(o, name));
-}
-
-/* Every replica is in sync, as that machine sees it. One that got a new disk leaves its old self
- * behind for a while, so "healthy" would ask for too much. */
-static bool is_whole(struct machine *m)
-{
-    char *text = m->process == 0 || m->paused ? NULL : resp_verb(m->name, "GOMSG cluster health");
-    json_t *o = text == NULL ? NULL : json_loads(text, 0, NULL);
-    bool whole = o != NULL && number(o, "partitions") >= world.partitions &&
-                 number(o, "whole") == number(o, "partitions") &&
-                 number(o, "active") == (json_int_t)world.machines && number(o, "adding") == 0;
-
-    /* A node without a lease may report the state before its restart. */
-    whole = whole && strstr(text, "majority") == NULL;
-    json_decref(o);
-    mem_free(text);
-    return whole;
-}
-
-static bool all_whole(void)
+bool faults_all_in_sync(void)
 {
     for (unsigned i = 1; i <= world.machines; i++) {
         if (world.machine[i].process == 0 || world.machine[i].paused)
             return false;
     }
     for (unsigned i = 1; i <= world.machines; i++) {
-        if (!is_whole(&world.machine[i]))
+        if (!node_sees_all_in_sync(&world.machine[i]))
             return false;
     }
     power_cuts = disks_lost = 0;
@@ -81,7 +60,12 @@ static bool may_cut_power(void)
 {
     if (world.harsh)
         return disks_lost == 0 && (world.fsync_always || power_cuts == 0);
-    return world.machines == 1 || all_whole();
+    return world.machines == 1 || faults_all_in_sync();
+}
+
+void faults_note_data_loss(void)
+{
+    disks_lost++;
 }
 
 static void look_for_dead(void)
@@ -94,7 +78,17 @@ static void look_for_dead(void)
             continue;
         CHECK(sched_reap(m->process, SCHED_FOREVER, &status));
         m->process = 0;
+        m->exit_status = status;
+        if (maintenance_handle_exit(m)) {
+            back_at[i] = in_ms(0, 1000);
+            continue;
+        }
         loss_begin_node_failure();
+        if (operator_handle_exit(m)) {
+            disks_lost++;
+            back_at[i] = in_ms(0, 2000);
+            continue;
+        }
         if (room_at[i] != 0 && WIFEXITED(status) && WEXITSTATUS(status) == 1) {
             sched_note("%s does not start: its disk is full", m->name);
             back_at[i] = in_ms(100, 1000);
@@ -112,33 +106,33 @@ static void look_for_dead(void)
     }
 }
 
-/* The others shut out whoever comes with an old disk, until somebody gives it an empty one. */
-static void replace_old_disks(void)
-{
-    for (unsigned i = 1; i <= world.machines; i++) {
-        struct machine *m = &world.machine[i];
+static void undo(bool all);
 
-        if (!is_old[i] || m->process == 0 || is_whole(m))
-            continue;
-        is_old[i] = false;
-        machine_kill(m);
-        machine_new_disk(m);
-        machine_start(m);
-    }
+/* Restarts nodes and restores links that are due, and lets the operator act. */
+static void tend(void)
+{
+    look_for_dead();
+    undo(world.healed);
+    if (!faults_are_active())
+        operator_step();
+}
+
+void faults_wait_ms(uint64_t ms)
+{
+    for (uint64_t until = sched_now_ns() + ms * 1000000; sched_now_ns() < until; tend())
+        world_sleep_ms(TICK_MS);
 }
 
 void faults_await_whole(uint64_t within_ms, const char *when)
 {
-    uint64_t until = sched_now_ns() + within_ms * 1000000, patience = until - within_ms * 800000;
+    uint64_t until = sched_now_ns() + within_ms * 1000000;
 
     for (;;) {
-        look_for_dead();
-        if (all_whole())
+        tend();
+        if (faults_all_in_sync())
             return;
-        if (sched_now_ns() > patience)
-            replace_old_disks();
         for (unsigned i = 1; sched_now_ns() > until && i <= world.machines; i++) {
-            if (!is_whole(&world.machine[i])) {
+            if (!node_sees_all_in_sync(&world.machine[i])) {
                 char *text = resp_verb(world.machine[i].name, "GOMSG cluster health");
 
                 for (unsigned k = 1; k <= world.machines; k++) {
@@ -157,7 +151,7 @@ void faults_await_whole(uint64_t within_ms, const char *when)
 
 /* ---- faults ---- */
 
-static void kill_one(struct machine *m)
+void fault_kill(struct machine *m)
 {
     loss_begin_node_failure();
     machine_kill(m);
@@ -169,7 +163,7 @@ static void kill_all(struct machine *m)
     (void)m;
     for (unsigned i = 1; i <= world.machines; i++) {
         if (world.machine[i].process != 0)
-            kill_one(&world.machine[i]);
+            fault_kill(&world.machine[i]);
     }
 }
 
@@ -260,25 +254,26 @@ static uint64_t stall_other_disks(const struct machine *m)
     return ms;
 }
 
-static bool has_undetected_flip;
-
-static void cut_power_of_all(struct machine *m)
+bool faults_may_cut_all_power(void)
 {
-    uint64_t stalled_ms = 0;
+    return world.fsync_always || world.features || world_has_workload("modes-static") ||
+           world_has_workload("splits-static");
+}
 
-    if (!(world.fsync_always || world.features || world_has_workload("modes-static") ||
-          world_has_workload("splits-static")) ||
-        !may_cut_power())
-        return;
-    if (has_undetected_flip && !world.fsync_always && world.kv_ack != ACK_SYNCED)
-        return; /* the partition would wait for --accept-loss (rule 19) */
-    if (world.features && sched_below(3) != 0)
-        stalled_ms = stall_other_disks(m);
+void faults_cut_all_power(uint64_t stalled_ms)
+{
     for (unsigned i = 1; i <= world.machines; i++) {
         machine_cut_power(&world.machine[i]);
         back_at[i] = in_ms(0, 2000);
     }
     loss_note_total_power_failure(stalled_ms);
+    operator_note_total_power_failure();
+}
+
+static void cut_power_of_all(struct machine *m)
+{
+    if (faults_may_cut_all_power() && may_cut_power())
+        faults_cut_all_power(world.features && sched_below(3) != 0 ? stall_other_disks(m) : 0);
 }
 
 static void die_in_disk(struct machine *m)
@@ -287,48 +282,19 @@ static void die_in_disk(struct machine *m)
     disk_die_at(m->disk, 1 + sched_below(200));
 }
 
-/* Three must vote, and all of them live. A disk that was lost keeps its vote for cluster.replace_after,
- * though its copies are made again at once; a node that has just joined has copies before it has a vote. */
-static bool a_vote_may_go(void)
-{
-    json_t *groups = json_array(), *group, *member, *other;
-    size_t i, k, o;
-    bool live = true;
-
-    for (unsigned n = 1; n <= world.machines; n++) {
-        char *text = resp_verb(world.machine[n].name, "GOMSG cluster group");
-
-        live = text != NULL && json_array_append_new(groups, json_loads(text, 0, NULL)) == 0 && live;
-        mem_free(text);
-    }
-    json_array_foreach (groups, i, group) {
-        unsigned voters = 0;
-
-        json_array_foreach (json_object_get(group, "members"), k, member) {
-            bool found = !json_is_true(json_object_get(member, "voter"));
-
-            voters += !found;
-            json_array_foreach (groups, o, other)
-                found = found || number(other, "node_id") == number(member, "node_id");
-            live = live && found;
-        }
-        live = live && voters >= 3;
-    }
-    json_decref(groups);
-    return live;
-}
-
 static void lose_disk(struct machine *m)
 {
-    if (world.machines < 3 || !all_whole() || !a_vote_may_go())
+    if (world.machines < 3 || maintenance_in_progress() || !faults_all_in_sync() || !cluster_can_lose_voter())
         return;
     disks_lost++;
     machine_kill(m);
-    is_old[m->host] = m->old != NULL && sched_below(2) == 0;
-    if (is_old[m->host])
+    if (m->old != NULL && sched_below(2) == 0) {
+        operator_note_old_disk(m);
         machine_old_disk(m);
-    else
+    } else {
+        operator_note_lost_disk(m);
         machine_new_disk(m);
+    }
     back_at[m->host] = in_ms(0, 2000);
 }
 
@@ -349,18 +315,18 @@ static void fill_disk(struct machine *m)
     room_at[m->host] = in_ms(100, 4000);
 }
 
-static void grow(struct machine *m)
+void fault_grow(struct machine *m)
 {
     (void)m;
     if (world.machines < MACHINES_MAX)
         machine_start(world_add_machine());
 }
 
-static void stop_in_order(struct machine *m)
+void fault_stop(struct machine *m)
 {
     disk_die_at(m->disk, 0); /* else it may die on its way */
     power_goes[m->host] = false;
-    if (!machine_stop(m, 30000000000u))
+    if (!machine_stop(m, 30000000000u) && !maintenance_handle_exit(m) && !operator_handle_exit(m))
         world_fail("%s was told to stop and did not end in order", m->name);
     back_at[m->host] = in_ms(0, 1000);
 }
@@ -386,10 +352,7 @@ static void slow_network(struct machine *m)
 
 /* ---- faults that are watched to their end: each asks how the cluster takes it, and it alone ---- */
 
-static bool is_hurt(void);
-
-/* Three nodes, so that each has a copy of whatever is written, and nothing else is the matter. */
-static bool is_calm(void)
+bool faults_are_absent(void)
 {
     for (unsigned i = 1; i <= world.machines; i++) {
         if (room_at[i] != 0)
@@ -398,36 +361,18 @@ static bool is_calm(void)
         power_goes[i] = false;
     }
     look_for_dead();
-    return world.machines == 3 && calm_at == 0 && !is_hurt() && all_whole();
+    return calm_at == 0 && !maintenance_in_progress() && !faults_are_active() && faults_all_in_sync();
 }
 
-static json_t *ask(const struct machine *m, const char *verb)
+/* Three nodes, so that each has a copy of whatever is written, and nothing else is the matter. */
+static bool is_calm(void)
 {
-    char *text = resp_verb(m->name, verb);
-    json_t *answer = text == NULL ? NULL : json_loads(text, 0, NULL);
-
-    mem_free(text);
-    return answer;
-}
-
-/* As the next machine sees it. A name outlasts its disk, so several nodes may bear it. */
-static bool leads_nothing(const struct machine *m)
-{
-    json_t *nodes = ask(&world.machine[m->host % world.machines + 1], "GOMSG cluster nodes"), *node;
-    bool nothing = nodes != NULL;
-    size_t i;
-
-    json_array_foreach (nodes, i, node) {
-        if (strcmp(json_string_value(json_object_get(node, "name")), m->name) == 0)
-            nothing = nothing && number(node, "leads") == 0;
-    }
-    json_decref(nodes);
-    return nothing;
+    return world.machines == 3 && faults_are_absent();
 }
 
 static void await_other_leaders(const struct machine *m, const char *why)
 {
-    for (unsigned ms = 0; !leads_nothing(m); ms += 100) {
+    for (unsigned ms = 0; !node_leads_nothing(m); ms += 100) {
         if (ms > 15000)
             world_fail("%s still leads, though %s", m->name, why);
         world_sleep_ms(100);
@@ -446,7 +391,7 @@ static void stall_disk(struct machine *m)
 
 static bool has_failed(const struct machine *m)
 {
-    json_t *status = ask(m, "GOMSG status");
+    json_t *status = node_ask(m, "GOMSG status");
     const char *health = json_string_value(json_object_get(json_object_get(status, "log"), "health"));
     bool failed =
         health == NULL || strcmp(health, "good") != 0; /* no answer: its Raft log did, and it ended */
@@ -475,24 +420,6 @@ static void fail_sync(struct machine *m)
     back_at[m->host] = in_ms(0, 1000);
 }
 
-static unsigned count_log_lines(const char *text)
-{
-    char path[32], line[2000];
-    unsigned n = 0;
-
-    for (unsigned i = 1; i <= world.machines; i++) {
-        FILE *f;
-
-        snprintf(path, sizeof(path), "%s.diag", world.machine[i].name);
-        f = fopen(path, "r");
-        CHECK(f != NULL);
-        while (fgets(line, sizeof(line), f) != NULL)
-            n += strstr(line, text) != NULL;
-        fclose(f);
-    }
-    return n;
-}
-
 /* Rule 26, clocks: leases and elections do not go by the wall clock. */
 static void jump_clock(struct machine *m)
 {
@@ -502,37 +429,15 @@ static void jump_clock(struct machine *m)
     if (features_use_timers() || !is_calm())
         return;
     world_sleep_ms(2000); /* whoever was silent before has been judged by then */
-    before = count_log_lines("is to be fenced");
+    before = cluster_count_log_lines("is to be fenced");
     sched_note("the clock of %s jumps by %lld s", m->name, (long long)by_s);
     sched_skew(m->process, m->skew_ns + by_s * 1000000000);
     await_other_leaders(m, "its clock is off by half an hour");
     sched_note("the clock of %s jumps back", m->name);
     sched_skew(m->process, m->skew_ns);
     world_sleep_ms(500);
-    if (count_log_lines("is to be fenced") != before)
+    if (cluster_count_log_lines("is to be fenced") != before)
         world_fail("a node was fenced when the clock of %s jumped", m->name);
-}
-
-/* In the first batch of a main log: the node finds it when it builds its memory, unless a snapshot covers it. */
-static void flip_bit(struct machine *m)
-{
-    char path[256];
-    uint64_t at;
-    unsigned reports;
-    bool flipped;
-
-    if (!is_calm())
-        return;
-    disks_lost++;
-    stop_in_order(m);
-    disk_shut_down(m->disk);
-    reports = count_log_lines("a log has failed");
-    flipped = disk_flip(m->disk, "/main/0", 21, 70, path, sizeof(path), &at);
-    if (flipped)
-        sched_note("a bit flips on %s: %s at %llu", m->name, path, (unsigned long long)at);
-    machine_start(m);
-    world_sleep_ms(2000); /* until then it may count as in sync */
-    has_undetected_flip |= flipped && count_log_lines("a log has failed") == reports;
 }
 
 static bool all_are_led(void)
@@ -541,10 +446,11 @@ static bool all_are_led(void)
 
     for (unsigned i = 1; i <= world.machines; i++) {
         json_t *health =
-            world.machine[i].process == 0 ? NULL : ask(&world.machine[i], "GOMSG cluster health");
+            world.machine[i].process == 0 ? NULL : node_ask(&world.machine[i], "GOMSG cluster health");
 
-        led &= world.machine[i].process == 0 ||
-               (number(health, "active") == 2 && number(health, "quorum") == number(health, "partitions"));
+        led &=
+            world.machine[i].process == 0 ||
+            (json_int(health, "active") == 2 && json_int(health, "quorum") == json_int(health, "partitions"));
         json_decref(health);
     }
     return led;
@@ -555,6 +461,7 @@ static void restart_all_but(const struct machine *absent)
     for (unsigned i = 1; i <= world.machines; i++)
         machine_cut_power(&world.machine[i]);
     loss_note_total_power_failure(0);
+    operator_note_total_power_failure();
     for (unsigned i = 1; i <= world.machines; i++) {
         if (i != absent->host)
             machine_start(&world.machine[i]);
@@ -562,13 +469,14 @@ static void restart_all_but(const struct machine *absent)
 }
 
 /* Rule 19: all machines lose power, and one never returns with its disk. A survivor may be stale, and power
- * may fail again during the recovery. */
+ * may fail again during the recovery. Partitions without a synced log need the operator. */
 static void cut_power_and_lose_one(struct machine *m)
 {
-    if (feature_is_selected("reassignment"))
-        return; /* one of two replicas is no majority */
-    if (!(world.fsync_always || world.kv_ack == ACK_SYNCED) || !is_calm() || !a_vote_may_go())
+    if (!faults_may_cut_all_power() || !is_calm() || !cluster_can_lose_voter())
         return;
+    if (operator_corrupt_machine() != NULL)
+        m = operator_corrupt_machine(); /* two intact replicas must remain */
+    operator_note_lost_disk(m);
     if (sched_below(2) == 0) {
         machine_kill(&world.machine[1 + sched_below(world.machines)]);
         world_sleep_ms(sched_below(3000));
@@ -583,17 +491,40 @@ static void cut_power_and_lose_one(struct machine *m)
         if (ms > 60000)
             world_fail("a majority does not recover without %s", m->name);
         world_sleep_ms(500);
+        operator_step();
     }
     disks_lost++;
     machine_new_disk(m);
     back_at[m->host] = in_ms(0, 2000);
 }
 
+/* Two of three disks are lost at once. The survivor was in every ISR, and has applied every acknowledged
+ * change of the topology (rule 17), so nothing at ack level quorum may be lost. */
+static void lose_majority(struct machine *survivor)
+{
+    if (feature_is_selected("reassignment"))
+        return; /* a topic with two replicas may lose both, and no command repairs that */
+    if (survivor == operator_corrupt_machine() || !is_calm() || !cluster_can_lose_voter())
+        return;
+    disks_lost++;
+    for (struct machine *m = &world.machine[1]; m <= &world.machine[world.machines]; m++) {
+        if (m == survivor)
+            continue;
+        machine_cut_power(m);
+        operator_note_lost_disk(m);
+        machine_new_disk(m);
+        m->lists_all_seeds = true;
+        back_at[m->host] = in_ms(0, 5000);
+    }
+    faults_wait_ms(sched_below(3000));
+    operator_recover_cluster(survivor);
+}
+
 static const struct fault {
     const char *name;
     void (*run)(struct machine *m);
 } faults[] = {
-    {"kill", kill_one},
+    {"kill", fault_kill},
     {"kill all", kill_all},
     {"pause", pause_one},
     {"cut off", cut_off},
@@ -604,7 +535,7 @@ static const struct fault {
     {"power", cut_power},
     {"all power", cut_power_of_all},
     {"die in a disk call", die_in_disk},
-    {"stop", stop_in_order},
+    {"stop", fault_stop},
     {"move a leader", move_a_leader},
     {"slow network", slow_network},
     {"lost disk", lose_disk},
@@ -613,9 +544,14 @@ static const struct fault {
     {"slow disk", stall_disk},
     {"failed sync", fail_sync},
     {"clock", jump_clock},
-    {"flipped bit", flip_bit},
+    {"flipped bit", fault_flip_bit},
     {"all power and a lost disk", cut_power_and_lose_one},
-    {"grow", grow},
+    {"grow", fault_grow},
+    {"lost majority", lose_majority},
+    {"drain", fault_drain},
+    {"decommission", fault_decommission},
+    {"truncated file", fault_truncate_file},
+    {"flipped bit and all power", fault_flip_bit_and_cut_all_power},
 };
 
 /* Undoes what is due; `all`: everything. */
@@ -638,7 +574,7 @@ static void undo(bool all)
         if (kill_at[i] != 0 && kill_at[i] <= now) {
             kill_at[i] = 0;
             if (m->process != 0 && !all)
-                kill_one(m);
+                fault_kill(m);
         }
         if (room_at[i] != 0 && room_at[i] <= now) {
             sched_note("the disk of %s has room again", m->name);
@@ -666,7 +602,7 @@ static bool power_is_to_go(void)
     return any;
 }
 
-static bool is_hurt(void)
+bool faults_are_active(void)
 {
     for (unsigned i = 1; i <= world.machines; i++) {
         if (world.machine[i].process == 0 || world.machine[i].paused || power_goes[i])
@@ -685,7 +621,8 @@ static uint64_t leases_end_at; /* until then, a deposed leader may still acknowl
 
 static void inject(const struct fault *f, struct machine *m)
 {
-    bool planned = f->run == move_a_leader || f->run == grow || (f->run == stop_in_order && !is_hurt());
+    bool planned = f->run == move_a_leader || f->run == fault_grow || f->run == fault_drain ||
+                   f->run == fault_decommission || (f->run == fault_stop && !faults_are_active());
 
     if (!planned && f->run != cut_power_of_all)
         loss_begin_node_failure();
@@ -699,10 +636,10 @@ static void detect_end_of_node_failure(void)
         if (room_at[i] != 0)
             return;
     }
-    if (is_hurt())
+    if (faults_are_active())
         leases_end_at = sched_now_ns() + LEASE_NS;
-    if (loss_in_node_failure() && calm_at == 0 && !is_hurt() && sched_below(10) == 0 && all_whole() &&
-        sched_now_ns() >= leases_end_at)
+    if (loss_in_node_failure() && calm_at == 0 && !faults_are_active() && sched_below(10) == 0 &&
+        faults_all_in_sync() && sched_now_ns() >= leases_end_at)
         loss_end_node_failure();
 }
 
@@ -735,7 +672,7 @@ void faults_run(uint64_t ms)
             of_this_run[n++] = fault_index(cut_power_of_all);
     }
     if (world.seeds < 3)
-        of_this_run[n++] = fault_index(grow);
+        of_this_run[n++] = fault_index(fault_grow);
     for (unsigned i = 0; i < n; i++)
         sched_note("this run has: %s", faults[of_this_run[i]].name);
     while (sched_now_ns() < until) {
@@ -743,15 +680,15 @@ void faults_run(uint64_t ms)
 
         world_sleep_ms(TICK_MS);
         if (power_cuts + disks_lost > 0 && sched_below(10) == 0)
-            all_whole();
-        look_for_dead();
-        undo(false);
+            faults_all_in_sync();
+        tend();
+        maintenance_step();
         if (world.features)
             detect_end_of_node_failure();
         if (m == NULL || m->process == 0 || sched_below(seldom) >= TICK_MS)
             continue;
         /* Mostly one after the other: without a majority nothing happens that could go wrong. */
-        if (!is_hurt() || (sched_below(4) == 0 && (world.harsh || !power_is_to_go())))
+        if (!faults_are_active() || (sched_below(4) == 0 && (world.harsh || !power_is_to_go())))
             inject(&faults[of_this_run[sched_below(n)]], m);
     }
     for (unsigned i = 1; i <= world.machines; i++) {
@@ -762,143 +699,8 @@ void faults_run(uint64_t ms)
     undo(true);
     world.healed = true;
     sched_note("everything is healed");
-}
-
-/* ---- what must be true ---- */
-
-enum { PARTITIONS_MAX = 64, LEADERSHIPS_MAX = 20000 };
-
-struct replica {
-    bool held;
-    json_int_t epoch, offset;
-    char hash[20];
-};
-
-static bool ask_replicas(struct machine *m, struct replica *ret)
-{
-    char *text = resp_verb(m->name, "GOMSG partitions hash");
-    json_t *rows = text == NULL ? NULL : json_loads(text, 0, NULL), *row;
-    bool good = json_is_array(rows);
-    size_t i;
-
-    json_array_foreach (rows, i, row) {
-        struct replica *r = &ret[number(row, "partition")];
-
-        *r = (struct replica){.held = true, .epoch = number(row, "epoch"), .offset = number(row, "offset")};
-        snprintf(r->hash, sizeof(r->hash), "%s", json_string_value(json_object_get(row, "hash")));
+    while (maintenance_in_progress()) {
+        faults_wait_ms(TICK_MS);
+        maintenance_step();
     }
-    json_decref(rows);
-    mem_free(text);
-    return good;
-}
-
-/* Replicas at the same place are equal at any time. Returns whether all of them are at the same place. */
-static bool compare_replicas(unsigned p, struct replica r[MACHINES_MAX + 1][PARTITIONS_MAX], char why[200])
-{
-    unsigned first = 0;
-
-    for (unsigned i = 1; i <= world.machines; i++) {
-        const struct replica *a = &r[first][p], *b = &r[i][p];
-
-        if (!b->held)
-            continue;
-        if (first == 0) {
-            first = i;
-            continue;
-        }
-        /* A replica that has only a snapshot and an empty log reports no epoch. */
-        if ((a->epoch >= 0 && b->epoch >= 0 && a->epoch != b->epoch) || a->offset != b->offset) {
-            snprintf(why, 200, "partition %u ends at %lld on n%u, at %lld on n%u", p, (long long)a->offset,
-                     first, (long long)b->offset, i);
-            return false;
-        }
-        if (strcmp(a->hash, b->hash) != 0)
-            world_fail("partition %u differs between n%u and n%u at offset %lld", p, first, i,
-                       (long long)a->offset);
-    }
-    return first != 0;
-}
-
-static void judge_replicas(void)
-{
-    char why[200] = "no answer";
-
-    for (unsigned tries = 0; tries < 100; tries++) {
-        static struct replica r[MACHINES_MAX + 1][PARTITIONS_MAX];
-        unsigned same = 0, p = 0;
-
-        memset(r, 0, sizeof(r));
-        for (unsigned i = 1; i <= world.machines; i++)
-            same += ask_replicas(&world.machine[i], r[i]);
-        while (same == world.machines && p < world.partitions + world.added_partitions &&
-               compare_replicas(p, r, why))
-            p++;
-        if (p == world.partitions + world.added_partitions)
-            return;
-        world_sleep_ms(100);
-    }
-    world_fail("replicas do not get to the same end: %s", why);
-}
-
-/* By what the nodes said themselves. */
-static void judge_leaders(void)
-{
-    static struct {
-        unsigned partition, epoch, node;
-    } seen[LEADERSHIPS_MAX];
-    unsigned n = 0;
-
-    for (unsigned i = 1; i <= world.machines; i++) {
-        char path[32], line[2000];
-        FILE *f;
-
-        snprintf(path, sizeof(path), "%s.diag", world.machine[i].name);
-        f = fopen(path, "r");
-        while (f != NULL && fgets(line, sizeof(line), f) != NULL) {
-            const char *at = strstr(line, "msg=\"leads\" partition=");
-            unsigned partition, epoch;
-
-            if (strstr(line, "level=fatal") != NULL)
-                world_fail("%s says: %s", world.machine[i].name, line);
-            if (at == NULL || sscanf(at, "msg=\"leads\" partition=%u epoch=%u", &partition, &epoch) != 2)
-                continue;
-            for (unsigned k = 0; k < n; k++) {
-                if (seen[k].partition == partition && seen[k].epoch == epoch && seen[k].node != i)
-                    world_fail("partition %u had two leaders in epoch %u: n%u and n%u", partition, epoch,
-                               seen[k].node, i);
-            }
-            CHECK(n < LEADERSHIPS_MAX);
-            seen[n].partition = partition;
-            seen[n].epoch = epoch;
-            seen[n++].node = i;
-        }
-        if (f != NULL)
-            fclose(f);
-    }
-}
-
-/* The identities of lost disks must leave the Raft group without an administrator. */
-static void judge_members(void)
-{
-    size_t members = 0;
-
-    for (unsigned tries = 0; tries < 300; tries++) {
-        char *text = resp_verb(world.machine[1].name, "GOMSG cluster group");
-        json_t *group = text == NULL ? NULL : json_loads(text, 0, NULL);
-
-        members = json_array_size(json_object_get(group, "members"));
-        json_decref(group);
-        mem_free(text);
-        if (members == world.machines)
-            return;
-        world_sleep_ms(100);
-    }
-    world_fail("%u machines are %zu members: a lost disk was not replaced", world.machines, members);
-}
-
-void faults_judge(void)
-{
-    judge_members();
-    judge_replicas();
-    judge_leaders();
 }

@@ -220,8 +220,12 @@ int64_t kafka_each_record(struct slice data, struct slice aborted, int64_t from,
         struct record_iter it;
         struct record rec;
 
-        if (!batch_crc_ok(data.data, &h))
-            world_fail("a batch at offset %lld has a wrong checksum", (long long)h.base_offset);
+        if (!batch_crc_ok(data.data, &h)) {
+            if (!world.topic_is_corrupt)
+                world_fail("a batch at offset %lld has a wrong checksum", (long long)h.base_offset);
+            world_sleep_ms(WAIT_MS); /* Fetch does not verify batches, so the scrub must find this one */
+            break;
+        }
         record_iter_init(&it, &h, slice_of(data.data + BATCH_HEADER_SIZE, h.length - BATCH_HEADER_SIZE));
         while (record_iter_next(&it, &rec) == 1) {
             if (h.attributes & BATCH_ATTR_CONTROL)

@@ -23,6 +23,8 @@ cluster_sim_SOURCES += \
 	%D%/features/runner.h %D%/features/reassignment_workload.c %D%/features/share_group_workload.c
 cluster_sim_SOURCES += %D%/features/backup_restore.c %D%/features/backup_restore.h %D%/features/ctl_transport.c \
 	src/ctl/backup.c src/ctl/backup_client.c src/ctl/progress.c
+cluster_sim_SOURCES += %D%/corruption_faults.c %D%/faults_private.h %D%/final_checks.c %D%/maintenance_faults.c \
+	%D%/node_queries.c %D%/node_queries.h %D%/operator.c %D%/operator.h
 cluster_sim_SOURCES += %D%/features/standby.c %D%/features/standby.h
 cluster_sim_CPPFLAGS = $(SIM_CLUSTER_CPPFLAGS)
 cluster_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_CLUSTER_WRAP) -Wl,--wrap=redisBufferWrite,--wrap=redisGetReply,--wrap=redisFree

@@ -21,8 +21,9 @@ struct world world;
 static void list_seeds(const struct machine *m, char *text, size_t size)
 {
     bool standby = m->host >= STANDBY_HOST;
+    unsigned count = standby ? world.standby_nodes : m->lists_all_seeds ? world.machines : world.seeds;
 
-    for (unsigned i = 0; i < (standby ? world.standby_nodes : world.seeds); i++)
+    for (unsigned i = 0; i < count; i++)
         snprintf(text + strlen(text), size - strlen(text), "%s10.0.0.%u:9000", i == 0 ? "" : ",",
                  (standby ? STANDBY_HOST : 1) + i);
 }
@@ -70,9 +71,11 @@ void machine_start(struct machine *m)
         argv[n++] = mem_strdup("--kv.maxmemory=2MiB");
         argv[n++] = mem_strdup("--kv.maxmemory_policy=volatile-lru");
     }
-    /* By default, a partition with two replicas needs an operator after a kill and a lost disk. */
-    if (feature_is_selected("reassignment") && world.machines > 1 && m->host < STANDBY_HOST)
+    /* Without this, one of two replicas may commit alone, and the loss of its disk needs the operator. */
+    if (feature_is_selected("reassignment") && world.seed % 2 == 0 && m->host < STANDBY_HOST)
         argv[n++] = mem_strdup("--cluster.min_insync=2");
+    if (world.topic_is_corrupt)
+        argv[n++] = mem_strdup("--log.scrub_interval=2s");
     if (feature_is_selected("compaction"))
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");
     for (const char *const *fixed =
@@ -119,10 +122,12 @@ bool machine_stop(struct machine *m, uint64_t within_ns)
     int status;
 
     sched_note("%s is told to stop", m->name);
+    m->exit_status = 0;
     net_signal(m->process, SIGTERM);
     if (!sched_reap(m->process, sched_now_ns() + within_ns, &status))
         return false;
     m->process = 0;
+    m->exit_status = status;
     return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 

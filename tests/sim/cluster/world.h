@@ -3,8 +3,8 @@
  *
  *   cluster_sim.c   the command line, runs of seeds       clients.c   threads that use the cluster
  *   world.c         machines, processes, their disks      resp_client.c      a Redis Cluster client
- *   faults.c        what happens to them                  check.c     what must be true of it all
- *   node_preinit.c          in gomsgd: its place in the world
+ *   faults.c        what happens to them                  final_checks.c     what must be true of it all
+ *   operator.c      manual repairs                        node_preinit.c     in gomsgd: its disk and log
  *
  * The simulator's own process holds the clients, each a thread; they reach the nodes over the same
  * network as the nodes each other. */
@@ -37,6 +37,9 @@ struct machine {
     struct disk *disk, *old; /* owned; old: a copy from an earlier day, NULL: none */
     int process;             /* 0: none */
     unsigned starts;
+    int exit_status;      /* of its last process that ended by itself or was stopped, as from waitpid */
+    unsigned node_id;     /* as of the last cluster_can_lose_voter */
+    bool lists_all_seeds; /* no member will contact it, so it must find one itself */
     bool powered, paused;
     int64_t skew_ns; /* of its wall clock */
     char name[8];
@@ -54,8 +57,9 @@ struct world {
     bool healed;                  /* the faults are over */
     enum ack_level kv_ack;
     bool fsync_always;
-    bool sync_failed; /* on some machine, in this run: clients may hear of it */
-    bool harsh;       /* faults that not every replica was whole for */
+    bool sync_failed;      /* on some machine, in this run: clients may hear of it */
+    bool topic_is_corrupt; /* on some machine: a consumer may receive a batch with a wrong checksum */
+    bool harsh;            /* faults that not every replica was whole for */
     unsigned partitions;
     unsigned added_partitions; /* set when the workload that adds them is judged */
     unsigned pace_ms;          /* the longest pause between two operations of a client */

@@ -565,20 +565,16 @@ static void path_of(const struct account *a, uint32_t slot, char *out, size_t si
     snprintf(out, size, "?");
 }
 
-bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, char *ret_path, size_t size,
-               uint64_t *ret_at)
+/* A random file of more than `least` bytes whose path contains `part`, or NONE. */
+static uint32_t pick_file(struct account *a, const char *part, uint64_t least, char *ret_path, size_t size)
 {
-    struct account *a = d->a;
     uint32_t slot = NONE, n = 0;
-    uint64_t bytes, at;
-    uint8_t byte;
-    int fd;
 
     CHECK(a->change_count == 0);
     for (uint32_t i = 0; i < a->slots; i++) {
         char path[1024];
 
-        if (a->files[i].ino == 0 || a->files[i].dir || a->files[i].size <= from)
+        if (a->files[i].ino == 0 || a->files[i].dir || a->files[i].size <= least)
             continue;
         CHECK(!is_dirty(&a->files[i]));
         path_of(a, i, path, sizeof(path));
@@ -587,8 +583,32 @@ bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, cha
         slot = i;
         snprintf(ret_path, size, "%s", path);
     }
+    return slot;
+}
+
+/* The file's length without trailing zeros, but more than `least`. */
+static uint64_t data_end(const struct disk *d, uint32_t slot, uint64_t least)
+{
+    uint64_t end = d->a->files[slot].size;
+
+    while (end > least + 1 && durable_bytes(d, slot)[end - 1] == 0)
+        end--;
+    return end;
+}
+
+bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, char *ret_path, size_t size,
+               uint64_t *ret_at)
+{
+    struct account *a = d->a;
+    uint32_t slot = pick_file(a, part, from, ret_path, size);
+    uint64_t bytes, at;
+    uint8_t byte;
+    int fd;
+
     if (slot == NONE)
         return false;
+    if (to == DISK_DATA_END)
+        to = data_end(d, slot, from);
     fd = file_open(d, slot, &bytes);
     at = from + rand_below(&a->rand, MIN_OF(to, bytes) - from);
     read_all(fd, &byte, at, at + 1);
@@ -597,6 +617,24 @@ bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, cha
     durable_bytes(d, slot)[at] = byte;
     close(fd);
     *ret_at = at;
+    return true;
+}
+
+bool disk_truncate(struct disk *d, const char *part, char *ret_path, size_t size, uint64_t *ret_length)
+{
+    struct account *a = d->a;
+    uint32_t slot = pick_file(a, part, 0, ret_path, size);
+    uint64_t bytes;
+    int fd;
+
+    if (slot == NONE)
+        return false;
+    *ret_length = rand_below(&a->rand, 4) == 0 ? 0 : rand_below(&a->rand, data_end(d, slot, 0));
+    fd = file_open(d, slot, &bytes);
+    CHECK(__real_ftruncate(fd, (off_t)*ret_length) == 0);
+    close(fd);
+    file_is_clean(&a->files[slot], *ret_length);
+    count_pages(a);
     return true;
 }
 

@@ -58,6 +58,10 @@ void disk_shut_down(struct disk *d);
  * cache is not read again. False: there is no such file. */
 bool disk_flip(struct disk *d, const char *part, uint64_t from, uint64_t to, char *ret_path, size_t size,
                uint64_t *ret_at);
+/* As `to`: the end of the file without its trailing zeros, which are usually preallocated space. */
+#define DISK_DATA_END 0
+/* Truncates such a file to a random length below DISK_DATA_END, under the same conditions. */
+bool disk_truncate(struct disk *d, const char *part, char *ret_path, size_t size, uint64_t *ret_length);
 
 /* Chances in a million calls, and the room for blocks (0: endless). Any time, any process. */
 struct disk_faults {

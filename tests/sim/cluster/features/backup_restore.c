@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cluster/faults.h"
+#include "cluster/operator.h"
 #include "cluster/world.h"
 #include "ctl/backup.h"
 
@@ -70,6 +71,7 @@ void backups_restore(void)
     restore_to(&world.machine[1]);
     machine_cut_power(&world.machine[1]); /* a completed restore is durable */
     loss_note_restore(last_start_ns);
+    operator_note_restore();
     for (unsigned i = 1; i <= world.machines; i++)
         machine_start(&world.machine[i]);
     faults_await_whole(60000, "after the restore");

@@ -104,6 +104,14 @@ bool features_select(void)
     return count > 0;
 }
 
+void features_print_workloads(void)
+{
+    for (unsigned i = 0; i < ARRAY_LEN(features); i++)
+        puts(features[i].name);
+    puts("features,backup");
+    puts("features,standby");
+}
+
 bool feature_is_selected(const char *name)
 {
     for (unsigned i = 0; i < count; i++) {

@@ -6,6 +6,8 @@
 
 /* Selects those that --clients names, and a random subset for "features". False: it names none. */
 bool features_select(void);
+/* Prints a value of --clients for each workload, one per line. */
+void features_print_workloads(void);
 bool feature_is_selected(const char *name);
 /* Whether a workload waits for a wall-clock deadline, which a clock jump could postpone beyond the run. */
 bool features_use_timers(void);
