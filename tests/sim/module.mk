@@ -6,7 +6,7 @@ RAFT_SIM_CPPFLAGS = $(AM_CPPFLAGS) -I$(srcdir)/%D%
 
 check_PROGRAMS += raft_sim
 TESTS += %D%/run
-EXTRA_DIST += %D%/run %D%/regressions
+EXTRA_DIST += %D%/run %D%/regressions %D%/search %D%/steps.sh
 raft_sim_SOURCES = $(RAFT_SIM)
 raft_sim_CPPFLAGS = $(RAFT_SIM_CPPFLAGS)
 raft_sim_LDADD = libraft.a $(RAFT_SIM_LIBS)
