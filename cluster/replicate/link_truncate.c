@@ -122,6 +122,8 @@ int link_reset_logs(struct rpart *part)
         if (!is_usable(l) || !read_stored_end(l, &e) || reusable_end(l, &e) == log_end(l->log))
             continue;
         err = reset_log(l, reusable_end(l, &e));
+        if (err == ERR_NOT_FOUND && l != part->main)
+            continue; /* the reset also deletes topics and queues, on another thread */
         if (err != 0)
             return err;
         changed = true;

@@ -11,7 +11,7 @@ unit_replicate_SOURCES += %D%/waits_test.c
 unit_replicate_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests/unit/replicate
 unit_replicate_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_replicate_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=preadv2,--wrap=stream_follow
-unit_replicate_LDFLAGS += -Wl,--wrap=fdatasync,--wrap=fsync,--wrap=rename,--wrap=log_restart_at,--wrap=wan_call,--wrap=wan_client_response_max
+unit_replicate_LDFLAGS += -Wl,--wrap=fdatasync,--wrap=fsync,--wrap=rename,--wrap=log_restart_at,--wrap=log_truncate,--wrap=link_reset_logs,--wrap=wan_call,--wrap=wan_client_response_max
 unit_replicate_LDADD = $(REPLICATE_LIBS) $(CRITERION_LIBS)
 
 # A plain main, for --enable-sanitize=thread.

@@ -989,6 +989,46 @@ Test(waits, a_standby_fetches_when_its_followers_have_subscribed)
     sim_end(&s);
 }
 
+static struct log *deleted_when_truncated; /* atomic */
+static unsigned failed_resets;             /* atomic */
+
+__typeof__(log_truncate) __real_log_truncate, __wrap_log_truncate;
+__typeof__(link_reset_logs) __real_link_reset_logs, __wrap_link_reset_logs;
+
+int __wrap_log_truncate(struct log *l, int64_t to)
+{
+    if (l == __atomic_load_n(&deleted_when_truncated, __ATOMIC_SEQ_CST)) {
+        __atomic_store_n(&deleted_when_truncated, NULL, __ATOMIC_SEQ_CST);
+        log_delete(l);
+    }
+    return __real_log_truncate(l, to);
+}
+
+int __wrap_link_reset_logs(struct rpart *part)
+{
+    int err = __real_link_reset_logs(part);
+
+    __atomic_add_fetch(&failed_resets, err != 0, __ATOMIC_SEQ_CST);
+    return err;
+}
+
+Test(waits, a_reset_succeeds_although_a_topic_is_deleted_meanwhile)
+{
+    struct log *l;
+
+    begin();
+    create_topic("t", 1, "2");
+    l = open_topic(1, "t", 0);
+    append(l, 1, 10);
+    cr_assert(SIM_WAIT(same_ends("t", 0, 1, 1)));
+    __atomic_store_n(&deleted_when_truncated, l, __ATOMIC_SEQ_CST);
+    update_link(LINK_RESETTING, SLICE_NONE);
+    cr_assert(SIM_WAIT(is_ready(1, LINK_CHECK_ROLE, LINK_RESETTING, 0)));
+    cr_assert_null(__atomic_load_n(&deleted_when_truncated, __ATOMIC_SEQ_CST));
+    cr_assert_eq(__atomic_load_n(&failed_resets, __ATOMIC_SEQ_CST), 0);
+    sim_end(&s);
+}
+
 Test(waits, a_replica_has_made_a_reset_when_it_is_durable)
 {
     begin();
