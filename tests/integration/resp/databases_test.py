@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """resp.databases: up to 256 databases on a standalone node and in primary mode."""
 
-import signal
 import site
 from pathlib import Path
 from typing import Any
@@ -11,7 +10,7 @@ from admin_tools import admin, ctl
 from backups import SMALL, back_up, restored
 from cdc_mirror import Mirror
 from local_cluster import Cluster, healthy
-from node import Node, eventually, stop_process
+from node import Node, eventually
 from runner import run_tests, test
 from wire import Kafka, Resp
 
@@ -141,7 +140,7 @@ def primary_of(cluster: Cluster) -> Any:
     )
 
 
-@test
+@test("faults")
 def swapdb_waits_until_earlier_writes_are_replicated() -> None:
     with Cluster(3, "--resp.mode=primary", "--cluster.min_insync=3") as cluster:
         healthy(cluster)
@@ -150,15 +149,15 @@ def swapdb_waits_until_earlier_writes_are_replicated() -> None:
         transaction = [("MULTI",), ("SET", "k", 1), ("SWAPDB", 0, 1), ("GET", "k"), ("EXEC",)]
         assert r.pipeline(transaction)[-1] == [b"OK", b"OK", None]
         replica = next(m for m in cluster.members if m not in (primary, cluster.controller()))
-        stop_process(replica.pid)
+        replica.pause()
         try:
             assert str(r.pipeline([("SET", "k", 2), ("SWAPDB", 0, 1)])[1]).startswith("NOREPLICAS")
             assert r.call("GET", "k") == b"2"
         finally:
-            replica.signal(signal.SIGCONT)
+            replica.resume()
 
 
-@test("slow")
+@test("slow", "faults")
 def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
     with Cluster(3, "--resp.mode=primary") as cluster:
@@ -168,7 +167,7 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
         r = Resp(primary.ports["resp"], timeout=30)
         r.call("SET", "k", 1)
         eventually(lambda: in_use(replica) == [0])
-        stop_process(replica.pid)
+        replica.pause()
         try:
             for version in range(15):  # fills the replica's socket buffer
                 r.call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
@@ -176,7 +175,7 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
             for version in range(120):  # compacts the Raft log without changing a setting
                 r.call("ACL", "SETUSER", "filler", "reset", f"~{version}" + "x" * 50_000)
         finally:
-            replica.signal(signal.SIGCONT)
+            replica.resume()
         healthy(cluster)
         eventually(lambda: in_use(replica) == [1])
 
