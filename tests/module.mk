@@ -50,14 +50,16 @@ check-local: $(sbin_PROGRAMS) $(bin_PROGRAMS)
 clean-local:
 	rm -rf results pycache
 
-.PHONY: list-tests test-programs
+.PHONY: list-tests test-programs bench-programs
 list-tests:
 	@printf '%s\n' $(TESTS)
 
-# The unit tests' own code is not optimised: that would take the compiler longer than they run.
+# The tests' own code is not optimised: that would take the compiler longer than they run.
 test-programs: all
-	$(MAKE) CFLAGS='-O0 -g' all $$(printf '%s\n' $(check_PROGRAMS) | grep '^unit-')
-	$(MAKE) $(check_PROGRAMS)
+	$(MAKE) CFLAGS='-O0 -g' $$(printf '%s\n' $(check_PROGRAMS) | grep -v '^bench-\|^raft_sim')
+	$(MAKE) raft_sim
+bench-programs:
+	$(MAKE) $$(printf '%s\n' $(check_PROGRAMS) | grep '^bench-')
 
 .PHONY: lint
 lint:

@@ -139,7 +139,7 @@ def a_lost_write_a_lost_increment_and_a_value_from_a_refused_write_are_found():
     one(c.check_linearizable(late + [Op("b", "resp", 0, "r", "k", "x", 9, 10, OK)]), "C2")
 
 
-@test
+@test("slow")
 def the_search_agrees_with_brute_force():
     rng = random.Random(SEED + 2)
     verdicts = {True: 0, False: 0}

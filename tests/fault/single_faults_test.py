@@ -15,7 +15,7 @@ from local_cluster import FORMING
 from node import UNREACHABLE, eventually, thread_held
 from rig import fault_cluster
 from runner import run_tests, test
-from server_checks import expect_errors
+from server_checks import DISK_FAILURE_ERRORS, expect_errors
 from wire import AmqpClosed, Stream
 
 
@@ -36,7 +36,7 @@ def writer(cluster):
 
 @test("faults")
 def a_controller_whose_sync_fails_is_fenced_like_any_node():
-    expect_errors("disk failure", "this node's logs no longer accept writes")
+    expect_errors(*DISK_FAILURE_ERRORS)
     with formed(3, disks.shimmed) as cluster:
         node, write = eventually(cluster.controller, retry=FORMING), writer(cluster)
         other = next(n for n in cluster.living() if n is not node)
@@ -45,7 +45,7 @@ def a_controller_whose_sync_fails_is_fenced_like_any_node():
         eventually(lambda: counts_nowhere(other, node), retry=FORMING)
 
 
-@test
+@test("slow")
 def a_slow_disk_is_not_quick_between_its_syncs():
     with formed(1, disks.shimmed) as cluster:
         node, write = cluster.nodes[1], writer(cluster)
@@ -103,7 +103,7 @@ def client_of_worker(node, worker):
         others.append(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def an_element_that_was_popped_before_a_handover_reaches_its_client():
     with formed(3, threads=2) as cluster:
         partition, node = slot_of("k") * 4 // 16384, cluster.leader_of_slot(slot_of("k"))

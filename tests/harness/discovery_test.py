@@ -22,6 +22,7 @@ from waiting import eventually
 HEAD = """
 import os, site, socket
 site.addsitedir(os.path.dirname(__file__) + "/lib")
+from runner import LONG, run_tests, test
 """
 TIERED = """
 @test

@@ -279,7 +279,7 @@ def the_queues_leader_is_killed_and_nothing_confirmed_is_lost():
         eventually(lambda: amqp(a).declare(q, passive=True)[1] == 0, retry=UNREACHABLE)
 
 
-@test("faults")
+@test("slow", "faults")
 def what_a_client_holds_survives_the_leader():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -337,7 +337,7 @@ def followers_do_not_lead_with_what_they_saw_before():
         eventually(lambda: amqp(others[1]).declare(q, arguments=expiring)[1:] == (0, 1), retry=UNREACHABLE)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
     with formed(amqp_non_durable_queues="memory") as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -366,7 +366,7 @@ def a_queue_in_memory_goes_on_empty_when_its_leader_is_killed():
         assert amqp(a).declare(q, durable=False, passive=True)[1:] == (0, 1)
 
 
-@test("faults")
+@test("slow", "faults")
 def settlements_turn_from_a_silent_leader_to_the_next():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -475,7 +475,7 @@ def a_client_on_the_leader_follows_its_queue_to_the_next():
         assert c.delivery()[2] == b"after"
 
 
-@test("faults")
+@test("slow", "faults")
 def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_are_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)
@@ -508,7 +508,7 @@ def the_minority_is_blocked_and_what_it_publishes_is_answered_when_the_others_ar
         assert got >= {b"before"} | {b"after %d" % i for i in range(5)}, got
 
 
-@test("faults")
+@test("slow", "faults")
 def what_a_dead_gateways_clients_held_comes_back():
     with formed() as cluster:
         q, leader, (a, b) = roles(cluster)

@@ -79,7 +79,7 @@ def a_damaged_copy_is_fetched_anew():
         check(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_damaged_snapshot_is_fetched_anew():
     """A snapshot that cannot be read, and a log that begins above the only snapshot there is."""
     expect_errors(*CORRUPTION_ERRORS, "a key snapshot is corrupt")

@@ -171,7 +171,7 @@ def a_node_that_was_alone_becomes_a_cluster_with_what_it_has():
         other.start()
 
 
-@test("faults")
+@test("slow", "faults")
 def each_restarts_and_comes_back_with_what_it_knew():
     with Cluster() as c:
         add_vhost(c.members[0], "kept")
@@ -277,7 +277,7 @@ def a_node_that_was_away_answers_a_controller_that_came_since():
         eventually(away.is_ready)
 
 
-@test("faults")
+@test("slow", "faults")
 def an_empty_disk_at_the_address_of_a_member_is_a_new_node():
     with Cluster() as c:
         lost = c.members[2]
@@ -320,7 +320,7 @@ def a_wrong_or_missing_secret_is_refused():
         stranger(c, words=("cluster.secret",))
 
 
-@test("faults")
+@test("slow", "faults")
 def two_clusters_never_merge():
     with Cluster() as c, Cluster(1) as d:
         one = d.members[0]
@@ -501,7 +501,7 @@ def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
         comes_back_empty(c, m)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_disk_that_forgot_within_one_start_is_shut_out_too():
     expect_errors("a node lost entries that it had written and is excluded")
     with Cluster() as c:

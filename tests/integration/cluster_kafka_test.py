@@ -23,7 +23,7 @@ def read_all(c, topic, **kwargs):
     return c.kcat("-C", "-t", topic, "-e", "-q", **kwargs).split()
 
 
-@test
+@test("slow")
 def any_node_is_a_way_in():
     need_program("kcat")
     with KafkaCluster() as c:

@@ -8,7 +8,7 @@ import time
 import urllib.error
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from server_checks import REMOVAL_ERRORS, expect_errors
+from server_checks import DISK_FAILURE_ERRORS, REMOVAL_ERRORS, expect_errors
 from local_cluster import PARTITIONS, Cluster, healthy, is_healthy, key_of, node_id, partitions
 from node import BUILD, eventually, free_port
 from runner import run_tests, test
@@ -149,7 +149,7 @@ def leaderships_that_are_moved_by_hand_stay_and_others_return_to_the_first_choic
         assert partitions(watcher)[0]["leader"] == target
 
 
-@test("faults")
+@test("slow", "faults")
 def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
     with Cluster(3) as c:
         healthy(c)
@@ -207,7 +207,7 @@ def the_controller_that_leads_partitions_is_replaced_in_both():
         healthy(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_controller_that_sleeps_is_replaced_and_loses_its_lease():
     with Cluster(3) as c:
         healthy(c)
@@ -245,7 +245,7 @@ def says_that_it_hears_no_majority(member):
     eventually(lambda: "cannot reach a majority" in member.log())
 
 
-@test("faults")
+@test("slow", "faults")
 def a_minority_of_one_has_no_lease_and_gets_it_back():
     with Cluster(3, "--kv.ack=quorum") as c:
         healthy(c)
@@ -276,7 +276,7 @@ def a_minority_of_one_has_no_lease_and_gets_it_back():
         healthy(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def all_processes_killed_come_back_with_a_leader_for_everything():
     with Cluster(3) as c:
         healthy(c)
@@ -487,7 +487,7 @@ def a_node_is_emptied_and_removed():
         assert [f["level"] for f in c.members[0].gomsg("doctor") if f["check"] == "copies"] == ["warn"]
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
     with Cluster(3) as c:
         healthy(c)
@@ -524,7 +524,7 @@ def a_node_without_room_on_its_disk_leads_nothing_copies_nothing_and_is_named():
         healthy(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_secret_changes_and_a_node_moves_while_the_others_run():
     with Cluster(3, start=False) as c:
         def tell(m, secret, former=""):
@@ -569,7 +569,7 @@ def value_of(member, option):
     return member.gomsg("config", "get", option)[0]["value"]
 
 
-@test("faults")
+@test("slow", "faults")
 def options_that_all_nodes_have_alike_are_the_clusters():
     with Cluster(3, "--cluster.lease=900ms") as c:
         healthy(c)
@@ -600,7 +600,7 @@ def options_that_all_nodes_have_alike_are_the_clusters():
 
 @test("slow", "faults")
 def a_node_whose_disk_fails_leads_no_more_and_counts_no_more():
-    expect_errors("disk failure", "this node's logs no longer accept writes")
+    expect_errors(*DISK_FAILURE_ERRORS)
     with Cluster(3) as c:
         healthy(c)
         victim = others(c, c.controller())[0]

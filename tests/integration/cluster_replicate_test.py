@@ -154,7 +154,7 @@ def a_value_of_any_size_survives_its_leader():
         client.close()
 
 
-@test("faults")
+@test("slow", "faults")
 def who_is_the_last_waits_for_no_snapshot_when_it_stops():
     """A snapshot is valid when others have what it shows; nobody is there any more."""
     with Cluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=1mb", *LEASE) as c:
@@ -179,7 +179,7 @@ def who_is_the_last_waits_for_no_snapshot_when_it_stops():
         assert re.search("a snapshot failed.*error=CANCELLED", last.log())
 
 
-@test("faults")
+@test("slow", "faults")
 def who_asks_for_two_copies_gets_them_of_two():
     """Rule 12: with two replicas the bar is 1 when nobody asked; cluster.min_insync: 2 in so many words is 2."""
     for asked, health in ((False, "degraded"), (True, "below min_insync")):

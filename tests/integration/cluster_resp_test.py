@@ -116,7 +116,7 @@ def every_slot_has_one_leader_and_nodes_have_addresses():
         assert len(ids) == 3
 
 
-@test("faults")
+@test("slow", "faults")
 def links_are_listed_both_ways():
     with formed() as cluster:
         ids = {i: bytes(n.resp().call("CLUSTER", "MYID")) for i, n in cluster.nodes.items()}
@@ -182,7 +182,7 @@ def a_cluster_may_have_several_databases():
 
 
 # ---- redirects -----------------------------------------------------------------------------------------------------------
-@test
+@test("slow")
 def keys_are_redirected_to_their_leader():
     with formed() as cluster:
         for i in range(60):
@@ -410,7 +410,7 @@ def shard_channels_end_where_the_last_replica_goes():
         eventually(lambda: refused(gone.resp(), "SSUBSCRIBE", channel).startswith("MOVED "), retry=AssertionError)
 
 
-@test
+@test("slow")
 def blocked_clients_are_sent_on():
     """The partition of a client that waits in BLPOP is handed to another node: it is told where, and an element pushed there is not lost."""
     with formed() as cluster:
@@ -700,7 +700,7 @@ def a_cut_off_exec_holds_others_for_a_second(survivor, rest):
     assert [str(e)[:15] for e in changed[1:]] == ["ERR no majority"] * 2, changed
 
 
-@test("faults")
+@test("slow", "faults")
 def writes_need_as_many_followers_in_sync_as_asked_for():
     with formed() as cluster:
         node = cluster.nodes[1]

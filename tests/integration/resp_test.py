@@ -401,7 +401,7 @@ def long_strings_are_answered_in_their_place():
         assert Resp(node.ports["resp"]).call("MGET", "{t}a", "left", "last") == [long] * 3
 
 
-@test
+@test("slow")
 def every_command_may_stand_in_a_transaction():
     """Nothing of the table ends the server or the connection when it is queued and run with plain arguments."""
     with Node("--node.threads=2") as node:

@@ -15,6 +15,13 @@ CORRUPTION_ERRORS = (
     "partition failed",
     "this node's replica of a partition is corrupt",
 )
+# Which of these follow a failed write or fsync depends on the writes that are under way.
+DISK_FAILURE_ERRORS = (
+    "a log has failed",
+    "disk failure",
+    "partition failed",
+    "this node's logs no longer accept writes",
+)
 # Logged by a node that learns that it was removed from its cluster.
 REMOVAL_ERRORS = ("the node cannot take part in its cluster", "this node leaves the Raft group until it is restarted")
 

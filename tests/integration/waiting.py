@@ -32,7 +32,7 @@ def eventually(check, timeout=30, every=0.02, retry=()):
     """
     deadline = time.monotonic() + timeout * PATIENCE
     while True:
-        last = None
+        last, began = None, time.monotonic()
         try:
             if result := check():
                 return result
@@ -42,4 +42,4 @@ def eventually(check, timeout=30, every=0.02, retry=()):
             last = error
         if time.monotonic() > deadline:
             raise WaitTimeout(f"not true after {timeout * PATIENCE:g} s" + (f": {last!r}" if last else "")) from last
-        time.sleep(every)
+        time.sleep(max(every, min(time.monotonic() - began, 5 * every)))  # a costly check leaves time to the servers

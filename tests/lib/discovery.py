@@ -31,6 +31,7 @@ class Job:
     tests: tuple[str, ...] = ()  # empty for a compiled program
     faults: bool = False
     downloads: bool = False
+    slow_units: tuple[str, ...] = ()  # of a unit test program, as SUITE/TEST
 
     @property
     def compiled(self) -> bool:
@@ -93,9 +94,21 @@ def python_jobs(program: str, path: Path, tests: dict[str, list[str]], tier: str
         yield Job(program, ".".join([tier, *kind]), command, tuple(names), "faults" in kind, "downloads" in kind)
 
 
+def slow_unit_tests(layer: str) -> tuple[str, ...]:
+    """The Criterion tests that follow the comment `tier: slow`."""
+    sources = sorted((TOP / "tests" / "unit" / layer).rglob("*.c"))
+    marked = re.compile(r"^/\* tier: slow \*/\nTest\((\w+),\s+(\w+)", re.MULTILINE)
+    return tuple("/".join(names) for source in sources for names in marked.findall(source.read_text()))
+
+
 def compiled_jobs(program: str, build: Path, tier: str) -> Iterator[Job]:
     """A script may have the comments `# tiers: check slow` and `# tags: downloads`. It gets --slow or --long."""
     script = TOP / program
+    if program.startswith("unit-") and (slow := slow_unit_tests(program.removeprefix("unit-"))):
+        if tier != "long":
+            pattern = ("@" if tier == "slow" else "!") + "(" + "|".join(slow) + ")"
+            yield Job(program, tier, (str(build / program), "--filter", pattern), slow_units=slow)
+        return
     header = dict(re.findall(r"^# (tiers|tags): (.*)", script.read_text(), re.MULTILINE)) if script.exists() else {}
     tiers, tags = header.get("tiers", "check").split(), header.get("tags", "").split()
     if not set(tiers) <= set(TIERS):

@@ -19,7 +19,7 @@ import tempfile
 import time
 
 from checkers import leaderships
-from harness_settings import TOP
+from harness_settings import PATIENCE, TOP
 from node import Node, free_port
 from runner import Skip
 from server_checks import declared, fail_on
@@ -29,9 +29,10 @@ from wire import Resp, RespError
 PARTITIONS = 8
 SMALL = ["--node.threads=1", f"--cluster.total_partitions={PARTITIONS}"]
 USUAL_PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672, "cluster": 9000}
-# For tests without faults: no stall of a busy machine ends a lease, fences a node or shrinks an ISR. The Raft
-# election timeout stays: formation waits for it, and these leases outlast an election.
-LONG_TIMERS = {"cluster.lease": "80s", "cluster.failure_timeout": "120s", "cluster.replica_lag_max": "120s"}
+# For tests without faults: a stall of a busy machine fences no node and shrinks no ISR. The lease is shorter, because
+# the last node to stop waits for its end. The Raft election timeout stays, because formation waits for it.
+LONG_TIMERS = {"cluster.failure_timeout": "120s", "cluster.replica_lag_max": "120s"}
+LONG_TIMERS["cluster.lease"] = f"{min(4 * PATIENCE, 80):.0f}s"
 FNV_OFFSET, FNV_PRIME = 0x811C9DC5, 0x01000193
 QUEUE_PARTITIONS = 32  # the server's default of cluster.total_partitions
 

@@ -75,6 +75,16 @@ class Run:
         reported = set(re.findall(r"(?:ok|skip) (\S+) [(-]", log))
         return [] if "skip all tests - " in log else [name for name in self.job.tests if name not in reported]
 
+    def hide_other_tier(self) -> None:
+        """Criterion reports the tests that its filter leaves out as skipped."""
+
+        def keep_if_selected(skip: re.Match[str]) -> str:
+            is_slow = f"{skip[1]}/{skip[2]}" in self.job.slow_units
+            return skip[0] if is_slow == (self.job.label == "slow") else ""
+
+        log = self.log.read_text(errors="replace")
+        self.log.write_text(re.sub(r".*SKIP.* (\w+)::(\w+): Test is disabled\n", keep_if_selected, log))
+
     def has_ended(self) -> bool:
         assert self.process is not None
         before = os.times()
@@ -86,6 +96,8 @@ class Run:
         assert self.process is not None
         self.end_processes()
         self.result = RESULTS.get(self.process.wait(), "FAIL")
+        if self.job.slow_units:
+            self.hide_other_tier()
         if self.result != "FAIL" and (missing := self.unreported_tests()):
             self.result = "FAIL"
             with self.log.open("a") as log:

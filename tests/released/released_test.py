@@ -85,7 +85,7 @@ def defaults_of_topics_wait_for_the_last_node_of_level_6():
         eventually(lambda: keep_for_ever() == 0)
 
 
-@test("faults")
+@test("slow", "faults")
 def shovels_from_before_the_upgrade_wait_to_be_enabled():
     shovel = {"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
     values = {"shovel": shovel, "federation-upstream": {"uri": "amqp:///shop"}}
@@ -161,7 +161,7 @@ def moves_to_primary_mode(release):
         check([node])
 
 
-@test("faults")
+@test("slow", "faults")
 def primary_mode_waits_for_the_last_node():
     with Cluster(3, "--resp.mode=primary", start=False) as c:
         unpack(HERE / "88918cd1", "three-stopped", c.members)

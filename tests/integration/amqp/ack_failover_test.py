@@ -63,7 +63,7 @@ def what_another_node_refuses_leaves_the_acknowledgement_undone() -> None:
             assert redelivered and body == b"0"
 
 
-@test("faults")
+@test("slow", "faults")
 def what_was_acknowledged_is_gone_though_the_consumer_was_cancelled_or_the_leader_died() -> None:
     with formed() as cluster:
         gateway, leader, other = cluster.nodes[1], cluster.nodes[2], cluster.nodes[3]

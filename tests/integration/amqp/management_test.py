@@ -589,7 +589,7 @@ def neighbours_in_a_list_share_only_what_they_have_alike():
         assert whole == api.get("/queues?columns=" + ",".join(set().union(*whole)))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_queue_that_is_deleted_while_a_list_waits_is_left_out():
     """A list chooses its queues, waits a second for the counts of a silent node, and then writes its rows."""
     with formed() as cluster, ThreadPoolExecutor() as pool:

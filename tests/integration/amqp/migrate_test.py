@@ -154,7 +154,7 @@ def by_queue(rows: Any) -> dict[str, Any]:
     return {row["queue"]: row for row in rows}
 
 
-@test("long-form")
+@test("slow", "long-form")
 def all_moves_in_and_out_again() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)
@@ -207,7 +207,7 @@ def all_moves_in_and_out_again() -> None:
         assert got == {"safe": bodies, "brief": bodies, "log": [*bodies, b"new"]}, shown
 
 
-@test
+@test("slow")
 def kills_at_each_step_lose_and_repeat_nothing() -> None:
     with peer_server() as peer, Node(*SMALL).start() as node:
         with_boss(node)

@@ -214,7 +214,7 @@ def waitaof(sweep):
         sweep.must_wait([(write, c, [["CLIENT", "REPLY", "SKIP"], write.split(), ["WAITAOF", 1, 0, 0]], 1)])
 
 
-@test
+@test("slow")
 def redis_answers_wait():
     with Node("--log.fsync=always") as node, Node() as other:
         admin = Admin(node.start())

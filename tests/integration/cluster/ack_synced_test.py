@@ -86,7 +86,7 @@ def check_while_disks_hang(nodes, waiting, answered):
     assert not early, early
 
 
-@test("faults")
+@test("slow", "faults")
 def only_synced_writes_wait_for_the_followers_disks():
     with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s", "--kv.ack=synced") as cluster:
         leader, *followers = roles(cluster)

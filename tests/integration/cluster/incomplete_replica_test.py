@@ -64,7 +64,7 @@ def a_node_without_its_logs_is_not_preferred_after_a_power_failure() -> None:
         eventually(lambda: not Path(leader.data, "incomplete").exists(), WAIT)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_last_in_sync_replica_does_not_lead_without_its_logs() -> None:
     with Cluster(3, *OPTIONS, "--cluster.replication_factor=2") as cluster:
         leader, stale, other = fill(cluster)

@@ -74,7 +74,7 @@ def what_a_target_has_received_survives_with_its_source():
         eventually(lambda: c.redis.call("GET", "price") == b"5", WAIT)
 
 
-@test("faults")
+@test("slow", "faults")
 def moves_continue_on_one_of_two_replicas():
     options = "--cluster.total_partitions=1", "--cluster.replication_factor=2", "--resp.mode=primary"
     with Cluster(3, "--node.threads=1", *options) as cluster:

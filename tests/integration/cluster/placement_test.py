@@ -193,7 +193,7 @@ def check_full_disk_blocks_no_queue(a):
     eventually(lambda: client.get("q"))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_topic_with_one_replica_does_not_affect_keys_or_maintenance():
     with KafkaCluster(3, "--cluster.total_partitions=3") as c:
         a = Admin(c)

@@ -52,7 +52,7 @@ def grow_until_snapshots(c):
     eventually(lambda: all(raft_files(m, "snapshot-*[0-9]") for m in c.members))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_snapshot_comes_back_and_the_data_stays():
     expect_errors("the Raft snapshot cannot be read")
     with DamageCluster(3, *ARGS) as c:
@@ -75,7 +75,7 @@ def a_snapshot_comes_back_and_the_data_stays():
         check(c)
 
 
-@test("faults")
+@test("slow", "faults")
 def it_elects_nobody_who_lacks_what_it_had():
     """Only `holder` and `hurt` have a change. With the vote of `hurt`, `behind` would lead without it."""
     expect_errors("the Raft log cannot be read")

@@ -96,7 +96,7 @@ def three_machines_form_a_cluster_and_serve_each_other():
                     pass
 
 
-@test
+@test("slow")
 def seeds_may_be_names_that_debian_keeps_on_loopback():
     """Each machine's /etc/hosts has its own name as 127.0.1.1."""
     need("network namespaces", probe())

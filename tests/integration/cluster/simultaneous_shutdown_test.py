@@ -95,7 +95,7 @@ def all_nodes_are_stopped_at_once():
     rounds(3, 3, signal.SIGTERM)
 
 
-@test("long-form", "faults")
+@test("slow", "long-form", "faults")
 def all_nodes_are_killed_at_once():
     rounds(3, 3, signal.SIGKILL)
 

@@ -231,7 +231,7 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         eventually(served)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_new_replica_copies_a_purged_log_once():
     with KafkaCluster(3, QUICK) as c:
         sizes = {"segment.bytes": str(1 << 20), "max.message.bytes": str(2 << 20)}

@@ -178,7 +178,7 @@ def compaction_by_default_takes_nothing_from_other_protocols():
         eventually(lambda: len(read(k, "changes")) == 1)
 
 
-@test
+@test("slow")
 def an_open_log_follows_the_size_of_segments():
     def is_rolled():
         assert k.produce("t", 0, data)[0] == 0
@@ -192,7 +192,7 @@ def an_open_log_follows_the_size_of_segments():
         eventually(is_rolled, every=0.3, retry=AssertionError)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_leader_decides_and_replicas_compact_alike():
     need_program("kcat")
     with KafkaCluster() as c:

@@ -218,7 +218,7 @@ def a_group_migrates_there_and_back_while_it_runs():
         assert (Classic(k, [1]).owned, fetch(k, "g")) == ([1], ["t"])
 
 
-@test
+@test("slow")
 def silent_members_offsets_and_groups_end_by_themselves():
     with (
         Node(*SMALL, "--kafka.group_session_timeout=300ms").start() as node,
@@ -247,7 +247,7 @@ def the_first_rebalance_waits_for_further_members():
         assert list_groups(k)["g"] == ("PreparingRebalance", "classic")
 
 
-@test("faults")
+@test("slow", "faults")
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         Client(c.members[0]).create_topic("t", 6)
@@ -297,7 +297,7 @@ def what_is_named_again_and_again_is_not_answered_without_end():
         assert "the response to its request is too long" in node.log()
 
 
-@test
+@test("slow")
 def a_short_request_does_not_cost_without_end():
     long = "x" * 30000
 

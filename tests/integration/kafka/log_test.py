@@ -139,7 +139,7 @@ def deleted_records_stay_deleted_at_the_next_leader():
         assert b.insist("t", lambda k: fetch(k, "t", 0, 0))[0] == OUT_OF_RANGE
 
 
-@test("faults")
+@test("slow", "faults")
 def a_dead_follower_holds_no_deletion_up():
     with KafkaCluster() as c:
         c.create("t", 1)

@@ -116,7 +116,7 @@ def reading_needs_access_to_all_stream_queues():
         assert (ada.fetch(TOPIC, 0, 0)[0], bob.fetch(TOPIC, 0, 0)[0]) == (DENIED, 0)
 
 
-@test("faults")
+@test("slow", "faults")
 def the_topic_and_the_controller_id_follow_a_failover():
     def check(offset):
         alive = [m for m in c.members if m.alive()]

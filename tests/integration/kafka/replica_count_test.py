@@ -34,7 +34,7 @@ def refused_queue_types(node, replicas):
     return refused
 
 
-@test
+@test("slow")
 def a_cluster_refuses_more_than_its_factor():
     with KafkaCluster(3, "--cluster.replication_factor=2", "--kafka.topic_placement=shared") as cluster:
         healthy(cluster)

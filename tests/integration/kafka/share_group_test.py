@@ -346,7 +346,7 @@ def an_empty_group_keeps_its_type_through_a_kill():
         assert {heartbeat(k, "g", "a", names=["t"])[0], commit(k, "g")} == {NOT_FOUND}
 
 
-@test("faults")
+@test("slow", "faults")
 def the_bar_on_joining_outlives_its_coordinator():
     with KafkaCluster(3, "--cluster.replication_factor=1", "--cluster.min_insync=1") as c:
         c.create("t", 6)
@@ -373,7 +373,7 @@ def the_bar_on_joining_outlives_its_coordinator():
         assert beat(restart(home), "g", "a", names=["t"])[0] == 0, "it was lifted"
 
 
-@test("faults")
+@test("slow", "faults")
 def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         c.create("t", 2)
@@ -405,7 +405,7 @@ def the_work_for_repeated_groups_is_bounded():
         assert (codes[0], set(codes[1:-1]), codes[-1], delete(k, "h")) == (0, {NOT_FOUND}, LOADING, 0)
 
 
-@test("faults")
+@test("slow", "faults")
 def records_in_the_place_of_lost_ones_are_delivered():
     """All nodes lose power, and the state has reached their disks before the last records."""
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:

@@ -126,7 +126,7 @@ def a_late_end_does_not_hit_the_next_transaction_of_a_producer_that_renews():
         assert (p.end(False), p.end(False), p.end(True), read(b)) == (0, 0, BAD_STATE, ["a"])
 
 
-@test
+@test("slow")
 def offsets_wait_for_their_transaction_and_go_by_the_generation():
     with one_node() as (node, b):
         p = producer(b, "p")

@@ -364,7 +364,7 @@ def a_restricted_default_user_monitors_but_does_not_change_durability():
         assert client.call("CONFIG", "SET", "appendfsync", "no") == b"OK"
 
 
-@test("faults")
+@test("slow", "faults")
 def scopes_hold_on_every_node_and_for_open_connections():
     with Cluster(3, *SMALL) as cluster:
         first = cluster.members[0]

@@ -547,7 +547,7 @@ def administrators_stay_in_and_nobody_becomes_one():
         Rabbit(node, "root").declare("q")
 
 
-@test("faults")
+@test("slow", "faults")
 def rules_hold_on_every_node_and_after_a_crash():
     with Cluster(3, "--cluster.total_partitions=2") as cluster:
         first, *others = cluster.members

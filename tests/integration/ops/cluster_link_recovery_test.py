@@ -120,7 +120,7 @@ def a_point_is_skipped_if_a_queue_is_deleted_before_it_is_fetched():
         assert (Redis(b.members).call("GET", "published"), messages(b, "q")) == (None, [b"old"])
 
 
-@test("faults")
+@test("slow", "faults")
 def a_lost_point_is_reported():
     with regions(1, 1) as (a, b):
         follow(a, b, "purged", "bulk")
@@ -182,7 +182,7 @@ def running_until_refused(*actions):
             thread.join()
 
 
-@test
+@test("slow")
 def forwarded_messages_do_not_return_after_a_switch_back():
     with regions(2, 1) as (a, b):
         publish(a, "q", [b"m"])

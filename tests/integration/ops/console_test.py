@@ -259,7 +259,7 @@ def on_leaders(cluster, attempt):
     eventually(lambda: any(attempt(node) for node in cluster.living()))
 
 
-@test("faults")
+@test("slow", "faults")
 def any_node_shows_the_whole_cluster():
     with formed() as cluster:
         names = {b"k%d" % i for i in range(300)}

@@ -13,7 +13,7 @@ from amqp_cluster import amqp, formed
 from management import Api
 from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
-from server_checks import expect_errors
+from server_checks import DISK_FAILURE_ERRORS, expect_errors
 from wire import Resp, RespError
 
 CRITICAL = "/health/checks/node-is-quorum-critical"
@@ -23,7 +23,7 @@ def api_of(node):
     return Api(node.ports["http"], "rig", "rig", node.host)
 
 
-@test("faults")
+@test("slow", "faults")
 def a_node_is_needed_for_its_vote():
     with formed(cluster_total_partitions=3, cluster_min_insync=1) as cluster:
         first, _, third = cluster.living()
@@ -34,7 +34,7 @@ def a_node_is_needed_for_its_vote():
         eventually(lambda: "too few voters" in api_of(first).get(CRITICAL, 503)["reason"])
 
 
-@test("faults")
+@test("slow", "faults")
 def the_last_node_does_not_say_that_all_is_well():
     with formed(cluster_total_partitions=3) as cluster:
         first, *others = cluster.living()
@@ -69,7 +69,7 @@ def a_queue_without_a_leader_says_so():
 
 @test
 def a_failed_sync_is_an_alarm():
-    expect_errors("disk failure")
+    expect_errors(*DISK_FAILURE_ERRORS)
     with Node() as node:
         node.start(env={"GOMSG_FAILPOINT": "sync:8:eio"})
         api, client = api_user(node, "ada", "management"), Resp(node.ports["resp"])

@@ -123,7 +123,7 @@ def a_restart_applies_only_what_changed():
         assert changed > unchanged == raft_bytes_of_restart(node)
 
 
-@test("faults")
+@test("slow", "faults")
 def all_nodes_apply_at_once_and_nobody_gets_in_earlier():
     with mounted(FILES) as folder, Cluster(3, "--node.definitions=" + folder, start=False) as cluster:
         first, *others = cluster.members

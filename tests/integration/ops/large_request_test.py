@@ -127,7 +127,7 @@ def published_and_acknowledged_in_one_go():
         assert c.declare("q", passive=True)[1:] == (0, 1)
 
 
-@test
+@test("slow")
 def a_client_that_leaves_in_the_midst_takes_nothing_along():
     with Node(env={"GOMSG_FAILPOINT": "write:1000000:slow"}) as node:
         node.start()

@@ -210,7 +210,7 @@ def a_kafka_login_is_renewed_or_ends():
         assert idle.login("ada", "pw", "SCRAM-SHA-512").is_served()
 
 
-@test
+@test("slow")
 def tokens_log_in_and_expire():
     with Node(*FAR) as node:
         issuer, other = Issuer(node.root), Issuer(node.root, "other")
@@ -271,7 +271,7 @@ def a_certificate_logs_in():
         assert not any(doors("ada"))
 
 
-@test
+@test("slow")
 def connections_end_with_their_user_on_every_node():
     with formed() as cluster:
         control, node = Resp(os.path.join(cluster.nodes[1].data, "ctl.sock")), cluster.nodes[2]

@@ -25,7 +25,7 @@ def fill(c):
     raise AssertionError("500 MB were taken")
 
 
-@test
+@test("slow")
 def publishers_are_told_when_memory_is_short_and_when_it_is_over():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     asks = shortstr("capabilities") + b"F" + longstr(shortstr("connection.blocked") + b"t\x01")

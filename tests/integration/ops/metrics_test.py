@@ -227,7 +227,7 @@ def a_silent_node_holds_up_no_scrape(nodes):
         assert total(page, "gomsg_metrics_survey_age_seconds") > 0.7  # it waited a second for the answer
 
 
-@test("faults")
+@test("slow", "faults")
 def sums_over_a_cluster_count_everything_once():
     with Cluster(3, NAMED, "--kafka.group_initial_rebalance_delay=0ms") as cluster:
         nodes = cluster.members
@@ -347,7 +347,7 @@ def probes_do_not_wait_for_scrapes():
         node.stop()
 
 
-@test
+@test("slow")
 def alerts_fire_when_they_should():
     assert promtool("check", "config", str(CONF / "prometheus.yml")) == ""
     assert promtool("test", "rules", str(HERE / "alerts_cases.yml")) == ""

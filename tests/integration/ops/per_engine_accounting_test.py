@@ -120,7 +120,7 @@ def a_fragmented_cache_does_not_stay_at_the_node_limit():
         assert info(node, "evicted_keys") > 0 and redis.call("DBSIZE") > 0
 
 
-@test
+@test("slow")
 def led_keys_leave_room_for_replicas():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
     with Cluster(3, LRU, "--kv.maxmemory=1GiB", "--node.memory_limit=96MiB", "--cluster.total_partitions=3") as cluster:

@@ -137,7 +137,7 @@ def concurrent_medium_scripts_stay_atomic():
         assert client(n.start()).call("MGET", *KEYS) == [b"%d" % (2 * len(seen))] * len(KEYS)
 
 
-@test
+@test("slow")
 def eviction_and_the_outbox_keep_up_with_a_series_of_scripts():
     script = (
         "for i = 1, 10 do redis.call('set', ARGV[1] .. ':' .. i, ARGV[2]) end "

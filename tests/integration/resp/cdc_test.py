@@ -178,7 +178,7 @@ def large_values_go_in_parts_and_small_writes_stay_small():
         assert m.state() == state_of(r, "k:*")
 
 
-@test
+@test("slow")
 def a_long_transaction_stops_repeating_the_value():
     with alone() as node:
         r = Resp(node.start().ports["resp"])

@@ -140,7 +140,7 @@ def primary_of(cluster: Cluster) -> Any:
     )
 
 
-@test("faults")
+@test("slow", "faults")
 def swapdb_waits_until_earlier_writes_are_replicated() -> None:
     with Cluster(3, "--resp.mode=primary", "--cluster.min_insync=3") as cluster:
         healthy(cluster)
@@ -180,7 +180,7 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
         eventually(lambda: in_use(replica) == [1])
 
 
-@test("faults")
+@test("slow", "faults")
 def replicas_have_all_databases() -> None:
     with Cluster(3, "--resp.mode=primary", "--kv.ack=quorum", ALL) as cluster:
         healthy(cluster)

@@ -191,7 +191,7 @@ def check_only_members_open_tunnels(primary, relay):
     assert open_tunnel(primary, stranger, SECRET) == REFUSED
 
 
-@test
+@test("slow")
 def every_node_relays_to_the_primary():
     with new_cluster(f"--resp.max_connections={MAX_CONNECTIONS}", "--resp.output_max_bytes=4MiB") as cluster:
         for member in cluster.members:
@@ -230,7 +230,7 @@ def clients_keep_their_certificates_on_a_tls_bus():
         check_half_close(primary, relay)
 
 
-@test("faults")
+@test("slow", "faults")
 def connections_close_when_the_primary_changes():
     with new_cluster("--kv.ack=quorum") as cluster:
         primary, relay, _ = start(cluster)

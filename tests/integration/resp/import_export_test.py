@@ -87,7 +87,7 @@ def a_rerun_completes_an_interrupted_import() -> None:
         assert r.call("KEYS", "*") == [b"jobs"] and r.call("LLEN", "jobs") == count - 1
 
 
-@test
+@test("slow")
 def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
     buses = free_port(), free_port()
     options = "--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"

@@ -30,7 +30,7 @@ def primary_of(nodes):
     )
 
 
-@test("faults")
+@test("slow", "faults")
 def a_new_cluster_is_ready_in_primary_mode_and_its_nodes_follow_it():
     with Cluster(3, "--resp.mode=primary") as cluster:
         for node in cluster.members:

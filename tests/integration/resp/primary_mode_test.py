@@ -119,7 +119,7 @@ def check_restarted_replica(replica, primary):
         assert code != "0" and time.monotonic() < deadline, code
 
 
-@test("faults")
+@test("slow", "faults")
 def the_primary_serves_everything_and_replicas_serve_reads():
     with primary_mode() as cluster:
         primary, replicas = roles(cluster.members)
@@ -161,7 +161,7 @@ def outbox_cdc_and_sinks_use_the_primary():
         assert b"body" in eventually(lambda: amqp.get("q"))
 
 
-@test("faults")
+@test("slow", "faults")
 def a_deposed_primary_disconnects_its_clients():
     with primary_mode("--kv.ack=quorum") as cluster:
         old, replicas = roles(cluster.members)

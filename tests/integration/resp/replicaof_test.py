@@ -79,7 +79,7 @@ def random_writes(generator, r):
     return commands
 
 
-@test
+@test("slow")
 def random_writes_are_followed():
     rows = [
         row

@@ -106,7 +106,7 @@ def check_discovery(members: list[Any], node: Any, port: str, protocol: int) -> 
     assert s.call("SENTINEL", "ckquorum", "other").startswith(b"OK 3 usable")
 
 
-@test("faults")
+@test("slow", "faults")
 def every_node_reports_the_primary_and_its_failure() -> None:
     with primary_mode("--resp.sentinel_masters=mymaster,other") as cluster:
         for node in cluster.members:
@@ -149,7 +149,7 @@ def increment_until_deposed(client: Any) -> int:
     return acknowledged
 
 
-@test
+@test("slow")
 def planned_failovers_lose_nothing() -> None:
     with ThreadPoolExecutor() as pool, primary_mode() as cluster:
         old, _ = roles(cluster.members)

@@ -520,7 +520,7 @@ def nothing_is_lost_or_doubled_through_kills_and_handovers():
         assert new == sorted(set(new)), "delivered as new twice, or out of order"
 
 
-@test("faults")
+@test("slow", "faults")
 def an_id_is_told_only_when_it_is_committed():
     with formed() as cluster:
         cluster.living()[0].ctl("topics", "create", "s", "--redis-stream")

@@ -533,6 +533,7 @@ Test(hostile, a_topology_that_is_faster_than_the_word_of_who_registered_costs_no
     stop_nodes(2);
 }
 
+/* tier: slow */
 Test(hostile, a_node_on_an_old_copy_of_its_disk_is_refused_also_when_it_is_found_out_later)
 {
     uint64_t epoch = 1;

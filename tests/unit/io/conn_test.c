@@ -581,6 +581,7 @@ static void long_ago(struct conn *c, void *arg)
     conn_impl(c)->blocked_us -= UNREAD_US;
 }
 
+/* tier: slow */
 Test(conn, who_takes_nothing_of_much_for_ten_seconds_is_closed)
 {
     int fd;

@@ -307,6 +307,7 @@ static void stop_clients(pid_t pid, int stop)
     cr_assert_eq(status, 0);
 }
 
+/* tier: slow */
 Test(listener, ten_thousand_idle_connections_cost_at_most_one_kib_each, .timeout = 60)
 {
     enum { WARM = 500, N = 10000 };

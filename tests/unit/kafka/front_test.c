@@ -883,6 +883,7 @@ static bool is_empty(const char *group)
 }
 
 /* Nobody of it comes back: whoever looks at it is the first to ask. */
+/* tier: slow */
 Test(front, members_that_died_with_the_coordinator_lose_their_session, .timeout = 60)
 {
     char member[128];

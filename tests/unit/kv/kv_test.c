@@ -308,6 +308,7 @@ static void drop_numbered(struct fixture *f, char kind, unsigned i)
 }
 
 /* Between two steps the table may grow and shrink by more than it holds. */
+/* tier: slow */
 Test(kv, a_walk_in_slices_sees_what_stays_once_and_nothing_twice)
 {
     static struct walk_seen seen;

@@ -202,6 +202,7 @@ static void run(unsigned seed)
     fixture_fini(&w.leader);
 }
 
+/* tier: slow */
 Test(moves, any_replica_may_take_a_snapshot_while_data_moves)
 {
     const char *wanted = getenv("GOMSG_KV_SEEDS");

@@ -101,6 +101,7 @@ static void follow(struct log *a, struct log *b, size_t piece)
     copy(a, b, 33);
 }
 
+/* tier: slow */
 Test(arrive, a_batch_in_pieces_is_a_batch_like_any_other)
 {
     const size_t pieces[] = {10, 100000, 1 << 20};

@@ -106,6 +106,7 @@ Test(cost, killed_with_many_logs_the_first_write_looks_at_its_own_only)
     rig_fini(&r);
 }
 
+/* tier: slow */
 Test(cost, a_hot_log_that_rests_keeps_little_of_its_window_mapped, .timeout = 60)
 {
     enum { LOGS = 40 };
@@ -144,6 +145,7 @@ Test(cost, a_hot_log_that_rests_keeps_little_of_its_window_mapped, .timeout = 60
     rig_fini(&r);
 }
 
+/* tier: slow */
 Test(cost, hot_logs_are_bounded_and_cool_when_idle, .timeout = 60)
 {
     struct rig r;
@@ -220,6 +222,7 @@ static void append_for_a_periodic_round(struct rig *r, struct log *l[5])
         usleep(1000);
 }
 
+/* tier: slow */
 Test(cost, main_logs_with_a_low_write_rate_stay_cold_until_it_rises, .timeout = 120)
 {
     struct rig r;

@@ -287,6 +287,7 @@ static void compare(struct log *l, unsigned seed)
     }
 }
 
+/* tier: slow */
 Test(epochs, any_order_of_moves_kills_and_stops_is_read_again)
 {
     model = mmap(NULL, sizeof(*model), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);

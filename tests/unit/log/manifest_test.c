@@ -173,6 +173,7 @@ static void frame_across_sectors(struct rig *r)
     cr_assert_eq(log_store_sync(r->s), 0);
 }
 
+/* tier: slow */
 Test(ledger, a_torn_write_may_lack_only_its_first_few_bytes, .timeout = 120)
 {
     for (first_bytes = 3; first_bytes < 8; first_bytes += 2) {

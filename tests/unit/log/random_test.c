@@ -177,6 +177,7 @@ static void check(struct log *l, unsigned seed, unsigned life)
     log_cursor_fini(&c);
 }
 
+/* tier: slow */
 Test(random, what_a_start_finds_is_what_was_written, .timeout = 600)
 {
     static uint8_t boot[16];

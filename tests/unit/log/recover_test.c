@@ -908,6 +908,7 @@ static void recover_with_leftovers(unsigned gone, unsigned left, bool power_cut)
     finish(&r, l);
 }
 
+/* tier: slow */
 Test(recover, any_two_files_that_were_to_go_may_be_left_where_the_start_lies_in_a_hole, .timeout = 120)
 {
     unsigned n = 0;

@@ -86,6 +86,7 @@ static bool append_missed(long i)
     return seen < ALOAD(&l->end) && ALOAD(&l->dirty) == DIRTY_NOT;
 }
 
+/* tier: slow */
 Test(publish, an_append_is_in_this_sync_round_or_in_the_next)
 {
     rig_init(&r);
@@ -126,6 +127,7 @@ static bool move_missed(long i)
     return missed;
 }
 
+/* tier: slow */
 Test(publish, a_high_watermark_is_told_or_seen)
 {
     struct log_watch w = {hw_moved};

@@ -167,6 +167,7 @@ static void run(uint64_t from)
     world_free();
 }
 
+/* tier: slow */
 Test(random, whatever_happens_the_records_hold_and_the_planning_ends)
 {
     unsigned long rounds = getenv("GOMSG_PLAN_SEEDS") != NULL ? strtoul(getenv("GOMSG_PLAN_SEEDS"), NULL, 10) : 300;

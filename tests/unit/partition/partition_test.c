@@ -668,6 +668,7 @@ static void count_until_killed(struct rig *r, int out)
     }
 }
 
+/* tier: slow */
 Test(snapshot, a_kill_beside_snapshots_loses_nothing_that_was_answered, .timeout = 120)
 {
     enum { TOLD_MAX = 100000 };

@@ -262,6 +262,7 @@ static void snapshot_then_die(struct rig *r, int out)
 }
 
 /* Power is cut where nothing but the snapshot itself is synced: its log must reach as far. */
+/* tier: slow */
 Test(snapshot, its_log_survives_a_power_cut_as_it_does, .timeout = 60)
 {
     static const uint8_t another_boot[16] = "another boot id";
@@ -281,6 +282,7 @@ Test(snapshot, its_log_survives_a_power_cut_as_it_does, .timeout = 60)
 
 /* What was written since the last one counts, whatever else the segment holds; and a long segment ends in front of
  * the snapshot, so that it can go. */
+/* tier: slow */
 Test(snapshot, one_is_due_for_each_so_many_bytes_of_log, .timeout = 60)
 {
     char *value = mem_calloc(1, 100001);

@@ -20,6 +20,7 @@ static int await(const int *result)
 
 /* Snapshots are taken one at a time. The first try behind the watermark gives way to the other partition, and
  * the next one does not even begin. */
+/* tier: slow */
 Test(standing, a_watermark_does_not_keep_other_partitions_from_their_snapshots, .timeout = 60)
 {
     int stands = 1, again = 1, other = 1;

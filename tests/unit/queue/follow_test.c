@@ -406,6 +406,7 @@ static void wander(uint64_t seed)
     end();
 }
 
+/* tier: slow */
 Test(follow, a_leader_to_be_has_what_its_leader_has_by_seed)
 {
     for (uint64_t seed = 1; seed <= 40; seed++)

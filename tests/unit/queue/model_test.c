@@ -213,6 +213,7 @@ static void run(uint64_t seed, unsigned steps)
     fixture_fini(&f);
 }
 
+/* tier: slow */
 Test(queue_model, random_operations_restarts_and_crashes, .timeout = 240)
 {
     const char *seed = getenv("GM_QUEUE_SEED"), *rounds = getenv("GM_QUEUE_ROUNDS");

@@ -141,6 +141,7 @@ static void *replay(void *arg)
 }
 
 /* A follower's log is cut as soon as it does not lead: the thread that reads it must have let go of it by then, or it would take zeros for damage. */
+/* tier: slow */
 Test(opening, has_let_go_of_the_log_when_leadership_is_gone)
 {
     struct rand r;

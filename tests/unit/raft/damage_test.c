@@ -93,6 +93,7 @@ static int reopen(void)
     return n;
 }
 
+/* tier: slow */
 Test(raft_log_damage, cut_at_any_byte_the_whole_entries_before_remain, .init = build, .fini = clean, .timeout = 300)
 {
     size_t expect = 0;
@@ -105,6 +106,7 @@ Test(raft_log_damage, cut_at_any_byte_the_whole_entries_before_remain, .init = b
     }
 }
 
+/* tier: slow */
 Test(raft_log_damage, a_flip_of_any_byte_is_noticed, .init = build, .fini = clean, .timeout = 300)
 {
     for (size_t at = 0; at < whole.len; at++) {

@@ -32,6 +32,7 @@ Test(pieces, a_long_batch_comes_in_pieces)
 }
 
 /* It takes longer than a follower may lag; the partition's other logs go on in front of its end. */
+/* tier: slow */
 Test(pieces, a_follower_that_takes_a_long_batch_is_in_sync_and_in_its_other_logs_too)
 {
     struct log *l, *other;

@@ -280,6 +280,7 @@ static void stand_still(struct worker *w, struct mail *m)
 }
 
 /* A write that the disk holds up for seconds, say. */
+/* tier: slow */
 Test(data, a_leader_that_stood_still_does_not_blame_its_followers)
 {
     struct standstill still = {.mail.deliver = stand_still};

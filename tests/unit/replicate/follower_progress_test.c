@@ -430,6 +430,7 @@ Test(session, who_started_again_does_not_join_by_what_it_told_before)
     end(&f);
 }
 
+/* tier: slow */
 Test(session, who_lacks_what_is_committed_does_not_join)
 {
     struct speaker f;

@@ -200,6 +200,7 @@ static void refuse(void *bus, const struct bus_peer *from, struct bus_request *r
     bus_reply(bus, req, ERR_NOT_LEADER, SLICE_NONE);
 }
 
+/* tier: slow */
 Test(pull, a_queue_stays_as_it_is_when_an_older_peer_refuses_its_checkpoint)
 {
     uint64_t id;

@@ -237,6 +237,7 @@ static void pass(void *mutex)
     pthread_mutex_unlock(mutex);
 }
 
+/* tier: slow */
 Test(power, a_new_leader_whose_disk_hangs_can_hand_over)
 {
     static pthread_mutex_t disk = PTHREAD_MUTEX_INITIALIZER;
@@ -357,6 +358,7 @@ Test(power, a_topic_that_was_trimmed_empty_is_pulled_from_a_replica_that_starts_
 }
 
 /* It is given ten seconds. So much for each log would outlast this test's patience. */
+/* tier: slow */
 Test(power, a_replica_that_fails_during_the_pull_is_waited_for_once)
 {
     bool leads = false;

@@ -650,6 +650,7 @@ Test(replicate, queues_in_memory_follow_the_leadership_and_stay_when_its_epoch_c
 }
 
 /* What the successor lacks of the main log when it gets them may be long. */
+/* tier: slow */
 Test(replicate, queues_in_memory_arrive_before_a_long_value_does)
 {
     char *value = mem_calloc(1, (24 << 20) + 1);
@@ -1123,6 +1124,7 @@ Test(moves, a_copy_that_left_is_deleted_only_when_the_others_are_whole_and_can_c
     sim_end(&s);
 }
 
+/* tier: slow */
 Test(replicate, a_snapshot_comes_through_a_lossy_network)
 {
     uint32_t leader, away;
@@ -1146,6 +1148,7 @@ Test(replicate, a_snapshot_comes_through_a_lossy_network)
     sim_end(&s);
 }
 
+/* tier: slow */
 Test(replicate, random_faults_leave_equal_replicas)
 {
     const char *from = getenv("REPLICATE_SEED"), *n = getenv("REPLICATE_SEEDS");

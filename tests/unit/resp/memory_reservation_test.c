@@ -96,6 +96,7 @@ static void skip_if_sanitized(void)
 }
 
 /* A script's strings are memory as others are, and go with it: whoever writes next finds room. */
+/* tier: slow */
 Test(growth, a_script_takes_no_more_than_there_is_and_leaves_nothing)
 {
     static const char *const greedy[] = {

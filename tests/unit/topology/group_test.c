@@ -1058,6 +1058,7 @@ Test(group, a_controller_whose_disk_is_full_gives_way_and_nobody_waits_for_it, .
     cr_assert(knows(full, id));
 }
 
+/* tier: slow */
 Test(group, a_node_that_was_removed_while_it_was_away_is_told_so, .init = setup, .fini = teardown)
 {
     struct topology_proposal p = {0};
@@ -1090,6 +1091,7 @@ Test(group, a_removed_node_rejects_proposals_as_in_a_shutdown, .init = setup, .f
     cr_assert_eq(declare(2, "late", &id), ERR_CLOSED);
 }
 
+/* tier: slow */
 Test(group, without_a_majority_a_proposal_ends_in_bounded_time, .init = setup, .fini = teardown)
 {
     uint64_t id;
