@@ -19,6 +19,7 @@ from load_amqp import USER
 from load_kafka import BROKEN
 from load_resp import slot_of
 from logs import read_segment
+from server_checks import CORRUPTION_ERRORS, OLD_DISK_ERRORS, expect_errors
 from local_cluster import FORMING
 from node import PATIENCE, UNREACHABLE, WaitTimeout, eventually
 from wire import Amqp, Kafka, Resp, RespError, batch
@@ -522,6 +523,7 @@ def kill_tear_restart(r, node, may_tear):
 def torn_tail(r):
     """Nothing is synced for a while, so that the ends of all logs that are written lie above their sync marks (rule 4). Where a commit of one copy asked for a
     round all the same, what is torn below its mark is damage, and that copy is fetched anew."""
+    expect_errors(*CORRUPTION_ERRORS)
     node = r.leader()
     node.ctl("config", "set", "log.fsync", "never")
     r.sleep(1.5)  # the round that was due already is over
@@ -533,6 +535,7 @@ def torn_tail(r):
 
 @fault("15", "damage of what was synced, in one replica", short=False)
 def damaged_tail(r):
+    expect_errors(*CORRUPTION_ERRORS)
     kill_tear_restart(r, r.leader(), lambda p: True)
 
 
@@ -551,6 +554,7 @@ def empty_disk(r):
 
 @fault("25", "an old copy of a disk comes back", short=False)
 def old_disk(r):
+    expect_errors(*OLD_DISK_ERRORS)
     node = r.leader()
     node.pause()
     copy = node.copy_disk("old")
@@ -593,6 +597,7 @@ def old_disk(r):
 @fault("26", "two nodes with one disk", net=True)
 def twin(r):
     """A copy of a running node's disk is started on the spare address: it must be refused, and the true one go on."""
+    expect_errors(*OLD_DISK_ERRORS)
     node = r.leader()
     node.pause()
     copy = node.copy_disk("twin")

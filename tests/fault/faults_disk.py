@@ -30,6 +30,7 @@ from cluster_query_helpers import (
 from corruption import cut_power
 from faults import proven_fault
 from faults_kills import died
+from server_checks import CORRUPTION_ERRORS, DISK_FAILURE_ERRORS, OLD_DISK_ERRORS, REMOVAL_ERRORS, expect_errors
 from wire import batch
 
 # ---- 4: power ----
@@ -246,6 +247,7 @@ def fail_sync(r, node, pattern: str) -> None:
 
 @proven_fault("13a", "a sync of a leader's logs fails, then one of the controller's ledger", prepare=disks.shimmed)
 def sync_fails(r) -> None:
+    expect_errors(*DISK_FAILURE_ERRORS)
     r.load.refusals.append("MISCONF ")
     fail_sync(r, r.others(r.controller())[0], "sync *@(.log|/data|/journal|/journal.2)")
     fail_sync(r, r.controller(), "sync */@(ledger|journal|journal.2)")
@@ -253,6 +255,7 @@ def sync_fails(r) -> None:
 
 @proven_fault("13b", "a sync of the controller's Raft log fails", prepare=disks.shimmed)
 def raft_sync_fails(r) -> None:
+    expect_errors(*REMOVAL_ERRORS, "the Raft log failed")
     fail_sync(r, r.controller(), "sync */raft/log-*")
 
 
@@ -281,6 +284,7 @@ def repairs(node) -> float:
 
 @proven_fault("15b", "bits flip in sealed segments of two nodes that run", config=SCRUBBED)
 def flips_while_running(r) -> None:
+    expect_errors(*CORRUPTION_ERRORS)
     ballast = Ballast(r)
     publish(r.cluster.nodes[1], "long", [ballast.value] * 600)  # a queue's segments have 16 MiB
     for kind in ("topic", "queue"):
@@ -317,6 +321,7 @@ def lead_ballast(r, node) -> None:
 
 @proven_fault("15c", "bits flip in a snapshot, an index, the ledger and the Raft log of a node", config=SCRUBBED)
 def flips_while_stopped(r) -> None:
+    expect_errors(*CORRUPTION_ERRORS, "the ledger file is corrupt", "the Raft log cannot be read")
     ballast, node = Ballast(r), r.leader()
     node.ctl("snapshot", timeout=60)
     node.stop()
@@ -348,6 +353,7 @@ RAFT_REPAIR = ("rename */raft/repair", "rename */damaged-*/log-*", "rename */raf
 
 @proven_fault("15d", "a controller's Raft log is damaged; it dies at each step of the repair", prepare=disks.shimmed)
 def raft_log_is_repaired(r) -> None:
+    expect_errors("the Raft log cannot be read")
     for pattern in RAFT_REPAIR:
         node = r.controller()
         number = row_of(node, node)["node"]
@@ -369,6 +375,7 @@ def raft_log_is_repaired(r) -> None:
 @proven_fault("25b", "a disk comes back from before the node's last start")
 def disk_of_an_earlier_start(r) -> None:
     """Unlike in fault 25 everybody can tell: the node's epoch has risen since."""
+    expect_errors(*OLD_DISK_ERRORS)
     node = r.leader()
     node.kill()
     copy = node.copy_disk("old")

@@ -82,7 +82,7 @@ def a_damaged_copy_is_fetched_anew():
 @test("slow", "faults")
 def a_damaged_snapshot_is_fetched_anew():
     """A snapshot that cannot be read, and a log that begins above the only snapshot there is."""
-    expect_errors(*CORRUPTION_ERRORS, "a key snapshot is corrupt")
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, "--log.segment_bytes=1mb", "--kv.snapshot_log_bytes=2mb", "--kv.snapshot_keep_bytes=1mb", *ARGS) as c:
         client = Client(c)
         for i in range(600):
@@ -242,7 +242,7 @@ def so_is_what_a_stream_queue_cannot_read():
 @test("slow")
 def what_a_disk_changed_is_found_before_anybody_reads_it():
     """Sealed segments are read again in the background (log.scrub_interval). A follower's copy is fetched anew; a leader hands over first and refuses nobody."""
-    expect_errors(*CORRUPTION_ERRORS, "segment checksum mismatch")
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, "--log.segment_bytes=1MiB", "--log.scrub_interval=200ms", "--log.scrub_rate=1GiB", *ARGS) as c:
         fill(c)
         body = os.urandom(100000)
@@ -272,7 +272,7 @@ def what_a_disk_changed_is_found_before_anybody_reads_it():
 @test("faults")
 def a_queue_that_cannot_be_read_back_is_led_elsewhere():
     """Found when the queue is opened, by its leader: a checkpoint that is none. The leader steps back, another serves, and its own copy becomes whole again."""
-    expect_errors(*CORRUPTION_ERRORS, "a queue's checkpoint cannot be read")
+    expect_errors(*CORRUPTION_ERRORS)
     with DamageCluster(3, *ARGS) as c:
         fill(c)
         whole(c)

@@ -8,7 +8,7 @@ import socket
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from server_checks import expect_errors
+from server_checks import OLD_DISK_ERRORS, expect_errors
 from local_cluster import Cluster, add_vhost, vhosts
 from node import Node, StartError, eventually
 from runner import run_tests, test
@@ -372,6 +372,7 @@ def a_node_that_is_no_seed_never_forms():
 
 @test("faults")
 def a_copy_of_a_disk_that_is_in_use_is_refused():
+    expect_errors(*OLD_DISK_ERRORS)
     with Cluster() as c:
         m = c.members[2]
         copy = c.add("copy")
@@ -443,6 +444,7 @@ def comes_back_empty(c, m):
 
 @test("slow", "faults")
 def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
+    expect_errors(*OLD_DISK_ERRORS)
     with Cluster() as c:
         m = c.members[2]
         m.stop()
@@ -473,6 +475,7 @@ def a_disk_put_back_from_a_backup_is_refused_and_says_what_to_do():
 
 @test("slow", "faults")
 def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
+    expect_errors(*OLD_DISK_ERRORS)
     with Cluster(start=False) as c:
         m = c.members[2]
         m.begin()  # an image of it, made after the first start
@@ -503,7 +506,7 @@ def a_disk_from_before_the_founding_is_refused_and_says_what_to_do():
 
 @test("slow", "faults")
 def a_disk_that_forgot_within_one_start_is_shut_out_too():
-    expect_errors("a node lost entries that it had written and is excluded")
+    expect_errors(*OLD_DISK_ERRORS)
     with Cluster() as c:
         m = c.members[2]
         if c.controller() is m:

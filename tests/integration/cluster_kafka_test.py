@@ -11,7 +11,7 @@ import threading
 import time
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from node import PATIENCE, eventually
 from runner import need_program, run_tests, test
 from wire import Kafka, batch
@@ -149,7 +149,7 @@ def a_leaders_death_loses_nothing_and_repeats_nothing():
         c.member(old).begin()
         eventually(c.member(old).is_ready)
         c.learn()
-        eventually(lambda: old in [r["id"] for r in c.metadata("t")["topics"][0]["partitions"][0]["isrs"]])
+        eventually(lambda: old in [r["id"] for r in c.metadata("t")["topics"][0]["partitions"][0]["isrs"]], retry=KcatError)
         assert read_all(c, "t", port=c.member(old).ports["kafka"]) == p.lines
 
 
@@ -166,7 +166,7 @@ def every_node_dies_in_turn_under_load():
             m.begin()
             eventually(m.is_ready)
             c.learn()
-            eventually(lambda: all(len(x["isrs"]) == 3 for x in c.metadata("t")["topics"][0]["partitions"]), timeout=60)
+            eventually(lambda: all(len(x["isrs"]) == 3 for x in c.metadata("t")["topics"][0]["partitions"]), timeout=60, retry=KcatError)
         p.finish()
         got = read_all(c, "t")
         assert sorted(got) == p.lines, (len(got), len(p.lines), sorted(set(p.lines) - set(got))[:5])
@@ -255,7 +255,7 @@ def without_a_majority_nothing_is_acknowledged():
             assert values[:1] == [b"before"] and b"after" in values, values
             return True
 
-        eventually(back)
+        eventually(back, retry=KcatError)
         eventually(kept, retry=AssertionError)
 
 
@@ -282,7 +282,7 @@ def who_waits_at_a_leader_that_is_cut_off_is_sent_away():
         finally:
             for m in c.members[1:]:
                 m.signal(signal.SIGCONT)
-        eventually(lambda: Kafka(c.member(c.leaders("t")[index]).ports["kafka"]).produce("t", index, batch([b"after"]))[0] == 0)
+        eventually(lambda: Kafka(c.member(c.leaders("t")[index]).ports["kafka"]).produce("t", index, batch([b"after"]))[0] == 0, retry=KcatError)
 
 
 if __name__ == "__main__":

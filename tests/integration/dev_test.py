@@ -12,7 +12,7 @@ import tempfile
 import urllib.request
 
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from node import BUILD, PATIENCE, eventually, free_port
+from node import BUILD, PATIENCE, CtlError, eventually, free_port
 from runner import run_tests, test
 from server_checks import check_dev_logs
 from wire import Amqp
@@ -50,7 +50,7 @@ class Dev:
         r = subprocess.run([GOMSGCTL, "-d", os.path.join(self.dir, "n%d" % node, "data"), "--json"] + list(args), capture_output=True, text=True,
                            timeout=60 * PATIENCE)
         if not r.stdout:
-            raise OSError(r.stderr)
+            raise CtlError(r.stderr)
         answer = json.loads(r.stdout)
         assert r.returncode == (0 if args != ("cluster", "health") or answer["healthy"] else 1), r
         return answer
@@ -101,7 +101,7 @@ def a_cluster_comes_up_is_broken_and_mended():
         assert "create one with gomsgctl dev up" in dev.run("status", code=1)
         rows = json.loads(dev.run("up", "-n", 3, "--base-port", "auto"))
         assert [r["node"] for r in rows] == [1, 2, 3] and all(r["state"] == "running" for r in rows), rows
-        eventually(dev.healthy)
+        eventually(dev.healthy, retry=CtlError)
         if dev.is_alone():
             with tempfile.TemporaryDirectory() as elsewhere:
                 r = subprocess.run([GOMSGCTL, "--json", "dev", "status"], capture_output=True, text=True, cwd=elsewhere)
@@ -111,22 +111,22 @@ def a_cluster_comes_up_is_broken_and_mended():
         assert r.stdout.strip() == "OK", r
         dev.run("kill", 2)
         eventually(lambda: dev.states() == ["running", "stopped", "running"])
-        eventually(lambda: not dev.healthy())
+        eventually(lambda: not dev.healthy(), retry=CtlError)
         # Unhealthy may mean that the controller is gone; the partitions change when the next one has fenced it.
-        eventually(lambda: dev.ctl(1, "cluster", "health")["active"] == 2)
+        eventually(lambda: dev.ctl(1, "cluster", "health")["active"] == 2, retry=CtlError)
         findings = dev.ctl(1, "doctor")
         assert any(f["check"] == "peers" and f["level"] == "bad" for f in findings), findings
         assert any(f["check"] == "partitions" and f["level"] == "warn" for f in findings), findings
         dev.run("start", 2)
-        eventually(dev.healthy)
+        eventually(dev.healthy, retry=CtlError)
         # connections and clocks are heard of with the first heartbeats after the start
-        eventually(lambda: not any(f["check"] in ("peers", "partitions", "addresses", "clocks") and f["level"] != "ok" for f in dev.ctl(1, "doctor")), every=0.2)
+        eventually(lambda: not any(f["check"] in ("peers", "partitions", "addresses", "clocks") and f["level"] != "ok" for f in dev.ctl(1, "doctor")), every=0.2, retry=CtlError)
         queues_of_others_are_not_counted(dev, rows)
         os.kill(json.loads(dev.run("status"))[1]["pid"], signal.SIGTERM)
         eventually(lambda: not serves(rows[1]["http"]))
         dev.run("start", 2)  # it may not have ended yet
         assert serves(rows[1]["http"]) and dev.states() == ["running"] * 3
-        eventually(dev.healthy)
+        eventually(dev.healthy, retry=CtlError)
         dev.run("pause", 3)
         eventually(lambda: dev.states() == ["running", "running", "paused"])
         dev.run("resume", 3)

@@ -9,10 +9,16 @@ ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"ms
 FENCING = "is to be fenced"
 # Which of these a corrupt or missing file causes depends on who reads it first.
 CORRUPTION_ERRORS = (
-    "a log has failed",
+    "a key snapshot is corrupt",
     "a log cannot be read for a follower",
+    "a log cannot be recovered",
+    "a log has failed",
+    "a queue cannot be",
+    "a queue's checkpoint cannot be read",
+    "a queue's log cannot be replayed",
     "a segment is missing or a batch is corrupt",
     "partition failed",
+    "segment checksum mismatch",
     "this node's replica of a partition is corrupt",
 )
 # Which of these follow a failed write or fsync depends on the writes that are under way.
@@ -22,8 +28,10 @@ DISK_FAILURE_ERRORS = (
     "partition failed",
     "this node's logs no longer accept writes",
 )
-# Logged by a node that learns that it was removed from its cluster.
+# Logged by a node that leaves its cluster, usually because it has learned of its removal.
 REMOVAL_ERRORS = ("the node cannot take part in its cluster", "this node leaves the Raft group until it is restarted")
+# Logged by a node that starts with an old copy of its disk, and by the controller.
+OLD_DISK_ERRORS = (*REMOVAL_ERRORS, "a node lost entries that it had written", "this data directory is an old copy")
 
 
 class ServerProblem(Exception):

@@ -189,6 +189,10 @@ def batch_values(data):
     return out
 
 
+class FetchError(AssertionError):
+    """A fetch was answered with this error code, for example by a node that does not lead."""
+
+
 class Kafka(Stream):
     def __init__(self, port, **kwargs):
         super().__init__(port, **kwargs)
@@ -244,7 +248,8 @@ class Kafka(Stream):
         out, offset = [], 0
         while True:
             error, hw, data = self.fetch(topic, partition, offset)
-            assert error == 0, error
+            if error != 0:
+                raise FetchError(error)
             got = [x for x in batch_values(data) if x[0] >= offset]
             out += got
             if not got:

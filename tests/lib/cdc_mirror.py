@@ -5,7 +5,7 @@ import base64
 import json
 import struct
 
-from wire import unvarint
+from wire import FetchError, unvarint
 
 EMPTY = {"string": bytearray, "set": set}
 JSON, BLOOM = "ReJSON-RL", "MBbloom--"
@@ -52,7 +52,7 @@ class Mirror:
             while True:
                 error, _, data = kafka_of(index).fetch(self.topic, index, self.offsets[index])
                 if error != 0:
-                    raise OSError(f"fetch: error {error}")
+                    raise FetchError(error)
                 fresh = [r for r in records_of(data) if r[0] >= self.offsets[index]]
                 if not fresh:
                     break

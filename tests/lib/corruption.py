@@ -6,7 +6,7 @@ import struct
 from local_cluster import Cluster
 from node import eventually
 from redis_failover_client import UNKNOWN, Client
-from wire import Amqp, AmqpClosed, Kafka, RespError, batch, crc32c
+from wire import Amqp, AmqpClosed, FetchError, Kafka, RespError, batch, crc32c
 
 ARGS = ("--cluster.total_partitions=4", "--log.fsync_interval=20ms", "--kv.ack=quorum")
 KEYS = ["key:%d" % i for i in range(60)]
@@ -123,7 +123,7 @@ def whole(cluster):
             return False
         return True
 
-    eventually(look, timeout=60, every=0.1)
+    eventually(look, timeout=60, every=0.1, retry=FetchError)
 
 
 def cut_power(member):

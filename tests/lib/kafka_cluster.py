@@ -9,6 +9,10 @@ from node import PATIENCE, eventually
 from wire import Kafka
 
 
+class KcatError(AssertionError):
+    """kcat failed, for example because the broker that it asked was paused or had no lease."""
+
+
 class KafkaCluster(Cluster):
     """Ports of the fronts are known once they listen; a restart keeps them."""
 
@@ -17,7 +21,7 @@ class KafkaCluster(Cluster):
             m.args.append("--kafka.group_initial_rebalance_delay=250ms")
         super().form(order)
         self.learn()
-        eventually(lambda: len(self.metadata()["brokers"]) == len(self.members))
+        eventually(lambda: len(self.metadata()["brokers"]) == len(self.members), retry=KcatError)
 
     def ports(self):
         return [m.ports["kafka"] for m in self.members if m.alive()]
@@ -31,7 +35,8 @@ class KafkaCluster(Cluster):
     def kcat(self, *args, data=None, port=None, timeout=60):
         at = "127.0.0.1:%d" % port if port else self.bootstrap()
         r = subprocess.run(["kcat", "-b", at, *args], input=data, capture_output=True, timeout=timeout * PATIENCE)
-        assert r.returncode == 0, (args, r.returncode, r.stderr.decode()[-2000:])
+        if r.returncode != 0:
+            raise KcatError(args, r.returncode, r.stderr.decode()[-2000:])
         return r.stdout.decode()
 
     def metadata(self, topic=None, port=None):
@@ -65,5 +70,5 @@ class KafkaCluster(Cluster):
             eventually(
                 lambda port=port: (
                     set(self.leaders(topic, port).values()) - {-1, 0} and len(self.leaders(topic, port)) == partitions
-                ),
+                ), retry=KcatError,
             )

@@ -11,7 +11,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_methods import publish
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
 from node import UNREACHABLE, eventually, thread_held
 from outbox_load import values
@@ -100,7 +100,7 @@ def check_everything(c, acked):
         return check(RoutedRedis(c.members).call("LRANGE", KEYS[i], 0, -1), acked[redis_writer][i])
 
     for i, queue in enumerate(QUEUES):
-        eventually(lambda i=i: check_list_and_topic(i), retry=UNREACHABLE)
+        eventually(lambda i=i: check_list_and_topic(i), retry=(UNREACHABLE, KcatError))
         check(consume_until(c.members[i % 3], queue, acked[amqp_writer][i][-1]), acked[amqp_writer][i])
 
 

@@ -15,7 +15,8 @@ from amqp_cluster import amqp, formed, healthy, node_id, queue_led_by
 from node import BUILD, PATIENCE, UNREACHABLE, Node, eventually
 from reassignment_fixture import fill, join
 from runner import TOP, run_tests, test
-from wire import Amqp, AmqpClosed, Resp, RespError, longstr, shortstr
+from server_checks import REMOVAL_ERRORS, expect_errors
+from wire import Amqp, AmqpClosed, FetchError, Resp, RespError, longstr, shortstr
 
 CHANNEL, TOPIC, EXCHANGE = "__gomsg__:events", "__gomsg_events", "amq.gomsg.events"
 
@@ -59,7 +60,7 @@ def in_topic(kafka, timeout=30, **wanted):
         texts = [value for _, value in kafka.read_all(TOPIC, 0)]
         return until(iter([*texts, None]).__next__, **wanted) if holds(texts, **wanted) else None
 
-    return eventually(look, timeout, 0.05)
+    return eventually(look, timeout, 0.05, retry=FetchError)
 
 
 def holds(texts, **wanted):
@@ -263,6 +264,7 @@ def a_drain_is_told_to_listeners_and_to_redis_clients():
 
 @test("faults")
 def moves_and_a_removal_are_told():
+    expect_errors(*REMOVAL_ERRORS)
     with formed(cluster_total_partitions=3, cluster_replication_factor=2) as cluster:
         node, watcher = cluster.nodes[3], cluster.nodes[1]
         number = node_id(cluster, node)
@@ -277,6 +279,7 @@ def moves_and_a_removal_are_told():
         watcher.ctl("cluster", "remove", number)
         until(from_channel, type="node.removed", node=number, name=node.name)
         node.kill()
+        node.accept_error_exit()  # it may have learned of its removal
 
 
 @test("faults")
@@ -328,7 +331,7 @@ def lose(cluster, victim, mark):
     assert set(told) <= set(until(shared, **last))
     eventually(lambda: healthy(cluster), every=0.1, retry=UNREACHABLE)
     texts = eventually(
-        lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last), retry=UNREACHABLE
+        lambda: in_topic(leader_of_topic(cluster).kafka(), 1, **last), retry=(UNREACHABLE, FetchError)
     )
     assert texts[-len(told) :] == told and ids(texts) == sorted(set(ids(texts)))
 

@@ -18,7 +18,7 @@ from node import eventually
 from redis_failover_client import LEASE, Client
 from runner import LONG, run_tests, test
 from server_checks import CORRUPTION_ERRORS, expect_errors
-from wire import Kafka, Resp, RespError, batch
+from wire import FetchError, Kafka, Resp, RespError, batch
 
 KEYS = [f"key:{i}" for i in range(24)]
 PARTITIONS, RECORD = 8, batch([b"r"])
@@ -136,7 +136,7 @@ def topic_comes_to_hold(c, values):
     eventually(lambda: all(m.is_ready() for m in c.members))
     c.learn()
     eventually(
-        lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values
+        lambda: [v for _, v in Kafka(leader_of_all(c).ports["kafka"]).read_all("t", 0)] == values, retry=FetchError
     )
 
 

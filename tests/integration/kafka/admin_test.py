@@ -15,7 +15,7 @@ from kafka_cluster import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
 from node import BUILD, Node, eventually, free_port
 from runner import run_tests, test
-from wire import Resp, batch, longstr
+from wire import FetchError, Resp, batch, longstr
 
 UNKNOWN_TOPIC, INVALID_ASSIGNMENT, PREFERRED_AWAY, NOT_NEEDED, NONE_IN_PROGRESS = 3, 39, 80, 84, 85
 INVALID_REQUEST = 42
@@ -248,7 +248,7 @@ def replicas_move_as_wished_and_leaders_are_elected():
         assert placement(k)[0] == third
         eventually(lambda: placement(k) == (third, [third, second], sorted([third, second])), every=0.1)
         assert 0 not in moves(k) and elect(k) == elect(k, kind=1) == NOT_NEEDED
-        eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], every=0.1)
+        eventually(lambda: Client(node_of[third]).read_all("t", 0) == [(0, b"kept")], every=0.1, retry=FetchError)
         assert ("t", 0) in sizes(k)
         eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), every=0.1, retry=AssertionError)
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from kafka_records import (
     EAGER,
     IDLE,
@@ -195,7 +195,7 @@ def bystander(c, leader):
 def replicas_that_were_away_bring_no_deleted_key_back():
     with KafkaCluster(3, QUICK) as c:
         create(Kafka(c.ports()[0]), "t", {**EAGER, "delete.retention.ms": "0"})
-        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0)))
+        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0), retry=KcatError))
         away = bystander(c, leader)
         k = Kafka(leader.ports["kafka"])
         eventually(lambda: k.produce("t", 0, keyed([(b"gone", b"1"), (b"kept", b"1")]))[0] == 0)
@@ -221,14 +221,14 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         away.start()
         for m in c.members:
             has(m, *rest)
-        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3)
+        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, retry=KcatError)
         leader.kill()
 
         def served():
             next_leader = c.member(c.leaders("t")[0])
             return [r[1:] for r in read(Kafka(next_leader.ports["kafka"]), "t")] == rest
 
-        eventually(served)
+        eventually(served, retry=KcatError)
 
 
 @test("slow", "faults")
@@ -236,7 +236,7 @@ def a_new_replica_copies_a_purged_log_once():
     with KafkaCluster(3, QUICK) as c:
         sizes = {"segment.bytes": str(1 << 20), "max.message.bytes": str(2 << 20)}
         create(Kafka(c.ports()[0]), "t", {**EAGER, **sizes, "delete.retention.ms": "0"})
-        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0)))
+        leader = c.member(eventually(lambda: max(c.leaders("t")[0], 0), retry=KcatError))
         late = bystander(c, leader)
         late.kill()
         k = Kafka(leader.ports["kafka"])

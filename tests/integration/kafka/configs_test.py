@@ -12,7 +12,7 @@ from access_clients import Admin, Client, i8
 from amqp_methods import table
 from kafka_admin import ALL, APPEND, BROKER, DELETE, GROUP, POLICY, RELOGIN, RETENTION, SET, SUBTRACT, TOPIC, alter
 from kafka_admin import settings as all_settings
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from kafka_flexible import ask
 from kafka_groups import SMALL
 from kafka_records import EAGER, EARLIEST, IDLE, INVALID_RECORD, QUICK, create, keyed, on_disk, put, read
@@ -206,7 +206,7 @@ def the_leader_decides_and_replicas_compact_alike():
         assert describe(k, TOPIC, "t")["min.insync.replicas"] == [("2", STATIC)]
         eventually(lambda: stored_codec(k, "t") == ZSTD, retry=AssertionError)
         c.member(leader).kill()
-        eventually(lambda: c.leaders("t")[0] not in (leader, -1))
+        eventually(lambda: c.leaders("t")[0] not in (leader, -1), retry=KcatError)
         k = Client(c.member(c.leaders("t")[0]))
         eventually(lambda: stored_codec(k, "t") == GZIP, retry=AssertionError)
         configure(k, ALL, {"min.insync.replicas": "3"})
@@ -239,7 +239,7 @@ def a_node_without_a_lease_drops_nothing_of_a_stream_queue():
     need_program("kcat")
     with KafkaCluster(3) as c:
         Amqp(c.members[0].ports["amqp"]).declare("q", arguments=table(x_queue_type="stream", x_max_age="4s"))
-        leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0)))
+        leader = c.member(eventually(lambda: max(c.leaders("q")[0], 0), retry=KcatError))
         others = [m for m in c.members if m is not leader]
         c.kcat("-P", "-t", "q", "-K:", "-X", "enable.idempotence=true", data=b"k:kept\n")
         old_at = time.monotonic() + 4

@@ -13,7 +13,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Client, i8
 from amqp_methods import table
 from corruption import cut_power
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from kafka_groups import SMALL
 from kafka_records import EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING, LATEST, LATEST_TIERED, MAX_TIME, create
 from kafka_txn import Brokers, ask, fetch
@@ -131,7 +131,7 @@ def deleted_records_stay_deleted_at_the_next_leader():
         finally:
             for m in others:
                 m.signal(signal.SIGCONT)
-        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, every=0.2)
+        eventually(lambda: len(c.metadata("t")["topics"][0]["partitions"][0]["isrs"]) == 3, every=0.2, retry=KcatError)
         former = c.member(c.leaders("t")[0])
         assert b.insist("t", lambda k: [delete_before(k, 6)]) == [0]
         former.kill()

@@ -7,7 +7,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Admin, Client, Rabbit, create, i8, i64, unpack, write
 from amqp_methods import table
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from kafka_groups import SMALL, Classic
 from kafka_records import parse
 from kafka_txn import Brokers, Producer
@@ -122,7 +122,10 @@ def the_topic_and_the_controller_id_follow_a_failover():
         alive = [m for m in c.members if m.alive()]
         clients = [Client(m) for m in alive]
         eventually(lambda: offsets(*clients) == {"g": offset}, retry=AssertionError)
-        eventually(lambda: {c.metadata(port=port)["controllerid"] for port in c.ports()} == {node_id(c.controller())})
+        eventually(
+            lambda: {c.metadata(port=port)["controllerid"] for port in c.ports()} == {node_id(c.controller())},
+            retry=KcatError,
+        )
 
     def commit_at_coordinator(offset):
         return next((m for m in c.members if m.alive() and commit(Client(m), "g", offset) == 0), None)

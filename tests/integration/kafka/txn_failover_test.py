@@ -10,7 +10,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, KcatError
 from kafka_txn import FENCED, OLD_EPOCH, UNSTABLE, Brokers, Consumer, Producer, ask
 from node import Node, eventually
 from runner import LONG, run_tests, test
@@ -47,7 +47,7 @@ def transfers_are_whole_and_once_whatever_becomes_of_leaders_and_coordinators():
         def faults(tellers, go_on):
             for fault in FAULTS:
                 hurt(c.member(c.coordinator(random.choice(tellers).name)), fault, go_on)
-                eventually(lambda: whole(c), every=0.2)
+                eventually(lambda: whole(c), every=0.2, retry=KcatError)
 
         c.create("bank", ACCOUNTS)
         bank(c.ports(), faults)
@@ -63,7 +63,7 @@ def lists_have_each_committed_append_once_and_in_order_whatever_becomes_of_leade
             progress(appenders, works)
             for fault in FAULTS:
                 hurt(c.member(c.coordinator(random.choice(appenders).name)), fault, lambda: progress(appenders, works))
-                eventually(lambda: whole(c, "lists"), every=0.2)
+                eventually(lambda: whole(c, "lists"), every=0.2, retry=KcatError)
         finally:
             stop.set()
         for w in works:
@@ -128,7 +128,7 @@ def transfers_are_whole_and_once_through_power_cuts_of_all_nodes_that_sync_alway
 def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
     with KafkaCluster(3, "--log.fsync_interval=1h") as c:
         c.create("bank", ACCOUNTS)
-        eventually(lambda: whole(c), every=0.2)
+        eventually(lambda: whole(c), every=0.2, retry=KcatError)
         b = Brokers(c.ports(), timeout=2)
         begun, idle = Producer(b, "begun"), Producer(b, "idle", renews=True)
         assert (begun.init(), idle.init(), begun.send("bank", 0, "synced")) == (0, 0, 0)
@@ -136,12 +136,12 @@ def nobody_commits_what_a_power_cut_of_all_nodes_has_left_of_a_transaction():
             m.stop()
         for m in c.members:
             m.begin()
-        eventually(lambda: whole(c), every=0.2)
+        eventually(lambda: whole(c), every=0.2, retry=KcatError)
         assert (begun.send("bank", 1, "lost"), idle.send("bank", 1, "lost")) == (0, 0), "a restart fences nobody"
         power_cuts(c.members, 1)(None, lambda: None)
         eventually(lambda: b.latest("bank", 0, True) == 2)  # long before its timeout
         assert (begun.end(True), idle.send("bank", 2, "half")) == (FENCED, OLD_EPOCH)
-        eventually(lambda: whole(c), every=0.2)
+        eventually(lambda: whole(c), every=0.2, retry=KcatError)
         c.member(c.coordinator("idle")).kill()
         assert idle.send("bank", 2, "half") == OLD_EPOCH, "the next coordinator knows it, too"
         new = Producer(b, "idle", renews=True)

@@ -115,7 +115,7 @@ def a_consumer_is_told_of_a_segment_that_lost_its_end() -> None:
 @test
 def a_queue_is_named_when_a_message_cannot_be_read() -> None:
     """Found when it is to be delivered: nobody reads so long a log back at a start."""
-    expect_errors(*CORRUPTION_ERRORS, "a queue cannot be read")
+    expect_errors(*CORRUPTION_ERRORS)
     with Node("--log.segment_bytes=1MiB") as node:
         node.start()
         c = Amqp(node.ports["amqp"])

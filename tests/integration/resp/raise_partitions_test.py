@@ -288,7 +288,7 @@ def a_cluster_resumes_after_kills_and_takes_a_new_node():
         await_status(nodes[2], phase="done", partitions=6)
         joined = cluster.add("n4", f"--{OPTION}=6").begin()
         nodes.append(joined)
-        eventually(lambda: joined.is_ready() and contents([joined]), 120)
+        eventually(lambda: joined.is_ready() and contents([joined]), 120, retry=(AssertionError, "MOVED"))
         await_contents(nodes, expected)
         eventually(lambda: slot_map_is_right(joined, nodes))
         check_backup(joined, expected)
