@@ -176,6 +176,8 @@ int amqp_on_basic_get(struct amqp_channel *ch, const struct amqp_basic_get *m)
     (void)partition_leave(&g);
     if (q == NULL)
         return amqp_queue_unavailable(ch, name, err);
+    if (take.commit_added && (take.count != 0 || err < 0 || !take.stalled))
+        log_commit_cancel(&wait->commit); /* it is not awaited, but holds a reference to the log */
     if (err == ERR_LOCKED)
         return locked(ch, name);
     if (take.count != 0) {

@@ -565,6 +565,20 @@ def batches_count_once_while_the_leadership_wanders():
         assert idle(c, 0.3)
 
 
+@test
+def gets_at_the_leader_keep_no_reference_to_the_log():
+    """A get that renews the delivery reservation does not wait for it. A sanitized node reports a leak at its exit."""
+    with formed() as cluster:
+        queue, leader, _ = roles(cluster)
+        c = amqp(leader)
+        c.declare(queue)
+        c.confirm_select()
+        for i in range(3000):
+            c.publish(queue, b"%d" % i)
+        assert confirmed_to(c, 3000) == []
+        assert [c.get(queue)[3] for _ in range(3000)] == [b"%d" % i for i in range(3000)]
+
+
 @test("long")
 def more_than_the_bus_holds_is_taken_without_acknowledgements():
     """48 clients of another node, 16 MiB each, all at once."""
