@@ -245,7 +245,9 @@ def who_stays_away_is_not_waited_for_long_and_brings_nothing_back_later():
         assert client.get("k") is None
         c.learn()
         later = batch([b"later"])
-        eventually(lambda: any(Kafka(port).produce("t", 0, later)[0] == 0 for port in c.ports()))
+        eventually(
+            lambda: any(Kafka(port).produce("t", 0, later)[0] == 0 for port in c.ports()), retry=ConnectionRefusedError
+        )
         for m in others:
             m.kill()
         c.form([c.members.index(m) for m in (*others, last)])

@@ -153,7 +153,7 @@ def advertised_addresses_count_for_their_kind_of_port():
             return all(e in answer for e in expected)
 
         for x in c.members:
-            eventually(lambda x=x: has_all(Kafka(x.ports["kafka_tls"], tls=tls)))
+            eventually(lambda x=x: has_all(Kafka(x.ports["kafka_tls"], tls=tls)), retry=ConnectionRefusedError)
         assert "as k.example, which its certificate does not name" in findings(m, "tls")
 
 
@@ -241,7 +241,10 @@ def a_cluster_gets_users_and_tls_without_a_failed_request():
         healthy_member(first)
         assert Kafka(first.ports["kafka"]).create_topic("t", 1, 3) == 0
         Amqp(first.ports["amqp"]).declare("q")
-        eventually(lambda: all(Kafka(m.ports["kafka"]).fetch("t", 0, 0)[0] in (0, NOT_LEADER) for m in c.members))
+        eventually(
+            lambda: all(Kafka(m.ports["kafka"]).fetch("t", 0, 0)[0] in (0, NOT_LEADER) for m in c.members),
+            retry=ConnectionRefusedError,
+        )
         writer = Writer(c)
         writer.start()
 

@@ -258,7 +258,10 @@ def replicas_move_as_wished_and_leaders_are_elected():
             Resp(node_of[to].control).call("GOMSG", "cluster", "transfer-leader", int(home), to)
             asked = Client(node_of[to])
             assert placement(asked)[:2] == (to, [to, other]) and 0 not in moves(asked)
-            eventually(lambda to=to, other=other: placement(Client(node_of[other]))[:2] == (to, [to, other]))
+            eventually(
+                lambda to=to, other=other: placement(Client(node_of[other]))[:2] == (to, [to, other]),
+                retry=ConnectionRefusedError,
+            )
 
         # The follower falls behind, the leader dies: only an unclean election brings the partition back.
         node_of[second].kill()

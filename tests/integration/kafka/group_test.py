@@ -259,7 +259,11 @@ def the_next_coordinator_goes_on_with_the_members():
         before = describe_group(k, "g")
         assert heartbeat(Client(next(m for m in c.members if m is not former)), "g", "a", a.epoch)[0] == 16
         former.kill()
-        eventually(lambda: describe_group(Client(c.member(c.coordinator("g"))), "g") == before, every=0.1)
+        eventually(
+            lambda: describe_group(Client(c.member(c.coordinator("g"))), "g") == before,
+            every=0.1,
+            retry=ConnectionRefusedError,
+        )
         a.k = b.k = Client(c.member(c.coordinator("g")))
         assert (settle(a, b), describe_group(a.k, "g")) == ([3, 3], before)
 

@@ -144,7 +144,7 @@ def a_dead_follower_holds_no_deletion_up():
     with KafkaCluster() as c:
         c.create("t", 1)
         leader = c.member(c.leaders("t")[0])
-        eventually(lambda: Client(leader).produce("t", 0, batch([b"x"] * 4))[0] == 0)
+        eventually(lambda: Client(leader).produce("t", 0, batch([b"x"] * 4))[0] == 0, retry=ConnectionRefusedError)
         next(m for m in c.members if m is not leader).kill()
         assert Brokers(c.ports()).insist("t", lambda k: [delete_before(k, -1)]) == [0]
 

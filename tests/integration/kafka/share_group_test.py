@@ -378,12 +378,14 @@ def the_next_coordinator_goes_on_with_the_members():
     with KafkaCluster() as c:
         c.create("t", 2)
         former = c.member(c.coordinator("g"))
-        eventually(lambda: beat(Client(former), "g", "a", names=["t"]) == (0, 1, {0, 1}))
+        eventually(lambda: beat(Client(former), "g", "a", names=["t"]) == (0, 1, {0, 1}), retry=ConnectionRefusedError)
         _, epoch, _ = beat(Client(former), "g", "b", names=["t"])
         assert beat(Client(former), "g", "a", 1)[:2] == (0, epoch)
         told = describe(Client(former), "g")
         former.kill()
-        eventually(lambda: describe(Client(c.member(c.coordinator("g"))), "g") == told, every=0.1)
+        eventually(
+            lambda: describe(Client(c.member(c.coordinator("g"))), "g") == told, every=0.1, retry=ConnectionRefusedError
+        )
         k = Client(c.member(c.coordinator("g")))
         assert [beat(k, "g", member, epoch) for member in "ab"] == [(0, epoch, None)] * 2
         assert heartbeat(k, "g", "c", names=["t"])[0] == NOT_FOUND
@@ -468,7 +470,7 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
         eventually(lambda: len(set(leaders()) - {-1}) > 1)
         index = next(i for i, n in enumerate(leaders()) if n > 0 and c.member(n) is not coordinator)
         former, k, found = c.member(leaders()[index]), Client(coordinator), []
-        eventually(lambda: Client(former).produce("t", index, batch([b"x"] * 10))[0] == 0)
+        eventually(lambda: Client(former).produce("t", index, batch([b"x"] * 10))[0] == 0, retry=ConnectionRefusedError)
         eventually(lambda: offsets(k, "g") == {})
         former.signal(signal.SIGSTOP)
         k.request(91, 0, b"\0" + pack(("g", [("t", [(index, i64(1))])])))
@@ -499,7 +501,11 @@ def what_was_acknowledged_stays_so_through_failover_and_handover():
         former.begin()
         former.ready()
         c.learn()
-        eventually(lambda: len(describe_partitions(Client(second), ["t"])[0][0][2][index][3]) == 3, every=0.1)
+        eventually(
+            lambda: len(describe_partitions(Client(second), ["t"])[0][0][2][index][3]) == 3,
+            every=0.1,
+            retry=ConnectionRefusedError,
+        )
         second.stop()
         eventually(resume, every=0.1)
         assert found[2] == [(4, 4, 3), (7, 7, 3), (9, 9, 3)]

@@ -269,8 +269,10 @@ def no_change_hides_a_database_and_the_listeners_follow():
         assert "raise resp.databases" in await_phase(node, "refused")["reason"]
         admin(node, "config", "set", "resp.databases", "17")
         await_mode([node], "primary")
-        eventually(lambda: Resp(sentinel).call("SENTINEL", "get-master-addr-by-name", "mymaster"))
-        Resp(forward).call("SWAPDB", 5, 16)
+        eventually(
+            lambda: Resp(sentinel).call("SENTINEL", "get-master-addr-by-name", "mymaster"), retry=ConnectionRefusedError
+        )
+        eventually(lambda: Resp(forward), retry=ConnectionRefusedError).call("SWAPDB", 5, 16)
         request_mode(node, "cluster")
         assert "SWAPDB" in await_phase(node, "refused")["reason"]
         r = connect(node)
