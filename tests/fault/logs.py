@@ -41,12 +41,12 @@ def read_segment(path):
     return out
 
 
-def read_logs(data_dir):
-    """{"p-0007/main": [Batch, …]} of every log that has a file."""
+def read_logs(data_dir, only=None):
+    """{"p-0007/main": [Batch, …]} of every log that has a file, or of those named in `only`."""
     out = {}
     for folder, _, files in os.walk(data_dir):
         name = os.path.relpath(folder, data_dir)
-        if not re.match(r"p-\d+/(main$|topic/|queue/)", name):
+        if not re.match(r"p-\d+/(main$|topic/|queue/)", name) or (only is not None and name not in only):
             continue
         batches = []
         for f in sorted(f for f in files if re.fullmatch(r"\d{20}\.log", f)):

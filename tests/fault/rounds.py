@@ -163,19 +163,21 @@ class Judge:
     def check_states(self):
         """C5. The load has stopped; followers are given a moment to reach the end. With more nodes than copies, who holds what is not compared."""
         whole = self.nodes <= 3
-        logs = {}
+        logs = {n.name: read_logs(n.data) for n in self.cluster.living()}
+        if not any(logs.values()):
+            return ["C5 is blind: no log was found"]
 
         def same():
+            """Reading all logs takes seconds, during which the server appends, as when a session times out. So only those that differed are read again."""
             nonlocal logs
-            logs = {n.name: read_logs(n.data) for n in self.cluster.living()}
+            differing = {problem.split()[1].rstrip(":") for problem in check_logs(logs, whole)}
+            logs = {n.name: read_logs(n.data, differing) for n in self.cluster.living()}
             return not check_logs(logs, whole)
 
         try:
             eventually(same, 10, every=0.5)
         except WaitTimeout:
             return check_logs(logs, whole)
-        if not any(logs.values()):
-            return ["C5 is blind: no log was found"]
         states = []
 
         def equal():
