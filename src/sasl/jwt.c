@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "sasl/base64.h"
 #include "sasl/sasl.h"
+#include "sasl/token_claims.h"
 
 enum {
     KEYS_MAX = 64,
@@ -126,6 +127,25 @@ static const char *add_key(struct token_keys *k, EVP_PKEY *key, const char *id)
     return NULL;
 }
 
+/* RFC 7517, 4.2 to 4.4. Some providers list "sign" for a public key. */
+static bool is_for_signatures(const json_t *jwk)
+{
+    const json_t *operations = json_object_get(jwk, "key_ops");
+    struct slice algorithm = slice_str(text_of(jwk, "alg"));
+
+    if (slice_ieq(slice_str(text_of(jwk, "use")), "enc") || slice_eq(algorithm, SLICE_LIT("RSA1_5")) ||
+        slice_begins_with(algorithm, SLICE_LIT("RSA-OAEP")) ||
+        slice_begins_with(algorithm, SLICE_LIT("ECDH-")))
+        return false;
+    for (size_t i = 0; i < json_array_size(operations); i++) {
+        const char *operation = json_string_value(json_array_get(operations, i));
+
+        if (operation != NULL && (strcmp(operation, "verify") == 0 || strcmp(operation, "sign") == 0))
+            return true;
+    }
+    return json_array_size(operations) == 0;
+}
+
 /* Skips unsupported keys (RFC 7517, 5) and encryption keys. */
 static const char *read_set(struct token_keys *k, const json_t *keys, bool skip_weak)
 {
@@ -133,7 +153,7 @@ static const char *read_set(struct token_keys *k, const json_t *keys, bool skip_
 
     for (size_t i = 0; i < json_array_size(keys) && error == NULL; i++) {
         const json_t *jwk = json_array_get(keys, i);
-        EVP_PKEY *key = strcmp(text_of(jwk, "use"), "enc") == 0 ? NULL : key_of_jwk(jwk);
+        EVP_PKEY *key = is_for_signatures(jwk) ? key_of_jwk(jwk) : NULL;
 
         if (key != NULL && skip_weak && is_weak(key))
             EVP_PKEY_free(key);
@@ -279,7 +299,7 @@ static const char *check_signature(const struct token_keys *k, const json_t *hea
 
 /* ---- claims ---- */
 
-static json_t *object_of(struct slice encoded)
+static json_t *header_of(struct slice encoded)
 {
     struct buf text = {0};
     json_t *object = NULL;
@@ -288,6 +308,15 @@ static json_t *object_of(struct slice encoded)
         object = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, NULL);
     buf_fini(&text);
     return object;
+}
+
+static json_t *claims_of(struct slice encoded)
+{
+    struct buf text = {0};
+    json_t *claims = base64_read(&text, encoded, BASE64_URL) ? token_claims_parse(buf_slice(&text)) : NULL;
+
+    buf_fini(&text);
+    return claims;
 }
 
 static bool has_audience(const json_t *claims, const char *audience)
@@ -311,6 +340,8 @@ static const char *user_of(const json_t *claims, const char *names)
     for (struct slice rest = slice_str(names); user[0] == '\0' && rest.len != 0;) {
         char *name = mem_strdup_slice(slice_cut(&rest, ','));
 
+        if (token_claim_is_unreadable(json_object_get(claims, name)))
+            rest.len = 0;
         user = text_of(claims, name);
         mem_free(name);
     }
@@ -326,6 +357,8 @@ static const char *check_claims(const json_t *claims, const struct token_rules *
 
     if (expires_ms <= (double)wall_ms)
         return "the token has expired, or has no exp";
+    if (json_object_get(claims, "nbf") != NULL && !json_is_number(json_object_get(claims, "nbf")))
+        return "the token's nbf is not a number";
     if (begins_ms > (double)(wall_ms + SKEW_MS))
         return "the token is not valid yet";
     if (rules->issuer[0] != '\0' && strcmp(text_of(claims, "iss"), rules->issuer) != 0)
@@ -350,24 +383,25 @@ const char *token_check(const struct token_keys *k, const struct token_rules *ru
 {
     struct slice signature = token, head, body;
     const char *why;
-    json_t *object;
+    json_t *header, *claims;
 
     if (token.len > TOKEN_MAX || !sasl_split(&signature, '.', &head) || !sasl_split(&signature, '.', &body))
         return "the token is not a JSON Web Token of at most 16 KiB";
-    object = object_of(head);
-    why = check_signature(k, object, slice_of(token.data, head.len + 1 + body.len), signature);
-    json_decref(object);
-    if (why != NULL)
-        return why;
-    object = object_of(body);
-    why = check_claims(object, rules, wall_ms, ret_user, ret_expires_ms);
-    json_decref(object);
+    header = header_of(head);
+    why = check_signature(k, header, slice_of(token.data, head.len + 1 + body.len), signature);
+    claims = why == NULL ? claims_of(body) : NULL;
+    if (why == NULL)
+        why = token_check_kind(header, claims);
+    if (why == NULL)
+        why = check_claims(claims, rules, wall_ms, ret_user, ret_expires_ms);
+    json_decref(header);
+    json_decref(claims);
     return why;
 }
 
 bool token_key_is_unknown(const struct token_keys *k, struct slice token)
 {
-    json_t *header = token.len > TOKEN_MAX ? NULL : object_of(slice_cut(&token, '.'));
+    json_t *header = token.len > TOKEN_MAX ? NULL : header_of(slice_cut(&token, '.'));
     const char *id = text_of(header, "kid");
     bool unknown = text_of(header, "alg")[0] != '\0';
 
@@ -380,5 +414,5 @@ bool token_key_is_unknown(const struct token_keys *k, struct slice token)
 json_t *token_claims(struct slice token)
 {
     (void)slice_cut(&token, '.');
-    return object_of(slice_cut(&token, '.'));
+    return claims_of(slice_cut(&token, '.'));
 }

@@ -1,6 +1,6 @@
 /* Verifies bearer tokens, which are signed JSON Web Tokens (RFC 7519, 7515), against configured public keys.
  * Signatures are RSA (RS256 to PS512), ECDSA (ES256 to ES512) or EdDSA. Key locations in a token are ignored.
- * Unsigned and shared-secret tokens are rejected. Any thread. */
+ * Unsigned and shared-secret tokens are rejected, as are those that are not access tokens. Any thread. */
 #ifndef GM_SASL_JWT_H
 #define GM_SASL_JWT_H
 

@@ -1,5 +1,7 @@
 #include "sasl/token_scopes.h"
 
+#include "sasl/token_claims.h"
+
 enum { SCOPES_MAX = 256, SCOPE_BYTES_MAX = 1024, DEPTH_MAX = 16 };
 
 struct collector {
@@ -7,7 +9,7 @@ struct collector {
     const struct scope_options *options;
     struct buf *out;
     unsigned count;
-    bool too_long;
+    bool too_long, unreadable;
 };
 
 static struct slice string_of(const json_t *value)
@@ -111,9 +113,12 @@ static void each_scope(struct collector *c, const json_t *value,
 {
     for (struct slice rest = string_of(value); rest.len != 0;)
         add(c, slice_cut(&rest, ' '));
-    for (size_t i = 0; i < json_array_size(value); i++)
+    c->unreadable |= token_claim_is_unreadable(value);
+    for (size_t i = 0; i < json_array_size(value); i++) {
+        c->unreadable |= token_claim_is_unreadable(json_array_get(value, i));
         if (json_is_string(json_array_get(value, i)))
             add(c, string_of(json_array_get(value, i)));
+    }
 }
 
 /* A dot in `path` is part of a member's name or selects a nested member. */
@@ -123,6 +128,7 @@ static void add_claim(struct collector *c, const json_t *parent, struct slice pa
 
     if (parent == NULL || depth == DEPTH_MAX)
         return;
+    c->unreadable |= token_claim_is_unreadable(parent);
     each_scope(c, value, add_scope_or_alias);
     each_scope(c, json_object_get(value, c->options->audience), add_unprefixed); /* by resource server */
     for (size_t i = 0; i < json_array_size(parent); i++)
@@ -140,6 +146,8 @@ const char *token_scopes_collect(const json_t *claims, const struct scope_option
     add_claim(&c, claims, SLICE_LIT("scope"), 0);
     for (unsigned i = 0; i < options->claim_count; i++)
         add_claim(&c, claims, slice_str(options->claims[i]), 0);
+    if (c.unreadable) /* the missing scope might take a right away */
+        return "a claim with scopes is malformed or appears twice";
     if (c.count > SCOPES_MAX)
         return "the token has more than 256 scopes";
     return c.too_long ? "a scope of the token is longer than 1 KiB" : NULL;

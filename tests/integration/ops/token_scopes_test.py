@@ -62,6 +62,14 @@ def operators_can_close_the_connections_of_a_token_user():
 
 
 @test
+def only_claims_that_are_read_can_invalidate_a_token():
+    with scoped_node() as (node, idp, admin):
+        assert redis(node, idp.token(ALL_OF_REDIS, name="a\0b", id=1 << 70)).call("PING") == b"PONG"
+        for claims in {"scope": ["gomsg.redis:+@all", "gomsg.redis:-flushall\0"]}, {"typ": "ID"}, {"nbf": "0"}:
+            assert "WRONGPASS" in refusal(redis, node, idp.token(ALL_OF_REDIS, **claims)), claims
+
+
+@test
 def claims_cannot_widen_patterns():
     with scoped_node() as (node, idp, admin):
         admin("queue create q")

@@ -190,6 +190,107 @@ Test(token, what_is_not_signed_by_us_for_us_and_for_now_is_refused)
     EVP_PKEY_free(other);
 }
 
+static bool takes_with(const char *in_header, const char *in_claims)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    struct token_keys *keys = keys_of(key, false);
+    char header[256], claims[12000];
+    bool taken;
+
+    snprintf(header, sizeof(header), "{%s%s\"alg\":\"ES256\"}", in_header, in_header[0] == '\0' ? "" : ",");
+    snprintf(claims, sizeof(claims), "{%s%s%s", in_claims, in_claims[0] == '\0' ? "" : ",", &GOOD[1]);
+    taken = takes(keys, key, "ES256", header, claims);
+    token_keys_unref(keys);
+    EVP_PKEY_free(key);
+    return taken;
+}
+
+Test(token, only_bearer_access_tokens_are_accepted)
+{
+    static const struct {
+        const char *header, *claims;
+        bool taken;
+    } cases[] = {
+        {"\"typ\":\"JWT\"", "\"typ\":\"Bearer\",\"nonce\":\"n\"", true},
+        {"\"typ\":\"application/AT+JWT\"", "\"at_hash\":\"h\"", true},
+        {"\"typ\":\"application/okta-internal-at+jwt\"", "", true},
+        {"", "\"token_use\":\"access\",\"events\":[\"concerts\"],\"cnf\":null,\"nbf\":999999.5", true},
+        {"\"typ\":\"logout+jwt\"", "", false},
+        {"\"typ\":\"id_token+jwt\"", "", false},
+        {"\"typ\":\"dpop+jwt\"", "\"typ\":\"Bearer\"", false},
+        {"", "\"typ\":\"ID\"", false},
+        {"", "\"typ\":\"Refresh\"", false},
+        {"", "\"typ\":\"Logout\"", false},
+        {"", "\"typ\":\"ID\",\"typ\":\"ID\"", false},
+        {"", "\"token_use\":\"id\"", false},
+        {"", "\"tokenName\":\"id_token\"", false},
+        {"", "\"at_hash\":\"h\"", false},
+        {"", "\"c_hash\":\"h\"", false},
+        {"", "\"events\":{\"http:\\/\\/schemas.openid.net/event/backchannel-logout\":{}}", false},
+        {"\"typ\":\"at+jwt\"", "\"cnf\":{\"jkt\":\"t\"}", false},
+        {"", "\"cnf\":{\"x5t#S256\":\"t\"}", false},
+        {"", "\"nbf\":\"9999999999\"", false},
+        {"", "\"nbf\":null", false},
+        {"", "\"nbf\":1e999", false},
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        cr_expect_eq(takes_with(cases[i].header, cases[i].claims), cases[i].taken, "%s %s", cases[i].header,
+                     cases[i].claims);
+}
+
+Test(token, claims_that_are_not_read_may_hold_anything)
+{
+    static const char *const claims[] = {
+        "\"id\":123456789012345678901234567890",
+        "\"x\":[1e999,{\"y\":NaN}]",
+        "\"name\":\"a\\u0000b\"",
+        "\"sub\\u0000\":\"bob\"",
+        "\"name\":\"\\ud83d\"",
+        "\"name\":\"\xe9\"",
+        "\"x\":1,\"x\":2",
+        "\"x\":{\"sub\":1,\"sub\":2}",
+        "\"x\":\"\\u0000\\\",\\\"sub\\\":\\\"bob\\\\\" , \"y\" : \"}\"",
+    };
+    char deep[8005] = "\"x\":";
+
+    for (size_t i = 0; i < ARRAY_LEN(claims); i++)
+        cr_expect(takes_with("", claims[i]), "%s", claims[i]);
+    memset(deep + 4, '[', 4000);
+    memset(deep + 4004, ']', 4000);
+    cr_expect(takes_with("", deep));
+}
+
+Test(token, keys_for_encryption_verify_nothing)
+{
+    static const struct {
+        const char *members;
+        unsigned keys;
+    } cases[] = {
+        {"\"use\":\"sig\",\"alg\":\"ES256\"", 1},
+        {"\"key_ops\":[\"verify\"]", 1},
+        {"\"use\":\"enc\"", 0},
+        {"\"key_ops\":[\"encrypt\",\"wrapKey\"]", 0},
+        {"\"alg\":\"ECDH-ES+A128KW\"", 0},
+        {"\"alg\":\"RSA-OAEP-256\"", 0},
+    };
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct token_keys *keys;
+        struct buf set = {0};
+
+        put_jwks(&set, key);
+        set.len -= strlen("}]}");
+        buf_printf(&set, ",%s}]}", cases[i].members);
+        cr_assert_null(token_keys_read_published(buf_slice(&set), &keys));
+        cr_expect_eq(token_keys_count(keys), cases[i].keys, "%s", cases[i].members);
+        token_keys_unref(keys);
+        buf_fini(&set);
+    }
+    EVP_PKEY_free(key);
+}
+
 Test(token, weak_keys_and_files_without_any_are_refused)
 {
     EVP_PKEY *weak = EVP_RSA_gen(1024);
