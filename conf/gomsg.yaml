@@ -440,6 +440,10 @@ security:
   token_scope_claims: []
   # Scopes or roles that stand for other scopes, each as ALIAS=SCOPES with spaces between the scopes
   token_scope_aliases: []
+  # Key of at least 32 random characters that encrypts stored shovel and upstream URIs; empty: they are stored in clear text
+  encryption_key: ""
+  # Additional key that only decrypts, for a rolling change of security.encryption_key
+  former_encryption_key: ""
 
 # Logins, denials, changes and admin commands as JSON lines: user, address, action and result.
 audit:

@@ -11,6 +11,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/process_arguments.h"
 #include "base/version.h"
 #include "base/word_wrap.h"
 #include "config/config.h"
@@ -113,8 +114,17 @@ static int act(int argc, char **argv, char **rest)
 int main(int argc, char **argv)
 {
     char **rest = mem_calloc((size_t)argc, sizeof(rest[0]));
-    int code = act(argc, argv, rest);
+    char **copy = process_arguments_copy(argc, argv);
+    int code;
 
+    for (int i = 1; i < argc; i++) {
+        char *secret = config_secret_in_argument(argv[i]);
+
+        if (secret != NULL)
+            process_argument_hide(secret);
+    }
+    code = act(argc, copy, rest);
+    mem_free(copy);
     mem_free(rest);
     return code;
 }

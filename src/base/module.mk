@@ -13,7 +13,7 @@ libbase_a_SOURCES = \
 	%D%/local_peer.c %D%/local_peer.h %D%/rand.c %D%/rand.h %D%/engine_reserve.c %D%/engine_reserve.h %D%/service_thread.c %D%/service_thread.h %D%/slice.c %D%/slice.h \
 	%D%/word_wrap.c %D%/word_wrap.h %D%/thread.c %D%/thread.h %D%/thread_annotations.h
 libbase_a_SOURCES += %D%/cgroup.c %D%/cgroup.h %D%/crash_report.c %D%/crash_report.h \
-	%D%/diag_line.c %D%/diag_line.h %D%/ip_network.c %D%/ip_network.h
+	%D%/diag_line.c %D%/diag_line.h %D%/ip_network.c %D%/ip_network.h %D%/process_arguments.c %D%/process_arguments.h
 
 # An unknown commit keeps the file: under `sudo make install`, git may refuse the repository.
 noinst_LIBRARIES += libversion.a

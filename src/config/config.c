@@ -122,6 +122,19 @@ static void read_argument(struct config *cfg, const char *arg, struct buf *error
     mem_free(full);
 }
 
+char *config_secret_in_argument(char *argument)
+{
+    char *equals = strchr(argument, '='), *full;
+    int index;
+
+    if (strncmp(argument, "--", 2) != 0 || equals == NULL)
+        return NULL;
+    full = mem_strdup_slice(slice_of(argument + 2, (size_t)(equals - argument - 2)));
+    index = option_find(full);
+    mem_free(full);
+    return index >= 0 && options[index].type == OPT_SECRET ? equals + 1 : NULL;
+}
+
 static int config_check(const struct config *cfg, struct buf *errors);
 
 static int load(const char *name, const char *text, size_t len, int argc, char **argv, bool on_host, struct config **ret,
@@ -240,6 +253,16 @@ static void check_bus(struct check *c)
                          "give all nodes the same cluster.secret, long and random",
                          list->items[i]);
     }
+}
+
+/* The key is used without stretching, and a copy of the data allows unlimited guesses. */
+static void check_encryption_key(struct check *c, const char *name, const char *key)
+{
+    char where[4200];
+
+    where_of(c->cfg, name, where, sizeof(where));
+    if (key[0] != '\0' && strlen(key) < 32)
+        config_error(c->errors, &c->count, where, "%s needs at least 32 random characters; openssl rand -hex 32 prints such a key", name);
 }
 
 static void check_twice(struct check *c)
@@ -380,20 +403,24 @@ static int config_check(const struct config *cfg, struct buf *errors)
     }
     check_snapshot_size(&c, "kv.snapshot_log_bytes", cfg->kv_snapshot_log_bytes);
     check_snapshot_size(&c, "kv.snapshot_keep_bytes", cfg->kv_snapshot_keep_bytes);
+    check_encryption_key(&c, "security.encryption_key", cfg->security_encryption_key);
+    check_encryption_key(&c, "security.former_encryption_key", cfg->security_former_encryption_key);
     check_seeds(&c);
     check_listeners(&c);
     return c.count == 0 ? 0 : ERR_INVALID;
 }
 
-/* Whoever knows the secret is trusted on the bus. */
-static void note_readable_secret(const struct config *cfg, struct buf *out)
+static void note_readable_secrets(const struct config *cfg, struct buf *out)
 {
-    const struct config_source *s = &cfg->sources[option_find("cluster.secret")];
-    struct stat st;
+    for (unsigned i = 0; i < option_count; i++) {
+        const struct config_source *s = &cfg->sources[i];
+        struct stat st;
 
-    if (cfg->cluster_secret[0] != '\0' && s->kind == SOURCE_FILE && stat(s->file, &st) == 0 && (st.st_mode & S_IROTH) != 0)
-        buf_printf(out, "%s:%u: every account of this machine can read cluster.secret, and with it act as a node; chmod o-r %s, and let the server's group read it\n", s->file,
-                   s->line, s->file);
+        if (options[i].type == OPT_SECRET && value_load(&options[i], cfg).s[0] != '\0' && s->kind == SOURCE_FILE && stat(s->file, &st) == 0 &&
+            (st.st_mode & S_IROTH) != 0)
+            buf_printf(out, "%s:%u: every account of this machine can read %s%s; chmod o-r %s, and let the server's group read it\n", s->file, s->line,
+                       options[i].full, strcmp(options[i].section, "cluster") == 0 ? ", and with it act as a node" : "", s->file);
+    }
 }
 
 static void note_values(const struct config *cfg, struct buf *out)
@@ -415,7 +442,7 @@ void config_notes(const struct config *cfg, struct buf *out)
 {
     char where[4200];
 
-    note_readable_secret(cfg, out);
+    note_readable_secrets(cfg, out);
     note_values(cfg, out);
     environment_notes(out);
     for (unsigned i = 0; i < option_count; i++) {
@@ -783,7 +810,9 @@ void config_reload(struct config *cfg, const struct config *next, struct buf *re
         } else if (strcmp(o->full, "cluster.total_partitions") == 0) {
             buf_put_str(report, " (ignored: only gomsgctl config set raises it)\n");
         } else {
-            buf_put_str(report, o->type == OPT_SECRET ? " (for new connections)\n" : " (at the next start)\n");
+            bool of_bus = strcmp(o->full, "cluster.secret") == 0 || strcmp(o->full, "cluster.former_secret") == 0;
+
+            buf_put_str(report, of_bus ? " (for new connections)\n" : " (at the next start)\n");
         }
     }
     mutex_unlock(&change_lock);

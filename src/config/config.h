@@ -105,6 +105,8 @@ struct config_option {
     bool shared;       /* one value for all nodes of a cluster */
 };
 unsigned config_option_count(void);
+/* The value in an argument of the form --section.name=value if the option is a secret, or else NULL. */
+char *config_secret_in_argument(char *argument);
 /* The options in the order of the table. */
 void config_option_at(unsigned index, struct config_option *ret);
 

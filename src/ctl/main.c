@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/mem.h"
+#include "base/process_arguments.h"
 #include "base/thread.h"
 #include "base/version.h"
 #include "ctl/certificate_authority.h"
@@ -427,7 +428,7 @@ static int end_output(int code)
     return code == EXIT_DONE ? EXIT_REFUSED : code;
 }
 
-int main(int argc, char **argv)
+static int run_program(int argc, char **argv)
 {
     struct ctl_line l;
     int code = EXIT_DONE;
@@ -451,4 +452,28 @@ int main(int argc, char **argv)
     }
     mem_free(l.argv);
     return end_output(code);
+}
+
+/* Passwords appear in URLs, client properties, ACL rules and plain arguments, so only the subcommand stays visible. */
+static void hide_arguments(int argc, char **argv)
+{
+    int start = 1, words = 0;
+
+    while (start < argc && verb_find(argc - start, argv + start, &words) == NULL)
+        start++;
+    for (int i = 1; i < argc; i++) {
+        if (i < start || i >= start + words)
+            process_argument_hide(argv[i]);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    char **copy = process_arguments_copy(argc, argv);
+    int code;
+
+    hide_arguments(argc, argv);
+    code = run_program(argc, copy);
+    mem_free(copy);
+    return code;
 }

@@ -65,6 +65,7 @@ libserver_a_SOURCES += \
 	%D%/shovel/federated_queue.c %D%/shovel/headers.c %D%/shovel/headers.h %D%/shovel/manager.c \
 	%D%/shovel/plan.c %D%/shovel/plan.h %D%/shovel/rights.c %D%/shovel/rights.h %D%/shovel/settings.c \
 	%D%/shovel/settings.def %D%/shovel/settings.h %D%/shovel/shovel.h %D%/shovel/status.c \
+	%D%/shovel/encryption.c %D%/shovel/encryption.h %D%/shovel/reencrypt.c \
 	%D%/shovel/stored.c %D%/shovel/stored.h %D%/shovel/subcommands.c %D%/shovel/task.c %D%/shovel/task.h \
 	%D%/shovel/transfer.c %D%/shovel/uri.c %D%/shovel/uri.h %D%/api/shovels.c %D%/common/json_table.c \
 	%D%/common/json_table.h

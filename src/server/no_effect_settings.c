@@ -19,7 +19,7 @@ static void collect(struct server *s, struct no_effect_report *r)
     kafka_find_no_effect(v, r);
     parameters_find_no_effect(s->resp, r);
     amqp_find_no_effect(v, r);
-    shovels_find_no_effect(v, r);
+    shovels_find_no_effect(s->config, v, r);
     topology_unpin(s->topology);
 }
 

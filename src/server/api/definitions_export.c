@@ -75,7 +75,9 @@ static bool put_permission(const struct topo_permission *p, void *arg)
 
 static bool put_native(const struct topo_parameter *p, void *arg)
 {
-    return put_item(arg, api_parameter_json(p, true));
+    const struct exporter *e = arg;
+
+    return put_item(arg, api_parameter_json(e->request, p, true));
 }
 
 static bool put_parameter(const struct topo_parameter *p, void *arg)
@@ -84,7 +86,7 @@ static bool put_parameter(const struct topo_parameter *p, void *arg)
 
     if (!parameter_is_listed(p->component) || (e->vhost.data != NULL && !slice_eq(p->scope, e->vhost)))
         return true;
-    return put_item(arg, api_parameter_json(p, false));
+    return put_item(arg, api_parameter_json(e->request, p, false));
 }
 
 /* Includes the queue type; otherwise an import would use the vhost's default. */

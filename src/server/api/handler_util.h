@@ -162,7 +162,7 @@ struct topo_parameter;
 json_t *api_vhost_json(const struct topology *v, struct slice name);
 json_t *api_user_json(const struct topology *v, const struct topo_user *u);
 json_t *api_permission_json(const struct topo_permission *p);
-json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form);
+json_t *api_parameter_json(const struct api_request *r, const struct topo_parameter *p, bool in_own_form);
 struct row;
 void api_binding_put(struct row *row, const struct topology *v, const struct topo_binding *b,
                      bool with_vhost);

@@ -7,9 +7,9 @@
 #include "server/api/pagination.h"
 #include "server/shovel/shovel.h"
 
-json_t *api_parameter_json(const struct topo_parameter *p, bool in_own_form)
+json_t *api_parameter_json(const struct api_request *r, const struct topo_parameter *p, bool in_own_form)
 {
-    json_t *value = shovel_parameter_value(p), *object;
+    json_t *value = shovel_parameter_value(r->server->config, p), *object;
 
     if (!in_own_form)
         return json_pack("{s:o, s:o, s:o, s:o}", "value", value, "vhost", api_text(p->scope), "component",
@@ -59,7 +59,7 @@ static bool add_parameter(const struct topo_parameter *p, void *arg)
 
     if ((scope.data == NULL || slice_eq(scope, p->scope)) && is_shown(ps, p) &&
         !(is_limits && json_object_size(p->json) == 0))
-        json_array_append_new(ps->rows, api_parameter_json(p, ps->request->path.in_own_form));
+        json_array_append_new(ps->rows, api_parameter_json(ps->request, p, ps->request->path.in_own_form));
     return true;
 }
 
@@ -77,7 +77,7 @@ static json_t *find(struct api_request *r)
     struct parameters ps = {.request = r, .view = api_pin(r)};
     const struct topo_parameter *p =
         topo_parameter_find(ps.view, r->path.component, scope_of(r), r->path.name);
-    json_t *object = p == NULL || !is_shown(&ps, p) ? NULL : api_parameter_json(p, r->path.in_own_form);
+    json_t *object = p == NULL || !is_shown(&ps, p) ? NULL : api_parameter_json(r, p, r->path.in_own_form);
 
     api_unpin(r);
     return object;
@@ -90,10 +90,10 @@ void api_parameter_get(struct api_request *r)
 
 /* ---- changing ---- */
 
-static bool is_stored(const struct topology *v, const struct topo_parameter *p)
+static bool is_stored(const struct config *cfg, const struct topology *v, const struct topo_parameter *p)
 {
     const struct topo_parameter *old = topo_parameter_find(v, p->component, p->scope, p->name);
-    json_t *value = old == NULL ? NULL : shovel_parameter_value(old);
+    json_t *value = old == NULL ? NULL : shovel_parameter_value(cfg, old);
     bool same = json_equal(value, p->json);
 
     json_decref(value);
@@ -127,9 +127,9 @@ static bool put_shovel(struct api_request *r, const struct topo_parameter *p)
 
     memcpy(owner.host, r->host, sizeof(owner.host));
     ok = r->item != NULL || check_shovel(v, p, &owner, &why);
-    if (ok && !(r->at_start && is_stored(v, p)))
+    if (ok && !(r->at_start && is_stored(r->server->config, v, p)))
         ok = v->level < SHOVEL_LEVEL ? parameter_put(&command, p->component, p->scope, p->name, p->json, &why)
-                                     : shovel_parameter_put(&command, v, p, &owner, &why);
+                                     : shovel_parameter_put(&command, r->server->config, v, p, &owner, &why);
     api_unpin(r);
     return ok ? command.len == 0 || api_propose(r, &command) : api_bad_take(r, &why);
 }

@@ -39,11 +39,12 @@ static int try_change(struct shovel_task *t, enum change change)
     const struct topo_parameter *p =
         topo_parameter_find(v, PARAMETER_SHOVEL, slice_str(t->spec.vhost), slice_str(t->spec.name));
     json_t *stored = p == NULL ? NULL : shovel_stored(p);
+    json_t *value = p == NULL ? NULL : shovel_parameter_value(t->server->config, p);
     struct topology_proposal proposal = {0};
     size_t guard_len = 0;
     int err = change == CLAIM ? ERR_EXISTS : 0;
 
-    if (p != NULL && json_equal(json_object_get(stored, "value"), t->spec.settings)) {
+    if (p != NULL && json_equal(value, t->spec.settings)) {
         shovel_guard(&proposal.command, v, p);
         guard_len = proposal.command.len;
         err = put_change(t, change, p, stored, &proposal.command) ? 0 : ERR_EXISTS;
@@ -52,6 +53,7 @@ static int try_change(struct shovel_task *t, enum change change)
     if (proposal.command.len != guard_len)
         err = topology_propose_wait(t->server->topology, &proposal);
     buf_fini(&proposal.command);
+    json_decref(value);
     json_decref(stored);
     return err;
 }

@@ -129,6 +129,8 @@ static uint64_t step(void *arg)
     } else if (index != all->planned_index && clock_mono_us() >= all->next_plan_us) {
         all->planned_index = index;
         apply_plan(all);
+        if (!shovels_reencrypt(all->server))
+            all->planned_index = 0;
     }
     return all->count == 0 && index == all->planned_index ? SERVICE_IDLE : clock_mono_us() + STEP_US;
 }

@@ -19,9 +19,9 @@ struct planner {
 };
 
 /* The stored form with two more members: "name", and "problem" if there is one. */
-static json_t *load(const struct topo_parameter *p)
+static json_t *load(const struct planner *planner, const struct topo_parameter *p)
 {
-    json_t *loaded = shovel_stored(p);
+    json_t *loaded = shovel_stored_decrypted(planner->server->config, p);
     char *problem = shovel_stored_problem(p->component, loaded);
 
     json_object_set_new(loaded, "name", admin_json_slice(p->name));
@@ -99,7 +99,7 @@ static void add(struct planner *p, struct shovel_spec spec, struct slice name, c
 static bool add_shovel(const struct topo_parameter *parameter, void *arg)
 {
     struct planner *p = arg;
-    json_t *loaded = load(parameter);
+    json_t *loaded = load(p, parameter);
 
     p->vhost = parameter->scope;
     add(p, (struct shovel_spec){.kind = SHOVEL_DYNAMIC}, parameter->name, loaded);
@@ -110,6 +110,7 @@ static bool add_shovel(const struct topo_parameter *parameter, void *arg)
 /* ---- the upstreams of a policy ---- */
 
 struct selection {
+    const struct planner *planner;
     struct pattern *pattern; /* NULL: all */
     json_t *upstreams;
 };
@@ -119,7 +120,7 @@ static bool select_matching(const struct topo_parameter *upstream, void *arg)
     struct selection *s = arg;
 
     if (s->pattern == NULL || pattern_match(s->pattern, upstream->name) == PATTERN_MATCHES)
-        json_array_append_new(s->upstreams, load(upstream));
+        json_array_append_new(s->upstreams, load(s->planner, upstream));
     return true;
 }
 
@@ -127,7 +128,7 @@ static json_t *load_named(const struct planner *p, struct slice component, struc
 {
     const struct topo_parameter *found = topo_parameter_find(p->view, component, p->vhost, name);
 
-    return found == NULL ? NULL : load(found);
+    return found == NULL ? NULL : load(p, found);
 }
 
 /* The keys of a set's member override those of its upstream. */
@@ -154,7 +155,7 @@ static json_t *select_upstreams(const struct planner *p, const json_t *definitio
     struct slice one = shovel_text(definition, "federation-upstream");
     struct slice set = shovel_text(definition, "federation-upstream-set");
     struct slice pattern = shovel_text(definition, "federation-upstream-pattern");
-    struct selection s = {.upstreams = json_array()};
+    struct selection s = {.planner = p, .upstreams = json_array()};
 
     if (one.data != NULL) {
         json_array_append_new(s.upstreams, load_named(p, PARAMETER_UPSTREAM, one));

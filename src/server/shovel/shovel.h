@@ -1,7 +1,7 @@
 /* Dynamic shovels and federation links (docs/rabbitmq/shovels.md). Both are tasks that consume from one AMQP
  * connection and publish to another.
  *
- *   parameters   uri, settings, stored, rights
+ *   parameters   uri, settings, stored, rights, encryption, reencrypt
  *   placement    plan, manager
  *   a task       task, connect, transfer, headers, countdown
  *   its kinds    dynamic_shovel, federated_exchange, federated_queue
@@ -16,6 +16,7 @@
 #define PARAMETER_SHOVEL SLICE_LIT("shovel")
 #define PARAMETER_UPSTREAM SLICE_LIT("federation-upstream")
 #define PARAMETER_UPSTREAM_SET SLICE_LIT("federation-upstream-set")
+#define SHOVEL_NEEDS_KEY "a URI is encrypted, and this node's security.encryption_key does not decrypt it"
 #define SHOVELS_NEED_UPGRADE "shovels and federation need all nodes to be upgraded"
 
 /* ---- life cycle: the main thread ---- */
@@ -41,11 +42,13 @@ bool shovel_check_value(struct slice component, const json_t *value, struct buf 
 bool shovel_check_rights(const struct topology *v, const struct topo_parameter *p,
                          const struct shovel_owner *owner, struct buf *why);
 /* Like parameter_put with the value p->json, but the parameter is enabled. */
-bool shovel_parameter_put(struct buf *out, const struct topology *v, const struct topo_parameter *p,
-                          const struct shovel_owner *owner, struct buf *why);
-/* Like parameter_value, without the owner. For any component. */
-json_t *shovel_parameter_value(const struct topo_parameter *p);
-void shovels_find_no_effect(const struct topology *v, struct no_effect_report *r);
+bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struct topology *v,
+                          const struct topo_parameter *p, const struct shovel_owner *owner, struct buf *why);
+/* Like parameter_value, without the owner and decrypted. For any component. */
+json_t *shovel_parameter_value(const struct config *cfg, const struct topo_parameter *p);
+void shovels_find_no_effect(const struct config *cfg, const struct topology *v, struct no_effect_report *r);
+/* Encrypts some stored URIs with the current key, and blocks meanwhile. Returns true if none was left. */
+bool shovels_reencrypt(struct server *s);
 
 /* ---- status: these ask all nodes, and block ---- */
 

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "cluster/topology/compare_and_set.h"
+#include "server/shovel/encryption.h"
 #include "server/shovel/settings.h"
 
 bool shovel_is_component(struct slice component)
@@ -19,9 +20,18 @@ json_t *shovel_stored(const struct topo_parameter *p)
                : json_pack("{s:o}", "value", value);
 }
 
-json_t *shovel_parameter_value(const struct topo_parameter *p)
+json_t *shovel_stored_decrypted(const struct config *cfg, const struct topo_parameter *p)
 {
-    json_t *stored = shovel_stored(p), *value = json_incref(json_object_get(stored, "value"));
+    json_t *stored = shovel_stored(p);
+
+    if (shovel_is_component(p->component))
+        shovel_decrypt(cfg, p, json_object_get(stored, "value"));
+    return stored;
+}
+
+json_t *shovel_parameter_value(const struct config *cfg, const struct topo_parameter *p)
+{
+    json_t *stored = shovel_stored_decrypted(cfg, p), *value = json_incref(json_object_get(stored, "value"));
 
     json_decref(stored);
     return value;
@@ -37,6 +47,21 @@ void shovel_stored_put(struct buf *out, const struct topo_parameter *p, const js
     changed.value = buf_slice(&text);
     topo_cmd_parameter_put(out, &changed);
     buf_fini(&text);
+}
+
+bool shovel_stored_put_checked(struct buf *out, const struct topo_parameter *p, const json_t *stored,
+                               struct buf *why)
+{
+    struct buf unused = {0};
+    bool valid;
+
+    if (json_object_get(stored, "owner") == NULL)
+        return parameter_put(out, p->component, p->scope, p->name, json_object_get(stored, "value"), why);
+    valid = parameter_put(&unused, p->component, p->scope, p->name, stored, why);
+    if (valid)
+        shovel_stored_put(out, p, stored);
+    buf_fini(&unused);
+    return valid;
 }
 
 bool shovel_stored_has_flag(const json_t *stored, int flag)
@@ -96,16 +121,17 @@ static json_int_t origin_of(const struct topology *v, const struct topo_paramete
     return origin;
 }
 
-bool shovel_parameter_put(struct buf *out, const struct topology *v, const struct topo_parameter *p,
-                          const struct shovel_owner *owner, struct buf *why)
+bool shovel_parameter_put(struct buf *out, const struct config *cfg, const struct topology *v,
+                          const struct topo_parameter *p, const struct shovel_owner *owner, struct buf *why)
 {
-    json_t *stored = json_pack("{s:i, s:O?, s:o, s:I}", "flags", 0, "value", p->json, "owner",
+    json_t *stored = json_pack("{s:i, s:o?, s:o, s:I}", "flags", 0, "value", json_deep_copy(p->json), "owner",
                                owner_json(owner), "origin", origin_of(v, p));
     struct buf unused = {0};
-    bool valid = parameter_put(&unused, p->component, p->scope, p->name, stored, why); /* checks the sizes */
+    bool valid = shovel_stored_put_checked(&unused, p, stored, why); /* encryption would hide a NUL */
 
-    if (valid)
-        shovel_stored_put(out, p, stored);
+    if (valid && shovel_encryption_is_on(cfg, v))
+        shovel_encrypt(cfg, p, json_object_get(stored, "value"));
+    valid = valid && shovel_stored_put_checked(out, p, stored, why);
     json_decref(stored);
     buf_fini(&unused);
     return valid;
@@ -126,6 +152,8 @@ char *shovel_stored_problem(struct slice component, const json_t *stored)
     bool restored = shovel_stored_has_flag(stored, PARAMETER_RESTORED);
     struct buf why = {0};
 
+    if (shovel_is_encrypted(value))
+        return mem_strdup(SHOVEL_NEEDS_KEY);
     if (!shovel_check_value(component, value, &why)) {
         buf_put_u8(&why, 0);
         return (char *)why.data;
@@ -140,29 +168,31 @@ char *shovel_stored_problem(struct slice component, const json_t *stored)
     return NULL;
 }
 
-static bool report_no_effect(const struct topo_parameter *p, void *report)
+struct effect_check {
+    const struct config *config;
+    const struct topology *view;
+    struct no_effect_report *report;
+};
+
+static bool report_no_effect(const struct topo_parameter *p, void *arg)
 {
-    json_t *stored = shovel_stored(p);
+    const struct effect_check *c = arg;
+    json_t *stored = shovel_stored_decrypted(c->config, p);
     char *problem = shovel_stored_problem(p->component, stored);
 
     if (problem != NULL)
-        no_effect_add(report, &(struct no_effect){.name = p->component,
-                                                  .kind = "parameter",
-                                                  .object = p->name,
-                                                  .vhost = p->scope,
-                                                  .reason = problem});
+        no_effect_add(c->report, &(struct no_effect){.name = p->component,
+                                                     .kind = "parameter",
+                                                     .object = p->name,
+                                                     .vhost = p->scope,
+                                                     .reason = problem});
     mem_free(problem);
     json_decref(stored);
     return true;
 }
 
-struct policy_check {
-    const struct topology *view;
-    struct no_effect_report *report;
-};
-
 /* The policy keys have the names of the components that they refer to. */
-static void check_reference(const struct policy_check *c, const struct topo_parameter *policy,
+static void check_reference(const struct effect_check *c, const struct topo_parameter *policy,
                             const char *key)
 {
     struct slice name = shovel_text(json_object_get(policy->json, "definition"), key);
@@ -183,10 +213,12 @@ static bool check_policy(const struct topo_parameter *policy, void *check)
     return true;
 }
 
-void shovels_find_no_effect(const struct topology *v, struct no_effect_report *r)
+void shovels_find_no_effect(const struct config *cfg, const struct topology *v, struct no_effect_report *r)
 {
-    topo_each_parameter(v, PARAMETER_SHOVEL, SLICE_NONE, report_no_effect, r);
-    topo_each_parameter(v, PARAMETER_UPSTREAM, SLICE_NONE, report_no_effect, r);
-    topo_each_parameter(v, PARAMETER_UPSTREAM_SET, SLICE_NONE, report_no_effect, r);
-    topo_each_parameter(v, PARAMETER_POLICY, SLICE_NONE, check_policy, &(struct policy_check){v, r});
+    struct effect_check c = {cfg, v, r};
+
+    topo_each_parameter(v, PARAMETER_SHOVEL, SLICE_NONE, report_no_effect, &c);
+    topo_each_parameter(v, PARAMETER_UPSTREAM, SLICE_NONE, report_no_effect, &c);
+    topo_each_parameter(v, PARAMETER_UPSTREAM_SET, SLICE_NONE, report_no_effect, &c);
+    topo_each_parameter(v, PARAMETER_POLICY, SLICE_NONE, check_policy, &c);
 }

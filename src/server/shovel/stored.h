@@ -2,7 +2,7 @@
  *
  *   a space, then an object:
  *     flags            the first member; see cluster/topology/owned_parameter.h
- *     value            the user's value
+ *     value            the user's value; its URIs may be encrypted (encryption.h)
  *     owner            {"administrator", "expires_ms", "host": [bytes], "principal": [bytes]}
  *     origin           identifies the cluster that created it
  *     remaining, node  optional; see countdown.c
@@ -17,8 +17,13 @@
 
 /* Returns the object above (owned). It has no "owner" if the parameter is disabled. */
 json_t *shovel_stored(const struct topo_parameter *p);
+/* The same with the URIs that this node can decrypt in clear text. Never store the result. */
+json_t *shovel_stored_decrypted(const struct config *cfg, const struct topo_parameter *p);
 /* Appends the command that stores a changed result of shovel_stored, which must have an owner. */
 void shovel_stored_put(struct buf *out, const struct topo_parameter *p, const json_t *stored);
+/* The same with or without an owner. Returns false if the value is too large. */
+bool shovel_stored_put_checked(struct buf *out, const struct topo_parameter *p, const json_t *stored,
+                               struct buf *why);
 bool shovel_stored_has_flag(const json_t *stored, int flag);
 /* The input of shovel_owner_read (owned), or NULL. */
 json_t *shovel_stored_owner(const json_t *stored);

@@ -1,4 +1,5 @@
 /* GOMSG shovel and GOMSG federation. On an admin thread. */
+#include "server/shovel/encryption.h"
 #include "server/shovel/rights.h"
 #include "server/shovel/settings.h"
 #include "server/shovel/stored.h"
@@ -102,21 +103,24 @@ static bool check_owner(const json_t *stored, struct buf *why)
 }
 
 /* A parameter that has an owner keeps it. */
-static int put_enabled(struct buf *out, const struct topology *v, struct topo_parameter p, struct buf *why)
+static int put_enabled(struct buf *out, const struct config *cfg, const struct topology *v,
+                       struct topo_parameter p, struct buf *why)
 {
     json_t *stored = shovel_stored(&p);
     bool ok = false;
 
-    p.json = json_object_get(stored, "value");
+    p.json = shovel_parameter_value(cfg, &p);
     if (v->level < SHOVEL_LEVEL)
         buf_put_str(why, SHOVELS_NEED_UPGRADE);
+    else if (shovel_is_encrypted(p.json))
+        buf_put_str(why, SHOVEL_NEEDS_KEY);
     else if (shovel_uses_amqp_1_0(p.json))
         buf_put_str(why, "AMQP 1.0 is not supported");
     else
         ok = shovel_check_value(p.component, p.json, why);
     if (ok && json_object_get(stored, "owner") == NULL) {
         shovel_guard(out, v, &p);
-        ok = shovel_parameter_put(out, v, &p, &(struct shovel_owner){.administrator = true}, why);
+        ok = shovel_parameter_put(out, cfg, v, &p, &(struct shovel_owner){.administrator = true}, why);
     } else if (ok && shovel_stored_has_flag(stored, PARAMETER_RESTORED)) {
         json_object_set_new(stored, "flags",
                             json_integer(shovel_number(stored, "flags", 0) & ~PARAMETER_RESTORED));
@@ -125,6 +129,7 @@ static int put_enabled(struct buf *out, const struct topology *v, struct topo_pa
     } else if (ok) {
         ok = check_owner(stored, why);
     }
+    json_decref(p.json);
     json_decref(stored);
     return ok ? 0 : ERR_INVALID;
 }
@@ -135,7 +140,7 @@ static int enable(struct server *s, struct slice component, struct slice vhost, 
     const struct topology *v = topology_pin(s->topology);
     const struct topo_parameter *p = topo_parameter_find(v, component, vhost, name);
     struct topology_proposal proposal = {0};
-    int err = p == NULL ? ERR_NOT_FOUND : put_enabled(&proposal.command, v, *p, why);
+    int err = p == NULL ? ERR_NOT_FOUND : put_enabled(&proposal.command, s->config, v, *p, why);
 
     topology_unpin(s->topology);
     return propose(s, &proposal, err);
