@@ -15,7 +15,10 @@
 #include "cluster/login/amqp_delay.h"
 #include "cluster/login/open_kafka.h"
 #include "cluster/login/private.h"
+#include "cluster/topology/acl/access.h"
 #include "cluster/topology/acl/principal.h"
+#include "cluster/topology/acl/user_scope.h"
+#include "cluster/topology/cluster_link.h"
 #include "sasl/base64.h"
 
 enum {
@@ -243,6 +246,7 @@ void login_reset(struct login *l)
     l->user = SLICE_NONE;
     buf_fini(&l->scoped);
     l->expires_ms = 0;
+    l->credentials = 0;
     if (l->state != LOGIN_PENDING) /* otherwise RESET could postpone the timeout forever */
         l->since_us = worker_now_us(l->conn->worker);
     l->state = LOGIN_PENDING;
@@ -287,6 +291,24 @@ void login_tick(struct login *l, uint64_t now_us)
     }
 }
 
+static uint64_t credentials_of(const struct login *l)
+{
+    bool is_default = l->user.len == 0 && l->state == LOGIN_SKIPPED && l->conn->ops->protocol == CONN_RESP;
+
+    return view_of(l) == NULL
+               ? 0
+               : user_credentials_digest(view_of(l), is_default ? ACCESS_REDIS_ANONYMOUS : l->user);
+}
+
+/* A standby gets its users from the source, where the same name may belong to someone else. */
+static bool user_was_replaced(struct login *l)
+{
+    uint64_t before = l->credentials;
+
+    l->credentials = credentials_of(l);
+    return l->credentials != before && l->credentials != 0 && topo_is_standby(view_of(l));
+}
+
 void login_recheck(struct login *l)
 {
     if (l->scoped.len != 0) {
@@ -294,6 +316,8 @@ void login_recheck(struct login *l)
             end_login(l, "the user was disabled");
         return;
     }
+    if (user_was_replaced(l))
+        end_login(l, "the user was replaced by that of the source cluster");
     /* A Redis client admitted as "default" without a password needs no user record. */
     if (speaks_redis(l) && l->state == LOGIN_SKIPPED)
         return;
@@ -361,6 +385,7 @@ static void admit(struct login *l, struct login_result *found)
     buf_put_slice(&l->scoped, buf_slice(&found->scoped));
     l->state = found->state;
     l->expires_ms = found->expires_ms;
+    l->credentials = credentials_of(l);
     stop_pending(l);
 }
 

@@ -84,6 +84,7 @@ struct login {
     const char *advice;            /* refusal text for the client, or NULL */
     int64_t expires_ms;            /* token expiry (wall clock); 0: never */
     uint64_t since_us;             /* when it became LOGIN_PENDING */
+    uint64_t credentials;          /* user_credentials_digest at the last check */
     uint32_t *pending;             /* borrowed: its address's pending count, or NULL */
     enum login_state state;
     bool ended;

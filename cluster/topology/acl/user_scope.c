@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "cluster/topology/acl/access.h"
 #include "cluster/topology/acl/principal.h"
 #include "cluster/topology/object.h"
@@ -11,6 +12,11 @@
 static bool acl_contains(const struct topo_user *u, const char *text)
 {
     return u->rules.len != 0 && memmem(u->rules.data, u->rules.len, text, strlen(text)) != NULL;
+}
+
+bool user_is_redis_only(const struct topo_user *u)
+{
+    return u != NULL && topo_user_has_rule(u, SLICE_LIT(USER_ACL_REDIS_ONLY));
 }
 
 /* Channels do not count: ACL SETUSER gives a new user none, even with "~* +@all". */
@@ -24,9 +30,9 @@ static bool acl_is_restricted(const struct topo_user *u)
     selectors = memmem(u->rules.data, len, " (", 2);
     if (selectors != NULL) /* they only add rights */
         len = (size_t)(selectors - u->rules.data);
-    return !topo_user_has_rule(u, SLICE_LIT("~*")) || !topo_user_has_rule(u, SLICE_LIT("+@all")) ||
-           memmem(u->rules.data, len, " -", 2) != NULL || memmem(u->rules.data, len, " db=", 4) != NULL ||
-           topo_user_has_rule(u, SLICE_LIT("resetdbs"));
+    return user_is_redis_only(u) || !topo_user_has_rule(u, SLICE_LIT("~*")) ||
+           !topo_user_has_rule(u, SLICE_LIT("+@all")) || memmem(u->rules.data, len, " -", 2) != NULL ||
+           memmem(u->rules.data, len, " db=", 4) != NULL || topo_user_has_rule(u, SLICE_LIT("resetdbs"));
 }
 
 bool user_acl_names_subcommand(const struct topology *v, struct slice name, struct slice subcommand)
@@ -36,7 +42,7 @@ bool user_acl_names_subcommand(const struct topology *v, struct slice name, stru
     char word[64];
 
     snprintf(word, sizeof(word), "+gomsg|%.*s", (int)subcommand.len, (const char *)subcommand.data);
-    return u != NULL && topo_user_has_rule(u, slice_str(word));
+    return u != NULL && topo_user_has_rule(u, slice_str(word)) && !user_is_redis_only(u);
 }
 
 /* ---- permissions and rules ---- */
@@ -149,6 +155,34 @@ bool user_is_from_kafka(const struct topo_user *u)
             return true;
     /* After gomsgctl has replaced the password, only the ACL shows the origin. */
     return u != NULL && u->verifiers.len != 0 && slice_eq(u->rules, SLICE_LIT(USER_ACL_OF_KAFKA));
+}
+
+static uint64_t add_to_digest(uint64_t digest, struct slice bytes)
+{
+    return bytes.len == 0 ? digest : siphash13(bytes.data, bytes.len, digest, 0);
+}
+
+uint64_t user_credentials_digest(const struct topology *v, struct slice name)
+{
+    const struct topo_user *u = topo_user_find(v, name);
+    bool is_open = slice_eq(name, ACCESS_REDIS_ANONYMOUS)
+                       ? !default_needs_password(v)
+                       : u == NULL || topo_user_has_rule(u, SLICE_LIT("nopass"));
+    uint64_t digest = 0;
+
+    if (is_open || is_builtin_guest(v, name))
+        return 0;
+    digest = add_to_digest(digest, slice_of(u->hash, sizeof(u->hash)));
+    digest = add_to_digest(digest, u->foreign_hash);
+    if (user_is_from_kafka(u)) /* other verifiers only repeat the hashes */
+        digest = add_to_digest(digest, u->verifiers);
+    for (struct slice rest = u->rules; rest.len != 0;) {
+        struct slice word = slice_cut(&rest, ' ');
+
+        if (slice_begins_with(word, SLICE_LIT("#")))
+            digest = add_to_digest(digest, word);
+    }
+    return digest | 1;
 }
 
 bool user_has_kafka_rules(const struct topology *v, struct slice name)

@@ -9,6 +9,8 @@
 
 /* The Redis ACL of a user that Kafka created: it may log in and do nothing. */
 #define USER_ACL_OF_KAFKA "on sanitize-payload resetchannels -@all"
+/* A word in a stored Redis ACL: a restricted user granted it, so it implies no rights beyond Redis. */
+#define USER_ACL_REDIS_ONLY "redis-only"
 /* Pseudo-user that sends dead letters, delayed messages and firehose copies. */
 #define USER_RELAY SLICE_LIT("amq.letters")
 
@@ -31,6 +33,9 @@ bool user_redis_is_protected(const struct topology *v);
 bool user_is_barred_from_redis(const struct topology *v, struct slice name);
 /* Whether Kafka created the user or set its credential. NULL is fine. */
 bool user_is_from_kafka(const struct topo_user *u);
+bool user_is_redis_only(const struct topo_user *u); /* NULL is fine */
+/* Changes when the credentials do. 0: the user needs no secret, or does not exist. */
+uint64_t user_credentials_digest(const struct topology *v, struct slice name);
 bool user_has_kafka_rules(const struct topology *v, struct slice name);
 /* Whether a login under this name has a tag, or any right in Redis or AMQP. */
 bool user_has_rights_beyond_kafka(const struct topology *v, struct slice name);

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "cluster/topology/acl/user_scope.h"
 #include "cluster/topology/topology.h"
 #include "cluster/topology/acl/user_scope.h"
 
@@ -380,6 +381,8 @@ const char *acl_rules_change(struct acl_rules *r, struct slice rule)
         r->on = slice_ieq(rule, "on");
     } else if (slice_ieq(rule, "sanitize-payload") || slice_ieq(rule, "skip-sanitize-payload")) {
         r->skips_sanitizing = slice_ieq(rule, "skip-sanitize-payload");
+    } else if (slice_ieq(rule, USER_ACL_REDIS_ONLY)) {
+        r->redis_only = true;
     } else if (slice_ieq(rule, "nopass") || slice_ieq(rule, "resetpass")) {
         forget_passwords(r, slice_ieq(rule, "nopass"));
     } else if (memchr("><#!", rule.data[0], 4) != NULL) {
@@ -483,6 +486,8 @@ void acl_rules_write(const struct acl_rules *r, struct buf *out)
     buf_put_str(out, r->on ? "on " : "off ");
     if (r->nopass)
         buf_put_str(out, "nopass ");
+    if (r->redis_only)
+        buf_put_str(out, USER_ACL_REDIS_ONLY " ");
     buf_put_str(out, r->skips_sanitizing ? "skip-sanitize-payload " : "sanitize-payload ");
     for (size_t at = 0; at < r->passwords.len; at += TOPO_PASSWORD_WORD) {
         buf_put(out, r->passwords.data + at, TOPO_PASSWORD_WORD);

@@ -24,6 +24,7 @@ enum { ACL_MAY_READ = 1, ACL_MAY_WRITE = 2 };
 struct acl_rules {
     bool on, nopass;
     bool skips_sanitizing;          /* reported only: payloads are always fully validated */
+    bool redis_only;                /* USER_ACL_REDIS_ONLY; Redis commands do not show it */
     bool keeps_password;            /* the password set by gomsgctl is also valid */
     struct buf passwords;           /* owned: words of TOPO_PASSWORD_WORD bytes */
     struct acl_selector *selectors; /* owned; the first is the root selector */

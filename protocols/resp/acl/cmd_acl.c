@@ -144,16 +144,72 @@ static struct login_verifiers *verifiers_of(struct exec *x, struct slice name, c
     return d;
 }
 
+static bool adds_credential(struct slice rule)
+{
+    return slice_begins_with(rule, SLICE_LIT(">")) || slice_begins_with(rule, SLICE_LIT("#")) ||
+           slice_ieq(rule, "nopass") || slice_ieq(rule, "on");
+}
+
+/* Channels and databases imply no rights on other protocols, but a limit on databases is a restriction. */
+static bool may_add_rights(struct slice rule)
+{
+    return rule.len != 0 && memchr("-<>#!&", rule.data[0], 6) == NULL && !slice_ieq(rule, "off") &&
+           !adds_credential(rule) && !slice_ieq(rule, "resetpass") && !slice_ieq(rule, "resetkeys") &&
+           !slice_ieq(rule, "resetchannels") && !slice_ieq(rule, "allchannels") &&
+           !slice_ieq(rule, "nocommands");
+}
+
+/* Redis rights imply rights on Kafka topics and subcommands (docs/security/authorization.md). As in Redis, a
+ * restricted user may grant any Redis right, so its grants must not imply those. Returns false after writing an
+ * error. */
+static bool limit_to_redis(struct exec *x, struct slice name, struct acl_rules *r, const struct slice *edits,
+                           uint32_t count)
+{
+    const struct topology *v = view_of(x);
+    bool is_self = slice_eq(name, acl_principal(x->s)), credential = false, rights = false;
+    bool exists = v != NULL && (topo_user_find(v, name) != NULL || slice_eq(name, ACCESS_REDIS_ANONYMOUS));
+
+    /* A local client without a login can use the other protocols anyway. */
+    if (acl_restrictions(x->s) == 0 || (x->s->user == NULL && session_is_trusted(x->s)))
+        return true;
+    for (uint32_t i = 0; i < count; i++) {
+        credential |= adds_credential(edits[i]) && !is_self;
+        rights |= may_add_rights(edits[i]);
+    }
+    if (exists && user_scope_of(v, name).restricted == 0) {
+        if (!credential)
+            return true;
+        audit_refusal(x->s->c, slice_str(acl_name(x->s)),
+                      &(struct access_request){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
+        reply_errorf(
+            &x->r,
+            "NOPERM the user '%.*s' has rights beyond Redis: a restricted user cannot enable it or set "
+            "its password",
+            (int)name.len, (const char *)name.data);
+        return false;
+    }
+    r->redis_only |= credential || rights;
+    return true;
+}
+
+static uint32_t level_needed(const struct acl_rules *r)
+{
+    if (r->redis_only)
+        return REDIS_ONLY_LEVEL;
+    return acl_rules_limit_databases(r) ? EFFECTIVE_SETTINGS_LEVEL : REDIS_ACL_LEVEL;
+}
+
 /* Proposes r and replies OK once all nodes enforce it. `edits` are the SETUSER rules that produced r. */
-static void propose_rules(struct exec *x, struct slice name, const struct topo_user *u,
-                          const struct acl_rules *r, const struct slice *edits, uint32_t count)
+static void propose_rules(struct exec *x, struct slice name, const struct topo_user *u, struct acl_rules *r,
+                          const struct slice *edits, uint32_t count)
 {
     struct buf text = {0}, command = {0};
     struct change *c;
     struct reply ok_reply;
 
-    if (view_of(x) != NULL &&
-        view_of(x)->level < (acl_rules_limit_databases(r) ? EFFECTIVE_SETTINGS_LEVEL : REDIS_ACL_LEVEL)) {
+    if (!limit_to_redis(x, name, r, edits, count))
+        return;
+    if (view_of(x) != NULL && view_of(x)->level < level_needed(r)) {
         reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
         return;
     }
@@ -320,7 +376,7 @@ struct names {
 
 static void reply_user(struct names *n, struct slice name)
 {
-    const struct acl_rules *r = acl_find(n->x->w, name);
+    struct acl_rules shown = *acl_find(n->x->w, name);
     struct buf line = {0};
 
     n->count++;
@@ -331,7 +387,8 @@ static void reply_user(struct names *n, struct slice name)
     buf_put_str(&line, "user ");
     buf_put_slice(&line, name);
     buf_put_u8(&line, ' ');
-    acl_rules_write(r, &line);
+    shown.redis_only = false; /* tools copy this text to Redis servers */
+    acl_rules_write(&shown, &line);
     reply_bulk(&n->x->r, buf_slice(&line));
     buf_fini(&line);
 }
