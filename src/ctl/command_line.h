@@ -14,6 +14,7 @@ struct ctl_options {
     const char *server;   /* HOST[:PORT]; NULL: a control socket */
     const char *data_dir; /* of the control socket; NULL: search for it */
     const char *user;
+    const char *password;            /* of `user`; NULL: client_password finds it */
     const char *password_file;       /* "-": standard input */
     int timeout_ms;                  /* 0: not given */
     const char *cacert, *cert, *key; /* files */

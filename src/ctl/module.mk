@@ -2,6 +2,11 @@ bin_PROGRAMS += gomsgctl
 gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%/client/admin_client.c %D%/client/admin_client.h %D%/rabbitmq_definitions.c %D%/rabbitmq_definitions.h %D%/dev.c %D%/dev.h %D%/migrate/redis/rdb_export.c %D%/migrate/redis/rdb_export.h %D%/migrate/redis/rdb_fetch.c %D%/migrate/redis/rdb_fetch.h %D%/migrate/redis/live_migrate.c %D%/migrate/redis/live_migrate.h %D%/migrate/redis/rdb_import.c %D%/migrate/redis/rdb_import.h %D%/migrate/redis/key_writer.c %D%/migrate/redis/key_writer.h %D%/command_line.c %D%/command_line.h %D%/topology_events_follow.c %D%/topology_events_follow.h %D%/logdump.c %D%/logdump.h %D%/main.c %D%/migrate/redis/name_set.c %D%/migrate/redis/name_set.h %D%/client/redis_cluster.c %D%/client/redis_cluster.h \
 	%D%/migrate/redis/large_keys.c %D%/migrate/redis/large_keys.h %D%/progress.c %D%/progress.h %D%/render.c %D%/render.h %D%/migrate/redis/replication_client.c %D%/migrate/redis/replication_client.h %D%/migrate/redis/key_counts.c %D%/migrate/redis/key_counts.h \
 	%D%/migrate/migrate_common.c %D%/migrate/migrate_common.h %D%/client/http.c %D%/client/http.h %D%/client/socket.c %D%/client/socket.h \
+	%D%/migrate/access_report.c %D%/migrate/access_report.h %D%/migrate/target_users.c %D%/migrate/target_users.h \
+	%D%/migrate/kafka/kafka_access.c %D%/migrate/kafka/kafka_access.h %D%/migrate/kafka/kafka_acls.c \
+	%D%/migrate/kafka/kafka_quotas.c %D%/migrate/kafka/kafka_users.c %D%/migrate/kafka/scram_file.c \
+	%D%/migrate/rabbitmq/rabbitmq_users.c %D%/migrate/rabbitmq/rabbitmq_users.h \
+	%D%/migrate/redis/redis_users.c %D%/migrate/redis/redis_users.h \
 	%D%/client/amqp.c %D%/client/amqp.h %D%/migrate/rabbitmq/shovel.c %D%/migrate/rabbitmq/shovel.h %D%/migrate/rabbitmq/journal.c %D%/migrate/rabbitmq/journal.h \
 	%D%/migrate/rabbitmq/management.c %D%/migrate/rabbitmq/management.h %D%/migrate/rabbitmq/message_batch.c %D%/migrate/rabbitmq/message_batch.h %D%/migrate/rabbitmq/rabbitmq_migrate.c %D%/migrate/rabbitmq/rabbitmq_migrate.h \
 	%D%/listing.c %D%/listing.h %D%/node_names.c %D%/node_names.h %D%/nouns.c %D%/nouns.def %D%/nouns.h \

@@ -142,6 +142,7 @@ static const struct verb {
     {{"user", "add"}, 2, 3, true, false, admin_user_add},
     {{"user", "password"}, 2, 2, true, false, admin_user_password},
     {{"user", "external"}, 1, 1, true, false, admin_user_external},
+    {{"user", "import"}, 4, 6, true, false, admin_user_import},
     {{"user", "enable"}, 1, 1, true, false, admin_user_enable},
     {{"user", "disable"}, 1, 1, true, false, admin_user_disable},
     {{"user", "tags"}, 1, 2, true, false, admin_user_tags},

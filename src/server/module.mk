@@ -14,7 +14,7 @@ libserver_a_SOURCES = \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
 	%D%/admin/admin_amqp_change.c %D%/admin/admin_amqp_list.c %D%/admin/admin_topic_delete.c %D%/admin/advice.h \
-	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
+	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_user_import.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
 	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_pin_logs.c \
 	%D%/admin/backup_pin_logs.h %D%/admin/doctor_access.c %D%/admin/doctor_token_keys.c

@@ -221,6 +221,8 @@ struct user_scope user_scope_of(const struct topology *v, struct slice name)
         scope.restricted |= RESTRICTED_IN_AMQP;
         scope.kafka_closed = true;
     }
+    if (is_default && u != NULL && u->confined && default_needs_password(v)) /* imported from Redis */
+        scope.kafka_closed = true;
     if (u != NULL && topo_user_has_tag(u, "kafka"))
         scope.kafka_closed = false;
     if (is_builtin_guest(v, name)) {

@@ -289,6 +289,8 @@ const char *client_password(const struct ctl_options *o)
     static char *password;
     bool terminal = true; /* false only if a prompt found no terminal */
 
+    if (o->password != NULL)
+        return o->password;
     if (password != NULL)
         return password;
     if (o->password_file != NULL) {
@@ -357,7 +359,7 @@ static int report_failure(const redisContext *c, const redisReply *r, int ms)
 }
 
 /* Returns the password of the Redis server in a migration, or NULL. */
-static const char *peer_password(void)
+const char *client_peer_password(void)
 {
     return getenv(TRANSFER_PASSWORD) != NULL ? getenv(TRANSFER_PASSWORD) : getenv("REDISCLI_AUTH");
 }
@@ -387,7 +389,7 @@ struct redisContext *client_connect(const struct ctl_options *o, bool quiet, int
     if (c == NULL)
         return NULL;
     redisSetTimeout(c, time_of(ms));
-    password = o->is_peer ? peer_password() : o->user != NULL ? client_password(o) : NULL;
+    password = o->is_peer ? client_peer_password() : o->user != NULL ? client_password(o) : NULL;
     if (password == NULL)
         return c;
     r = o->user == NULL ? redisCommand(c, "AUTH %s", password)

@@ -31,6 +31,7 @@ char *client_listener(const json_t *status, const char *protocol, const struct c
 /* Returns the password for --user, or exits if there is none. It is cached, because some subcommands connect
  * several times. */
 const char *client_password(const struct ctl_options *o);
+const char *client_peer_password(void); /* for a Redis peer; NULL: none */
 /* Reads a new password (owned): twice from a terminal, or else the first line of stdin. On failure, prints an
  * error and returns NULL. */
 char *client_new_password(const char *user);

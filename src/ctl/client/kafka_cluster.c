@@ -340,6 +340,8 @@ static bool agree_on_versions(struct side *s)
     while (kin_item(&in)) {
         int16_t key = kin_i16(&in, "ApiKey", -1), max = kin_i16(&in, "MaxVersion", -1);
 
+        if (key >= 0 && key < (int16_t)ARRAY_LEN(s->offers))
+            s->offers[key] = true;
         recent |= key == link_create_topics.key && max >= link_create_topics.version;
         if (key == metadata_with_ids.key && max >= metadata_with_ids.version)
             s->metadata = &metadata_with_ids;
@@ -360,6 +362,14 @@ bool side_open(struct side *s)
         fprintf(stderr, "Is that a Kafka port? Does it require TLS or authentication (%s)?\n",
                 s->options.is_peer ? "--peer-tls, --peer-user" : "--tls, -u");
     return false;
+}
+
+void side_change_login(struct side *s, struct link_login login)
+{
+    s->login = login;
+    for (size_t i = 0; i < s->broker_count; i++)
+        wire_close(&s->brokers[i].wire);
+    wire_close(&s->seed);
 }
 
 void side_close(struct side *s)

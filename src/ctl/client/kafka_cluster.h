@@ -46,6 +46,7 @@ struct side {                   /* zero-initialise and set the first three field
     int retry_limit_ms;
     char *cluster_id; /* owned */
     const struct link_api *metadata;
+    bool offers[INT8_MAX];       /* by API key */
     struct wire seed;            /* for metadata */
     size_t next_seed;            /* next broker to use as `seed` */
     struct side_broker *brokers; /* owned */
@@ -64,6 +65,7 @@ struct side {                   /* zero-initialise and set the first three field
 /* Functions that return bool return false after any error, unless they are documented to retry. */
 bool side_open(struct side *s); /* every error is fatal here */
 void side_close(struct side *s);
+void side_change_login(struct side *s, struct link_login login); /* closes the connections */
 bool side_refresh(struct side *s);
 struct side_topic *side_topic(const struct side *s, struct slice name); /* NULL if unknown */
 struct side_part *side_part(const struct side_topic *t, int64_t index); /* `t` may be NULL */

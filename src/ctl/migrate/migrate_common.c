@@ -7,17 +7,23 @@
 #include "base/check.h"
 #include "base/clock.h"
 
-enum { SHARED_FLAGS = 7, OWN_FLAGS_MAX = 8, BURST_US = 100000, DELAY_MS_MAX = 60000 };
+enum { SHARED_FLAGS = 10, OWN_FLAGS_MAX = 8, BURST_US = 100000, DELAY_MS_MAX = 60000 };
 
 bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct verb *v,
                     const struct flag *own)
 {
     struct ctl_options *p = &t->peer;
     struct flag flags[SHARED_FLAGS + OWN_FLAGS_MAX + 1] = {
-        {"--once", FLAG_SWITCH, 0, 0, &t->once},        {"--rate", FLAG_BYTE_RATE, 0, 0, &t->rate},
-        {"--peer-user", FLAG_TEXT, 0, 0, &p->user},     {"--peer-tls", FLAG_SWITCH, 0, 0, &p->tls},
-        {"--peer-cacert", FLAG_TEXT, 0, 0, &p->cacert}, {"--peer-cert", FLAG_TEXT, 0, 0, &p->cert},
-        {"--peer-key", FLAG_TEXT, 0, 0, &p->key}};
+        {"--once", FLAG_SWITCH, 0, 0, &t->once},
+        {"--rate", FLAG_BYTE_RATE, 0, 0, &t->rate},
+        {"--peer-user", FLAG_TEXT, 0, 0, &p->user},
+        {"--peer-tls", FLAG_SWITCH, 0, 0, &p->tls},
+        {"--peer-cacert", FLAG_TEXT, 0, 0, &p->cacert},
+        {"--peer-cert", FLAG_TEXT, 0, 0, &p->cert},
+        {"--peer-key", FLAG_TEXT, 0, 0, &p->key},
+        {"--skip-access", FLAG_SWITCH, 0, 0, &t->access.skip},
+        {"--replace-users", FLAG_SWITCH, 0, 0, &t->access.replace_users},
+        {"--dry-run", FLAG_SWITCH, 0, 0, &t->access.dry_run}};
 
     for (size_t i = 0; own != NULL && own[i].name != NULL; i++) {
         CHECK(i < OWN_FLAGS_MAX);

@@ -5,6 +5,7 @@
 
 #include <stdint.h>
 
+#include "ctl/migrate/target_users.h"
 #include "ctl/subcommand_options.h"
 
 #define TRANSFER_PASSWORD "GOMSG_PEER_PASSWORD" /* in the environment */
@@ -15,10 +16,13 @@ struct transfer {            /* zero-initialised */
     bool once;
     int64_t rate;    /* bytes per second; 0: no limit */
     uint64_t due_us; /* when the rate limit next allows a transfer */
+    /* Of an import; the caller finishes both. */
+    struct access_report access;
+    struct import_account account;
 };
 
 /* Parses ADDRESS after the subcommand's two words, its `own` options (at most 8), and whichever of --once,
- * --rate, --peer-user, --peer-tls, --peer-cacert, --peer-cert and --peer-key its row in verbs.def lists.
+ * --rate, the --peer options and the options of struct access_report its row in verbs.def lists.
  * Prints a usage error and returns false on failure. */
 bool transfer_parse(struct transfer *t, const struct ctl_line *l, const struct verb *v,
                     const struct flag *own);

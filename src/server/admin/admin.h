@@ -10,6 +10,7 @@ admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_per
 admin_handler admin_exchange_list, admin_binding_list; /* admin_amqp_list.c */
 /* Changes a queue, exchange or binding as the caller. Returns NULL after storing an error in the call. */
 json_t *admin_amqp_change(struct server *s, struct resp_admin_call *call);
+admin_handler admin_user_import; /* admin_user_import.c */
 /* admin_topic_delete.c */
 admin_handler admin_topic_delete;
 bool admin_may_delete_topic(struct server *s, const struct resp_admin_call *call);

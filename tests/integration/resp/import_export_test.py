@@ -97,7 +97,7 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
         b.call("CLUSTER", "ADDSLOTSRANGE", 8192, 16383)
         a.call("CLUSTER", "MEET", "127.0.0.1", port_of(b), buses[1])
         eventually(lambda: all(b"cluster_state:ok" in r.call("CLUSTER", "INFO") for r in (a, b)), 60)
-        ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(a)}")
+        ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(a)}", "--skip-access")
         for master in a, b:
             master.pipeline([("SET", f"old:{i}", i) for i in range(100)])
         with Move(node, *where) as moving:
@@ -130,7 +130,7 @@ def a_redis_cluster_is_imported_whole_or_not_at_all() -> None:
 @test
 def a_source_without_psync_is_scanned() -> None:
     with Redis("--rename-command", "PSYNC", "") as redis, Node(*SMALL).start() as node:
-        ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(redis)}")
+        ours, where = Resp(node.ports["resp"]), ("import", "redis", f"127.0.0.1:{port_of(redis)}", "--skip-access")
         redis.pipeline([("HSET", "h", "f", 1), ("PEXPIREAT", "h", 1 << 42), ("FUNCTION", "LOAD", LIBRARY)])
         redis.pipeline([("SELECT", 5), *[("SET", f"n:{i}", i) for i in range(1100)]])
         with Move(node, *where) as moving:

@@ -56,7 +56,8 @@ static bool refresh_topics(struct move *m)
         if (!side_retry(&m->source))
             return false;
     side_recovered(&m->source);
-    return move_add_topics(m) && (!m->preserve_offsets || (move_flush(m) && move_set_start_offsets(m)));
+    return kafka_access_refresh(m) && move_add_topics(m) &&
+           (!m->preserve_offsets || (move_flush(m) && move_set_start_offsets(m)));
 }
 
 /* Sets each cursor's end to its partition's end offset. Returns the number of offsets left, or -1. */
@@ -91,7 +92,7 @@ static bool catch_up(struct move *m)
 
     progress_begin(&progress, "copy", (uint64_t)left);
     while (ok && first_lagging(m) != NULL) {
-        ok = step(m, true);
+        ok = step(m, true) && (!kafka_access_is_due(m) || kafka_access_refresh(m));
         progress_update(&progress, positions(m) - began, 0);
     }
     progress_end(&progress);
@@ -123,6 +124,28 @@ static bool follow(struct move *m)
 
 /* ---- top level ---- */
 
+static bool report(struct move *m, json_t *rows, const struct ctl_options *o, const struct verb *v)
+{
+    if (!kafka_access_finish(m, rows))
+        return false;
+    if (o->json)
+        render_as_json(rows);
+    else
+        render_table(rows, v->columns, o->style);
+    fflush(stdout);
+    access_report_print(&m->transfer.access);
+    return true;
+}
+
+static bool dry_run(struct move *m, const struct ctl_options *o, const struct verb *v)
+{
+    json_t *rows = json_array();
+    bool ok = report(m, rows, o, v);
+
+    json_decref(rows);
+    return ok;
+}
+
 static bool finish(struct move *m, const struct ctl_options *o, const struct verb *v)
 {
     json_t *rows = json_array(), *groups = json_array();
@@ -134,10 +157,7 @@ static bool finish(struct move *m, const struct ctl_options *o, const struct ver
                 m->target.options.server, (unsigned long long)m->copied);
     ok = ok && move_compare(m, rows);
     json_array_extend(rows, groups);
-    if (ok && o->json)
-        render_as_json(rows);
-    else if (ok)
-        render_table(rows, v->columns, o->style);
+    ok = ok && report(m, rows, o, v);
     json_decref(groups);
     json_decref(rows);
     return ok;
@@ -149,7 +169,9 @@ static bool run(struct move *m, const struct ctl_options *o, const struct verb *
         return false;
     if (strcmp(m->source.cluster_id, m->target.cluster_id) == 0)
         return side_fail(&m->target, "that is the same cluster as %s", m->source.options.server);
-    if (!catch_up(m))
+    if (m->transfer.access.dry_run)
+        return dry_run(m, o, v);
+    if (!kafka_access_begin(m) || !catch_up(m))
         return false;
     move_warn_unmatched(m);
     return (m->transfer.once || follow(m)) && finish(m, o, v);
@@ -167,19 +189,26 @@ static void prepare(struct side *s, const struct ctl_options *o, struct link_log
 static bool parse_args(struct move *m, const struct ctl_line *l, const struct verb *v,
                        const char **ret_address, enum sasl_mechanism *ret_mechanism)
 {
-    const char *mechanism = "PLAIN";
+    const char *mechanism = "PLAIN", *scram_file = NULL, *acl_default = NULL;
     const struct flag own[] = {{"--topics", FLAG_TEXT, 0, 0, &m->topic_patterns},
                                {"--groups", FLAG_TEXT, 0, 0, &m->group_patterns},
                                {"--peer-mechanism", FLAG_TEXT, 0, 0, &mechanism},
                                {"--address", FLAG_TEXT, 0, 0, ret_address},
                                {"--preserve-offsets", FLAG_SWITCH, 0, 0, &m->preserve_offsets},
+                               {"--scram-file", FLAG_TEXT, 0, 0, &scram_file},
+                               {"--acl-default", FLAG_TEXT, 0, 0, &acl_default},
                                {0}};
 
     if (!transfer_parse(&m->transfer, l, v, own))
         return false;
+    if (acl_default != NULL && strcmp(acl_default, "allow") != 0 && strcmp(acl_default, "deny") != 0) {
+        fprintf(stderr, "gomsgctl: --acl-default must be allow or deny, not \"%s\"\n", acl_default);
+        return false;
+    }
+    m->access.default_option = acl_default;
     *ret_mechanism = sasl_find(slice_str(mechanism));
     if (*ret_mechanism <= SASL_SCRAM_SHA_512)
-        return true;
+        return scram_file == NULL || (m->access.verifiers = scram_file_read(scram_file)) != NULL;
     fprintf(stderr, "gomsgctl: --peer-mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not \"%s\"\n",
             mechanism);
     return false;
@@ -202,8 +231,12 @@ static char *own_address(const struct ctl_options *o, int *ret_code)
 
 int move_kafka_main(const struct ctl_line *l, const struct verb *v)
 {
-    struct move m = {.topic_patterns = "*", .group_patterns = "*"};
     bool imports = verb_in_group(v, "import");
+    struct move m = {.options = &l->options,
+                     .imports = imports,
+                     .access.admin = l->options,
+                     .topic_patterns = "*",
+                     .group_patterns = "*"};
     struct ctl_options here = l->options;
     enum sasl_mechanism mechanism;
     const char *address = NULL;
@@ -212,8 +245,10 @@ int move_kafka_main(const struct ctl_line *l, const struct verb *v)
 
     if (!parse_args(&m, l, v, &address, &mechanism))
         return EXIT_USAGE;
-    if (address == NULL && (address = reported = own_address(&l->options, &code)) == NULL)
+    if (address == NULL && (address = reported = own_address(&l->options, &code)) == NULL) {
+        kafka_access_close(&m);
         return code;
+    }
     here.server = address;
     prepare(imports ? &m.target : &m.source, &here,
             (struct link_login){SASL_PLAIN, here.user, here.user == NULL ? NULL : client_password(&here)});
@@ -223,6 +258,7 @@ int move_kafka_main(const struct ctl_line *l, const struct verb *v)
         code = m.differs ? EXIT_REFUSED : EXIT_DONE;
     else
         code = MAX_OF(m.source.code, m.target.code);
+    kafka_access_close(&m);
     move_free_topics(&m);
     batch_builder_fini(&m.builder);
     batch_builder_fini(&m.entries);

@@ -5,10 +5,13 @@
  *   2. kafka_copy.c copies in rounds until the cut-over; offset_map.h explains deduplication.
  *   3. kafka_groups.c copies the groups' offsets; kafka_compare.c verifies both sides.
  *
+ * An import also copies ACLs, users and quotas (kafka_access.h).
+ *
  * When a function returns false, one side has had a fatal error and printed it. */
 #ifndef GM_CTL_MIGRATE_KAFKA_KAFKA_MIGRATE_H
 #define GM_CTL_MIGRATE_KAFKA_KAFKA_MIGRATE_H
 
+#include "ctl/migrate/kafka/kafka_access.h"
 #include "ctl/migrate/kafka/offset_map.h"
 #include "ctl/client/kafka_reader.h"
 #include "ctl/migrate/migrate_common.h"
@@ -43,7 +46,10 @@ struct move_topic {
 };
 
 struct move {
+    const struct ctl_options *options; /* borrowed; as the user gave them */
+    bool imports;
     struct transfer transfer;
+    struct kafka_access access;
     struct side source, target;
     const char *topic_patterns, *group_patterns;
     bool preserve_offsets;

@@ -94,17 +94,18 @@ bool management_add(const struct amqp_endpoint *door, const json_t *definitions,
 static const struct kind {
     const char *list;
     const char *identity[7]; /* the members that tell one from another */
+    bool of_users;
 } kinds[] = {
-    {"users", {"name"}},
-    {"vhosts", {"name"}},
-    {"permissions", {"user", "vhost"}},
-    {"topic_permissions", {"user", "vhost", "exchange"}},
-    {"global_parameters", {"name"}},
-    {"parameters", {"vhost", "component", "name"}},
-    {"policies", {"vhost", "name"}},
-    {"exchanges", {"vhost", "name"}},
-    {"queues", {"vhost", "name"}},
-    {"bindings", {"vhost", "source", "destination", "destination_type", "routing_key", "arguments"}},
+    {"users", {"name"}, true},
+    {"vhosts", {"name"}, false},
+    {"permissions", {"user", "vhost"}, true},
+    {"topic_permissions", {"user", "vhost", "exchange"}, true},
+    {"global_parameters", {"name"}, false},
+    {"parameters", {"vhost", "component", "name"}, false},
+    {"policies", {"vhost", "name"}, false},
+    {"exchanges", {"vhost", "name"}, false},
+    {"queues", {"vhost", "name"}, false},
+    {"bindings", {"vhost", "source", "destination", "destination_type", "routing_key", "arguments"}, false},
 };
 
 const char *management_name(const json_t *item, const char *member)
@@ -147,6 +148,9 @@ static bool stays(const struct kind *k, const json_t *item, const char *user)
         return strcmp(name, "cluster_name") == 0 || strcmp(name, "internal_cluster_id") == 0;
     if (strcmp(k->list, "parameters") == 0)
         return begins(item, "component", "shovel") || begins(item, "component", "federation");
+    if (k->of_users &&
+        (begins(item, "name", IMPORT_ACCOUNT_PREFIX) || begins(item, "user", IMPORT_ACCOUNT_PREFIX)))
+        return true;
     return !json_is_object(item) || strcmp(management_name(item, "user"), user) == 0 ||
            begins(item, "name", SHOVEL_PREFIX) || begins(item, "source", SHOVEL_PREFIX) ||
            (strcmp(k->list, "queues") == 0 && begins(item, "name", "amq.")) ||
@@ -186,7 +190,7 @@ static json_t *portable(const json_t *item, const json_t *to)
     return copy;
 }
 
-json_t *management_missing(const json_t *from, const json_t *to, const char *user)
+json_t *management_missing(const json_t *from, const json_t *to, const char *user, bool with_users)
 {
     json_t *missing = json_object();
 
@@ -197,7 +201,7 @@ json_t *management_missing(const json_t *from, const json_t *to, const char *use
         json_array_foreach (json_object_get(to, k->list), i, item)
             (void)note(seen, k, item);
         json_array_foreach (json_object_get(from, k->list), i, item)
-            if (!stays(k, item, user) && note(seen, k, item))
+            if ((with_users || !k->of_users) && !stays(k, item, user) && note(seen, k, item))
                 json_array_append_new(list, portable(item, to));
         if (strcmp(k->list, "permissions") == 0)
             add_own_rights(list, seen, k, from, user);

@@ -13,8 +13,8 @@ json_t *management_get(const struct amqp_endpoint *door, int *ret_code); /* an o
 bool management_add(const struct amqp_endpoint *door, const json_t *definitions, int *ret_code);
 
 /* Returns the definitions (owned) that `from` has and `to` lacks. `user` publishes the messages to `to`, and
- * gets full permissions in each vhost where it has none. */
-json_t *management_missing(const json_t *from, const json_t *to, const char *user);
+ * gets full permissions in each vhost where it has none. Other users and permissions need `with_users`. */
+json_t *management_missing(const json_t *from, const json_t *to, const char *user, bool with_users);
 /* Returns the member if it is a string without NUL that fits an AMQP short string, else "". */
 const char *management_name(const json_t *item, const char *member);
 

@@ -20,6 +20,7 @@
 #include "ctl/client/admin_client.h"
 #include "ctl/migrate/rabbitmq/shovel.h"
 #include "ctl/migrate/rabbitmq/management.h"
+#include "ctl/migrate/rabbitmq/rabbitmq_users.h"
 #include "ctl/progress.h"
 
 enum { IDLE_MS = 100, IDLE_SHARE = 4, DEFINE_US = 5000000, DEFINE_SHARE = 10 };
@@ -36,6 +37,7 @@ struct rabbit {
     const struct verb *verb;
     struct transfer transfer;
     struct shovel shovel;
+    struct rabbit_users users;
     struct amqp_endpoint apis[SHOVEL_SIDES];
     const char *journal, *management, *address;
     bool importing, verify;
@@ -167,7 +169,9 @@ static bool sync_definitions(struct rabbit *r)
     json_t *source = management_get(&r->apis[SHOVEL_SOURCE], &r->code);
     json_t *target = source == NULL ? NULL : management_get(&r->apis[SHOVEL_TARGET], &r->code);
     json_t *missing =
-        target == NULL ? NULL : management_missing(source, target, r->shovel.endpoints[SHOVEL_TARGET].user);
+        target == NULL
+            ? NULL
+            : management_missing(source, target, r->shovel.endpoints[SHOVEL_TARGET].user, !r->importing);
     bool ok = missing != NULL &&
               (json_object_size(missing) == 0 || management_add(&r->apis[SHOVEL_TARGET], missing, &r->code));
 
@@ -176,6 +180,10 @@ static bool sync_definitions(struct rabbit *r)
         json_decref(target);
         target = management_get(&r->apis[SHOVEL_TARGET], &r->code);
         ok = target != NULL;
+    }
+    if (ok && r->importing && !rabbit_users_copy(&r->users, source, target, true)) {
+        r->code = EXIT_REFUSED;
+        ok = false;
     }
     if (ok) {
         r->shovel.target_deduplicates = strcmp(management_name(target, "product_name"), "GoMsg") == 0;
@@ -351,11 +359,17 @@ static json_t *examine(struct rabbit *r, struct row *row, bool *all_ok)
 
 static bool report(struct rabbit *r)
 {
+    const struct access_report *access = &r->transfer.access;
     json_t *lines = json_array();
-    bool all_ok = true;
+    bool all_ok = !access_report_has_conflict(access);
 
     for (size_t i = 0; i < r->row_count; i++)
         json_array_append_new(lines, examine(r, r->rows[i], &all_ok));
+    if (r->options->json && access->findings != NULL)
+        json_array_append_new(lines,
+                              json_pack("{s:s, s:s, s:i, s:i, s:i, s:i, s:i, s:s, s:o}", "vhost", "", "queue",
+                                        "", "moved", 0, "bytes", 0, "left", 0, "at_target", 0, "maybe_twice",
+                                        0, "source_checksum", "-", "access", access_report_json(access)));
     if (r->options->json)
         render_as_json(lines);
     else if (json_array_size(lines) != 0)
@@ -363,6 +377,8 @@ static bool report(struct rabbit *r)
     else
         fprintf(stderr, "gomsgctl: no queue had messages\n");
     json_decref(lines);
+    fflush(stdout);
+    access_report_print(access);
     return all_ok;
 }
 
@@ -388,6 +404,7 @@ static bool move(struct rabbit *r)
 
     transfer_catch_stop();
     if (!r->transfer.once) {
+        access_report_print(&r->transfer.access);
         follow(r);
         defined = !r->shovel.aborted && sync_definitions(r);
     }
@@ -464,6 +481,50 @@ static bool open_journal(struct rabbit *r)
     return r->shovel.journal != NULL;
 }
 
+/* Returns whether the import may begin. */
+static bool check_users(struct rabbit *r)
+{
+    json_t *source = management_get(&r->apis[SHOVEL_SOURCE], &r->code);
+    json_t *target = source == NULL ? NULL : management_get(&r->apis[SHOVEL_TARGET], &r->code);
+    bool ok = target != NULL && rabbit_users_copy(&r->users, source, target, false);
+
+    json_decref(source);
+    json_decref(target);
+    if (ok && r->transfer.access.dry_run)
+        r->code = access_report_dry_run(&r->transfer.access, r->options->json);
+    else if (ok && access_report_refuses(&r->transfer.access))
+        r->code = EXIT_REFUSED;
+    return ok && r->code == EXIT_DONE && !r->transfer.access.dry_run;
+}
+
+/* The publisher needs full permissions in every vhost, so an import does not use a lasting user for it. The
+ * journal's lock keeps two runs from sharing the account. */
+static bool use_account(struct rabbit *r)
+{
+    struct import_account *account = &r->transfer.account;
+    char *run = mem_printf("%s %s", r->transfer.peer.server, r->journal == NULL ? "" : r->journal);
+
+    if (!import_account_open(account, r->options, run))
+        r->code = EXIT_REFUSED;
+    mem_free(run);
+    r->shovel.endpoints[SHOVEL_TARGET].user = account->name;
+    r->shovel.endpoints[SHOVEL_TARGET].password = account->password;
+    return account->exists;
+}
+
+static void migrate(struct rabbit *r)
+{
+    if (!r->importing) {
+        if (sync_definitions(r) && open_journal(r))
+            journal_close(r->shovel.journal, move(r));
+    } else if (check_users(r) && open_journal(r)) {
+        bool complete = use_account(r) && sync_definitions(r) && move(r);
+
+        import_account_close(&r->transfer.account, r->options);
+        journal_close(r->shovel.journal, complete);
+    }
+}
+
 static void rabbit_fini(struct rabbit *r)
 {
     for (size_t i = 0; i < r->row_count; i++) {
@@ -482,6 +543,8 @@ static void rabbit_fini(struct rabbit *r)
     mem_free(r->rows);
     mem_free(r->vhosts);
     json_decref(r->index);
+    rabbit_users_fini(&r->users);
+    access_report_fini(&r->transfer.access);
     mem_free(r->own_address);
     mem_free(r->peer_host);
     mem_free(r->cluster_id);
@@ -494,15 +557,17 @@ int rabbit_main(const struct ctl_line *l, const struct verb *v)
                                  {"--management", FLAG_TEXT, 0, 0, &r.management},
                                  {"--address", FLAG_TEXT, 0, 0, &r.address},
                                  {"--verify", FLAG_SWITCH, 0, 0, &r.verify},
+                                 {"--keep-administrators", FLAG_SWITCH, 0, 0, &r.users.keep_administrators},
                                  {0}};
 
     if (!transfer_parse(&r.transfer, l, v, flags))
         return EXIT_USAGE;
     r.index = json_object();
+    r.users.transfer = &r.transfer;
+    r.users.target = r.options;
     if (query_node(&r)) {
         set_sides(&r);
-        if (sync_definitions(&r) && open_journal(&r))
-            journal_close(r.shovel.journal, move(&r));
+        migrate(&r);
     }
     rabbit_fini(&r);
     return r.code;

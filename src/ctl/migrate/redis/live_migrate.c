@@ -27,6 +27,7 @@
 #include "ctl/migrate/redis/checksum.h"
 #include "ctl/client/admin_client.h"
 #include "ctl/migrate/redis/rdb_import.h"
+#include "ctl/migrate/redis/redis_users.h"
 #include "ctl/migrate/redis/source_scan.h"
 #include "ctl/progress.h"
 #include "ctl/render.h"
@@ -60,6 +61,7 @@ struct source {
 struct follow {
     const struct ctl_options *options;
     struct transfer transfer;
+    struct redis_users users;
     struct nodes *leaders; /* owned: the sources of an export, or the masters of a Redis Cluster */
     struct source sources[SOURCES_MAX];
     size_t count;
@@ -247,6 +249,7 @@ static bool follow(struct follow *f)
             ok = copy_changes(&f->sources[i], &changed, &busy);
             done &= f->sources[i].done;
         }
+        redis_users_refresh_if_due(&f->users);
         if (!busy && !done)
             (void)poll(NULL, 0, IDLE_MS);
     }
@@ -453,6 +456,7 @@ static bool compare(struct follow *f, const struct ctl_options *o)
     struct families s = {
         .counts = json_object(), .side = TARGET, .databases = MIN_OF(on_source, on_target), .follow = f};
     bool ok = s.databases != 0 && nodes_each_leader(f->loader.nodes, count_target, &s), missing = false;
+    bool users_ok = true;
     json_t *rows;
 
     s.side = SOURCE;
@@ -462,12 +466,18 @@ static bool compare(struct follow *f, const struct ctl_options *o)
         ok = reconnect(from) && count_keys(&s, from->redis, replica_name(from->options));
     progress_end(&s.bar);
     if (ok) {
+        users_ok = redis_users_finish(&f->users);
         rows = rows_of(&s, &missing);
+        if (!access_report_is_empty(&f->transfer.access))
+            json_object_set_new(json_array_get(rows, json_array_size(rows) - 1), "access",
+                                access_report_json(&f->transfer.access));
         if (o->json)
             render_as_json(rows);
         else
             render_table(rows, f->no_checksum ? COUNTS : COUNTS CHECKSUMS, o->style);
         json_decref(rows);
+        fflush(stdout);
+        access_report_print(&f->transfer.access);
     }
     if (missing)
         fprintf(stderr, "gomsgctl: %s has fewer keys than %s\n", target_name(f), source_name(f));
@@ -478,7 +488,7 @@ static bool compare(struct follow *f, const struct ctl_options *o)
     checksum_free(s.checksum);
     buf_fini(&s.named);
     json_decref(s.counts);
-    return ok && !missing && s.differing == 0;
+    return ok && users_ok && !missing && s.differing == 0;
 }
 
 /* ---- full sync and resync ---- */
@@ -743,7 +753,7 @@ static bool scan_pass(struct follow *f)
     return ok && f->loader.fatal == NULL;
 }
 
-static void await_cut_over(const struct follow *f)
+static void await_cut_over(struct follow *f)
 {
     transfer_catch_stop();
     fprintf(stderr,
@@ -751,8 +761,10 @@ static void await_cut_over(const struct follow *f)
             "second "
             "full pass. When the applications have stopped writing there, press Ctrl-C or run kill -INT %d\n",
             source_name(f), (int)getpid());
-    while (!transfer_is_stopping())
+    while (!transfer_is_stopping()) {
+        redis_users_refresh_if_due(&f->users);
         (void)poll(NULL, 0, RETRY_MS);
+    }
     transfer_release_stop();
 }
 
@@ -852,6 +864,36 @@ static char *find_port(const struct ctl_options *o, int *ret_code)
     return address;
 }
 
+static int migrate(struct follow *f)
+{
+    int code = EXIT_UNREACHABLE;
+
+    if (!loader_open(&f->loader, f->exporting ? &f->transfer.peer : f->options, true, &code))
+        return code;
+    f->loader.pace = &f->transfer;
+    f->loader.ttls = f->exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
+    code = move(f) && f->loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
+    loader_report_skipped(&f->loader);
+    loader_close(&f->loader);
+    return code;
+}
+
+/* Copies the users first, so that no key is readable without their rules. */
+static int import(struct follow *f, struct ctl_options *target)
+{
+    int code;
+    redisContext *c = client_connect(target, false, &code);
+
+    if (c == NULL)
+        return code;
+    redisFree(c);
+    f->users =
+        (struct redis_users){.transfer = &f->transfer, .target = target, .from_cluster = f->from_cluster};
+    if (!redis_users_begin(&f->users))
+        return EXIT_REFUSED;
+    return f->transfer.access.dry_run ? access_report_dry_run(&f->transfer.access, target->json) : migrate(f);
+}
+
 int live_migrate_main(const struct ctl_line *l, const struct verb *v)
 {
     struct ctl_options here = l->options;
@@ -873,13 +915,10 @@ int live_migrate_main(const struct ctl_line *l, const struct verb *v)
     redisFree(c);
     if (f.exporting && here.server == NULL && (here.server = port = find_port(&l->options, &code)) == NULL)
         return code;
-    if (loader_open(&f.loader, f.exporting ? &f.transfer.peer : f.options, true, &code)) {
-        f.loader.pace = &f.transfer;
-        f.loader.ttls = f.exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
-        code = move(&f) && f.loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
-        loader_report_skipped(&f.loader);
-        loader_close(&f.loader);
-    }
+    code = f.exporting ? migrate(&f) : import(&f, &here);
+    import_account_close(&f.transfer.account, &l->options);
+    access_report_fini(&f.transfer.access);
+    redis_users_fini(&f.users);
     close_sources(&f);
     forget_sent(&f);
     mem_free(port);

@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+"""gomsgctl import rabbitmq copies users and permissions. The source is a second node."""
+
+import contextlib
+import site
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from access_clients import PASSWORD, Admin, Rabbit
+from import_access import SMALL, access_of, amqp_rights, imported, rabbitmq_definitions, redis_rights, user_names
+from management import Api
+from migration import Move
+from node import Node
+from runner import run_tests, test
+
+USERS = "app", "eu", "chief", "outsider"
+
+
+@contextlib.contextmanager
+def source_and_target():
+    with Node(*SMALL).start() as source, Node(*SMALL).start() as target:
+        Admin(source).user("chief", "administrator")
+        api = Api(source.ports["http"], "chief", PASSWORD)
+        api("POST", "/definitions", rabbitmq_definitions())
+        assert api.publish("shop", "amq.default", "salaries", "secret")
+        ports = [f"127.0.0.1:{source.ports[name]}" for name in ("amqp", "http")]
+        yield source, api, target, ("rabbitmq", ports[0], "--management", ports[1], "--peer-user", "chief")
+
+
+def tags(node):
+    return {row["name"]: row["tags"] for row in node.ctl("user", "list")}
+
+
+@test
+def the_same_clients_have_the_same_rights():
+    with source_and_target() as (source, _, target, words):
+        admin = Admin(target)
+        assert imported(target, *words, "--dry-run").access["copied"]["users"] == 4
+        assert user_names(target) == ["guest"] and len(admin("vhost list")) == 1
+        done = imported(target, *words)
+        assert done.names("MISSING") == ["app", "chief"] and done.access["state"] == "DIFFERS", done
+        assert Rabbit(target, "chief", "shop").get("salaries")
+        expected = [amqp_rights(source, user) for user in USERS]
+        assert [amqp_rights(target, user) for user in USERS] == expected and list(map(len, expected)) == [2, 5, 6, 0]
+        assert admin("permission list") == Admin(source)("permission list") and user_names(target) == user_names(source)
+        assert admin("limit list") == Admin(source)("limit list") != []
+        assert (tags(target)["chief"], tags(target)["app"]) == ("monitoring,policymaker", "management")
+        for user in USERS:
+            assert not admin.allows(user + " read topic:t") and redis_rights(target.ports["resp"], user, PASSWORD) == []
+        assert imported(target, *words, "--keep-administrators").access["copied"] == {"users": 1}
+        assert tags(target)["chief"] == "administrator" and imported(target, *words).access["copied"] == {}
+
+
+@test
+def changes_at_the_source_follow():
+    with source_and_target() as (source, api, target, words):
+        with Move(target, "import", *words, GOMSG_PEER_PASSWORD=PASSWORD) as move:
+            move.wait_for("the backlog is migrated")
+            api("DELETE", "/users/outsider")
+            api("DELETE", "/users/guest")
+            api("DELETE", "/topic-permissions/shop/eu")
+            api("DELETE", "/user-limits/eu/max-channels")
+            api("PUT", "/users/app", {"password": "new", "tags": "management"})
+            api("DELETE", "/permissions/shop/app")
+            api("PUT", "/permissions/shop/eu", {"configure": "^$", "write": ".*", "read": "^$"})
+            assert access_of(move.cut_over())["copied"]["users"] == 6
+        assert user_names(target) == ["app", "chief", "eu"] and Api(target.ports["http"], "app", "new").get("/whoami")
+        for listing in "permission list", "permission list-topic", "limit list":
+            assert Admin(target)(listing) == Admin(source)(listing), listing
+
+
+@test
+def users_of_the_target_are_not_taken_over():
+    with source_and_target() as (source, _, target, words):
+        admin = Admin(target)
+        admin("user add app other")
+        admin("user add own other")
+        admin.call("ACL", "SETUSER", "eu", "on", ">other", "~*", "+get")
+        admin("acl add outsider read topic:salaries")
+        assert imported(target, *words, "--dry-run", code=1).names("CONFLICT") == ["app", "eu", "outsider"]
+        assert "--replace-users" in imported(target, *words, code=1).said and admin("queues") == []
+        assert imported(target, *words, "--skip-access").access["state"] == "UNKNOWN"
+        assert {row["vhost"] for row in admin("permission list")} == {"/"}
+        assert imported(target, *words, "--replace-users").names("EXTRA") == ["own"]
+        assert [amqp_rights(target, user) for user in USERS] == [amqp_rights(source, user) for user in USERS]
+        admin("user disable eu")
+        assert "MISSING user eu: it is disabled" in imported(target, *words).said and amqp_rights(target, "eu") == []
+        assert admin("permission list app") == Admin(source)("permission list app")
+
+
+run_tests()
