@@ -120,6 +120,10 @@ kafka:
   max_reauth: 0
   # Time that the first rebalance of an empty classic group waits for more members
   group_initial_rebalance_delay: 3s
+  # Minimum session timeout that a member of a classic group may request
+  group_min_session_timeout: 6s
+  # Maximum session timeout that a member of a classic group may request
+  group_max_session_timeout: 30m
   # Time without a heartbeat after which a member with group.protocol=consumer is removed from its
   # group
   group_session_timeout: 45s
@@ -129,6 +133,10 @@ kafka:
   # Time for which committed offsets are kept once their group is empty or no longer subscribes to
   # their topic
   offsets_retention: 7d
+  # Maximum size of the metadata of a committed offset
+  offset_metadata_max_bytes: 4KiB
+  # Idle time after which a partition forgets an idempotent producer
+  producer_id_expiration: 24h
   # Maximum transaction timeout that a producer may request. Reloadable, the same on all nodes
   transaction_max_timeout: 15m
   # Time after which a transactional id with no transaction expires. Reloadable, the same on all
@@ -137,6 +145,12 @@ kafka:
   # Maximum record batch size, unless the topic sets or inherits max.message.bytes. Reloadable, the
   # same on all nodes
   message_max_bytes: 1048588
+  # How far in the past a record's timestamp may be, unless the topic sets or inherits
+  # message.timestamp.before.max.ms; -1: no limit
+  timestamp_before_max: -1
+  # How far in the future a record's timestamp may be, unless the topic sets or inherits
+  # message.timestamp.after.max.ms; -1: no limit
+  timestamp_after_max: 1h
   # Default number of partitions for a new topic. Reloadable, the same on all nodes
   num_partitions: 4
   # Which new topics get their own replica lists: none (shared), those that request a replication

@@ -153,7 +153,7 @@ static void choose_time_limits(const struct kafka_session *s, const struct topo_
     int64_t max_age_ms;
 
     ret->oldest_ms = INT64_MIN;
-    if (topo_topic_is_plain(t) || kafka_topic_is_log_append_time(t))
+    if (!kafka_topic_may_limit_age(s->front->options.config, t) || kafka_topic_is_log_append_time(t))
         return;
     max_age_ms = kafka_topic_timestamp_limit(s->front->options.config, t, "message.timestamp.before.max.ms");
     if (max_age_ms != INT64_MAX)
@@ -186,7 +186,8 @@ bool kafka_needs_conversion(const struct kafka_session *s, const struct topo_top
 
     if (is_message_set(version, slice_of(records, len)))
         return true;
-    if (len < BATCH_HEADER_SIZE || (codec_of(records) == BATCH_NONE && topo_topic_is_plain(t)))
+    if (len < BATCH_HEADER_SIZE || (codec_of(records) == BATCH_NONE && topo_topic_is_plain(t) &&
+                                    !kafka_topic_may_limit_age(s->front->options.config, t)))
         return false;
     if (batch_header_read(records, len, &h) != 0 || h.length != len || codec_of(records) > BATCH_ZSTD ||
         (codec_of(records) == BATCH_ZSTD && version < 7))

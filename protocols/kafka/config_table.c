@@ -46,6 +46,8 @@ static const char *node_option(const char *field)
 {
     static const char *const names[][2] = {
         {"kafka_message_max_bytes", "kafka.message_max_bytes"},
+        {"kafka_timestamp_after_max_ms", "kafka.timestamp_after_max"},
+        {"kafka_timestamp_before_max_ms", "kafka.timestamp_before_max"},
         {"log_retention_bytes", "log.retention_bytes"},
         {"log_retention_ms", "log.retention"},
         {"log_segment_bytes", "log.segment_bytes"},
@@ -57,10 +59,19 @@ static const char *node_option(const char *field)
     UNREACHABLE();
 }
 
+static int64_t limit_or_none(int64_t ms)
+{
+    return ms < 0 ? INT64_MAX : ms;
+}
+
 static int64_t node_default(const struct config *cfg, const char *field)
 {
     if (strcmp(field, "kafka_message_max_bytes") == 0)
         return CONFIG_GET(cfg, kafka_message_max_bytes);
+    if (strcmp(field, "kafka_timestamp_after_max_ms") == 0)
+        return limit_or_none(cfg->kafka_timestamp_after_max_ms);
+    if (strcmp(field, "kafka_timestamp_before_max_ms") == 0)
+        return limit_or_none(cfg->kafka_timestamp_before_max_ms);
     if (strcmp(field, "log_retention_bytes") == 0)
         return CONFIG_GET(cfg, log_retention_bytes);
     if (strcmp(field, "log_retention_ms") == 0)
@@ -349,6 +360,11 @@ int64_t kafka_topic_timestamp_limit(const struct config *cfg, const struct topo_
     if (t->configs.len == 0 || (limit != INT64_MAX && topo_pairs_get(t->configs, slice_str(name)).data != NULL))
         return limit;
     return topo_topic_number(t, "message.timestamp.difference.max.ms", limit);
+}
+
+bool kafka_topic_may_limit_age(const struct config *cfg, const struct topo_topic *t)
+{
+    return !topo_topic_is_plain(t) || cfg->kafka_timestamp_before_max_ms >= 0;
 }
 
 double kafka_topic_fraction(const struct topo_topic *t, const char *name)

@@ -21,7 +21,6 @@ struct kafka_config_row {
 };
 
 #define KAFKA_CONFIG_TEXT 64
-#define KAFKA_PRODUCER_IDLE_MS 86400000 /* producer.id.expiration.ms */
 
 unsigned kafka_topic_config_count(void);
 const struct kafka_config_row *kafka_topic_config_row(unsigned i);
@@ -47,6 +46,8 @@ struct slice kafka_topic_inherited(const struct config *cfg, const struct topo_t
 bool kafka_topic_config_is_listed(const struct topo_topic *t, const struct kafka_config_row *row);
 /* The effective message.timestamp.before.max.ms or message.timestamp.after.max.ms. */
 int64_t kafka_topic_timestamp_limit(const struct config *cfg, const struct topo_topic *t, const char *name);
+/* A fast check; false means that the topic accepts records of any age. */
+bool kafka_topic_may_limit_age(const struct config *cfg, const struct topo_topic *t);
 double kafka_topic_fraction(const struct topo_topic *t, const char *name); /* a setting of type DOUBLE */
 
 /* A topic's set of settings (struct topo_topic's form: pairs, sorted by name): a copy with one set, or with

@@ -12,7 +12,6 @@
 #include "stream/group_consumer_heartbeat.h"
 #include "stream/txn_offsets.h"
 
-#define METADATA_MAX 4096 /* offset.metadata.max.bytes */
 #define METADATA_SHORT 256 /* takes the place of any other, however short memory is */
 
 /* ---- OffsetCommit ------------------------------------------------------------------------------------- */
@@ -27,7 +26,9 @@ static int16_t partition_code(struct kafka_session *s, const struct kafka_iter *
         return w->code;
     if (w->index < 0 || (uint32_t)w->index >= w->topic->partitions)
         return KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION;
-    return metadata.len > METADATA_MAX ? KAFKA_ERR_OFFSET_METADATA_TOO_LARGE : 0;
+    if (metadata.len > (size_t)KAFKA_CONFIG(s, kafka_offset_metadata_max_bytes))
+        return KAFKA_ERR_OFFSET_METADATA_TOO_LARGE;
+    return 0;
 }
 
 bool kafka_offset_read(struct kafka_session *s, const struct kafka_iter *w, int64_t now_ms, struct group_offset *ret)

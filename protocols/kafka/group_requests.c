@@ -527,8 +527,8 @@ int kafka_handle_join_group(struct kafka_session *s, struct kafka_request *rq)
     q.join.new_member_id = slice_str(new_id);
     if (q.group.len == 0)
         outcome = refuse_join(s, rq, KAFKA_ERR_INVALID_GROUP_ID, q.join.member_id);
-    else if (q.join.session_timeout_ms < KAFKA_SESSION_TIMEOUT_MIN_MS ||
-             q.join.session_timeout_ms > KAFKA_SESSION_TIMEOUT_MAX_MS)
+    else if (q.join.session_timeout_ms < KAFKA_CONFIG(s, kafka_group_min_session_timeout_ms) ||
+             q.join.session_timeout_ms > KAFKA_CONFIG(s, kafka_group_max_session_timeout_ms))
         outcome = refuse_join(s, rq, KAFKA_ERR_INVALID_SESSION_TIMEOUT, q.join.member_id);
     else
         outcome = join_group(s, rq, &q);

@@ -297,7 +297,7 @@ static void look_up_rules(const struct kafka_session *s, const struct produce *p
     part->rules.max_batch_bytes = (uint32_t)kafka_topic_number(cfg, part->t, "max.message.bytes");
     part->rules.log_append_time = !topo_topic_is_plain(part->t) && kafka_topic_is_log_append_time(part->t);
     part->rules.timestamp_after_max_ms = kafka_topic_timestamp_limit(cfg, part->t, "message.timestamp.after.max.ms");
-    part->rules.bounds_age = !topo_topic_is_plain(part->t);
+    part->rules.bounds_age = kafka_topic_may_limit_age(cfg, part->t);
     if (part->rules.bounds_age)
         part->rules.timestamp_before_max_ms = kafka_topic_timestamp_limit(cfg, part->t, "message.timestamp.before.max.ms");
     part->flushes = reaches_flush_messages(part);

@@ -366,8 +366,6 @@ bool kafka_is_cut_off(const struct kafka_session *s);
 void kafka_cluster_id_text(const struct kafka_session *s, char ret[23]);
 
 /* ---- groups ------------------------------------------------------------------------------------------- */
-#define KAFKA_SESSION_TIMEOUT_MIN_MS 6000 /* of the classic protocol */
-#define KAFKA_SESSION_TIMEOUT_MAX_MS 1800000
 int16_t kafka_group_code(enum group_error err);
 uint32_t kafka_group_partition(const struct kafka_session *s, struct slice group);
 /* The group's entry, loaded; NULL when there is none. Inside kafka_enter. */

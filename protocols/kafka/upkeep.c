@@ -17,7 +17,9 @@
 
 static void tend_stream(struct stream *st, void *arg)
 {
-    stream_tend_producers(st, *(int64_t *)arg, KAFKA_PRODUCER_IDLE_MS);
+    const struct kafka_front *f = arg;
+
+    stream_tend_producers(st, clock_wall_ms(), f->options.config->kafka_producer_id_expiration_ms);
 }
 
 /* ---- segments ----------------------------------------------------------------------------------------- */
@@ -140,7 +142,7 @@ static void upkeep_run(struct bg_job *job)
     struct kafka_front *f = CONTAINER_OF(job, struct kafka_front, upkeep_job);
     int64_t now_ms = clock_wall_ms();
 
-    stream_table_each(f->options.streams, tend_stream, &now_ms);
+    stream_table_each(f->options.streams, tend_stream, f);
     stream_table_each(f->options.streams, size_segments, f);
     f->upkeep_count++;
     if (f->upkeep_count % RETENTION_EVERY == 0)

@@ -43,7 +43,7 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
 {
     return (struct log_clean_rules){
         .delete_retention_ms = kafka_topic_number(cfg, t, "delete.retention.ms"),
-        .producer_idle_ms = KAFKA_PRODUCER_IDLE_MS,
+        .producer_idle_ms = cfg->kafka_producer_id_expiration_ms,
         .min_lag_ms = kafka_topic_number(cfg, t, "min.compaction.lag.ms"),
         .max_lag_ms = kafka_topic_number(cfg, t, "max.compaction.lag.ms"),
         .segment_ms = kafka_topic_number(cfg, t, "segment.ms"),

@@ -9,15 +9,15 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import Admin, Client, i8, i64
-from kafka_admin import BROKER, DELETE, SET, TOPIC, alter
+from kafka_admin import BROKER, DELETE, SET, TOPIC, alter, settings
 from kafka_groups import SMALL
 from kafka_records import INVALID_TIMESTAMP, create, put
 from node import Node, eventually
 from runner import run_tests, test
-from wire import crc32c, varint
+from wire import crc32c, longstr, varint
 
 HOUR = 3600000
-UNSUPPORTED_VERSION, INVALID_CONFIG = 35, 40
+INVALID_SESSION_TIMEOUT, UNSUPPORTED_VERSION, INVALID_CONFIG = 26, 35, 40
 
 
 def batch_with_times(deltas, zipped, size=1, age=0):
@@ -33,6 +33,35 @@ def batch_with_times(deltas, zipped, size=1, age=0):
 
 def described(k, topic):
     return {c[0] for c in k.ask(32, 1, ["i", ["hsbs", ["ssbbb", ["ssb"]]]], [(i8(TOPIC), topic, -1)], i8(0))[1][0][4]}
+
+
+@test
+def options_change_the_brokers_limits():
+    limits = {
+        "group_min_session_timeout": "1s",
+        "group_max_session_timeout": "1h",
+        "group_initial_rebalance_delay": "0",
+        "offset_metadata_max_bytes": "32767",
+        "timestamp_before_max": "5h",
+        "timestamp_after_max": "5h",
+    }
+    with Node(*SMALL, *(f"--kafka.{name}={value}" for name, value in limits.items())).start() as node:
+        k = Client(node)
+        create(k, "t", {})
+        for zipped in False, True:
+            codes = [k.produce("t", 0, batch_with_times([0, h * HOUR, 0], zipped))[0] for h in (-6, -4, 4, 6)]
+            assert codes == [INVALID_TIMESTAMP, 0, 0, INVALID_TIMESTAMP], (zipped, codes)
+        protocols = [("range", longstr(b""))]
+        timeouts = 999, 1000, HOUR, HOUR + 1
+        codes = [k.ask(11, 1, "h", f"g{ms}", ms, 30000, "", "consumer", protocols)[0] for ms in timeouts]
+        assert codes == [INVALID_SESSION_TIMEOUT, 0, 0, INVALID_SESSION_TIMEOUT], codes
+        metadata = "m" * 32767
+        topics = [("t", [(0, i64(7), metadata)])]
+        assert k.ask(8, 2, [["s", ["ih"]]], "g", -1, "", i64(-1), topics)[0][0][1][0][1] == 0
+        assert settings(k)["offset.metadata.max.bytes"] == "32767"
+        assert settings(k)["log.message.timestamp.after.max.ms"] == str(5 * HOUR)
+        k = Client(node.restart())
+        assert k.ask(9, 1, [["s", ["iqsh"]]], "g", [("t", [0])])[0][0][1][0][2] == metadata
 
 
 @test
