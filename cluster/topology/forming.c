@@ -546,14 +546,55 @@ static void find_own_ip(struct topology_store *t, const struct bus_peer_info *pe
     mutex_unlock(&t->lock);
 }
 
+static bool is_own_ip(const char *host)
+{
+    struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM}, *at = NULL;
+    bool own;
+    int fd;
+
+    if (getaddrinfo(host, NULL, &hints, &at) != 0)
+        return false;
+    fd = socket(at->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    own = fd >= 0 && bind(fd, at->ai_addr, at->ai_addrlen) == 0;
+    if (fd >= 0)
+        close(fd);
+    freeaddrinfo(at);
+    return own;
+}
+
+/* With a list of seeds, a node that joined later is known by the IP address that it had then. It keeps a name or
+ * a seed's address, which may be translated, and an address on which it still listens. */
+static void follow_own_ip(struct topology_store *t)
+{
+    const struct topo_node *self = topo_node_find(&t->state.v, t->identity.node_id);
+    struct bus_peer_info peers[SEEDS_MAX];
+    struct address known, seed;
+    bool keep;
+
+    if (t->address_is_settled || t->o.address != NULL || t->own_address[0] != '\0' ||
+        self == NULL || !topo_node_address(self, TOPO_BUS, known.host, sizeof(known.host), &known.port))
+        return;
+    keep = address_host_is_name(known.host) || (t->o.listen == NULL && known.port == bus_port(t->o.bus) && is_own_ip(known.host));
+    for (unsigned i = 0; i < t->o.seed_count && !keep; i++)
+        keep = address_parse(t->o.seeds[i], &seed) == 0 && seed.port == known.port && strcmp(seed.host, known.host) == 0;
+    t->address_is_settled = keep && t->registered;
+    if (keep)
+        return;
+    if (t->o.listen == NULL) /* the seeds' addresses show the route, if the members are known by name */
+        discovery_refresh(&t->discovery, t->o.seeds, t->o.seed_count, 1, clock_mono_us());
+    find_own_ip(t, peers, MIN_OF(bus_peers(t->o.bus, peers, SEEDS_MAX), (unsigned)SEEDS_MAX));
+}
+
 void forming_rediscover(struct topology_store *t)
 {
     struct bus_peer_info peers[SEEDS_MAX];
     bool missing = t->leader == 0;
     unsigned n;
 
-    if (t->o.expected_nodes == 0)
+    if (t->o.expected_nodes == 0) {
+        follow_own_ip(t);
         return;
+    }
     n = MIN_OF(bus_peers(t->o.bus, peers, SEEDS_MAX), (unsigned)SEEDS_MAX);
     for (unsigned i = 0; i < n; i++)
         missing |= !peers[i].control_up;

@@ -150,6 +150,7 @@ struct topology_store {
     struct io_timer form_timer;
     bool forming;
     char own_address[300]; /* "": not found yet */
+    bool address_is_settled; /* the registered address stays; own_address is not needed */
     char caller[300];      /* a member that called this node while it had no cluster; "": none */
     struct form_word *form_word GUARDED_BY(lock); /* the waiting administrator's */
     bool joining;
@@ -247,7 +248,7 @@ uint64_t changes_told_upto(struct topology_store *t);
 /* ---- forming.c and join.c */
 void forming_open(struct topology_store *t);
 void forming_start(struct topology_store *t);
-void forming_rediscover(struct topology_store *t); /* a member: follows shared seed names while a node is missing */
+void forming_rediscover(struct topology_store *t); /* a member: follows its own IP address, and shared seed names while a node is missing */
 void forming_close(struct topology_store *t);
 void forming_handle_probe(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload);
 /* A member that hears no leader: it may have been removed while it was away, and nobody sends it the log that says so. */

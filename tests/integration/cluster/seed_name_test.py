@@ -140,6 +140,38 @@ def nodes_known_by_ip_start_in_order_and_return_with_other_addresses():
                 )
 
 
+def set_alias(ip):
+    with socket.socket(type=socket.SOCK_DGRAM) as s:
+        fcntl.ioctl(s, SIOCSIFADDR, struct.pack("16sH2x4s16x", b"lo:1", socket.AF_INET, socket.inet_aton(ip)))
+
+
+@test("faults", cases={"on_one_address": ("127.0.1.3", "127.0.1.3"), "on_all_addresses": ("0.0.0.0", "127.0.0.1")})
+def a_node_that_joined_a_list_of_seeds_returns_with_another_address(listen, expected):
+    with pods(1, "--cluster.secret=s") as c:
+        seed = c.members[0]
+        seed.seeds = ["127.0.1.1:9000"]
+        eventually(seed.begin().is_ready)
+        joiner = add_pod(c, 2, "--cluster.secret=s")
+        joiner.seeds, joiner.ip = seed.seeds, ALIAS_IP
+        joiner.command = lambda: [*Node.command(joiner), f"--cluster.listen={joiner.ip}:9001"]
+
+        def await_address(ip):
+            address = f" {ip}:{joiner.ports['resp']}".encode()
+            eventually(joiner.is_ready)
+            eventually(lambda: address in Resp(seed.ports["resp"]).call("CLUSTER", "NODES"))
+
+        joiner.begin()
+        await_address(ALIAS_IP)
+        joiner.kill()
+        set_alias("198.51.100.1")
+        try:
+            joiner.ip = listen
+            joiner.begin()
+            await_address(expected)
+        finally:
+            set_alias(ALIAS_IP)
+
+
 @test("slow", "faults")
 def a_lost_volume_waits_for_its_cluster_and_replaces_its_identity():
     with pods(3, EXPECT_THREE) as c:
