@@ -32,6 +32,7 @@ libserver_a_SOURCES += \
 libserver_a_SOURCES += \
 	%D%/definitions/apply.c %D%/definitions/definitions.h %D%/definitions/items.c \
 	%D%/definitions/kafka_objects.c %D%/definitions/load.c %D%/definitions/private.h \
+	%D%/definitions/first_start.c %D%/definitions/removed_users.c \
 	%D%/definitions/users.c %D%/definitions/yaml_format.c %D%/definitions/yaml_to_json.c
 libserver_a_SOURCES += \
 	%D%/cdc/capture.h %D%/cdc/deltas.c %D%/cdc/value_json.c %D%/cdc/manager.c \

@@ -757,6 +757,8 @@ static int start(struct server *s)
 
     topo_events_open();
     if (err == 0)
+        err = definitions_begin(s->internal->definitions, s->config->node_data_dir);
+    if (err == 0)
         err = server_open_tls(s);
     if (err == 0)
         err = server_audit_start(s);

@@ -11,13 +11,18 @@
 enum { RETRY_MS = 200, GIVE_UP_US = 120000000 };
 
 static const struct step {
-    const char *kind;
+    const char *kind; /* NULL: the users that delete_when_removed no longer lists */
     item_plan_fn *plan;
 } steps[] = {
+    {NULL, removed_user_plan},
+    {NULL, listed_user_plan_mark},
+    {"listed", listed_user_plan_mark},
     {"acls", declared_acl_plan},
+    {"redis", declared_redis_plan_mark_off},
     {"redis", declared_redis_plan_early},
     {"users", declared_user_plan},
     {"redis", declared_redis_plan}, /* a new password has removed those in the rules */
+    {"redis", declared_redis_plan_mark_on},
     {"users", declared_user_plan_verifiers},
     {"redis", declared_redis_plan_verifiers},
     {"topics", declared_topic_plan},
@@ -50,7 +55,7 @@ static int apply_item(const struct definitions *d, struct server *s, item_plan_f
 
 static int apply_step(const struct definitions *d, struct server *s, struct step step, struct buf *why)
 {
-    json_t *items = definitions_list(d, step.kind);
+    json_t *items = step.kind == NULL ? removed_users_list(d, s) : definitions_list(d, step.kind);
     int err = 0;
 
     for (size_t i = 0; err == 0 && i < json_array_size(items); i++)
@@ -59,7 +64,7 @@ static int apply_step(const struct definitions *d, struct server *s, struct step
     return err;
 }
 
-static int apply_phase(const struct definitions *d, struct server *s, enum definitions_phase phase,
+static int apply_files(const struct definitions *d, struct server *s, enum definitions_phase phase,
                        struct buf *why)
 {
     json_t *document = definitions_of_rabbitmq(d);
@@ -72,6 +77,23 @@ static int apply_phase(const struct definitions *d, struct server *s, enum defin
     if (err == 0 && phase == DEFINITIONS_METADATA)
         err = apply_step(d, s, (struct step){"users", declared_user_plan_default_vhost}, why);
     json_decref(document);
+    return err;
+}
+
+static int apply_phase(const struct definitions *d, struct server *s, enum definitions_phase phase,
+                       struct buf *why)
+{
+    bool first = d->at_first_start != NULL && first_start_is_pending(s);
+    int err = apply_files(first ? d->at_first_start : d, s, phase, why);
+    json_t *place;
+
+    if (err < 0 || d->at_first_start == NULL || phase != DEFINITIONS_ROUTING)
+        return err;
+    if (!first)
+        diag_info("definitions marked first_start_only were skipped", "why=\"%s\"", "the data is not new");
+    place = json_pack("{s:s}", API_PLACE, "first_start_only");
+    err = apply_item(d, s, first_start_plan_done, place, why);
+    json_decref(place);
     return err;
 }
 
@@ -101,6 +123,8 @@ int definitions_apply(const struct definitions *d, struct server *s, enum defini
         if (err < 0 && err != ERR_CLOSED)
             log_failure(retries, &why);
         buf_fini(&why);
+        if (err == 0 && phase == DEFINITIONS_ROUTING)
+            return first_start_end(s);
         if (!retries)
             return err;
         thread_sleep_ms(RETRY_MS);

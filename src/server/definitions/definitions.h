@@ -12,6 +12,9 @@ struct server;
 /* Reads and validates the files. *ret is NULL if `paths` is empty. On ERR_INVALID, appends a line to `why`. */
 int definitions_load(const struct config_list *paths, struct definitions **ret, struct buf *why);
 void definitions_free(struct definitions *d); /* NULL is fine */
+/* Notes whether this is the first start. Call it before the data directory is written. Logs its errors. `d` may
+ * be NULL. */
+int definitions_begin(const struct definitions *d, const char *data_dir);
 
 enum definitions_phase {
     DEFINITIONS_METADATA, /* whatever needs only the topology */

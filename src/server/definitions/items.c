@@ -23,7 +23,16 @@ static const struct kind {
     {"redis", false, {"name"}},
     {"acls", false, {NULL}},
     {"topics", false, {"name"}},
+    {"listed", false, {"name"}},
 };
+
+bool definitions_take_file(struct definitions *d, bool first_start_only)
+{
+    if (!first_start_only || d->includes_first_start)
+        return true;
+    d->has_skipped = true;
+    return false;
+}
 
 void item_set_place(json_t *item, char *place)
 {

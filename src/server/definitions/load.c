@@ -18,14 +18,18 @@ static bool read_json(struct definitions *d, const char *path, const char *text,
 {
     json_error_t error;
     json_t *document = json_loads(text, JSON_ALLOW_NUL, &error);
+    const json_t *once = json_object_get(document, "first_start_only");
     bool good = false;
 
     if (document == NULL) /* error.text quotes the file */
         buf_printf(why, "%s:%d: invalid JSON at column %d", path, error.line, error.column);
     else if (!json_is_object(document))
         buf_printf(why, "%s:1: definitions must be a JSON object", path);
+    else if (once != NULL && !json_is_boolean(once))
+        buf_printf(why, "%s: first_start_only must be true or false", path);
     else
-        good = definitions_put_rabbitmq(d, path, document, why);
+        good =
+            !definitions_take_file(d, json_is_true(once)) || definitions_put_rabbitmq(d, path, document, why);
     json_decref(document);
     return good;
 }
@@ -147,16 +151,13 @@ static bool check_all(const struct definitions *d, struct buf *why)
     return good;
 }
 
-int definitions_load(const struct config_list *paths, struct definitions **ret, struct buf *why)
+static struct definitions *read_all(const struct config_list *paths, bool first_start, struct buf *why)
 {
-    struct definitions *d;
+    struct definitions *d = mem_zalloc(sizeof(*d));
     bool good = true;
 
-    *ret = NULL;
-    if (paths->count == 0)
-        return 0;
-    d = mem_zalloc(sizeof(*d));
     d->kinds = json_object();
+    d->includes_first_start = first_start;
     for (unsigned i = 0; good && i < paths->count; i++) {
         const char *path = paths->items[i];
         struct stat st;
@@ -164,7 +165,23 @@ int definitions_load(const struct config_list *paths, struct definitions **ret, 
         good = stat(path, &st) == 0 && S_ISDIR(st.st_mode) ? read_directory(d, path, why)
                                                            : read_file(d, path, why);
     }
-    if (!good || !check_all(d, why)) {
+    if (good && check_all(d, why))
+        return d;
+    definitions_free(d);
+    return NULL;
+}
+
+int definitions_load(const struct config_list *paths, struct definitions **ret, struct buf *why)
+{
+    struct definitions *d;
+
+    *ret = NULL;
+    if (paths->count == 0)
+        return 0;
+    d = read_all(paths, false, why);
+    if (d != NULL && d->has_skipped)
+        d->at_first_start = read_all(paths, true, why);
+    if (d == NULL || (d->has_skipped && d->at_first_start == NULL)) {
         buf_put_u8(why, '\n');
         definitions_free(d);
         return ERR_INVALID;
@@ -177,6 +194,7 @@ void definitions_free(struct definitions *d)
 {
     if (d == NULL)
         return;
+    definitions_free(d->at_first_start);
     json_decref(d->kinds);
     mem_free(d);
 }

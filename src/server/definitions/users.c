@@ -13,6 +13,8 @@
 
 enum { NAME_BYTES_MAX = 255, SCRAM_PASSWORDS_MAX = 7 /* in rules; a user keeps verifiers for eight */ };
 
+#define DECLARED_OFF_SETTING "definitions.off." /* + name: the files disabled this user */
+
 static bool has_hash(const struct topo_user *u)
 {
     static const uint8_t none[sizeof(u->hash)];
@@ -175,18 +177,84 @@ bool declared_redis_check(const struct definitions *d, const json_t *item, struc
 }
 
 /* Older nodes would give the user all databases, so it gets no access until they are upgraded. */
-static void disable_if_databases_are_limited(struct slice name, struct buf *text)
+static bool needs_newer_level(const struct topology *v, const struct acl_rules *rules)
+{
+    return v->level < EFFECTIVE_SETTINGS_LEVEL && acl_rules_limit_databases(rules);
+}
+
+static void read_declared_rules(const json_t *item, struct acl_rules *ret)
+{
+    struct buf text = {0};
+
+    CHECK(write_rules(item, &text, NULL));
+    acl_rules_read(ret, buf_slice(&text));
+    buf_fini(&text);
+}
+
+static bool is_declared_off(const struct server *s, const json_t *item)
 {
     struct acl_rules rules;
+    bool off;
 
-    acl_rules_read(&rules, buf_slice(text));
-    if (acl_rules_limit_databases(&rules)) {
+    read_declared_rules(item, &rules);
+    off = needs_newer_level(topology_pin(s->topology), &rules) || !rules.on;
+    topology_unpin(s->topology);
+    acl_rules_fini(&rules);
+    return off;
+}
+
+/* The files enable only a user that they disabled themselves. The mark is set before the rules are applied and
+ * removed afterwards, so a crash between the two commands does not look like an administrator's action. */
+void declared_redis_plan_mark_off(const struct definitions *d, const struct server *s, const json_t *item,
+                                  struct buf *command)
+{
+    (void)d;
+    if (is_declared_off(s, item))
+        definitions_plan_mark(s, DECLARED_OFF_SETTING, item, true, command);
+}
+
+static bool was_disabled_by_administrator(const struct topology *v, const struct topo_user *u)
+{
+    char *mark;
+    bool by_files;
+
+    if (u == NULL || !topo_user_has_rule(u, SLICE_LIT("off")))
+        return false;
+    mark = mem_printf(DECLARED_OFF_SETTING "%.*s", (int)u->name.len, (const char *)u->name.data);
+    by_files = topo_config(v, mark).data != NULL;
+    mem_free(mark);
+    return !by_files;
+}
+
+void declared_redis_plan_mark_on(const struct definitions *d, const struct server *s, const json_t *item,
+                                 struct buf *command)
+{
+    struct slice name = item_text(item, "name");
+    const struct topology *v = topology_pin(s->topology);
+
+    (void)d;
+    if (was_disabled_by_administrator(v, topo_user_find(v, name)))
+        diag_warn("a declared user stays disabled", "user=\"%.*s\" hint=\"gomsgctl user enable NAME\"",
+                  (int)name.len, (const char *)name.data);
+    topology_unpin(s->topology);
+    if (!is_declared_off(s, item))
+        definitions_plan_mark(s, DECLARED_OFF_SETTING, item, false, command);
+}
+
+static void write_effective_rules(const struct topology *v, const json_t *item, struct buf *out)
+{
+    struct slice name = item_text(item, "name");
+    struct acl_rules rules;
+
+    read_declared_rules(item, &rules);
+    if (needs_newer_level(v, &rules)) {
         diag_error("a declared user is disabled: database permissions need a newer version on all nodes",
                    "user=\"%.*s\"", (int)name.len, (const char *)name.data);
         (void)acl_rules_change(&rules, SLICE_LIT("reset"));
-        buf_clear(text);
-        acl_rules_write(&rules, text);
     }
+    if (was_disabled_by_administrator(v, topo_user_find(v, name)))
+        rules.on = false;
+    acl_rules_write(&rules, out);
     acl_rules_fini(&rules);
 }
 
@@ -199,9 +267,7 @@ void declared_redis_plan(const struct definitions *d, const struct server *s, co
     bool keeps_password = definitions_find(d, "users", item) != NULL;
     struct buf text = {0};
 
-    CHECK(write_rules(item, &text, NULL));
-    if (v->level < EFFECTIVE_SETTINGS_LEVEL)
-        disable_if_databases_are_limited(name, &text);
+    write_effective_rules(v, item, &text);
     if (old == NULL || !slice_eq(old->rules, buf_slice(&text)) || (!keeps_password && has_hash(old)))
         topo_cmd_user_rules(command, name, old == NULL ? SLICE_NONE : old->rules, buf_slice(&text),
                             keeps_password);

@@ -5,7 +5,7 @@
 
 enum { PASSWORD_FILE_MAX = 4096 };
 
-enum shape { TEXT, WORDS, MAPPING, ENTRIES };
+enum shape { TEXT, FLAG, WORDS, NAMES, MAPPING, ENTRIES };
 
 struct field {
     const char *name; /* NULL ends a table */
@@ -41,10 +41,9 @@ static const struct field topic_fields[] = {
     {0},
 };
 static const struct field file_fields[] = {
-    {"users", ENTRIES, false, user_fields},
-    {"acls", ENTRIES, false, acl_fields},
-    {"topics", ENTRIES, false, topic_fields},
-    {0},
+    {"users", ENTRIES, false, user_fields},      {"acls", ENTRIES, false, acl_fields},
+    {"topics", ENTRIES, false, topic_fields},    {"first_start_only", FLAG, false, NULL},
+    {"delete_when_removed", NAMES, false, NULL}, {0},
 };
 
 static bool is_list_of(const json_t *value, json_type type)
@@ -61,6 +60,11 @@ static const char *shape_error(const json_t *value, enum shape shape)
     switch (shape) {
     case TEXT:
         return json_is_string(value) ? NULL : "a single value";
+    case FLAG:
+        return slice_ieq(api_slice(value), "true") || slice_ieq(api_slice(value), "false") ? NULL
+                                                                                           : "true or false";
+    case NAMES:
+        return is_list_of(value, JSON_STRING) ? NULL : "a list of user names";
     case WORDS:
         return json_is_string(value) || is_list_of(value, JSON_STRING) ? NULL : "a list of words";
     case MAPPING:
@@ -175,20 +179,39 @@ static void put_all(struct definitions *d, const json_t *root, const char *kind)
         definitions_put(d, kind, json_incref(json_array_get(items, i)));
 }
 
+static void put_listed_users(struct definitions *d, const json_t *root)
+{
+    const json_t *names = json_object_get(root, "delete_when_removed");
+
+    d->deletes_removed_users |= names != NULL;
+    for (size_t i = 0; i < json_array_size(names); i++)
+        definitions_put(d, "listed",
+                        json_pack("{s:O, s:O}", "name", json_array_get(names, i), API_PLACE,
+                                  json_object_get(root, API_PLACE)));
+}
+
+static bool put_file(struct definitions *d, const char *path, const json_t *root, struct buf *why)
+{
+    const json_t *users = json_object_get(root, "users");
+
+    for (size_t i = 0; i < json_array_size(users); i++)
+        if (!put_user(d, path, json_array_get(users, i), why))
+            return false;
+    put_all(d, root, "acls");
+    put_all(d, root, "topics");
+    put_listed_users(d, root);
+    return true;
+}
+
 bool definitions_read_yaml(struct definitions *d, const char *path, const char *text, struct buf *why)
 {
     json_t *root = definitions_parse_yaml(path, text, why);
-    const json_t *users = json_object_get(root, "users");
     bool good = json_is_null(root) || (json_is_object(root) && check_fields(root, file_fields, why));
 
     if (json_is_array(root) || json_is_string(root))
         buf_printf(why, "%s:1: the file must be a mapping with users, acls or topics", path);
-    for (size_t i = 0; good && i < json_array_size(users); i++)
-        good = put_user(d, path, json_array_get(users, i), why);
-    if (good) {
-        put_all(d, root, "acls");
-        put_all(d, root, "topics");
-    }
+    if (good && definitions_take_file(d, slice_ieq(item_text(root, "first_start_only"), "true")))
+        good = put_file(d, path, root, why);
     json_decref(root);
     return good;
 }

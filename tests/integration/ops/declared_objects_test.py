@@ -123,6 +123,56 @@ def a_restart_applies_only_what_changed():
         assert changed > unchanged == raft_bytes_of_restart(node)
 
 
+def who_logs_in(node, *names, password="pw"):
+    return [name for name in names if Resp(node.ports["resp"]).pipeline([("AUTH", name, password)]) == [b"OK"]]
+
+
+@test
+def only_the_one_who_disabled_a_user_enables_it():
+    files = {
+        "a.yaml": "users: [{name: plain, password: pw}, {name: limited, password: pw, redis: '~a* +get'}]",
+        "b.acl": "user on on >pw +get\nuser off off >pw +get\n",
+    }
+    names = "plain", "limited", "on", "off"
+    with mounted(files) as folder, Node(*SMALL, "--node.definitions=" + folder).start() as node:
+        assert who_logs_in(node, *names) == ["plain", "limited", "on"]
+        for name in "plain", "limited", "on":
+            ctl(node, "user", "disable", name)
+        Path(folder, "b.acl").write_text("user on on >pw +set\nuser off on >pw +get\n")
+        assert who_logs_in(node.restart(), *names) == ["off"] and "stays disabled" in node.log()
+        ctl(node, "user", "enable", "on")
+        ctl(node, "user", "disable", "off")
+        assert who_logs_in(node.restart(), *names) == ["on"]
+        assert redis(node, "on", "pw").pipeline([("GET", "k")])[0].args[0].startswith("NOPERM")
+
+
+ONCE = {"once.yaml": "{first_start_only: true, users: [{name: ada, password: pw}, {name: bob, password: pw}]}"}
+
+
+@test
+def a_failed_first_start_is_completed_and_then_never_repeated():
+    broken = json.dumps({"permissions": [{"user": "nobody", "vhost": "/", **ALL}]})
+    with mounted({**ONCE, "z.json": broken}) as folder, Node(*SMALL, "--node.definitions=" + folder) as node:
+        with contextlib.suppress(StartError):
+            node.start()
+        assert node.wait(60) != 0
+        Path(folder, "z.json").write_text("{}")
+        Path(folder, "once.yaml").write_text(ONCE["once.yaml"].replace("bob", "eve"))
+        assert who_logs_in(node.start(), "ada", "eve") == ["ada", "eve"]
+        ctl(node, "user", "password", "ada", stdin="new\n")
+        ctl(node, "user", "delete", "eve")
+        assert who_logs_in(node.restart(), "ada", "eve") == [] and who_logs_in(node, "ada", password="new") == ["ada"]
+
+
+@test("slow")
+def a_node_that_joins_does_not_repeat_the_first_start():
+    with mounted(ONCE) as folder, Cluster(3, "--node.definitions=" + folder) as cluster:
+        ctl(cluster.members[0], "user", "delete", "ada")
+        joiner = cluster.add("n4", "--node.definitions=" + folder).begin()
+        eventually(joiner.is_ready, timeout=60)
+        assert who_logs_in(joiner, "ada", "bob") == ["bob"]
+
+
 @test("slow", "faults")
 def all_nodes_apply_at_once_and_nobody_gets_in_earlier():
     with mounted(FILES) as folder, Cluster(3, "--node.definitions=" + folder, start=False) as cluster:
@@ -159,6 +209,10 @@ def errors_name_the_place_and_no_password():
         ("a.yaml", "acls: [{user: a, operations: all, resource: cluster, deny: maybe}]", ":1: deny must"),
         ("a.yaml", "topics: [{name: t, partitions: 0}]", ":1: partitions must"),
         ("a.yaml", "topics:\n- name: t\n  config: {retention.ms: x}", ":3: "),
+        ("a.yaml", "first_start_only: maybe", ":1: first_start_only must"),
+        ("a.json", '{"first_start_only": "true"}', ": first_start_only must"),
+        ("a.yaml", "{first_start_only: true, users: [{name: a}]}", ":1: a user needs"),
+        ("a.yaml", "delete_when_removed: a", ":1: delete_when_removed must"),
         ("a.txt", "", ": the name must end"),
     ]:
         with mounted({name: text}) as folder:
