@@ -65,6 +65,8 @@ def scaling_keeps_the_secrets_and_the_pod_template():
 
     helm("install", "gomsg", values={})
     before = state()
+    probe = before[1]["spec"]["containers"][0]["livenessProbe"]
+    assert probe["periodSeconds"] * probe["failureThreshold"] + probe["terminationGracePeriodSeconds"] <= 90, probe
     helm("upgrade", "gomsg", values={"replicas": 5})
     assert state() == before
     assert "cannot scale down" in error_of("upgrade", "gomsg", values={"replicas": 1})

@@ -76,6 +76,8 @@ shutdown:
   quorumWaitSeconds: 120
   # How long a drained pod keeps running while Services stop routing to it.
   delaySeconds: 5
+  # How long the server has to exit after SIGTERM before it is killed.
+  killSeconds: 60
 
 podDisruptionBudget:
   enabled: true

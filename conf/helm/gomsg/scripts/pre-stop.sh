@@ -42,11 +42,12 @@ decommission() {
     fi
     touch "$GOMSG_DATA_DIR/$scaled_down_marker"
     # The server exits when it has been removed, which ends the container and this hook.
-    sleep infinity
+    while retry_for 60 timeout 10 gomsgctl check alive; do sleep 5; done
+    log "the server does not respond; stopping before the decommission has finished"
 }
 
 drain() {
-    gomsgctl check ready >/dev/null || return
+    timeout 10 gomsgctl check ready >/dev/null || return
     retry_for "$GOMSG_POD_QUORUM_WAIT_SECONDS" gomsgctl check quorum-critical ||
         log "stopping although the other nodes have no quorum without this one"
     # A drain that an administrator requested must outlast the restart.

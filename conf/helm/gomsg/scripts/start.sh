@@ -55,6 +55,13 @@ reload_renewed_certificates() {
     done
 }
 
+# Kubernetes stops probing a pod that is being deleted, and would wait for its whole grace period.
+# shellcheck disable=SC2317
+stop_server() {
+    kill -TERM "$server"
+    sleep "$GOMSG_POD_KILL_SECONDS" && log "the server ignores SIGTERM; killing it" && kill -KILL "$server" &
+}
+
 for variable in GOMSG_KAFKA_LISTENERS GOMSG_RESP_ADVERTISE GOMSG_RESP_TLS_ADVERTISE; do
     expand_ordinal "$variable"
 done
@@ -65,7 +72,7 @@ done
 checksum=$(certificates_checksum)
 /usr/sbin/gomsgd "$@" &
 server=$!
-trap 'kill -TERM $server' TERM INT
+trap stop_server TERM INT
 trap 'kill -HUP $server' HUP
 undrain_after_restart &
 delete_data_from_before_scale_down &

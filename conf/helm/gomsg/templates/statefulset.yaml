@@ -83,6 +83,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - {name: GOMSG_POD_QUORUM_WAIT_SECONDS, value: "{{ int .Values.shutdown.quorumWaitSeconds }}"}
             - {name: GOMSG_POD_STOP_DELAY_SECONDS, value: "{{ int .Values.shutdown.delaySeconds }}"}
+            - {name: GOMSG_POD_KILL_SECONDS, value: "{{ .Values.shutdown.killSeconds | default 60 | int }}"}
             {{- range $variable, $value := include "gomsg.advertised" . | fromYaml }}
             - {name: {{ $variable }}, value: {{ quote $value }}}
             {{- end }}
@@ -100,11 +101,14 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 150
+            terminationGracePeriodSeconds: 10
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung server ignores SIGTERM, and the pod's grace period is sized for a scale-down.
+            terminationGracePeriodSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
