@@ -17,6 +17,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/json_output_schema.c %D%/schema.def %D%/json_output_schema.h %D%/top/terminal_io.c %D%/top/terminal_io.h %D%/top/top.c %D%/top/top.h \
 	%D%/container/container.h %D%/container/entrypoint.c %D%/container/image_settings.c \
 	%D%/container/kafka_check.c %D%/container/programs.c %D%/container/rabbitmq_check.c \
+	%D%/container/data_markers.c %D%/container/detection.c %D%/container/rabbitmq_image.c \
 	%D%/container/variables.def %D%/container/volume.c %D%/convert/conversion.c %D%/convert/conversion.h \
 	%D%/convert/convert.c %D%/convert/convert.h %D%/convert/kafka.c %D%/convert/kafka.h \
 	%D%/convert/kafka_listeners.c %D%/convert/kafka_settings.def %D%/convert/kafka_syntax.c \

@@ -51,6 +51,7 @@ class Container:
         self.root = self.dir / "scratch/root"
         self.holders, self.process, self.env = [], None, {}
         self.serves = False
+        self.mounts = []
         try:
             self._build(names)
         except BaseException:
@@ -86,9 +87,19 @@ class Container:
         else:
             source.write_text(text)
         os.chown(source, UID, UID)
-        create = 'mkdir -p "$2"' if text is None else 'install -D /dev/null "$2"'
+        self.mounts.append((source, f"{self.root}{target}"))
+        create = 'mkdir -p "$2"' if text is None else 'test -e "$2" || install -D /dev/null "$2"'
         run([*self.inside, "sh", "-ec", create + '; mount --bind "$1" "$2"', "-", source, f"{self.root}{target}"], True)
         return source
+
+    def reset(self):
+        """Stops the server, and removes its data and all mounts."""
+        self.stop()
+        script = f"rm -rf {self.root}/var/lib/gomsg/* {self.root}/dev/shm/*"
+        for source, target in reversed(self.mounts):
+            script += f"; umount {target}; rm -r {source}; find {target} -maxdepth 0 -type f -empty -delete"
+        self.mounts = []
+        run([*self.inside, "sh", "-ec", script], True)
 
     def _argv(self, argv):
         env = {"PATH": PATH, "GOMSG_NODE_THREADS": "1", "GOMSG_CLUSTER_TOTAL_PARTITIONS": "2", **self.env}

@@ -8,8 +8,6 @@
 
 #include "base/clock.h"
 #include "base/diag.h"
-#include "base/err.h"
-#include "base/fileio.h"
 #include "base/mem.h"
 #include "config/config.h"
 #include "ctl/container/container.h"
@@ -19,8 +17,6 @@
 #define SERVER "/usr/sbin/gomsgd"
 
 enum { EXIT_NOT_FOUND = 127 };
-
-static const char *const origin_names[ORIGIN_COUNT] = {"redis valkey", "kafka", "rabbitmq"};
 
 static bool is_accepted(struct conversion *c, const json_t *finding)
 {
@@ -32,8 +28,9 @@ static bool is_accepted(struct conversion *c, const json_t *finding)
     return false;
 }
 
-/* Logs and clears the findings. Returns false if one of them prevents the start. */
-static bool log_findings(struct conversion *c)
+/* Logs and clears the findings. Returns false if one of them prevents the start. A node with data is not stopped
+ * by a difference, because an upgrade of the image may report one for a setting that has not changed. */
+static bool log_findings(struct conversion *c, bool has_data)
 {
     bool invalid = false, unsupported = false;
     json_t *f;
@@ -41,7 +38,8 @@ static bool log_findings(struct conversion *c)
 
     json_array_foreach (c->findings, i, f) {
         bool unreadable = finding_is(f, SEVERITY_INVALID);
-        bool refused = finding_is(f, SEVERITY_UNSUPPORTED) && !is_accepted(c, f);
+        bool refused = finding_is(f, SEVERITY_UNSUPPORTED) && !is_accepted(c, f) &&
+                       !(has_data && finding_is_difference(c, f));
         const char *message = unreadable ? "invalid setting"
                               : refused  ? "unsupported setting"
                                          : "ignored setting";
@@ -105,10 +103,8 @@ static void export_options(struct conversion *c)
 static void select_listed_origins(struct conversion *c, const char *list)
 {
     for (char **name = conversion_split(c, list, ","); *name != NULL; name++) {
-        int o = 0;
+        enum origin o = origin_of_name(*name);
 
-        while (o < ORIGIN_COUNT && !text_matches(*name, origin_names[o]))
-            o++;
         if (o < ORIGIN_COUNT)
             c->uses[o] = true;
         else if (strcmp(*name, "none") != 0)
@@ -127,56 +123,6 @@ static const char *configured_data_dir(struct conversion *c, char **options)
     return dir;
 }
 
-static bool holds_node(struct conversion *c, const char *data_dir)
-{
-    return access(conversion_printf(c, "%s/node.id", data_dir), F_OK) == 0;
-}
-
-static const char *origin_name(struct conversion *c, enum origin o)
-{
-    return conversion_split(c, origin_names[o], " ")[0];
-}
-
-static const char *marker_path(struct conversion *c, const char *data_dir, enum origin o)
-{
-    return conversion_printf(c, "%s/replaces-%s", data_dir, origin_name(c, o));
-}
-
-/* Records in a new data directory which images it replaces. */
-static void write_markers(struct conversion *c, const char *data_dir)
-{
-    int err = 0;
-
-    if (holds_node(c, data_dir))
-        return;
-    for (enum origin o = 0; o < ORIGIN_COUNT && err == 0; o++) {
-        if (!c->uses[o])
-            unlink(marker_path(c, data_dir, o)); /* left by a start that failed */
-        else if ((err = file_make_dirs(data_dir)) == 0)
-            err = file_replace(marker_path(c, data_dir, o), "", 0);
-    }
-    if (err < 0)
-        conversion_report_at(c, SEVERITY_INVALID, data_dir, "volume", err_text(err));
-}
-
-/* Detected settings can open a protocol, so they apply only to data that was created with them. */
-static bool data_allows_detection(enum origin o, char **options)
-{
-    struct conversion plain;
-    const char *dir;
-    bool allows;
-
-    conversion_init(&plain);
-    dir = volume_choose_data_dir(&plain, configured_data_dir(&plain, options));
-    allows = !holds_node(&plain, dir) || access(marker_path(&plain, dir, o), F_OK) == 0;
-    if (!allows)
-        diag_warn("another image's configuration is ignored, because the data was created without it",
-                  "dir=%s advice=\"to apply it, add %s to GOMSG_IMAGE_REPLACES\"", dir,
-                  origin_name(&plain, o));
-    conversion_fini(&plain);
-    return allows;
-}
-
 /* A container with its own gomsg.yaml or gomsgd options was configured for GoMsg. Other images' variables
  * then come from a shared environment file, and must not open anything. */
 static void read_settings(struct conversion *c, enum origin command, char **arguments)
@@ -184,18 +130,15 @@ static void read_settings(struct conversion *c, enum origin command, char **argu
     const char *list = image_variable(c, "GOMSG_IMAGE_REPLACES");
     bool detect = list == NULL && command == ORIGIN_COUNT && *arguments == NULL &&
                   !volume_is_mounted(IMAGE_CONFIG) && !volume_is_mounted("/etc/gomsg");
-    bool any = false;
 
     if (list != NULL)
         select_listed_origins(c, list);
-    for (enum origin o = 0; o < ORIGIN_COUNT; o++) {
-        if (o == command || c->uses[o] ||
-            (detect && image_is_configured_for(c, o) && data_allows_detection(o, arguments))) {
+    for (enum origin o = 0; o < ORIGIN_COUNT; o++)
+        if (o == command || c->uses[o])
             image_read_settings(c, o, o == command ? arguments : NULL);
-            any = true;
-        }
-    }
-    if (!any && list == NULL)
+    if (detect)
+        image_detect_and_read(c, configured_data_dir(c, arguments));
+    if (list == NULL && !c->uses[ORIGIN_REDIS] && !c->uses[ORIGIN_KAFKA] && !c->uses[ORIGIN_RABBITMQ])
         diag_info("no configuration of another image is used", "advice=\"%s\"",
                   "by default remote clients must log in; GOMSG_IMAGE_REPLACES=redis, kafka or rabbitmq "
                   "admits them as that image does");
@@ -227,21 +170,23 @@ static int execute_server(struct conversion *c, const char *data_dir, char **opt
 static const char *prepare(struct conversion *c, char **options)
 {
     const char *dir = conversion_printf(c, "/dev/shm/gomsg-%llu", (unsigned long long)clock_mono_us());
-    json_t *files = convert_settings(c, dir);
     const char *data_dir = volume_choose_data_dir(c, configured_data_dir(c, options));
-    bool ok = log_findings(c);
+    const char *default_user =
+        c->uses[ORIGIN_RABBITMQ] ? rabbitmq_image_keep_default_user(c, data_dir) : NULL;
+    json_t *files = convert_settings(c, dir);
+    bool has_data = data_holds_node(c, data_dir), ok = log_findings(c, has_data);
 
     if (ok) {
         if (json_object_size(files) > 0 && mkdir(dir, 0700) != 0)
             conversion_report_at(c, SEVERITY_INVALID, dir, "output", strerror(errno));
         else
             convert_write_files(c, files);
-        write_markers(c, data_dir);
+        data_write_markers(c, data_dir, default_user);
         volume_link_control_socket(c, data_dir);
         export_options(c);
     }
     json_decref(files);
-    return ok && log_findings(c) ? data_dir : NULL;
+    return ok && log_findings(c, has_data) ? data_dir : NULL;
 }
 
 /* `command` is the server whose command line `arguments` is, or ORIGIN_COUNT for gomsgd. */

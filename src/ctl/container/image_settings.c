@@ -1,20 +1,18 @@
-/* Reads the variables and mounted files of the Redis, Valkey, Kafka and RabbitMQ images. */
+/* Reads the variables and mounted files of the Redis, Valkey and Kafka images. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/diag.h"
 #include "ctl/container/container.h"
 #include "ctl/convert/kafka.h"
-#include "ctl/convert/rabbitmq.h"
 #include "ctl/convert/redis.h"
 
-#define REDIS_FILES                                                                                          \
-    "{/{usr/local/,}etc/{redis/redis,valkey/valkey},/redis-stack,/opt/bitnami/{redis,valkey}/"               \
-    "{etc,mounted-etc}/{redis,valkey,overrides}}.conf"
-#define KAFKA_FILES                                                                                          \
-    "{/mnt/shared/config,/etc/kafka,/opt/kafka/config,{/opt,}/bitnami/kafka/config}/server.properties"
-#define REDIS_FLAGS "REDIS_ARGS REDIS_EXTRA_FLAGS VALKEY_EXTRA_FLAGS"
+#define BITNAMI_REDIS_VARIABLES                                                                              \
+    "ALLOW_EMPTY_PASSWORD REDIS_EXTRA_FLAGS REDIS_REPLICATION_MODE VALKEY_REPLICATION_MODE "                 \
+    "REDIS_ACLFILE VALKEY_ACLFILE REDIS_PORT_NUMBER VALKEY_PORT_NUMBER "                                     \
+    "REDIS_AOF_ENABLED REDIS_ALLOW_REMOTE_CONNECTIONS VALKEY_ALLOW_REMOTE_CONNECTIONS"
 /* Kubernetes sets these for each service of the namespace. */
 #define SERVICE_LINKS "*_SERVICE_HOST=* *_SERVICE_PORT* *_PORT_[0-9]*_TCP* *_PORT=tcp://*"
 
@@ -26,19 +24,21 @@ static const struct {
 #include "ctl/container/variables.def"
 };
 
-/* Client variables such as REDIS_URL or KAFKA_BROKERS must not be listed: a match can open a protocol. */
-static const struct {
-    const char *variables, *files;
-} signs[ORIGIN_COUNT] = {
-    {"REDIS_PASSWORD REDIS_PASSWORD_FILE VALKEY_PASSWORD VALKEY_PASSWORD_FILE REDIS_REPLICATION_MODE "
-     "VALKEY_REPLICATION_MODE REDIS_ACLFILE " REDIS_FLAGS,
-     REDIS_FILES},
-    {"KAFKA_*LISTENERS KAFKA_*PROCESS_ROLES KAFKA_ADVERTISED_HOST_NAME ALLOW_PLAINTEXT_LISTENER",
-     KAFKA_FILES},
-    {"RABBITMQ_DEFAULT_USER* RABBITMQ_DEFAULT_PASS* RABBITMQ_DEFAULT_VHOST* RABBITMQ_ERL*_COOKIE "
-     "RABBITMQ_CONFIG_FILE* RABBITMQ_SERVER_*_ERL_ARGS",
-     "/etc/rabbitmq/{*.conf,*.config,conf.d/*.conf,enabled_plugins}"},
-};
+static const char *const origin_names[ORIGIN_COUNT] = {"redis valkey", "kafka", "rabbitmq"};
+
+const char *origin_name(struct conversion *c, enum origin o)
+{
+    return conversion_split(c, origin_names[o], " ")[0];
+}
+
+enum origin origin_of_name(const char *name)
+{
+    enum origin o = 0;
+
+    while (o < ORIGIN_COUNT && !text_matches(name, origin_names[o]))
+        o++;
+    return o;
+}
 
 const char *image_variable(struct conversion *c, const char *name)
 {
@@ -57,15 +57,14 @@ const char *image_variable(struct conversion *c, const char *name)
     return text;
 }
 
-static const char *variable_or(const char *name, const char *fallback)
+const char *image_variable_or(const char *name, const char *fallback)
 {
     const char *value = getenv(name);
 
     return value == NULL || value[0] == '\0' ? fallback : value;
 }
 
-/* Returns the name of an entry of `environ` if it matches and has a value, or NULL. */
-static char *match_entry(struct conversion *c, const char *entry, const char *patterns)
+char *image_match_entry(struct conversion *c, const char *entry, const char *patterns)
 {
     char *value = conversion_printf(c, "%s", entry), *name = strsep(&value, "=");
 
@@ -75,25 +74,19 @@ static char *match_entry(struct conversion *c, const char *entry, const char *pa
                : NULL;
 }
 
-bool image_is_configured_for(struct conversion *c, enum origin o)
+bool image_is_yes(const char *name)
 {
-    for (char **entry = environ; *entry != NULL; entry++)
-        if (match_entry(c, *entry, signs[o].variables) != NULL)
-            return true;
-    if (o == ORIGIN_RABBITMQ &&
-        (volume_is_mounted("/var/lib/rabbitmq") || volume_is_mounted("/var/lib/rabbitmq/mnesia")))
-        return true;
-    return *text_glob(c, signs[o].files) != NULL;
+    return text_matches(image_variable_or(name, "no"), "yes true 1");
 }
 
-static void read_files(struct conversion *c, const char *pattern,
-                       void (*reader)(struct conversion *, struct text_file))
+void image_read_files(struct conversion *c, const char *pattern,
+                      void (*reader)(struct conversion *, struct text_file))
 {
     for (char **path = text_glob(c, pattern); *path != NULL; path++)
         reader(c, text_open(c, *path));
 }
 
-static void read_listed_variables(struct conversion *c, enum origin o)
+void image_read_listed_variables(struct conversion *c, enum origin o)
 {
     for (size_t i = 0; i < ARRAY_LEN(variables); i++) {
         const char *value = variables[i].origin == o ? image_variable(c, variables[i].name) : NULL;
@@ -103,7 +96,7 @@ static void read_listed_variables(struct conversion *c, enum origin o)
     }
 }
 
-static bool is_listed(struct conversion *c, const char *name)
+bool image_variable_is_listed(struct conversion *c, const char *name)
 {
     for (size_t i = 0; i < ARRAY_LEN(variables); i++)
         if (text_matches(name, conversion_printf(c, "%s %s_FILE", variables[i].name, variables[i].name)))
@@ -111,22 +104,54 @@ static bool is_listed(struct conversion *c, const char *name)
     return false;
 }
 
+static bool is_bitnami_redis(struct conversion *c)
+{
+    for (char **entry = environ; *entry != NULL; entry++)
+        if (image_match_entry(c, *entry, BITNAMI_REDIS_VARIABLES) != NULL)
+            return true;
+    return *text_glob(c, "/opt/bitnami/{redis,valkey}/*etc/*.conf") != NULL ||
+           volume_is_mounted("/bitnami/redis/data") || volume_is_mounted("/bitnami/valkey/data") ||
+           volume_is_mounted("/bitnami/redis") || volume_is_mounted("/bitnami");
+}
+
+/* Bitnami's image keeps Redis' protected mode, unless ALLOW_EMPTY_PASSWORD turns it off in its own redis.conf. */
+static void read_bitnami_redis_defaults(struct conversion *c)
+{
+    static const char *const remote[] = {"REDIS_ALLOW_REMOTE_CONNECTIONS", "VALKEY_ALLOW_REMOTE_CONNECTIONS"};
+
+    if (!image_is_yes("ALLOW_EMPTY_PASSWORD") ||
+        *text_glob(c, "/opt/bitnami/{redis,valkey}/mounted-etc/{redis,valkey}.conf") != NULL)
+        setting_add(c, ORIGIN_REDIS, "ALLOW_EMPTY_PASSWORD", "protected-mode", "yes");
+    if (!image_is_yes("ALLOW_EMPTY_PASSWORD") && setting_peek(c, ORIGIN_REDIS, "requirepass", NULL) == NULL)
+        conversion_report_at(c, SEVERITY_IGNORED, "environment", "ALLOW_EMPTY_PASSWORD",
+                             "as in Bitnami's image, remote clients need a password unless it is yes");
+    for (size_t i = 0; i < ARRAY_LEN(remote); i++)
+        if (image_variable_or(remote[i], NULL) != NULL && !image_is_yes(remote[i]))
+            setting_add(c, ORIGIN_REDIS, remote[i], "bind", "127.0.0.1");
+}
+
 static void read_redis(struct conversion *c, char **arguments)
 {
-    read_listed_variables(c, ORIGIN_REDIS);
+    image_read_listed_variables(c, ORIGIN_REDIS);
+    if (arguments != NULL && setting_peek(c, ORIGIN_REDIS, "requirepass", NULL) != NULL)
+        diag_info("REDIS_PASSWORD or VALKEY_PASSWORD applies", "note=\"%s\"",
+                  "unlike in the Redis image, it needs no --requirepass");
+    if (arguments == NULL && is_bitnami_redis(c))
+        read_bitnami_redis_defaults(c);
     if (arguments == NULL)
-        read_files(c, REDIS_FILES, redis_conf_read);
+        image_read_files(c, REDIS_FILES, redis_conf_read);
     else
         redis_arguments_read(c, "command", arguments);
     for (char **entry = environ; *entry != NULL; entry++) {
-        const char *name = match_entry(c, *entry, "REDIS_* VALKEY_*");
+        const char *name = image_match_entry(c, *entry, "REDIS_* VALKEY_*");
 
-        if (name == NULL || is_listed(c, name))
+        if (name == NULL || image_variable_is_listed(c, name) ||
+            text_matches(name, "*_ALLOW_REMOTE_CONNECTIONS"))
             continue;
         if (text_matches(name, REDIS_FLAGS))
-            redis_arguments_read(c, name, redis_conf_split(c, name, variable_or(name, "")));
+            redis_arguments_read(c, name, redis_conf_split(c, name, image_variable_or(name, "")));
         else if (text_matches(name, "*_ACLFILE"))
-            redis_acl_read(c, text_open(c, variable_or(name, "")));
+            redis_acl_read(c, text_open(c, image_variable_or(name, "")));
         else
             conversion_report_at(c, SEVERITY_IGNORED, "environment", name,
                                  "the image does not read this variable");
@@ -134,7 +159,7 @@ static void read_redis(struct conversion *c, char **arguments)
 }
 
 /* In a Kafka variable, one underscore stands for a dot, two for an underscore and three for a hyphen. */
-static const char *setting_name(struct conversion *c, const char *variable, enum origin o)
+const char *image_setting_name(struct conversion *c, const char *variable, enum origin o)
 {
     const char *from =
         text_matches(variable, "KAFKA_CFG_*") ? variable + strlen("KAFKA_CFG_") : strchr(variable, '_') + 1;
@@ -180,7 +205,9 @@ static void read_kafka_users(struct conversion *c)
     if (*names != NULL || *passwords != NULL)
         conversion_report_at(c, SEVERITY_INVALID, "environment", "KAFKA_CLIENT_USERS",
                              "KAFKA_CLIENT_PASSWORDS must have one password for each user");
-    for (char **word = conversion_split(c, variable_or("KAFKA_OPTS", ""), " \n\"'"); *word != NULL; word++)
+    image_read_files(c, "{/opt,}/bitnami/kafka/config/kafka_jaas.conf", kafka_jaas_read);
+    for (char **word = conversion_split(c, image_variable_or("KAFKA_OPTS", ""), " \n\"'"); *word != NULL;
+         word++)
         if (text_matches(*word, "-Djava.security.auth.login.config=*"))
             kafka_jaas_read(c, text_open(c, strrchr(*word, '=') + 1));
 }
@@ -195,118 +222,63 @@ static void read_kafka_arguments(struct conversion *c, char **arguments)
     }
 }
 
+/* Each image reads only one of the two prefixes, and the variables do not show which image it was. */
+static void reject_ambiguous_variable(struct conversion *c, const char *name)
+{
+    const char *other = conversion_printf(c, "KAFKA_CFG_%s", name + strlen("KAFKA_"));
+    const char *value = image_variable_or(name, "");
+
+    if (text_matches(name, "*LISTENER* *SASL* *SSL* *AUTHORIZER* *_ACL_* *SUPER_USERS") &&
+        strcmp(image_variable_or(other, value), value) != 0)
+        conversion_report_at(c, SEVERITY_UNSUPPORTED, "environment", name,
+                             conversion_printf(c, "%s has a different value; remove one of them", other));
+}
+
+/* Bitnami's image does not start with a PLAINTEXT listener in that case. */
+static void check_plaintext_is_allowed(struct conversion *c)
+{
+    const char *protocols =
+        conversion_printf(c, "%s,%s", setting_peek(c, ORIGIN_KAFKA, "listeners", ""),
+                          setting_peek(c, ORIGIN_KAFKA, "listener.security.protocol.map", ""));
+
+    if (image_variable_or("ALLOW_PLAINTEXT_LISTENER", NULL) != NULL &&
+        !image_is_yes("ALLOW_PLAINTEXT_LISTENER") && !text_matches(protocols, "*SASL_* *SSL*"))
+        conversion_report_at(c, SEVERITY_UNSUPPORTED, "environment", "ALLOW_PLAINTEXT_LISTENER",
+                             "it is not yes, but no listener uses SASL or TLS");
+}
+
 static void read_kafka(struct conversion *c, char **arguments)
 {
-    const char *host = variable_or("KAFKA_ADVERTISED_HOST_NAME", NULL);
+    const char *host = image_variable_or("KAFKA_ADVERTISED_HOST_NAME", NULL);
 
     if (host != NULL)
-        setting_add(
-            c, ORIGIN_KAFKA, "KAFKA_ADVERTISED_HOST_NAME", "advertised.listeners",
-            conversion_printf(c, "PLAINTEXT://%s:%s", host, variable_or("KAFKA_ADVERTISED_PORT", "9092")));
+        setting_add(c, ORIGIN_KAFKA, "KAFKA_ADVERTISED_HOST_NAME", "advertised.listeners",
+                    conversion_printf(c, "PLAINTEXT://%s:%s", host,
+                                      image_variable_or("KAFKA_ADVERTISED_PORT", "9092")));
     if (arguments == NULL || *arguments == NULL)
-        read_files(c, KAFKA_FILES, kafka_properties_read);
+        image_read_files(c, KAFKA_FILES, kafka_properties_read);
     for (char **entry = environ; *entry != NULL; entry++) {
-        const char *name = match_entry(c, *entry, "KAFKA_*");
+        const char *name = image_match_entry(c, *entry, "KAFKA_*");
 
+        if (name != NULL)
+            reject_ambiguous_variable(c, name);
         if (name != NULL && !text_matches(name, "KAFKA_ADVERTISED_HOST_NAME KAFKA_ADVERTISED_PORT"))
-            setting_add(c, ORIGIN_KAFKA, name, setting_name(c, name, ORIGIN_KAFKA),
-                        text_trim(conversion_printf(c, "%s", variable_or(name, ""))));
+            setting_add(c, ORIGIN_KAFKA, name, image_setting_name(c, name, ORIGIN_KAFKA),
+                        text_trim(conversion_printf(c, "%s", image_variable_or(name, ""))));
     }
     if (arguments != NULL)
         read_kafka_arguments(c, arguments);
+    check_plaintext_is_allowed(c);
     read_kafka_topics(c);
     read_kafka_users(c);
-}
-
-/* Erlang arguments set an application's parameters as -APPLICATION KEY VALUE. */
-static void read_erlang_arguments(struct conversion *c, const char *name)
-{
-    bool in_application = false;
-
-    for (char **word = conversion_split(c, variable_or(name, ""), " \n"); *word != NULL; word++) {
-        if (strchr("-+", **word) != NULL) {
-            in_application = text_matches(*word, "-rabbit*");
-        } else if (in_application && word[1] != NULL) {
-            const char *key = *word++, *value = conversion_split(c, *word, "\"'")[0];
-
-            if (value != NULL &&
-                text_matches(
-                    key,
-                    "load_definitions consumer_timeout heartbeat channel_max frame_max max_message_size"))
-                setting_add(c, ORIGIN_RABBITMQ, name, key, value);
-            else
-                conversion_report_at(c,
-                                     text_matches(key, "log log_levels disk_free_limit vm_memory_*")
-                                         ? SEVERITY_IGNORED
-                                         : SEVERITY_UNSUPPORTED,
-                                     name, text_matches(key, "*[!a-z_]*") ? "erlang-config" : key,
-                                     "settings in Erlang syntax are not read; move them to rabbitmq.conf");
-        }
-    }
-}
-
-static void read_rabbitmq_files(struct conversion *c)
-{
-    const char *file = variable_or("RABBITMQ_CONFIG_FILE", NULL);
-    const char *more = variable_or("RABBITMQ_CONFIG_FILES", "/etc/rabbitmq/conf.d");
-
-    if (file == NULL)
-        read_files(c, "/etc/rabbitmq/rabbitmq.conf", rabbitmq_conf_read);
-    else
-        rabbitmq_conf_read(c, text_open(c, access(file, F_OK) == 0 || text_matches(file, "*.conf")
-                                               ? file
-                                               : conversion_printf(c, "%s.conf", file)));
-    read_files(c, text_matches(more, "*.conf") ? more : conversion_printf(c, "%s/*.conf", more),
-               rabbitmq_conf_read);
-    read_files(c, variable_or("RABBITMQ_ENABLED_PLUGINS_FILE", "/etc/rabbitmq/enabled_plugins"),
-               rabbitmq_terms_read);
-    read_files(c, variable_or("RABBITMQ_ADVANCED_CONFIG_FILE", "/etc/rabbitmq/{advanced,rabbitmq}.config"),
-               rabbitmq_terms_read);
-}
-
-/* Applications use Bitnami's variable names too, so they apply only if nothing else names the user. */
-static void read_bitnami_user(struct conversion *c)
-{
-    const char *password;
-
-    if (setting_take(c, ORIGIN_RABBITMQ, "default_user default_pass") != NULL ||
-        (password = image_variable(c, "RABBITMQ_PASSWORD")) == NULL)
-        return;
-    setting_take(c, ORIGIN_RABBITMQ, "username password password_file vhost");
-    setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_USERNAME", "default_user",
-                variable_or("RABBITMQ_USERNAME", "user"));
-    setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_PASSWORD", "default_pass", password);
-    if (setting_take(c, ORIGIN_RABBITMQ, "default_vhost") == NULL)
-        setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_VHOST", "default_vhost",
-                    variable_or("RABBITMQ_VHOST", "/"));
-}
-
-static void read_rabbitmq(struct conversion *c, char **arguments)
-{
-    if (arguments != NULL && *arguments != NULL)
-        conversion_report_at(c, SEVERITY_INVALID, "command", *arguments,
-                             "rabbitmq-server takes no arguments in this image");
-    read_rabbitmq_files(c);
-    read_listed_variables(c, ORIGIN_RABBITMQ);
-    for (char **entry = environ; *entry != NULL; entry++) {
-        const char *name = match_entry(c, *entry, "RABBITMQ_*");
-
-        if (name == NULL || is_listed(c, name) || text_matches(name, "*_CONFIG_FILE* *_PLUGINS_FILE"))
-            continue;
-        if (text_matches(name, "RABBITMQ_SERVER_*_ARGS"))
-            read_erlang_arguments(c, name);
-        else
-            setting_add(c, ORIGIN_RABBITMQ, name, setting_name(c, name, ORIGIN_RABBITMQ),
-                        variable_or(name, ""));
-    }
-    read_bitnami_user(c);
 }
 
 void image_read_settings(struct conversion *c, enum origin o, char **arguments)
 {
     static void (*const readers[ORIGIN_COUNT])(struct conversion *, char **) = {read_redis, read_kafka,
-                                                                                read_rabbitmq};
+                                                                                rabbitmq_image_read};
 
     c->uses[o] = true;
     readers[o](c, arguments);
+    conversion_note_data_dir(c, o);
 }

@@ -88,6 +88,20 @@ static json_t *find_former_volumes(struct conversion *c)
     return volumes;
 }
 
+bool volume_belongs_to(struct conversion *c, enum origin o)
+{
+    json_t *volumes = json_object();
+    bool found;
+
+    if (c->former_dirs[o] != NULL)
+        add_volumes(c, volumes, c->former_dirs[o], true);
+    add_volumes(c, volumes, usual_dirs[o], false);
+    json_object_del(volumes, "/bitnami");
+    found = json_object_size(volumes) > 0;
+    json_decref(volumes);
+    return found;
+}
+
 /* Existing data decides, so that a change of the mounts never starts an empty node next to it. */
 static const char *choose(struct conversion *c, json_t *volumes)
 {
@@ -143,6 +157,16 @@ const char *volume_choose_data_dir(struct conversion *c, const char *configured)
         check_volume(c, volume, dir);
     }
     json_decref(volumes);
+    return dir;
+}
+
+const char *volume_find_data_dir(struct conversion *c, const char *configured)
+{
+    size_t findings = json_array_size(c->findings);
+    const char *dir = volume_choose_data_dir(c, configured);
+
+    while (json_array_size(c->findings) > findings)
+        json_array_remove(c->findings, findings);
     return dir;
 }
 

@@ -16,6 +16,7 @@ void conversion_init(struct conversion *c)
                              .redis_users = json_object(),
                              .kafka_users = json_object(),
                              .topics = json_array(),
+                             .differences = json_array(),
                              .findings = json_array()};
 }
 
@@ -34,6 +35,7 @@ void conversion_fini(struct conversion *c)
     json_decref(c->topics);
     json_decref(c->rabbitmq_definitions);
     json_decref(c->findings);
+    json_decref(c->differences);
 }
 
 void *conversion_take(struct conversion *c, void *allocation)
@@ -100,6 +102,15 @@ const struct setting *setting_take(struct conversion *c, enum origin o, const ch
     return last;
 }
 
+const char *setting_peek(const struct conversion *c, enum origin o, const char *patterns,
+                         const char *fallback)
+{
+    for (const struct setting *s = c->settings[o]; s != NULL; s = s->next)
+        if (text_matches(s->name, patterns))
+            fallback = s->value;
+    return fallback;
+}
+
 const char *setting_value(struct conversion *c, enum origin o, const char *patterns, const char *fallback)
 {
     const struct setting *s = setting_take(c, o, patterns);
@@ -128,6 +139,20 @@ void conversion_report(struct conversion *c, enum severity severity, const struc
                        const char *reason)
 {
     conversion_report_at(c, severity, s->where, s->name, reason);
+}
+
+void conversion_report_difference(struct conversion *c, const struct setting *s, const char *reason)
+{
+    conversion_report(c, SEVERITY_UNSUPPORTED, s, reason);
+    json_array_append(c->differences, json_array_get(c->findings, json_array_size(c->findings) - 1));
+}
+
+bool finding_is_difference(const struct conversion *c, const json_t *finding)
+{
+    for (size_t i = 0; i < json_array_size(c->differences); i++)
+        if (json_array_get(c->differences, i) == finding)
+            return true;
+    return false;
 }
 
 const char *finding_field(const json_t *finding, const char *name)
@@ -176,9 +201,10 @@ const char *conversion_address(struct conversion *c, const char *host, const cha
     return conversion_printf(c, brackets ? "[%s]:%s" : "%s:%s", host, port);
 }
 
-void conversion_note_data_dir(struct conversion *c, enum origin o, const char *patterns)
+void conversion_note_data_dir(struct conversion *c, enum origin o)
 {
-    const struct setting *s = setting_take(c, o, patterns);
+    static const char *const names[ORIGIN_COUNT] = {"dir", "log.dirs log.dir", "mnesia_base mnesia_dir"};
+    const struct setting *s = setting_take(c, o, names[o]);
 
     if (s == NULL)
         return;

@@ -15,7 +15,7 @@
 enum origin { ORIGIN_REDIS, ORIGIN_KAFKA, ORIGIN_RABBITMQ, ORIGIN_COUNT };
 
 enum severity {
-    SEVERITY_IGNORED,     /* applications work without the setting */
+    SEVERITY_IGNORED,     /* no application notices that the setting is missing */
     SEVERITY_UNSUPPORTED, /* applications would break, or be less secure or durable */
     SEVERITY_INVALID,     /* the input cannot be read */
 };
@@ -30,6 +30,7 @@ struct setting {
 struct conversion {
     bool in_container; /* use the defaults of the official images */
     bool uses[ORIGIN_COUNT];
+    bool resets_default_user; /* RabbitMQ's default user applies at each start */
     struct setting *settings[ORIGIN_COUNT], *last[ORIGIN_COUNT];
     unsigned files_read, settings_read;
     const char *former_dirs[ORIGIN_COUNT]; /* configured data directories, or NULL */
@@ -39,6 +40,7 @@ struct conversion {
     json_t *topics;                        /* as in a YAML definitions file */
     json_t *rabbitmq_definitions;          /* or NULL */
     json_t *findings;                      /* objects: where, setting, severity, reason */
+    json_t *differences;                   /* the findings of conversion_report_difference */
     struct buf allocations;                /* pointers to free */
 };
 
@@ -52,6 +54,9 @@ char **conversion_split(struct conversion *c, const char *text, const char *sepa
 void setting_add(struct conversion *c, enum origin o, const char *where, const char *name, const char *value);
 /* Marks all settings that match as handled, and returns the last one or NULL. See text_matches. */
 const struct setting *setting_take(struct conversion *c, enum origin o, const char *patterns);
+/* Returns the value of the last setting that matches, or `fallback`, and leaves it to the converter. */
+const char *setting_peek(const struct conversion *c, enum origin o, const char *patterns,
+                         const char *fallback);
 const char *setting_value(struct conversion *c, enum origin o, const char *patterns, const char *fallback);
 bool setting_is_overridden(const struct setting *s);
 
@@ -60,6 +65,9 @@ void conversion_report(struct conversion *c, enum severity severity, const struc
                        const char *reason);
 void conversion_report_at(struct conversion *c, enum severity severity, const char *where, const char *name,
                           const char *reason);
+/* Reports an unsupported setting that affects neither access nor durability. */
+void conversion_report_difference(struct conversion *c, const struct setting *s, const char *reason);
+bool finding_is_difference(const struct conversion *c, const json_t *finding);
 bool finding_is(const json_t *finding, enum severity severity);
 const char *finding_field(const json_t *finding, const char *name);
 
@@ -69,6 +77,6 @@ void conversion_set(struct conversion *c, const struct setting *s, const char *o
 void conversion_append(struct conversion *c, const char *option, const char *item);
 const char *conversion_address(struct conversion *c, const char *host, const char *port);
 /* Takes the setting that names the former data directory. */
-void conversion_note_data_dir(struct conversion *c, enum origin o, const char *patterns);
+void conversion_note_data_dir(struct conversion *c, enum origin o);
 
 #endif

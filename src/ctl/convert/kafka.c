@@ -3,9 +3,11 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "ctl/convert/identity.h"
 #include "ctl/convert/mapping.h"
 
+#define NO_LIMIT "9223372036854775807"
 #define SEVERAL_BROKERS "the brokers would become independent servers; form a cluster with cluster.seeds"
 
 static const struct mapping table[] = {
@@ -122,14 +124,30 @@ static void drop_overridden_retention(struct conversion *c)
     }
 }
 
+/* KIP-937: the older property stands in for each newer one that is unset or has its Kafka 3 default. */
+static void expand_timestamp_difference(struct conversion *c)
+{
+    static const char *const names[] = {"log.message.timestamp.before.max.ms",
+                                        "log.message.timestamp.after.max.ms"};
+    const struct setting *s = setting_take(c, ORIGIN_KAFKA, "log.message.timestamp.difference.max.ms");
+    /* Only Kafka 4, which has no ZooKeeper mode, limits timestamps by default. */
+    bool old = setting_peek(c, ORIGIN_KAFKA, "zookeeper.connect", NULL) != NULL;
+
+    for (size_t i = 0; i < ARRAY_LEN(names) && (s != NULL || old); i++)
+        if (strcmp(setting_peek(c, ORIGIN_KAFKA, names[i], NO_LIMIT), NO_LIMIT) == 0)
+            setting_add(c, ORIGIN_KAFKA, s == NULL ? "default" : s->where, names[i],
+                        s == NULL ? NO_LIMIT : s->value);
+}
+
 void kafka_properties_convert(struct conversion *c)
 {
     convert_access(c);
     kafka_identity_convert(c);
     report_other_brokers(c);
     convert_fsync(c);
+    expand_timestamp_difference(c);
     drop_overridden_retention(c);
-    conversion_note_data_dir(c, ORIGIN_KAFKA, "log.dirs log.dir");
+    conversion_note_data_dir(c, ORIGIN_KAFKA);
     mapping_apply(c, ORIGIN_KAFKA, table);
     /* Applications may rely on the record order that Kafka's default of one partition gives. */
     if (json_object_get(c->options, "kafka.num_partitions") == NULL)

@@ -1,4 +1,5 @@
 /* The syntax of java.util.Properties and of JAAS login configurations. */
+#include "base/check.h"
 #include "base/utf8.h"
 #include "ctl/convert/kafka.h"
 
@@ -91,10 +92,38 @@ void kafka_jaas_read(struct conversion *c, struct text_file f)
     setting_add(c, ORIGIN_KAFKA, f.path, "file.sasl.jaas.config", f.rest);
 }
 
+/* Java's tokenizer treats all control characters as white space. */
+#define JAAS_BLANKS " \1\2\3\4\5\6\a\b\t\n\v\f\r\16\17\20\21\22\23\24\25\26\27\30\31\32\33\34\35\36\37"
+
+/* Java makes all other characters part of a word. Finds those that a reader takes for a space, a quote or an
+ * equals sign, or does not see at all. */
+static bool has_misleading_character(const char *word)
+{
+    static const uint32_t ranges[][2] = {{0x80, 0xbf},     {0x34f, 0x34f},   {0x115f, 0x1160},
+                                         {0x1680, 0x1680}, {0x180e, 0x180e}, {0x2000, 0x206f},
+                                         {0x2800, 0x2800}, {0x3000, 0x3002}, {0x3164, 0x3164},
+                                         {0xfe00, 0xff20}, {0xffa0, 0xffa0}};
+
+    for (struct slice rest = slice_str(word); rest.len != 0;) {
+        size_t len = utf8_char_len(rest);
+        uint32_t code = len == 1 ? 0 : rest.data[0] & (0x7fu >> len);
+
+        if (len == 0)
+            return true;
+        for (size_t i = 1; i < len; i++)
+            code = code << 6 | (rest.data[i] & 0x3fu);
+        for (size_t i = 0; i < ARRAY_LEN(ranges); i++)
+            if (code >= ranges[i][0] && code <= ranges[i][1])
+                return true;
+        rest = slice_of(rest.data + len, rest.len - len);
+    }
+    return false;
+}
+
 static const char *skip_blanks_and_comments(const char *at)
 {
     for (;;) {
-        at += strspn(at, " \t\r\n");
+        at += strspn(at, JAAS_BLANKS);
         if (strncmp(at, "//", 2) == 0) {
             at += strcspn(at, "\r\n");
         } else if (strncmp(at, "/*", 2) == 0) {
@@ -111,8 +140,15 @@ static const char *read_token(struct conversion *c, const struct setting *s, con
 {
     const char quote[] = {**at, '\0'}, *token;
 
-    if (**at != '"' && **at != '\'')
-        return read_escaped(c, s->where, at, " \t\r\n={};");
+    if (**at != '"' && **at != '\'') {
+        token = read_escaped(c, s->where, at, JAAS_BLANKS "={};");
+        if (has_misleading_character(token))
+            conversion_report_difference(
+                c, s,
+                "a no-break space, typographic quote or similar character outside quotes "
+                "hides or changes a user; replace it");
+        return token;
+    }
     (*at)++;
     token = read_escaped(c, s->where, at, quote);
     if (**at == '\0')
@@ -128,6 +164,8 @@ json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
     const char *at = s->value, *word = "";
     bool wanted = true;
 
+    if (strncmp(at, "\xef\xbb\xbf", 3) == 0) /* a file's byte order mark */
+        at += 3;
     while (*(at = skip_blanks_and_comments(at)) != '\0') {
         if (*at == '=') {
             const char *value;
@@ -141,6 +179,8 @@ json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
                 wanted = text_matches(word, "*KafkaServer");
         } else {
             word = read_token(c, s, &at);
+            if (wanted && strncmp(word, "user_", 5) == 0 && *skip_blanks_and_comments(at) != '=')
+                conversion_report_difference(c, s, "a user has no password; expected user_NAME=\"PASSWORD\"");
             if (wanted && text_matches(word, "*.*LoginModule") &&
                 !text_matches(word, "*.PlainLoginModule *.ScramLoginModule"))
                 conversion_report(c, SEVERITY_UNSUPPORTED, s,

@@ -45,6 +45,8 @@ static const char *convert_value(struct conversion *c, const char *value, enum u
         return value;
     case UNIT_MS:
         return convert_duration(c, value, "ms", 1);
+    case UNIT_MS_LIMIT:
+        return strtoll(value, NULL, 10) >= CENTURY_MS ? "-1" : convert_duration(c, value, "ms", 1);
     case UNIT_SECONDS:
         return convert_duration(c, value, "s", 1000);
     case UNIT_MINUTES:
@@ -100,6 +102,15 @@ const struct mapping *mapping_find(const struct mapping *table, const char *name
     return NULL;
 }
 
+/* Kafka ignores a name that it does not know. Redis and RabbitMQ refuse it, so it had an effect there. */
+static void report_unknown(struct conversion *c, enum origin o, const struct setting *s)
+{
+    if (o == ORIGIN_KAFKA)
+        conversion_report(c, SEVERITY_IGNORED, s, "Apache Kafka 4.4 has no such broker setting");
+    else
+        conversion_report_difference(c, s, "GoMsg does not know this setting");
+}
+
 void mapping_apply(struct conversion *c, enum origin o, const struct mapping *table)
 {
     for (const struct setting *s = c->settings[o]; s != NULL; s = s->next) {
@@ -108,7 +119,7 @@ void mapping_apply(struct conversion *c, enum origin o, const struct mapping *ta
         if (s->taken)
             continue;
         if (row == NULL)
-            conversion_report(c, SEVERITY_IGNORED, s, "GoMsg does not know this setting");
+            report_unknown(c, o, s);
         else if (row->option == NULL && row->harmless == NULL)
             conversion_report(c, SEVERITY_IGNORED, s, row->reason);
         /* Directives such as rename-command have no harmless value, and every line counts. */
@@ -116,9 +127,11 @@ void mapping_apply(struct conversion *c, enum origin o, const struct mapping *ta
             continue;
         else if (row->option != NULL)
             set_option(c, s, row);
-        else if (s->value[0] != '\0' && !text_matches(s->value, row->harmless))
-            conversion_report(c, SEVERITY_UNSUPPORTED, s, row->reason);
-        else
+        else if (s->value[0] == '\0' || text_matches(s->value, row->harmless))
             conversion_report(c, SEVERITY_IGNORED, s, "this value needs no option");
+        else if (row->differs)
+            conversion_report_difference(c, s, row->reason);
+        else
+            conversion_report(c, SEVERITY_UNSUPPORTED, s, row->reason);
     }
 }

@@ -1,8 +1,10 @@
 /* The rows of the *_settings.def tables. The first row whose patterns match a setting's name applies.
  *
  *   MAP(patterns, option, unit)              sets an option
- *   IGNORED(patterns, reason)                applications work without the setting
- *   UNSUPPORTED(patterns, harmless, reason)  an error, unless the value is empty or matches `harmless` */
+ *   IGNORED(patterns, reason)                no application notices that the setting is missing
+ *   UNSUPPORTED(patterns, harmless, reason)  an error, unless the value is empty or matches `harmless`
+ *   DIFFERS(patterns, harmless, reason)      the same, but it affects neither access nor durability, so the image
+ *                                            only warns if the node already has data */
 #ifndef GM_CTL_CONVERT_MAPPING_H
 #define GM_CTL_CONVERT_MAPPING_H
 
@@ -13,6 +15,7 @@ enum unit {
     UNIT_WORD,
     UNIT_LOG_LEVEL,
     UNIT_MS,
+    UNIT_MS_LIMIT, /* a century or more means no limit */
     UNIT_SECONDS,
     UNIT_MINUTES,
     UNIT_HOURS,
@@ -23,11 +26,14 @@ enum unit {
 struct mapping { /* a row without patterns ends a table */
     const char *patterns, *option, *harmless, *reason;
     enum unit unit;
+    bool differs;
 };
 
 #define MAP(names, target, kind) {.patterns = (names), .option = (target), .unit = UNIT_##kind},
 #define IGNORED(names, why) {.patterns = (names), .reason = (why)},
 #define UNSUPPORTED(names, values, why) {.patterns = (names), .harmless = (values), .reason = (why)},
+#define DIFFERS(names, values, why)                                                                          \
+    {.patterns = (names), .harmless = (values), .reason = (why), .differs = true},
 
 const struct mapping *mapping_find(const struct mapping *table, const char *name);
 /* Maps or reports each setting that has not been taken. */

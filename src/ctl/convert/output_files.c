@@ -56,6 +56,23 @@ static void add_kafka_definitions(struct conversion *c, json_t *files, const cha
     json_decref(content);
 }
 
+/* Redis and Kafka read their users from the configuration at each start, and so does the image. */
+static void add_listed_users(struct conversion *c, json_t *files, const char *dir)
+{
+    json_t *names = json_array(), *content = json_pack("{so}", "delete_when_removed", names), *unused;
+    const char *name;
+
+    json_object_foreach (c->redis_users, name, unused) {
+        if (strcmp(name, "default") != 0)
+            json_array_append_new(names, json_string(name));
+    }
+    json_object_foreach (c->kafka_users, name, unused) {
+        json_array_append_new(names, json_string(name));
+    }
+    add_json_file(c, files, conversion_printf(c, "%s/gomsg-listed.yaml", dir), content);
+    json_decref(content);
+}
+
 /* All protocols share one set of users, so two users of the same name would share their permissions. */
 static void reject_shared_names(struct conversion *c)
 {
@@ -87,6 +104,10 @@ json_t *convert_settings(struct conversion *c, const char *dir)
         add_redis_users(c, files, dir);
     if (json_object_size(c->kafka_users) > 0 || json_array_size(c->topics) > 0)
         add_kafka_definitions(c, files, dir);
+    if (c->in_container && (c->uses[ORIGIN_REDIS] || c->uses[ORIGIN_KAFKA]))
+        add_listed_users(c, files, dir);
+    if (c->rabbitmq_definitions != NULL && !c->resets_default_user)
+        json_object_set_new(c->rabbitmq_definitions, "first_start_only", json_true());
     if (c->rabbitmq_definitions != NULL)
         add_json_file(c, files, conversion_printf(c, "%s/gomsg-rabbitmq.json", dir), c->rabbitmq_definitions);
     return files;

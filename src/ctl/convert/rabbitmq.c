@@ -201,6 +201,6 @@ void rabbitmq_conf_convert(struct conversion *c)
     convert_management(c);
     convert_access(c);
     rabbitmq_identity_convert(c);
-    conversion_note_data_dir(c, ORIGIN_RABBITMQ, "mnesia_base mnesia_dir");
+    conversion_note_data_dir(c, ORIGIN_RABBITMQ);
     mapping_apply(c, ORIGIN_RABBITMQ, table);
 }

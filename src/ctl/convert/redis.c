@@ -15,6 +15,14 @@ bool redis_conf_knows(const char *name)
            mapping_find(table, name) != NULL;
 }
 
+/* Each line sets the limits of one class of clients. */
+static bool is_own_output_limit(const struct setting *s)
+{
+    return text_matches(s->name, "client-output-buffer-limit") && strchr(s->value, ';') == NULL &&
+           !text_matches(s->value,
+                         "normal?0?0?0 pubsub?32mb?8mb?60 replica?256mb?64mb?60 slave?256mb?64mb?60");
+}
+
 static void convert_parameters(struct conversion *c)
 {
     const struct setting *last = NULL;
@@ -22,13 +30,14 @@ static void convert_parameters(struct conversion *c)
 
     for (struct setting *s = c->settings[ORIGIN_REDIS]; s != NULL; s = s->next) {
         const struct mapping *row = mapping_find(table, s->name);
+        bool by_class = is_own_output_limit(s);
 
-        if (row == NULL || row->option == NULL || strcmp(row->option, "resp.parameters") != 0)
+        if (!by_class && (row == NULL || row->option == NULL || strcmp(row->option, "resp.parameters") != 0))
             continue;
         s->taken = true;
-        if (strpbrk(s->value, "; ") != NULL) {
+        if (!by_class && strpbrk(s->value, "; ") != NULL) {
             conversion_report(c, SEVERITY_INVALID, s, "expected one value");
-        } else if (s->value[0] != '\0' && !setting_is_overridden(s)) {
+        } else if (s->value[0] != '\0' && (by_class || !setting_is_overridden(s))) {
             text = conversion_printf(c, "%s%s%s %s", text, last == NULL ? "" : "; ", s->name, s->value);
             last = s;
         }
@@ -120,7 +129,7 @@ static void convert_storage(struct conversion *c)
     else if (text_matches(policy, "no"))
         conversion_report(c, SEVERITY_IGNORED, fsync,
                           "log.fsync also applies to queues and topics, so it is not lowered");
-    conversion_note_data_dir(c, ORIGIN_REDIS, "dir");
+    conversion_note_data_dir(c, ORIGIN_REDIS);
 }
 
 void redis_conf_convert(struct conversion *c)

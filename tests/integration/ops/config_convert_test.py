@@ -21,7 +21,7 @@ maxmemory 1gb
 maxmemory 2m
 appendfsync always
 hash-max-ziplist-entries 64
-made-up yes
+hz 5
 """
 KAFKA = """listeners : SASL_PLAINTEXT://:9092
 ! a comment \\
@@ -92,7 +92,8 @@ def several_files_in_any_encoding():
         assert r.files["gomsg-redis.acl"] == f"user bob on nopass ~a:* +get\nuser default on #{digest} ~* &* +@all\n"
         for file, user in ("gomsg-kafka.yaml", ("ada", "s3 é;")), ("gomsg-rabbitmq.json", ("app", "s3 #x")):
             assert [(u["name"], u["password"]) for u in json.loads(r.files[file])["users"]] == [user]
-        assert ("0:9", "ignored", "made-up") in r.findings
+        assert json.loads(r.files["gomsg-rabbitmq.json"])["first_start_only"] is True
+        assert ("0:9", "ignored", "hz") in r.findings
 
 
 @test
@@ -132,10 +133,77 @@ def unsupported_settings_fail_with_their_line():
         "log.cleanup.policy = compact",
         "listeners = SSL://:9093",
         "auth_backends.1 = ldap",
+        "maxmemory-clients 5%",
+        "enable-module-command yes",
+        "group.max.size = 10",
+        "group.share.delivery.count.limit = 9",
+        "log.cleaner.max.compaction.lag.ms = 1000",
+        "max.connections.per.ip = 5",
+        "offset.metadata.max.bytes = 99999",
+        "replica.selector.class = com.example.Selector",
+        "consumer_max_per_channel = 5",
+        "message_interceptors.incoming.set_header_timestamp.overwrite = true",
+        "definitions.skip_if_unchanged = true",
     ):
         r = convert("\n" + line)
         assert r.code == 1 and ("0:2", "unsupported", line.split()[0]) in r.findings, r
         assert "# 0:2: unsupported" in r.files["gomsg.yaml"]
+
+
+@test
+def only_kafka_ignores_unknown_names():
+    for text, severity in (
+        ("port 6379\nmade-up yes", "unsupported"),
+        ("heartbeat = 5\nmade_up = yes", "unsupported"),
+        ("num.partitions=1\nmade.up=yes", "ignored"),
+    ):
+        assert [s for where, s, _ in convert(text).findings if where == "0:2"] == [severity], text
+
+
+@test
+def built_in_features_are_accepted():
+    plugins = "shovel shovel_management shovel_prometheus federation federation_management queue_federation"
+    r = convert(
+        "[" + ",".join("rabbitmq_" + name for name in plugins.split()) + "].",
+        "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
+        "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+    )
+    assert r.code == 0 and convert("[rabbitmq_event_exchange].").code == 1, r
+
+
+@test
+def limits_are_mapped():
+    before, after = "kafka.timestamp_before_max", "kafka.timestamp_after_max"
+    for text, expected in (
+        ("group.min.session.timeout.ms=0", {"kafka.group_min_session_timeout": "0"}),
+        ("group.max.session.timeout.ms=3600000", {"kafka.group_max_session_timeout": "3600000ms"}),
+        ("offset.metadata.max.bytes=16384", {"kafka.offset_metadata_max_bytes": "16384"}),
+        ("producer.id.expiration.ms=5000", {"kafka.producer_id_expiration": "5000ms"}),
+        ("log.message.timestamp.after.max.ms=9223372036854775807", {after: "-1"}),
+        (
+            "log.message.timestamp.difference.max.ms=7\nlog.message.timestamp.after.max.ms=9",
+            {before: "7ms", after: "9ms"},
+        ),
+        ("zookeeper.connect=zk:2181", {after: "-1"}),
+        (
+            "client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit pubsub 1gb 0 0",
+            {"resp.parameters": "client-output-buffer-limit pubsub 1gb 0 0"},
+        ),
+    ):
+        r = convert(text)
+        assert r.code == 0 and expected.items() <= r.options.items(), r
+
+
+@test
+def no_character_hides_a_jaas_user():
+    entry = 'a.PlainLoginModule required user_ada="x"%suser_bob%s"y";'
+    forms = "sasl.jaas.config=%s", "KafkaServer {\n%s\n};"
+    for form in forms:
+        for gap, sign in *((c, "=") for c in "\xa0\u2003\u200b\u202f\u3000\ufeff"), (" ", "\xa0="), (" ", " "):
+            r = convert(form % (entry % (gap, sign)))
+            assert r.code == 1 and any(f[1] == "unsupported" and "jaas" in f[2] for f in r.findings), (gap, sign, r)
+        r = convert(form % (entry.replace("bob", "zoë") % ("\f", "=")))
+        assert r.code == 0 and [u["name"] for u in json.loads(r.files["gomsg-kafka.yaml"])["users"]] == ["ada", "zoë"]
 
 
 @test

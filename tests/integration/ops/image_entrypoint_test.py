@@ -1,13 +1,15 @@
 """The image with the variables, commands, mounts and health checks of other servers' images."""
 
+import contextlib
 import json
 import os
+import signal
 import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from image_container import Container
-from runner import run_tests, test
+from runner import TOP, run_tests, test
 
 RABBITMQ_CHECKS = [
     *(
@@ -220,6 +222,34 @@ def a_shared_environment_does_not_open_existing_data():
         assert c.start(KAFKA_LISTENERS="PLAINTEXT://:9092", RABBITMQ_ERLANG_COOKIE="x", REDIS_ARGS="--appendonly yes")
         assert open_protocols(c) == [], open_protocols(c)
         assert c.shell("redis-cli get k").stdout == "v\n" and "created without it" in c.log()
+
+
+@test
+def a_difference_stops_only_a_new_node():
+    with Container() as c:
+        command = "redis-server", "--maxmemory-clients", "5%"
+        assert not c.start(*command) and 'setting="maxmemory-clients"' in c.log()
+        assert c.start("redis-server") and c.start(*command) and 'setting="maxmemory-clients"' in c.log()
+        assert not c.start("redis-server", "--rename-command", "FLUSHALL", "x")
+
+
+@test
+def the_chart_kills_a_server_that_ignores_sigterm():
+    with Container() as c:
+        data = c.mount("/var/lib/gomsg")
+        for name in "start.sh", "common.sh":
+            c.mount("/chart/" + name, (TOP / "conf/helm/gomsg/scripts" / name).read_text())
+        pod = {"GOMSG_NODE_NAME": "gomsg-0", "GOMSG_CLUSTER_EXPECTED_NODES": "1", "GOMSG_POD_KILL_SECONDS": "0.2"}
+        pod["GOMSG_DATA_DIR"] = "/var/lib/gomsg"
+        assert c.start("bash", "/chart/start.sh", "--node.data_dir=/var/lib/gomsg", **pod)
+        os.kill(int((data / "gomsgd.pid").read_text()), signal.SIGSTOP)
+        c.serves = False
+        c.process.terminate()
+        try:
+            assert c.process.wait(60) == 128 + signal.SIGKILL and "ignores SIGTERM" in c.log()
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(c.process.pid, signal.SIGKILL)
 
 
 run_tests()
