@@ -96,7 +96,7 @@ def start_control_plane():
     spawn("kube-apiserver", "kube-apiserver", *options.split())
     metadata = {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
     eventually(lambda: api("/api/v1/namespaces", "POST", {"metadata": metadata}), 180, 1, retry=OSError)
-    eventually(lambda: kubectl("get", "--raw=/readyz"), 180, 2, retry=OSError)
+    eventually(lambda: kubectl("get", "--raw=/readyz"), 180, 2, retry=AssertionError)
     options = f"--kubeconfig={WORK}/kubeconfig --controllers={CONTROLLERS} --leader-elect=false --secure-port=0"
     spawn("kube-controller-manager", "kube-controller-manager", *options.split(), "--root-ca-file", CERTIFICATE)
     eventually(lambda: api(CORE + "configmaps/kube-root-ca.crt"), 180, 1, retry=OSError)

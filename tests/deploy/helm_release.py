@@ -56,7 +56,7 @@ class Release:
         api(self.statefulset + "/scale", "PATCH", {"spec": {"replicas": replicas}})
 
     def wait_until(self, condition):
-        eventually(lambda: self.kubelet.errors or condition(), 180, 0.5, retry=OSError)
+        eventually(lambda: self.kubelet.errors or condition(), 180, 0.5, retry=(AssertionError, OSError))
         assert not self.kubelet.errors, "\n".join(self.kubelet.errors)
 
     def is_settled(self):
