@@ -104,6 +104,11 @@ kafka:
   # Names and advertised addresses for additional entries of kafka.listen and kafka.tls_listen, as
   # NAME=LISTEN=ADVERTISE
   listeners: []
+  # Principals that may do everything on the Kafka listeners, separated by semicolons, as in Kafka's
+  # super.users
+  super_users: ''
+  # Kafka clients may use resources that no ACL names; false: they need an ACL for every resource
+  allow_everyone_if_no_acl_found: true
   # Maximum number of Kafka connections
   max_connections: 10000
   # Memory limit for groups, offsets and producer state, above which new ones are refused; 0:
@@ -398,6 +403,8 @@ security:
   guest: local
   # Protocols whose remote clients need no authentication: redis, kafka, metrics
   open_protocols: []
+  # Access settings for some listeners, each as a protocol or port followed by NAME=VALUE settings
+  listeners: []
   # Open all protocols and administration to every client; for development only
   development: false
   # Networks of load balancers, such as 10.0.0.0/24, whose client connections must begin with a

@@ -22,7 +22,7 @@ static bool next_verifier(struct reader *r, struct scram_verifier *ret, bool *re
     return false;
 }
 
-static const char *check_scram(const struct topo_user *u, const struct scram_exchange *x,
+static const char *check_scram(const struct topo_user *u, const struct scram_exchange *x, bool only_given,
                                struct scram_verifier *ret)
 {
     const char *why = "the user has no verifier for this mechanism: set its password again";
@@ -30,7 +30,7 @@ static const char *check_scram(const struct topo_user *u, const struct scram_exc
     bool given;
 
     while (next_verifier(&r, ret, &given)) {
-        if (ret->mechanism != x->mechanism)
+        if (ret->mechanism != x->mechanism || (only_given && !given))
             continue;
         if (scram_proof_ok(x, ret))
             return NULL;
@@ -68,6 +68,8 @@ static const char *check_token(struct logins *all, const struct topology *v, con
     struct buf user = {0};
     const char *why = logins_check_token(all, c->secret, &user, &ret->expires_ms);
 
+    if (c->policy->tokens == LISTENER_FALSE)
+        why = "the listener accepts no tokens (security.listeners)";
     if (why == NULL && !c->token_ignores_name && c->user.len != 0 && !slice_eq(c->user, buf_slice(&user)))
         why = "the token belongs to another user";
     if (why == NULL && (v == NULL || !set_user(ret, buf_slice(&user))))
@@ -97,6 +99,10 @@ static const char *check_named(const struct topology *v, const struct login_cred
 
     if (!set_user(ret, c->user))
         return "there is no such user";
+    ret->lacks_account = c->proof == LOGIN_BY_CERTIFICATE && c->face == FACE_KAFKA &&
+                         login_admits_principal(v, c->policy, c->user);
+    if (ret->lacks_account)
+        return NULL;
     if (is_anonymous(u, c)) {
         ret->state = LOGIN_SKIPPED;
         if (!c->admits_anonymous)
@@ -113,7 +119,7 @@ static const char *check_named(const struct topology *v, const struct login_cred
     if (why != NULL || c->proof == LOGIN_BY_CERTIFICATE)
         return why;
     if (c->proof == LOGIN_BY_SCRAM)
-        return check_scram(u, c->scram, &ret->verifier);
+        return check_scram(u, c->scram, login_password_is_for_plain(u, c), &ret->verifier);
     if (c->matched != NULL && still_has(u, c->matched))
         return NULL;
     return topo_login(v, c->user, c->secret, c->admits_guest);
@@ -131,6 +137,8 @@ void login_check(struct logins *all, const struct topology *v, const struct logi
         *ret = (struct login_result){.state = LOGIN_VERIFIED};
         ret->why = check_token(all, v, c, ret);
     }
+    if (ret->why == NULL && ret->scoped.len == 0 && !ret->lacks_account)
+        ret->why = login_listener_refusal(v, c, slice_str(ret->user));
 }
 
 void login_given_of(const struct topology *v, const struct login_creds *c, struct login_given *ret)
@@ -141,6 +149,8 @@ void login_given_of(const struct topology *v, const struct login_creds *c, struc
 
     ret->count = 0;
     if (c->proof != LOGIN_BY_PASSWORD || c->secret.len == 0 || c->secret.len > PASSWORD_MAX)
+        return;
+    if (c->policy->name[0] != '\0') /* as in Kafka, SCRAM credentials are not valid for PLAIN */
         return;
     while (ret->count < ARRAY_LEN(ret->verifiers) && next_verifier(&r, &ret->verifiers[ret->count], &given))
         ret->count += given;

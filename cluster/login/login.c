@@ -16,6 +16,8 @@
 #include "cluster/login/open_kafka.h"
 #include "cluster/login/private.h"
 #include "cluster/topology/acl/principal.h"
+#include "io/conn_relay.h"
+#include "io/listener.h"
 #include "sasl/base64.h"
 
 enum {
@@ -59,10 +61,15 @@ static bool speaks_redis(const struct login *l)
     return l->conn->ops->protocol == CONN_RESP || l->conn->ops->protocol == CONN_CTL;
 }
 
+static bool is_on_loopback(const struct login *l)
+{
+    return conn_peer_is_loopback(l->conn) && !LOGIN_SETTING(l->all, distrust_loopback);
+}
+
 bool login_is_local(const struct login *l)
 {
     return l->conn->ops->protocol == CONN_CTL || LOGIN_SETTING(l->all, development) ||
-           (conn_peer_is_loopback(l->conn) && !LOGIN_SETTING(l->all, distrust_loopback));
+           (is_on_loopback(l) && l->policy->trust_loopback != LISTENER_FALSE);
 }
 
 static bool all_protocols_open(const struct login *l)
@@ -73,7 +80,9 @@ static bool all_protocols_open(const struct login *l)
 static bool auth_optional(const struct login *l)
 {
     return all_protocols_open(l) || (speaks_redis(l) && LOGIN_SETTING(l->all, open_redis)) ||
-           (l->conn->ops->protocol == CONN_KAFKA && LOGIN_SETTING(l->all, open_kafka));
+           (l->conn->ops->protocol == CONN_KAFKA && LOGIN_SETTING(l->all, open_kafka)) ||
+           l->policy->anonymous == LISTENER_ANONYMOUS_ALL ||
+           (l->policy->anonymous == LISTENER_ANONYMOUS_LOCAL && is_on_loopback(l));
 }
 
 bool login_is_for_one_protocol(const struct login *l)
@@ -83,17 +92,33 @@ bool login_is_for_one_protocol(const struct login *l)
 
 bool login_excludes_kafka(const struct login *l)
 {
-    return login_is_for_one_protocol(l) && !LOGIN_SETTING(l->all, open_kafka);
+    if (LOGIN_SETTING(l->all, open_kafka))
+        return false;
+    if (l->policy->users < LISTENER_USERS_OWN || l->scoped.len != 0)
+        return login_is_for_one_protocol(l);
+    return !login_user_belongs(view_of(l), l->user, FACE_KAFKA) &&
+           !LOGIN_SETTING(l->all, allow_unauthenticated);
 }
 
 bool login_excludes_redis(const struct login *l)
 {
-    return login_is_for_one_protocol(l) && !LOGIN_SETTING(l->all, open_redis);
+    return (l->state == LOGIN_SKIPPED || l->lacks_account) && !all_protocols_open(l) &&
+           !LOGIN_SETTING(l->all, open_redis);
 }
 
 static bool admits_guest(const struct login *l)
 {
     return login_is_local(l) || (l->conn->ops->protocol == CONN_AMQP && LOGIN_SETTING(l->all, open_guest));
+}
+
+static void describe_client(const struct login *l, struct login_creds *c)
+{
+    c->policy = l->policy;
+    c->face = speaks_redis(l)                        ? FACE_REDIS
+              : l->conn->ops->protocol == CONN_KAFKA ? FACE_KAFKA
+                                                     : FACE_RABBITMQ;
+    c->on_loopback = login_is_local(l) || is_on_loopback(l);
+    c->admits_guest = admits_guest(l);
 }
 
 static void report(const struct login *l, const char *mechanism, struct slice user, const char *why)
@@ -215,6 +240,16 @@ static bool is_exempt(const struct login *l)
     return l->pending != NULL && l->pending >= l->all->pending + LOGIN_BUCKETS;
 }
 
+static const struct listener_policy *policy_of(const struct logins *all, const struct conn *c)
+{
+    static const struct listener_policy none;
+    const struct conn_origin *origin = conn_get_origin(c);
+
+    if (origin != NULL && origin->node_id != 0)
+        return &all->policies.relayed[origin->is_tls];
+    return conn_listener_policy(c) != NULL ? conn_listener_policy(c) : &none;
+}
+
 int login_begin(struct login *l, struct logins *all, struct conn *c,
                 void (*end)(struct login *l, const char *why))
 {
@@ -222,6 +257,7 @@ int login_begin(struct login *l, struct logins *all, struct conn *c,
     char peer[LOGIN_PEER_MAX];
 
     *l = (struct login){.all = all, .conn = c, .end = end, .since_us = worker_now_us(c->worker)};
+    l->policy = policy_of(all, c);
     if (max != 0 && !auth_optional(l)) {
         conn_peer_text(c, peer, sizeof(peer));
         l->pending = logins_pending_of(all, peer);
@@ -294,6 +330,11 @@ void login_recheck(struct login *l)
             end_login(l, "the user was disabled");
         return;
     }
+    if (l->lacks_account) {
+        if (topo_user_find(view_of(l), l->user) != NULL || topo_user_left_rules(view_of(l), l->user))
+            end_login(l, "a user with the certificate's name was created");
+        return;
+    }
     /* A Redis client admitted as "default" without a password needs no user record. */
     if (speaks_redis(l) && l->state == LOGIN_SKIPPED)
         return;
@@ -323,6 +364,10 @@ void login_exempt_from_limit(struct login *l)
 bool login_skip(struct login *l)
 {
     if (!auth_optional(l))
+        return false;
+    /* As in Kafka, a client whose certificate was refused does not become anonymous. */
+    if (l->policy->certificate_users == LISTENER_CERTIFICATE_ANY && conn_peer_has_certificate(l->conn) &&
+        listener_policy_allows(l->policy, SASL_EXTERNAL))
         return false;
     if (l->state == LOGIN_PENDING)
         l->state = LOGIN_SKIPPED;
@@ -360,6 +405,7 @@ static void admit(struct login *l, struct login_result *found)
     buf_clear(&l->scoped);
     buf_put_slice(&l->scoped, buf_slice(&found->scoped));
     l->state = found->state;
+    l->lacks_account = found->lacks_account;
     l->expires_ms = found->expires_ms;
     stop_pending(l);
 }
@@ -403,7 +449,7 @@ static enum login_verdict attempt(struct login *l, struct login_creds *c, bool m
     CHECK(!a->paused);
     if (l->conn->ops->protocol == CONN_AMQP && __atomic_load_n(&l->all->delays_amqp, __ATOMIC_ACQUIRE))
         return wait_for(a, STARTUP_POLL_MS);
-    c->admits_guest = admits_guest(l);
+    describe_client(l, c);
     c->admits_anonymous = auth_optional(l);
     c->redis = speaks_redis(l);
     /* Redis clients send the name "default" if they have none. */
@@ -545,9 +591,11 @@ static enum login_verdict by_bearer(struct login *l, struct slice message)
     return verdict;
 }
 
-/* Copies the name in the client's certificate to `space`. Empty if there is none. */
+/* Copies the name in the client's certificate to `space`. Empty if it has none, or is not a login here. */
 static struct slice cert_name(const struct login *l, char space[LOGIN_USER_MAX + 1])
 {
+    if (!listener_policy_allows(l->policy, SASL_EXTERNAL))
+        return SLICE_NONE;
     return conn_peer_certificate_name(l->conn, space, LOGIN_USER_MAX + 1) ? slice_str(space) : SLICE_NONE;
 }
 
@@ -559,7 +607,7 @@ bool login_by_certificate(struct login *l)
     char name[LOGIN_USER_MAX + 1];
 
     c.user = cert_name(l, name);
-    c.admits_guest = admits_guest(l);
+    describe_client(l, &c);
     if (c.user.len == 0)
         return false;
     login_check(l->all, view_of(l), &c, &found);
@@ -572,9 +620,23 @@ bool login_offers(const struct login *l, enum sasl_mechanism m)
 {
     char name[LOGIN_USER_MAX + 1];
 
+    if (m >= SASL_MECHANISMS || !listener_policy_allows(l->policy, m))
+        return false;
     if (m == SASL_OAUTHBEARER)
-        return logins_allow_tokens(l->all);
-    return m == SASL_EXTERNAL ? cert_name(l, name).len != 0 : m < SASL_MECHANISMS;
+        return logins_allow_tokens(l->all) && l->policy->tokens != LISTENER_FALSE;
+    return m != SASL_EXTERNAL || cert_name(l, name).len != 0;
+}
+
+bool login_offers_amqplain(const struct login *l)
+{
+    return listener_policy_allows(l->policy, LISTENER_AMQPLAIN);
+}
+
+/* A remote client gets it only from a listener that lists it. */
+bool login_offers_anonymous(const struct login *l)
+{
+    return listener_policy_allows(l->policy, LISTENER_ANONYMOUS) &&
+           (l->policy->refused_mechanisms == 0 ? login_is_local(l) : admits_guest(l));
 }
 
 enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct slice message,

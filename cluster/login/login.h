@@ -14,6 +14,7 @@
 #ifndef GM_CLUSTER_LOGIN_H
 #define GM_CLUSTER_LOGIN_H
 
+#include "base/listener_policy.h"
 #include "cluster/topology/topology.h"
 #include "io/conn.h"
 #include "sasl/sasl.h"
@@ -36,6 +37,12 @@ struct login_settings {
 struct logins *logins_new(struct workers *workers, struct topology_store *topology);
 void logins_free(struct logins *all); /* after the workers stopped; NULL is fine */
 void logins_set(struct logins *all, const struct login_settings *settings);
+/* For clients whose connection has no listener on this node. */
+struct login_policies {
+    struct listener_policy relayed[2]; /* Redis clients of other nodes, without and with TLS */
+    struct listener_policy http;
+};
+void logins_set_policies(struct logins *all, const struct login_policies *policies); /* before any login */
 /* Takes ownership of `keys`, which may be NULL. The strings in `rules` are borrowed permanently. */
 void logins_set_tokens(struct logins *all, struct token_keys *keys, const struct token_rules *rules);
 /* Makes each worker recheck its logins before it handles later mail from this thread. The workers must be
@@ -73,8 +80,9 @@ enum login_state {
 };
 
 struct login {
-    struct logins *all; /* borrowed */
-    struct conn *conn;  /* borrowed */
+    struct logins *all;                   /* borrowed */
+    struct conn *conn;                    /* borrowed */
+    const struct listener_policy *policy; /* borrowed */
     void (*end)(struct login *l, const char *why);
     struct list node;              /* in the worker's list */
     struct login_user *counted;    /* refcounted; holds the bytes of `user` */
@@ -87,12 +95,19 @@ struct login {
     uint32_t *pending;             /* borrowed: its address's pending count, or NULL */
     enum login_state state;
     bool ended;
+    bool lacks_account; /* a Kafka principal that only its certificate identifies */
 };
 
 /* The identity for authorization checks (cluster/topology/acl/principal.h). Empty: none. */
 static inline struct slice login_principal(const struct login *l)
 {
     return l->scoped.len != 0 ? buf_slice(&l->scoped) : l->user;
+}
+
+/* Whether the client has no rights except those that Kafka ACLs give it. */
+static inline bool login_has_only_acls(const struct login *l)
+{
+    return l->lacks_account && l->policy->certificate_users != LISTENER_CERTIFICATE_ANY;
 }
 
 /* Returns ERR_LIMIT and starts nothing if this address has too many unauthenticated connections. */
@@ -107,7 +122,8 @@ void login_tick(struct login *l, uint64_t now_us);
 bool login_is_local(const struct login *l);
 /* Whether only security.open_protocols admits the client, which must then not reach other protocols. */
 bool login_is_for_one_protocol(const struct login *l);
-bool login_excludes_kafka(const struct login *l); /* the same, and Kafka is not open */
+/* Whether Kafka is not open, and the client is admitted only to the protocol of its connection. */
+bool login_excludes_kafka(const struct login *l);
 /* Returns false if the client must log in. Otherwise admits it, unless it is already admitted. */
 bool login_skip(struct login *l);
 /* The client uses a service that needs no login, so it neither times out nor counts as a pending login. It
@@ -121,6 +137,8 @@ void login_missing(struct login *l);
 /* The password may be a token. Without `may_wait`, an attempt that would have to wait is refused. */
 enum login_verdict login_password(struct login *l, struct slice user, struct slice password, bool may_wait);
 bool login_offers(const struct login *l, enum sasl_mechanism m);
+bool login_offers_amqplain(const struct login *l);
+bool login_offers_anonymous(const struct login *l); /* AMQP's mechanism, which logs in as guest */
 /* Handles one client message of an offered mechanism. Appends the response to `answer`; LOGIN_OK may have one
  * too. */
 enum login_verdict login_sasl(struct login *l, enum sasl_mechanism m, struct slice message,

@@ -5,6 +5,7 @@
 #include "base/mutex.h"
 #include "cluster/login/login.h"
 #include "cluster/login/tokens.h"
+#include "cluster/topology/acl/rule.h"
 #include "sasl/scram.h"
 
 enum {
@@ -17,8 +18,9 @@ struct logins {
     struct workers *workers;
     struct topology_store *topology;
     struct login_settings settings; /* each field atomic */
-    bool delays_amqp;               /* atomic */
-    struct list *of_worker;         /* owned: one worker-local list of struct login per worker */
+    struct login_policies policies;
+    bool delays_amqp;       /* atomic */
+    struct list *of_worker; /* owned: one worker-local list of struct login per worker */
     /* Atomic; by address. The second half counts connections after login_exempt_from_limit. */
     uint32_t pending[2 * LOGIN_BUCKETS];
     struct key_provider *provider; /* owned; may be NULL */
@@ -90,14 +92,18 @@ struct login_creds {
     struct slice secret; /* password or token */
     const struct scram_exchange *scram;
     const struct scram_verifier *matched; /* verifier that the password matched; NULL if unknown */
-    bool admits_guest, admits_anonymous;  /* on this protocol, from this address */
-    bool token_ignores_name;              /* as in RabbitMQ */
-    bool redis;                           /* the user "default" exists without a record */
+    const struct listener_policy *policy;
+    enum rule_face face;                 /* of the protocol; HTTP is RabbitMQ's */
+    bool on_loopback;                    /* even if the listener does not trust such clients */
+    bool admits_guest, admits_anonymous; /* on this protocol, from this address */
+    bool token_ignores_name;             /* as in RabbitMQ */
+    bool redis;                          /* the user "default" exists without a record */
 };
 
 struct login_result {
     const char *why, *advice; /* for the operator and the client; `why` is NULL on success */
     enum login_state state;
+    bool lacks_account;
     char user[LOGIN_USER_MAX + 1];
     struct buf scoped; /* owned; as in struct login; empty on a refusal */
     int64_t expires_ms;
@@ -116,6 +122,17 @@ struct login_given {
 void login_given_of(const struct topology *v, const struct login_creds *c, struct login_given *ret);
 /* Slow. Returns NULL if none matches. */
 const struct scram_verifier *login_given_match(const struct login_given *g, struct slice password);
+
+/* ---- listener_users.c: `v` may be NULL ---- */
+
+/* Returns why the listener does not admit this user, whose credentials are valid, or NULL. */
+const char *login_listener_refusal(const struct topology *v, const struct login_creds *c, struct slice name);
+/* Whether the user was created for this protocol or for all, or was given access to it. */
+bool login_user_belongs(const struct topology *v, struct slice name, enum rule_face face);
+/* Whether the user's password is not valid for SCRAM here, because it comes from a JAAS entry for PLAIN. */
+bool login_password_is_for_plain(const struct topo_user *u, const struct login_creds *c);
+/* Whether a Kafka listener admits a certificate with this name although no such user exists. */
+bool login_admits_principal(const struct topology *v, const struct listener_policy *p, struct slice name);
 
 /* ---- scram_verifiers.c ---- */
 /* The salt and iteration count that SCRAM sends for a name, whether or not the user exists. No keys. */

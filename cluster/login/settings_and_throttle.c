@@ -62,6 +62,11 @@ void logins_set(struct logins *all, const struct login_settings *settings)
 #undef TAKE
 }
 
+void logins_set_policies(struct logins *all, const struct login_policies *policies)
+{
+    all->policies = *policies;
+}
+
 /* ---- reporting results ---- */
 
 /* Lets operators detect password guessing. Logs at most one line per second and protocol. */
@@ -248,6 +253,8 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
     struct login_given given;
     bool local = from_loopback && !LOGIN_SETTING(all, distrust_loopback);
 
+    c.policy = &all->policies.http;
+    c.face = FACE_RABBITMQ;
     c.token_ignores_name = true;
     if (user.len == 0 && logins_is_token(all, password))
         e.mechanism = "bearer";

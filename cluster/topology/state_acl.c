@@ -1,5 +1,6 @@
 /* Applies changes to the ACL rule table in the topology state machine. */
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/state_private.h"
 
@@ -66,12 +67,13 @@ int topo_apply_rules_change(struct topo_state *s, struct reader *r, struct topo_
 struct removal {
     struct topo_state *state;
     struct slice user, vhost;
+    bool leaves_rules;
 };
 
 /* Kafka ACLs outlive their user, as in Kafka: without its last rule, a topic would be open to everyone. */
 static bool remove_if_orphaned(const struct topo_rule *r, void *arg)
 {
-    const struct removal *l = arg;
+    struct removal *l = arg;
     struct slice vhost = r->kind == RULE_VHOST && r->form == RULE_LITERAL ? r->name : r->vhost;
     bool by_user = l->user.data != NULL;
     struct slice gone = by_user ? l->user : l->vhost;
@@ -79,12 +81,38 @@ static bool remove_if_orphaned(const struct topo_rule *r, void *arg)
     if (rule_kinds[r->kind].face != FACE_KAFKA && slice_eq(by_user ? r->user : vhost, gone) &&
         !slice_eq(gone, RULE_ANY))
         topo_unlink_rule(l->state, r);
+    l->leaves_rules |= by_user && rule_kinds[r->kind].face == FACE_KAFKA;
     return true;
+}
+
+static void put_deleted_user_key(struct buf *out, struct slice user)
+{
+    buf_put_str(out, "deleted_user.");
+    buf_put_slice(out, user);
+}
+
+bool topo_user_left_rules(const struct topology *v, struct slice user)
+{
+    struct buf key = {0};
+    bool found;
+
+    put_deleted_user_key(&key, user);
+    found = pmap_get(&v->configs, buf_slice(&key)) != NULL;
+    buf_fini(&key);
+    return found;
 }
 
 void topo_remove_rules_of(struct topo_state *s, struct slice user, struct slice vhost)
 {
     const struct topology before = s->v; /* retired objects stay readable */
+    struct removal removal = {s, user, vhost, false};
+    struct buf key = {0};
 
-    topo_each_rule_of(&before, user, remove_if_orphaned, &(struct removal){s, user, vhost});
+    topo_each_rule_of(&before, user, remove_if_orphaned, &removal);
+    if (!removal.leaves_rules || s->v.level < DELETED_USERS_LEVEL)
+        return;
+    /* Otherwise the user's certificate would log in again, as a principal that has only ACLs. */
+    put_deleted_user_key(&key, user);
+    topo_insert_config(s, &(struct topo_config_item){.name = buf_slice(&key), .value = SLICE_LIT("true")});
+    buf_fini(&key);
 }

@@ -110,7 +110,8 @@ bool amqp_stream_permitted(struct amqp_channel *ch, uint32_t operation, const st
     struct access_request q = {.kind = RULE_TOPIC, .operations = operation, .host = s->host, .by_queue = true};
 
     q.name = topo_stream_topic_name(queue->vhost, queue->name, name);
-    if ((v->rules.count == 0 && !v->had_confined && s->scoped.len == 0) || s->all_rights ||
+    q.needs_rule = s->login.all != NULL && login_excludes_kafka(&s->login);
+    if ((v->rules.count == 0 && !v->had_confined && s->scoped.len == 0 && !q.needs_rule) || s->all_rights ||
         access_decide(access_cache_get(&s->aw->rights, v, amqp_principal(s)), v, &q).allowed)
         return true;
     audit_refusal(s->conn, s->user, &q);

@@ -159,8 +159,9 @@ int amqp_on_connection_start_ok(struct amqp_session *s, const struct amqp_connec
     if (s->client_properties.len == 0 && m->client_properties.len <= CLIENT_PROPERTIES_MAX)
         buf_put_slice(&s->client_properties, m->client_properties);
     s->mechanism = sasl_find(m->mechanism);
-    s->anonymous = login_is_local(&s->login) && slice_eq(m->mechanism, SLICE_LIT("ANONYMOUS"));
-    if (!login_offers(&s->login, s->mechanism) && !s->anonymous && !slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")))
+    s->anonymous = login_offers_anonymous(&s->login) && slice_eq(m->mechanism, SLICE_LIT("ANONYMOUS"));
+    if (!login_offers(&s->login, s->mechanism) && !s->anonymous &&
+        !(slice_eq(m->mechanism, SLICE_LIT("AMQPLAIN")) && login_offers_amqplain(&s->login)))
         return amqp_connection_fail(s, AMQP_COMMAND_INVALID, "unknown authentication mechanism '%.*s'",
                                     SLICE_FMT(m->mechanism));
     return take_response(s, m->mechanism, m->response);

@@ -202,13 +202,15 @@ static void put_start(struct amqp_session *s)
     struct amqp_connection_start m = {.version_minor = 9, .locales = SLICE_LIT("en_US")};
     struct buf mechanisms = {0};
 
-    buf_put_str(&mechanisms, "PLAIN AMQPLAIN");
-    for (enum sasl_mechanism other = SASL_PLAIN + 1; other < SASL_MECHANISMS; other++)
-        if (login_offers(&s->login, other))
-            buf_printf(&mechanisms, " %s", sasl_name(other));
-    if (login_is_local(&s->login))
-        buf_put_str(&mechanisms, " ANONYMOUS");
-    m.mechanisms = buf_slice(&mechanisms);
+    for (enum sasl_mechanism each = SASL_PLAIN; each < SASL_MECHANISMS; each++) {
+        if (login_offers(&s->login, each))
+            buf_printf(&mechanisms, "%s ", sasl_name(each));
+        if (each == SASL_PLAIN && login_offers_amqplain(&s->login))
+            buf_put_str(&mechanisms, "AMQPLAIN ");
+    }
+    if (login_offers_anonymous(&s->login))
+        buf_put_str(&mechanisms, "ANONYMOUS ");
+    m.mechanisms = mechanisms.len == 0 ? SLICE_LIT("") : slice_of(mechanisms.data, mechanisms.len - 1);
     m.server_properties = server_properties(s);
     amqp_put_connection_start(conn_out(s->conn), 0, &m);
     buf_fini(&mechanisms);

@@ -195,6 +195,8 @@ static bool peer_of(const struct http *h, struct MHD_Connection *c, char *text, 
 
     peer_text(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr, text, size);
     MHD_get_connection_values(c, MHD_HEADER_KIND, note_forwarding, &forwarded);
+    if (h->options.policy.trust_loopback == LISTENER_FALSE && !(flags_of(h, c) & PEER_METRICS_ONLY))
+        return false;
     return (flags_of(h, c) & PEER_LOCAL) && !forwarded;
 }
 
@@ -664,7 +666,7 @@ int http_start(const struct http_options *options, struct http **ret)
     list_init(&h->key_waits);
     err = h->address == NULL ? 0 : listener_bind(h->address, &h->listen_fd, &h->port);
     if (err == 0 && options->tls_address != NULL) {
-        err = http_secure_start(options->tls_address, options->tls, &h->secure);
+        err = http_secure_start(options->tls_address, options->tls, &options->policy, &h->secure);
         if (err < 0 && options->ret_failed != NULL)
             *options->ret_failed = options->tls_address;
     }

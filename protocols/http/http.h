@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/listener_policy.h"
 
 struct http;
 struct http_call;
@@ -22,6 +23,7 @@ struct http_options {
     const char *address; /* as in listener.h; NULL: none */
     const char *tls_address; /* the same over TLS */
     struct tls *tls;         /* borrowed; for tls_address */
+    struct listener_policy policy; /* for address and tls_address */
     const char *metrics_address; /* borrowed; serves only the /metrics paths; NULL: none */
     const char **ret_failed;     /* set to tls_address or metrics_address when it cannot be opened; may be NULL */
     /* What /metrics shows; on one thread that does nothing else. */

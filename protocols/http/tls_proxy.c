@@ -84,7 +84,8 @@ static int on_accept(struct conn *c)
 
 static const struct conn_ops client_ops = RELAY_OPS(on_accept);
 
-int http_secure_start(const char *address, struct tls *tls, struct http_secure **ret)
+int http_secure_start(const char *address, struct tls *tls, const struct listener_policy *policy,
+                      struct http_secure **ret)
 {
     struct http_secure *s = mem_zalloc(sizeof(*s));
     const struct listener_options o = {
@@ -93,6 +94,7 @@ int http_secure_start(const char *address, struct tls *tls, struct http_secure *
         .arg = s,
         .max_connections = MAX_OF(http_connection_limit(), (unsigned)CONNECTIONS_MIN),
         .tls = tls,
+        .policy = *policy,
     };
     int err;
 

@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 
 struct http_secure;
+struct listener_policy;
 struct tls;
 
 /* A client whose handshake is done. */
@@ -20,7 +21,8 @@ struct https_client {
 };
 
 /* ERR_* of listener_open and workers_start. */
-int http_secure_start(const char *address, struct tls *tls, struct http_secure **ret);
+int http_secure_start(const char *address, struct tls *tls, const struct listener_policy *policy,
+                      struct http_secure **ret);
 void http_secure_stop(struct http_secure *s); /* NULL is fine */
 uint16_t http_secure_port(const struct http_secure *s);
 /* Readable while http_secure_next has a client to return. */

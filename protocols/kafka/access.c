@@ -37,12 +37,38 @@ static struct kafka_access *access_of(struct kafka_session *s)
     return s->access;
 }
 
+static bool is_super_user(const struct kafka_session *s, struct slice user)
+{
+    const struct slice prefix = SLICE_LIT("User:");
+
+    for (struct slice rest = slice_str(s->front->options.config->kafka_super_users); rest.len != 0;) {
+        struct slice item = slice_cut(&rest, ';');
+
+        while (item.len != 0 && item.data[0] == ' ')
+            item = slice_of(item.data + 1, item.len - 1);
+        while (item.len != 0 && item.data[item.len - 1] == ' ')
+            item.len--;
+        if (slice_begins_with(item, prefix) &&
+            slice_eq(slice_of(item.data + prefix.len, item.len - prefix.len), user))
+            return true;
+    }
+    return false;
+}
+
 static const struct access_rights *rights_of(struct kafka_session *s)
 {
     struct slice user = login_principal(&s->login);
 
-    return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s),
-                            user.len == 0 ? ACCESS_KAFKA_ANONYMOUS : user);
+    if (user.len == 0)
+        user = ACCESS_KAFKA_ANONYMOUS;
+    if (is_super_user(s, user))
+        return s->front->super_rights;
+    return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s), user);
+}
+
+static bool needs_rule(const struct kafka_session *s)
+{
+    return login_has_only_acls(&s->login) || !KAFKA_CONFIG(s, kafka_allow_everyone_if_no_acl_found);
 }
 
 static bool is_internal_topic(struct slice topic)
@@ -52,10 +78,11 @@ static bool is_internal_topic(struct slice topic)
 
 /* Fast path. Without rules, everything is open except internal topics, stream queue topics and cluster
  * changes. That does not apply to confined or restricted users. */
-static bool is_open(const struct topology *v, enum rule_kind kind, struct slice name)
+static bool is_open(const struct kafka_session *s, const struct topology *v, enum rule_kind kind,
+                    struct slice name)
 {
     return v->rules.count == 0 && !v->had_streams && !v->had_confined && kind != RULE_CLUSTER &&
-           !is_internal_topic(name);
+           !is_internal_topic(name) && !needs_rule(s);
 }
 
 static struct access_request make_request(const struct kafka_session *s, uint8_t host[16],
@@ -66,6 +93,7 @@ static struct access_request make_request(const struct kafka_session *s, uint8_t
                                    .operations = operation,
                                    .name = name,
                                    .host = host,
+                                   .needs_rule = needs_rule(s),
                                    .local = login_is_local(&s->login)};
 }
 
@@ -83,7 +111,7 @@ bool kafka_allows(struct kafka_session *s, enum rule_kind kind, uint32_t operati
     struct access_verdict verdict;
     uint8_t host[16];
 
-    if (s->login.scoped.len == 0 && is_open(v, kind, name) && !login_excludes_redis(&s->login))
+    if (s->login.scoped.len == 0 && is_open(s, v, kind, name) && !login_excludes_redis(&s->login))
         return true;
     q = make_request(s, host, kind, operation, name);
     verdict = access_decide(rights_of(s), v, &q);
@@ -94,6 +122,8 @@ bool kafka_may_claim_key(struct kafka_session *s, struct slice name)
 {
     uint8_t host[16];
 
+    if (needs_rule(s))
+        return kafka_cluster_grants(s, MAY_ALTER);
     conn_peer_ip(s->conn, host);
     return access_allows_redis_stream(rights_of(s), kafka_view(s), name, host, login_is_local(&s->login));
 }
@@ -197,7 +227,7 @@ int16_t kafka_known_topic_refusal(struct kafka_session *s, uint32_t operation, u
     bool excludes_redis = login_excludes_redis(&s->login);
     struct kafka_access *a;
 
-    if (GM_LIKELY(s->login.scoped.len == 0 && is_open(v, RULE_TOPIC, name) && !excludes_redis))
+    if (GM_LIKELY(s->login.scoped.len == 0 && is_open(s, v, RULE_TOPIC, name) && !excludes_redis))
         return 0;
     a = access_of(s);
     if (GM_UNLIKELY(a->rights_index != v->rights_index || a->excludes_redis != excludes_redis ||

@@ -158,6 +158,7 @@ struct kafka_front {
     struct kafka_offsets_topic *offsets_topic; /* owned */
     struct kafka_accounts *accounts;  /* owned: what clients have used of their quotas */
     _Atomic bool quotas_on;           /* the topology has one */
+    struct access_rights *super_rights; /* owned; for kafka.super_users */
     struct kafka_listener *listeners; /* owned: the named ones (listeners.h) */
     struct buf listener_items;        /* the same as the topology is to have them */
     uint64_t listeners_again_us;      /* on worker 0: when they may be proposed again */

@@ -61,6 +61,7 @@ struct kafka_front *kafka_front_new(const struct kafka_front_options *options)
     f->next_fetch_session = first_session;
     rand_secure(&f->share_reign, sizeof(f->share_reign));
     kafka_listeners_init(f);
+    f->super_rights = access_rights_new_super_user();
     kafka_quotas_init(f);
     kafka_offsets_topic_init(f);
     register_metrics(f);
@@ -124,6 +125,7 @@ void kafka_front_free(struct kafka_front *f)
     mutex_fini(&f->ids_mu);
     kafka_away_fini(f);
     kafka_listeners_fini(f);
+    access_rights_free(f->super_rights);
     kafka_quotas_fini(f);
     kafka_offsets_topic_fini(f);
     MAGIC_FINI(f, KAFKA_FRONT_MAGIC);

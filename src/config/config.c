@@ -14,6 +14,7 @@
 #include "base/mutex.h"
 #include "config/internal.h"
 #include "config/kafka_listeners.h"
+#include "config/listener_policies.h"
 
 /* Held over a change and what follows from it, so that two changes are taken over in their order; taken before any other lock. */
 static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
@@ -331,6 +332,20 @@ static void check_listeners(struct check *c)
     }
 }
 
+static void check_listener_policies(struct check *c)
+{
+    char where[4200];
+
+    where_of(c->cfg, "security.listeners", where, sizeof(where));
+    for (unsigned i = 0; i < c->cfg->security_listeners.count; i++) {
+        const char *why = config_policy_error(c->cfg, i);
+
+        if (why != NULL)
+            config_error(c->errors, &c->count, where, "security.listeners cannot take \"%s\": %s",
+                         c->cfg->security_listeners.items[i], why);
+    }
+}
+
 static void check_needs(struct check *c, const char *full, const char *needed)
 {
     char where[4200];
@@ -382,6 +397,7 @@ static int config_check(const struct config *cfg, struct buf *errors)
     check_snapshot_size(&c, "kv.snapshot_keep_bytes", cfg->kv_snapshot_keep_bytes);
     check_seeds(&c);
     check_listeners(&c);
+    check_listener_policies(&c);
     return c.count == 0 ? 0 : ERR_INVALID;
 }
 

@@ -9,6 +9,7 @@
 #include "base/address.h"
 #include "base/mem.h"
 #include "config/internal.h"
+#include "config/listener_policies.h"
 #include "config/seeds.h"
 
 enum { NUMERIC_MAX = 64 }; /* an IPv6 address with its scope */
@@ -220,7 +221,7 @@ static bool serve_all_interfaces(struct config *cfg)
 static bool has_open_default_listener(const struct config *cfg)
 {
     bool open = config_allows_unauthenticated(cfg) || config_guest_is_open(cfg) ||
-                cfg->security_open_protocols.count != 0;
+                cfg->security_open_protocols.count != 0 || config_has_open_listener(cfg);
 
     return open && (config_is_default(cfg, (unsigned)option_find("resp.listen")) ||
                     config_is_default(cfg, (unsigned)option_find("kafka.listen")) ||

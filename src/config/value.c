@@ -285,6 +285,8 @@ static int check_item(const struct option *o, char **item, struct buf *why)
         return 0; /* paths, which are checked when the files are read */
     if (o->offset == offsetof(struct config, security_open_protocols))
         return parse_word(&(struct option){.words = "redis kafka metrics"}, text, &(int64_t){0}, why);
+    if (o->offset == offsetof(struct config, security_listeners))
+        return 0; /* config_policy_error checks them against the other options */
     if (o->offset == offsetof(struct config, security_token_scope_claims))
         return 0;
     if (o->offset == offsetof(struct config, security_token_scope_aliases))

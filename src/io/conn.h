@@ -183,6 +183,7 @@ int conn_fd(const struct conn *c);
 bool conn_is_tls(const struct conn *c);
 /* The name (tls.principal) in the certificate that the peer showed and tls.ca vouches for. False: there is none, or it does not fit. From `open` on. */
 bool conn_peer_certificate_name(const struct conn *c, char *text, size_t size);
+bool conn_peer_has_certificate(const struct conn *c); /* even one without a name */
 /* Why TLS ended the connection, for `closed`; NULL: it did not. Borrowed. */
 const char *conn_tls_failure(const struct conn *c);
 

@@ -487,6 +487,13 @@ uint64_t listener_refused(const struct listener *l)
     return atomic_load_explicit(&l->refused, memory_order_relaxed);
 }
 
+const struct listener_policy *conn_listener_policy(const struct conn *c)
+{
+    const struct listener *l = conn_impl(c)->listener;
+
+    return l == NULL ? NULL : &l->options.policy;
+}
+
 /* ---- places ---- */
 
 struct listener *conn_listener(struct conn *c)

@@ -7,6 +7,7 @@
 
 #include <stdint.h>
 
+#include "base/listener_policy.h"
 #include "io/conn.h"
 #include "io/tls.h"
 
@@ -21,6 +22,7 @@ struct listener_options {
     const char *refuse;       /* borrowed, e.g. "-ERR max number of clients reached\r\n"; may be NULL */
     struct tls *tls;          /* borrowed; NULL: plain */
     enum tls_use tls_use;
+    struct listener_policy policy;
 };
 
 /* ERR_ADDR_IN_USE, ERR_ACCESS, ERR_INVALID (malformed address), ERR_NOT_FOUND (unknown host), ERR_NOFILE. */
@@ -38,6 +40,8 @@ const char *listener_address(const struct listener *l);
 /* The listening socket alone, for who accepts by himself (protocols/http). Any thread; same errors. */
 int listener_bind(const char *address, int *ret_fd, uint16_t *ret_port);
 void *conn_listener_arg(const struct conn *c);
+/* Valid as long as the connection. NULL if no listener accepted it. */
+const struct listener_policy *conn_listener_policy(const struct conn *c);
 uint32_t listener_connections(const struct listener *l); /* any thread */
 uint64_t listener_refused(const struct listener *l); /* beyond max_connections, since opened; any thread */
 

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "io/listener.h"
 #include "io/principal_rules.h"
 #include "io/tls_private.h"
 
@@ -373,14 +374,14 @@ static bool make_context(struct tls_set *set, const struct tls_options *o, SSL_C
     return true;
 }
 
+static const int verify[] = {
+    [TLS_CLIENTS_NONE] = SSL_VERIFY_NONE,
+    [TLS_CLIENTS_OPTIONAL] = SSL_VERIFY_PEER,
+    [TLS_CLIENTS_REQUIRED] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+};
+
 static bool make_contexts(struct tls_set *set, const struct tls_options *o, struct buf *why)
 {
-    static const int verify[] = {
-        [TLS_CLIENTS_NONE] = SSL_VERIFY_NONE,
-        [TLS_CLIENTS_OPTIONAL] = SSL_VERIFY_PEER,
-        [TLS_CLIENTS_REQUIRED] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-    };
-
     if (!make_context(set, o, &set->clients, why))
         return false;
     SSL_CTX_set_verify(set->clients, verify[o->clients], verify_chain);
@@ -495,11 +496,23 @@ void tls_free(struct tls *tls)
     mem_free(tls);
 }
 
+/* A resumed session skips verification. The session id context therefore differs by mode, so that a ticket
+ * from a listener that asks for no certificate is not valid on one that requires it. */
+static bool apply_listener_policy(struct tls_conn *t)
+{
+    const struct listener_policy *p = conn_listener_policy(&t->conn->pub);
+
+    if (p == NULL || p->certificate == 0)
+        return true;
+    SSL_set_verify(t->ssl, verify[p->certificate - 1], verify_chain);
+    return SSL_set_session_id_context(t->ssl, &p->certificate, sizeof(p->certificate)) == 1;
+}
+
 bool tls_session_begin(struct tls_conn *t)
 {
     t->set = current_set(t->tls);
     t->ssl = SSL_new(t->use == TLS_FOR_CLIENTS ? t->set->clients : t->set->nodes);
-    return t->ssl != NULL && SSL_set_fd(t->ssl, t->conn->fd) == 1;
+    return t->ssl != NULL && SSL_set_fd(t->ssl, t->conn->fd) == 1 && apply_listener_policy(t);
 }
 
 /* ---- monitoring ---- */

@@ -15,6 +15,7 @@
 
 #include "base/mem.h"
 #include "io/certificate_name.h"
+#include "io/listener.h"
 #include "io/principal_rules.h"
 #include "io/tls_private.h"
 
@@ -267,11 +268,19 @@ const char *conn_tls_failure(const struct conn *conn)
     return t == NULL ? NULL : t->failure;
 }
 
+bool conn_peer_has_certificate(const struct conn *conn)
+{
+    const struct tls_conn *t = conn_impl(conn)->tls;
+
+    return t != NULL && t->established && SSL_get0_peer_certificate(t->ssl) != NULL;
+}
+
 bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size)
 {
     const struct tls_conn *t = conn_impl(conn)->tls;
     X509 *peer = t == NULL || !t->established ? NULL : SSL_get0_peer_certificate(t->ssl);
     const struct conn_origin *origin = conn_get_origin(conn);
+    const struct listener_policy *policy = conn_listener_policy(conn);
     struct buf name = {0};
     bool ok;
 
@@ -280,8 +289,12 @@ bool conn_peer_certificate_name(const struct conn *conn, char *text, size_t size
                (size_t)snprintf(text, size, "%s", origin->certificate) < size;
     if (peer == NULL || SSL_get_verify_result(t->ssl) != X509_V_OK)
         return false;
-    ok = certificate_name(peer, t->tls->options.principal, &name) &&
-         principal_rules_apply(t->tls->principal_rules, buf_slice(&name), text, size);
+    if (policy == NULL || policy->principal == 0)
+        ok = certificate_name(peer, t->tls->options.principal, &name) &&
+             principal_rules_apply(t->tls->principal_rules, buf_slice(&name), text, size);
+    else
+        ok = certificate_name(peer, (enum tls_principal)(policy->principal - 1), &name) && name.len != 0 &&
+             name.len < size && snprintf(text, size, "%.*s", (int)name.len, (const char *)name.data) > 0;
     buf_fini(&name);
     return ok;
 }

@@ -16,6 +16,7 @@
 #include "cluster/topology/placement.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/reassignment_settings.h"
+#include "config/listener_policies.h"
 #include "server/admin/admin.h"
 #include "server/admin/advice.h"
 #include "server/no_effect_settings.h"
@@ -446,6 +447,8 @@ static void check_settings(struct server *s, json_t *out)
         find(out, "settings", WARN, "create users with their own passwords, and set security.guest: local", "security.guest is open, so guest can log in as an administrator from any address");
     if (s->config->security_open_protocols.count != 0)
         find(out, "settings", WARN, "keep the ports behind a firewall", "security.open_protocols admits remote clients without authentication");
+    if (config_has_open_listener(s->config))
+        find(out, "settings", WARN, "keep the ports behind a firewall", "security.listeners admits remote clients without authentication");
     if (s->bus != NULL && s->config->cluster_secret[0] == '\0')
         find(out, "settings", WARN, "set cluster.secret, the same on every node", "nodes do not have to prove that they belong to this cluster");
 }

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/find_process_on_port.h"
 #include "base/mem.h"
+#include "config/listener_policies.h"
 #include "io/runtime_limits.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/kafka/front.h"
@@ -63,6 +64,9 @@ static int open_listener(struct server *s, const char *protocol, bool tls, const
     struct listener *l;
     int err;
 
+    if (strcmp(protocol, "ctl") != 0)
+        o.policy =
+            config_policy_of(s->config, strcmp(protocol, "forward") == 0 ? "resp" : protocol, tls, address);
     err = listener_open(s->workers, &o, &l);
     if (err < 0) {
         server_listen_failed(protocol, tls, address, err);
@@ -194,6 +198,7 @@ int server_open_http(struct server *s)
     o.address = s->config->http_listen.count == 0 ? NULL : s->config->http_listen.items[0];
     o.tls_address = s->config->http_tls_listen.count == 0 ? NULL : s->config->http_tls_listen.items[0];
     o.tls = s->tls;
+    o.policy = config_policy_of(s->config, "http", true, NULL);
     o.metrics_address =
         s->config->http_metrics_listen.count == 0 ? NULL : s->config->http_metrics_listen.items[0];
     o.ret_failed = &failed;

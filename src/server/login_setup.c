@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "cluster/login/tokens.h"
+#include "config/listener_policies.h"
 #include "server/internal.h"
 
 enum { KEYS_FILE_MAX = 1 << 20 };
@@ -130,6 +131,11 @@ int server_open_logins(struct server *s)
         diag_warn("development mode: every client can read, change and administer everything",
                   "option=security.development");
     s->logins = logins_new(s->workers, s->topology);
+    logins_set_policies(s->logins, &(struct login_policies){
+                                       .relayed = {config_policy_of(s->config, "resp", false, NULL),
+                                                   config_policy_of(s->config, "resp", true, NULL)},
+                                       .http = config_policy_of(s->config, "http", false, NULL),
+                                   });
     server_set_logins(s);
     if (server_read_token_keys(s) < 0 || enable_scopes(s) < 0)
         return ERR_INVALID;

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "config/listener_policies.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "server/internal.h"
 #include "server/listeners.h"
@@ -38,7 +39,8 @@ static int open_address(struct sentinel_listeners *sl, const char *address, bool
                                        .max_connections =
                                            (uint32_t)CONFIG_GET(s->config, resp_max_connections),
                                        .refuse = resp_refuse_text,
-                                       .tls = tls ? s->tls : NULL};
+                                       .tls = tls ? s->tls : NULL,
+                                       .policy = config_policy_of(s->config, "resp", tls, NULL)};
     struct listener *l;
     int err = listener_open(s->workers, &options, &l);
 

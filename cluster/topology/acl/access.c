@@ -204,6 +204,16 @@ struct access_rights *access_rights_new(const struct topology *v, struct slice u
     return r;
 }
 
+struct access_rights *access_rights_new_super_user(void)
+{
+    struct access_rights *r = access_rights_new(NULL, RULE_ANY);
+
+    r->tagged = TOPO_ADMINISTERS;
+    r->scope =
+        (struct user_scope){.restricted = RESTRICTED_IN_REDIS | RESTRICTED_IN_AMQP, .keys_closed = true};
+    return r;
+}
+
 static void entries_fini(struct entries *list)
 {
     for (uint32_t i = 0; i < list->count; i++) {
@@ -391,6 +401,8 @@ static struct access_verdict kafka_default(const struct access_rights *r, const 
         return verdict(false, "the audit topic is for administrators and users allowed by a rule");
     if (topo_rules_cover(v, q->kind, q->name))
         return verdict(false, "rules name the resource, and none of them allows this");
+    if (q->needs_rule && !is_use_of_queue(v, q))
+        return verdict(false, "no rule allows it");
     if (r->scope.kafka_closed && !follows_from_grant(r, v, q))
         return verdict(
             false, r->confined

@@ -19,6 +19,8 @@
 struct access_rights;
 /* Collects the user's table rules and RabbitMQ permissions; none if `v` is NULL. The user need not exist. */
 struct access_rights *access_rights_new(const struct topology *v, struct slice user);
+/* The rights of kafka.super_users: an administrator's, for Kafka's resources only. Any thread may use them. */
+struct access_rights *access_rights_new_super_user(void);
 void access_rights_free(struct access_rights *r); /* NULL is fine */
 /* Adds a rule from the user's Redis ACL. It applies only within its selector (numbered from 1). */
 void access_rights_add(struct access_rights *r, const struct topo_rule *rule, uint32_t selector);
@@ -34,6 +36,7 @@ struct access_request {
     const uint8_t *host;   /* 16 bytes */
     bool local;            /* trusted local client (login_is_local) */
     bool by_queue;         /* topic used as a stream queue, whose rules were checked */
+    bool needs_rule;       /* a Kafka resource is denied even if no rule names it */
     bool by_redis;         /* the user's Redis ACL allows this very key or command */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob; all matches must be allowed */

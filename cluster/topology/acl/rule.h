@@ -73,6 +73,8 @@ void topo_each_rule(const struct topology *v, bool (*fn)(const struct topo_rule 
 /* Visits the rules of `user`, or all rules if user.data is NULL. */
 void topo_each_rule_of(const struct topology *v, struct slice user,
                        bool (*fn)(const struct topo_rule *r, void *arg), void *arg);
+/* Whether a user of this name was deleted while Kafka ACLs named it. Recorded from DELETED_USERS_LEVEL. */
+bool topo_user_left_rules(const struct topology *v, struct slice user);
 bool topo_rule_exists(const struct topology *v, const struct topo_rule *r);
 /* Whether a literal or prefixed rule, of whatever user, matches the resource. */
 bool topo_rules_cover(const struct topology *v, enum rule_kind kind, struct slice name);

@@ -288,7 +288,8 @@ bool acl_may_set_option(const struct session *s, struct slice name)
 
     if (t == NULL || s->ctl || access_is_redis_option(name) || acl_decide(s, &verb).allowed)
         return true;
-    return acl_restrictions(s) == 0 && access_allows_as_in_kafka(topology_view(t), acl_principal(s), &broker);
+    return acl_restrictions(s) == 0 && !login_excludes_kafka(&s->login) &&
+           access_allows_as_in_kafka(topology_view(t), acl_principal(s), &broker);
 }
 
 bool acl_administers(const struct session *s)

@@ -230,6 +230,23 @@ def clients_keep_their_certificates_on_a_tls_bus():
         check_half_close(primary, relay)
 
 
+@test("slow")
+def relayed_clients_follow_the_listener_settings():
+    settings = "--security.listeners=resp users=shared,resp_tls certificate=required mechanisms=PLAIN"
+    with Authority("127.0.0.1") as ca, new_cluster(*ca.options(), settings) as cluster:
+        for member in cluster.members:
+            listen(member, "forward_tls")
+        primary, relay, _ = start(cluster)
+        ca.make("client", "alice")
+        primary.gomsg("user", "add", "alice", "password")
+        forwarded(relay).call("ACL", "SETUSER", "bob", "on", ">password", "~*", "+@all")
+        for node in primary, relay:
+            client = Resp(node.ports["forward_tls"], tls=ca.context("alice"))
+            assert client.call("ACL", "WHOAMI") == b"default"
+            assert error_of(client, "AUTH", "bob", "password").startswith("WRONGPASS")
+            assert client.call("AUTH", "alice", "password") == b"OK"
+
+
 @test("slow", "faults")
 def connections_close_when_the_primary_changes():
     with new_cluster("--kv.ack=quorum") as cluster:

@@ -229,8 +229,8 @@ static const struct {
     {TOPO_CMD_LINK_UPDATE, 0xc52d511e},
 };
 static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {
-    0,          0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37, 0xa1baf860, 0x5679f013, 0x4bd09e77,
-    0xbc139604, 0xd71f41f0, 0x20dc4983, 0x3d7527e7, 0xcab62f94, 0x0627fb2f, 0xf1e4f35c}; /* by level */
+    0,          0x5f5e52a2, 0x02c2bd3e, 0xfd1c8f37, 0xa1baf860, 0x5679f013, 0x4bd09e77, 0xbc139604,
+    0xd71f41f0, 0x20dc4983, 0x3d7527e7, 0xcab62f94, 0x0627fb2f, 0xf1e4f35c, 0xec4d9d38}; /* by level */
 
 static uint32_t sum_of_snapshot(struct topo_state *s, uint32_t level)
 {
