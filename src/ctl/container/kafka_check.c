@@ -20,11 +20,11 @@ static bool read_login(struct conversion *c, const char *path, struct link_login
         return false;
     if (jaas == NULL || text_matches(protocol, "PLAINTEXT"))
         return true;
-    options = kafka_jaas_options(c, jaas);
+    options = kafka_jaas_sections(c, jaas);
     ret->mechanism = text_matches(mechanism, "PLAIN")  ? SASL_PLAIN
                      : text_matches(mechanism, "*256") ? SASL_SCRAM_SHA_256
                                                        : SASL_SCRAM_SHA_512;
-    if (json_unpack(options, "{ssss}", "username", &user, "password", &password) == 0) {
+    if (json_unpack(options, "{s{ssss}}", "", "username", &user, "password", &password) == 0) {
         ret->user = conversion_printf(c, "%s", user);
         ret->password = conversion_printf(c, "%s", password);
     }

@@ -15,6 +15,10 @@ void conversion_init(struct conversion *c)
     *c = (struct conversion){.options = json_object(),
                              .redis_users = json_object(),
                              .kafka_users = json_object(),
+                             .kafka_user_tags = json_object(),
+                             .jaas_sections = json_object(),
+                             .rabbitmq_users = json_array(),
+                             .listeners = json_object(),
                              .topics = json_array(),
                              .findings = json_array()};
 }
@@ -31,6 +35,10 @@ void conversion_fini(struct conversion *c)
     json_decref(c->options);
     json_decref(c->redis_users);
     json_decref(c->kafka_users);
+    json_decref(c->kafka_user_tags);
+    json_decref(c->jaas_sections);
+    json_decref(c->rabbitmq_users);
+    json_decref(c->listeners);
     json_decref(c->topics);
     json_decref(c->rabbitmq_definitions);
     json_decref(c->findings);

@@ -30,12 +30,17 @@ struct setting {
 struct conversion {
     bool in_container; /* use the defaults of the official images */
     bool uses[ORIGIN_COUNT];
+    bool has_redis_aclfile;
     struct setting *settings[ORIGIN_COUNT], *last[ORIGIN_COUNT];
     unsigned files_read, settings_read;
     const char *former_dirs[ORIGIN_COUNT]; /* configured data directories, or NULL */
     json_t *options;                       /* "section.name": a string or an array of strings */
     json_t *redis_users;                   /* name: ACL rules */
     json_t *kafka_users;                   /* name: password */
+    json_t *kafka_user_tags;               /* name: further tags */
+    json_t *jaas_sections;                 /* setting: kafka_jaas_sections */
+    json_t *rabbitmq_users;                /* as in RabbitMQ's definitions, from all files */
+    json_t *listeners;                     /* the first word of an item of security.listeners: its settings */
     json_t *topics;                        /* as in a YAML definitions file */
     json_t *rabbitmq_definitions;          /* or NULL */
     json_t *findings;                      /* objects: where, setting, severity, reason */

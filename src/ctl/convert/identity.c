@@ -1,5 +1,6 @@
 #include "ctl/convert/identity.h"
 
+#include "ctl/convert/listener_access.h"
 #include "ctl/convert/text_file.h"
 #include "sasl/oidc.h"
 
@@ -55,38 +56,38 @@ static void convert_kafka_tokens(struct conversion *c, const struct setting *url
 void kafka_identity_convert(struct conversion *c)
 {
     const struct setting *url = setting_take(c, ORIGIN_KAFKA, BEARER "jwks.endpoint.url");
-    const struct setting *rules =
-        copy(c, ORIGIN_KAFKA, "*ssl.principal.mapping.rules", "tls.principal_rules");
+    const struct setting *rules = setting_take(c, ORIGIN_KAFKA, "*ssl.principal.mapping.rules");
 
     if (url != NULL)
         convert_kafka_tokens(c, url);
-    if (rules != NULL)
+    /* A converted TLS listener has its own rules. These are for one that is added later. */
+    if (rules != NULL && json_object_get(c->options, "kafka.tls_listen") == NULL) {
         conversion_set(c, rules, "tls.principal", "kafka_dn");
-    /* A container converts at each start, so adopting Kafka's default would rename its existing users. */
-    for (const struct setting *s = c->settings[ORIGIN_KAFKA]; s != NULL && rules == NULL; s = s->next)
-        if (is_in_effect(s, "ssl.client.auth") && !text_matches(s->value, "none"))
-            conversion_report_at(
-                c, SEVERITY_IGNORED, s->where, "default principal",
-                "the user name is the common name; tls.principal: kafka_dn selects the subject");
+        conversion_set(c, rules, "tls.principal_rules", rules->value);
+    }
 }
 
 /* ---- RabbitMQ ---- */
 
 static void convert_certificate_login(struct conversion *c)
 {
+    static const struct setting usual = {
+        .name = "ssl_cert_login_from", .value = "distinguished_name", .where = "default"};
     const struct setting *from = setting_take(c, ORIGIN_RABBITMQ, "ssl_cert_login_from");
     const char *type = setting_value(c, ORIGIN_RABBITMQ, "ssl_cert_login_san_type", "dns");
     const char *index = setting_value(c, ORIGIN_RABBITMQ, "ssl_cert_login_san_index", "0");
 
-    if (from == NULL)
+    if (from == NULL && json_object_get(c->options, "amqp.tls_listen") == NULL)
         return;
+    if (from == NULL)
+        from = &usual;
     if (text_matches(from->value, "common_name"))
-        conversion_set(c, from, "tls.principal", "common_name");
+        listener_access_set_principal(c, from, "amqp_tls", "common_name");
     else if (text_matches(from->value, "distinguished_name"))
-        conversion_set(c, from, "tls.principal", "rabbitmq_dn");
+        listener_access_set_principal(c, from, "amqp_tls", "rabbitmq_dn");
     else if (text_matches(from->value, "subject_alternative_name subject_alt_name") &&
              text_matches(type, "uri dns email") && strcmp(index, "0") == 0)
-        conversion_set(c, from, "tls.principal", type);
+        listener_access_set_principal(c, from, "amqp_tls", type);
     else
         conversion_report(c, SEVERITY_UNSUPPORTED, from,
                           "only the first alternative name of type uri, dns or email is supported");
@@ -107,9 +108,10 @@ static const struct setting *take_oauth_backend(struct conversion *c)
             oauth = s;
         }
     }
-    if (oauth != NULL && !internal)
-        conversion_report(c, SEVERITY_UNSUPPORTED, oauth,
-                          "password logins would stay enabled; add the backend internal to accept that");
+    if (oauth != NULL && !internal) {
+        listener_access_set(c, "amqp", "users", "shared");
+        listener_access_set(c, "http", "users", "shared");
+    }
     return oauth;
 }
 
@@ -191,6 +193,8 @@ void rabbitmq_identity_convert(struct conversion *c)
     if (backend == NULL)
         return;
     conversion_set(c, backend, "security.token_scopes", "true");
+    listener_access_set(c, "amqp", "tokens", "true");
+    listener_access_set(c, "http", "tokens", "true");
     convert_resource_server(c, backend);
     convert_key_source(c, backend);
     convert_claims(c, backend);

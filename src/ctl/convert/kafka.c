@@ -18,59 +18,6 @@ bool kafka_properties_knows(const char *name)
            mapping_find(table, name) != NULL;
 }
 
-static void convert_users(struct conversion *c, const struct setting *s)
-{
-    json_t *options = kafka_jaas_options(c, s), *password;
-    const char *name;
-
-    json_object_foreach (options, name, password) {
-        const json_t *former;
-
-        if (strncmp(name, "user_", 5) != 0)
-            continue;
-        former = json_object_get(c->kafka_users, name + 5);
-        if (strstr(json_string_value(password), "${") != NULL)
-            conversion_report(c, SEVERITY_UNSUPPORTED, s, "references such as ${file:...} are not expanded");
-        else if (former != NULL && !json_equal(former, password))
-            conversion_report(c, SEVERITY_UNSUPPORTED, s,
-                              conversion_printf(c, "%s has another password on another listener", name));
-        else
-            json_object_set_nocheck(c->kafka_users, name + 5, password);
-    }
-    if (strstr(s->value, "ScramLoginModule") != NULL)
-        conversion_report(c, SEVERITY_IGNORED, s,
-                          "SCRAM users are stored in Kafka's metadata; create them again");
-    json_decref(options);
-}
-
-static void convert_access(struct conversion *c)
-{
-    const struct setting *authorizer = setting_take(c, ORIGIN_KAFKA, "authorizer.class.name");
-    bool anonymous = kafka_listeners_convert(c);
-
-    if (authorizer != NULL && authorizer->value[0] != '\0') {
-        if (text_matches(authorizer->value, "kafka.security.* org.apache.kafka.*") &&
-            text_matches(setting_value(c, ORIGIN_KAFKA, "allow.everyone.if.no.acl.found", ""), "true")) {
-            conversion_report(c, SEVERITY_IGNORED, authorizer,
-                              "ACLs are always enforced, but existing ones must be created again");
-        } else {
-            conversion_report(c, SEVERITY_UNSUPPORTED, authorizer,
-                              "users could access resources that no ACL names; declare ACLs for topic:*, "
-                              "group:*, transactional-id:* and cluster");
-            anonymous = false;
-        }
-    }
-    if (anonymous)
-        conversion_append(c, "security.open_protocols", "kafka");
-    for (struct setting *s = c->settings[ORIGIN_KAFKA]; s != NULL; s = s->next) {
-        if (!text_matches(s->name, "*sasl.jaas.config"))
-            continue;
-        s->taken = true;
-        if (!setting_is_overridden(s))
-            convert_users(c, s);
-    }
-}
-
 static void report_other_brokers(struct conversion *c)
 {
     bool zookeeper = false;
@@ -124,7 +71,9 @@ static void drop_overridden_retention(struct conversion *c)
 
 void kafka_properties_convert(struct conversion *c)
 {
-    convert_access(c);
+    kafka_jaas_parse(c);
+    kafka_listeners_convert(c);
+    kafka_authorizer_convert(c);
     kafka_identity_convert(c);
     report_other_brokers(c);
     convert_fsync(c);

@@ -122,11 +122,20 @@ static const char *read_token(struct conversion *c, const struct setting *s, con
     return token;
 }
 
-json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
+/* As in Kafka, the first entry that has an option decides. */
+static void add_option(json_t *sections, const char *section, const char *name, const char *value)
 {
-    json_t *options = json_object();
-    const char *at = s->value, *word = "";
-    bool wanted = true;
+    json_t *options = json_object_get(sections, section);
+
+    if (json_object_get(options, name) == NULL)
+        json_object_set_new_nocheck(options, name, json_string_nocheck(value));
+}
+
+json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
+{
+    json_t *sections = json_pack("{s{}}", "");
+    const char *at = s->value, *word = "", *section = "";
+    bool wanted = true, plain = false;
 
     while (*(at = skip_blanks_and_comments(at)) != '\0') {
         if (*at == '=') {
@@ -134,18 +143,24 @@ json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
 
             at = skip_blanks_and_comments(at + 1);
             value = read_token(c, s, &at);
-            if (wanted)
-                json_object_set_new_nocheck(options, word, json_string_nocheck(value));
+            if (wanted && (plain || strncmp(word, "user_", 5) != 0))
+                add_option(sections, section, word, value);
         } else if (strchr("{};", *at) != NULL) {
-            if (*at++ == '{')
-                wanted = text_matches(word, "*KafkaServer");
+            if (*at++ != '{')
+                continue;
+            section = word;
+            wanted = text_matches(word, "*KafkaServer");
+            if (wanted)
+                json_object_set_new_nocheck(sections, section, json_object());
         } else {
             word = read_token(c, s, &at);
+            if (text_matches(word, "*.*LoginModule"))
+                plain = text_matches(word, "*.PlainLoginModule");
             if (wanted && text_matches(word, "*.*LoginModule") &&
                 !text_matches(word, "*.PlainLoginModule *.ScramLoginModule"))
                 conversion_report(c, SEVERITY_UNSUPPORTED, s,
                                   "only the PLAIN and SCRAM login modules are supported");
         }
     }
-    return options;
+    return sections;
 }

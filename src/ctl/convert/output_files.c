@@ -6,6 +6,7 @@
 
 #include "ctl/convert/convert.h"
 #include "ctl/convert/kafka.h"
+#include "ctl/convert/listener_access.h"
 #include "ctl/convert/rabbitmq.h"
 #include "ctl/convert/redis.h"
 
@@ -48,9 +49,11 @@ static void add_kafka_definitions(struct conversion *c, json_t *files, const cha
     const char *name;
 
     json_object_foreach (c->kafka_users, name, password) {
-        json_array_append_new(users,
-                              json_pack("{sosOs[s]s[]ss}", "name", json_string_nocheck(name), "password",
-                                        password, "tags", "kafka", "permissions", "redis", "-@all"));
+        json_t *tags = json_pack("[s]", "kafka");
+
+        json_array_extend(tags, json_object_get(c->kafka_user_tags, name));
+        json_array_append_new(users, json_pack("{sosOsos[]ss}", "name", json_string_nocheck(name), "password",
+                                               password, "tags", tags, "permissions", "redis", "-@all"));
     }
     add_json_file(c, files, conversion_printf(c, "%s/gomsg-kafka.yaml", dir), content);
     json_decref(content);
@@ -60,12 +63,16 @@ static void add_kafka_definitions(struct conversion *c, json_t *files, const cha
 static void reject_shared_names(struct conversion *c)
 {
     static const char reason[] = "two servers declare this user, but GoMsg has one set of users; rename one";
-    json_t *user = json_array_get(json_object_get(c->rabbitmq_definitions, "users"), 0);
-    const char *name = json_string_value(json_object_get(user, "name"));
+    const char *name;
+    json_t *user;
+    size_t i;
 
-    if (name != NULL &&
-        (json_object_get(c->redis_users, name) != NULL || json_object_get(c->kafka_users, name) != NULL))
-        conversion_report_at(c, SEVERITY_INVALID, "users", name, reason);
+    json_array_foreach (c->rabbitmq_users, i, user) {
+        name = json_string_value(json_object_get(user, "name"));
+        if (name != NULL &&
+            (json_object_get(c->redis_users, name) != NULL || json_object_get(c->kafka_users, name) != NULL))
+            conversion_report_at(c, SEVERITY_INVALID, "users", name, reason);
+    }
     json_object_foreach (c->kafka_users, name, user) {
         if (json_object_get(c->redis_users, name) != NULL)
             conversion_report_at(c, SEVERITY_INVALID, "users", name, reason);
@@ -83,6 +90,7 @@ json_t *convert_settings(struct conversion *c, const char *dir)
     if (c->uses[ORIGIN_RABBITMQ])
         rabbitmq_conf_convert(c);
     reject_shared_names(c);
+    listener_access_finish(c);
     if (json_object_size(c->redis_users) > 0)
         add_redis_users(c, files, dir);
     if (json_object_size(c->kafka_users) > 0 || json_array_size(c->topics) > 0)

@@ -4,9 +4,11 @@
 #include <unistd.h>
 
 #include "ctl/convert/identity.h"
+#include "ctl/convert/listener_access.h"
 #include "ctl/convert/mapping.h"
 
 #define DEFINITIONS "load_definitions management.load_definitions definitions.local.path"
+#define MECHANISMS "PLAIN AMQPLAIN ANONYMOUS EXTERNAL"
 
 static const struct mapping table[] = {
 #include "ctl/convert/rabbitmq_settings.def"
@@ -16,7 +18,7 @@ bool rabbitmq_conf_knows(const char *name)
 {
     if (text_matches(name, "log.*")) /* Kafka uses this prefix too */
         return text_matches(name, "log.console* log.file* log.*.level");
-    return text_matches(name, "listeners.* default_* loopback_users " DEFINITIONS) ||
+    return text_matches(name, "listeners.* default_* anonymous_login_* loopback_users " DEFINITIONS) ||
            mapping_find(table, name) != NULL;
 }
 
@@ -45,23 +47,81 @@ static const struct setting *convert_listeners(struct conversion *c, const char 
     return setting_take(c, ORIGIN_RABBITMQ, patterns);
 }
 
+/* Since Erlang 26, verify_peer requires a certificate unless fail_if_no_peer_cert is false. */
+static void convert_verification(struct conversion *c, const char *prefix, const char *listeners)
+{
+    const char *verify = value_of(c, conversion_printf(c, "%s.verify", prefix), "verify_none");
+    const char *require = value_of(c, conversion_printf(c, "%s.fail_if_no_peer_cert", prefix), "true");
+
+    if (!text_matches(verify, "verify_none") && listeners != NULL)
+        listener_access_set(c, listeners, "certificate",
+                            text_matches(require, "false") ? "optional" : "required");
+}
+
 static void convert_tls(struct conversion *c)
 {
     const struct setting *tls = convert_listeners(c, "listeners.ssl listeners.ssl.*", "amqp.tls_listen");
     const struct setting *version = setting_take(c, ORIGIN_RABBITMQ, "ssl_options.versions.*");
-    bool verify = !text_matches(value_of(c, "ssl_options.verify", "verify_none"), "verify_none");
-    bool require = !text_matches(value_of(c, "ssl_options.fail_if_no_peer_cert", "false"), "false");
     bool older = false;
 
-    if (tls != NULL)
-        conversion_set(c, tls, "tls.client_certificates",
-                       !verify   ? "none"
-                       : require ? "required"
-                                 : "optional");
+    convert_verification(c, "ssl_options", tls == NULL ? NULL : "amqp_tls");
     for (const struct setting *s = c->settings[ORIGIN_RABBITMQ]; s != NULL; s = s->next)
         older |= text_matches(s->name, "ssl_options.versions.*") && !text_matches(s->value, "tlsv1.3");
     if (version != NULL)
         conversion_set(c, version, "tls.min_version", older ? "1.2" : "1.3");
+}
+
+static bool has_setting(const struct conversion *c, const char *patterns)
+{
+    for (const struct setting *s = c->settings[ORIGIN_RABBITMQ]; s != NULL; s = s->next)
+        if (text_matches(s->name, patterns))
+            return true;
+    return false;
+}
+
+/* Without enabled_plugins, the plugins that the settings need are assumed to be enabled. */
+static bool lacks_plugin(const struct conversion *c, const char *patterns)
+{
+    return has_setting(c, "rabbitmq_*") && !has_setting(c, patterns);
+}
+
+/* ANONYMOUS logs in as guest with the password guest. */
+static bool converts_anonymous_login(struct conversion *c)
+{
+    const struct setting *user = setting_take(c, ORIGIN_RABBITMQ, "anonymous_login_user");
+    const struct setting *password = setting_take(c, ORIGIN_RABBITMQ, "anonymous_login_pass");
+    const struct setting *other = user != NULL && strcmp(user->value, "guest") != 0           ? user
+                                  : password != NULL && strcmp(password->value, "guest") != 0 ? password
+                                                                                              : NULL;
+
+    if (other != NULL && (other != user || strcmp(user->value, "none") != 0))
+        conversion_report(c, SEVERITY_UNSUPPORTED, other, "anonymous clients can log in only as guest");
+    return other == NULL;
+}
+
+static const char *add_mechanism(struct conversion *c, const char *list, const char *name)
+{
+    return strcmp(list, "none") == 0 ? name : conversion_printf(c, "%s+%s", list, name);
+}
+
+static void convert_mechanisms(struct conversion *c)
+{
+    const char *list = "none";
+    bool anonymous = converts_anonymous_login(c);
+
+    if (!has_setting(c, "auth_mechanisms.*"))
+        list = anonymous ? "PLAIN+AMQPLAIN+ANONYMOUS" : "PLAIN+AMQPLAIN";
+    for (struct setting *s = c->settings[ORIGIN_RABBITMQ]; s != NULL; s = s->next) {
+        if (!text_matches(s->name, "auth_mechanisms.*") || !text_matches(s->value, MECHANISMS))
+            continue;
+        s->taken = true;
+        if (setting_is_overridden(s) || strstr(MECHANISMS, s->value) == NULL ||
+            (strcmp(s->value, "ANONYMOUS") == 0 && !anonymous) ||
+            (strcmp(s->value, "EXTERNAL") == 0 && lacks_plugin(c, "rabbitmq_auth_mechanism_ssl")))
+            continue;
+        list = add_mechanism(c, list, s->value);
+    }
+    listener_access_set(c, "amqp", "mechanisms", list);
 }
 
 static void convert_management(struct conversion *c)
@@ -74,10 +134,12 @@ static void convert_management(struct conversion *c)
     if (legacy != NULL && !text_matches(legacy->value, "false")) {
         conversion_report(c, SEVERITY_UNSUPPORTED, legacy, "use management.ssl.port");
         conversion_append(c, "http.listen", NULL);
-    } else if (port != NULL || host != NULL) {
+    } else if (port != NULL || host != NULL ||
+               (tls_port == NULL && !c->in_container && has_setting(c, "rabbitmq_management"))) {
         conversion_append(c, "http.listen",
                           conversion_address(c, host == NULL ? "" : host, port == NULL ? "15672" : port));
     }
+    convert_verification(c, "management.ssl", tls_port == NULL ? NULL : "http_tls");
     if (tls_port != NULL) {
         conversion_append(c, "http.tls_listen",
                           conversion_address(c, value_of(c, "management.ssl.ip", ""), tls_port));
@@ -171,26 +233,38 @@ static void convert_access(struct conversion *c)
     /* The official image allows remote logins as guest. */
     bool remote = text_matches(
         value_of(c, "loopback_users loopback_users.guest", c->in_container ? "false" : "true"), "false none");
-    json_t *users = json_array();
+    json_t *users = c->rabbitmq_users;
     const json_t *guest;
 
+    /* A list of other users replaces the default list, which has guest. */
+    remote |= has_setting(c, "loopback_users.*") && !has_setting(c, "loopback_users.guest");
     if (definitions != NULL)
         convert_definitions(c, definitions, users);
-    if (user != NULL && json_array_size(users) > 0)
+    if (user != NULL && definitions != NULL)
         conversion_report(c, SEVERITY_IGNORED, user,
                           "as in RabbitMQ, the users of the definitions replace the default user");
     else if (user != NULL)
         declare_default_user(c, user, users);
     guest = find_guest(users);
-    if (source != NULL && guest == NULL)
-        conversion_report_at(c, SEVERITY_IGNORED, source->where, "removal of guest",
-                             "guest can still log in from loopback unless security.trust_loopback is false");
-    else if (remote && (source == NULL || is_administrator(guest)))
+    if (source != NULL && guest == NULL) {
+        listener_access_set(c, "amqp", "trust_loopback", "false");
+        listener_access_set(c, "http", "trust_loopback", "false");
+    } else if (remote && (source == NULL || is_administrator(guest))) {
         json_object_set_new(c->options, "security.guest", json_string("open"));
-    else if (remote)
+    } else if (remote) {
         conversion_report(c, SEVERITY_UNSUPPORTED, source,
                           "guest can log in remotely only as an administrator; use another user name");
-    json_decref(users);
+    } else if (!conversion_has_several_servers(c)) {
+        conversion_report_at(c, SEVERITY_IGNORED, "default", "guest-administration",
+                             "with its built-in password, guest has only monitoring access to the API");
+    } else {
+        conversion_report_at(c, SEVERITY_IGNORED, "default", "guest",
+                             "guest cannot use the HTTP port, which also shows the other servers' data");
+    }
+    if (lacks_plugin(c, "rabbitmq_management* rabbitmq_*_management rabbitmq_top rabbitmq_tracing")) {
+        listener_access_set(c, "http", "users", "shared");
+        listener_access_set(c, "http", "trust_loopback", "false");
+    }
 }
 
 void rabbitmq_conf_convert(struct conversion *c)
@@ -199,6 +273,7 @@ void rabbitmq_conf_convert(struct conversion *c)
         conversion_append(c, "amqp.listen", ":5672");
     convert_tls(c);
     convert_management(c);
+    convert_mechanisms(c);
     convert_access(c);
     rabbitmq_identity_convert(c);
     conversion_note_data_dir(c, ORIGIN_RABBITMQ, "mnesia_base mnesia_dir");

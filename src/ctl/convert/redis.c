@@ -1,6 +1,7 @@
 /* Converts Redis settings. */
 #include "ctl/convert/redis.h"
 
+#include "ctl/convert/listener_access.h"
 #include "ctl/convert/mapping.h"
 
 static const struct mapping table[] = {
@@ -46,68 +47,124 @@ static const char *take_word(struct conversion *c, const char *name, const char 
     return s == NULL ? fallback : s->value;
 }
 
+static bool has_host(char **hosts, const char *patterns)
+{
+    for (; *hosts != NULL; hosts++)
+        if (text_matches(*hosts + (**hosts == '-'), patterns))
+            return true;
+    return false;
+}
+
+/* Redis binds IPv4 and IPv6 separately, so a wildcard covers only the addresses of its own family. */
 static void listen_on(struct conversion *c, const char *option, const char *port)
 {
     const struct setting *bind = setting_take(c, ORIGIN_REDIS, "bind");
-    char **hosts = conversion_split(c, bind == NULL ? "*" : bind->value, " ");
+    char **hosts = conversion_split(c, bind == NULL ? "* ::*" : bind->value, " ");
+    bool all_ipv4 = has_host(hosts, "[*] 0.0.0.0"), all_ipv6 = has_host(hosts, "::[*] ::");
 
     conversion_append(c, option, NULL);
     if (strcmp(port, "0") == 0)
         return;
+    if (all_ipv4 || all_ipv6)
+        conversion_append(c, option,
+                          conversion_printf(c, "%s:%s",
+                                            !all_ipv6  ? "0.0.0.0"
+                                            : all_ipv4 ? ""
+                                                       : "[::]",
+                                            port));
     for (char **host = hosts; *host != NULL; host++) {
-        if (text_matches(*host, "[*] 0.0.0.0")) {
-            conversion_append(
-                c, option,
-                conversion_address(c, bind == NULL || strstr(bind->value, "::") != NULL ? "" : "0.0.0.0",
-                                   port));
-            return;
-        }
-    }
-    for (char **host = hosts; *host != NULL; host++) {
+        if (strchr(*host, ':') != NULL ? all_ipv6 : all_ipv4)
+            continue;
         if (**host == '-')
             conversion_report(c, SEVERITY_IGNORED, bind,
                               conversion_printf(c, "the optional address %s is omitted", *host + 1));
         else
-            conversion_append(c, option, conversion_address(c, strcmp(*host, "::*") == 0 ? "" : *host, port));
+            conversion_append(c, option, conversion_address(c, *host, port));
     }
+}
+
+/* A certificate opens the connection. It selects a user only with tls-auth-clients-user. */
+static void convert_certificates(struct conversion *c)
+{
+    const char *verify = take_word(c, "tls-auth-clients", "yes no optional", "yes");
+    const char *field = take_word(c, "tls-auth-clients-user", "off CN URI", "off");
+    const struct setting *user = setting_take(c, ORIGIN_REDIS, "tls-auth-clients-user");
+
+    if (!text_matches(verify, "no"))
+        listener_access_set(c, "resp_tls", "certificate",
+                            text_matches(verify, "yes") ? "required" : "optional");
+    if (text_matches(field, "off"))
+        listener_access_set(c, "resp_tls", "mechanisms", "PLAIN");
+    else
+        listener_access_set_principal(c, user, "resp_tls", text_matches(field, "CN") ? "common_name" : "uri");
 }
 
 static void convert_listeners(struct conversion *c)
 {
-    const struct setting *tls = setting_take(c, ORIGIN_REDIS, "tls-port");
+    const char *tls_port = setting_value(c, ORIGIN_REDIS, "tls-port", "0");
     const char *socket = setting_value(c, ORIGIN_REDIS, "unixsocket", "");
-    const char *verify = take_word(c, "tls-auth-clients", "yes no optional", "yes");
 
     listen_on(c, "resp.listen", setting_value(c, ORIGIN_REDIS, "port", "6379"));
     if (socket[0] != '\0')
         conversion_append(c, "resp.listen", conversion_printf(c, "unix:%s", socket));
-    if (tls == NULL || strcmp(tls->value, "0") == 0)
+    if (strcmp(tls_port, "0") == 0) {
+        setting_take(c, ORIGIN_REDIS, "tls-auth-clients*");
         return;
-    listen_on(c, "resp.tls_listen", tls->value);
-    conversion_set(c, tls, "tls.client_certificates",
-                   text_matches(verify, "no")         ? "none"
-                   : text_matches(verify, "optional") ? "optional"
-                                                      : "required");
+    }
+    listen_on(c, "resp.tls_listen", tls_port);
+    convert_certificates(c);
+}
+
+/* The last rule that concerns passwords decides. */
+static bool has_nopass(struct conversion *c, const char *rules)
+{
+    bool nopass = false;
+
+    for (char **rule = conversion_split(c, rules, " "); *rule != NULL; rule++)
+        if (text_matches(*rule, "nopass reset resetpass #*"))
+            nopass = text_matches(*rule, "nopass");
+    return nopass;
+}
+
+static void convert_requirepass(struct conversion *c)
+{
+    const struct setting *password = setting_take(c, ORIGIN_REDIS, "requirepass");
+    char **words = conversion_split(c, "default on PASSWORD ~* &* +@all", " ");
+
+    if (password == NULL || password->value[0] == '\0')
+        return;
+    if (json_object_get(c->redis_users, "default") != NULL) {
+        conversion_report(c, SEVERITY_IGNORED, password, "the ACL rules of the user default take precedence");
+        return;
+    }
+    /* A container that has always required the password must still start. */
+    if (c->has_redis_aclfile)
+        conversion_report(c, c->in_container ? SEVERITY_IGNORED : SEVERITY_UNSUPPORTED, password,
+                          "with aclfile, Redis admits clients without this password, but GoMsg requires it; "
+                          "declare the user default in that file");
+    words[2] = conversion_printf(c, ">%s", password->value);
+    redis_acl_add_user(c, password->where, words);
 }
 
 static void convert_access(struct conversion *c)
 {
-    const struct setting *password = setting_take(c, ORIGIN_REDIS, "requirepass");
-    const char *rules = json_string_value(json_object_get(c->redis_users, "default"));
     /* The official image is built with protected mode off. */
     const char *protected_mode = take_word(c, "protected-mode", "yes no", c->in_container ? "no" : "yes");
+    const char *rules;
 
-    if (password == NULL || password->value[0] == '\0') {
-        if (text_matches(protected_mode, "no") && (rules == NULL || strstr(rules, " nopass") != NULL))
-            conversion_append(c, "security.open_protocols", "redis");
-    } else if (rules != NULL) {
-        conversion_report(c, SEVERITY_IGNORED, password, "the ACL rules of the user default take precedence");
-    } else {
-        char **words = conversion_split(c, "default on PASSWORD ~* &* +@all", " ");
-
-        words[2] = conversion_printf(c, ">%s", password->value);
-        redis_acl_add_user(c, password->where, words);
+    convert_requirepass(c);
+    rules = json_string_value(json_object_get(c->redis_users, "default"));
+    if (rules != NULL && !has_nopass(c, rules))
+        return;
+    if (text_matches(protected_mode, "no") || conversion_has_several_servers(c))
+        conversion_report_at(c, SEVERITY_IGNORED, "default", "user-changes",
+                             "ACL SETUSER and CONFIG SET requirepass need a login or the control socket");
+    if (text_matches(protected_mode, "no")) {
+        conversion_append(c, "security.open_protocols", "redis");
+        return;
     }
+    listener_access_set(c, "resp", "protected_mode", "true");
+    listener_access_set(c, "resp", "anonymous", "local");
 }
 
 static void convert_storage(struct conversion *c)

@@ -4,6 +4,7 @@
 #include <openssl/sha.h>
 
 #include "base/mem.h"
+#include "ctl/convert/listener_access.h"
 #include "ctl/convert/redis.h"
 
 char **redis_conf_split(struct conversion *c, const char *where, const char *line)
@@ -43,6 +44,8 @@ void redis_acl_add_user(struct conversion *c, const char *where, char **words)
         conversion_report_at(c, SEVERITY_INVALID, where, "user", "expected a name without spaces");
         return;
     }
+    if (!listener_access_check_name(c, ORIGIN_REDIS, where, words[0]))
+        return;
     for (char **rule = words + 1; *rule != NULL; rule++) {
         if (**rule == '>' || **rule == '<')
             put_password_rule(&rules, *rule);
@@ -66,6 +69,7 @@ void redis_acl_add_user(struct conversion *c, const char *where, char **words)
 
 void redis_acl_read(struct conversion *c, struct text_file f)
 {
+    c->uses[ORIGIN_REDIS] = true;
     for (char *line; (line = text_next_line(&f)) != NULL;) {
         char **words = conversion_split(c, line, " \t");
 
@@ -122,6 +126,7 @@ static void add_directive(struct conversion *c, const char *where, char **words,
     } else if (text_matches(words[0], "user")) {
         redis_acl_add_user(c, where, words + 1);
     } else if (include || (text_matches(words[0], "aclfile") && words[1][0] != '\0')) {
+        c->has_redis_aclfile |= !include;
         for (char **path = find_files(c, where, words, parent); *path != NULL; path++)
             (include ? redis_conf_read : redis_acl_read)(c, text_open(c, *path));
     } else {

@@ -77,6 +77,7 @@ def several_files_in_any_encoding():
         texts = REDIS, KAFKA, RABBITMQ, "user bob on nopass ~a:* +get"
         r = convert(*(text.replace("\n", newline).encode(encoding) for text in texts))
         assert r.code == 0 and len(r.options.pop("node.definitions")) == 3, r
+        assert len(r.options.pop("security.listeners")) == 4, r
         assert r.options == {
             "resp.listen": ["127.0.0.1:7000"],
             "resp.parameters": "hash-max-ziplist-entries 64",
@@ -111,15 +112,44 @@ def only_an_open_server_stays_open():
         ("protected-mode no", {"security.open_protocols": ["redis"]}),
         ("protected-mode no\nrequirepass x", {}),
         ("listeners=PLAINTEXT://:9092", {"security.open_protocols": ["kafka"]}),
-        ("listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9093", {}),
-        ("listeners=PLAINTEXT://:9092\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer", {}),
+        ("listeners=PLAINTEXT://127.0.0.1:9092,SASL_PLAINTEXT://:9093", {}),
+        ("listeners=PLAINTEXT://:9092\nauthorizer.class.name=org.example.Authorizer", {}),
         ('KafkaServer {\n a.PlainLoginModule required user_a="b";\n};', {}),
         ("heartbeat = 5", {}),
         ("loopback_users = none", {"security.guest": "open"}),
         ("loopback_users = none\ndefault_user = app", {}),
     ):
         r = convert(text)
+        assert "anonymous=all" not in str(r.options.pop("security.listeners")), (text, r)
         assert r.options and {k: v for k, v in r.options.items() if k.startswith("security.")} == security, (text, r)
+
+
+@test
+def a_redis_wildcard_covers_one_address_family():
+    for bind, addresses in (
+        ("* -::*", [":6379"]),
+        ("::*", ["[::]:6379"]),
+        ("0.0.0.0 ::1", ["0.0.0.0:6379", "[::1]:6379"]),
+        ("127.0.0.1 ::", ["[::]:6379", "127.0.0.1:6379"]),
+    ):
+        assert convert("port 6379\nbind " + bind).options["resp.listen"] == addresses, bind
+
+
+def listener_settings(r, listeners):
+    return next(set(rest) for first, *rest in map(str.split, r.options["security.listeners"]) if first == listeners)
+
+
+@test
+def an_unsupported_access_setting_closes_its_protocol():
+    for text, protocol in (
+        ("auth_backends.1 = ldap\nloopback_users = none", "amqp"),
+        ("ssl_options.crl_check = true", "amqp"),
+        ("listeners=PLAINTEXT://:9092\nprincipal.builder.class=org.example.Builder", "kafka"),
+        ("protected-mode no\ntls-ca-cert-dir /authorities", "resp"),
+    ):
+        r = convert(text)
+        assert r.code == 1 and {"users=shared", "trust_loopback=false"} <= listener_settings(r, protocol), r
+        assert not {"security.guest", "security.open_protocols"} & set(r.options), r
 
 
 @test
@@ -145,6 +175,8 @@ def invalid_input_writes_nothing():
         assert r.code == 1 and not r.files and r.findings[0][1] == "invalid", r
     assert not convert("default_user =\xa0app").files
     assert not convert(KAFKA, "user ada on nopass").files
+    users = {"users.json": json.dumps({"users": [{"name": "bob"}, {"name": "ada"}]})}
+    assert not convert("load_definitions = users.json", "user ada on nopass", others=users).files
     r = convert(REDIS, others={"out/gomsg.yaml": "mine"})
     assert r.code == 1 and r.files == {"gomsg.yaml": "mine"}, r
 
@@ -182,7 +214,9 @@ ssl.principal.mapping.rules=RULE:^CN=(.*?),.*$/$1/L,DEFAULT
     for text, expected in (oauth + "auth_backends.2 = internal", from_rabbitmq), (kafka, from_kafka):
         r = convert(text)
         assert r.code == 0 and expected.items() <= r.options.items(), r
-    assert convert(oauth).code == 1 and convert(kafka.replace("https", "http")).code == 1
+    assert {"users=shared", "tokens=true"} <= listener_settings(convert(oauth), "amqp")
+    assert "tokens=false" in listener_settings(convert(oauth), "kafka")
+    assert convert(kafka.replace("https", "http")).code == 1
 
 
 run_tests()

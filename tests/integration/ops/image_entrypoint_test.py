@@ -51,7 +51,7 @@ def nothing_opens_until_a_server_is_named():
             assert c.start(GOMSG_IMAGE_REPLACES=name) and open_protocols(c) == [name], name
     with Container() as c:
         c.mount("/var/lib/rabbitmq")
-        assert c.start() and open_protocols(c) == ["rabbitmq"] and c.shell("redis-cli ping").stdout == "PONG\n"
+        assert c.start() and open_protocols(c) == ["rabbitmq"] and "NOAUTH" in c.shell("redis-cli ping").stdout
         assert c.start(KAFKA_LISTENERS="PLAINTEXT://:9092") and open_protocols(c) == ["rabbitmq"]
         c.mount("/etc/gomsg/gomsg.yaml", "{kafka: {listen: [':9092']}, amqp: {listen: [':5672']}}")
         assert c.start(KAFKA_LISTENERS="PLAINTEXT://:9092") and open_protocols(c) == []
@@ -192,7 +192,10 @@ def kafka_users_get_only_kafka():
         assert c.client(f"echo one | kcat -b broker {login} -P -t orders").returncode == 0
         assert "orders" in c.shell("kafka-topics --list --bootstrap-server broker:9092 --command-config /client").stdout
         assert open_protocols(c) == [] and not amqp_accepts(c, "ada:pw")
-        assert "NOPERM" in c.client("redis-cli -u redis://ada:pw@broker get k").stdout
+        assert "NOAUTH" in c.client("redis-cli -u redis://ada:pw@broker get k").stdout
+        mixed = {"KAFKA_LISTENERS": "PLAINTEXT://:9092,SASL_PLAINTEXT://:9094"}
+        assert c.start(**mixed) and open_protocols(c) == ["kafka"]
+        assert c.start(**mixed, GOMSG_IMAGE_IGNORE="listeners") and open_protocols(c) == []
 
 
 @test
@@ -207,7 +210,7 @@ def unsupported_settings_are_named():
             ("REDIS_PASSWORD", [], {"REDIS_PASSWORD_FILE": "/empty"}),
             ("loadmodule", [], {"REDIS_ARGS": "--loadmodule x.so"}),
             ("controller.quorum.voters", [], {**kafka, "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}),
-            ("listeners", [], {"KAFKA_LISTENERS": "PLAINTEXT://:9092,SASL_PLAINTEXT://:9094"}),
+            ("listeners", [], {"KAFKA_LISTENERS": "SSL://:9093"}),
             ("rabbitmq_mqtt", ["rabbitmq-server"], {"RABBITMQ_ENABLED_PLUGINS_FILE": "/plugins"}),
         ):
             assert not c.start(*command, **env) and f'setting="{name}"' in c.log(), name
