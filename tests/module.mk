@@ -38,7 +38,7 @@ include tests/package/module.mk
 include tests/released/module.mk
 include tests/fuzz/module.mk
 include tests/bench/module.mk
-EXTRA_DIST += %D%/deploy
+EXTRA_DIST += %D%/access %D%/deploy
 EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
 	%D%/run $(srcdir)/%D%/docs/*.py $(srcdir)/%D%/harness/*.py %D%/lib/paths.pth $(srcdir)/%D%/lib/*.py
 

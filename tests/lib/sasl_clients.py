@@ -113,7 +113,7 @@ class SaslAmqp(Amqp):  # type: ignore[misc]
         converse(mechanism, user, secret, self.respond)
         if mechanism in HASHES:
             self.respond(b"")
-        self.method(0, 10, 31, struct.pack(">HIH", 1, 4096, 0))
+        self.method(0, 10, 31, struct.pack(">HIH", 1, 8192, 0))
         self.method(0, 10, 40, shortstr("/") + b"\0\0")
         self.expect(10, 41)
         self.open_channel(1)

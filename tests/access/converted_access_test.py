@@ -1,0 +1,126 @@
+"""After a conversion, the same clients get in with the same rights as on the real server (answers/*.txt).
+
+GoMsg never gives a right that the real server refuses. It withholds one only if the conversion has said so.
+"""
+
+import contextlib
+import json
+import site
+import tempfile
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
+from access_configurations import CONFIGURATIONS
+from access_probes import LOGINS, Client, answers, certificates, clients_of, enter_own_network
+from access_table import PEERS, recorded
+from admin_tools import gomsgctl
+from node import Node
+from runner import Skip, run_tests, test
+
+USUAL_PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672}
+CREDENTIALS = sorted({login.split(":", 1)[1] for logins in LOGINS.values() for login in logins if login})
+MECHANISMS = {"resp": "AUTH", "kafka": "PLAIN", "amqp": "PLAIN", "http": "Basic"}
+QUICK = ("redis/password-protected-tls", "kafka/ssl-required-deny", "rabbitmq/default-user")
+SLOW = ("kafka/all-deny-requested", "kafka/sasl-mechanisms", "rabbitmq/tls-both", "rabbitmq/tls-password")
+TOGETHER = {
+    "together-open": ("redis/unset-unprotected-tls_user", "kafka/sasl-deny", "rabbitmq/default-user"),
+    "together-certificates": ("redis/unset-protected-tls_user", "kafka/ssl-mapping", "rabbitmq/tls-external"),
+    "together-passwords": ("redis/password-protected-tls", "kafka/plaintext", "rabbitmq/tls-password"),
+}
+
+
+class ConvertedNode(Node):
+    def listen_options(self):
+        return []
+
+
+def foreign_clients(protocols):
+    """The credentials of all servers, on each protocol. A real server has no such ports or users."""
+    for protocol, port in USUAL_PORTS.items():
+        own = {login.split(":", 1)[-1] for login in LOGINS[protocol]} if protocol in protocols else set()
+        logins = [f"{MECHANISMS[protocol]}:{x}" for x in CREDENTIALS if x not in own]
+        logins += [""] * (protocol not in protocols and protocol != "amqp")
+        yield from (Client(protocol, port, "127.0.0.1", None, login) for login in logins)
+
+
+def convert(configurations, folder, ca):
+    """Returns the settings that the conversion has reported."""
+    files = [path for c in configurations for path in c.write(folder, ca.dir)]
+    for path in files if len(configurations) > 1 else ():  # a node has one certificate file
+        path.write_text(path.read_text().replace("node.crt", "store.pem"))
+    done = gomsgctl("--json", "config", "convert", "--output", str(folder), *map(str, files))
+    findings = json.loads(done.stdout)
+    refused = {f["setting"] for f in findings if f["severity"] != "ignored"}
+    assert refused == {c.unsupported for c in configurations} - {None}, findings
+    assert done.returncode == bool(refused), done
+    return {f["setting"] for f in findings}
+
+
+def explained(client, reported):
+    """The rights that the conversion has said this client would lack."""
+    if client.protocol == "kafka" and "cluster-alter" in reported:
+        return {"alter"}
+    return {"admin"} if client.login == "Basic:guest:guest" and "guest-administration" in reported else set()
+
+
+def compare(ca, *keys):
+    if ca is None:
+        raise Skip("no network namespace is available")
+    configurations = [CONFIGURATIONS[key] for key in keys]
+    options = "--cluster.total_partitions=1", "--security.login_failure_rate=0"
+    with tempfile.TemporaryDirectory(prefix="gomsg-it-") as folder:
+        reported = convert(configurations, Path(folder), ca)
+        with ConvertedNode(f"--config={folder}/gomsg.yaml", *options, ports=dict(USUAL_PORTS)).start():
+            differences = []
+            for c in configurations:
+                clients = clients_of(c.listeners)
+                got = answers(clients, ca)
+                for peer in PEERS[c.server]:
+                    for client, ours, real in zip(clients, got, recorded(peer, c), strict=True):
+                        more, less = set(ours.split()) - set(real.split()), set(real.split()) - set(ours.split())
+                        if more or (less - explained(client, reported) and c.unsupported is None):
+                            differences.append(f"{client}: {peer} gives [{real}], GoMsg [{ours}]")
+            others = list(foreign_clients({listener[0] for c in configurations for listener in c.listeners}))
+            differences += [f"{x}: GoMsg gives [{ours}]" for x, ours in zip(others, answers(others, ca)) if ours]
+            assert not differences, "\n".join([f"{len(differences)} differences", *differences[:20]])
+
+
+def tier_of(index, key):
+    return "check" if key in QUICK else "slow" if key in SLOW or index % 13 == 0 else "long"
+
+
+def cases_of(tier):
+    chosen = [key for index, key in enumerate(CONFIGURATIONS) if tier_of(index, key) == tier]
+    return {key.replace("/", "-"): (key,) for key in chosen}
+
+
+@test(cases=cases_of("check"))
+def same_access(ca, key):
+    compare(ca, key)
+
+
+@test("slow", cases=cases_of("slow"))
+def same_access_in_a_sample(ca, key):
+    compare(ca, key)
+
+
+@test("long", cases=cases_of("long"))
+def same_access_in_the_rest(ca, key):
+    compare(ca, key)
+
+
+@test("slow", cases=TOGETHER)
+def three_servers_stay_separate(ca, *keys):
+    compare(ca, *keys)
+
+
+@contextlib.contextmanager
+def own_network_and_certificates():
+    if not enter_own_network():
+        yield (None,)
+        return
+    with certificates() as ca:
+        yield (ca,)
+
+
+run_tests(own_network_and_certificates)
