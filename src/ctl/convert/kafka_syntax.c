@@ -122,18 +122,19 @@ static const char *read_token(struct conversion *c, const struct setting *s, con
     return token;
 }
 
-/* As in Kafka, the first entry that has an option decides. */
-static void add_option(json_t *sections, const char *section, const char *name, const char *value)
+/* As in Kafka, the first entry that has an option decides, and its last value there. `entry` records the
+ * options that the current entry has set. */
+static void add_option(json_t *options, json_t *entry, const char *name, const char *value)
 {
-    json_t *options = json_object_get(sections, section);
-
-    if (json_object_get(options, name) == NULL)
-        json_object_set_new_nocheck(options, name, json_string_nocheck(value));
+    if (json_object_get(options, name) != NULL && json_object_get(entry, name) == NULL)
+        return;
+    json_object_set_new_nocheck(options, name, json_string_nocheck(value));
+    json_object_set_new_nocheck(entry, name, json_true());
 }
 
 json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
 {
-    json_t *sections = json_pack("{s{}}", "");
+    json_t *sections = json_pack("{s{}}", ""), *entry = json_object();
     const char *at = s->value, *word = "", *section = "";
     bool wanted = true, plain = false;
 
@@ -144,8 +145,9 @@ json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
             at = skip_blanks_and_comments(at + 1);
             value = read_token(c, s, &at);
             if (wanted && (plain || strncmp(word, "user_", 5) != 0))
-                add_option(sections, section, word, value);
+                add_option(json_object_get(sections, section), entry, word, value);
         } else if (strchr("{};", *at) != NULL) {
+            json_object_clear(entry);
             if (*at++ != '{')
                 continue;
             section = word;
@@ -162,5 +164,6 @@ json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
                                   "only the PLAIN and SCRAM login modules are supported");
         }
     }
+    json_decref(entry);
     return sections;
 }

@@ -135,6 +135,14 @@ def a_redis_wildcard_covers_one_address_family():
         assert convert("port 6379\nbind " + bind).options["resp.listen"] == addresses, bind
 
 
+@test
+def a_repeated_jaas_user_has_the_password_that_kafka_uses():
+    plain = "a.PlainLoginModule required"
+    entries = f'a.ScramLoginModule required user_a="1"; {plain} user_a="2" user_a="3"; {plain} user_a="4";'
+    users = json.loads(convert(f"KafkaServer {{\n{entries}\n}};").files["gomsg-kafka.yaml"])["users"]
+    assert [(user["name"], user["password"]) for user in users] == [("a", "3")]
+
+
 def listener_settings(r, listeners):
     return next(set(rest) for first, *rest in map(str.split, r.options["security.listeners"]) if first == listeners)
 
