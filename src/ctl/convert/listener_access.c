@@ -12,7 +12,7 @@ static const struct server {
     const char *listeners; /* patterns of all its items */
     const char *access_settings;
 } servers[ORIGIN_COUNT] = {
-    {"resp", "resp*", "tls-* rename-command disable-commands unixsocketperm"},
+    {"resp", "resp*", "tls-* requirepass rename-command disable-commands unixsocketperm"},
     {"kafka", "kafka* [0-9]*",
      "listeners *.class *.class.name ssl.* listener.name.*.ssl.* *sasl.* super.users delete.topic.enable"},
     {"amqp http", "amqp* http*",
