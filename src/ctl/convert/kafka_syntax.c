@@ -158,11 +158,21 @@ static const char *read_token(struct conversion *c, const struct setting *s, con
     return token;
 }
 
-json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
+/* As in Kafka, the first entry that has an option decides, and its last value there. `entry` records the
+ * options that the current entry has set. */
+static void add_option(json_t *options, json_t *entry, const char *name, const char *value)
 {
-    json_t *options = json_object();
-    const char *at = s->value, *word = "";
-    bool wanted = true;
+    if (json_object_get(options, name) != NULL && json_object_get(entry, name) == NULL)
+        return;
+    json_object_set_new_nocheck(options, name, json_string_nocheck(value));
+    json_object_set_new_nocheck(entry, name, json_true());
+}
+
+json_t *kafka_jaas_sections(struct conversion *c, const struct setting *s)
+{
+    json_t *sections = json_pack("{s{}}", ""), *entry = json_object();
+    const char *at = s->value, *word = "", *section = "";
+    bool wanted = true, plain = false;
 
     if (strncmp(at, "\xef\xbb\xbf", 3) == 0) /* a file's byte order mark */
         at += 3;
@@ -172,20 +182,28 @@ json_t *kafka_jaas_options(struct conversion *c, const struct setting *s)
 
             at = skip_blanks_and_comments(at + 1);
             value = read_token(c, s, &at);
-            if (wanted)
-                json_object_set_new_nocheck(options, word, json_string_nocheck(value));
+            if (wanted && (plain || strncmp(word, "user_", 5) != 0))
+                add_option(json_object_get(sections, section), entry, word, value);
         } else if (strchr("{};", *at) != NULL) {
-            if (*at++ == '{')
-                wanted = text_matches(word, "*KafkaServer");
+            json_object_clear(entry);
+            if (*at++ != '{')
+                continue;
+            section = word;
+            wanted = text_matches(word, "*KafkaServer");
+            if (wanted)
+                json_object_set_new_nocheck(sections, section, json_object());
         } else {
             word = read_token(c, s, &at);
             if (wanted && strncmp(word, "user_", 5) == 0 && *skip_blanks_and_comments(at) != '=')
                 conversion_report_difference(c, s, "a user has no password; expected user_NAME=\"PASSWORD\"");
+            if (text_matches(word, "*.*LoginModule"))
+                plain = text_matches(word, "*.PlainLoginModule");
             if (wanted && text_matches(word, "*.*LoginModule") &&
                 !text_matches(word, "*.PlainLoginModule *.ScramLoginModule"))
                 conversion_report(c, SEVERITY_UNSUPPORTED, s,
                                   "only the PLAIN and SCRAM login modules are supported");
         }
     }
-    return options;
+    json_decref(entry);
+    return sections;
 }
