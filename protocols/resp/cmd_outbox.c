@@ -54,7 +54,8 @@ static bool acl_grants_topic(const struct session *s, struct slice topic)
     const struct slice xadd[] = {SLICE_LIT("xadd"), topic};
     uint32_t at;
 
-    if (user_is_redis_only(topo_user_find(v, acl_principal(s))) &&
+    if ((user_is_redis_only(topo_user_find(v, acl_principal(s))) ||
+         user_is_confined_default(v, acl_principal(s))) &&
         !topo_is_redis_stream(topo_topic_find(v, topic)))
         return false;
     if (s->acl == NULL)

@@ -128,6 +128,12 @@ static bool default_needs_password(const struct topology *v)
            (!topo_user_has_rule(u, SLICE_LIT("nopass")) || topo_user_has_rule(u, SLICE_LIT("off")));
 }
 
+bool user_is_confined_default(const struct topology *v, struct slice name)
+{
+    return slice_eq(name, ACCESS_REDIS_ANONYMOUS) && default_needs_password(v) &&
+           topo_user_find(v, name)->confined;
+}
+
 bool user_redis_is_protected(const struct topology *v)
 {
     return default_needs_password(v) ||
@@ -255,8 +261,7 @@ struct user_scope user_scope_of(const struct topology *v, struct slice name)
         scope.restricted |= RESTRICTED_IN_AMQP;
         scope.kafka_closed = true;
     }
-    if (is_default && u != NULL && u->confined && default_needs_password(v)) /* imported from Redis */
-        scope.kafka_closed = true;
+    scope.kafka_closed |= user_is_confined_default(v, name);
     if (u != NULL && topo_user_has_tag(u, "kafka"))
         scope.kafka_closed = false;
     if (is_builtin_guest(v, name)) {

@@ -34,6 +34,8 @@ bool user_is_barred_from_redis(const struct topology *v, struct slice name);
 /* Whether Kafka created the user or set its credential. NULL is fine. */
 bool user_is_from_kafka(const struct topo_user *u);
 bool user_is_redis_only(const struct topo_user *u); /* NULL is fine */
+/* Whether this is `default`, created by an import or definitions, whose password implies no Kafka rights. */
+bool user_is_confined_default(const struct topology *v, struct slice name);
 /* Changes when the credentials do. 0: the user needs no secret, or does not exist. */
 uint64_t user_credentials_digest(const struct topology *v, struct slice name);
 bool user_has_kafka_rules(const struct topology *v, struct slice name);

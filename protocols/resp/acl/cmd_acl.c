@@ -159,6 +159,22 @@ static bool may_add_rights(struct slice rule)
            !slice_ieq(rule, "nocommands");
 }
 
+static bool is_limited(const struct topology *v, struct slice name)
+{
+    struct user_scope scope = user_scope_of(v, name);
+
+    return scope.restricted != 0 || scope.kafka_closed;
+}
+
+static bool refuse_grant(struct exec *x, struct slice name, const char *action)
+{
+    audit_refusal(x->s->c, slice_str(acl_name(x->s)),
+                  &(struct access_request){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
+    reply_errorf(&x->r, "NOPERM the user '%.*s' has rights beyond Redis: a restricted user cannot %s",
+                 (int)name.len, (const char *)name.data, action);
+    return false;
+}
+
 /* Redis rights imply rights on Kafka topics and subcommands (docs/security/authorization.md). As in Redis, a
  * restricted user may grant any Redis right, so its grants must not imply those. Returns false after writing an
  * error. */
@@ -167,27 +183,20 @@ static bool limit_to_redis(struct exec *x, struct slice name, struct acl_rules *
 {
     const struct topology *v = view_of(x);
     bool is_self = slice_eq(name, acl_principal(x->s)), credential = false, rights = false;
-    bool exists = v != NULL && (topo_user_find(v, name) != NULL || slice_eq(name, ACCESS_REDIS_ANONYMOUS));
 
     /* A local client without a login can use the other protocols anyway. */
-    if (acl_restrictions(x->s) == 0 || (x->s->user == NULL && session_is_trusted(x->s)))
+    if (v == NULL || x->s->ctl || (x->s->user == NULL && session_is_trusted(x->s)) ||
+        !is_limited(v, acl_principal(x->s)))
         return true;
+    /* Other protocols use these names without an account, so a Redis ACL cannot limit them. */
+    if (slice_eq(name, ACCESS_KAFKA_ANONYMOUS) || slice_eq(name, USER_RELAY))
+        return refuse_grant(x, name, "change it");
     for (uint32_t i = 0; i < count; i++) {
-        credential |= adds_credential(edits[i]) && !is_self;
+        credential |= is_self ? slice_ieq(edits[i], "nopass") : adds_credential(edits[i]);
         rights |= may_add_rights(edits[i]);
     }
-    if (exists && user_scope_of(v, name).restricted == 0) {
-        if (!credential)
-            return true;
-        audit_refusal(x->s->c, slice_str(acl_name(x->s)),
-                      &(struct access_request){.kind = RULE_USER, .operations = MAY_ALTER, .name = name});
-        reply_errorf(
-            &x->r,
-            "NOPERM the user '%.*s' has rights beyond Redis: a restricted user cannot enable it or set "
-            "its password",
-            (int)name.len, (const char *)name.data);
-        return false;
-    }
+    if ((topo_user_find(v, name) != NULL || slice_eq(name, ACCESS_REDIS_ANONYMOUS)) && !is_limited(v, name))
+        return !credential || refuse_grant(x, name, "enable it or set its password");
     r->redis_only |= credential || rights;
     return true;
 }

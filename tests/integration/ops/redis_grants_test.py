@@ -63,6 +63,34 @@ def a_restricted_user_cannot_take_over_an_unrestricted_one():
 
 
 @test
+def a_restricted_user_cannot_create_a_name_of_another_protocol():
+    with restricted_administrator() as (_, admin, ops):
+        for name in "ANONYMOUS", "amq.letters":
+            for rules in EVERYTHING, ("~*", "+@all"):
+                assert "NOPERM" in (refusal(ops.call, "ACL", "SETUSER", name, *rules) or ""), name
+        assert admin.call("ACL", "USERS") == [b"default", b"guest", b"ops"]
+
+
+@test
+def an_imported_default_neither_has_nor_grants_kafka_rights():
+    with Node("--node.threads=1", "--cluster.total_partitions=1", "--security.trust_loopback=false").start() as node:
+        admin = Admin(node)
+        admin("topics create orders")
+        admin("user import default redis apply keep", f"on >{PASSWORD} ~* &* +@all")
+        assert not any(rights_beyond_redis(node, "default")[:2])
+        default = redis(node, "default")
+        default.call("CONFIG", "SET", "requirepass", PASSWORD)
+        default.call("ACL", "SETUSER", "first", *EVERYTHING)
+        admin("user tags default kafka")
+        assert all(rights_beyond_redis(node, "default")[:2])
+        admin("user tags default")
+        default.call("ACL", "SETUSER", "default", "nopass")
+        default.call("ACL", "SETUSER", "second", *EVERYTHING)
+        for user in "first", "second":
+            assert not any(rights_beyond_redis(node, user)), user
+
+
+@test
 def changing_its_own_password_costs_a_user_nothing():
     with restricted_administrator() as (node, admin, ops):
         admin.call("ACL", "SETUSER", "ops", "~orders")
