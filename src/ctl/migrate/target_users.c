@@ -68,6 +68,17 @@ json_t *target_users_allowed(const struct ctl_options *o, const char *const *pre
     return users;
 }
 
+void target_report_rules_for_all(const struct ctl_options *o, struct access_report *report)
+{
+    json_t *users = target_users_allowed(o, (const char *[]){"", NULL});
+
+    if (json_object_get(users, "*") != NULL)
+        access_report_add(report, ACCESS_EXTRA, "user", SLICE_LIT("*"),
+                          "the rules that allow every user something here also apply to the imported users; "
+                          "gomsgctl acl list shows them");
+    json_decref(users);
+}
+
 json_t *target_import_user(const struct ctl_options *o, const char *name, const char *kind, unsigned flags,
                            const char *first, const char *second)
 {
@@ -94,6 +105,15 @@ bool target_user_is_kept_from_kafka(const struct ctl_options *o, const char *nam
 
     json_decref(reply);
     return kept;
+}
+
+bool target_user_has_password(const struct ctl_options *o, const char *name)
+{
+    json_t *reply = target_import_user(o, name, "scram", IMPORT_QUIET, NULL, NULL);
+    bool has = !json_is_false(json_object_get(reply, "has_password"));
+
+    json_decref(reply);
+    return has;
 }
 
 /* ---- the import's own account ---- */

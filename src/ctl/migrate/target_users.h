@@ -17,6 +17,8 @@ bool target_user_is_administrator(const json_t *row);
 /* Returns the set (owned) of users whom a rule allows a resource that begins with one of the `prefixes`, which
  * end with NULL. */
 json_t *target_users_allowed(const struct ctl_options *o, const char *const *prefixes);
+/* Adds a finding if a rule for all users gives the imported ones a right that they lack at the source. */
+void target_report_rules_for_all(const struct ctl_options *o, struct access_report *report);
 
 enum { IMPORT_APPLY = 1, IMPORT_REPLACE = 2, IMPORT_QUIET = 4 };
 /* Sends `user import` (server/admin/admin_user_import.c). `second` may be NULL. The reply is owned. */
@@ -26,6 +28,8 @@ bool target_import_is(const json_t *reply, const char *state);
 const char *target_import_note(const json_t *reply);
 /* Whether the user was created for Redis or AMQP, and nobody has given it access to Kafka. */
 bool target_user_is_kept_from_kafka(const struct ctl_options *o, const char *name);
+/* Includes passwords from Redis and Kafka. True if the target does not tell. */
+bool target_user_has_password(const struct ctl_options *o, const char *name);
 
 struct import_account { /* zero-initialised */
     char name[32], password[48];

@@ -49,6 +49,13 @@ static bool has_hash(const struct topo_user *u)
     return u != NULL && (u->foreign_hash.len != 0 || memcmp(u->hash, none, sizeof(none)) != 0);
 }
 
+/* Definitions show only the hash. */
+static bool admits_a_password(const struct topo_user *u)
+{
+    return u != NULL && (has_hash(u) || u->verifiers.len != 0 || topo_user_has_rule(u, SLICE_LIT("nopass")) ||
+                         (u->rules.len != 0 && memmem(u->rules.data, u->rules.len, " #", 2) != NULL));
+}
+
 static bool stop_at_first(struct slice key, void *value, void *found)
 {
     (void)key;
@@ -152,7 +159,8 @@ static const char *level_refusal(const struct import *x, const struct acl_rules 
     if (text.len > ACL_TEXT_MAX)
         return "its rules are longer than 256 KiB";
     if (level < REDIS_ACL_LEVEL || (level < EFFECTIVE_SETTINGS_LEVEL && acl_rules_limit_databases(r)) ||
-        (level < JSON_BLOOM_LEVEL && modules_in_acl_rules(text)))
+        (level < JSON_BLOOM_LEVEL && modules_in_acl_rules(text)) ||
+        (level < REDIS_ONLY_LEVEL && r->redis_only))
         return "its rules need a newer version on all nodes of the cluster";
     return NULL;
 }
@@ -291,9 +299,10 @@ static int attempt(struct server *s, unsigned argc, const struct slice *argv, js
     x.view = topology_pin(s->topology);
     x.user = topo_user_find(x.view, x.name);
     outcome = plan(&x, slice_eq(argv[1], SLICE_LIT("redis")), argc - 4, argv + 4);
-    *ret_answer = json_pack("{s:s, s:o, s:b, s:b, s:b}", "state", outcomes[outcome], "note",
+    *ret_answer = json_pack("{s:s, s:o, s:b, s:b, s:b, s:b}", "state", outcomes[outcome], "note",
                             admin_json_slice(buf_slice(&x.note)), "beyond_redis", has_rights_beyond_redis(&x),
-                            "kept_from_kafka", is_kept_from_kafka(&x), "loses_setuser", x.loses_setuser);
+                            "kept_from_kafka", is_kept_from_kafka(&x), "loses_setuser", x.loses_setuser,
+                            "has_password", admits_a_password(x.user));
     topology_unpin(s->topology);
     for (unsigned i = 0; i < COMMANDS_MAX; i++) {
         struct topology_proposal p = {.command = x.commands[i]};

@@ -77,15 +77,32 @@ def users_of_the_target_are_not_taken_over():
         admin("user add own other")
         admin.call("ACL", "SETUSER", "eu", "on", ">other", "~*", "+get")
         admin("acl add outsider read topic:salaries")
+        admin("acl add * read topic:news")
         assert imported(target, *words, "--dry-run", code=1).names("CONFLICT") == ["app", "eu", "outsider"]
         assert "--replace-users" in imported(target, *words, code=1).said and admin("queues") == []
         assert imported(target, *words, "--skip-access").access["state"] == "UNKNOWN"
         assert {row["vhost"] for row in admin("permission list")} == {"/"}
-        assert imported(target, *words, "--replace-users").names("EXTRA") == ["own"]
+        assert imported(target, *words, "--replace-users").names("EXTRA") == ["*", "own"]
         assert [amqp_rights(target, user) for user in USERS] == [amqp_rights(source, user) for user in USERS]
         admin("user disable eu")
         assert "MISSING user eu: it is disabled" in imported(target, *words).said and amqp_rights(target, "eu") == []
         assert admin("permission list app") == Admin(source)("permission list app")
+
+
+@test
+def a_passwordless_user_gives_no_rights_to_a_redis_password():
+    with source_and_target() as (_, api, target, words):
+        admin = Admin(target)
+        rules = {"plain": ">other", "hashed": "#" + "0" * 64, "open": "nopass"}
+        users = [{"name": name, "password_hash": "", "tags": "monitoring"} for name in (*rules, "external")]
+        api("POST", "/definitions", {"users": users})
+        for name, rule in rules.items():
+            admin.call("ACL", "SETUSER", name, "on", rule, "~app:*", "+get")
+        admin("user external external")
+        assert imported(target, *words, "--dry-run", code=1).names("CONFLICT") == sorted(rules)
+        imported(target, *words, code=1)
+        assert not any(tags(target)[name] for name in rules)
+        assert imported(target, *words, "--replace-users").names("EXTRA") == sorted(rules)
 
 
 run_tests()

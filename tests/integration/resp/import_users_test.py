@@ -89,11 +89,12 @@ def users_of_the_target_are_not_taken_over():
         admin("user add own other")
         admin("user add root other administrator")
         admin("acl add mixed read topic:salaries")
+        admin("acl add * read topic:news")
         words = *where(redis), "--peer-user", "root"
         assert imported(node, *words, "--dry-run", code=1).names("CONFLICT") == ["app", "mixed"]
         assert "--replace-users" in imported(node, *words, code=1).said and admin.call("DBSIZE") == 0
         done = imported(node, *words, "--replace-users")
-        assert done.names("EXTRA") == ["app", "mixed", "own"] and done.names("UNKNOWN") == ["root"], done
+        assert done.names("EXTRA") == ["*", "app", "mixed", "own"] and done.names("UNKNOWN") == ["root"], done
         port = node.ports["resp"]
         assert redis_rights(port, "app", "other") is None and redis_rights(port, "root", "other")
         assert redis_rights(port) == []

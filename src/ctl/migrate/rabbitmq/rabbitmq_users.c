@@ -159,7 +159,14 @@ static bool same_password(const struct plan *p, const json_t *from, const json_t
            (known != NULL && has_password(from, known) && has_password(to, known));
 }
 
-/* Redis and Kafka users show no hash either, so passwordless users must also have a permission in common. */
+/* Whether the source's user has no password, and the target's has one from Redis or Kafka. */
+static bool has_hidden_password(const struct plan *p, const char *name, const json_t *from, const json_t *to)
+{
+    return text_of(from, "password_hash")[0] == '\0' && text_of(to, "password_hash")[0] == '\0' &&
+           target_user_has_password(p->u->target, name);
+}
+
+/* Passwordless users must also have a permission in common, if the source's has any. */
 static bool same_identity(const struct plan *p, const char *name, const json_t *from, const json_t *to)
 {
     json_t *wanted = json_object_get(p->source.grants[PERMISSIONS], name), *item;
@@ -167,7 +174,8 @@ static bool same_identity(const struct plan *p, const char *name, const json_t *
 
     if (json_object_get(p->u->followed, name) != NULL || same_password(p, from, to))
         return true;
-    if (text_of(from, "password_hash")[0] != '\0' || text_of(to, "password_hash")[0] != '\0')
+    if (text_of(from, "password_hash")[0] != '\0' || text_of(to, "password_hash")[0] != '\0' ||
+        has_hidden_password(p, name, from, to))
         return false;
     json_object_foreach (wanted, key, item)
         if (same_grant(item, json_object_get(json_object_get(p->target.grants[PERMISSIONS], name), key)))
@@ -299,6 +307,10 @@ static void plan_user(struct plan *p, const char *name, const json_t *from)
         access_report_add(p->report, ACCESS_CONFLICT, "user", user,
                           "it exists here with another password hash; --replace-users replaces it");
     } else {
+        if (to != NULL && replace && !json_is_true(json_object_get(p->u->followed, name)) &&
+            has_hidden_password(p, name, from, to))
+            access_report_add(p->report, ACCESS_EXTRA, "user", user,
+                              "it has no password at the source, but keeps its Redis or Kafka password here");
         if (strcmp(name, "guest") == 0 && !is_builtin_guest(from))
             access_report_add(p->report, ACCESS_UNKNOWN, "user", user,
                               "it can log in only from loopback here, whatever the source's loopback_users");
@@ -407,6 +419,7 @@ static void make_plan(struct plan *p, const json_t *source, const json_t *target
         return;
     drop_guest(p);
     report_disabled(p);
+    target_report_rules_for_all(p->u->target, p->report);
     json_object_foreach (p->source.users, name, item)
         plan_user(p, name, item);
     json_object_foreach (p->target.users, name, item)

@@ -316,7 +316,11 @@ static void report_extra(struct redis_users *u, const json_t *source)
     const char *of_default = json_string_value(json_object_get(source, "default")), *name;
     json_t *present, *with_keys, *row;
 
-    if (of_default == NULL || is_open(of_default))
+    if (of_default == NULL)
+        return;
+    if (json_object_size(source) > 1 || !is_open(of_default))
+        target_report_rules_for_all(u->target, &u->transfer->access);
+    if (is_open(of_default))
         return;
     present = target_users(u->target);
     with_keys = target_users_allowed(u->target, (const char *[]){"key:", "channel:", NULL});
