@@ -193,7 +193,9 @@ def only_administrators_make_sinks_and_a_later_topic_is_none():
         assert s.admin("keys sinks") == []
         assert "not a key sink" in refusal(s.admin, "keys lag t")
         s.admin("keys sink t")
-        assert (s.settled(("a", "2"))["applied"], s.redis("GET", "a")) == (1, b"2")
+        # NOT_LEADER_OR_FOLLOWER, until the former sink has released the deleted topic's directory
+        eventually(lambda: s.kafka.produce("t", 0, keyed([("a", "2")]))[0] != 6)
+        assert (s.settled()["applied"], s.redis("GET", "a")) == (1, b"2")
 
 
 def message(c, key, body, **headers):
