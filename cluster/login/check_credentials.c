@@ -139,6 +139,10 @@ void login_check(struct logins *all, const struct topology *v, const struct logi
     }
     if (ret->why == NULL && ret->scoped.len == 0 && !ret->lacks_account)
         ret->why = login_listener_refusal(v, c, slice_str(ret->user));
+    if (ret->why == NULL && !c->on_loopback && login_is_loopback_user(c->policy, slice_str(ret->user))) {
+        ret->why = "the user is limited to loopback (loopback_users in security.listeners)";
+        buf_fini(&ret->scoped);
+    }
 }
 
 void login_given_of(const struct topology *v, const struct login_creds *c, struct login_given *ret)

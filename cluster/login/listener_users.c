@@ -73,6 +73,14 @@ static bool default_lacks_password(const struct topology *v)
     return u == NULL || u->rules.len == 0 || topo_user_has_rule(u, SLICE_LIT("nopass"));
 }
 
+bool login_is_loopback_user(const struct listener_policy *p, struct slice name)
+{
+    for (struct slice rest = slice_str(p->loopback_users); rest.len != 0;)
+        if (slice_eq(slice_cut(&rest, '+'), name))
+            return true;
+    return false;
+}
+
 const char *login_listener_refusal(const struct topology *v, const struct login_creds *c, struct slice name)
 {
     const struct topo_user *u = v == NULL ? NULL : topo_user_find(v, name);

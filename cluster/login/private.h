@@ -127,6 +127,7 @@ const struct scram_verifier *login_given_match(const struct login_given *g, stru
 
 /* Returns why the listener does not admit this user, whose credentials are valid, or NULL. */
 const char *login_listener_refusal(const struct topology *v, const struct login_creds *c, struct slice name);
+bool login_is_loopback_user(const struct listener_policy *p, struct slice name);
 /* Whether the user was created for this protocol or for all, or was given access to it. */
 bool login_user_belongs(const struct topology *v, struct slice name, enum rule_face face);
 /* Whether the user's password is not valid for SCRAM here, because it comes from a JAAS entry for PLAIN. */

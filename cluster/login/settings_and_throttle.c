@@ -244,6 +244,13 @@ static const char *check_pinned(struct logins *all, const struct login_creds *c,
     return found.why;
 }
 
+/* Unlike `from_loopback`, this also holds on a listener that does not trust such clients. */
+static bool has_loopback_address(const char *peer)
+{
+    return strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]", 5) == 0 ||
+           strncmp(peer, "[::ffff:127.", 12) == 0;
+}
+
 enum login_verdict logins_verify(struct logins *all, const char *peer, bool from_loopback, struct slice user,
                                  struct slice password, struct login_identity *ret)
 {
@@ -255,6 +262,7 @@ enum login_verdict logins_verify(struct logins *all, const char *peer, bool from
 
     c.policy = &all->policies.http;
     c.face = FACE_RABBITMQ;
+    c.on_loopback = local || (has_loopback_address(peer) && !LOGIN_SETTING(all, distrust_loopback));
     c.token_ignores_name = true;
     if (user.len == 0 && logins_is_token(all, password))
         e.mechanism = "bearer";

@@ -8,7 +8,7 @@
 
 /* Bit numbers. The first five are the values of enum sasl_mechanism. */
 #define LISTENER_MECHANISMS "PLAIN SCRAM-SHA-256 SCRAM-SHA-512 OAUTHBEARER EXTERNAL AMQPLAIN ANONYMOUS"
-enum { LISTENER_AMQPLAIN = 5, LISTENER_ANONYMOUS = 6, LISTENER_NAME_MAX = 64 };
+enum { LISTENER_AMQPLAIN = 5, LISTENER_ANONYMOUS = 6, LISTENER_NAME_MAX = 64, LISTENER_USERS_MAX = 255 };
 
 /* Each field counts the words of its setting from 1; 0 means that it is not set. */
 enum { LISTENER_TRUE = 1, LISTENER_FALSE };
@@ -23,6 +23,7 @@ struct listener_policy {
     uint8_t trust_loopback, tokens, protected_mode;
     uint8_t refused_mechanisms; /* bits */
     char name[LISTENER_NAME_MAX + 1];
+    char loopback_users[LISTENER_USERS_MAX + 1]; /* joined by + */
 };
 
 static inline bool listener_policy_allows(const struct listener_policy *p, unsigned mechanism)

@@ -74,6 +74,11 @@ static const char *read_setting(struct slice value, unsigned selector, struct li
         snprintf(p->name, sizeof(p->name), "%.*s", (int)value.len, (const char *)value.data);
         return value.len > LISTENER_NAME_MAX ? "the name is longer than 64 bytes" : NULL;
     }
+    if (slice_eq(name, SLICE_LIT("loopback_users")) && (selector & (AMQP | HTTP))) {
+        snprintf(p->loopback_users, sizeof(p->loopback_users), "%.*s", (int)value.len,
+                 (const char *)value.data);
+        return value.len > LISTENER_USERS_MAX ? "loopback_users is longer than 255 bytes" : NULL;
+    }
     for (const struct word_setting *s = word_settings; s < word_settings + ARRAY_LEN(word_settings); s++) {
         if (slice_eq(name, slice_str(s->name)) && (selector & s->selectors)) {
             int index = word_index(s->words, value);

@@ -132,6 +132,8 @@ def invalid_items_are_explained():
         ("http_tls users=own", "does not apply"),
         ("kafka mechanisms=PLAIN+GSSAPI", "mechanisms takes"),
         ("kafka name=" + "x" * 65, "longer than"),
+        ("resp loopback_users=a", "does not apply"),
+        ("amqp loopback_users=" + "x" * 256, "longer than"),
         ("resp certificate=optional", "tls.ca"),
     ):
         argv = [Path(BUILD, "gomsgd"), "--check-config", "--security.listeners=" + item]
