@@ -8,6 +8,7 @@
 #include "cluster/topology/acl/topics_exposing_keys.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
+#include "config/super_users.h"
 
 enum { CACHED_TOPICS = 256, SAME_REFUSAL_US = 1000000 };
 
@@ -37,31 +38,13 @@ static struct kafka_access *access_of(struct kafka_session *s)
     return s->access;
 }
 
-static bool is_super_user(const struct kafka_session *s, struct slice user)
-{
-    const struct slice prefix = SLICE_LIT("User:");
-
-    for (struct slice rest = slice_str(s->front->options.config->kafka_super_users); rest.len != 0;) {
-        struct slice item = slice_cut(&rest, ';');
-
-        while (item.len != 0 && item.data[0] == ' ')
-            item = slice_of(item.data + 1, item.len - 1);
-        while (item.len != 0 && item.data[item.len - 1] == ' ')
-            item.len--;
-        if (slice_begins_with(item, prefix) &&
-            slice_eq(slice_of(item.data + prefix.len, item.len - prefix.len), user))
-            return true;
-    }
-    return false;
-}
-
 static const struct access_rights *rights_of(struct kafka_session *s)
 {
     struct slice user = login_principal(&s->login);
 
     if (user.len == 0)
         user = ACCESS_KAFKA_ANONYMOUS;
-    if (is_super_user(s, user))
+    if (config_is_kafka_super_user(s->front->options.config, user))
         return s->front->super_rights;
     return access_cache_get(&kafka_scratch_of(s)->rights, kafka_view(s), user);
 }

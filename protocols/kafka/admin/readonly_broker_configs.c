@@ -145,7 +145,8 @@ void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
     emit_listeners(s, &t);
     emit_numbers(s, node, &t);
     emit_fixed_defaults(&t);
-    emit_text(&t, "allow.everyone.if.no.acl.found", BOOL, "true");
+    emit_text(&t, "allow.everyone.if.no.acl.found", BOOL,
+              KAFKA_CONFIG(s, kafka_allow_everyone_if_no_acl_found) ? "true" : "false");
     emit_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");
     emit_text(&t, "auto.leader.rebalance.enable", BOOL, "true");

@@ -11,6 +11,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/state.h"
+#include "config/super_users.h"
 #include "protocols/resp/acl/acl_rules.h"
 #include "server/admin/admin.h"
 
@@ -319,6 +320,16 @@ static struct access_verdict decide(const struct topology *v, const struct acl_r
     return d;
 }
 
+static struct access_verdict decide_for_super_user(const struct topology *v, const struct access_request *q)
+{
+    struct access_rights *rights = access_rights_new_super_user();
+    struct access_verdict d = access_decide(rights, v, q);
+
+    access_rights_free(rights);
+    return d.allowed ? (struct access_verdict){.allowed = true, .why = "the user is in kafka.super_users"}
+                     : d;
+}
+
 /* The additional check of amqp_letters_permitted. */
 static bool letters_lack_rule(const struct server *s, const struct topology *v,
                               const struct access_rights *rights, const struct access_request *q)
@@ -349,12 +360,16 @@ json_t *admin_acl_explain(struct server *s, unsigned argc, const struct slice *a
                                 .exchange = r.exchange,
                                 .host = hosts.address};
     q.local = peer_ip_is_local(q.host) && CONFIG_GET(s->config, security_trust_loopback);
+    q.needs_rule = !CONFIG_GET(s->config, kafka_allow_everyone_if_no_acl_found);
     if (r.kind == RULE_VERB)
         (void)s->ops->has_subcommand(r.name, false, &q.verb);
     v = topology_pin(s->topology);
     (void)acl_rules_of(&line, v, r.user);
     acl_rules_bind(&line, v, r.user);
-    d = decide(v, &line, &q);
+    if (rule_kinds[r.kind].face == FACE_KAFKA && config_is_kafka_super_user(s->config, r.user))
+        d = decide_for_super_user(v, &q);
+    else
+        d = decide(v, &line, &q);
     if (d.allowed && slice_eq(r.user, USER_RELAY) && letters_lack_rule(s, v, line.rights, &q))
         d = (struct access_verdict){.why = "with token scopes, a topic that carries Redis keys needs a rule"};
     topology_unpin(s->topology);
