@@ -30,6 +30,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/convert/listener_access.c %D%/convert/listener_access.h \
 	%D%/convert/mapping.c %D%/convert/mapping.h %D%/convert/output_files.c %D%/convert/rabbitmq.c \
 	%D%/convert/rabbitmq.h %D%/convert/rabbitmq_settings.def %D%/convert/rabbitmq_syntax.c \
+	%D%/rabbitmq_tags.c %D%/rabbitmq_tags.h \
 	%D%/convert/redis.c %D%/convert/redis.h %D%/convert/redis_settings.def %D%/convert/redis_syntax.c \
 	%D%/convert/text_file.c %D%/convert/text_file.h \
 	%D%/verbs.c %D%/verbs.def %D%/verbs.h

@@ -52,9 +52,7 @@ REDIS_DEFAULTS = {
     "nopass": f"requirepass {PASSWORD}\nuser default on nopass ~a:* +get +acl|whoami",
     "replaced": f"user default on nopass >{PASSWORD} ~* &* +@all",
 }
-REDIS_TLS = (
-    "tls-port 6380\ntls-cert-file {tls}/node.crt\ntls-key-file {tls}/node.key\ntls-ca-cert-file {tls}/ca.crt\n"
-)
+REDIS_TLS = "tls-port 6380\ntls-cert-file {tls}/node.crt\ntls-key-file {tls}/node.key\ntls-ca-cert-file {tls}/ca.crt\n"
 REDIS_LISTENERS = {
     "plain": "",
     "loopback": "bind 127.0.0.1",
@@ -219,7 +217,7 @@ def rabbitmq_configurations() -> Iterator[Configuration]:
     permissions = (f"default_permissions.{right} = ^other$" for right in ("configure", "write", "read"))
     yield rabbitmq("default-user", APP, "loopback_users = none", *permissions)
     yield rabbitmq("default-tags", APP, "default_user_tags.management = true", "listeners.tcp.1 = 127.0.0.1:5672")
-    yield rabbitmq("loopback-user", APP, "loopback_users.app = true", unsupported="loopback_users.app")
+    yield rabbitmq("loopback-user", APP, "loopback_users.app = true")
     yield rabbitmq("empty-definitions", APP, users=())
     legacy = "management.load_definitions = {dir}/_users.json"
     yield rabbitmq("legacy-definitions", APP, legacy, **{"_users.json": definitions("billing")})

@@ -22,6 +22,7 @@ CREDENTIALS = sorted({login.split(":", 1)[1] for logins in LOGINS.values() for l
 MECHANISMS = {"resp": "AUTH", "kafka": "PLAIN", "amqp": "PLAIN", "http": "Basic"}
 QUICK = ("redis/password-protected-tls", "kafka/ssl-required-deny", "rabbitmq/default-user")
 SLOW = ("kafka/all-deny-requested", "kafka/sasl-mechanisms", "rabbitmq/tls-both", "rabbitmq/tls-password")
+SLOW += ("rabbitmq/loopback-user",)
 TOGETHER = {
     "together-open": ("redis/unset-unprotected-tls_user", "kafka/sasl-deny", "rabbitmq/default-user"),
     "together-certificates": ("redis/unset-protected-tls_user", "kafka/ssl-mapping", "rabbitmq/tls-external"),

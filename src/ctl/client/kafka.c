@@ -115,7 +115,7 @@ static int send_handshake(struct wire *w, enum sasl_mechanism mechanism)
         return 0;
     snprintf(w->why, sizeof(w->why), "cannot authenticate with %s: %s (%s)", sasl_name(mechanism),
              kafka_error_text(code), kafka_error_name(code));
-    return ERR_INVALID;
+    return code == KAFKA_ERR_UNSUPPORTED_SASL_MECHANISM ? ERR_NOT_FOUND : ERR_INVALID;
 }
 
 /* Sends `message`, and leaves it empty. */

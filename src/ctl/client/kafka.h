@@ -44,7 +44,8 @@ struct link_login {
     enum sasl_mechanism mechanism; /* PLAIN or SCRAM */
     const char *user, *password;   /* borrowed; a NULL user skips authentication */
 };
-/* ERR_CLOSED: the connection broke; ERR_INVALID: the login was refused. Both with w->why. */
+/* ERR_CLOSED: the connection broke; ERR_NOT_FOUND: the mechanism is not offered; ERR_INVALID: the login was
+ * refused. All with w->why. */
 int link_log_in(struct wire *w, const struct link_login *login);
 
 /* ---- request and response fields ---- */

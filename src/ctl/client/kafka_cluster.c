@@ -9,6 +9,7 @@
 #include "base/mem.h"
 
 enum { RETRY_MS = 100, TOPIC_NAME_MAX = 249, CLUSTER_ID_MAX = 255 };
+enum { PASSWORD_MECHANISMS = SASL_SCRAM_SHA_512 + 1 };
 
 static const struct link_api versions = LINK_API(API_VERSIONS, api_versions, 0, NULL, NULL);
 static const struct link_api metadata_with_ids = LINK_API(METADATA, metadata, 10, "Topics", NULL);
@@ -131,14 +132,28 @@ static bool conn_failed(struct side *s, struct wire *w, const char *address)
                                         : side_transient(s, "broker %s: %s", address, w->why);
 }
 
+/* The user chooses the peer's mechanism. GoMsg accepts a password with each one that the listener offers. */
+static int dial_and_log_in(struct side *s, struct wire *w, const char *address)
+{
+    for (int tries = s->options.is_peer ? 1 : PASSWORD_MECHANISMS;; tries--) {
+        int err =
+            wire_dial(w, &s->options, address, KAFKA_DEFAULT_PORT) ? link_log_in(w, &s->login) : ERR_CLOSED;
+
+        if (err != ERR_NOT_FOUND || tries == 1)
+            return err;
+        wire_close(w);
+        s->login.mechanism = (s->login.mechanism + 1) % PASSWORD_MECHANISMS;
+    }
+}
+
 static bool ensure_conn(struct side *s, struct wire *w, const char *address)
 {
     int err;
 
     if (w->c != NULL)
         return true;
-    err = wire_dial(w, &s->options, address, KAFKA_DEFAULT_PORT) ? link_log_in(w, &s->login) : ERR_CLOSED;
-    if (err == ERR_INVALID)
+    err = dial_and_log_in(s, w, address);
+    if (err == ERR_INVALID || err == ERR_NOT_FOUND)
         (void)side_fail(s, "%s", w->why);
     return err == 0 || conn_failed(s, w, address);
 }
@@ -349,12 +364,20 @@ static bool agree_on_versions(struct side *s)
     return recent || side_fail(s, "not a broker of Kafka 2.4 or later");
 }
 
-bool side_open(struct side *s)
+bool side_open(struct side *s, bool (*log_in)(void *arg), void *arg)
 {
     s->topic_index = json_object();
     s->metadata = &link_metadata;
-    if (agree_on_versions(s) && side_refresh(s))
-        return true;
+    if (agree_on_versions(s)) {
+        if (side_refresh(s))
+            return true;
+        /* A broker answers ApiVersions, and then closes the connection of a client that must log in. */
+        if (log_in != NULL && s->code == EXIT_DONE && s->login.user == NULL && log_in(arg)) {
+            side_recovered(s);
+            if (side_refresh(s))
+                return true;
+        }
+    }
     if (s->code != EXIT_DONE)
         return false;
     (void)give_up(s, EXIT_UNREACHABLE);

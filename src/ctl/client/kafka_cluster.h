@@ -63,7 +63,8 @@ struct side {                   /* zero-initialise and set the first three field
 };
 
 /* Functions that return bool return false after any error, unless they are documented to retry. */
-bool side_open(struct side *s); /* every error is fatal here */
+/* Every error is fatal here. If the broker seems to require a login, `log_in` (or NULL) may set one. */
+bool side_open(struct side *s, bool (*log_in)(void *arg), void *arg);
 void side_close(struct side *s);
 void side_change_login(struct side *s, struct link_login login); /* closes the connections */
 bool side_refresh(struct side *s);

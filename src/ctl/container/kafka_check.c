@@ -86,7 +86,7 @@ int kafka_check_main(char **argv)
                 "--bootstrap-server HOST:PORT [--command-config FILE] %s\n",
                 tool, unsupported, tool, action);
     } else {
-        ok = side_open(&s) && s.broker_count > 0;
+        ok = side_open(&s, NULL, NULL) && s.broker_count > 0;
         if (ok)
             print_result(&s, action);
         side_close(&s);

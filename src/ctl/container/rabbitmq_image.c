@@ -166,31 +166,57 @@ static void read_bitnami_definitions(struct conversion *c)
         setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_PLUGINS", *name, "enabled");
 }
 
-/* Applications use Bitnami's variable names too, so they apply only if nothing else names the user. */
-static void read_bitnami_user(struct conversion *c)
+/* Applications use Bitnami's variable names too, so they apply only if nothing else names the user, or the image
+ * is known to be Bitnami's. Returns whether the password applies. */
+static bool read_bitnami_user(struct conversion *c)
 {
+    bool named = setting_peek(c, ORIGIN_RABBITMQ, "default_user", NULL) != NULL;
     const char *password;
 
-    if (setting_peek(c, ORIGIN_RABBITMQ, "default_user default_pass", NULL) != NULL ||
+    if (setting_peek(c, ORIGIN_RABBITMQ, "default_pass", NULL) != NULL || (named && !is_bitnami(c)) ||
         (password = image_variable(c, "RABBITMQ_PASSWORD")) == NULL)
-        return;
-    setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_USERNAME", "default_user",
-                image_variable_or("RABBITMQ_USERNAME", "user"));
+        return false;
+    if (!named)
+        setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_USERNAME", "default_user",
+                    image_variable_or("RABBITMQ_USERNAME", "user"));
     setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_PASSWORD", "default_pass", password);
     if (setting_peek(c, ORIGIN_RABBITMQ, "default_vhost", NULL) == NULL)
         setting_add(c, ORIGIN_RABBITMQ, "RABBITMQ_VHOST", "default_vhost",
                     image_variable_or("RABBITMQ_VHOST", "/"));
+    return true;
 }
 
-static void read_bitnami_access(struct conversion *c)
+static bool is_set_by_a_file(const struct conversion *c, const char *name)
+{
+    for (const struct setting *s = c->settings[ORIGIN_RABBITMQ]; s != NULL; s = s->next)
+        if (strcmp(s->name, name) == 0 && strcmp(s->where, DEFAULTS_FILE) != 0)
+            return true;
+    return false;
+}
+
+/* Unless a rabbitmq.conf is mounted, Bitnami's image writes one that limits its user to loopback. The variable
+ * or custom.conf lifts the limit. */
+static void read_bitnami_access(struct conversion *c, bool uses_its_password)
 {
     static const char web[] = "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS";
-    const char *user = setting_peek(c, ORIGIN_RABBITMQ, "default_user", NULL);
+    const char *user = image_variable(c, "RABBITMQ_DEFAULT_USER"), *setting;
 
     c->resets_default_user = image_is_yes("RABBITMQ_UPDATE_PASSWORD");
-    if (user != NULL && image_variable_or(web, NULL) != NULL)
-        setting_add(c, ORIGIN_RABBITMQ, web, conversion_printf(c, "loopback_users.%s", user),
-                    image_is_yes(web) ? "false" : "true");
+    if (!uses_its_password && !is_bitnami(c) && !image_is_yes("RABBITMQ_LOAD_DEFINITIONS") &&
+        image_variable_or(web, NULL) == NULL)
+        return;
+    if (user == NULL)
+        user = image_variable_or("RABBITMQ_USERNAME", "user");
+    setting = conversion_printf(c, "loopback_users.%s", user);
+    if (*text_glob(c, BITNAMI_DIRS "/rabbitmq.conf") != NULL || is_set_by_a_file(c, setting))
+        return;
+    if (!image_is_yes(web))
+        setting_add(c, ORIGIN_RABBITMQ, web, setting, "true");
+    else if (setting_peek(c, ORIGIN_RABBITMQ, "default_pass " DEFINITIONS, NULL) != NULL)
+        setting_add(c, ORIGIN_RABBITMQ, web, setting, "false"); /* never for guest's built-in password */
+    if (!image_is_yes(web) && strcmp(user, "guest") == 0)
+        conversion_report_at(c, SEVERITY_IGNORED, web, setting,
+                             "as in Bitnami's image, guest is limited to loopback");
 }
 
 void rabbitmq_image_read(struct conversion *c, char **arguments)
@@ -216,8 +242,7 @@ void rabbitmq_image_read(struct conversion *c, char **arguments)
     }
     read_listen_address(c);
     read_bitnami_definitions(c);
-    read_bitnami_user(c);
-    read_bitnami_access(c);
+    read_bitnami_access(c, read_bitnami_user(c));
 }
 
 /* GoMsg always has the user guest, but RabbitMQ has it only if it was the default user at the first start. Whether

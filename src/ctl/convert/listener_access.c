@@ -17,7 +17,7 @@ static const struct server {
      "listeners *.class *.class.name ssl.* listener.name.*.ssl.* *sasl.* super.users delete.topic.enable"},
     {"amqp http", "amqp* http*",
      "auth_* anonymous_login_* ssl_* management.ssl.* management.disable_basic_auth loopback_users.* "
-     "proxy_protocol erlang-config"},
+     "proxy_protocol erlang-config user-tags trust_store.* rabbitmq_trust_store"},
 };
 
 void listener_access_set(struct conversion *c, const char *listeners, const char *name, const char *value)

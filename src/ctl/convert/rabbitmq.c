@@ -3,9 +3,11 @@
 
 #include <unistd.h>
 
+#include "base/listener_policy.h"
 #include "ctl/convert/identity.h"
 #include "ctl/convert/listener_access.h"
 #include "ctl/convert/mapping.h"
+#include "ctl/rabbitmq_tags.h"
 
 #define DEFINITIONS "load_definitions management.load_definitions definitions.local.path"
 #define MECHANISMS "PLAIN AMQPLAIN ANONYMOUS EXTERNAL"
@@ -149,14 +151,27 @@ static void convert_management(struct conversion *c)
 
 static bool is_administrator(const json_t *user)
 {
-    json_t *tags = json_object_get(user, "tags"), *tag;
-    size_t i;
+    json_t *tags = rabbitmq_tags_of(user);
+    bool found = json_object_get(tags, "administrator") != NULL;
 
-    json_array_foreach (tags, i, tag) {
-        if (json_is_string(tag) && strcmp(json_string_value(tag), "administrator") == 0)
-            return true;
+    json_decref(tags);
+    return found;
+}
+
+/* The tag kafka is not reported, because files that were edited for GoMsg use it. */
+static void check_tags(struct conversion *c, const struct setting *source, const json_t *user)
+{
+    json_t *tags = rabbitmq_tags_of(user), *unused;
+    const char *tag;
+
+    json_object_foreach (tags, tag, unused) {
+        if (rabbitmq_tag_gains_rights(tag) && strcmp(tag, "kafka") != 0)
+            conversion_report_at(
+                c, SEVERITY_UNSUPPORTED, source->where, "user-tags",
+                conversion_printf(c, "the tag \"%s\" gives no rights in RabbitMQ, but would here; correct it",
+                                  tag));
     }
-    return json_is_string(tags) && strstr(json_string_value(tags), "administrator") != NULL;
+    json_decref(tags);
 }
 
 /* Adds the definitions to node.definitions, and their users to `users`. */
@@ -223,6 +238,32 @@ static const json_t *find_guest(const json_t *users)
     return NULL;
 }
 
+/* security.guest limits guest. The table reports a name that does not fit into the setting. */
+static void convert_loopback_users(struct conversion *c)
+{
+    const char *list = NULL;
+
+    for (struct setting *s = c->settings[ORIGIN_RABBITMQ]; s != NULL; s = s->next) {
+        const char *name, *longer;
+
+        if (!text_matches(s->name, "loopback_users.?*") || !text_matches(s->value, "true") ||
+            setting_is_overridden(s))
+            continue;
+        name = strchr(s->name, '.') + 1;
+        longer = list == NULL ? name : conversion_printf(c, "%s+%s", list, name);
+        if (strcmp(name, "guest") == 0 || strpbrk(name, "+, \t\\") != NULL ||
+            strlen(longer) > LISTENER_USERS_MAX)
+            continue;
+        s->taken = true;
+        list = longer;
+        conversion_report(c, SEVERITY_IGNORED, s, "as in RabbitMQ, this user can log in only from loopback");
+    }
+    if (list != NULL) {
+        listener_access_set(c, "amqp", "loopback_users", list);
+        listener_access_set(c, "http", "loopback_users", list);
+    }
+}
+
 static void convert_access(struct conversion *c)
 {
     const struct setting *definitions = setting_take(c, ORIGIN_RABBITMQ, DEFINITIONS);
@@ -245,6 +286,8 @@ static void convert_access(struct conversion *c)
                           "as in RabbitMQ, the users of the definitions replace the default user");
     else if (user != NULL)
         declare_default_user(c, user, users);
+    for (size_t i = 0; source != NULL && i < json_array_size(users); i++)
+        check_tags(c, source, json_array_get(users, i));
     guest = find_guest(users);
     if (source != NULL && guest == NULL) {
         listener_access_set(c, "amqp", "trust_loopback", "false");
@@ -275,6 +318,7 @@ void rabbitmq_conf_convert(struct conversion *c)
     convert_management(c);
     convert_mechanisms(c);
     convert_access(c);
+    convert_loopback_users(c);
     rabbitmq_identity_convert(c);
     conversion_note_data_dir(c, ORIGIN_RABBITMQ);
     mapping_apply(c, ORIGIN_RABBITMQ, table);

@@ -135,7 +135,7 @@ static bool has_nopass(struct conversion *c, const char *rules)
     return nopass;
 }
 
-static void convert_requirepass(struct conversion *c)
+static void convert_requirepass(struct conversion *c, bool protected_mode)
 {
     const struct setting *password = setting_take(c, ORIGIN_REDIS, "requirepass");
     char **words = conversion_split(c, "default on PASSWORD ~* &* +@all", " ");
@@ -146,8 +146,13 @@ static void convert_requirepass(struct conversion *c)
         conversion_report(c, SEVERITY_IGNORED, password, "the ACL rules of the user default take precedence");
         return;
     }
-    /* A container that has always required the password must still start. */
-    if (c->has_redis_aclfile)
+    /* Without protected mode GoMsg admits fewer clients than Redis, so a container may still start. */
+    if (c->has_redis_aclfile && protected_mode)
+        conversion_report(
+            c, SEVERITY_UNSUPPORTED, password,
+            "with aclfile, Redis ignores this password, and its protected mode refuses all remote "
+            "clients; declare the user default in that file");
+    else if (c->has_redis_aclfile)
         conversion_report(c, c->in_container ? SEVERITY_IGNORED : SEVERITY_UNSUPPORTED, password,
                           "with aclfile, Redis admits clients without this password, but GoMsg requires it; "
                           "declare the user default in that file");
@@ -161,7 +166,7 @@ static void convert_access(struct conversion *c)
     const char *protected_mode = take_word(c, "protected-mode", "yes no", c->in_container ? "no" : "yes");
     const char *rules;
 
-    convert_requirepass(c);
+    convert_requirepass(c, !text_matches(protected_mode, "no"));
     rules = json_string_value(json_object_get(c->redis_users, "default"));
     if (rules != NULL && !has_nopass(c, rules))
         return;

@@ -36,6 +36,15 @@ static const char *text_of(const json_t *row, const char *member)
     return text == NULL ? "" : text;
 }
 
+bool target_option_contains(const struct ctl_options *o, const char *option, const char *text)
+{
+    json_t *rows = target_ask(o, (const char *[]){"config", "get", option, NULL}, true);
+    bool found = strstr(text_of(json_array_get(rows, 0), "value"), text) != NULL;
+
+    json_decref(rows);
+    return found;
+}
+
 json_t *target_users(const struct ctl_options *o)
 {
     json_t *rows = target_ask(o, (const char *[]){"user", "list", NULL}, true), *row;

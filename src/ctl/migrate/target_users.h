@@ -10,6 +10,8 @@
 /* Sends the GOMSG subcommand whose words end with NULL. Otherwise as client_ask_json. */
 json_t *target_ask(const struct ctl_options *o, const char *const *words, bool quiet);
 bool target_do(const struct ctl_options *o, const char *const *words, bool quiet);
+/* False also if the target does not show the option. */
+bool target_option_contains(const struct ctl_options *o, const char *option, const char *text);
 
 /* Maps each name to its row of `user list`. Owned; NULL if the node refuses. */
 json_t *target_users(const struct ctl_options *o);

@@ -52,6 +52,13 @@ def the_same_clients_have_the_same_rights():
 
 
 @test
+def a_tag_that_rabbitmq_does_not_know_gives_no_rights():
+    with source_and_target() as (_, api, target, words):
+        api("PUT", "/users/eu", {"password": PASSWORD, "tags": "Monitoring,IMPERSONATOR,Team"})
+        assert "eu" in imported(target, *words).names("MISSING") and tags(target)["eu"] == "Team"
+
+
+@test
 def changes_at_the_source_follow():
     with source_and_target() as (source, api, target, words):
         with Move(target, "import", *words, GOMSG_PEER_PASSWORD=PASSWORD) as move:

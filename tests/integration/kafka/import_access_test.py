@@ -22,9 +22,9 @@ LOGIN = "--peer-user", "ada"
 
 
 @contextlib.contextmanager
-def source_and_target():
+def source_and_target(*options):
     """The source has two topics with a record each. Only hr may read salaries."""
-    with Node(*SMALL).start() as source, Node(*SMALL).start() as target:
+    with Node(*SMALL).start() as source, Node(*SMALL, *options).start() as target:
         Admin(source).user("ada", "administrator")
         k = Client(source, "ada")
         for topic in "salaries", "news":
@@ -171,6 +171,34 @@ def a_source_without_an_authorizer_stays_open():
         disabled = like_kafka(source, {}, lambda answer: answer[:4] + pack(0, b"\0\x36\xff\xff", []))
         imported(target, "kafka", disabled, "--topics", "news")
         assert acls(target) == [] and reads(target, None, "news")
+
+
+DENIES = "--kafka.allow_everyone_if_no_acl_found=false"
+
+
+@test(cases={"plain": ("PLAIN",), "scram": ("SCRAM-SHA-512",)})
+def the_target_may_require_a_login(mechanism):
+    with source_and_target(f"--security.listeners=kafka trust_loopback=false mechanisms={mechanism}") as (s, _, target):
+        assert imported(target, "kafka", address(s), *LOGIN).access["copied"] == {"acls": 1}
+        assert user_names(target) == ["guest"]
+        Admin(target).user("root", "administrator")
+        assert imported(target, "kafka", address(s), *LOGIN, "-u", "root").access["copied"] == {}
+
+
+@test
+def a_target_that_denies_by_default_says_so():
+    with source_and_target(DENIES, "--kafka.super_users=User:boss") as (source, _, target):
+        imported(target, "kafka", address(source), *LOGIN, "--skip-access")
+        done = imported(target, "kafka", address(source), *LOGIN)
+        assert "kafka.allow_everyone_if_no_acl_found" in done.names("MISSING"), done
+        admin = Admin(target)
+        for user in "boss", "shop":
+            admin.user(user)
+            assert reads(target, user, "news") == admin.allows(user + " read topic:news") == (user == "boss")
+        with Node(*SMALL).start() as third:
+            Admin(third).user("shop")
+            imported(third, "kafka", address(target), "--peer-user", "boss")
+            assert not reads(third, "shop", "news")
 
 
 @test

@@ -153,6 +153,9 @@ def an_unsupported_access_setting_closes_its_protocol():
     for text, protocol in (
         ("auth_backends.1 = ldap\nloopback_users = none", "amqp"),
         ("ssl_options.crl_check = true", "amqp"),
+        ("heartbeat = 5\ntrust_store.directory = /trusted", "amqp"),
+        ("loopback_users.a+b = true", "amqp"),
+        ("default_user = app\ndefault_user_tags.Administrator = true", "amqp"),
         ("listeners=PLAINTEXT://:9092\nprincipal.builder.class=org.example.Builder", "kafka"),
         ("protected-mode no\ntls-ca-cert-dir /authorities", "resp"),
     ):
@@ -203,6 +206,8 @@ def built_in_features_are_accepted():
     plugins = "shovel shovel_management shovel_prometheus federation federation_management queue_federation"
     r = convert(
         "[" + ",".join("rabbitmq_" + name for name in plugins.split()) + "].",
+        "heartbeat = 5\nfederation.queues.connection_close_timeout = 3000\nnodename = rabbit@a",
+        "port 6379\nlua-replicate-commands yes\nlua-enable-insecure-api no",
         "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
         "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
     )

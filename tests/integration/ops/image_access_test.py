@@ -24,6 +24,7 @@ CLIENTS = {
         login: f"amqp-declare-queue -u amqp://{login}@{{host}} -q work"
         for login in ("guest:guest", "guest:pw", "app:pw", "app:guest")
     },
+    "http:app": "curl -fsu app:pw http://{host}:15672/api/whoami",
     "http:guest": "curl -fsu guest:guest http://{host}:15672/api/whoami",
 }
 GUEST = "guest:guest http:guest"
@@ -31,6 +32,8 @@ RABBITMQ_CLIENTS = f"{GUEST} guest:pw app:pw app:guest"
 PLAINTEXT = {"KAFKA_LISTENERS": "PLAINTEXT://:9092"}
 APP = {"RABBITMQ_DEFAULT_USER": "app", "RABBITMQ_DEFAULT_PASS": "pw"}
 COOKIE = {"RABBITMQ_ERLANG_COOKIE": "x"}
+BITNAMI = {"RABBITMQ_USERNAME": "app", "RABBITMQ_PASSWORD": "pw", "RABBITMQ_ERL_COOKIE": "x"}
+WEB = "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS"
 JAAS = 'KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required user_ada="pw"; };'
 ALL = {"vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
 DEFINITIONS = json.dumps({"users": [{"name": "app", "password": "pw"}], "permissions": [{"user": "app", **ALL}]})
@@ -54,6 +57,13 @@ REDIS = {
     "protected mode": Row("", "redis", command="redis-server --protected-mode yes"),
     "bound to loopback": Row("", "redis", mounts={"/r.conf": "bind 127.0.0.1"}, command="redis-server /r.conf"),
     "folder": Row("redis:pw", "redis:pw", mounts={"/usr/local/etc/redis": {"redis.conf": "requirepass pw"}}),
+    "overridden password": Row(
+        "",
+        "",
+        mounts={"/users.acl": "user ada on >x"},
+        command="redis-server --protected-mode yes --requirepass pw --aclfile /users.acl",
+        named="protected mode refuses",
+    ),
     "stack": Row("redis", "redis", {"REDIS_ARGS": "--appendonly yes"}),
     "bitnami password": Row("redis:pw", "redis:pw", {"REDIS_PASSWORD": "pw"}),
     "bitnami password file": Row("redis:pw", "redis:pw", {"REDIS_PASSWORD_FILE": "/pw"}, {"/pw": "pw\n"}),
@@ -128,6 +138,18 @@ RABBITMQ = {
     "bitnami file": Row(
         "app:pw", "app:pw", mounts={"/bitnami/rabbitmq/conf/custom.conf": "default_user = app\ndefault_pass = pw"}
     ),
+    "bitnami user": Row("", "app:pw", BITNAMI, named=WEB),
+    "bitnami web access": Row("app:pw", "app:pw", {**BITNAMI, WEB: "true"}),
+    "bitnami alias": Row("", "app:pw", APP, {"/bitnami": {}}),
+    "bitnami custom file": Row(
+        "", "app:pw", {**BITNAMI, WEB: "true"}, {"/bitnami/rabbitmq/conf/custom.conf": "loopback_users.app = true"}
+    ),
+    "bitnami own file": Row(
+        "app:pw", "app:pw", BITNAMI, {"/bitnami/rabbitmq/conf/rabbitmq.conf": "default_user = app"}
+    ),
+    "bitnami declared user": Row(
+        "", "app:pw", {**BITNAMI, "RABBITMQ_LOAD_DEFINITIONS": "yes"}, {"/app/load_definition.json": DEFINITIONS}
+    ),
     "bitnami ldap": Row("", "", {**APP, "RABBITMQ_ENABLE_LDAP": "yes"}, named="enable_ldap"),
     "shared others": Row("app:pw", "app:pw", {**APP, **PLAINTEXT, "REDIS_ARGS": "--hz 5"}, {"/var/lib/rabbitmq": {}}),
     # This changes the container's own files, so it comes last.
@@ -172,6 +194,14 @@ def mounts_and_shared_variables_open_nothing():
     with Container() as c:
         for server, name in ("rabbitmq", "folder"), ("redis", "shared cookie"), ("redis", "bitnami empty"):
             check_row(c, server, name)
+
+
+@test
+def bitnamis_user_is_limited_to_loopback_on_existing_data():
+    clients = {"app:pw", "http:app"}
+    with Container() as c:
+        assert c.start(**BITNAMI, **{WEB: "true"}) and admitted(c, clients) == clients
+        assert c.start(**BITNAMI) and (admitted(c, clients), admitted(c, clients, local=True)) == (set(), clients)
 
 
 @test

@@ -79,8 +79,8 @@ static void judge_settings(struct move *m, bool has_acls, bool *ret_denies, bool
     if (json_object_get(settings, "super.users") != NULL)
         access_report_add(
             report, ACCESS_UNKNOWN, "setting", SLICE_LIT("super.users"),
-            "Kafka hides its value, so these users have only their ACLs here; give them ACLs or "
-            "the tag administrator");
+            "Kafka hides its value, so it was not copied; list these users in kafka.super_users, as "
+            "gomsgctl config convert does");
     if (authorizer != NULL && !*ret_is_apache)
         access_report_add(report, ACCESS_UNKNOWN, "setting", SLICE_LIT("authorizer.class.name"),
                           "only the ACLs that %s lists were copied", authorizer);

@@ -18,6 +18,7 @@ struct kafka_access {           /* zero-initialised */
     json_t *settings;           /* owned; of a broker of the source, once they are read */
     json_t *acls;               /* owned; the set that the last pass wanted at the target */
     json_t *principals;         /* owned; the set of users whom an ACL of the source allows something */
+    bool target_denies;         /* its kafka.allow_everyone_if_no_acl_found is false */
     size_t source_acls, target_acls;
     uint64_t due_us; /* of the next pass over the ACLs */
 };
@@ -32,6 +33,7 @@ void kafka_access_close(struct move *m);
 bool kafka_access_read_default(struct move *m, bool has_acls, bool *ret_denies, bool *ret_is_apache);
 
 /* kafka_acls.c */
+bool kafka_acls_open_target(struct move *m); /* with the import's account, if the target requires a login */
 bool kafka_acls_copy(struct move *m);
 void kafka_acls_warn_of_export(struct move *m);
 void kafka_acls_revoke_own(struct move *m); /* those of the import's account */

@@ -14,6 +14,7 @@ enum { ANY = 1, OPERATION_ALL = 2, DENY = 2, ALLOW = 3, BATCH_MAX = 1000 };
 #define USER_PREFIX "User:"
 #define PLACEHOLDER SLICE_LIT(USER_PREFIX "gomsg-default-deny")
 #define EVERYONE SLICE_LIT(USER_PREFIX "*")
+#define ALLOW_OPTION "kafka.allow_everyone_if_no_acl_found"
 #define ADVICE "; run the import with -d on a node's machine, or with -u as an administrator"
 
 static const struct link_api describe = LINK_API(DESCRIBE_ACLS, describe_acls, 1, NULL, NULL);
@@ -285,6 +286,9 @@ static bool read_source(struct move *m, json_t *wanted)
             kafka_error_name(code));
     if (code == 0)
         ok = kafka_access_read_default(m, json_object_size(source) != 0, &denies, &is_apache);
+    if (ok && !denies && m->access.target_denies)
+        access_report_add(&m->transfer.access, ACCESS_MISSING, "setting", SLICE_LIT(ALLOW_OPTION),
+                          "the source opens resources without ACLs, but this option closes them here");
     json_decref(m->access.principals);
     m->access.principals = json_object();
     m->access.source_acls = json_object_size(source);
@@ -302,6 +306,22 @@ static struct slice own_principal(const struct move *m, char text[64])
     return slice_str(text);
 }
 
+static bool open_account(struct move *m)
+{
+    if (!import_account_open(&m->transfer.account, m->options, m->source.cluster_id))
+        m->target.code = EXIT_REFUSED;
+    return m->transfer.account.exists;
+}
+
+static void switch_to_account(struct move *m)
+{
+    const struct import_account *account = &m->transfer.account;
+
+    side_change_login(&m->target, (struct link_login){SASL_SCRAM_SHA_256, account->name, account->password});
+    m->access.admin.user = account->name;
+    m->access.admin.password = account->password;
+}
+
 /* Does nothing for a caller that has logged in. */
 static bool use_account(struct move *m)
 {
@@ -311,17 +331,29 @@ static bool use_account(struct move *m)
 
     if (account->exists || m->options->user != NULL)
         return true;
-    if (!import_account_open(account, m->options, m->source.cluster_id)) {
-        m->target.code = EXIT_REFUSED;
+    if (!open_account(m))
         return false;
-    }
     grant = total(RULE_CLUSTER, RULE_LITERAL, RULE_CLUSTER_NAME, own_principal(m, text), ALLOW);
     if (!account->administers && !send_batch(&m->target, &create, &grant, 1))
         return false;
-    side_change_login(&m->target, (struct link_login){SASL_SCRAM_SHA_256, account->name, account->password});
-    m->access.admin.user = account->name;
-    m->access.admin.password = account->password;
+    switch_to_account(m);
     return true;
+}
+
+static bool log_in(void *arg)
+{
+    if (!open_account(arg))
+        return false;
+    switch_to_account(arg);
+    return true;
+}
+
+bool kafka_acls_open_target(struct move *m)
+{
+    if (!side_open(&m->target, m->imports ? log_in : NULL, m))
+        return false;
+    m->access.target_denies = m->imports && target_option_contains(&m->access.admin, ALLOW_OPTION, "false");
+    return !m->access.target_denies || use_account(m);
 }
 
 /* An account that is no administrator gets an ACL beside each one, which closes no further resource. */
@@ -351,7 +383,8 @@ void kafka_acls_revoke_own(struct move *m)
     char text[64];
     struct acl filter = {ANY, ANY, ANY, ANY, SLICE_NONE, own_principal(m, text), SLICE_NONE};
 
-    if (m->target.login.user == m->transfer.account.name && m->target.code != EXIT_UNREACHABLE)
+    if (m->target.login.user == m->transfer.account.name && m->target.code != EXIT_UNREACHABLE &&
+        m->target.broker_count != 0)
         (void)send_batch(&m->target, &delete, &filter, 1);
 }
 

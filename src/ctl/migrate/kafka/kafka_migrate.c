@@ -165,7 +165,7 @@ static bool finish(struct move *m, const struct ctl_options *o, const struct ver
 
 static bool run(struct move *m, const struct ctl_options *o, const struct verb *v)
 {
-    if (!side_open(&m->source) || !side_open(&m->target))
+    if (!side_open(&m->source, NULL, NULL) || !kafka_acls_open_target(m))
         return false;
     if (strcmp(m->source.cluster_id, m->target.cluster_id) == 0)
         return side_fail(&m->target, "that is the same cluster as %s", m->source.options.server);

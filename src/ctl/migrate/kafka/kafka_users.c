@@ -1,5 +1,6 @@
 /* Accounts for the source's users. Kafka lists the names of its SCRAM users but not their verifiers, which come
  * from a file. Other users show only in ACLs. */
+#include "base/check.h"
 #include "ctl/migrate/kafka/kafka_migrate.h"
 
 static const struct link_api describe =
@@ -105,22 +106,17 @@ static void report_principal(struct access_report *report, const char *name, con
 /* Listeners are not copied, so the target may admit clients without the login that the source asks for. */
 static void report_open_listener(struct move *m)
 {
-    json_t *rows = target_ask(&m->access.admin, (const char *[]){"config", "get", "security.*", NULL}, true),
-           *row;
-    size_t i;
+    static const char *const open[][2] = {{"security.allow_unauthenticated", "true"},
+                                          {"security.development", "true"},
+                                          {"security.open_protocols", "kafka"}};
 
-    json_array_foreach (rows, i, row) {
-        const char *name = "", *value = "";
-
-        (void)json_unpack(row, "{s:s, s:s}", "name", &name, "value", &value);
-        if (strcmp(name, "security.open_protocols") == 0
-                ? strstr(value, "kafka") != NULL
-                : strcmp(value, "true") == 0 && (strcmp(name, "security.allow_unauthenticated") == 0 ||
-                                                 strcmp(name, "security.development") == 0))
-            access_report_add(&m->transfer.access, ACCESS_EXTRA, "setting", slice_str(name),
+    for (size_t i = 0; i < ARRAY_LEN(open); i++)
+        if (target_option_contains(&m->access.admin, open[i][0], open[i][1]))
+            access_report_add(&m->transfer.access, ACCESS_EXTRA, "setting", slice_str(open[i][0]),
                               "it admits remote clients without a login, as ANONYMOUS");
-    }
-    json_decref(rows);
+    if (target_option_contains(&m->access.admin, "security.listeners", "anonymous=all"))
+        access_report_add(&m->transfer.access, ACCESS_UNKNOWN, "setting", SLICE_LIT("security.listeners"),
+                          "a Kafka listener with anonymous=all admits remote clients as ANONYMOUS");
 }
 
 bool kafka_users_copy(struct move *m)

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/migrate/rabbitmq/management.h"
+#include "ctl/rabbitmq_tags.h"
 #include "sasl/base64.h"
 
 enum { SALT_BYTES = 4 };
@@ -186,28 +187,24 @@ static bool same_identity(const struct plan *p, const char *name, const json_t *
 /* ---- planning ---- */
 
 /* Returns the set of tags (owned) for the target. An administrator there may do everything in every protocol,
- * and the tag kafka opens Kafka, so the source's tags give neither. GoMsg ignores the case of tags. */
+ * so the source's tag does not make one. */
 static json_t *translate_tags(struct plan *p, const char *name, const json_t *from, const json_t *to)
 {
-    json_t *tags = tags_of(from), *wanted = json_object(), *value;
+    json_t *tags = rabbitmq_tags_of(from), *wanted = json_object(), *value;
     const char *tag;
 
     json_object_foreach (tags, tag, value) {
-        bool administers = strcmp(tag, "administrator") == 0;
-
-        if (administers && !p->u->keep_administrators) {
+        if (strcmp(tag, "administrator") == 0 && !p->u->keep_administrators) {
             add_tags(wanted, "monitoring,policymaker");
             access_report_add(
                 p->report, ACCESS_MISSING, "user", slice_str(name),
                 "it has the tags monitoring and policymaker instead of administrator, which would "
                 "cover Redis and Kafka too; --keep-administrators copies the tag");
-        } else if (!administers &&
-                   (slice_ieq(slice_str(tag), "administrator") || slice_ieq(slice_str(tag), "kafka"))) {
-            if (!has_tag(to, tag))
-                access_report_add(p->report, ACCESS_MISSING, "user", slice_str(name),
-                                  "its tag %s would give it rights in other protocols", tag);
-        } else {
+        } else if (!rabbitmq_tag_gains_rights(tag)) {
             add_tags(wanted, tag);
+        } else if (!slice_ieq(slice_str(tag), "kafka") || !has_tag(to, "kafka")) {
+            access_report_add(p->report, ACCESS_MISSING, "user", slice_str(name),
+                              "its tag \"%s\" would give it rights that it lacks in RabbitMQ", tag);
         }
     }
     if (has_tag(to, "kafka"))
