@@ -224,6 +224,7 @@ def main(argv=None):
     p = argparse.ArgumentParser(description="Faults against clusters of real nodes under load of all three protocols.")
     p.add_argument("--rounds", type=int, default=1, help="how often the faults are gone through")
     p.add_argument("--own-once", action="store_true", help="faults that need a cluster of their own only in the first round")
+    p.add_argument("--cluster", choices=("own", "shared"), help="only the faults that need a cluster of their own, or only the others")
     p.add_argument("--seed", type=int, default=None, help="of the first fault; the others count up")
     p.add_argument("--faults", default="", help="comma list of numbers or names; default: all of the short or long round")
     p.add_argument("--short", action="store_true", help="the round of the slow tier")
@@ -255,6 +256,8 @@ def main(argv=None):
         return 0
     why = "asked for loopback" if o.loopback else netns.probe()
     chosen, left_out = pick(o.faults, o.short, max(o.nodes, 5 if not o.short else o.nodes), why is None)
+    if o.cluster:
+        chosen, left_out = ([f for f in faults if (f.own is not None) == (o.cluster == "own")] for faults in (chosen, left_out))
     for f in left_out:
         report_skip("%s %s" % (f.number, f.name), "network namespaces: " + why if why and f.net else "needs %d nodes" % f.nodes)
     for f in [f for f in chosen if f.own is not None and f.own.release and not o.release]:
