@@ -214,13 +214,13 @@ void cmd_config_set(struct exec *x)
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (!set_one(x, x->argv[i], x->argv[i + 1], false))
             return;
-    if (!apply_all(x))
-        return;
-    for (uint32_t i = 2; i < x->argc && audit_is_on(); i += 2)
-        tell_audit(x, x->argv[i], x->argv[i + 1]);
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (exec_arg_is(x, i, "requirepass") && !parameters_is_password(x, x->argv[i + 1]))
             new_password = i + 1;
+    if ((new_password != 0 && !acl_may_set_default_password(x)) || !apply_all(x))
+        return;
+    for (uint32_t i = 2; i < x->argc && audit_is_on(); i += 2)
+        tell_audit(x, x->argv[i], x->argv[i + 1]);
     if (new_password != 0)
         acl_set_default_password(x, x->argv[new_password]);
     else

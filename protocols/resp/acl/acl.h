@@ -58,7 +58,9 @@ bool acl_reads_all(const struct exec *x);
 void acl_explain(char *text, size_t size, const char *user, const struct command *c, enum acl_denied why,
                  const struct slice *what);
 
-/* CONFIG SET requirepass. Replies once all nodes have applied it (cmd_acl.c). */
+/* CONFIG SET requirepass (cmd_acl.c). The first returns false after writing an error. The second may be called
+ * only if it returned true, and replies once all nodes have applied the password. */
+bool acl_may_set_default_password(struct exec *x);
 void acl_set_default_password(struct exec *x, struct slice password);
 
 /* ---- ACL LOG (acl_log.c): the latest denials, any thread ---- */

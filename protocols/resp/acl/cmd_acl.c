@@ -316,6 +316,12 @@ void cmd_acl_setuser(struct exec *x)
     acl_rules_fini(&r);
 }
 
+bool acl_may_set_default_password(struct exec *x)
+{
+    return may_change(x, ACCESS_REDIS_ANONYMOUS) &&
+           limit_to_redis(x, ACCESS_REDIS_ANONYMOUS, &(struct acl_rules){0}, &SLICE_LIT(">"), 1);
+}
+
 void acl_set_default_password(struct exec *x, struct slice password)
 {
     const struct slice name = SLICE_LIT("default");
@@ -323,8 +329,6 @@ void acl_set_default_password(struct exec *x, struct slice password)
     struct acl_rules r;
     struct buf rule = {0};
 
-    if (!may_change(x, name))
-        return;
     u = read_rules(x, name, &r);
     buf_put_str(&rule, password.len == 0 ? "nopass" : ">");
     buf_put_slice(&rule, password);

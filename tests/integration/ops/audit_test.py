@@ -53,6 +53,8 @@ def all_is_told_in_file_and_topic_but_no_password():
         assert refusal(rabbit.declare, "amq.x") and refusal(Rabbit, node, "root", "none")
         admin("permission clear ada /")
         assert refusal(Rabbit, node, "ada")
+        assert refusal(r.call, "CONFIG", "SET", "requirepass", PASSWORD)
+        admin("acl delete --deny ada all key:*")
         r.call("CONFIG", "SET", "requirepass", PASSWORD)
         expected = [
             "verb | ctl |  | user.add | root *** administrator | ok",
@@ -79,10 +81,12 @@ def all_is_told_in_file_and_topic_but_no_password():
             "verb | ctl |  | permission.clear | ada / | ok",
             "login | amqp | ada | PLAIN |  | ok",
             "refusal | amqp | ada | use | vhost:/ | denied",
+            "refusal | resp | ada | alter | user:default | denied",
+            "verb | ctl |  | acl.delete | --deny ada all key:* | ok",
             "change | resp | ada | config-set | option:requirepass | ok",
             "change | resp | ada | user-rules | user:default on sanitize-payload ~* &* +@all | ok",
         ]
-        eventually(lambda: b"user:default" in path.read_bytes())
+        eventually(lambda: b"user:default on" in path.read_bytes())
         lines = path.read_bytes().splitlines()
         assert audit_events(lines) == expected, "\n".join(audit_events(lines))
         assert PASSWORD.encode() not in path.read_bytes()

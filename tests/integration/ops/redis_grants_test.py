@@ -57,7 +57,8 @@ def a_restricted_user_cannot_take_over_an_unrestricted_one():
         admin.call("ACL", "SETUSER", "app", *EVERYTHING)
         for rule in ">mine", "#" + "0" * 64, "nopass", "on":
             assert "NOPERM" in refusal(ops.call, "ACL", "SETUSER", "app", rule)
-        assert "NOPERM" in refusal(ops.call, "CONFIG", "SET", "requirepass", "mine")
+        assert "NOPERM" in refusal(ops.call, "CONFIG", "SET", "timeout", "77", "requirepass", "mine")
+        assert ops.call("CONFIG", "GET", "timeout") == [b"timeout", b"0"]
         ops.call("ACL", "SETUSER", "app", "&news")
         assert all(rights_beyond_redis(node, "app"))
 
