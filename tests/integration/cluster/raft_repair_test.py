@@ -117,9 +117,8 @@ def without_a_whole_majority_the_rest_goes_on_by_a_word():
         hurt.kill()
         eventually(lambda: "'not_removed': []" in str(answer_or_error(last, "cluster", "recover", "--accept-loss")))
         assert "acknowledged" in vhosts(last)
-        hurt.begin()
-        eventually(lambda: "was removed" in hurt.log())
-        hurt.kill()
+        hurt.start(wait=None)
+        assert hurt.wait() == 3 and "was removed" in hurt.log()
 
 
 def set_level(node, level):
