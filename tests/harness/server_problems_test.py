@@ -5,6 +5,7 @@ import os
 import signal
 import site
 import tempfile
+import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
@@ -53,6 +54,18 @@ def an_exit_fails_the_test(number):
             end_process(node, number)
             with contextlib.suppress(ServerProblem):  # a test that catches it fails all the same
                 then(node)
+
+
+@test
+def a_requested_exit_is_accepted_whichever_thread_sees_it_first():
+    with Node(SMALL) as node:
+        for end in node.stop, node.kill:
+            node.start()
+            ending = threading.Thread(target=end)
+            ending.start()
+            while node.alive():
+                pass
+            ending.join()
 
 
 @test

@@ -19,6 +19,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.request
 
@@ -84,6 +85,7 @@ class Node:
 
     def __init__(self, *args, data=None, env=None, prefix=(), keep=False, ports=None):
         self.args = list(args)
+        self._reap_lock, self._sent = threading.Lock(), set()  # the signals with which the test ends the process
         self.env = dict(env or {})  # in addition to ours
         self.prefix = list(prefix)  # words in front of the program that keep its process id
         self.program = os.path.join(BUILD, "gomsgd")
@@ -204,20 +206,30 @@ class Node:
         if self.process is not None:
             self.signal(signal.SIGCONT)
 
-    def _reap(self, expected):
-        """Waits for the process, and records its exit unless expected(exit code)."""
-        process = self.process
-        if process is None:  # another thread has reaped it
-            return
-        self.exit_code = process.wait()
-        self.process, self.paused = None, False
-        if not expected(self.exit_code):
-            self.undeclared_exits.append(self.exit_code)
+    def _reap(self, process):
+        """Waits for the process, and records its exit unless the test asked for it. Any thread may see the exit first."""
+        code = process.wait()
+        with self._reap_lock:
+            if self.process is not process:
+                return
+            # A process that has just started has not blocked SIGTERM yet.
+            is_clean = code == 0 or (code == -signal.SIGTERM and not self.last_run())
+            if not (is_clean and signal.SIGTERM in self._sent) and not (code == -signal.SIGKILL and signal.SIGKILL in self._sent):
+                self.undeclared_exits.append(code)
+            self.exit_code, self.process, self.paused, self._sent = code, None, False, set()
+
+    def _end_with(self, number):
+        """Returns the process, or None if it had ended already."""
+        with self._reap_lock:
+            if self.process is not None:
+                self._sent.add(number)
+                self.process.send_signal(number)
+            return self.process
 
     def alive(self):
         process = self.process
         if process is not None and process.poll() is not None:
-            self._reap(lambda code: False)
+            self._reap(process)
         return self.process is not None
 
     def kill(self):
@@ -226,16 +238,15 @@ class Node:
         self._kill()
 
     def _kill(self):
-        if self.alive():
-            self.process.kill()
-            self._reap(lambda code: code == -signal.SIGKILL)
+        if self.alive() and (process := self._end_with(signal.SIGKILL)):
+            self._reap(process)
 
     def wait(self, timeout=30, crash=False):
         """Waits for an exit that the test has caused; its exit code (negative: the signal). A crash must be declared."""
         self._inject_fault()
-        if self.process is not None:
-            self.process.wait(timeout * PATIENCE)
-            self._reap(lambda code: False)
+        if process := self.process:
+            process.wait(timeout * PATIENCE)
+            self._reap(process)
         if self.undeclared_exits and (crash or self.exit_code >= 0 or -self.exit_code in (signal.SIGKILL, signal.SIGTERM)):
             self.undeclared_exits.pop()
         if crash:
@@ -257,15 +268,17 @@ class Node:
 
     def _terminate(self):
         self.resume()
-        self.process.terminate()
+        self._end_with(signal.SIGTERM)
 
     def _await_clean_exit(self, timeout=30):
+        process = self.process
+        if process is None:  # another thread has reaped it
+            return
         try:
-            self.process.wait(timeout * PATIENCE)
+            process.wait(timeout * PATIENCE)
         except subprocess.TimeoutExpired:
             raise AssertionError("%s has not exited %d s after SIGTERM:\n%s" % (self.name, timeout * PATIENCE, self.tail())) from None
-        # A process that has just started has not blocked the signal yet.
-        self._reap(lambda code: code == 0 or (code == -signal.SIGTERM and not self.last_run()))
+        self._reap(process)
 
     def restart(self, **kwargs):
         self.kill()
