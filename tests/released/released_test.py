@@ -36,7 +36,7 @@ def unpack(release, name, nodes):
             os.makedirs(node.root, exist_ok=True)
             archive.extractall(node.root, [m for m in archive if m.name.split("/")[0] == f"n{i}"])
             os.rename(os.path.join(node.root, f"n{i}"), node.data)
-            if name == "three-killed":  # with another boot's id, the kill would count as a power loss on all nodes
+            if name.endswith("-killed"):  # with another boot's id, the kill would count as a power loss
                 set_boot_id(node, uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).bytes)
 
 
@@ -45,10 +45,24 @@ def opens_alone(release, name):
     with Node("--cluster.total_partitions=8") as node:
         unpack(release, name, [node])
         check([node.start()])
+        assert "stopped=power-lost" not in node.log()
         if release in FROM_LEVEL_13:
             sample_data_level_13.check([node])
         node.kill()
         Node.start(node)  # what it was turned into opens, too
+
+
+@test(cases={f"{r.name}_after_a_power_loss": (r,) for r in RELEASES})
+def opens_after_a_power_loss(release):
+    """The last keys of sample_data_level_13 were not fsynced, so they may be lost."""
+    with Node("--cluster.total_partitions=8") as node:
+        unpack(release, "one-killed", [node])
+        set_boot_id(node, uuid.uuid4().bytes)
+        check([node.start()])
+        assert "stopped=power-lost" in node.log()
+        if release in FROM_LEVEL_13:
+            sample_data_level_13.check_keys([node], "{snapshot}")
+            sample_data_level_13.check_queues([node])
 
 
 @test("faults", cases={f"{r.name}_{name}": (r, name) for r in RELEASES for name in ("three-stopped", "three-killed")})
