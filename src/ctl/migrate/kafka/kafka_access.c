@@ -7,28 +7,18 @@ enum { RESOURCE_BROKER = 4, REFRESH_US = 5000000, REFRESH_SHARE = 10 };
 
 #define ALLOW_EVERYONE "allow.everyone.if.no.acl.found"
 
-static const struct link_api describe = LINK_API(DESCRIBE_CONFIGS, describe_configs, 2, "Results", NULL);
-
 /* ---- the authorizer's settings ---- */
 
 /* Stores the settings of one broker, with null for hidden values. A refusal is stored as null. */
 static bool ask_settings(struct side *s, int32_t broker, json_t **ret)
 {
     struct link_request r;
-    struct kout *o = side_begin(s, &r, &describe);
     struct kin in;
     int16_t code = 0;
     char id[16];
 
     snprintf(id, sizeof(id), "%d", broker);
-    kout_array(o, "Resources");
-    kout_item(o);
-    kout_i8(o, "ResourceType", RESOURCE_BROKER);
-    kout_str(o, "ResourceName", id);
-    kout_array_null(o, "ConfigurationKeys");
-    kout_array_end(o);
-    kout_bool(o, "IncludeSynonyms", false);
-    kout_bool(o, "IncludeDocumentation", false);
+    move_describe_configs(s, &r, RESOURCE_BROKER, id);
     link_end(&r);
     if (!side_call_once(s, broker, &r, &in, &code))
         return false;

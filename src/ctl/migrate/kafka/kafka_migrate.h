@@ -75,6 +75,8 @@ void move_warn_unmatched(const struct move *m);             /* --topics patterns
 bool move_add_topics(struct move *m);
 /* Applies the source's current configs to the target, including those that would have hindered the copy. */
 bool move_finish_topics(struct move *m);
+/* Builds a request for all configs of one resource. */
+void move_describe_configs(struct side *s, struct link_request *r, int8_t type, const char *name);
 void move_free_topics(struct move *m);
 struct move_topic *move_topic_named(const struct move *m, struct slice name); /* or NULL */
 struct lane *move_lane(const struct move_topic *t, int64_t index);            /* `t` may be NULL */

@@ -98,22 +98,28 @@ static const char *lenient_value(struct slice name)
     return NULL;
 }
 
-/* Returns all configs of the topic, or only those to copy (owned). Returns NULL after a fatal error. */
-static json_t *settings_of(struct side *s, const char *topic, bool all)
+void move_describe_configs(struct side *s, struct link_request *r, int8_t type, const char *name)
 {
-    struct link_request r;
-    struct kout *o = side_begin(s, &r, &describe);
-    json_t *settings;
-    struct kin in;
+    struct kout *o = side_begin(s, r, &describe);
 
     kout_array(o, "Resources");
     kout_item(o);
-    kout_i8(o, "ResourceType", RESOURCE_TOPIC);
-    kout_str(o, "ResourceName", topic);
+    kout_i8(o, "ResourceType", type);
+    kout_str(o, "ResourceName", name);
     kout_array_null(o, "ConfigurationKeys");
     kout_array_end(o);
     kout_bool(o, "IncludeSynonyms", false);
     kout_bool(o, "IncludeDocumentation", false);
+}
+
+/* Returns all configs of the topic, or only those to copy (owned). Returns NULL after a fatal error. */
+static json_t *settings_of(struct side *s, const char *topic, bool all)
+{
+    struct link_request r;
+    json_t *settings;
+    struct kin in;
+
+    move_describe_configs(s, &r, RESOURCE_TOPIC, topic);
     if (!side_check(s, side_call(s, SIDE_CONTROLLER, &r, &in), "cannot read the settings of topic ", topic))
         return NULL;
     settings = json_object();
