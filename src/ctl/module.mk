@@ -26,6 +26,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/container/variables.def %D%/container/volume.c %D%/convert/conversion.c %D%/convert/conversion.h \
 	%D%/convert/convert.c %D%/convert/convert.h %D%/convert/kafka.c %D%/convert/kafka.h \
 	%D%/convert/kafka_listeners.c %D%/convert/kafka_settings.def %D%/convert/kafka_syntax.c \
+	%D%/convert/administrators.c %D%/convert/administrators.h \
 	%D%/convert/identity.c %D%/convert/identity.h %D%/convert/kafka_access.c \
 	%D%/convert/listener_access.c %D%/convert/listener_access.h \
 	%D%/convert/mapping.c %D%/convert/mapping.h %D%/convert/output_files.c %D%/convert/rabbitmq.c \

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from access_configurations import CONFIGURATIONS
+from access_configurations import CONFIGURATIONS, PASSWORD, REMOTE
 from access_probes import LOGINS, Client, answers, certificates, clients_of, enter_own_network
 from access_table import PEERS, recorded
 from admin_tools import gomsgctl
@@ -45,16 +45,16 @@ def foreign_clients(protocols):
 
 
 def convert(configurations, folder, ca):
-    """Returns the settings that the conversion has reported."""
+    """Returns the settings that the conversion has reported as noticeable."""
     files = [path for c in configurations for path in c.write(folder, ca.dir)]
     for path in files if len(configurations) > 1 else ():  # a node has one certificate file
         path.write_text(path.read_text().replace("node.crt", "store.pem"))
     done = gomsgctl("--json", "config", "convert", "--output", str(folder), *map(str, files))
     findings = json.loads(done.stdout)
-    refused = {f["setting"] for f in findings if f["severity"] != "ignored"}
+    refused = {f["setting"] for f in findings if f["severity"] not in ("ignored", "notice")}
     assert refused == {c.unsupported for c in configurations} - {None}, findings
     assert done.returncode == bool(refused), done
-    return {f["setting"] for f in findings}
+    return {f["setting"] for f in findings if f["severity"] != "ignored"}
 
 
 def explained(client, reported):
@@ -64,26 +64,33 @@ def explained(client, reported):
     return {"admin"} if client.login == "Basic:guest:guest" and "guest-administration" in reported else set()
 
 
-def compare(ca, *keys):
+@contextlib.contextmanager
+def converted_node(ca, configurations):
+    """Yields the result of convert."""
     if ca is None:
         raise Skip("no network namespace is available")
-    configurations = [CONFIGURATIONS[key] for key in keys]
     options = "--cluster.total_partitions=1", "--security.login_failure_rate=0"
     with tempfile.TemporaryDirectory(prefix="gomsg-it-") as folder:
         reported = convert(configurations, Path(folder), ca)
         with ConvertedNode(f"--config={folder}/gomsg.yaml", *options, ports=dict(USUAL_PORTS)).start():
-            differences = []
-            for c in configurations:
-                clients = clients_of(c.listeners)
-                got = answers(clients, ca)
-                for peer in PEERS[c.server]:
-                    for client, ours, real in zip(clients, got, recorded(peer, c), strict=True):
-                        more, less = set(ours.split()) - set(real.split()), set(real.split()) - set(ours.split())
-                        if more or (less - explained(client, reported) and c.unsupported is None):
-                            differences.append(f"{client}: {peer} gives [{real}], GoMsg [{ours}]")
-            others = list(foreign_clients({listener[0] for c in configurations for listener in c.listeners}))
-            differences += [f"{x}: GoMsg gives [{ours}]" for x, ours in zip(others, answers(others, ca)) if ours]
-            assert not differences, "\n".join([f"{len(differences)} differences", *differences[:20]])
+            yield reported
+
+
+def compare(ca, *keys):
+    configurations = [CONFIGURATIONS[key] for key in keys]
+    with converted_node(ca, configurations) as reported:
+        differences = []
+        for c in configurations:
+            clients = clients_of(c.listeners)
+            got = answers(clients, ca)
+            for peer in PEERS[c.server]:
+                for client, ours, real in zip(clients, got, recorded(peer, c), strict=True):
+                    more, less = set(ours.split()) - set(real.split()), set(real.split()) - set(ours.split())
+                    if more or (less - explained(client, reported) and c.unsupported is None):
+                        differences.append(f"{client}: {peer} gives [{real}], GoMsg [{ours}]")
+        others = list(foreign_clients({listener[0] for c in configurations for listener in c.listeners}))
+        differences += [f"{x}: GoMsg gives [{ours}]" for x, ours in zip(others, answers(others, ca)) if ours]
+        assert not differences, "\n".join([f"{len(differences)} differences", *differences[:20]])
 
 
 def tier_of(index, key):
@@ -113,6 +120,25 @@ def same_access_in_the_rest(ca, key):
 @test("slow", cases=TOGETHER)
 def three_servers_stay_separate(ca, *keys):
     compare(ca, *keys)
+
+
+@test(
+    cases={
+        "guest-beside-a-redis-password": ("redis/password-protected-tls", "remote-guest", "loopback_users.guest"),
+        "guest-beside-a-kafka-login": ("kafka/sasl-own-users", "remote-guest", "loopback_users.guest"),
+        "guest-beside-an-authorizer": ("kafka/plaintext-deny", "remote-guest", "loopback_users.guest"),
+        "guest-beside-an-open-kafka": ("kafka/plaintext", "remote-guest", None),
+        "guest-with-its-own-password": ("kafka/plaintext-deny", "guest-password", "administrators"),
+    }
+)
+def the_well_known_password_administers_no_protected_server(ca, other, rabbitmq, notice):
+    login = "guest:" + ("guest" if rabbitmq == "remote-guest" else PASSWORD)
+    http_rights = "" if notice == "loopback_users.guest" else "connect admin"
+    with converted_node(ca, [CONFIGURATIONS[other], CONFIGURATIONS["rabbitmq/" + rabbitmq]]) as reported:
+        for host in "127.0.0.1", REMOTE:
+            clients = [Client(p, USUAL_PORTS[p], host, None, f"{MECHANISMS[p]}:{login}") for p in ("amqp", "http")]
+            assert (got := answers(clients, ca)) == ["connect declare", http_rights], (host, got)
+        assert reported & {"loopback_users.guest", "administrators"} == {notice} - {None}, reported
 
 
 @contextlib.contextmanager

@@ -40,9 +40,10 @@ static bool log_findings(struct conversion *c, bool has_data)
         bool unreadable = finding_is(f, SEVERITY_INVALID);
         bool refused = finding_is(f, SEVERITY_UNSUPPORTED) && !is_accepted(c, f) &&
                        !(has_data && finding_is_difference(c, f));
-        const char *message = unreadable ? "invalid setting"
-                              : refused  ? "unsupported setting"
-                                         : "ignored setting";
+        const char *message = unreadable                       ? "invalid setting"
+                              : refused                        ? "unsupported setting"
+                              : finding_is(f, SEVERITY_NOTICE) ? "check this setting"
+                                                               : "ignored setting";
 
         diag(unreadable || refused ? DIAG_ERROR : DIAG_WARN, message,
              "setting=\"%s\" where=\"%s\" why=\"%s\"", finding_field(f, "setting"), finding_field(f, "where"),

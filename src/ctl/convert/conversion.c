@@ -8,7 +8,7 @@
 
 enum { SETTINGS_MAX = 10000 };
 
-static const char *const severity_names[] = {"ignored", "unsupported", "invalid"};
+static const char *const severity_names[] = {"ignored", "notice", "unsupported", "invalid"};
 
 void conversion_init(struct conversion *c)
 {
@@ -219,6 +219,6 @@ void conversion_note_data_dir(struct conversion *c, enum origin o)
     c->former_dirs[o] = s->value;
     if (!c->in_container)
         conversion_report(
-            c, SEVERITY_IGNORED, s,
+            c, SEVERITY_NOTICE, s,
             "GoMsg does not read these files; set node.data_dir to a new directory and use gomsgctl import");
 }

@@ -16,6 +16,7 @@ enum origin { ORIGIN_REDIS, ORIGIN_KAFKA, ORIGIN_RABBITMQ, ORIGIN_COUNT };
 
 enum severity {
     SEVERITY_IGNORED,     /* no application notices that the setting is missing */
+    SEVERITY_NOTICE,      /* the result works, but some clients have other rights or need a further step */
     SEVERITY_UNSUPPORTED, /* applications would break, or be less secure or durable */
     SEVERITY_INVALID,     /* the input cannot be read */
 };

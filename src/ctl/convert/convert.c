@@ -114,7 +114,7 @@ static json_t *build_yaml(struct conversion *c)
 
     buf_put_str(&out, "# Written by gomsgctl config convert. See gomsg.yaml(5).\n");
     json_array_foreach (c->findings, i, finding) {
-        if (finding_is(finding, SEVERITY_UNSUPPORTED))
+        if (!finding_is(finding, SEVERITY_IGNORED))
             buf_printf(&out, "# %s\n", format_finding(c, finding));
     }
     put_options(c, &out);

@@ -49,7 +49,7 @@ static void convert_kafka_tokens(struct conversion *c, const struct setting *url
                           "name exactly one audience in sasl.oauthbearer.expected.audience");
     copy(c, ORIGIN_KAFKA, BEARER "expected.issuer", "security.token_issuer");
     copy(c, ORIGIN_KAFKA, BEARER "sub.claim.name", "security.token_user_claim");
-    conversion_report_at(c, SEVERITY_IGNORED, url->where, "token users",
+    conversion_report_at(c, SEVERITY_NOTICE, url->where, "token users",
                          "create each with gomsgctl user external, or set security.token_scopes");
 }
 

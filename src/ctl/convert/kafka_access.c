@@ -55,7 +55,7 @@ void kafka_jaas_parse(struct conversion *c)
             continue;
         json_object_set_new_nocheck(c->jaas_sections, s->name, kafka_jaas_sections(c, s));
         if (strstr(s->value, "ScramLoginModule") != NULL)
-            conversion_report(c, SEVERITY_IGNORED, s,
+            conversion_report(c, SEVERITY_NOTICE, s,
                               "SCRAM users are stored in Kafka's metadata; create them again");
     }
 }
@@ -201,7 +201,7 @@ json_t *kafka_listener_policy(struct conversion *c, const char *listener, const 
 
 static void report_cluster_alter(struct conversion *c)
 {
-    conversion_report_at(c, SEVERITY_IGNORED, "default", "cluster-alter",
+    conversion_report_at(c, SEVERITY_NOTICE, "default", "cluster-alter",
                          "changing ACLs, SCRAM users and assignments needs an ACL or kafka.super_users");
 }
 
@@ -224,7 +224,7 @@ void kafka_authorizer_convert(struct conversion *c)
     else
         conversion_set(c, authorizer, "kafka.allow_everyone_if_no_acl_found", "false");
     if (known)
-        conversion_report(c, SEVERITY_IGNORED, authorizer,
+        conversion_report(c, SEVERITY_NOTICE, authorizer,
                           "ACLs are stored in Kafka's metadata; copy them with gomsgctl import kafka");
     else
         conversion_report(c, SEVERITY_UNSUPPORTED, authorizer,

@@ -190,7 +190,7 @@ static void convert_admissions(struct conversion *c, const struct setting *s, st
 /* Offline, the listeners may be in a file that was not given. */
 static void convert_unknown_listeners(struct conversion *c, const struct setting *s)
 {
-    conversion_report(c, SEVERITY_IGNORED, s,
+    conversion_report(c, SEVERITY_NOTICE, s,
                       "it is not set, so remote clients must log in; see security.open_protocols");
     kafka_add_all_users(c);
     if (json_object_size(c->jaas_sections) > 0)

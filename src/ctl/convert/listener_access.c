@@ -5,6 +5,7 @@
  * - the same holds for a protocol with an unsupported setting that concerns access. */
 #include "ctl/convert/listener_access.h"
 
+#include "ctl/convert/administrators.h"
 #include "ctl/convert/text_file.h"
 
 static const struct server {
@@ -101,7 +102,7 @@ static void close_listeners(struct conversion *c, enum origin o, const json_t *c
         json_object_del(c->options, "security.guest");
     else
         remove_open_protocol(c, o == ORIGIN_REDIS ? "redis" : "kafka");
-    conversion_report_at(c, SEVERITY_IGNORED, finding_field(cause, "where"), "access",
+    conversion_report_at(c, SEVERITY_NOTICE, finding_field(cause, "where"), "access",
                          conversion_printf(c,
                                            "because of %s, security.listeners admits none of this server's "
                                            "clients; convert again without the setting",
@@ -147,6 +148,7 @@ void listener_access_finish(struct conversion *c)
             close_listeners(c, o, cause);
         separate(c, o);
     }
+    administrators_limit(c);
     json_object_foreach (c->listeners, listeners, settings) {
         append_item(c, listeners, settings);
     }

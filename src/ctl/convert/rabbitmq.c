@@ -238,6 +238,21 @@ static const json_t *find_guest(const json_t *users)
     return NULL;
 }
 
+bool rabbitmq_guest_has_own_password(const struct conversion *c)
+{
+    const char *password = json_string_value(json_object_get(find_guest(c->rabbitmq_users), "password"));
+
+    return password != NULL && strcmp(password, "guest") != 0;
+}
+
+bool rabbitmq_has_administrator(const struct conversion *c)
+{
+    for (size_t i = 0; i < json_array_size(c->rabbitmq_users); i++)
+        if (is_administrator(json_array_get(c->rabbitmq_users, i)))
+            return true;
+    return json_object_get(c->options, "security.token_scopes") != NULL; /* a token can carry the tag */
+}
+
 /* security.guest limits guest. The table reports a name that does not fit into the setting. */
 static void convert_loopback_users(struct conversion *c)
 {
@@ -298,10 +313,10 @@ static void convert_access(struct conversion *c)
         conversion_report(c, SEVERITY_UNSUPPORTED, source,
                           "guest can log in remotely only as an administrator; use another user name");
     } else if (!conversion_has_several_servers(c)) {
-        conversion_report_at(c, SEVERITY_IGNORED, "default", "guest-administration",
+        conversion_report_at(c, SEVERITY_NOTICE, "default", "guest-administration",
                              "with its built-in password, guest has only monitoring access to the API");
     } else {
-        conversion_report_at(c, SEVERITY_IGNORED, "default", "guest",
+        conversion_report_at(c, SEVERITY_NOTICE, "default", "guest",
                              "guest cannot use the HTTP port, which also shows the other servers' data");
     }
     if (lacks_plugin(c, "rabbitmq_management* rabbitmq_*_management rabbitmq_top rabbitmq_tracing")) {

@@ -11,4 +11,8 @@ void rabbitmq_terms_read(struct conversion *c, struct text_file f);
 bool rabbitmq_conf_knows(const char *name);
 void rabbitmq_conf_convert(struct conversion *c);
 
+/* After the conversion. A password hash may be that of "guest", so it does not count. */
+bool rabbitmq_guest_has_own_password(const struct conversion *c);
+bool rabbitmq_has_administrator(const struct conversion *c);
+
 #endif

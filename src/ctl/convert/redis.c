@@ -85,7 +85,7 @@ static void listen_on(struct conversion *c, const char *option, const char *port
         if (strchr(*host, ':') != NULL ? all_ipv6 : all_ipv4)
             continue;
         if (**host == '-')
-            conversion_report(c, SEVERITY_IGNORED, bind,
+            conversion_report(c, SEVERITY_NOTICE, bind,
                               conversion_printf(c, "the optional address %s is omitted", *host + 1));
         else
             conversion_append(c, option, conversion_address(c, *host, port));
@@ -153,7 +153,7 @@ static void convert_requirepass(struct conversion *c, bool protected_mode)
             "with aclfile, Redis ignores this password, and its protected mode refuses all remote "
             "clients; declare the user default in that file");
     else if (c->has_redis_aclfile)
-        conversion_report(c, c->in_container ? SEVERITY_IGNORED : SEVERITY_UNSUPPORTED, password,
+        conversion_report(c, c->in_container ? SEVERITY_NOTICE : SEVERITY_UNSUPPORTED, password,
                           "with aclfile, Redis admits clients without this password, but GoMsg requires it; "
                           "declare the user default in that file");
     words[2] = conversion_printf(c, ">%s", password->value);
@@ -171,7 +171,7 @@ static void convert_access(struct conversion *c)
     if (rules != NULL && !has_nopass(c, rules))
         return;
     if (text_matches(protected_mode, "no") || conversion_has_several_servers(c))
-        conversion_report_at(c, SEVERITY_IGNORED, "default", "user-changes",
+        conversion_report_at(c, SEVERITY_NOTICE, "default", "user-changes",
                              "ACL SETUSER and CONFIG SET requirepass need a login or the control socket");
     if (text_matches(protected_mode, "no")) {
         conversion_append(c, "security.open_protocols", "redis");
