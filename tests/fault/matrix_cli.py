@@ -13,12 +13,12 @@ def main(doc: str, rows: Collection[str], columns: Collection[str], run: Callabl
     p = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("cells", nargs="*", default=[":"], metavar="ROW:FAULT")
     p.add_argument("--seed", type=int, default=int(time.time()) % 1000000, help="of the load")
-    p.add_argument("--half", type=int, choices=(1, 2), help="every other cell, so that two runs can share the work")
+    p.add_argument("--quarter", type=int, choices=(1, 2, 3, 4), help="every fourth cell, for four runs at once")
     p.add_argument("--list", action="store_true")
     o = p.parse_args()
     cells = [(a, b) for a in rows for b in columns if {":", a + ":", ":" + b, a + ":" + b} & set(o.cells)]
-    if o.half:
-        cells = cells[o.half - 1::2]
+    if o.quarter:
+        cells = cells[o.quarter - 1::4]
     if o.list or not cells:
         print("rows: %s\nfaults: %s" % (" ".join(rows), " ".join(columns)))
         return 0 if o.list else 2
