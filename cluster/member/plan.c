@@ -7,6 +7,7 @@
 #include "cluster/member/plan_private.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
+#include "cluster/topology/power_loss.h"
 #include "cluster/topology/reassignment.h"
 
 /* Rule 19: how long a surviving majority waits for the other replicas, which may have more of the unsynced logs. */
@@ -432,7 +433,7 @@ static bool majority_has_waited(const struct work *w, const struct topo_partitio
             continue;
         waited_ms = MIN_OF(waited_ms, s->f->state_ms);
         alive += topo_node_alive(s->n);
-        lost_power += topo_node_alive(s->n) && s->n->unclean;
+        lost_power += topo_node_alive(s->n) && topo_replica_lost_power(w->v, s->n, c->index);
     }
     if (lost_power > half)
         return waited_ms >= POWER_LOSS_WAIT_MS;

@@ -1,6 +1,7 @@
 /* Nodes: entering, states, leaving. What a node was to queues and partitions goes in the same entry as the change of its state, so that nobody ever sees one without the other (rule 18). */
 #include "base/err.h"
 #include "base/features.h"
+#include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
 
@@ -120,27 +121,11 @@ static bool awaits_founders(const struct topo_state *s, const struct topo_node *
     return n->level >= EFFECTIVE_SETTINGS_LEVEL && n->epoch == 1 && s->v.level > LEVEL_OF_OLD_BUILDS && s->v.partitions == NULL;
 }
 
-/* The controller recovers a partition from a majority that lost power (rule 19), so a restart must not hide that loss while a partition waits. */
-static bool power_loss_is_pending(const struct topology *v, const struct topo_node *known)
-{
-    const struct topo_partition *p;
-
-    if (v->level < PENDING_POWER_LOSS_LEVEL || known == NULL || !known->unclean)
-        return false;
-    for (uint32_t i = 0; (p = topo_partition_at(v, i)) != NULL; i++) {
-        struct topo_replica_set last_known = topo_last_known(p);
-
-        if (p->leader == 0 && topo_set_has(&last_known, known->id))
-            return true;
-    }
-    return false;
-}
-
 int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_result *ret)
 {
     struct topo_node n;
     int err = topo_read_node(r, &n);
-    bool alone = reader_u8(r), lost_tails = n.unclean;
+    bool alone = reader_u8(r);
     const struct topo_node *known;
 
     if (r->bad)
@@ -160,14 +145,15 @@ int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_re
     n.state = alone ? TOPO_NODE_ACTIVE : known != NULL ? TOPO_NODE_FENCED : TOPO_NODE_JOINING;
     for (unsigned i = TOPO_PLAIN_LISTENERS; known != NULL && i < TOPO_LISTENERS; i++)
         n.endpoints[i] = known->endpoints[i]; /* most likely as before; else the node says so next */
-    n.unclean |= power_loss_is_pending(&s->v, known);
     ret->id = n.id;
     put_node(s, &n);
     remove_transient(s, n.id, n.epoch, alone);
     if (alone || !awaits_founders(s, &n))
         raise_level(s);
     if (!alone)
-        topo_partitions_without(s, n.id, lost_tails);
+        topo_partitions_without(s, n.id, n.unclean);
+    if (!alone && n.unclean)
+        topo_power_loss_record(s, n.id);
     return 0;
 }
 

@@ -1,6 +1,7 @@
 /* Rule 19: a partition with a synced log recovers from a majority of its replicas. */
 #include <criterion/criterion.h>
 
+#include "cluster/topology/power_loss.h"
 #include "world.h"
 
 static bool is_synced = true;
@@ -169,4 +170,115 @@ Test(majority, the_only_last_known_replica_leads_unless_it_lost_its_manifest)
     cr_assert_eq(elect(), 0);
     world_fact(1)->lost_manifest = false;
     cr_assert_eq(elect(), 1);
+}
+
+static void start(uint32_t id, bool lost_power)
+{
+    world_enter(id, "", lost_power);
+    world_state(id, TOPO_NODE_ACTIVE);
+}
+
+/* Node 2 recovers from a power failure. Later it is fenced, and nodes 1 and 3 commit without it. */
+static void recover_and_fall_behind(void)
+{
+    start(2, true);
+    cr_assert(world_catch_up());
+    world_state(2, TOPO_NODE_FENCED);
+}
+
+Test(majority, a_recovered_power_loss_does_not_count_after_a_restart)
+{
+    begin(3);
+    recover_and_fall_behind();
+    cut_power(1, 1);
+    start(2, false);
+    cr_assert_eq(elect(), 0, "only node 3 has all quorum writes");
+}
+
+Test(majority, a_recovered_power_loss_does_not_count_without_a_restart)
+{
+    begin(3);
+    recover_and_fall_behind();
+    confirm_isr();
+    cut_power(1, 1);
+    world_state(2, TOPO_NODE_ACTIVE);
+    cr_assert_eq(elect(), 0, "only node 3 has all quorum writes");
+}
+
+Test(majority, a_power_loss_counts_only_for_the_partition_that_waits)
+{
+    const struct topo_replica_set sets[] = {{.count = 3, .nodes = {1, 2, 3}},
+                                            {.count = 3, .nodes = {2, 4, 5}}};
+    struct buf command = {0};
+
+    world_new(2);
+    world_nodes(5);
+    topo_cmd_partitions_place(&command, sets, 2);
+    cr_assert_eq(world_apply(&command), 0);
+    world_state(5, TOPO_NODE_FENCED);
+    world_state(4, TOPO_NODE_FENCED);
+    recover_and_fall_behind();
+    cr_assert_eq(world_at(1)->leader, 0);
+    confirm_isr();
+    cut_power(1, 1);
+    start(2, false);
+    cr_assert_eq(elect(), 0, "only node 3 has all quorum writes");
+}
+
+Test(majority, a_restart_during_the_wait_does_not_hide_a_power_loss)
+{
+    begin(3);
+    cut_power(1, 2);
+    start(2, false);
+    cr_assert_eq(elect(), 2);
+}
+
+Test(majority, a_restart_before_the_absent_leader_is_fenced_does_not_hide_a_power_loss)
+{
+    begin(3);
+    start(1, true);
+    start(2, true);
+    cr_assert_eq(world_at(0)->leader, 3);
+    start(2, false);
+    world_state(3, TOPO_NODE_FENCED);
+    cr_assert_eq(elect(), 2);
+}
+
+Test(majority, a_restart_of_a_stale_replica_does_not_hide_a_power_loss)
+{
+    begin(3);
+    world_state(2, TOPO_NODE_FENCED);
+    confirm_isr();
+    cut_power(1, 2);
+    start(2, false);
+    cr_assert_eq(elect(), 1);
+}
+
+Test(majority, a_corrupt_leader_still_counts_toward_the_majority)
+{
+    struct buf command = {0};
+
+    begin(3);
+    cut_power(1, 2);
+    cr_assert_eq(elect(), 2);
+    topo_cmd_synced_partition_damaged(&command, 2, topo_node_find(&world.s.v, 2)->epoch, 0);
+    cr_assert_eq(world_apply(&command), 0);
+    cr_assert_eq(elect(), 1);
+}
+
+Test(majority, recovered_and_removed_nodes_leave_no_setting)
+{
+    struct buf command = {0};
+
+    world_new(20);
+    world_nodes(3);
+    world_place();
+    start(2, true);
+    cr_assert_eq(topo_config(&world.s.v, POWER_LOSS_SETTING "2").len, 3);
+    cr_assert(world_catch_up());
+    cr_assert_null(topo_config(&world.s.v, POWER_LOSS_SETTING "2").data);
+    world_enter(2, "", true);
+    topo_cmd_node_remove(&command, 2);
+    cr_assert_eq(world_apply(&command), 0);
+    cr_assert_null(topo_config(&world.s.v, POWER_LOSS_SETTING "2").data);
 }

@@ -229,18 +229,6 @@ Test(cluster, an_unclean_restart_leaves_the_eligible_too_and_is_remembered, .ini
     cr_assert_eq(at(0)->leader, 0, "which log is the greatest is not known here (rule 19)");
 }
 
-Test(cluster, a_restart_does_not_hide_a_power_loss_while_a_partition_waits, .init = three, .fini = teardown)
-{
-    cr_assert_eq(enter(1, true), 0);
-    cr_assert_eq(enter(1, false), 0);
-    cr_assert_not(topo_node_find(&s.v, 1)->unclean, "all partitions have a leader");
-    for (uint32_t id = 1; id <= 3; id++)
-        cr_assert_eq(enter(id, true), 0);
-    cr_assert_eq(at(0)->leader, 0);
-    cr_assert_eq(enter(2, false), 0);
-    cr_assert(topo_node_find(&s.v, 2)->unclean);
-}
-
 Test(cluster, the_only_replica_leads_again_even_after_an_unclean_restart, .init = one_copy, .fini = teardown)
 {
     cr_assert_eq(topo_partition_min_insync(&s.v, at(0)), 1);
