@@ -217,7 +217,8 @@ static enum outcome direct_outcome(const redisReply *reply, const char *command)
         return UNSURE;
     if (reply->type != REDIS_REPLY_ERROR)
         return DONE;
-    if (starts(command, "SWAPDB ") && starts(reply->str, "ERR ")) /* the metadata change may still commit */
+    if ((starts(command, "SWAPDB ") || starts(command, "ACL ") || starts(command, "GOMSG ")) &&
+        starts(reply->str, "ERR ")) /* the metadata change may still commit */
         return UNSURE;
     if (starts(reply->str, "MOVED ") || starts(reply->str, "CLUSTERDOWN ") ||
         !(refused(reply->str) || starts(reply->str, "EXECABORT ")))

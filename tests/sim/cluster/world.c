@@ -74,6 +74,8 @@ void machine_start(struct machine *m)
     /* Without this, one of two replicas may commit alone, and the loss of its disk needs the operator. */
     if (feature_is_selected("reassignment") && world.seed % 2 == 0 && m->host < STANDBY_HOST)
         argv[n++] = mem_strdup("--cluster.min_insync=2");
+    if (feature_is_selected("shovel") && world.seed % 2 == 0)
+        argv[n++] = mem_printf("--security.encryption_key=%032d", 0);
     if (world.topic_is_corrupt)
         argv[n++] = mem_strdup("--log.scrub_interval=2s");
     if (feature_is_selected("compaction"))
