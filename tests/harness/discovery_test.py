@@ -168,6 +168,18 @@ def an_interrupted_run_leaves_no_process():
 
 
 @test
+def each_program_is_a_session():
+    with tempfile.TemporaryDirectory() as folder:
+        run = Run(Job("a_test.py", "check", ("sleep", "300"), ("a",)), Path(folder, "a.log"))
+        run.start(Path(folder))
+        try:
+            assert os.getsid(run.process.pid) == run.process.pid
+        finally:
+            with contextlib.redirect_stdout(None):  # its result is not this test's
+                run.finish()
+
+
+@test
 def few_tests_with_faults_run_at_once_and_none_beside_the_compiler():
     plain, faults = (Job("a_test.py", "check", (), ("a",), faults=has_faults) for has_faults in (False, True))
     running = [Run(faults, Path())] * MAX_WITH_FAULTS

@@ -1,6 +1,8 @@
 """Runs jobs in parallel, and writes a log and a result file for tests/summary for each.
 
 Tests with faults rely on the server's default timers, so few of them run at once, and none beside the compiler.
+Each job is a session. Linux shares the processors equally among sessions (autogroups, see sched(7)), so a job with many
+busy threads cannot starve the others.
 """
 
 import contextlib
@@ -53,10 +55,9 @@ class Run:
         command = isolation.isolated([*HANG_LIMIT, *self.job.command], not self.job.downloads, self.has_pid_namespace)
         self.log.parent.mkdir(parents=True, exist_ok=True)
         self.started = time.monotonic()
-        group = None if self.has_pid_namespace else 0
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
-                command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=group
+                command, cwd=build, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
 
     def end_processes(self) -> None:
