@@ -216,13 +216,13 @@ class Kafka(Stream):
 
     def create_topic(self, name, partitions, factor=-1):
         """CreateTopics v2; the error code."""
-        body = struct.pack(">i", 1) + self.string(name) + struct.pack(">ihii", partitions, factor, 0, 0) + struct.pack(">ib", 10000, 0)
+        body = struct.pack(">i", 1) + self.string(name) + struct.pack(">ihii", partitions, factor, 0, 0) + struct.pack(">ib", int(10000 * PATIENCE), 0)
         self.request(19, 2, body)
         data = self.response()
         (n,) = struct.unpack(">h", data[8:10])
         return struct.unpack(">h", data[10 + n:12 + n])[0]
 
-    def produce(self, topic, partition, data, acks=-1, wait_ms=10000):
+    def produce(self, topic, partition, data, acks=-1, wait_ms=int(10000 * PATIENCE)):
         """Produce v3 of one encoded batch: (error, base offset)."""
         body = struct.pack(">hhii", -1, acks, wait_ms, 1) + self.string(topic) + struct.pack(">iii", 1, partition, len(data)) + data
         self.request(0, 3, body)

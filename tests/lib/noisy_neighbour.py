@@ -15,7 +15,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-from local_cluster import QUEUE_PARTITIONS, Cluster, healthy
+from local_cluster import QUEUE_PARTITIONS, SCALED_TIMERS, Cluster, healthy
 from node import PATIENCE, SHORT, Node, eventually
 from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, Notified, Resp, RespError, batch
@@ -45,7 +45,7 @@ def deployment(count):
         if count == 1:
             nodes = [stack.enter_context(Node())]
         else:
-            cluster = stack.enter_context(Cluster(count, start=False))
+            cluster = stack.enter_context(Cluster(count, *SCALED_TIMERS, start=False))
             nodes = cluster.members
             for member in nodes:  # the default threads and partitions on two cores
                 member.args += ["--node.threads=2", f"--cluster.total_partitions={QUEUE_PARTITIONS}"]

@@ -9,7 +9,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl
 from backups import SMALL, back_up, restored
 from cdc_mirror import Mirror
-from local_cluster import Cluster, healthy
+from local_cluster import SCALED_TIMERS, Cluster, healthy
 from node import Node, eventually
 from runner import run_tests, test
 from wire import Kafka, Resp
@@ -160,7 +160,7 @@ def swapdb_waits_until_earlier_writes_are_replicated() -> None:
 @test("slow", "faults")
 def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
-    with Cluster(3, "--resp.mode=primary") as cluster:
+    with Cluster(3, "--resp.mode=primary", *SCALED_TIMERS) as cluster:
         healthy(cluster)
         primary = primary_of(cluster)
         replica = next(m for m in cluster.members if m not in (primary, cluster.controller()))
