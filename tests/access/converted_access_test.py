@@ -4,6 +4,7 @@ GoMsg never gives a right that the real server refuses. It withholds one only if
 """
 
 import contextlib
+import dataclasses
 import json
 import site
 import tempfile
@@ -125,6 +126,8 @@ def three_servers_stay_separate(ca, *keys):
 @test(
     cases={
         "guest-beside-a-redis-password": ("redis/password-protected-tls", "remote-guest", "loopback_users.guest"),
+        "guest-beside-a-local-redis": ("redis/unset-unprotected-loopback", "remote-guest", "loopback_users.guest"),
+        "guest-beside-an-open-redis": ("redis/unset-unprotected-plain", "remote-guest", None),
         "guest-beside-a-kafka-login": ("kafka/sasl-own-users", "remote-guest", "loopback_users.guest"),
         "guest-beside-an-authorizer": ("kafka/plaintext-deny", "remote-guest", "loopback_users.guest"),
         "guest-beside-an-open-kafka": ("kafka/plaintext", "remote-guest", None),
@@ -139,6 +142,14 @@ def the_well_known_password_administers_no_protected_server(ca, other, rabbitmq,
             clients = [Client(p, USUAL_PORTS[p], host, None, f"{MECHANISMS[p]}:{login}") for p in ("amqp", "http")]
             assert (got := answers(clients, ca)) == ["connect declare", http_rights], (host, got)
         assert reported & {"loopback_users.guest", "administrators"} == {notice} - {None}, reported
+
+
+@test(cases={"anonymous-omitted": ("default-user", "super.users"), "anonymous-kept": ("remote-guest", None)})
+def anonymous_is_a_super_user_only_beside_open_servers(ca, rabbitmq, unsupported):
+    kafka = dataclasses.replace(CONFIGURATIONS["kafka/plaintext-super"], unsupported=unsupported)
+    with converted_node(ca, [kafka, CONFIGURATIONS["rabbitmq/" + rabbitmq]]):
+        (rights,) = answers([Client("kafka", USUAL_PORTS["kafka"], REMOTE, None, "")], ca)
+        assert ("alter" in rights.split()) == (unsupported is None), rights
 
 
 @contextlib.contextmanager

@@ -54,12 +54,16 @@ bool rabbitmq_image_has_files(struct conversion *c);
 void rabbitmq_image_read(struct conversion *c, char **arguments);
 /* Makes the settings name the default user that the data was created with, and returns it; "": none. */
 const char *rabbitmq_image_keep_default_user(struct conversion *c, const char *data_dir);
+/* Sets c->guest_password_user. Call after rabbitmq_image_keep_default_user. */
+void rabbitmq_image_track_password(struct conversion *c, const char *data_dir);
 
 /* ---- data_markers.c ---- */
 bool data_holds_node(struct conversion *c, const char *data_dir);
 /* Whether the data was created in place of that server. */
 bool data_replaces(struct conversion *c, const char *data_dir, enum origin o);
 const char *data_default_user(struct conversion *c, const char *data_dir); /* NULL: not recorded */
+/* The user that may have been created with the password "guest", or "". NULL for new data. */
+const char *data_guest_password_user(struct conversion *c, const char *data_dir);
 /* Records what is not recorded yet. `default_user` is NULL unless RabbitMQ is replaced. */
 void data_write_markers(struct conversion *c, const char *data_dir, const char *default_user);
 

@@ -6,6 +6,7 @@
 #include "ctl/container/container.h"
 
 #define DEFAULT_USER_FILE "default-user"
+#define GUEST_PASSWORD_FILE "guest-password-user"
 
 static bool has_file(struct conversion *c, const char *data_dir, const char *name)
 {
@@ -40,6 +41,15 @@ const char *data_default_user(struct conversion *c, const char *data_dir)
     return text_open(c, conversion_printf(c, "%s/" DEFAULT_USER_FILE, data_dir)).rest;
 }
 
+const char *data_guest_password_user(struct conversion *c, const char *data_dir)
+{
+    if (!has_its_users(c, data_dir))
+        return NULL;
+    if (!has_file(c, data_dir, GUEST_PASSWORD_FILE))
+        return "guest";
+    return text_open(c, conversion_printf(c, "%s/" GUEST_PASSWORD_FILE, data_dir)).rest;
+}
+
 /* NULL removes the file, which a start that failed may have left. */
 static void write_file(struct conversion *c, const char *data_dir, const char *name, const char *text)
 {
@@ -56,6 +66,8 @@ static void write_file(struct conversion *c, const char *data_dir, const char *n
 
 void data_write_markers(struct conversion *c, const char *data_dir, const char *default_user)
 {
+    if (!has_its_users(c, data_dir) || c->resets_default_user)
+        write_file(c, data_dir, GUEST_PASSWORD_FILE, c->guest_password_user);
     if (data_default_user(c, data_dir) == NULL)
         write_file(c, data_dir, DEFAULT_USER_FILE, default_user);
     for (enum origin o = 0; o < ORIGIN_COUNT && !data_holds_node(c, data_dir); o++)

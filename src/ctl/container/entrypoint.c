@@ -172,11 +172,16 @@ static const char *prepare(struct conversion *c, char **options)
 {
     const char *dir = conversion_printf(c, "/dev/shm/gomsg-%llu", (unsigned long long)clock_mono_us());
     const char *data_dir = volume_choose_data_dir(c, configured_data_dir(c, options));
-    const char *default_user =
-        c->uses[ORIGIN_RABBITMQ] ? rabbitmq_image_keep_default_user(c, data_dir) : NULL;
-    json_t *files = convert_settings(c, dir);
-    bool has_data = data_holds_node(c, data_dir), ok = log_findings(c, has_data);
+    const char *default_user = NULL;
+    bool has_data = data_holds_node(c, data_dir), ok;
+    json_t *files;
 
+    if (c->uses[ORIGIN_RABBITMQ]) {
+        default_user = rabbitmq_image_keep_default_user(c, data_dir);
+        rabbitmq_image_track_password(c, data_dir);
+    }
+    files = convert_settings(c, dir);
+    ok = log_findings(c, has_data);
     if (ok) {
         if (json_object_size(files) > 0 && mkdir(dir, 0700) != 0)
             conversion_report_at(c, SEVERITY_INVALID, dir, "output", strerror(errno));

@@ -271,3 +271,18 @@ const char *rabbitmq_image_keep_default_user(struct conversion *c, const char *d
                          "the data was created with another default user; manage users with gomsgctl user");
     return first;
 }
+
+void rabbitmq_image_track_password(struct conversion *c, const char *data_dir)
+{
+    const char *stored = data_guest_password_user(c, data_dir);
+    const char *user = setting_peek(c, ORIGIN_RABBITMQ, "default_user", "guest");
+
+    c->guest_password_user = stored;
+    if (setting_peek(c, ORIGIN_RABBITMQ, DEFINITIONS, NULL) != NULL ||
+        (stored != NULL && !c->resets_default_user))
+        return;
+    if (strcmp(setting_peek(c, ORIGIN_RABBITMQ, "default_pass", "guest"), "guest") == 0)
+        c->guest_password_user = user;
+    else if (stored == NULL || strcmp(stored, user) == 0)
+        c->guest_password_user = "";
+}

@@ -1,24 +1,32 @@
 /* A node has one set of users, so whoever manages the users of one former server can reach the data of the
- * others. The conversion reports that. It never gives this right to guest's well-known password. */
+ * others. The conversion reports that. It never gives this right to a client without a secret. */
 #include "ctl/convert/administrators.h"
 
 #include "ctl/convert/listener_access.h"
 #include "ctl/convert/rabbitmq.h"
+#include "ctl/convert/text_file.h"
 
-static bool is_open_protocol(const struct conversion *c, const char *protocol)
+static bool has_item(const struct conversion *c, const char *option, const char *patterns)
 {
-    const json_t *open = json_object_get(c->options, "security.open_protocols");
+    const json_t *items = json_object_get(c->options, option);
 
-    for (size_t i = 0; i < json_array_size(open); i++)
-        if (strcmp(json_string_value(json_array_get(open, i)), protocol) == 0)
+    for (size_t i = 0; i < json_array_size(items); i++)
+        if (text_matches(json_string_value(json_array_get(items, i)), patterns))
             return true;
     return false;
 }
 
+static bool is_open_protocol(const struct conversion *c, const char *protocol)
+{
+    return has_item(c, "security.open_protocols", protocol);
+}
+
+/* Without a plain port on all addresses, Redis may rely on bind or on client certificates. */
 static bool redis_is_protected(const struct conversion *c)
 {
     return c->uses[ORIGIN_REDIS] &&
-           (!is_open_protocol(c, "redis") || json_object_get(c->redis_users, "default") != NULL);
+           (!is_open_protocol(c, "redis") || json_object_get(c->redis_users, "default") != NULL ||
+            !has_item(c, "resp.listen", ":* 0.0.0.0:* ?::]:*"));
 }
 
 static bool kafka_is_protected(const struct conversion *c)
@@ -27,22 +35,75 @@ static bool kafka_is_protected(const struct conversion *c)
                                      *setting_peek(c, ORIGIN_KAFKA, "authorizer.class.name", "") != '\0');
 }
 
+static bool guest_is_open(const struct conversion *c)
+{
+    return json_object_get(c->options, "security.guest") != NULL && !rabbitmq_guest_has_own_password(c);
+}
+
+static void close_http(struct conversion *c, const char *setting, const char *advice)
+{
+    listener_access_set(c, "http", "users", "shared");
+    conversion_report_at(
+        c, SEVERITY_NOTICE, "users", setting,
+        conversion_printf(c,
+                          "the password guest could reach the other servers' data through the HTTP "
+                          "port, so that port admits no RabbitMQ user; %s (%s)",
+                          advice,
+                          c->in_container ? "existing data also needs RABBITMQ_UPDATE_PASSWORD=yes"
+                                          : "existing data also needs gomsgctl user password"));
+}
+
 static void limit_rabbitmq(struct conversion *c)
 {
-    if (json_object_get(c->options, "security.guest") != NULL && !rabbitmq_guest_has_own_password(c)) {
-        listener_access_set(c, "http", "users", "shared");
-        conversion_report_at(
-            c, SEVERITY_NOTICE, "users", "loopback_users.guest",
-            "a remote guest could read the other servers' data through the HTTP port, so that "
-            "port admits no RabbitMQ user; limit guest to loopback, or set default_pass");
+    if (guest_is_open(c)) {
+        close_http(c, "loopback_users.guest", "limit guest to loopback, or set default_pass");
+    } else if (rabbitmq_named_administrator_has_guest_password(c)) {
+        close_http(c, "default_pass", "give the administrator another password");
     } else if (rabbitmq_has_administrator(c)) {
         conversion_report_at(c, SEVERITY_NOTICE, "users", "administrators",
                              "RabbitMQ's administrators also administer the other servers' data and users");
     }
 }
 
+static bool kafka_admits_anonymous(const struct conversion *c)
+{
+    const char *listeners;
+    json_t *settings;
+
+    json_object_foreach (c->listeners, listeners, settings) {
+        if (!text_matches(listeners, "resp*") && json_object_get(settings, "anonymous") != NULL)
+            return true;
+    }
+    return is_open_protocol(c, "kafka");
+}
+
+static void omit_anonymous_super_user(struct conversion *c)
+{
+    const char *all = json_string_value(json_object_get(c->options, "kafka.super_users")), *kept = NULL;
+
+    if (all == NULL)
+        return;
+    for (char **user = conversion_split(c, all, ";"); *user != NULL; user++) {
+        char **words = conversion_split(c, *user, " ");
+
+        if (words[0] != NULL && words[1] == NULL && strcmp(words[0], "User:ANONYMOUS") == 0)
+            conversion_report_at(c, SEVERITY_UNSUPPORTED, "users", "super.users",
+                                 "User:ANONYMOUS could reach the other servers' data, so it is omitted; "
+                                 "give it ACLs, or convert Kafka on its own");
+        else
+            kept = kept == NULL ? *user : conversion_printf(c, "%s;%s", kept, *user);
+    }
+    if (kept == NULL)
+        json_object_del(c->options, "kafka.super_users");
+    else
+        json_object_set_new(c->options, "kafka.super_users", json_string_nocheck(kept));
+}
+
 void administrators_limit(struct conversion *c)
 {
+    if (kafka_admits_anonymous(c) &&
+        (redis_is_protected(c) || (c->uses[ORIGIN_RABBITMQ] && !guest_is_open(c))))
+        omit_anonymous_super_user(c);
     if (c->uses[ORIGIN_RABBITMQ] && (redis_is_protected(c) || kafka_is_protected(c)))
         limit_rabbitmq(c);
     if (conversion_has_several_servers(c) && json_object_get(c->options, "kafka.super_users") != NULL)

@@ -32,6 +32,8 @@ struct conversion {
     bool in_container; /* use the defaults of the official images */
     bool uses[ORIGIN_COUNT];
     bool resets_default_user; /* RabbitMQ's default user applies at each start */
+    /* In a container: the stored default user that may have the password "guest", or "". */
+    const char *guest_password_user;
     bool has_redis_aclfile;
     struct setting *settings[ORIGIN_COUNT], *last[ORIGIN_COUNT];
     unsigned files_read, settings_read;

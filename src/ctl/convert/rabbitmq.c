@@ -242,7 +242,26 @@ bool rabbitmq_guest_has_own_password(const struct conversion *c)
 {
     const char *password = json_string_value(json_object_get(find_guest(c->rabbitmq_users), "password"));
 
+    /* Unlike definitions, default_pass does not replace a stored password. */
+    if (c->rabbitmq_definitions != NULL && c->guest_password_user != NULL &&
+        strcmp(c->guest_password_user, "guest") == 0)
+        return false;
     return password != NULL && strcmp(password, "guest") != 0;
+}
+
+bool rabbitmq_named_administrator_has_guest_password(const struct conversion *c)
+{
+    const char *stored = c->guest_password_user;
+
+    for (size_t i = 0; i < json_array_size(c->rabbitmq_users); i++) {
+        const json_t *user = json_array_get(c->rabbitmq_users, i);
+        const char *password = json_string_value(json_object_get(user, "password"));
+
+        if (password != NULL && strcmp(password, "guest") == 0 && is_administrator(user) &&
+            user != find_guest(c->rabbitmq_users))
+            return true;
+    }
+    return stored != NULL && *stored != '\0' && strcmp(stored, "guest") != 0;
 }
 
 bool rabbitmq_has_administrator(const struct conversion *c)

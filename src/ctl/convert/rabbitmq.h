@@ -13,6 +13,7 @@ void rabbitmq_conf_convert(struct conversion *c);
 
 /* After the conversion. A password hash may be that of "guest", so it does not count. */
 bool rabbitmq_guest_has_own_password(const struct conversion *c);
+bool rabbitmq_named_administrator_has_guest_password(const struct conversion *c);
 bool rabbitmq_has_administrator(const struct conversion *c);
 
 #endif

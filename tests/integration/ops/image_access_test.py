@@ -251,4 +251,20 @@ def a_user_that_is_removed_from_the_configuration_is_deleted():
         assert [answer == "OK\n" for answer in answers] == [False, True, True], answers
 
 
+@test(cases={"stored-password-of-guest": ("guest",), "stored-password-of-app": ("app",)})
+def a_stored_guest_password_keeps_http_closed_beside_a_protected_server(user):
+    with Container() as c:
+
+        def http_passwords(**env):
+            assert c.start(
+                GOMSG_IMAGE_REPLACES="redis,rabbitmq", REDIS_PASSWORD="pw", RABBITMQ_DEFAULT_USER=user, **env
+            )
+            return [p for p in ("guest", "pw") if c.client(f"curl -fsu {user}:{p} broker:15672/api/users").stdout]
+
+        assert http_passwords() == []
+        assert http_passwords(RABBITMQ_DEFAULT_PASS="pw") == [] and "RABBITMQ_UPDATE_PASSWORD" in c.log()
+        assert http_passwords(RABBITMQ_DEFAULT_PASS="pw", RABBITMQ_UPDATE_PASSWORD="yes") == ["pw"]
+        assert http_passwords(RABBITMQ_DEFAULT_PASS="pw") == ["pw"]
+
+
 run_tests()
