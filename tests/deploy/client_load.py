@@ -36,6 +36,7 @@ class Endpoints:
 class Writer:
     def __init__(self, endpoints):
         self.at, self.acknowledged, self.last_error = endpoints, set(), None
+        self.unanswered = set()  # of a client that writes asynchronously
 
     def write_until(self, stopped):
         while not stopped.wait(0.3):
@@ -78,16 +79,20 @@ class KafkaWriter(Writer):
 
     @contextlib.contextmanager
     def connect(self):
-        timeouts = {"request.timeout.ms": 5000, "socket.timeout.ms": 5000, "message.timeout.ms": 30000}
+        # After a message has timed out, librdkafka sends the rest of its batch under a new epoch, which no broker
+        # can deduplicate.
+        timeouts = {"request.timeout.ms": 5000, "socket.timeout.ms": 5000, "message.timeout.ms": 0}
         producer = confluent_kafka.Producer({**self.settings(), **timeouts, "enable.idempotence": True})
         yield producer
         producer.flush(60)
 
     def write(self, client, number, shard):
+        self.unanswered.add(number)
         client.produce("load", str(number), str(number), on_delivery=self.delivered)
         client.poll(0)
 
     def delivered(self, error, message):
+        self.unanswered.discard(int(message.value()))
         if error:
             self.last_error = error
         else:
@@ -152,9 +157,11 @@ class Load:
 
     def wait_for_progress(self):
         targets = {writer: len(writer.acknowledged) + len(SHARDS) for writer in self.writers}
+        backlogs = {writer: writer.unanswered.copy() for writer in self.writers}
 
         def has_progressed():
             stuck = [(w, w.last_error) for w, target in targets.items() if len(w.acknowledged) < target]
+            stuck += [(w, "earlier writes are unanswered") for w in self.writers if backlogs[w] & w.unanswered]
             assert not stuck, stuck
             return True
 
