@@ -48,6 +48,7 @@ bool queue_routing_had_target(const struct queue_routing *r, uint64_t target);
  * append error. */
 int queue_route_dead(struct queue *q, struct queue_routing *r, int64_t now_ms);
 uint64_t queue_dead_count(const struct queue *q);
+uint64_t queue_relay_pending(const struct queue *q); /* unrouted, plus those in each backlog */
 /* Messages that wait for a delayed retry, a route, or a full or unavailable target. */
 uint64_t queue_waiting_count(const struct queue *q);
 /* Returns the target of an unserved backlog, or 0 if there is none. The caller serves it until

@@ -125,7 +125,6 @@ struct queue_target_backlog *queue_backlog_get(struct queue *q, uint64_t target,
                                                int64_t first); /* created on demand */
 int queue_backlogs_apply_intent(struct queue *q, struct slice value, int64_t offset);
 int queue_backlogs_apply_done(struct queue *q, struct slice value);
-uint64_t queue_relay_pending(const struct queue *q);
 /* Routes the first intents of r->deleted_target until one has no route. *ret_end follows the last routed. */
 int queue_backlog_reroute(struct queue *q, struct queue_routing *r, int64_t *ret_end);
 /* Drops blocked dead letters. Those in transit stay, because RabbitMQ would have delivered them by now. */

@@ -23,23 +23,47 @@
 #include "server/outbox/outbox.h"
 #include "server/topic_backed_streams.h"
 
-#define LETTERS_WAIT_US 1000000
+#define LETTERS_STALL_US 1000000
+
+/* The fewest dead letters seen so far. Only a new minimum is progress, so messages that keep expiring do not
+ * prolong a wait. `unrouted` ranks first, because routing to several targets raises `pending`. */
+struct letters_left {
+    uint64_t unrouted, pending;
+};
+
+static bool letters_have_progressed(struct queue *q, struct letters_left *least)
+{
+    struct letters_left now = {queue_dead_count(q), queue_relay_pending(q)};
+
+    if (now.unrouted > least->unrouted || (now.unrouted == least->unrouted && now.pending >= least->pending))
+        return false;
+    *least = now;
+    return true;
+}
 
 /* A client may reject a message and delete the queue, or close its connection, at once: what is on its way
  * to a target that answers gets there first. Entered, before and after. */
 static void let_letters_leave(struct partition_guard *g, uint64_t id, const struct topo_queue *declared)
 {
-    uint64_t until_us = clock_mono_us() + LETTERS_WAIT_US;
+    struct letters_left least = {UINT64_MAX, UINT64_MAX};
     struct partition *p = g->p;
     struct queue *q = queue_find(partition_queues(p), id);
+    uint64_t until_us = 0;
 
     if (q != NULL)
         queue_relay_before_delete(q, declared);
-    while ((q = queue_find(partition_queues(p), id)) != NULL && queue_relay_can_progress(q) && clock_mono_us() < until_us) {
+    while ((q = queue_find(partition_queues(p), id)) != NULL && queue_relay_can_progress(q)) {
+        if (letters_have_progressed(q, &least))
+            until_us = clock_mono_us() + LETTERS_STALL_US;
+        else if (clock_mono_us() >= until_us)
+            break;
         partition_leave(g);
         usleep(1000);
         partition_enter_background(p, PARTITION_NO_KEYS, g);
     }
+    if (q != NULL && !topo_queue_is_hidden(declared) && queue_relay_pending(q) != 0)
+        DIAG_EVERY(DIAG_WARN, "amqp: undelivered dead letters are deleted with their queue", "queue_id=%llu messages=%llu",
+                   (unsigned long long)id, (unsigned long long)queue_relay_pending(q));
 }
 
 /* A standby may get a deleted object's id again from its source, so a deletion that is replayed at startup must

@@ -14,9 +14,11 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from amqp_cluster import amqp, formed, healthy, move_leader, queue_led_by
-from amqp_methods import bind, count, exchange, into, publish, table
+from amqp_methods import bind, count, delete_queue, exchange, into, publish, publish_confirmed, table
 from corruption import cut_power
+from disks import shimmed
 from node import UNREACHABLE, Node, eventually
+from rig import fault_cluster
 from runner import report_skip, run_tests, test
 from wire import Amqp, AmqpClosed, longstr, shortstr
 
@@ -223,6 +225,25 @@ def each_step_waits_for_its_commit(cluster):
     assert late or arrived[1] < 4, "the next were sent before the target had committed"
     eventually(lambda: count(looks, "in memory") == count(looks, target) == 4)
     eventually(lambda: count(looks, "heir") == 1)
+
+
+@test("slow")
+def a_deletion_waits_for_dead_letters_that_keep_leaving():
+    """Each of the 30 batches waits 50 ms for the target's fsync, so together they take more than a second."""
+    with fault_cluster(1, loopback=True, independent=True) as cluster:
+        shimmed(cluster)
+        node = cluster.nodes[1].start(wait="ready")
+        cluster.add_user()
+        c, messages = amqp(node), [("source", bytes(100_000), b"")] * 90
+        c.declare("target")
+        c.declare("source", arguments=into("target"))
+        assert not publish_confirmed(c, "", messages)
+        last = [c.get("source") for _ in messages][-1][0]
+        node.disk.sync_ms = 50
+        c.method(1, 60, 120, struct.pack(">QB", last, 1))  # basic.nack of all, without requeue
+        delete_queue(c, "source")
+        node.disk.sync_ms = 0
+        assert (arrived := count(c, "target")) == len(messages), arrived
 
 
 @test("slow", "faults")
