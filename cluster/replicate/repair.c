@@ -269,10 +269,10 @@ void repair_suspects(struct rpart *part, uint64_t now)
     int me = record_member(&part->rec, r->node_id);
 
     if (part->repair != NULL || part->handover != NULL || part->working != WORK_NONE || part->step_wanted || r->stopping || me < 0 ||
-        now < part->suspect_not_before_us || (l = suspect_log(part)) == NULL)
+        (part->role == PARTITION_LEADER && now < part->suspect_not_before_us) || (l = suspect_log(part)) == NULL)
         return;
-    part->suspect_not_before_us = now + SUSPECT_AGAIN_US;
     if (part->role == PARTITION_LEADER) {
+        part->suspect_not_before_us = now + SUSPECT_AGAIN_US;
         handover_to_any(part);
     } else if (part->role == PARTITION_FOLLOWER && part->leader != 0 && part->leader != r->node_id) {
         log_damaged(l->log, "a segment fails its checksum");

@@ -13,6 +13,7 @@ CORRUPTION_ERRORS = (
     "a log cannot be read for a follower",
     "a log cannot be recovered",
     "a log has failed",
+    "a partition cannot be opened",
     "a queue cannot be",
     "a queue's checkpoint cannot be read",
     "a queue's log cannot be replayed",

@@ -507,6 +507,29 @@ Test(waits, a_corrupt_replica_tells_its_leader_before_it_tells_the_topology)
     sim_end(&s);
 }
 
+static void find_corruption_after_a_handover(struct worker *w, void *arg)
+{
+    struct rpart *part = arg;
+
+    (void)w;
+    part->suspect_not_before_us = UINT64_MAX;
+    log_doubt(part->main->log, 0);
+}
+
+/* While it stays in the ISR, the controller may give the leadership back to it. */
+Test(waits, a_corrupt_follower_does_not_wait_for_the_next_handover_attempt)
+{
+    begin();
+    commit_one();
+    cr_assert(SIM_WAIT(sim_equal(&s)));
+    sim_isolate(&s, 3, true);
+    run_on(3, find_corruption_after_a_handover);
+    cr_assert(SIM_WAIT(ALOAD(&part_of(3)->damaged)));
+    sim_isolate(&s, 3, false);
+    cr_assert(SIM_WAIT(!ALOAD(&part_of(3)->damaged)));
+    sim_end(&s);
+}
+
 /* ---- handover and shutdown ---- */
 
 static void expect_handover_to_fail(uint32_t to)
