@@ -150,8 +150,8 @@ def a_flip_below_the_mark_stops_that_partition_only():
     with Node("--log.fsync_interval=50ms") as node:
         node.start()
         fill(node)
-        eventually(lambda: all(p["log_durable"] == p["log_end"] for p in node.gomsg("partitions")))
-        node.kill()
+        node.stop()  # syncs everything and empties the commit journal, whose replay would undo the flip
+        node.start().kill()
         path = segments(node, "main")[0]
         with open(path, "r+b") as f:
             f.seek(100)
