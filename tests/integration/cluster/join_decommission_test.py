@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Moves as an administrator runs them: join, decommission, replace, forget, throttle and cancel. --long: all."""
+import contextlib
 import os
 import pty
 import site
@@ -56,8 +57,12 @@ def on_a_terminal(node, *verb):
 
 def bytes_on_disk(node):
     """Of the partitions' keys: snapshots and main logs."""
-    return sum(os.lstat(os.path.join(folder, name)).st_blocks * 512
-               for folder, _, names in os.walk(node.data) if "/p-0" in folder or "/trash" in folder for name in names)
+    total = 0
+    for folder, _, names in os.walk(node.data):
+        for name in names if "/p-0" in folder or "/trash" in folder else ():
+            with contextlib.suppress(FileNotFoundError):  # the node deletes files meanwhile
+                total += os.lstat(os.path.join(folder, name)).st_blocks * 512
+    return total
 
 
 @test("slow", "faults")
