@@ -23,6 +23,7 @@ from harness_settings import TOP
 
 CORES = len(os.sched_getaffinity(0))
 MAX_WITH_FAULTS = min(CORES, 2)
+MAX_COMPILED = CORES  # these use the processor; the Python tests mostly wait
 RESULTS = {0: "PASS", 77: "SKIP"}
 # SIGINT makes Python print where it hung, and stop its nodes.
 HANG_LIMIT = ["timeout", "--foreground", "--verbose", "--signal=INT", "--kill-after=30", "60m"]
@@ -109,17 +110,12 @@ class Run:
         print(f"{self.result}: {self.job.program} ({self.job.label}, {cost})", flush=True)
 
 
-def is_cpu_bound(job: Job) -> bool:
-    """Python tests and the tests with downloaded clients mostly wait."""
-    return job.compiled and not job.downloads
-
-
 def may_start(job: Job, running: Sequence[Run], compiling: bool, limit: int) -> bool:
     if len(running) + compiling >= limit or (compiling and (job.compiled or job.faults)):
         return False
     if job.faults:
         return sum(run.job.faults for run in running) < MAX_WITH_FAULTS
-    return not is_cpu_bound(job) or sum(is_cpu_bound(run.job) for run in running) < CORES
+    return not job.compiled or sum(run.job.compiled for run in running) < MAX_COMPILED
 
 
 def start_compiler(build: Path, log: Path) -> subprocess.Popen[bytes]:
