@@ -69,6 +69,7 @@ Test(data, a_member_whose_addition_got_no_answer_is_none_of_those_a_topic_asks_f
     append(l, 1, 10);
     cr_assert_eq(sim_set(&s, 1, "k", "v", &upto), 0); /* commits once the leader knows of the removal */
     cr_assert(SIM_WAIT(sim_insync(&s, 0) == 2 && log_hw(partition_main_log(sim_partition(&s, 1, 0))) == upto));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
     sim_isolate(&s, 3, false);
     cr_assert(SIM_WAIT(sim_has_proposed(&s, 3)));

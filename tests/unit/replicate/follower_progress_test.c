@@ -171,6 +171,7 @@ Test(session, a_member_whose_addition_got_no_answer_holds_the_watermark)
     sim_isolate(&s, 3, true);
     cr_assert_eq(sim_set(&s, 1, "k", "v", &upto), 0);
     cr_assert(SIM_WAIT(!sim_is_insync(&s, 0, 3) && log_hw(at_1) == upto));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
     sim_isolate(&s, 3, false);
     cr_assert(SIM_WAIT(log_end(at_3) == upto));
@@ -205,6 +206,7 @@ Test(session, a_member_whose_addition_got_no_answer_is_none_of_those_asked_for)
     sim_isolate(&s, 3, true);
     cr_assert_eq(sim_set(&s, 1, "k", "v", &upto), 0);
     cr_assert(SIM_WAIT(sim_insync(&s, 0) == 1));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST); /* the leader from the controller */
     __atomic_store_n(&s.cut[1][2], false, __ATOMIC_SEQ_CST);
     __atomic_store_n(&s.cut[2][1], false, __ATOMIC_SEQ_CST);

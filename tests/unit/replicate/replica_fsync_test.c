@@ -49,16 +49,6 @@ static void hand_over_to_2(void)
     cr_assert(SIM_WAIT((replication_hand_over(s.node[1].r, 0, 2), leads(2))));
 }
 
-static bool remembers(void)
-{
-    bool any;
-
-    pthread_mutex_lock(&s.mutex);
-    any = topo_partition_at(&s.state.v, 0)->last_known != 0;
-    pthread_mutex_unlock(&s.mutex);
-    return any;
-}
-
 Test(synced, with_fsync_always_a_successor_has_synced_what_was_answered)
 {
     int64_t end;
@@ -176,9 +166,9 @@ Test(synced, a_former_leader_joins_again_when_its_successor_has_synced)
     sim_fence(&s, 1, false);
     cr_assert(SIM_WAIT(leads(2)));
     sim_activate(&s, 1);
-    for (int i = 0; i < 400 && remembers(); i++)
+    for (int i = 0; i < 400 && sim_has_last_known(&s, 0); i++)
         sim_nap();
-    early = !remembers() && clock_mono_us() - since < PATIENCE_US;
+    early = !sim_has_last_known(&s, 0) && clock_mono_us() - since < PATIENCE_US;
     pthread_mutex_unlock(&disk);
     cr_assert(!early);
     cr_assert(SIM_WAIT(sim_is_insync(&s, 0, 1)));
@@ -190,7 +180,7 @@ Test(synced, a_copy_outside_the_set_does_not_stand_in_for_the_leaders_disk)
 {
     begin(2, LOG_FSYNC_INTERVAL);
     sim_fence(&s, 2, false); /* it goes on fetching */
-    cr_assert(SIM_WAIT(!remembers()));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     for (int i = 0; i < 20; i++) {
         int64_t end = commit_one();
 
@@ -206,7 +196,7 @@ Test(synced, a_copy_that_is_about_to_join_does_not_stand_in_for_the_leaders_disk
 
     begin(2, LOG_FSYNC_INTERVAL);
     sim_fence(&s, 2, false);
-    cr_assert(SIM_WAIT(!remembers()));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     __atomic_store_n(&s.cut[1][0], true, __ATOMIC_SEQ_CST);
     sim_activate(&s, 2);
     cr_assert(SIM_WAIT(sim_has_proposed(&s, 2)));

@@ -299,16 +299,6 @@ Test(replicate, alone_in_the_set_a_leader_commits_what_it_has_synced)
 }
 
 /* A new leader with a log that nobody appends to: it hears nothing of a follower, which is no sign that it has everything. */
-static bool remembers(uint32_t partition)
-{
-    bool any;
-
-    pthread_mutex_lock(&s.mutex);
-    any = topo_partition_at(&s.state.v, partition)->last_known != 0;
-    pthread_mutex_unlock(&s.mutex);
-    return any;
-}
-
 Test(replicate, a_member_that_left_is_needed_until_the_leader_has_synced)
 {
     uint32_t leader;
@@ -325,7 +315,7 @@ Test(replicate, a_member_that_left_is_needed_until_the_leader_has_synced)
     cr_assert(SIM_WAIT(log_hw(l) >= end));
     cr_assert_lt(log_durable(l), end, "both have it, and neither on its disk");
     sim_fence(&s, other(leader), false);
-    cr_assert(SIM_WAIT(!remembers(0)));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     cr_assert_geq(log_durable(l), end);
     sim_end(&s);
 }
@@ -346,7 +336,7 @@ Test(replicate, a_member_that_left_is_needed_though_another_joins)
     joins = leaves % 3 + 1;
     l = main_log(leader, 0);
     sim_fence(&s, joins, false); /* it goes on fetching */
-    cr_assert(SIM_WAIT(!remembers(0)));
+    cr_assert(SIM_WAIT(!sim_has_last_known(&s, 0)));
     cr_assert_eq(set("a", "1", &end), 0);
     cr_assert(SIM_WAIT(log_hw(l) >= end && log_end(main_log(joins, 0)) >= end));
     cr_assert_lt(log_durable(l), end);

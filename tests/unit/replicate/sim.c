@@ -281,6 +281,11 @@ bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node)
     return topo_is_insync(&p, node);
 }
 
+bool sim_has_last_known(struct sim *s, uint32_t partition)
+{
+    return record_of(s, partition).last_known != 0;
+}
+
 bool sim_has_proposed(struct sim *s, unsigned members)
 {
     struct topo_insync_request q = {.insync.count = members};

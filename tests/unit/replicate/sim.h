@@ -63,6 +63,8 @@ void sim_isolate(struct sim *s, uint32_t id, bool cut);
 uint32_t sim_leader(struct sim *s, uint32_t partition);
 uint32_t sim_insync(struct sim *s, uint32_t partition); /* how many */
 bool sim_is_insync(struct sim *s, uint32_t partition, uint32_t node);
+/* After an ISR shrink the leader still has to clear this set. It adds no replica while that request has no answer. */
+bool sim_has_last_known(struct sim *s, uint32_t partition);
 bool sim_has_proposed(struct sim *s, unsigned members); /* an in-sync set of so many, and no answer came */
 struct partition *sim_partition(struct sim *s, uint32_t id, uint32_t partition);
 
