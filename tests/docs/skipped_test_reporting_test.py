@@ -39,8 +39,8 @@ def last_line(code, output):
     return code, output.splitlines()[-1]
 
 
-def summary(code, log, build="build", ci=False):
-    """The exit code and last line of tests/summary for this program and one that passed."""
+def whole_summary(code, log, build="build", ci=False):
+    """The exit code and output of tests/summary for this program and one that passed."""
     with tempfile.TemporaryDirectory() as top:
         Path(top, build).mkdir()
         for name, result, text in ("a", {0: "PASS", 77: "SKIP"}.get(code, "FAIL"), log), ("b", "PASS", ""):
@@ -48,7 +48,17 @@ def summary(code, log, build="build", ci=False):
             Path(top, build, name + ".log").write_text(text)
         options = ["--expected-skips", TOP / ".ci/expected-skips"] if ci else []
         done = subprocess.run([TOP / "tests/summary", *options, build], cwd=top, capture_output=True, text=True)
-        return last_line(done.returncode, done.stdout)
+        return done.returncode, done.stdout
+
+
+def summary(*args, **options):
+    return last_line(*whole_summary(*args, **options))
+
+
+@test
+def the_cause_of_a_failure_follows_the_skips():
+    output = whole_summary(*run())[1]
+    assert output.rindex("SKIPPED: ") < output.index("FAILED: ") < output.rindex("AssertionError")
 
 
 @test
