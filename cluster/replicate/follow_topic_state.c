@@ -5,16 +5,23 @@
 #define LOAD_IDLE_BYTES                                                                                      \
     (1u << 20) /* a smaller idle log is read on first use and costs no memory until then */
 
+static bool follow_if_open(struct rlog *l, struct slice batches)
+{
+    struct stream *s = stream_find(l->part->r->o.streams, l->key.id, l->key.index);
+
+    if (s == NULL)
+        return false;
+    stream_follow_batches(s, batches);
+    stream_unref(s);
+    return true;
+}
+
 static void follow(struct rlog *l, struct slice batches)
 {
     struct repl_shard *r = l->part->r;
-    struct stream *s = stream_find(r->o.streams, l->key.id, l->key.index);
     const struct topo_topic *t;
 
-    if (s != NULL) {
-        stream_follow_batches(s, batches);
-        stream_unref(s);
-    } else if ((t = record_topic(r, l->key.id)) != NULL) {
+    if (!follow_if_open(l, batches) && (t = record_topic(r, l->key.id)) != NULL) {
         stream_follow(r->o.streams, &(struct stream_place){.topic_id = t->id,
                                                            .topic = t->name,
                                                            .index = l->key.index,
@@ -26,6 +33,12 @@ void topic_state_appended(struct rlog *l, struct slice batches)
 {
     if (l->key.kind == LOG_TOPIC)
         follow(l, batches);
+}
+
+void topic_state_truncated(struct rlog *l)
+{
+    if (l->key.kind == LOG_TOPIC)
+        (void)follow_if_open(l, SLICE_NONE);
 }
 
 void topic_state_load(struct rlog *l)

@@ -661,6 +661,7 @@ void follower_work_done(struct rlog *l)
         log_set_hw(l->log, MIN_OF(l->missed_hw, log_end(l->log)));
     l->missed_hw = -1;
     follower_follow_start(l);
+    topic_state_truncated(l);
     if (l->key.kind == LOG_MAIN)
         part->apply_wanted = true; /* memory may have been rebuilt */
 }

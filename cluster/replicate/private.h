@@ -620,6 +620,7 @@ void leave_note_held_up(struct rpart *part);          /* its handover is given u
 
 /* follow_topic_state.c; both ignore logs of other kinds */
 void topic_state_appended(struct rlog *l, struct slice batches);
+void topic_state_truncated(struct rlog *l); /* reloads the state, if it is in memory */
 void topic_state_load(struct rlog *l); /* from the log, unless that is small */
 
 /* receive_transient_queues.c: the successor's part of queues in memory */

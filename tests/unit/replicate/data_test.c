@@ -377,6 +377,43 @@ Test(data, a_follower_begins_within_a_batch_that_comes_in_pieces)
     begins_within(60000);
 }
 
+/* No batch follows the truncation, and no consumer has asked yet. */
+Test(data, a_truncated_follower_reloads_its_last_stable_offset)
+{
+    struct log *logs[4];
+    struct stream *followed;
+
+    sim_init(&s, 4, 1);
+    s.lag_max_ms = 60000;
+    sim_begin(&s, 4);
+    create_topic("t", 1, NULL);
+    cr_assert_eq(sim_leader(&s, 0), 1);
+    for (uint32_t node = 1; node <= 3; node++)
+        logs[node] = open_topic(node, "t", 0);
+    sim_isolate(&s, 4, true); /* keeps the high watermark at 0 */
+    append(logs[1], 10, 10);
+    cr_assert(SIM_WAIT(log_end(logs[2]) == 10 && log_end(logs[3]) == 10));
+    cr_assert(SIM_WAIT((followed = stream_find(s.node[3].streams, topic_id("t"), 0)) != NULL));
+    sim_isolate(&s, 2, true);
+    append(logs[1], 1, 10);
+    cr_assert(SIM_WAIT(log_end(logs[3]) == 11));
+    log_close(logs[1]);
+    sim_stop(&s, 1);
+    sim_stop(&s, 4);
+    sim_fence(&s, 3, false);
+    sim_fence(&s, 4, false);
+    sim_fence(&s, 1, false);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, 2, 0)) == PARTITION_LEADER));
+    sim_isolate(&s, 2, false);
+    sim_activate(&s, 3);
+    cr_assert(SIM_WAIT(log_end(logs[3]) == 10 && log_hw(logs[3]) == 10));
+    cr_assert(SIM_WAIT(stream_last_stable(followed) == 10));
+    stream_unref(followed);
+    log_close(logs[2]);
+    log_close(logs[3]);
+    sim_end(&s);
+}
+
 Test(data, many_logs_are_told_of_once_and_then_by_news)
 {
     enum { N = 2000 };
