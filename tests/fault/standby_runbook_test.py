@@ -76,7 +76,7 @@ class Records(Writer):
         return c.produce("numbers", 0, batch([value]), acks=-1)[0] == 0
 
     def read(self, region):
-        return Consumer("numbers", 0).read(brokers(region.members))
+        return Consumer("numbers", 0).read_all(brokers(region.members))
 
 
 class Messages(Writer):

@@ -121,7 +121,7 @@ class Transactions:
         eventually(lambda: at.describe("counter")[2].startswith(("Complete", "Empty")))
         for i in range(LANES):
             assert at.latest("lanes", i, True) == at.latest("lanes", i, False), "it hangs"
-        lanes = [[int(v) for v in Consumer("lanes", i).read(at)] for i in range(LANES)]
+        lanes = [[int(v) for v in Consumer("lanes", i).read_all(at)] for i in range(LANES)]
         assert all(lane == lanes[0] for lane in lanes), [lane[-3:] for lane in lanes]
         last = lanes[0][-1]
         assert last >= mark and {n for n in self.committed if n <= last} <= set(lanes[0])

@@ -175,7 +175,7 @@ def the_next_coordinator_ends_what_was_decided_and_what_times_out_unasked():
         if b.describe(name)[2] == "Ongoing":
             assert decided.end(True) == 0
         eventually(lambda: b.latest("bank", far, True) == 4 and b.offset("g", "bank") == (0, 7))
-        assert Consumer("bank", far).read(b) == ["kept"]
+        assert Consumer("bank", far).read_all(b) == ["kept"]
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ def a_switchover_loses_nothing_and_reverses_the_link():
         eventually(lambda: int(Redis(b.members).call("GET", "key:0")) == mark[0])
         eventually(lambda: brokers(b.members).offset("readers", "lanes") == (0, mark[1]), retry=UNREACHABLE)
         for i in range(LANES):
-            expected = Consumer("lanes", i).read(brokers(a.members))
+            expected = Consumer("lanes", i).read_all(brokers(a.members))
             assert expected
             eventually(
                 lambda i=i, expected=expected: Consumer("lanes", i).read(brokers(b.members)) == expected,
@@ -99,7 +99,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         eventually(lambda: a.status()["state"] == b.status()["state"] == "diverged")
         Redis(a.members).call("SET", "only-a", 1)
         Redis(b.members).call("SET", "only-b", 1)
-        lanes = [Consumer("lanes", i).read(brokers(b.members)) for i in range(LANES)]
+        lanes = [Consumer("lanes", i).read_all(brokers(b.members)) for i in range(LANES)]
         assert "former source" in b.link("rejoin", code=1)
         assert {"lanes", "first"} <= {row.get("name") for row in a.link("rejoin")}
         assert a.status()["role"] == "source"
@@ -109,7 +109,7 @@ def a_promotion_is_consistent_and_the_old_source_rejoins():
         a.restart()
         assert a.link("promote")["consistent"]
         assert [Redis(a.members).call("GET", key) for key in ("only-a", "only-b")] == [None, b"1"]
-        assert [Consumer("lanes", i).read(brokers(a.members)) for i in range(LANES)] == lanes
+        assert [Consumer("lanes", i).read_all(brokers(a.members)) for i in range(LANES)] == lanes
 
 
 @test("slow", "faults")
