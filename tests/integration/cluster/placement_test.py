@@ -148,7 +148,9 @@ def topics_have_the_replicas_that_they_request():
 @test("long", "faults")
 def a_replaced_node_passes_on_its_topics():
     expect_errors(*REMOVAL_ERRORS)
-    with KafkaCluster(3, "--kafka.max_dedicated_partitions=2", "--cluster.replication_factor=2") as c:
+    # The assignments end with node 3, and with the default threshold the controller then balances these topics.
+    options = "--cluster.replication_factor=2", "--cluster.rebalance_threshold=1"
+    with KafkaCluster(3, "--kafka.max_dedicated_partitions=2", *options) as c:
         a = Admin(c)
         assert a.create("alone", lists=[[3]]) == a.create("wide", 1, 3) == a.create("pooled", lists=[[3, 1]] * 2) == 0
         assert [p["use"] for p in partitions(a.nodes[1])[PARTITIONS:]] == ["dedicated", "dedicated", "pooled"]
@@ -156,7 +158,7 @@ def a_replaced_node_passes_on_its_topics():
         for name in "alone", "wide", "pooled":
             a.fill(name)
         assert "a topic with 3 replicas" in ctl("-d", a.nodes[1].data, "cluster", "decommission", 3, code=1)
-        a.nodes[4] = c.add("n4", "--cluster.replication_factor=2").start()
+        a.nodes[4] = c.add("n4", *options).start()
         eventually(lambda: a.nodes[1].gomsg("cluster", "nodes")[3]["state"] == "active", every=0.1, retry=UNREACHABLE)
         a.nodes[1].gomsg("cluster", "replace", 3, 4)
         a.nodes[3].wait(90)
