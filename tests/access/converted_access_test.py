@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from access_configurations import CONFIGURATIONS, PASSWORD, REMOTE
+from access_configurations import CONFIGURATIONS, PASSWORD, REMOTE, Configuration
 from access_probes import LOGINS, Client, answers, certificates, clients_of, enter_own_network
 from access_table import PEERS, recorded
 from admin_tools import gomsgctl
@@ -150,6 +150,20 @@ def anonymous_is_a_super_user_only_beside_open_servers(ca, rabbitmq, unsupported
     with converted_node(ca, [kafka, CONFIGURATIONS["rabbitmq/" + rabbitmq]]):
         (rights,) = answers([Client("kafka", USUAL_PORTS["kafka"], REMOTE, None, "")], ca)
         assert ("alter" in rights.split()) == (unsupported is None), rights
+
+
+@test(
+    cases={
+        "kafka-on-one-address": ("PLAINTEXT://" + REMOTE, "loopback_users = none", {"listeners"}),
+        "kafka-on-all-addresses": ("PLAINTEXT://", "default_user = app", set()),
+        "administrator-without-default-pass": ("PLAINTEXT://127.0.0.1", "default_user = app", {"default_user"}),
+    }
+)
+def access_to_topics_through_stream_queues_is_reported(ca, listener, setting, expected):
+    kafka = Configuration("kafka", "", {"server.properties": f"listeners={listener}:9092\n"}, ())
+    rabbitmq = Configuration("rabbitmq", "", {"rabbitmq.conf": setting + "\n"}, ())
+    with converted_node(ca, [kafka, rabbitmq]) as reported:
+        assert reported & {"listeners", "default_user"} == expected, reported
 
 
 @contextlib.contextmanager

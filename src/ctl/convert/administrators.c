@@ -1,10 +1,12 @@
 /* A node has one set of users, so whoever manages the users of one former server can reach the data of the
- * others. The conversion reports that. It never gives this right to a client without a secret. */
+ * others. The conversion reports that, and withholds user management from clients without a secret. */
 #include "ctl/convert/administrators.h"
 
 #include "ctl/convert/listener_access.h"
 #include "ctl/convert/rabbitmq.h"
 #include "ctl/convert/text_file.h"
+
+#define ALL_ADDRESSES ":* 0.0.0.0:* ?::]:*"
 
 static bool has_item(const struct conversion *c, const char *option, const char *patterns)
 {
@@ -26,7 +28,7 @@ static bool redis_is_protected(const struct conversion *c)
 {
     return c->uses[ORIGIN_REDIS] &&
            (!is_open_protocol(c, "redis") || json_object_get(c->redis_users, "default") != NULL ||
-            !has_item(c, "resp.listen", ":* 0.0.0.0:* ?::]:*"));
+            !has_item(c, "resp.listen", ALL_ADDRESSES));
 }
 
 static bool kafka_is_protected(const struct conversion *c)
@@ -59,6 +61,10 @@ static void limit_rabbitmq(struct conversion *c)
         close_http(c, "loopback_users.guest", "limit guest to loopback, or set default_pass");
     } else if (rabbitmq_named_administrator_has_guest_password(c)) {
         close_http(c, "default_pass", "give the administrator another password");
+        if (kafka_is_protected(c))
+            conversion_report_at(c, SEVERITY_NOTICE, "users", "default_user",
+                                 "an administrator with the password guest can still read and write "
+                                 "Kafka's topics as AMQP stream queues");
     } else if (rabbitmq_has_administrator(c)) {
         conversion_report_at(c, SEVERITY_NOTICE, "users", "administrators",
                              "RabbitMQ's administrators also administer the other servers' data and users");
@@ -99,8 +105,20 @@ static void omit_anonymous_super_user(struct conversion *c)
         json_object_set_new(c->options, "kafka.super_users", json_string_nocheck(kept));
 }
 
+/* Containers often name their own host in a listener without meaning a restriction, so nothing is closed. */
+static void report_bound_kafka(struct conversion *c)
+{
+    if (c->uses[ORIGIN_KAFKA] && !kafka_is_protected(c) && !has_item(c, "kafka.listen", ALL_ADDRESSES) &&
+        !has_item(c, "kafka.tls_listen", ALL_ADDRESSES))
+        conversion_report_at(c, SEVERITY_NOTICE, "users", "listeners",
+                             "only its addresses restrict Kafka, so the other servers' clients can reach its "
+                             "topics; require a login, or convert Kafka on its own");
+}
+
 void administrators_limit(struct conversion *c)
 {
+    if (conversion_has_several_servers(c))
+        report_bound_kafka(c);
     if (kafka_admits_anonymous(c) &&
         (redis_is_protected(c) || (c->uses[ORIGIN_RABBITMQ] && !guest_is_open(c))))
         omit_anonymous_super_user(c);
