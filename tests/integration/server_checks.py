@@ -25,6 +25,7 @@ CORRUPTION_ERRORS = (
 # Which of these follow a failed write or fsync depends on the writes that are under way.
 DISK_FAILURE_ERRORS = (
     "a log has failed",
+    "amqp: a queue cannot be read",
     "disk failure",
     "partition failed",
     "this node's logs no longer accept writes",
