@@ -144,10 +144,17 @@ def the_well_known_password_administers_no_protected_server(ca, other, rabbitmq,
         assert reported & {"loopback_users.guest", "administrators"} == {notice} - {None}, reported
 
 
-@test(cases={"anonymous-omitted": ("default-user", "super.users"), "anonymous-kept": ("remote-guest", None)})
-def anonymous_is_a_super_user_only_beside_open_servers(ca, rabbitmq, unsupported):
+@test(
+    cases={
+        "anonymous-omitted": ("default_user = app\ndefault_pass = " + PASSWORD, "super.users"),
+        "anonymous-omitted-beside-loopback": ("listeners.tcp.1 = 127.0.0.1:5672", "super.users"),
+        "anonymous-kept": ("", None),
+    }
+)
+def anonymous_is_a_super_user_only_beside_open_servers(ca, settings, unsupported):
+    rabbitmq = Configuration("rabbitmq", "", {"rabbitmq.conf": f"loopback_users = none\n{settings}\n"}, ())
     kafka = dataclasses.replace(CONFIGURATIONS["kafka/plaintext-super"], unsupported=unsupported)
-    with converted_node(ca, [kafka, CONFIGURATIONS["rabbitmq/" + rabbitmq]]):
+    with converted_node(ca, [kafka, rabbitmq]):
         (rights,) = answers([Client("kafka", USUAL_PORTS["kafka"], REMOTE, None, "")], ca)
         assert ("alter" in rights.split()) == (unsupported is None), rights
 

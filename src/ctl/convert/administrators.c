@@ -42,6 +42,11 @@ static bool guest_is_open(const struct conversion *c)
     return json_object_get(c->options, "security.guest") != NULL && !rabbitmq_guest_has_own_password(c);
 }
 
+static bool rabbitmq_is_protected(const struct conversion *c)
+{
+    return c->uses[ORIGIN_RABBITMQ] && (!guest_is_open(c) || !has_item(c, "amqp.listen", ALL_ADDRESSES));
+}
+
 static void close_http(struct conversion *c, const char *setting, const char *advice)
 {
     listener_access_set(c, "http", "users", "shared");
@@ -119,8 +124,7 @@ void administrators_limit(struct conversion *c)
 {
     if (conversion_has_several_servers(c))
         report_bound_kafka(c);
-    if (kafka_admits_anonymous(c) &&
-        (redis_is_protected(c) || (c->uses[ORIGIN_RABBITMQ] && !guest_is_open(c))))
+    if (kafka_admits_anonymous(c) && (redis_is_protected(c) || rabbitmq_is_protected(c)))
         omit_anonymous_super_user(c);
     if (c->uses[ORIGIN_RABBITMQ] && (redis_is_protected(c) || kafka_is_protected(c)))
         limit_rabbitmq(c);
