@@ -188,6 +188,12 @@ static uint64_t lag_max_us(const struct repl_shard *r)
     return (uint64_t)ALOADX(&r->o.replica_lag_max_ms) * 1000;
 }
 
+/* Only the leader still has such a log, while it delivers the queue's dead letters. */
+static bool is_of_deleted_queue(const struct rlog *l)
+{
+    return l->key.kind == LOG_QUEUE && topo_queue_by_id(topology_view(l->part->r->o.topology), l->key.id) == NULL;
+}
+
 /* The time since a follower had everything, over all logs. */
 static uint64_t lag_us(struct rpart *part, struct follower *f, uint64_t now)
 {
@@ -209,7 +215,7 @@ static uint64_t lag_us(struct rpart *part, struct follower *f, uint64_t now)
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
         struct rpos *pos = l->pos == NULL ? NULL : &l->pos[f - part->followers];
 
-        if (pos == NULL || !pos->behind || l->log == NULL)
+        if (pos == NULL || !pos->behind || l->log == NULL || is_of_deleted_queue(l))
             continue;
         oldest = MIN_OF(oldest, pos->caught_us);
         records += (uint64_t)(log_end(l->log) - (pos->known ? MIN_OF(pos->end, log_end(l->log)) : log_start(l->log)));

@@ -472,6 +472,31 @@ Test(data, a_deleted_topics_log_goes_from_its_replicas)
     sim_end(&s);
 }
 
+/* The leader keeps such a log while it delivers the dead letters, and its followers delete theirs at once. */
+Test(data, a_deleted_queues_log_makes_no_follower_lag)
+{
+    struct buf command = {0};
+    struct log *l;
+    uint64_t id;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    id = declare_queue("q");
+    l = open_queue(1, id);
+    append(l, 1, 10);
+    cr_assert(SIM_WAIT(log_hw(l) == 1 && sim_equal(&s) && sim_insync(&s, 0) == 3));
+    topo_cmd_queue_delete(&command, id);
+    cr_assert_eq(sim_apply(&s, &command), 0);
+    sim_isolate(&s, 3, true);
+    append(l, 1, 10);
+    for (uint32_t ms = 0; ms < 3 * s.lag_max_ms; ms++) {
+        cr_assert_eq(sim_insync(&s, 0), 3);
+        sim_nap();
+    }
+    log_close(l);
+    sim_end(&s);
+}
+
 /* Rules 3 and 7: what the leader has dropped of a queue is explained by its checkpoint, which followers get before they follow its start, and whoever was away before it begins anew. */
 Test(data, a_queues_followers_get_its_checkpoint_with_what_was_dropped)
 {
