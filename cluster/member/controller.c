@@ -122,9 +122,11 @@ static void judge_clocks(struct member *m)
         struct peer *p = &m->peers[i];
         int64_t off;
 
-        if (p->skew_count < 3 || !p->heard)
-            continue; /* one late message proves nothing */
+        if (p->skew_count == 0 || !p->heard)
+            continue;
         p->skew_ms -= median;
+        if (p->skew_count < 3)
+            continue; /* one late message proves nothing */
         off = p->skew_ms < 0 ? -p->skew_ms : p->skew_ms;
         p->clock_off = n > 2 && off > CLOCK_OFF_MS;
         if (off > CLOCK_WARN_MS)
@@ -150,7 +152,8 @@ void controller_heartbeat(struct member *m, const struct heartbeat *h, uint64_t 
     p->condition = h->condition;
     p->slow = slow;
     p->building = building;
-    p->skews[p->skew_count++ % SKEWS] = h->wall_ms - clock_wall_ms();
+    /* Against our monotonic clock, so that the samples stay comparable when our wall clock steps. */
+    p->skews[p->skew_count++ % SKEWS] = h->wall_ms - (int64_t)(now_us / 1000);
     load_report_receive(m, h->node_id, h->load_report);
 }
 

@@ -393,6 +393,26 @@ Test(lease, a_node_may_stand_still_for_as_long_as_a_replica_may_lag, .init = con
     cr_assert(!is_slow_at(30000) && is_slow_at(30001));
 }
 
+static void hear_clock(uint32_t node, int64_t wall_ms, uint64_t now_us)
+{
+    for (int i = 0; i < SKEWS; i++)
+        controller_heartbeat(m, &(struct heartbeat){.node_id = node, .node_epoch = 1, .wall_ms = wall_ms},
+                             now_us);
+}
+
+/* An hour passes on every clock except the wall clock of the controller, node 1. */
+Test(lease, a_step_of_the_controllers_clock_gives_no_other_node_skew, .init = controller, .fini = end)
+{
+    const int64_t hour_ms = 3600000, wall_ms = clock_wall_ms();
+    const uint64_t now_us = member_now_us(), later_us = now_us + (uint64_t)hour_ms * 1000;
+
+    hear_clock(3, wall_ms, now_us);
+    hear_clock(2, wall_ms + hour_ms, later_us);
+    hear_clock(1, wall_ms, later_us);
+    controller_tick(m);
+    cr_assert(fact_of(1).clock_off && !fact_of(2).clock_off && !fact_of(3).clock_off);
+}
+
 static bool end_is_known(uint32_t node)
 {
     int32_t epoch;
