@@ -7,6 +7,7 @@ import collections
 import re
 
 from history import FAIL, INFINITE, OK, UNKNOWN
+from logs import log_end
 
 STATES_MAX = 3_000_000  # of one key's search; more is reported as undecided, which counts as a problem
 
@@ -309,9 +310,9 @@ def check_logs(logs, whole=True):
             difference = _first_difference(name, holders[nodes[0]], holders[other])
             if difference:
                 problems.append("C5 %s: %s and %s differ: %s" % (name, nodes[0], other, difference))
-        ends = {node: batches[-1].last + 1 for node, batches in holders.items()}
-        if whole and (len(set(ends.values())) > 1 or len(ends) < len(logs)):
-            problems.append("C5 %s: replicas did not reach the same end: %s" % (name, {node: ends.get(node, 0) for node in logs}))
+        ends = {node: log_end(of_node.get(name)) for node, of_node in logs.items()}
+        if whole and len(set(ends.values())) > 1:
+            problems.append("C5 %s: replicas did not reach the same end: %s" % (name, ends))
     return problems
 
 

@@ -12,7 +12,7 @@ import sys
 site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import checkers as c  # noqa: E402
 from history import FAIL, INFINITE, OK, UNKNOWN, Op  # noqa: E402
-from logs import Batch  # noqa: E402
+from logs import Batch, EmptyLog  # noqa: E402
 from runner import run_tests, test  # noqa: E402
 
 SEED = next((int(a.split("=", 1)[1]) for a in sys.argv[1:] if a.startswith("--seed=")), 20261)
@@ -335,6 +335,10 @@ def differing_logs_are_found():
     logs = three()
     del logs["n2"]["p-0001/main"]
     one(c.check_logs(logs), "same end", "'n2': 0")
+    logs["n2"]["p-0001/main"] = EmptyLog(8)  # a snapshot has replaced all of it
+    assert not c.check_logs(logs)
+    logs["n2"]["p-0001/main"] = EmptyLog(6)
+    one(c.check_logs(logs), "same end", "'n2': 6")
     for x in (logs := three()).values():
         x["p-0001/main"][3].epoch = 1
     assert all("falls" in p for p in c.check_logs(logs)) and len(c.check_logs(logs)) == 3

@@ -24,6 +24,14 @@ class Batch:
         return "[%d..%d epoch %d, %d bytes, crc %08x]" % (self.base, self.last, self.epoch, self.length, self.crc)
 
 
+class EmptyLog(list):
+    """A log whose batches were all dropped. The name of its segment tells where it ends."""
+
+    def __init__(self, end):
+        super().__init__()
+        self.end = end
+
+
 def read_segment(path):
     """Batches up to the first bytes that are none: hot segments have zeros behind their end, and a node may be appending."""
     out = []
@@ -48,16 +56,18 @@ def read_logs(data_dir, only=None):
         name = os.path.relpath(folder, data_dir)
         if not re.match(r"p-\d+/(main$|topic/|queue/)", name) or (only is not None and name not in only):
             continue
-        batches = []
-        for f in sorted(f for f in files if re.fullmatch(r"\d{20}\.log", f)):
+        batches, segments = [], sorted(f for f in files if re.fullmatch(r"\d{20}\.log", f))
+        for f in segments:
             try:
                 batches += read_segment(os.path.join(folder, f))
             except FileNotFoundError:  # deleted meanwhile
                 pass
         if batches:
             out[name] = batches
+        elif segments:
+            out[name] = EmptyLog(int(segments[-1][:20]))
     return out
 
 
 def log_end(batches):
-    return batches[-1].last + 1 if batches else 0
+    return batches[-1].last + 1 if batches else getattr(batches, "end", 0)

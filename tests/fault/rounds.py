@@ -164,7 +164,7 @@ class Judge:
         """C5. The load has stopped; followers are given a moment to reach the end. With more nodes than copies, who holds what is not compared."""
         whole = self.nodes <= 3
         logs = {n.name: read_logs(n.data) for n in self.cluster.living()}
-        if not any(logs.values()):
+        if not any(any(of_node.values()) for of_node in logs.values()):
             return ["C5 is blind: no log was found"]
 
         def same():
