@@ -90,12 +90,18 @@ def clock_was_ahead(r) -> None:
     r.goes_on("a clock is right again")
 
 
+def leaders_are_back(r) -> bool:
+    """Until then, a partition that one node follows may still be handed to it."""
+    rows = [row for n in r.others() for row in n.ctl("cluster", "partitions")]
+    return all(str(row["leader"]) == row["replicas"].split(",")[0] for row in rows)
+
+
 @proven_fault("16", "clocks of a leader and the controller jump by an hour, and drift", prepare=own_clocks)
 def clock_jumps(r) -> None:
     before = fencings(r)
     for choose, offset in ((r.leader, -3600), (r.controller, -3600), (r.controller, 3600)):
         node = choose()
-        r.expect(lambda: all(row_of(n, n)["leads"] for n in r.others()), "every node leads again", 60)
+        r.expect(lambda: leaders_are_back(r), "every partition has its preferred leader again", 60)
         own, followed = tag_led_by(r, node), tag_led_by(r, r.others(node)[0])
         call(r, "SET", followed + "lives", "v", "EX", 1800)
         call(r, "XADD", own + "stream", "*", "n", "before")
