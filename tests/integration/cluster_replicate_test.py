@@ -12,6 +12,7 @@ site.addsitedir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 from redis_failover_client import Client, LEASE, UNKNOWN, equal
 from local_cluster import Cluster
 from node import PATIENCE, THREADS, eventually
+from node_stats_readers import disk_held
 from runner import run_tests, test
 from wire import Amqp, AmqpClosed, Resp, RespError
 
@@ -226,7 +227,7 @@ def followers_drop_what_is_settled_in_a_queue():
         a.confirmed()
         holder = Amqp(ports[0])
         assert holder.get("q", no_ack=False)[3] == b"stays"
-        size = lambda m: sum(os.path.getsize(f) for f in glob.glob(os.path.join(m.data, "p-*/queue/*/*.log")) if os.path.exists(f))
+        size = lambda m: disk_held(m, "p-*/queue/*/*.log")
         peak, published, settled = 0, 1, {1}
 
         def one_round():

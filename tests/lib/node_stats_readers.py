@@ -39,9 +39,9 @@ def rounds(node):
     return metric(node, "gomsg_log_sync_rounds_total")
 
 
-def disk_held(node):
+def disk_held(node, pattern="p-*/*/*"):
     total = 0
-    for path in glob.glob(node.data + "/p-*/*/*"):
+    for path in glob.glob(f"{node.data}/{pattern}"):
         with contextlib.suppress(FileNotFoundError):
             total += os.stat(path).st_size
     return total
