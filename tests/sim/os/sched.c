@@ -194,6 +194,8 @@ static void look_for_crashed(void)
         if (!p->alive || waitid(P_PID, (id_t)p->pid, &info, WEXITED | WNOHANG | WNOWAIT) < 0 ||
             info.si_pid == 0)
             continue;
+        if (!p->alive || p->pid != info.si_pid)
+            continue; /* the running thread has ended it meanwhile */
         printf("VIOLATION at %.6f s: %s %s %d\n", (double)(sh->now - BEGIN_NS) / 1e9, p->name,
                info.si_code == CLD_EXITED ? "exited with" : "was ended by signal", info.si_status);
         fflush(stdout);
@@ -663,6 +665,7 @@ void sched_kill(int process)
     struct process *p = &sh->process[process];
 
     if (p->alive) {
+        p->alive = false; /* first, because look_for_crashed runs concurrently */
         kill(p->pid, SIGKILL);
         forget(process);
     }
