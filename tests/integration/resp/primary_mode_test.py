@@ -134,7 +134,7 @@ def the_primary_serves_everything_and_replicas_serve_reads():
         eventually(lambda: 3 << 20 < int(info(primary)["used_memory"]) <= 4 << 20)
         for node in replicas:  # as in Redis, they follow its evictions and apply no limit of their own
             eventually(lambda n=node: set(connect(n).call("KEYS", "*")) == set(r.call("KEYS", "*")), every=0.1)
-            eventually(lambda n=node: 3 << 20 < int(info(n)["used_memory"]) < 5 << 20)
+            eventually(lambda n=node: 3 << 20 < int(info(n)["used_memory"]) <= (4 << 20) + 4000)
         r.call("CONFIG", "SET", "maxmemory", 0)
         check_restarted_replica(replicas[0], primary)
         healthy(cluster)
