@@ -62,7 +62,7 @@ struct peer {
     uint32_t refuses[REFUSED_MAX];
     struct member_condition condition;
     bool slow, building;
-    int64_t skews[SKEWS];   /* its clock less ours, lessened by the way: the greatest is the best */
+    int64_t skews[SKEWS];   /* its wall clock minus our monotonic clock; the greatest had the least network delay */
     unsigned skew_count;
     int64_t skew_ms;        /* against the median */
     bool clock_off;
