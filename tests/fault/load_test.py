@@ -47,15 +47,16 @@ def plant(h, load):
     """Each part of the load reports what is planted into what it learned."""
     resp, kafka, amqp = load.parts
     stream, queue = next(s for s in kafka.streams.values() if s.acked), next(q for q in amqp.queues.values() if q.confirmed)
-    lost_key = next(k for k in sorted(resp.found) if resp.found[k] and k.endswith(":set"))
-    resp.found[lost_key].pop()
+    # A set also has members whose reply was lost in a kill. Their absence would be no violation.
+    lost = next(o for o in h.ops("resp") if o.key.endswith(":set") and o.outcome == OK and o.value in resp.found[o.key])
+    resp.found[lost.key].remove(lost.value)
     stream.final.pop(len(stream.final) // 2)
     body = sorted(queue.confirmed)[0]
     queue.deliveries = [d for d in queue.deliveries if d[2] != body]
     read = next(o for o in h.ops("resp", "r") if o.client == "final" and ":reg:" in o.key)
     read.value = "something else"
     found = load.check()
-    for word in ("C1 set %s" % lost_key, "C2 %s" % read.key, "C3 " + stream.name, "C4 " + queue.name):
+    for word in ("C1 set %s" % lost.key, "C2 %s" % read.key, "C3 " + stream.name, "C4 " + queue.name):
         assert any(p.startswith(word) for p in found), (word, found)
 
 
