@@ -17,6 +17,7 @@ from access_table import PEERS, recorded
 from admin_tools import gomsgctl
 from node import Node
 from runner import Skip, run_tests, test
+from wire import Amqp, AmqpClosed, Kafka, longstr, shortstr
 
 USUAL_PORTS = {"resp": 6379, "kafka": 9092, "amqp": 5672, "http": 15672}
 CREDENTIALS = sorted({login.split(":", 1)[1] for logins in LOGINS.values() for login in logins if login})
@@ -161,16 +162,27 @@ def anonymous_is_a_super_user_only_beside_open_servers(ca, settings, unsupported
 
 @test(
     cases={
-        "kafka-on-one-address": ("PLAINTEXT://" + REMOTE, "loopback_users = none", {"listeners"}),
-        "kafka-on-all-addresses": ("PLAINTEXT://", "default_user = app", set()),
-        "administrator-without-default-pass": ("PLAINTEXT://127.0.0.1", "default_user = app", {"default_user"}),
+        "kafka-on-one-address": (REMOTE, "guest", "refused"),
+        "kafka-on-all-addresses": ("", "guest", "allowed"),
+        "administrator-beside-an-open-kafka": ("", "app", "allowed"),
+        "administrator-without-default-pass": (REMOTE, "app", "no login"),
     }
 )
-def access_to_topics_through_stream_queues_is_reported(ca, listener, setting, expected):
-    kafka = Configuration("kafka", "", {"server.properties": f"listeners={listener}:9092\n"}, ())
-    rabbitmq = Configuration("rabbitmq", "", {"rabbitmq.conf": setting + "\n"}, ())
-    with converted_node(ca, [kafka, rabbitmq]) as reported:
-        assert reported & {"listeners", "default_user"} == expected, reported
+def the_well_known_password_reaches_no_restricted_topic(ca, host, user, expected):
+    kafka = Configuration("kafka", "", {"server.properties": f"listeners=PLAINTEXT://{host}:9092\n"}, ())
+    rabbitmq = Configuration("rabbitmq", "", {"rabbitmq.conf": f"loopback_users = none\ndefault_user = {user}\n"}, ())
+    rabbitmq = dataclasses.replace(rabbitmq, unsupported="default_user" if expected == "no login" else None)
+    with converted_node(ca, [kafka, rabbitmq]):
+        assert Kafka(USUAL_PORTS["kafka"], host=REMOTE).create_topic("orders", 1) == 0
+        result = "no login"
+        with contextlib.suppress(AmqpClosed, EOFError):
+            client = Amqp(USUAL_PORTS["amqp"], user, host=REMOTE)
+            result = "refused"
+            client.declare("orders", arguments=shortstr("x-queue-type") + b"S" + longstr("stream"))
+            client.qos(1)
+            client.consume("orders")
+            result = "allowed"
+        assert result == expected
 
 
 @contextlib.contextmanager

@@ -60,6 +60,14 @@ static void close_http(struct conversion *c, const char *setting, const char *ad
                                           : "existing data also needs gomsgctl user password"));
 }
 
+static void close_amqp(struct conversion *c)
+{
+    listener_access_set(c, "amqp", "users", "shared");
+    conversion_report_at(c, SEVERITY_UNSUPPORTED, "users", "default_user",
+                         "an administrator with the password guest could use Kafka's topics as stream queues, "
+                         "so AMQP admits no RabbitMQ user; give the administrator another password");
+}
+
 static void limit_rabbitmq(struct conversion *c)
 {
     if (guest_is_open(c)) {
@@ -67,9 +75,7 @@ static void limit_rabbitmq(struct conversion *c)
     } else if (rabbitmq_named_administrator_has_guest_password(c)) {
         close_http(c, "default_pass", "give the administrator another password");
         if (kafka_is_protected(c))
-            conversion_report_at(c, SEVERITY_NOTICE, "users", "default_user",
-                                 "an administrator with the password guest can still read and write "
-                                 "Kafka's topics as AMQP stream queues");
+            close_amqp(c);
     } else if (rabbitmq_has_administrator(c)) {
         conversion_report_at(c, SEVERITY_NOTICE, "users", "administrators",
                              "RabbitMQ's administrators also administer the other servers' data and users");
@@ -110,20 +116,25 @@ static void omit_anonymous_super_user(struct conversion *c)
         json_object_set_new(c->options, "kafka.super_users", json_string_nocheck(kept));
 }
 
-/* Containers often name their own host in a listener without meaning a restriction, so nothing is closed. */
-static void report_bound_kafka(struct conversion *c)
+/* Kafka's own listeners need no login, but the other servers' clients must not get around their addresses. */
+static void protect_bound_kafka(struct conversion *c)
 {
-    if (c->uses[ORIGIN_KAFKA] && !kafka_is_protected(c) && !has_item(c, "kafka.listen", ALL_ADDRESSES) &&
-        !has_item(c, "kafka.tls_listen", ALL_ADDRESSES))
+    if (!c->uses[ORIGIN_KAFKA] || !is_open_protocol(c, "kafka") || has_item(c, "kafka.listen", ALL_ADDRESSES) ||
+        has_item(c, "kafka.tls_listen", ALL_ADDRESSES))
+        return;
+    if (c->in_container) { /* a container names its own host without meaning a restriction */
         conversion_report_at(c, SEVERITY_NOTICE, "users", "listeners",
-                             "only its addresses restrict Kafka, so the other servers' clients can reach its "
-                             "topics; require a login, or convert Kafka on its own");
+                             "Kafka needs no login, so the other servers' clients can reach its topics");
+        return;
+    }
+    listener_access_remove_open_protocol(c, "kafka");
+    listener_access_set(c, "kafka", "anonymous", "all");
 }
 
 void administrators_limit(struct conversion *c)
 {
     if (conversion_has_several_servers(c))
-        report_bound_kafka(c);
+        protect_bound_kafka(c);
     if (kafka_admits_anonymous(c) && (redis_is_protected(c) || rabbitmq_is_protected(c)))
         omit_anonymous_super_user(c);
     if (c->uses[ORIGIN_RABBITMQ] && (redis_is_protected(c) || kafka_is_protected(c)))

@@ -70,7 +70,7 @@ static const json_t *find_unsupported(const struct conversion *c, const char *pa
     return NULL;
 }
 
-static void remove_open_protocol(struct conversion *c, const char *protocol)
+void listener_access_remove_open_protocol(struct conversion *c, const char *protocol)
 {
     json_t *open = json_object_get(c->options, "security.open_protocols");
 
@@ -101,7 +101,7 @@ static void close_listeners(struct conversion *c, enum origin o, const json_t *c
     if (o == ORIGIN_RABBITMQ)
         json_object_del(c->options, "security.guest");
     else
-        remove_open_protocol(c, o == ORIGIN_REDIS ? "redis" : "kafka");
+        listener_access_remove_open_protocol(c, o == ORIGIN_REDIS ? "redis" : "kafka");
     conversion_report_at(c, SEVERITY_NOTICE, finding_field(cause, "where"), "access",
                          conversion_printf(c,
                                            "because of %s, security.listeners admits none of this server's "

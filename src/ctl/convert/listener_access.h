@@ -11,6 +11,7 @@ void listener_access_set_principal(struct conversion *c, const struct setting *s
                                    const char *principal);
 /* Reports a user whose name has a special meaning in GoMsg. Returns true if the name can be used. */
 bool listener_access_check_name(struct conversion *c, enum origin o, const char *where, const char *name);
+void listener_access_remove_open_protocol(struct conversion *c, const char *protocol);
 bool conversion_has_several_servers(const struct conversion *c);
 /* Separates the protocols from each other and writes the option. Call after all converters. */
 void listener_access_finish(struct conversion *c);
