@@ -102,18 +102,18 @@ static enum bus_down down_of(int reason)
 
 static void dial_later(struct link *l, enum bus_down why)
 {
-    uint32_t delay = l->backoff_ms;
-    uint8_t jitter;
+    bool at_once = l->was_up || l->plain_next || l->retry.failures == 0; /* those after it wait */
+    uint32_t delay;
 
-    rand_secure(&jitter, 1);
+    if (l->was_up)
+        backoff_reset(&l->retry);
+    delay = backoff_next_ms(&l->retry, BACKOFF_FIRST_MS, BACKOFF_MAX_MS);
     if (l->resting)
-        delay = BACKOFF_IDLE_MS;
+        delay += BACKOFF_IDLE_MS;
     else if (why == BUS_DOWN_REJECTED)
-        delay = BACKOFF_REFUSED_MS;
-    else if (l->was_up || l->plain_next)
-        delay = 0; /* at once; those after it wait */
-    l->backoff_ms = l->was_up ? BACKOFF_FIRST_MS : MIN_OF(MAX_OF(l->backoff_ms * 2, (uint32_t)BACKOFF_FIRST_MS), (uint32_t)BACKOFF_MAX_MS);
-    delay += delay * jitter / 1024;
+        delay += BACKOFF_REFUSED_MS;
+    else if (at_once)
+        delay = 0;
     io_timer_start(l->worker, &l->timer, delay, 0);
 }
 
@@ -203,7 +203,7 @@ static bool retry_outdated_hello(struct link *l, unsigned code)
     if (code != REFUSAL_OLD || !l->dialled || l->state == LINK_UP || l->hello_retried)
         return false;
     l->hello_retried = true;
-    l->backoff_ms = 0;
+    backoff_reset(&l->retry);
     link_end(l, BUS_DOWN_CLOSED, "");
     return true;
 }
@@ -371,7 +371,7 @@ static void go_up(struct link *l)
         snprintf(l->who_address, sizeof(l->who_address), "%s", l->dial_address);
     else
         guess_address(l);
-    l->backoff_ms = 0;
+    backoff_reset(&l->retry);
     l->other_secret = l->hello_retried = false;
     l->hangups = 0;
     l->beat_us = worker_now_us(l->worker);

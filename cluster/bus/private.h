@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/backoff.h"
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/mutex.h"
@@ -148,7 +149,7 @@ struct link {
     struct io_timer timer; /* IDLE: dial again; HELLO, PROOF: the deadline; UP: heartbeat */
     char dialled_to[HELLO_ADDRESS_MAX + 1]; /* the last time */
     char dialled_as[HELLO_ADDRESS_MAX + 1]; /* the same, or the seed that resolved to it */
-    uint32_t backoff_ms;
+    struct backoff retry;
     unsigned rotation; /* failed attempts: each starts with another address of a name */
     bool displaced;    /* the last node that answered was not the expected one */
     bool resting;  /* dialled seldom: ourselves or a second address */

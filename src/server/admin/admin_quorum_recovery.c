@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -43,6 +44,7 @@ static bool wait_until_leading(const struct server *s, uint64_t until_us)
  * partition's last replica. */
 static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
 {
+    struct backoff retry = {.deadline_us = until_us};
     uint32_t recovered, left;
     int err;
 
@@ -57,8 +59,7 @@ static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
         buf_fini(&p.command);
         if (err == 0 || err == ERR_NOT_FOUND)
             return true;
-        thread_sleep_ms(POLL_MS);
-    } while (clock_mono_us() < until_us);
+    } while (backoff_sleep(&retry, POLL_MS * 1000ull, 4000ull * POLL_MS));
     return false;
 }
 

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/backoff.h"
 #include "server/redis_mode/private.h"
 #include "server/status/node_query.h"
 
@@ -141,7 +142,8 @@ static bool may_repeat(struct attempt *a, uint32_t node, const struct layout_req
 
 bool attempt_call(struct attempt *a, uint32_t node, struct layout_request request)
 {
-    uint64_t began_us = clock_mono_us(), delay_us = DELAY_MIN_US;
+    struct backoff retry = {0};
+    uint64_t began_us = clock_mono_us();
     uint64_t blocked_us =
         a->stored.phase != LAYOUT_STABLE && request.op == OP_INSPECT ? DRAIN_US : BLOCKED_US;
 
@@ -161,8 +163,7 @@ bool attempt_call(struct attempt *a, uint32_t node, struct layout_request reques
         if (waited_us > SLOW_US)
             DIAG_EVERY(DIAG_INFO, "the change of resp.mode waits", "node=%u partition=%u reason=\"%s\"", node,
                        request.partition, why[0] == '\0' ? "no response" : why);
-        (void)service_thread_sleep(&a->layout->thread, clock_mono_us() + delay_us);
-        delay_us = MIN_OF(2 * delay_us, (uint64_t)DELAY_MAX_US);
+        (void)service_thread_sleep(&a->layout->thread, clock_mono_us() + backoff_next_us(&retry, DELAY_MIN_US, DELAY_MAX_US));
         if (request.op == OP_FREEZE || a->stored.phase == LAYOUT_STABLE)
             (void)layout_adopt(a->layout);
     }

@@ -51,7 +51,7 @@ static void log_change(const struct shovel_spec *spec, const char *error)
 static void update_status(struct shovel_task *t)
 {
     struct shovel_status next = {.running = t->failed == NULL,
-                                 .blocked = t->destination.link.blocked || t->window.backoff_ms != 0,
+                                 .blocked = t->destination.link.blocked || t->window.retry.failures != 0,
                                  .forwarded = t->forwarded,
                                  .pending = (int64_t)t->window.count,
                                  .remaining = t->remaining,

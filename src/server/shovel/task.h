@@ -8,6 +8,7 @@
 #ifndef GM_SERVER_SHOVEL_TASK_H
 #define GM_SERVER_SHOVEL_TASK_H
 
+#include "base/backoff.h"
 #include "base/list.h"
 #include "base/mutex.h"
 #include "protocols/amqp/client/link.h"
@@ -39,7 +40,7 @@ struct shovel_window {
     size_t count, bytes;
     uint64_t sequence; /* of the last publish on this connection */
     uint64_t resend_us;
-    unsigned backoff_ms;
+    struct backoff retry;
     size_t singly; /* this many are published one at a time */
 
     /* Confirmed messages that the stored count does not include yet. */

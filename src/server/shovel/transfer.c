@@ -191,7 +191,7 @@ static void confirm(struct shovel_task *t, struct pending *p)
 {
     t->window.count--;
     t->window.bytes -= size_of(p);
-    t->window.backoff_ms = 0;
+    backoff_reset(&t->window.retry);
     t->forwarded++;
     t->window.singly -= t->window.singly > 0;
     acknowledge(t, p);
@@ -247,14 +247,13 @@ static void publish(struct shovel_task *t)
 
     if (!list_empty(&w->rejected) && list_empty(&w->sent)) {
         mark_all_unsent(w);
-        w->backoff_ms = MIN_OF(2 * w->backoff_ms + BACKOFF_MS_MIN, (unsigned)BACKOFF_MS_MAX);
-        w->resend_us = clock_mono_us() + w->backoff_ms * 1000ull;
+        w->resend_us = clock_mono_us() + backoff_next_ms(&w->retry, BACKOFF_MS_MIN, BACKOFF_MS_MAX) * 1000ull;
     }
     if (!list_empty(&w->rejected) || clock_mono_us() < w->resend_us || shovel_task_is_stopping(t))
         return;
     /* After a rejection, one message tests whether the destination has room again. */
     while (!list_empty(&w->unsent) && l->wire.out.len < OUTPUT_BYTES &&
-           ((w->backoff_ms == 0 && w->singly == 0) || list_empty(&w->sent))) {
+           ((w->retry.failures == 0 && w->singly == 0) || list_empty(&w->sent))) {
         struct pending *p = LIST_ENTRY(w->unsent.next, struct pending, node);
 
         buf_put_slice(&l->wire.out, buf_slice(&p->publish));

@@ -9,6 +9,7 @@
  * After any error the window is dropped, so that it takes no room, and read again after a delay. */
 #include <inttypes.h>
 
+#include "base/backoff.h"
 #include "base/diag.h"
 #include "cluster/topology/topic_place.h"
 #include "server/topic_to_keys/sink_private.h"
@@ -31,7 +32,7 @@ struct pump {
     struct sink_progress progress;
     bool placed; /* the progress was held against the log, which may have been cut below it */
     int waits;
-    uint64_t backoff_ms;
+    struct backoff retry;
     struct io_timer timer;
     struct stream_waiter waiter;
     struct mail mail;
@@ -81,8 +82,7 @@ static void back_off(struct pump *p, int err)
 {
     drop_window(p);
     p->waits = err;
-    p->backoff_ms = MIN_OF(MAX_OF(p->backoff_ms * 2, (uint64_t)BACKOFF_MIN_MS), (uint64_t)BACKOFF_MAX_MS);
-    io_timer_start(p->all->worker, &p->timer, p->backoff_ms, 0);
+    io_timer_start(p->all->worker, &p->timer, backoff_next_ms(&p->retry, BACKOFF_MIN_MS, BACKOFF_MAX_MS), 0);
 }
 
 static void free_when_unused(struct pump *p)
@@ -136,7 +136,7 @@ static void advance(struct pump *p)
     p->progress = p->window.progress;
     p->placed = true;
     p->waits = 0;
-    p->backoff_ms = 0;
+    backoff_reset(&p->retry);
     drop_window(p);
 }
 

@@ -5,6 +5,6 @@ unit_base_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
 unit_base_LDADD = libbase.a $(CRITERION_LIBS) $(JEMALLOC_LIBS)
 unit_base_SOURCES += %D%/service_thread_test.c
 unit_base_SOURCES += %D%/utf8_test.c
-unit_base_SOURCES += %D%/vec_test.c
+unit_base_SOURCES += %D%/vec_test.c %D%/backoff_test.c
 unit_base_SOURCES += %D%/map_test.c
 unit_base_SOURCES += %D%/cgroup_test.c %D%/diag_line_test.c
