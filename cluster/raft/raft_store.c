@@ -37,6 +37,8 @@ struct op {
     /* SAVE, INSTALL; and the answer */
     struct raft_snapshot snapshot; /* config points into config */
     struct buf config, payload;
+    raft_snapshot_encoder *encode; /* SAVE; may be NULL */
+    void *encode_arg;
     uint64_t log_first;
     int err;
 };
@@ -169,13 +171,22 @@ static void add_write(struct group *g, struct op *op)
     op_free(before);
 }
 
+static int save_snapshot(struct raft_store *s, struct op *op)
+{
+    if (op->encode != NULL)
+        op->encode(op->encode_arg, &op->payload);
+    op->snapshot.size = op->payload.len;
+    op->snapshot.crc = crc32c(0, op->payload.data, op->payload.len);
+    return raft_log_save(s->log, &op->snapshot, buf_slice(&op->payload), &op->log_first);
+}
+
 static int run_snapshot(struct group *g, struct op *op)
 {
     struct raft_store *s = g->s;
     int err;
 
     if (op->type == OP_SAVE)
-        err = raft_log_save(s->log, &op->snapshot, buf_slice(&op->payload), &op->log_first);
+        err = save_snapshot(s, op);
     else if (op->payload.len != op->snapshot.size || crc32c(0, op->payload.data, op->payload.len) != op->snapshot.crc)
         err = op->err = ERR_MISMATCH; /* damaged on its way */
     else
@@ -470,7 +481,13 @@ void raft_store_chunk(struct raft_store *s, const struct raft_chunk *c)
 
 int raft_store_snapshot(struct raft_store *s, uint64_t index, uint64_t term, struct slice config, struct buf *payload)
 {
-    struct raft_snapshot snapshot = {.index = index, .term = term, .config = config, .size = payload->len, .crc = crc32c(0, payload->data, payload->len)};
+    return raft_store_snapshot_deferred(s, index, term, config, payload, NULL, NULL);
+}
+
+int raft_store_snapshot_deferred(struct raft_store *s, uint64_t index, uint64_t term, struct slice config, struct buf *payload,
+                                 raft_snapshot_encoder *encode, void *arg)
+{
+    struct raft_snapshot snapshot = {.index = index, .term = term, .config = config};
     struct op *op;
 
     if (s->snapshotting)
@@ -478,6 +495,8 @@ int raft_store_snapshot(struct raft_store *s, uint64_t index, uint64_t term, str
     op = mem_zalloc(sizeof(*op));
     op->type = OP_SAVE;
     set_snapshot(op, &snapshot);
+    op->encode = encode;
+    op->encode_arg = arg;
     op->payload = *payload;
     *payload = (struct buf){0};
     s->snapshotting = true;

@@ -3,68 +3,93 @@
  * nothing that bears one is appended a second time. There are few of them: one for each connection that was lost at the wrong moment. */
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/err.h"
-#include "base/mem.h"
+#include "base/hash.h"
 #include "cluster/topology/private.h"
 
 enum { AGAIN_MAX = 65536 };
 
 struct again_mark {
+    struct map_slot slot;
     uint8_t mark[ENVELOPE_SIZE];
 };
 
-void again_forget(struct topology_store *t)
+/* True if the set has the mark. Otherwise *ret_key is free for it. */
+static bool find_mark(const struct map *set, const uint8_t *mark, uint64_t *ret_key)
 {
-    mem_free(t->again);
-    t->again = NULL;
-    t->again_count = t->again_cap = 0;
-}
+    const struct again_mark *m;
 
-static bool was_asked_again(const struct topology_store *t, struct slice marked)
-{
-    for (size_t i = 0; i < t->again_count; i++) {
-        if (memcmp(t->again[i].mark, marked.data, ENVELOPE_SIZE) == 0)
+    for (*ret_key = hash_bytes(mark, ENVELOPE_SIZE) >> 1; (m = map_lookup(set, *ret_key)) != NULL; ++*ret_key) {
+        if (memcmp(m->mark, mark, ENVELOPE_SIZE) == 0)
             return true;
     }
     return false;
 }
 
-/* 1: it is in this term's log; 0: it is not; ERR_AGAIN: the log does not reach back to the beginning of the term any more. */
-static int find_in_log(const struct topology_store *t, struct slice marked)
+static void add_mark(struct map *set, const uint8_t *mark)
+{
+    uint64_t key;
+
+    if (!find_mark(set, mark, &key))
+        memcpy(((struct again_mark *)map_insert(set, key, sizeof(struct again_mark)))->mark, mark, ENVELOPE_SIZE);
+}
+
+static void forget_log_index(struct topology_store *t)
+{
+    map_fini(&t->logged);
+    t->logged_upto = 0;
+}
+
+void again_forget(struct topology_store *t)
+{
+    map_fini(&t->again);
+    forget_log_index(t);
+}
+
+void again_expire(struct topology_store *t, uint64_t now_us)
+{
+    if (t->logged_upto != 0 && now_us > t->logged_us + TOPOLOGY_PROPOSE_MS * 1000ull)
+        forget_log_index(t);
+}
+
+/* A lost connection brings a whole admission window of requests, so the log is scanned once for all of them. */
+static void index_log(struct topology_store *t)
 {
     uint64_t term = raft_current_term(t->raft), i = raft_last_index(t->raft);
     struct raft_entry e;
 
-    for (; raft_entry(t->raft, i, &e); i--) {
-        if (e.term != term)
-            return 0;
-        if (e.kind == RAFT_ENTRY_COMMAND && e.len >= ENVELOPE_SIZE && memcmp(e.data, marked.data, ENVELOPE_SIZE) == 0)
-            return 1;
+    if (t->logged_upto == 0) {
+        t->logged_whole = true;
+        t->logged_us = clock_mono_us();
     }
-    return i != 0 && raft_term_at(t->raft, i) == term ? ERR_AGAIN : 0;
+    for (; i > t->logged_upto && raft_entry(t->raft, i, &e) && e.term == term; i--) {
+        if (e.kind == RAFT_ENTRY_COMMAND && e.len >= ENVELOPE_SIZE)
+            add_mark(&t->logged, e.data);
+    }
+    if (i > t->logged_upto && raft_term_at(t->raft, i) == term)
+        t->logged_whole = false;
+    t->logged_upto = raft_last_index(t->raft);
 }
 
 int again_judge(struct topology_store *t, struct slice marked, bool again)
 {
-    uint64_t term = raft_current_term(t->raft);
-    int found;
+    uint64_t term = raft_current_term(t->raft), key;
+    bool found;
 
     if (t->again_term != term)
         again_forget(t);
     t->again_term = term;
-    if (was_asked_again(t, marked))
+    if (find_mark(&t->again, marked.data, &key))
         return 1;
     if (!again)
         return 0;
-    found = find_in_log(t, marked);
-    for (const struct remote_proposal *r = t->remote_head; r != NULL && found == 0; r = r->next)
+    index_log(t);
+    found = find_mark(&t->logged, marked.data, &key);
+    for (const struct remote_proposal *r = t->remote_head; r != NULL && !found; r = r->next)
         found = memcmp(r->bytes.data, marked.data, ENVELOPE_SIZE) == 0;
-    if (found < 0 || t->again_count == AGAIN_MAX)
+    if ((!found && !t->logged_whole) || t->again.count == AGAIN_MAX)
         return ERR_AGAIN;
-    if (t->again_count == t->again_cap) {
-        t->again_cap = t->again_cap == 0 ? 16 : 2 * t->again_cap;
-        t->again = mem_realloc(t->again, t->again_cap * sizeof(t->again[0]));
-    }
-    memcpy(t->again[t->again_count++].mark, marked.data, ENVELOPE_SIZE);
+    add_mark(&t->again, marked.data);
     return found;
 }

@@ -83,6 +83,8 @@ void changes_tell(struct topology_store *t)
         topo_state_clear_changes(s);
         return;
     }
+    for (size_t i = s->change_count; !t->registered && i > 0 && !s->changes[i - 1].replayed; i--)
+        s->changes[i - 1].replayed = true;
     if (!started)
         return;
     b = mem_zalloc(sizeof(*b));

@@ -616,7 +616,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
 int topo_state_read(struct topo_state *s, struct reader *r)
 {
     uint8_t kind;
-    int err;
+    int err = 0;
 
     s->v.level = reader_be32(r);
     if (s->v.level > EFFECT_LEVEL_MAX)
@@ -627,13 +627,12 @@ int topo_state_read(struct topo_state *s, struct reader *r)
     s->v.next_id = reader_be64(r);
     s->v.next_producer_id = (int64_t)reader_be64(r);
     s->v.next_node_id = 1;
-    while ((kind = reader_u8(r)) != 'E') {
-        if (r->bad || decode[kind] == NULL)
-            return ERR_CORRUPT;
-        err = decode[kind](s, r);
-        if (err < 0)
-            return err;
-    }
+    pmap_batch_begin(&s->retired.nodes);
+    while (err >= 0 && (kind = reader_u8(r)) != 'E')
+        err = r->bad || decode[kind] == NULL ? ERR_CORRUPT : decode[kind](s, r);
+    pmap_batch_end(&s->retired.nodes);
+    if (err < 0)
+        return err;
     topo_defaults_refresh(s);
     return r->bad || s->v.total_partitions == 0 || !partitions_whole(&s->v) ? ERR_CORRUPT : 0;
 }

@@ -145,6 +145,11 @@ void topo_cmd_queue_declare(struct buf *out, const struct topo_queue *q)
     buf_put_lslice(out, q->args);
 }
 
+void topo_cmd_queues_delete(struct buf *out, struct slice ids)
+{
+    put_named(out, TOPO_CMD_QUEUES_DELETE, ids);
+}
+
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id)
 {
     buf_put_u8(out, TOPO_CMD_QUEUE_DELETE);

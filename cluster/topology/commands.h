@@ -106,6 +106,8 @@ void topo_cmd_exchange_delete(struct buf *out, struct slice vhost, struct slice 
 void topo_cmd_queue_declare(struct buf *out, const struct topo_queue *q);
 /* By id, so that a queue declared anew meanwhile is left alone; ERR_NOT_FOUND. Auto-delete exchanges that lose their last binding go too. */
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id);
+/* lslice of be64 ids. Queues that do not exist are skipped. */
+void topo_cmd_queues_delete(struct buf *out, struct slice ids);
 /* Binding twice is one binding: 0. ERR_NOT_FOUND: source or destination is gone. Args take part in a binding's identity. */
 /* The answer's id is not 0 when the binding is new. */
 void topo_cmd_bind(struct buf *out, const struct topo_binding *b);

@@ -18,6 +18,8 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
+enum { APPLY_WORK_PER_TURN = 1024 };
+
 void host_fail(struct topology_store *t, int err, const char *what)
 {
     if (t->failed < 0)
@@ -189,6 +191,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
     }
     topo_defaults_set_self(&t->state, t->identity.node_id);
     err = topo_state_apply(&t->state, data, &result);
+    t->apply_work += MAX_OF((size_t)command_cost(data), t->state.change_count - changes);
     t->starts_changed |= data.len != 0 && (data.data[0] == TOPO_CMD_NODE_ENTER || data.data[0] == TOPO_CMD_NODE_REGISTER);
     if (err == ERR_CORRUPT) {
         /* Its log entry is whole, so it was proposed like this: by a build that did not look (topo_command_check). No node can read it, so all go on without it. */
@@ -233,6 +236,12 @@ static bool same_configuration(struct topology_store *t)
     return t->config_index == raft_config_index(t->raft);
 }
 
+/* Heartbeats and leases share this thread. A starting node has neither, and must not publish the old states that it replays. */
+static bool has_applied_enough(const struct topology_store *t)
+{
+    return t->apply_work >= APPLY_WORK_PER_TURN && t->registered && t->o.bus != NULL;
+}
+
 static void apply_committed(struct topology_store *t, uint64_t commit)
 {
     uint64_t before = t->applied;
@@ -240,6 +249,10 @@ static void apply_committed(struct topology_store *t, uint64_t commit)
     while (t->applied < commit && t->failed == 0) {
         struct raft_entry e;
 
+        if (has_applied_enough(t)) {
+            store_wake(t);
+            break;
+        }
         CHECK(raft_entry(t->raft, t->applied + 1, &e));
         t->applied++;
         if (e.kind == RAFT_ENTRY_COMMAND)
@@ -451,17 +464,32 @@ static int take_disk_events(struct topology_store *t)
     return err;
 }
 
+/* Puts the topology in front of the outcomes. A large one would delay heartbeats on the control worker. */
+static void encode_snapshot(void *arg, struct buf *payload)
+{
+    struct topology_store *t = arg;
+    struct buf outcomes = *payload;
+
+    *payload = (struct buf){0};
+    topo_state_encode(&t->snapshot_view, payload);
+    t->snapshot_bytes = payload->len;
+    buf_put_slice(payload, buf_slice(&outcomes));
+    buf_fini(&outcomes);
+}
+
 static void compact(struct topology_store *t)
 {
     struct buf b = {0};
     int err;
 
-    if (raft_store_snapshotting(t->disk) || raft_log_bytes_above(t->raft, t->snapshot_index) < COMPACT_BYTES)
+    /* Encoding takes time in proportion to the topology, so a large one is written less often. */
+    if (raft_store_snapshotting(t->disk) || t->applied < raft_commit(t->raft) ||
+        raft_log_bytes_above(t->raft, t->snapshot_index) < MAX_OF(t->snapshot_bytes, (size_t)COMPACT_BYTES))
         return;
-    topo_state_encode(&t->state.v, &b);
+    t->snapshot_view = t->state.v;
     if (t->state.v.level >= OUTCOMES_LEVEL)
         outcomes_encode(t, &b);
-    err = raft_store_snapshot(t->disk, t->applied, raft_term_at(t->raft, t->applied), raft_config_at(t->raft, t->applied), &b);
+    err = raft_store_snapshot_deferred(t->disk, t->applied, raft_term_at(t->raft, t->applied), raft_config_at(t->raft, t->applied), &b, encode_snapshot, t);
     if (err < 0)
         diag_error("the topology's snapshot cannot be written", "err=\"%s\"", err_text(err));
     else
@@ -532,10 +560,11 @@ void host_turn(struct topology_store *t)
 {
     if (t->raft == NULL || t->failed < 0)
         return;
+    t->apply_work = 0;
     if (take_disk_events(t) < 0)
         return;
     leader_gone(t);
-    if (clock_mono_us() >= raft_deadline(t->raft)) {
+    if (clock_mono_us() >= raft_deadline(t->raft) || t->applied < raft_commit(t->raft)) {
         struct raft_event ev = {.type = RAFT_TICK};
 
         host_step(t, &ev, NULL);

@@ -9,6 +9,7 @@ struct pmap_node {
     struct pmap_node *left, *right;
     void *value;
     uint64_t priority; /* a parent's is never below its children's */
+    uint64_t batch;    /* that made it; 0: none */
     uint32_t key_len;
     uint8_t key[];
 };
@@ -18,12 +19,18 @@ static struct slice node_key(const struct pmap_node *n)
     return slice_of(n->key, n->key_len);
 }
 
-static struct pmap_node *node_new(struct slice key, void *value)
+static size_t node_size(size_t key_len)
 {
-    struct pmap_node *n = mem_alloc(sizeof(*n) + key.len);
+    return MAX_OF(offsetof(struct pmap_node, key) + key_len, sizeof(struct pmap_node));
+}
+
+static struct pmap_node *node_new(struct slice key, void *value, uint64_t batch)
+{
+    struct pmap_node *n = mem_alloc(node_size(key.len));
 
     n->left = n->right = NULL;
     n->value = value;
+    n->batch = batch;
     n->priority = hash_bytes(key.data, key.len);
     n->key_len = (uint32_t)key.len;
     if (key.len != 0)
@@ -42,19 +49,39 @@ static void retire(struct pmap_retired *r, struct pmap_node *n)
 
 void pmap_retired_free(struct pmap_retired *r)
 {
+    CHECK(r->batch_depth == 0);
     for (size_t i = 0; i < r->count; i++)
         mem_free(r->nodes[i]);
     mem_free(r->nodes);
     *r = (struct pmap_retired){0};
 }
 
-/* The path to a change is made of such copies; the originals stay for readers of the old root. */
-static struct pmap_node *node_copy(const struct pmap_node *n, struct pmap_retired *r)
+void pmap_batch_begin(struct pmap_retired *r)
 {
-    struct pmap_node *c = mem_alloc(sizeof(*c) + n->key_len);
+    static uint64_t batches;
 
-    memcpy(c, n, sizeof(*n) + n->key_len);
-    retire(r, (struct pmap_node *)n);
+    if (r->batch_depth++ == 0)
+        r->batch = __atomic_add_fetch(&batches, 1, __ATOMIC_RELAXED);
+}
+
+void pmap_batch_end(struct pmap_retired *r)
+{
+    CHECK(r->batch_depth > 0);
+    if (--r->batch_depth == 0)
+        r->batch = 0;
+}
+
+/* The path to a change is made of such copies; the originals stay for readers of the old root. */
+static struct pmap_node *node_copy(struct pmap_node *n, struct pmap_retired *r)
+{
+    struct pmap_node *c;
+
+    if (r->batch != 0 && n->batch == r->batch)
+        return n;
+    c = mem_alloc(node_size(n->key_len));
+    memcpy(c, n, node_size(n->key_len));
+    c->batch = r->batch;
+    retire(r, n);
     return c;
 }
 
@@ -64,7 +91,7 @@ static struct pmap_node *put(struct pmap_node *n, struct slice key, void *value,
     int cmp;
 
     if (n == NULL)
-        return node_new(key, value);
+        return node_new(key, value, r->batch);
     c = node_copy(n, r);
     cmp = slice_cmp(key, node_key(c));
     if (cmp == 0) {

@@ -21,8 +21,15 @@ struct pmap {
 struct pmap_retired {
     struct pmap_node **nodes;
     size_t count, cap;
+    uint64_t batch; /* 0: none */
+    unsigned batch_depth;
 };
 void pmap_retired_free(struct pmap_retired *r);
+
+/* The updates between these calls copy each node once, and then change the copy in place. Roots from before the batch stay valid. A root
+ * from within it is valid only until the next update, so no map may be updated while it is traversed. Batches nest. */
+void pmap_batch_begin(struct pmap_retired *r);
+void pmap_batch_end(struct pmap_retired *r);
 
 /* Sets key; returns the former value or NULL. */
 void *pmap_put(struct pmap *m, struct slice key, void *value, struct pmap_retired *retired);

@@ -3,6 +3,7 @@
  *   store.c       life, views, what other threads may ask
  *   host.c        the Raft core's host: its disk, its messages, applying what is committed
  *   proposals.c   proposals on their way into the log, here or through the leader, and when they are answered (rule 17)
+ *   proposal_cost.c   how much of the admission window a proposal takes
  *   again.c       the leader's memory of those that it was asked for again
  *   proposal_results.c    what became of the latest proposals, for who is sent a snapshot instead of the log
  *   changes.c     the thread that tells the server what changed, since the engines may have to be waited for
@@ -17,6 +18,8 @@
 
 #include <pthread.h>
 
+#include "base/backoff.h"
+#include "base/map.h"
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
 #include "cluster/raft/raft.h"
@@ -39,9 +42,13 @@
 #define ENVELOPE 0xf0u
 #define ENVELOPE_SIZE 17u
 
+/* One request or disconnect can cause thousands of the last two. The classes are admitted in turn, so other changes do not wait for them. */
+enum proposal_class { PROPOSAL_OTHER, PROPOSAL_QUEUE_DELETION, PROPOSAL_TOPIC, PROPOSAL_CLASSES };
+
 struct proposal_list {
     struct topology_proposal *head, **tail;
     size_t count;
+    size_t cost; /* the sum of their costs */
 };
 
 /* A command another node wants proposed. */
@@ -69,6 +76,10 @@ struct topology_store {
     struct raft_recovered recovered; /* until the core is made */
     struct topo_state state;
     uint64_t applied, applied_term;
+    size_t apply_work;     /* the cost of the commands applied since the last turn began */
+    size_t snapshot_bytes; /* of the last snapshot that this process wrote */
+    struct topology snapshot_view; /* the Raft store's thread reads this and writes snapshot_bytes, while it is snapshotting */
+    struct garbage *garbage;       /* owned list: replaced versions that snapshot_view may still reach */
     uint64_t config_index; /* of the configuration the bus knows */
     bool starts_changed;   /* the bus has yet to be told which epochs the nodes have, and where they are */
     uint64_t snapshot_index; /* of the newest snapshot that was asked for */
@@ -97,6 +108,9 @@ struct topology_store {
     /* proposals */
     uint64_t process; /* chance: which process a mark is of */
     uint64_t last_seq;
+    struct proposal_list waiting[PROPOSAL_CLASSES]; /* not admitted yet, in the order of arrival */
+    unsigned next_class;
+    uint64_t progress_us;         /* when an admitted proposal was last answered as applied */
     struct proposal_list queue;   /* not proposed yet, by seq */
     struct proposal_list sent;    /* in the log of a leader, perhaps; by seq */
     struct proposal_list applied_list; /* applied here, not everywhere; by index */
@@ -104,10 +118,12 @@ struct topology_store {
     struct outcome *outcomes; /* owned ring: proposal_results.c */
     size_t outcome_first, outcome_count, outcome_cap;
     uint64_t outcome_lost_us; /* when the latest came that was dropped before its time; 0: none */
-    struct again_mark *again; /* owned array: again.c */
-    size_t again_count, again_cap;
+    struct map again, logged; /* again.c: the marks that were asked for again, and those in this term's log */
+    uint64_t logged_upto, logged_us; /* the last index in `logged`, and when that was first filled */
+    bool logged_whole;               /* it reaches back to the beginning of the term */
     uint64_t again_term;
     bool ask_again; /* some of `sent` have no answer and will get none */
+    struct backoff retry;
     uint64_t retry_us;       /* forwarding pauses until then */
     uint64_t everywhere;     /* every node that is not fenced has applied up to here, as far as known */
     uint64_t everywhere_told;
@@ -224,9 +240,15 @@ void proposals_handle_applied(void *arg, const struct bus_peer *from, struct bus
 
 void proposals_handle_again(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload);
 
+/* ---- proposal_cost.c */
+uint32_t proposal_cost(const struct topology_proposal *p); /* 0: it is urgent, and needs no admission */
+enum proposal_class proposal_class(const struct topology_proposal *p);
+uint32_t command_cost(struct slice command); /* about the number of objects that it names */
+
 /* ---- again.c: on the leader */
 /* 1: it has this one (marked command), do not append it; 0: append it; ERR_AGAIN: cannot tell. `again`: it is asked for again. */
 int again_judge(struct topology_store *t, struct slice marked, bool again);
+void again_expire(struct topology_store *t, uint64_t now_us);
 void again_forget(struct topology_store *t);
 
 /* ---- proposal_results.c */

@@ -1,8 +1,11 @@
 /* Proposals: from whoever makes them into the log of the leader, wherever that is, exactly once; and answering them when it is time (rule 17).
  *
- *     inbox (any thread) -> queue -> sent -> applied_list -> done
- *                             ^        |
- *                             +--------+   refused for certain, or an entry of a later term was applied and it was not among those before
+ *     inbox (any thread) -> waiting -> queue -> sent -> applied_list -> done
+ *                                        ^        |
+ *                                        +--------+   refused for certain, or an entry of a later term was applied and it was not among those before
+ *
+ * Admission. The proposals between `queue` and their answer cost at most ADMISSION_WINDOW. That bounds these lists, the work of each turn on all
+ * nodes, and what an urgent proposal finds ahead of it. The others wait for as long as the admitted ones succeed.
  *
  * Exactly once. A proposal is sent for one term: the leader of another term refuses it. Terms in a log never go down, so when an entry of a later term is applied, whatever of that proposal could ever be in the log
  * has been applied before. Its mark (process, seq) tells.
@@ -29,7 +32,9 @@
 enum {
     BATCH_MAX = 256,
     BATCH_BYTES = 512 << 10,
+    ADMISSION_WINDOW = 512,
     RETRY_US = 20000,
+    RETRY_MAX_US = 100000,
     FORWARD_MS = 1000, /* an append takes no longer while all is well; then it is asked for again */
     JOINING_HEARD_MS = 1500, /* a node that was not heard of since it registered holds nobody up for longer */
     TELL_MS = 200,
@@ -39,7 +44,7 @@ static void list_clear(struct proposal_list *l)
 {
     l->head = NULL;
     l->tail = &l->head;
-    l->count = 0;
+    l->count = l->cost = 0;
 }
 
 static void list_append(struct proposal_list *l, struct topology_proposal *p)
@@ -48,6 +53,7 @@ static void list_append(struct proposal_list *l, struct topology_proposal *p)
     *l->tail = p;
     l->tail = &p->next;
     l->count++;
+    l->cost += p->cost;
 }
 
 static void list_unlink(struct proposal_list *l, struct topology_proposal **at)
@@ -57,7 +63,9 @@ static void list_unlink(struct proposal_list *l, struct topology_proposal **at)
     *at = p->next;
     if (l->tail == &p->next)
         l->tail = at;
+    CHECK(l->count > 0 && l->cost >= p->cost);
     l->count--;
+    l->cost -= p->cost;
 }
 
 static struct topology_proposal *list_take_first(struct proposal_list *l)
@@ -73,6 +81,8 @@ static void list_insert(struct proposal_list *l, struct topology_proposal *p)
 {
     struct topology_proposal **at = &l->head;
 
+    if (l->head != NULL && CONTAINER_OF(l->tail, struct topology_proposal, next)->seq < p->seq)
+        at = l->tail;
     while (*at != NULL && (*at)->seq < p->seq)
         at = &(*at)->next;
     p->next = *at;
@@ -80,11 +90,14 @@ static void list_insert(struct proposal_list *l, struct topology_proposal *p)
         l->tail = &p->next;
     *at = p;
     l->count++;
+    l->cost += p->cost;
 }
 
 void proposals_init(struct topology_store *t)
 {
     list_clear(&t->inbox);
+    for (unsigned i = 0; i < PROPOSAL_CLASSES; i++)
+        list_clear(&t->waiting[i]);
     list_clear(&t->queue);
     list_clear(&t->sent);
     list_clear(&t->applied_list);
@@ -151,6 +164,7 @@ void topology_propose(struct topology_store *t, struct topology_proposal *p)
     p->producer_id = 0;
     p->seq = p->term = 0;
     p->unsure = false;
+    p->cost = proposal_cost(p);
     p->deadline_us = p->until_us != 0 ? p->until_us : clock_mono_us() + TOPOLOGY_PROPOSE_MS * 1000ull;
     mutex_lock(&t->lock);
     list_append(&t->inbox, p);
@@ -177,6 +191,43 @@ static int check_proposal(const struct topology_store *t, struct slice command)
     return topo_command_check(command);
 }
 
+static void enqueue(struct topology_store *t, struct topology_proposal *p)
+{
+    p->err = check_proposal(t, buf_slice(&p->command));
+    if (p->err < 0) {
+        answer(p);
+        return;
+    }
+    p->seq = t->last_seq = next_seq(t);
+    list_append(&t->queue, p);
+}
+
+static uint64_t waiting_deadline(const struct topology_store *t, const struct topology_proposal *p)
+{
+    return MAX_OF(p->deadline_us, t->progress_us + TOPOLOGY_PROPOSE_MS * UINT64_C(1000));
+}
+
+static bool can_admit(const struct topology_store *t)
+{
+    size_t waiting = 0;
+
+    for (unsigned i = 0; i < PROPOSAL_CLASSES; i++)
+        waiting += t->waiting[i].count;
+    return waiting != 0 && t->queue.cost + t->sent.cost + t->applied_list.cost < ADMISSION_WINDOW;
+}
+
+static void admit(struct topology_store *t)
+{
+    while (can_admit(t)) {
+        struct proposal_list *l = &t->waiting[t->next_class++ % PROPOSAL_CLASSES];
+
+        if (l->head == NULL)
+            continue;
+        l->head->deadline_us = waiting_deadline(t, l->head);
+        enqueue(t, list_take_first(l));
+    }
+}
+
 static void take_inbox(struct topology_store *t)
 {
     struct topology_proposal *p, *next;
@@ -187,14 +238,13 @@ static void take_inbox(struct topology_store *t)
     mutex_unlock(&t->lock);
     for (; p != NULL; p = next) {
         next = p->next;
-        p->err = check_proposal(t, buf_slice(&p->command));
-        if (p->err < 0) {
-            answer(p);
-            continue;
-        }
-        p->seq = t->last_seq = next_seq(t);
-        list_append(&t->queue, p);
+        if (p->cost == 0)
+            enqueue(t, p);
+        else
+            list_append(&t->waiting[proposal_class(p)], p);
+        admit(t);
     }
+    admit(t);
 }
 
 static void put_marked(const struct topology_store *t, const struct topology_proposal *p, struct buf *out)
@@ -291,6 +341,15 @@ struct forward {
     uint64_t seq, term;
 };
 
+/* Requests that fail together count as one failure. */
+static void pause_forwarding(struct topology_store *t)
+{
+    uint64_t now = clock_mono_us();
+
+    if (now >= t->retry_us)
+        t->retry_us = now + backoff_next_us(&t->retry, RETRY_US, RETRY_MAX_US);
+}
+
 /* Back to the queue: it was surely not appended, and never will be. */
 static void take_back(struct topology_store *t, uint64_t seq, uint64_t term)
 {
@@ -313,7 +372,7 @@ static void ask_again_soon(struct topology_store *t, uint64_t seq, uint64_t term
             continue;
         p->unsure = true;
         t->ask_again = true;
-        t->retry_us = clock_mono_us() + RETRY_US;
+        pause_forwarding(t);
         return;
     }
 }
@@ -337,6 +396,7 @@ static void forwarded(struct bus_call *c, int err, struct slice payload)
     (void)payload;
     switch (err) {
     case 0:
+        backoff_reset(&t->retry);
         break; /* in its log; what becomes of it is seen when it is applied */
     case ERR_CLOSED:
     case ERR_TIMEOUT:
@@ -346,7 +406,7 @@ static void forwarded(struct bus_call *c, int err, struct slice payload)
         break; /* the bus closes */
     default:
         take_back(t, f->seq, f->term);
-        t->retry_us = clock_mono_us() + RETRY_US;
+        pause_forwarding(t);
         break;
     }
     mem_free(f);
@@ -604,9 +664,14 @@ void proposals_handle_applied(void *arg, const struct bus_peer *from, struct bus
 void proposals_complete(struct topology_store *t)
 {
     uint64_t upto = MIN_OF(t->everywhere, changes_told_upto(t));
+    size_t cost = t->applied_list.cost;
 
     while (t->applied_list.head != NULL && t->applied_list.head->index <= upto)
         answer(list_take_first(&t->applied_list));
+    if (t->applied_list.cost < cost)
+        t->progress_us = clock_mono_us();
+    if (can_admit(t))
+        store_wake(t);
 }
 
 static void expire(struct proposal_list *l, uint64_t now_us, int err)
@@ -629,11 +694,22 @@ static void expire(struct proposal_list *l, uint64_t now_us, int err)
 
 void proposals_expire(struct topology_store *t, uint64_t now_us)
 {
+    size_t applied_cost = t->applied_list.cost;
+
     take_inbox(t);
     expire(&t->queue, now_us, ERR_NO_LEADER);
     expire(&t->sent, now_us, ERR_TIMEOUT);
     /* Applied here; who has not applied it by now is being fenced. */
     expire(&t->applied_list, now_us, 0);
+    if (t->applied_list.cost < applied_cost)
+        t->progress_us = clock_mono_us();
+    for (struct proposal_list *l = t->waiting; l < t->waiting + PROPOSAL_CLASSES; l++) {
+        while (l->head != NULL && waiting_deadline(t, l->head) <= now_us) {
+            l->head->err = ERR_NO_LEADER;
+            answer(list_take_first(l));
+        }
+    }
+    again_expire(t, now_us);
     if (t->leading && t->o.bus != NULL && now_us < t->remote_until_us && now_us - t->told_us >= TELL_MS * 1000ull) {
         t->told_us = now_us; /* a one-way message may have been lost with its connection */
         tell_everywhere(t);
@@ -645,6 +721,8 @@ void proposals_fail(struct topology_store *t, int err)
     take_inbox(t);
     /* A node that was removed or superseded exits. Its clients can retry elsewhere, as after any shutdown. */
     answer_list(&t->queue, err == ERR_FENCED ? ERR_CLOSED : err);
+    for (unsigned i = 0; i < PROPOSAL_CLASSES; i++)
+        answer_list(&t->waiting[i], err == ERR_FENCED ? ERR_CLOSED : err);
     answer_list(&t->sent, ERR_TIMEOUT); /* whatever ended this node's part: they may be in a log */
     for (struct topology_proposal *p = t->applied_list.head, *next; p != NULL; p = next) {
         next = p->next;
@@ -660,6 +738,9 @@ void proposals_drop(struct topology_store *t)
     struct proposal_list *lists[] = {&t->queue, &t->sent, &t->applied_list};
 
     take_inbox(t);
+    for (unsigned i = 0; i < PROPOSAL_CLASSES; i++)
+        while (t->waiting[i].head != NULL)
+            list_append(&t->queue, list_take_first(&t->waiting[i]));
     /* Those of workers that have ended are their owners' to free. */
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
         for (struct topology_proposal *p = lists[i]->head, *next; p != NULL; p = next) {

@@ -156,10 +156,12 @@ void topo_insert_binding(struct topo_state *s, const struct topo_binding *from)
 void topo_insert_topic(struct topo_state *s, const struct topo_topic *from)
 {
     struct topo_topic *o = topo_topic_copy(from);
+    uint8_t id[8];
 
     o->hash_modulus = s->v.formed_partitions;
     topo_retire_object(s, pmap_put(&s->v.topics, o->name, o, &s->retired.nodes));
     map_put(s, &s->v.topics_by_id, slice_of(o->uuid, 16), o);
+    map_put(s, &s->v.topics_by_number, topo_key_id(id, o->id), o);
     s->v.topic_changes++;
     topo_note_redis_stream(o);
 }
@@ -299,7 +301,7 @@ void topo_state_free(struct topo_state *s)
     struct topology *v = &s->v;
     struct pmap *owners[] = {&v->nodes,  &v->vhosts,   &v->users,  &v->permissions, &v->exchanges,
                              &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules};
-    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->topics_by_id, &v->rules_by_user};
+    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->topics_by_id, &v->topics_by_number, &v->rules_by_user};
 
     for (size_t i = 0; i < ARRAY_LEN(owners); i++) {
         pmap_each_prefix(owners[i], SLICE_NONE, free_object, NULL);

@@ -114,8 +114,10 @@ static void remove_one_exchange(struct topo_state *s, const struct topo_exchange
  * Recursion could crash every node on this entry, and again at every start. */
 static void remove_exchanges(struct topo_state *s, struct gather *unused)
 {
+    pmap_batch_begin(&s->retired.nodes);
     while (unused->count != 0)
         remove_one_exchange(s, unused->items[--unused->count], unused);
+    pmap_batch_end(&s->retired.nodes);
     mem_free(unused->items);
 }
 
@@ -123,7 +125,7 @@ static void remove_exchange(struct topo_state *s, const struct topo_exchange *x)
 {
     struct gather unused = {0};
 
-    remove_one_exchange(s, x, &unused);
+    (void)gather_one(x, &unused);
     remove_exchanges(s, &unused);
 }
 
@@ -168,7 +170,9 @@ static void remove_queue(struct topo_state *s, const struct topo_queue *q)
     struct gather unused = {0};
 
     topo_unlink_queue(s, q);
+    pmap_batch_begin(&s->retired.nodes);
     remove_bindings_to(s, TOPO_TO_QUEUE, q->id, &unused);
+    pmap_batch_end(&s->retired.nodes);
     remove_exchanges(s, &unused);
     if (q->owns_topic && topo_stream_topic(&s->v, q) != NULL)
         topo_remove_topic(s, topo_stream_topic(&s->v, q));
@@ -266,6 +270,7 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
     o = topo_vhost_find(&s->v, name);
     if (o == NULL)
         return ERR_NOT_FOUND;
+    pmap_batch_begin(&s->retired.nodes);
     topo_each_queue(&s->v, o->name, gather_queue, &g);
     for (size_t i = 0; i < g.count; i++)
         remove_queue(s, g.items[i]);
@@ -279,6 +284,7 @@ int topo_apply_vhost_delete(struct topo_state *s, struct reader *r, struct topo_
         if (pmap_get(&s->v.exchanges_by_id, topo_key_id(id, x->id)) == x)
             remove_exchange(s, x);
     }
+    pmap_batch_end(&s->retired.nodes);
     g.count = 0;
     topo_each_permission(&s->v, gather_permission_of_vhost, &g);
     for (size_t i = 0; i < g.count; i++)
@@ -600,6 +606,24 @@ int topo_apply_queue_delete(struct topo_state *s, struct reader *r, struct topo_
     return 0;
 }
 
+int topo_apply_queues_delete(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct reader ids = reader_of(reader_lslice(r));
+
+    (void)ret;
+    if (r->bad || reader_left(&ids) % sizeof(uint64_t) != 0)
+        return ERR_CORRUPT;
+    pmap_batch_begin(&s->retired.nodes);
+    while (reader_left(&ids) > 0) {
+        const struct topo_queue *q = topo_queue_by_id(&s->v, reader_be64(&ids));
+
+        if (q != NULL)
+            remove_queue(s, q);
+    }
+    pmap_batch_end(&s->retired.nodes);
+    return 0;
+}
+
 /* ---- bindings ---- */
 
 static int read_binding(struct reader *r, struct topo_binding *ret)
@@ -675,9 +699,11 @@ void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_que
     struct gather g = {0};
 
     topo_each_queue(&s->v, SLICE_NONE, gather_queue, &g); /* hidden ones are removed with their exchanges */
+    pmap_batch_begin(&s->retired.nodes);
     for (size_t i = 0; i < g.count; i++)
         if (gone(g.items[i], arg))
             remove_queue(s, g.items[i]);
+    pmap_batch_end(&s->retired.nodes);
     mem_free(g.items);
 }
 

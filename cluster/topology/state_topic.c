@@ -30,11 +30,14 @@ void topo_add_topic(struct topo_state *s, struct topo_topic *o)
 
 void topo_unlink_topic(struct topo_state *s, const struct topo_topic *o)
 {
+    uint8_t id[8];
+
     topo_notify_topic(s, TOPO_TOPIC_DELETED, o);
     s->v.topic_changes++;
     s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);
     topo_map_remove(s, &s->v.topics_by_id, slice_of(o->uuid, 16));
+    topo_map_remove(s, &s->v.topics_by_number, topo_key_id(id, o->id));
     topo_retire_object(s, (void *)o);
 }
 

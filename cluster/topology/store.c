@@ -63,6 +63,7 @@ static void outwait_pins(struct topology_store *t)
 }
 
 struct garbage {
+    struct garbage *next;
     struct topology_store *store;
     struct topology *view;
     struct topo_retired retired;
@@ -80,6 +81,19 @@ static void free_garbage(void *arg)
     mem_free(g);
 }
 
+static void release_garbage(struct topology_store *t)
+{
+    while (t->garbage != NULL && (t->disk == NULL || !raft_store_snapshotting(t->disk))) {
+        struct garbage *g = t->garbage;
+
+        t->garbage = g->next;
+        if (t->o.workers != NULL && __atomic_load_n(&t->started, __ATOMIC_ACQUIRE))
+            workers_after_grace(t->o.workers, free_garbage, g);
+        else
+            free_garbage(g);
+    }
+}
+
 static void publish(struct topology_store *t, struct topo_state *old)
 {
     struct topology *view = mem_alloc(sizeof(*view));
@@ -95,10 +109,9 @@ static void publish(struct topology_store *t, struct topo_state *old)
     if (old != NULL)
         g->state = *old;
     __atomic_store_n(&t->view, view, __ATOMIC_RELEASE);
-    if (t->o.workers != NULL && __atomic_load_n(&t->started, __ATOMIC_ACQUIRE))
-        workers_after_grace(t->o.workers, free_garbage, g);
-    else
-        free_garbage(g);
+    g->next = t->garbage;
+    t->garbage = g;
+    release_garbage(t);
 }
 
 /* Makes the state's maps what readers see; what only the former version reaches is freed after the grace period. */
@@ -164,6 +177,7 @@ void store_turn(struct topology_store *t)
         proposals_fail(t, t->failed);
     host_turn(t);
     host_applied(t);
+    release_garbage(t);
     /* Commands such as `cluster remove` decide by the leader and the voters, so these cannot wait for the tick. */
     if (t->group.leader != t->leader || t->group.term != t->term || t->group.applied != t->applied)
         copy_group(t);
@@ -659,6 +673,8 @@ void topology_close(struct topology_store *t)
     raft_free(t->raft);
     if (t->disk != NULL)
         raft_store_close(t->disk);
+    t->disk = NULL;
+    release_garbage(t);
     raft_decoder_fini(&t->decoder);
     topo_state_free(&t->state);
     mem_free((void *)t->view);

@@ -274,6 +274,7 @@ struct topology {
     uint32_t replication_factor, min_insync; /* as the cluster keeps them; 0: the defaults, 3 and rule 12's */
     struct pmap nodes, vhosts, users, permissions, exchanges, exchanges_by_id, queues, queues_by_id, bindings, bindings_by_destination, topics,
         topics_by_id, configs;
+    struct pmap topics_by_number;  /* by topo_topic.id; topics_by_id has the UUIDs */
     struct pmap bindings_by_terms; /* of headers exchanges: headers_exchange_index.c */
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
@@ -310,6 +311,7 @@ const struct topo_queue *topo_delays_of(const struct topology *v, const struct t
 const struct topo_exchange *topo_delaying_exchange(const struct topology *v, const struct topo_queue *q); /* the reverse */
 const struct topo_topic *topo_topic_find(const struct topology *v, struct slice name);
 const struct topo_topic *topo_topic_by_uuid(const struct topology *v, const uint8_t uuid[16]);
+const struct topo_topic *topo_topic_by_number(const struct topology *v, uint64_t id);
 const struct topo_node *topo_node_find(const struct topology *v, uint32_t id);
 const struct topo_node *topo_node_by_uuid(const struct topology *v, const uint8_t uuid[16]); /* looks at all */
 /* NULL: not placed yet. */
@@ -356,6 +358,7 @@ struct topology_change {
     uint32_t partitions;    /* of a topic */
     struct topo_queue *queue; /* QUEUE_DELETED: as it was declared; borrowed for the call */
     struct topo_topic *topic; /* TOPIC_DELETED: the same */
+    bool replayed;            /* applied during startup, before this node had registered */
 };
 
 /* ---- proposing --------------------------------------------------------------------------------------------------------------- */
@@ -364,7 +367,7 @@ struct topology_change {
  * A proposal is proposed exactly once, on whatever node it is made: it carries a mark (process, sequence) into the Raft log, by which its proposer finds it when it is applied. When the connection to the leader is lost
  * with it, it is asked for again, and the leader knows by the mark whether it has it. When the leader goes, the proposer
  * waits for the first entry of a later term: what has not come by then is lost for certain and is proposed again. It is answered when this node has applied it (its own view shows it) and, rule 17, every node that is
- * not fenced has. Bound: TOPOLOGY_PROPOSE_MS. After that ERR_NO_LEADER says that it was surely not proposed, ERR_TIMEOUT that its outcome is unknown: then declaring, binding, unbinding and configs may simply be
+ * not fenced has. Bound: TOPOLOGY_PROPOSE_MS, which starts again while it waits for admission behind proposals that succeed. After that ERR_NO_LEADER says that it was surely not proposed, ERR_TIMEOUT that its outcome is unknown: then declaring, binding, unbinding and configs may simply be
  * repeated, and who creates or deletes may find it done (ERR_EXISTS, ERR_NOT_FOUND). */
 #define TOPOLOGY_PROPOSE_MS 5000
 struct topology_proposal {
@@ -387,10 +390,11 @@ struct topology_proposal {
     int64_t producer_id;     /* ALLOCATE_PRODUCER_IDS: first of the block */
     uint64_t seq, term, deadline_us; /* private */
     struct buf audit;        /* private: audit_proposal */
+    uint32_t cost;           /* private: its share of the admission window */
     bool answered;           /* private: of topology_propose_wait */
     bool unsure;             /* private: it was sent, and whether it arrived is not known */
 };
-/* Any thread. Commands proposed in order by one thread are applied in that order while one node leads; many are synced together. */
+/* Any thread. Commands proposed in order by one thread are applied in that order while one node leads, except that those of different classes (proposal_cost.c) may overtake each other while they wait for admission; many are synced together. */
 void topology_propose(struct topology_store *t, struct topology_proposal *p);
 /* Frees an allocated proposal and its command: the `done` of one whose result is not needed. */
 void topology_proposal_free(struct topology_proposal *p);

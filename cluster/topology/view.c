@@ -85,6 +85,14 @@ const struct topo_topic *topo_topic_find(const struct topology *v, struct slice 
     return pmap_get(&v->topics, name);
 }
 
+const struct topo_topic *topo_topic_by_number(const struct topology *v, uint64_t id)
+{
+    uint8_t key[8];
+
+    be64_put(key, id);
+    return pmap_get(&v->topics_by_number, slice_of(key, sizeof(key)));
+}
+
 const struct topo_topic *topo_topic_by_uuid(const struct topology *v, const uint8_t uuid[16])
 {
     return pmap_get(&v->topics_by_id, slice_of(uuid, 16));

@@ -160,3 +160,28 @@ Test(pmap, a_sweep_meets_what_a_walk_meets_and_stops_where_it_stops)
     pmap_retired_free(&retired);
     pmap_free(&m);
 }
+
+Test(pmap, a_batch_copies_each_node_once_and_keeps_earlier_roots)
+{
+    struct pmap m = {0}, before;
+    struct pmap_retired retired = {0};
+    char text[16];
+
+    pmap_batch_begin(&retired);
+    for (unsigned i = 0; i < KEYS; i++)
+        pmap_put(&m, key_of(text, i), &m, &retired);
+    pmap_batch_end(&retired);
+    cr_assert_eq(retired.count, 0);
+    before = m;
+    pmap_batch_begin(&retired);
+    for (unsigned i = 0; i < KEYS; i += 2)
+        cr_assert_eq(pmap_remove(&m, key_of(text, i), &retired), &m);
+    pmap_batch_end(&retired);
+    cr_assert_leq(retired.count, KEYS + KEYS / 2);
+    for (unsigned i = 0; i < KEYS; i++) {
+        cr_assert_eq(pmap_get(&before, key_of(text, i)), &m);
+        cr_assert_eq(pmap_get(&m, key_of(text, i)), i % 2 == 0 ? NULL : &m);
+    }
+    pmap_retired_free(&retired);
+    pmap_free(&m);
+}

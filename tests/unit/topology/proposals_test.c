@@ -109,3 +109,58 @@ Test(proposals, an_answer_waits_until_everybody_has_applied_it, .init = setup, .
     proposals_complete(&t);
     cr_assert_eq(answers, 1);
 }
+
+enum { BURST = 5000 };
+static struct topology_proposal burst[BURST];
+
+/* Returns how many were admitted. */
+static size_t propose_burst(void)
+{
+    proposals_init(&t);
+    for (unsigned i = 0; i < BURST; i++) {
+        burst[i] = (struct topology_proposal){.done = done};
+        topo_cmd_queue_delete(&burst[i].command, i);
+        topology_propose(&t, &burst[i]);
+    }
+    proposals_expire(&t, 0);
+    cr_assert_lt(t.queue.count, BURST / 4);
+    return t.queue.count;
+}
+
+static void apply_admitted(void)
+{
+    t.applied_list = t.queue;
+    t.queue = (struct proposal_list){.tail = &t.queue.head};
+    proposals_complete(&t);
+    proposals_expire(&t, 0);
+}
+
+Test(proposals, a_burst_delays_no_other_kind_of_change, .init = setup, .fini = teardown)
+{
+    size_t window = propose_burst();
+
+    topo_cmd_vhost_add(&p[0].command, SLICE_LIT("other"));
+    topo_cmd_node_state(&p[1].command, 1, 1, TOPO_NODE_FENCED, false);
+    topology_propose(&t, &p[0]);
+    topology_propose(&t, &p[1]);
+    proposals_expire(&t, 0);
+    cr_assert(p[0].seq == 0 && p[1].seq != 0);
+    apply_admitted();
+    cr_assert_eq(answers, window + 1);
+    cr_assert_neq(p[0].seq, 0);
+    cr_assert_eq(t.queue.count, window);
+}
+
+Test(proposals, a_burst_waits_for_as_long_as_it_makes_progress, .init = setup, .fini = teardown)
+{
+    size_t window = propose_burst();
+
+    for (unsigned i = 0; i < BURST; i++)
+        burst[i].deadline_us = 1;
+    apply_admitted();
+    proposals_expire(&t, t.progress_us + TOPOLOGY_PROPOSE_MS * 1000ull - 1);
+    cr_assert_eq(answers, window);
+    proposals_expire(&t, t.progress_us + TOPOLOGY_PROPOSE_MS * 1000ull);
+    cr_assert_eq(answers, BURST);
+    cr_assert_eq(burst[BURST - 1].err, ERR_NO_LEADER);
+}

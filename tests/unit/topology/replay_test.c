@@ -180,6 +180,15 @@ static uint64_t exchange_id(const struct topology *v, struct slice vhost, struct
     return x == NULL ? 0 : x->id;
 }
 
+static void put_queues_delete(struct buf *b, uint64_t first)
+{
+    uint8_t ids[16];
+
+    be64_put(ids, first);
+    be64_put(ids + 8, first + 1);
+    topo_cmd_queues_delete(b, slice_of(ids, sizeof(ids)));
+}
+
 static bool put_of_vhosts(const struct topology *v, enum topo_command kind, struct buf *b)
 {
     static const enum topo_exchange_type types[] = {TOPO_TOPIC, TOPO_HEADERS, TOPO_RECENT_HISTORY,
@@ -215,6 +224,8 @@ static bool put_of_vhosts(const struct topology *v, enum topo_command kind, stru
         topo_cmd_stream_declare(b, &q, &t);
     else if (kind == TOPO_CMD_QUEUE_DELETE)
         topo_cmd_queue_delete(b, there == NULL ? 0 : there->id);
+    else if (kind == TOPO_CMD_QUEUES_DELETE)
+        put_queues_delete(b, there == NULL ? 0 : there->id);
     else if (kind == TOPO_CMD_BIND)
         topo_cmd_bind(b, &link);
     else if (kind == TOPO_CMD_UNBIND)

@@ -1,0 +1,54 @@
+/* The share of a node's admission window (proposals.c) that a proposal takes until it is answered. */
+#include "cluster/topology/compare_and_set.h"
+#include "cluster/topology/private.h"
+
+enum { BYTES_PER_UNIT = 4096 };
+
+/* Failovers or paused clients wait for these, and clients cannot multiply them. */
+static bool is_urgent(enum topo_command command)
+{
+    return command <= TOPO_CMD_NODE_TLS_ENDPOINTS ||
+           (command >= TOPO_CMD_PARTITIONS_PLACE && command <= TOPO_CMD_SPLIT_STEP) ||
+           command == TOPO_CMD_LINK_UPDATE || command == TOPO_CMD_ALLOCATE_PRODUCER_IDS;
+}
+
+static enum topo_command type_of(struct slice command)
+{
+    struct reader r = reader_of(topo_command_unguarded(command));
+
+    return (enum topo_command)reader_u8(&r);
+}
+
+uint32_t command_cost(struct slice command)
+{
+    switch (type_of(command)) {
+    case TOPO_CMD_QUEUES_DELETE:
+        return 1 + (uint32_t)(command.len / sizeof(uint64_t));
+    default:
+        return 1 + (uint32_t)(command.len / BYTES_PER_UNIT);
+    }
+}
+
+uint32_t proposal_cost(const struct topology_proposal *p)
+{
+    struct slice command = buf_slice(&p->command);
+
+    return p->only_term != 0 || p->until_us != 0 || is_urgent(type_of(command)) ? 0 : command_cost(command);
+}
+
+enum proposal_class proposal_class(const struct topology_proposal *p)
+{
+    switch (type_of(buf_slice(&p->command))) {
+    case TOPO_CMD_QUEUE_DELETE:
+    case TOPO_CMD_QUEUES_DELETE:
+        return PROPOSAL_QUEUE_DELETION;
+    case TOPO_CMD_TOPIC_CREATE:
+    case TOPO_CMD_TOPIC_DELETE:
+    case TOPO_CMD_TOPIC_PARTITIONS:
+    case TOPO_CMD_TOPIC_CONFIGS:
+    case TOPO_CMD_TOPIC_CONFIGS_EDIT:
+        return PROPOSAL_TOPIC;
+    default:
+        return PROPOSAL_OTHER;
+    }
+}
