@@ -78,6 +78,28 @@ static bool id_may_be_reused(struct server *s, const struct topology_change *del
     return exists || (links_are_enabled(s) && topology_node_epoch(s->topology) == 0);
 }
 
+static bool stream_is_open(struct server *s, uint64_t topic_id, uint32_t index)
+{
+    struct stream *stream = stream_find(s->streams, topic_id, index);
+
+    stream_unref(stream);
+    return stream != NULL;
+}
+
+/* Most replayed deletions were completed before the restart. Looking for their files would delay this node, and
+ * every proposal that waits for it, so those that remain are left to the sweep after recovery. */
+static void delete_streams(struct server *s, const struct topology_change *c)
+{
+    for (uint32_t i = 0; i < c->partitions; i++) {
+        struct stream_place place = {.topic_id = c->id, .topic = c->name, .index = i};
+
+        if (c->replayed && !stream_is_open(s, c->id, i))
+            continue;
+        place.partition = topo_topic_home(c->topic, i);
+        stream_delete(s->streams, &place);
+    }
+}
+
 static void follow_link_role(struct server *s)
 {
     bool standby = partitions_are_standby(s->partitions);
@@ -103,18 +125,14 @@ void server_topology_changed(void *arg, const struct topology_change *c)
             break;
         partition_enter_background(partitions_get(s->partitions, c->partition), PARTITION_NO_KEYS, &g);
         let_letters_leave(&g, c->id, c->queue);
-        queue_delete(partition_queues(g.p), c->id);
+        if (!c->replayed || queue_find(partition_queues(g.p), c->id) != NULL)
+            queue_delete(partition_queues(g.p), c->id);
         if (monitor_is_serving(s) && monitor_leads(s, c->partition) && !topo_queue_is_hidden(c->queue))
             metrics_add(METRIC_QUEUES_DELETED, 1);
         partition_leave(&g);
         break;
     case TOPO_TOPIC_DELETED:
-        for (uint32_t i = 0; i < c->partitions; i++) {
-            struct stream_place place = {.topic_id = c->id, .topic = c->name, .index = i};
-
-            place.partition = topo_topic_home(c->topic, i);
-            stream_delete(s->streams, &place);
-        }
+        delete_streams(s, c);
         server_forget_stream_groups(s, c);
         break;
     case TOPO_VHOST_DELETED:

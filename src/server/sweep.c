@@ -24,6 +24,12 @@ static bool is_of(const char *dir, const char *kind)
     return rest != NULL && strncmp(rest, kind, strlen(kind)) == 0;
 }
 
+/* Of the log's queue or topic; 0 for a main log. */
+static uint64_t object_id(const char *dir, uint64_t log_id)
+{
+    return is_of(dir, "/queue/") ? log_id : is_of(dir, "/topic/") ? log_id >> 20 : 0;
+}
+
 struct newest {
     uint64_t id; /* of a queue or topic */
     char dir[256];
@@ -32,7 +38,7 @@ struct newest {
 static void take_newest(void *arg, const char *dir, uint64_t log_id)
 {
     struct newest *n = arg;
-    uint64_t id = is_of(dir, "/queue/") ? log_id : is_of(dir, "/topic/") ? log_id >> 20 : 0;
+    uint64_t id = object_id(dir, log_id);
 
     if (id <= n->id)
         return;
@@ -71,10 +77,43 @@ static bool keep(void *arg, const char *dir, uint64_t log_id)
     return true; /* main logs, and whatever else a newer version may have put there */
 }
 
+struct unlisted_sweep {
+    struct log_store *logs;
+    const struct topology *view;
+};
+
+static void delete_if_orphaned(void *arg, const char *dir)
+{
+    const struct unlisted_sweep *sweep = arg;
+    struct log_options o = {.kind = is_of(dir, "/queue/") ? LOG_QUEUE : LOG_TOPIC, .dir = dir, .to_delete = true};
+    struct log *l = NULL;
+
+    if (log_store_id_on_disk(sweep->logs, dir, &o.log_id) != 0 || object_id(dir, o.log_id) >= sweep->view->next_id ||
+        keep((void *)sweep->view, dir, o.log_id))
+        return;
+    (void)log_open(sweep->logs, &o, &l); /* a corrupt log can be deleted as well */
+    if (l != NULL)
+        log_delete(l);
+}
+
+/* The manifest lacks the logs that were created just before a crash. */
+static void sweep_unlisted(struct log_store *logs, const struct topology *v, const char *kind)
+{
+    for (uint32_t i = 0; i < v->total_partitions; i++) {
+        char parent[32];
+
+        snprintf(parent, sizeof(parent), "p-%04u/%s", i, kind);
+        /* What cannot be read stays until the next start. */
+        (void)log_store_each_unlisted(logs, parent, delete_if_orphaned, &(struct unlisted_sweep){logs, v});
+    }
+}
+
 void server_sweep_logs(struct log_store *logs, struct topology_store *topology)
 {
     const struct topology *v = topology_pin(topology);
 
     log_store_sweep(logs, keep, (void *)v);
+    sweep_unlisted(logs, v, "queue");
+    sweep_unlisted(logs, v, "topic");
     topology_unpin(topology);
 }
