@@ -160,7 +160,8 @@ void fetcher_report(struct rlog *l, bool urgent)
 
 void fetcher_report_fsync(struct rlog *l, bool urgent)
 {
-    report(l, urgent, l->fsync_to != 0); /* a leader that requests fsyncs knows this flag */
+    /* Without the flag, the leader sends the records in flight again. A leader that can request fsyncs knows it. */
+    report(l, urgent, l->fsync_to != 0 || l->part->r->followers_fsync);
 }
 
 /* ---- asking ------------------------------------------------------------------------------------------------------------------ */
@@ -832,13 +833,10 @@ static void fetched(struct bus_call *c, int err, struct slice payload)
         err = take(f, payload);
     f->taking = false;
     if (err != 0 && !stale) {
-        uint64_t wait = MIN_OF((uint64_t)BACKOFF_US << MIN_OF(f->failures, 5u), (uint64_t)BACKOFF_MAX_US);
-
-        f->failures++;
-        f->not_before_us = replication_now_us() + wait;
+        f->not_before_us = replication_now_us() + backoff_next_us(&f->retry, BACKOFF_US, BACKOFF_MAX_US);
         begin_anew(f);
     } else if (err == 0) {
-        f->failures = 0;
+        backoff_reset(&f->retry);
         if (!stale)
             f->answered = MAX_OF(f->answered, call->number);
     }

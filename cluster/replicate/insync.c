@@ -11,6 +11,7 @@
 #include "metrics/metrics.h"
 
 #define AGAIN_US 100000
+#define BUSY_LAG_FACTOR 15 /* with the default limit, Kafka's replica.lag.time.max.ms */
 #define HEARD_US 1500000 /* an idle session asks about every 600 ms */
 
 struct insync {
@@ -188,10 +189,17 @@ static uint64_t lag_max_us(const struct repl_shard *r)
     return (uint64_t)ALOADX(&r->o.replica_lag_max_ms) * 1000;
 }
 
-/* Only the leader still has such a log, while it delivers the queue's dead letters. */
-static bool is_of_deleted_queue(const struct rlog *l)
+/* Only the leader still has such a log, until its sweep or while it delivers the queue's dead letters. */
+static bool is_of_deleted_object(const struct rlog *l)
 {
+    if (l->key.kind == LOG_TOPIC)
+        return record_topic(l->part->r, l->key.id) == NULL;
     return l->key.kind == LOG_QUEUE && topo_queue_by_id(topology_view(l->part->r->o.topology), l->key.id) == NULL;
+}
+
+static bool is_lagging(const struct rlog *l, const struct rpos *pos)
+{
+    return pos != NULL && pos->behind && l->log != NULL && !is_of_deleted_object(l);
 }
 
 /* The time since a follower had everything, over all logs. */
@@ -215,7 +223,7 @@ static uint64_t lag_us(struct rpart *part, struct follower *f, uint64_t now)
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
         struct rpos *pos = l->pos == NULL ? NULL : &l->pos[f - part->followers];
 
-        if (pos == NULL || !pos->behind || l->log == NULL || is_of_deleted_queue(l))
+        if (!is_lagging(l, pos))
             continue;
         oldest = MIN_OF(oldest, pos->caught_us);
         records += (uint64_t)(log_end(l->log) - (pos->known ? MIN_OF(pos->end, log_end(l->log)) : log_start(l->log)));
@@ -223,6 +231,30 @@ static uint64_t lag_us(struct rpart *part, struct follower *f, uint64_t now)
     ASTOREX(&f->caught_us, oldest);
     ASTOREX(&f->lag_records, records);
     return now - oldest;
+}
+
+/* After a burst, the lag is the leader's backlog and not the follower's fault. Removing both followers for that would fail the quorum
+ * writes of all logs, while keeping them slows only the burst (log/replication_window.h). */
+static bool is_only_busy(struct rpart *part, const struct follower *f, uint64_t lag, uint64_t now)
+{
+    uint64_t max = lag_max_us(part->r);
+
+    if (!f->subscribed || lag > BUSY_LAG_FACTOR * max)
+        return false;
+    LIST_FOREACH(node, &part->logs)
+    {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        const struct rpos *pos = l->pos == NULL ? NULL : &l->pos[f - part->followers];
+
+        if (is_lagging(l, pos) && pos->caught_us + max < now && session_busy_until(pos) + max < now)
+            return false;
+    }
+    return true;
+}
+
+static bool is_late(struct rpart *part, const struct follower *f, uint64_t lag, uint64_t now)
+{
+    return lag > lag_max_us(part->r) && !is_only_busy(part, f, lag, now);
 }
 
 void insync_joined(struct rpart *part, struct follower *f)
@@ -258,6 +290,7 @@ void insync_excuse(struct rpart *part, uint64_t us)
 
         for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
             l->pos[i].caught_us += l->pos[i].caught_us == 0 ? 0 : us;
+            l->pos[i].served_us += l->pos[i].served_us == 0 ? 0 : us;
             l->pos[i].prev_us += l->pos[i].prev_us == 0 ? 0 : us;
         }
     }
@@ -283,7 +316,7 @@ void insync_scan(struct rpart *part, uint64_t now)
         struct follower *f = &part->followers[i];
         uint64_t lag = lag_us(part, f, now);
 
-        if ((part->rec.insync >> f->member & 1) && (lag > lag_max_us(part->r) || leaves_for_its_disk(part, f, leaving, now))) {
+        if ((part->rec.insync >> f->member & 1) && (is_late(part, f, lag, now) || leaves_for_its_disk(part, f, leaving, now))) {
             leaving |= 1u << f->member;
             if (may_propose(part) && may_forget_for(part, part->rec.insync & ~leaving))
                 diag_warn("a follower lags and leaves the ISR", "partition=%u node=%u lag_ms=%llu logs=%u", part->index, f->node_id,

@@ -176,12 +176,11 @@ int rlog_open(struct rlog *l)
         return 0;
     dir = dir_of(r, &l->key);
     if (dir == NULL) {
-        r->unnamed += !l->unnamed;
-        l->unnamed = true;
+        if (!list_linked(&l->unnamed))
+            list_push_back(&r->unnamed, &l->unnamed);
         return ERR_NOT_FOUND;
     }
-    r->unnamed -= l->unnamed;
-    l->unnamed = false;
+    list_remove(&l->unnamed);
     err = log_open(r->o.logs,
                    &(struct log_options){.kind = (enum log_kind)l->key.kind, .dir = dir, .log_id = identity_of(&l->key),
                                          .segment_bytes = l->key.kind != LOG_QUEUE ? 0 : r->o.queue_segment_bytes != 0 ? r->o.queue_segment_bytes : QUEUE_SEGMENT_BYTES},
@@ -275,7 +274,7 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     pieces_cancel(l);
     work_forget_first(l);
     link_log_free(l);
-    r->unnamed -= l->unnamed;
+    list_remove(&l->unnamed);
     if (l->log != NULL) {
         log_set_watch(l->log, NULL); /* it is not called any more */
         log_set_replicated(l->log, false, 0);
@@ -543,6 +542,40 @@ static bool engine_ends_it(struct rlog *l)
     return now - l->gone_us < ENGINE_END_US;
 }
 
+static void open_and_report(struct rlog *l)
+{
+    if (rlog_open(l) != 0)
+        return;
+    rlog_flag(l);
+    if (l->part->role == PARTITION_FOLLOWER)
+        fetcher_report(l, true);
+}
+
+/* Ids ascend, and only a standby can receive an old one. */
+static bool was_deleted(const struct rlog *l)
+{
+    const struct topology *v = topology_view(l->part->r->o.topology);
+
+    if (l->key.id >= v->next_id || v->link_role != LINK_SOURCE)
+        return false;
+    return l->key.kind == LOG_QUEUE ? topo_queue_by_id(v, l->key.id) == NULL : topo_topic_by_number(v, l->key.id) == NULL;
+}
+
+void rlogs_open_named(struct repl_shard *r)
+{
+    LIST_FOREACH_SAFE (n, &r->unnamed) {
+        struct rlog *l = LIST_ENTRY(n, struct rlog, unnamed);
+
+        CHECK(l->log == NULL && l->key.kind != LOG_MAIN);
+        if (l->part->working != WORK_NONE || l->busy)
+            continue;
+        if (was_deleted(l))
+            rlog_drop(l, false);
+        else
+            open_and_report(l);
+    }
+}
+
 /* Looks at up to `max` slots of the table: logs whose object is gone from the topology are let go, and those the topology has come to name are opened. */
 void rlogs_sweep(struct repl_shard *r, unsigned max)
 {
@@ -559,10 +592,8 @@ void rlogs_sweep(struct repl_shard *r, unsigned max)
             if (dir == NULL) {
                 if (l->log != NULL && !engine_ends_it(l))
                     rlog_drop(l, true);
-            } else if (l->log == NULL && rlog_open(l) == 0) {
-                rlog_flag(l);
-                if (l->part->role == PARTITION_FOLLOWER)
-                    fetcher_report(l, true);
+            } else if (l->log == NULL) {
+                open_and_report(l);
             } else if (l->log != NULL && log_failed(l->log) == ERR_NOT_FOUND) {
                 rlog_drop(l, false); /* deleted by its engine */
             } else if (l->log != NULL && log_failed(l->log) == ERR_CORRUPT) {

@@ -10,6 +10,7 @@
 #ifndef GM_CLUSTER_REPLICATE_PRIVATE_H
 #define GM_CLUSTER_REPLICATE_PRIVATE_H
 
+#include "base/backoff.h"
 #include "base/mutex.h"
 #include "cluster/bus/shards.h"
 #include "cluster/replicate/codec.h"
@@ -175,6 +176,9 @@ struct rpos {
     int32_t ask_epoch;
     int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
     uint64_t prev_us, caught_us;
+    uint64_t served_us;  /* when it last had its turn in an answer */
+    uint32_t sent_bytes; /* of the data in flight */
+    uint64_t refused_us; /* since when the follower has taken nothing that it was sent; 0: it did */
     int64_t hw_sent, start_sent;
     uint64_t piece_us;  /* when it was last given a piece of a long batch, */
     uint64_t piece_end; /* and how much of it it was given so far */
@@ -197,7 +201,7 @@ struct rlog {
     struct log *log;      /* counted; NULL: the topology does not name it yet */
     int64_t epoch_start;  /* leading: where this epoch began */
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
-    bool unnamed;         /* counted in r->unnamed */
+    struct list unnamed;  /* in r->unnamed */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
     struct link_log *link; /* owned; may be NULL */
     /* following */
@@ -254,7 +258,7 @@ struct fetcher {
     bool taking;          /* a response is being read; one request then reports all its logs */
     uint64_t requests, answered; /* how many were sent; the latest that the leader has dealt with, and with it all before */
     uint64_t not_before_us;
-    unsigned failures;
+    struct backoff retry;
 };
 
 struct session {
@@ -264,6 +268,7 @@ struct session {
     uint64_t id;
     struct bus_request *parked;
     uint64_t parked_until_us, heard_us;
+    uint64_t paced_us;    /* until when the follower was idle, or appended at the minimum rate */
     uint64_t node_epoch;  /* of its node when it was heard; 0: a build that does not say */
     uint32_t max_bytes;
     struct list ready;    /* of struct rpos */
@@ -337,10 +342,10 @@ struct repl_shard {
     struct mail start_mail, stop_mail;
     bool stopped;          /* atomic */
     struct list proposals; /* of struct insync, in flight */
-    uint32_t unnamed;      /* logs the topology does not name yet */
+    struct list unnamed;   /* of struct rlog: those the topology does not name yet */
     struct io_timer tick, soon;
     bool soon_armed;
-    struct list fresh;    /* of struct rpart, by fresh_node: subscribed in the request that is being read */
+    struct list fresh;    /* of struct rpart, by fresh_node: named in the request that is being read */
     struct list answers;  /* sessions to answer at the turn's end */
     struct worker_hook turn_end;
     uint64_t next_session;
@@ -348,10 +353,6 @@ struct repl_shard {
     uint32_t jobs;        /* background jobs under way, atomic */
     bool started, stopping;
     uint32_t sweep_at;
-    /* record.c: topics by id, of the view of that index */
-    const struct topo_topic **topics; /* owned */
-    size_t topic_count, topic_cap;
-    uint64_t topics_index;
     struct ships *ships;
     struct list installs; /* of struct install */
     struct list pieces;   /* of struct pieces */
@@ -456,6 +457,7 @@ void rlog_adopt_main(struct rpart *part);
 void rlogs_stop(struct repl_shard *r);
 void rlogs_adopt(struct repl_shard *r); /* what engines opened while a step ran */
 void rlogs_sweep(struct repl_shard *r, unsigned max);
+void rlogs_open_named(struct repl_shard *r); /* after a change of the topology */
 void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading began or ended */
 
 /* work.c */
@@ -581,6 +583,8 @@ void sessions_tick(struct repl_shard *r, uint64_t now);
 /* R10: what ends there with a batch of that epoch is a prefix of ours. */
 bool session_agrees(struct log *log, int64_t end, int32_t epoch);
 void session_tell_where(struct log *log, int64_t end, int32_t epoch, struct fetch_log *a);
+/* Until when the log lagged only because its follower was busy with other records; 0: it has another cause. */
+uint64_t session_busy_until(const struct rpos *pos);
 void session_progress(struct rlog *l, uint32_t node, uint64_t to); /* it takes a piece of a long batch, up to there */
 void session_forget(struct rpart *part); /* it is not led here any more */
 void sessions_stop(struct repl_shard *r); /* answers what is parked */
@@ -618,7 +622,7 @@ void handovers_free(struct repl_shard *r);
 bool leave_is_under_way(const struct repl_shard *r); /* the node stops, and still begins handovers */
 void leave_note_held_up(struct rpart *part);          /* its handover is given up for now */
 
-/* follow_topic_state.c; both ignore logs of other kinds */
+/* follow_topic_state.c; these ignore logs of other kinds */
 void topic_state_appended(struct rlog *l, struct slice batches);
 void topic_state_truncated(struct rlog *l); /* reloads the state, if it is in memory */
 void topic_state_load(struct rlog *l); /* from the log, unless that is small */

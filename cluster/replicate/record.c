@@ -1,7 +1,4 @@
 /* What the topology says of a partition, as replication needs it. */
-#include <stdlib.h>
-
-#include "base/mem.h"
 #include "cluster/replicate/private.h"
 #include "cluster/topology/partition.h"
 
@@ -87,40 +84,7 @@ bool record_node_may_join(struct repl_shard *r, uint32_t node)
     return n != NULL && topo_node_alive(n) && !topo_node_leaves(n) && !n->slow;
 }
 
-/* ---- topics by id -------------------------------------------------------------------------------------------------------------- */
-
-static int by_id(const void *a, const void *b)
-{
-    const struct topo_topic *x = *(struct topo_topic *const *)a, *y = *(struct topo_topic *const *)b;
-
-    return x->id < y->id ? -1 : x->id > y->id;
-}
-
-static bool add_topic(const struct topo_topic *t, void *arg)
-{
-    struct repl_shard *r = arg;
-
-    if (r->topic_count == r->topic_cap) {
-        r->topic_cap = r->topic_cap == 0 ? 64 : r->topic_cap * 2;
-        r->topics = mem_realloc(r->topics, r->topic_cap * sizeof(r->topics[0]));
-    }
-    r->topics[r->topic_count++] = t;
-    return true;
-}
-
-/* The topology finds topics by name and by Kafka's id; ours are asked for when a log is opened. Gathered once a version of the view, in which they live. */
 const struct topo_topic *record_topic(struct repl_shard *r, uint64_t id)
 {
-    const struct topology *v = topology_view(r->o.topology);
-    const struct topo_topic key = {.id = id}, *at = &key, **found;
-
-    if (r->topics_index != v->index || r->topics == NULL) {
-        r->topic_count = 0;
-        topo_each_topic(v, add_topic, r);
-        if (r->topic_count != 0)
-            qsort(r->topics, r->topic_count, sizeof(r->topics[0]), by_id);
-        r->topics_index = v->index;
-    }
-    found = r->topic_count == 0 ? NULL : bsearch(&at, r->topics, r->topic_count, sizeof(r->topics[0]), by_id);
-    return found == NULL ? NULL : *found;
+    return topo_topic_by_number(topology_view(r->o.topology), id);
 }

@@ -110,7 +110,7 @@ static void deliver_topology(struct worker *w, struct mail *m)
     if (!r->started || r->node_id == 0)
         return;
     plan_all(r);
-    rlogs_sweep(r, r->unnamed != 0 ? r->hash_size : 0);
+    rlogs_open_named(r);
 }
 
 void shard_topology_changed(struct repl_shard *r)
@@ -154,6 +154,11 @@ static void fire_tick(struct worker *w, struct io_timer *t)
 
     (void)w;
     ASTORE(&r->pass_us, now);
+    LIST_FOREACH (node, &r->sessions) {
+        struct session *s = LIST_ENTRY(node, struct session, node);
+
+        s->paced_us = MIN_OF(now, s->paced_us + stood);
+    }
     RPART_FOREACH (part, r) {
         if (stood != 0)
             insync_excuse(part, stood);
@@ -179,6 +184,7 @@ static void fire_tick(struct worker *w, struct io_timer *t)
     waiters_count_topics(r);
     installs_tick(r);
     pulls_tick(r);
+    rlogs_open_named(r);
     rlogs_sweep(r, 512);
 }
 
@@ -216,6 +222,7 @@ struct repl_shard *shard_new(struct replication *all, unsigned index)
     list_init(&r->answers);
     list_init(&r->fresh);
     list_init(&r->opened);
+    list_init(&r->unnamed);
     list_init(&r->proposals);
     list_init(&r->installs);
     list_init(&r->pieces);
@@ -303,7 +310,6 @@ void shard_free(struct repl_shard *r)
         }
         mem_free(p);
     }
-    mem_free(r->topics);
     mutex_fini(&r->opened_mutex);
     mem_free(r);
 }

@@ -20,6 +20,8 @@
 
 #define ANSWER_BYTES 4096   /* most answers fit */
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
+#define APPEND_PACE_US 4000  /* ... plus this for each log, which it may have to create */
+#define ANSWER_LOGS 256      /* with data in one answer: the follower appends them all in one loop iteration */
 
 static struct follower *follower_of(struct rpart *part, uint32_t node, unsigned *ret_slot)
 {
@@ -214,6 +216,23 @@ void session_progress(struct rlog *l, uint32_t node, uint64_t to)
         pos->prev_us = MIN_OF(pos->prev_us + gap, now);
 }
 
+static void note_appended(struct session *s, const struct rpos *pos, uint64_t now)
+{
+    s->paced_us = MIN_OF(now, s->paced_us + APPEND_PACE_US + (uint64_t)pos->sent_bytes * PIECE_PACE_US / PIECE_BYTES);
+}
+
+uint64_t session_busy_until(const struct rpos *pos)
+{
+    const struct rpart *part = pos->log->part;
+    const struct session *s = follower_session(part, &part->followers[pos->slot]);
+
+    if (s == NULL || pos->wrong)
+        return 0;
+    if (pos->refused_us != 0)
+        return MIN_OF(s->paced_us, pos->refused_us);
+    return list_linked(&pos->ready) ? s->paced_us : MIN_OF(s->paced_us, pos->served_us);
+}
+
 static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const struct fetch_position *p)
 {
     uint64_t now = replication_now_us();
@@ -221,6 +240,12 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
 
     if (pos->sent_data && pos->known && p->end == pos->end)
         doubt(l, p->end, p->epoch);
+    if (p->end > pos->end)
+        pos->refused_us = 0;
+    else if (pos->inflight && pos->refused_us == 0)
+        pos->refused_us = pos->served_us;
+    if (pos->sent_data && p->end > pos->end)
+        note_appended(follower_session(l->part, f), pos, now);
     pos->inflight = pos->sent_data = false;
     pos->ask_end = p->end;
     pos->ask_epoch = p->epoch;
@@ -260,8 +285,8 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     else if (l->key.kind == LOG_TOPIC)
         waiters_count_topics(l->part->r);
     consider(l, pos);
-    if (pos->known)
-        insync_joined(l->part, f);
+    if (pos->known && !list_linked(&l->part->fresh_node))
+        list_push_back(&l->part->r->fresh, &l->part->fresh_node);
 }
 
 /* ---- subscriptions ----------------------------------------------------------------------------------------------------------------- */
@@ -320,7 +345,23 @@ static void take_subscription(struct session *s, uint32_t index, unsigned flags,
 }
 
 /* All positions of what was subscribed are taken: what was not named has end 0. */
-static void end_subscriptions(struct session *s)
+static void end_subscription(struct rpart *part, struct follower *f, unsigned slot)
+{
+    f->fresh = false;
+    f->subscribed = true;
+    LIST_FOREACH(node, &part->logs)
+    {
+        struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+
+        if (l->log == NULL)
+            continue;
+        watermark_update(l);
+        consider(l, &l->pos[slot]);
+    }
+}
+
+/* What looks at all logs of a partition runs once for a request, not for each position. */
+static void end_request(struct session *s)
 {
     struct list *n;
 
@@ -329,19 +370,10 @@ static void end_subscriptions(struct session *s)
         unsigned slot = 0;
         struct follower *f = follower_of(part, s->peer->node_id, &slot);
 
-        if (f == NULL || !f->fresh)
+        if (f == NULL)
             continue;
-        f->fresh = false;
-        f->subscribed = true;
-        LIST_FOREACH(node, &part->logs)
-        {
-            struct rlog *l = LIST_ENTRY(node, struct rlog, node);
-
-            if (l->log == NULL)
-                continue;
-            watermark_update(l);
-            consider(l, &l->pos[slot]);
-        }
+        if (f->fresh)
+            end_subscription(part, f, slot);
         insync_joined(part, f);
     }
 }
@@ -586,6 +618,7 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
         partition_insert_payloads(l->part->p, &bytes, max);
     fetch_log_put(out, a);
     buf_put_lslice(out, buf_slice(&bytes));
+    pos->sent_bytes = (uint32_t)bytes.len;
     if (read.paid)
         seed_sent(pos, records, bytes.len);
     metrics_add(METRIC_REPLICA_SERVED_BYTES, bytes.len);
@@ -636,6 +669,8 @@ static void answer(struct session *s)
     struct fetch_answer head = {.session = s->id, .parts = s->verdict_count};
     size_t max = MIN_OF(s->max_bytes, FETCH_BYTES);
     struct buf b = {0};
+    uint64_t now = replication_now_us();
+    unsigned logs = 0;
     struct list *n;
 
     s->parked = NULL;
@@ -644,13 +679,15 @@ static void answer(struct session *s)
     buf_put_slice(&b, buf_slice(&s->verdicts));
     buf_clear(&s->verdicts);
     s->verdict_count = 0;
-    while (b.len < max && (n = list_pop_front(&s->ready)) != NULL) {
+    while (b.len < max && logs < ANSWER_LOGS && (n = list_pop_front(&s->ready)) != NULL) {
         bool alone = list_empty(&s->ready);
         struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
 
         if (pos->log->log == NULL || log_failed(pos->log->log) == ERR_NOT_FOUND || seed_holds(pos))
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);
+        pos->served_us = now;
+        logs += pos->inflight;
     }
     s->urgent = s->hw_news = !list_empty(&s->ready);
     bus_reply(r->o.bus, req, 0, buf_slice(&b));
@@ -771,7 +808,7 @@ static int take_request(struct session *s, struct reader *rd, uint64_t parts)
             continue;
         take_position(l, f, &l->pos[slot], &p);
     }
-    end_subscriptions(s);
+    end_request(s);
     return err;
 }
 
@@ -811,6 +848,8 @@ void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_req
         bus_reply(r->o.bus, req, err, SLICE_NONE);
         return;
     }
+    if (!s->urgent)
+        s->paced_us = s->heard_us;
     s->parked = req;
     s->max_bytes = q.max_bytes;
     s->parked_until_us = replication_now_us() + (uint64_t)MIN_OF(q.wait_ms, FETCH_WAIT_MS) * 1000;
