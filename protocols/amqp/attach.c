@@ -22,6 +22,25 @@ static uint32_t prefetch_of(const struct amqp_channel *ch, const struct amqp_con
     return shared != 0 && !c->qc.no_ack && (own == 0 || own > shared) ? shared : own;
 }
 
+static void mark_unattached(struct amqp_attachment *a)
+{
+    if (!list_linked(&a->unattached))
+        list_push_back(a->asker != NULL ? &a->remote->subscribing : &a->remote->reattaching, &a->unattached);
+}
+
+/* Returns the previous one. */
+static struct amqp_session *set_asker(struct amqp_attachment *a, struct amqp_session *asker)
+{
+    struct amqp_session *previous = a->asker;
+
+    a->asker = asker;
+    if (asker != previous) {
+        list_remove(&a->unattached);
+        mark_unattached(a);
+    }
+    return previous;
+}
+
 static struct amqp_attachment *attachment_new(struct amqp_remote *q, struct amqp_channel *ch, uint16_t source, struct amqp_consumer *consumer)
 {
     struct amqp_worker *aw = q->aw;
@@ -41,6 +60,7 @@ static struct amqp_attachment *attachment_new(struct amqp_remote *q, struct amqp
         consumer->remote = a;
     }
     list_init(&a->held);
+    mark_unattached(a);
     list_push_back(&q->attachments, &a->node);
     list_push_back(&aw->remotes->attachments[a->id % REMOTE_BUCKETS], &a->hash);
     ch->sources[source].attachment = a;
@@ -96,6 +116,7 @@ static void attachment_free(struct amqp_attachment *a)
 {
     drop_held(a);
     list_remove(&a->node);
+    list_remove(&a->unattached);
     list_remove(&a->hash);
     buf_fini(&a->left);
     mem_free(a);
@@ -236,7 +257,7 @@ static bool waits_for_publishes(const struct amqp_remote *q, const struct remote
 
     if (b == NULL || b->seq > op->after)
         return false;
-    if (b->refusals > REMOTE_DOUBLINGS_MAX) /* a lasting alarm, which this operation may be meant to end */
+    if (b->refusals.failures > REMOTE_DOUBLINGS_MAX) /* a lasting alarm, which this operation may be meant to end */
         return false;
     if (!b->commit || (op->type == BUS_QUEUE_CONTROL && op->what == FORWARD_PURGE))
         return true;
@@ -347,6 +368,8 @@ static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
     LIST_FOREACH (i, &a->remote->ops) {
         const struct remote_op *op = LIST_ENTRY(i, struct remote_op, node);
 
+        if (op->seq > a->last_settle)
+            break;
         for (uint32_t k = 0; k < op->settle_count; k++) {
             if (op->settles[k].consumer == a->id) {
                 forward_put_handle(out, &op->settles[k].handle);
@@ -395,27 +418,26 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
 static void tell_change(struct amqp_attachment *a)
 {
     a->changed = true;
-    a->attached = false;
+    mark_unattached(a);
     remote_mark_dirty(a->remote);
 }
 
+/* They attach in the order of their creation, which selects the single active consumer. */
 static void detach_all(struct amqp_remote *q)
 {
-    LIST_FOREACH (n, &q->attachments)
-        LIST_ENTRY(n, struct amqp_attachment, node)->attached = false;
+    LIST_FOREACH (n, &q->attachments) {
+        struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);
+
+        list_remove(&a->unattached);
+        mark_unattached(a);
+    }
 }
 
 static struct amqp_attachment *next_to_attach(const struct amqp_remote *q)
 {
-    struct amqp_attachment *next = NULL;
+    const struct list *first = list_empty(&q->reattaching) ? &q->subscribing : &q->reattaching;
 
-    LIST_FOREACH (n, &q->attachments) {
-        struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);
-
-        if (!a->attached && (next == NULL || (is_new(next) && !is_new(a))))
-            next = a;
-    }
-    return next;
+    return list_empty(first) ? NULL : LIST_ENTRY(first->next, struct amqp_attachment, unattached);
 }
 
 void attach_run(struct amqp_remote *q)
@@ -464,11 +486,11 @@ static void consumer_is_gone(struct amqp_attachment *a)
 
 static void attach_answered(struct amqp_remote *q, struct amqp_attachment *a, int err)
 {
-    struct amqp_session *asker = a->asker;
+    struct amqp_session *asker = set_asker(a, NULL);
 
     /* A consumer that ended meanwhile is attached anew, as a holder. With an error it is not attached, and not asked again. */
-    a->attached = err != 0 || (a->as_holder == (a->consumer == NULL) && !a->changed);
-    a->asker = NULL;
+    if (err != 0 || (a->as_holder == (a->consumer == NULL) && !a->changed))
+        list_remove(&a->unattached);
     if (asker != NULL)
         tell_asker(asker, err, SLICE_NONE);
     else if (err != 0)
@@ -533,7 +555,7 @@ static void op_done(struct bus_call *call, int err, struct slice payload)
     q->op_running = false;
     if (err != 0) {
         if (op->type == BUS_QUEUE_GET && err != ERR_BUSY && err != ERR_AGAIN)
-            op->attachment->attached = false; /* what it may have been given is taken back */
+            mark_unattached(op->attachment); /* what it may have been given is taken back */
         remote_retry_later(q, err);
         return;
     }
@@ -592,7 +614,7 @@ bool attach_is_done(struct amqp_remote *q, uint32_t node, int32_t epoch)
     LIST_FOREACH (n, &q->attachments) {
         const struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);
 
-        if (is_new(a) || (a->attached && q->at_node == node && q->at_epoch == epoch))
+        if (is_new(a) || (!list_linked(&a->unattached) && q->at_node == node && q->at_epoch == epoch))
             continue;
         turn_to_new_leader(q);
         remote_mark_dirty(q);
@@ -629,8 +651,7 @@ void attach_tick(struct amqp_remote *q, uint64_t now_us)
             keep_or_lend(a, now_us);
         if (asker == NULL || now_us < a->deadline_us)
             continue;
-        a->asker = NULL;
-        tell_asker(asker, ERR_TIMEOUT, SLICE_NONE);
+        tell_asker(set_asker(a, NULL), ERR_TIMEOUT, SLICE_NONE);
     }
     check_waits(q);
 }
@@ -641,7 +662,6 @@ void attach_queue_is_gone(struct amqp_remote *q)
         struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);
 
         if (a != q->attaching && a->asker != NULL) {
-            a->attached = true;
             attach_answered(q, a, ERR_NOT_FOUND);
         } else {
             consumer_is_gone(a);
@@ -666,6 +686,7 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
         op->settles = mem_realloc(op->settles, op->settle_cap * sizeof(op->settles[0]));
     }
     op->settles[op->settle_count++] = (struct remote_settle){a->id, *h, how};
+    a->last_settle = op->seq;
     if (q->deduplicates)
         q->frees_keys = op->seq;
     amqp_source_settled(ch, source, 1, true);
@@ -700,11 +721,12 @@ static int answer_of(struct amqp_session *s, int *ret_err, struct reader *ret_an
     return 0;
 }
 
-static int ask(struct amqp_session *s, struct remote_op *op)
+static int ask(struct amqp_session *s, const struct amqp_remote *q, struct remote_op *op)
 {
     op->asker = s;
     op->deadline_us = worker_now_us(s->aw->worker) + REMOTE_ASK_US;
     amqp_session_wait(s)->asking = true;
+    s->wait->asked_queue = q->queue_id;
     amqp_session_park(s);
     return AMQP_AGAIN;
 }
@@ -723,7 +745,7 @@ static int ask_behind_publishes(struct amqp_session *s, struct amqp_remote *q, s
             }
         }
     }
-    return ask(s, op);
+    return ask(s, q, op);
 }
 
 int amqp_remote_control(struct amqp_session *s, const struct topo_queue *q, uint8_t what, int *ret_err, struct reader *ret_answer)
@@ -757,27 +779,23 @@ int amqp_remote_get(struct amqp_channel *ch, const struct topo_queue *tq, bool n
 
 void amqp_remote_forget(struct amqp_session *s)
 {
-    struct amqp_remotes *all = s->aw->remotes;
+    struct amqp_remote *q = remote_find(s->aw, s->wait->asked_queue);
 
-    for (unsigned i = 0; all != NULL && i < REMOTE_BUCKETS; i++) {
-        LIST_FOREACH (n, &all->buckets[i]) {
-            struct amqp_remote *q = LIST_ENTRY(n, struct amqp_remote, node);
-
-            LIST_FOREACH (k, &q->ops) {
-                struct remote_op *op = LIST_ENTRY(k, struct remote_op, node);
-
-                if (op->asker == s)
-                    op->asker = NULL;
-            }
-            LIST_FOREACH (k, &q->attachments) {
-                struct amqp_attachment *a = LIST_ENTRY(k, struct amqp_attachment, node);
-
-                if (a->asker == s)
-                    a->asker = NULL;
-            }
-        }
-    }
     s->wait->asking = false;
+    if (q == NULL)
+        return;
+    LIST_FOREACH (k, &q->ops) {
+        struct remote_op *op = LIST_ENTRY(k, struct remote_op, node);
+
+        if (op->asker == s)
+            op->asker = NULL;
+    }
+    LIST_FOREACH_SAFE (k, &q->subscribing) {
+        struct amqp_attachment *a = LIST_ENTRY(k, struct amqp_attachment, unattached);
+
+        if (a->asker == s)
+            (void)set_asker(a, NULL);
+    }
 }
 
 /* ---- consumers ----------------------------------------------------------------------------------------- */
@@ -788,9 +806,10 @@ void amqp_remote_consume_begin(struct amqp_consumer *c, const struct topo_queue 
     struct amqp_remote *q = remote_get(s->aw, tq->id, tq->partition, tq->exclusive ? tq->owner_node : 0, topo_queue_is_on_disk(tq));
     struct amqp_attachment *a = attachment_new(q, c->channel, c->source, c);
 
-    a->asker = s;
+    (void)set_asker(a, s);
     a->deadline_us = worker_now_us(s->aw->worker) + REMOTE_ASK_US;
     amqp_session_wait(s)->asking = true;
+    s->wait->asked_queue = q->queue_id;
     amqp_session_park(s);
     remote_mark_dirty(q);
 }
@@ -815,7 +834,7 @@ int amqp_remote_consumer_stop(struct amqp_consumer *c)
 
     if (s->wait != NULL && s->wait->asked)
         return answer_of(s, &err, &answer);
-    return ask(s, op_new(a->remote, BUS_QUEUE_DETACH, 0, a));
+    return ask(s, a->remote, op_new(a->remote, BUS_QUEUE_DETACH, 0, a));
 }
 
 /* What a consumer without acknowledgements is owed it gets before its end, however much waits to be sent. */
@@ -849,14 +868,11 @@ void amqp_remote_consumer_end(struct amqp_consumer *c)
     a->consumer = NULL;
     c->remote = NULL;
     drop_held(a); /* the leader has them as held by the client: they are given back when the source ends */
-    list_remove(&c->ready);
-    list_remove(&c->node);
-    ch->consumer_count--;
-    amqp_count(&c->aw->count.consumers, (uint64_t)-1);
+    amqp_consumer_unlist(c);
     c->channel = NULL;
     ch->sources[source].consumer = NULL;
     amqp_consumer_release(c);
-    a->attached = false; /* anew, as a holder, telling what really arrived */
+    mark_unattached(a); /* anew, as a holder, telling what really arrived */
     remote_mark_dirty(a->remote);
     amqp_source_release(ch, source);
 }
@@ -996,7 +1012,7 @@ static void take_gone(struct worker *w, struct mail *m)
         if (d->why == FORWARD_DELETED) {
             consumer_is_gone(a);
         } else {
-            a->attached = false;
+            mark_unattached(a);
             remote_mark_dirty(a->remote);
         }
     }

@@ -408,6 +408,28 @@ static void note_settled(const struct amqp_batch *b, const struct amqp_batch_par
     }
 }
 
+/* Counts the publishes that the part is about to append, queue by queue. */
+static void throttle_publisher(struct amqp_session *s, const struct amqp_batch *b, const struct amqp_batch_part *part, const struct queue_table *t)
+{
+    size_t bytes = 0;
+
+    if (GM_LIKELY(s->front->o.bus == NULL) || s->conn == NULL)
+        return;
+    for (uint32_t i = part->first; i != 0; i = b->ops[i].next) {
+        const struct amqp_op *op = &b->ops[i];
+        const struct queue *q;
+
+        if (op->kind == AMQP_OP_PUBLISH)
+            bytes += b->publishes[op->item].properties.len + b->publishes[op->item].body.len;
+        if (bytes == 0 || (op->next != 0 && b->ops[op->next].queue_id == op->queue_id))
+            continue;
+        q = queue_find(t, op->queue_id);
+        if (q != NULL && queue_log(q) != NULL)
+            replication_window_throttle(&s->replication, s->conn, queue_log(q), bytes);
+        bytes = 0;
+    }
+}
+
 /* All of a transaction, in one batch of its queue's log. 0: the queue is ready to take it; else nothing is to be done. */
 static int begin_whole(struct amqp_session *s, const struct amqp_batch *b, const struct amqp_batch_part *part, struct queue *q, bool enough_replicas)
 {
@@ -757,6 +779,7 @@ int amqp_batch_flush(struct amqp_session *s)
         }
         if (b->round != NULL) /* it may have waited for the partition while that was led elsewhere */
             log_commit_begin(&b->round->hold.commit);
+        throttle_publisher(s, b, part, partition_queues(g.p));
         if (GM_UNLIKELY(b->ops[part->first].is_long) && b->whole == 0 && b->shortage == 0 && led) {
             batch_own(b);
             if (amqp_offload_start(s, part, &g) == ERR_PARKED)

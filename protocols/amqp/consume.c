@@ -19,13 +19,7 @@
 
 static struct amqp_consumer *consumer_find(struct amqp_channel *ch, struct slice tag)
 {
-    LIST_FOREACH (n, &ch->consumers) {
-        struct amqp_consumer *c = LIST_ENTRY(n, struct amqp_consumer, node);
-
-        if (slice_eq(c->tag, tag))
-            return c;
-    }
-    return NULL;
+    return pmap_get(&ch->consumers_by_tag, tag);
 }
 
 static struct amqp_consumer *consumer_new(struct amqp_channel *ch, const struct topo_queue *q,
@@ -60,6 +54,7 @@ static struct amqp_consumer *consumer_new(struct amqp_channel *ch, const struct 
 static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq, uint64_t opened, struct slice arguments)
 {
     struct amqp_channel *ch = c->channel;
+    struct pmap_retired replaced = {0};
     struct amqp_value timeout;
 
     amqp_log_no_effect_of_consumer(tq, arguments);
@@ -69,6 +64,20 @@ static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq
     list_push_back(&ch->consumers, &c->node);
     ch->consumer_count++;
     amqp_count(&c->aw->count.consumers, 1);
+    (void)pmap_put(&ch->consumers_by_tag, c->tag, c, &replaced);
+    pmap_retired_free(&replaced);
+}
+
+void amqp_consumer_unlist(struct amqp_consumer *c)
+{
+    struct pmap_retired replaced = {0};
+
+    list_remove(&c->ready);
+    list_remove(&c->node);
+    c->channel->consumer_count--;
+    amqp_count(&c->aw->count.consumers, (uint64_t)-1);
+    (void)pmap_remove(&c->channel->consumers_by_tag, c->tag, &replaced);
+    pmap_retired_free(&replaced);
 }
 
 static int exclusive_use(struct amqp_channel *ch, struct slice name)

@@ -25,6 +25,7 @@ int amqp_cancel_unpermitted(struct amqp_session *s);         /* 0, or AMQP_AGAIN
 void amqp_consumer_news(struct queue_consumer *qc);
 void amqp_consumer_ready(struct amqp_consumer *c); /* serve it at the end of this loop iteration */
 void amqp_consumer_unpin(struct amqp_consumer *c);
+void amqp_consumer_unlist(struct amqp_consumer *c); /* from its channel and its worker */
 void amqp_consumer_release(
     struct amqp_consumer *c); /* after it left its channel: freed now or by a pending operation */
 void amqp_consumer_put(struct amqp_consumer *c, const struct queue_delivery *d); /* encodes it */

@@ -26,10 +26,7 @@ static void leave_channel(struct amqp_consumer *c)
     if (c->stream != NULL)
         amqp_stream_consumer_free(c->stream);
     c->stream = NULL;
-    list_remove(&c->ready);
-    list_remove(&c->node);
-    ch->consumer_count--;
-    amqp_count(&c->aw->count.consumers, (uint64_t)-1);
+    amqp_consumer_unlist(c);
     ch->sources[c->source].consumer = NULL;
     amqp_source_release(ch, c->source);
     c->channel = NULL;

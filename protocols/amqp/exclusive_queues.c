@@ -3,6 +3,8 @@
  * If the outcome of a declare or delete is unknown (for example, there was no controller), the queue may
  * exist without an owner. For the next ten minutes the node scans for such queues and deletes any that is
  * unowned in two scans. A pending declare completes, and claims its queue, before the second scan. */
+#include <stdlib.h>
+
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -28,7 +30,7 @@ void amqp_exclusive_drop(struct amqp_front *f, uint64_t queue_id)
     amqp_ids_drop(&f->exclusive, queue_id);
 }
 
-enum { SCAN_US = 2 * TOPOLOGY_PROPOSE_MS * 1000, SCAN_FOR_US = 600000000 };
+enum { SCAN_US = 2 * TOPOLOGY_PROPOSE_MS * 1000, SCAN_FOR_US = 600000000, DELETIONS_PER_COMMAND = 128 };
 
 static void start_orphan_scans(struct amqp_front *f)
 {
@@ -74,7 +76,7 @@ struct exclusive_end {
     struct topology_proposal proposal;
     struct amqp_front *front;
     struct amqp_session *waiting; /* may be NULL */
-    uint64_t queue_id;
+    struct buf ids;               /* be64 */
 };
 
 static void exclusive_ended(struct topology_proposal *p)
@@ -82,7 +84,9 @@ static void exclusive_ended(struct topology_proposal *p)
     struct exclusive_end *end = CONTAINER_OF(p, struct exclusive_end, proposal);
     struct amqp_session *s = end->waiting;
 
-    amqp_exclusive_drop(end->front, end->queue_id);
+    for (size_t at = 0; at < end->ids.len; at += sizeof(uint64_t))
+        amqp_exclusive_drop(end->front, be64_get(end->ids.data + at));
+    buf_fini(&end->ids);
     if (p->err != 0 && p->err != ERR_NOT_FOUND)
         start_orphan_scans(end->front);
     buf_fini(&p->command);
@@ -92,32 +96,49 @@ static void exclusive_ended(struct topology_proposal *p)
 }
 
 /* If `waiting` is NULL, the result is handled on the metadata thread, since the worker may be stopping. */
-static void delete_queue(struct amqp_front *f, uint64_t queue_id, struct amqp_session *waiting)
+static void propose_deletion(struct amqp_front *f, struct slice ids, struct amqp_session *waiting)
 {
     struct exclusive_end *end = mem_zalloc(sizeof(*end));
 
     end->front = f;
-    end->queue_id = queue_id;
+    buf_put_slice(&end->ids, ids);
     end->proposal.done = exclusive_ended;
     if (waiting != NULL) {
         end->waiting = waiting;
         end->proposal.worker = waiting->aw->worker;
         waiting->ending++;
     }
-    topo_cmd_queue_delete(&end->proposal.command, queue_id);
+    if (ids.len == sizeof(uint64_t))
+        topo_cmd_queue_delete(&end->proposal.command, be64_get(ids.data));
+    else
+        topo_cmd_queues_delete(&end->proposal.command, ids);
     topology_propose(f->o.topology, &end->proposal);
+}
+
+/* Frees `ids`. */
+static void delete_queues(struct amqp_front *f, struct buf *ids, struct amqp_session *waiting)
+{
+    for (struct reader r = reader_of(buf_slice(ids)); reader_left(&r) > 0;) {
+        bool batches = topology_view(f->o.topology)->level >= topo_command_since(TOPO_CMD_QUEUES_DELETE);
+        size_t bytes = (batches ? DELETIONS_PER_COMMAND : 1) * sizeof(uint64_t);
+
+        propose_deletion(f, reader_slice(&r, MIN_OF(bytes, reader_left(&r))), waiting);
+    }
+    buf_fini(ids);
 }
 
 bool amqp_exclusive_delete_all(struct amqp_session *s, bool wait)
 {
     struct reader r = reader_of(buf_slice(&s->exclusive));
+    struct buf ids = {0};
 
     while (reader_left(&r) > 0) {
         uint64_t id = reader_be64(&r);
 
         if (amqp_exclusive_is_mine(s, id)) /* else deleted by its owner */
-            delete_queue(s->front, id, wait ? s : NULL);
+            buf_put_be64(&ids, id);
     }
+    delete_queues(s->front, &ids, wait ? s : NULL);
     buf_clear(&s->exclusive);
     return s->ending == 0;
 }
@@ -139,17 +160,19 @@ static bool check_queue(const struct topo_queue *q, void *arg)
 
     if (q->exclusive && q->owner_node == l->node && q->owner_node_epoch == l->epoch &&
         !amqp_ids_find(&l->front->exclusive, q->id, &conn_id, &worker))
-        buf_put(&l->unowned, &q->id, sizeof(q->id));
+        buf_put_be64(&l->unowned, q->id);
     return true;
 }
 
-static bool contains(const struct buf *ids, uint64_t id)
+static int compare_ids(const void *a, const void *b)
 {
-    for (size_t at = 0; at < ids->len; at += sizeof(id)) {
-        if (memcmp(ids->data + at, &id, sizeof(id)) == 0)
-            return true;
-    }
-    return false;
+    return memcmp(a, b, sizeof(uint64_t));
+}
+
+static bool contains(const struct buf *sorted, const uint8_t *id)
+{
+    return sorted->len != 0 &&
+           bsearch(id, sorted->data, sorted->len / sizeof(uint64_t), sizeof(uint64_t), compare_ids) != NULL;
 }
 
 void amqp_exclusive_tick(struct amqp_front *f, uint64_t now_us)
@@ -157,19 +180,20 @@ void amqp_exclusive_tick(struct amqp_front *f, uint64_t now_us)
     struct topology_store *t = f->o.topology;
     uint64_t next_us = __atomic_load_n(&f->unowned.next_us, __ATOMIC_RELAXED);
     struct scan scan = {.front = f, .node = topology_node_id(t), .epoch = topology_node_epoch(t)};
+    struct buf orphans = {0};
 
     if (now_us < next_us || !__atomic_compare_exchange_n(&f->unowned.next_us, &next_us, now_us + SCAN_US,
                                                          false, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
         return;
     topo_each_queue(topology_view(t), SLICE_NONE, check_queue, &scan);
+    if (scan.unowned.len != 0)
+        qsort(scan.unowned.data, scan.unowned.len / sizeof(uint64_t), sizeof(uint64_t), compare_ids);
     mutex_lock(&f->unowned.mutex);
     for (size_t at = 0; at < scan.unowned.len; at += sizeof(uint64_t)) {
-        uint64_t id;
-
-        memcpy(&id, scan.unowned.data + at, sizeof(id));
-        if (contains(&f->unowned.seen, id))
-            delete_queue(f, id, NULL);
+        if (contains(&f->unowned.seen, scan.unowned.data + at))
+            buf_put(&orphans, scan.unowned.data + at, sizeof(uint64_t));
     }
+    delete_queues(f, &orphans, NULL);
     buf_fini(&f->unowned.seen);
     f->unowned.seen = scan.unowned;
     mutex_unlock(&f->unowned.mutex);

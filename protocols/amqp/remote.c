@@ -215,9 +215,8 @@ void remote_batches_stall(struct amqp_worker *aw, struct list *batches, size_t s
 {
     enum { RESENT_BYTES_PER_US = 32 };
     struct remote_batch *first = LIST_ENTRY(batches->next, struct remote_batch, node);
-    uint64_t delay_us = (uint64_t)REMOTE_RETRY_US << MIN_OF(first->refusals, (uint32_t)REMOTE_DOUBLINGS_MAX);
+    uint64_t delay_us = backoff_next_us(&first->refusals, REMOTE_RETRY_US, REMOTE_RETRY_US << REMOTE_DOUBLINGS_MAX);
 
-    first->refusals++;
     first->resend_us = worker_now_us(aw->worker) + MAX_OF(delay_us, size / RESENT_BYTES_PER_US);
     LIST_FOREACH (n, batches) {
         struct remote_batch *b = LIST_ENTRY(n, struct remote_batch, node);
@@ -412,6 +411,12 @@ static void abandon_on_standby(struct amqp_remote *q)
     attach_queue_is_gone(q);
 }
 
+static bool has_work(const struct amqp_remote *q)
+{
+    return !list_empty(&q->batches) || !list_empty(&q->ops) || !list_empty(&q->reattaching) || !list_empty(&q->subscribing) || q->op_running ||
+           q->at_node == 0 || q->unreachable;
+}
+
 static void tick_one(struct amqp_remote *q, uint64_t now_us)
 {
     turn_to_new_leader(q);
@@ -427,23 +432,47 @@ static void tick_one(struct amqp_remote *q, uint64_t now_us)
     attach_tick(q, now_us);
     send_batch(q);
     attach_run(q);
-    if (is_idle(q))
-        list_remove(&q->active);
+    list_remove(&q->active);
+    q->only_attached = !has_work(q);
+    if (!is_idle(q))
+        list_push_back(q->only_attached ? &q->aw->remotes->attached : &q->aw->remotes->active, &q->active);
+}
+
+/* A worker may have consumers on 100,000 queues. They all need attention only if leaders may have changed. */
+static void tick_due(struct amqp_remotes *all, uint64_t now_us)
+{
+    const struct amqp_front *f = all->aw->front;
+    uintptr_t partitions = (uintptr_t)topology_view(f->o.topology)->partitions;
+    struct list due, *n;
+
+    list_init(&due);
+    list_splice(&due, &all->active);
+    if (partitions != all->partitions_seen || !partitions_lease_ok(f->o.partitions))
+        list_splice(&due, &all->attached);
+    all->partitions_seen = partitions;
+    for (unsigned i = 0; i < REMOTE_TURN_MAX && (n = list_pop_front(&all->attached)) != NULL; i++)
+        list_push_back(&due, n);
+    LIST_FOREACH (k, &due)
+        LIST_ENTRY(k, struct amqp_remote, active)->only_attached = false;
+    while (!list_empty(&due))
+        tick_one(LIST_ENTRY(due.next, struct amqp_remote, active), now_us);
 }
 
 static void tick(struct worker *w, struct io_timer *t)
 {
     struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, timer);
-    struct list *bucket = &all->buckets[all->looked_at++ % REMOTE_BUCKETS];
 
-    LIST_FOREACH_SAFE (n, &all->active)
-        tick_one(LIST_ENTRY(n, struct amqp_remote, active), worker_now_us(w));
-    /* A bucket a turn: thousands that are only remembered cost next to nothing. */
-    LIST_FOREACH_SAFE (n, bucket) {
-        struct amqp_remote *q = LIST_ENTRY(n, struct amqp_remote, node);
+    tick_due(all, worker_now_us(w));
+    /* A few buckets a turn: thousands that are only remembered cost next to nothing. */
+    for (unsigned i = 0; i < REMOTE_TICK_BUCKETS; i++) {
+        struct list *bucket = &all->buckets[all->looked_at++ % REMOTE_BUCKETS];
 
-        if (may_go(q, worker_now_us(w)))
-            remote_free(q);
+        LIST_FOREACH_SAFE (n, bucket) {
+            struct amqp_remote *q = LIST_ENTRY(n, struct amqp_remote, node);
+
+            if (may_go(q, worker_now_us(w)))
+                remote_free(q);
+        }
     }
     remote_let_clients_go_on(all->aw);
 }

@@ -14,6 +14,7 @@ enum {
     REMOTE_CALL_MS = 30000, /* of a leader that stays one; another is asked as soon as the topology names it */
     REMOTE_ASK_US = 30000000, /* then the client is told */
     REMOTE_TURN_MAX = 500, /* queues whose leaders are asked in one turn of the worker */
+    REMOTE_TICK_BUCKETS = 16, /* searched for unused entries in one tick */
     REMOTE_IDLE_US = 10000000,
     REMOTE_HOLD_US = 500000, /* what a channel's shared prefetch has no room for waits here for so long, then goes to other consumers */
     REMOTE_BATCH_BYTES = 512 << 10, /* a batch is closed at so much: the leader writes it as one (rule 16) */
@@ -37,7 +38,7 @@ struct remote_batch {
     uint64_t after; /* it waits for the operations up to this one */
     struct buf messages;
     size_t bytes;         /* its part of amqp_remotes.bytes */
-    uint32_t refusals;    /* for a shortage */
+    struct backoff refusals; /* for a shortage */
     uint64_t resend_us;   /* not before */
     uint32_t count;
     bool commit;
@@ -102,7 +103,8 @@ struct amqp_attachment {
     struct amqp_consumer *consumer; /* NULL: holds deliveries only */
     struct amqp_session *asker;     /* waits for the first answer */
     uint64_t deadline_us;
-    bool attached; /* where the remote's attachments are */
+    struct list unattached; /* in its remote's `reattaching` or `subscribing`; unlinked: it is attached at at_node */
+    uint64_t last_settle;   /* the seq of its last SETTLE operation */
     bool as_holder; /* it was asked for that way last */
     bool changed;   /* its prefetch or `lent`, since it was asked for last */
     bool announced;
@@ -119,11 +121,12 @@ struct amqp_attachment {
 struct amqp_remote {
     struct list node; /* of the worker's bucket */
     struct list dirty;
-    struct list active; /* it has something under way, or attachments */
+    struct list active; /* in amqp_remotes.active or .attached */
     struct amqp_worker *aw;
     uint64_t queue_id;
     uint32_t partition, home;
     bool durable;
+    bool only_attached; /* it had nothing under way at its last tick */
     bool deduplicates;
     bool unreachable;  /* its leader was, at the last tick */
     uint64_t retry_us; /* not before */
@@ -149,11 +152,12 @@ struct amqp_remote {
     uint64_t frees_keys; /* the last settlement, if it deduplicates: a publish that overtook it could be dropped */
     struct list waits;
     struct list attachments;
+    struct list reattaching, subscribing; /* amqp_attachment.unattached; the latter have an `asker` */
     uint32_t at_node; /* where they are attached */
     int32_t at_epoch;
 };
 
-#define REMOTE_BUCKETS 256
+#define REMOTE_BUCKETS 4096
 
 struct amqp_remotes {
     struct amqp_worker *aw;
@@ -161,7 +165,9 @@ struct amqp_remotes {
     struct list attachments[REMOTE_BUCKETS]; /* amqp_attachment.hash, by id */
     uint32_t count;
     struct list dirty; /* to be looked at at the turn's end */
-    struct list active; /* to be looked at by the timer */
+    struct list active; /* they have something under way, and are looked at in every tick */
+    struct list attached; /* they only have attachments, and are looked at in turns */
+    uintptr_t partitions_seen; /* the address of the partition table at the last tick */
     unsigned looked_at;
     struct list full;  /* amqp_session.remote_full */
     uint64_t bytes;

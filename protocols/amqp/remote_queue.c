@@ -92,6 +92,7 @@ struct amqp_remotes *remotes_of(struct amqp_worker *aw)
     }
     list_init(&all->dirty);
     list_init(&all->active);
+    list_init(&all->attached);
     list_init(&all->full);
     return all;
 }
@@ -114,6 +115,8 @@ struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32
         list_init(&q->ops);
         list_init(&q->waits);
         list_init(&q->attachments);
+        list_init(&q->reattaching);
+        list_init(&q->subscribing);
         list_push_back(&all->buckets[queue_id % REMOTE_BUCKETS], &q->node);
         all->count++;
     }
@@ -125,6 +128,9 @@ void remote_mark_dirty(struct amqp_remote *q)
 {
     if (!list_linked(&q->dirty))
         list_push_back(&q->aw->remotes->dirty, &q->dirty);
+    if (q->only_attached)
+        list_remove(&q->active);
+    q->only_attached = false;
     if (!list_linked(&q->active))
         list_push_back(&q->aw->remotes->active, &q->active);
     worker_hook_once(q->aw->worker, &q->aw->hook);

@@ -213,6 +213,7 @@ static int on_publish(struct ask *a)
     int16_t incarnation = (int16_t)reader_be16(&a->r);
     int32_t number = (int32_t)reader_be32(&a->r), expected;
     uint64_t n = forward_get_count(&a->r, 5);
+    size_t bytes = reader_left(&a->r);
     int err;
 
     if (a->r.bad || n == 0 || producer < 0 || incarnation < 0 || number < 0 || !messages_are_sound(a->r, n))
@@ -249,7 +250,9 @@ static int on_publish(struct ask *a)
     default:
         return refuse(a, err);
     }
-    if ((a->head.flags & FORWARD_COMMIT) != 0)
+    /* A late answer slows the other node's publishers. */
+    if ((a->head.flags & FORWARD_COMMIT) != 0 ||
+        (replication_window_add(&a->v->replication, a->v->worker, queue_log(a->q), bytes) && partition_quorum_ok(a->g.p)))
         wait_for_commit(a);
     return err;
 }
@@ -856,6 +859,7 @@ static void stop_shard(struct amqp_serve *v)
     struct list *n;
 
     v->stopped = true;
+    replication_window_fini(&v->replication);
     io_timer_stop(v->worker, &v->timer);
     while ((n = list_pop_front(&v->ready)) != NULL)
         ;

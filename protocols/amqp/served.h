@@ -86,6 +86,7 @@ struct amqp_serve {
     uint32_t count;
     struct list ready;
     struct amqp_parks parks;
+    struct replication_window replication; /* of all forwarded publishes */
     struct list waits; /* answers that wait for a commit */
     bool stopped;      /* the bus is about to close */
     struct worker_hook hook;

@@ -426,6 +426,8 @@ void amqp_session_tick(struct conn *c, uint64_t now_us)
     }
     /* Two whole intervals without a byte received: the peer is gone. One whose input waits shows that it lives
      * by what it takes. */
+    if (replication_window_is_paused(&s->replication))
+        s->block.last_us = now_us;
     heard_us = s->unread ? s->taken_us : c->last_input_us;
     heard_us = MAX_OF(heard_us, s->block.last_us);
     if (!s->parked && now_us > heard_us && now_us - heard_us > s->heartbeat_s * 2000000ull) {
@@ -464,6 +466,7 @@ void amqp_session_closed(struct conn *c, int reason)
     partition_park_cancel(&s->park); /* a stopping node might never wake it */
     login_fini(&s->login);
     c->session = NULL;
+    replication_window_fini(&s->replication);
     s->conn = NULL;
     s->state = AMQP_CLOSED;
     session_teardown(s);

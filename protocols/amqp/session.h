@@ -31,10 +31,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/backoff.h"
 #include "base/check.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "cluster/topology/acl/access.h"
+#include "log/replication_window.h"
 #include "protocols/amqp/amqp.h"
 #include "protocols/amqp/codec.h"
 #include "protocols/amqp/deadletter/header_trim.h"
@@ -205,6 +207,7 @@ struct amqp_wait {
     uint64_t count; /* messages of a queue that is being deleted */
     uint64_t queue_id; /* that is being deleted */
     bool asking, asked; /* a question to another node is under way; it was answered (remote.h) */
+    uint64_t asked_queue; /* of the last request in attach.c */
     int ask_err;
     struct buf ask_answer;
     struct amqp_consumer *consumer; /* being attached there */
@@ -233,7 +236,7 @@ struct amqp_burst {
 struct amqp_block {
     struct io_timer retry;
     int err;           /* ERR_NOMEM, ERR_NOSPACE; 0: it does not wait */
-    uint32_t delay_ms; /* of the last retry */
+    struct backoff backoff;
     uint64_t last_us;  /* when it last had to wait */
     uint64_t held;     /* its part of amqp_front.blocked_bytes */
 };
@@ -281,6 +284,7 @@ struct amqp_session {
     struct amqp_channel *borrowing; /* whose content points into the input buffer */
     uint32_t method;                /* being handled, for close's class-id and method-id */
     struct amqp_batch *batch;       /* gathered, or parked; NULL: nothing */
+    struct replication_window replication;
     struct list rounds;             /* amqp_round: confirms under way, oldest first */
     struct amqp_burst burst;
     struct amqp_block block;
@@ -383,6 +387,7 @@ struct amqp_channel {
     uint32_t dirty_sources;
     struct list consumers; /* with a shared prefetch: whoever got nothing for longest first */
     uint32_t consumer_count;
+    struct pmap consumers_by_tag;
     struct amqp_route *routes[AMQP_ROUTE_CACHE]; /* owned */
     struct slice last_queue;                     /* owned: most recently declared */
     uint64_t events[AMQP_EVENTS];

@@ -556,6 +556,7 @@ static void session_closed(struct conn *c, int reason)
     MAGIC_CHECK(s, KAFKA_SESSION_MAGIC);
     partition_park_cancel(&s->park);
     log_holds_drop(&s->holds);
+    replication_window_fini(&s->replication);
     io_timer_stop(c->worker, &s->hold_timer);
     io_timer_stop(c->worker, &s->delay_timer);
     if (s->async != NULL) {

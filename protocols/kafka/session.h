@@ -21,6 +21,7 @@
 #include "cluster/topology/acl/access.h"
 #include "io/conn.h"
 #include "log/hold_replies_until_commit.h"
+#include "log/replication_window.h"
 #include "metrics/metrics.h"
 #include "protocols/kafka/api.h"
 #include "protocols/kafka/front.h"
@@ -75,6 +76,7 @@ struct kafka_session {
     struct kafka_convert *remade;         /* owned: what the produce request that runs again appends instead (batch_convert.h); NULL: nothing */
     struct kafka_asked *asked;           /* owned: what leaders told the request that runs again (internode_rpc_transport.h); NULL: nothing */
     struct list node;                    /* of its worker's sessions */
+    struct replication_window replication;
     struct list holds;                   /* log_hold.node: answers that wait for the log */
     struct io_timer hold_timer;          /* runs while one of them has a deadline */
     struct io_timer delay_timer;         /* runs while kafka_delay_answer ... */

@@ -3,7 +3,7 @@
 #include "base/memory_budget.h"
 #include "protocols/amqp/batch.h"
 
-enum { DELAY_MS_MAX = 256, CATCH_UP_US = 5000000 };
+enum { SILENT_RETRIES = 10, DELAY_MS_MAX = 256, CATCH_UP_US = 5000000 };
 
 bool amqp_lacks_disk(struct amqp_worker *aw, bool stream)
 {
@@ -31,7 +31,7 @@ static struct slice reason(const struct amqp_session *s)
         return SLICE_LIT("cut off from the cluster");
     if (s->block.err == ERR_NOSPACE || concerns(s, AMQP_ALARM_DISK) || concerns(s, AMQP_ALARM_STREAM_DISK))
         return SLICE_LIT("low on disk");
-    if (s->block.delay_ms == DELAY_MS_MAX || concerns(s, AMQP_ALARM_MEMORY))
+    if (s->block.backoff.failures >= SILENT_RETRIES || concerns(s, AMQP_ALARM_MEMORY))
         return SLICE_LIT("low on memory");
     return SLICE_NONE;
 }
@@ -72,10 +72,9 @@ int amqp_block(struct amqp_session *s, int err)
     struct amqp_block *b = &s->block;
 
     b->err = err;
-    b->delay_ms = MIN_OF(2 * b->delay_ms + 1, (uint32_t)DELAY_MS_MAX);
     b->last_us = worker_now_us(s->aw->worker);
     io_timer_stop(s->aw->worker, &b->retry);
-    io_timer_start(s->aw->worker, &b->retry, b->delay_ms, 0);
+    io_timer_start(s->aw->worker, &b->retry, backoff_next_ms(&b->backoff, 1, DELAY_MS_MAX), 0);
     amqp_session_park(s);
     amqp_block_notify(s);
     return AMQP_AGAIN;
@@ -116,7 +115,7 @@ void amqp_unblock(struct amqp_session *s)
     if (io_timer_active(&s->block.retry))
         return;
     s->block.err = 0;
-    s->block.delay_ms = 0;
+    backoff_reset(&s->block.backoff);
     amqp_block_notify(s);
 }
 
