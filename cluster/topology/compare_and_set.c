@@ -105,14 +105,6 @@ void topo_cmd_guard(struct buf *out, const struct topology *v, enum topo_subject
     buf_fini(&was);
 }
 
-void topo_cmd_guard_digest(struct buf *out, const struct topology *v, struct slice prefix, uint64_t digest)
-{
-    uint8_t was[8];
-
-    be64_put(was, digest);
-    put_guard(out, v, TOPO_OF_SETTINGS, prefix, slice_of(was, sizeof(was)));
-}
-
 void topo_cmd_guard_leader(struct buf *out, const struct topology *v, uint32_t partition, uint32_t node_id)
 {
     const struct topo_partition *record = topo_partition_at(v, partition);

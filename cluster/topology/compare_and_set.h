@@ -28,8 +28,6 @@ void topo_cmd_guard(struct buf *out, const struct topology *v, enum topo_subject
 /* What TOPO_OF_SETTINGS compares: the sum of the digests of those settings, named without the prefix. */
 uint64_t topo_settings_digest(const struct topology *v, struct slice prefix);
 uint64_t topo_setting_digest(struct slice name, struct slice value);
-/* Appends a TOPO_OF_SETTINGS guard for the state that pending commands will produce. */
-void topo_cmd_guard_digest(struct buf *out, const struct topology *v, struct slice prefix, uint64_t digest);
 /* Passes while the node leads the partition in the epoch of `v`. Never passes if it is not the leader in
  * `v`. */
 void topo_cmd_guard_leader(struct buf *out, const struct topology *v, uint32_t partition, uint32_t node_id);

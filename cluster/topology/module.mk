@@ -10,6 +10,7 @@ libtopology_a_SOURCES = \
 	%D%/events/events.def %D%/events/events.h %D%/events/events_diff.c %D%/events/events_create_topic_exchange.c %D%/events/events_ring.c \
 	%D%/reassignment_settings.c %D%/reassignment_settings.h %D%/redis_stream_topic.c %D%/redis_stream_topic.h %D%/from_backup.c %D%/from_backup.h \
 	%D%/topic_cleanup_policy.h %D%/stream_queue_topic_names.c %D%/stream_queue_topic_names.h %D%/topic_place.h \
+	%D%/libraries.c %D%/libraries.h %D%/state_libraries.c \
 	%D%/slot_map.c %D%/slot_map.h %D%/state_slot_map.c \
 	%D%/discovery.c %D%/discovery.h %D%/replacement.c %D%/replacement.h %D%/power_loss.c %D%/power_loss.h \
 	%D%/again.c %D%/cdc_config.c %D%/cdc_config.h %D%/changes.c %D%/codec.c %D%/commands.c %D%/commands.def %D%/commands.h %D%/form_plan.c %D%/form_plan.h %D%/forming.c %D%/host.c %D%/identity.c %D%/identity.h %D%/join.c %D%/key_layout.c %D%/key_layout.h %D%/keys.c %D%/match.c %D%/members.c \

@@ -1,6 +1,7 @@
 /* Applies topology commands for topics, producer id blocks and named cluster settings. */
 #include "base/err.h"
 #include "cluster/topology/key_layout.h"
+#include "cluster/topology/libraries.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
@@ -226,6 +227,8 @@ int topo_apply_config_put(struct topo_state *s, struct reader *r, struct topo_re
     o.value = reader_lslice(r);
     if (r->bad)
         return ERR_CORRUPT;
+    if (topo_setting_bypasses_index(&s->v, o.name))
+        return ERR_MISMATCH;
     topo_insert_config(s, &o);
     topo_add_change(s, TOPO_CONFIG_CHANGED, o.name);
     topo_follow_reassignment(s, &o);
@@ -267,6 +270,8 @@ int topo_apply_config_delete(struct topo_state *s, struct reader *r, struct topo
     (void)ret;
     if (r->bad)
         return ERR_CORRUPT;
+    if (topo_setting_bypasses_index(&s->v, name))
+        return ERR_MISMATCH;
     o = pmap_get(&s->v.configs, name);
     if (o == NULL)
         return ERR_NOT_FOUND;

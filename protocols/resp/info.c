@@ -360,12 +360,8 @@ static void fields_of_allocator(struct buf *b, uint64_t used, uint64_t rss)
     field_excess(b, "rss_overhead", rss, resident);
 }
 
-static void fields_of_texts(struct buf *b, uint64_t of_scripts, const struct functions *fs)
+static void fields_of_texts(struct buf *b, uint64_t of_scripts, uint64_t of_libraries)
 {
-    uint64_t of_libraries = 0;
-
-    LIST_FOREACH (n, &fs->libraries)
-        of_libraries += LIST_ENTRY(n, struct library, node)->code.len;
     field(b, "used_memory_scripts_eval", of_scripts);
     field(b, "used_memory_functions", of_libraries);
     field_memory(b, "used_memory_scripts", of_scripts + of_libraries);
@@ -389,7 +385,7 @@ static void sample_process_memory(uint64_t *ret_allocated, uint64_t *ret_rss)
 static void section_memory(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     struct resp_front *f = x->w->front;
-    const struct functions *fs = functions_now(x->w);
+    struct functions_totals functions = functions_totals(x->w);
     struct maxmemory_usage usage = maxmemory_usage(f);
     uint64_t used = usage.used, peak = usage.peak, allocated, rss;
     uint64_t freeing, freed, of_scripts = lua_memory_used(false), of_functions = lua_memory_used(true);
@@ -411,11 +407,11 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     field(b, "used_memory_vm_eval", of_scripts);
     field(b, "used_memory_vm_functions", of_functions);
     field_memory(b, "used_memory_vm_total", of_scripts + of_functions);
-    fields_of_texts(b, scripts.bytes, fs);
+    fields_of_texts(b, scripts.bytes, functions.source_bytes);
     field_memory(b, "maxmemory", f->o.config != NULL ? (uint64_t)CONFIG_GET(f->o.config, kv_maxmemory) : 0);
     field(b, "number_of_cached_scripts", scripts.count);
-    field(b, "number_of_functions", fs->by_name.count);
-    field(b, "number_of_libraries", fs->libraries_count);
+    field(b, "number_of_functions", functions.functions);
+    field(b, "number_of_libraries", functions.libraries);
     buf_printf(b, "maxmemory_policy:%s\r\n", policy);
     field_excess(b, "mem_fragmentation", rss, allocated);
     field(b, "mem_not_counted_for_evict", usage.not_counted);

@@ -103,8 +103,10 @@ libresp_a_SOURCES = \
 	%D%/forward/accept_on_primary.c \
 	%D%/front.c \
 	%D%/scripting/functions.c \
-	%D%/scripting/library_check.c \
-	%D%/scripting/library_check.h \
+	%D%/scripting/library_change.c \
+	%D%/scripting/library_change.h \
+	%D%/scripting/library_load.c \
+	%D%/scripting/library_load.h \
 	%D%/scripting/functions.h \
 	%D%/gather.c \
 	%D%/gather.h \

@@ -27,8 +27,8 @@ void change_free(struct change *c)
 {
     if (c->verifiers != NULL)
         login_verifiers_derive(c->verifiers, NULL);
-    if (c->guard != NULL)
-        c->guard->free(c->guard);
+    if (c->source != NULL)
+        c->source->free(c->source);
     buf_fini(&c->p.command);
     buf_fini(&c->commands);
     buf_fini(&c->answer);
@@ -62,40 +62,55 @@ static void finish(struct change *c, int err)
     change_free(c);
 }
 
-static bool put_guard(struct change *c)
+static enum change_step next_of_source(struct change *c)
 {
     struct buf why = {0};
-    bool good = c->guard->put(c, &why);
+    enum change_step step = c->source->next(c->source, &c->p.command, &why);
 
-    if (!good) {
+    if (step == CHANGE_REFUSE) {
         buf_clear(&c->answer);
         reply_errorf(&(struct reply){.out = &c->answer}, "ERR %.*s", (int)MIN_OF(why.len, (size_t)1000),
                      (const char *)why.data);
     }
     buf_fini(&why);
-    return good;
+    return step;
+}
+
+static enum change_step next_of_list(struct change *c)
+{
+    struct reader r;
+
+    if (c->at == c->commands.len)
+        return CHANGE_DONE;
+    r = reader_of(slice_of(c->commands.data + c->at, c->commands.len - c->at));
+    buf_put_slice(&c->p.command, reader_lslice(&r));
+    c->at = c->commands.len - reader_left(&r);
+    return CHANGE_PROPOSE;
 }
 
 static void propose_next(struct change *c)
 {
-    struct reader r = reader_of(slice_of(c->commands.data + c->at, c->commands.len - c->at));
-    struct slice next;
-
-    if (reader_left(&r) == 0) {
-        finish(c, 0);
-        return;
-    }
-    next = reader_lslice(&r);
-    c->next = c->commands.len - reader_left(&r);
     buf_clear(&c->p.command);
-    if (c->guard != NULL && !put_guard(c)) {
+    switch (c->source != NULL ? next_of_source(c) : next_of_list(c)) {
+    case CHANGE_PROPOSE:
+        if (c->user != NULL)
+            audit_proposal_of(&c->p, topology_view(c->w->front->o.topology), &c->by);
+        topology_propose(c->w->front->o.topology, &c->p);
+        break;
+    case CHANGE_YIELD:
+        io_timer_start(c->w->worker, &c->resume, 1, 0);
+        break;
+    case CHANGE_REFUSE:
+    case CHANGE_DONE:
         finish(c, 0);
-        return;
+        break;
     }
-    buf_put_slice(&c->p.command, next);
-    if (c->user != NULL)
-        audit_proposal_of(&c->p, topology_view(c->w->front->o.topology), &c->by);
-    topology_propose(c->w->front->o.topology, &c->p);
+}
+
+static void resume(struct worker *w, struct io_timer *t)
+{
+    (void)w;
+    propose_next(CONTAINER_OF(t, struct change, resume));
 }
 
 static void proposed(struct topology_proposal *p)
@@ -103,10 +118,10 @@ static void proposed(struct topology_proposal *p)
     struct change *c = CONTAINER_OF(p, struct change, p);
 
     if (p->err == 0 || p->err == ERR_NOT_FOUND) { /* deleted concurrently */
-        c->at = c->next;
-        c->done++;
         c->tries = 0;
-    } else if (p->err != ERR_MISMATCH || c->guard == NULL || ++c->tries == TOPO_GUARD_TRIES) {
+        if (c->source != NULL)
+            c->source->applied(c->source);
+    } else if (p->err != ERR_MISMATCH || c->source == NULL || ++c->tries == TOPO_GUARD_TRIES) {
         finish(c, p->err);
         return;
     }
@@ -145,6 +160,7 @@ void change_start(struct exec *x, struct change *c)
     }
     c->p.worker = x->w->worker;
     c->p.done = proposed;
+    io_timer_init(&c->resume, resume);
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     if (c->verifiers == NULL) {

@@ -7,14 +7,20 @@
 #include "cluster/topology/acl/audit.h"
 #include "protocols/resp/exec.h"
 
-struct change;
+enum change_step {
+    CHANGE_PROPOSE,
+    CHANGE_YIELD, /* call again after the worker has served other clients */
+    CHANGE_REFUSE,
+    CHANGE_DONE,
+};
 
-/* A precondition, for commands whose validity depends on other topology state. */
-struct change_guard {
-    /* Appends the guard to c->p.command. Called before each command, and again if its guard failed. Returns
-     * false to reject the change, with the reason (without "ERR ") in `why`. */
-    bool (*put)(struct change *c, struct buf *why);
-    void (*free)(struct change_guard *g);
+/* Builds each command from the current view, for changes whose validity depends on other topology state. */
+struct change_source {
+    /* Appends the next command to `out`, or the reason for a refusal (without "ERR ") to `why`. Called again
+     * without `applied` if the command failed with ERR_MISMATCH. */
+    enum change_step (*next)(struct change_source *s, struct buf *out, struct buf *why);
+    void (*applied)(struct change_source *s);
+    void (*free)(struct change_source *s);
 };
 
 struct change {
@@ -24,9 +30,10 @@ struct change {
     char *user;            /* owned: the user name in `by`, or NULL */
     uint64_t conn_id;
     struct buf commands;               /* lslices: the commands to propose */
-    size_t at, next;                   /* offsets of the current and the next command */
-    unsigned done, tries;              /* completed commands; guard failures of the current one */
-    struct change_guard *guard;        /* owned; NULL: none */
+    size_t at;                         /* offset of the next command */
+    struct change_source *source;      /* owned: replaces `commands`; may be NULL */
+    unsigned tries;                    /* mismatches of its current command */
+    struct io_timer resume;            /* after CHANGE_YIELD */
     struct login_verifiers *verifiers; /* owned: derived first, and proposed last; NULL: none */
     struct bg_job job;
     struct buf answer; /* owned: the reply to send on success */

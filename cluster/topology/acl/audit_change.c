@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/topology/acl/audit.h"
 #include "cluster/topology/compare_and_set.h"
+#include "cluster/topology/libraries.h"
 #include "cluster/topology/object.h"
 
 static void put_named(struct buf *out, const char *kind, struct slice name)
@@ -136,6 +137,22 @@ static void describe_rule(bool add, const struct topo_rule *r, void *arg)
     buf_fini(&text);
 }
 
+/* The records are the same as below level 14, where a library is a plain setting. */
+static void describe_libraries(struct reader *r, audit_describe_fn *fn, void *arg)
+{
+    struct reader edits = reader_of(topo_libraries_change_read(r).edits);
+    struct buf resource = {0};
+    enum library_edit edit;
+    struct topo_library l;
+
+    while (topo_library_edit_next(&edits, &edit, &l)) {
+        buf_clear(&resource);
+        put_named(&resource, "setting:" UNINDEXED_LIBRARY_SETTING, l.name);
+        fn(edit == LIBRARY_DELETE ? "config-delete" : "config-put", buf_slice(&resource), arg);
+    }
+    buf_fini(&resource);
+}
+
 void audit_describe(const struct topology *v, struct slice command, audit_describe_fn *fn, void *arg)
 {
     struct reader r = reader_of(topo_command_unguarded(command));
@@ -147,6 +164,10 @@ void audit_describe(const struct topology *v, struct slice command, audit_descri
     CHECK(name != NULL);
     if (number == TOPO_CMD_RULES_CHANGE) {
         topo_rules_change_each(topo_command_unguarded(command), describe_rule, &(struct describing){fn, arg});
+        return;
+    }
+    if (number == TOPO_CMD_LIBRARIES_CHANGE) {
+        describe_libraries(&r, fn, arg);
         return;
     }
     if (number == TOPO_CMD_USER_VERIFIERS) /* they only follow a change of the password */

@@ -7,8 +7,17 @@
 
 #include "base/err.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/libraries.h"
 
 enum { MATCH_EXACT, MATCH_DEFAULT, MATCH_ANY, QUOTAS_MAX = 100000 };
+
+/* Redis function libraries do not count against the limit. */
+static uint64_t count_settings(const struct topology *v)
+{
+    struct topo_library_totals totals = topo_indexed_totals(v);
+
+    return v->configs.count - totals.libraries - totals.functions;
+}
 
 static const char *const kinds[QUOTA_KINDS] = {"producer_byte_rate", "consumer_byte_rate",
                                                "request_percentage"};
@@ -169,7 +178,7 @@ static const char *read_changes(const struct kafka_session *s, struct kin *in, c
                 topo_cmd_config_delete(&items[kind].proposal.command, slice_of(name.data, name.len - 1));
         } else if (!isfinite(value) || value <= 0) {
             why = "a quota must be greater than 0";
-        } else if (kafka_view(s)->configs.count >= QUOTAS_MAX) {
+        } else if (count_settings(kafka_view(s)) >= QUOTAS_MAX) {
             why = "the cluster has too many settings";
         } else {
             topo_cmd_config_put(&items[kind].proposal.command, slice_of(name.data, name.len - 1),

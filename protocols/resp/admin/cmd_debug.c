@@ -287,7 +287,7 @@ static void debug_reload_options(struct exec *x)
             return;
         }
     }
-    if (!flush && !merge && functions_now(x->w)->libraries_count != 0)
+    if (!flush && !merge && functions_totals(x->w).libraries != 0)
         reply_error(&x->r,
                     "ERR Error trying to load the RDB dump: its libraries exist, and MERGE was not given");
     else

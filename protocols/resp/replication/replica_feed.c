@@ -4,7 +4,6 @@
 
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
@@ -36,7 +35,7 @@ struct follower {
     bool streaming;
     uint32_t led; /* partitions led here when it attached */
     uint64_t pinged_us;
-    uint64_t functions_hash; /* of the functions last sent */
+    uint64_t functions_version; /* of the functions last sent */
 };
 
 struct feed {
@@ -358,14 +357,6 @@ static void deliver(struct worker *worker, struct mail *mail)
     follower_unref(fo);
 }
 
-/* Writes the FUNCTION DUMP payload and returns its hash. */
-static uint64_t dump_functions(struct resp_worker *w, struct buf *out)
-{
-    functions_dump(w, out);
-    rdb_payload_end(out, 0);
-    return hash_bytes(out->data, out->len);
-}
-
 static void note_host(struct follower *fo)
 {
     char peer[sizeof(fo->host)], *colon;
@@ -392,7 +383,6 @@ struct follower *feed_attach(struct session *s, bool timed)
 {
     struct resp_front *f = s->w->front;
     struct follower *fo = mem_zalloc(sizeof(*fo));
-    struct buf functions = {0};
 
     *fo = (struct follower){.refs = 2,
                             .feed = f->feed,
@@ -403,8 +393,7 @@ struct follower *feed_attach(struct session *s, bool timed)
                             .selected = FEED_ANY_DB,
                             .s = s,
                             .led = count_led(f),
-                            .functions_hash = dump_functions(s->w, &functions)};
-    buf_fini(&functions);
+                            .functions_version = functions_version(s->w)};
     note_host(fo);
     s->follower = fo;
     mutex_lock(&f->feed->mu);
@@ -437,10 +426,12 @@ static void send_functions(struct follower *fo)
 {
     struct buf payload = {0}, command = {0};
     struct reply r = {.out = &command, .proto = 2};
-    uint64_t hash = dump_functions(fo->w, &payload);
+    uint64_t version = functions_version(fo->w);
 
-    if (hash != fo->functions_hash) {
-        fo->functions_hash = hash;
+    if (version != fo->functions_version) {
+        fo->functions_version = version;
+        functions_dump(fo->w, &payload);
+        rdb_payload_end(&payload, 0);
         reply_array(&r, 4);
         reply_bulk_str(&r, "FUNCTION");
         reply_bulk_str(&r, "RESTORE");

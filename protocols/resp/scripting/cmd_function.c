@@ -1,17 +1,15 @@
 /* FUNCTION and FCALL: https://redis.io/commands/?group=scripting
  *
- * Changes are proposed to the topology one library at a time. The reply is sent once every node has applied
+ * Changes are proposed to the topology (library_change.h). The reply is sent once every node has applied
  * them. */
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/mem.h"
-#include "cluster/topology/commands.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/topology_propose.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/scripting/functions.h"
 #include "protocols/resp/handlers.h"
-#include "protocols/resp/scripting/library_check.h"
+#include "protocols/resp/scripting/library_change.h"
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/scripting/script.h"
 #include "rdb/crc64.h"
@@ -21,26 +19,18 @@ enum { RDB_FUNCTION2 = 245 }; /* opcode before each library in a payload */
 
 /* ---- LOAD, DELETE, FLUSH ---- */
 
-static void change_put(struct change *c, struct slice library, struct slice code)
+/* The reply is `name`, or OK if that is SLICE_NONE. */
+static void propose(struct exec *x, struct change_source *source, struct slice name)
 {
-    struct buf name = {0}, command = {0};
+    struct change *c = change_new(x);
+    struct reply r = change_reply(x, c);
 
-    library_setting(&name, library);
-    topo_cmd_config_put(&command, buf_slice(&name), code);
-    buf_put_lslice(&c->commands, buf_slice(&command));
-    buf_fini(&name);
-    buf_fini(&command);
-}
-
-static void change_delete(struct change *c, struct slice library)
-{
-    struct buf name = {0}, command = {0};
-
-    library_setting(&name, library);
-    topo_cmd_config_delete(&command, buf_slice(&name));
-    buf_put_lslice(&c->commands, buf_slice(&command));
-    buf_fini(&name);
-    buf_fini(&command);
+    c->source = source;
+    if (name.data == NULL)
+        reply_ok(&r);
+    else
+        reply_bulk(&r, name);
+    change_start(x, c);
 }
 
 /* Cluster clients send LOAD and DELETE to every node, but here the first one applies to all nodes. */
@@ -64,11 +54,9 @@ void cmd_function_load(struct exec *x)
 {
     struct slice code = x->argv[x->argc - 1], name;
     struct buf why = {0};
-    struct change_guard *trial;
-    struct library *existing;
-    struct change *c;
-    struct reply r;
-    bool replace = false, same;
+    struct change_source *source;
+    struct topo_library existing;
+    bool replace = false, exists, same;
 
     for (uint32_t i = 2; i < x->argc - 1; i++) {
         if (!exec_arg_is(x, i, "replace")) {
@@ -84,9 +72,9 @@ void cmd_function_load(struct exec *x)
     }
     if (!library_name(code, &name, &why))
         goto refused;
-    existing = library_find(functions_now(x->w), name);
-    same = existing != NULL && slice_eq(existing->code, code);
-    if (existing != NULL && !replace && !(same && may_be_repeated(x))) {
+    exists = topo_library_find(functions_view(x->w), name, &existing);
+    same = exists && slice_eq(existing.source, code);
+    if (exists && !replace && !(same && may_be_repeated(x))) {
         buf_printf(&why, "Library '%.*s' already exists", (int)name.len, (const char *)name.data);
         goto refused;
     }
@@ -96,15 +84,10 @@ void cmd_function_load(struct exec *x)
         reply_bulk(&x->r, name);
         return;
     }
-    trial = library_check(x->w, &code, 1, replace ? LIBRARIES_REPLACE : LIBRARIES_APPEND, &why);
-    if (trial == NULL)
+    source = library_change_load(x->w, code, replace, &why);
+    if (source == NULL)
         goto refused;
-    c = change_new(x);
-    c->guard = trial;
-    change_put(c, name, code);
-    r = change_reply(x, c);
-    reply_bulk(&r, name);
-    change_start(x, c);
+    propose(x, source, name);
     buf_fini(&why);
     return;
 refused:
@@ -123,37 +106,19 @@ static bool refuse_stale_view(struct exec *x)
 
 void cmd_function_delete(struct exec *x)
 {
-    struct change *c;
-    struct reply r;
+    struct topo_library l;
 
-    if (library_find(functions_now(x->w), x->argv[2]) == NULL && !may_be_repeated(x)) {
+    if (!topo_library_find(functions_view(x->w), x->argv[2], &l) && !may_be_repeated(x)) {
         if (!refuse_stale_view(x))
             reply_error(&x->r, "ERR Library not found");
         return;
     }
-    c = change_new(x);
-    change_delete(c, x->argv[2]);
-    r = change_reply(x, c);
-    reply_ok(&r);
-    change_start(x, c);
-}
-
-/* Deletes all libraries except `names`. */
-static void delete_others(const struct functions *fs, struct change *c, const struct slice *names, uint32_t n)
-{
-    LIST_FOREACH (node, &fs->libraries) {
-        struct slice name = LIST_ENTRY(node, struct library, node)->name;
-
-        if (!library_is_among(names, n, name))
-            change_delete(c, name);
-    }
+    propose(x, library_change_delete(x->w, x->argv[2]), SLICE_NONE);
 }
 
 void cmd_function_flush(struct exec *x)
 {
-    const struct functions *fs = functions_now(x->w);
-    struct change *c;
-    struct reply r;
+    struct topo_library first;
 
     if (x->argc > 3) {
         arity_error(x);
@@ -165,31 +130,26 @@ void cmd_function_flush(struct exec *x)
     }
     if (refuse_stale_view(x))
         return;
-    if (fs->libraries_count == 0) {
+    if (topo_library_after(functions_view(x->w), SLICE_NONE, &first))
+        propose(x, library_change_flush(x->w), SLICE_NONE);
+    else
         reply_ok(&x->r);
-        return;
-    }
-    c = change_new(x);
-    delete_others(fs, c, NULL, 0);
-    r = change_reply(x, c);
-    reply_ok(&r);
-    change_start(x, c);
 }
 
 /* ---- LIST, STATS ---- */
 
-static void reply_function(struct exec *x, const struct function *f)
+static void reply_function(struct exec *x, const struct topo_function *f)
 {
     size_t at, n = 0;
 
     reply_map(&x->r, 3);
     reply_bulk_str(&x->r, "name");
-    reply_bulk_str(&x->r, f->name);
+    reply_bulk(&x->r, f->name);
     reply_bulk_str(&x->r, "description");
-    if (f->description == NULL)
+    if (f->description.data == NULL)
         reply_null(&x->r);
     else
-        reply_bulk_str(&x->r, f->description);
+        reply_bulk(&x->r, f->description);
     reply_bulk_str(&x->r, "flags");
     at = reply_deferred_begin(&x->r);
     for (unsigned i = 0; script_flag_name(i) != NULL; i++) {
@@ -201,22 +161,59 @@ static void reply_function(struct exec *x, const struct function *f)
     reply_deferred_set(&x->r, at, n);
 }
 
+struct listing {
+    struct exec *x;
+    struct slice pattern;
+    bool with_code;
+    size_t count;
+};
+
+static void reply_library(const struct topo_library *l, void *arg)
+{
+    struct listing *listing = arg;
+    struct exec *x = listing->x;
+    struct slice name = l->name, functions = functions_of_library(x->w, l);
+    struct topo_function f;
+    struct buf why = {0};
+    size_t count = 0;
+
+    if (listing->pattern.data != NULL && !slice_glob(listing->pattern, l->name, true))
+        return;
+    (void)library_name(l->source, &name, &why); /* in its original case */
+    buf_fini(&why);
+    for (struct reader r = reader_of(functions); topo_function_next(&r, &f);)
+        count++;
+    reply_map(&x->r, listing->with_code ? 4 : 3);
+    reply_bulk_str(&x->r, "library_name");
+    reply_bulk(&x->r, name);
+    reply_bulk_str(&x->r, "engine");
+    reply_bulk_str(&x->r, "LUA");
+    reply_bulk_str(&x->r, "functions");
+    reply_array(&x->r, count);
+    for (struct reader r = reader_of(functions); topo_function_next(&r, &f);)
+        reply_function(x, &f);
+    if (listing->with_code) {
+        reply_bulk_str(&x->r, "library_code");
+        reply_bulk(&x->r, l->source);
+    }
+    listing->count++;
+}
+
 void cmd_function_list(struct exec *x)
 {
-    const struct functions *fs = functions_now(x->w);
-    struct slice pattern = SLICE_NONE;
-    bool with_code = false;
-    size_t at, n = 0;
+    const struct topology *v = functions_view(x->w);
+    struct listing listing = {.x = x};
+    size_t at;
 
     for (uint32_t i = 2; i < x->argc; i++) {
-        if (!with_code && exec_arg_is(x, i, "withcode")) {
-            with_code = true;
-        } else if (pattern.data == NULL && exec_arg_is(x, i, "libraryname")) {
+        if (!listing.with_code && exec_arg_is(x, i, "withcode")) {
+            listing.with_code = true;
+        } else if (listing.pattern.data == NULL && exec_arg_is(x, i, "libraryname")) {
             if (++i == x->argc) {
                 reply_error(&x->r, "ERR library name argument was not given");
                 return;
             }
-            pattern = x->argv[i];
+            listing.pattern = x->argv[i];
         } else {
             reply_errorf(&x->r, "ERR Unknown argument %.*s", (int)MIN_OF(x->argv[i].len, (size_t)128),
                          (const char *)x->argv[i].data);
@@ -224,32 +221,14 @@ void cmd_function_list(struct exec *x)
         }
     }
     at = reply_deferred_begin(&x->r);
-    LIST_FOREACH (node, &fs->libraries) {
-        const struct library *l = LIST_ENTRY(node, struct library, node);
-
-        if (pattern.data != NULL && !slice_glob(pattern, l->name, true))
-            continue;
-        reply_map(&x->r, with_code ? 4 : 3);
-        reply_bulk_str(&x->r, "library_name");
-        reply_bulk(&x->r, l->name);
-        reply_bulk_str(&x->r, "engine");
-        reply_bulk_str(&x->r, "LUA");
-        reply_bulk_str(&x->r, "functions");
-        reply_array(&x->r, l->count);
-        LIST_FOREACH (k, &l->functions)
-            reply_function(x, LIST_ENTRY(k, struct function, list));
-        if (with_code) {
-            reply_bulk_str(&x->r, "library_code");
-            reply_bulk(&x->r, l->code);
-        }
-        n++;
-    }
-    reply_deferred_array(&x->r, at, n);
+    (void)functions_sync(x->w, v);
+    topo_each_library(v, reply_library, &listing);
+    reply_deferred_array(&x->r, at, listing.count);
 }
 
 void cmd_function_stats(struct exec *x)
 {
-    const struct functions *fs = functions_now(x->w);
+    struct functions_totals totals = functions_totals(x->w);
 
     reply_map(&x->r, 2);
     reply_bulk_str(&x->r, "running_script");
@@ -259,21 +238,22 @@ void cmd_function_stats(struct exec *x)
     reply_bulk_str(&x->r, "LUA");
     reply_map(&x->r, 2);
     reply_bulk_str(&x->r, "libraries_count");
-    reply_int(&x->r, fs->libraries_count);
+    reply_int(&x->r, (int64_t)totals.libraries);
     reply_bulk_str(&x->r, "functions_count");
-    reply_int(&x->r, fs->by_name.count);
+    reply_int(&x->r, (int64_t)totals.functions);
 }
 
 /* ---- payloads ---- */
 
+static void dump_library(const struct topo_library *l, void *out)
+{
+    buf_put_u8(out, RDB_FUNCTION2);
+    rdb_put_string(out, l->source);
+}
+
 void functions_dump(struct resp_worker *w, struct buf *out)
 {
-    const struct functions *fs = functions_now(w);
-
-    LIST_FOREACH (n, &fs->libraries) {
-        buf_put_u8(out, RDB_FUNCTION2);
-        rdb_put_string(out, LIST_ENTRY(n, struct library, node)->code);
-    }
+    topo_each_library(functions_view(w), dump_library, out);
 }
 
 void cmd_function_dump(struct exec *x)
@@ -285,13 +265,6 @@ void cmd_function_dump(struct exec *x)
     reply_bulk(&x->r, buf_slice(&b));
     buf_fini(&b);
 }
-
-/* Libraries of a payload; the slices point into `text`. */
-struct restored {
-    struct buf text;
-    struct slice *names, *codes; /* owned arrays */
-    uint32_t count;
-};
 
 static int take_code(const struct rdb_element *e, void *arg)
 {
@@ -311,7 +284,8 @@ static bool is_empty_payload(struct slice payload)
     return crc == crc64(0, payload.data, 2);
 }
 
-static bool read_payload(struct slice payload, struct restored *ret, struct buf *why)
+/* Appends the sources as lslices. */
+static bool read_payload(struct slice payload, struct buf *codes, struct buf *why)
 {
     struct reader r;
     uint8_t type;
@@ -323,23 +297,15 @@ static bool read_payload(struct slice payload, struct restored *ret, struct buf 
     for (;;) {
         if (type != RDB_FUNCTION2)
             return buf_put_str(why, "given type is not a function"), false;
-        if (rdb_value_each(&r, RDB_PUT_STRING, take_code, &ret->text) != 0)
+        if (rdb_value_each(&r, RDB_PUT_STRING, take_code, codes) != 0)
             return buf_put_str(why, "failed loading the given functions payload"), false;
-        ret->count++;
         if (reader_left(&r) == 0)
             break;
         type = reader_u8(&r);
     }
-    ret->names = mem_calloc(ret->count, sizeof(ret->names[0]));
-    ret->codes = mem_calloc(ret->count, sizeof(ret->codes[0]));
-    r = reader_of(buf_slice(&ret->text));
-    for (uint32_t i = 0; i < ret->count; i++) {
-        ret->codes[i] = reader_lslice(&r);
-        if (ret->codes[i].len > LIBRARY_MAX)
+    for (r = reader_of(buf_slice(codes)); reader_left(&r) != 0;)
+        if (reader_lslice(&r).len > LIBRARY_MAX)
             return buf_put_str(why, "a library may have 1019 KiB at most"), false;
-        if (!library_name(ret->codes[i], &ret->names[i], why))
-            return false;
-    }
     return true;
 }
 
@@ -348,11 +314,8 @@ void cmd_function_restore(struct exec *x)
     bool flush = x->argc == 4 && exec_arg_is(x, 3, "flush"),
          replace = x->argc == 4 && exec_arg_is(x, 3, "replace");
     enum library_policy policy = flush ? LIBRARIES_FLUSH : replace ? LIBRARIES_REPLACE : LIBRARIES_APPEND;
-    struct change_guard *trial;
-    struct restored libs = {0};
-    struct buf why = {0};
-    struct change *c;
-    struct reply r;
+    struct change_source *source = NULL;
+    struct buf codes = {0}, why = {0};
 
     if (x->argc > 4) {
         arity_error(x);
@@ -363,34 +326,13 @@ void cmd_function_restore(struct exec *x)
                     "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
         return;
     }
-    if (!read_payload(x->argv[2], &libs, &why))
-        goto refused;
-    for (uint32_t i = 0; i < libs.count && !flush && !replace; i++) {
-        if (library_find(functions_now(x->w), libs.names[i]) != NULL) {
-            buf_printf(&why, "Library %.*s already exists", (int)libs.names[i].len,
-                       (const char *)libs.names[i].data);
-            goto refused;
-        }
-    }
-    trial = library_check(x->w, libs.codes, libs.count, policy, &why);
-    if (trial == NULL)
-        goto refused;
-    c = change_new(x);
-    c->guard = trial;
-    for (uint32_t i = 0; i < libs.count; i++)
-        change_put(c, libs.names[i], libs.codes[i]);
-    if (flush) /* delete last, so that a crash leaves old or new libraries, never none */
-        delete_others(functions_now(x->w), c, libs.names, libs.count);
-    r = change_reply(x, c);
-    reply_ok(&r);
-    change_start(x, c);
-    goto out;
-refused:
-    reply_why(x, &why);
-out:
-    mem_free(libs.names);
-    mem_free(libs.codes);
-    buf_fini(&libs.text);
+    if (read_payload(x->argv[2], &codes, &why))
+        source = library_change_restore(x->w, &codes, policy, &why);
+    if (source == NULL)
+        reply_why(x, &why);
+    else
+        propose(x, source, SLICE_NONE);
+    buf_fini(&codes);
     buf_fini(&why);
 }
 
@@ -398,10 +340,15 @@ out:
 
 void cmd_fcall(struct exec *x)
 {
-    struct functions *fs = functions_now(x->w);
-    const struct function *f = function_find(fs, x->argv[1]);
+    const struct function *f = function_find(x->w, x->argv[1]);
+    struct functions *fs = x->w->functions;
     int64_t keys;
 
+    if (f == NULL && fs->home->spent) {
+        reply_error(&x->r, "OOM there is no memory to load the function's library");
+        functions_drop(x->w);
+        return;
+    }
     if (f == NULL) {
         reply_error(&x->r, "ERR Function not found");
         return;

@@ -209,6 +209,7 @@ enum {
     FLAG_SHEBANG = SCRIPT_SHEBANG,
 };
 
+/* The topology stores the flags of functions by these positions. */
 static const char *const flag_names[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster",
                                          "allow-cross-slot-keys"};
 
@@ -306,7 +307,7 @@ uint32_t script_command_flags(struct resp_worker *w, const struct command *c, co
         no_writes = k != NULL && has_no_writes(slice_of(k->text, k->len));
         mutex_unlock(&s->mutex);
     } else if (c->id == COMMAND_FCALL) {
-        f = function_find(functions_now(w), argv[1]);
+        f = function_find(w, argv[1]);
         no_writes = f != NULL && (f->flags & FLAG_NO_WRITES);
     }
     return no_writes ? c->flags & ~(uint32_t)CMD_MAY_REPLICATE : c->flags;

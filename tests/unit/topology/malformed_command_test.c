@@ -14,12 +14,24 @@
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/policy/parameter.h"
 #include "cluster/topology/acl/rule.h"
+#include "cluster/topology/libraries.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "log/effect.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
+
+static void encode_library(struct buf *b, struct slice s)
+{
+    struct buf functions = {0}, edits = {0};
+
+    topo_function_put(&functions, &(struct topo_function){s, s, 1});
+    topo_library_edit_put(&edits, LIBRARY_ADD, &(struct topo_library){s, s, buf_slice(&functions), 0});
+    topo_cmd_libraries_change(b, &(struct topology){0}, buf_slice(&edits));
+    buf_fini(&functions);
+    buf_fini(&edits);
+}
 
 /* One of each kind; the case of a new one belongs here. */
 static void encode(enum topo_command kind, struct buf *b)
@@ -92,6 +104,7 @@ static void encode(enum topo_command kind, struct buf *b)
         topo_cmd_guard(b, &(struct topology){.level = 6, .min_insync = 2}, TOPO_OF_MIN_INSYNC, SLICE_NONE);
         topo_cmd_cluster_settings(b, 3, 2);
         break;
+    case TOPO_CMD_LIBRARIES_CHANGE: encode_library(b, s); break;
     case TOPO_CMD_CONFIG_DELETE: topo_cmd_config_delete(b, s); break;
     case TOPO_CMD_PARTITIONS_PLACE:
         topo_cmd_partitions_place(b, (struct topo_replica_set[]){set, set}, 2);
@@ -216,6 +229,7 @@ static const struct {
     {TOPO_CMD_TOPIC_CONFIGS_EDIT, 0x58f5195b},
     {TOPO_CMD_ALLOCATE_PRODUCER_IDS, 0x73f64476},
     {TOPO_CMD_CONFIG_PUT, 0x5b408f0e},
+    {TOPO_CMD_LIBRARIES_CHANGE, 0xacdbbd27},
     {TOPO_CMD_CONFIG_DELETE, 0x64d8ec91},
     {TOPO_CMD_CONFIG_EDIT, 0x53f260a6},
     {TOPO_CMD_GUARD, 0x68e5d48c},

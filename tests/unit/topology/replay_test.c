@@ -10,6 +10,7 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/rule.h"
+#include "cluster/topology/libraries.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "log/effect.h"
@@ -249,6 +250,20 @@ static bool put_of_topics(const struct topology *v, enum topo_command kind, stru
     return b->len != 0;
 }
 
+static void put_library(const struct topology *v, struct buf *b)
+{
+    struct topo_library l = {.name = PICK(1, "a", "b"), .source = NAME(2)};
+    struct buf functions = {0}, edits = {0};
+
+    if (bit(0))
+        topo_function_put(&functions, &(struct topo_function){.name = l.source});
+    l.functions = buf_slice(&functions);
+    topo_library_edit_put(&edits, LIBRARY_ADD + dice[3] % 3, &l);
+    topo_cmd_libraries_change(b, v, buf_slice(&edits));
+    buf_fini(&functions);
+    buf_fini(&edits);
+}
+
 static void put_any(const struct topology *v, struct buf *b)
 {
     /* These come more often, or little would be left standing. */
@@ -272,6 +287,8 @@ static void put_any(const struct topology *v, struct buf *b)
             put_change(v, p, b);
         else if (kind == TOPO_CMD_RULES_CHANGE)
             put_rule(b);
+        else if (kind == TOPO_CMD_LIBRARIES_CHANGE)
+            put_library(v, b);
         else if (kind == TOPO_CMD_PARAMETER_PUT || kind == TOPO_CMD_PARAMETER_DELETE)
             put_parameter(kind, b);
         else if (!put_of_nodes(v, kind, b) && !put_of_users(v, kind, b) && !put_of_vhosts(v, kind, b))
@@ -501,7 +518,7 @@ Test(replay, logs_mean_what_they_meant_and_snapshots_say_the_same)
 {
     static const uint32_t sums[EFFECT_LEVEL_MAX + 1] = {
         0,          0,          0x3b541bb4, 0xc90cd4dc, 0xbbfcfceb, 0xa8542dda, 0x9f13c721, 0x41797072,
-        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0x84dee9a3};
+        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0xbc3fe3fe};
 
     for (uint32_t level = 2; level <= EFFECT_LEVEL_MAX; level++) {
         uint32_t sum = sum_of_logs(level);
