@@ -111,14 +111,14 @@ static void sweep(struct functions *fs, const struct topology *v)
 }
 
 /* Below level 14, two stored libraries can have the same function during FUNCTION RESTORE. */
-static bool has_clash(struct functions *fs, const struct topology *v, const struct library *l,
-                      struct buf *why)
+static bool has_clash(struct functions *fs, const struct topology *v, const struct library *l)
 {
     LIST_FOREACH (n, &l->functions) {
         struct function *other = cached_function(fs, LIST_ENTRY(n, struct function, list)->node.key);
 
         if (other != NULL && revalidate(fs, v, other->library)) {
-            buf_printf(why, "Function %s already exists", other->name);
+            DIAG_EVERY(DIAG_WARN, "two libraries have the same function, so only one is usable",
+                       "function=%s", other->name);
             return true;
         }
     }
@@ -135,20 +135,22 @@ static const struct library *load(struct functions *fs, const struct topology *v
         return l;
     sweep(fs, v);
     l = library_load(fs->home, stored->source, true, &why);
-    if (l != NULL && !has_clash(fs, v, l, &why)) {
-        l->version = stored->version;
-        l->checked_index = v->index;
-        insert(fs, l);
-        return l;
+    if (l == NULL) {
+        DIAG_EVERY(DIAG_ERROR, "a function library cannot be used", "name=%.*s error=\"%.*s\"",
+                   (int)stored->name.len, (const char *)stored->name.data, (int)MIN_OF(why.len, (size_t)400),
+                   (const char *)why.data);
+        buf_fini(&why);
+        return NULL;
     }
-    if (l != NULL)
+    if (has_clash(fs, v, l)) {
         library_unref(fs->home, l);
-    library_free(l);
-    DIAG_EVERY(DIAG_ERROR, "a function library cannot be used", "name=%.*s error=\"%.*s\"",
-               (int)stored->name.len, (const char *)stored->name.data, (int)MIN_OF(why.len, (size_t)400),
-               (const char *)why.data);
-    buf_fini(&why);
-    return NULL;
+        library_free(l);
+        return NULL;
+    }
+    l->version = stored->version;
+    l->checked_index = v->index;
+    insert(fs, l);
+    return l;
 }
 
 /* ---- unindexed libraries ---- */
