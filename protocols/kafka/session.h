@@ -384,8 +384,9 @@ void kafka_group_topics(struct kafka_session *s, struct group_topics *ret);     
 /* Whether there is memory for this member to join; for a group's first few there always is: a consumer that restarts joins beside its former self. */
 bool kafka_member_fits(const struct group *g, struct slice member_id, struct slice instance);
 bool kafka_group_subscribes(const struct group *g, struct slice topic);
-/* Offsets that have expired or whose topics are gone, and the groups that have nothing else. Not on a worker. */
-void kafka_groups_forget(struct kafka_front *f, int64_t now_ms);
+/* Offsets that have expired or whose topics are gone, and the groups that have nothing else. Not on a worker.
+ * Only the `periodic` check removes groups that had no offsets. */
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic);
 /* The offset at which the walk of an OffsetCommit or TxnOffsetCommit is; false: it is refused. */
 bool kafka_offset_read(struct kafka_session *s, const struct kafka_iter *w, int64_t now_ms, struct group_offset *ret);
 /* Whether there is memory for what either request adds to the group; offsets that it has can always be replaced. */

@@ -127,14 +127,16 @@ static void retain_all(struct kafka_front *f, int64_t now_ms)
 /* ---- running ------------------------------------------------------------------------------------------ */
 
 /* Also after a topic was deleted, and every time when offsets are kept for less than the period. */
-static bool groups_are_due(struct kafka_front *f)
+static void expire_groups(struct kafka_front *f, int64_t now_ms)
 {
     uint64_t was = f->topic_deletions;
+    bool periodic = f->upkeep_count % OFFSETS_EVERY == 0 ||
+                    CONFIG_GET(f->options.config, kafka_offsets_retention_ms) < OFFSETS_EVERY * 5000;
 
     f->topic_deletions = topology_pin(f->options.topology)->topic_deletions;
     topology_unpin(f->options.topology);
-    return f->topic_deletions != was || f->upkeep_count % OFFSETS_EVERY == 0 ||
-           CONFIG_GET(f->options.config, kafka_offsets_retention_ms) < OFFSETS_EVERY * 5000;
+    if (periodic || f->topic_deletions != was)
+        kafka_groups_forget(f, now_ms, periodic);
 }
 
 static void upkeep_run(struct bg_job *job)
@@ -147,8 +149,7 @@ static void upkeep_run(struct bg_job *job)
     f->upkeep_count++;
     if (f->upkeep_count % RETENTION_EVERY == 0)
         retain_all(f, now_ms);
-    if (groups_are_due(f))
-        kafka_groups_forget(f, now_ms);
+    expire_groups(f, now_ms);
     if (f->upkeep_count % OFFSETS_EVERY == 0)
         kafka_txns_forget(f);
 }

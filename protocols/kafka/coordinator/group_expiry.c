@@ -1,10 +1,11 @@
 /* Expires group state on a background thread: offsets of deleted topics, expired offsets (KIP-211, KIP-496),
- * empty groups whose last offset is gone, and share group state of deleted topics. */
+ * empty groups without offsets, and share group state of deleted topics. */
 #include "protocols/kafka/session.h"
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "protocols/kafka/coordinator/offsets_topic.h"
+#include "stream/group_consumer_heartbeat.h"
 #include "stream/share_state.h"
 #include "stream/txn_offsets.h"
 
@@ -13,6 +14,7 @@ struct sweep {
     struct kafka_group_part *part;
     struct kv_ctx *kv;
     int64_t expired_ms; /* timestamps up to this have expired */
+    bool periodic;
     /* for the current group */
     const struct topology *view;
     const struct group *g;
@@ -56,6 +58,12 @@ static void check_offset(struct slice topic, uint32_t index, const struct group_
     buf_put_be32(&x->to_delete, index);
 }
 
+/* For an empty group without offsets. Kafka removes it at its periodic check, unless it is a share group. */
+static bool is_due_for_removal(const struct sweep *x, const struct group *g)
+{
+    return (x->periodic && !group_is_share(g)) || x->to_delete.len != 0 || g->empty_since_ms <= x->expired_ms;
+}
+
 static void sweep_group(struct group *g, void *arg)
 {
     struct sweep *x = arg;
@@ -69,10 +77,8 @@ static void sweep_group(struct group *g, void *arg)
     topology_unpin(x->f->options.topology);
     if (x->to_delete.len != 0 || x->kept == 0)
         kafka_offsets_topic_touch(x->f, id);
-    /* A group that never had offsets is kept for the offset retention time. One that was never joined is not
-     * stored. */
     if (g->state == GROUP_EMPTY && list_empty(&g->pending) && x->kept == 0 && !txn_offsets_any(x->kv, id) &&
-        !share_topic_any(x->kv, id) && (x->to_delete.len != 0 || g->empty_since_ms <= x->expired_ms)) {
+        !share_topic_any(x->kv, id) && is_due_for_removal(x, g)) {
         group_erase(x->kv, id);
         group_remove(&x->part->groups, g);
         return;
@@ -84,7 +90,7 @@ static void sweep_group(struct group *g, void *arg)
     }
 }
 
-void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
+void kafka_groups_forget(struct kafka_front *f, int64_t now_ms, bool periodic)
 {
     for (uint32_t i = 0; i < partitions_count(f->options.partitions); i++) {
         struct partition *p = partitions_get(f->options.partitions, i);
@@ -92,6 +98,7 @@ void kafka_groups_forget(struct kafka_front *f, int64_t now_ms)
         struct sweep x = {.f = f,
                           .part = &f->parts[i],
                           .kv = &g.kv,
+                          .periodic = periodic,
                           .expired_ms = now_ms - CONFIG_GET(f->options.config, kafka_offsets_retention_ms)};
 
         if (partition_state(p) != PARTITION_OPEN)
