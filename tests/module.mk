@@ -65,3 +65,4 @@ bench-programs:
 lint:
 	$(top_srcdir)/%D%/lint
 EXTRA_DIST += %D%/toolchains/arm64
+EXTRA_DIST += %D%/soak
