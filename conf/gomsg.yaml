@@ -332,13 +332,17 @@ log:
   scrub_interval: 168h
   # Maximum bytes per second that scrubbing reads. Reloadable
   scrub_rate: 16MiB
-  # Interval at which the log cleaner checks whether compacted topics need compaction. Reloadable
+  # Interval at which the log cleaner checks whether topics need a new segment or compaction.
+  # Reloadable
   cleaner_interval: 15s
   # Maximum bytes per second that the log cleaner reads and writes. Reloadable
   cleaner_rate: 64MiB
   # Memory for the keys of one compaction pass, at 48 bytes per key; more keys need more passes.
   # Reloadable
   cleaner_memory: 64MiB
+  # Interval at which files are rewritten to remove deleted keys, deleted records and acknowledged
+  # messages; 0: only to free disk space. Reloadable
+  erase_interval: 1h
   # Maximum number of logs kept memory-mapped for fast small appends
   hot_max: 256
 

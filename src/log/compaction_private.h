@@ -5,6 +5,7 @@
  *   compaction_key_map.c  the last offset of each key
  *   compaction_filter.c   keeps, rewrites or drops one batch; fillers
  *   compaction_swap.c     writes the new segment and swaps it in
+ *   erase_deleted_records.c  removes the records below a topic log's start
  *   queue_compaction.c    compacts queue logs */
 #ifndef GM_LOG_COMPACTION_PRIVATE_H
 #define GM_LOG_COMPACTION_PRIVATE_H
@@ -23,7 +24,8 @@ struct cleaning {
     int64_t due_ms; /* the next delete horizon */
     int64_t not_before_ms;
     int64_t active_base, active_seen_ms, active_first_ms;
-    bool tidy; /* no file of an earlier pass is left */
+    int64_t erased_start, erased_ms; /* of the last erasure below the log start; 0: none */
+    bool tidy;                       /* no file of an earlier pass is left */
 };
 
 struct key_map {
@@ -83,12 +85,21 @@ static inline int pass_pace(const struct pass *p, size_t bytes)
 /* topic_compaction.c */
 bool purges_are_deferred(const struct log *l);
 void pass_begin(struct pass *p); /* copies the segment list */
+struct cleaning *cleaning_of(const struct pass *p);
+int pass_seal_when_old(const struct pass *p, struct cleaning *c);
 int pass_seal(const struct pass *p, const struct segment *active);
 /* Before the first rewrite. `tidy`: no file of an earlier pass is left. */
 int pass_prepare(struct pass *p, bool tidy);
 int pass_rewrite(struct pass *p, const struct segment *segs,
                  uint32_t count);      /* merges them, using p->filter */
 int pass_end(struct pass *p, int err); /* frees the pass; returns the caller's error code */
+
+/* Whether a segment is sealed, checksummed and committed. */
+static inline bool pass_may_rewrite(const struct pass *p, const struct segment *seg)
+{
+    return (seg->flags & (SEG_SUMMED | SEG_LISTED | SEG_GOING)) == (SEG_SUMMED | SEG_LISTED) &&
+           seg->next <= p->committed;
+}
 
 /* compaction_producer_state.c */
 /* Calls `fn` for each batch of a segment until it returns nonzero. Returns ERR_CORRUPT for a bad offset, CRC

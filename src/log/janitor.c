@@ -298,6 +298,7 @@ static void run_job(struct log_store *s, struct job *job)
         break;
     case JOB_UNLINK:
         (void)unlink_segment(s, job->path);
+        journal_erase_later(s);
         release_usage(job);
         if (!ALOADX(&s->may_grow))
             store_refresh_disk(s); /* who was refused waits for it */
@@ -308,6 +309,7 @@ static void run_job(struct log_store *s, struct job *job)
         if (file_remove_tree(path) != 0)
             diag_warn("trash could not be removed", "path=\"%s\"", path);
         mem_free(path);
+        journal_erase_later(s);
         store_refresh_disk(s);
         break;
     }
@@ -344,6 +346,8 @@ void *store_janitor_main(void *arg)
         if (!s->stopping && clock_mono_us() >= deleted_files.due_us) {
             mutex_unlock(&s->mutex);
             deleted_files_check(&deleted_files, s);
+            if (journal_erase_is_due(s))
+                journal_erase(s);
             mutex_lock(&s->mutex);
         }
         job = next_due(s);

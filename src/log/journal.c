@@ -4,17 +4,18 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
-#include "log/journal_erase.h"
 #include "log/private.h"
 
 /* The file grows in steps of ledger_ahead (256 KiB), which is also the most that one log adds to a record. */
 enum { RETIRE_STEPS = 64, STEPS_MAX = 256, RECORD_STEPS_MAX = 16 };
+enum { ERASE_DELAY_US = 5000000 }; /* limits how often the files must grow again */
 
 void journal_init(struct journal *j)
 {
@@ -31,6 +32,7 @@ static void close_file(struct journal_file *f)
         close(f->fd);
     f->fd = -1;
     f->pos = 0;
+    f->erase = false;
 }
 
 void journal_fini(struct journal *j)
@@ -229,9 +231,9 @@ static int empty_file(struct log_store *s, struct journal_file *f)
 {
     int err = 0;
 
-    if (f->fd >= 0 && sync_set_count(&f->paths) != 0)
+    if (f->fd >= 0 && sync_set_count(&f->paths) != 0 && !f->erase)
         err = ALOADX(&s->may_grow) && !file_is_unlinked(f->fd) ? start_generation(s, f) : ERR_NOSPACE;
-    if (err == ERR_NOSPACE) /* deleting needs no space, and frees some */
+    if (err == ERR_NOSPACE || f->erase) /* deleting needs no space, and frees some */
         err = remove_file(s, f);
     if (err == 0) {
         mutex_lock(&s->mutex);
@@ -261,19 +263,6 @@ int journal_checkpoint(struct log_store *s)
     mutex_unlock(&j->flush_mutex);
     j->needs_checkpoint = err != 0;
     buf_fini(&j->record);
-    return err;
-}
-
-int log_store_erase_journal(struct log_store *s)
-{
-    struct journal *j = &s->journal;
-    int err;
-
-    journal_lock(j);
-    err = journal_checkpoint(s);
-    if (err == 0 && (j->active.fd >= 0 || j->retired.fd >= 0))
-        err = journal_remove(s);
-    journal_unlock(j);
     return err;
 }
 
@@ -320,6 +309,44 @@ void journal_checkpoint_retired(struct log_store *s)
     if (j->retired_is_flushed && ALOAD(&s->health) == 0 && empty_file(s, &j->retired) != 0)
         j->needs_checkpoint = true;
     mutex_unlock(&j->flush_mutex);
+    journal_unlock(j);
+}
+
+/* ---- erasing ---- */
+
+void journal_erase_later(struct log_store *s)
+{
+    uint64_t none = 0;
+
+    __atomic_compare_exchange_n(&s->journal.erase_due_us, &none, clock_mono_us() + ERASE_DELAY_US, false,
+                                __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
+}
+
+bool journal_erase_is_due(const struct log_store *s)
+{
+    uint64_t due_us = ALOAD(&s->journal.erase_due_us);
+
+    return due_us != 0 && clock_mono_us() >= due_us;
+}
+
+static bool erase_file(struct log_store *s, struct journal_file *f)
+{
+    f->erase = f->fd >= 0;
+    return !f->erase || sync_set_count(&f->paths) != 0 || remove_file(s, f) == 0;
+}
+
+void journal_erase(struct log_store *s)
+{
+    struct journal *j = &s->journal;
+    bool started;
+
+    journal_lock(j);
+    ASTORE(&j->erase_due_us, 0);
+    started = ALOAD(&s->health) == 0 && erase_file(s, &j->retired) && erase_file(s, &j->active);
+    if (started && !journal_retire(s))
+        started = journal_checkpoint(s) == 0;
+    if (!started || j->active.erase) /* the other file's checkpoint is still pending */
+        journal_erase_later(s);
     journal_unlock(j);
 }
 

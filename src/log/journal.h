@@ -18,7 +18,8 @@
  *   write    lslice path, uvarint position, lslice bytes
  *
  * A checkpoint writes a new random generation, which invalidates all records. The file is overwritten in
- * place, so that a flush changes no metadata. */
+ * place, so that a flush changes no metadata. Invalid records thus stay readable. To erase the copies of
+ * deleted data, the janitor deletes both files a few seconds after a segment was deleted or rewritten. */
 #ifndef GM_LOG_JOURNAL_H
 #define GM_LOG_JOURNAL_H
 
@@ -37,6 +38,7 @@ struct journal_file {
     const char *name;
     int fd; /* -1 until the first record */
     uint64_t generation, pos, size;
+    bool erase;            /* its checkpoint deletes it */
     struct sync_set paths; /* that records refer to; changed under the store's mutex too */
 };
 
@@ -48,6 +50,7 @@ struct journal {
     bool retired_is_flushed; /* under flush_mutex */
     bool needs_checkpoint;   /* a write failed, so a file's content is unknown */
     struct buf record;       /* being built */
+    uint64_t erase_due_us;   /* atomic; 0: not requested */
 };
 
 /* ---- journal.c ---- */
@@ -60,6 +63,11 @@ void journal_unlock(struct journal *j) RELEASE(j->mutex);
 int journal_release_path(struct log_store *s, const char *path);
 /* The janitor's checkpoint. Rounds continue while it fsyncs the files. */
 void journal_checkpoint_retired(struct log_store *s);
+/* Call after records were removed from a log's files. Any thread. */
+void journal_erase_later(struct log_store *s);
+bool journal_erase_is_due(const struct log_store *s);
+/* Deletes the files, or starts the checkpoint that does. If it cannot, it stays requested. */
+void journal_erase(struct log_store *s);
 
 /* ---- journal.c; under journal_lock ---- */
 

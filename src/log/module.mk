@@ -11,7 +11,8 @@ liblog_a_SOURCES += %D%/page_file.c %D%/pager.c %D%/pager.h %D%/pager_private.h
 liblog_a_SOURCES += %D%/delete_replica.h
 liblog_a_SOURCES += %D%/ref.h %D%/queue_compaction.c %D%/queue_compaction.h
 liblog_a_SOURCES += %D%/detect_deleted.c %D%/detect_deleted.h
-liblog_a_SOURCES += %D%/journal.c %D%/journal.h %D%/journal_erase.h %D%/journal_replay.c %D%/sync_set.c %D%/sync_set.h
+liblog_a_SOURCES += %D%/journal.c %D%/journal.h %D%/journal_replay.c %D%/sync_set.c %D%/sync_set.h
 liblog_a_SOURCES += \
 	%D%/retention_hold.c %D%/retention_hold.h
 liblog_a_SOURCES += %D%/imported_batch.h
+liblog_a_SOURCES += %D%/erase_deleted_records.c

@@ -91,6 +91,7 @@ struct segment {
     uint32_t flags;
     uint32_t written, written_crc; /* its first bytes, as far as this process wrote them by system calls, and their sum */
     uint32_t measured;       /* queue_compaction.c: the records that were needed when it was last read, plus one; 0: never */
+    uint32_t erased;         /* queue_compaction.c: so many of its records are known to be settled and to hold no message */
     struct segfile *file;    /* counted; NULL: not open */
     struct log_index *index; /* owned; may be NULL */
 };

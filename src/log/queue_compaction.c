@@ -6,12 +6,14 @@
 #include "log/queue_compaction.h"
 
 #include "log/compaction_private.h"
+#include "log/effect.h"
 
 enum { PASS_SEGMENTS = 4 };
 
 struct sparse_pass {
     struct pass pass;
     const struct log_sparse_rules *rules;
+    struct log_clean_result result;
     uint64_t needed_bytes; /* of the segment that is being measured */
 };
 
@@ -129,23 +131,121 @@ static int compact_some(struct sparse_pass *s, bool *ret_more)
     return err;
 }
 
-int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool *ret_more)
+static bool may_compact(const struct log *l)
+{
+    CHECK(l->kind == LOG_QUEUE);
+    return log_failed(l) == 0 && !log_suspect(l) && log_store_level(l->store) >= LOG_SPARSE_LEVEL;
+}
+
+/* pass_end must follow, also after an error. */
+static int sparse_begin(struct sparse_pass *s, struct log *l, const struct log_sparse_rules *rules)
 {
     static const struct log_clean_rules unpaced;
-    struct log_clean_result result = {0};
-    struct sparse_pass s = {
-        .pass = {.log = l, .rules = &unpaced, .result = &result, .dirfd = -1, .filter = filter_batch},
-        .rules = rules};
-    int err = log_failed(l);
 
-    CHECK(l->kind == LOG_QUEUE);
+    *s = (struct sparse_pass){
+        .pass = {.log = l, .rules = &unpaced, .result = &s->result, .dirfd = -1, .filter = filter_batch},
+        .rules = rules};
+    pass_begin(&s->pass);
+    s->pass.committed = log_hw(l);
+    return s->pass.cuts & 1 ? ERR_AGAIN : rules->begin(rules->arg);
+}
+
+int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool *ret_more)
+{
+    struct sparse_pass s;
+    int err;
+
     *ret_more = false;
-    if (err != 0 || log_suspect(l) || log_store_level(l->store) < LOG_SPARSE_LEVEL)
-        return err;
-    pass_begin(&s.pass);
-    s.pass.committed = log_hw(l);
-    err = s.pass.cuts & 1 ? ERR_AGAIN : rules->begin(rules->arg);
+    if (!may_compact(l))
+        return log_failed(l);
+    err = sparse_begin(&s, l, rules);
     if (err == 0 && is_worthwhile(&s))
         err = compact_some(&s, ret_more);
     return pass_end(&s.pass, err);
+}
+
+/* ---- erasing ---- */
+
+enum { FOUND = 1 };
+
+static int find_settled_message(struct pass *p, void *arg, const struct batch_header *h, const uint8_t *data)
+{
+    const struct log_sparse_rules *rules = ((struct sparse_pass *)arg)->rules;
+    struct record_iter it;
+    struct record r;
+    struct effect e;
+    int rc;
+
+    (void)p;
+    record_iter_init(&it, h, slice_of(data + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE));
+    while ((rc = record_iter_next(&it, &r)) == 1) {
+        if (!rules->needs(rules->arg, r.offset, r.offset + 1) && effect_read(&r, &e) == 0 &&
+            (e.kind == EFFECT_QUEUE_MESSAGE || e.kind == EFFECT_QUEUE_INTENT ||
+             e.kind == EFFECT_QUEUE_REFUSED))
+            return FOUND;
+    }
+    return rc;
+}
+
+static void set_erased(const struct pass *p, int64_t base, uint32_t settled)
+{
+    struct log *l = p->log;
+    int i;
+
+    mutex_lock(log_stripe(l));
+    i = segment_find(l, base);
+    if (i >= 0 && seg_at(l, (uint32_t)i)->base == base && ALOAD(&l->cuts) == p->cuts)
+        seg_at(l, (uint32_t)i)->erased = settled;
+    mutex_unlock(log_stripe(l));
+}
+
+static int erase_segment(struct sparse_pass *s, const struct segment *seg)
+{
+    struct pass *p = &s->pass;
+    int err = pass_read(p, seg, find_settled_message, s);
+
+    if (err != FOUND)
+        return err;
+    if (seg->next > p->start && pass_may_rewrite(p, seg)) {
+        err = pass_prepare(p, false);
+        return err != 0 ? err : pass_rewrite(p, seg, 1);
+    }
+    err = seg->flags & SEG_SEALED ? 0 : pass_seal(p, seg);
+    log_drop_passed(p->log); /* an empty queue needs no rewrite */
+    return err != 0 ? err : ERR_BUSY;
+}
+
+static int erase_next(struct sparse_pass *s, int64_t *from)
+{
+    for (uint32_t i = 0; i < s->pass.seg_count && s->pass.segs[i].base < s->rules->below; i++) {
+        const struct segment *seg = &s->pass.segs[i];
+        struct log_segment_info info = {.base = seg->base, .next = seg->next};
+        uint32_t settled;
+        int err;
+
+        if (seg->base < *from)
+            continue;
+        settled = (uint32_t)(seg->next - seg->base - s->rules->count(s->rules->arg, &info));
+        if (settled == seg->erased)
+            continue;
+        err = erase_segment(s, seg);
+        if (err == 0) {
+            set_erased(&s->pass, seg->base, settled);
+            *from = seg->base + 1;
+        }
+        return err;
+    }
+    *from = INT64_MAX;
+    return 0;
+}
+
+int log_erase_settled(struct log *l, const struct log_sparse_rules *rules, int64_t *from)
+{
+    struct sparse_pass s;
+    int err;
+
+    if (!may_compact(l))
+        return ERR_CANCELLED;
+    err = sparse_begin(&s, l, rules);
+    return pass_end(&s.pass, err != 0 ? err : erase_next(&s, from));
 }

@@ -25,6 +25,10 @@ struct log_sparse_rules {
 /* Compacts a few segments. Sets *ret_more if it should be called again soon. Returns ERR_AGAIN if the log
  * changed meanwhile. The log is consistent after any error. */
 int log_compact_sparse(struct log *l, const struct log_sparse_rules *rules, bool *ret_more);
+/* Removes the settled messages of one segment, however few they are. `count` must not return -1, and segments
+ * that begin at `below` or later are left alone. Advances *from, which starts at 0, and sets it to INT64_MAX at
+ * the end. ERR_BUSY: repeat the call shortly. */
+int log_erase_settled(struct log *l, const struct log_sparse_rules *rules, int64_t *from);
 
 /* Whether compaction has removed records of this batch. */
 static inline bool batch_is_compacted(const struct batch_header *h)

@@ -2,9 +2,15 @@
 #ifndef GM_LOG_REF_H
 #define GM_LOG_REF_H
 
+#include <stdint.h>
+
 struct log;
+struct log_store;
 
 void log_ref(struct log *l);
 void log_unref(struct log *l);
+
+/* As log_open, but NULL unless the store has this log: it never recreates a deleted one. */
+struct log *log_open_existing(struct log_store *s, const char *dir, uint64_t log_id);
 
 #endif

@@ -251,6 +251,7 @@ int ledger_now(struct log_store *s, const struct buf *entries)
     before = all.len;
     buf_put_slice(&all, buf_slice(entries));
     err = ledger_append(s, &all);
+    journal_erase_later(s); /* the caller truncates or rewrites segments */
     if (err != 0 && before > 0) {
         mutex_lock(&s->mutex);
         buf_put(&later, all.data, before);
@@ -394,6 +395,7 @@ static int cut_files(struct log *l, uint32_t i, int64_t end, uint64_t pos, int64
     if (seg->flags & SEG_SEALED)
         l->sealed_bytes -= seg->bytes;
     seg->flags = 0;
+    seg->erased = 0;
     seg->written = seg->written_crc = 0;
     while (seg->index != NULL && seg->index->n > 0 && seg->index->e[seg->index->n - 1].pos >= pos)
         seg->index->n--;

@@ -897,6 +897,27 @@ int log_open(struct log_store *s, const struct log_options *o, struct log **ret)
     return ALOAD(&l->ready) ? ALOAD(&l->failed) : 0;
 }
 
+struct log *log_open_existing(struct log_store *s, const char *dir, uint64_t log_id)
+{
+    void (*opened)(void *arg, struct log *l, uint64_t log_id) = NULL;
+    void *opened_arg = NULL;
+    struct log *l;
+
+    mutex_lock(&s->table_mutex);
+    l = log_table_find(s, dir);
+    if (l != NULL && l->log_id != log_id)
+        l = NULL;
+    if (l != NULL) {
+        log_ref(l);
+        opened = l->opens++ == 0 ? s->opened : NULL;
+        opened_arg = s->opened_arg;
+    }
+    mutex_unlock(&s->table_mutex);
+    if (opened != NULL)
+        opened(opened_arg, l, log_id);
+    return l;
+}
+
 static void close_files(struct log *l)
 {
     struct segfile *active;

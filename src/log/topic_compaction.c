@@ -134,7 +134,7 @@ void pass_begin(struct pass *p)
     p->cleaned = cleaned_of(p->segs, p->seg_count);
 }
 
-static struct cleaning *cleaning_of(const struct pass *p)
+struct cleaning *cleaning_of(const struct pass *p)
 {
     struct log *l = p->log;
 
@@ -163,7 +163,7 @@ int pass_seal(const struct pass *p, const struct segment *active)
 
 /* Measures age by this node's clock or by record timestamps. Old timestamps alone are not enough, or a client
  * that sends them would cause a new segment at every check. */
-static int seal_when_old(const struct pass *p, struct cleaning *c)
+int pass_seal_when_old(const struct pass *p, struct cleaning *c)
 {
     const struct log_clean_rules *r = p->rules;
     const struct segment *active = &p->segs[p->seg_count - 1];
@@ -174,7 +174,7 @@ static int seal_when_old(const struct pass *p, struct cleaning *c)
         return 0;
     if (c->active_base != active->base) {
         c->active_base = active->base;
-        c->active_seen_ms = r->now_ms;
+        c->active_seen_ms = MIN_OF(r->now_ms, log_segment_written_ms(l, active->base));
         c->active_first_ms = first_time(l, active);
     }
     if (!is_older(c->active_seen_ms, r->now_ms, age_ms) &&
@@ -201,6 +201,15 @@ static int64_t cleanable_end(const struct pass *p, int64_t bound)
     return end;
 }
 
+/* The dirty ratio alone could keep a superseded record forever. */
+static bool is_overdue(const struct pass *p, const struct segment *dirty)
+{
+    const struct log_clean_rules *r = p->rules;
+
+    return r->erase_interval_ms != 0 && is_older(log_segment_written_ms(p->log, dirty->base), r->now_ms,
+                                                 MAX_OF(r->segment_ms, r->erase_interval_ms));
+}
+
 static bool is_dirty_enough(const struct pass *p, const struct cleaning *c)
 {
     const struct log_clean_rules *r = p->rules;
@@ -218,7 +227,7 @@ static bool is_dirty_enough(const struct pass *p, const struct cleaning *c)
     if (dirty == 0)
         return false;
     return (double)dirty >= r->dirty_ratio * (double)all || n - first >= DIRTY_MAX ||
-           c->mapped > p->cleaned ||
+           c->mapped > p->cleaned || is_overdue(p, &p->segs[first]) ||
            (r->max_lag_ms != INT64_MAX &&
             is_older(first_time(p->log, &p->segs[first]), r->now_ms, r->max_lag_ms));
 }
@@ -497,7 +506,7 @@ int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_cle
         struct cleaning *c = cleaning_of(&p);
         bool horizon = c->due_ms <= rules->now_ms && !purges_are_deferred(l);
 
-        err = seal_when_old(&p, c);
+        err = pass_seal_when_old(&p, c);
         if (err == 0 && rules->now_ms >= c->not_before_ms && (horizon || is_dirty_enough(&p, c)))
             err = run(&p, c, horizon);
     }

@@ -29,6 +29,7 @@ struct log_clean_rules {
     int64_t min_lag_ms;          /* younger records are left alone */
     int64_t max_lag_ms;          /* older records bypass the dirty ratio; INT64_MAX: never */
     int64_t segment_ms;          /* the active segment is sealed at this age */
+    int64_t erase_interval_ms;   /* log.erase_interval; 0: off */
     double dirty_ratio;          /* fraction of uncompacted bytes that triggers a pass */
     uint64_t segment_bytes;      /* segments are merged up to this size */
     size_t memory_bytes;         /* for the key map; if it fills, the next pass continues */
@@ -51,6 +52,9 @@ struct log_clean_result {
  * Errors: ERR_AGAIN if the log was truncated meanwhile; ERR_CANCELLED; ERR_NOSPACE; ERR_CORRUPT if the log is
  * suspect or has failed; ERR_*. After any error the log is consistent and partly compacted. */
 int log_clean(struct log *l, const struct log_clean_rules *rules, struct log_clean_result *ret);
+/* For a topic with any cleanup policy: seals the active segment if it is old, and removes the records below the
+ * log start from their file. Threads and errors are as above; ERR_BUSY: repeat the call shortly. */
+int log_erase_deleted(struct log *l, const struct log_clean_rules *rules, struct log_clean_result *ret);
 /* Returns the offset below which no aborted record remains and markers may be missing, or 0 if the log was
  * never compacted. It survives restarts. Any thread. */
 int64_t log_cleaned(const struct log *l);

@@ -3,7 +3,6 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "kv/snapshot.h"
-#include "log/journal_erase.h"
 #include "partition/private.h"
 
 #define RETRY_US (UINT64_C(5) * 1000000)
@@ -238,18 +237,7 @@ static bool is_purging(const struct partition *p)
     return ALOADX(&p->cache.on) && ALOADX(&p->cache.purged_end) != ALOADX(&p->cache.purge_end);
 }
 
-static void erase_journal(void *arg, int err)
-{
-    struct partition *p = arg;
-
-    if (err == 0)
-        err = log_store_erase_journal(p->ps->o.store);
-    report_failure(p, err);
-    if (err != 0)
-        ASTOREX(&p->cache.purged_end, 0);
-}
-
-/* Once no segment holds the keys from before the switch, their copies in the commit journal are erased. */
+/* The purge ends once no segment holds the keys from before the switch. */
 static void finish_purge(struct partition *p)
 {
     int64_t end = ALOADX(&p->cache.purge_end);
@@ -258,7 +246,6 @@ static void finish_purge(struct partition *p)
     if (log_segments(p->main, &first, 1) != 0 && first.bytes != 0 && first.base < end)
         return;
     ASTOREX(&p->cache.purged_end, end);
-    partitions_between_snapshots(p->ps, erase_journal, p);
 }
 
 /* Snapshots are small in cache mode. They remove stubs, and the keys from before the switch. */

@@ -99,6 +99,7 @@ struct partition {
     uint64_t snapshot_hold_cpu_max_us; /* atomic */
     uint64_t snapshot_retry_us; /* atomic: maintenance starts none before */
     int64_t snapshot_stood; /* atomic: the high watermark that the last walk waited behind in vain; -1 */
+    int64_t erase_below;        /* atomic: a segment boundary below which the main log must go (erase.h) */
     bool snapshot_asked;        /* atomic: maintenance did, and it is not done */
     uint64_t keys;              /* atomic: as last seen under the lock */
     uint64_t expired_total, evicted_total; /* the same */

@@ -13,6 +13,7 @@
  *   budget     The keys' disk budget is exhausted, and a 32nd of a snapshot's data was deleted.
  *   replicas   A lagging replica has a full disk, and a snapshot would halve what it must copy.
  *              No log is retained.
+ *   erasure    log.erase_interval has passed, and the log is not empty (erase.h).
  *
  * Free space is capped by the keys' disk budget. Logs are measured from their snapshot's offset, because the
  * active segment also holds earlier records. */
@@ -192,6 +193,22 @@ void partition_set_replica_full(struct partition *p, bool full)
         ASTOREX(&p->replica_full, full);
 }
 
+static bool erasure_needs_snapshot(const struct partition *p)
+{
+    int64_t below = ALOADX(&p->erase_below);
+
+    if (below <= MAX_OF(ALOADX(&p->snapshot_start), log_start(p->main)))
+        return false;
+    return below <= MIN_OF(partition_applied(p), log_hw(p->main));
+}
+
+static bool erasure_needs_trim(const struct partition *p)
+{
+    int64_t below = ALOADX(&p->erase_below);
+
+    return log_start(p->main) < below && below <= ALOADX(&p->snapshot_start);
+}
+
 static bool may_start(const struct partition *p, uint64_t now_us)
 {
     return now_us >= ALOADX(&p->snapshot_retry_us) && !ALOADX(&p->snapshot_asked);
@@ -231,11 +248,12 @@ bool snapshots_start_due(struct partitions *ps, uint64_t now_us)
         is_due = (limit == PARTITION_PROPORTIONAL ? garbage >= NODE_GARBAGE_BYTES && reclaimable(p) != 0
                                                   : log >= limit) ||
                  (is_short && log >= each && is_worth_it(p, log, left)) ||
-                 ((is_large || for_replica) && is_halved(p, log)) || frees_exhausted_budget(p);
+                 ((is_large || for_replica) && is_halved(p, log)) || frees_exhausted_budget(p) ||
+                 erasure_needs_snapshot(p);
         if (is_due && partition_snapshot_fits(p)) {
             ASTOREX(&p->snapshot_retry_us, now_us + (is_short || for_replica ? SHORT_RETRY_US : RETRY_US));
             partition_snapshot_due(p);
-        } else if (partition_keep_bytes(p) == 0 && has_segment_to_trim(p)) {
+        } else if ((partition_keep_bytes(p) == 0 && has_segment_to_trim(p)) || erasure_needs_trim(p)) {
             partition_trim(p);
         }
     }

@@ -9,6 +9,7 @@
 #include "base/thread.h"
 #include "kv/snapshot.h"
 #include "log/retention_hold.h"
+#include "partition/erase.h"
 #include "partition/private.h"
 
 #define DURABLE_WAIT_US (60u * 1000000)
@@ -137,7 +138,7 @@ static int cut_log(struct partition *p, int64_t snapshot) NO_THREAD_SAFETY_ANALY
         all += segs[i - 1].bytes;
         if (segs[i - 1].next > start && (segs[i - 1].next > snapshot || all < PIN_BYTES))
             continue;
-        if (kept >= keep) {
+        if (kept >= keep || segs[i - 1].next <= ALOADX(&p->erase_below)) {
             cut = MAX_OF(cut, segs[i - 1].next);
             break;
         }
@@ -190,6 +191,43 @@ static void end_segment(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partit
     if (n > 0)
         wait_applied(p, segs[n - 1].bytes >= SEAL_LEAST ? segs[n - 1].next : segs[n - 1].base);
     mem_free(segs);
+}
+
+/* Seals the active segment whatever its size. Returns the offset at which the next one begins, or 0. */
+static int64_t seal_now(struct partition *p) NO_THREAD_SAFETY_ANALYSIS /* partition_unlock gives it back */
+{
+    struct log_segment_info *segs;
+    int64_t base = 0;
+
+    if (partition_state(p) != PARTITION_OPEN || log_bytes(p->main) == 0)
+        return 0;
+    partition_lock_background(p);
+    mutex_lock(&p->replica_mutex);
+    if (partition_state(p) == PARTITION_OPEN && log_seal(p->main) == 0) {
+        size_t n = log_segments(p->main, NULL, 0);
+
+        segs = mem_calloc(n + 1, sizeof(segs[0]));
+        n = MIN_OF(n, log_segments(p->main, segs, n));
+        base = n == 0 ? 0 : segs[n - 1].base;
+        mem_free(segs);
+    }
+    mutex_unlock(&p->replica_mutex);
+    partition_unlock(p);
+    return base;
+}
+
+/* snapshot_triggers.c does the rest. */
+static void begin_erasing(void *arg, int err)
+{
+    struct partitions *ps = arg;
+
+    for (uint32_t i = 0; err == 0 && i < ps->count && !ALOAD(&ps->stopping); i++)
+        ASTOREX(&ps->all[i].erase_below, partition_role(&ps->all[i]) == PARTITION_NONE ? 0 : seal_now(&ps->all[i]));
+}
+
+void partitions_erase_deleted(struct partitions *ps)
+{
+    partitions_between_snapshots(ps, begin_erasing, ps);
 }
 
 /* The snapshot gets its name only while the walk's ground is still there, and counts only when it was there until
@@ -365,8 +403,12 @@ static int serve(struct partitions *ps, const struct snapshot_request *r)
     for (uint32_t i = 0; i < ps->count && !ALOAD(&ps->stopping); i++) {
         struct partition *p = &ps->all[i];
         bool unused = !partition_has_slots(p) && partition_state(p) == PARTITION_OPEN && log_end(p->main) == 0;
-        int one = unused ? 0 : take(p, NULL);
+        int one;
 
+        if (unused)
+            continue;
+        wait_applied(p, seal_now(p)); /* as in Redis, no deleted key remains after SAVE or BGREWRITEAOF */
+        one = take(p, NULL);
         if (err == 0)
             err = one;
     }

@@ -559,10 +559,12 @@ int queue_checkpoint_write(struct queue *q, bool durable)
 
 int queue_checkpoint_write_clean(struct queue *q)
 {
+    /* A checkpoint from while the queue ran has a reservation ahead, which marks messages as redelivered. */
+    bool is_current = q->checkpoint_end == log_end(q->log) && queue_reserve_exact(q) >= MIN_OF(q->reserve_logged, log_end(q->log));
     int err;
 
     /* What is not committed may be cut off and written differently, and nobody would notice that the checkpoint is of another log. */
-    if (log_end(q->log) == 0 || q->checkpoint_end == log_end(q->log) || log_hw(q->log) < log_end(q->log))
+    if (log_end(q->log) == 0 || is_current || log_hw(q->log) < log_end(q->log))
         return 0;
     /* Nobody holds a delivery any more: what was passed may have been delivered, in this run or before; what
      * lies ahead surely not. */

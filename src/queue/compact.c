@@ -14,6 +14,7 @@
 #include "base/diag.h"
 #include "log/ref.h"
 #include "log/queue_compaction.h"
+#include "queue/erase.h"
 #include "queue/feature_state_checkpoint.h"
 
 enum { DELAY_MS = 3000, BUSY_MS = 50, ROUNDS = 3, RECLAIM_BYTES = 32 << 10 };
@@ -44,6 +45,17 @@ static bool needs(void *arg, int64_t from, int64_t to)
     return to > q->acks.end || ackmap_count_live(&q->acks, from, to) != 0 || queue_relay_needs(q, from, to);
 }
 
+static int64_t count_within(const struct queue *q, const struct log_segment_info *s)
+{
+    int64_t known = MIN_OF(s->next, q->acks.end);
+
+    if (known <= s->base)
+        return s->next - s->base;
+    return (int64_t)(ackmap_count_live(&q->acks, s->base, known) +
+                     queue_relay_count_within(q, s->base, known)) +
+           s->next - known;
+}
+
 /* In the delivered range, a few settled records may hold most of the bytes. Beyond it, settled records are
  * mostly short acks, which do not justify reading a backlog. */
 static int64_t count_if_sparse(const struct queue *q, const struct log_segment_info *s)
@@ -52,9 +64,7 @@ static int64_t count_if_sparse(const struct queue *q, const struct log_segment_i
 
     if (known <= s->base || s->bytes < q->table->options.segment_bytes / (s->active ? LOG_SPARSE_TAIL : 256))
         return -1;
-    needed =
-        (int64_t)(ackmap_count_live(&q->acks, s->base, known) + queue_relay_count_within(q, s->base, known));
-    needed += s->next - known;
+    needed = count_within(q, s);
     if (s->base >= q->reserve_logged)
         return needed <= records / 8 ? needed : -1;
     return needed < records - records / 64 ? needed : -1;
@@ -189,6 +199,49 @@ void queue_compactions_free(struct queue_table *t)
 {
     LIST_FOREACH_SAFE (n, &t->compactions)
         request_free(LIST_ENTRY(n, struct request, node));
+}
+
+/* ---- erase.h ---- */
+
+struct log *queue_open_existing_log(const struct queue_table *t, uint64_t id)
+{
+    struct log *l;
+    char dir[64];
+
+    queue_dir(t, id, dir, sizeof(dir));
+    l = log_open_existing(t->options.store, dir, id);
+    if (l == NULL || (log_recover(l) == 0 && log_failed(l) == 0 && log_bytes(l) != 0))
+        return l;
+    log_close(l);
+    return NULL;
+}
+
+void queue_request_checkpoint(struct queue *q)
+{
+    if (q->failed == 0 && q->checkpoint == NULL)
+        queue_checkpoint_renew(q);
+}
+
+static int64_t count_always(void *arg, const struct log_segment_info *s)
+{
+    return count_within(((const struct request *)arg)->state, s);
+}
+
+int queue_erase_settled(struct queue_table *t, uint64_t id, struct log *log, int64_t below, int64_t *from)
+{
+    struct request r = {.log = log};
+    struct log_sparse_rules rules = {load_checkpoint, count_always, needs, &r, below};
+    struct queue_spec spec;
+    int err;
+
+    if (atomic_exchange(&busy, true))
+        return ERR_BUSY;
+    queue_spec_init(&spec, id);
+    r.state = queue_new(t, &spec);
+    err = log_erase_settled(log, &rules, from);
+    queue_free(r.state);
+    atomic_store(&busy, false);
+    return err;
 }
 
 /* ---- idle queues ---- */

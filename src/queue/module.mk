@@ -5,3 +5,4 @@ libqueue_a_SOURCES = %D%/compact.c %D%/deduplication.c %D%/compact_delayed.c %D%
 	%D%/dead_letter_backlog.c %D%/dead_letters.h %D%/message.c %D%/message.h %D%/open.c %D%/pending.c %D%/publish.c %D%/queue.h %D%/reader.c %D%/ready.c \
 	%D%/dead_letter_target_dedup.c %D%/recover.c %D%/priority.c %D%/reconfigure.c %D%/delivery_count.c %D%/settle.c %D%/table.c %D%/take.c %D%/timer_heap.c %D%/timer_heap.h
 libqueue_a_SOURCES += %D%/demand.h %D%/replica_size.h
+libqueue_a_SOURCES += %D%/erase.h

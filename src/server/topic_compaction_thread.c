@@ -1,42 +1,52 @@
-/* The log cleaner (nice 10). Compacts this node's replicas of compacted topics one at a time, then sleeps. A
- * rate-limited pass may take minutes, so it has its own thread. Each replica cleans its own log
- * (src/log/topic_compaction.h). */
+/* The log cleaner (nice 10). Every log.cleaner_interval, it rolls and compacts this node's replicas of topics
+ * and erases their deleted records (src/log/topic_compaction.h). Every log.erase_interval, it erases deleted keys and
+ * settled messages. A rate-limited pass may take minutes, so it has its own thread. */
+#include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "log/topic_compaction.h"
+#include "partition/erase.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
+#include "server/erase_messages.h"
 #include "server/internal.h"
 
-#define AHEAD_US 20000  /* how far it may run ahead of its rate before it sleeps */
-#define POLL_US 1000000 /* how often to check whether the interval has changed */
+#define AHEAD_US 20000   /* how far it may run ahead of its rate before it sleeps */
+#define POLL_US 1000000  /* how often to check whether the interval has changed */
+#define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
 
 struct cleaner {
     struct server *server; /* borrowed */
     struct service_thread thread;
-    uint64_t last_us; /* end of the last round; 0: the thread has not run yet */
-    uint64_t paid_us; /* when the I/O done so far is within the rate limit */
+    uint64_t last_us;   /* end of the last round; 0: the thread has not run yet */
+    uint64_t paid_us;   /* when the I/O done so far is within the rate limit */
+    uint64_t erased_us; /* start of the last erasure of keys and messages */
+    struct message_eraser messages;
+    struct map logs; /* during a round: the ids of this node's topic logs */
 };
 
-struct compacted {
+struct cleaned_topic {
     struct cleaner *cleaner; /* borrowed */
     uint64_t id;
     char *name; /* owned */
     uint32_t partitions;
+    bool compacts;
+    bool erase_again;             /* a segment was not ready */
     struct log_clean_rules rules; /* of the current pass */
 };
 
 struct topic_list {
     struct cleaner *cleaner;
-    struct buf topics; /* struct compacted */
+    struct buf topics; /* struct cleaned_topic */
 };
 
 static struct log_clean_rules rules_of(const struct config *cfg, const struct topo_topic *t)
@@ -47,6 +57,7 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
         .min_lag_ms = kafka_topic_number(cfg, t, "min.compaction.lag.ms"),
         .max_lag_ms = kafka_topic_number(cfg, t, "max.compaction.lag.ms"),
         .segment_ms = kafka_topic_number(cfg, t, "segment.ms"),
+        .erase_interval_ms = CONFIG_GET(cfg, log_erase_interval_ms),
         .dirty_ratio = kafka_topic_fraction(t, "min.cleanable.dirty.ratio"),
         .segment_bytes =
             MAX_OF((uint64_t)kafka_topic_number(cfg, t, "segment.bytes"), topo_topic_segment_bytes(t)),
@@ -55,7 +66,7 @@ static struct log_clean_rules rules_of(const struct config *cfg, const struct to
 }
 
 /* Returns false if the topic must not be compacted now. */
-static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret)
+static bool look_up_rules(const struct cleaned_topic *t, struct log_clean_rules *ret)
 {
     struct server *s = t->cleaner->server;
     struct topo_pinned now;
@@ -71,7 +82,7 @@ static bool look_up_rules(const struct compacted *t, struct log_clean_rules *ret
 }
 
 /* A pass stops if changed settings retain records that it could remove. */
-static bool may_continue(const struct compacted *t)
+static bool may_continue(const struct cleaned_topic *t)
 {
     struct log_clean_rules now;
 
@@ -79,44 +90,102 @@ static bool may_continue(const struct compacted *t)
            now.delete_retention_ms <= t->rules.delete_retention_ms;
 }
 
-static bool pace(void *arg, size_t bytes)
+static bool limit_rate(void *arg, size_t bytes)
 {
-    const struct compacted *t = arg;
-    struct cleaner *c = t->cleaner;
+    struct cleaner *c = arg;
     uint64_t now = clock_mono_us(), rate = (uint64_t)CONFIG_GET(c->server->config, log_cleaner_rate);
 
     c->paid_us = MAX_OF(c->paid_us, now - AHEAD_US) + (uint64_t)bytes * 1000000 / rate;
-    return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0) && may_continue(t);
+    return service_thread_sleep(&c->thread, c->paid_us > now + AHEAD_US ? c->paid_us : 0);
+}
+
+static bool pace(void *arg, size_t bytes)
+{
+    const struct cleaned_topic *t = arg;
+
+    return limit_rate(t->cleaner, bytes) && may_continue(t);
 }
 
 static bool collect_topic(const struct topo_topic *t, void *arg)
 {
     struct topic_list *g = arg;
-    struct compacted row = {.cleaner = g->cleaner, .id = t->id, .partitions = t->partitions};
+    struct cleaned_topic row = {.cleaner = g->cleaner,
+                                .id = t->id,
+                                .name = mem_strdup_slice(t->name),
+                                .partitions = t->partitions,
+                                .compacts = topo_topic_is_compacted(t),
+                                .rules.segment_ms =
+                                    kafka_topic_number(g->cleaner->server->config, t, "segment.ms")};
 
-    if (!topo_topic_is_compacted(t))
-        return true;
-    row.name = mem_strdup_slice(t->name);
     buf_put(&g->topics, &row, sizeof(row));
     return true;
 }
 
-static void clean_partition(struct server *s, struct compacted *t, uint32_t index)
+static void collect_log(void *logs, const char *dir, uint64_t log_id)
+{
+    if (strstr(dir, "/topic/") != NULL)
+        (void)map_insert(logs, log_id, sizeof(struct map_slot));
+}
+
+/* NULL unless this node has a usable replica. */
+static struct log *open_replica(struct server *s, const struct cleaned_topic *t, uint32_t index,
+                                bool *ret_follower)
 {
     struct stream_place place = kafka_stream_place(s->kafka, t->id, slice_str(t->name), index, 0);
     struct partition *p = partitions_get(s->partitions, place.partition);
     enum partition_role role = partition_role(p);
+    struct log *l;
+
+    *ret_follower = role == PARTITION_FOLLOWER;
+    if ((role != PARTITION_LEADER && role != PARTITION_FOLLOWER) || partition_state(p) != PARTITION_OPEN)
+        return NULL;
+    return stream_open_log(s->streams, &place, &l) == 0 ? l : NULL;
+}
+
+static bool is_failure(int err)
+{
+    return err != 0 && err != ERR_AGAIN && err != ERR_BUSY && err != ERR_CANCELLED && err != ERR_NOT_FOUND;
+}
+
+static void erase_partition(struct server *s, struct cleaned_topic *t, uint32_t index)
+{
+    struct cleaner *c = t->cleaner;
+    struct log_clean_rules rules = {.now_ms = clock_wall_ms(),
+                                    .max_lag_ms = INT64_MAX,
+                                    .segment_ms = t->rules.segment_ms,
+                                    .erase_interval_ms = CONFIG_GET(s->config, log_erase_interval_ms),
+                                    .pace = limit_rate,
+                                    .arg = c};
+    uint64_t began_us = clock_mono_us();
     struct log_clean_result done;
     struct log *l;
     int err;
 
-    if ((role != PARTITION_LEADER && role != PARTITION_FOLLOWER) || partition_state(p) != PARTITION_OPEN ||
-        !look_up_rules(t, &t->rules) || stream_open_log(s->streams, &place, &l) != 0)
+    /* stream/table.c defines the id. Opening an unused partition would make replication track it. */
+    if (map_lookup(&c->logs, t->id << 20 | index) == NULL ||
+        (l = open_replica(s, t, index, &rules.follower)) == NULL)
+        return;
+    err = log_erase_deleted(l, &rules, &done);
+    log_close(l);
+    t->erase_again |= err == ERR_BUSY;
+    if (done.passed) /* sync rounds wait while a segment is replaced, so leave them half of the time */
+        (void)service_thread_sleep(&c->thread, 2 * clock_mono_us() - began_us);
+    if (is_failure(err))
+        DIAG_EVERY(DIAG_WARN, "cannot roll a segment or erase deleted records", "topic=%s index=%u error=%s",
+                   t->name, index, err_name(err));
+}
+
+static void clean_partition(struct server *s, struct cleaned_topic *t, uint32_t index)
+{
+    struct log_clean_result done;
+    struct log *l;
+    int err;
+
+    if (!look_up_rules(t, &t->rules) || (l = open_replica(s, t, index, &t->rules.follower)) == NULL)
         return;
     t->rules.pace = pace;
     t->rules.arg = t;
     t->rules.now_ms = clock_wall_ms();
-    t->rules.follower = role == PARTITION_FOLLOWER;
     err = log_clean(l, &t->rules, &done);
     log_close(l);
     metrics_add(METRIC_CLEANER_PASSES, done.passed);
@@ -125,40 +194,76 @@ static void clean_partition(struct server *s, struct compacted *t, uint32_t inde
         diag_debug("a topic partition was compacted", "topic=%s index=%u removed=%llu bytes=%llu now=%llu",
                    t->name, index, (unsigned long long)done.records_removed,
                    (unsigned long long)done.bytes_before, (unsigned long long)done.bytes_after);
-    if (err != 0 && err != ERR_AGAIN && err != ERR_CANCELLED && err != ERR_NOT_FOUND)
+    if (is_failure(err))
         DIAG_EVERY(DIAG_WARN, "a topic partition cannot be compacted", "topic=%s index=%u error=%s", t->name,
                    index, err_name(err));
+}
+
+static void each_partition(struct cleaned_topic *t,
+                           void (*fn)(struct server *, struct cleaned_topic *, uint32_t))
+{
+    for (uint32_t i = 0; i < t->partitions && !service_thread_is_stopping(&t->cleaner->thread); i++)
+        fn(t->cleaner->server, t, i);
 }
 
 static void clean_all(struct cleaner *c)
 {
     struct server *s = c->server;
     struct topic_list g = {.cleaner = c};
+    struct cleaned_topic *topics;
+    uint64_t sealed_us;
+    size_t count;
 
     topo_each_topic(topology_pin(s->topology), collect_topic, &g);
     topology_unpin(s->topology);
-    for (size_t at = 0; at < g.topics.len; at += sizeof(struct compacted)) {
-        struct compacted *t = (struct compacted *)(void *)(g.topics.data + at);
-
-        for (uint32_t i = 0; i < t->partitions && !service_thread_is_stopping(&c->thread); i++)
-            clean_partition(s, t, i);
-        mem_free(t->name);
+    log_store_each(s->logs, collect_log, &c->logs);
+    topics = (void *)g.topics.data;
+    count = g.topics.len / sizeof(*topics);
+    for (size_t i = 0; i < count; i++) {
+        if (topics[i].compacts)
+            each_partition(&topics[i], clean_partition);
+        each_partition(&topics[i], erase_partition);
     }
+    sealed_us = clock_mono_us() + SEALED_US;
+    for (size_t i = 0; i < count; i++) {
+        if (topics[i].erase_again && service_thread_sleep(&c->thread, sealed_us))
+            each_partition(&topics[i], erase_partition);
+        mem_free(topics[i].name);
+    }
+    map_fini(&c->logs);
     buf_fini(&g.topics);
+}
+
+/* Returns whether queues are left. */
+static bool erase_if_due(struct cleaner *c, uint64_t now_us)
+{
+    uint64_t interval_us = (uint64_t)CONFIG_GET(c->server->config, log_erase_interval_ms) * 1000;
+
+    if (interval_us != 0 && now_us - c->erased_us >= interval_us) {
+        c->erased_us = now_us;
+        partitions_erase_deleted(c->server->partitions);
+        if (c->messages.queues.len == 0)
+            message_eraser_begin(&c->messages);
+    }
+    if (c->messages.queues.len != 0)
+        message_eraser_step(&c->messages);
+    return c->messages.queues.len != 0;
 }
 
 static uint64_t clean_if_due(void *arg)
 {
     struct cleaner *c = arg;
     uint64_t now_us = clock_mono_us(), due_us;
+    bool erasing;
 
     if (c->last_us == 0) {
         setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
-        c->last_us = now_us;
+        c->last_us = c->erased_us = now_us;
     }
+    erasing = erase_if_due(c, now_us);
     due_us = c->last_us + (uint64_t)CONFIG_GET(c->server->config, log_cleaner_interval_ms) * 1000;
     if (now_us < due_us)
-        return MIN_OF(due_us, now_us + POLL_US);
+        return erasing ? SERVICE_AGAIN : MIN_OF(due_us, now_us + POLL_US);
     clean_all(c);
     c->last_us = clock_mono_us();
     return SERVICE_AGAIN;
@@ -169,6 +274,7 @@ struct cleaner *cleaner_start(struct server *s)
     struct cleaner *c = mem_zalloc(sizeof(*c));
 
     c->server = s;
+    c->messages = (struct message_eraser){.server = s, .thread = &c->thread};
     service_thread_init(&c->thread, "cleaner", clean_if_due, c);
     CHECK(service_thread_wake(&c->thread));
     return c;
@@ -179,5 +285,6 @@ void cleaner_stop(struct cleaner *c)
     if (c == NULL)
         return;
     service_thread_fini(&c->thread);
+    buf_fini(&c->messages.queues);
     mem_free(c);
 }

@@ -188,8 +188,8 @@ static int64_t retained_start(const struct stream *s, const struct log_segment_i
     return start;
 }
 
-/* A partition that is written slowly and steadily has a segment that is neither full nor old for years. Kafka
- * rolls it after segment.ms. Here the start moves behind the batches that would have gone by then. */
+/* A segment can span more than segment.ms, for example if that was lowered. The start then moves past the
+ * batches that a timely roll would have let expire. */
 static void drop_overdue(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
     struct old_batches old;

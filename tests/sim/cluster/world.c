@@ -78,7 +78,9 @@ void machine_start(struct machine *m)
         argv[n++] = mem_printf("--security.encryption_key=%032d", 0);
     if (world.topic_is_corrupt)
         argv[n++] = mem_strdup("--log.scrub_interval=2s");
-    if (feature_is_selected("compaction"))
+    if (world.seed % 4 == 3)
+        argv[n++] = mem_strdup("--log.erase_interval=1s");
+    if (feature_is_selected("compaction") || world.seed % 4 == 3)
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");
     for (const char *const *fixed =
              (const char *const[]){"--http.listen=", "--cluster.secret=sim",

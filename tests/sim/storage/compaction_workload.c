@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <unistd.h>
 
+#include "log/journal.h"
 #include "log/topic_compaction.h"
 #include "sched.h"
 #include "storage.h"
@@ -264,7 +265,12 @@ static void *clean_once(void *arg)
 
     note(r, "cleaned to %lld: %s, %llu records removed", (long long)log_cleaned(the_log), err_name(err),
          (unsigned long long)done.records_removed);
-    if (err != ERR_AGAIN && !(err == ERR_NOSPACE && r->small) &&
+    if (err == 0 && r->subject == &erase_records_subject) {
+        journal_erase(store);
+        err = log_erase_deleted(the_log, &rules, &done);
+        note(r, "erased: %s, %llu records", err_name(err), (unsigned long long)done.records_removed);
+    }
+    if (err != ERR_AGAIN && err != ERR_BUSY && !(err == ERR_NOSPACE && r->small) &&
         !(err == ERR_IO && r->failing && log_failed(the_log) == 0))
         must(r, err);
     ended = true;
@@ -316,6 +322,7 @@ static void do_clean(struct run *r, struct table *t)
         .producer_idle_ms = IDLE_MS,
         .max_lag_ms = INT64_MAX,
         .segment_ms = chance(r, 50) ? 1 : INT64_MAX,
+        .erase_interval_ms = r->subject == &erase_records_subject,
         .dirty_ratio = chance(r, 80) ? 0 : 0.5,
         .segment_bytes = t->opt.segment_bytes,
         .memory_bytes = t->memory_bytes,
@@ -500,6 +507,8 @@ static void act(struct run *r, struct table *t)
         at -= actions[k].weight;
     note(r, "%s [%lld, %lld, %lld)", actions[k].name, (long long)t->start, (long long)t->hw, (long long)t->n);
     actions[k].fn(r, t);
+    if (r->subject == &erase_records_subject && chance(r, 10))
+        do_start(r, t);
 }
 
 /* Without a ledger the files are read as they lie there, and what was cut may be back. But what was sure
@@ -556,3 +565,6 @@ static void live(struct run *r)
 
 const struct subject clean_subject = {
     .name = "clean", .model_bytes = sizeof(struct table), .begin = begin, .live = live};
+/* The same with a start that moves often, and with erasure of what is below it and of the journal. */
+const struct subject erase_records_subject = {
+    .name = "erase-records", .model_bytes = sizeof(struct table), .begin = begin, .live = live};

@@ -7,6 +7,8 @@
 #include <unistd.h>
 
 #include "fake_workers.h"
+#include "log/journal.h"
+#include "queue/erase.h"
 #include "queue/queue.h"
 #include "storage.h"
 
@@ -304,6 +306,24 @@ static void do_tick(struct run *r, struct queue_model *m)
     flush(r, m);
 }
 
+/* Errors are ignored, as in the cleaner: one that matters has failed the log. */
+static void do_erase(struct run *r, struct queue_model *m)
+{
+    int64_t from = 0;
+
+    journal_erase(store);
+    queue_request_checkpoint(queue);
+    do_sync(r, m);
+    do_tick(r, m);
+    for (unsigned steps = (unsigned)draw(r, 10); steps > 0 && from != INT64_MAX; steps--) {
+        int err = queue_erase_settled(table, queue_id(queue), queue_log(queue), INT64_MAX, &from);
+
+        note(r, "erased: %s, up to %lld", err_name(err), (long long)from);
+        if (err == ERR_BUSY)
+            usleep(1000);
+    }
+}
+
 static void live(struct run *r)
 {
     struct queue_model *m = r->model;
@@ -328,7 +348,9 @@ static void live(struct run *r)
     while (steps-- > 0) {
         uint64_t what = draw(r, 100);
 
-        if (what < 40)
+        if (r->subject == &erase_messages_subject && chance(r, 12))
+            do_erase(r, m);
+        else if (what < 40)
             do_publish(r, m);
         else if (what < 55)
             do_get(r, m);
@@ -348,3 +370,6 @@ static void live(struct run *r)
 
 const struct subject queue_subject = {
     .name = "queue", .model_bytes = sizeof(struct queue_model), .begin = begin, .live = live};
+/* The same with erasure of settled messages and of the journal. */
+const struct subject erase_messages_subject = {
+    .name = "erase-messages", .model_bytes = sizeof(struct queue_model), .begin = begin, .live = live};
