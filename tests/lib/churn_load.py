@@ -7,7 +7,7 @@ import contextlib
 import os
 import struct
 
-from amqp_methods import bind, delete_queue, exchange, into, publish_confirmed
+from amqp_methods import bind, delete_queue, exchange, into, publish_confirmed, table
 from kafka_flexible import heartbeat
 from kafka_records import keyed
 from kafka_txn import Brokers, Producer, ask
@@ -27,6 +27,8 @@ OPTIONS = (
     "--log.cleaner_interval=5s",
     "--log.erase_interval=15s",
 )
+# The Raft log stays in memory until it has 4 MiB. Large entries make that cycle much shorter than a run.
+PADDING = table(padding="p" * 40000)
 EXPIRING = {"retention.ms": "5000", "segment.ms": "10000"}
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "5000", "delete.retention.ms": "1000"}
 
@@ -150,7 +152,7 @@ class Churn:
 
     def messages(self):
         with self.amqp() as c:
-            private = c.declare("", durable=False, exclusive=True)[0]
+            private = c.declare("", durable=False, exclusive=True, arguments=PADDING)[0]
             c.consume(private)
             batch = [(queue, os.urandom(2000), b"") for queue in ("work", "work", "expiring", private)]
             refused = publish_confirmed(c, "", batch)

@@ -7,10 +7,11 @@ from itertools import pairwise
 
 KIB, MIB = 1 << 10, 1 << 20
 WINDOWS, MIN_SAMPLES = 3, 16
-# The growth from one window to the next that is still noise.
+# The growth from one window to the next that is still noise. For memory, it also covers bounded histories that
+# take up to an hour to fill: the topology events and the samples of the management API.
 TOLERANCES = {
-    "heap bytes": 768 * KIB,
-    "anonymous bytes": 2 * MIB,
+    "heap bytes": 2 * MIB,
+    "anonymous bytes": 3 * MIB,
     "threads": 2,
     "descriptors": 8,
     "files": 12,
