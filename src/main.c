@@ -2,6 +2,7 @@
  *
  * Exit codes: 0 an orderly end, 1 the server could not start or failed, 2 wrong usage or configuration,
  * 3 the node was removed from its cluster. */
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -123,6 +124,7 @@ int main(int argc, char **argv)
         if (secret != NULL)
             process_argument_hide(secret);
     }
+    json_set_alloc_funcs(mem_alloc, mem_free); /* so that the memory budget sees JSON values */
     code = act(argc, copy, rest);
     mem_free(copy);
     mem_free(rest);

@@ -6,11 +6,26 @@
 
 #include "base/memory_budget.h"
 #include "base/check.h"
+#include "base/large_block.h"
 #include "base/mem.h"
 
-enum { LARGE = 1 << 20 };
-
 const uint8_t reader_nothing[1] = {0};
+
+/* The allocation doubles, but its pages use memory only once they are written. So the capacity rises in
+ * steps, and the memory budget sees each one. */
+static void grow_large(struct buf *b, size_t room)
+{
+    size_t cap = (b->len + room + LARGE_BLOCK - 1) / LARGE_BLOCK * LARGE_BLOCK, size = LARGE_BLOCK;
+
+    if (cap <= b->cap)
+        return;
+    while (size < cap)
+        size *= 2;
+    budget_charge(room);
+    b->data = large_block_grow(b->data, b->cap, size);
+    budget_meter(cap - b->cap);
+    b->cap = cap;
+}
 
 void buf_grow(struct buf *b, size_t room)
 {
@@ -19,8 +34,10 @@ void buf_grow(struct buf *b, size_t room)
     CHECK(room <= SIZE_MAX / 4 && b->len <= SIZE_MAX / 4);
     while (cap - b->len < room)
         cap *= 2;
-    if (GM_UNLIKELY(cap > LARGE))
-        budget_charge(room);
+    if (GM_UNLIKELY(cap > LARGE_BLOCK)) {
+        grow_large(b, room);
+        return;
+    }
     b->data = mem_realloc(b->data, cap);
     b->cap = cap;
 }

@@ -28,6 +28,8 @@ size_t __sanitizer_get_current_allocated_bytes(void); /* mallinfo2 tells nothing
 #endif
 
 #include "base/check.h"
+#include "base/large_block.h"
+#include "base/memory_budget.h"
 
 #ifdef HAVE_JEMALLOC
 /* One arena to begin with; freed pages go back to the system after a second, by a thread of jemalloc's own. */
@@ -149,8 +151,10 @@ void mem_free_at_thread_exit(void **slot)
 
 void *mem_alloc(size_t n)
 {
-    void *p = malloc(n == 0 ? 1 : n);
+    void *p;
 
+    budget_meter(n);
+    p = malloc(n == 0 ? 1 : n);
     CHECK(p != NULL);
     return p;
 }
@@ -162,16 +166,23 @@ void *mem_zalloc(size_t n)
 
 void *mem_calloc(size_t count, size_t size)
 {
-    void *p = calloc(count == 0 ? 1 : count, size == 0 ? 1 : size);
+    void *p;
 
+    budget_meter(count * size);
+    p = calloc(count == 0 ? 1 : count, size == 0 ? 1 : size);
     CHECK(p != NULL);
     return p;
 }
 
 void *mem_realloc(void *old, size_t n)
 {
-    void *p = realloc(old, n == 0 ? 1 : n);
+    size_t before = GM_UNLIKELY(n > LARGE_BLOCK) ? malloc_usable_size(old) : 0;
+    void *p;
 
+    budget_meter(n - MIN_OF(n, before));
+    if (GM_UNLIKELY(before != 0 && n > before))
+        return large_block_grow(old, before, n);
+    p = realloc(old, n == 0 ? 1 : n);
     CHECK(p != NULL);
     return p;
 }

@@ -1,5 +1,6 @@
 #include "base/memory_budget.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,7 +15,21 @@ static struct {
     uint64_t limit, data_limit; /* 0: not set yet */
     uint64_t seen;              /* at the last sample */
     uint64_t claimed;           /* since then */
-} budget;                       /* all atomic */
+    uint64_t upper_bound;       /* the last measurement plus all allocations since, even freed ones */
+    uint64_t reserved;          /* claimed by running requests, and not yet allocated */
+    uint64_t unmapped;
+} budget; /* all atomic */
+
+static _Thread_local struct {
+    bool running, exhausted;
+    uint64_t reserved; /* its part of budget.reserved */
+    uint64_t filling;  /* the last reported allocations, whose pages may not be resident yet */
+} request;
+
+_Thread_local uint64_t budget_unreported;
+
+#define RESERVE_FROM (UINT64_C(1) << 20)
+#define MARGIN_MAX (UINT64_C(16) << 20)
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
@@ -59,14 +74,22 @@ static uint64_t resident(void)
 
 /* The allocator keeps freed memory for a second, so release it first if n more bytes would exceed the limit.
  * That is cheap compared with the large request that causes it. */
-static void sample(uint64_t n, uint64_t limit)
+static uint64_t measure(uint64_t n, uint64_t limit)
 {
-    uint64_t seen = resident();
+    uint64_t seen = resident() + LOAD(budget.unmapped);
 
     if (seen + n > limit) {
         mem_give_back();
-        seen = resident();
+        seen = resident() + LOAD(budget.unmapped);
     }
+    STORE(budget.upper_bound, seen);
+    return seen;
+}
+
+static void sample(uint64_t n, uint64_t limit)
+{
+    uint64_t seen = measure(n, limit);
+
     STORE(budget.claimed, 0);
     STORE(budget.seen, seen);
 }
@@ -119,30 +142,128 @@ bool budget_is_exceeded(void)
     return budget_is_short() && LOAD(budget.seen) > LOAD(budget.limit);
 }
 
-static bool claim(uint64_t n, const uint64_t *limit)
-{
-    uint64_t most = LOAD(*limit);
+/* ---- claims ---- */
 
-    if (most != 0 && budget_used() + n > most) {
-        sample(n, most);
-        if (budget_used() + n > most)
-            return false;
-    }
+/* Leaves a margin for unreported allocations, and for huge pages, which become resident 2 MiB at a time. */
+static uint64_t request_limit(void)
+{
+    uint64_t limit = LOAD(budget.limit);
+
+    return limit - MIN_OF(limit / 32, MARGIN_MAX);
+}
+
+static uint64_t reserved_by_others(void)
+{
+    return LOAD(budget.reserved) - request.reserved;
+}
+
+static void set_reserved(uint64_t n)
+{
+    if (n != request.reserved)
+        __atomic_add_fetch(&budget.reserved, n - request.reserved, __ATOMIC_RELAXED);
+    request.reserved = n;
+}
+
+static bool fits(uint64_t n, uint64_t limit)
+{
+    if (n >= BUDGET_LARGE)
+        n += reserved_by_others();
+    if (limit == 0 || MAX_OF(budget_used(), LOAD(budget.upper_bound)) + n <= limit)
+        return true;
+    sample(n, limit);
+    return budget_used() + n <= limit;
+}
+
+/* Successive checks of a request estimate the same memory, so it reserves only its largest claim. */
+static bool claim(uint64_t n, uint64_t limit)
+{
+    if (!fits(n, limit))
+        return false;
     budget_charge(n);
+    if (request.running && n >= RESERVE_FROM && n > request.reserved) {
+        set_reserved(n);
+        request.filling = 0;
+    }
     return true;
 }
 
 bool budget_claim(uint64_t n)
 {
-    return claim(n, &budget.limit);
+    return claim(n, request_limit());
 }
 
 bool budget_claim_data(uint64_t n)
 {
-    return claim(n, &budget.data_limit);
+    return claim(n, LOAD(budget.data_limit));
+}
+
+bool budget_has_room(uint64_t n)
+{
+    return fits(n, request_limit());
 }
 
 void budget_charge(uint64_t n)
 {
     __atomic_add_fetch(&budget.claimed, n, __ATOMIC_RELAXED);
+}
+
+void budget_add_unmapped(int64_t n)
+{
+    __atomic_add_fetch(&budget.unmapped, (uint64_t)n, __ATOMIC_RELAXED);
+    if (n > 0)
+        budget_meter((uint64_t)n);
+}
+
+/* ---- requests ---- */
+
+void budget_request_begin(void)
+{
+    request.running = true;
+}
+
+void budget_request_end(void)
+{
+    set_reserved(0);
+    request.running = request.exhausted = false;
+}
+
+bool budget_request_is_exhausted(void)
+{
+    return request.exhausted;
+}
+
+uint64_t budget_request_detach(void)
+{
+    uint64_t reserved = request.reserved;
+
+    request.reserved = 0;
+    return reserved;
+}
+
+void budget_request_resume(uint64_t reserved)
+{
+    request.running = true;
+    request.reserved += reserved;
+    request.filling = 0;
+}
+
+void budget_request_abandon(uint64_t reserved)
+{
+    CHECK(__atomic_fetch_sub(&budget.reserved, reserved, __ATOMIC_RELAXED) >= reserved);
+}
+
+void budget_report_allocations(void)
+{
+    uint64_t n = budget_unreported, limit = request_limit();
+    int saved_errno = errno;
+
+    budget_unreported = 0;
+    set_reserved(request.reserved - MIN_OF(request.reserved, request.filling));
+    request.filling = n;
+    if (limit == 0 || __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED) <= limit)
+        return;
+    if (measure(n, limit) + n > limit)
+        request.exhausted = request.running;
+    __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED);
+    errno = saved_errno;
 }

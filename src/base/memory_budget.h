@@ -1,9 +1,12 @@
 /* The node's memory budget. It covers partial requests, values, output and caches, so that clients get errors
  * before the kernel kills the process.
  *
- * Usage is the anonymous resident memory, sampled ten times a second. A large allocation (BUDGET_LARGE or
- * more) is claimed first and counts until the next sample includes it. Small requests therefore cost nothing,
- * and large ones cannot exceed the limit between samples.
+ * Usage is the anonymous resident memory, sampled ten times a second. Between samples, the allocator
+ * (mem.c) and growing buffers (buf.c) report what they hand out. Near the limit this causes a measurement,
+ * releases freed pages, and marks the running request as exhausted, which stops its response.
+ *
+ * Work that cannot stop halfway, such as a write, claims its memory first if that is BUDGET_LARGE or more.
+ * Other threads cannot claim the same memory until the request has allocated it or ended.
  *
  * Any thread. */
 #ifndef GM_BASE_MEMORY_BUDGET_H
@@ -37,5 +40,39 @@ bool budget_claim_data(uint64_t n);
 bool budget_claim(uint64_t n);
 /* Counts an allocation that can no longer be rejected. */
 void budget_charge(uint64_t n);
+/* Whether budget_claim would succeed. */
+bool budget_has_room(uint64_t n);
+/* Adds memory that the process uses without having it mapped, or removes it if negative. */
+void budget_add_unmapped(int64_t n);
+
+/* ---- requests ----
+ *
+ * A dispatcher brackets the work that this thread does for a request. An inner bracket, as when a long
+ * script serves other connections, also ends the outer one. */
+
+void budget_request_begin(void);
+void budget_request_end(void);
+/* One of its allocations has reached the limit. Stays true until the request ends. */
+bool budget_request_is_exhausted(void);
+/* To continue on another thread: detach returns the bytes that are claimed but not yet allocated. Pass them
+ * once to resume, which replaces begin, or to abandon. */
+uint64_t budget_request_detach(void);
+void budget_request_resume(uint64_t reserved);
+void budget_request_abandon(uint64_t reserved);
+
+/* ---- for the allocator ---- */
+
+#define BUDGET_METER_STEP (256u << 10)
+
+extern _Thread_local uint64_t budget_unreported;
+void budget_report_allocations(void);
+
+/* Call before this thread starts to use n more bytes. */
+static inline void budget_meter(uint64_t n)
+{
+    budget_unreported += n;
+    if (__builtin_expect(budget_unreported >= BUDGET_METER_STEP, 0))
+        budget_report_allocations();
+}
 
 #endif

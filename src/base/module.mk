@@ -31,3 +31,4 @@ dist-hook:
 	$(srcdir)/%D%/source_commit $(srcdir) >$(distdir)/.commit || rm -f $(distdir)/.commit
 libbase_a_SOURCES += \
 	%D%/sorted_pairs.c %D%/sorted_pairs.h
+libbase_a_SOURCES += %D%/large_block.c %D%/large_block.h %D%/scratch_file.c %D%/scratch_file.h

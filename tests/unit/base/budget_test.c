@@ -21,7 +21,7 @@ Test(budget, what_passes_has_room_that_data_has_not)
     budget_set(budget_used() + 80 * MIB);
     cr_assert(!budget_claim_data(80 * MIB));
     cr_assert(!budget_is_short(), "what was refused does not count");
-    cr_assert(budget_claim(78 * MIB));
+    cr_assert(budget_claim(73 * MIB));
     cr_assert(!budget_is_short(), "what was claimed may be gone again");
 }
 
