@@ -3,10 +3,14 @@
 #include "partition/memory_accounting.h"
 
 #include "base/engine_budget.h"
+#include "base/mem.h"
 #include "partition/private.h"
 
 #define UNREPORTED_MAX (UINT64_C(512) << 10) /* of all partitions together */
 #define UNREPORTED_SHARE 256                 /* and at most this part of the limit */
+#define MOVE_MIN (UINT64_C(64) << 10)
+
+static uint64_t moves; /* atomic: commands that may have moved more than MOVE_MIN between partitions */
 
 static int64_t change_of(uint64_t *reported, uint64_t bytes)
 {
@@ -48,16 +52,13 @@ static uint64_t excess(const struct partitions *ps)
     return led - MIN_OF(led, limit);
 }
 
-void partition_note_memory(struct partition *p)
+static void publish(struct partition *p, struct kv_memory now)
 {
     struct partition_memory *m = &p->memory;
-    struct kv_memory now;
     uint64_t total, reported;
     bool was_replica;
 
-    if (!kv_memory_changed(p->kv, &now))
-        return;
-    ASTOREX(&m->now.keys, now.keys);
+    ASTORE(&m->now.keys, now.keys);
     ASTOREX(&m->now.outbox, now.outbox);
     ASTOREX(&m->now.internal, now.internal);
     total = now.keys + now.outbox + now.internal;
@@ -70,13 +71,53 @@ void partition_note_memory(struct partition *p)
         partitions_start_eviction(p->ps, excess(p->ps));
 }
 
+void partition_note_memory(struct partition *p)
+{
+    struct kv_memory now;
+
+    if (kv_memory_changed(p->kv, &now))
+        publish(p, now);
+}
+
+/* A value that moves between partitions must never count in both, because that would evict keys. So those
+ * that shrank are published first, and a concurrent measurement starts again. */
+void partitions_note_memory(struct partition_guard *guards, uint32_t n)
+{
+    struct {
+        struct partition *p; /* borrowed */
+        struct kv_memory now;
+    } few[64], *grown = n <= ARRAY_LEN(few) ? few : mem_alloc(n * sizeof(few[0]));
+    uint32_t count = 0;
+    uint64_t freed = 0;
+
+    for (uint32_t i = 0; i < n; i++) {
+        struct partition *p = guards[i].p;
+        uint64_t before = ALOADX(&p->memory.now.keys);
+
+        if (!guards[i].wrote || !kv_memory_changed(p->kv, &grown[count].now))
+            continue;
+        if (grown[count].now.keys > before) {
+            grown[count++].p = p;
+        } else {
+            freed += before - grown[count].now.keys;
+            publish(p, grown[count].now);
+        }
+    }
+    if (count != 0 && freed > MOVE_MIN)
+        __atomic_add_fetch(&moves, 1, __ATOMIC_ACQ_REL);
+    for (uint32_t i = 0; i < count; i++)
+        publish(grown[i].p, grown[i].now);
+    if (grown != few)
+        mem_free(grown);
+}
+
 void partition_release_memory(struct partition *p)
 {
     p->memory.now = (struct kv_memory){0};
     (void)report(p, false);
 }
 
-void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret)
+static void measure(struct partitions *ps, struct partitions_memory *ret)
 {
     *ret = (struct partitions_memory){0};
     for (uint32_t i = 0; i < ps->count; i++) {
@@ -86,12 +127,25 @@ void partitions_measure_memory(struct partitions *ps, struct partitions_memory *
 
         (void)report(p, partition_writes(p));
         if (!is_split_target(p))
-            *(leads ? &ret->led_bytes : &ret->replica_bytes) += ALOADX(&p->memory.now.keys);
+            *(leads ? &ret->led_bytes : &ret->replica_bytes) += ALOAD(&p->memory.now.keys);
         ret->outbox_bytes += ALOADX(&p->memory.now.outbox);
         if (i >= partitions_key_count(ps) || !partition_has_slots(p))
             continue;
         ret->led += leads;
         ret->held += role != PARTITION_NONE;
+    }
+}
+
+void partitions_measure_memory(struct partitions *ps, struct partitions_memory *ret)
+{
+    enum { ATTEMPTS = 4 }; /* moves that are this frequent are small */
+
+    for (unsigned i = 0; i < ATTEMPTS; i++) {
+        uint64_t before = ALOAD(&moves);
+
+        measure(ps, ret);
+        if (ALOAD(&moves) == before)
+            return;
     }
 }
 

@@ -19,5 +19,7 @@ bool partitions_exceed_memory(const struct partitions *ps);
 
 /* The disk space that the largest partition's snapshot needs, and how much of it a running one has used. */
 uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *ret_written);
+/* Publishes the sizes after a command on several partitions. Under their locks. */
+void partitions_note_memory(struct partition_guard *guards, uint32_t n);
 
 #endif

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/change_hook.h"
+#include "partition/memory_accounting.h"
 #include "partition/private.h"
 #include "partition/standby.h"
 
@@ -170,6 +171,8 @@ int partition_leave_set(struct partitions *ps, struct partition_guard *guards, u
         name_participants(guards, n, written);
     err = written == 0 ? 0 : append_all(guards, n);
     partition_tell_left(guards, n, err == 0);
+    if (written > 1)
+        partitions_note_memory(guards, n);
     for (uint32_t i = 0; i < n; i++) {
         if (guards[i].wrote) {
             guards[i].end = log_end(guards[i].main);
