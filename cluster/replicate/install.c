@@ -8,7 +8,7 @@
  * The log is busy meanwhile: what the leader sends for it is dropped, and its position is told when it is done. A broken transfer goes on where it was if the leader still has the same snapshot, and begins anew otherwise. At most
  * two at a time. Whoever follows another leader meanwhile gives up.
  *
- * In cache mode a follower gets the leader's keys in the same way, from memory to memory; its log stays as it is (partition/cache_mode.h).
+ * In cache mode a follower gets the leader's keys in the same way, through scratch files; its log stays as it is (partition/cache_mode.h).
  *
  * An elected replica gets checkpoints from the others in the same way (pull.c). Its partition is
  * closed meanwhile, so it waits for no other transfer, and the pull decides about another try. */
@@ -22,6 +22,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/scratch_file.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 #include "kv/snapshot_cluster_id.h"
@@ -68,7 +69,7 @@ static void end(struct install *i)
     if (i->active)
         __atomic_sub_fetch(&r->all->installs_running[i->seeds], 1, __ATOMIC_RELAXED);
     if (i->fd >= 0)
-        close(i->fd);
+        scratch_file_close(i->fd);
     if (i->l != NULL) {
         i->l->install = NULL;
         i->l->busy = false;
@@ -108,7 +109,7 @@ static void run_write(struct bg_job *job)
 {
     struct install *i = CONTAINER_OF(job, struct install, job);
 
-    i->err = file_pwrite_all(i->fd, i->chunk.data, i->chunk.len, i->pos);
+    i->err = scratch_file_write(i->fd, i->chunk.data, i->chunk.len, i->pos);
 }
 
 static void written(struct bg_job *job)
@@ -169,10 +170,10 @@ static int create(struct install *i, bool keep)
     int err;
 
     if (i->fd >= 0)
-        close(i->fd);
+        scratch_file_close(i->fd);
     i->fd = -1;
     if (i->keys)
-        return resync_image_create(&i->fd);
+        return scratch_file_create(i->r->o.data_dir, i->size, &i->fd);
     if (i->key.kind == LOG_MAIN)
         return partition_snapshot_create(i->l->part->p, i->start, keep, &i->fd);
     dir = mem_printf("%s/%s", i->r->o.data_dir, log_dir(i->l->log));

@@ -19,6 +19,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "base/scratch_file.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
 #include "partition/cache_mode.h"
@@ -137,7 +138,7 @@ static void close_file(struct repl_shard *r, struct ship *s)
 {
     if (s->fd < 0)
         return;
-    close(s->fd);
+    scratch_file_close(s->fd);
     s->fd = -1;
     s->size = 0;
     __atomic_sub_fetch(&r->all->snapshots_open, 1, __ATOMIC_RELAXED);
@@ -316,7 +317,7 @@ static void run_read(struct bg_job *job)
 
     size_t skip = j->pos >= SUM_FROM ? 0 : MIN_OF(j->len, (size_t)(SUM_FROM - j->pos));
 
-    j->err = file_pread_all(j->ship->fd, buf_reserve(&j->bytes, j->len), j->len, j->ship->span.pos + j->pos);
+    j->err = scratch_file_read(j->ship->fd, buf_reserve(&j->bytes, j->len), j->len, j->ship->span.pos + j->pos);
     if (j->err != 0)
         return;
     buf_advance(&j->bytes, j->len);

@@ -22,6 +22,7 @@
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/scratch_file.h"
 #include "kv/bloom.h"
 #include "kv/json.h"
 #include "kv/snapshot_moved_keys.h"
@@ -80,7 +81,7 @@ static void write_bytes(struct walk *w, const void *data, size_t n)
     if (w->err == 0 && w->lock->has_room != NULL && (w->pos + n) / ROOM_STEP != w->pos / ROOM_STEP && !w->lock->has_room(w->lock->arg))
         w->err = ERR_NOSPACE;
     if (w->err == 0)
-        w->err = file_pwrite_all(w->fd, data, n, w->pos);
+        w->err = scratch_file_write(w->fd, data, n, w->pos);
     w->pos += n;
     if (w->err == 0 && w->pos - w->written_back >= WRITEBACK) {
         sync_file_range(w->fd, (off_t)w->written_back, (off_t)(w->pos - w->written_back), SYNC_FILE_RANGE_WRITE);
@@ -621,8 +622,9 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     w->out.len = SNAPSHOT_BLOCK_HEAD;
     w->block = 0;
     buf_clear(&w->value);
-    if (ftruncate(w->fd, 0) != 0)
-        return err_from_errno(errno);
+    w->err = scratch_file_clear(w->fd);
+    if (w->err != 0)
+        return w->err;
     take(w);
     w->kv->walking = true;
     w->kv->walk_restart = false;
@@ -643,7 +645,7 @@ static int walk_once(struct walk *w, const uint8_t cluster_id[16], uint32_t part
     write_footer(w, w->result->end);
     make_header(w, cluster_id, partition, header); /* now that its level is known */
     if (w->err == 0)
-        w->err = file_pwrite_all(w->fd, header, sizeof(header), 0);
+        w->err = scratch_file_write(w->fd, header, sizeof(header), 0);
     w->result->keys = w->keys;
     w->result->bytes = w->pos;
     if (w->err == 0 && fdatasync(w->fd) != 0)

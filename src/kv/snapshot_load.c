@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "kv/state.h"
 
@@ -50,7 +51,7 @@ static int apply_block(void *kv, struct slice payload)
 static int read_header(int fd, uint64_t size, const uint8_t cluster_id[16], uint32_t partition, int64_t start)
 {
     uint8_t h[SNAPSHOT_HEADER];
-    int err = size < SNAPSHOT_HEADER + SNAPSHOT_FOOTER ? ERR_CORRUPT : file_pread_all(fd, h, sizeof(h), 0);
+    int err = size < SNAPSHOT_HEADER + SNAPSHOT_FOOTER ? ERR_CORRUPT : scratch_file_read(fd, h, sizeof(h), 0);
 
     if (err != 0)
         return err == ERR_MORE ? ERR_CORRUPT : err;
@@ -84,7 +85,7 @@ int kv_snapshot_scan(int fd, const uint8_t cluster_id[16], uint32_t partition, i
             err = ERR_CORRUPT;
             break;
         }
-        err = file_pread_all(fd, head, sizeof(head), pos);
+        err = scratch_file_read(fd, head, sizeof(head), pos);
         if (err != 0)
             break;
         n = be32_get(head);
@@ -99,7 +100,7 @@ int kv_snapshot_scan(int fd, const uint8_t cluster_id[16], uint32_t partition, i
             break;
         }
         buf_clear(&block);
-        err = file_pread_all(fd, buf_reserve(&block, n), n, pos + SNAPSHOT_BLOCK_HEAD);
+        err = scratch_file_read(fd, buf_reserve(&block, n), n, pos + SNAPSHOT_BLOCK_HEAD);
         if (err != 0)
             break;
         buf_advance(&block, n);

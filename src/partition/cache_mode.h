@@ -38,13 +38,12 @@ void partition_insert_payloads(struct partition *p, struct buf *batches, size_t 
 /* Frees the payloads below `offset`, which no replica needs from this node any more. */
 void partition_release_payloads(struct partition *p, int64_t offset);
 
-/* A fuzzy snapshot in an anonymous memory file. */
+/* A fuzzy snapshot in a scratch file (base/scratch_file.h). */
 struct resync_image {
     int fd; /* owned */
     int64_t start, end;
     uint64_t bytes;
 };
-int resync_image_create(int *ret_fd);
 /* Runs fn(arg, 0) on the thread that takes snapshots, or fn(arg, ERR_CANCELLED) when the node stops. */
 void partitions_between_snapshots(struct partitions *ps, void (*fn)(void *arg, int err), void *arg);
 /* Call from that callback. Returns ERR_NOT_LEADER unless this node leads in `epoch` throughout. */

@@ -1,20 +1,11 @@
 /* Copies all keys of a cache-mode partition to a follower, or into the log when the mode ends. Both use a
- * snapshot in an anonymous memory file. See cache_mode.h. */
-#include <errno.h>
-#include <sys/mman.h>
-#include <unistd.h>
-
+ * snapshot in a scratch file. See cache_mode.h. */
 #include "base/memory_budget.h"
 #include "base/diag.h"
+#include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "partition/private.h"
 #include "partition/suspend_with_locked_keys.h"
-
-int resync_image_create(int *ret_fd)
-{
-    *ret_fd = memfd_create("gomsg-resync", MFD_CLOEXEC);
-    return *ret_fd < 0 ? err_from_errno(errno) : 0;
-}
 
 /* ---- writing and reading an image ---- */
 
@@ -63,7 +54,7 @@ static int write_image(struct partition *p, bool reserved, int64_t (*end)(void *
                                     .log_end = end,
                                     .arg = &source};
     struct kv_snapshot_result result;
-    int fd, err = resync_image_create(&fd);
+    int fd, err = scratch_file_create(p->ps->o.data_dir, partition_data_bytes(p), &fd);
 
     if (err != 0)
         return err;
@@ -71,7 +62,7 @@ static int write_image(struct partition *p, bool reserved, int64_t (*end)(void *
     if (err == 0)
         *ret = (struct resync_image){fd, result.start, result.end, result.bytes};
     else
-        close(fd);
+        scratch_file_close(fd);
     return err;
 }
 
@@ -120,7 +111,7 @@ int partition_export_keys(struct partition *p, int32_t epoch, struct resync_imag
 
     if (err != 0 || (leads_in(p, epoch) && partition_cuts(p) == cuts))
         return err;
-    close(ret->fd);
+    scratch_file_close(ret->fd);
     return ERR_NOT_LEADER;
 }
 
@@ -201,7 +192,7 @@ static int build_reset(struct partition *p, struct batch_builder *b)
         return err;
     cache_begin_reset(p, b);
     err = read_image(p, &image, (struct key_visitor){add_to_reset, b});
-    close(image.fd);
+    scratch_file_close(image.fd);
     return err;
 }
 

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "base/fileio.h"
+#include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "partition/slot_split.h"
 #include "server/redis_mode/private.h"
@@ -93,12 +94,12 @@ static int fetch_image(struct copy *c)
         c->image.fd = participant_take_image(a->layout->participant);
         return 0;
     }
-    err = resync_image_create(&c->image.fd);
+    err = scratch_file_create(a->server->config->node_data_dir, c->image.bytes, &c->image.fd);
     for (uint64_t at = 0; err == 0 && at < c->image.bytes; at += CHUNK_BYTES) {
         if (!attempt_call_leader(
                 a, (struct layout_request){.op = OP_READ, .partition = c->source, .number = at}))
             return ERR_CANCELLED;
-        err = file_pwrite_all(c->image.fd, a->response.data.data, a->response.data.len, at);
+        err = scratch_file_write(c->image.fd, a->response.data.data, a->response.data.len, at);
     }
     return err;
 }
@@ -114,7 +115,7 @@ bool copy_partition(struct attempt *a, uint32_t source)
     if (err == 0)
         err = kv_snapshot_scan(c.image.fd, cluster_id, source, c.image.start, send_block, &c);
     if (c.image.fd >= 0)
-        close(c.image.fd);
+        scratch_file_close(c.image.fd);
     if (err != 0 && a->status == STEP_DONE)
         return attempt_fail(a, STEP_REFUSED, "cannot read the keys of partition %u: %s", source,
                             err_text(err));

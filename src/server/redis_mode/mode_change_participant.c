@@ -4,6 +4,7 @@
 
 #include "base/fileio.h"
 #include "base/partition_array.h"
+#include "base/scratch_file.h"
 #include "server/redis_mode/private.h"
 
 enum { PURGE_US = 100000, UNCOMMITTED_BYTES = 2 << 20 };
@@ -57,7 +58,7 @@ static bool is_running(const struct export_job *j)
 static void drop_image(struct export_job *j)
 {
     if (j->image.fd >= 0)
-        close(j->image.fd);
+        scratch_file_close(j->image.fd);
     *j = (struct export_job){.image.fd = -1};
 }
 
@@ -154,7 +155,7 @@ static enum step_status read_image(struct participant *p, const struct partition
     if (!has_image(p, source) || at >= p->job.image.bytes)
         return status_of(ERR_NOT_FOUND, ret);
     n = MIN_OF(p->job.image.bytes - at, (uint64_t)CHUNK_BYTES);
-    err = file_pread_all(p->job.image.fd, buf_reserve(&ret->data, n), n, at);
+    err = scratch_file_read(p->job.image.fd, buf_reserve(&ret->data, n), n, at);
     buf_advance(&ret->data, n);
     return status_of(err, ret);
 }

@@ -2,6 +2,7 @@
  * a rename can depend on a key of any slot. */
 #include <unistd.h>
 
+#include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "server/cdc/capture.h"
 #include "server/split/private.h"
@@ -55,7 +56,7 @@ bool split_drop_image(struct splits *all)
     if (all->export.running)
         return false;
     if (all->export.image.fd >= 0)
-        close(all->export.image.fd);
+        scratch_file_close(all->export.image.fd);
     all->export.image.fd = -1;
     return true;
 }
