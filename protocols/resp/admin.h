@@ -21,6 +21,8 @@ struct resp_admin_call {
     struct slice user;     /* logged in as; data NULL: as nobody. The caller's */
     int err;               /* 0: `answer` is JSON, sent as a bulk string; else it is the text of an error reply without "ERR " */
     struct buf answer;     /* the caller's to free */
+    uint64_t file_bytes;   /* not 0: the JSON starts with the contents of `file`, which the caller closes */
+    int file;
 };
 
 /* Given to the front end's options as (admin, admin_arg). Any worker; the call stays the caller's until done. */

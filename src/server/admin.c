@@ -53,133 +53,134 @@ static const struct verb {
     unsigned min, max; /* arguments behind the words */
     bool changes;      /* needs an administrator */
     bool early;        /* also while the node recovers */
-    admin_handler *handle; /* NULL: a step of a backup, whose answer is no JSON, or admin_amqp_change */
+    admin_handler *handle;
+    admin_lister *list; /* neither: a step of a backup, whose answer is no JSON, or admin_amqp_change */
 } verbs[] = {
-    {{"status"}, 0, 0, false, true, admin_status},
-    {{"partitions", "splits"}, 0, 0, false, false, admin_partitions_splits},
-    {{"partitions", "hash"}, 0, 0, false, false, admin_partitions_hash},
-    {{"partitions", "recover"}, 1, 2, true, false, admin_partitions_recover},
-    {{"partitions"}, 0, 0, false, true, admin_partitions},
-    {{"topics", "create"}, 1, 4, true, false, admin_topics_create},
-    {{"topics", "delete"}, 1, 1, true, false, admin_topic_delete},
-    {{"topics"}, 0, 0, false, false, admin_topics},
-    {{"groups", "members"}, 0, 1, false, false, admin_groups_members},
-    {{"groups", "lag"}, 0, 1, false, false, admin_groups_lag},
-    {{"groups", "reset"}, 2, 256, true, false, admin_groups_reset},
-    {{"groups", "delete"}, 1, 1, true, false, admin_groups_delete},
-    {{"groups"}, 0, 0, false, false, admin_groups},
-    {{"keys", "mode"}, 0, 0, false, false, admin_keys_mode},
-    {{"keys", "sink"}, 1, 2, true, false, admin_keys_sink},
-    {{"keys", "unsink"}, 1, 1, true, false, admin_keys_unsink},
-    {{"keys", "sinks"}, 0, 0, false, false, admin_keys_sinks},
-    {{"keys", "lag"}, 1, 1, false, false, admin_keys_lag},
-    {{"shovel", "list"}, 0, 1, false, false, admin_shovel_list},
-    {{"shovel", "enable"}, 1, 2, true, false, admin_shovel_enable},
-    {{"shovel", "restart"}, 1, 2, true, false, admin_shovel_restart},
-    {{"shovel", "delete"}, 1, 2, true, false, admin_shovel_delete},
-    {{"federation", "list"}, 0, 1, false, false, admin_federation_list},
-    {{"federation", "enable"}, 1, 2, true, false, admin_federation_enable},
-    {{"federation", "restart"}, 1, 1, true, false, admin_federation_restart},
-    {{"queues"}, 0, 1, false, false, admin_queues},
-    {{"queue", "create"}, 1, 64, true, false, NULL},
-    {{"queue", "delete"}, 1, 4, true, false, NULL},
-    {{"queue", "purge"}, 1, 2, true, false, NULL},
-    {{"exchange", "list"}, 0, 1, false, true, admin_exchange_list},
-    {{"exchange", "create"}, 1, 64, true, false, NULL},
-    {{"exchange", "delete"}, 1, 3, true, false, NULL},
-    {{"binding", "list"}, 0, 1, false, true, admin_binding_list},
-    {{"binding", "create"}, 3, 64, true, false, NULL},
-    {{"binding", "delete"}, 3, 64, true, false, NULL},
-    {{"outbox"}, 0, 0, false, false, admin_outbox},
-    {{"connections"}, 0, 0, false, true, admin_connections},
-    {{"consumers"}, 0, 1, false, false, admin_consumers},
-    {{"definitions", "export"}, 0, 1, true, false, admin_definitions_export},
-    {{"definitions", "import"}, 1, 2, true, false, admin_definitions_import},
-    {{"version"}, 0, 0, false, true, admin_version},
-    {{"cluster", "status"}, 0, 0, false, true, admin_cluster_status},
-    {{"cluster", "nodes"}, 0, 0, false, true, admin_cluster_nodes},
-    {{"cluster", "partitions"}, 0, 0, false, true, admin_cluster_partitions},
-    {{"cluster", "health"}, 0, 0, false, true, admin_cluster_health},
-    {{"cluster", "events"}, 0, 1, false, true, admin_cluster_events},
-    {{"cluster", "transfer-leader"}, 1, 2, true, false, admin_cluster_transfer_leader},
-    {{"cluster", "form"}, 0, 64, true, true, admin_cluster_form},
-    {{"cluster", "group"}, 0, 0, false, true, admin_cluster_group},
-    {{"cluster", "recover"}, 0, 1, true, true, admin_cluster_recover},
-    {{"cluster", "drain"}, 1, 2, true, false, admin_cluster_drain},
-    {{"cluster", "undrain"}, 1, 1, true, false, admin_cluster_undrain},
-    {{"cluster", "decommission"}, 1, 1, true, false, admin_cluster_decommission},
-    {{"cluster", "replace"}, 2, 2, true, false, admin_cluster_replace},
-    {{"cluster", "forget"}, 1, 1, true, false, admin_cluster_forget},
-    {{"cluster", "rebalance"}, 0, 0, true, false, admin_cluster_rebalance},
-    {{"cluster", "plan"}, 0, 0, false, false, admin_cluster_plan},
-    {{"cluster", "moves"}, 0, 0, false, false, admin_cluster_moves},
-    {{"cluster", "cancel-moves"}, 0, 1, true, false, admin_cluster_cancel_moves},
-    {{"cluster", "throttle-moves"}, 1, 1, true, false, admin_cluster_throttle_moves},
-    {{"cluster", "remove"}, 1, 1, true, false, admin_cluster_remove},
-    {{"doctor"}, 0, 0, false, true, admin_doctor},
-    {{"why"}, 0, 1, false, true, admin_why},
-    {{"top"}, 1, 1, false, false, admin_top},
-    {{"check", "alive"}, 0, 0, false, true, admin_check_alive},
-    {{"check", "ready"}, 0, 0, false, true, admin_check_ready},
-    {{"check", "in-service"}, 0, 0, false, true, admin_check_in_service},
-    {{"check", "healthy"}, 0, 0, false, true, admin_check_healthy},
-    {{"check", "alarms"}, 0, 0, false, false, admin_check_alarms},
-    {{"check", "local-alarms"}, 0, 0, false, false, admin_check_local_alarms},
-    {{"check", "quorum-critical"}, 0, 0, false, false, admin_check_quorum_critical},
-    {{"check", "data"}, 0, 0, false, false, admin_check_data},
-    {{"check", "listener"}, 1, 1, false, false, admin_check_listener},
-    {{"check", "lag"}, 2, 2, false, false, admin_check_lag},
-    {{"check", "backlog"}, 2, 3, false, false, admin_check_backlog},
-    {{"check", "certificates"}, 0, 1, false, true, admin_check_certificates},
-    {{"config", "get"}, 0, 1, false, true, admin_config_get},
-    {{"config", "set"}, 2, 2, true, true, admin_config_set},
-    {{"vhost", "list"}, 0, 0, false, true, admin_vhost_list},
-    {{"vhost", "add"}, 1, 64, true, false, admin_vhost_add},
-    {{"vhost", "trace"}, 1, 2, true, false, admin_vhost_trace},
-    {{"vhost", "delete"}, 1, 1, true, false, admin_vhost_delete},
-    {{"vhost", "queue-type"}, 2, 2, true, false, admin_vhost_queue_type},
-    {{"user", "list"}, 0, 0, false, true, admin_user_list},
-    {{"user", "add"}, 2, 3, true, false, admin_user_add},
-    {{"user", "password"}, 2, 2, true, false, admin_user_password},
-    {{"user", "external"}, 1, 1, true, false, admin_user_external},
-    {{"user", "import"}, 4, 6, true, false, admin_user_import},
-    {{"user", "enable"}, 1, 1, true, false, admin_user_enable},
-    {{"user", "disable"}, 1, 1, true, false, admin_user_disable},
-    {{"user", "tags"}, 1, 2, true, false, admin_user_tags},
-    {{"user", "delete"}, 1, 1, true, false, admin_user_delete},
-    {{"permission", "list"}, 0, 1, false, true, admin_permission_list},
-    {{"permission", "set"}, 2, 5, true, false, admin_permission_set},
-    {{"permission", "clear"}, 2, 2, true, false, admin_permission_clear},
-    {{"permission", "list-topic"}, 0, 1, false, true, admin_permission_list_topic},
-    {{"permission", "set-topic"}, 5, 5, true, false, admin_permission_set_topic},
-    {{"permission", "clear-topic"}, 2, 3, true, false, admin_permission_clear_topic},
-    {{"policy", "list"}, 0, 1, false, true, admin_policy_list},
-    {{"policy", "set"}, 4, 6, true, false, admin_policy_set},
-    {{"policy", "clear"}, 2, 2, true, false, admin_policy_clear},
-    {{"policy", "explain"}, 3, 3, false, true, admin_policy_explain},
-    {{"operator-policy", "list"}, 0, 1, false, true, admin_operator_policy_list},
-    {{"operator-policy", "set"}, 4, 6, true, false, admin_operator_policy_set},
-    {{"operator-policy", "clear"}, 2, 2, true, false, admin_operator_policy_clear},
-    {{"cdc", "enable"}, 2, 16, true, false, admin_cdc_enable},
-    {{"cdc", "list"}, 0, 0, false, false, admin_cdc_list},
-    {{"cdc", "disable"}, 1, 1, true, false, admin_cdc_disable},
-    {{"limit", "list"}, 0, 0, false, true, admin_limit_list},
-    {{"limit", "set"}, 4, 4, true, false, admin_limit_change},
-    {{"limit", "clear"}, 3, 3, true, false, admin_limit_change},
-    {{"acl", "list"}, 0, 1, false, true, admin_acl_list},
-    {{"acl", "add"}, 3, 10, true, false, admin_acl_add},
-    {{"acl", "delete"}, 3, 10, true, false, admin_acl_delete},
-    {{"acl", "explain"}, 3, 9, false, true, admin_acl_explain},
-    {{"link", "list"}, 0, 0, false, false, admin_link_list},
-    {{"link", "create"}, 2, 3, true, false, admin_link_create},
-    {{"link", "throttle"}, 2, 2, true, false, admin_link_throttle},
-    {{"link", "switchover"}, 1, 1, true, false, admin_link_switchover},
-    {{"link", "promote"}, 1, 3, true, false, admin_link_promote},
-    {{"link", "rejoin"}, 1, 2, true, false, admin_link_rejoin},
-    {{"link", "delete"}, 1, 1, true, false, admin_link_delete},
-    {{"backup"}, 1, 6, true, false, NULL},
-    {{"snapshot"}, 0, 0, true, false, admin_snapshot},
-    {{"shutdown"}, 0, 1, true, true, admin_shutdown},
+    {{"status"}, 0, 0, false, true, .handle = admin_status},
+    {{"partitions", "splits"}, 0, 0, false, false, .handle = admin_partitions_splits},
+    {{"partitions", "hash"}, 0, 0, false, false, .handle = admin_partitions_hash},
+    {{"partitions", "recover"}, 1, 2, true, false, .handle = admin_partitions_recover},
+    {{"partitions"}, 0, 0, false, true, .handle = admin_partitions},
+    {{"topics", "create"}, 1, 4, true, false, .handle = admin_topics_create},
+    {{"topics", "delete"}, 1, 1, true, false, .handle = admin_topic_delete},
+    {{"topics"}, 0, 0, false, false, .list = admin_topics},
+    {{"groups", "members"}, 0, 1, false, false, .list = admin_groups_members},
+    {{"groups", "lag"}, 0, 1, false, false, .list = admin_groups_lag},
+    {{"groups", "reset"}, 2, 256, true, false, .handle = admin_groups_reset},
+    {{"groups", "delete"}, 1, 1, true, false, .handle = admin_groups_delete},
+    {{"groups"}, 0, 0, false, false, .list = admin_groups},
+    {{"keys", "mode"}, 0, 0, false, false, .handle = admin_keys_mode},
+    {{"keys", "sink"}, 1, 2, true, false, .handle = admin_keys_sink},
+    {{"keys", "unsink"}, 1, 1, true, false, .handle = admin_keys_unsink},
+    {{"keys", "sinks"}, 0, 0, false, false, .handle = admin_keys_sinks},
+    {{"keys", "lag"}, 1, 1, false, false, .handle = admin_keys_lag},
+    {{"shovel", "list"}, 0, 1, false, false, .handle = admin_shovel_list},
+    {{"shovel", "enable"}, 1, 2, true, false, .handle = admin_shovel_enable},
+    {{"shovel", "restart"}, 1, 2, true, false, .handle = admin_shovel_restart},
+    {{"shovel", "delete"}, 1, 2, true, false, .handle = admin_shovel_delete},
+    {{"federation", "list"}, 0, 1, false, false, .handle = admin_federation_list},
+    {{"federation", "enable"}, 1, 2, true, false, .handle = admin_federation_enable},
+    {{"federation", "restart"}, 1, 1, true, false, .handle = admin_federation_restart},
+    {{"queues"}, 0, 1, false, false, .list = admin_queues},
+    {{"queue", "create"}, 1, 64, true, false, .handle = NULL},
+    {{"queue", "delete"}, 1, 4, true, false, .handle = NULL},
+    {{"queue", "purge"}, 1, 2, true, false, .handle = NULL},
+    {{"exchange", "list"}, 0, 1, false, true, .list = admin_exchange_list},
+    {{"exchange", "create"}, 1, 64, true, false, .handle = NULL},
+    {{"exchange", "delete"}, 1, 3, true, false, .handle = NULL},
+    {{"binding", "list"}, 0, 1, false, true, .list = admin_binding_list},
+    {{"binding", "create"}, 3, 64, true, false, .handle = NULL},
+    {{"binding", "delete"}, 3, 64, true, false, .handle = NULL},
+    {{"outbox"}, 0, 0, false, false, .handle = admin_outbox},
+    {{"connections"}, 0, 0, false, true, .handle = admin_connections},
+    {{"consumers"}, 0, 1, false, false, .list = admin_consumers},
+    {{"definitions", "export"}, 0, 1, true, false, .handle = admin_definitions_export},
+    {{"definitions", "import"}, 1, 2, true, false, .handle = admin_definitions_import},
+    {{"version"}, 0, 0, false, true, .handle = admin_version},
+    {{"cluster", "status"}, 0, 0, false, true, .handle = admin_cluster_status},
+    {{"cluster", "nodes"}, 0, 0, false, true, .handle = admin_cluster_nodes},
+    {{"cluster", "partitions"}, 0, 0, false, true, .handle = admin_cluster_partitions},
+    {{"cluster", "health"}, 0, 0, false, true, .handle = admin_cluster_health},
+    {{"cluster", "events"}, 0, 1, false, true, .handle = admin_cluster_events},
+    {{"cluster", "transfer-leader"}, 1, 2, true, false, .handle = admin_cluster_transfer_leader},
+    {{"cluster", "form"}, 0, 64, true, true, .handle = admin_cluster_form},
+    {{"cluster", "group"}, 0, 0, false, true, .handle = admin_cluster_group},
+    {{"cluster", "recover"}, 0, 1, true, true, .handle = admin_cluster_recover},
+    {{"cluster", "drain"}, 1, 2, true, false, .handle = admin_cluster_drain},
+    {{"cluster", "undrain"}, 1, 1, true, false, .handle = admin_cluster_undrain},
+    {{"cluster", "decommission"}, 1, 1, true, false, .handle = admin_cluster_decommission},
+    {{"cluster", "replace"}, 2, 2, true, false, .handle = admin_cluster_replace},
+    {{"cluster", "forget"}, 1, 1, true, false, .handle = admin_cluster_forget},
+    {{"cluster", "rebalance"}, 0, 0, true, false, .handle = admin_cluster_rebalance},
+    {{"cluster", "plan"}, 0, 0, false, false, .handle = admin_cluster_plan},
+    {{"cluster", "moves"}, 0, 0, false, false, .handle = admin_cluster_moves},
+    {{"cluster", "cancel-moves"}, 0, 1, true, false, .handle = admin_cluster_cancel_moves},
+    {{"cluster", "throttle-moves"}, 1, 1, true, false, .handle = admin_cluster_throttle_moves},
+    {{"cluster", "remove"}, 1, 1, true, false, .handle = admin_cluster_remove},
+    {{"doctor"}, 0, 0, false, true, .handle = admin_doctor},
+    {{"why"}, 0, 1, false, true, .handle = admin_why},
+    {{"top"}, 1, 1, false, false, .handle = admin_top},
+    {{"check", "alive"}, 0, 0, false, true, .handle = admin_check_alive},
+    {{"check", "ready"}, 0, 0, false, true, .handle = admin_check_ready},
+    {{"check", "in-service"}, 0, 0, false, true, .handle = admin_check_in_service},
+    {{"check", "healthy"}, 0, 0, false, true, .handle = admin_check_healthy},
+    {{"check", "alarms"}, 0, 0, false, false, .handle = admin_check_alarms},
+    {{"check", "local-alarms"}, 0, 0, false, false, .handle = admin_check_local_alarms},
+    {{"check", "quorum-critical"}, 0, 0, false, false, .handle = admin_check_quorum_critical},
+    {{"check", "data"}, 0, 0, false, false, .handle = admin_check_data},
+    {{"check", "listener"}, 1, 1, false, false, .handle = admin_check_listener},
+    {{"check", "lag"}, 2, 2, false, false, .handle = admin_check_lag},
+    {{"check", "backlog"}, 2, 3, false, false, .handle = admin_check_backlog},
+    {{"check", "certificates"}, 0, 1, false, true, .handle = admin_check_certificates},
+    {{"config", "get"}, 0, 1, false, true, .handle = admin_config_get},
+    {{"config", "set"}, 2, 2, true, true, .handle = admin_config_set},
+    {{"vhost", "list"}, 0, 0, false, true, .handle = admin_vhost_list},
+    {{"vhost", "add"}, 1, 64, true, false, .handle = admin_vhost_add},
+    {{"vhost", "trace"}, 1, 2, true, false, .handle = admin_vhost_trace},
+    {{"vhost", "delete"}, 1, 1, true, false, .handle = admin_vhost_delete},
+    {{"vhost", "queue-type"}, 2, 2, true, false, .handle = admin_vhost_queue_type},
+    {{"user", "list"}, 0, 0, false, true, .handle = admin_user_list},
+    {{"user", "add"}, 2, 3, true, false, .handle = admin_user_add},
+    {{"user", "password"}, 2, 2, true, false, .handle = admin_user_password},
+    {{"user", "external"}, 1, 1, true, false, .handle = admin_user_external},
+    {{"user", "import"}, 4, 6, true, false, .handle = admin_user_import},
+    {{"user", "enable"}, 1, 1, true, false, .handle = admin_user_enable},
+    {{"user", "disable"}, 1, 1, true, false, .handle = admin_user_disable},
+    {{"user", "tags"}, 1, 2, true, false, .handle = admin_user_tags},
+    {{"user", "delete"}, 1, 1, true, false, .handle = admin_user_delete},
+    {{"permission", "list"}, 0, 1, false, true, .handle = admin_permission_list},
+    {{"permission", "set"}, 2, 5, true, false, .handle = admin_permission_set},
+    {{"permission", "clear"}, 2, 2, true, false, .handle = admin_permission_clear},
+    {{"permission", "list-topic"}, 0, 1, false, true, .handle = admin_permission_list_topic},
+    {{"permission", "set-topic"}, 5, 5, true, false, .handle = admin_permission_set_topic},
+    {{"permission", "clear-topic"}, 2, 3, true, false, .handle = admin_permission_clear_topic},
+    {{"policy", "list"}, 0, 1, false, true, .handle = admin_policy_list},
+    {{"policy", "set"}, 4, 6, true, false, .handle = admin_policy_set},
+    {{"policy", "clear"}, 2, 2, true, false, .handle = admin_policy_clear},
+    {{"policy", "explain"}, 3, 3, false, true, .handle = admin_policy_explain},
+    {{"operator-policy", "list"}, 0, 1, false, true, .handle = admin_operator_policy_list},
+    {{"operator-policy", "set"}, 4, 6, true, false, .handle = admin_operator_policy_set},
+    {{"operator-policy", "clear"}, 2, 2, true, false, .handle = admin_operator_policy_clear},
+    {{"cdc", "enable"}, 2, 16, true, false, .handle = admin_cdc_enable},
+    {{"cdc", "list"}, 0, 0, false, false, .handle = admin_cdc_list},
+    {{"cdc", "disable"}, 1, 1, true, false, .handle = admin_cdc_disable},
+    {{"limit", "list"}, 0, 0, false, true, .handle = admin_limit_list},
+    {{"limit", "set"}, 4, 4, true, false, .handle = admin_limit_change},
+    {{"limit", "clear"}, 3, 3, true, false, .handle = admin_limit_change},
+    {{"acl", "list"}, 0, 1, false, true, .handle = admin_acl_list},
+    {{"acl", "add"}, 3, 10, true, false, .handle = admin_acl_add},
+    {{"acl", "delete"}, 3, 10, true, false, .handle = admin_acl_delete},
+    {{"acl", "explain"}, 3, 9, false, true, .handle = admin_acl_explain},
+    {{"link", "list"}, 0, 0, false, false, .handle = admin_link_list},
+    {{"link", "create"}, 2, 3, true, false, .handle = admin_link_create},
+    {{"link", "throttle"}, 2, 2, true, false, .handle = admin_link_throttle},
+    {{"link", "switchover"}, 1, 1, true, false, .handle = admin_link_switchover},
+    {{"link", "promote"}, 1, 3, true, false, .handle = admin_link_promote},
+    {{"link", "rejoin"}, 1, 2, true, false, .handle = admin_link_rejoin},
+    {{"link", "delete"}, 1, 1, true, false, .handle = admin_link_delete},
+    {{"backup"}, 1, 6, true, false, .handle = NULL},
+    {{"snapshot"}, 0, 0, true, false, .handle = admin_snapshot},
+    {{"shutdown"}, 0, 1, true, true, .handle = admin_shutdown},
 };
 
 static const struct verb *find_verb(const struct resp_admin_call *call, unsigned *ret_words)
@@ -386,21 +387,35 @@ static bool is_allowed(struct admin *a, const struct resp_admin_call *call, cons
     return d.allowed;
 }
 
+/* On false, the reason is in call->answer. */
+static bool write_result(struct server *s, const struct verb *v, struct resp_admin_call *call, unsigned words, bool all_nodes, struct spool *out)
+{
+    unsigned count = call->argc - words - all_nodes;
+    json_t *result;
+
+    if (v->list != NULL)
+        return cluster_listing_stream(s, v->list, count == 0 ? SLICE_NONE : call->argv[words], all_nodes, out, &call->answer);
+    result = v->handle == NULL ? admin_amqp_change(s, call) : v->handle(s, count, call->argv + words, &call->answer);
+    if (result == NULL)
+        return false;
+    spool_put_json(out, all_nodes ? cluster_listing_complete(s, v->handle, result) : result);
+    return true;
+}
+
 static void run(struct admin *a, struct resp_admin_call *call)
 {
     unsigned words = 0;
     const struct verb *v = find_verb(call, &words);
     bool by_rule = false, all_nodes;
     unsigned count;
-    json_t *answer;
-    char *text;
+    struct spool out = {.server = a->server};
 
     call->err = 0;
     if (v == NULL) {
         fail(call, ERR_NOT_FOUND, "this server does not know the verb: it is older than gomsgctl");
         return;
     }
-    all_nodes = cluster_listing_supports(v->handle) && slice_eq(call->argv[call->argc - 1], SLICE_LIT(LISTING_ALL_NODES));
+    all_nodes = cluster_listing_supports(v->handle, v->list) && slice_eq(call->argv[call->argc - 1], SLICE_LIT(LISTING_ALL_NODES));
     count = call->argc - words - all_nodes;
     if (count < v->min || count > v->max) {
         fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG subcommand");
@@ -430,19 +445,20 @@ static void run(struct admin *a, struct resp_admin_call *call)
         call->err = backups_step(a->backups, call->argc - words, call->argv + words, &call->answer);
         return;
     }
-    answer = v->handle == NULL ? admin_amqp_change(a->server, call) : v->handle(a->server, count, call->argv + words, &call->answer);
-    if (answer == NULL) {
+    if (!write_result(a->server, v, call, words, all_nodes, &out)) {
         call->err = call->err != 0 ? call->err : ERR_INVALID;
+        spool_fini(&out);
         return;
     }
-    if (all_nodes)
-        answer = cluster_listing_complete(a->server, v->handle, answer);
-    buf_clear(&call->answer);
-    text = json_dumps(answer, JSON_COMPACT);
-    CHECK(text != NULL);
-    buf_put_str(&call->answer, text);
-    free(text);
-    json_decref(answer);
+    buf_fini(&call->answer);
+    if (out.err != 0) {
+        fail(call, out.err, "the result fits neither on the disk nor in memory");
+        spool_fini(&out);
+        return;
+    }
+    call->file = out.fd;
+    call->file_bytes = out.file_bytes;
+    call->answer = out.tail;
 }
 
 /* Verbs that only look are told when they are refused: monitoring asks them all day. Passwords stand

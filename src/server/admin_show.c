@@ -174,14 +174,12 @@ static bool copy_topic(const struct topo_topic *t, void *arg)
     return true;
 }
 
-json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+bool admin_topics(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
 {
     struct names n = {0};
-    json_t *rows = json_array();
     struct reader r;
 
-    (void)argc;
-    (void)argv;
+    (void)only;
     (void)why;
     topo_each_topic(topology_pin(s->topology), copy_topic, &n);
     topology_unpin(s->topology);
@@ -207,12 +205,12 @@ json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, 
             bytes += (int64_t)log_bytes(stream_log(stream));
             stream_unref(stream);
         }
-        json_array_append_new(rows, json_pack("{s:o, s:i, s:I, s:I, s:o, s:s}", "name", admin_json_slice(place.topic), "partitions",
-                                              (int)partitions, "records", (json_int_t)records, "bytes", (json_int_t)bytes, "id",
-                                              admin_json_slice(uuid), "error", ""));
+        row_stream_add(rows, json_pack("{s:o, s:i, s:I, s:I, s:o, s:s}", "name", admin_json_slice(place.topic), "partitions",
+                                       (int)partitions, "records", (json_int_t)records, "bytes", (json_int_t)bytes, "id",
+                                       admin_json_slice(uuid), "error", ""));
     }
     buf_fini(&n.bytes);
-    return rows;
+    return true;
 }
 
 /* ---- queues ----------------------------------------------------------------------------------------------------------------- */
@@ -306,30 +304,28 @@ gone:
     return row;
 }
 
-json_t *admin_queues(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+bool admin_queues(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
 {
     struct names n = {0};
-    json_t *rows;
     struct reader r;
     const struct topology *v = topology_pin(s->topology);
 
-    if (argc > 0 && topo_vhost_find(v, argv[0]) == NULL) {
+    if (only.data != NULL && topo_vhost_find(v, only) == NULL) {
         topology_unpin(s->topology);
         buf_put_str(why, "no such virtual host");
-        return NULL;
+        return false;
     }
-    topo_each_queue(v, argc > 0 ? argv[0] : SLICE_NONE, copy_queue, &n);
+    topo_each_queue(v, only, copy_queue, &n);
     topology_unpin(s->topology);
-    rows = json_array();
     r = reader_of(buf_slice(&n.bytes));
     for (unsigned i = 0; i < n.count; i++) {
         json_t *row = queue_row(s, reader_uvarint(&r));
 
         if (row != NULL)
-            json_array_append_new(rows, row);
+            row_stream_add(rows, row);
     }
     buf_fini(&n.bytes);
-    return rows;
+    return true;
 }
 
 /* ---- connections --------------------------------------------------------------------------------------------------------------- */

@@ -30,6 +30,7 @@ struct merge {
     json_t *reports; /* [{"node", "report"}] of the nodes that answered */
     json_t *nodes;
     bool all_answered;
+    struct api_counts counts; /* for QUEUES */
 };
 
 static void set_number(json_t *row, const char *key, uint64_t value)
@@ -152,20 +153,15 @@ static uint64_t total(const struct merge *m, const char *id, enum usage what)
     return sum;
 }
 
-static void merge_topics(struct merge *m)
+static void complete_topic(json_t *row, void *merge)
 {
-    json_t *row;
-    size_t i;
+    const char *id = node_stats_text(row, "id");
 
-    json_array_foreach (m->rows, i, row) {
-        const char *id = node_stats_text(row, "id");
-
-        if (total(m, id, USAGE_LOGS) == (uint64_t)node_stats_number(row, "partitions")) {
-            set_number(row, "records", total(m, id, USAGE_RECORDS));
-            set_number(row, "bytes", total(m, id, USAGE_BYTES));
-        } else {
-            json_object_set_new(row, "error", json_string("a partition's leader did not report its size"));
-        }
+    if (total(merge, id, USAGE_LOGS) == (uint64_t)node_stats_number(row, "partitions")) {
+        set_number(row, "records", total(merge, id, USAGE_RECORDS));
+        set_number(row, "bytes", total(merge, id, USAGE_BYTES));
+    } else {
+        json_object_set_new(row, "error", json_string("a partition's leader did not report its size"));
     }
 }
 
@@ -197,20 +193,12 @@ static void merge_queue(struct merge *m, const struct api_counts *counts, const 
     json_object_set_new(row, "error", json_string(count.failed != 0 ? "it has failed on its leader" : ""));
 }
 
-static void fetch_reports(struct merge *m, enum report_kind kind);
-
-static void gather_queues(struct merge *m)
+static void complete_queue(json_t *row, void *merge)
 {
-    struct api_counts counts;
-    const struct topology *v;
+    struct merge *m = merge;
 
-    api_counts_ask(m->server, NULL, 0, &counts); /* first, because it opens the queues */
-    fetch_reports(m, QUEUES);
-    v = topology_pin(m->server->topology);
-    for (size_t i = 0; i < json_array_size(m->rows); i++)
-        merge_queue(m, &counts, v, json_array_get(m->rows, i));
+    merge_queue(m, &m->counts, topology_pin(m->server->topology), row);
     topology_unpin(m->server->topology);
-    api_counts_fini(&counts);
 }
 
 static void set_node(json_t *rows, uint64_t node)
@@ -285,33 +273,35 @@ static const struct listing {
     admin_handler *handler;
     enum report_kind kind; /* NO_REPORT: the handler queries the other nodes itself */
     void (*merge)(struct merge *m);
+    admin_lister *list; /* with `complete`, instead of `handler` and `merge` */
+    void (*complete)(json_t *row, void *merge);
 } listings[] = {
-    {admin_topics, TOPICS, merge_topics},
-    {admin_queues, QUEUES, gather_queues},
-    {admin_connections, CONNECTIONS, concatenate},
-    {admin_outbox, OUTBOX, concatenate},
-    {admin_partitions, REPLICAS, merge_replicas},
-    {admin_cluster_partitions, PARTITIONS, merge_partitions},
-    {admin_cdc_list, CAPTURES, merge_captures},
-    {admin_consumers, NO_REPORT, NULL},
-    {admin_groups, NO_REPORT, NULL},
-    {admin_groups_members, NO_REPORT, NULL},
-    {admin_groups_lag, NO_REPORT, NULL},
-    {admin_keys_sinks, NO_REPORT, NULL},
-    {admin_keys_lag, NO_REPORT, NULL},
+    {.list = admin_topics, .kind = TOPICS, .complete = complete_topic},
+    {.list = admin_queues, .kind = QUEUES, .complete = complete_queue},
+    {.handler = admin_connections, .kind = CONNECTIONS, .merge = concatenate},
+    {.handler = admin_outbox, .kind = OUTBOX, .merge = concatenate},
+    {.handler = admin_partitions, .kind = REPLICAS, .merge = merge_replicas},
+    {.handler = admin_cluster_partitions, .kind = PARTITIONS, .merge = merge_partitions},
+    {.handler = admin_cdc_list, .kind = CAPTURES, .merge = merge_captures},
+    {.list = admin_consumers},
+    {.list = admin_groups},
+    {.list = admin_groups_members},
+    {.list = admin_groups_lag},
+    {.handler = admin_keys_sinks},
+    {.handler = admin_keys_lag},
 };
 
-static const struct listing *listing_of(admin_handler *handler)
+static const struct listing *listing_of(admin_handler *handler, admin_lister *list)
 {
     for (size_t i = 0; i < ARRAY_LEN(listings); i++)
-        if (listings[i].handler == handler)
+        if (listings[i].handler == handler && listings[i].list == list)
             return &listings[i];
     return NULL;
 }
 
-bool cluster_listing_supports(admin_handler *handler)
+bool cluster_listing_supports(admin_handler *handler, admin_lister *list)
 {
-    return listing_of(handler) != NULL;
+    return listing_of(handler, list) != NULL;
 }
 
 int cluster_listing_report(struct server *s, struct reader *question, struct buf *out)
@@ -366,21 +356,52 @@ static void fetch_reports(struct merge *m, enum report_kind kind)
     list_nodes(m);
 }
 
+/* Returns false if there are no other nodes to query. */
+static bool merge_init(struct merge *m, struct server *s, enum report_kind kind, json_t *rows)
+{
+    *m = (struct merge){s, rows, json_array(), json_array(), .all_answered = true};
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY || !server_is_clustered(s)) {
+        list_nodes(m);
+        return false;
+    }
+    if (kind == QUEUES)
+        api_counts_ask(s, NULL, 0, &m->counts); /* first, because it opens the queues */
+    fetch_reports(m, kind);
+    return true;
+}
+
 json_t *cluster_listing_complete(struct server *s, admin_handler *handler, json_t *rows)
 {
-    const struct listing *l = listing_of(handler);
-    struct merge m = {s, rows, json_array(), json_array(), true};
+    const struct listing *l = listing_of(handler, NULL);
+    struct merge m;
 
     if (l->kind == CONNECTIONS || l->kind == OUTBOX || l->kind == REPLICAS)
         set_node(rows, topology_node_id(s->topology));
-    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY || !server_is_clustered(s)) {
-        list_nodes(&m);
-    } else {
-        if (l->merge != gather_queues)
-            fetch_reports(&m, l->kind);
-        if (l->merge != NULL)
-            l->merge(&m);
-    }
+    if (merge_init(&m, s, l->kind, rows) && l->merge != NULL)
+        l->merge(&m);
     json_decref(m.reports);
     return json_pack("{s:o, s:o}", "rows", rows, "nodes", m.nodes);
+}
+
+bool cluster_listing_stream(struct server *s, admin_lister *list, struct slice only, bool all_nodes,
+                            struct spool *out, struct buf *why)
+{
+    const struct listing *l = listing_of(NULL, list);
+    struct merge m = {0};
+    struct row_stream rows = {.out = out, .arg = &m};
+    bool listed;
+
+    if (all_nodes && merge_init(&m, s, l->kind, NULL))
+        rows.complete = l->complete;
+    spool_put(out, slice_str(all_nodes ? "{\"rows\":[" : "["));
+    listed = list(s, only, &rows, why);
+    spool_put(out, SLICE_LIT("]"));
+    if (all_nodes) {
+        spool_put(out, SLICE_LIT(",\"nodes\":"));
+        spool_put_json(out, m.nodes);
+        spool_put(out, SLICE_LIT("}"));
+    }
+    api_counts_fini(&m.counts);
+    json_decref(m.reports);
+    return listed;
 }

@@ -4,6 +4,7 @@
 
 #include "protocols/http/http.h"
 #include "server/common/context.h"
+#include "server/common/spool.h"
 
 /* The state that the subfolders do not see. */
 struct server_internal {
@@ -120,8 +121,7 @@ bool admin_has_verb(struct slice name, bool is_prefix, enum access_verb *ret);
 json_t *admin_status(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_partitions(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_partitions_hash(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-json_t *admin_topics(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
-json_t *admin_queues(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
+admin_lister admin_topics, admin_queues;
 json_t *admin_connections(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_cluster.c */

@@ -1,6 +1,8 @@
 /* Reports groups, their offsets and topic partition end offsets for monitoring; see group_offsets_report.h. */
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 
+#include <stdlib.h>
+
 #include "base/clock.h"
 #include "base/err.h"
 #include "cluster/topology/redis_stream_topic.h"
@@ -135,30 +137,77 @@ static void put_group(struct kafka_front *f, struct kv_ctx *kv, const struct gro
     topology_unpin(f->options.topology);
 }
 
-static void note_id(struct group *g, void *ids)
+enum { PAGE_BYTES = 128 << 10 };
+
+struct selection {
+    struct slice only, first; /* borrowed */
+    size_t end_max;           /* no group starts beyond this length of the output */
+    struct buf ids;           /* lslices */
+};
+
+static void note_id(struct group *g, void *arg)
 {
-    put_text(ids, g->id);
+    struct selection *s = arg;
+
+    if (s->first.len == 0 || slice_cmp(slice_str(g->id), s->first) >= 0)
+        put_text(&s->ids, g->id);
 }
 
-/* Yields the partition lock to waiting clients between groups. */
-static void put_partition(struct kafka_front *f, uint32_t index, struct slice only, struct buf *out)
+static int by_id(const void *a, const void *b)
+{
+    return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* Fills `sorted` with slices that borrow from `ids`, and returns their number. */
+static size_t sort_ids(const struct buf *ids, struct buf *sorted)
+{
+    size_t count = 0;
+
+    for (struct reader r = reader_of(buf_slice(ids)); reader_left(&r) != 0; count++) {
+        struct slice id = reader_lslice(&r);
+
+        buf_put(sorted, &id, sizeof(id));
+    }
+    if (count != 0)
+        qsort(sorted->data, count, sizeof(struct slice), by_id);
+    return count;
+}
+
+static void select_ids(struct kafka_front *f, struct partition *p, struct selection *s, uint64_t now_ms)
+{
+    uint32_t index = partition_index(p);
+    struct partition_guard g;
+
+    if (s->only.data != NULL) {
+        buf_put_lslice(&s->ids, s->only);
+        return;
+    }
+    partition_enter_background(p, PARTITION_NO_KEYS, &g);
+    if (is_served_here(f, p)) {
+        kafka_groups_load_all(f, &g, index, now_ms);
+        groups_each(&f->parts[index].groups, note_id, s);
+    }
+    (void)kafka_group_leave(f, &g, index, NULL);
+}
+
+/* Returns false if it ended the page. Yields the partition lock to waiting clients between groups. */
+static bool put_partition(struct kafka_front *f, uint32_t index, struct selection s, struct buf *out)
 {
     struct partition *p = partitions_get(f->options.partitions, index);
     uint64_t now_ms = clock_mono_us() / 1000;
-    size_t before = out->len;
+    size_t before = out->len, left;
     struct partition_guard g;
-    struct buf ids = {0};
+    struct buf sorted = {0};
+    const struct slice *id;
 
+    if (!is_served_here(f, p))
+        return true;
+    select_ids(f, p, &s, now_ms);
+    left = sort_ids(&s.ids, &sorted);
     partition_enter_background(p, PARTITION_NO_KEYS, &g);
-    if (only.data != NULL) {
-        buf_put_lslice(&ids, only);
-    } else if (is_served_here(f, p)) {
-        kafka_groups_load_all(f, &g, index, now_ms);
-        groups_each(&f->parts[index].groups, note_id, &ids);
-    }
     buf_put_uvarint(out, index);
-    for (struct reader r = reader_of(buf_slice(&ids)); reader_left(&r) != 0 && is_served_here(f, p);) {
-        const struct group *group = kafka_group_at(f, &g, reader_lslice(&r), now_ms);
+    for (id = (const void *)sorted.data; left != 0 && out->len <= s.end_max && is_served_here(f, p); left--) {
+        const struct group *group = kafka_group_at(f, &g, *id++, now_ms);
 
         /* Kafka also omits a group that was looked up but never joined. */
         if (group != NULL &&
@@ -170,18 +219,33 @@ static void put_partition(struct kafka_front *f, uint32_t index, struct slice on
         }
     }
     buf_put_u8(out, 0);
-    if (!is_served_here(f, p))
+    if (!is_served_here(f, p) || (left != 0 && out->len <= s.end_max)) {
         out->len = before;
+        left = 0;
+    } else if (left != 0) {
+        buf_put_uvarint(out, GROUP_LIST_MORE);
+        buf_put_uvarint(out, index);
+        buf_put_lslice(out, *id);
+    }
     (void)kafka_group_leave(f, &g, index, NULL);
-    buf_fini(&ids);
+    buf_fini(&sorted);
+    buf_fini(&s.ids);
+    return left == 0;
 }
 
 void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
 {
     for (uint32_t i = 0; i < f->partition_count; i++)
-        if ((only.data == NULL || placement_of_group(only, f->partition_count) == i) &&
-            is_served_here(f, partitions_get(f->options.partitions, i)))
-            put_partition(f, i, only, out);
+        if (only.data == NULL || placement_of_group(only, f->partition_count) == i)
+            (void)put_partition(f, i, (struct selection){.only = only, .end_max = SIZE_MAX}, out);
+}
+
+void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice first, struct buf *out)
+{
+    struct selection s = {.first = first, .end_max = out->len + PAGE_BYTES};
+
+    for (uint32_t i = partition; i < f->partition_count && put_partition(f, i, s, out); i++)
+        s.first = SLICE_NONE;
 }
 
 /* ---- ends of topic partitions ---- */

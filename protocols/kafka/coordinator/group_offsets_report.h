@@ -3,6 +3,8 @@
  * offsets are varints with -1 for none, and strings are lslices.
  *
  *   list       for each partition led here: its index, its groups, a zero
+ *   page       a list, whose first and last partitions may be partial. If more follows:
+ *              GROUP_LIST_MORE, and the partition and group id at which it starts
  *   group      1, id, type, protocol type, state, generation (varint), member count, members,
  *              positions, a zero
  *   member     id, instance, client id, host
@@ -21,6 +23,9 @@
 
 /* Lists all groups, or just `only` if its data is not NULL. */
 void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out);
+#define GROUP_LIST_MORE UINT32_MAX
+/* Lists about 128 KiB of whole groups, in the order of partition and id, starting at those given. */
+void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice first, struct buf *out);
 int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf *out); /* ERR_MALFORMED */
 
 /* In group_reset.c. These work on any node and return when the change is committed. ERR_BUSY: the group has

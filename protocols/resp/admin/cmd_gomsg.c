@@ -1,5 +1,8 @@
 /* Passes GOMSG subcommands and SHUTDOWN, which is one of them, to the server's admin threads (admin.h). */
+#include <unistd.h>
+
 #include "base/err.h"
+#include "base/fileio.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
@@ -15,6 +18,45 @@ struct admin_wait {
     bool ends; /* on success the node exits without a reply */
 };
 
+static void close_file(void *fd)
+{
+    close(*(int *)fd);
+    mem_free(fd);
+}
+
+/* Takes the file. */
+static void send_file(struct conn *c, struct resp_admin_call *call)
+{
+    int *fd = mem_alloc(sizeof(*fd));
+
+    *fd = call->file;
+    buf_printf(conn_out(c), "$%llu\r\n", (unsigned long long)call->file_bytes + call->answer.len);
+    conn_write_file(c, *fd, 0, call->file_bytes, close_file, fd);
+    conn_write(c, call->answer.data, call->answer.len);
+    conn_write(c, "\r\n", 2);
+    call->file_bytes = 0;
+}
+
+/* The reply of a transaction is assembled in memory. */
+static void copy_file(struct reply *r, const struct resp_admin_call *call)
+{
+    size_t mark = r->out->len, size = call->file_bytes + call->answer.len;
+    int err = ERR_NOMEM;
+
+    if (reply_has_room(r, 2 * size)) {
+        reply_header(r, '$', (int64_t)size);
+        err = file_pread_all(call->file, buf_reserve(r->out, size), call->file_bytes, 0);
+    }
+    if (err != 0) {
+        r->out->len = mark;
+        reply_err(r, err);
+        return;
+    }
+    buf_advance(r->out, call->file_bytes);
+    buf_put_slice(r->out, buf_slice(&call->answer));
+    REPLY_LIT(r, "\r\n");
+}
+
 static void admin_done(struct resp_admin_call *call)
 {
     struct admin_wait *a = CONTAINER_OF(call, struct admin_wait, call);
@@ -25,6 +67,10 @@ static void admin_done(struct resp_admin_call *call)
 
         if (call->err == 0 && call->by_redis_command)
             reply_ok(&r);
+        else if (call->file_bytes != 0 && s->exec_reply == NULL && !s->silent)
+            send_file(s->c, call);
+        else if (call->file_bytes != 0)
+            copy_file(&r, call);
         else if (call->err == 0)
             reply_bulk(&r, buf_slice(&call->answer));
         else
@@ -32,6 +78,8 @@ static void admin_done(struct resp_admin_call *call)
                          (int)MIN_OF(call->answer.len, (size_t)400), (const char *)call->answer.data);
         session_unblock(s);
     }
+    if (call->file_bytes != 0)
+        close(call->file);
     buf_fini(&call->answer);
     mem_free(call->argv);
     mem_free(a);

@@ -3,11 +3,12 @@
 #define GM_SERVER_ADMIN_ADMIN_H
 
 #include "server/common/context.h"
+#include "server/common/spool.h"
 
 /* admin_acl.c */
 admin_handler admin_acl_list, admin_acl_add, admin_acl_delete, admin_acl_explain;
 admin_handler admin_permission_list_topic, admin_permission_set_topic, admin_permission_clear_topic;
-admin_handler admin_exchange_list, admin_binding_list; /* admin_amqp_list.c */
+admin_lister admin_exchange_list, admin_binding_list; /* admin_amqp_list.c */
 /* Changes a queue, exchange or binding as the caller. Returns NULL after storing an error in the call. */
 json_t *admin_amqp_change(struct server *s, struct resp_admin_call *call);
 admin_handler admin_user_import; /* admin_user_import.c */
@@ -19,7 +20,8 @@ admin_handler admin_policy_list, admin_policy_set, admin_policy_clear, admin_pol
 admin_handler admin_operator_policy_list, admin_operator_policy_set, admin_operator_policy_clear;
 admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_kafka_groups.c */
-admin_handler admin_groups, admin_groups_members, admin_groups_lag, admin_groups_reset, admin_groups_delete;
+admin_lister admin_groups, admin_groups_members, admin_groups_lag;
+admin_handler admin_groups_reset, admin_groups_delete;
 admin_handler admin_why; /* admin_why.c */
 /* admin_health_check.c */
 admin_handler admin_check_alive, admin_check_ready, admin_check_in_service, admin_check_healthy;

@@ -5,7 +5,7 @@
 struct listing {
     const struct topology *view;
     const struct topo_exchange *source;
-    json_t *rows;
+    struct row_stream *rows;
 };
 
 /* "x-match=all, n=5", in the syntax of --argument. */
@@ -35,10 +35,10 @@ static bool add_exchange(const struct topo_exchange *x, void *arg)
     json_t *flags =
         json_sprintf("%s%s%s", x->durable ? "D" : "", x->auto_delete ? "A" : "", x->internal ? "I" : "");
 
-    json_array_append_new(l->rows,
-                          json_pack("{s:o, s:o, s:s, s:o, s:o}", "vhost", admin_json_slice(x->vhost), "name",
-                                    admin_json_slice(name), "type", topo_exchange_type_name(x->type), "flags",
-                                    flags, "arguments", arguments_text(x->args)));
+    row_stream_add(l->rows,
+                   json_pack("{s:o, s:o, s:s, s:o, s:o}", "vhost", admin_json_slice(x->vhost), "name",
+                             admin_json_slice(name), "type", topo_exchange_type_name(x->type), "flags", flags,
+                             "arguments", arguments_text(x->args)));
     return true;
 }
 
@@ -49,12 +49,12 @@ static bool add_binding(const struct topo_binding *b, void *arg)
     struct slice destination = to_queue ? topo_queue_by_id(l->view, b->destination_id)->name
                                         : topo_exchange_by_id(l->view, b->destination_id)->name;
 
-    json_array_append_new(
-        l->rows,
-        json_pack("{s:o, s:o, s:o, s:s, s:o, s:o}", "vhost", admin_json_slice(l->source->vhost), "source",
-                  admin_json_slice(l->source->name), "destination", admin_json_slice(destination),
-                  "destination_type", to_queue ? "queue" : "exchange", "routing_key",
-                  admin_json_slice(b->routing_key), "arguments", arguments_text(b->args)));
+    row_stream_add(l->rows,
+                   json_pack("{s:o, s:o, s:o, s:s, s:o, s:o}", "vhost", admin_json_slice(l->source->vhost),
+                             "source", admin_json_slice(l->source->name), "destination",
+                             admin_json_slice(destination), "destination_type",
+                             to_queue ? "queue" : "exchange", "routing_key", admin_json_slice(b->routing_key),
+                             "arguments", arguments_text(b->args)));
     return true;
 }
 
@@ -67,27 +67,26 @@ static bool add_bindings_of(const struct topo_exchange *x, void *arg)
     return true;
 }
 
-static json_t *list(struct server *s, struct slice vhost, bool (*add)(const struct topo_exchange *, void *),
-                    struct buf *why)
+static bool list(struct server *s, struct slice vhost, bool (*add)(const struct topo_exchange *, void *),
+                 struct row_stream *rows, struct buf *why)
 {
-    struct listing l = {.view = topology_pin(s->topology)};
+    struct listing l = {.view = topology_pin(s->topology), .rows = rows};
+    bool found = vhost.data == NULL || topo_vhost_find(l.view, vhost) != NULL;
 
-    if (vhost.data != NULL && topo_vhost_find(l.view, vhost) == NULL) {
-        buf_put_str(why, "no such virtual host");
-    } else {
-        l.rows = json_array();
+    if (found)
         topo_each_exchange(l.view, vhost, add, &l);
-    }
+    else
+        buf_put_str(why, "no such virtual host");
     topology_unpin(s->topology);
-    return l.rows;
+    return found;
 }
 
-json_t *admin_exchange_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+bool admin_exchange_list(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
 {
-    return list(s, argc > 0 ? argv[0] : SLICE_NONE, add_exchange, why);
+    return list(s, only, add_exchange, rows, why);
 }
 
-json_t *admin_binding_list(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+bool admin_binding_list(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
 {
-    return list(s, argc > 0 ? argv[0] : SLICE_NONE, add_bindings_of, why);
+    return list(s, only, add_bindings_of, rows, why);
 }

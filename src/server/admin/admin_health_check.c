@@ -252,18 +252,21 @@ static bool read_bound(struct slice word, int64_t *ret, struct buf *why)
     return false;
 }
 
+static void keep_summary(const struct group_status *group, void *ret)
+{
+    *(json_t **)ret = json_incref(group->summary);
+}
+
 /* check lag GROUP MAX */
 json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *report, *group, *rows;
+    json_t *group = NULL, *rows;
     int64_t limit;
 
     (void)argc;
     if (!read_bound(argv[1], &limit, why))
         return NULL;
-    report = server_groups(s, argv[0]);
-    group = json_array_get(json_object_get(report, "groups"), 0);
-    if (!node_stats_flag(report, "whole"))
+    if (!server_groups_each(s, argv[0], keep_summary, &group).whole)
         rows = add_result(NULL, false, "the lag is not known: a leader does not answer");
     else if (group == NULL)
         rows = add_result(NULL, false, "there is no group %.*s", (int)MIN_OF(argv[0].len, (size_t)300),
@@ -274,7 +277,7 @@ json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *arg
         rows =
             add_result(NULL, node_stats_number(group, "lag") <= limit, "the lag is %lld; the limit is %lld",
                        node_stats_number(group, "lag"), (long long)limit);
-    json_decref(report);
+    json_decref(group);
     return rows;
 }
 

@@ -19,105 +19,168 @@ static json_t *refuse(struct buf *why, const char *before, struct slice name, co
     return NULL;
 }
 
-static json_int_t unanswered(const json_t *report)
+static void refuse_missing(struct buf *why, struct slice name, bool silent)
 {
-    return json_integer_value(json_object_get(report, "unasked"));
+    (void)(silent ? refuse(why, "no coordinator answers for group", name, "; see gomsgctl why")
+                  : refuse(why, "there is no group", name, ""));
 }
 
-/* On failure, returns NULL with the reason in `why`. */
-static json_t *query_groups(struct server *s, struct slice name, bool must_exist, struct buf *why)
+struct found_group {
+    json_t *summary;    /* owned; NULL: there is none */
+    struct buf offsets; /* for each partition: lslice topic, uvarint index, varint committed offset */
+};
+
+static void keep_group(const struct group_status *g, void *arg)
 {
-    json_t *report = server_groups(s, name);
-    bool silent = unanswered(report) != 0;
+    struct found_group *found = arg;
 
-    if (name.data == NULL || json_array_size(json_object_get(report, "groups")) != 0 ||
-        (!silent && !must_exist))
-        return report;
-    json_decref(report);
-    return silent ? refuse(why, "no coordinator answers for group", name, "; see gomsgctl why")
-                  : refuse(why, "there is no group", name, "");
-}
-
-/* ---- tables ---- */
-
-typedef void rows_fn(json_t *group, json_t *rows);
-
-static json_t *table(struct server *s, struct slice name, rows_fn *add, struct buf *why)
-{
-    json_t *report = query_groups(s, name, true, why), *rows, *group;
-    size_t i;
-
-    if (report == NULL)
-        return NULL;
-    rows = json_array();
-    json_array_foreach (json_object_get(report, "groups"), i, group)
-        add(group, rows);
-    if (unanswered(report) != 0)
-        json_array_append_new(
-            rows, json_pack("{s:o}", "error",
-                            json_sprintf("the groups of %d partitions are missing: no leader answers",
-                                         (int)unanswered(report))));
-    json_decref(report);
-    return rows;
-}
-
-static void add_summary(json_t *group, json_t *rows)
-{
-    json_t *row = json_copy(group), *topics = json_array(), *part, *last = NULL;
-    size_t i;
-
-    json_array_foreach (json_object_get(group, "partitions"), i, part) {
-        json_t *topic = json_object_get(part, "topic");
-
-        if (!json_equal(topic, last))
-            json_array_append(topics, topic);
-        last = topic;
-        if (json_is_null(json_object_get(part, "end")))
-            json_object_set_new(row, "error", json_string("some lag is not known: no leader answers"));
-    }
-    json_object_set_new(row, "members",
-                        json_integer((json_int_t)json_array_size(json_object_get(group, "members"))));
-    json_object_set_new(row, "partitions", json_integer((json_int_t)i));
-    json_object_set_new(row, "topics", topics);
-    json_array_append_new(rows, row);
-}
-
-static void add_each(json_t *group, const char *key, json_t *rows)
-{
-    json_t *item;
-    size_t i;
-
-    json_array_foreach (json_object_get(group, key), i, item) {
-        json_t *row = json_pack("{s:O}", "group", json_object_get(group, "name"));
-
-        json_object_update(row, item);
-        json_array_append_new(rows, row);
+    found->summary = json_incref(g->summary);
+    for (size_t i = 0; i < g->count; i++) {
+        buf_put_lslice(&found->offsets, g->parts[i].topic);
+        buf_put_uvarint(&found->offsets, g->parts[i].index);
+        buf_put_varint(&found->offsets, g->parts[i].committed);
     }
 }
 
-static void add_members(json_t *group, json_t *rows)
+/* On false, the reason is in `why`. */
+static bool find_group(struct server *s, struct slice name, bool must_exist, struct found_group *found,
+                       struct buf *why)
 {
-    add_each(group, "members", rows);
+    bool silent = server_groups_each(s, name, keep_group, found).missing != 0;
+
+    if (found->summary != NULL || (!silent && !must_exist))
+        return true;
+    refuse_missing(why, name, silent);
+    return false;
 }
 
-static void add_lags(json_t *group, json_t *rows)
+static void found_group_fini(struct found_group *found)
 {
-    add_each(group, "partitions", rows);
+    json_decref(found->summary);
+    buf_fini(&found->offsets);
 }
 
-json_t *admin_groups(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+/* ---- tables ----
+ *
+ * Groups arrive unsorted. Their rows go to a spool, and are copied from there in the order of the names. */
+
+typedef void rows_fn(const struct group_status *group, struct row_stream *rows);
+
+struct section {
+    json_t *name; /* counted */
+    uint64_t pos, len;
+};
+
+struct group_table {
+    rows_fn *add;
+    struct spool unsorted;
+    struct buf sections; /* struct section */
+};
+
+static void add_section(const struct group_status *g, void *arg)
 {
-    return table(s, argc > 0 ? argv[0] : SLICE_NONE, add_summary, why);
+    struct group_table *t = arg;
+    struct section section = {json_incref(json_object_get(g->summary, "name")), spool_size(&t->unsorted), 0};
+
+    t->add(g, &(struct row_stream){.out = &t->unsorted});
+    section.len = spool_size(&t->unsorted) - section.pos;
+    buf_put(&t->sections, &section, sizeof(section));
 }
 
-json_t *admin_groups_members(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+static int by_name(const void *a, const void *b)
 {
-    return table(s, argc > 0 ? argv[0] : SLICE_NONE, add_members, why);
+    const struct section *x = a, *y = b;
+
+    return slice_cmp(api_slice(x->name), api_slice(y->name));
 }
 
-json_t *admin_groups_lag(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+static bool table(struct server *s, struct slice name, rows_fn *add, struct row_stream *rows, struct buf *why)
 {
-    return table(s, argc > 0 ? argv[0] : SLICE_NONE, add_lags, why);
+    struct group_table t = {.add = add, .unsorted.server = s};
+    unsigned missing = server_groups_each(s, name, add_section, &t).missing;
+    struct section *sections = (void *)t.sections.data;
+    size_t count = t.sections.len / sizeof(*sections);
+
+    if (count == 0 && name.data != NULL) {
+        refuse_missing(why, name, missing != 0);
+        return false;
+    }
+    if (count != 0)
+        qsort(sections, count, sizeof(*sections), by_name);
+    for (size_t i = 0; i < count; i++) {
+        row_stream_copy(rows, &t.unsorted, sections[i].pos, sections[i].len);
+        json_decref(sections[i].name);
+    }
+    if (missing != 0)
+        row_stream_add(
+            rows,
+            json_pack("{s:o}", "error",
+                      json_sprintf("the groups of %u partitions are missing: no leader answers", missing)));
+    spool_fini(&t.unsorted);
+    buf_fini(&t.sections);
+    return true;
+}
+
+static void add_summary(const struct group_status *g, struct row_stream *rows)
+{
+    json_t *topics = json_array();
+
+    for (size_t i = 0; i < g->count; i++) {
+        if (i == 0 || !slice_eq(g->parts[i].topic, g->parts[i - 1].topic))
+            json_array_append_new(topics, admin_json_slice(g->parts[i].topic));
+        if (g->parts[i].end < 0)
+            json_object_set_new(g->summary, "error", json_string("some lag is not known: no leader answers"));
+    }
+    json_object_set_new(g->summary, "topics", topics);
+    row_stream_add(rows, json_incref(g->summary));
+}
+
+static void add_members(const struct group_status *g, struct row_stream *rows)
+{
+    json_t *member;
+    size_t i;
+
+    json_array_foreach (g->members, i, member) {
+        json_t *row = json_pack("{s:O}", "group", json_object_get(g->summary, "name"));
+
+        json_object_update(row, member);
+        row_stream_add(rows, row);
+    }
+}
+
+static json_t *offset_json(int64_t offset)
+{
+    return offset < 0 ? json_null() : json_integer(offset);
+}
+
+static void add_lags(const struct group_status *g, struct row_stream *rows)
+{
+    for (size_t i = 0; i < g->count; i++) {
+        const struct groups_partition *p = &g->parts[i];
+        const json_t *member = json_array_get(g->members, (size_t)p->member - 1);
+
+        row_stream_add(rows,
+                       json_pack("{s:O, s:o, s:I, s:o, s:o, s:o, s:o, s:O?}", "group",
+                                 json_object_get(g->summary, "name"), "topic", admin_json_slice(p->topic),
+                                 "partition", (json_int_t)p->index, "committed", offset_json(p->committed),
+                                 "start", offset_json(p->start), "end", offset_json(p->end), "lag",
+                                 offset_json(p->lag), "member", json_object_get(member, "id")));
+    }
+}
+
+bool admin_groups(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
+{
+    return table(s, only, add_summary, rows, why);
+}
+
+bool admin_groups_members(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
+{
+    return table(s, only, add_members, rows, why);
+}
+
+bool admin_groups_lag(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
+{
+    return table(s, only, add_lags, rows, why);
 }
 
 /* ---- reset targets ---- */
@@ -198,7 +261,7 @@ static int64_t offset_for(const struct goal *goal, const struct groups_partition
 struct reset {
     struct server *server;
     struct slice id;
-    json_t *group; /* borrowed; NULL: there is none yet */
+    struct found_group group;
     struct goal goal;
     bool dry;
     struct buf parts;  /* struct groups_partition */
@@ -220,7 +283,7 @@ static const char *partition_key(struct slice topic, json_int_t index, char key[
 
 static void add_partition(struct reset *x, struct slice topic, uint64_t topic_id, uint32_t index)
 {
-    struct groups_partition p = {topic_id, topic, is_share(x->group) ? x->id : SLICE_NONE, index,
+    struct groups_partition p = {topic_id, topic, is_share(x->group.summary) ? x->id : SLICE_NONE, index,
                                  .committed = -1};
     char key[PARTITION_KEY_MAX];
     const json_t *committed = json_object_get(x->committed, partition_key(topic, index, key));
@@ -276,22 +339,18 @@ static bool add_named(struct reset *x, struct slice word)
 /* Without names, selects every partition in which the group has an offset. */
 static bool select_partitions(struct reset *x, unsigned count, const struct slice *names)
 {
-    json_t *part;
-    size_t i;
-
-    json_array_foreach (json_object_get(x->group, "partitions"), i, part) {
-        struct slice topic = api_slice(json_object_get(part, "topic"));
-        json_int_t index = json_integer_value(json_object_get(part, "partition"));
-        json_t *committed = json_object_get(part, "committed");
+    for (struct reader r = reader_of(buf_slice(&x->group.offsets)); reader_left(&r) != 0;) {
+        struct slice topic = reader_lslice(&r);
+        json_int_t index = (json_int_t)reader_uvarint(&r), committed = reader_varint(&r);
         char key[PARTITION_KEY_MAX];
         uint64_t id;
 
-        if (json_is_integer(committed))
-            json_object_set(x->committed, partition_key(topic, index, key), committed);
+        if (committed >= 0)
+            json_object_set_new(x->committed, partition_key(topic, index, key), json_integer(committed));
         if (count == 0 && index < find_topic(x->server, topic, &id))
             add_partition(x, topic, id, (uint32_t)index);
     }
-    for (i = 0; i < count; i++)
+    for (unsigned i = 0; i < count; i++)
         if (!add_named(x, names[i]))
             return false;
     if (x->parts.len == 0)
@@ -318,7 +377,7 @@ static json_t *refuse_change(struct buf *why, struct slice id, int err)
 
 static bool has_members(const json_t *group)
 {
-    return json_array_size(json_object_get(group, "members")) != 0;
+    return node_stats_number(group, "members") != 0;
 }
 
 static json_t *reset_partitions(struct reset *x)
@@ -348,7 +407,9 @@ static json_t *reset_partitions(struct reset *x)
                             p->committed < 0 ? json_null() : json_integer(p->committed), "after",
                             (json_int_t)offset, "lag", (json_int_t)(p->end - offset), "applied", !x->dry));
     }
-    err = x->dry ? 0 : kafka_group_reset(x->server->kafka, x->id, is_share(x->group), buf_slice(&offsets));
+    err = x->dry
+              ? 0
+              : kafka_group_reset(x->server->kafka, x->id, is_share(x->group.summary), buf_slice(&offsets));
     buf_fini(&offsets);
     if (err == 0)
         return rows;
@@ -360,7 +421,7 @@ static json_t *reset_partitions(struct reset *x)
 json_t *admin_groups_reset(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     struct reset x = {.server = s, .id = argv[0], .why = why};
-    json_t *report, *rows = NULL;
+    json_t *rows = NULL;
 
     x.dry = argc > 2 && slice_eq(argv[argc - 1], SLICE_LIT("--dry-run"));
     argc -= x.dry;
@@ -372,34 +433,30 @@ json_t *admin_groups_reset(struct server *s, unsigned argc, const struct slice *
                       "2030-01-31T12:00:00Z");
     if (!x.dry && partitions_are_standby(s->partitions))
         return refuse_change(why, x.id, ERR_STANDBY);
-    report = query_groups(s, x.id, argc == 2, why);
-    if (report == NULL)
+    if (!find_group(s, x.id, argc == 2, &x.group, why))
         return NULL;
-    x.group = json_array_get(json_object_get(report, "groups"), 0);
     x.committed = json_object();
-    if (x.dry && has_members(x.group)) /* the coordinator would reject a real reset */
+    if (x.dry && has_members(x.group.summary)) /* the coordinator would reject a real reset */
         (void)refuse_change(why, x.id, ERR_BUSY);
     else if (select_partitions(&x, argc - 2, argv + 2))
         rows = reset_partitions(&x);
     buf_fini(&x.parts);
     json_decref(x.committed);
-    json_decref(report);
+    found_group_fini(&x.group);
     return rows;
 }
 
 json_t *admin_groups_delete(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    json_t *report;
+    struct found_group group = {0};
     int err;
 
     (void)argc;
     if (partitions_are_standby(s->partitions))
         return refuse_change(why, argv[0], ERR_STANDBY);
-    report = query_groups(s, argv[0], true, why);
-    if (report == NULL)
+    if (!find_group(s, argv[0], true, &group, why))
         return NULL;
-    err =
-        kafka_group_delete(s->kafka, argv[0], is_share(json_array_get(json_object_get(report, "groups"), 0)));
-    json_decref(report);
+    err = kafka_group_delete(s->kafka, argv[0], is_share(group.summary));
+    found_group_fini(&group);
     return err == 0 ? json_object() : refuse_change(why, argv[0], err);
 }

@@ -360,8 +360,8 @@ static void check_outboxes(struct diagnosis *q)
 static void explain_running_group(struct diagnosis *q, const json_t *group, const json_t *worst,
                                   const char *what)
 {
-    size_t members = json_array_size(json_object_get(group, "members")),
-           partitions = json_array_size(json_object_get(group, "partitions"));
+    size_t members = (size_t)node_stats_number(group, "members"),
+           partitions = (size_t)node_stats_number(group, "partitions");
     bool is_share = strcmp(node_stats_text(group, "type"), "share") == 0;
 
     if (strcmp(node_stats_text(group, "state"), "Stable") != 0)
@@ -381,17 +381,9 @@ static void explain_running_group(struct diagnosis *q, const json_t *group, cons
 
 static void explain_group(struct diagnosis *q, const json_t *group)
 {
-    long long lag = node_stats_number(group, "lag"), missed = 0;
-    json_t *p, *worst = NULL;
+    long long lag = node_stats_number(group, "lag"), missed = node_stats_number(group, "missed");
     char what[400];
-    size_t i;
 
-    json_array_foreach (json_object_get(group, "partitions"), i, p) {
-        if (node_stats_number(p, "lag") > node_stats_number(worst, "lag"))
-            worst = p;
-        if (node_stats_number(p, "lag") != 0)
-            missed += MAX_OF(node_stats_number(p, "start") - node_stats_number(p, "committed"), 0LL);
-    }
     snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
@@ -399,34 +391,56 @@ static void explain_group(struct diagnosis *q, const json_t *group)
                "increase the topic's retention; to set where the group resumes, run gomsgctl group reset "
                "GROUP TO",
                "%s; %lld of them were deleted before it read them", what, missed);
-    else if (json_array_size(json_object_get(group, "members")) == 0)
+    else if (node_stats_number(group, "members") == 0)
         report(q, lag < BACKLOG ? "note" : "warn",
                "start its consumers; if it is no longer used, run gomsgctl group delete GROUP",
                "%s and has no members", what);
-    else if (lag >= BACKLOG)
-        explain_running_group(q, group, worst, what);
+    else
+        explain_running_group(q, group, json_object_get(group, "worst"), what);
+}
+
+/* Ranks a group that deserves a finding, and adds "missed" and "worst" to its summary. */
+static void note_lagging_group(const struct group_status *g, void *ranking)
+{
+    const struct groups_partition *worst = NULL;
+    uint64_t missed = 0;
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct groups_partition *p = &g->parts[i];
+
+        if (p->lag <= 0)
+            continue;
+        if (worst == NULL || p->lag > worst->lag)
+            worst = p;
+        if (p->start > p->committed)
+            missed += (uint64_t)(p->start - p->committed);
+    }
+    if (worst == NULL ||
+        (missed == 0 && json_array_size(g->members) != 0 && node_stats_number(g->summary, "lag") < BACKLOG))
+        return;
+    json_object_set_new(g->summary, "missed", json_integer((json_int_t)missed));
+    json_object_set_new(g->summary, "worst",
+                        json_pack("{s:o, s:I, s:I}", "topic", admin_json_slice(worst->topic), "partition",
+                                  (json_int_t)worst->index, "lag", (json_int_t)worst->lag));
+    groups_rank_by_lag(ranking, g->summary, NAMED_MAX + 1);
 }
 
 static void check_lag(struct diagnosis *q)
 {
-    json_t *result = server_groups(q->server, SLICE_NONE), *groups = server_laggards(result, UINT32_MAX),
-           *group;
-    size_t i, before = json_array_size(q->rows);
+    json_t *groups = json_array(), *group;
+    bool whole = server_groups_each(q->server, SLICE_NONE, note_lagging_group, groups).whole;
+    size_t i;
 
     json_array_foreach (groups, i, group) {
-        if (node_stats_number(group, "lag") == 0)
-            break;
-        if (json_array_size(q->rows) - before == NAMED_MAX) {
+        if (i < NAMED_MAX)
+            explain_group(q, group);
+        else
             report(q, "note", "see gomsgctl group list", "further groups are behind");
-            break;
-        }
-        explain_group(q, group);
     }
-    if (!node_stats_flag(result, "whole"))
+    if (!whole)
         report(q, "warn", "see gomsgctl why writes",
                "the lag of some groups is not known: a leader does not answer");
     json_decref(groups);
-    json_decref(result);
 }
 
 static void check_link(struct diagnosis *q)

@@ -5,6 +5,7 @@
 
 #include "protocols/http/api_request.h"
 #include "server/common/context.h"
+#include "server/common/spool.h"
 
 void api_fini(struct server *s);                                                  /* after the last request */
 int console_report(struct server *s, struct reader *question, struct buf *out);   /* a node_query_fn */
@@ -15,7 +16,8 @@ bool api_admit(void *arg, struct http_call *call);
 void api_serve(void *arg, struct http_call *call);
 
 /* gomsgctl subcommands that the API implements. */
-admin_handler admin_consumers, admin_definitions_export, admin_definitions_import;
+admin_lister admin_consumers;
+admin_handler admin_definitions_export, admin_definitions_import;
 
 /* ---- RabbitMQ definitions from node.definitions; errors are appended to `why` ---- */
 

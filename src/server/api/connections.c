@@ -458,19 +458,18 @@ static json_t *flat_row(json_t *consumer)
     return row;
 }
 
-json_t *admin_consumers(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+bool admin_consumers(struct server *s, struct slice only, struct row_stream *rows, struct buf *why)
 {
-    struct api_request r = {.server = s, .path.vhost = argc > 0 ? argv[0] : SLICE_NONE};
-    json_t *rows = NULL;
+    struct api_request r = {.server = s, .path.vhost = only};
+    bool found;
     struct client_list c;
 
     clients_fetch(&c, &r, AMQP_CLIENT_LIST_CONSUMERS);
-    if (argc > 0 && topo_vhost_find(c.view, argv[0]) == NULL)
+    found = only.data == NULL || topo_vhost_find(c.view, only) != NULL;
+    if (!found)
         buf_put_str(why, "no such virtual host");
-    else
-        rows = json_array();
-    for (size_t i = 0; rows != NULL && i < c.count; i++)
-        json_array_append_new(rows, flat_row(object_of(&c, fill_consumer, &c.clients[i])));
+    for (size_t i = 0; found && i < c.count; i++)
+        row_stream_add(rows, flat_row(object_of(&c, fill_consumer, &c.clients[i])));
     clients_fini(&c);
-    return rows;
+    return found;
 }

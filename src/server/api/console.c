@@ -180,6 +180,8 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
         continue;
     sem_destroy(&v.done);
     if (v.call.err == 0) {
+        r->call->spill_fd = v.call.file; /* the response takes the file, if there is one */
+        r->call->spilled = v.call.file_bytes;
         buf_put_slice(&r->call->out, buf_slice(&v.call.answer));
         api_reply(r, 200, NULL);
     } else {

@@ -25,6 +25,8 @@ struct lags {
     struct metrics_table members, offsets, sums;
     struct buf parts;  /* struct groups_partition: by group, topic and index */
     struct buf owners; /* struct slice: the group of each */
+    size_t kept;       /* partitions, including those of earlier pages */
+    struct buf silent;
 };
 
 static int by_partition(const void *left, const void *right)
@@ -41,7 +43,7 @@ static void keep_partitions(struct lags *all, struct slice group, struct buf *fo
 {
     struct groups_partition *parts = (void *)found->data;
     size_t count = found->len / sizeof(*parts);
-    bool room = all->parts.len / sizeof(*parts) < all->offsets.rows_max;
+    bool room = all->kept < all->offsets.rows_max;
 
     if (count != 0)
         qsort(parts, count, sizeof(*parts), by_partition);
@@ -50,6 +52,7 @@ static void keep_partitions(struct lags *all, struct slice group, struct buf *fo
             continue;
         all->offsets.omitted += !room;
         if (room) {
+            all->kept++;
             buf_put(&all->parts, &parts[i], sizeof(*parts));
             buf_put(&all->owners, &group, sizeof(group));
         }
@@ -60,13 +63,12 @@ static void read_group(struct lags *all, struct reader *r, const struct groups_h
 {
     int64_t members = (int64_t)group->member_count;
     struct buf found = {0};
-    uint64_t member;
 
     if (metrics_table_has_room(&all->members)) {
         metrics_put_label(&all->members.labels, "consumergroup", group->id);
         metrics_table_add(&all->members, &members);
     }
-    for (struct groups_partition p; groups_read_partition(r, group, &p, &member);)
+    for (struct groups_partition p; groups_read_partition(r, group, &p);)
         if (p.share_group.len != 0 || p.committed >= 0)
             buf_put(&found, &p, sizeof(p));
     keep_partitions(all, group->id, &found);
@@ -113,13 +115,36 @@ static void add_offsets(struct server *s, struct lags *all)
     const struct slice *owners = (const void *)all->owners.data;
     size_t count = all->parts.len / sizeof(*parts);
 
-    (void)server_groups_offsets(s, parts, count, -1); /* unanswered ones stay unknown */
+    (void)server_groups_offsets_among(s, &all->silent, parts, count, -1); /* unanswered ones stay unknown */
     for (size_t first = 0, end = 0; first < count; first = end) {
         while (end < count && owners[end].data == owners[first].data &&
                parts[end].topic_id == parts[first].topic_id)
             end++;
         add_topic(all, owners[first], parts + first, end - first);
     }
+    buf_clear(&all->parts);
+    buf_clear(&all->owners);
+}
+
+static void read_pages(struct server *s, struct lags *all)
+{
+    struct buf page = {0}, first = {0};
+    uint32_t partition = 0;
+    struct reader r;
+
+    do {
+        buf_clear(&page);
+        kafka_group_page(s->kafka, partition, buf_slice(&first), &page);
+        for (r = reader_of(buf_slice(&page)); reader_left(&r) != 0 && reader_uvarint(&r) != GROUP_LIST_MORE;)
+            for (struct groups_head group; groups_read_head(&r, &group);)
+                read_group(all, &r, &group);
+        add_offsets(s, all);
+        partition = (uint32_t)reader_uvarint(&r);
+        buf_clear(&first);
+        buf_put_slice(&first, reader_lslice(&r));
+    } while (!r.bad); /* the last page names no next group */
+    buf_fini(&page);
+    buf_fini(&first);
 }
 
 void monitor_collect_groups(struct server *s, struct monitor_result *f)
@@ -129,17 +154,10 @@ void monitor_collect_groups(struct server *s, struct monitor_result *f)
         .offsets = {.columns = offset_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
         .sums = {.columns = sum_columns, .column_count = COLUMNS, .rows_max = f->objects_max},
     };
-    struct buf group_list = {0};
 
     if (f->objects_max == 0)
         return;
-    kafka_group_list(s->kafka, SLICE_NONE, &group_list);
-    for (struct reader r = reader_of(buf_slice(&group_list)); reader_left(&r) != 0;) {
-        (void)reader_uvarint(&r); /* the partition */
-        for (struct groups_head group; groups_read_head(&r, &group);)
-            read_group(&all, &r, &group);
-    }
-    add_offsets(s, &all);
+    read_pages(s, &all);
     f->omitted[MONITOR_GROUPS] = all.members.omitted;
     f->omitted[MONITOR_OFFSETS] = all.offsets.omitted;
     metrics_table_put(&all.members, &f->text);
@@ -147,5 +165,5 @@ void monitor_collect_groups(struct server *s, struct monitor_result *f)
     metrics_table_put(&all.sums, &f->text);
     buf_fini(&all.parts);
     buf_fini(&all.owners);
-    buf_fini(&group_list);
+    buf_fini(&all.silent);
 }

@@ -7,7 +7,10 @@
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/status/status.h"
 
-enum query { QUERY_ALL, QUERY_ONE, QUERY_ENDS };
+/* An older release responds to QUERY_PAGE as to QUERY_ALL, which is a valid last page. */
+enum query { QUERY_ALL, QUERY_ONE, QUERY_ENDS, QUERY_PAGE };
+
+enum { ENDS_QUERY_BYTES = 256 << 10 };
 
 int server_groups_report(struct server *s, struct reader *query, struct buf *out)
 {
@@ -15,6 +18,12 @@ int server_groups_report(struct server *s, struct reader *query, struct buf *out
 
     if (kind == QUERY_ENDS)
         return kafka_group_ends(s->kafka, query, out);
+    if (kind == QUERY_PAGE) {
+        uint32_t partition = (uint32_t)reader_uvarint(query);
+
+        kafka_group_page(s->kafka, partition, reader_lslice(query), out);
+        return 0;
+    }
     kafka_group_list(s->kafka, kind == QUERY_ONE ? reader_lslice(query) : SLICE_NONE, out);
     return 0;
 }
@@ -43,31 +52,50 @@ static void read_ends(struct slice answer, struct groups_partition *parts, size_
     }
 }
 
-bool server_groups_offsets(struct server *s, struct groups_partition *parts, size_t count, int64_t time_ms)
+/* Returns how many of the partitions it covers. */
+static size_t put_ends_query(struct buf *query, struct groups_partition *parts, size_t count, int64_t time_ms)
 {
-    struct api_reports reports;
-    struct buf query = {0};
+    struct groups_partition *p;
 
-    if (count == 0)
-        return true;
-    buf_put_u8(&query, API_QUERY_GROUPS);
-    buf_put_u8(&query, QUERY_ENDS);
-    for (struct groups_partition *p = parts; p < parts + count; p++) {
+    buf_put_u8(query, API_QUERY_GROUPS);
+    buf_put_u8(query, QUERY_ENDS);
+    for (p = parts; p < parts + count && query->len < ENDS_QUERY_BYTES; p++) {
         p->start = p->end = p->at_time = p->lag = -1;
-        buf_put_uvarint(&query, p->topic_id);
-        buf_put_lslice(&query, p->topic);
-        buf_put_uvarint(&query, p->index);
-        buf_put_lslice(&query, p->share_group);
-        buf_put_varint(&query, time_ms);
+        buf_put_uvarint(query, p->topic_id);
+        buf_put_lslice(query, p->topic);
+        buf_put_uvarint(query, p->index);
+        buf_put_lslice(query, p->share_group);
+        buf_put_varint(query, time_ms);
     }
-    api_query_nodes(s, &query, &reports);
-    for (unsigned i = 0; i < reports.count; i++)
-        read_ends(buf_slice(&reports.of[i].bytes), parts, count);
-    api_reports_fini(&reports);
+    return (size_t)(p - parts);
+}
+
+bool server_groups_offsets_among(struct server *s, struct buf *silent, struct groups_partition *parts,
+                                 size_t count, int64_t time_ms)
+{
+    for (size_t first = 0, n; first < count; first += n) {
+        struct api_reports reports;
+        struct buf query = {0};
+
+        n = put_ends_query(&query, parts + first, count - first, time_ms);
+        api_query_responsive(s, 0, silent, &query, &reports);
+        for (unsigned i = 0; i < reports.count; i++)
+            read_ends(buf_slice(&reports.of[i].bytes), parts + first, n);
+        api_reports_fini(&reports);
+    }
     for (size_t i = 0; i < count; i++)
         if (parts[i].end < 0 || (time_ms >= 0 && parts[i].at_time < 0))
             return false;
     return true;
+}
+
+bool server_groups_offsets(struct server *s, struct groups_partition *parts, size_t count, int64_t time_ms)
+{
+    struct buf silent = {0};
+    bool whole = server_groups_offsets_among(s, &silent, parts, count, time_ms);
+
+    buf_fini(&silent);
+    return whole;
 }
 
 /* ---- parsing a group list ---- */
@@ -90,8 +118,7 @@ bool groups_read_head(struct reader *in, struct groups_head *ret)
     return !in->bad;
 }
 
-bool groups_read_partition(struct reader *in, const struct groups_head *group, struct groups_partition *ret,
-                           uint64_t *ret_member)
+bool groups_read_partition(struct reader *in, const struct groups_head *group, struct groups_partition *ret)
 {
     *ret = (struct groups_partition){.topic_id = reader_uvarint(in)};
     if (ret->topic_id == 0)
@@ -100,22 +127,25 @@ bool groups_read_partition(struct reader *in, const struct groups_head *group, s
     ret->topic = reader_lslice(in);
     ret->index = (uint32_t)reader_uvarint(in);
     ret->committed = reader_varint(in);
-    *ret_member = reader_uvarint(in);
+    ret->member = reader_uvarint(in);
     return !in->bad;
 }
 
 /* ---- the groups ---- */
 
-struct entry {
-    struct groups_partition place;
-    json_t *group, *member; /* borrowed; member is NULL if unassigned */
-};
-
 struct collector {
-    struct buf groups;  /* json_t *, owned */
-    struct buf entries; /* struct entry, sorted within each group */
-    bool *reported;     /* per partition */
+    struct server *server;
+    group_visitor *visit;
+    void *arg;
+    struct buf groups; /* struct group_status of the current page; their JSON is owned */
+    struct buf parts;  /* struct groups_partition of those groups */
+    struct buf silent;
+    struct source {
+        uint32_t node;
+        bool begun, complete;
+    } * sources; /* owned; per partition */
     uint32_t partitions;
+    bool lacks_ends;
 };
 
 static json_t *read_text(struct reader *r)
@@ -159,150 +189,172 @@ static int by_partition(const void *a, const void *b)
     return order != 0 ? order : (x->index > y->index) - (x->index < y->index);
 }
 
-/* Merges the entries from byte `from` on that refer to the same topic partition. */
-static void merge_entries(struct buf *entries, size_t from)
+/* Merges the entries from byte `from` on that refer to the same topic partition. Returns how many remain. */
+static size_t merge_entries(struct buf *entries, size_t from)
 {
-    size_t count = (entries->len - from) / sizeof(struct entry), last = 0;
-    struct entry *e;
+    size_t count = (entries->len - from) / sizeof(struct groups_partition), last = 0;
+    struct groups_partition *e;
 
     if (count == 0)
-        return;
+        return 0;
     e = (void *)(entries->data + from);
     qsort(e, count, sizeof(*e), by_partition);
     for (size_t i = 1; i < count; i++) {
         if (by_partition(&e[last], &e[i]) != 0)
             e[++last] = e[i];
-        e[last].place.committed = MAX_OF(e[last].place.committed, e[i].place.committed);
-        if (e[i].member != NULL)
+        e[last].committed = MAX_OF(e[last].committed, e[i].committed);
+        if (e[i].member != 0)
             e[last].member = e[i].member;
     }
     entries->len = from + (last + 1) * sizeof(*e);
+    return last + 1;
 }
 
-static void read_partitions(struct collector *x, struct reader *r, const struct groups_head *head,
-                            json_t *group)
+static void read_group(struct collector *x, struct reader *r, struct groups_head *head, uint32_t node)
 {
-    struct entry e = {.group = group};
-    size_t from = x->entries.len;
-    uint64_t member;
+    struct group_status g = {.members = read_members(&head->members, head->member_count)};
+    size_t from = x->parts.len;
 
-    while (groups_read_partition(r, head, &e.place, &member)) {
-        e.member = json_array_get(json_object_get(group, "members"), (size_t)member - 1);
-        if (e.member != NULL)
-            add_to(e.member, "partitions", 1);
-        if (e.place.share_group.len != 0) /* may have several members */
-            e.member = NULL;
-        buf_put(&x->entries, &e, sizeof(e));
+    for (struct groups_partition p; groups_read_partition(r, head, &p);) {
+        json_t *member = json_array_get(g.members, (size_t)p.member - 1);
+
+        if (member != NULL)
+            add_to(member, "partitions", 1);
+        if (p.share_group.len != 0) /* may have several members */
+            p.member = 0;
+        buf_put(&x->parts, &p, sizeof(p));
     }
-    merge_entries(&x->entries, from);
-}
-
-static void read_group(struct collector *x, struct reader *r, struct groups_head *head, uint32_t node,
-                       bool keep)
-{
-    json_t *g = json_pack("{s:o, s:o, s:o, s:o, s:I, s:I, s:n, s:o, s:[]}", "name",
-                          admin_json_slice(head->id), "type", admin_json_slice(head->type), "protocol",
-                          admin_json_slice(head->protocol), "state", admin_json_slice(head->state),
-                          "generation", (json_int_t)head->generation, "coordinator", (json_int_t)node, "lag",
-                          "members", read_members(&head->members, head->member_count), "partitions");
-    size_t before = x->entries.len;
-
-    read_partitions(x, r, head, g);
-    if (keep) {
-        buf_put(&x->groups, &g, sizeof(json_t *));
-    } else {
-        x->entries.len = before;
-        json_decref(g);
-    }
+    g.count = merge_entries(&x->parts, from);
+    g.summary = json_pack("{s:o, s:o, s:o, s:o, s:I, s:I, s:n, s:I, s:I}", "name", admin_json_slice(head->id),
+                          "type", admin_json_slice(head->type), "protocol", admin_json_slice(head->protocol),
+                          "state", admin_json_slice(head->state), "generation", (json_int_t)head->generation,
+                          "coordinator", (json_int_t)node, "lag", "members",
+                          (json_int_t)json_array_size(g.members), "partitions", (json_int_t)g.count);
+    buf_put(&x->groups, &g, sizeof(g));
 }
 
 /* During a handover two nodes may report the same partition; the first wins. */
-static void read_group_list(struct collector *x, const struct api_report *report)
+static void read_groups(struct collector *x, struct reader *r, struct source *source, uint32_t node)
 {
-    for (struct reader r = reader_of(buf_slice(&report->bytes)); reader_left(&r) != 0;) {
-        uint64_t partition = reader_uvarint(&r);
-
-        if (partition >= x->partitions)
-            return;
-        for (struct groups_head head; groups_read_head(&r, &head);)
-            read_group(x, &r, &head, report->node, !x->reported[partition]);
-        x->reported[partition] = true;
+    if (!source->begun || source->node == node)
+        *source = (struct source){node, true, true};
+    for (struct groups_head head; groups_read_head(r, &head);) {
+        if (source->node == node)
+            read_group(x, r, &head, node);
+        else
+            for (struct groups_partition skipped; groups_read_partition(r, &head, &skipped);)
+                continue;
     }
 }
 
-static json_t *offset_json(int64_t offset)
+static void visit_groups(struct collector *x)
 {
-    return offset < 0 ? json_null() : json_integer(offset);
-}
+    struct groups_partition *parts = (void *)x->parts.data;
+    struct group_status *g = (void *)x->groups.data;
 
-static bool add_partitions(struct server *s, const struct collector *x)
-{
-    const struct entry *entries = (const void *)x->entries.data;
-    size_t count = x->entries.len / sizeof(*entries);
-    struct groups_partition *parts = mem_calloc(count + 1, sizeof(*parts));
-    bool whole;
+    x->lacks_ends |=
+        !server_groups_offsets_among(x->server, &x->silent, parts, x->parts.len / sizeof(*parts), -1);
+    for (size_t n = x->groups.len / sizeof(*g); n > 0; n--, g++) {
+        int64_t lag = -1;
 
-    for (size_t i = 0; i < count; i++)
-        parts[i] = entries[i].place;
-    whole = server_groups_offsets(s, parts, count, -1);
-    for (size_t i = 0; i < count; i++) {
-        const struct groups_partition *p = &parts[i];
-
-        json_array_append_new(
-            json_object_get(entries[i].group, "partitions"),
-            json_pack("{s:o, s:I, s:o, s:o, s:o, s:o, s:O?}", "topic", admin_json_slice(p->topic),
-                      "partition", (json_int_t)p->index, "committed", offset_json(p->committed), "start",
-                      offset_json(p->start), "end", offset_json(p->end), "lag", offset_json(p->lag), "member",
-                      json_object_get(entries[i].member, "id")));
-        if (p->lag >= 0)
-            add_to(entries[i].group, "lag", p->lag);
+        g->parts = parts;
+        for (size_t i = 0; i < g->count; i++, parts++)
+            if (parts->lag >= 0 && __builtin_add_overflow(MAX_OF(lag, (int64_t)0), parts->lag, &lag))
+                lag = INT64_MAX;
+        if (lag >= 0)
+            json_object_set_new(g->summary, "lag", json_integer(lag));
+        x->visit(g, x->arg);
+        json_decref(g->summary);
+        json_decref(g->members);
     }
-    mem_free(parts);
-    return whole;
+    buf_clear(&x->groups);
+    buf_clear(&x->parts);
 }
 
-static int by_name(const void *a, const void *b)
+static void put_page_query(struct buf *query, uint64_t partition, struct slice first)
 {
-    return slice_cmp(api_slice(json_object_get(*(json_t *const *)a, "name")),
-                     api_slice(json_object_get(*(json_t *const *)b, "name")));
+    buf_put_u8(query, API_QUERY_GROUPS);
+    buf_put_u8(query, QUERY_PAGE);
+    buf_put_uvarint(query, partition);
+    buf_put_lslice(query, first);
 }
 
-static json_t *sorted_groups(struct collector *x)
+/* Writes the query for the next page, if there is one. */
+static void visit_page(struct collector *x, const struct api_report *page, struct buf *next)
 {
-    json_t **groups = (void *)x->groups.data, *list = json_array();
-    size_t count = x->groups.len / sizeof(json_t *);
+    struct reader r = reader_of(buf_slice(&page->bytes));
+    uint64_t partition = 0;
 
-    if (count != 0)
-        qsort(groups, count, sizeof(json_t *), by_name);
-    for (size_t i = 0; i < count; i++)
-        json_array_append_new(list, groups[i]);
-    return list;
+    while (reader_left(&r) != 0 && (partition = reader_uvarint(&r)) < x->partitions)
+        read_groups(x, &r, &x->sources[partition], page->node);
+    if (partition == GROUP_LIST_MORE && (partition = reader_uvarint(&r)) < x->partitions && !r.bad) {
+        x->sources[partition].complete &= x->sources[partition].node != page->node;
+        put_page_query(next, partition, reader_lslice(&r));
+    }
+    visit_groups(x);
 }
 
-json_t *server_groups(struct server *s, struct slice only)
+static void visit_node(struct collector *x, const struct api_report *first_page)
 {
-    struct collector x = {.partitions = partitions_formed_count(s->partitions)};
-    int unanswered = only.data != NULL ? 1 : (int)x.partitions;
+    struct buf next = {0};
+
+    visit_page(x, first_page, &next);
+    while (next.len != 0) {
+        struct api_reports reports;
+
+        api_query_responsive(x->server, first_page->node, &x->silent, &next, &reports);
+        for (unsigned i = 0; i < reports.count; i++)
+            if (reports.of[i].answered)
+                visit_page(x, &reports.of[i], &next);
+        api_reports_fini(&reports);
+    }
+}
+
+struct groups_coverage server_groups_each(struct server *s, struct slice only, group_visitor *visit,
+                                          void *arg)
+{
+    struct collector x = {s, visit, arg, .partitions = partitions_formed_count(s->partitions)};
+    unsigned missing = only.data != NULL ? 1 : x.partitions;
     struct api_reports reports;
     struct buf query = {0};
-    json_t *answer;
-    bool measured;
 
-    x.reported = mem_calloc(x.partitions, sizeof(bool));
-    buf_put_u8(&query, API_QUERY_GROUPS);
-    buf_put_u8(&query, only.data != NULL ? QUERY_ONE : QUERY_ALL);
-    buf_put_lslice(&query, only);
-    api_query_nodes(s, &query, &reports);
+    x.sources = mem_calloc(x.partitions, sizeof(x.sources[0]));
+    if (only.data == NULL) {
+        put_page_query(&query, 0, SLICE_NONE);
+    } else {
+        buf_put_u8(&query, API_QUERY_GROUPS);
+        buf_put_u8(&query, QUERY_ONE);
+        buf_put_lslice(&query, only);
+    }
+    api_query_responsive(s, 0, &x.silent, &query, &reports);
     for (unsigned i = 0; i < reports.count; i++)
-        read_group_list(&x, &reports.of[i]);
-    for (uint32_t i = 0; i < x.partitions; i++)
-        unanswered -= x.reported[i];
-    measured = add_partitions(s, &x);
-    answer = json_pack("{s:b, s:i, s:o}", "whole", measured && unanswered == 0, "unasked", unanswered,
-                       "groups", sorted_groups(&x));
+        visit_node(&x, &reports.of[i]);
+    for (uint32_t i = 0; i < x.partitions && missing != 0; i++)
+        missing -= x.sources[i].complete;
     api_reports_fini(&reports);
     buf_fini(&x.groups);
-    buf_fini(&x.entries);
-    mem_free(x.reported);
-    return answer;
+    buf_fini(&x.parts);
+    buf_fini(&x.silent);
+    mem_free(x.sources);
+    return (struct groups_coverage){missing == 0 && !x.lacks_ends, missing};
+}
+
+static bool ranks_before(const json_t *a, const json_t *b)
+{
+    long long lag = node_stats_number(a, "lag"), other = node_stats_number(b, "lag");
+
+    if (lag != other)
+        return lag > other;
+    return slice_cmp(api_slice(json_object_get(a, "name")), api_slice(json_object_get(b, "name"))) < 0;
+}
+
+void groups_rank_by_lag(json_t *ranking, json_t *summary, unsigned most)
+{
+    size_t at = json_array_size(ranking);
+
+    while (at > 0 && ranks_before(summary, json_array_get(ranking, at - 1)))
+        at--;
+    json_array_insert(ranking, at, summary);
+    if (json_array_size(ranking) > most)
+        json_array_remove(ranking, most);
 }

@@ -1,5 +1,6 @@
-/* Lists the Kafka groups of all types in the cluster, with their lag. It queries all nodes twice: for the
- * groups they coordinate, and for the end offsets of those groups' topic partitions.
+/* Visits the Kafka groups of all types in the cluster, with their lag. It fetches a page of groups from a
+ * coordinator, and then the end offsets of those groups' topic partitions, so its memory does not grow with
+ * the number of offsets.
  *
  * Call while the server is ready, with no view pinned and no partition locked, on a thread that may block
  * (for two seconds if a node is unresponsive). */
@@ -7,18 +8,6 @@
 #define GM_SERVER_STATUS_KAFKA_GROUPS_H
 
 #include "server/common/context.h"
-
-/* Returns an owned object:
- *
- *   {"whole": false if a coordinator or a leader did not respond, "unasked": partitions whose groups
- *    are missing, "groups": [{"name", "type": "classic", "consumer", "share" or "streams", "protocol", "state",
- *    "generation", "coordinator": a node, "lag": the sum of the known lags,
- *    "members": [{"id", "instance", "client", "host", "partitions": a count}],
- *    "partitions": [{"topic", "partition", "committed", "start", "end", "lag", "member": an id}]}]}
- *
- * Groups are sorted by name. Unknown values are null, as is the lag without a committed offset. A share
- * group's "committed" is its first unfinished offset. If only.data is set, only that group is listed. */
-json_t *server_groups(struct server *s, struct slice only);
 
 /* A topic partition; offsets that are not known are -1. */
 struct groups_partition {
@@ -28,9 +17,34 @@ struct groups_partition {
     uint32_t index;
     int64_t committed; /* for a share group, reported by the leader */
     int64_t start, end, at_time, lag;
+    uint64_t member; /* its position in the group, from 1; 0: unassigned */
 };
 /* Queries the leaders for start, end, lag and, unless `time_ms` is -1, at_time. False if any is missing. */
 bool server_groups_offsets(struct server *s, struct groups_partition *places, size_t count, int64_t time_ms);
+/* For a series of such queries; see api_query_responsive. */
+bool server_groups_offsets_among(struct server *s, struct buf *silent, struct groups_partition *parts,
+                                 size_t count, int64_t time_ms);
+
+/* Everything is borrowed during the visit. */
+struct group_status {
+    /* {"name", "type": "classic", "consumer", "share" or "streams", "protocol", "state", "generation",
+     *  "coordinator": a node, "lag": the sum of the known lags or null, "members", "partitions": counts} */
+    json_t *summary;
+    json_t *members;                      /* [{"id", "instance", "client", "host", "partitions": a count}] */
+    const struct groups_partition *parts; /* sorted by topic and index */
+    size_t count;
+};
+struct groups_coverage {
+    bool whole;       /* every coordinator and leader responded */
+    unsigned missing; /* partitions whose groups were not all visited */
+};
+typedef void group_visitor(const struct group_status *group, void *arg);
+/* In no particular order. If only.data is set, it visits only that group. */
+struct groups_coverage server_groups_each(struct server *s, struct slice only, group_visitor *visit,
+                                          void *arg);
+/* Maintains an array of the `most` summaries with the highest lag. Ties are sorted by name. */
+void groups_rank_by_lag(json_t *ranking, json_t *summary, unsigned most);
+
 /* Handles API_QUERY_GROUPS for this node. */
 int server_groups_report(struct server *s, struct reader *question, struct buf *out);
 
@@ -43,8 +57,7 @@ struct groups_head {
     struct reader members; /* positioned at the first */
 };
 bool groups_read_head(struct reader *census, struct groups_head *ret); /* false: the partition's end */
-/* *ret_member is 1-based; 0: unassigned. */
 bool groups_read_partition(struct reader *census, const struct groups_head *group,
-                           struct groups_partition *ret, uint64_t *ret_member);
+                           struct groups_partition *ret);
 
 #endif

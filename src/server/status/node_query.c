@@ -314,7 +314,26 @@ static void query_send(struct worker *w, void *broadcast)
     (void)broadcast_send(broadcast, w);
 }
 
-void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
+struct recipients {
+    struct broadcast *broadcast;
+    const struct buf *silent;
+    uint32_t self, only;
+};
+
+static bool add_recipient(const struct topo_node *n, void *arg)
+{
+    const struct recipients *to = arg;
+    bool wanted = n->id != to->self && n->state != TOPO_NODE_FENCED && (to->only == 0 || to->only == n->id);
+
+    for (struct reader r = reader_of(buf_slice(to->silent)); wanted && reader_left(&r) != 0;)
+        wanted = reader_be32(&r) != n->id;
+    if (wanted)
+        broadcast_add(to->broadcast, n);
+    return true;
+}
+
+void api_query_responsive(struct server *s, uint32_t node, struct buf *silent, struct buf *question,
+                          struct api_reports *ret)
 {
     struct query q = {
         .broadcast = {.bus = s->queries->bus,
@@ -326,13 +345,10 @@ void api_query_node(struct server *s, uint32_t node, struct buf *question, struc
     uint32_t self = topology_node_id(s->topology);
     const struct topology *v = topology_pin(s->topology);
     bool supported = v->level >= REPORT_LEVEL;
-    const struct topo_node *only = topo_node_find(v, node);
 
     *question = (struct buf){0};
-    if (b->bus != NULL && node == 0)
-        broadcast_add_peers(b, v, self);
-    else if (b->bus != NULL && only != NULL && node != self && only->state != TOPO_NODE_FENCED)
-        broadcast_add(b, only);
+    if (b->bus != NULL)
+        topo_each_node(v, add_recipient, &(struct recipients){b, silent, self, node});
     topology_unpin(s->topology);
     *ret = (struct api_reports){.of = mem_calloc(b->count + 1, sizeof(*ret->of)), .count = b->count + 1};
     ret->of[0].node = self;
@@ -347,11 +363,21 @@ void api_query_node(struct server *s, uint32_t node, struct buf *question, struc
         struct broadcast_target *t = &b->targets[i];
 
         ret->of[i + 1] = (struct api_report){t->node_id, t->answered, t->reply};
-        ret->whole = ret->whole && t->answered;
+        if (!t->answered)
+            buf_put_be32(silent, t->node_id);
         t->reply = (struct buf){0};
     }
+    ret->whole = ret->whole && silent->len == 0;
     sem_destroy(&q.done);
     broadcast_fini(b);
+}
+
+void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret)
+{
+    struct buf silent = {0};
+
+    api_query_responsive(s, node, &silent, question, ret);
+    buf_fini(&silent);
 }
 
 void api_query_nodes(struct server *s, struct buf *question, struct api_reports *ret)

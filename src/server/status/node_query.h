@@ -70,6 +70,10 @@ struct api_reports {
 void api_query_nodes(struct server *s, struct buf *question, struct api_reports *ret);
 /* The same for one node; other nodes' reports have `answered` false. */
 void api_query_node(struct server *s, uint32_t node, struct buf *question, struct api_reports *ret);
+/* For a series of queries, to one node or with 0 to all. It skips the nodes in `silent` and adds those that
+ * do not respond, so that the series waits for each only once. */
+void api_query_responsive(struct server *s, uint32_t node, struct buf *silent, struct buf *question,
+                          struct api_reports *ret);
 void api_reports_fini(struct api_reports *reports);
 
 #endif

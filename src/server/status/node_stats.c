@@ -14,7 +14,7 @@
 #include "server/status/kafka_groups.h"
 #include "server/common/system_limits.h"
 
-enum { ROWS_MAX = 1000 };
+enum { ROWS_MAX = 1000, MEASURED_AT_ONCE = 8192 };
 
 /* ---- this node ---- */
 
@@ -184,54 +184,27 @@ long long node_stats_cut_from(const json_t *nodes, const json_t *row)
 
 struct ranked {
     double weight;
-    size_t order; /* tie-breaker */
     const void *item;
 };
 
-static void rank(struct buf *ranking, double weight, const void *item)
+/* Keeps the `most` heaviest items in order. Of equal ones, the earlier comes first. */
+static void rank(struct buf *ranking, double weight, const void *item, unsigned most)
 {
-    struct ranked r = {weight, ranking->len, item};
+    size_t count = ranking->len / sizeof(struct ranked), at = count;
+    struct ranked *all;
 
-    buf_put(ranking, &r, sizeof(r));
-}
-
-static int heavier_first(const void *a, const void *b)
-{
-    const struct ranked *x = a, *y = b;
-
-    if (x->weight != y->weight)
-        return x->weight < y->weight ? 1 : -1;
-    return (x->order > y->order) - (x->order < y->order);
-}
-
-/* Sorts the ranking and returns the number of entries to show. */
-static size_t sort_ranking(struct buf *ranking, unsigned most)
-{
-    size_t count = ranking->len / sizeof(struct ranked);
-
-    if (count != 0)
-        qsort(ranking->data, count, sizeof(struct ranked), heavier_first);
-    return MIN_OF(count, (size_t)most);
+    buf_reserve(ranking, sizeof(*all));
+    all = (void *)ranking->data;
+    for (; at > 0 && all[at - 1].weight < weight; at--)
+        all[at] = all[at - 1];
+    all[at] = (struct ranked){weight, item};
+    if (count < most)
+        buf_advance(ranking, sizeof(*all));
 }
 
 static const void *ranked_at(const struct buf *ranking, size_t i)
 {
     return ((const struct ranked *)(const void *)ranking->data)[i].item;
-}
-
-json_t *server_laggards(const json_t *report, unsigned most)
-{
-    json_t *rows = json_array(), *group;
-    struct buf ranking = {0};
-    size_t i, count;
-
-    json_array_foreach (json_object_get(report, "groups"), i, group)
-        rank(&ranking, (double)node_stats_number(group, "lag"), group);
-    count = sort_ranking(&ranking, most);
-    for (i = 0; i < count; i++)
-        json_array_append(rows, (json_t *)ranked_at(&ranking, i));
-    buf_fini(&ranking);
-    return rows;
 }
 
 static double event_rate(const struct api_count *c, enum amqp_event event)
@@ -253,6 +226,7 @@ static json_t *rate_json(const struct api_count *c, double rate)
 struct queue_ranking {
     const struct api_counts *counts;
     node_stats_weigh_fn *weigh;
+    unsigned most;
     struct buf ranking;
 };
 
@@ -262,19 +236,19 @@ static bool weigh_queue(const struct topo_queue *q, void *arg)
     struct api_count c;
 
     if (api_counts_find(w->counts, q->id, &c) && !c.failed && w->weigh(&c) > 0)
-        rank(&w->ranking, w->weigh(&c), q);
+        rank(&w->ranking, w->weigh(&c), q, w->most);
     return true;
 }
 
 json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most)
 {
-    struct queue_ranking w = {.counts = counts, .weigh = weigh};
+    struct queue_ranking w = {.counts = counts, .weigh = weigh, .most = most};
     json_t *rows = json_array();
     size_t count;
 
     topo_each_queue(topology_pin(s->topology), SLICE_NONE, weigh_queue, &w);
-    count = sort_ranking(&w.ranking, most);
+    count = w.ranking.len / sizeof(struct ranked);
     for (size_t i = 0; i < count; i++) {
         const struct topo_queue *q = ranked_at(&w.ranking, i);
         struct api_count c;
@@ -316,57 +290,57 @@ static void add_queues(struct server *s, json_t *answer, unsigned rows)
     api_counts_fini(&counts);
 }
 
+struct group_totals {
+    json_t *shown;
+    unsigned rows;
+    uint64_t count, lag;
+};
+
+static void add_group(const struct group_status *group, void *arg)
+{
+    struct group_totals *t = arg;
+
+    t->count++;
+    t->lag += (uint64_t)node_stats_number(group->summary, "lag");
+    groups_rank_by_lag(t->shown, group->summary, t->rows);
+}
+
 static void add_groups(struct server *s, json_t *answer, unsigned rows)
 {
-    json_t *report = server_groups(s, SLICE_NONE), *shown = server_laggards(report, rows), *group;
-    uint64_t lag = 0;
-    size_t i;
+    struct group_totals t = {.shown = json_array(), .rows = rows};
+    bool whole = server_groups_each(s, SLICE_NONE, add_group, &t).whole;
 
-    json_array_foreach (json_object_get(report, "groups"), i, group)
-        lag += (uint64_t)node_stats_number(group, "lag");
-    set_number(answer, "group_count", i);
-    if (node_stats_flag(report, "whole"))
-        set_number(answer, "lag", lag);
-    json_array_foreach (shown, i, group) {
-        set_number(group, "members", json_array_size(json_object_get(group, "members")));
-        set_number(group, "partitions", json_array_size(json_object_get(group, "partitions")));
-    }
-    json_object_set_new(answer, "groups", shown);
-    json_decref(report);
+    set_number(answer, "group_count", t.count);
+    if (whole)
+        set_number(answer, "lag", t.lag);
+    json_object_set_new(answer, "groups", t.shown);
 }
 
 struct topics {
     json_t *rows;
-    struct buf parts; /* struct groups_partition; names borrow from the rows */
+    struct buf ids;   /* a uvarint for each row */
+    size_t measured;  /* rows */
+    struct buf parts; /* struct groups_partition of the following rows; names borrow from them */
+    struct buf silent;
 };
 
 static bool add_topic(const struct topo_topic *t, void *arg)
 {
     struct topics *x = arg;
-    json_t *name = admin_json_slice(t->name);
-    struct groups_partition p = {.topic_id = t->id, .topic = api_slice(name), .committed = -1};
 
-    json_array_append_new(x->rows,
-                          json_pack("{s:o, s:I}", "name", name, "partitions", (json_int_t)t->partitions));
-    for (; p.index < t->partitions; p.index++)
-        buf_put(&x->parts, &p, sizeof(p));
+    json_array_append_new(x->rows, json_pack("{s:o, s:I}", "name", admin_json_slice(t->name), "partitions",
+                                             (json_int_t)t->partitions));
+    buf_put_uvarint(&x->ids, t->id);
     return true;
 }
 
-/* Lists all topics, because finding the busy ones takes two responses. "written" sums a topic's end
- * offsets. */
-static json_t *topics_json(struct server *s)
+static void measure_topics(struct server *s, struct topics *x, size_t end)
 {
-    struct topics x = {.rows = json_array()};
-    struct groups_partition *p;
-    json_t *row;
-    size_t i;
+    struct groups_partition *p = (void *)x->parts.data;
 
-    topo_each_topic(topology_pin(s->topology), add_topic, &x);
-    topology_unpin(s->topology);
-    p = (void *)x.parts.data;
-    (void)server_groups_offsets(s, p, x.parts.len / sizeof(*p), -1);
-    json_array_foreach (x.rows, i, row) {
+    (void)server_groups_offsets_among(s, &x->silent, p, x->parts.len / sizeof(*p), -1);
+    for (; x->measured < end; x->measured++) {
+        json_t *row = json_array_get(x->rows, x->measured);
         uint64_t written = 0, records = 0;
         bool known = true;
 
@@ -380,7 +354,33 @@ static json_t *topics_json(struct server *s)
             set_number(row, "records", records);
         }
     }
+    buf_clear(&x->parts);
+}
+
+/* Lists all topics, because finding the busy ones takes two responses. "written" sums a topic's end
+ * offsets. */
+static json_t *topics_json(struct server *s)
+{
+    struct topics x = {.rows = json_array()};
+    struct reader ids;
+    json_t *row;
+    size_t i;
+
+    topo_each_topic(topology_pin(s->topology), add_topic, &x);
+    topology_unpin(s->topology);
+    ids = reader_of(buf_slice(&x.ids));
+    json_array_foreach (x.rows, i, row) {
+        struct groups_partition p = {reader_uvarint(&ids), api_slice(json_object_get(row, "name")),
+                                     .committed = -1};
+
+        for (long long n = node_stats_number(row, "partitions"); p.index < n; p.index++)
+            buf_put(&x.parts, &p, sizeof(p));
+        if (x.parts.len >= MEASURED_AT_ONCE * sizeof(p) || i + 1 == json_array_size(x.rows))
+            measure_topics(s, &x, i + 1);
+    }
+    buf_fini(&x.ids);
     buf_fini(&x.parts);
+    buf_fini(&x.silent);
     return x.rows;
 }
 

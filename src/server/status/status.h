@@ -121,8 +121,6 @@ long long node_stats_cut_from(const json_t *nodes, const json_t *row);
 typedef double node_stats_weigh_fn(const struct api_count *count);
 json_t *server_heaviest_queues(struct server *s, const struct api_counts *counts, node_stats_weigh_fn *weigh,
                                unsigned most);
-/* Returns the `most` groups with the highest lag from a server_groups result. Owned. */
-json_t *server_laggards(const json_t *survey, unsigned most);
 
 static inline long long node_stats_number(const json_t *row, const char *key)
 {
