@@ -310,7 +310,7 @@ int kafka_refuse_answer(struct kafka_session *s)
 }
 
 #define WEIGHED_FROM 4096 /* a shorter request cannot weigh much */
-#define WEIGHT_CLAIMED_FROM (16u << 20)
+#define WEIGHT_CLAIMED_FROM (1u << 20)
 #define WEIGHT_MAX (256u << 20)
 
 int kafka_admit_weight(uint64_t weight, uint64_t held)
@@ -394,7 +394,9 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
             (outcome = kafka_admit_weight(kafka_weigh_request(rq.api->request, rq.version, rq.body), 0)) != 0)
             return refuse_request(s, err_text(outcome), key, rq.version);
     }
+    budget_request_begin();
     outcome = rq.api->handle(s, &rq);
+    budget_request_end();
     if (outcome == KAFKA_RETRY)
         return outcome;
     if (GM_UNLIKELY(s->asked != NULL))

@@ -17,6 +17,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "base/memory_budget.h"
 #include "base/mutex.h"
 #include "cluster/topology/acl/access.h"
 #include "io/conn.h"
@@ -200,12 +201,16 @@ void kafka_frame_end(struct kafka_reply *r);
 /* The same into the connection's output; between the two no other output function is called. */
 struct kout *kafka_reply_begin(struct kafka_session *s, const struct kafka_request *rq,
                                struct kafka_reply *r);
-/* A short request may name something large again and again. Above this it is not answered: its handler drops
- * the reply and returns kafka_refuse_answer(), which closes the connection. */
+/* A short request may name something large again and again. Above this, or without memory, it is not answered:
+ * its handler drops the reply and returns kafka_refuse_answer(), which closes the connection. */
 #define KAFKA_ANSWER_MAX (128u << 20)
+static inline bool kafka_response_is_too_long(size_t bytes)
+{
+    return bytes > KAFKA_ANSWER_MAX || (bytes > BUDGET_METER_STEP && budget_request_is_exhausted());
+}
 static inline bool kafka_reply_is_too_long(const struct kafka_reply *r)
 {
-    return r->out.b->len - r->at > KAFKA_ANSWER_MAX;
+    return kafka_response_is_too_long(r->out.b->len - r->at);
 }
 int kafka_refuse_answer(struct kafka_session *s);
 /* Before a request is served that may cost `weight` bytes, beside those that are `held` of earlier ones.

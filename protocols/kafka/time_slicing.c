@@ -84,12 +84,13 @@ bool kafka_turn_is_over(struct kafka_turns *t)
         t->written += t->reply.out.b->len;
         kout_go_on_in(&t->reply.out, add_piece(t));
     }
-    return t->written > KAFKA_ANSWER_MAX || (++t->steps % CLOCK_EVERY == 0 && clock_mono_us() >= t->until_us);
+    return kafka_response_is_too_long(t->written) ||
+           (++t->steps % CLOCK_EVERY == 0 && clock_mono_us() >= t->until_us);
 }
 
 int kafka_turns_yield(struct kafka_turns *t)
 {
-    if (t->written > KAFKA_ANSWER_MAX)
+    if (kafka_response_is_too_long(t->written))
         return kafka_refuse_answer(t->session);
     t->session->turning = true;
     kafka_retry_later(t->session, &t->async);

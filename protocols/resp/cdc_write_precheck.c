@@ -1,6 +1,8 @@
 #include "protocols/resp/cdc_write_precheck.h"
 
+#include "base/memory_budget.h"
 #include "cluster/topology/cdc_config.h"
+#include "protocols/resp/command_memory.h"
 #include "protocols/resp/swapdb.h"
 
 enum {
@@ -136,7 +138,7 @@ void cdc_dispatch(struct exec *x)
 
 struct key_count {
     struct kv_ctx c;
-    uint64_t keys;
+    uint64_t keys, memory;
     struct buf why;
 };
 
@@ -147,6 +149,7 @@ static void count_key(struct slice key, enum kv_type type, void *arg)
     (void)type;
     if (n->why.len != 0 || !kv_tap_wants(n->c.kv, n->c.db, key))
         return;
+    n->memory += command_cdc_key_memory(key, kv_tap_copies(n->c.kv, n->c.db, key));
     if (++n->keys <= FLUSH_KEYS_MAX)
         (void)kv_tap_refuses(n->c.kv, n->c.db, key, &n->why);
     else
@@ -173,6 +176,9 @@ bool cdc_reject_flush(struct exec *x, uint32_t db)
                 continue;
         }
     }
+    if (n.why.len == 0 && n.memory >= BUDGET_LARGE && !budget_claim(n.memory))
+        buf_put_str(&n.why,
+                    "not enough memory to capture the deletion of so many keys: delete them in steps");
     return reply_if(x, n.why.len != 0, &n.why);
 }
 

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/memory_budget.h"
 #include "base/thread.h"
 #include "partition/slot_split.h"
 #include "partition/suspend_with_locked_keys.h"
@@ -39,6 +40,7 @@ struct offload {
     struct transaction *tx;     /* owned: an EXEC's; NULL: one command */
     bool counted;               /* the handler had already started */
     struct buf out;
+    uint64_t reserved_bytes; /* claimed memory, until the command runs */
     uint64_t ns;
     int err;
     struct slice argv[];
@@ -152,6 +154,8 @@ static void run(struct bg_job *job)
         return;
     }
     began = clock_mono_ns();
+    budget_request_resume(a->reserved_bytes);
+    a->reserved_bytes = 0;
     a->x.guards = a->guards;
     a->x.guards_count = a->n;
     tracking_batch_begin(&invalidations);
@@ -167,6 +171,7 @@ static void run(struct bg_job *job)
         reply_err(&a->x.r, ERR_NOMEM);
     }
     a->err = leave(a);
+    budget_request_end();
     a->ns = clock_mono_ns() - began;
 }
 
@@ -274,6 +279,7 @@ static void wait_on_worker(struct offload *a)
 
 static void offload_free(struct offload *a)
 {
+    budget_request_abandon(a->reserved_bytes);
     buf_fini(&a->input);
     buf_fini(&a->out);
     if (a->tx != NULL)
@@ -339,6 +345,7 @@ static void start(struct exec *x, struct offload *a, uint32_t argc, uint32_t slo
     a->s = x->s;
     a->slot_version = x->s->slot_version;
     a->w = x->w;
+    a->reserved_bytes = budget_request_detach();
     a->stand_in.db = x->s->db;
     a->database = database_index(x->w->front, x->s->db);
     a->x =

@@ -158,6 +158,7 @@ libresp_a_SOURCES = \
 	%D%/replication/propagate.h \
 	%D%/replication/effects_to_commands.c \
 	%D%/replication/role.h \
+	%D%/command_memory.c %D%/command_memory.h \
 	%D%/size_limits.c \
 	%D%/run.h \
 	%D%/admin/bgsave.c \

@@ -29,11 +29,11 @@ void reply_header(struct reply *r, char mark, int64_t n)
 /* A refusable reply grows this early, since what stands between its strings does not ask for memory. */
 #define HEADROOM 16384
 
-/* What a string takes that is long, or for which a long reply has to grow: that is copied then. */
+/* What a string takes that is long, or for which a long reply has to grow by a step (base/buf.c). */
 static size_t room_for(const struct buf *b, size_t len, size_t beside)
 {
     if (b->cap - b->len < len + beside && b->cap >= REPLY_LONG)
-        return b->len + len;
+        return REPLY_LONG + len;
     return len >= BUDGET_LARGE ? len : 0;
 }
 

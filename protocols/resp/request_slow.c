@@ -17,8 +17,7 @@
 enum {
     READER_KEEP = 1024 * 1024, /* a reader whose buffer grew beyond is thrown away */
     IN_PLACE = 64 * 1024,
-    UNCLAIMED_ARGS_MAX = 1024 * 1024,
-    ARG_OVERHEAD_BYTES = 64, /* its slice, and the arrays that a handler builds from it */
+    UNCLAIMED_ARGS_MAX = 64 * 1024,
 };
 
 static void *arg_string(const redisReadTask *task, char *text, size_t len)
@@ -235,7 +234,7 @@ int request_parse_slow(struct request_parser *p, struct request_scan *scan,
         return err;
     }
     CHECK(scan->at <= UINT32_MAX);
-    if (scan->argc > UNCLAIMED_ARGS_MAX && !budget_claim((uint64_t)scan->argc * ARG_OVERHEAD_BYTES)) {
+    if (scan->argc > UNCLAIMED_ARGS_MAX && !budget_claim((uint64_t)scan->argc * sizeof(p->argv[0]))) {
         *scan = (struct request_scan){0};
         return refuse(p, "not enough memory for so many arguments");
     }

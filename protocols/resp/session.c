@@ -6,6 +6,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/memory_budget.h"
 #include "config/config.h"
 #include "io/listener.h"
 #include "io/protocol_mismatch.h"
@@ -232,7 +233,9 @@ static bool run_slow(struct session *s, const struct request *q, enum exec_outco
         *outcome = EXEC_PARKED;
         return false;
     }
+    budget_request_begin();
     *outcome = run_one(s, q, command_resolve(q->argv, q->argc));
+    budget_request_end();
     return *outcome != EXEC_PARKED;
 }
 
@@ -276,7 +279,9 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
                     break;
                 }
             }
+            budget_request_begin();
             ran = run_batch(s, w->batch, n, &outcome);
+            budget_request_end();
             for (uint32_t i = 0; i < ran; i++)
                 at += w->batch[i].size;
             if (outcome != EXEC_DONE)

@@ -6,6 +6,7 @@
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/command_memory.h"
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/run.h"
 
@@ -17,13 +18,29 @@ static void refuse_with(struct exec *x, const char *text)
     session_count_error(x->w, (const uint8_t *)text, strlen(text));
 }
 
-/* Claims memory for a write. Returns true if the command is rejected, or parked until deleted values are
+static bool claim_command(struct exec *x, uint64_t bytes)
+{
+    bool adds = (x->cmd->flags & (CMD_WRITE | CMD_DENYOOM)) == (CMD_WRITE | CMD_DENYOOM);
+    struct command_memory m;
+
+    if (bytes < LARGE_COMMAND)
+        return !adds || budget_claim_data(2 * bytes); /* the value and its copy for the log */
+    /* These claim for themselves, because a rejection changes the session's state. */
+    if (x->cmd->id == COMMAND_WATCH || x->cmd->id == COMMAND_MIGRATE)
+        return true;
+    m = command_memory(x, x->cmd, x->argv, x->argc);
+    if (!adds)
+        return budget_claim(m.kept + m.temporary);
+    return budget_has_room(m.kept + m.temporary) && budget_claim_data(m.kept);
+}
+
+/* Claims memory for a command. Returns true if the command is rejected, or parked until deleted values are
  * freed. A command of a script or transaction cannot wait. */
 static bool refuse_claim(struct exec *x, uint64_t bytes)
 {
-    bool freeing = !x->in_exec && resp_is_freeing(x->w->front);
+    bool freeing = !x->in_exec && x->guards_count != 0 && resp_is_freeing(x->w->front);
 
-    if (budget_claim_data(bytes))
+    if (claim_command(x, bytes))
         return false;
     if (freeing && cluster_retry_later(x))
         return true;
@@ -39,7 +56,7 @@ bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t
     uint64_t need;
 
     if (!(x->cmd->flags & CMD_WRITE) || x->guards_count == 0)
-        return false;
+        return refuse_claim(x, bytes);
     EACH_KEY(i, keys)
     {
         if (x->argv[i].len > KV_SIZE_MAX) {
@@ -47,8 +64,7 @@ bool exec_refuse_bytes(struct exec *x, const struct command_keys *keys, uint64_t
             return true;
         }
     }
-    /* The value and its copy for the log. */
-    if ((x->cmd->flags & CMD_DENYOOM) && refuse_claim(x, 2 * bytes))
+    if (refuse_claim(x, bytes))
         return true;
     need = bytes + 64ull * x->argc + x->argv[1].len * (1 + (bytes - x->argv[1].len) / (KV_SIZE_MAX / 2));
     for (uint32_t i = 0; i < x->guards_count; i++) {
@@ -87,7 +103,7 @@ size_t exec_room(struct exec *x, struct slice key)
     return kv_taps_exist() ? MIN_OF(room, cdc_max_bytes(x, key)) : room;
 }
 
-bool exec_claim(struct exec *x, uint64_t bytes)
+static bool claim_or_reply(struct exec *x, uint64_t bytes)
 {
     if (GM_LIKELY(bytes < BUDGET_LARGE) ||
         (x->cmd->flags & CMD_DENYOOM ? budget_claim_data(bytes) : budget_claim(bytes)))
@@ -96,13 +112,24 @@ bool exec_claim(struct exec *x, uint64_t bytes)
     return false;
 }
 
+/* Claims for a value include its copy in the log. CDC has both as JSON, which may be twice as long. */
+static uint64_t with_cdc(uint64_t bytes, uint32_t copies)
+{
+    return bytes + 2 * bytes * copies;
+}
+
+bool exec_claim(struct exec *x, uint64_t bytes)
+{
+    return GM_LIKELY(bytes < BUDGET_LARGE) || claim_or_reply(x, with_cdc(bytes, command_cdc_copies(x)));
+}
+
 bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
 {
     if (to >= from + BUDGET_LARGE && !maxmemory_budget_allows(x->w->front, to - from)) {
         reply_err(&x->r, ERR_NOMEM);
         return false;
     }
-    return to <= from || exec_claim(x, to - from);
+    return to <= from || claim_or_reply(x, to - from);
 }
 
 /* Estimated memory for n of a key's `len` elements, including per-element overhead. */
@@ -126,7 +153,7 @@ bool exec_may_take(struct reply *r, struct kv_ctx *kv, struct slice key, uint64_
 {
     uint64_t bytes = n > 1 || reply_is_long(r) ? copies * share_of(kv, key, n, len) : 0;
 
-    if (GM_LIKELY(bytes < BUDGET_LARGE) || budget_claim(bytes))
+    if (GM_LIKELY(bytes < BUDGET_LARGE) || budget_claim(with_cdc(bytes, kv_tap_copies(kv->kv, kv->db, key))))
         return true;
     reply_err(r, ERR_NOMEM);
     return false;

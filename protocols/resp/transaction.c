@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/command_memory.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
@@ -390,7 +391,7 @@ void transaction_queue(struct exec *x)
         transaction_fail(x->s);
         return;
     }
-    if (bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
+    if (tx->bytes + bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
         reply_err(&x->r, ERR_NOMEM);
         transaction_fail(x->s);
         return;
@@ -602,6 +603,26 @@ static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32
         }
     }
     return false;
+}
+
+/* Claims memory for all commands at once, since none may fail after the first has run. Leaves the partitions if there is none. */
+static bool refuse_for_memory(struct exec *x, const struct transaction *tx)
+{
+    uint64_t kept = 0, temporary = 0;
+
+    if (GM_LIKELY(tx->bytes < BUDGET_LARGE))
+        return false;
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++) {
+        struct command_memory m = command_memory(x, q->cmd, q->argv, q->argc);
+
+        kept += m.kept;
+        temporary = MAX_OF(temporary, m.temporary);
+    }
+    if (budget_claim(kept + temporary))
+        return false;
+    reply_error(&x->r, "EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.");
+    (void)exec_leave(x);
+    return true;
 }
 
 /* Asks and lets go of the watches, whose partitions are all held. */
@@ -1000,11 +1021,13 @@ void cmd_exec(struct exec *x)
         return;
     }
     if (tx->flags & CMD_WALKS) {
-        if (begin_pieces(x, tx))
+        if (refuse_for_memory(x, tx))
+            transaction_drop(s);
+        else if (begin_pieces(x, tx))
             run_pieces(x, tx);
         return;
     }
-    if (n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) {
+    if ((n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) || refuse_for_memory(x, tx)) {
         if (x->outcome != EXEC_PARKED)
             transaction_drop(s);
         return;

@@ -2,6 +2,7 @@
  * its difference from the target's value (overwrite_as_diff.h). */
 #include "base/memory_budget.h"
 #include "kv/bloom.h"
+#include "kv/change_hook.h"
 #include "kv/json.h"
 #include "kv/overwrite_as_diff.h"
 #include "kv/stream_private.h"
@@ -129,7 +130,9 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
         return ERR_TOO_LARGE;
     if (entry_type(r.e) == KV_BLOOM && kv_bloom_log_bytes(entry_object(r.e), to_key) > room)
         return ERR_TOO_LARGE;
-    if (bytes >= BUDGET_LARGE && !budget_claim_data(2 * bytes)) /* the value and its log batch */
+    /* The value and its log batch. CDC has both as JSON, which may be twice as long. */
+    if (bytes >= BUDGET_LARGE &&
+        !budget_claim_data(2 * bytes * (1 + 2 * kv_tap_copies(to->kv, to->db, to_key))))
         return ERR_NOMEM;
     e = r.e; /* the pointer stays valid when other keys change */
     if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))

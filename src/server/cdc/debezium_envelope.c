@@ -6,6 +6,8 @@
  *
  *   uvarint index of the capture in the set | u8 op | lslice routing key | lslice key | lslice value */
 #include "base/diag.h"
+#include "base/large_block.h"
+#include "base/memory_budget.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 #include "partition/slot_split.h"
 #include "protocols/amqp/route.h"
@@ -16,6 +18,30 @@ enum {
     STAGED_KEPT = 64 << 10,
     STAGED_MAX = 256 << 20, /* per lock hold: bounds an endless script's memory */
 };
+
+/* What this thread has staged since it locked partitions, in all of them. */
+static _Thread_local struct {
+    uint64_t bytes;
+    bool memory_is_low;
+} pending;
+
+void records_begin(void)
+{
+    pending.bytes = 0;
+    pending.memory_is_low = false;
+}
+
+void records_count_pending(size_t bytes)
+{
+    pending.bytes += bytes;
+}
+
+bool records_memory_is_low(void)
+{
+    if (pending.bytes > LARGE_BLOCK && !pending.memory_is_low)
+        pending.memory_is_low = !budget_has_room(6 * pending.bytes);
+    return pending.memory_is_low;
+}
 
 static void put_routing_key(struct buf *out, const char *event, struct slice key)
 {
@@ -73,6 +99,7 @@ static void put_envelope(struct buf *out, const struct change *ch, struct slice 
 static void stage_part(struct capture_tap *t, struct buf *part)
 {
     buf_put_lslice(&t->staged, buf_slice(part));
+    records_count_pending(part->len);
     buf_clear(part);
 }
 
@@ -179,12 +206,16 @@ void records_send(struct capture_tap *t)
     struct topology_store *topology = t->all->server->topology;
     struct outbox_draft d = {0};
     const struct topology *v;
+    size_t released = 0;
 
     if (t->staged.len == 0)
         return;
     v = topology_pin(topology);
-    for (struct reader r = reader_of(buf_slice(&t->staged)); reader_left(&r) != 0;)
+    for (struct reader r = reader_of(buf_slice(&t->staged)); reader_left(&r) != 0;) {
         send_next(t, v, &r, &d);
+        for (; t->staged.len - reader_left(&r) >= released + LARGE_BLOCK; released += LARGE_BLOCK)
+            large_block_discard(t->staged.data + released, LARGE_BLOCK);
+    }
     topology_unpin(topology);
     outbox_draft_fini(&d);
     buf_clear(&t->staged);
@@ -305,6 +336,8 @@ static bool cannot_accept(struct capture_tap *t, const struct topology *v, const
 
     if (t->staged.len > STAGED_MAX)
         buf_printf(why, "a script or pipeline has produced %d MiB of records", STAGED_MAX >> 20);
+    else if (records_memory_is_low() && !budget_has_room(2 * pending.bytes * records_copies(t, c, key)))
+        buf_put_str(why, "there is no memory for more records (node.memory_limit)");
     else if (c->spec.topic.len != 0 && outbox_is_full(t->g, topo_topic_find(v, c->spec.topic)->id))
         buf_put_str(why, "its topic is too far behind (kv.outbox_max_bytes)");
     else if (routed && outbox_has_full_lane(t->g) && any_route(has_full_queue, t, v, c, key))

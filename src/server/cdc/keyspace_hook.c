@@ -82,7 +82,7 @@ static struct open_key *find_open(const struct capture_tap *t, struct name name)
 
 static uint64_t value_max(const struct capture_tap *t, const struct capture *c)
 {
-    return t->staged.len < STAGED_SOFT_MAX ? c->spec.value_max : 0;
+    return t->staged.len < STAGED_SOFT_MAX && !records_memory_is_low() ? c->spec.value_max : 0;
 }
 
 static void save_old_value(const struct capture_tap *t, struct open_key *k)
@@ -95,6 +95,7 @@ static void save_old_value(const struct capture_tap *t, struct open_key *k)
     wanted |= c->spec.before && k->was.bytes <= value_max(t, c);
     if (wanted && k->was.type != KV_NONE)
         (void)image_put_whole(&k->image, &kv, k->name.key, &k->was);
+    records_count_pending(k->image.len);
 }
 
 static struct open_key *open_key(struct capture_tap *t, struct name name)
@@ -367,6 +368,7 @@ void capture_on_enter(struct partition_tapper *tapper, struct partition_guard *g
     t->g = g;
     t->command = 0;
     t->ordinal = 0;
+    records_begin();
     kv_set_tap(g->kv.kv, t->set->count == 0 ? NULL : &t->tap);
 }
 

@@ -129,6 +129,10 @@ bool record_stage_whole(const struct change *ch, struct kv_ctx *kv);
 /* Stages and frees ch->deltas. `more`: the next record continues this change. */
 void record_stage_deltas(struct change *ch, bool more);
 void records_send(struct capture_tap *t);
+/* Memory that records and old values take until the partitions are unlocked. It is counted per thread. */
+void records_begin(void);
+void records_count_pending(size_t bytes);
+bool records_memory_is_low(void); /* further records should be as short as possible */
 /* Number of outbox entries that a write to this key creates; at least 1, because the record is built
  * anyway. */
 uint32_t records_copies(const struct capture_tap *t, const struct capture *c, struct slice key);
