@@ -44,7 +44,7 @@ static void subscribe_all(struct exec *x, enum pubsub_kind kind)
         return;
     }
     for (uint32_t i = 1; i < x->argc; i++)
-        bytes += SUBSCRIPTION_BYTES + 3 * x->argv[i].len; /* the channel, the subscription, the answer */
+        bytes += SUBSCRIPTION_BYTES + 4 * x->argv[i].len; /* channel, subscription, reply, lookup */
     if (!exec_claim(x, bytes))
         return;
     for (uint32_t i = 1; i < x->argc; i++) {

@@ -242,13 +242,34 @@ static void collect(struct slice member, double score, void *arg)
     buf_put_lslice(arg, member);
 }
 
+/* Returns false after an error reply. */
+static bool remove_ranks(struct exec *x, struct kv_ctx *kv, uint64_t first, uint64_t count, uint64_t len)
+{
+    enum { COPIES = 3 }; /* of the names: here, in the effect and in the log batch */
+    struct buf names = {0};
+    struct slice *members;
+    uint64_t n;
+    bool fits;
+
+    if (!exec_may_take(&x->r, kv, x->argv[1], count, len, COPIES))
+        return false;
+    kv_zset_walk(kv, x->argv[1], first, count, false, collect, &names);
+    members = exec_gathered(&names, &n);
+    fits = names.len <= exec_room(x, x->argv[1]);
+    if (fits)
+        kv_elements_remove(kv, x->argv[1], KV_ZSET, members, n, &count);
+    else
+        exec_reply_large(x, ERR_TOO_LARGE);
+    mem_free(members);
+    buf_fini(&names);
+    return fits;
+}
+
 static void remove_range(struct exec *x, enum kv_by by)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     struct kv_zrange r = {.by = by};
-    struct buf names = {0};
-    struct slice *members;
-    uint64_t first, count, n;
+    uint64_t first, count, len = 0;
     int err;
 
     if (!parse_bounds(x, 2, 3, &r))
@@ -258,18 +279,15 @@ static void remove_range(struct exec *x, enum kv_by by)
         reply_err(&x->r, err);
         return;
     }
-    kv_zset_walk(kv, x->argv[1], first, count, false, collect, &names);
-    members = exec_gathered(&names, &n);
-    if (names.len > exec_room(x, x->argv[1])) {
-        exec_reply_large(x, ERR_TOO_LARGE);
-    } else {
-        kv_elements_remove(kv, x->argv[1], KV_ZSET, members, n, &count);
-        if (count != 0)
-            notify_removed(x->w->front, kv, NOTIFY_ZSET, x->cmd->name, x->argv[1]);
-        reply_int(&x->r, (int64_t)count);
+    if (count != 0) {
+        (void)kv_elements_len(kv, x->argv[1], KV_ZSET, &len);
+        if (count == len) /* needs no memory */
+            kv_key_del(kv, x->argv[1]);
+        else if (!remove_ranks(x, kv, first, count, len))
+            return;
+        notify_removed(x->w->front, kv, NOTIFY_ZSET, x->cmd->name, x->argv[1]);
     }
-    mem_free(members);
-    buf_fini(&names);
+    reply_int(&x->r, (int64_t)count);
 }
 
 void cmd_zremrangebyrank(struct exec *x)

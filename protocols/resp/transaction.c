@@ -460,10 +460,11 @@ void cmd_unwatch(struct exec *x)
 
 static bool has_room_to_watch(const struct exec *x)
 {
+    enum { NAME_BYTES = 128 }; /* its entry in the keyspace's table of watched keys */
     uint64_t bytes = 0;
 
     for (uint32_t i = 1; i < x->argc; i++)
-        bytes += sizeof(struct watched) + x->argv[i].len;
+        bytes += sizeof(struct watched) + NAME_BYTES + x->argv[i].len;
     return !budget_is_spent() && (bytes < BUDGET_LARGE || budget_claim(bytes));
 }
 
@@ -495,7 +496,7 @@ void cmd_watch(struct exec *x)
         }
         if (known)
             continue;
-        if (!has_room && !list_empty(&tx->watched)) {
+        if (!has_room && (!list_empty(&tx->watched) || x->argv[i].len >= BUDGET_LARGE)) {
             tx->tainted = true;
             reply_err(&x->r, ERR_NOMEM);
             return;

@@ -254,7 +254,7 @@ void budget_request_abandon(uint64_t reserved)
 
 void budget_report_allocations(void)
 {
-    uint64_t n = budget_unreported, limit = request_limit();
+    uint64_t n = budget_unreported, limit = request_limit(), seen;
     int saved_errno = errno;
 
     budget_unreported = 0;
@@ -262,7 +262,10 @@ void budget_report_allocations(void)
     request.filling = n;
     if (limit == 0 || __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED) <= limit)
         return;
-    if (measure(n, limit) + n > limit)
+    seen = measure(n, limit);
+    if (seen > limit) /* a burst of small requests must not go on until the next sample */
+        STORE(budget.seen, seen);
+    if (seen + n > limit)
         request.exhausted = request.running;
     __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED);
     errno = saved_errno;

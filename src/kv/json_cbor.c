@@ -45,6 +45,34 @@ void doc_put_cbor(struct buf *out, const struct doc_value *v)
     }
 }
 
+static void stream_value(struct buf *out, const struct doc_value *v, void (*emit)(struct slice, void *),
+                         void *arg)
+{
+    enum { PIECE_BYTES = 256 << 10 };
+    bool is_long = v->type == DOC_STRING && v->len >= PIECE_BYTES;
+
+    if (is_long || doc_is_container(v))
+        put_head(out, is_long ? TEXT : v->type == DOC_ARRAY ? ARRAY : MAP, v->len);
+    else
+        doc_put_cbor(out, v);
+    if (is_long || out->len >= PIECE_BYTES) {
+        emit(buf_slice(out), arg);
+        buf_clear(out);
+    }
+    if (is_long)
+        emit(doc_text(v), arg);
+    for (size_t i = 0, n = doc_is_container(v) ? doc_item_count(v) : 0; i < n; i++)
+        stream_value(out, &v->items[i], emit, arg);
+}
+
+void doc_stream_cbor(struct buf *out, const struct doc_value *v, void (*emit)(struct slice, void *),
+                     void *arg)
+{
+    stream_value(out, v, emit, arg);
+    emit(buf_slice(out), arg);
+    buf_clear(out);
+}
+
 /* ---- reading: after an error, *ret holds what was read ---- */
 
 struct head {

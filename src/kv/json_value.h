@@ -126,6 +126,9 @@ static inline void doc_put_text(struct buf *out, const struct doc_value *v)
 /* ---- CBOR (RFC 8949) ---- */
 
 void doc_put_cbor(struct buf *out, const struct doc_value *v);
+/* The same, but it passes the contents of `out` to `emit` whenever they grow long, and at the end. */
+void doc_stream_cbor(struct buf *out, const struct doc_value *v, void (*emit)(struct slice, void *),
+                     void *arg);
 /* ERR_MALFORMED or the meter's errors. *ret is null after an error. */
 int doc_read_cbor(struct reader *r, struct doc_meter *m, struct doc_value *ret);
 

@@ -130,20 +130,25 @@ static void make_room(struct walk *w, size_t n)
     buf_reserve(&w->out, n);
 }
 
+static void put_effect_head(struct walk *w, enum effect_kind kind, struct slice name, size_t len)
+{
+    w->level = MAX_OF(w->level, effect_kind_since(kind));
+    if (w->db >= KV_DATABASES_BASE && w->db != KV_DB_INTERNAL)
+        w->level = MAX_OF(w->level, (unsigned)DATABASES_LEVEL);
+    buf_put_u8(&w->out, (uint8_t)kind);
+    buf_put_uvarint(&w->out, effect_convert_db(w->db));
+    buf_put_lslice(&w->out, name);
+    buf_put_uvarint(&w->out, len);
+}
+
 static void put_effect(struct walk *w, enum effect_kind kind, struct slice name, const struct slice *parts, size_t n)
 {
     size_t len = 0;
 
     for (size_t i = 0; i < n; i++)
         len += parts[i].len;
-    w->level = MAX_OF(w->level, effect_kind_since(kind));
-    if (w->db >= KV_DATABASES_BASE && w->db != KV_DB_INTERNAL)
-        w->level = MAX_OF(w->level, (unsigned)DATABASES_LEVEL);
     make_room(w, 1 + 3 * VARINT_MAX + name.len + len);
-    buf_put_u8(&w->out, (uint8_t)kind);
-    buf_put_uvarint(&w->out, effect_convert_db(w->db));
-    buf_put_lslice(&w->out, name);
-    buf_put_uvarint(&w->out, len);
+    put_effect_head(w, kind, name, len);
     for (size_t i = 0; i < n; i++)
         buf_put_slice(&w->out, parts[i]);
 }
@@ -504,6 +509,52 @@ static void copy_stream(struct walk *w, const struct origin *k)
     stream_parts_fini(&parts);
 }
 
+struct long_block {
+    struct walk *w;
+    uint32_t crc;
+};
+
+static void count_piece(struct slice piece, void *len)
+{
+    *(size_t *)len += piece.len;
+}
+
+static void write_piece(struct slice piece, void *arg)
+{
+    struct long_block *b = arg;
+
+    b->crc = crc32c(b->crc, piece.data, piece.len);
+    write_bytes(b->w, piece.data, piece.len);
+}
+
+/* Writes a block with one KV_JSON_SET (kv_json_encode) without a copy in memory. The first pass finds its length. */
+static void write_json(struct walk *w, struct slice key, const struct kv_json *document)
+{
+    size_t len = uvarint_len(document->version);
+    uint8_t head[SNAPSHOT_BLOCK_HEAD];
+    struct long_block b = {.w = w};
+    uint64_t head_pos;
+
+    flush_blocks(w);
+    buf_clear(&w->out);
+    doc_stream_cbor(&w->out, &document->root, count_piece, &len);
+    put_effect_head(w, EFFECT_KV_JSON_SET, key, len);
+    len += w->out.len;
+    be32_put(head, (uint32_t)len);
+    b.crc = crc32c(0, head, 4);
+    head_pos = w->pos;
+    w->pos += sizeof(head);
+    buf_put_uvarint(&w->out, document->version);
+    doc_stream_cbor(&w->out, &document->root, write_piece, &b);
+    CHECK(w->pos == head_pos + sizeof(head) + len);
+    be32_put(head + 4, b.crc);
+    if (w->err == 0)
+        w->err = scratch_file_write(w->fd, head, sizeof(head), head_pos);
+    w->crc = crc32c(w->crc, head + 4, 4);
+    w->blocks++;
+    w->out.len = SNAPSHOT_BLOCK_HEAD;
+}
+
 /* A document must be copied at one version (json.h), so a large one is pinned and encoded without the lock. */
 static void copy_json(struct walk *w, const struct origin *k, const struct kv_json *document)
 {
@@ -511,9 +562,7 @@ static void copy_json(struct walk *w, const struct origin *k, const struct kv_js
 
     kv_pin(w->kv, document);
     give(w);
-    kv_json_encode(&w->value, document);
-    put_value(w, EFFECT_KV_JSON_SET, k->key);
-    flush_blocks(w);
+    write_json(w, k->key, document);
     finish_pinned(w);
     if (origin_find(w->kv, k, &r))
         put_expire(w, r.e, k->key);
