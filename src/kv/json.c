@@ -11,6 +11,11 @@ void kv_json_free(void *document)
     mem_free(document);
 }
 
+uint64_t kv_json_copy_bytes(const struct kv_ctx *c, const struct kv_json *document)
+{
+    return kv_is_pinned(c->kv, document) ? document->bytes : 0;
+}
+
 void kv_json_encode(struct buf *out, const struct kv_json *document)
 {
     buf_put_uvarint(out, document->version);

@@ -25,6 +25,8 @@ int kv_json_get(struct kv_ctx *c, struct slice key, const struct kv_json **ret);
 void kv_json_set_take(struct kv_ctx *c, struct slice key, struct doc_value *value);
 /* The edits (json_edit.h) must fit the key's document. */
 void kv_json_edit(struct kv_ctx *c, struct slice key, struct slice edits);
+/* The size of the copy that an edit would make now, because a snapshot is reading the document. */
+uint64_t kv_json_copy_bytes(const struct kv_ctx *c, const struct kv_json *document);
 
 /* ---- within src/kv ---- */
 struct kv_ref;

@@ -245,6 +245,9 @@ bool json_check_change(struct json_request *q)
         return false;
     if (q->log.bytes > exec_room(x, q->key))
         return json_fail(q, CHANGE_TOO_LARGE);
+    if (c->edits.len != 0 &&
+        !exec_claim(x, c->edits.len + kv_json_copy_bytes(exec_kv(x, q->key), q->document)))
+        return json_fail(q, reply_err_text(ERR_NOMEM));
     return c->growth <= 0 || exec_claim_length(x, 0, (uint64_t)c->growth) ||
            json_fail(q, reply_err_text(ERR_NOMEM));
 }

@@ -2,8 +2,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/buf.h"
+#include "base/fileio.h"
 #include "base/memory_budget.h"
 #include "base/mem.h"
+#include "base/scratch_file.h"
 
 enum { MIB = 1 << 20 };
 
@@ -45,4 +48,61 @@ Test(budget, memory_counts_while_it_is_held)
 #else
     fputs("skip return of freed memory - sanitized build: memory use is not representative\n", stderr);
 #endif
+}
+
+Test(budget, a_request_without_claims_is_exhausted_at_the_limit)
+{
+    struct buf b = {0};
+
+    budget_set(0);
+    budget_set(budget_used() + 48 * MIB);
+    budget_request_begin();
+    while (!budget_request_is_exhausted() && b.len < 64 * MIB)
+        buf_put_be64(&b, b.len);
+    cr_assert_leq(b.len, 50 * MIB);
+    for (size_t at = 0; at < b.len; at += 2048)
+        if (be64_get(b.data + at) != at)
+            cr_assert_fail("growing changed byte %zu", at);
+    budget_request_end();
+    cr_assert(!budget_request_is_exhausted());
+    buf_fini(&b);
+}
+
+Test(budget, a_claim_outlasts_samples_until_its_request_ends)
+{
+    uint64_t reserved;
+
+    budget_set(0);
+    budget_set(budget_used() + 80 * MIB);
+    budget_request_begin();
+    cr_assert(budget_claim(50 * MIB));
+    reserved = budget_request_detach();
+    budget_request_end();
+    budget_sample();
+    cr_assert(!budget_claim(50 * MIB));
+    budget_request_resume(reserved);
+    cr_assert(budget_claim(50 * MIB));
+    budget_request_end();
+    cr_assert(budget_claim(50 * MIB));
+}
+
+Test(budget, a_scratch_file_is_counted_in_memory_and_encrypted_on_disk)
+{
+    const char text[] = "a value that must not be readable on the disk";
+    char stored[sizeof(text)];
+    int fd;
+
+    budget_set(0);
+    budget_set(budget_used() + 200 * MIB);
+    cr_assert_eq(scratch_file_create(".", 40 * MIB, &fd), 0);
+    cr_assert(!budget_has_room(170 * MIB));
+    scratch_file_close(fd);
+    cr_assert_eq(scratch_file_create(".", 100 * MIB, &fd), 0);
+    cr_assert(budget_has_room(170 * MIB));
+    cr_assert_eq(scratch_file_write(fd, text, sizeof(text), 21), 0);
+    cr_assert_eq(file_pread_all(fd, stored, sizeof(text), 21), 0);
+    cr_assert_null(memmem(stored, sizeof(stored), "readable", 8));
+    cr_assert_eq(scratch_file_read(fd, stored, sizeof(text) - 13, 21 + 13), 0);
+    cr_assert_str_eq(stored, text + 13);
+    scratch_file_close(fd);
 }
