@@ -88,6 +88,8 @@ struct command_memory command_memory(struct exec *x, const struct command *c, co
     m.kept = bytes; /* in the log batch, the reply or the session */
     if (c->flags & CMD_DENYOOM)
         m.kept += bytes + (c->acl & (ACL_LIST | ACL_HYPERLOGLOG) ? 0 : (uint64_t)argc * ELEMENT_BYTES);
+    if (c->flags & CMD_PUBSUB) /* each argument has a reply of its own */
+        m.kept += (uint64_t)argc * ARGUMENT_BYTES;
     if (!command_keys(c, argv, argc, &keys))
         return m;
     if ((c->flags & CMD_WRITE) && !(c->acl & ACL_STRING)) /* an effect is assembled before it is added */

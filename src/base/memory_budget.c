@@ -29,7 +29,7 @@ static _Thread_local struct {
 _Thread_local uint64_t budget_unreported;
 
 #define RESERVE_FROM (UINT64_C(1) << 20)
-#define MARGIN_MAX (UINT64_C(16) << 20)
+#define MARGIN (UINT64_C(4) << 20)
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
@@ -149,7 +149,7 @@ static uint64_t request_limit(void)
 {
     uint64_t limit = LOAD(budget.limit);
 
-    return limit - MIN_OF(limit / 32, MARGIN_MAX);
+    return limit - MIN_OF(limit / 16, MARGIN);
 }
 
 static uint64_t reserved_by_others(void)

@@ -116,6 +116,13 @@ static void adopt_table(struct kv_ref *source, struct kv_ref *target)
     kv_ref_insert(target, e);
 }
 
+/* The value and its log batch; a document is also encoded first. Each CDC target has its records in the outbox
+ * and in the batch, as JSON that may be twice as long. */
+static uint64_t copies_needed(const struct kv_entry *e, const struct kv_ctx *to, struct slice to_key)
+{
+    return 2 + (entry_type(e) == KV_JSON) + 4 * (uint64_t)kv_tap_copies(to->kv, to->db, to_key);
+}
+
 static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key,
                     size_t room, bool may_adopt)
 {
@@ -130,9 +137,7 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
         return ERR_TOO_LARGE;
     if (entry_type(r.e) == KV_BLOOM && kv_bloom_log_bytes(entry_object(r.e), to_key) > room)
         return ERR_TOO_LARGE;
-    /* The value and its log batch. CDC has both as JSON, which may be twice as long. */
-    if (bytes >= BUDGET_LARGE &&
-        !budget_claim_data(2 * bytes * (1 + 2 * kv_tap_copies(to->kv, to->db, to_key))))
+    if (bytes >= BUDGET_LARGE && !budget_claim_data(bytes * copies_needed(r.e, to, to_key)))
         return ERR_NOMEM;
     e = r.e; /* the pointer stays valid when other keys change */
     if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))

@@ -94,7 +94,9 @@ class RedisCommand:
         out, argc = [bulk(w) for w in self.words], len(self.words)
         for i, part in enumerate(parts):
             if isinstance(part, tuple):
-                words = (further_keys if w in KEYS else "#" if self.is_string(w) else self.values.get(w, w) for w in part)
+                words = (
+                    further_keys if w in KEYS else "#" if self.is_string(w) else self.values.get(w, w) for w in part
+                )
                 out.append(repeated(tuple(words), times))
                 argc += len(part) * times
                 continue
@@ -193,7 +195,9 @@ class KafkaRequest:
     def number(name):
         if re.search("Generation|ReplicaId|LeaderEpoch|Acks|Timestamp", name):
             return -1
-        return 1 << 30 if re.search("MaxBytes|Limit", name) else {"ResourceType": 2, "SessionTimeoutMs": 6000}.get(name, 0)
+        return (
+            1 << 30 if re.search("MaxBytes|Limit", name) else {"ResourceType": 2, "SessionTimeoutMs": 6000}.get(name, 0)
+        )
 
     def structure(self, table, path, size):
         out = b""
@@ -229,7 +233,9 @@ def kafka_requests(size):
 
 def amqp_methods():
     """(name, class, method, fields) of what a client may send."""
-    rows = table_rows("protocols/amqp/methods.def", r"(?:CLIENT|BOTH)\(", r"(\w+), (\d+), (\w+), (\d+), \d,(.*?[ )])\)$")
+    rows = table_rows(
+        "protocols/amqp/methods.def", r"(?:CLIENT|BOTH)\(", r"(\w+), (\d+), (\w+), (\d+), \d,(.*?[ )])\)$"
+    )
     return [(f"{r[0]}.{r[2]}", int(r[1]), int(r[3]), re.findall(r"F\((\w+), (\w+)\)", r[4])) for r in rows]
 
 

@@ -359,9 +359,11 @@ void cmd_acl_deluser(struct exec *x)
     for (uint32_t i = 2; i < x->argc; i++) {
         bool again = false;
 
-        for (uint32_t k = 2; k < i; k++)
-            again = again || slice_eq(x->argv[k], x->argv[i]);
-        if (again || v == NULL || topo_user_find(v, x->argv[i]) == NULL)
+        if (v == NULL || topo_user_find(v, x->argv[i]) == NULL)
+            continue;
+        for (uint32_t k = i - 1; k >= 2 && !again; k--)
+            again = slice_eq(x->argv[k], x->argv[i]);
+        if (again)
             continue;
         buf_clear(&command);
         topo_cmd_user_delete(&command, x->argv[i]);

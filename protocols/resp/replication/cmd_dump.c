@@ -140,7 +140,8 @@ void cmd_dump(struct exec *x)
         offload_start(x);
         return;
     }
-    if (bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
+    /* The payload and the reply. A document is first printed as text, with escapes. */
+    if (bytes >= BUDGET_LARGE && !budget_claim((type == KV_JSON ? 4 : 2) * bytes)) {
         reply_err(&x->r, ERR_NOMEM);
         return;
     }

@@ -384,6 +384,7 @@ static json_t *reset_partitions(struct reset *x)
 {
     struct groups_partition *parts = (void *)x->parts.data;
     size_t count = x->parts.len / sizeof(*parts);
+    bool share = is_share(x->group.summary);
     struct buf offsets = {0};
     json_t *rows;
     int err;
@@ -407,9 +408,7 @@ static json_t *reset_partitions(struct reset *x)
                             p->committed < 0 ? json_null() : json_integer(p->committed), "after",
                             (json_int_t)offset, "lag", (json_int_t)(p->end - offset), "applied", !x->dry));
     }
-    err = x->dry
-              ? 0
-              : kafka_group_reset(x->server->kafka, x->id, is_share(x->group.summary), buf_slice(&offsets));
+    err = x->dry ? 0 : kafka_group_reset(x->server->kafka, x->id, share, buf_slice(&offsets));
     buf_fini(&offsets);
     if (err == 0)
         return rows;

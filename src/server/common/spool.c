@@ -48,7 +48,7 @@ void spool_put_json(struct spool *s, json_t *value)
     json_decref(value);
 }
 
-void spool_copy(struct spool *to, const struct spool *from, uint64_t pos, uint64_t n)
+static void copy_range(struct spool *to, const struct spool *from, uint64_t pos, uint64_t n)
 {
     uint8_t chunk[COPY_BYTES];
     uint64_t end = pos + n;
@@ -97,5 +97,5 @@ void row_stream_copy(struct row_stream *rows, const struct spool *from, uint64_t
 {
     if (n != 0)
         separate(rows);
-    spool_copy(rows->out, from, pos, n);
+    copy_range(rows->out, from, pos, n);
 }

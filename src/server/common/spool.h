@@ -16,7 +16,6 @@ struct spool {
 
 void spool_put(struct spool *s, struct slice text);
 void spool_put_json(struct spool *s, json_t *value); /* takes it */
-void spool_copy(struct spool *to, const struct spool *from, uint64_t pos, uint64_t n);
 void spool_fini(struct spool *s);
 
 static inline uint64_t spool_size(const struct spool *s)

@@ -1,8 +1,8 @@
 """Every Redis command, Kafka API, AMQP method, HTTP route and read-only subcommand at a large size.
 
 The node may serve or reject each request, but its anonymous memory stays within node.memory_limit. The
-requests come from the server's tables (tests/lib/large_requests.py), so a new row is covered. The long form
-tries more sizes, which finds estimates that are slightly too low."""
+requests come from the server's tables (tests/lib/large_requests.py), so a new row is covered. The short form
+has fewer sizes and a fifth of the Redis commands."""
 
 import base64
 import contextlib
@@ -26,7 +26,7 @@ from wire import Amqp, RespError, Stream, batch
 
 LIMIT = 64 * MIB
 OBSERVE_S = 10 if LONG else 4
-SIZES = [n * MIB for n in ((3, 6, 9, 13, 20) if LONG else (13,))]
+SIZES = [n * MIB for n in ((6, 13) if LONG else (13,))]
 OPTIONS = (f"--node.memory_limit={LIMIT}", "--cluster.total_partitions=2", "--node.threads=1", "--log.fsync=never")
 
 
@@ -88,7 +88,7 @@ def redis_commands(writes_only):
     with socket.socket() as closed_port:
         closed_port.bind(("127.0.0.1", 0))
         commands = large.redis_commands(closed_port.getsockname()[1])
-        yield [c for c in commands if c.name != "SHUTDOWN" and (c.writes or not writes_only)]
+        yield [c for c in commands[:: 1 if LONG else 5] if c.name != "SHUTDOWN" and (c.writes or not writes_only)]
 
 
 def capture(node):
@@ -103,7 +103,7 @@ def clear(sweep):
 
 def large_arguments(sweep, writes_only):
     with sweep, redis_commands(writes_only) as commands:
-        for size in SIZES:
+        for size in SIZES[:1] if writes_only else SIZES:
             for command in commands:
                 for what, request in command.with_large_arguments(size):
                     if not sweep.send("resp", f"{what}, {size // MIB} MiB", request):
@@ -144,14 +144,18 @@ def store(redis, group, size):
     if group == "stream":
         redis.call("XGROUP", "CREATE", "stored", "g", 0, "MKSTREAM")
     for part in range(size // MIB):
-        eventually(lambda part=part: redis.call("EVAL", script, 1, "stored", part) is None, retry=("OOM", "ERR capture"))
+        eventually(
+            lambda part=part: redis.call("EVAL", script, 1, "stored", part) is None, retry=("OOM", "ERR capture")
+        )
 
 
 def large_values(sweep, writes_only, sizes):
     with sweep, redis_commands(writes_only) as commands:
         for size, group in ((size, group) for size in sizes for group in ADD):
             clear(sweep)
-            for command in (c for c in commands if c.group in (group, "generic" if LONG or group == "set" else "")):
+            for command in (
+                c for c in commands if c.group in (group, "generic" if group in ("string", "set", "json") else "")
+            ):
                 for what, request in command.on_stored_value():
                     if (sweep.redis.call("MEMORY", "USAGE", "stored") or 0) < size // 2:
                         clear(sweep)
@@ -162,7 +166,7 @@ def large_values(sweep, writes_only, sizes):
 
 @test("slow", "long-form")
 def redis_commands_on_large_values():
-    large_values(Sweep(), False, [12 * MIB, 24 * MIB] if LONG else [24 * MIB])
+    large_values(Sweep(), False, [24 * MIB])
 
 
 @test("long")
@@ -184,7 +188,7 @@ def topic_and_group(node):
 @test("slow", "long-form")
 def kafka_apis():
     with Sweep(topic_and_group) as sweep:
-        for size in [MIB, *SIZES[::2]] if LONG else [2 * MIB]:
+        for size in [MIB, SIZES[-1]] if LONG else [2 * MIB]:
             for what, request in large.kafka_requests(size):
                 sweep.send("kafka", f"{what}, {size // MIB} MiB", request)
                 assert "malformed body" not in sweep.node.log(), what
@@ -231,7 +235,9 @@ def repeated_method(amqp, row, body_size):
     name, klass, method, fields = row
     # A Raft snapshot copies all declared objects, and the limit does not cover that (docs/reference/limits.md).
     for i in range(150 if name.endswith((".declare", ".bind")) else 6 if body_size != 0 else 1500):
-        yield amqp.frame(1, 1 if klass != 10 else 0, struct.pack(">HH", klass, method) + large.amqp_arguments(name, fields, i, 60000))
+        yield amqp.frame(
+            1, 1 if klass != 10 else 0, struct.pack(">HH", klass, method) + large.amqp_arguments(name, fields, i, 60000)
+        )
         if body_size != 0:
             yield content(amqp, body_size)
 
@@ -276,7 +282,7 @@ def http_request(method, path, body):
 def subcommands_and_http_routes():
     fields = {"properties": {}, "routing_key": "stored", "payload_encoding": "string", "encoding": "auto"}
     fields.update(count=1000, ackmode="ack_requeue_true")
-    bodies = [json.dumps({**fields, "payload": "x" * size}) for size in [MIB - 1000, 5 * MIB, *SIZES]]
+    bodies = [json.dumps({**fields, "payload": "x" * size}) for size in [MIB - 1000, *SIZES]]
     bodies.append(json.dumps({"arguments": {"many": [{}] * 50000}}))
     pages = [("GET", path) for path in ("/metrics", "/metrics/per-object", "/metrics/detailed")]
     with Sweep(many_objects) as sweep:

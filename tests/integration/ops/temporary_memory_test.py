@@ -89,7 +89,10 @@ def check_group_queries(node, groups, partitions):
 @test
 def group_queries_need_no_memory_per_offset():
     skip_if_sanitized(KEEPS_FREED_MEMORY)
-    with Node("--cluster.total_partitions=2", "--http.metrics_objects=1000").start() as node, PeakMemory(node) as memory:
+    with (
+        Node("--cluster.total_partitions=2", "--http.metrics_objects=1000").start() as node,
+        PeakMemory(node) as memory,
+    ):
         commit_everywhere([node], 100, 250)
         before = memory.take()
         check_group_queries(node, 100, 250)
