@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/command_memory.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
@@ -390,7 +391,7 @@ void transaction_queue(struct exec *x)
         transaction_fail(x->s);
         return;
     }
-    if (bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
+    if (tx->bytes + bytes >= BUDGET_LARGE && !budget_claim(bytes)) {
         reply_err(&x->r, ERR_NOMEM);
         transaction_fail(x->s);
         return;
@@ -459,10 +460,11 @@ void cmd_unwatch(struct exec *x)
 
 static bool has_room_to_watch(const struct exec *x)
 {
+    enum { NAME_BYTES = 128 }; /* its entry in the keyspace's table of watched keys */
     uint64_t bytes = 0;
 
     for (uint32_t i = 1; i < x->argc; i++)
-        bytes += sizeof(struct watched) + x->argv[i].len;
+        bytes += sizeof(struct watched) + NAME_BYTES + x->argv[i].len;
     return !budget_is_spent() && (bytes < BUDGET_LARGE || budget_claim(bytes));
 }
 
@@ -494,7 +496,7 @@ void cmd_watch(struct exec *x)
         }
         if (known)
             continue;
-        if (!has_room && !list_empty(&tx->watched)) {
+        if (!has_room && (!list_empty(&tx->watched) || x->argv[i].len >= BUDGET_LARGE)) {
             tx->tainted = true;
             reply_err(&x->r, ERR_NOMEM);
             return;
@@ -602,6 +604,26 @@ static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32
         }
     }
     return false;
+}
+
+/* Claims memory for all commands at once, since none may fail after the first has run. Leaves the partitions if there is none. */
+static bool refuse_for_memory(struct exec *x, const struct transaction *tx)
+{
+    uint64_t kept = 0, temporary = 0;
+
+    if (GM_LIKELY(tx->bytes < BUDGET_LARGE))
+        return false;
+    for (const struct queued *q = tx->queue; q < tx->queue + tx->count; q++) {
+        struct command_memory m = command_memory(x, q->cmd, q->argv, q->argc);
+
+        kept += m.kept;
+        temporary = MAX_OF(temporary, m.temporary);
+    }
+    if (budget_claim(kept + temporary))
+        return false;
+    reply_error(&x->r, "EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.");
+    (void)exec_leave(x);
+    return true;
 }
 
 /* Asks and lets go of the watches, whose partitions are all held. */
@@ -1000,11 +1022,13 @@ void cmd_exec(struct exec *x)
         return;
     }
     if (tx->flags & CMD_WALKS) {
-        if (begin_pieces(x, tx))
+        if (refuse_for_memory(x, tx))
+            transaction_drop(s);
+        else if (begin_pieces(x, tx))
             run_pieces(x, tx);
         return;
     }
-    if (n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) {
+    if ((n > 0 && (!exec_enter_indexes(x, n) || (kv_taps_exist() && refuse_captured(x, tx, 0)))) || refuse_for_memory(x, tx)) {
         if (x->outcome != EXEC_PARKED)
             transaction_drop(s);
         return;
