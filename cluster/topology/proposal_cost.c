@@ -2,7 +2,7 @@
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/private.h"
 
-enum { BYTES_PER_UNIT = 4096 };
+enum { BYTES_PER_UNIT = 4096, SMALL_LIBRARY_BYTES = 64 };
 
 /* Failovers or paused clients wait for these, and clients cannot multiply them. */
 static bool is_urgent(enum topo_command command)
@@ -24,6 +24,8 @@ uint32_t command_cost(struct slice command)
     switch (type_of(command)) {
     case TOPO_CMD_QUEUES_DELETE:
         return 1 + (uint32_t)(command.len / sizeof(uint64_t));
+    case TOPO_CMD_LIBRARIES_CHANGE:
+        return 1 + (uint32_t)(command.len / SMALL_LIBRARY_BYTES);
     default:
         return 1 + (uint32_t)(command.len / BYTES_PER_UNIT);
     }

@@ -155,11 +155,13 @@ int topo_apply_libraries_change(struct topo_state *s, struct reader *r, struct t
     if (!may_apply(&s->v, &totals, &c))
         return ERR_MISMATCH;
     totals.version++;
+    pmap_batch_begin(&s->retired.nodes);
     for (struct reader edits = reader_of(c.edits); topo_library_edit_next(&edits, &edit, &l);)
         remove_library(s, &totals, l.name);
     for (struct reader edits = reader_of(c.edits); topo_library_edit_next(&edits, &edit, &l);)
         if (edit != LIBRARY_DELETE)
             put_library(s, &totals, &l);
     put_totals(s, &totals);
+    pmap_batch_end(&s->retired.nodes);
     return 0;
 }

@@ -7,6 +7,7 @@
  *                   sends it to the target's leader, and removes it once the target has synced it
  *
  * After a failure, a task backs off exponentially and reads the batch again. */
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
@@ -17,8 +18,8 @@
 
 enum {
     TIME_SLICE_US = 2000,
-    BACKOFF_SHIFT_MAX = 8, /* 256 ms */
-    DORMANT_FAILURES = 2 * BACKOFF_SHIFT_MAX,
+    BACKOFF_MS_MAX = 256,
+    DORMANT_FAILURES = 20,
     DORMANT_MS_MAX = 4000,
     WATCH_MS = 50, /* for another leader of the target */
     CALL_MS = 30000,
@@ -47,7 +48,7 @@ struct relay_task {
     bool exclusive;
     bool read_cold;
     bool rejected;     /* the last delivery failed */
-    unsigned failures; /* in a row */
+    struct backoff retry;
     int64_t acked_end; /* the backlog can be trimmed up to here; 0: nothing new */
     struct buf request;
     size_t in_flight_bytes;
@@ -115,8 +116,8 @@ static void dormancy_expired(struct worker *w, struct io_timer *t)
 static void retry_later(struct relay_task *task)
 {
     struct relay *relay = task->relay;
-    unsigned ms = 1u << MIN_OF(task->failures, (unsigned)BACKOFF_SHIFT_MAX);
-    bool dormant = task->failures > DORMANT_FAILURES;
+    bool dormant = task->retry.failures > DORMANT_FAILURES;
+    unsigned ms = backoff_next_ms(&task->retry, 1, BACKOFF_MS_MAX);
 
     drop_request(task);
     if (dormant) {
@@ -125,7 +126,6 @@ static void retry_later(struct relay_task *task)
     }
     io_timer_init(&task->timer, dormant ? dormancy_expired : backoff_expired);
     io_timer_start(relay->worker, &task->timer, ms, 0);
-    task->failures++;
 }
 
 static void cold_read_done(void *arg, struct queue_copy *copy)
@@ -156,7 +156,7 @@ static void batch_done(struct relay_task *task, int err, int64_t end)
     if (err != 0) {
         task->rejected |= err != ERR_BUSY && err != ERR_AGAIN;
         metrics_add(METRIC_LETTERS_RETRIES, task->rejected);
-        if (task->failures > DORMANT_FAILURES)
+        if (task->retry.failures > DORMANT_FAILURES)
             DIAG_EVERY(DIAG_WARN,
                        task->from_outbox ? "outbox: messages or records wait for their target"
                                          : "amqp: dead letters or delayed messages wait for their target",
@@ -167,7 +167,7 @@ static void batch_done(struct relay_task *task, int err, int64_t end)
     }
     drop_request(task);
     task->acked_end = end;
-    task->failures = 0;
+    backoff_reset(&task->retry);
     task->rejected = false;
     make_ready(task);
 }
@@ -406,7 +406,7 @@ static void route_dead_letters(struct relay_task *task, struct queue *q, struct 
     } else if (err != 0 || (r.deferred && r.count == 0)) {
         retry_later(task);
     } else {
-        task->failures = 0;
+        backoff_reset(&task->retry);
         make_ready(task);
     }
 }
