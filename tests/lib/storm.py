@@ -12,7 +12,7 @@ from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, batch
 
 TIMEOUT = 120 * PATIENCE  # the clients of a storm may wait
-DISTURBANCE = re.compile(r".*(?:cannot reach a majority|leaves the ISR|is to be fenced).*")
+DISTURBANCE = re.compile(r".*(?:cannot reach a majority|leaves the ISR|left the ISR|is to be fenced).*")
 LIGHT_OBJECTS = 6
 
 
@@ -68,7 +68,7 @@ class LightLoad:
 
 
 def replica_sets(cluster):
-    return [(p["leader"], p["epoch"], sorted(p["insync"])) for p in partitions(cluster.members[0])]
+    return [(p["leader"], p["epoch"], p["insync"]) for p in partitions(cluster.members[0])]
 
 
 @contextlib.contextmanager

@@ -2,9 +2,11 @@
 
 import contextlib
 import re
+import shutil
 import site
 import socket
 import time
+import unittest.mock
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -99,11 +101,13 @@ def a_flood_changes_no_isr(flood, argument):
 
 
 def write_to_every_partition(nodes, count):
-    """Sends each record to every node, until its leader has acknowledged it."""
     records, missing = longstr(batch([b"x"])), set(range(count))
 
     def produce(node):
-        client, indexes = node.kafka(TIMEOUT), sorted(missing)
+        client, own_id = node.kafka(TIMEOUT), node_id(node)
+        client.request(3, 0, pack(["wide"]))
+        ((_, _, leaders),) = unpack([["isi"], ["hs", ["hii", ["i"], ["i"]]]], client.response())[1]
+        indexes = [index for _, index, leader, *_ in leaders if leader == own_id and index in missing]
         for at in range(0, len(indexes), 1000):
             client.request(0, 3, pack(b"\xff" * 4, 300_000, [("wide", [(i, records) for i in indexes[at : at + 1000]])]))
             for index, error, *_ in unpack([["s", ["ihqq"]]], client.response())[0][0][1]:
@@ -113,10 +117,16 @@ def write_to_every_partition(nodes, count):
     eventually(lambda: in_parallel(produce, nodes) and not missing, TIMEOUT)
 
 
+def data_in_memory():
+    """Removing 150,000 directories takes ten minutes on a disk that discards freed blocks."""
+    has_room = shutil.disk_usage("/dev/shm").free > 4 << 30
+    return unittest.mock.patch("tempfile.tempdir", "/dev/shm") if has_room else contextlib.nullcontext()
+
+
 @test("slow", "long-form", "faults")
 def two_nodes_stay_in_sync_when_the_third_stops():
     count = 50_000 if LONG else 500 if SHORT else 3_000
-    with default_cluster() as cluster:
+    with data_in_memory(), default_cluster() as cluster:
         *staying, leaving = cluster.members
         with undisturbed(cluster):
             RoutedKafka(staying).create_topic("wide", count)
@@ -126,7 +136,7 @@ def two_nodes_stay_in_sync_when_the_third_stops():
         write_to_every_partition(staying, count)
         lines = [line for node in staying for line in DISTURBANCE.findall(node.log()) if not gone.search(line)]
         assert not lines, "\n".join(lines[:10])
-        assert {len(p["insync"]) for p in partitions(staying[0])} == {2}
+        assert {len(p["insync"].split(",")) for p in partitions(staying[0])} == {2}
 
 
 if __name__ == "__main__":
