@@ -17,6 +17,7 @@
 #include "server/internal.h"
 #include "server/readiness.h"
 #include "server/status/status.h"
+#include "stream/stream.h"
 
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
@@ -199,7 +200,7 @@ bool admin_topics(struct server *s, struct slice only, struct row_stream *rows, 
             place.index = p;
             place.partition = topo_topic_home_by_name(s->topology, place.topic, p);
             stream = stream_find(s->streams, place.topic_id, p);
-            if (stream == NULL && stream_open(s->streams, &place, &stream) < 0)
+            if (stream == NULL && (stream_bytes(s->streams, &place) == 0 || stream_open(s->streams, &place, &stream) < 0))
                 continue;
             records += stream_high_watermark(stream) - stream_start(stream);
             bytes += (int64_t)log_bytes(stream_log(stream));

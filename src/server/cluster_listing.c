@@ -15,6 +15,7 @@
 #include "server/internal.h"
 #include "server/status/status.h"
 #include "server/topic_to_keys/sink.h"
+#include "stream/stream.h"
 
 enum { OPEN_FOR_US = 500000, ID_TEXT = 33 };
 
@@ -74,8 +75,13 @@ static bool measure_topic(const struct topo_topic *t, void *arg)
         if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
             continue;
         stream = stream_find(s->streams, t->id, i);
-        if (stream == NULL &&
-            (clock_mono_us() > scan->open_until_us || stream_open(s->streams, &place, &stream) < 0))
+        if (stream == NULL && clock_mono_us() > scan->open_until_us)
+            continue;
+        if (stream == NULL && stream_bytes(s->streams, &place) == 0) { /* opening it would cost memory */
+            logs++;
+            continue;
+        }
+        if (stream == NULL && stream_open(s->streams, &place, &stream) < 0)
             continue;
         logs++;
         records += (uint64_t)MAX_OF(stream_high_watermark(stream) - stream_start(stream), 0);

@@ -259,7 +259,8 @@ def amqp_arguments(name, fields, number, size):
 def http_routes():
     """(method, path) with the default virtual host, and "stored" for all other names."""
     for method, path in table_rows("src/server/api/routes.def", r"ROUTE\(", r'(\w+), "([^"#]+)'):
-        yield method, "/api" + re.sub(r":\w+", "stored", path.replace(":vhost", "%2F"))
+        query = "?page=1" if path.startswith("/console/") else ""
+        yield method, "/api" + re.sub(r":\w+", "stored", path.replace(":vhost", "%2F")) + query
 
 
 def read_only_subcommands():

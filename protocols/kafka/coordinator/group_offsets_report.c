@@ -5,12 +5,14 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/memory_budget.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "partition/standby.h"
 #include "protocols/kafka/coordinator/share.h"
 #include "protocols/kafka/coordinator/streams_topology.h"
 #include "stream/group_consumer_heartbeat.h"
+#include "stream/stream.h"
 
 static bool is_served_here(const struct kafka_front *f, struct partition *p)
 {
@@ -250,7 +252,21 @@ void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice fi
 
 /* ---- ends of topic partitions ---- */
 
-/* Returns NULL if it does not exist or another node leads it. */
+int kafka_open_for_report(struct stream_table *streams, const struct stream_place *place, struct stream **ret)
+{
+    enum { OPEN_BYTES = 1024, MEMORY_SHARE = 64 };
+    static uint64_t spent_bytes; /* atomic: on empty partitions, while memory was low */
+
+    *ret = stream_find(streams, place->topic_id, place->index);
+    if (*ret != NULL)
+        return 0;
+    if (budget_used() > budget_limit() / 2 && stream_bytes(streams, place) == 0 &&
+        __atomic_add_fetch(&spent_bytes, OPEN_BYTES, __ATOMIC_RELAXED) > budget_limit() / MEMORY_SHARE)
+        return ERR_NOMEM;
+    return stream_open(streams, place, ret);
+}
+
+/* Returns NULL if it does not exist, cannot be opened, or another node leads it. */
 static struct stream *open_stream(struct kafka_front *f, const struct share_key *k)
 {
     uint32_t partition = topo_topic_home_by_name(f->options.topology, k->topic, k->index);
@@ -266,7 +282,7 @@ static struct stream *open_stream(struct kafka_front *f, const struct share_key 
     if (exists)
         place = kafka_stream_place(f, t->id, k->topic, k->index, topo_topic_segment_bytes(t));
     topology_unpin(f->options.topology);
-    return exists && stream_open(f->options.streams, &place, &st) == 0 ? st : NULL;
+    return exists && kafka_open_for_report(f->options.streams, &place, &st) == 0 ? st : NULL;
 }
 
 static void put_share_position(struct kafka_front *f, const struct share_key *k, struct stream *st,

@@ -20,6 +20,7 @@
 #define GM_KAFKA_COORDINATOR_GROUP_STATUS_H
 
 #include "protocols/kafka/front.h"
+#include "stream/stream.h"
 
 /* Lists all groups, or just `only` if its data is not NULL. */
 void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out);
@@ -27,6 +28,10 @@ void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
 /* Lists about 128 KiB of whole groups, in the order of partition and id, starting at those given. */
 void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice first, struct buf *out);
 int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf *out); /* ERR_MALFORMED */
+/* Like stream_open. An opened partition stays in memory, and a report may name very many unused ones. So with
+ * over half of the memory in use it opens a limited number of empty partitions, and then returns ERR_NOMEM. */
+int kafka_open_for_report(struct stream_table *streams, const struct stream_place *place,
+                          struct stream **ret);
 
 /* In group_reset.c. These work on any node and return when the change is committed. ERR_BUSY: the group has
  * members. ERR_NOT_FOUND. ERR_AGAIN: a leader did not respond, and the outcome is unknown. */

@@ -8,6 +8,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
 #include "partition/standby.h"
+#include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/api/console.h"
 #include "server/api/pagination.h"
 #include "stream/committed_record_iterator.h"
@@ -33,7 +34,7 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
         return ERR_NOT_FOUND;
     if (partition_role_for_reads(partitions_get(s->partitions, place.partition)) != PARTITION_LEADER)
         return ERR_NOT_LEADER;
-    err = stream_open(s->streams, &place, ret);
+    err = kafka_open_for_report(s->streams, &place, ret);
     if (err == 0 && partitions_are_standby(s->partitions))
         stream_refresh_stable(*ret);
     return err;

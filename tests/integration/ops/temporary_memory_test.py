@@ -6,7 +6,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
-from console_fixtures import commit, visitor
+from console_fixtures import commit, user, visitor
 from local_cluster import Cluster
 from node import UNREACHABLE, Node, eventually
 from peak_memory import MIB, PeakMemory
@@ -98,6 +98,19 @@ def group_queries_need_no_memory_per_offset():
         check_group_queries(node, 100, 250)
         eventually(lambda: node.http("/metrics").count("\nkafka_consumergroup_members{") == 100)
         assert memory.take() < before + 20 * MIB
+
+
+@test("slow")
+def queries_do_not_fill_the_memory_with_unused_partitions():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
+    with Node(*SMALL).start() as node, PeakMemory(node) as memory:
+        for i in range(10):
+            assert node.kafka().create_topic(f"t{i}", 10000) == 0
+        assert [t["records"] for t in admin(node, "topics")] == [0] * 10
+        assert len(admin(node, "top", "20")["topics"]) == 10
+        response = user(node, "operator", "administrator").ask("GET", "/console/topics?page=1")
+        assert response[0] == 200, response
+        assert memory.take() <= LIMIT and node.resp().call("SET", "k", "v") == b"OK"
 
 
 @test("slow")
