@@ -231,6 +231,7 @@ void proposals_term_over(struct topology_store *t); /* an entry of applied_term 
 void proposals_skipped(struct topology_store *t, bool whole);
 void proposals_complete(struct topology_store *t);  /* answers what is done */
 void proposals_expire(struct topology_store *t, uint64_t now_us);
+void proposals_refuse(struct topology_store *t, struct topology_proposal *p, int err); /* one that is in no list */
 void proposals_fail(struct topology_store *t, int err);
 void proposals_drop(struct topology_store *t); /* at the end: nobody runs any more but this thread */
 void proposals_everywhere(struct topology_store *t); /* the leader: looks again how far everybody is */
@@ -244,6 +245,9 @@ void proposals_handle_again(void *arg, const struct bus_peer *from, struct bus_r
 uint32_t proposal_cost(const struct topology_proposal *p); /* 0: it is urgent, and needs no admission */
 enum proposal_class proposal_class(const struct topology_proposal *p);
 uint32_t command_cost(struct slice command); /* about the number of objects that it names */
+
+/* ---- stepwise_vhost_deletion.c: returns `p`, or a proposal that takes its place and then proposes it again */
+struct topology_proposal *vhost_deletion_next_step(struct topology_store *t, struct topology_proposal *p);
 
 /* ---- again.c: on the leader */
 /* 1: it has this one (marked command), do not append it; 0: append it; ERR_AGAIN: cannot tell. `again`: it is asked for again. */

@@ -238,6 +238,7 @@ static void take_inbox(struct topology_store *t)
     mutex_unlock(&t->lock);
     for (; p != NULL; p = next) {
         next = p->next;
+        p = vhost_deletion_next_step(t, p);
         if (p->cost == 0)
             enqueue(t, p);
         else
@@ -714,6 +715,15 @@ void proposals_expire(struct topology_store *t, uint64_t now_us)
         t->told_us = now_us; /* a one-way message may have been lost with its connection */
         tell_everywhere(t);
     }
+}
+
+void proposals_refuse(struct topology_store *t, struct topology_proposal *p, int err)
+{
+    p->err = err;
+    if (p->worker == NULL || t->started)
+        answer(p);
+    else
+        audit_proposal_done(p); /* its worker has ended, as in proposals_drop */
 }
 
 void proposals_fail(struct topology_store *t, int err)

@@ -626,6 +626,7 @@ static void leave_here(struct worker *w, void *arg)
 
     if (w != t->control || t->left)
         return;
+    t->left = true;
     proposals_fail(t, ERR_CLOSED);
     join_fail(t, ERR_CLOSED);
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
@@ -638,7 +639,6 @@ static void leave_here(struct worker *w, void *arg)
     io_timer_stop(t->control, &t->tick);
     io_timer_stop(t->control, &t->form_timer);
     t->forming = false; /* its calls end when the bus is closed, and ask nothing more */
-    t->left = true;
 }
 
 void topology_leave(struct topology_store *t)

@@ -3,6 +3,7 @@
 The long form has 10,000 and then 100,000 objects of each kind, and compares the servers' CPU time.
 """
 
+import re
 import resource
 import site
 import struct
@@ -65,7 +66,7 @@ def close_all(clients):
 
 
 def total(cluster, metric):
-    return sum(node.metric(metric) for node in cluster.members)
+    return sum(node.metric(metric) for node in cluster.living())
 
 
 def await_queue_deletions(cluster, count, drop):
@@ -91,7 +92,7 @@ def queues_of_a_vhost(cluster, count):
     node = cluster.members[0]
     node.gomsg("vhost", "add", "storm")
     close_all(send_methods(cluster, count, lambda name: [declare(name, 0), bind(name, name)], vhost="storm"))
-    await_queue_deletions(cluster, count, lambda: node.gomsg("vhost", "delete", "storm"))
+    await_queue_deletions(cluster, count, lambda: node.resp(TIMEOUT).call("GOMSG", "vhost", "delete", "storm"))
 
 
 def bindings(cluster, count):
@@ -226,6 +227,19 @@ def storm_disturbs_nobody(storm):
             costs.append((cpu_seconds(cluster) - before) / count)
             print(f"# {count} {storm.__name__}: {costs[-1] * 1e6:.0f} us of CPU time each")
     assert costs[-1] <= GROWTH_MAX * costs[0], costs
+
+
+@test("long", "faults")
+def a_node_with_many_exclusive_queues_is_killed():
+    with default_cluster() as cluster:
+        clients = send_methods(cluster, 100_000, lambda name: [declare(name, EXCLUSIVE)])
+        killed, *others = cluster.members
+        logged = [len(node.log()) for node in others]
+        killed.kill()
+        eventually(lambda: total(cluster, "rabbitmq_queues_deleted_total") > 0)
+        clients[1].declare(names_per_client(100_000)[0][-1], durable=False, exclusive=True)
+        fenced = {n for node, at in zip(others, logged, strict=True) for n in re.findall(r"node (\d) is fenced", node.log()[at:])}
+        assert len(fenced) == 1, fenced
 
 
 if __name__ == "__main__":
