@@ -179,7 +179,7 @@ void host_set_targets(struct topology_store *t)
 static void apply_command(struct topology_store *t, uint64_t index, struct slice data)
 {
     const struct topology before = t->state.v; /* what it reaches is freed only after the next publishing */
-    size_t changes = t->state.change_count;
+    size_t changes = t->state.change_count, retired = t->state.retired.count;
     struct topo_result result = {0};
     uint64_t process = 0, seq = 0;
     int err;
@@ -191,7 +191,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
     }
     topo_defaults_set_self(&t->state, t->identity.node_id);
     err = topo_state_apply(&t->state, data, &result);
-    t->apply_work += MAX_OF((size_t)command_cost(data), t->state.change_count - changes);
+    t->apply_work += MAX_OF((size_t)command_cost(data), t->state.retired.count - retired);
     t->starts_changed |= data.len != 0 && (data.data[0] == TOPO_CMD_NODE_ENTER || data.data[0] == TOPO_CMD_NODE_REGISTER);
     if (err == ERR_CORRUPT) {
         /* Its log entry is whole, so it was proposed like this: by a build that did not look (topo_command_check). No node can read it, so all go on without it. */

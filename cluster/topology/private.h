@@ -246,8 +246,8 @@ uint32_t proposal_cost(const struct topology_proposal *p); /* 0: it is urgent, a
 enum proposal_class proposal_class(const struct topology_proposal *p);
 uint32_t command_cost(struct slice command); /* about the number of objects that it names */
 
-/* ---- stepwise_vhost_deletion.c: returns `p`, or a proposal that takes its place and then proposes it again */
-struct topology_proposal *vhost_deletion_next_step(struct topology_store *t, struct topology_proposal *p);
+/* ---- stepwise_deletion.c: returns `p`, or a proposal that takes its place and then proposes it again */
+struct topology_proposal *deletion_next_step(struct topology_store *t, struct topology_proposal *p);
 
 /* ---- again.c: on the leader */
 /* 1: it has this one (marked command), do not append it; 0: append it; ERR_AGAIN: cannot tell. `again`: it is asked for again. */

@@ -238,7 +238,7 @@ static void take_inbox(struct topology_store *t)
     mutex_unlock(&t->lock);
     for (; p != NULL; p = next) {
         next = p->next;
-        p = vhost_deletion_next_step(t, p);
+        p = deletion_next_step(t, p);
         if (p->cost == 0)
             enqueue(t, p);
         else

@@ -691,6 +691,41 @@ int topo_apply_unbind(struct topo_state *s, struct reader *r, struct topo_result
     return 0;
 }
 
+static bool take_first(const struct topo_binding *x, void *arg)
+{
+    *(const struct topo_binding **)arg = x;
+    return false;
+}
+
+static const struct topo_binding *first_binding_of(const struct topology *v, uint64_t id)
+{
+    const struct topo_binding *first = NULL;
+
+    topo_bindings_of(v, id, take_first, (void *)&first);
+    return first;
+}
+
+int topo_apply_bindings_delete(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct reader ids = reader_of(reader_lslice(r));
+    uint32_t left = reader_be32(r);
+    struct gather unused = {0};
+
+    (void)ret;
+    if (r->bad || reader_left(&ids) % sizeof(uint64_t) != 0)
+        return ERR_CORRUPT;
+    pmap_batch_begin(&s->retired.nodes);
+    while (reader_left(&ids) > 0) {
+        uint64_t id = reader_be64(&ids);
+
+        for (const struct topo_binding *x; left > 0 && (x = first_binding_of(&s->v, id)) != NULL; left--)
+            remove_binding(s, x, &unused);
+    }
+    pmap_batch_end(&s->retired.nodes);
+    remove_exchanges(s, &unused);
+    return 0;
+}
+
 /* ---- objects that depend on a node (state_node.c) ---- */
 
 void topo_remove_queues(struct topo_state *s, bool (*gone)(const struct topo_queue *q, const void *arg),

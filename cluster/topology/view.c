@@ -351,6 +351,14 @@ void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uin
     EACH(&v->bindings_by_destination, slice_of(key, sizeof(key)));
 }
 
+void topo_bindings_of(const struct topology *v, uint64_t id, bool (*fn)(const struct topo_binding *, void *), void *arg)
+{
+    if (topo_exchange_by_id(v, id) != NULL)
+        topo_match_all(v, id, fn, arg);
+    else
+        topo_bindings_to(v, TOPO_TO_QUEUE, id, fn, arg);
+}
+
 void topo_match_all(const struct topology *v, uint64_t exchange_id, bool (*fn)(const struct topo_binding *, void *),
                     void *arg)
 {

@@ -181,13 +181,16 @@ static uint64_t exchange_id(const struct topology *v, struct slice vhost, struct
     return x == NULL ? 0 : x->id;
 }
 
-static void put_queues_delete(struct buf *b, uint64_t first)
+static void put_batch_deletion(struct buf *b, enum topo_command kind, uint64_t first)
 {
     uint8_t ids[16];
 
     be64_put(ids, first);
     be64_put(ids + 8, first + 1);
-    topo_cmd_queues_delete(b, slice_of(ids, sizeof(ids)));
+    if (kind == TOPO_CMD_BINDINGS_DELETE)
+        topo_cmd_bindings_delete(b, slice_of(ids, sizeof(ids)), 2);
+    else
+        topo_cmd_queues_delete(b, slice_of(ids, sizeof(ids)));
 }
 
 static bool put_of_vhosts(const struct topology *v, enum topo_command kind, struct buf *b)
@@ -225,8 +228,8 @@ static bool put_of_vhosts(const struct topology *v, enum topo_command kind, stru
         topo_cmd_stream_declare(b, &q, &t);
     else if (kind == TOPO_CMD_QUEUE_DELETE)
         topo_cmd_queue_delete(b, there == NULL ? 0 : there->id);
-    else if (kind == TOPO_CMD_QUEUES_DELETE)
-        put_queues_delete(b, there == NULL ? 0 : there->id);
+    else if (kind == TOPO_CMD_QUEUES_DELETE || kind == TOPO_CMD_BINDINGS_DELETE)
+        put_batch_deletion(b, kind, there == NULL ? 0 : there->id);
     else if (kind == TOPO_CMD_BIND)
         topo_cmd_bind(b, &link);
     else if (kind == TOPO_CMD_UNBIND)
