@@ -20,8 +20,9 @@
 
 #define ANSWER_BYTES 4096   /* most answers fit */
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
-#define APPEND_PACE_US 4000  /* ... plus this for each log, which it may have to create */
-#define ANSWER_LOGS 256      /* with data in one answer: the follower appends them all in one loop iteration */
+#define APPEND_PACE_US 4000  /* ... plus this for each append */
+#define NEW_LOG_APPENDS 8    /* creating a log counts as so many */
+#define ANSWER_APPENDS 256   /* in one answer: the follower makes them all in one loop iteration */
 
 static struct follower *follower_of(struct rpart *part, uint32_t node, unsigned *ret_slot)
 {
@@ -216,9 +217,14 @@ void session_progress(struct rlog *l, uint32_t node, uint64_t to)
         pos->prev_us = MIN_OF(pos->prev_us + gap, now);
 }
 
+static unsigned appends_for(const struct rpos *pos)
+{
+    return pos->end == 0 ? NEW_LOG_APPENDS : 1;
+}
+
 static void note_appended(struct session *s, const struct rpos *pos, uint64_t now)
 {
-    s->paced_us = MIN_OF(now, s->paced_us + APPEND_PACE_US + (uint64_t)pos->sent_bytes * PIECE_PACE_US / PIECE_BYTES);
+    s->paced_us = MIN_OF(now, s->paced_us + (uint64_t)appends_for(pos) * APPEND_PACE_US + (uint64_t)pos->sent_bytes * PIECE_PACE_US / PIECE_BYTES);
 }
 
 uint64_t session_busy_until(const struct rpos *pos)
@@ -670,7 +676,7 @@ static void answer(struct session *s)
     size_t max = MIN_OF(s->max_bytes, FETCH_BYTES);
     struct buf b = {0};
     uint64_t now = replication_now_us();
-    unsigned logs = 0;
+    unsigned appends = 0;
     struct list *n;
 
     s->parked = NULL;
@@ -679,7 +685,7 @@ static void answer(struct session *s)
     buf_put_slice(&b, buf_slice(&s->verdicts));
     buf_clear(&s->verdicts);
     s->verdict_count = 0;
-    while (b.len < max && logs < ANSWER_LOGS && (n = list_pop_front(&s->ready)) != NULL) {
+    while (b.len < max && appends < ANSWER_APPENDS && (n = list_pop_front(&s->ready)) != NULL) {
         bool alone = list_empty(&s->ready);
         struct rpos *pos = LIST_ENTRY(n, struct rpos, ready);
 
@@ -687,7 +693,7 @@ static void answer(struct session *s)
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);
         pos->served_us = now;
-        logs += pos->inflight;
+        appends += pos->inflight ? appends_for(pos) : 0;
     }
     s->urgent = s->hw_news = !list_empty(&s->ready);
     bus_reply(r->o.bus, req, 0, buf_slice(&b));
