@@ -184,8 +184,12 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
         return consume_remote(ch, m, tq, rank);
     if (err < 0)
         return amqp_queue_unavailable(ch, name, err);
-    c = consumer_new(ch, tq, m, rank);
     q = amqp_queue_enter(s, partition_queues(g.p), tq->id, &err);
+    if (q != NULL && queue_has_ended(q)) { /* it would be deleted under the consumer */
+        (void)partition_leave(&g);
+        return amqp_await_deletion(s, tq->id);
+    }
+    c = consumer_new(ch, tq, m, rank);
     if (q != NULL) {
         /* Deliveries are encoded at the turn's end, behind consume-ok. */
         added = queue_consumer_add(q, &c->qc, worker_wall_ms(s->aw->worker));

@@ -344,6 +344,8 @@ static int on_attach(struct ask *a)
         return refuse(a, err);
     if ((a->head.flags & FORWARD_NEW) != 0 && queue_awaits_claims(a->q))
         return ERR_AGAIN; /* those who were there before go first, an exclusive one above all */
+    if ((a->head.flags & FORWARD_NEW) != 0 && queue_has_ended(a->q))
+        return ERR_AGAIN; /* asked again until it is gone */
     if (fresh)
         c = served_new(a, id);
     if (c->opened != queue_opened(a->q)) { /* the queue was lost and found again: what it held is ready */

@@ -171,11 +171,33 @@ void server_topology_changed(void *arg, const struct topology_change *c)
     }
 }
 
+struct queue_deletion {
+    struct topology_proposal proposal; /* first */
+    struct server_internal *server; /* borrowed */
+    uint8_t id[8];
+};
+
+/* A queue repeats its request every few seconds, which must not add proposals while the first one waits for
+ * admission. Returns whether one was pending. */
+static bool set_pending(struct queue_deletion *d, bool pending)
+{
+    struct slice id = slice_of(d->id, sizeof(d->id));
+    struct pmap *ending = &d->server->ending_queues;
+    struct pmap_retired replaced = {0};
+    void *was;
+
+    mutex_lock(&d->server->ending_lock);
+    was = pending ? pmap_put(ending, id, ending, &replaced) : pmap_remove(ending, id, &replaced);
+    mutex_unlock(&d->server->ending_lock);
+    pmap_retired_free(&replaced);
+    return was != NULL;
+}
+
 static void ended_done(struct topology_proposal *p)
 {
     /* Already gone is as good: a client deleted it meanwhile. */
-    buf_fini(&p->command);
-    mem_free(p);
+    (void)set_pending(CONTAINER_OF(p, struct queue_deletion, proposal), false);
+    topology_proposal_free(p);
 }
 
 /* The proposal may arrive long after this node's lease has ended, when the queue is in use at another leader.
@@ -197,8 +219,15 @@ static bool guard_leadership(struct server *s, uint64_t queue_id, uint32_t parti
 void server_queue_ended(void *arg, uint64_t queue_id, uint32_t partition)
 {
     struct server *s = arg;
-    struct topology_proposal *p = mem_zalloc(sizeof(*p));
+    struct queue_deletion *d = mem_zalloc(sizeof(*d));
+    struct topology_proposal *p = &d->proposal;
 
+    d->server = s->internal;
+    be64_put(d->id, queue_id);
+    if (set_pending(d, true)) {
+        mem_free(d);
+        return;
+    }
     /* Without a bus the node has left the cluster, and the topology may be closed. */
     if (server_is_clustered(s) &&
         (__atomic_load_n(&s->bus, __ATOMIC_ACQUIRE) == NULL || !guard_leadership(s, queue_id, partition, &p->command))) {

@@ -18,6 +18,8 @@ struct server_internal {
     struct http *http;
     struct kv_forms forms; /* CONFIG SET changes them */
     uint32_t heeded;       /* atomic: RESP connections that are told of changes */
+    struct mutex ending_lock;
+    struct pmap ending_queues; /* by be64 id: their deletion is proposed */
     struct cleaner *cleaner;
     struct relays *relays;
     struct server_policies *policies;

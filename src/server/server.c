@@ -902,7 +902,7 @@ int server_run(struct config *config, const struct definitions *definitions, con
         .doctor = admin_doctor,
         .user_delete = admin_user_delete,
     };
-    struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1};
+    struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER}};
     struct server s = {.ops = &ops, .config = config, .internal = &internal, .started_us = clock_mono_us()};
     uint8_t seed[16];
     int signals, err;

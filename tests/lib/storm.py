@@ -9,7 +9,7 @@ import time
 from harness_settings import PATIENCE
 from local_cluster import QUEUE_PARTITIONS, SCALED_TIMERS, Cluster, healthy, partitions
 from routed_clients import RoutedKafka, RoutedRedis
-from wire import Amqp, batch
+from wire import Amqp, batch, shortstr
 
 TIMEOUT = 120 * PATIENCE  # the clients of a storm may wait
 DISTURBANCE = re.compile(r".*(?:cannot reach a majority|leaves the ISR|left the ISR|is to be fenced).*")
@@ -56,7 +56,8 @@ class LightLoad:
         self.amqp.publish(name, body)
         assert self.amqp.confirmed()[0]
         assert self.amqp.get(name, no_ack=True)[-1] == body
-        self.amqp.declare("", durable=False, exclusive=True)
+        self.amqp.method(1, 40, 10, b"\0\0" + shortstr(b"light-" + body) + shortstr("fanout") + bytes(5))
+        self.amqp.expect(40, 11)
         self.rounds += 1
 
     def run(self):

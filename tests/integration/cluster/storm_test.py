@@ -7,15 +7,17 @@ import re
 import resource
 import site
 import struct
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import i8, i64, pack, unpack
 from harness_settings import SHORT
-from node import eventually
+from local_cluster import Cluster, healthy
+from node import eventually, thread_held
 from runner import LONG, report_skip, run_tests, test
 from storm import TIMEOUT, cpu_seconds, default_cluster, in_parallel, undisturbed
-from wire import Amqp, Kafka, Resp, longstr, shortstr
+from wire import Amqp, AmqpClosed, Kafka, Resp, longstr, shortstr
 
 CLIENTS = 50
 SIZES = (10_000, 100_000) if LONG else (2_000 if SHORT else 10_000,)
@@ -70,12 +72,12 @@ def total(cluster, metric):
 
 
 def await_queue_deletions(cluster, count, drop):
-    def deleted():
-        return total(cluster, "rabbitmq_queues_deleted_total")
+    def queues():
+        return cluster.members[0].metric("gomsg_queues")
 
-    before = deleted()
+    before = queues()
     drop()
-    eventually(lambda: deleted() == before + count, every=0.2)
+    eventually(lambda: queues() == before - count, TIMEOUT, every=0.2)
 
 
 def exclusive_queues(cluster, count):
@@ -227,6 +229,25 @@ def storm_disturbs_nobody(storm):
             costs.append((cpu_seconds(cluster) - before) / count)
             print(f"# {count} {storm.__name__}: {costs[-1] * 1e6:.0f} us of CPU time each")
     assert costs[-1] <= GROWTH_MAX * costs[0], costs
+
+
+@test("slow")
+def a_queue_that_awaits_its_deletion_takes_no_consumer():
+    with Cluster(3) as cluster:
+        healthy(cluster)
+        for node in cluster.members:
+            client = Amqp(node.ports["amqp"])
+            client.declare("ended", auto_delete=True)
+            cancel = struct.pack(">HH", 60, 30) + shortstr(client.consume("ended")) + b"\1"
+            closed = None
+            with thread_held(cluster.members[0].pid, "raft-store"), thread_held(cluster.members[1].pid, "raft-store"):
+                client.send(client.frame(1, 1, cancel) + client.frame(1, 1, consume("ended", "late")))
+                time.sleep(0.1)  # without the check, the consumer is accepted meanwhile
+            try:
+                client.sync()
+            except AmqpClosed as error:
+                closed = error.code
+            assert closed == 404
 
 
 @test("long", "faults")
