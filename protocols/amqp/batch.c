@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "metrics/metrics.h"
 
 #define BATCH_KEEP_PUBLISHES 1024 /* larger arrays are not kept for reuse */
 #define STRETCH_QUEUES 8          /* of a long batch, in one acquisition of their partition: the first message of a durable queue makes its files, a millisecond's work */
@@ -424,8 +425,8 @@ static void throttle_publisher(struct amqp_session *s, const struct amqp_batch *
         if (bytes == 0 || (op->next != 0 && b->ops[op->next].queue_id == op->queue_id))
             continue;
         q = queue_find(t, op->queue_id);
-        if (q != NULL && queue_log(q) != NULL)
-            replication_window_throttle(&s->replication, s->conn, queue_log(q), bytes);
+        if (q != NULL && queue_log(q) != NULL && replication_window_throttle(&s->replication, s->conn, queue_log(q), bytes))
+            metrics_add(METRIC_PRODUCERS_THROTTLED, 1);
         bytes = 0;
     }
 }

@@ -68,18 +68,6 @@ static void consumer_enlist(struct amqp_consumer *c, const struct topo_queue *tq
     pmap_retired_free(&replaced);
 }
 
-void amqp_consumer_unlist(struct amqp_consumer *c)
-{
-    struct pmap_retired replaced = {0};
-
-    list_remove(&c->ready);
-    list_remove(&c->node);
-    c->channel->consumer_count--;
-    amqp_count(&c->aw->count.consumers, (uint64_t)-1);
-    (void)pmap_remove(&c->channel->consumers_by_tag, c->tag, &replaced);
-    pmap_retired_free(&replaced);
-}
-
 static int exclusive_use(struct amqp_channel *ch, struct slice name)
 {
     char text[AMQP_RS_MAX];

@@ -27,6 +27,18 @@ static void consumer_free(struct amqp_consumer *c)
     mem_free(c);
 }
 
+void amqp_consumer_unlist(struct amqp_consumer *c)
+{
+    struct pmap_retired replaced = {0};
+
+    list_remove(&c->ready);
+    list_remove(&c->node);
+    c->channel->consumer_count--;
+    amqp_count(&c->aw->count.consumers, (uint64_t)-1);
+    (void)pmap_remove(&c->channel->consumers_by_tag, c->tag, &replaced);
+    pmap_retired_free(&replaced);
+}
+
 void amqp_consumer_release(struct amqp_consumer *c)
 {
     if (c->pins == 0 && !c->mailed)

@@ -578,8 +578,8 @@ static int finish(struct kafka_session *s, const struct kafka_request *rq, struc
     for (unsigned i = 0; i < p->count; i++) {
         if (p->parts[i].code != 0)
             worst = p->parts[i].code;
-        else if (p->parts[i].stream != NULL)
-            replication_window_throttle(&s->replication, s->conn, stream_log(p->parts[i].stream), p->parts[i].len);
+        else if (p->parts[i].stream != NULL && replication_window_throttle(&s->replication, s->conn, stream_log(p->parts[i].stream), p->parts[i].len))
+            metrics_add(METRIC_PRODUCERS_THROTTLED, 1);
         kafka_count_error(s->front, p->parts[i].code, 1);
     }
     if (wait != NULL)

@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "io/conn.h"
 #include "log/log.h"
-#include "metrics/metrics.h"
 
 enum {
     WINDOW_BYTES = 4 << 20,
@@ -89,14 +88,14 @@ bool replication_window_add(struct replication_window *w, struct worker *worker,
     return false;
 }
 
-void replication_window_throttle(struct replication_window *w, struct conn *c, struct log *l, size_t bytes)
+bool replication_window_throttle(struct replication_window *w, struct conn *c, struct log *l, size_t bytes)
 {
     if (GM_LIKELY(!replication_window_add(w, c->worker, l, bytes)) || replication_window_is_paused(w))
-        return;
+        return false;
     w->marker->paused = c;
     io_timer_start(c->worker, &w->marker->timer, POLL_MS, POLL_MS);
     conn_pause_input(c);
-    metrics_add(METRIC_PRODUCERS_THROTTLED, 1);
+    return true;
 }
 
 bool replication_window_is_paused(const struct replication_window *w)

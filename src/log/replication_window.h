@@ -24,8 +24,8 @@ struct replication_window {
 
 /* Counts an append to `l`. True: the writer should wait. */
 bool replication_window_add(struct replication_window *w, struct worker *worker, struct log *l, size_t bytes);
-/* The same for a client, whose input is paused while it should wait. */
-void replication_window_throttle(struct replication_window *w, struct conn *c, struct log *l, size_t bytes);
+/* The same for a client, whose input is paused while it should wait. True: a pause has begun. */
+bool replication_window_throttle(struct replication_window *w, struct conn *c, struct log *l, size_t bytes);
 bool replication_window_is_paused(const struct replication_window *w);
 /* Call when the connection closes. It is not resumed. */
 void replication_window_fini(struct replication_window *w);
