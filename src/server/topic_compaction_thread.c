@@ -24,12 +24,16 @@
 #define POLL_US 1000000  /* how often to check whether the interval has changed */
 #define SEALED_US 200000 /* for the janitor to checksum the segments that a round has sealed */
 
+/* Clusters formed below this feature level erase only if log.erase_interval is set. */
+#define ERASES_SINCE 14
+
 struct cleaner {
     struct server *server; /* borrowed */
     struct service_thread thread;
     uint64_t last_us;   /* end of the last round; 0: the thread has not run yet */
     uint64_t paid_us;   /* when the I/O done so far is within the rate limit */
     uint64_t erased_us; /* start of the last erasure of keys and messages */
+    int64_t erase_interval_ms;
     struct message_eraser messages;
     struct map logs; /* during a round: the ids of this node's topic logs */
 };
@@ -49,15 +53,27 @@ struct topic_list {
     struct buf topics; /* struct cleaned_topic */
 };
 
-static struct log_clean_rules rules_of(const struct config *cfg, const struct topo_topic *t)
+static int64_t erase_interval_ms(struct server *s)
 {
+    uint32_t formed_level = topology_pin(s->topology)->formed_level;
+
+    topology_unpin(s->topology);
+    if (formed_level < ERASES_SINCE && !config_is_set(s->config, "log.erase_interval"))
+        return 0;
+    return CONFIG_GET(s->config, log_erase_interval_ms);
+}
+
+static struct log_clean_rules rules_of(const struct cleaner *c, const struct topo_topic *t)
+{
+    const struct config *cfg = c->server->config;
+
     return (struct log_clean_rules){
         .delete_retention_ms = kafka_topic_number(cfg, t, "delete.retention.ms"),
         .producer_idle_ms = cfg->kafka_producer_id_expiration_ms,
         .min_lag_ms = kafka_topic_number(cfg, t, "min.compaction.lag.ms"),
         .max_lag_ms = kafka_topic_number(cfg, t, "max.compaction.lag.ms"),
         .segment_ms = kafka_topic_number(cfg, t, "segment.ms"),
-        .erase_interval_ms = CONFIG_GET(cfg, log_erase_interval_ms),
+        .erase_interval_ms = c->erase_interval_ms,
         .dirty_ratio = kafka_topic_fraction(t, "min.cleanable.dirty.ratio"),
         .segment_bytes =
             MAX_OF((uint64_t)kafka_topic_number(cfg, t, "segment.bytes"), topo_topic_segment_bytes(t)),
@@ -76,7 +92,7 @@ static bool look_up_rules(const struct cleaned_topic *t, struct log_clean_rules 
         return false;
     still = topo_topic_is_compacted(now.topic);
     if (still)
-        *ret = rules_of(s->config, now.topic);
+        *ret = rules_of(t->cleaner, now.topic);
     topology_unpin(s->topology);
     return still;
 }
@@ -153,7 +169,7 @@ static void erase_partition(struct server *s, struct cleaned_topic *t, uint32_t 
     struct log_clean_rules rules = {.now_ms = clock_wall_ms(),
                                     .max_lag_ms = INT64_MAX,
                                     .segment_ms = t->rules.segment_ms,
-                                    .erase_interval_ms = CONFIG_GET(s->config, log_erase_interval_ms),
+                                    .erase_interval_ms = c->erase_interval_ms,
                                     .pace = limit_rate,
                                     .arg = c};
     uint64_t began_us = clock_mono_us();
@@ -237,7 +253,7 @@ static void clean_all(struct cleaner *c)
 /* Returns whether queues are left. */
 static bool erase_if_due(struct cleaner *c, uint64_t now_us)
 {
-    uint64_t interval_us = (uint64_t)CONFIG_GET(c->server->config, log_erase_interval_ms) * 1000;
+    uint64_t interval_us = (uint64_t)c->erase_interval_ms * 1000;
 
     if (interval_us != 0 && now_us - c->erased_us >= interval_us) {
         c->erased_us = now_us;
@@ -256,6 +272,7 @@ static uint64_t clean_if_due(void *arg)
     uint64_t now_us = clock_mono_us(), due_us;
     bool erasing;
 
+    c->erase_interval_ms = erase_interval_ms(c->server);
     if (c->last_us == 0) {
         setpriority(PRIO_PROCESS, (id_t)gettid(), 10);
         c->last_us = c->erased_us = now_us;

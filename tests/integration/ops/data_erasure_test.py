@@ -5,6 +5,8 @@ import gzip
 import itertools
 import os
 import site
+import tarfile
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -16,7 +18,7 @@ from kafka_txn import Brokers, ask
 from local_cluster import Cluster, healthy
 from node import Node, eventually
 from routed_clients import RoutedRedis
-from runner import run_tests, test
+from runner import TOP, run_tests, test
 from wire import Amqp
 
 SECRET, KEPT = b"marker-of-deleted-data", b"marker-of-live-data"
@@ -175,6 +177,24 @@ def data_deleted_before_a_restart_is_erased_without_clients():
         await_erasure([node.start()])
         node.restart()
         advance(scenarios)
+
+
+@test("slow", cases={"a_new_cluster_erases_by_default": (False,), "an_upgraded_one_only_if_told": (True,)})
+def default_interval(upgraded):
+    with Node("--cluster.total_partitions=8", CLEANER) as node:
+        if upgraded:
+            with tarfile.open(TOP / "tests/released/01db7d6a/one-stopped.tar.xz") as archive:
+                archive.extractall(node.root)
+            Path(node.root, "n1").rename(node.data)
+        topics = Topics([node.start()])
+        create(node.kafka(), "trimmed", {"segment.ms": "1000"})
+        topics.put("trimmed", ("k", SECRET), ("k", KEPT))
+        topics.delete_records("trimmed", 1)
+        if upgraded:
+            time.sleep(3)  # many rounds of the cleaner
+            assert files_with(SECRET, [node])
+            node.ctl("config", "set", "log.erase_interval", "1h")
+        await_erasure([node])
 
 
 @test("slow")
