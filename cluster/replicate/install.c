@@ -173,7 +173,8 @@ static int create(struct install *i, bool keep)
         scratch_file_close(i->fd);
     i->fd = -1;
     if (i->keys)
-        return scratch_file_create(i->r->o.data_dir, i->size, &i->fd);
+        return scratch_file_create(i->r->o.data_dir, i->size, log_store_may_install(i->r->o.logs, i->size),
+                                   &i->fd);
     if (i->key.kind == LOG_MAIN)
         return partition_snapshot_create(i->l->part->p, i->start, keep, &i->fd);
     dir = mem_printf("%s/%s", i->r->o.data_dir, log_dir(i->l->log));

@@ -65,9 +65,9 @@ static void count_up_to(struct scratch_file *f, uint64_t bytes)
     f->counted_bytes = bytes;
 }
 
-int scratch_file_create(const char *dir, uint64_t bytes, int *ret_fd)
+int scratch_file_create(const char *dir, uint64_t bytes, bool disk_has_room, int *ret_fd)
 {
-    bool on_disk = bytes >= BUDGET_LARGE &&
+    bool on_disk = disk_has_room && bytes >= BUDGET_LARGE &&
                    !budget_has_room(FREE_MEMORY_SHARE * bytes + budget_limit() - budget_data_limit());
     int fd = on_disk ? file_open_unnamed(dir) : memfd_create("gomsg-scratch", MFD_CLOEXEC);
     struct scratch_file *f;

@@ -6,11 +6,13 @@
 #ifndef GM_BASE_SCRATCH_FILE_H
 #define GM_BASE_SCRATCH_FILE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-/* `bytes` is the expected size. Use only the functions below on the descriptor, and fstat. */
-int scratch_file_create(const char *dir, uint64_t bytes, int *ret_fd);
+/* `bytes` is the expected size. Without `disk_has_room`, the file is in memory whatever its size.
+ * Use only the functions below on the descriptor, and fstat. */
+int scratch_file_create(const char *dir, uint64_t bytes, bool disk_has_room, int *ret_fd);
 int scratch_file_write(int fd, const void *data, size_t n, uint64_t pos); /* as file_pwrite_all */
 int scratch_file_read(int fd, void *data, size_t n, uint64_t pos);        /* as file_pread_all */
 int scratch_file_clear(int fd);                                           /* truncates it */

@@ -54,7 +54,9 @@ static int write_image(struct partition *p, bool reserved, int64_t (*end)(void *
                                     .log_end = end,
                                     .arg = &source};
     struct kv_snapshot_result result;
-    int fd, err = scratch_file_create(p->ps->o.data_dir, partition_data_bytes(p), &fd);
+    uint64_t bytes = partition_data_bytes(p);
+    bool disk_has_room = log_store_may_install(p->ps->o.store, bytes);
+    int fd, err = scratch_file_create(p->ps->o.data_dir, bytes, disk_has_room, &fd);
 
     if (err != 0)
         return err;

@@ -94,7 +94,8 @@ static int fetch_image(struct copy *c)
         c->image.fd = participant_take_image(a->layout->participant);
         return 0;
     }
-    err = scratch_file_create(a->server->config->node_data_dir, c->image.bytes, &c->image.fd);
+    err = scratch_file_create(a->server->config->node_data_dir, c->image.bytes,
+                              log_store_may_install(a->server->logs, c->image.bytes), &c->image.fd);
     for (uint64_t at = 0; err == 0 && at < c->image.bytes; at += CHUNK_BYTES) {
         if (!attempt_call_leader(
                 a, (struct layout_request){.op = OP_READ, .partition = c->source, .number = at}))

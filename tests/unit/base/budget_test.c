@@ -94,10 +94,13 @@ Test(budget, a_scratch_file_is_counted_in_memory_and_encrypted_on_disk)
 
     budget_set(0);
     budget_set(budget_used() + 200 * MIB);
-    cr_assert_eq(scratch_file_create(".", 40 * MIB, &fd), 0);
+    cr_assert_eq(scratch_file_create(".", 40 * MIB, true, &fd), 0);
     cr_assert(!budget_has_room(170 * MIB));
     scratch_file_close(fd);
-    cr_assert_eq(scratch_file_create(".", 100 * MIB, &fd), 0);
+    cr_assert_eq(scratch_file_create(".", 100 * MIB, false, &fd), 0);
+    cr_assert(!budget_has_room(170 * MIB));
+    scratch_file_close(fd);
+    cr_assert_eq(scratch_file_create(".", 100 * MIB, true, &fd), 0);
     cr_assert(budget_has_room(170 * MIB));
     cr_assert_eq(scratch_file_write(fd, text, sizeof(text), 21), 0);
     cr_assert_eq(file_pread_all(fd, stored, sizeof(text), 21), 0);
