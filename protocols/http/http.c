@@ -279,7 +279,7 @@ static void pass_metrics_on(struct http_scrapes *scrapes)
     unsigned status = page.len != 0 ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE;
 
     if (page.len == 0)
-        buf_put_str(&page, "the node is not ready\n");
+        buf_put_str(&page, "the node is not ready, or has no memory for this page\n");
     http_scrapes_answer(scrapes, status, response_of(prometheus, &page));
 }
 

@@ -1,10 +1,13 @@
 /* Renders /metrics/per-object and /metrics/detailed: one series per queue that this node leads, per exchange,
  * and per connection and channel of this node. */
 #include "base/map.h"
+#include "base/memory_budget.h"
 #include "metrics/prometheus_format.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/monitor/monitor.h"
 #include "server/status/status.h"
+
+enum { ALWAYS_SERVED_BYTES = 1 << 20 };
 
 /* Streams have no QUEUE_DETAIL. */
 enum kind { QUEUE, QUEUE_DETAIL, QUEUE_INFO, EXCHANGE, CONNECTION, CHANNEL, KINDS };
@@ -31,6 +34,7 @@ struct page {
     bool selected[ARRAY_LEN(metrics)];
     struct metrics_column columns[KINDS][ARRAY_LEN(metrics)];
     struct metrics_table tables[KINDS];
+    bool out_of_memory;
 };
 
 /* Whether a parameter, which may repeat, has this value. Returns `if_absent` if the query lacks it. */
@@ -73,6 +77,15 @@ static int64_t ready_bytes(const struct api_count *c)
     return c->now.ready == 0 ? 0 : c->ready_bytes == 0 ? METRICS_NO_VALUE : (int64_t)c->ready_bytes - 1;
 }
 
+static uint64_t text_bytes(const struct page *p)
+{
+    uint64_t bytes = 0;
+
+    for (size_t kind = 0; kind < KINDS; kind++)
+        bytes += p->tables[kind].text_bytes;
+    return bytes;
+}
+
 static void add_row(struct page *p, enum kind kind, const struct buf *labels, const struct object *o)
 {
     int64_t values[] = {
@@ -84,13 +97,14 @@ static void add_row(struct page *p, enum kind kind, const struct buf *labels, co
     };
     size_t count = 0;
 
-    if (!wants(p, kind) || !metrics_table_has_room(&p->tables[kind]))
+    if (p->out_of_memory || !wants(p, kind) || !metrics_table_has_room(&p->tables[kind]))
         return;
     for (size_t i = 0; i < ARRAY_LEN(metrics); i++)
         if (metrics[i].kind == kind && p->selected[i])
             values[count++] = values[i];
     buf_put_slice(&p->tables[kind].labels, buf_slice(labels));
     metrics_table_add(&p->tables[kind], values);
+    p->out_of_memory = text_bytes(p) > ALWAYS_SERVED_BYTES && !budget_has_room(text_bytes(p));
 }
 
 static void add_queue(const struct topo_queue *q, const struct api_count *count, void *arg)
@@ -207,6 +221,16 @@ static void put_tables(struct page *p, struct buf *out)
     metrics_put_scalars(out, &omitted, 1);
 }
 
+/* An empty page gets status 503. */
+static void discard_page(struct page *p, struct buf *out)
+{
+    for (size_t kind = 0; kind < KINDS; kind++) {
+        buf_fini(&p->tables[kind].rows);
+        buf_fini(&p->tables[kind].labels);
+    }
+    buf_clear(out);
+}
+
 void monitor_render_objects(void *arg, bool detailed, struct slice query, struct buf *out)
 {
     struct server *s = arg;
@@ -232,5 +256,8 @@ void monitor_render_objects(void *arg, bool detailed, struct slice query, struct
         add_exchanges(&p);
     if (wants(&p, CONNECTION) || wants(&p, CHANNEL))
         add_clients(&p);
-    put_tables(&p, out);
+    if (p.out_of_memory)
+        discard_page(&p, out);
+    else
+        put_tables(&p, out);
 }
