@@ -161,7 +161,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     (void)to_kv;
     if (kv_list_len(kv, key, &len) != 0 || len == 0)
         return false;
-    if (!exec_may_take(r, kv, key, MIN_OF(p->count, len), len, COPIES_POPPED))
+    if (!exec_may_take(r, kv, key, p->count == 0 ? 1 : MIN_OF(p->count, len), len, COPIES_POPPED))
         return true;
     reply_array(r, 2);
     reply_bulk(r, key);

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "protocols/resp/command_memory.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
@@ -236,33 +237,64 @@ void cmd_zlexcount(struct exec *x)
     count_range(x, KV_BY_LEX);
 }
 
+struct chunk {
+    struct buf names;
+    size_t bytes_max; /* the last name may exceed it */
+};
+
 static void collect(struct slice member, double score, void *arg)
 {
+    struct chunk *c = arg;
+
     (void)score;
-    buf_put_lslice(arg, member);
+    if (c->names.len < c->bytes_max)
+        buf_put_lslice(&c->names, member);
 }
 
-/* Returns false after an error reply. */
+/* Removes the first members of a range, and returns their number. */
+static uint64_t remove_chunk(struct kv_ctx *kv, struct slice key, uint64_t first, uint64_t count,
+                             size_t bytes_max)
+{
+    const uint64_t step = 256; /* a walk cannot stop early */
+    struct chunk c = {.bytes_max = bytes_max};
+    struct slice *members;
+    uint64_t n, removed;
+
+    for (uint64_t at = 0; at < count && c.names.len < bytes_max; at += step)
+        kv_zset_walk(kv, key, first + at, MIN_OF(step, count - at), false, collect, &c);
+    members = exec_gathered(&c.names, &n);
+    kv_elements_remove(kv, key, KV_ZSET, members, n, &removed);
+    CHECK(n != 0 && removed == n);
+    mem_free(members);
+    buf_fini(&c.names);
+    return n;
+}
+
+static void add_logged_size(struct slice member, double score, void *bytes)
+{
+    (void)score;
+    *(uint64_t *)bytes += member.len + (member.len < 128 ? 1 : 5); /* with its length as a varint */
+}
+
+/* The log batch grows by less than each chunk frees, so only CDC records need a claim. Returns false after an
+ * error reply. */
 static bool remove_ranks(struct exec *x, struct kv_ctx *kv, uint64_t first, uint64_t count, uint64_t len)
 {
-    enum { COPIES = 3 }; /* of the names: here, in the effect and in the log batch */
-    struct buf names = {0};
-    struct slice *members;
-    uint64_t n;
-    bool fits;
+    enum { CHUNK_BYTES = 64 << 10, EFFECT_BYTES = 64, CDC_COPIES = 2 };
+    struct slice key = x->argv[1];
+    size_t chunk_bytes = CHUNK_BYTES + 16 * key.len; /* each chunk logs the key */
+    uint64_t bytes = 0;
 
-    if (!exec_may_take(&x->r, kv, x->argv[1], count, len, COPIES))
-        return false;
-    kv_zset_walk(kv, x->argv[1], first, count, false, collect, &names);
-    members = exec_gathered(&names, &n);
-    fits = names.len <= exec_room(x, x->argv[1]);
-    if (fits)
-        kv_elements_remove(kv, x->argv[1], KV_ZSET, members, n, &count);
-    else
+    kv_zset_walk(kv, key, first, count, false, add_logged_size, &bytes);
+    if (bytes + bytes / chunk_bytes * (key.len + EFFECT_BYTES) > exec_room(x, key)) {
         exec_reply_large(x, ERR_TOO_LARGE);
-    mem_free(members);
-    buf_fini(&names);
-    return fits;
+        return false;
+    }
+    if (command_cdc_copies(x) != 0 && !exec_may_take(&x->r, kv, key, count, len, CDC_COPIES))
+        return false;
+    while (count != 0)
+        count -= remove_chunk(kv, key, first, count, chunk_bytes);
+    return true;
 }
 
 static void remove_range(struct exec *x, enum kv_by by)

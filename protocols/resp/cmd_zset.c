@@ -279,7 +279,7 @@ static bool take(const struct blocked_pop *b, struct kv_ctx *kv, struct slice ke
     (void)to_kv;
     if (kv_elements_len(kv, key, KV_ZSET, &len) != 0 || len == 0)
         return false;
-    if (!exec_may_take(r, kv, key, MIN_OF(b->count, len), len, COPIES_POPPED))
+    if (!exec_may_take(r, kv, key, b->count == 0 ? 1 : MIN_OF(b->count, len), len, COPIES_POPPED))
         return true;
     reply_array(r, b->count == 0 ? 3 : 2);
     reply_bulk(r, key);

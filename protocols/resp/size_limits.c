@@ -105,7 +105,7 @@ size_t exec_room(struct exec *x, struct slice key)
 
 static bool claim_or_reply(struct exec *x, uint64_t bytes)
 {
-    if (GM_LIKELY(bytes < BUDGET_LARGE) ||
+    if (GM_LIKELY(!budget_must_claim(bytes)) ||
         (x->cmd->flags & CMD_DENYOOM ? budget_claim_data(bytes) : budget_claim(bytes)))
         return true;
     reply_err(&x->r, ERR_NOMEM);
@@ -120,7 +120,7 @@ static uint64_t with_cdc(uint64_t bytes, uint32_t copies)
 
 bool exec_claim(struct exec *x, uint64_t bytes)
 {
-    return GM_LIKELY(bytes < BUDGET_LARGE) || claim_or_reply(x, with_cdc(bytes, command_cdc_copies(x)));
+    return GM_LIKELY(!budget_must_claim(bytes)) || claim_or_reply(x, with_cdc(bytes, command_cdc_copies(x)));
 }
 
 bool exec_claim_length(struct exec *x, uint64_t from, uint64_t to)
@@ -151,7 +151,8 @@ bool exec_claim_elements(struct exec *x, struct slice key, uint64_t n, uint64_t 
 bool exec_may_take(struct reply *r, struct kv_ctx *kv, struct slice key, uint64_t n, uint64_t len,
                    unsigned copies)
 {
-    uint64_t bytes = n > 1 || reply_is_long(r) ? copies * share_of(kv, key, n, len) : 0;
+    /* One of the copies is for a buffer that moves as it grows, which a single element does not cause. */
+    uint64_t bytes = (n > 1 || reply_is_long(r) ? copies : copies - 1) * share_of(kv, key, n, len);
 
     if (GM_LIKELY(bytes < BUDGET_LARGE) || budget_claim(with_cdc(bytes, kv_tap_copies(kv->kv, kv->db, key))))
         return true;

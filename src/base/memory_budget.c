@@ -24,11 +24,14 @@ static _Thread_local struct {
     bool running, exhausted;
     uint64_t reserved; /* its part of budget.reserved */
     uint64_t filling;  /* the last reported allocations, whose pages may not be resident yet */
+    uint64_t deferred; /* see budget_request_set_deferred */
+    uint64_t reported; /* all of its reported allocations */
 } request;
 
 _Thread_local uint64_t budget_unreported;
 
 #define RESERVE_FROM (UINT64_C(1) << 20)
+#define NEGLIGIBLE 128u /* less than this is covered by the estimate for a command and its arguments */
 #define MARGIN (UINT64_C(4) << 20)
 
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
@@ -168,6 +171,7 @@ static bool fits(uint64_t n, uint64_t limit)
 {
     if (n >= BUDGET_LARGE)
         n += reserved_by_others();
+    n += request.deferred;
     if (limit == 0 || MAX_OF(budget_used(), LOAD(budget.upper_bound)) + n <= limit)
         return true;
     sample(n, limit);
@@ -224,12 +228,23 @@ void budget_request_begin(void)
 void budget_request_end(void)
 {
     set_reserved(0);
+    request.deferred = request.reported = 0;
     request.running = request.exhausted = false;
 }
 
 bool budget_request_is_exhausted(void)
 {
     return request.exhausted;
+}
+
+bool budget_must_claim(uint64_t n)
+{
+    return n >= (request.reported >= RESERVE_FROM ? NEGLIGIBLE : BUDGET_LARGE);
+}
+
+void budget_request_set_deferred(uint64_t n)
+{
+    request.deferred = request.running ? n : 0;
 }
 
 uint64_t budget_request_detach(void)
@@ -260,12 +275,15 @@ void budget_report_allocations(void)
     budget_unreported = 0;
     set_reserved(request.reserved - MIN_OF(request.reserved, request.filling));
     request.filling = n;
-    if (limit == 0 || __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED) <= limit)
+    request.reported += request.running ? n : 0;
+    /* The allocator's size classes add up to a quarter. */
+    if (limit == 0 ||
+        __atomic_add_fetch(&budget.upper_bound, n + n / 4, __ATOMIC_RELAXED) + request.deferred <= limit)
         return;
-    seen = measure(n, limit);
+    seen = measure(n + request.deferred, limit);
     if (seen > limit) /* a burst of small requests must not go on until the next sample */
         STORE(budget.seen, seen);
-    if (seen + n > limit)
+    if (seen + n + request.deferred > limit)
         request.exhausted = request.running;
     __atomic_add_fetch(&budget.upper_bound, n, __ATOMIC_RELAXED);
     errno = saved_errno;

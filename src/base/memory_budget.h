@@ -54,6 +54,11 @@ void budget_request_begin(void);
 void budget_request_end(void);
 /* One of its allocations has reached the limit. Stays true until the request ends. */
 bool budget_request_is_exhausted(void);
+/* Whether n bytes need a claim. Small amounts add up, as in a transaction, so they need one once the request
+ * has allocated a MiB. */
+bool budget_must_claim(uint64_t n);
+/* Sets how much the request will allocate after its last claim. Its claims leave room for that. */
+void budget_request_set_deferred(uint64_t n);
 /* To continue on another thread: detach returns the bytes that are claimed but not yet allocated. Pass them
  * once to resume, which replaces begin, or to abandon. */
 uint64_t budget_request_detach(void);

@@ -9,6 +9,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/change_hook.h"
 #include "kv/state.h"
 
 static uint32_t chunk_bytes(const struct kv *kv)
@@ -918,6 +919,13 @@ int kv_list_trim(struct kv_ctx *c, struct slice key, int64_t first, int64_t last
     return 0;
 }
 
+/* In the caller's buffer, the list, the effect and the log batch. Each CDC target has its record in the outbox
+ * and in the batch, as JSON that may be twice as long. */
+static uint64_t copies_moved(const struct kv_ctx *to, struct slice to_key)
+{
+    return 4 + 4 * (uint64_t)kv_tap_copies(to->kv, to->db, to_key);
+}
+
 int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_ctx *to, struct slice to_key, enum kv_end to_end, struct buf *out)
 {
     struct slice value;
@@ -926,7 +934,7 @@ int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_
 
     if (err != 0)
         return err == ERR_RANGE ? ERR_NOT_FOUND : err;
-    if (GM_UNLIKELY(value.len >= BUDGET_LARGE) && !budget_claim_data(3 * value.len)) /* here, in the list, on its way into the log */
+    if (GM_UNLIKELY(budget_must_claim(value.len)) && !budget_claim_data(copies_moved(to, to_key) * value.len))
         return ERR_NOMEM;
     buf_clear(out);
     buf_put_slice(out, value);

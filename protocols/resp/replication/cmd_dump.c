@@ -124,11 +124,29 @@ void dump_value_untimed(struct kv_ctx *kv, struct slice key, enum kv_type type, 
     CHECK(err == 0);
 }
 
+/* Serializes straight into the reply, and then inserts the length. */
+static void reply_payload(struct reply *r, struct kv_ctx *kv, struct slice key, enum kv_type type)
+{
+    struct buf *out = r->out;
+    size_t at = out->len, len, head_len;
+    uint8_t head[24];
+
+    dump_value(kv, key, type, out);
+    rdb_payload_end(out, at);
+    len = out->len - at;
+    reply_header(r, '$', (int64_t)len);
+    head_len = out->len - at - len;
+    CHECK(head_len <= sizeof(head));
+    memcpy(head, out->data + at + len, head_len);
+    memmove(out->data + at + head_len, out->data + at, len);
+    memcpy(out->data + at, head, head_len);
+    REPLY_LIT(r, "\r\n");
+}
+
 void cmd_dump(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[1]);
     enum kv_type type = dump_type(kv, x->argv[1]);
-    struct buf payload = {0};
     uint64_t bytes;
 
     if (type == KV_NONE) {
@@ -140,15 +158,11 @@ void cmd_dump(struct exec *x)
         offload_start(x);
         return;
     }
-    /* The payload and the reply. A document is first printed as text, with escapes. */
-    if (bytes >= BUDGET_LARGE && !budget_claim((type == KV_JSON ? 4 : 2) * bytes)) {
+    /* A document is first printed as text, with escapes. */
+    if (budget_must_claim(bytes) && !budget_claim((type == KV_JSON ? 4 : 1) * bytes))
         reply_err(&x->r, ERR_NOMEM);
-        return;
-    }
-    dump_value(kv, x->argv[1], type, &payload);
-    rdb_payload_end(&payload, 0);
-    reply_bulk(&x->r, buf_slice(&payload));
-    buf_fini(&payload);
+    else
+        reply_payload(&x->r, kv, x->argv[1], type);
 }
 
 /* ---- RESTORE ---- */

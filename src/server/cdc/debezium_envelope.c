@@ -28,12 +28,14 @@ static _Thread_local struct {
 void records_begin(void)
 {
     pending.bytes = 0;
+    budget_request_set_deferred(0);
     pending.memory_is_low = false;
 }
 
 void records_count_pending(size_t bytes)
 {
     pending.bytes += bytes;
+    budget_request_set_deferred(2 * pending.bytes); /* in the outbox and in the log batch */
 }
 
 bool records_memory_is_low(void)
@@ -208,6 +210,7 @@ void records_send(struct capture_tap *t)
     const struct topology *v;
     size_t released = 0;
 
+    budget_request_set_deferred(0);
     if (t->staged.len == 0)
         return;
     v = topology_pin(topology);

@@ -91,8 +91,8 @@ def redis_commands(writes_only):
         yield [c for c in commands[:: 1 if LONG else 5] if c.name != "SHUTDOWN" and (c.writes or not writes_only)]
 
 
-def capture(node):
-    node.ctl("cdc", "create", "--match", "*", "--topic", "changes")
+def capture(node, pattern="*"):
+    node.ctl("cdc", "create", "--match", pattern, "--topic", "changes")
     eventually(lambda: admin(node, "cdc", "list")[0]["state"] == "live")
 
 
@@ -172,6 +172,37 @@ def redis_commands_on_large_values():
 @test("long")
 def captured_redis_commands_on_large_values():
     large_values(Sweep(capture), True, [12 * MIB])
+
+
+@test("slow")
+def transactions_of_commands_that_need_more_than_their_arguments():
+    commands = ("SETRANGE {} 60000 x", "SETBIT {} 480000 1", "BITFIELD {} SET u8 480000 1", "COPY stored {}")
+    for sweep in (Sweep(), Sweep(capture)):
+        with sweep:
+            for command in (*commands, "BITOP NOT {} short", "BF.RESERVE {} 0.01 40000"):
+                sweep.redis.call("MSET", "stored", b"x" * 50000, "short", b"x" * 15000)
+                sweep.redis.pipeline([("MULTI",), *(command.format(i).split() for i in range(3000)), ("EXEC",)])
+                sweep.check(command)
+                sweep.restart()
+
+
+@test("slow")
+def commands_that_take_one_large_element():
+    def capture_target(node):
+        capture(node, "target")
+
+    for add, commands, filled in (
+        ("RPUSH stored", ["LMOVE stored target LEFT LEFT"], 0),
+        ("RPUSH stored", ["LPOP stored", "BLPOP stored 1", "LMOVE stored other LEFT LEFT"], 56 * MIB),
+        ("SADD stored", ["SPOP stored"], 56 * MIB),
+        ("ZADD stored 1", ["ZPOPMIN stored", "BZPOPMIN stored 1"], 56 * MIB),
+    ):
+        with Sweep(capture_target) as sweep:
+            sweep.redis.call(*add.split(), b'"' * (10 * MIB))
+            for i in range(filled // 50000):
+                sweep.redis.pipeline([("SET", i, bytes(50000))])
+            for command in commands:
+                sweep.send("resp", command, sweep.redis.encode(*command.split()))
 
 
 # ---- Kafka and AMQP ----

@@ -1,6 +1,8 @@
 """Temporary copies stay within node.memory_limit and evict nothing, and queries need no memory per offset."""
 
 import concurrent.futures
+import contextlib
+import http.client
 import site
 from pathlib import Path
 
@@ -11,7 +13,7 @@ from local_cluster import Cluster
 from node import UNREACHABLE, Node, eventually
 from peak_memory import MIB, PeakMemory
 from runner import KEEPS_FREED_MEMORY, run_tests, skip_if_sanitized, test
-from wire import RespError, batch
+from wire import Amqp, RespError, batch
 
 LIMIT = 96 * MIB
 TOPIC = "orders" * 20  # a long name makes more pages
@@ -49,6 +51,59 @@ def captured_writes_are_rejected_unless_their_records_fit():
         assert c.call("SET", "c:fits", b'"' * (2 * MIB)) == b"OK"
         script = "local v = string.rep('\"', 10000) for i = 1, 5000 do redis.call('SET', 'c:' .. i, v) end"
         assert isinstance(c.pipeline([("EVAL", script, 0)])[0], RespError)
+        assert memory.take() <= LIMIT
+
+
+def fill_memory(c):
+    for i in range(LIMIT // 50000):
+        if isinstance(c.pipeline([("SET", f"filler{i}", bytes(50000))])[0], RespError):
+            return
+    raise AssertionError("no write was rejected")
+
+
+@test
+def a_full_node_dumps_a_value_that_fits_and_removes_ranges():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
+    with Node(*SMALL).start() as node:
+        c, members = node.resp(60), [b"%0200d" % i for i in range(60000)]
+        for first in range(0, len(members), 200):
+            c.call("ZADD", "z", *(word for i in range(first, first + 200) for word in (i, members[i])))
+        c.call("SET", "value", bytes(12 * MIB))
+        payload = c.call("DUMP", "value")
+        c.call("SET", "room", bytes(12 * MIB))
+        fill_memory(c)
+        with PeakMemory(node) as memory:
+            assert c.call("ZREMRANGEBYSCORE", "z", 2, 59997) == 59996
+            assert memory.take() <= LIMIT
+        c.call("MEMORY", "PURGE")
+        fill_memory(c)
+        c.call("DEL", "room")
+        assert eventually(lambda: c.call("DUMP", "value"), retry=("OOM",)) == payload
+        node.kill()
+        node.args.remove(SMALL[0])
+        assert node.start().resp().call("ZRANGE", "z", 0, -1) == members[:2] + members[-2:]
+
+
+def http_status(node, path):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.ports["http"], timeout=60)) as c:
+        c.request("GET", path)
+        response = c.getresponse()
+        response.read()
+        return response.status
+
+
+@test("slow")
+def a_metrics_page_that_does_not_fit_is_rejected():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
+    with Node(*SMALL, "--log.fsync=never").start() as node, PeakMemory(node) as memory:
+        amqp, c = Amqp(node.ports["amqp"]), node.resp()
+        for i in range(3000):
+            amqp.declare(f"{i:0250}")
+        assert http_status(node, "/metrics/per-object") == 200
+        c.call("MEMORY", "PURGE")
+        fill_memory(c)
+        assert http_status(node, "/metrics/per-object") == 503
+        assert http_status(node, f"/metrics/detailed?family=queue_metrics&queue={0:0250}") == 200
         assert memory.take() <= LIMIT
 
 
