@@ -304,6 +304,7 @@ OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/a
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py
 OF_QUEUES = ["amqp.non_durable_queues", "amqp.queue_leader_locator"]  # amqp/non_durable_failover_test.py, cluster/placement_test.py
 OF_THE_CLEANER = ["log.cleaner_interval", "log.cleaner_rate", "log.cleaner_memory"]  # kafka/compaction_test.py
+OF_THE_CLEANER += ["log.erase_interval"]  # ops/data_erasure_test.py
 
 
 @test

@@ -83,7 +83,11 @@ def undisturbed(cluster):
             yield
         finally:
             load.stopping.set()
-            lines = [x for node, at in zip(cluster.members, logged, strict=True) for x in DISTURBANCE.findall(node.log()[at:])]
+            lines = [
+                x
+                for node, at in zip(cluster.members, logged, strict=True)
+                for x in DISTURBANCE.findall(node.log()[at:])
+            ]
             assert not lines, "\n".join(lines[:10])
     running.result()
     assert replica_sets(cluster) == before

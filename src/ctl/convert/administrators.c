@@ -63,9 +63,10 @@ static void close_http(struct conversion *c, const char *setting, const char *ad
 static void close_amqp(struct conversion *c)
 {
     listener_access_set(c, "amqp", "users", "shared");
-    conversion_report_at(c, SEVERITY_UNSUPPORTED, "users", "default_user",
-                         "an administrator with the password guest could use Kafka's topics as stream queues, "
-                         "so AMQP admits no RabbitMQ user; give the administrator another password");
+    conversion_report_at(
+        c, SEVERITY_UNSUPPORTED, "users", "default_user",
+        "an administrator with the password guest could use Kafka's topics as stream queues, "
+        "so AMQP admits no RabbitMQ user; give the administrator another password");
 }
 
 static void limit_rabbitmq(struct conversion *c)
@@ -119,8 +120,8 @@ static void omit_anonymous_super_user(struct conversion *c)
 /* Kafka's own listeners need no login, but the other servers' clients must not get around their addresses. */
 static void protect_bound_kafka(struct conversion *c)
 {
-    if (!c->uses[ORIGIN_KAFKA] || !is_open_protocol(c, "kafka") || has_item(c, "kafka.listen", ALL_ADDRESSES) ||
-        has_item(c, "kafka.tls_listen", ALL_ADDRESSES))
+    if (!c->uses[ORIGIN_KAFKA] || !is_open_protocol(c, "kafka") ||
+        has_item(c, "kafka.listen", ALL_ADDRESSES) || has_item(c, "kafka.tls_listen", ALL_ADDRESSES))
         return;
     if (c->in_container) { /* a container names its own host without meaning a restriction */
         conversion_report_at(c, SEVERITY_NOTICE, "users", "listeners",

@@ -47,7 +47,7 @@ struct relay_task {
     uint32_t partition;
     bool exclusive;
     bool read_cold;
-    bool rejected;     /* the last delivery failed */
+    bool rejected; /* the last delivery failed */
     struct backoff retry;
     int64_t acked_end; /* the backlog can be trimmed up to here; 0: nothing new */
     struct buf request;

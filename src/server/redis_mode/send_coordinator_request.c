@@ -163,7 +163,8 @@ bool attempt_call(struct attempt *a, uint32_t node, struct layout_request reques
         if (waited_us > SLOW_US)
             DIAG_EVERY(DIAG_INFO, "the change of resp.mode waits", "node=%u partition=%u reason=\"%s\"", node,
                        request.partition, why[0] == '\0' ? "no response" : why);
-        (void)service_thread_sleep(&a->layout->thread, clock_mono_us() + backoff_next_us(&retry, DELAY_MIN_US, DELAY_MAX_US));
+        (void)service_thread_sleep(&a->layout->thread,
+                                   clock_mono_us() + backoff_next_us(&retry, DELAY_MIN_US, DELAY_MAX_US));
         if (request.op == OP_FREEZE || a->stored.phase == LAYOUT_STABLE)
             (void)layout_adopt(a->layout);
     }

@@ -11,12 +11,11 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from access_clients import pack, unpack
-from harness_settings import SHORT
 from local_cluster import QUEUE_PARTITIONS, SCALED_TIMERS, Cluster, healthy, node_id, partitions
 from migration import Relay
 from node import eventually
 from routed_clients import RoutedKafka, RoutedRedis
-from runner import LONG, run_tests, test
+from runner import run_tests, test
 from storm import DISTURBANCE, TIMEOUT, default_cluster, in_parallel, undisturbed
 from wire import Amqp, Kafka, batch, longstr
 
@@ -85,16 +84,16 @@ def redis_flood(cluster, writers):
     in_parallel(write, [RoutedRedis(cluster.members) for _ in range(writers)])
 
 
-FLOODS = {
-    "one_kafka_producer": (kafka_flood, 1),
-    "many_kafka_producers": (kafka_flood, 50),
-    "an_amqp_publisher": (amqp_flood, True),
-    "a_forwarded_amqp_publisher": (amqp_flood, False),
-    "redis_writers": (redis_flood, 50),
+SLOW_FLOODS = {"flood_by_many_kafka_producers": (kafka_flood, 50), "flood_by_an_amqp_publisher": (amqp_flood, True)}
+LONG_FLOODS = {
+    "flood_by_one_kafka_producer": (kafka_flood, 1),
+    "flood_by_a_forwarded_amqp_publisher": (amqp_flood, False),
+    "flood_by_redis_writers": (redis_flood, 50),
 }
 
 
-@test("slow", "faults", cases={f"flood_by_{name}": case for name, case in FLOODS.items()})
+@test("slow", "faults", cases=SLOW_FLOODS)
+@test("long", "faults", cases=LONG_FLOODS)
 def a_flood_changes_no_isr(flood, argument):
     with cluster_on_a_slow_network() as cluster, undisturbed(cluster):
         flood(cluster, argument)
@@ -109,7 +108,9 @@ def write_to_every_partition(nodes, count):
         ((_, _, leaders),) = unpack([["isi"], ["hs", ["hii", ["i"], ["i"]]]], client.response())[1]
         indexes = [index for _, index, leader, *_ in leaders if leader == own_id and index in missing]
         for at in range(0, len(indexes), 1000):
-            client.request(0, 3, pack(b"\xff" * 4, 300_000, [("wide", [(i, records) for i in indexes[at : at + 1000]])]))
+            client.request(
+                0, 3, pack(b"\xff" * 4, 300_000, [("wide", [(i, records) for i in indexes[at : at + 1000]])])
+            )
             for index, error, *_ in unpack([["s", ["ihqq"]]], client.response())[0][0][1]:
                 assert error in (0, 5, 6), error  # no leader, or another one
                 missing.difference_update([index] * (error == 0))
@@ -123,9 +124,9 @@ def data_in_memory():
     return unittest.mock.patch("tempfile.tempdir", "/dev/shm") if has_room else contextlib.nullcontext()
 
 
-@test("slow", "long-form", "faults")
+@test("long", "faults")
 def two_nodes_stay_in_sync_when_the_third_stops():
-    count = 50_000 if LONG else 500 if SHORT else 3_000
+    count = 50_000
     with data_in_memory(), default_cluster() as cluster:
         *staying, leaving = cluster.members
         with undisturbed(cluster):

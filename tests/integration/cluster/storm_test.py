@@ -48,7 +48,9 @@ def consume(queue, tag):
 
 
 def bind(queue, key):
-    return struct.pack(">HHH", 50, 20, 0) + shortstr(queue) + shortstr("amq.topic") + shortstr(key) + b"\1" + NO_ARGUMENTS
+    return (
+        struct.pack(">HHH", 50, 20, 0) + shortstr(queue) + shortstr("amq.topic") + shortstr(key) + b"\1" + NO_ARGUMENTS
+    )
 
 
 def send_methods(cluster, count, methods_of, **options):
@@ -215,11 +217,13 @@ def connections(cluster, count):
         eventually(lambda: sockets() <= before, TIMEOUT, every=0.2)
 
 
-STORMS = connections, exclusive_queues, auto_delete_queues, queues_of_a_vhost, bindings, consumers
-STORMS += groups, topics, function_libraries
+def cases_of(*storms):
+    return {f"storm_of_{storm.__name__}": (storm,) for storm in storms}
 
 
-@test("slow", "long-form", "faults", cases={f"storm_of_{storm.__name__}": (storm,) for storm in STORMS})
+@test("slow", "long-form", "faults", cases=cases_of(exclusive_queues, bindings, topics))
+@test("long", "faults", cases=cases_of(connections, auto_delete_queues, queues_of_a_vhost, consumers))
+@test("long", "faults", cases=cases_of(groups, function_libraries))
 def storm_disturbs_nobody(storm):
     costs = []
     with default_cluster() as cluster, undisturbed(cluster):
@@ -259,7 +263,11 @@ def a_node_with_many_exclusive_queues_is_killed():
         killed.kill()
         eventually(lambda: total(cluster, "rabbitmq_queues_deleted_total") > 0)
         clients[1].declare(names_per_client(100_000)[0][-1], durable=False, exclusive=True)
-        fenced = {n for node, at in zip(others, logged, strict=True) for n in re.findall(r"node (\d) is fenced", node.log()[at:])}
+        fenced = {
+            n
+            for node, at in zip(others, logged, strict=True)
+            for n in re.findall(r"node (\d) is fenced", node.log()[at:])
+        }
         assert len(fenced) == 1, fenced
 
 
