@@ -64,7 +64,7 @@ def concurrent_changes_conflict_only_over_names():
 
         # Cluster clients send these to every node.
         for command, count in (("RESTORE", payload, "FLUSH"), 1203), (("FLUSH",), 0):
-            assert list(pool.map(lambda c, words: c.call("FUNCTION", *words), clients[:3], [command] * 3)) == [b"OK"] * 3
+            assert list(pool.map(lambda c, args: c.call("FUNCTION", *args), clients[:3], [command] * 3)) == [b"OK"] * 3
             assert [totals(c) for c in clients[:3]] == [(count, count)] * 3
 
 
