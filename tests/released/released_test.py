@@ -128,7 +128,7 @@ def shovels_from_before_the_upgrade_wait_to_be_enabled():
         eventually(lambda: client.declare("to")[1] == 1, 60)
 
 
-@test
+@test("faults")
 def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
     with Cluster(3, "--node.memory_limit=65GiB", start=False) as c:
         unpack(HERE / "88918cd1", "three-stopped", c.members)
@@ -145,7 +145,7 @@ def an_upgraded_cluster_has_no_reserve_and_counts_replicas_in_maxmemory():
         assert engine_metric(node, "budget_bytes", "keys", "memory") >> 30 == 63
 
 
-@test("slow")
+@test("slow", "faults")
 def an_upgraded_cluster_keeps_the_fixed_snapshot_sizes():
     """New keys never trigger a proportional snapshot, and it would keep no log for replicas that are in sync."""
 
