@@ -31,7 +31,7 @@
 #define QUEUE_RESERVE_AHEAD_MAX 16384 /* ... and doubled up to this when deliveries waited for one */
 #define QUEUE_ZERO_TTL_GRACE_MS                                                                              \
     1000 /* a message with TTL 0 may live this long on its way to the consumer that had room for it */
-#define QUEUE_END_AGAIN_S 10 /* later than the topology gives a proposal up */
+#define QUEUE_END_AGAIN_S 10 /* the proposal may have failed; the server ignores the request if it is still pending */
 #define QUEUE_LOG_DB 0
 
 struct queue_range {
