@@ -190,26 +190,65 @@ int raft_log_open_snapshot(struct raft_log *l, uint64_t index, uint64_t payload_
     return 0;
 }
 
-static int write_snapshot(struct raft_log *l, const struct raft_snapshot *s, struct slice payload)
-{
-    struct buf b = {0};
-    char *path = snapshot_path(l, s->index);
-    int err;
+/* The payload is the encoder's output, if there is an encoder, and then `tail`. */
+struct snapshot_writer {
+    struct raft_snapshot snapshot; /* its size and CRC cover what has been written */
+    buf_stream_encoder *encode;
+    void *encode_arg;
+    struct slice tail;
+    struct buf_stream stream;
+    int fd, err;
+};
 
-    buf_reserve(&b, SNAPSHOT_HEAD + s->config.len + payload.len);
-    buf_put(&b, SNAPSHOT_MAGIC, 8);
-    buf_put_be64(&b, s->index);
-    buf_put_be64(&b, s->term);
-    buf_put_be64(&b, payload.len);
-    buf_put_be32(&b, s->crc);
-    buf_put_be32(&b, (uint32_t)s->config.len);
-    buf_put_be32(&b, crc32c(crc32c(0, b.data, SNAPSHOT_HEAD - 4), s->config.data, s->config.len));
-    buf_put_slice(&b, s->config);
-    buf_put_slice(&b, payload);
-    err = file_replace(path, b.data, b.len);
+static void write_payload(struct buf_stream *stream, struct slice piece)
+{
+    struct snapshot_writer *w = CONTAINER_OF(stream, struct snapshot_writer, stream);
+    struct raft_snapshot *s = &w->snapshot;
+
+    if (w->err != 0 || piece.len == 0)
+        return;
+    w->err = file_pwrite_all(w->fd, piece.data, piece.len, SNAPSHOT_HEAD + s->config.len + s->size);
+    s->crc = crc32c(s->crc, piece.data, piece.len);
+    s->size += piece.len;
+}
+
+static int fill_snapshot_file(int fd, void *arg)
+{
+    struct snapshot_writer *w = arg;
+    struct raft_snapshot *s = &w->snapshot;
+    struct buf *b = &w->stream.buf;
+
+    w->fd = fd;
+    w->stream.consume = write_payload;
+    s->size = 0;
+    s->crc = 0;
+    if (w->encode != NULL)
+        w->encode(w->encode_arg, &w->stream);
+    buf_stream_flush(&w->stream);
+    write_payload(&w->stream, w->tail);
+
+    buf_put(b, SNAPSHOT_MAGIC, 8);
+    buf_put_be64(b, s->index);
+    buf_put_be64(b, s->term);
+    buf_put_be64(b, s->size);
+    buf_put_be32(b, s->crc);
+    buf_put_be32(b, (uint32_t)s->config.len);
+    buf_put_be32(b, crc32c(crc32c(0, b->data, SNAPSHOT_HEAD - 4), s->config.data, s->config.len));
+    buf_put_slice(b, s->config);
+    if (w->err == 0)
+        w->err = file_pwrite_all(fd, b->data, b->len, 0);
+    buf_fini(b);
+    return w->err;
+}
+
+static int write_snapshot(struct raft_log *l, struct snapshot_writer *w)
+{
+    const struct raft_snapshot *s = &w->snapshot;
+    char *path = snapshot_path(l, s->index);
+    int err = file_replace_with(path, fill_snapshot_file, w, NULL);
+
     if (err == 0)
-        err = raft_log_open_snapshot(l, s->index, SNAPSHOT_HEAD + s->config.len, payload.len);
-    buf_fini(&b);
+        err = raft_log_open_snapshot(l, s->index, SNAPSHOT_HEAD + s->config.len, s->size);
     mem_free(path);
     return err;
 }
@@ -259,6 +298,15 @@ static int cut_front(struct raft_log *l, uint64_t base)
 
 int raft_log_save(struct raft_log *l, const struct raft_snapshot *s, struct slice payload, uint64_t *ret_first)
 {
+    struct raft_snapshot copy = *s;
+
+    return raft_log_save_encoded(l, &copy, NULL, NULL, payload, ret_first);
+}
+
+int raft_log_save_encoded(struct raft_log *l, struct raft_snapshot *s, buf_stream_encoder *encode, void *arg, struct slice tail,
+                          uint64_t *ret_first)
+{
+    struct snapshot_writer w = {.snapshot = *s, .encode = encode, .encode_arg = arg, .tail = tail};
     uint64_t base;
     int err;
 
@@ -267,7 +315,8 @@ int raft_log_save(struct raft_log *l, const struct raft_snapshot *s, struct slic
     if (s->index < l->snapshot.index)
         return ERR_EXISTS;
     CHECK(l->pending.len == 0 && s->index >= l->base && s->index <= l->last);
-    err = write_snapshot(l, s, payload);
+    err = write_snapshot(l, &w);
+    *s = w.snapshot;
     if (err == 0 && (base = keep_behind(l, s->index)) > l->base)
         err = cut_front(l, base);
     if (err == ERR_NOSPACE)
@@ -287,7 +336,7 @@ int raft_log_install(struct raft_log *l, const struct raft_snapshot *s, struct s
     if (l->failed != 0)
         return l->failed;
     raft_log_forget(l);
-    err = write_snapshot(l, s, payload);
+    err = write_snapshot(l, &(struct snapshot_writer){.snapshot = *s, .tail = payload});
     if (err == 0)
         err = raft_log_create(l, s->index, s->term);
     if (err == ERR_NOSPACE)

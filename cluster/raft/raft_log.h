@@ -21,7 +21,7 @@
 
 #include <stdint.h>
 
-#include "base/buf.h"
+#include "base/buf_stream.h"
 #include "cluster/raft/raft.h"
 
 #define RAFT_ENTRY_MAX (16u << 20) /* what may stand in a log; proposals are smaller (RAFT_PROPOSAL_MAX) */
@@ -66,6 +66,9 @@ int raft_log_vote(struct raft_log *l, uint64_t term, const struct raft_node *vot
 /* Stores a snapshot of the state after s->index (which the log holds; nothing may wait for raft_log_flush) and drops what is further behind than RAFT_KEEP_*. *ret_first: the log's first
  * index now. ERR_EXISTS: one that was received meanwhile is newer, and the log begins behind it. */
 int raft_log_save(struct raft_log *l, const struct raft_snapshot *s, struct slice payload, uint64_t *ret_first);
+/* The same for a payload that is never in memory as a whole: the output of `encode` (may be NULL), then `tail`. Sets s->size and s->crc. */
+int raft_log_save_encoded(struct raft_log *l, struct raft_snapshot *s, buf_stream_encoder *encode, void *arg, struct slice tail,
+                          uint64_t *ret_first);
 /* Stores a received snapshot; an empty log follows it. Whatever was added is dropped. */
 int raft_log_install(struct raft_log *l, const struct raft_snapshot *s, struct slice payload);
 /* Appends n bytes at offset of the payload to out: of the newest snapshot or the one before. ERR_NOT_FOUND: neither is it. Any thread. */

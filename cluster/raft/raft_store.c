@@ -37,7 +37,7 @@ struct op {
     /* SAVE, INSTALL; and the answer */
     struct raft_snapshot snapshot; /* config points into config */
     struct buf config, payload;
-    raft_snapshot_encoder *encode; /* SAVE; may be NULL */
+    buf_stream_encoder *encode; /* SAVE; may be NULL */
     void *encode_arg;
     uint64_t log_first;
     int err;
@@ -171,22 +171,13 @@ static void add_write(struct group *g, struct op *op)
     op_free(before);
 }
 
-static int save_snapshot(struct raft_store *s, struct op *op)
-{
-    if (op->encode != NULL)
-        op->encode(op->encode_arg, &op->payload);
-    op->snapshot.size = op->payload.len;
-    op->snapshot.crc = crc32c(0, op->payload.data, op->payload.len);
-    return raft_log_save(s->log, &op->snapshot, buf_slice(&op->payload), &op->log_first);
-}
-
 static int run_snapshot(struct group *g, struct op *op)
 {
     struct raft_store *s = g->s;
     int err;
 
     if (op->type == OP_SAVE)
-        err = save_snapshot(s, op);
+        err = raft_log_save_encoded(s->log, &op->snapshot, op->encode, op->encode_arg, buf_slice(&op->payload), &op->log_first);
     else if (op->payload.len != op->snapshot.size || crc32c(0, op->payload.data, op->payload.len) != op->snapshot.crc)
         err = op->err = ERR_MISMATCH; /* damaged on its way */
     else
@@ -485,7 +476,7 @@ int raft_store_snapshot(struct raft_store *s, uint64_t index, uint64_t term, str
 }
 
 int raft_store_snapshot_deferred(struct raft_store *s, uint64_t index, uint64_t term, struct slice config, struct buf *payload,
-                                 raft_snapshot_encoder *encode, void *arg)
+                                 buf_stream_encoder *encode, void *arg)
 {
     struct raft_snapshot snapshot = {.index = index, .term = term, .config = config};
     struct op *op;

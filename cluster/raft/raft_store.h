@@ -9,6 +9,7 @@
 #ifndef GM_CLUSTER_RAFT_STORE_H
 #define GM_CLUSTER_RAFT_STORE_H
 
+#include "base/buf_stream.h"
 #include "cluster/raft/raft.h"
 
 struct raft_store;
@@ -33,10 +34,9 @@ bool raft_store_full(const struct raft_store *s);
 void raft_store_chunk(struct raft_store *s, const struct raft_chunk *c);
 /* Saves a snapshot of the state after `index`; takes over the payload's memory. Comes back as RAFT_SNAPSHOT_SAVED. One at a time: ERR_BUSY. */
 int raft_store_snapshot(struct raft_store *s, uint64_t index, uint64_t term, struct slice config, struct buf *payload);
-/* The same, but `encode` completes the payload on the store's thread. `arg` must stay valid while raft_store_snapshotting. */
-typedef void raft_snapshot_encoder(void *arg, struct buf *payload);
+/* The same, but `encode` writes what precedes `payload`, on the store's thread. `arg` must stay valid while raft_store_snapshotting. */
 int raft_store_snapshot_deferred(struct raft_store *s, uint64_t index, uint64_t term, struct slice config, struct buf *payload,
-                                 raft_snapshot_encoder *encode, void *arg);
+                                 buf_stream_encoder *encode, void *arg);
 bool raft_store_snapshotting(const struct raft_store *s);
 
 /* 1: *ev is the next event to step; a payload it carries is valid until the next call. 0: none now. <0: the disk failed, stop the node. */

@@ -182,8 +182,33 @@ static void encode_level_2(const struct topology *v, struct buf *b)
     }
 }
 
+struct map_encoder {
+    bool (*encode)(struct slice key, void *value, void *arg);
+    struct buf_stream *out; /* borrowed */
+};
+
+static bool stream_object(struct slice key, void *value, void *arg)
+{
+    struct map_encoder *e = arg;
+
+    buf_stream_flush_if_full(e->out);
+    return e->encode(key, value, &e->out->buf);
+}
+
+#define STREAM_MAP(v, map, out) pmap_each_prefix(&(v)->map, SLICE_NONE, stream_object, &(struct map_encoder){encode_##map, out})
+
 void topo_state_encode(const struct topology *v, struct buf *out)
 {
+    struct buf_stream stream = {.buf = *out};
+
+    topo_state_stream(v, &stream);
+    *out = stream.buf;
+}
+
+void topo_state_stream(const struct topology *v, struct buf_stream *stream)
+{
+    struct buf *out = &stream->buf;
+
     buf_put_be32(out, v->level);
     buf_put_be64(out, v->index);
     buf_put(out, v->cluster_id, 16);
@@ -205,16 +230,16 @@ void topo_state_encode(const struct topology *v, struct buf *out)
         buf_put_u8(out, 'M');
         topo_slots_encode(v->slots, out);
     }
-    pmap_each_prefix(&v->vhosts, SLICE_NONE, encode_vhosts, out);
-    pmap_each_prefix(&v->users, SLICE_NONE, encode_users, out);
-    pmap_each_prefix(&v->permissions, SLICE_NONE, encode_permissions, out);
-    pmap_each_prefix(&v->rules, SLICE_NONE, encode_rules, out);
-    pmap_each_prefix(&v->parameters, SLICE_NONE, encode_parameters, out);
-    pmap_each_prefix(&v->exchanges, SLICE_NONE, encode_exchanges, out);
-    pmap_each_prefix(&v->queues, SLICE_NONE, encode_queues, out);
-    pmap_each_prefix(&v->bindings, SLICE_NONE, encode_bindings, out);
-    pmap_each_prefix(&v->topics, SLICE_NONE, encode_topics, out);
-    pmap_each_prefix(&v->configs, SLICE_NONE, encode_configs, out);
+    STREAM_MAP(v, vhosts, stream);
+    STREAM_MAP(v, users, stream);
+    STREAM_MAP(v, permissions, stream);
+    STREAM_MAP(v, rules, stream);
+    STREAM_MAP(v, parameters, stream);
+    STREAM_MAP(v, exchanges, stream);
+    STREAM_MAP(v, queues, stream);
+    STREAM_MAP(v, bindings, stream);
+    STREAM_MAP(v, topics, stream);
+    STREAM_MAP(v, configs, stream);
     buf_put_u8(out, 'E');
 }
 

@@ -465,16 +465,12 @@ static int take_disk_events(struct topology_store *t)
 }
 
 /* Puts the topology in front of the outcomes. A large one would delay heartbeats on the control worker. */
-static void encode_snapshot(void *arg, struct buf *payload)
+static void encode_snapshot(void *arg, struct buf_stream *out)
 {
     struct topology_store *t = arg;
-    struct buf outcomes = *payload;
 
-    *payload = (struct buf){0};
-    topo_state_encode(&t->snapshot_view, payload);
-    t->snapshot_bytes = payload->len;
-    buf_put_slice(payload, buf_slice(&outcomes));
-    buf_fini(&outcomes);
+    topo_state_stream(&t->snapshot_view, out);
+    t->snapshot_bytes = out->consumed + out->buf.len;
 }
 
 static void compact(struct topology_store *t)

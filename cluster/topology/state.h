@@ -3,6 +3,7 @@
 #ifndef GM_CLUSTER_TOPOLOGY_STATE_H
 #define GM_CLUSTER_TOPOLOGY_STATE_H
 
+#include "base/buf_stream.h"
 #include "cluster/topology/commands.h"
 
 struct topo_retired {
@@ -39,6 +40,7 @@ void topo_state_free(struct topo_state *s);
 
 /* The whole state as bytes, and back into an empty state. ERR_CORRUPT, ERR_LEVEL. */
 void topo_state_encode(const struct topology *v, struct buf *out);
+void topo_state_stream(const struct topology *v, struct buf_stream *stream);
 int topo_state_decode(struct topo_state *s, struct slice in);
 int topo_state_read(struct topo_state *s, struct reader *r); /* the same, with something behind it */
 

@@ -130,14 +130,14 @@ static int open_parent(const char *path)
     return fd;
 }
 
-int file_replace_keep(const char *path, const void *data, size_t n, int *ret_fd)
+int file_replace_with(const char *path, int (*fill)(int fd, void *arg), void *arg, int *ret_fd)
 {
     char *tmp = mem_printf("%s.tmp", path);
     int dir = open_parent(path), fd = dir < 0 ? -1 : open(tmp, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
     int err = fd < 0 ? err_from_errno(errno) : 0;
 
     if (err == 0)
-        err = file_pwrite_all(fd, data, n, 0);
+        err = fill(fd, arg);
     if (err == 0 && fdatasync(fd) < 0)
         err = err_from_errno(errno);
     if (err == 0 && rename(tmp, path) < 0)
@@ -186,6 +186,20 @@ int file_remove(const char *path)
     if (dir >= 0)
         close(dir);
     return err;
+}
+
+static int fill_from_slice(int fd, void *arg)
+{
+    const struct slice *content = arg;
+
+    return file_pwrite_all(fd, content->data, content->len, 0);
+}
+
+int file_replace_keep(const char *path, const void *data, size_t n, int *ret_fd)
+{
+    struct slice content = slice_of(data, n);
+
+    return file_replace_with(path, fill_from_slice, &content, ret_fd);
 }
 
 int file_replace(const char *path, const void *data, size_t n)

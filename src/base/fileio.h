@@ -23,6 +23,8 @@ int file_read(const char *path, size_t max, struct buf *out);
 int file_replace(const char *path, const void *data, size_t n);
 /* The same; *ret_fd gets the new file, open for reading and writing, when it is in place for good. */
 int file_replace_keep(const char *path, const void *data, size_t n, int *ret_fd);
+/* The same, but `fill` writes the content to the empty file, and returns 0 or an error. */
+int file_replace_with(const char *path, int (*fill)(int fd, void *arg), void *arg, int *ret_fd);
 /* Without a sync: the reader has to find out what a power cut made of it. */
 int file_replace_unsynced(const char *path, const void *data, size_t n);
 /* A new file in a directory, without a name, so that it goes with its descriptor. Returns that, or ERR_*. */

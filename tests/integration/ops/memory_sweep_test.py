@@ -179,7 +179,7 @@ def transactions_of_commands_that_need_more_than_their_arguments():
     commands = ("SETRANGE {} 60000 x", "SETBIT {} 480000 1", "BITFIELD {} SET u8 480000 1", "COPY stored {}")
     for sweep in (Sweep(), Sweep(capture)):
         with sweep:
-            for command in (*commands, "BITOP NOT {} short", "BF.RESERVE {} 0.01 40000"):
+            for command in (*commands, "BITOP NOT {} short", "BF.RESERVE {} 0.01 40000", "GET stored", "DUMP stored"):
                 sweep.redis.call("MSET", "stored", b"x" * 50000, "short", b"x" * 15000)
                 sweep.redis.pipeline([("MULTI",), *(command.format(i).split() for i in range(3000)), ("EXEC",)])
                 sweep.check(command)
@@ -264,8 +264,7 @@ def backlog(node):
 
 def repeated_method(amqp, row, body_size):
     name, klass, method, fields = row
-    # A Raft snapshot copies all declared objects, and the limit does not cover that (docs/reference/limits.md).
-    for i in range(150 if name.endswith((".declare", ".bind")) else 6 if body_size != 0 else 1500):
+    for i in range(6 if body_size != 0 else 1500):
         yield amqp.frame(
             1, 1 if klass != 10 else 0, struct.pack(">HH", klass, method) + large.amqp_arguments(name, fields, i, 60000)
         )

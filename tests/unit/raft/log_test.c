@@ -225,6 +225,41 @@ Test(raft_log, a_snapshot_leaves_entries_behind_it_for_short_outages, .init = se
     raft_log_close(l);
 }
 
+static void encode_numbers(void *arg, struct buf_stream *out)
+{
+    for (uint32_t i = 0; i < BUF_STREAM_PIECE + 7; i++) {
+        buf_put_be32(&out->buf, i);
+        buf_stream_flush_if_full(out);
+    }
+    *(size_t *)arg = out->buf.cap;
+}
+
+Test(raft_log, a_snapshot_is_written_in_pieces_and_read_whole, .init = setup, .fini = teardown)
+{
+    struct raft_snapshot s = {.index = 1, .term = 3, .config = SLICE_LIT("who")};
+    struct buf_stream whole = {0};
+    struct raft_log *l = NULL;
+    struct raft_log_loaded in;
+    size_t buffered;
+    uint64_t first;
+
+    encode_numbers(&buffered, &whole);
+    buf_put_str(&whole.buf, "tail");
+    load(&l, &in);
+    raft_log_loaded_fini(&in);
+    add(l, 3, RAFT_ENTRY_COMMAND, "");
+    cr_assert_eq(raft_log_flush(l), 0);
+    cr_assert_eq(raft_log_save_encoded(l, &s, encode_numbers, &buffered, SLICE_LIT("tail"), &first), 0);
+    cr_assert_leq(buffered, 2 * BUF_STREAM_PIECE);
+    cr_assert_eq(s.size, whole.buf.len);
+    cr_assert_eq(s.crc, crc32c(0, whole.buf.data, whole.buf.len));
+    load(&l, &in);
+    cr_assert(slice_eq(in.snapshot_payload, buf_slice(&whole.buf)));
+    raft_log_loaded_fini(&in);
+    raft_log_close(l);
+    buf_fini(&whole.buf);
+}
+
 /* The term before the first entry is what a follower's log is compared with. */
 Test(raft_log, a_log_that_was_cut_in_front_knows_the_term_before_it, .init = setup, .fini = teardown)
 {
