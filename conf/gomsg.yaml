@@ -343,7 +343,7 @@ log:
   # Interval at which files are rewritten to remove deleted keys, deleted records and acknowledged
   # messages; 0: only to free disk space (for upgraded clusters see docs/operate/upgrade.md).
   # Reloadable
-  erase_interval: 1h
+  # erase_interval: 1h
   # Maximum number of logs kept memory-mapped for fast small appends
   hot_max: 256
 

@@ -474,7 +474,9 @@ Test(config, the_shipped_file_documents_every_option_with_its_default)
         cr_assert(slice_eq(buf_slice(&a), buf_slice(&b)), "%s is %.*s, the default %.*s", full, (int)a.len,
                   (char *)a.data, (int)b.len, (char *)b.data);
         cr_assert_eq(config_get_source(cfg, full, &source), 0);
-        cr_assert(!slice_eq(buf_slice(&source), SLICE_LIT("default")) || strcmp(full, "resp.mode") == 0, "%s is not in %s", full, path);
+        /* Setting one of these two, even to its default, would change an existing cluster. */
+        cr_assert_eq(slice_eq(buf_slice(&source), SLICE_LIT("default")),
+                     strcmp(full, "resp.mode") == 0 || strcmp(full, "log.erase_interval") == 0, "%s in %s", full, path);
         cr_assert_not_null(strstr((char *)text.data, o.help), "the help of %s is not in %s", full, path);
         buf_fini(&a);
         buf_fini(&b);
