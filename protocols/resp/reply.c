@@ -28,13 +28,15 @@ void reply_header(struct reply *r, char mark, int64_t n)
 
 /* A refusable reply grows this early, since what stands between its strings does not ask for memory. */
 #define HEADROOM 16384
+#define ERROR_BYTES 64 /* rejecting a shorter string saves nothing */
 
 /* What a string takes that is long, or for which a long reply has to grow by a step (base/buf.c). */
 static size_t room_for(const struct buf *b, size_t len, size_t beside)
 {
     if (b->cap - b->len < len + beside && b->cap >= REPLY_LONG)
         return REPLY_LONG + len;
-    return len >= BUDGET_LARGE ? len : 0;
+    /* The errors of a transaction's rejected reads grow its reply too. That must not make room for the next reads. */
+    return len >= BUDGET_LARGE || (len >= ERROR_BYTES && b->cap >= REPLY_LONG && budget_request_is_exhausted()) ? len : 0;
 }
 
 bool reply_has_room(const struct reply *r, size_t len)

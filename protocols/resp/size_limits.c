@@ -106,7 +106,7 @@ size_t exec_room(struct exec *x, struct slice key)
 static bool claim_or_reply(struct exec *x, uint64_t bytes)
 {
     if (GM_LIKELY(!budget_must_claim(bytes)) ||
-        (x->cmd->flags & CMD_DENYOOM ? budget_claim_data(bytes) : budget_claim(bytes)))
+        (x->cmd->flags & CMD_DENYOOM ? budget_claim_admitted(bytes) : budget_claim(bytes)))
         return true;
     reply_err(&x->r, ERR_NOMEM);
     return false;

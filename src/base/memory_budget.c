@@ -242,6 +242,11 @@ bool budget_must_claim(uint64_t n)
     return n >= (request.reported >= RESERVE_FROM ? NEGLIGIBLE : BUDGET_LARGE);
 }
 
+bool budget_claim_admitted(uint64_t n)
+{
+    return !budget_must_claim(n) || (n < BUDGET_LARGE ? budget_claim(n) : budget_claim_data(n));
+}
+
 void budget_request_set_deferred(uint64_t n)
 {
     request.deferred = request.running ? n : 0;

@@ -57,6 +57,9 @@ bool budget_request_is_exhausted(void);
 /* Whether n bytes need a claim. Small amounts add up, as in a transaction, so they need one once the request
  * has allocated a MiB. */
 bool budget_must_claim(uint64_t n);
+/* Claims stored data for a write that was admitted, if it needs a claim. A small amount may use the reserve,
+ * so that a transaction or script does not stop halfway. */
+bool budget_claim_admitted(uint64_t n);
 /* Sets how much the request will allocate after its last claim. Its claims leave room for that. */
 void budget_request_set_deferred(uint64_t n);
 /* To continue on another thread: detach returns the bytes that are claimed but not yet allocated. Pass them

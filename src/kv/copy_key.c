@@ -137,7 +137,7 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
         return ERR_TOO_LARGE;
     if (entry_type(r.e) == KV_BLOOM && kv_bloom_log_bytes(entry_object(r.e), to_key) > room)
         return ERR_TOO_LARGE;
-    if (budget_must_claim(bytes) && !budget_claim_data(bytes * copies_needed(r.e, to, to_key)))
+    if (budget_must_claim(bytes) && !budget_claim_admitted(bytes * copies_needed(r.e, to, to_key)))
         return ERR_NOMEM;
     e = r.e; /* the pointer stays valid when other keys change */
     if (entry_encoding(e) == ENC_BLOB ? kv_patch_string(to, to_key, kv_string_bytes(from->kv, e))

@@ -934,7 +934,7 @@ int kv_list_move(struct kv_ctx *c, struct slice key, enum kv_end end, struct kv_
 
     if (err != 0)
         return err == ERR_RANGE ? ERR_NOT_FOUND : err;
-    if (GM_UNLIKELY(budget_must_claim(value.len)) && !budget_claim_data(copies_moved(to, to_key) * value.len))
+    if (GM_UNLIKELY(budget_must_claim(value.len)) && !budget_claim_admitted(copies_moved(to, to_key) * value.len))
         return ERR_NOMEM;
     buf_clear(out);
     buf_put_slice(out, value);

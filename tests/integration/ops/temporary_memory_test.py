@@ -84,6 +84,21 @@ def a_full_node_dumps_a_value_that_fits_and_removes_ranges():
         assert node.start().resp().call("ZRANGE", "z", 0, -1) == members[:2] + members[-2:]
 
 
+@test
+def small_writes_after_a_long_reply_are_not_rejected_halfway():
+    skip_if_sanitized(KEEPS_FREED_MEMORY)
+    with Node(*SMALL).start() as node:
+        c, item = node.resp(60), bytes(200)
+        c.call("SET", "long", bytes(12 * MIB))
+        commands = [("MULTI",), ("GET", "long"), ("RPUSH", "a", item), ("LMOVE", "a", "b", "LEFT", "LEFT"), ("EXEC",)]
+        for i in range(LIMIT // 1500000):
+            fill = [("SET", f"{i}.{k}", bytes(50000)) for k in range(30)]
+            if isinstance(replies := c.pipeline(fill + commands)[-1], RespError):
+                break
+            assert replies[1:] == [1, item]
+        assert i > 15 and str(replies).startswith("EXECABORT")
+
+
 def http_status(node, path):
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.ports["http"], timeout=60)) as c:
         c.request("GET", path)
