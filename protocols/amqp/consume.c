@@ -139,6 +139,8 @@ int amqp_on_basic_consume(struct amqp_channel *ch, const struct amqp_basic_consu
 
     if (s->wait != NULL && s->wait->asked && s->wait->consumer != NULL)
         return amqp_queue_name(ch, &name) ? consume_attached(ch, m, name) : 0;
+    if (!amqp_take_awaited_deletion(ch))
+        return 0;
     if (m->consumer_tag.len != 0 && consumer_find(ch, m->consumer_tag) != NULL)
         return amqp_fail(ch, AMQP_NOT_ALLOWED, "attempt to reuse consumer tag '%.*s'",
                          SLICE_FMT(m->consumer_tag));

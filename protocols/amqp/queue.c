@@ -193,13 +193,8 @@ static int declare(struct amqp_channel *ch, const struct amqp_queue_declare *m)
                                       &(struct amqp_queue_declare_ok){name, 0, 1});
         return 0;
     }
-    /* The queue that had this name was about to go, and has gone, or is another leader's now. */
-    if (w != NULL && w->answered &&
-        topo_command_unguarded(buf_slice(&w->proposal.command)).data[0] == TOPO_CMD_QUEUE_DELETE) {
-        w->answered = w->proposed = false;
-        if (w->proposal.err < 0 && w->proposal.err != ERR_NOT_FOUND && w->proposal.err != ERR_MISMATCH)
-            return amqp_proposal_failed(ch, w->proposal.err);
-    }
+    if (!amqp_take_awaited_deletion(ch))
+        return 0;
     if (w != NULL && w->asked && w->ask_err == ERR_NOT_FOUND)
         w->asked = false;
     if (m->passive)
