@@ -10,6 +10,7 @@
  * 'L', from level 8 on: the level at which the cluster was formed. */
 #include "base/err.h"
 #include "cluster/topology/slot_map.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/state_private.h"
@@ -183,6 +184,7 @@ static void encode_level_2(const struct topology *v, struct buf *b)
 }
 
 struct map_encoder {
+    const struct topology *view; /* borrowed */
     bool (*encode)(struct slice key, void *value, void *arg);
     struct buf_stream *out; /* borrowed */
 };
@@ -191,11 +193,13 @@ static bool stream_object(struct slice key, void *value, void *arg)
 {
     struct map_encoder *e = arg;
 
+    if (e->encode == encode_bindings && topo_binding_is_orphaned(e->view, value))
+        return true;
     buf_stream_flush_if_full(e->out);
     return e->encode(key, value, &e->out->buf);
 }
 
-#define STREAM_MAP(v, map, out) pmap_each_prefix(&(v)->map, SLICE_NONE, stream_object, &(struct map_encoder){encode_##map, out})
+#define STREAM_MAP(v, map, out) pmap_each_prefix(&(v)->map, SLICE_NONE, stream_object, &(struct map_encoder){v, encode_##map, out})
 
 void topo_state_encode(const struct topology *v, struct buf *out)
 {

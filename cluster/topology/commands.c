@@ -150,12 +150,6 @@ void topo_cmd_queues_delete(struct buf *out, struct slice ids)
     put_named(out, TOPO_CMD_QUEUES_DELETE, ids);
 }
 
-void topo_cmd_bindings_delete(struct buf *out, struct slice ids, uint32_t max)
-{
-    put_named(out, TOPO_CMD_BINDINGS_DELETE, ids);
-    buf_put_be32(out, max);
-}
-
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id)
 {
     buf_put_u8(out, TOPO_CMD_QUEUE_DELETE);

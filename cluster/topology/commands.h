@@ -108,8 +108,6 @@ void topo_cmd_queue_declare(struct buf *out, const struct topo_queue *q);
 void topo_cmd_queue_delete(struct buf *out, uint64_t queue_id);
 /* lslice of be64 ids. Queues that do not exist are skipped. */
 void topo_cmd_queues_delete(struct buf *out, struct slice ids);
-/* lslice of be64 ids of queues or exchanges | be32 max. Removes up to `max` of their bindings. */
-void topo_cmd_bindings_delete(struct buf *out, struct slice ids, uint32_t max);
 /* Binding twice is one binding: 0. ERR_NOT_FOUND: source or destination is gone. Args take part in a binding's identity. */
 /* The answer's id is not 0 when the binding is new. */
 void topo_cmd_bind(struct buf *out, const struct topo_binding *b);

@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
 
 #define ALL_TERMS_MAX 32  /* further headers are checked only by the caller */
@@ -242,6 +243,7 @@ void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
 {
     struct reader r = reader_of(headers);
     struct walk w = {.fn = fn, .arg = arg};
+    struct orphan_filter filter;
     struct buf terms = {0};
 
     if (x->type != TOPO_HEADERS) {
@@ -253,6 +255,7 @@ void topo_match_headers(const struct topology *v, const struct topo_exchange *x,
         if (h.has_value)
             add_term(&terms, &h, true);
     }
+    orphan_filter_wrap(&filter, v, &w.fn, &w.arg);
     w.count = sort_terms(&terms);
     w.terms = (const uint64_t *)terms.data;
     be64_put(w.key, x->id);

@@ -14,11 +14,12 @@
 #include "base/rand.h"
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/events/events.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
-enum { APPLY_WORK_PER_TURN = 1024 };
+enum { APPLY_WORK_PER_TURN = 256 }; /* up to 10 ms of CPU time among 100,000 objects */
 
 void host_fail(struct topology_store *t, int err, const char *what)
 {
@@ -552,6 +553,16 @@ static void leader_gone(struct topology_store *t)
         host_step(t, &ev, NULL);
 }
 
+static void free_orphans(struct topology_store *t)
+{
+    enum { ORPHANS_PER_TURN = 1024 };
+
+    if (t->failed < 0 || !topo_free_orphans(&t->state, ORPHANS_PER_TURN))
+        return;
+    store_publish(t);
+    store_wake(t);
+}
+
 void host_turn(struct topology_store *t)
 {
     if (t->raft == NULL || t->failed < 0)
@@ -579,6 +590,7 @@ void host_turn(struct topology_store *t)
         t->starts_changed = false;
         host_set_targets(t);
     }
+    free_orphans(t);
     compact(t);
 }
 

@@ -1,6 +1,7 @@
 #include "cluster/topology/image.h"
 
 #include "cluster/topology/cluster_link.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_private.h"
 
@@ -33,6 +34,8 @@ static bool is_local(const struct encoder *e, struct slice key, const void *obje
     const struct topo_binding *binding = e->kind == IMAGE_BINDING ? object : NULL;
     const struct topo_queue *queue = e->kind == IMAGE_QUEUE ? object : NULL;
 
+    if (binding != NULL && topo_binding_is_orphaned(e->view, binding))
+        return true;
     if (binding != NULL && binding->kind == TOPO_TO_QUEUE)
         queue = topo_queue_by_id(e->view, binding->destination_id);
     return (queue != NULL && queue->exclusive) || (e->kind == IMAGE_SETTING && topo_setting_is_local(key));

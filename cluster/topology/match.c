@@ -5,6 +5,7 @@
 #include "cluster/topology/match.h"
 
 #include "base/check.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state.h"
 
 #define WORDS_MAX 256 /* a routing key has at most 255 bytes */
@@ -120,6 +121,7 @@ void topo_match_topic_within(const struct topology *v, uint64_t exchange_id, str
     struct slice words[WORDS_MAX];
     uint8_t space[PREFIX_MAX];
     struct walk w = {.words = words, .prefix = {space, 0, sizeof(space)}, .steps_left = steps_left, .fn = fn, .arg = arg};
+    struct orphan_filter filter;
     struct pmap root;
     struct positions at = {{0}};
     size_t start = 0;
@@ -132,6 +134,7 @@ void topo_match_topic_within(const struct topology *v, uint64_t exchange_id, str
             start = i + 1;
         }
     }
+    orphan_filter_wrap(&filter, v, &w.fn, &w.arg);
     add(&at, 0);
     buf_put_be64(&w.prefix, exchange_id);
     root = pmap_below(&v->bindings, buf_slice(&w.prefix));

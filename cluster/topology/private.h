@@ -24,6 +24,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/raft/raft.h"
 #include "cluster/raft/raft_store.h"
+#include "cluster/topology/abandoned_queues.h"
 #include "cluster/topology/discovery.h"
 #include "cluster/topology/form_plan.h"
 #include "cluster/topology/identity.h"
@@ -77,6 +78,7 @@ struct topology_store {
     struct topo_state state;
     uint64_t applied, applied_term;
     size_t apply_work;     /* the cost of the commands applied since the last turn began */
+    struct abandoned_sweep abandoned;
     size_t snapshot_bytes; /* of the last snapshot that this process wrote */
     struct topology snapshot_view; /* the Raft store's thread reads this and writes snapshot_bytes, while it is snapshotting */
     struct garbage *garbage;       /* owned list: replaced versions that snapshot_view may still reach */
@@ -231,6 +233,7 @@ void proposals_term_over(struct topology_store *t); /* an entry of applied_term 
 void proposals_skipped(struct topology_store *t, bool whole);
 void proposals_complete(struct topology_store *t);  /* answers what is done */
 void proposals_expire(struct topology_store *t, uint64_t now_us);
+void proposals_submit(struct topology_store *t, struct topology_proposal *p); /* topology_propose, but it keeps steps_left */
 void proposals_refuse(struct topology_store *t, struct topology_proposal *p, int err); /* one that is in no list */
 void proposals_fail(struct topology_store *t, int err);
 void proposals_drop(struct topology_store *t); /* at the end: nobody runs any more but this thread */
@@ -246,8 +249,8 @@ uint32_t proposal_cost(const struct topology_proposal *p); /* 0: it is urgent, a
 enum proposal_class proposal_class(const struct topology_proposal *p);
 uint32_t command_cost(struct slice command); /* about the number of objects that it names */
 
-/* ---- stepwise_deletion.c: returns `p`, or a proposal that takes its place and then proposes it again */
-struct topology_proposal *deletion_next_step(struct topology_store *t, struct topology_proposal *p);
+/* ---- stepwise_vhost_deletion.c: returns `p`, or a proposal that takes its place and then proposes it again */
+struct topology_proposal *vhost_deletion_next_step(struct topology_store *t, struct topology_proposal *p);
 
 /* ---- again.c: on the leader */
 /* 1: it has this one (marked command), do not append it; 0: append it; ERR_AGAIN: cannot tell. `again`: it is asked for again. */

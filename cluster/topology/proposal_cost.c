@@ -43,7 +43,6 @@ enum proposal_class proposal_class(const struct topology_proposal *p)
     switch (type_of(buf_slice(&p->command))) {
     case TOPO_CMD_QUEUE_DELETE:
     case TOPO_CMD_QUEUES_DELETE:
-    case TOPO_CMD_BINDINGS_DELETE:
         return PROPOSAL_QUEUE_DELETION;
     case TOPO_CMD_TOPIC_CREATE:
     case TOPO_CMD_TOPIC_DELETE:

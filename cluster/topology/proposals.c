@@ -159,6 +159,12 @@ void topology_proposal_free(struct topology_proposal *p)
 
 void topology_propose(struct topology_store *t, struct topology_proposal *p)
 {
+    p->steps_left = UINT32_MAX;
+    proposals_submit(t, p);
+}
+
+void proposals_submit(struct topology_store *t, struct topology_proposal *p)
+{
     p->err = 0;
     p->id = p->index = 0;
     p->producer_id = 0;
@@ -238,7 +244,7 @@ static void take_inbox(struct topology_store *t)
     mutex_unlock(&t->lock);
     for (; p != NULL; p = next) {
         next = p->next;
-        p = deletion_next_step(t, p);
+        p = vhost_deletion_next_step(t, p);
         if (p->cost == 0)
             enqueue(t, p);
         else

@@ -301,7 +301,7 @@ void topo_state_free(struct topo_state *s)
     struct topology *v = &s->v;
     struct pmap *owners[] = {&v->nodes,  &v->vhosts,   &v->users,  &v->permissions, &v->exchanges,
                              &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules};
-    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->topics_by_id, &v->topics_by_number, &v->rules_by_user};
+    struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->deleted_endpoints, &v->topics_by_id, &v->topics_by_number, &v->rules_by_user};
 
     for (size_t i = 0; i < ARRAY_LEN(owners); i++) {
         pmap_each_prefix(owners[i], SLICE_NONE, free_object, NULL);

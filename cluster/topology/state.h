@@ -52,9 +52,6 @@ void topo_key_binding(struct buf *b, const struct topo_binding *x);
 void topo_key_binding_to(struct buf *b, const struct topo_binding *x);
 void topo_key_word(struct buf *b, struct slice word); /* one word, escaped, no terminator */
 
-/* view.c: the bindings to a queue, or from an exchange. */
-void topo_bindings_of(const struct topology *v, uint64_t id, bool (*fn)(const struct topo_binding *, void *), void *arg);
-
 #define TOPO_HISTORY_NAME_MAX 32
 struct slice topo_history_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id); /* view.c */
 struct slice topo_delays_name(char text[TOPO_HISTORY_NAME_MAX], uint64_t exchange_id);  /* delayed_exchange_queue_map.c */

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/vec.h"
 #include "cluster/topology/state_placement.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 
@@ -77,15 +78,28 @@ static void remove_binding(struct topo_state *s, const struct topo_binding *x, s
         (void)gather_one(source, unused);
 }
 
-static void remove_bindings_to(struct topo_state *s, enum topo_binding_kind kind, uint64_t id,
-                               struct gather *unused)
+/* Removes the gathered bindings of a deleted queue or exchange, and frees the list. Many become orphans, except
+ * those of auto-delete exchanges: the search for a remaining binding would have to skip them again and again. */
+static void remove_bindings(struct topo_state *s, enum topo_binding_kind kind, uint64_t id,
+                            struct gather *bindings, struct gather *unused)
 {
-    struct gather g = {0};
+    enum { AT_ONCE_MAX = 8 };
 
-    topo_bindings_to(&s->v, kind, id, gather_binding, &g);
-    for (size_t i = 0; i < g.count; i++)
-        remove_binding(s, g.items[i], unused);
-    mem_free(g.items);
+    for (size_t i = 0; i < bindings->count; i++) {
+        const struct topo_binding *x = bindings->items[i];
+        const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
+
+        if (bindings->count <= AT_ONCE_MAX || (source != NULL && source->auto_delete))
+            remove_binding(s, x, unused);
+    }
+    if (bindings->count > AT_ONCE_MAX)
+        topo_orphan_bindings_of(s, kind, id);
+    mem_free(bindings->items);
+}
+
+static bool gather_unless_loop(const struct topo_binding *x, void *arg)
+{
+    return x->source_id == x->destination_id || gather_one(x, arg);
 }
 
 static void remove_one_exchange(struct topo_state *s, const struct topo_exchange *x, struct gather *unused)
@@ -103,10 +117,8 @@ static void remove_one_exchange(struct topo_state *s, const struct topo_exchange
     topo_map_remove(s, &s->v.exchanges_by_id, topo_key_id(id, x->id));
     buf_fini(&b);
     topo_match_all(&s->v, x->id, gather_binding, &g);
-    for (size_t i = 0; i < g.count; i++)
-        remove_binding(s, g.items[i], unused);
-    mem_free(g.items);
-    remove_bindings_to(s, TOPO_TO_EXCHANGE, x->id, unused);
+    topo_bindings_to(&s->v, TOPO_TO_EXCHANGE, x->id, gather_unless_loop, &g);
+    remove_bindings(s, TOPO_TO_EXCHANGE, x->id, &g, unused);
     topo_retire_object(s, (void *)x);
 }
 
@@ -167,11 +179,12 @@ void topo_unlink_queue(struct topo_state *s, const struct topo_queue *q)
 
 static void remove_queue(struct topo_state *s, const struct topo_queue *q)
 {
-    struct gather unused = {0};
+    struct gather bindings = {0}, unused = {0};
 
     topo_unlink_queue(s, q);
+    topo_bindings_to(&s->v, TOPO_TO_QUEUE, q->id, gather_binding, &bindings);
     pmap_batch_begin(&s->retired.nodes);
-    remove_bindings_to(s, TOPO_TO_QUEUE, q->id, &unused);
+    remove_bindings(s, TOPO_TO_QUEUE, q->id, &bindings, &unused);
     pmap_batch_end(&s->retired.nodes);
     remove_exchanges(s, &unused);
     if (q->owns_topic && topo_stream_topic(&s->v, q) != NULL)
@@ -687,41 +700,6 @@ int topo_apply_unbind(struct topo_state *s, struct reader *r, struct topo_result
     found = find_binding(&s->v, &x);
     if (found != NULL)
         remove_binding(s, found, &unused);
-    remove_exchanges(s, &unused);
-    return 0;
-}
-
-static bool take_first(const struct topo_binding *x, void *arg)
-{
-    *(const struct topo_binding **)arg = x;
-    return false;
-}
-
-static const struct topo_binding *first_binding_of(const struct topology *v, uint64_t id)
-{
-    const struct topo_binding *first = NULL;
-
-    topo_bindings_of(v, id, take_first, (void *)&first);
-    return first;
-}
-
-int topo_apply_bindings_delete(struct topo_state *s, struct reader *r, struct topo_result *ret)
-{
-    struct reader ids = reader_of(reader_lslice(r));
-    uint32_t left = reader_be32(r);
-    struct gather unused = {0};
-
-    (void)ret;
-    if (r->bad || reader_left(&ids) % sizeof(uint64_t) != 0)
-        return ERR_CORRUPT;
-    pmap_batch_begin(&s->retired.nodes);
-    while (reader_left(&ids) > 0) {
-        uint64_t id = reader_be64(&ids);
-
-        for (const struct topo_binding *x; left > 0 && (x = first_binding_of(&s->v, id)) != NULL; left--)
-            remove_binding(s, x, &unused);
-    }
-    pmap_batch_end(&s->retired.nodes);
     remove_exchanges(s, &unused);
     return 0;
 }

@@ -2,6 +2,7 @@
  * Every old object is removed before the first new one is inserted: a new one may have an old one's id. */
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/object.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/placement.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_placement.h"
@@ -187,6 +188,7 @@ void topo_apply_image_patch(struct topo_state *s, struct slice patch)
 {
     const struct topology before = s->v;
 
+    topo_free_orphans(s, UINT64_MAX); /* the source may use their ids */
     each_pair(s, patch, remove_old);
     each_pair(s, patch, insert_new);
     if (before.users.root != s->v.users.root || before.permissions.root != s->v.permissions.root ||

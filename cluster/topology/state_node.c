@@ -1,6 +1,8 @@
 /* Nodes: entering, states, leaving. What a node was to queues and partitions goes in the same entry as the change of its state, so that nobody ever sees one without the other (rule 18). */
 #include "base/err.h"
 #include "base/features.h"
+#include "base/mem.h"
+#include "cluster/topology/abandoned_queues.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
@@ -12,20 +14,36 @@ struct owner {
     uint32_t node;
     uint64_t below; /* exclusive queues of node epochs below this one */
     bool alone;     /* and every other one that is not durable */
+    uint64_t max;   /* to remove in this entry */
+    uint64_t *found;
 };
 
 static bool is_gone(const struct topo_queue *q, const void *arg)
 {
     const struct owner *o = arg;
 
-    return (q->exclusive && q->owner_node == o->node && q->owner_node_epoch < o->below) || (o->alone && !q->durable);
+    return (q->exclusive && q->owner_node == o->node && q->owner_node_epoch < o->below && ++*o->found <= o->max) || (o->alone && !q->durable);
+}
+
+static void abandon_queues(struct topo_state *s, uint32_t node)
+{
+    char *name = mem_printf(ABANDONED_QUEUES_SETTING "%u.%llu", node, (unsigned long long)s->v.next_id);
+    uint8_t value[12];
+
+    be32_put(value, node);
+    be64_put(value + 4, s->v.next_id);
+    topo_insert_config(s, &(struct topo_config_item){slice_str(name), slice_of(value, sizeof(value))});
+    mem_free(name);
 }
 
 static void remove_transient(struct topo_state *s, uint32_t node, uint64_t below, bool alone)
 {
-    struct owner o = {node, below, alone};
+    bool in_batches = !alone && s->v.level >= topo_command_since(TOPO_CMD_QUEUES_DELETE);
+    struct owner o = {node, below, alone, in_batches ? ABANDONED_QUEUES_AT_ONCE : UINT64_MAX, &(uint64_t){0}};
 
     topo_remove_queues(s, is_gone, &o);
+    if (*o.found > o.max)
+        abandon_queues(s, node);
     if (alone)
         topo_remove_transient_exchanges(s);
 }

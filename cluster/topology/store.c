@@ -240,6 +240,7 @@ static void ticked(struct worker *w, struct io_timer *timer)
     if (t->o.bus != NULL && t->raft != NULL && t->failed == 0)
         forming_rediscover(t);
     members_turn(t, now);
+    abandoned_sweep_continue(t);
     copy_group(t);
     store_turn(t);
 }

@@ -276,6 +276,7 @@ struct topology {
         topics_by_id, configs;
     struct pmap topics_by_number;  /* by topo_topic.id; topics_by_id has the UUIDs */
     struct pmap bindings_by_terms; /* of headers exchanges: headers_exchange_index.c */
+    struct pmap deleted_endpoints; /* orphaned_bindings.h; not stored */
     uint32_t traced_vhosts;        /* how many; not stored */
     struct pmap rules, rules_by_user; /* rule.h */
     struct pmap parameters;           /* parameter.h */
@@ -391,6 +392,7 @@ struct topology_proposal {
     uint64_t seq, term, deadline_us; /* private */
     struct buf audit;        /* private: audit_proposal */
     uint32_t cost;           /* private: its share of the admission window */
+    uint32_t steps_left;     /* private: stepwise_vhost_deletion.c */
     bool answered;           /* private: of topology_propose_wait */
     bool unsure;             /* private: it was sent, and whether it arrived is not known */
 };

@@ -3,6 +3,7 @@
 
 #include "base/address.h"
 #include "cluster/topology/match.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state.h"
 
 static void *find_scoped(const struct pmap *m, struct slice vhost, struct slice name)
@@ -341,6 +342,14 @@ void topo_each_node(const struct topology *v, bool (*fn)(const struct topo_node 
     EACH(&v->nodes, SLICE_NONE);
 }
 
+static void each_binding(const struct topology *v, const struct pmap *m, struct slice prefix, topo_binding_visitor *fn, void *arg)
+{
+    struct orphan_filter filter;
+
+    orphan_filter_wrap(&filter, v, &fn, &arg);
+    EACH(m, prefix);
+}
+
 void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uint64_t destination_id,
                       bool (*fn)(const struct topo_binding *, void *), void *arg)
 {
@@ -348,15 +357,7 @@ void topo_bindings_to(const struct topology *v, enum topo_binding_kind kind, uin
 
     key[0] = (uint8_t)kind;
     be64_put(key + 1, destination_id);
-    EACH(&v->bindings_by_destination, slice_of(key, sizeof(key)));
-}
-
-void topo_bindings_of(const struct topology *v, uint64_t id, bool (*fn)(const struct topo_binding *, void *), void *arg)
-{
-    if (topo_exchange_by_id(v, id) != NULL)
-        topo_match_all(v, id, fn, arg);
-    else
-        topo_bindings_to(v, TOPO_TO_QUEUE, id, fn, arg);
+    each_binding(v, &v->bindings_by_destination, slice_of(key, sizeof(key)), fn, arg);
 }
 
 void topo_match_all(const struct topology *v, uint64_t exchange_id, bool (*fn)(const struct topo_binding *, void *),
@@ -365,7 +366,7 @@ void topo_match_all(const struct topology *v, uint64_t exchange_id, bool (*fn)(c
     uint8_t key[8];
 
     be64_put(key, exchange_id);
-    EACH(&v->bindings, slice_of(key, sizeof(key)));
+    each_binding(v, &v->bindings, slice_of(key, sizeof(key)), fn, arg);
 }
 
 void topo_match_direct(const struct topology *v, uint64_t exchange_id, struct slice routing_key,
@@ -378,7 +379,7 @@ void topo_match_direct(const struct topology *v, uint64_t exchange_id, struct sl
         return;
     buf_put_be64(&b, exchange_id);
     topo_key_routing(&b, routing_key);
-    EACH(&v->bindings, buf_slice(&b));
+    each_binding(v, &v->bindings, buf_slice(&b), fn, arg);
 }
 
 void topo_match_like(const struct topology *v, const struct topo_binding *like,
@@ -387,6 +388,6 @@ void topo_match_like(const struct topology *v, const struct topo_binding *like,
     struct buf b = {0};
 
     topo_key_binding(&b, like);
-    EACH(&v->bindings, slice_of(b.data, b.len - sizeof(uint64_t))); /* without the hash of the arguments */
+    each_binding(v, &v->bindings, slice_of(b.data, b.len - sizeof(uint64_t)), fn, arg); /* without the hash of the arguments */
     buf_fini(&b);
 }

@@ -254,15 +254,40 @@ def a_queue_that_awaits_its_deletion_takes_no_consumer():
             assert closed == 404
 
 
-@test("long", "faults")
+@test("slow")
+def a_queue_disappears_together_with_its_first_binding():
+    with Cluster(3) as cluster:
+        healthy(cluster)
+        owner, publisher = (Amqp(cluster.members[0].ports["amqp"], timeout=TIMEOUT) for _ in range(2))
+
+        def is_routed(exchange, key):
+            publisher.returns.clear()
+            publisher.publish(key, b"", exchange=exchange, mandatory=True)
+            publisher.confirmed()
+            return not publisher.returns
+
+        publisher.confirm_select()
+        owner.declare("bound")
+        close_all(send_methods(cluster, SIZES[0], lambda name: [bind("bound", name)]))
+        first_key = names_per_client(SIZES[0])[0][0]
+        assert is_routed("amq.topic", first_key)
+        owner.method(1, 50, 40, b"\0\0" + shortstr("bound") + b"\0")
+        eventually(lambda: not is_routed("amq.topic", first_key), every=0)
+        assert not is_routed("", "bound")
+        owner.expect(50, 41)
+
+
+@test("slow", "long-form", "faults")
 def a_node_with_many_exclusive_queues_is_killed():
+    count = max(SIZES[-1], 5000)
     with default_cluster() as cluster:
-        clients = send_methods(cluster, 100_000, lambda name: [declare(name, EXCLUSIVE)])
+        clients = send_methods(cluster, count, lambda name: [declare(name, EXCLUSIVE)])
         killed, *others = cluster.members
         logged = [len(node.log()) for node in others]
         killed.kill()
-        eventually(lambda: total(cluster, "rabbitmq_queues_deleted_total") > 0)
-        clients[1].declare(names_per_client(100_000)[0][-1], durable=False, exclusive=True)
+        remaining = count - sum(map(len, names_per_client(count)[:: len(cluster.members)]))
+        eventually(lambda: others[0].metric("gomsg_queues") == remaining, TIMEOUT, every=0.5)
+        clients[1].declare(names_per_client(count)[0][-1], durable=False, exclusive=True)
         fenced = {
             n
             for node, at in zip(others, logged, strict=True)

@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/rand.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state.h"
 #include "log/effect.h"
 #include "protocols/amqp/route.h"
@@ -17,6 +18,7 @@ static int apply(uint64_t *ret_id)
 
     cr_assert_eq(topo_state_apply(&state, buf_slice(&command), &r), 0);
     buf_clear(&command);
+    topo_free_orphans(&state, UINT64_MAX);
     topo_retired_free(&state.retired);
     *ret_id = r.id;
     return r.err;

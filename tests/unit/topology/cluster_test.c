@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/topology/abandoned_queues.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state.h"
@@ -1011,4 +1012,40 @@ Test(cluster, a_late_switch_is_refused_after_a_new_attempt_or_a_failover)
     cr_assert_eq(set_state(at(topo_current_split(&s.v)->source)->leader, TOPO_NODE_FENCED), 0);
     cr_assert_eq(take_step(late), ERR_MISMATCH);
     cr_assert_eq(s.v.slots->switched, 0);
+}
+
+static uint64_t declare_exclusive(unsigned number, uint32_t node)
+{
+    char *name = mem_printf("q%u", number);
+
+    topo_cmd_queue_declare(&b, &(struct topo_queue){.vhost = SLICE_LIT("/"), .name = slice_str(name), .exclusive = true, .owner_node = node, .owner_node_epoch = 1});
+    mem_free(name);
+    cr_assert_eq(apply(), 0);
+    return res.id;
+}
+
+Test(abandoned_queues, are_deleted_in_batches_and_later_ones_stay)
+{
+    struct abandoned_sweep sweep = {0};
+    uint64_t later;
+
+    form();
+    for (uint32_t id = 1; id <= 2; id++)
+        cr_assert(enter(id, false) == 0 && set_state(id, TOPO_NODE_ACTIVE) == 0);
+    for (unsigned i = 0; i < 6000; i++)
+        declare_exclusive(i, 1 + i % 2);
+    cr_assert_eq(set_state(2, TOPO_NODE_FENCED), 0);
+    cr_assert_eq(s.v.queues.count, 6000 - ABANDONED_QUEUES_AT_ONCE);
+    cr_assert_eq(set_state(2, TOPO_NODE_ACTIVE), 0);
+    later = declare_exclusive(6000, 2);
+    for (unsigned step = 0; abandoned_sweep_next(&sweep, &s.v, &b); step++) {
+        cr_assert(step < 20 && apply() == 0);
+        cr_assert_leq(s.change_count, ABANDONED_QUEUES_AT_ONCE);
+        if (step == 3) /* another controller takes over */
+            sweep = (struct abandoned_sweep){0};
+    }
+    cr_assert_eq(s.v.queues.count, 3001);
+    cr_assert_not_null(topo_queue_by_id(&s.v, later));
+    topo_state_free(&s);
+    buf_fini(&b);
 }

@@ -91,7 +91,6 @@ static void encode(enum topo_command kind, struct buf *b)
         break;
     case TOPO_CMD_QUEUE_DELETE: topo_cmd_queue_delete(b, 1); break;
     case TOPO_CMD_QUEUES_DELETE: topo_cmd_queues_delete(b, SLICE_LIT("1234567812345678")); break;
-    case TOPO_CMD_BINDINGS_DELETE: topo_cmd_bindings_delete(b, SLICE_LIT("12345678"), 9); break;
     case TOPO_CMD_BIND: topo_cmd_bind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
     case TOPO_CMD_UNBIND: topo_cmd_unbind(b, &(struct topo_binding){.source_id = 1, .kind = TOPO_TO_QUEUE, .destination_id = 2, .routing_key = s, .args = s}); break;
     case TOPO_CMD_TOPIC_CREATE: topo_cmd_topic_create(b, &topic); break;
@@ -223,7 +222,6 @@ static const struct {
     {TOPO_CMD_STREAM_DECLARE, 0x865ada89},
     {TOPO_CMD_QUEUE_DELETE, 0xfbe5b665},
     {TOPO_CMD_QUEUES_DELETE, 0xb72a731d},
-    {TOPO_CMD_BINDINGS_DELETE, 0x72c809cb},
     {TOPO_CMD_BIND, 0x0a1992f0},
     {TOPO_CMD_UNBIND, 0xa80c19c4},
     {TOPO_CMD_TOPIC_CREATE, 0xdcd30c7b},

@@ -7,6 +7,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "cluster/topology/policy/parameter.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/rule.h"
@@ -181,16 +182,13 @@ static uint64_t exchange_id(const struct topology *v, struct slice vhost, struct
     return x == NULL ? 0 : x->id;
 }
 
-static void put_batch_deletion(struct buf *b, enum topo_command kind, uint64_t first)
+static void put_queues_delete(struct buf *b, uint64_t first)
 {
     uint8_t ids[16];
 
     be64_put(ids, first);
     be64_put(ids + 8, first + 1);
-    if (kind == TOPO_CMD_BINDINGS_DELETE)
-        topo_cmd_bindings_delete(b, slice_of(ids, sizeof(ids)), 2);
-    else
-        topo_cmd_queues_delete(b, slice_of(ids, sizeof(ids)));
+    topo_cmd_queues_delete(b, slice_of(ids, sizeof(ids)));
 }
 
 static bool put_of_vhosts(const struct topology *v, enum topo_command kind, struct buf *b)
@@ -228,8 +226,8 @@ static bool put_of_vhosts(const struct topology *v, enum topo_command kind, stru
         topo_cmd_stream_declare(b, &q, &t);
     else if (kind == TOPO_CMD_QUEUE_DELETE)
         topo_cmd_queue_delete(b, there == NULL ? 0 : there->id);
-    else if (kind == TOPO_CMD_QUEUES_DELETE || kind == TOPO_CMD_BINDINGS_DELETE)
-        put_batch_deletion(b, kind, there == NULL ? 0 : there->id);
+    else if (kind == TOPO_CMD_QUEUES_DELETE)
+        put_queues_delete(b, there == NULL ? 0 : there->id);
     else if (kind == TOPO_CMD_BIND)
         topo_cmd_bind(b, &link);
     else if (kind == TOPO_CMD_UNBIND)
@@ -485,6 +483,7 @@ static const char *step(struct topo_state *s, struct slice command, uint32_t *su
     if (topo_state_apply(s, command, &answer) != 0)
         return "it cannot be read";
     topo_state_encode(&s->v, &bytes);
+    topo_free_orphans(s, UINT64_MAX);
     if (topo_state_decode(&copy, buf_slice(&bytes)) != 0 || !alike(show, &s->v, &copy.v))
         wrong = "a snapshot gives another state";
     else if (answer.err != 0 && !alike(show, &s->v, &before))
@@ -532,7 +531,7 @@ Test(replay, logs_mean_what_they_meant_and_snapshots_say_the_same)
 {
     static const uint32_t sums[EFFECT_LEVEL_MAX + 1] = {
         0,          0,          0x3b541bb4, 0xc90cd4dc, 0xbbfcfceb, 0xa8542dda, 0x9f13c721, 0x41797072,
-        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0x671f4c45};
+        0x41497645, 0x217640ef, 0x5f910902, 0x327578fd, 0x387578df, 0xaab680b6, 0xacde9d26};
 
     for (uint32_t level = 2; level <= EFFECT_LEVEL_MAX; level++) {
         uint32_t sum = sum_of_logs(level);
