@@ -28,6 +28,7 @@ enum {
     /* A segment that long is followed by a new one. With room to spare: the reply that fills it would else
      * double it, and no full segment would ever be used again. */
     SEG_FULL = OUT_BUF_KEEP - OUT_BUF_FIRST,
+    REST_COPY_MAX = 1 << 20, /* a long reply may have filled the memory, and the copy adds to it */
     SOFT_DEFAULT = 1 << 20,
     HARD_DEFAULT = 64 << 20,
 };
@@ -399,7 +400,7 @@ static void block_write(struct conn_impl *c)
             ev_io_start(w->loop, &c->wio);
     }
     /* Many slow readers with little to read should not own a whole buffer each. */
-    if (s != NULL && s == c->tail && s->kind == SEG_MEM && s->mem.len - s->off <= s->mem.cap / 8) {
+    if (s != NULL && s == c->tail && s->kind == SEG_MEM && s->mem.len - s->off <= MIN_OF(s->mem.cap / 8, (size_t)REST_COPY_MAX)) {
         struct buf exact = {0};
 
         buf_put(&exact, s->mem.data + s->off, s->mem.len - s->off);
