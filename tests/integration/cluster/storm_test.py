@@ -69,10 +69,6 @@ def close_all(clients):
         client.close()
 
 
-def total(cluster, metric):
-    return sum(node.metric(metric) for node in cluster.living())
-
-
 def await_queue_deletions(cluster, count, drop):
     def queues():
         return cluster.members[0].metric("gomsg_queues")
