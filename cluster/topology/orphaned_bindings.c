@@ -1,8 +1,32 @@
 #include "cluster/topology/orphaned_bindings.h"
 
+#include "base/mem.h"
 #include "cluster/topology/state_private.h"
 
 enum { KEY_BYTES = 9 };
+
+void topo_count_binding(struct topo_state *s, const struct topo_binding *b, int change)
+{
+    uint8_t space[8];
+    struct slice key = topo_key_id(space, b->source_id);
+    int64_t *count = pmap_get(&s->binding_counts, key);
+
+    if (count == NULL) {
+        count = mem_zalloc(sizeof(*count));
+        pmap_put(&s->binding_counts, key, count, &s->retired.nodes);
+    }
+    *count += change;
+    CHECK(*count >= 0);
+    if (*count == 0)
+        mem_free(pmap_remove(&s->binding_counts, key, &s->retired.nodes));
+}
+
+bool topo_exchange_has_bindings(const struct topo_state *s, uint64_t id)
+{
+    uint8_t key[8];
+
+    return pmap_get(&s->binding_counts, topo_key_id(key, id)) != NULL;
+}
 
 static struct slice endpoint_key(uint8_t key[KEY_BYTES], enum topo_binding_kind kind, uint64_t id)
 {

@@ -5,6 +5,7 @@
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/state_placement.h"
+#include "cluster/topology/orphaned_bindings.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/acl/user_scope.h"
@@ -145,6 +146,7 @@ void topo_insert_binding(struct topo_state *s, const struct topo_binding *from)
 
     if (source != NULL && source->type == TOPO_HEADERS)
         topo_index_terms(s, o, true);
+    topo_count_binding(s, o, 1);
     topo_key_binding(&b, o);
     map_put(s, &s->v.bindings, buf_slice(&b), o);
     buf_clear(&b);
@@ -300,7 +302,7 @@ void topo_state_free(struct topo_state *s)
 {
     struct topology *v = &s->v;
     struct pmap *owners[] = {&v->nodes,  &v->vhosts,   &v->users,  &v->permissions, &v->exchanges,
-                             &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules};
+                             &v->queues, &v->bindings, &v->topics, &v->configs,     &v->rules, &s->binding_counts};
     struct pmap *indexes[] = {&v->exchanges_by_id, &v->queues_by_id, &v->bindings_by_destination, &v->bindings_by_terms, &v->deleted_endpoints, &v->topics_by_id, &v->topics_by_number, &v->rules_by_user};
 
     for (size_t i = 0; i < ARRAY_LEN(owners); i++) {

@@ -21,6 +21,7 @@ struct topo_state {
     struct topology_change *changes; /* since topo_state_clear_changes; names are owned copies */
     size_t change_count, change_cap;
     struct buf usage; /* state_placement.c: what each partition holds; not stored */
+    struct pmap binding_counts; /* orphaned_bindings.c: owned counters by exchange id; not stored */
 };
 
 struct topo_result {

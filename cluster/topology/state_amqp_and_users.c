@@ -36,21 +36,6 @@ static bool gather_binding(const struct topo_binding *x, void *arg)
 
 static void remove_queue(struct topo_state *s, const struct topo_queue *q);
 
-static bool stop_at_first(const struct topo_binding *x, void *arg)
-{
-    (void)x;
-    *(bool *)arg = true;
-    return false;
-}
-
-static bool exchange_has_bindings(const struct topology *v, uint64_t id)
-{
-    bool found = false;
-
-    topo_match_all(v, id, stop_at_first, &found);
-    return found;
-}
-
 void topo_unlink_binding(struct topo_state *s, const struct topo_binding *x)
 {
     const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
@@ -68,29 +53,28 @@ void topo_unlink_binding(struct topo_state *s, const struct topo_binding *x)
 }
 
 /* Adds the source to `unused` if it is an auto-delete exchange with no other binding. */
-static void remove_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
+static void uncount_binding(struct topo_state *s, const struct topo_binding *x, struct gather *unused)
 {
-    const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
+    const struct topo_exchange *source;
 
-    topo_unlink_binding(s, x);
-    if (source != NULL && source->auto_delete && source->had_binding &&
-        !exchange_has_bindings(&s->v, source->id))
+    topo_count_binding(s, x, -1);
+    if (topo_exchange_has_bindings(s, x->source_id))
+        return;
+    source = topo_exchange_by_id(&s->v, x->source_id);
+    if (source != NULL && source->auto_delete && source->had_binding)
         (void)gather_one(source, unused);
 }
 
-/* Removes the gathered bindings of a deleted queue or exchange, and frees the list. Many become orphans, except
- * those of auto-delete exchanges: the search for a remaining binding would have to skip them again and again. */
+/* Removes the gathered bindings of a deleted queue or exchange, and frees the list. Many become orphans. */
 static void remove_bindings(struct topo_state *s, enum topo_binding_kind kind, uint64_t id,
                             struct gather *bindings, struct gather *unused)
 {
     enum { AT_ONCE_MAX = 8 };
 
     for (size_t i = 0; i < bindings->count; i++) {
-        const struct topo_binding *x = bindings->items[i];
-        const struct topo_exchange *source = topo_exchange_by_id(&s->v, x->source_id);
-
-        if (bindings->count <= AT_ONCE_MAX || (source != NULL && source->auto_delete))
-            remove_binding(s, x, unused);
+        uncount_binding(s, bindings->items[i], unused);
+        if (bindings->count <= AT_ONCE_MAX)
+            topo_unlink_binding(s, bindings->items[i]);
     }
     if (bindings->count > AT_ONCE_MAX)
         topo_orphan_bindings_of(s, kind, id);
@@ -552,7 +536,7 @@ int topo_apply_exchange_delete(struct topo_state *s, struct reader *r, struct to
     o = topo_exchange_find(&s->v, vhost, name);
     if (o == NULL)
         return ERR_NOT_FOUND;
-    if (if_unused && exchange_has_bindings(&s->v, o->id))
+    if (if_unused && topo_exchange_has_bindings(s, o->id))
         return ERR_IN_USE;
     remove_exchange(s, o);
     return 0;
@@ -657,7 +641,7 @@ static const struct topo_binding *find_binding(const struct topology *v, const s
     topo_key_binding(&b, x);
     found = pmap_get(&v->bindings, buf_slice(&b));
     buf_fini(&b);
-    return found;
+    return found != NULL && !topo_binding_is_orphaned(v, found) ? found : NULL;
 }
 
 int topo_apply_bind(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -698,8 +682,10 @@ int topo_apply_unbind(struct topo_state *s, struct reader *r, struct topo_result
     if (err < 0)
         return err;
     found = find_binding(&s->v, &x);
-    if (found != NULL)
-        remove_binding(s, found, &unused);
+    if (found == NULL)
+        return 0;
+    uncount_binding(s, found, &unused);
+    topo_unlink_binding(s, found);
     remove_exchanges(s, &unused);
     return 0;
 }

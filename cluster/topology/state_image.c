@@ -70,6 +70,7 @@ static void remove_old(struct topo_state *s, enum image_kind kind, struct slice 
             topo_unlink_queue(s, old);
         break;
     case IMAGE_BINDING:
+        topo_count_binding(s, old, -1);
         topo_unlink_binding(s, old);
         break;
     case IMAGE_TOPIC:

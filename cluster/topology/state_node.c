@@ -1,4 +1,5 @@
-/* Nodes: entering, states, leaving. What a node was to queues and partitions goes in the same entry as the change of its state, so that nobody ever sees one without the other (rule 18). */
+/* Nodes: entering, states, leaving. What a node was to queues and partitions goes in the same entry as the change of its state, so that nobody ever sees one without the other (rule 18).
+ * For very many exclusive queues, see abandoned_queues.h. */
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"

@@ -114,9 +114,11 @@ Test(orphaned_bindings, a_deletion_is_complete_before_its_bindings_are_freed)
     apply();
     cr_assert_null(topo_exchange_by_id(&late.v, unused));
     cr_assert_eq(prompt.v.bindings.count, 0);
-    cr_assert_eq(late.v.bindings.count, 26);
+    cr_assert_eq(late.v.bindings.count, 52);
+    topo_cmd_unbind(&command, &(struct topo_binding){unused, TOPO_TO_QUEUE, q, KEY, SLICE_NONE});
+    apply();
     assert_alike();
-    cr_assert(topo_free_orphans(&late, 20));
+    cr_assert(topo_free_orphans(&late, 46));
     cr_assert_eq(late.v.bindings.count, 6);
     cr_assert(topo_free_orphans(&late, 20));
     cr_assert_not(topo_free_orphans(&late, 20));
