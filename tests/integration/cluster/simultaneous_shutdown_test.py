@@ -14,7 +14,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from kafka_admin import delete_topic
 from kafka_cluster import KafkaCluster
 from local_cluster import healthy
-from node import eventually
+from node import eventually, stop_process
 from redis_failover_client import LEASE, Client
 from runner import LONG, run_tests, test
 from server_checks import CORRUPTION_ERRORS, expect_errors
@@ -124,12 +124,15 @@ def elected(member, instead_of):
 
 
 def begin_last(c, last):
-    """The others elect one of them before it is there."""
+    """The others elect one of them before it is there. That one waits only 2 s for a replica, and starting a
+    process can take longer, so it is started in advance and suspended."""
+    last.begin()
+    stop_process(last.pid)
     others = [m for m in c.members if m is not last]
     for m in others:
         m.begin()
     eventually(lambda: elected(others[0], c.members.index(last) + 1))
-    last.begin()
+    last.signal(signal.SIGCONT)
 
 
 def topic_comes_to_hold(c, values):
