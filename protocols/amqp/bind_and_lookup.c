@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/match.h"
+#include "cluster/topology/compare_and_set.h"
 #include "protocols/amqp/exchanges/event_exchange.h"
 #include "protocols/amqp/exchanges/recent_history.h"
 #include "protocols/amqp/exchanges/plugins.h"
@@ -71,6 +72,21 @@ int amqp_proposal_failed(struct amqp_channel *ch, int err)
                      err == ERR_TIMEOUT ? "the metadata store: %s"
                                         : "the metadata store refused the change: %s",
                      topology_answer_text(err));
+}
+
+bool amqp_take_awaited_deletion(struct amqp_channel *ch)
+{
+    struct amqp_wait *w = ch->session->wait;
+
+    if (w == NULL || !w->answered ||
+        topo_command_unguarded(buf_slice(&w->proposal.command)).data[0] != TOPO_CMD_QUEUE_DELETE)
+        return true;
+    w->answered = w->proposed = false;
+    /* The queue is gone, or has another leader now. */
+    if (w->proposal.err == 0 || w->proposal.err == ERR_NOT_FOUND || w->proposal.err == ERR_MISMATCH)
+        return true;
+    (void)amqp_proposal_failed(ch, w->proposal.err);
+    return false;
 }
 
 int amqp_refuse(struct amqp_channel *ch, struct buf *why)

@@ -8,7 +8,6 @@
 #include "protocols/amqp/content.h"
 #include "protocols/amqp/deliver.h"
 #include "protocols/amqp/channel_close.h"
-#include "protocols/amqp/queues.h"
 #include "protocols/amqp/remote.h"
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/tx.h"
@@ -232,21 +231,6 @@ int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id)
         topo_cmd_guard_leader(&w->proposal.command, v, q->partition, topology_node_id(s->front->o.topology));
     topo_cmd_queue_delete(&w->proposal.command, queue_id);
     return amqp_propose(s);
-}
-
-bool amqp_take_awaited_deletion(struct amqp_channel *ch)
-{
-    struct amqp_wait *w = ch->session->wait;
-
-    if (w == NULL || !w->answered ||
-        topo_command_unguarded(buf_slice(&w->proposal.command)).data[0] != TOPO_CMD_QUEUE_DELETE)
-        return true;
-    w->answered = w->proposed = false;
-    /* The queue is gone, or has another leader now. */
-    if (w->proposal.err == 0 || w->proposal.err == ERR_NOT_FOUND || w->proposal.err == ERR_MISMATCH)
-        return true;
-    (void)amqp_proposal_failed(ch, w->proposal.err);
-    return false;
 }
 
 /* Waiting for the last deletion suffices, since the others were proposed earlier. */

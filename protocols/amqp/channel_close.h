@@ -9,8 +9,6 @@ int amqp_channel_drain(struct amqp_channel *ch);
 /* Proposes the deletion of a queue that has ended by itself, in order to wait for it; returns AMQP_AGAIN. The
  * engine has proposed the same, and the second proposal is a no-op. */
 int amqp_await_deletion(struct amqp_session *s, uint64_t queue_id);
-/* For a handler that is repeated after amqp_await_deletion. Returns false if it has reported a failure. */
-bool amqp_take_awaited_deletion(struct amqp_channel *ch);
 /* Whether cancelling this consumer may auto-delete its remote queue, and the queue has a leader to wait
  * for. */
 bool amqp_may_end_remote_queue(const struct amqp_consumer *c);

@@ -19,6 +19,8 @@ int amqp_refuse(struct amqp_channel *ch, struct buf *why); /* 406 with these wor
 /* Before a new queue, exchange or binding is made. True: memory is spent, and the connection was told so. */
 bool amqp_refuse_new(struct amqp_channel *ch, const char *what);
 int amqp_proposal_failed(struct amqp_channel *ch, int err);
+/* For a handler that is repeated after amqp_await_deletion. Returns false if it has reported a failure. */
+bool amqp_take_awaited_deletion(struct amqp_channel *ch);
 /* Fails the channel because a queue's partition or log has failed, or the queue vanished. Returns 0. */
 int amqp_queue_unavailable(struct amqp_channel *ch, struct slice name, int err);
 /* Checks a declaration's arguments. False: the channel was failed (406). */
