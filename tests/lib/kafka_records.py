@@ -86,6 +86,9 @@ def on_disk(node, topic):
     for top, _, names in os.walk(node.data):
         if top.endswith("/topic/%s-0" % topic):
             for name in sorted(n for n in names if n.endswith(".log")):
-                with open(os.path.join(top, name), "rb") as f:
-                    out += [r[1:] for r in parse(f.read())[0]]
+                try:
+                    with open(os.path.join(top, name), "rb") as f:
+                        out += [r[1:] for r in parse(f.read())[0]]
+                except FileNotFoundError:  # compaction merged it into a file that may have been read already
+                    return on_disk(node, topic)
     return out

@@ -19,7 +19,7 @@ from typing import Any
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, publish_bytes, queue_led_by, roles
 from amqp_methods import bind, count, into, table
-from local_cluster import Cluster
+from local_cluster import SCALED_CONFIG, Cluster
 from management import Api
 from node import PATIENCE, UNREACHABLE, Node, eventually
 from rig import fault_cluster
@@ -298,7 +298,7 @@ def a_disk_budget_blocks_its_own_publishers_until_there_is_room() -> None:
 @test("slow", "faults")
 def held_messages_keep_no_segments_on_any_replica() -> None:
     """The backlog is acknowledged at the end, by a few bytes. One follower copies the compacted log."""
-    with formed() as cluster:
+    with formed(cluster_replica_lag_max=SCALED_CONFIG["cluster.replica_lag_max"]) as cluster:
         q, leader, (follower, late) = roles(cluster)
         c, held = amqp(leader), numbered(5, 8)
         c.declare(q)

@@ -772,7 +772,7 @@ def every_node_answers_for_the_cluster():
         assert elsewhere.get("/exchanges/%2F/amq.default")["message_stats"]["publish_in"] == 3
         eventually(lambda: "deliver_details" in api.get(path)["message_stats"], 70, every=0.2)
         eventually(lambda: "deliver_details" in api.get("/overview")["message_stats"], 70, every=0.2)
-        eventually(lambda: api.get("/health/checks/node-is-quorum-critical"))
+        eventually(lambda: api.ask("GET", "/health/checks/node-is-quorum-critical")[0] == 200)
         api("DELETE", "/connections/" + quote(api.get("/connections")[0]["name"]), status=204)
         try:
             client.step()

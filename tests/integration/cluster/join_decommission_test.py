@@ -11,7 +11,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from corruption import cut_power
-from local_cluster import FORMING
+from local_cluster import FORMING, SCALED_CONFIG
 from node import BUILD, UNREACHABLE, eventually
 from reassignment_fixture import CONFIG, PARTITIONS, assert_kept, ended, fill, ids, join, loaded, seeding
 from rig import fault_cluster
@@ -67,7 +67,7 @@ def bytes_on_disk(node):
 
 @test("slow", "faults")
 def nodes_join_are_replaced_and_leave_and_no_request_fails():
-    with formed(3) as c:
+    with formed(3, **SCALED_CONFIG) as c:
         first, old, third = c.nodes.values()
         assert "too few are left" in refusal(first, "cluster", "decommission", 1)
         assert "cannot replace itself" in refusal(first, "cluster", "replace", 1, 1)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, gomsgctl
-from local_cluster import Cluster, healthy_member
+from local_cluster import SCALED_TIMERS, Cluster, healthy_member
 from node import eventually
 from runner import run_tests, test
 from sasl_clients import SaslKafka
@@ -236,7 +236,7 @@ def restart_each(c, writer, change):
 
 @test("slow", "faults")
 def a_cluster_gets_users_and_tls_without_a_failed_request():
-    with Authority() as ca, Cluster(3, "--kv.ack=quorum") as c:
+    with Authority() as ca, Cluster(3, "--kv.ack=quorum", *SCALED_TIMERS) as c:
         first = c.members[0]
         healthy_member(first)
         assert Kafka(first.ports["kafka"]).create_topic("t", 1, 3) == 0

@@ -38,7 +38,7 @@ def a_node_is_needed_for_its_vote():
 def the_last_node_does_not_say_that_all_is_well():
     with formed(cluster_total_partitions=3) as cluster:
         first, *others = cluster.living()
-        eventually(lambda: api_of(first).get(CRITICAL))
+        eventually(lambda: api_of(first).ask("GET", CRITICAL)[0] == 200)
         amqp(first).declare("q")
         for node in others:
             node.kill()
