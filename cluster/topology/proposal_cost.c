@@ -3,6 +3,9 @@
 #include "cluster/topology/private.h"
 
 enum { BYTES_PER_UNIT = 4096, SMALL_LIBRARY_BYTES = 64 };
+/* A lease is renewed only when the earlier entries are applied. A topic's entry takes several times as long
+ * as a queue in a batch, and a single request can fill the window with them. */
+enum { TOPIC_SURCHARGE = 7 };
 
 /* Failovers or paused clients wait for these, and clients cannot multiply them. */
 static bool is_urgent(enum topo_command command)
@@ -35,7 +38,9 @@ uint32_t proposal_cost(const struct topology_proposal *p)
 {
     struct slice command = buf_slice(&p->command);
 
-    return p->only_term != 0 || p->until_us != 0 || is_urgent(type_of(command)) ? 0 : command_cost(command);
+    if (p->only_term != 0 || p->until_us != 0 || is_urgent(type_of(command)))
+        return 0;
+    return command_cost(command) + (proposal_class(p) == PROPOSAL_TOPIC ? TOPIC_SURCHARGE : 0);
 }
 
 enum proposal_class proposal_class(const struct topology_proposal *p)
