@@ -19,8 +19,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
-/* Elapsed time counts as work too, so a turn on a slow or shared core applies entries for at most 10 ms. */
-enum { APPLY_WORK_PER_TURN = 256, US_PER_WORK = 40 };
+enum { APPLY_WORK_PER_TURN = 256 }; /* up to 10 ms of CPU time among 100,000 objects */
 
 void host_fail(struct topology_store *t, int err, const char *what)
 {
@@ -184,7 +183,6 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
     size_t changes = t->state.change_count, retired = t->state.retired.count;
     struct topo_result result = {0};
     uint64_t process = 0, seq = 0;
-    uint64_t began_us;
     int err;
 
     if (data.len >= ENVELOPE_SIZE && data.data[0] == ENVELOPE) {
@@ -193,9 +191,7 @@ static void apply_command(struct topology_store *t, uint64_t index, struct slice
         data = slice_of(data.data + ENVELOPE_SIZE, data.len - ENVELOPE_SIZE);
     }
     topo_defaults_set_self(&t->state, t->identity.node_id);
-    began_us = clock_mono_us();
     err = topo_state_apply(&t->state, data, &result);
-    t->apply_work += (clock_mono_us() - began_us) / US_PER_WORK;
     t->apply_work += MAX_OF((size_t)command_cost(data), t->state.retired.count - retired);
     t->starts_changed |= data.len != 0 && (data.data[0] == TOPO_CMD_NODE_ENTER || data.data[0] == TOPO_CMD_NODE_REGISTER);
     if (err == ERR_CORRUPT) {
