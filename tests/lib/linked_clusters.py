@@ -77,9 +77,10 @@ def regions(source_nodes, standby_nodes, config=None):
 
 
 def await_key(region, key, value):
-    """Each node answers LOADING until it has applied the first recovery point."""
+    """Each node answers LOADING until it has applied the first recovery point. If that changes its Redis mode, it
+    closes its connections."""
     for node in region.members:
-        eventually(lambda node=node: node.resp().pipeline([["GET", key]]) == [value])
+        eventually(lambda node=node: node.resp().pipeline([["GET", key]]) == [value], retry=(EOFError, ConnectionError))
 
 
 def publish(region, queue, bodies):
