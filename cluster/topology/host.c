@@ -19,7 +19,7 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_private.h"
 
-enum { APPLY_WORK_PER_TURN = 256 }; /* up to 10 ms of CPU time among 100,000 objects */
+enum { APPLY_WORK_PER_TURN = 256 };
 
 void host_fail(struct topology_store *t, int err, const char *what)
 {
