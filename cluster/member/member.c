@@ -81,7 +81,9 @@ static void granted(struct member *m, uint64_t sent_us, uint64_t index)
     if (!is_healthy(m) || m->alone) /* alone since it was asked for: the lease is for ever */
         return;
     if (m->grant_count == HEARTBEATS_MAX) {
-        memmove(m->grants, m->grants + 1, (HEARTBEATS_MAX - 1) * sizeof(m->grants[0]));
+        /* The oldest takes effect next, so the newest is replaced unless the oldest has expired. */
+        if (m->grants[0].sent_us + m->timing.lease_ms * 1000ull <= clock_boot_us())
+            memmove(m->grants, m->grants + 1, (HEARTBEATS_MAX - 1) * sizeof(m->grants[0]));
         m->grant_count--;
     }
     m->grants[m->grant_count++] = (struct grant){sent_us, index};

@@ -109,6 +109,21 @@ static void tell_timing(void *arg, struct member_timing *ret)
     *ret = timing;
 }
 
+Test(lease, a_node_that_applies_many_heartbeats_late_renews_a_long_one, .init = follower, .fini = end)
+{
+    m->o.timing_now = tell_timing;
+    timing = (struct member_timing){.lease_ms = 600000};
+    member_topology_changed(m);
+    for (unsigned i = 1; i <= 2 * HEARTBEATS_MAX; i++) {
+        beat();
+        answer_beat(0, true, world.s.v.index + i);
+    }
+    cr_assert_eq(around.lease_until_us, 0);
+    world.s.v.index++;
+    member_topology_changed(m);
+    cr_assert_gt(around.lease_until_us, clock_boot_us());
+}
+
 Test(lease, a_shorter_one_is_reckoned_with_when_no_longer_one_can_run, .init = follower, .fini = end)
 {
     uint64_t sent;
