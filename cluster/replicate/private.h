@@ -174,7 +174,7 @@ struct rpos {
     int64_t fsync_to, fsync_to_sent; /* the offset that it is asked to fsync */
     int64_t ask_end;
     int32_t ask_epoch;
-    int64_t prev_end;   /* the leader's end at the previous fetch (R21) */
+    int64_t prev_end;   /* the follower's target: the leader's end at prev_us (R21) */
     uint64_t prev_us, caught_us;
     uint64_t served_us;  /* when it last had its turn in an answer */
     uint32_t sent_bytes; /* of the data in flight */

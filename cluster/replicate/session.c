@@ -239,6 +239,19 @@ uint64_t session_busy_until(const struct rpos *pos)
     return list_linked(&pos->ready) ? s->paced_us : MIN_OF(s->paced_us, pos->served_us);
 }
 
+/* R21. A target stays until it is reached: under steady load, a follower may always be several fetches behind. */
+static void update_caught_up_time(struct rpos *pos, int64_t leader_end, uint64_t now)
+{
+    if (pos->end >= leader_end)
+        pos->caught_us = now;
+    else if (pos->end >= pos->prev_end)
+        pos->caught_us = MAX_OF(pos->caught_us, pos->prev_us);
+    else
+        return;
+    pos->prev_end = leader_end;
+    pos->prev_us = now;
+}
+
 static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const struct fetch_position *p)
 {
     uint64_t now = replication_now_us();
@@ -263,13 +276,7 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
             pos->piece_end = 0;
         pos->known = true;
         pos->end = p->end;
-        /* R21 */
-        if (p->end >= leo)
-            pos->caught_us = now;
-        else if (pos->prev_us != 0 && p->end >= pos->prev_end)
-            pos->caught_us = MAX_OF(pos->caught_us, pos->prev_us);
-        pos->prev_end = leo;
-        pos->prev_us = now;
+        update_caught_up_time(pos, leo, now);
     }
 }
 

@@ -571,6 +571,34 @@ Test(session, who_is_about_to_join_is_waited_for)
     end(&f);
 }
 
+static bool has_caught_up_since(const struct speaker *f, uint64_t since_us)
+{
+    struct replica_info replicas[2];
+
+    cr_assert_eq(replication_replicas(s.node[f->leader].r, 0, replicas, 2), 2);
+    return clock_mono_us() - replicas[replicas[1].node_id == f->node].lag_ms * 1000 >= since_us;
+}
+
+/* R21 */
+Test(session, a_constant_backlog_does_not_make_the_lag_grow)
+{
+    enum { BACKLOG = 4 };
+    struct speaker f;
+    uint64_t since_us;
+    int64_t upto = 0;
+
+    begin(&f);
+    for (int i = 0; i < BACKLOG; i++)
+        upto = write_one(&f);
+    tell(&f, 0, epoch_of(&f), upto - BACKLOG, epoch_of(&f), 0);
+    since_us = clock_mono_us() + 200000;
+    cr_assert(SIM_WAIT(clock_mono_us() > since_us));
+    for (int i = 0; i < 3 * BACKLOG; i++)
+        tell(&f, f.session, -1, write_one(&f) - BACKLOG, epoch_of(&f), 0);
+    cr_assert(SIM_WAIT(has_caught_up_since(&f, since_us)));
+    end(&f);
+}
+
 /* Its disk is full, say: it opens a snapshot, cannot take it, and comes again. Others have to get theirs meanwhile. */
 Test(session, who_opens_snapshots_again_and_again_has_one)
 {
