@@ -9,6 +9,7 @@
 #include "base/thread.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "log/replication_window.h"
 
 uint64_t replication_now_us(void)
 {
@@ -198,13 +199,15 @@ static void run_turn_end(struct worker *w, struct worker_hook *h)
 
 void shard_set_timing(struct repl_shard *r, uint32_t lease_ms, uint32_t replica_lag_max_ms)
 {
-    uint64_t lease_us = (uint64_t)(lease_ms == 0 ? 1000 : lease_ms) * 1200; /* clocks may differ in rate by a fifth (rule 20) */
+    uint32_t effective_ms = lease_ms == 0 ? 1000 : lease_ms;
+    uint64_t lease_us = (uint64_t)effective_ms * 1200; /* clocks may differ in rate by a fifth (rule 20) */
     uint64_t was_us = ALOADX(&r->lease_us);
 
     if (lease_us < was_us) /* who leads may have one from before */
         ASTOREX(&r->longer_until_us, MAX_OF(ALOADX(&r->longer_until_us), replication_now_us() + was_us));
     ASTORE(&r->lease_us, lease_us);
     ASTOREX(&r->o.replica_lag_max_ms, replica_lag_max_ms);
+    replication_window_set_stall(effective_ms / 2);
 }
 
 struct repl_shard *shard_new(struct replication *all, unsigned index)

@@ -7,7 +7,6 @@
 enum {
     WINDOW_BYTES = 4 << 20,
     APPEND_BYTES = 1024, /* added for each append, which costs a follower a system call */
-    STALL_US = 500000,
     POLL_MS = 50,
 };
 
@@ -21,6 +20,13 @@ struct window_marker {
     uint64_t progress_us; /* when `committed` was last seen to change */
 };
 
+static _Atomic uint32_t stall_ms = 500;
+
+void replication_window_set_stall(uint32_t ms)
+{
+    stall_ms = ms;
+}
+
 static bool is_stalled(struct window_marker *m)
 {
     uint64_t now_us = worker_now_us(m->commit.worker);
@@ -30,7 +36,7 @@ static bool is_stalled(struct window_marker *m)
         m->committed = committed;
         m->progress_us = now_us;
     }
-    return now_us > m->progress_us + STALL_US;
+    return now_us > m->progress_us + stall_ms * UINT64_C(1000);
 }
 
 static void resume(struct window_marker *m)

@@ -5,12 +5,13 @@
  * one marker stands for all the logs of a writer. A marker whose log commits nothing delays nobody for long,
  * because a dead replica must not block writes at ack level leader.
  *
- * All functions run on the writer's worker. */
+ * Functions that take a window run on the writer's worker. */
 #ifndef GM_LOG_REPLICATION_WINDOW_H
 #define GM_LOG_REPLICATION_WINDOW_H
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct conn;
 struct log;
@@ -22,6 +23,8 @@ struct replication_window {
     struct window_marker *marker; /* owned; NULL: committed */
 };
 
+/* How long writers wait for a log that commits nothing. Any thread. */
+void replication_window_set_stall(uint32_t ms);
 /* Counts an append to `l`. True: the writer should wait. */
 bool replication_window_add(struct replication_window *w, struct worker *worker, struct log *l, size_t bytes);
 /* The same for a client, whose input is paused while it should wait. True: a pause has begun. */
