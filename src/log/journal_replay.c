@@ -130,12 +130,27 @@ static int replay_records(struct log_store *s, struct slice file)
     return err == 0 && corrupt ? ERR_CORRUPT : err;
 }
 
+/* After a kill, the last record may be only in the page cache. If power failed during its replay, the sync
+ * marks could reach the disk without the data, and no record would be left to repair that. */
+static int flush_journal(struct log_store *s, const char *name)
+{
+    struct sync_set file = {0};
+    int err;
+
+    sync_set_add(&file, name);
+    err = sync_set_flush(&file, s->dirfd);
+    sync_set_fini(&file);
+    return err;
+}
+
 static int replay_file(struct log_store *s, const char *name)
 {
     char *path = mem_printf("%s/%s", s->data_dir, name);
     struct buf file = {0};
     int err = file_read(path, FILE_BYTES_MAX, &file);
 
+    if (err == 0)
+        err = flush_journal(s, name);
     if (err == 0)
         err = replay_records(s, buf_slice(&file));
     else if (err == ERR_NOT_FOUND)

@@ -486,9 +486,9 @@ Test(journal_order, the_files_are_flushed_if_the_journal_was_deleted)
     expect_flushes("");
 }
 
-Test(journal_order, replayed_writes_are_flushed_before_anything_else)
+Test(journal_order, a_start_flushes_the_journal_and_then_its_replayed_writes)
 {
-    static const char expected[] = "segment ledger ";
+    static const char expected[] = "journal segment ledger ";
     struct rig r;
 
     lose_page_cache(&r);
