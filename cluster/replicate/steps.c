@@ -14,6 +14,7 @@
 #include "cluster/topology/partition.h"
 #include "stream/follower_state.h"
 #include "log/backup_pin.h"
+#include "partition/former_lease.h"
 
 static enum partition_role wanted(const struct repl_shard *r, const struct part_record *rec)
 {
@@ -279,12 +280,20 @@ static int open_leader(struct rpart *part)
     return 0;
 }
 
+static uint64_t former_lease_end(const struct rpart *part)
+{
+    uint64_t end_us = replication_now_us() + ALOAD(&part->r->lease_us);
+
+    return part->target.lease_may_run ? MAX_OF(end_us, ALOADX(&part->r->longer_until_us)) : 0;
+}
+
 void step_run(struct rpart *part)
 {
     enum partition_role want = wanted(part->r, &part->target);
     struct partition *p = part->p;
 
     part->was_none = part->role == PARTITION_NONE;
+    partition_set_former_lease_end(p, former_lease_end(part));
     if (want == PARTITION_LEADER && part->target.link_role != LINK_SOURCE)
         want = PARTITION_FOLLOWER; /* to the engines */
     if (want == PARTITION_LEADER) {
@@ -353,16 +362,12 @@ static void begin_leading_standby(struct rpart *part)
 
 static void begin_leading(struct rpart *part)
 {
-    struct repl_shard *r = part->r;
-
-    CHECK(part->target.leader == r->node_id && partition_epoch(part->p) >= part->epoch);
+    CHECK(part->target.leader == part->r->node_id && partition_epoch(part->p) >= part->epoch);
     /* Nothing is left of an earlier leadership. */
     CHECK(part->followers == NULL && part->handover == NULL && part->proposal == NULL && part->pending == 0);
     followers_set(part);
     part->took_part = true;
-    part->hold_until_us = part->target.lease_may_run ? replication_now_us() + ALOAD(&r->lease_us) : 0;
-    if (part->target.lease_may_run)
-        part->hold_until_us = MAX_OF(part->hold_until_us, ALOADX(&r->longer_until_us));
+    part->hold_until_us = partition_former_lease_end(part->p);
     insync_note_record(part);
     diag_info("leads", "partition=%u epoch=%d end=%lld hw=%lld replicas=%u", part->index, part->epoch,
               (long long)log_end(part->main->log), (long long)log_hw(part->main->log), part->rec.count);

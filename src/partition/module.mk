@@ -7,4 +7,4 @@ libpartition_a_SOURCES = \
 	%D%/queues.c %D%/queues.h %D%/recover.c %D%/replay.c %D%/replay.h %D%/role.c %D%/set.c %D%/snapshots.c %D%/backup_pause.c %D%/backup_pause.h %D%/snapshot_triggers.c %D%/change_hook.h
 libpartition_a_SOURCES += \
 	%D%/standby.h
-libpartition_a_SOURCES += %D%/erase.h
+libpartition_a_SOURCES += %D%/erase.h %D%/former_lease.h

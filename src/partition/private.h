@@ -119,6 +119,7 @@ struct partition {
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
+    uint64_t former_lease_end_us; /* atomic */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */

@@ -3,6 +3,7 @@
  * Roles are stepped by cluster/replicate, one step at a time a partition, on a background thread under the partition's lock; who enters looks at role and lease with one branch on a node alone. */
 #include "base/clock.h"
 #include "kv/snapshot.h"
+#include "partition/former_lease.h"
 #include "partition/private.h"
 #include "partition/standby.h"
 
@@ -53,6 +54,16 @@ int32_t partition_lossy_epoch(const struct partition *p)
 void partition_set_lossy_epoch(struct partition *p, int32_t epoch)
 {
     ASTORE(&p->lossy_epoch, epoch);
+}
+
+void partition_set_former_lease_end(struct partition *p, uint64_t end_us)
+{
+    ASTORE(&p->former_lease_end_us, end_us);
+}
+
+uint64_t partition_former_lease_end(const struct partition *p)
+{
+    return ALOAD(&p->former_lease_end_us);
 }
 
 bool partition_in_transit(const struct partition *p)

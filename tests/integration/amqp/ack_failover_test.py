@@ -1,6 +1,7 @@
 """What AMQP clients settle in a cluster. A synchronous reply vouches for the acknowledgements before
 it, or the connection ends (rule 8, acks). A transaction does what was asked or ends the channel,
 and never takes a message away without what was to follow from it."""
+import contextlib
 import glob
 import os
 import site
@@ -294,6 +295,26 @@ def what_was_given_back_is_given_back_once_though_the_answer_is_lost() -> None:
         assert idle(c, 0.5), "it came a third time, though it is held"
         c.ack(tag)
         assert c.delivery()[2] != b"0"
+
+
+@test("slow", "faults")
+def a_new_leader_delivers_nothing_while_the_former_lease_may_be_valid() -> None:
+    with formed(cluster_lease="60s", cluster_failure_timeout="120s") as cluster:
+        gateway, leader = cluster.nodes[1], cluster.nodes[2]
+        queue = queue_led_by(cluster, leader, "held")
+        filled(amqp(gateway), queue, 2)
+        c = amqp(gateway)
+        c.ack(c.get(queue)[0])  # the reservation is committed, so the next delivery needs no commit
+        c.sync()
+        time.sleep(0.5)  # the followers learn the high watermark
+        leader.kill()
+        eventually(lambda: " is fenced" in gateway.log())
+        c = amqp(gateway)
+        c.sock.settimeout(1.5)
+        with contextlib.suppress(TimeoutError):
+            raise AssertionError(f"basic.get did not wait: {c.get(queue)}")
+        for node in cluster.living():
+            node.kill()  # a shutdown would wait for the lease
 
 
 run_tests()
