@@ -1,11 +1,14 @@
 #include "cluster/topology/abandoned_queues.h"
 
+#include "base/clock.h"
+#include "base/diag.h"
+#include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/private.h"
 #include "cluster/topology/state_private.h"
 
-enum { QUEUES_PER_STEP = 256, VISITS_PER_STEP = 4096 };
+enum { QUEUES_PER_STEP = 256, VISITS_PER_STEP = 4096, RETRY_US = 100000, RETRY_MAX_US = 2000000 };
 
 static bool take_first(struct slice name, void *setting, void *arg)
 {
@@ -67,12 +70,18 @@ struct sweep_step {
 static void step_done(struct topology_proposal *p)
 {
     struct sweep_step *step = CONTAINER_OF(p, struct sweep_step, proposal);
+    struct abandoned_sweep *sweep = &step->store->abandoned;
 
-    step->store->abandoned.proposing = false;
-    if (p->err == 0)
+    sweep->proposing = false;
+    if (p->err == 0) {
+        backoff_reset(&sweep->retry);
         abandoned_sweep_continue(step->store);
-    else
-        step->store->abandoned.next_id = 0; /* the next tick starts again */
+    } else {
+        DIAG_EVERY(DIAG_WARN, "a node's abandoned exclusive queues cannot be deleted yet",
+                   "node=%u err=\"%s\"", sweep->node, err_text(p->err));
+        sweep->next_id = 0;
+        sweep->retry_us = clock_mono_us() + backoff_next_us(&sweep->retry, RETRY_US, RETRY_MAX_US);
+    }
     buf_fini(&p->command);
     mem_free(step);
 }
@@ -83,6 +92,7 @@ void abandoned_sweep_continue(struct topology_store *t)
     struct sweep_step *step;
 
     if (!t->leading || t->left || t->failed < 0 || t->abandoned.proposing ||
+        clock_mono_us() < t->abandoned.retry_us ||
         !abandoned_sweep_next(&t->abandoned, &t->state.v, &command))
         return;
     step = mem_alloc(sizeof(*step));

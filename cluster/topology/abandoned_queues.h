@@ -9,6 +9,7 @@
 #ifndef GM_CLUSTER_ABANDONED_QUEUES_H
 #define GM_CLUSTER_ABANDONED_QUEUES_H
 
+#include "base/backoff.h"
 #include "cluster/topology/state.h"
 
 #define ABANDONED_QUEUES_AT_ONCE 1024u
@@ -19,6 +20,8 @@ struct abandoned_sweep {
     uint32_t node;
     uint64_t next_id, end_id;
     bool proposing;
+    struct backoff retry;
+    uint64_t retry_us;
 };
 
 /* Writes the next command and returns true, unless nothing is left. Start again if the command fails. */
