@@ -6,7 +6,7 @@
  *
  *     leader     queue_table_options.ask_claims -> one query per partition and loop iteration
  *                -> QUEUE_CLAIMS to every unfenced node, including this one
- *                -> all have replied, and the former leader's lease has ended -> queue_claims_told
+ *                -> all have replied -> queue_claims_told
  *     gateway    each worker adopts the deliveries from when this node was the leader, and replies
  *                once all its attachments for these queues point to the requesting node
  *
@@ -24,7 +24,6 @@
 #include "base/mem.h"
 #include "base/vec.h"
 #include "cluster/rpc/broadcast.h"
-#include "partition/former_lease.h"
 #include "protocols/amqp/auto_delete_handoff.h"
 #include "protocols/amqp/remote_private.h"
 #include "queue/auto_delete_grace_period.h"
@@ -51,7 +50,6 @@ struct query {
     struct broadcast broadcast;
     uint64_t until_us; /* 0: not sent yet */
     struct bg_job job; /* notifies the queues */
-    struct io_timer lease_timer;
     bool reporting;
     bool lacks; /* a silent, fenced node has not replied */
 };
@@ -112,30 +110,16 @@ static bool find_absent(const struct topo_node *n, void *found)
     return true;
 }
 
-/* While its lease runs, the former leader may deliver the same messages, and as first deliveries. */
-static void notify_after_lease(struct worker *w, struct io_timer *timer)
+static void all_reported(struct broadcast *b)
 {
-    struct query *c = CONTAINER_OF(timer, struct query, lease_timer);
-    const struct partition *p = partitions_get(c->claims->front->o.partitions, c->partition);
-    uint64_t end_us = partition_former_lease_end(p), now_us = clock_mono_us();
+    struct query *c = CONTAINER_OF(b, struct query, broadcast);
 
-    if (now_us < end_us) {
-        io_timer_start(w, timer, (uint32_t)((end_us - now_us) / 1000 + 1), 0);
-        return;
-    }
     c->reporting = true;
     topo_each_node(topology_view(c->claims->front->o.topology), find_absent, &c->lacks);
     c->job.run = notify_queues;
     c->job.done = on_notified;
     c->job.reply_to = c->claims->front->o.data;
     bg_submit(c->claims->front->o.workers, BG_FREE, &c->job);
-}
-
-static void all_reported(struct broadcast *b)
-{
-    struct query *c = CONTAINER_OF(b, struct query, broadcast);
-
-    notify_after_lease(c->claims->front->o.data, &c->lease_timer);
 }
 
 /* A node that has just started has no clients yet, and its earlier deliveries are forfeited. */
@@ -214,7 +198,6 @@ static void on_query_mail(struct worker *w, struct mail *m)
             c = mem_zalloc(sizeof(*c));
             c->claims = claims;
             c->partition = a->partition;
-            io_timer_init(&c->lease_timer, notify_after_lease);
             list_push_back(&claims->queries, &c->node);
         }
         VEC_RESERVE(c->queues, c->queue_count, c->queue_cap, 4);
@@ -438,7 +421,6 @@ void amqp_claims_stop(struct amqp_claims *claims)
         struct query *c = LIST_ENTRY(at, struct query, node);
 
         broadcast_cancel(&c->broadcast);
-        io_timer_stop(claims->front->o.data, &c->lease_timer);
         if (!c->reporting)
             query_free(c);
     }

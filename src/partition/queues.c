@@ -5,8 +5,10 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/former_lease.h"
 #include "partition/private.h"
 #include "queue/auto_delete_grace_period.h"
+#include "queue/former_leader.h"
 
 struct background {
     struct bg_job bg;
@@ -73,6 +75,11 @@ static void tick_sooner(void *arg, int64_t at_ms)
 static int32_t epoch(void *arg)
 {
     return partition_epoch(((struct partition_queues *)arg)->partition);
+}
+
+static bool former_leader_may_serve(void *arg)
+{
+    return clock_mono_us() < partition_former_lease_end(((struct partition_queues *)arg)->partition);
 }
 
 /* ---- high watermarks ----------------------------------------------------------------------------- */
@@ -151,6 +158,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
     pq->claims = options->queue_claims;
     atomic_init(&pq->busy, 0);
     pq->table = queue_table_new(&o);
+    queue_table_set_former_leader(pq->table, former_leader_may_serve);
 }
 
 bool partition_queues_tick(struct partition_queues *pq, int64_t now_ms)

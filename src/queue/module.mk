@@ -6,3 +6,4 @@ libqueue_a_SOURCES = %D%/compact.c %D%/deduplication.c %D%/compact_delayed.c %D%
 	%D%/dead_letter_target_dedup.c %D%/recover.c %D%/priority.c %D%/reconfigure.c %D%/delivery_count.c %D%/settle.c %D%/table.c %D%/take.c %D%/timer_heap.c %D%/timer_heap.h
 libqueue_a_SOURCES += %D%/demand.h %D%/replica_size.h
 libqueue_a_SOURCES += %D%/erase.h
+libqueue_a_SOURCES += %D%/former_leader.h

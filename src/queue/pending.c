@@ -149,7 +149,7 @@ static void take_back(struct queue *q, struct queue_pending *p)
     }
     p->range_count = kept;
     if (p->reserved) {
-        q->reserve_logged = q->reserve_committed;
+        q->reserve_logged = MAX_OF(q->reserve_committed, q->redeliver_below);
         q->reserve_end = 0;
         p->reserved = false;
     }
@@ -290,10 +290,10 @@ void queue_reserve(struct queue *q)
     struct queue_pending *p;
 
     if (!q->on_disk || q->failed != 0 || q->reserve_end != 0 ||
-        q->head + q->reserve_ahead / 2 < q->reserve_logged)
+        q->head + q->reserve_ahead / 2 < q->reserve_committed)
         return;
     p = queue_pending_open(q);
     if (p->reserved)
         return;
-    log_reservation(q, q->head + q->reserve_ahead);
+    log_reservation(q, MAX_OF(q->head + q->reserve_ahead, q->reserve_logged));
 }

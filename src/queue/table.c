@@ -1,5 +1,6 @@
 /* The table: queues by id, what is dirty, what is timed. */
 #include "queue/feature_state_checkpoint.h"
+#include "queue/former_leader.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -487,10 +488,17 @@ struct queue *queue_new(struct queue_table *t, const struct queue_spec *spec)
     return q;
 }
 
+void queue_table_set_former_leader(struct queue_table *t, bool (*may_serve)(void *arg))
+{
+    t->former_leader_may_serve = may_serve;
+}
+
 void queue_enter(struct queue_table *t, struct queue *q)
 {
     if (!q->on_disk)
         q->reserve_committed = INT64_MAX;
+    else if (t->former_leader_may_serve != NULL && t->former_leader_may_serve(t->options.arg))
+        q->reserve_end = 0; /* the inherited reservation never counts as committed */
     if (!q->spec.exclusive && t->options.epoch != NULL)
         t->led_epoch = t->options.epoch(t->options.arg);
     q->unused_since = t->now_ms;

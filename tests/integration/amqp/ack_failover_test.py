@@ -310,6 +310,7 @@ def a_new_leader_delivers_nothing_while_the_former_lease_may_be_valid() -> None:
         leader.kill()
         eventually(lambda: " is fenced" in gateway.log())
         c = amqp(gateway)
+        assert c.declare(queue, passive=True)[1] == 1, "only deliveries wait"
         c.sock.settimeout(1.5)
         with contextlib.suppress(TimeoutError):
             raise AssertionError(f"basic.get did not wait: {c.get(queue)}")
