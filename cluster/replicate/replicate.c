@@ -207,7 +207,7 @@ void shard_set_timing(struct repl_shard *r, uint32_t lease_ms, uint32_t replica_
         ASTOREX(&r->longer_until_us, MAX_OF(ALOADX(&r->longer_until_us), replication_now_us() + was_us));
     ASTORE(&r->lease_us, lease_us);
     ASTOREX(&r->o.replica_lag_max_ms, replica_lag_max_ms);
-    replication_window_set_stall(effective_ms / 2);
+    replication_window_set_stall(MAX_OF(effective_ms, 1000u) / 2);
 }
 
 struct repl_shard *shard_new(struct replication *all, unsigned index)
