@@ -121,8 +121,10 @@ def may_start(job: Job, running: Sequence[Run], compiling: bool, limit: int) -> 
 def start_compiler(build: Path, log: Path) -> subprocess.Popen[bytes]:
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("wb") as output:
-        command = ["make", "-C", str(build), "-s", "-k", f"-j{CORES}", "test-programs"]
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        make = ["make", "-C", str(build), "-s", "-k", f"-j{CORES}"]
+        # Python tests start these while the rest compiles. The second run reports any error.
+        subprocess.run([*make, "gomsgd", "gomsgctl"], stdout=output, stderr=output, check=False)
+        return subprocess.Popen([*make, "test-programs"], stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
 
 def run_all(runs: Sequence[Run], build: Path, results: Path, limit: int) -> None:
