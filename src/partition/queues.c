@@ -77,9 +77,11 @@ static int32_t epoch(void *arg)
     return partition_epoch(((struct partition_queues *)arg)->partition);
 }
 
-static bool former_leader_may_serve(void *arg)
+static int64_t former_lease_ms(void *arg)
 {
-    return clock_mono_us() < partition_former_lease_end(((struct partition_queues *)arg)->partition);
+    uint64_t end_us = partition_former_lease_end(((struct partition_queues *)arg)->partition), now_us = clock_mono_us();
+
+    return now_us < end_us ? (int64_t)((end_us - now_us) / 1000) + 1 : 0;
 }
 
 /* ---- high watermarks ----------------------------------------------------------------------------- */
@@ -158,7 +160,7 @@ void partition_queues_init(struct partition_queues *pq, struct partition *p,
     pq->claims = options->queue_claims;
     atomic_init(&pq->busy, 0);
     pq->table = queue_table_new(&o);
-    queue_table_set_former_leader(pq->table, former_leader_may_serve);
+    queue_table_set_former_leader(pq->table, former_lease_ms);
 }
 
 bool partition_queues_tick(struct partition_queues *pq, int64_t now_ms)

@@ -221,7 +221,7 @@ struct queue_table {
     _Atomic int64_t next_tick;
     queue_handoff_fn *handoff;       /* NULL: there is no other leader */
     void *handoff_arg;               /* borrowed */
-    bool (*former_leader_may_serve)(void *arg); /* may be NULL */
+    int64_t (*former_lease_ms)(void *arg); /* may be NULL */
     int32_t led_epoch;               /* in which its queues were opened */
     _Atomic uint32_t spared_until_s; /* no later than that of any queue; 0: none is spared */
     struct mutex hw_mutex; /* behind a log's own locks; a leaf */

@@ -488,20 +488,22 @@ struct queue *queue_new(struct queue_table *t, const struct queue_spec *spec)
     return q;
 }
 
-void queue_table_set_former_leader(struct queue_table *t, bool (*may_serve)(void *arg))
+void queue_table_set_former_leader(struct queue_table *t, int64_t (*lease_left_ms)(void *arg))
 {
-    t->former_leader_may_serve = may_serve;
+    t->former_lease_ms = lease_left_ms;
 }
 
 void queue_enter(struct queue_table *t, struct queue *q)
 {
+    int64_t lease_ms = q->on_disk && t->former_lease_ms != NULL ? t->former_lease_ms(t->options.arg) : 0;
+
     if (!q->on_disk)
         q->reserve_committed = INT64_MAX;
-    else if (t->former_leader_may_serve != NULL && t->former_leader_may_serve(t->options.arg))
+    if (lease_ms > 0)
         q->reserve_end = 0; /* the inherited reservation never counts as committed */
     if (!q->spec.exclusive && t->options.epoch != NULL)
         t->led_epoch = t->options.epoch(t->options.arg);
-    q->unused_since = t->now_ms;
+    q->unused_since = t->now_ms + lease_ms;
     log_set_hw_watch(q->log, &q->hw_watch);
     insert(t, q);
     if (q->spec.expires_ms >= 0)
@@ -574,7 +576,7 @@ void queue_touch(struct queue *q, int64_t now_ms)
         q->had_consumer = false;
     q->use = QUEUE_TOUCHED;
     if (q->consumer_count == 0)
-        q->unused_since = q->table->now_ms;
+        q->unused_since = MAX_OF(q->unused_since, q->table->now_ms);
 }
 
 void queue_info(const struct queue *q, struct queue_info *ret)

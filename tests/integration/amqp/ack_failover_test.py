@@ -12,6 +12,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, node_id, queue_led_by
 from corruption import synced
+from harness_settings import PATIENCE
 from local_cluster import Cluster, partition_of_queue
 from node import UNREACHABLE, Node, eventually
 from runner import run_tests, test
@@ -316,6 +317,23 @@ def a_new_leader_delivers_nothing_while_the_former_lease_may_be_valid() -> None:
             raise AssertionError(f"basic.get did not wait: {c.get(queue)}")
         for node in cluster.living():
             node.kill()  # a shutdown would wait for the lease
+
+
+@test("slow", "faults")
+def a_queue_does_not_expire_while_a_get_waits_for_the_former_lease() -> None:
+    with formed(cluster_lease=f"{5 * PATIENCE:.0f}s", cluster_failure_timeout="120s") as cluster:
+        gateway, leader = cluster.nodes[1], cluster.nodes[2]
+        queue = queue_led_by(cluster, leader, "expiring")
+        c = amqp(gateway)
+        c.declare(queue, arguments=shortstr("x-expires") + b"I" + struct.pack(">i", int(3000 * PATIENCE)))
+        c.confirm_select()
+        c.publish(queue, b"kept")
+        assert c.confirmed()[0]
+        leader.kill()
+        eventually(lambda: " is fenced" in gateway.log())
+        assert amqp(cluster.leader_of_queue(queue)).get(queue)[3] == b"kept"
+        for node in cluster.living():
+            node.kill()
 
 
 run_tests()
