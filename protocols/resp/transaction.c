@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/pause.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/command_memory.h"
@@ -220,7 +221,7 @@ static void end_pieces(struct session *s)
     if (!transaction_in_pieces(s))
         return;
     s->exec_reply = NULL;
-    partitions_set_expiry(f->o.partitions, EXPIRY_EXEC, true);
+    partitions_set_paused(f->o.partitions, PAUSED_LONG_TRANSACTION, false);
     conn_let_go(s->c);
     buf_fini(&s->tx->reply);
     s->tx->reply = (struct buf){0};
@@ -724,7 +725,7 @@ static bool begin_pieces(struct exec *x, struct transaction *tx)
     tx->asked = false;
     tx->holds = true;
     tx->gave_up = false;
-    partitions_set_expiry(x->w->front->o.partitions, EXPIRY_EXEC, false);
+    partitions_set_paused(x->w->front->o.partitions, PAUSED_LONG_TRANSACTION, true);
     x->s->exec_reply = &tx->reply;
     conn_keep(x->s->c); /* who breaks off finds all of it done */
     x->s->in_multi = false;

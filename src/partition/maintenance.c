@@ -31,7 +31,7 @@ static bool expire_hold(struct partition *p, bool waits)
     bool more;
 
     maintenance_enter(p, waits, &g);
-    if (!partition_writes(p) || partition_keys_rest(p) || ALOADX(&p->ps->expiry_off) != 0) {
+    if (!partition_writes(p) || partition_keys_rest(p) || !partition_allows(p, KEYS_ACTIVE_EXPIRY)) {
         p->expiry_behind |= g.keys_reserved; /* under a series of scripts, they remove the expired keys */
         partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
@@ -78,7 +78,7 @@ void partition_expire_met(struct partition_guard *g, bool may_write)
 {
     struct partition *p = g->p;
 
-    kv_expire_met(&g->kv, may_write && !(ALOADX(&p->ps->expiry_off) & EXPIRY_PAUSED) && !partition_keys_rest(p) &&
+    kv_expire_met(&g->kv, may_write && partition_allows(p, KEYS_LAZY_EXPIRY) && !partition_keys_rest(p) &&
                               partition_quorum_ok(p) && partition_guard_room(g) > EFFECT_ROOM &&
                               log_append_prepare(p->main, g->fx.batch->bytes.len + EFFECT_ROOM) == 0);
 }
@@ -178,7 +178,7 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
         if (partition_state(p) != PARTITION_OPEN)
             continue;
         cache_maintain(p);
-        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && ALOADX(&ps->expiry_off) == 0) {
+        if (expiry && (ALOADX(&p->expires) | ALOADX(&p->timed)) != 0 && (ps->pauses & pauses_blocking(KEYS_ACTIVE_EXPIRY)) == 0) {
             uint64_t begun = clock_mono_us();
 
             *ret_behind = expire(p, false) || *ret_behind;
@@ -255,12 +255,4 @@ void maintenance_stop(struct partitions *ps)
     mutex_unlock(&ps->mutex);
     pthread_cond_destroy(&ps->maintenance_wake);
     ps->maintenance_started = false;
-}
-
-void partitions_set_expiry(struct partitions *ps, unsigned who, bool on)
-{
-    if (on)
-        __atomic_and_fetch(&ps->expiry_off, ~who, __ATOMIC_RELAXED);
-    else
-        __atomic_or_fetch(&ps->expiry_off, who, __ATOMIC_RELAXED);
 }

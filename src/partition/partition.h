@@ -261,10 +261,6 @@ bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t ove
 /* ---- snapshots ------------------------------------------------------------------------------------------------------------------------------------------ */
 /* For tests: every partition that is led here forgets its memory and builds it anew from its snapshot and log, while its clients wait. Background. */
 int partitions_reload(struct partitions *ps);
-/* Expired keys are removed only by who meets them, and with EXPIRY_PAUSED only by who writes them, as long as somebody wants it so. Any thread. */
-/* EXPIRY_SCRIPT, EXPIRY_EXEC: a script or a transaction has left its partitions for a moment; neither does eviction or time change a key. */
-enum { EXPIRY_TESTED = 1, EXPIRY_PAUSED = 2, EXPIRY_NO_UPKEEP = 4, EXPIRY_SCRIPT = 8, EXPIRY_EXEC = 16, EXPIRY_FROZEN = 32 /* redis_mode_key_copy.h */ };
-void partitions_set_expiry(struct partitions *ps, unsigned who, bool on);
 /* For tests: a snapshot first waits so long for each key; it follows a change at once. Any thread. */
 void partitions_set_snapshot_delay(struct partitions *ps, uint32_t us);
 uint32_t partitions_snapshot_delay(const struct partitions *ps);

@@ -12,6 +12,7 @@
 #include "base/slots.h"
 #include "partition/cache_private.h"
 #include "partition/partition.h"
+#include "partition/pause.h"
 #include "partition/queues.h"
 #include "partition/replay.h"
 #include "partition/change_hook.h"
@@ -73,6 +74,7 @@ struct partition {
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
     struct parking parking;
     struct partitions *ps;
+    _Atomic uint16_t pauses;
     uint32_t index;
     uint64_t entries; /* atomic, changed under the lock: usage.h */
     struct partition_cache cache;
@@ -188,7 +190,7 @@ struct partitions {
     bool stopping; /* atomic; set under mutex */
     struct list snapshot_requests;
     bool snapshot_running;
-    uint32_t expiry_off; /* atomic: EXPIRY_… */
+    _Atomic uint32_t pauses; /* enum pause_reason, for all partitions */
     uint32_t snapshot_delay_us; /* atomic */
     const struct partition *flow_stalled; /* atomic, borrowed: the last one that stalled; NULL: none */
     uint64_t snapshot_written;  /* atomic: bytes of snapshots that are not published yet */
@@ -305,12 +307,10 @@ static inline int partition_admit(struct partition *p, struct partition_park *pa
 
     return GM_LIKELY(odd == 0) ? 0 : partition_admit_slow(p, park);
 }
-/* Whether clients must stay out of this database (partitions_freeze_keys). Under the lock. */
+/* Whether clients must stay out of this database (partitions_keys_frozen). Under the lock. */
 static inline bool partition_is_frozen(const struct partition *p, uint32_t db)
 {
-    uint32_t off = __atomic_load_n(&p->ps->expiry_off, __ATOMIC_ACQUIRE);
-
-    return GM_UNLIKELY((off & (EXPIRY_FROZEN | EXPIRY_SCRIPT | EXPIRY_EXEC)) == EXPIRY_FROZEN) && db < KV_DATABASES;
+    return GM_UNLIKELY((p->ps->pauses & (PAUSED_MODE_CHANGE | PAUSED_MID_COMMAND)) == PAUSED_MODE_CHANGE) && db < KV_DATABASES;
 }
 /* This node appends to the partition's logs by itself. Under the lock it stands still. */
 static inline bool partition_writes(const struct partition *p)
@@ -320,7 +320,7 @@ static inline bool partition_writes(const struct partition *p)
 /* Upkeep changes no key. Looked at under the lock. */
 static inline bool partition_keys_rest(const struct partition *p)
 {
-    return __atomic_load_n(&p->ps->expiry_off, __ATOMIC_RELAXED) & (EXPIRY_SCRIPT | EXPIRY_EXEC | EXPIRY_FROZEN) || p->reserved ||
+    return !partition_allows(p, KEYS_EVICTION) || p->reserved ||
            p->keys_paused || partition_has_foreign_keys(p);
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */

@@ -7,22 +7,14 @@
 
 enum { PURGE_KEYS = 512, BATCH_OVERHEAD = 256 << 10 };
 
-void partitions_freeze_keys(struct partitions *ps, bool frozen)
-{
-    if (frozen)
-        __atomic_or_fetch(&ps->expiry_off, (uint32_t)EXPIRY_FROZEN, __ATOMIC_SEQ_CST);
-    else
-        __atomic_and_fetch(&ps->expiry_off, ~(uint32_t)EXPIRY_FROZEN, __ATOMIC_SEQ_CST);
-}
-
 bool partitions_keys_frozen(const struct partitions *ps)
 {
-    return (ALOAD(&ps->expiry_off) & EXPIRY_FROZEN) != 0;
+    return (ps->pauses & PAUSED_MODE_CHANGE) != 0;
 }
 
 static bool has_suspended_command(const struct partitions *ps)
 {
-    return (ALOAD(&ps->expiry_off) & (EXPIRY_SCRIPT | EXPIRY_EXEC)) != 0;
+    return (ps->pauses & PAUSED_MID_COMMAND) != 0;
 }
 
 bool partitions_keys_idle(struct partitions *ps)

@@ -5,9 +5,8 @@
 
 #include "partition/partition.h"
 
-/* While keys are frozen, entering a client database fails with ERR_AGAIN, and no key expires or is evicted.
- * A script or transaction that has begun runs to its end. */
-void partitions_freeze_keys(struct partitions *ps, bool frozen);
+/* Whether PAUSED_MODE_CHANGE is set (pause.h). Entering a client database then fails with ERR_AGAIN, but a
+ * script or transaction that has begun runs to its end. */
 bool partitions_keys_frozen(const struct partitions *ps);
 /* Whether all commands that entered before the freeze have ended. Not on a worker. */
 bool partitions_keys_idle(struct partitions *ps);

@@ -99,7 +99,7 @@ bool partition_pause_keys(struct partition *p)
 
     if (!partition_enter_within(p, 0, SCRIPT_WAIT_MS, &g))
         return false;
-    idle = (ALOAD(&p->ps->expiry_off) & (EXPIRY_SCRIPT | EXPIRY_EXEC)) == 0;
+    idle = (p->ps->pauses & PAUSED_MID_COMMAND) == 0;
     ASTOREX(&p->keys_paused, idle);
     (void)partition_leave(&g);
     return idle;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "kv/number.h"
+#include "partition/pause.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
@@ -388,12 +389,12 @@ static bool debug_one(struct exec *x)
                x->argc == 3) { /* the expiry sweep is the only cron work here */
         if (!exec_arg_int(x, 2, &v))
             return true;
-        partitions_set_expiry(x->w->front->o.partitions, EXPIRY_NO_UPKEEP, v == 0);
+        partitions_set_paused(x->w->front->o.partitions, PAUSED_DEBUG_CRON, v != 0);
         reply_ok(&x->r);
     } else if (exec_arg_is(x, 1, "set-active-expire") && x->argc == 3) {
         if (!exec_arg_int(x, 2, &v))
             return true;
-        partitions_set_expiry(x->w->front->o.partitions, EXPIRY_TESTED, v != 0);
+        partitions_set_paused(x->w->front->o.partitions, PAUSED_DEBUG_EXPIRY, v == 0);
         reply_ok(&x->r);
     } else {
         return false;

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "partition/pause.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/migrate.h"
@@ -107,7 +108,7 @@ static void resume_all(struct resp_worker *w)
 
 static void end_pause(struct resp_worker *w)
 {
-    partitions_set_expiry(w->front->o.partitions, EXPIRY_PAUSED, true);
+    partitions_set_paused(w->front->o.partitions, PAUSED_CLIENT_WRITES, false);
     resume_all(w);
 }
 
@@ -183,7 +184,7 @@ void cmd_client_pause(struct exec *x)
     }
     mutex_unlock(&f->rare);
     if (ms != 0) {
-        partitions_set_expiry(f->o.partitions, EXPIRY_PAUSED, false);
+        partitions_set_paused(f->o.partitions, PAUSED_CLIENT_WRITES, true);
         start_timer(x->w);
     }
     reply_ok(&x->r);
@@ -228,7 +229,7 @@ void cmd_client_unpause(struct exec *x)
     __atomic_store_n(&f->pause_until_us, 0, __ATOMIC_RELAXED);
     __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELEASE);
     mutex_unlock(&f->rare);
-    partitions_set_expiry(f->o.partitions, EXPIRY_PAUSED, true);
+    partitions_set_paused(f->o.partitions, PAUSED_CLIENT_WRITES, false);
     pause_wake_all(f);
     reply_ok(&x->r);
 }

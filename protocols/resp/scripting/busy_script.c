@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/pause.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/scripting/debugger.h"
@@ -119,7 +120,7 @@ static void become_busy(struct lua_vm *h, struct long_run *r)
     list_push_back(&f->busy->runs, &r->node);
     r->number = ++f->busy->numbers;
     __atomic_add_fetch(&f->busy_count, 1, __ATOMIC_SEQ_CST);
-    partitions_set_expiry(f->o.partitions, EXPIRY_SCRIPT, false);
+    partitions_set_paused(f->o.partitions, PAUSED_BUSY_SCRIPT, true);
     mutex_unlock(&f->busy->mutex);
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct busy_mail *n = mem_zalloc(sizeof(*n));
@@ -319,7 +320,7 @@ bool busy_end(struct lua_vm *h)
         mutex_lock(&f->busy->mutex);
         list_remove(&r->node);
         if (__atomic_sub_fetch(&f->busy_count, 1, __ATOMIC_SEQ_CST) == 0)
-            partitions_set_expiry(f->o.partitions, EXPIRY_SCRIPT, true);
+            partitions_set_paused(f->o.partitions, PAUSED_BUSY_SCRIPT, false);
         mutex_unlock(&f->busy->mutex);
     }
     nested_loop_end(h->x);

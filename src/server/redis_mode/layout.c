@@ -1,6 +1,7 @@
 /* Makes this node follow the stored layout. Any thread freezes the keys as soon as it sees a new generation.
  * The layout thread then waits for running commands, so that placement never changes during one. */
 #include "cluster/topology/commands.h"
+#include "partition/pause.h"
 #include "partition/standby.h"
 #include "protocols/resp/mode_change.h"
 #include "server/cdc/capture.h"
@@ -95,7 +96,7 @@ static void update_freeze(struct layout *l, const struct layout_state *state) RE
 {
     bool frozen = must_freeze(l, state);
 
-    partitions_freeze_keys(l->server->partitions, frozen);
+    partitions_set_paused(l->server->partitions, PAUSED_MODE_CHANGE, frozen);
     if (l->started && !frozen)
         __atomic_store_n(&l->has_served, true, __ATOMIC_RELAXED);
 }
@@ -113,7 +114,7 @@ void layout_refresh(struct server *s)
         set_placement(l, &state.stored);
         update_freeze(l, &state);
     } else if (must_freeze(l, &state)) {
-        partitions_freeze_keys(s->partitions, true);
+        partitions_set_paused(s->partitions, PAUSED_MODE_CHANGE, true);
     }
     if (l->started && (has_work(&state) || partitions_keys_frozen(s->partitions)))
         (void)service_thread_wake(&l->thread);
@@ -144,7 +145,7 @@ bool layout_adopt(struct layout *l)
     mutex_lock(&l->lock);
     state = layout_state(s);
     frozen = must_freeze(l, &state) || partitions_keys_frozen(s->partitions);
-    partitions_freeze_keys(s->partitions, frozen);
+    partitions_set_paused(s->partitions, PAUSED_MODE_CHANGE, frozen);
     mutex_unlock(&l->lock);
     if (!frozen)
         return true;
