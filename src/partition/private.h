@@ -68,7 +68,6 @@ struct partition {
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
     bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (suspend_with_locked_keys.h) */
-    bool keys_paused;    /* atomic, changed under the lock: partition_pause_keys */
     struct kv *kv;
     struct log *main;
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
@@ -239,7 +238,7 @@ static inline int partition_lock_client(struct partition *p, uint32_t db, struct
 {
     int err = partition_lock_worker(p, db, park);
 
-    return err == 0 && GM_UNLIKELY(p->keys_paused) && db < KV_DATABASES ? partition_park_reserved(p, park) : err;
+    return err == 0 && GM_UNLIKELY(p->pauses & pauses_blocking(KEYS_CLIENTS)) && db < KV_DATABASES ? partition_park_reserved(p, park) : err;
 }
 /* Also waits until the keys are not reserved. */
 void partition_lock_background(struct partition *p);
@@ -320,8 +319,7 @@ static inline bool partition_writes(const struct partition *p)
 /* Upkeep changes no key. Looked at under the lock. */
 static inline bool partition_keys_rest(const struct partition *p)
 {
-    return !partition_allows(p, KEYS_EVICTION) || p->reserved ||
-           p->keys_paused || partition_has_foreign_keys(p);
+    return !partition_allows(p, KEYS_EVICTION) || p->reserved;
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
 int partition_stale_refusal(const struct partition *p);

@@ -10,6 +10,7 @@ enum { SCRIPT_WAIT_MS = 100 };
 void partition_set_foreign_keys(struct partition *p, enum foreign_keys state)
 {
     ASTORE(&p->split.foreign_keys, state);
+    partition_set_paused(p, PAUSED_FOREIGN_KEYS, state != FOREIGN_KEYS_NONE);
 }
 
 bool partition_has_foreign_keys(const struct partition *p)
@@ -87,11 +88,6 @@ int partition_take_effects(struct partition *p, struct buf *ret)
 
 /* ---- pausing ---- */
 
-bool partition_keys_are_paused(const struct partition *p)
-{
-    return ALOADX(&p->keys_paused);
-}
-
 bool partition_pause_keys(struct partition *p)
 {
     struct partition_guard g;
@@ -100,7 +96,7 @@ bool partition_pause_keys(struct partition *p)
     if (!partition_enter_within(p, 0, SCRIPT_WAIT_MS, &g))
         return false;
     idle = (p->ps->pauses & PAUSED_MID_COMMAND) == 0;
-    ASTOREX(&p->keys_paused, idle);
+    partition_set_paused(p, PAUSED_SPLIT_SWITCH, idle);
     (void)partition_leave(&g);
     return idle;
 }
@@ -113,7 +109,7 @@ void partition_wake_paused(struct partition *p)
 void partition_resume_keys(struct partition *p)
 {
     partition_lock_no_keys(p);
-    ASTOREX(&p->keys_paused, false);
+    partition_set_paused(p, PAUSED_SPLIT_SWITCH, false);
     partition_wake_paused(p);
     partition_unlock(p);
 }

@@ -5,6 +5,7 @@
 
 #include "partition/cache_mode.h"
 #include "partition/partition.h"
+#include "partition/pause.h"
 
 /* ---- any thread ---- */
 
@@ -17,7 +18,6 @@ enum foreign_keys {
 void partition_set_foreign_keys(struct partition *p, enum foreign_keys state);
 bool partition_has_foreign_keys(const struct partition *p);
 bool partition_key_is_foreign(const struct partition *p, struct slice key);
-bool partition_keys_are_paused(const struct partition *p);
 /* See topo_slots.offset_base. */
 void partitions_set_offset_base(struct partitions *ps, uint64_t base);
 uint64_t partitions_offset_base(const struct partitions *ps);

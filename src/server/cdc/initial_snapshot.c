@@ -194,7 +194,7 @@ void captures_export_progress(struct kv_ctx *internal, struct buf *effects)
 static bool is_led_here(const struct partition *p)
 {
     return partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN &&
-           partition_has_slots(p) && !partition_keys_are_paused(p) && !partition_has_foreign_keys(p);
+           partition_has_slots(p) && partition_allows(p, KEYS_CDC_SNAPSHOT);
 }
 
 static bool may_write(const struct captures *all, const struct partition_guard *g)
@@ -412,8 +412,7 @@ static enum capture_pace step_locked(struct capture_snapshot *s, struct partitio
     struct progress progress = read_progress(g->kv.kv, s->id, topic_id);
     size_t room;
 
-    if (partitions_keys_frozen(s->all->server->partitions) ||
-        s->primary_mode != partitions_in_primary_mode(s->all->server->partitions)) {
+    if (s->primary_mode != partitions_in_primary_mode(s->all->server->partitions)) {
         reset(s);
         return CAPTURE_IDLE;
     }

@@ -131,7 +131,7 @@ bool split_copy_bridge_state(struct split_run *r)
 {
     struct partition_guard g;
 
-    CHECK(partition_keys_are_paused(r->source) && r->unsent.len == 0);
+    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->unsent.len == 0);
     partition_enter_background(r->source, PARTITION_NO_KEYS, &g);
     sink_export_split_marks(&g.kv, &r->unsent);
     captures_export_progress(&g.kv, &r->unsent);

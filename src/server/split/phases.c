@@ -145,7 +145,7 @@ static bool copy_rest(struct split_run *r)
  * node stops before the outcome is known. */
 static bool decide_switch(struct split_run *r)
 {
-    CHECK(partition_keys_are_paused(r->source) && r->unsent.len == 0);
+    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->unsent.len == 0);
     log_phase(r, "switching");
     (void)propose(r, SPLIT_SWITCH);
     while (split_is_current(r)) {

@@ -110,7 +110,7 @@ static void run_once(struct splits *all, const struct split_state *state)
     r.source = partitions_get(all->server->partitions, state->of[SOURCE].index);
     rand_secure(&r.id, sizeof(r.id));
     all->failures = split_run_phase(&r) ? 0 : all->failures + 1;
-    CHECK(!partition_keys_are_paused(r.source) || service_thread_is_stopping(&all->thread));
+    CHECK(!(partition_pauses(r.source) & PAUSED_SPLIT_SWITCH) || service_thread_is_stopping(&all->thread));
     all->copied_percent = 0;
     buf_fini(&r.unsent);
     mutex_lock(&all->lock);

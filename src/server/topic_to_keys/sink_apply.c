@@ -147,7 +147,7 @@ static int apply_locked(struct applying *a, struct partition_guard *g)
     if (!key_write_may_begin(resp))
         return ERR_READ_ONLY;
     if (h->primary != partitions_in_primary_mode(a->all->server->partitions) || !partition_has_slots(g->p) ||
-        partition_keys_are_paused(g->p))
+        !partition_allows(g->p, KEYS_SINK))
         return ERR_AGAIN;
     a->primary_mark = sink_store_mark(&g->kv, h->topic_id, h->index, true);
     g->kv.db = key_write_database(resp);
