@@ -111,8 +111,7 @@ static bool must_wait_long(const struct offload *a)
     for (uint32_t i = 0; i < a->n; i++) {
         const struct partition *p = partitions_get(a->w->front->o.partitions, a->indexes[i]);
 
-        if (partition_role(p) == PARTITION_PARKED || partition_is_reserved(p) ||
-            !partition_allows(p, KEYS_CLIENTS))
+        if (partition_role(p) == PARTITION_PARKED || !partition_allows(p, KEYS_CLIENTS))
             return true;
     }
     return false;

@@ -97,7 +97,7 @@ static bool try_apply(struct partition *p, uint32_t cuts, struct slice batches, 
 
     if (!futex_lock_try(&p->lock))
         return false;
-    if (!p->reserved && partition_state(p) == PARTITION_OPEN && !partition_writes(p) &&
+    if (!keys_are_reserved(p) && partition_state(p) == PARTITION_OPEN && !partition_writes(p) &&
         ALOADX(&p->applied) == from && ALOAD(&p->cuts) == cuts) {
         kv_set_apply_time(p->kv, clock_wall_ms());
         applied = replay_batches(p, &replay, batches, end) == 0;

@@ -19,7 +19,7 @@ bool partitions_quiesce(struct partitions *ps, const uint32_t *indexes, uint32_t
             return false;
         }
         held++;
-        if (!p->reserved)
+        if (!keys_are_reserved(p))
             continue;
         /* A suspended script may already have appended to topics. Wait for it without holding any lock. */
         partitions_unquiesce(ps, indexes, held);

@@ -219,7 +219,7 @@ static void apply_option(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
     partition_lock_no_keys(p);
     /* A suspended script's changes are in memory: only a switch to cache mode does not depend on them. */
     if (partition_role(p) == PARTITION_LEADER && partition_state(p) == PARTITION_OPEN) {
-        if (!p->reserved)
+        if (!keys_are_reserved(p))
             cache_reconcile(p);
         else if (is_wanted(p->ps) && !ALOADX(&c->on))
             report_failure(p, switch_on(p));

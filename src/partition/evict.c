@@ -95,7 +95,7 @@ void partition_evict_along(struct partition_guard *g)
     uint32_t probes = MIN_OF(2 * (uint32_t)g->fx.batch->count, (uint32_t)WRITER_PROBES);
 
     if (g->background || owed <= 0 || bar == UINT64_MAX || candidates(g->p, policy) < FEW_KEYS ||
-        partition_keys_rest(g->p))
+        !partition_allows(g->p, KEYS_EVICTION))
         return;
     count_freed(ps, kv_evict(&g->kv, policy, bar, probes, MIN_OF((uint64_t)owed, 2 * wrote)));
 }
@@ -160,7 +160,7 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
     }
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
-    if (candidates(p, policy) != 0 && !partition_keys_rest(p) &&
+    if (candidates(p, policy) != 0 && partition_allows(p, KEYS_EVICTION) &&
         log_append_prepare(p->main, EFFECT_ROOM) == 0) {
         do {
             more = kv_evict(&g.kv, policy, bar, 8, bytes - freed);

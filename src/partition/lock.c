@@ -307,7 +307,7 @@ void partition_lock_no_keys(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
             }
         }
     }
-    if (GM_LIKELY(!ALOADX(&p->reserved))) {
+    if (GM_LIKELY(!keys_are_reserved(p))) {
         futex_lock_take(&p->lock);
         return;
     }
@@ -320,7 +320,7 @@ void partition_lock_no_keys(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
 {
     partition_lock_no_keys(p);
-    if (GM_LIKELY(!p->reserved))
+    if (GM_LIKELY(!keys_are_reserved(p)))
         return;
     __atomic_fetch_add(&p->reservation_waiters, 1, __ATOMIC_SEQ_CST);
     do {
@@ -330,7 +330,7 @@ void partition_lock_background(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
         futex_lock_release(&p->reservation);
         bg_set_blocked(false);
         futex_lock_take(&p->lock);
-    } while (p->reserved);
+    } while (keys_are_reserved(p));
     __atomic_fetch_sub(&p->reservation_waiters, 1, __ATOMIC_SEQ_CST);
 }
 

@@ -31,7 +31,7 @@ static bool expire_hold(struct partition *p, bool waits)
     bool more;
 
     maintenance_enter(p, waits, &g);
-    if (!partition_writes(p) || partition_keys_rest(p) || !partition_allows(p, KEYS_ACTIVE_EXPIRY)) {
+    if (!partition_writes(p) || !partition_allows(p, KEYS_ACTIVE_EXPIRY)) {
         p->expiry_behind |= g.keys_reserved; /* under a series of scripts, they remove the expired keys */
         partition_leave(&g); /* it stopped leading meanwhile, or keys are to stay */
         return false;
@@ -67,7 +67,7 @@ void partition_expire_along(struct partition_guard *g)
     struct partition *p = g->p;
 
     p->expiry_owed += 2 * (uint32_t)g->fx.batch->count;
-    if (p->expiry_owed < EXPIRE_ALONG || partition_keys_rest(p))
+    if (p->expiry_owed < EXPIRE_ALONG || !partition_allows(p, KEYS_EVICTION))
         return;
     p->expiry_owed = 0;
     p->expiry_behind = kv_expire_cycle(&g->kv, EXPIRE_ALONG) == EXPIRE_ALONG;
@@ -78,7 +78,7 @@ void partition_expire_met(struct partition_guard *g, bool may_write)
 {
     struct partition *p = g->p;
 
-    kv_expire_met(&g->kv, may_write && partition_allows(p, KEYS_LAZY_EXPIRY) && !partition_keys_rest(p) &&
+    kv_expire_met(&g->kv, may_write && partition_allows(p, KEYS_LAZY_EXPIRY) &&
                               partition_quorum_ok(p) && partition_guard_room(g) > EFFECT_ROOM &&
                               log_append_prepare(p->main, g->fx.batch->bytes.len + EFFECT_ROOM) == 0);
 }
@@ -89,7 +89,7 @@ static void serve_due(struct partition *p, bool waits)
     struct partition_guard g;
 
     maintenance_enter(p, waits, &g);
-    if (partition_writes(p) && !partition_keys_rest(p) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
+    if (partition_writes(p) && partition_allows(p, KEYS_EVICTION) && log_append_prepare(p->main, EFFECT_ROOM) == 0)
         kv_blocked_come_due(&g.kv);
     partition_leave(&g);
 }

@@ -423,7 +423,7 @@ void guard_fill(struct partition_guard *g, struct partition *p, uint32_t db, str
     g->end = 0;
     g->mark = log_commit_mark();
     g->wrote = g->background = g->in_set = g->stale = g->unknown = false;
-    g->keys_reserved = p->reserved;
+    g->keys_reserved = keys_are_reserved(p);
     g->followed = ALOAD(&p->ps->followers) != 0 && !g->keys_reserved;
     g->propagated = 0;
     g->propagation = NULL;

@@ -67,20 +67,19 @@ struct partition {
     bool leads_standby;  /* atomic */
     bool queues_stirred; /* under the lock: leaving has queues to flush */
     bool expiry_behind;  /* under the lock: who writes removes expired keys, too (maintenance.c) */
-    bool reserved;       /* atomic, changed under the lock: the keys belong to a long command (suspend_with_locked_keys.h) */
+    _Atomic uint16_t pauses; /* enum pause_reason, for this partition alone */
     struct kv *kv;
     struct log *main;
     int64_t floor_ms; /* under the lock: while this node leads, no effect of the main log is younger (rule 10) */
     struct parking parking;
     struct partitions *ps;
-    _Atomic uint16_t pauses;
     uint32_t index;
     uint64_t entries; /* atomic, changed under the lock: usage.h */
     struct partition_cache cache;
     struct partition_queues queues;
     struct batch_builder builder; /* for commands over several partitions; others use their thread's */
     struct parking opening; /* who waits for a queue that is being opened */
-    struct futex_lock reservation;  /* held while `reserved`: background threads sleep on it */
+    struct futex_lock reservation;  /* held during PAUSED_RESERVED: background threads sleep on it */
     uint32_t reservation_waiters;   /* atomic: those threads */
     bool maintenance_missed;        /* atomic: see maintenance_enter */
     struct parking reserved_parking; /* commands that wait for the keys */
@@ -225,20 +224,26 @@ void wakers_init(struct partitions *ps);
 int partition_lock_slow(struct partition *p, struct partition_park *park);
 /* Under the lock, which it releases: ERR_PARKED until the keys are no longer reserved, or ERR_BUSY. */
 int partition_park_reserved(struct partition *p, struct partition_park *park);
-static inline int partition_lock_worker(struct partition *p, uint32_t db, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
+static inline bool keys_are_reserved(const struct partition *p)
+{
+    return (p->pauses & pauses_blocking(KEYS_INTERNAL)) != 0;
+}
+/* Also waits for those of the partition's own pause reasons that block `access` to a client database. */
+static inline int partition_lock_for(struct partition *p, uint32_t db, enum key_access access, struct partition_park *park) NO_THREAD_SAFETY_ANALYSIS
 {
     int err = GM_LIKELY(futex_lock_try(&p->lock)) ? 0 : partition_lock_slow(p, park);
 
-    if (err == 0 && GM_UNLIKELY(p->reserved) && db != PARTITION_NO_KEYS)
-        return partition_park_reserved(p, park);
-    return err;
+    if (err != 0 || GM_LIKELY(p->pauses == 0) || db == PARTITION_NO_KEYS)
+        return err;
+    return p->pauses & pauses_blocking(db < KV_DATABASES ? access : KEYS_INTERNAL) ? partition_park_reserved(p, park) : 0;
 }
-/* The same for a leader's client, which also waits while the keys are paused. */
+static inline int partition_lock_worker(struct partition *p, uint32_t db, struct partition_park *park)
+{
+    return partition_lock_for(p, db, KEYS_INTERNAL, park);
+}
 static inline int partition_lock_client(struct partition *p, uint32_t db, struct partition_park *park)
 {
-    int err = partition_lock_worker(p, db, park);
-
-    return err == 0 && GM_UNLIKELY(p->pauses & pauses_blocking(KEYS_CLIENTS)) && db < KV_DATABASES ? partition_park_reserved(p, park) : err;
+    return partition_lock_for(p, db, KEYS_CLIENTS, park);
 }
 /* Also waits until the keys are not reserved. */
 void partition_lock_background(struct partition *p);
@@ -315,11 +320,6 @@ static inline bool partition_is_frozen(const struct partition *p, uint32_t db)
 static inline bool partition_writes(const struct partition *p)
 {
     return __atomic_load_n(&p->role, __ATOMIC_RELAXED) >= PARTITION_LEADER;
-}
-/* Upkeep changes no key. Looked at under the lock. */
-static inline bool partition_keys_rest(const struct partition *p)
-{
-    return !partition_allows(p, KEYS_EVICTION) || p->reserved;
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
 int partition_stale_refusal(const struct partition *p);

@@ -23,7 +23,7 @@ bool partitions_keys_idle(struct partitions *ps)
 
     for (uint32_t i = 0; i < ps->count && idle; i++) {
         partition_lock_no_keys(&ps->all[i]);
-        idle = !ps->all[i].reserved && !has_suspended_command(ps);
+        idle = !keys_are_reserved(&ps->all[i]) && !has_suspended_command(ps);
         partition_unlock(&ps->all[i]);
     }
     return idle;

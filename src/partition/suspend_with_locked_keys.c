@@ -21,7 +21,7 @@ static void reserve(struct reservation *r, struct partition_guard *guards,
     *r = (struct reservation){.guards = guards, .count = count, .keeps_locks = r->keeps_locks};
     for (uint32_t i = 0; i < count; i++) {
         futex_lock_take(&guards[i].p->reservation);
-        ASTOREX(&guards[i].p->reserved, true);
+        partition_set_paused(guards[i].p, PAUSED_RESERVED, true);
     }
     if (guards[0].in_set) /* sync marks need it only around the appends */
         spanning_unlock_shared(guards[0].p->ps);
@@ -79,7 +79,7 @@ void reservation_end(struct reservation *r) NO_THREAD_SAFETY_ANALYSIS
         struct partition *p = r->guards[i].p;
 
         advance_batch_time(&r->guards[i]);
-        ASTOREX(&p->reserved, false);
+        partition_set_paused(p, PAUSED_RESERVED, false);
         futex_lock_release(&p->reservation);
         parking_wake_all(&p->reserved_parking);
     }
@@ -101,11 +101,6 @@ bool partition_enter_within(struct partition *p, uint32_t db, uint32_t timeout_m
     }
     g->kv.db = db;
     return true;
-}
-
-bool partition_is_reserved(const struct partition *p)
-{
-    return ALOADX(&p->reserved);
 }
 
 bool partition_keys_are_awaited(const struct partition *p)

@@ -31,8 +31,6 @@ void reservation_end(struct reservation *r);
  * entering if the keys are still reserved after `timeout_ms`. */
 bool partition_enter_within(struct partition *p, uint32_t db, uint32_t timeout_ms, struct partition_guard *g);
 
-/* Any thread. */
-bool partition_is_reserved(const struct partition *p);
 /* Whether a background thread is still waiting for the keys. Any thread. */
 bool partition_keys_are_awaited(const struct partition *p);
 

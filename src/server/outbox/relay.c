@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/partition_array.h"
 #include "metrics/metrics.h"
+#include "partition/pause.h"
 #include "partition/suspend_with_locked_keys.h"
 #include "server/outbox/private.h"
 
@@ -507,7 +508,7 @@ static int enter_outbox(struct relay_task *task, struct partition_guard *g)
 
     task->park.worker = task->relay->worker;
     task->park.retry = unparked;
-    return partition_enter(p, KV_DB_INTERNAL, partition_is_reserved(p) ? &task->park : NULL, g);
+    return partition_enter(p, KV_DB_INTERNAL, partition_allows(p, KEYS_INTERNAL) ? NULL : &task->park, g);
 }
 
 static void run_outbox_task(struct relay_task *task)
