@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "partition/pause.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/scripting/busy_script.h"
@@ -111,6 +112,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
 
     command_table_init();
     f->o = *options;
+    f->pauses = partitions_pauses(f->o.partitions);
     f->workers_count = workers_count(options->workers);
     f->workers = aligned_alloc(64, sizeof(f->workers[0]) * f->workers_count);
     CHECK(f->workers != NULL);

@@ -120,7 +120,7 @@ static bool must_wait_long(const struct offload *a)
 /* A busy script unlocks its partitions periodically, but commands still must not run. */
 static bool is_paused(const struct offload *a)
 {
-    return pause_holds_all(a->w->front) || busy_is_on(a->w->front);
+    return *a->w->front->pauses & (PAUSED_EXCLUSIVE_COMMAND | PAUSED_BUSY_SCRIPT);
 }
 
 /* SWAPDB may have remapped the index since the command began. */
@@ -141,7 +141,7 @@ static void run(struct bg_job *job)
 
     take_database(a);
     /* A handover needs these threads to finish, so they must not wait for one, or for an endless script. */
-    while ((a->err = enter(a, NULL)) == ERR_BUSY && !must_wait_long(a) && !busy_is_on(a->w->front))
+    while ((a->err = enter(a, NULL)) == ERR_BUSY && !must_wait_long(a))
         thread_sleep_us(RETRY_US);
     if (a->err != 0)
         return;

@@ -207,7 +207,7 @@ struct resp_front {
     uint64_t hll_sparse_max;           /* atomic; hll-sparse-max-bytes */
     uint64_t slow_us;                  /* atomic; slowlog-log-slower-than, UINT64_MAX: never */
     uint64_t latency_ms;               /* atomic; latency-monitor-threshold, 0: off */
-    uint32_t pause_mode;               /* atomic; enum pause_mode, and PAUSE_HELD */
+    const _Atomic uint32_t *pauses;    /* borrowed: partitions_pauses */
     uint32_t nested_loop, sleepers;           /* atomic; workers within a long command, and those in DEBUG SLEEP (nested_loop.h) */
     uint32_t busy_count;               /* atomic; busy_script.h */
     uint32_t debug_children;           /* atomic; debugger_fork.c */

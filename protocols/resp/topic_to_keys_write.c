@@ -5,17 +5,9 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "kv/stream_topic_backed.h"
 #include "kv/change_hook.h"
-#include "partition/redis_mode_key_copy.h"
-#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/keyspace_events.h"
-#include "protocols/resp/admin/pause.h"
-
-bool key_write_may_begin(const struct resp_front *f)
-{
-    return !pause_is_requested(f) && !busy_is_on(f) && !partitions_keys_frozen(f->o.partitions);
-}
 
 uint32_t key_write_database(const struct resp_front *f)
 {

@@ -17,8 +17,6 @@ struct key_write {
     int64_t ttl_ms;     /* the key's TTL from now; 0: none given */
 };
 
-/* False while clients may not write either: CLIENT PAUSE, SWAPDB, a busy script, a mode change. */
-bool key_write_may_begin(const struct resp_front *f);
 /* The database that SELECT 0 names now. */
 uint32_t key_write_database(const struct resp_front *f);
 /* Changes nothing on error. ERR_NOMEM, ERR_NOSPACE and ERR_BUSY (a capture lags) are transient.

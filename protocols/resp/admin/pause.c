@@ -24,23 +24,22 @@ static bool may_change(const struct session *s, const struct request *q, const s
 uint32_t pause_runnable(struct session *s, const struct request *q, uint32_t n)
 {
     struct resp_front *f = s->w->front;
-    uint32_t mode = __atomic_load_n(&f->pause_mode, __ATOMIC_ACQUIRE);
+    uint32_t pauses = *f->pauses;
     enum nested_loop_verdict verdict = nested_loop_verdict(s);
 
     s->w->hears_busy = verdict == NESTED_LOOP_BUSY;
     if (verdict != NESTED_LOOP_RUN)
         return verdict == NESTED_LOOP_BUSY ? n : 0;
-    if (mode & PAUSE_HELD)
+    if (pauses & PAUSED_EXCLUSIVE_COMMAND)
         return transaction_in_pieces(s) || migrate_holds(s); /* the holder's own command is resuming */
-    if (s->ctl || s->sentinel_port || mode == PAUSE_NONE ||
-        clock_mono_us() >= __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED))
+    if (s->ctl || s->sentinel_port || !(pauses & PAUSED_BY_CLIENT) || !pause_by_client(f))
         return n;
     for (uint32_t i = 0; i < n; i++) {
         const struct command *c = command_resolve(q[i].argv, q[i].argc);
 
         /* Invalid commands get their error immediately. */
         if (c != NULL && c->handler != NULL && command_arity_ok(c, q[i].argc) &&
-            (mode == PAUSE_ALL || may_change(s, &q[i], c)))
+            ((pauses & PAUSED_CLIENT_READS) || may_change(s, &q[i], c)))
             return i;
     }
     return n;
@@ -49,11 +48,6 @@ uint32_t pause_runnable(struct session *s, const struct request *q, uint32_t n)
 bool pause_by_client(const struct resp_front *f)
 {
     return clock_mono_us() < __atomic_load_n(&f->pause_until_us, __ATOMIC_RELAXED);
-}
-
-bool pause_is_requested(const struct resp_front *f)
-{
-    return pause_holds_all(f) || pause_by_client(f);
 }
 
 /* ---- waiting ---- */
@@ -106,9 +100,18 @@ static void resume_all(struct resp_worker *w)
     }
 }
 
+/* Under f->rare. */
+static void clear_if_expired(struct resp_front *f)
+{
+    if (!pause_by_client(f))
+        partitions_set_paused(f->o.partitions, PAUSED_BY_CLIENT, false);
+}
+
 static void end_pause(struct resp_worker *w)
 {
-    partitions_set_paused(w->front->o.partitions, PAUSED_CLIENT_WRITES, false);
+    mutex_lock(&w->front->rare);
+    clear_if_expired(w->front);
+    mutex_unlock(&w->front->rare);
     resume_all(w);
 }
 
@@ -155,7 +158,7 @@ static bool parse_ms(struct exec *x, uint32_t i, uint64_t *ret)
 void cmd_client_pause(struct exec *x)
 {
     struct resp_front *f = x->w->front;
-    uint32_t mode = PAUSE_ALL;
+    uint32_t reasons = PAUSED_BY_CLIENT;
     uint64_t ms, now = clock_mono_us(), until;
 
     if (x->argc > 4) {
@@ -164,7 +167,7 @@ void cmd_client_pause(struct exec *x)
         return;
     }
     if (x->argc == 4 && exec_arg_is(x, 3, "write")) {
-        mode = PAUSE_WRITE;
+        reasons = PAUSED_CLIENT_WRITES;
     } else if (x->argc == 4 && !exec_arg_is(x, 3, "all")) {
         reply_error(&x->r, "ERR CLIENT PAUSE mode must be WRITE or ALL");
         return;
@@ -172,19 +175,12 @@ void cmd_client_pause(struct exec *x)
     if (!parse_ms(x, 2, &ms))
         return;
     until = ms > (UINT64_MAX - now) / 1000 ? UINT64_MAX : now + ms * 1000;
-    mutex_lock(&f->rare);
-    if (now < f->pause_until_us) {
-        until = MAX_OF(until, f->pause_until_us);
-        mode = MAX_OF(mode, f->pause_mode & ~PAUSE_HELD);
-    }
     if (ms != 0) {
-        __atomic_store_n(&f->pause_until_us, until, __ATOMIC_RELAXED);
-        __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELAXED); /* keep a concurrent pause_hold */
-        __atomic_or_fetch(&f->pause_mode, mode, __ATOMIC_RELEASE);
-    }
-    mutex_unlock(&f->rare);
-    if (ms != 0) {
-        partitions_set_paused(f->o.partitions, PAUSED_CLIENT_WRITES, true);
+        mutex_lock(&f->rare);
+        clear_if_expired(f);
+        __atomic_store_n(&f->pause_until_us, MAX_OF(until, f->pause_until_us), __ATOMIC_RELAXED);
+        partitions_set_paused(f->o.partitions, reasons, true);
+        mutex_unlock(&f->rare);
         start_timer(x->w);
     }
     reply_ok(&x->r);
@@ -227,20 +223,19 @@ void cmd_client_unpause(struct exec *x)
 
     mutex_lock(&f->rare);
     __atomic_store_n(&f->pause_until_us, 0, __ATOMIC_RELAXED);
-    __atomic_and_fetch(&f->pause_mode, PAUSE_HELD, __ATOMIC_RELEASE);
+    clear_if_expired(f);
     mutex_unlock(&f->rare);
-    partitions_set_paused(f->o.partitions, PAUSED_CLIENT_WRITES, false);
     pause_wake_all(f);
     reply_ok(&x->r);
 }
 
 bool pause_hold(struct resp_front *f)
 {
-    return !(__atomic_fetch_or(&f->pause_mode, PAUSE_HELD, __ATOMIC_ACQ_REL) & PAUSE_HELD);
+    return partitions_set_paused(f->o.partitions, PAUSED_EXCLUSIVE_COMMAND, true);
 }
 
 void pause_release(struct resp_front *f)
 {
-    __atomic_and_fetch(&f->pause_mode, ~PAUSE_HELD, __ATOMIC_ACQ_REL);
+    partitions_set_paused(f->o.partitions, PAUSED_EXCLUSIVE_COMMAND, false);
     pause_wake_all(f);
 }

@@ -4,22 +4,20 @@
 #ifndef GM_RESP_ADMIN_PAUSE_H
 #define GM_RESP_ADMIN_PAUSE_H
 
+#include "partition/pause.h"
 #include "protocols/resp/session.h"
 
-enum pause_mode { PAUSE_NONE, PAUSE_WRITE, PAUSE_ALL };
-#define PAUSE_HELD 4u /* flag on any mode: nothing runs until pause_release */
+#define PAUSED_BY_CLIENT (PAUSED_CLIENT_WRITES | PAUSED_CLIENT_READS)
 
 static inline bool pause_is_on(const struct resp_front *f)
 {
-    return GM_UNLIKELY((__atomic_load_n(&f->pause_mode, __ATOMIC_RELAXED) |
+    return GM_UNLIKELY(((*f->pauses & (PAUSED_BY_CLIENT | PAUSED_EXCLUSIVE_COMMAND)) |
                         __atomic_load_n(&f->nested_loop, __ATOMIC_RELAXED)) != 0);
 }
 /* The number of leading requests that need not wait for a pause or a long command (nested_loop.h). */
 uint32_t pause_runnable(struct session *s, const struct request *q, uint32_t n);
 /* Whether CLIENT PAUSE is in effect. */
 bool pause_by_client(const struct resp_front *f);
-/* Whether CLIENT PAUSE or pause_hold is in effect. */
-bool pause_is_requested(const struct resp_front *f);
 /* Parks the session. Its input resumes after the pause. */
 void pause_wait(struct session *s);
 void pause_forget(struct session *s); /* the session is closing */
@@ -30,12 +28,6 @@ static inline bool pause_waits(const struct session *s)
 /* Stops new commands on all workers. To be sure that running ones have finished, the caller must post a mail
  * to each worker. Returns false if another hold is active. */
 bool pause_hold(struct resp_front *f);
-/* Any thread. A caller that gets false with its partitions locked finishes before the next holder can lock
- * them. */
-static inline bool pause_holds_all(const struct resp_front *f)
-{
-    return __atomic_load_n(&f->pause_mode, __ATOMIC_SEQ_CST) & PAUSE_HELD;
-}
 void pause_release(struct resp_front *f);
 /* Rechecks all parked sessions. */
 void pause_wake_all(struct resp_front *f);

@@ -144,10 +144,9 @@ static int apply_locked(struct applying *a, struct partition_guard *g)
     a->epoch = partition_epoch(g->p);
     if (!partition_quorum_ok(g->p))
         return ERR_NO_REPLICAS;
-    if (!key_write_may_begin(resp))
+    if (!partition_allows(g->p, KEYS_SINK))
         return ERR_READ_ONLY;
-    if (h->primary != partitions_in_primary_mode(a->all->server->partitions) || !partition_has_slots(g->p) ||
-        !partition_allows(g->p, KEYS_SINK))
+    if (h->primary != partitions_in_primary_mode(a->all->server->partitions) || !partition_has_slots(g->p))
         return ERR_AGAIN;
     a->primary_mark = sink_store_mark(&g->kv, h->topic_id, h->index, true);
     g->kv.db = key_write_database(resp);
