@@ -87,6 +87,7 @@ PUBLIC = {
     "src/server/status": "kafka_groups node_query status",
     "src/server/topic_to_keys": "sink",
     "src/server/cdc": "capture",
+    "src/server/key_transfer": "key_transfer",
     "src/server/redis_mode": "layout",
     "src/server/split": "split",
     "src/server/link": "link",

@@ -18,30 +18,34 @@ struct copy {
     struct resync_image image;
 };
 
+struct destination {
+    struct attempt *attempt;
+    uint32_t partition;
+};
+
+static bool send_chunk(void *arg, struct transfer_chunk chunk)
+{
+    const struct destination *to = arg;
+    enum layout_op op = chunk.complete ? OP_WRITE : OP_APPEND;
+
+    return attempt_call_leader(to->attempt,
+                               (struct layout_request){op, to->partition, chunk.position, chunk.effects});
+}
+
 static bool flush(struct attempt *a, uint32_t target)
 {
-    struct attempt_partition *p = &a->partitions[target];
-
-    for (size_t at = 0; at < p->unsent.len; at += CHUNK_BYTES) {
-        struct slice chunk = slice_of(p->unsent.data + at, MIN_OF(p->unsent.len - at, (size_t)CHUNK_BYTES));
-        enum layout_op op = at + chunk.len == p->unsent.len ? OP_WRITE : OP_APPEND;
-
-        if (!attempt_call_leader(a, (struct layout_request){op, target, p->sent, chunk}))
-            return false;
-        p->sent += chunk.len;
-    }
-    buf_fini(&p->unsent);
-    return true;
+    return transfer_flush(&a->partitions[target].stream, send_chunk, &(struct destination){a, target});
 }
 
 static bool send_effect(struct copy *c, uint32_t target, const struct effect *e)
 {
-    struct buf *out = &c->attempt->partitions[target].unsent;
+    struct buf *out = &c->attempt->partitions[target].stream.unsent;
 
     if (target == c->source || !partition_has_slots(partitions_get(c->attempt->server->partitions, target)))
         return true;
     split_put_effect(out, e);
-    return out->len < MIN_OF(CHUNK_BYTES / 2u, UNSENT_BYTES_MAX / c->targets) || flush(c->attempt, target);
+    return out->len < MIN_OF(TRANSFER_CHUNK_BYTES / 2u, UNSENT_BYTES_MAX / c->targets) ||
+           flush(c->attempt, target);
 }
 
 /* Of the internal database, only the sinks' marks follow the keys. */
@@ -96,7 +100,7 @@ static int fetch_image(struct copy *c)
     }
     err = scratch_file_create(a->server->config->node_data_dir, c->image.bytes,
                               log_store_may_install(a->server->logs, c->image.bytes), &c->image.fd);
-    for (uint64_t at = 0; err == 0 && at < c->image.bytes; at += CHUNK_BYTES) {
+    for (uint64_t at = 0; err == 0 && at < c->image.bytes; at += TRANSFER_CHUNK_BYTES) {
         if (!attempt_call_leader(
                 a, (struct layout_request){.op = OP_READ, .partition = c->source, .number = at}))
             return ERR_CANCELLED;
@@ -117,10 +121,10 @@ bool copy_partition(struct attempt *a, uint32_t source)
         err = kv_snapshot_scan(c.image.fd, cluster_id, source, c.image.start, send_block, &c);
     if (c.image.fd >= 0)
         scratch_file_close(c.image.fd);
-    if (err != 0 && a->status == STEP_DONE)
-        return attempt_fail(a, STEP_REFUSED, "cannot read the keys of partition %u: %s", source,
+    if (err != 0 && a->status == TRANSFER_DONE)
+        return attempt_fail(a, TRANSFER_REFUSED, "cannot read the keys of partition %u: %s", source,
                             err_text(err));
-    for (uint32_t i = 0; i < c.targets && a->status == STEP_DONE; i++)
+    for (uint32_t i = 0; i < c.targets && a->status == TRANSFER_DONE; i++)
         (void)flush(a, i);
-    return a->status == STEP_DONE;
+    return a->status == TRANSFER_DONE;
 }

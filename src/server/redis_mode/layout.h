@@ -34,9 +34,6 @@ void layout_refresh(struct server *s);
 /* Whether the node still waits for the mode that it was started in. Any thread. */
 bool layout_delays_startup(struct server *s);
 
-/* Whether `bytes` of keys fit into memory and on disk, with `temporary` more bytes of memory. Any thread. */
-bool server_has_room_for_keys(struct server *s, uint64_t bytes, uint64_t temporary, struct buf *why);
-
 admin_handler admin_keys_mode;
 
 #endif

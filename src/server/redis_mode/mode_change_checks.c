@@ -1,6 +1,4 @@
 /* Reasons to refuse a mode change. Their texts have no changing numbers, because the topology stores them. */
-#include "base/engine_budget.h"
-#include "base/memory_budget.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/slot_map.h"
 #include "partition/outbox.h"
@@ -42,44 +40,22 @@ static bool would_hide_database(struct server *s, const struct partition_guard *
     return false;
 }
 
-enum step_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
-                                       int64_t *outbox_since_ms, struct layout_response *ret)
+enum transfer_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
+                                           int64_t *outbox_since_ms, struct transfer_response *ret)
 {
     if (server_is_clustered(s) && would_hide_database(s, g, to_primary, &ret->data))
-        return STEP_REFUSED;
+        return TRANSFER_REFUSED;
     if (!partition_quorum_ok(g->p)) {
         buf_put_str(&ret->data, "too few replicas are in sync");
-        return STEP_PENDING;
+        return TRANSFER_PENDING;
     }
     if (is_source(partition_index(g->p), to_primary) && outbox_is_behind(s, g, outbox_since_ms)) {
         buf_put_str(&ret->data, "the outbox has undelivered messages; see gomsgctl outbox list");
-        return STEP_BLOCKED;
+        return TRANSFER_BLOCKED;
     }
     ret->number = partition_key_bytes(g->p);
     buf_put_be64(&ret->data, captures_snapshot_state(s, g));
-    return STEP_DONE;
-}
-
-enum step_status preconditions_has_room(struct server *s, uint64_t bytes, uint64_t temporary, struct buf *why)
-{
-    if (budget_used() + bytes + temporary > budget_data_limit() ||
-        bytes > engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY)) {
-        buf_put_str(why,
-                    "not enough memory for a copy of the keys; see node.memory_limit and kv.memory_budget");
-        return STEP_REFUSED;
-    }
-    if (CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_LOG &&
-        bytes > log_store_engine_disk_left(s->logs, ENGINE_KEYS)) {
-        buf_put_str(why,
-                    "not enough disk space for a copy of the keys; see log.disk_reserve and kv.disk_budget");
-        return STEP_REFUSED;
-    }
-    return STEP_DONE;
-}
-
-bool server_has_room_for_keys(struct server *s, uint64_t bytes, uint64_t temporary, struct buf *why)
-{
-    return preconditions_has_room(s, bytes, temporary, why) == STEP_DONE;
+    return TRANSFER_DONE;
 }
 
 /* ---- on the coordinator ---- */
@@ -88,7 +64,7 @@ static bool check_topic(const struct topo_topic *t, void *attempt)
 {
     return !topo_is_redis_stream(t) ||
            attempt_fail(
-               attempt, STEP_REFUSED,
+               attempt, TRANSFER_REFUSED,
                "topic %.*s backs a Redis stream and cannot move to another partition; delete it first",
                (int)t->name.len, (const char *)t->name.data);
 }
@@ -100,9 +76,9 @@ static bool check_splits(struct attempt *a)
 
     topology_unpin(a->server->topology);
     if (pending && !a->stored.primary)
-        return attempt_fail(a, STEP_BLOCKED, "partitions are being split; see gomsgctl partition splits");
+        return attempt_fail(a, TRANSFER_BLOCKED, "partitions are being split; see gomsgctl partition splits");
     return a->count == partitions_shard_limit(a->server->partitions) ||
-           attempt_fail(a, STEP_RESTART, "a partition was split");
+           attempt_fail(a, TRANSFER_RESTART, "a partition was split");
 }
 
 bool preconditions_check_data(struct attempt *a)
@@ -111,7 +87,7 @@ bool preconditions_check_data(struct attempt *a)
 
     topo_each_topic(topology_pin(a->server->topology), check_topic, a);
     topology_unpin(a->server->topology);
-    if (a->status != STEP_DONE || !check_splits(a))
+    if (a->status != TRANSFER_DONE || !check_splits(a))
         return false;
     for (uint32_t i = 0; i < a->count; i++) {
         uint64_t state;
@@ -125,7 +101,7 @@ bool preconditions_check_data(struct attempt *a)
         state = number_in(buf_slice(&a->response.data));
         first_state = i == 0 ? state : first_state;
         if (state == CAPTURE_SNAPSHOT_RUNNING || state != first_state)
-            return attempt_fail(a, STEP_BLOCKED,
+            return attempt_fail(a, TRANSFER_BLOCKED,
                                 "the initial snapshot of a capture is running; see gomsgctl cdc list");
     }
     return true;
@@ -165,7 +141,7 @@ bool preconditions_check_room(struct attempt *a)
         total += a->partitions[i].key_bytes;
     if (!a->stored.primary && maxmemory != 0 && total > maxmemory)
         return attempt_fail(
-            a, STEP_REFUSED,
+            a, TRANSFER_REFUSED,
             "the keys of all nodes together exceed kv.maxmemory, which would apply to one primary");
     for (struct reader r = reader_of(buf_slice(&a->nodes)); reader_left(&r) != 0;)
         if (!check_node(a, reader_be32(&r), total))

@@ -15,7 +15,7 @@ static bool store(struct attempt *a, const struct key_layout *next)
     err = is_current ? topology_propose_wait(topology, &p) : ERR_MISMATCH;
     buf_fini(&p.command);
     if (err != 0)
-        return attempt_fail(a, STEP_RESTART, "%s", topology_answer_text(err));
+        return attempt_fail(a, TRANSFER_RESTART, "%s", topology_answer_text(err));
     a->stored = *next;
     return true;
 }
@@ -118,7 +118,7 @@ static bool switch_layout(struct attempt *a)
     uint64_t end_max = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
-        CHECK(a->partitions[i].unsent.len == 0);
+        CHECK(a->partitions[i].stream.unsent.len == 0);
         end_max = MAX_OF(end_max, a->partitions[i].end);
     }
     next.primary = !next.primary;
@@ -159,8 +159,8 @@ static bool change(struct attempt *a, struct key_layout next)
 {
     if (copy_and_switch(a, next))
         return clean(a);
-    return a->status != STEP_RESTART &&
-           begin_phase(a, with_refusal(a, a->status == STEP_REFUSED), LAYOUT_CLEANING) && clean(a);
+    return a->status != TRANSFER_RESTART &&
+           begin_phase(a, with_refusal(a, a->status == TRANSFER_REFUSED), LAYOUT_CLEANING) && clean(a);
 }
 
 static bool update_refusal(struct attempt *a)
@@ -180,7 +180,7 @@ static bool start(struct attempt *a)
     if (a->stored.failed)
         return false;
     if (!preconditions_check_data(a) || !preconditions_check_room(a))
-        return a->status != STEP_RESTART && update_refusal(a);
+        return a->status != TRANSFER_RESTART && update_refusal(a);
     next = with_refusal(a, false);
     next.at_startup = !__atomic_load_n(&a->layout->has_served, __ATOMIC_RELAXED);
     return change(a, next);
@@ -190,7 +190,7 @@ static bool has_all_leaders(struct attempt *a)
 {
     for (uint32_t i = 0; i < a->count; i++)
         if (takes_part(a, i) && a->partitions[i].leader == 0)
-            return attempt_fail(a, STEP_RESTART, "partition %u has no leader", i);
+            return attempt_fail(a, TRANSFER_RESTART, "partition %u has no leader", i);
     return true;
 }
 
@@ -214,7 +214,7 @@ bool coordinator_step(struct layout *l, const struct layout_state *state)
         return false;
     attempt_init(&a, l, &state->stored);
     done = run_phase(&a, state->wants_primary != state->stored.primary);
-    if (!done && (a.status == STEP_RESTART || a.stored.phase != LAYOUT_STABLE))
+    if (!done && (a.status == TRANSFER_RESTART || a.stored.phase != LAYOUT_STABLE))
         DIAG_EVERY(DIAG_INFO, "the change of resp.mode was interrupted", "phase=%s reason=\"%s\"",
                    phase_name(a.stored.phase), a.reason);
     attempt_fini(&a);

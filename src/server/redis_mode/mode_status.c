@@ -3,7 +3,7 @@
 
 static uint64_t percent_copied(struct server *s, const struct layout_state *state)
 {
-    struct layout_response response = {0};
+    struct transfer_response response = {0};
 
     if (state->stored.phase != LAYOUT_COPYING)
         return state->wants_primary == state->stored.primary ? 100 : 0;

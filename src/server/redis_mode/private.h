@@ -1,4 +1,4 @@
-/* Private to src/server/layout. Unless noted otherwise, everything runs on the layout thread. */
+/* Private to src/server/redis_mode. Unless noted otherwise, everything runs on the layout thread. */
 #ifndef GM_SERVER_LAYOUT_PRIVATE_H
 #define GM_SERVER_LAYOUT_PRIVATE_H
 
@@ -8,15 +8,12 @@
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "cluster/topology/key_layout.h"
-#include "partition/cache_mode.h"
-#include "partition/redis_mode_key_copy.h"
 #include "partition/slot_routing.h"
+#include "server/key_transfer/key_transfer.h"
 #include "server/redis_mode/layout.h"
 
 #define MODE_OPTION "resp.mode"
 #define OLD_LEVEL_REFUSAL "primary mode needs a newer version on all nodes of the cluster"
-
-enum { CHUNK_BYTES = 256 << 10 };
 
 struct layout {
     struct server *server;
@@ -57,9 +54,7 @@ bool layout_adopt(struct layout *l);
 /* ---- requests ----
  *
  * API_QUERY_LAYOUT:   u8 op | be64 generation | be32 partition | be64 number | lslice data
- * response:           u8 status | be64 number | lslice data
- *
- * All requests are idempotent. */
+ * response:           key_transfer.h */
 enum layout_op {
     /* to any node, in any generation */
     OP_PROGRESS, /* returns the percentage copied */
@@ -78,25 +73,13 @@ enum layout_op {
     OP_WRITE,  /* the same, but the last effect is complete */
 };
 
-/* Unless it is STEP_DONE, the response's data may give the reason. */
-enum step_status {
-    STEP_DONE,
-    STEP_PENDING, /* repeat the request */
-    STEP_BLOCKED, /* the same, but refuse the change if this lasts */
-    STEP_RESTART, /* this attempt cannot succeed */
-    STEP_REFUSED,
-};
+extern const struct transfer_codes layout_codes;
 
 struct layout_request {
     enum layout_op op;
     uint32_t partition;
     uint64_t number;
     struct slice data;
-};
-
-struct layout_response {
-    uint64_t number;
-    struct buf data;
 };
 
 static inline uint64_t number_in(struct slice data)
@@ -120,9 +103,8 @@ struct attempt_partition {
     uint32_t leader;
     int32_t epoch;
     uint64_t key_bytes;
-    uint64_t end;      /* of its main log */
-    uint64_t sent;     /* bytes of effects */
-    struct buf unsent; /* effects */
+    uint64_t end; /* of its main log */
+    struct transfer_stream stream;
 };
 
 /* One attempt at a phase. A function that takes it and returns false has set `status`. */
@@ -133,14 +115,14 @@ struct attempt {
     uint32_t count;
     struct attempt_partition *partitions; /* owned */
     struct buf nodes;                     /* be32 ids of the unfenced nodes */
-    struct layout_response response;      /* the latest */
-    enum step_status status;
+    struct transfer_response response;    /* the latest */
+    enum transfer_status status;
     char reason[LAYOUT_REFUSAL_MAX];
 };
 
 void attempt_init(struct attempt *a, struct layout *l, const struct key_layout *stored);
 void attempt_fini(struct attempt *a);
-bool attempt_fail(struct attempt *a, enum step_status status, const char *format, ...)
+bool attempt_fail(struct attempt *a, enum transfer_status status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* All replicas of a partition, or those in sync. */
 struct topo_replica_set attempt_replicas(const struct attempt *a, uint32_t partition, bool in_sync);
@@ -148,8 +130,8 @@ struct topo_replica_set attempt_replicas(const struct attempt *a, uint32_t parti
 bool attempt_call(struct attempt *a, uint32_t node, struct layout_request request);
 bool attempt_call_leader(struct attempt *a, struct layout_request request);
 /* Sends it once. Any thread that may block. */
-enum step_status layout_send(struct server *s, uint32_t node, uint64_t generation,
-                             const struct layout_request *request, struct layout_response *ret);
+enum transfer_status layout_send(struct server *s, uint32_t node, uint64_t generation,
+                                 const struct layout_request *request, struct transfer_response *ret);
 
 /* Whether keys leave this partition on the way to that mode. */
 static inline bool is_source(uint32_t partition, bool to_primary)
@@ -164,11 +146,9 @@ bool coordinator_step(struct layout *l, const struct layout_state *state);
 /* Also sets the partitions' `key_bytes`. */
 bool preconditions_check_data(struct attempt *a);
 bool preconditions_check_room(struct attempt *a);
-/* The participant's side of these two. */
-enum step_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
-                                       int64_t *outbox_since_ms, struct layout_response *ret);
-enum step_status preconditions_has_room(struct server *s, uint64_t bytes, uint64_t temporary,
-                                        struct buf *why);
+/* The participant's side of the first. */
+enum transfer_status preconditions_inspect(struct server *s, struct partition_guard *g, bool to_primary,
+                                           int64_t *outbox_since_ms, struct transfer_response *ret);
 bool copy_partition(struct attempt *a, uint32_t source);
 
 #endif

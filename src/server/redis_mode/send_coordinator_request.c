@@ -50,13 +50,13 @@ void attempt_init(struct attempt *a, struct layout *l, const struct key_layout *
 void attempt_fini(struct attempt *a)
 {
     for (uint32_t i = 0; i < a->count; i++)
-        buf_fini(&a->partitions[i].unsent);
+        buf_fini(&a->partitions[i].stream.unsent);
     mem_free(a->partitions);
     buf_fini(&a->nodes);
     buf_fini(&a->response.data);
 }
 
-bool attempt_fail(struct attempt *a, enum step_status status, const char *format, ...)
+bool attempt_fail(struct attempt *a, enum transfer_status status, const char *format, ...)
 {
     va_list ap;
 
@@ -89,28 +89,22 @@ static bool is_current(struct attempt *a, uint32_t partition)
     topology_unpin(s->topology);
     if (service_thread_is_stopping(&a->layout->thread) || now.stored.generation != a->stored.generation ||
         now.coordinator != topology_node_id(s->topology))
-        return attempt_fail(a, STEP_RESTART, "this node no longer coordinates the change");
+        return attempt_fail(a, TRANSFER_RESTART, "this node no longer coordinates the change");
     if (now.stored.phase != LAYOUT_CLEANING && now.wants_primary == now.stored.primary)
-        return attempt_fail(a, STEP_RESTART, "the change was cancelled");
-    return same_leader || attempt_fail(a, STEP_RESTART, "partition %u has lost its leader", partition);
+        return attempt_fail(a, TRANSFER_RESTART, "the change was cancelled");
+    return same_leader || attempt_fail(a, TRANSFER_RESTART, "partition %u has lost its leader", partition);
 }
 
-static enum step_status read_response(struct slice bytes, struct layout_response *ret)
-{
-    struct reader r = reader_of(bytes);
-    unsigned status = reader_u8(&r);
+const struct transfer_codes layout_codes = {{[TRANSFER_PENDING] = 1,
+                                             [TRANSFER_BLOCKED] = 2,
+                                             [TRANSFER_RESTART] = 3,
+                                             [TRANSFER_REFUSED] = 4,
+                                             [TRANSFER_MORE] = 1}};
 
-    ret->number = reader_be64(&r);
-    buf_put_slice(&ret->data, reader_lslice(&r));
-    return r.bad || status > STEP_REFUSED ? STEP_RESTART : (enum step_status)status;
-}
-
-enum step_status layout_send(struct server *s, uint32_t node, uint64_t generation,
-                             const struct layout_request *request, struct layout_response *ret)
+enum transfer_status layout_send(struct server *s, uint32_t node, uint64_t generation,
+                                 const struct layout_request *request, struct transfer_response *ret)
 {
-    enum step_status status = STEP_PENDING;
     struct buf question = {0};
-    struct api_reports reports;
 
     buf_put_u8(&question, API_QUERY_LAYOUT);
     buf_put_u8(&question, (uint8_t)request->op);
@@ -118,13 +112,7 @@ enum step_status layout_send(struct server *s, uint32_t node, uint64_t generatio
     buf_put_be32(&question, request->partition);
     buf_put_be64(&question, request->number);
     buf_put_lslice(&question, request->data);
-    api_query_node(s, node, &question, &reports);
-    buf_clear(&ret->data);
-    for (unsigned i = 0; i < reports.count; i++)
-        if (reports.of[i].answered && reports.of[i].node == node)
-            status = read_response(buf_slice(&reports.of[i].bytes), ret);
-    api_reports_fini(&reports);
-    return status;
+    return transfer_send(s, node, &question, &layout_codes, ret);
 }
 
 /* Whether the request can still succeed. */
@@ -136,7 +124,7 @@ static bool may_repeat(struct attempt *a, uint32_t node, const struct layout_req
     topology_unpin(a->server->topology);
     if (server_is_clustered(a->server) &&
         (!unfenced || (request->op == OP_SYNC && !topo_set_has(&isr, node))))
-        return attempt_fail(a, STEP_RESTART, "node %u is unavailable", node);
+        return attempt_fail(a, TRANSFER_RESTART, "node %u is unavailable", node);
     return true;
 }
 
@@ -148,21 +136,21 @@ bool attempt_call(struct attempt *a, uint32_t node, struct layout_request reques
         a->stored.phase != LAYOUT_STABLE && request.op == OP_INSPECT ? DRAIN_US : BLOCKED_US;
 
     while (is_current(a, request.partition) && may_repeat(a, node, &request)) {
-        enum step_status status = layout_send(a->server, node, a->stored.generation, &request, &a->response);
+        enum transfer_status status =
+            layout_send(a->server, node, a->stored.generation, &request, &a->response);
         uint64_t waited_us = clock_mono_us() - began_us;
         const char *why;
 
-        if (status == STEP_DONE)
+        if (status == TRANSFER_DONE)
             return true;
-        buf_put_u8(&a->response.data, 0);
-        why = (const char *)a->response.data.data;
-        if (status == STEP_BLOCKED && waited_us > blocked_us)
-            status = STEP_REFUSED;
-        if (status >= STEP_RESTART)
+        why = transfer_reason(&a->response);
+        if (status == TRANSFER_BLOCKED && waited_us > blocked_us)
+            status = TRANSFER_REFUSED;
+        if (status == TRANSFER_RESTART || status == TRANSFER_REFUSED)
             return attempt_fail(a, status, "node %u: %s", node, why);
         if (waited_us > SLOW_US)
             DIAG_EVERY(DIAG_INFO, "the change of resp.mode waits", "node=%u partition=%u reason=\"%s\"", node,
-                       request.partition, why[0] == '\0' ? "no response" : why);
+                       request.partition, why);
         (void)service_thread_sleep(&a->layout->thread,
                                    clock_mono_us() + backoff_next_us(&retry, DELAY_MIN_US, DELAY_MAX_US));
         if (request.op == OP_FREEZE || a->stored.phase == LAYOUT_STABLE)

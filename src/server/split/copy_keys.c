@@ -1,8 +1,5 @@
 /* Copies the source to the target. All keys are copied, not only those that move, because an effect such as
  * a rename can depend on a key of any slot. */
-#include <unistd.h>
-
-#include "base/scratch_file.h"
 #include "kv/snapshot.h"
 #include "server/cdc/capture.h"
 #include "server/split/private.h"
@@ -10,20 +7,18 @@
 
 enum { SHRINK_DIVISOR = 8 };
 
+static bool send_chunk(void *run, struct transfer_chunk chunk)
+{
+    enum split_op op = chunk.complete ? SPLIT_OP_WRITE : SPLIT_OP_APPEND;
+
+    return split_call_leader(
+        run,
+        (struct split_request){.op = op, .side = TARGET, .number = chunk.position, .data = chunk.effects});
+}
+
 static bool flush(struct split_run *r)
 {
-    for (size_t at = 0; at < r->unsent.len; at += SPLIT_CHUNK_BYTES) {
-        struct slice chunk =
-            slice_of(r->unsent.data + at, MIN_OF(r->unsent.len - at, (size_t)SPLIT_CHUNK_BYTES));
-        enum split_op op = at + chunk.len == r->unsent.len ? SPLIT_OP_WRITE : SPLIT_OP_APPEND;
-
-        if (!split_call_leader(
-                r, (struct split_request){.op = op, .side = TARGET, .number = r->sent, .data = chunk}))
-            return false;
-        r->sent += chunk.len;
-    }
-    buf_clear(&r->unsent);
-    return true;
+    return transfer_flush(&r->stream, send_chunk, r);
 }
 
 static bool send_key_effects(struct split_run *r, struct reader effects)
@@ -34,8 +29,8 @@ static bool send_key_effects(struct split_run *r, struct reader effects)
         if (kv_snapshot_read_effect(&effects, &e) != 0)
             return split_fail(r, "an effect cannot be decoded");
         if (e.db != KV_DB_INTERNAL)
-            split_put_effect(&r->unsent, &e);
-        if (r->unsent.len >= SPLIT_CHUNK_BYTES / 2 && !flush(r))
+            split_put_effect(&r->stream.unsent, &e);
+        if (r->stream.unsent.len >= TRANSFER_CHUNK_BYTES / 2 && !flush(r))
             return false;
     }
     return true;
@@ -43,42 +38,30 @@ static bool send_key_effects(struct split_run *r, struct reader effects)
 
 /* ---- the image ---- */
 
-static void write_image(void *arg, int err)
+static int write_image(struct transfer_export *x)
 {
-    struct split_export *x = arg;
-
-    x->err = err != 0 ? err : partition_export_recorded(x->source, &x->image);
-    x->running = false;
-}
-
-bool split_drop_image(struct splits *all)
-{
-    if (all->export.running)
-        return false;
-    if (all->export.image.fd >= 0)
-        scratch_file_close(all->export.image.fd);
-    all->export.image.fd = -1;
-    return true;
+    return partition_export_recorded(x->source, &x->image);
 }
 
 static int send_block(void *arg, struct slice block)
 {
     struct split_run *r = arg;
 
-    r->splits->copied_percent = (uint32_t)MIN_OF(100 * r->sent / r->splits->export.image.bytes, (uint64_t)99);
+    r->splits->copied_percent =
+        (uint32_t)MIN_OF(100 * r->stream.sent / r->splits->export.image.bytes, (uint64_t)99);
     return send_key_effects(r, reader_of(block)) ? 0 : ERR_CANCELLED;
 }
 
 bool split_copy_image(struct split_run *r)
 {
-    struct split_export *x = &r->splits->export;
+    struct transfer_export *x = &r->splits->export;
     uint8_t cluster_id[16];
     int err;
 
-    CHECK(!x->running && x->image.fd < 0 && r->sent == 0);
+    CHECK(r->stream.sent == 0);
+    x->write = write_image;
     x->source = r->source;
-    x->running = true;
-    partitions_between_snapshots(r->server->partitions, write_image, x);
+    transfer_export_start(r->server, x);
     while (x->running)
         if (!split_wait(r, clock_mono_us(), "the keys are being read"))
             return false;
@@ -87,7 +70,7 @@ bool split_copy_image(struct split_run *r)
     err = x->err != 0 ? x->err
                       : kv_snapshot_scan(x->image.fd, cluster_id, partition_index(r->source), x->image.start,
                                          send_block, r);
-    (void)split_drop_image(r->splits);
+    (void)transfer_export_drop(x);
     if (err != 0 && r->reason[0] == '\0')
         return split_fail(r, "the keys cannot be read: %s", err_text(err));
     return err == 0;
@@ -116,12 +99,12 @@ static bool send_recorded(struct split_run *r)
 bool split_copy_changes(struct split_run *r)
 {
     for (uint64_t previous = UINT64_MAX;;) {
-        uint64_t sent_before = r->sent, backlog;
+        uint64_t sent_before = r->stream.sent, backlog;
 
         if (!send_recorded(r))
             return false;
-        backlog = r->sent - sent_before;
-        if (backlog < SPLIT_CHUNK_BYTES || backlog > previous - previous / SHRINK_DIVISOR)
+        backlog = r->stream.sent - sent_before;
+        if (backlog < TRANSFER_CHUNK_BYTES || backlog > previous - previous / SHRINK_DIVISOR)
             return true;
         previous = backlog;
     }
@@ -131,10 +114,10 @@ bool split_copy_bridge_state(struct split_run *r)
 {
     struct partition_guard g;
 
-    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->unsent.len == 0);
+    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->stream.unsent.len == 0);
     partition_enter_background(r->source, PARTITION_NO_KEYS, &g);
-    sink_export_split_marks(&g.kv, &r->unsent);
-    captures_export_progress(&g.kv, &r->unsent);
+    sink_export_split_marks(&g.kv, &r->stream.unsent);
+    captures_export_progress(&g.kv, &r->stream.unsent);
     (void)partition_leave(&g);
     return flush(r);
 }

@@ -1,7 +1,6 @@
 /* The phases of a split; see split.h. */
 #include "partition/outbox.h"
 #include "protocols/resp/moved_slots.h"
-#include "server/redis_mode/layout.h"
 #include "server/split/private.h"
 
 enum { PAUSE_US = 1000000, PAUSE_FACTOR_MAX = 5, OUTCOME_POLL_US = 20000 };
@@ -72,7 +71,7 @@ static bool check_room(struct split_run *r)
     bool has_target = topo_is_replica(&r->state.of[TARGET], r->state.of[SOURCE].leader);
     struct buf why = {0};
     bool fits =
-        server_has_room_for_keys(r->server, has_target ? bytes : 0, bytes, &why) ||
+        transfer_has_room(r->server, has_target ? bytes : 0, bytes, &why) ||
         split_fail(r, "node %u: %.*s", r->state.of[SOURCE].leader, (int)why.len, (const char *)why.data);
 
     buf_fini(&why);
@@ -145,7 +144,7 @@ static bool copy_rest(struct split_run *r)
  * node stops before the outcome is known. */
 static bool decide_switch(struct split_run *r)
 {
-    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->unsent.len == 0);
+    CHECK((partition_pauses(r->source) & PAUSED_SPLIT_SWITCH) && r->stream.unsent.len == 0);
     log_phase(r, "switching");
     (void)propose(r, SPLIT_SWITCH);
     while (split_is_current(r)) {
@@ -170,7 +169,7 @@ static bool switch_and_resume(struct split_run *r)
     partition_resume_keys(r->source);
     if (switched)
         diag_info("slots moved", "source=%u target=%u bytes=%llu pause_ms=%llu", r->state.of[SOURCE].index,
-                  r->state.of[TARGET].index, (unsigned long long)r->sent,
+                  r->state.of[TARGET].index, (unsigned long long)r->stream.sent,
                   (unsigned long long)((clock_mono_us() - paused_us) / 1000));
     return switched;
 }

@@ -7,11 +7,11 @@
 #include "base/mem.h"
 #include "base/service_thread.h"
 #include "cluster/topology/slot_map.h"
-#include "partition/redis_mode_key_copy.h"
 #include "partition/slot_split.h"
+#include "server/key_transfer/key_transfer.h"
 #include "server/split/split.h"
 
-enum { SPLIT_CHUNK_BYTES = 256 << 10, SPLIT_REASON_MAX = 200 };
+enum { SPLIT_REASON_MAX = 200 };
 enum split_side { SOURCE, TARGET, SIDES };
 
 /* What the topology says about the current split. */
@@ -26,22 +26,9 @@ struct split_state {
 };
 struct split_state split_state(struct server *s); /* any thread */
 
-/* A leader's state for the requests of one run. It is only in memory: a restart ends the run. */
 struct split_session {
     uint64_t run_id;
-    uint32_t truncations;
-    struct purge_cursor purge;
-    uint64_t position;   /* bytes of effects received */
-    struct buf received; /* those that are not written yet */
-    int64_t awaited;     /* the next write waits until this offset is committed */
-    int err;             /* repeated for later requests, since a response may be lost */
-};
-
-struct split_export {
-    _Atomic bool running; /* while it is set, the snapshot thread owns the other members */
-    struct partition *source;
-    int err;
-    struct resync_image image;
+    struct transfer_session transfer;
 };
 
 struct splits {
@@ -55,7 +42,7 @@ struct splits {
     _Atomic uint64_t view_index; /* of the view that last woke the thread */
     _Atomic uint32_t copied_percent;
     unsigned failures; /* consecutive failed runs */
-    struct split_export export;
+    struct transfer_export export;
     struct mutex lock; /* taken before partition locks */
     struct split_session sessions[SIDES] GUARDED_BY(lock);
     char reason[SPLIT_REASON_MAX] GUARDED_BY(lock); /* why the last run failed */
@@ -65,9 +52,7 @@ struct splits {
  *
  * API_QUERY_SPLIT:   u8 op | u8 side | be64 attempt | be64 run id | be32 leader epoch | be64 number |
  *                    lslice data
- * response:          u8 status | be64 number | lslice reason
- *
- * All requests are idempotent. */
+ * response:          key_transfer.h */
 enum split_op {
     /* to any node */
     SPLIT_OP_PROGRESS, /* returns the percentage copied, and why the last run failed */
@@ -83,12 +68,7 @@ enum split_op {
     SPLIT_OP_WRITE,  /* the same, but the last effect is complete */
 };
 
-enum split_status {
-    SPLIT_DONE,
-    SPLIT_MORE,    /* repeat the request at once */
-    SPLIT_PENDING, /* repeat it after a delay */
-    SPLIT_FAILED,
-};
+extern const struct transfer_codes split_codes;
 
 struct split_request {
     enum split_op op;
@@ -99,14 +79,9 @@ struct split_request {
     int32_t epoch;
 };
 
-struct split_response {
-    uint64_t number;
-    char reason[SPLIT_REASON_MAX];
-};
-
 /* Sends it once. Any thread that may block. */
-enum split_status split_send(struct server *s, uint32_t node, const struct split_request *request,
-                             struct split_response *ret);
+enum transfer_status split_send(struct server *s, uint32_t node, const struct split_request *request,
+                                struct transfer_response *ret);
 
 /* One try at the current phase. A function that takes it and returns false has set `reason`. */
 struct split_run {
@@ -115,12 +90,11 @@ struct split_run {
     struct split_state state;
     struct partition *source;
     uint64_t id;
-    uint64_t deadline_us;           /* of the pause; 0: keys are not paused */
-    uint64_t ends[SIDES];           /* of the main logs, as last made durable */
-    uint64_t sent;                  /* bytes of effects */
-    struct buf unsent;              /* effects */
-    uint64_t recorded_before_image; /* bytes that are not to be sent */
-    struct split_response response; /* the latest */
+    uint64_t deadline_us; /* of the pause; 0: keys are not paused */
+    uint64_t ends[SIDES]; /* of the main logs, as last made durable */
+    struct transfer_stream stream;
+    uint64_t recorded_before_image;    /* bytes that are not to be sent */
+    struct transfer_response response; /* the latest */
     char reason[SPLIT_REASON_MAX];
 };
 
@@ -137,7 +111,6 @@ bool split_call_replicas(struct split_run *r, struct split_request request); /* 
 bool split_copy_image(struct split_run *r);
 bool split_copy_changes(struct split_run *r); /* until few are left; all of them while keys are paused */
 bool split_copy_bridge_state(struct split_run *r);
-bool split_drop_image(struct splits *all); /* false: it is still being written */
 
 /* phases.c */
 bool split_run_phase(struct split_run *r);

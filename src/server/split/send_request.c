@@ -44,30 +44,17 @@ bool split_wait(struct split_run *r, uint64_t since_us, const char *reason)
     return may_continue(r);
 }
 
-static enum split_status read_response(struct slice bytes, struct split_response *ret)
-{
-    struct reader in = reader_of(bytes);
-    unsigned status = reader_u8(&in);
-    struct slice reason;
+const struct transfer_codes split_codes = {{[TRANSFER_MORE] = 1,
+                                            [TRANSFER_PENDING] = 2,
+                                            [TRANSFER_BLOCKED] = 2,
+                                            [TRANSFER_RESTART] = 3,
+                                            [TRANSFER_REFUSED] = 3}};
 
-    *ret = (struct split_response){.number = reader_be64(&in)};
-    reason = reader_lslice(&in);
-    if (reason.len != 0)
-        memcpy(ret->reason, reason.data, MIN_OF(reason.len, sizeof(ret->reason) - 1));
-    return in.bad || status > SPLIT_FAILED ? SPLIT_FAILED : (enum split_status)status;
-}
-
-enum split_status split_send(struct server *s, uint32_t node, const struct split_request *request,
-                             struct split_response *ret)
+enum transfer_status split_send(struct server *s, uint32_t node, const struct split_request *request,
+                                struct transfer_response *ret)
 {
-    enum split_status status = SPLIT_PENDING;
     struct buf question = {0};
-    struct api_reports reports;
 
-    if (node == 0) {
-        *ret = (struct split_response){.reason = "a partition has no leader"};
-        return SPLIT_PENDING;
-    }
     buf_put_u8(&question, API_QUERY_SPLIT);
     buf_put_u8(&question, (uint8_t)request->op);
     buf_put_u8(&question, (uint8_t)request->side);
@@ -76,39 +63,33 @@ enum split_status split_send(struct server *s, uint32_t node, const struct split
     buf_put_be32(&question, (uint32_t)request->epoch);
     buf_put_be64(&question, request->number);
     buf_put_lslice(&question, request->data);
-    api_query_node(s, node, &question, &reports);
-    *ret = (struct split_response){.reason = "a node does not respond"};
-    for (unsigned i = 0; i < reports.count; i++)
-        if (reports.of[i].answered && reports.of[i].node == node)
-            status = read_response(buf_slice(&reports.of[i].bytes), ret);
-    api_reports_fini(&reports);
-    return status;
+    return transfer_send(s, node, &question, &split_codes, ret);
 }
 
-static enum split_status send_in_run(struct split_run *r, uint32_t node, struct split_request request)
+static enum transfer_status send_in_run(struct split_run *r, uint32_t node, struct split_request request)
 {
-    enum split_status status;
+    enum transfer_status status;
 
     if (!may_continue(r))
-        return SPLIT_FAILED;
+        return TRANSFER_RESTART;
     request.attempt = r->state.attempt;
     request.run_id = r->id;
     request.epoch = r->state.of[request.side].epoch;
     status = split_send(r->server, node, &request, &r->response);
-    if (status == SPLIT_FAILED)
-        (void)split_fail(r, "node %u: %s", node, r->response.reason);
+    if (status == TRANSFER_RESTART)
+        (void)split_fail(r, "node %u: %s", node, transfer_reason(&r->response));
     return status;
 }
 
 bool split_call_leader(struct split_run *r, struct split_request request)
 {
     for (uint64_t since_us = clock_mono_us();;) {
-        enum split_status status = send_in_run(r, r->state.of[request.side].leader, request);
+        enum transfer_status status = send_in_run(r, r->state.of[request.side].leader, request);
 
-        if (status == SPLIT_MORE)
+        if (status == TRANSFER_MORE)
             since_us = clock_mono_us();
-        else if (status != SPLIT_PENDING || !split_wait(r, since_us, r->response.reason))
-            return status == SPLIT_DONE;
+        else if (status != TRANSFER_PENDING || !split_wait(r, since_us, transfer_reason(&r->response)))
+            return status == TRANSFER_DONE;
     }
 }
 
@@ -118,19 +99,19 @@ bool split_call_replicas(struct split_run *r, struct split_request request)
     for (uint64_t since_us = clock_mono_us();;) {
         struct split_state now = split_state(r->server);
         struct topo_replica_set isr = topo_insync(&now.of[request.side]);
-        struct split_response pending = {.reason = "no replica is in sync"};
+        char reason[SPLIT_REASON_MAX] = "no replica is in sync";
         bool done = isr.count != 0;
 
         for (unsigned i = 0; i < isr.count; i++) {
-            enum split_status status = send_in_run(r, isr.nodes[i], request);
+            enum transfer_status status = send_in_run(r, isr.nodes[i], request);
 
-            if (status == SPLIT_FAILED)
+            if (status == TRANSFER_RESTART)
                 return false;
-            if (status != SPLIT_DONE)
-                pending = r->response;
-            done = done && status == SPLIT_DONE;
+            if (status != TRANSFER_DONE)
+                snprintf(reason, sizeof(reason), "%s", transfer_reason(&r->response));
+            done = done && status == TRANSFER_DONE;
         }
-        if (done || !split_wait(r, since_us, pending.reason))
+        if (done || !split_wait(r, since_us, reason))
             return done;
     }
 }

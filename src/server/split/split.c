@@ -112,7 +112,8 @@ static void run_once(struct splits *all, const struct split_state *state)
     all->failures = split_run_phase(&r) ? 0 : all->failures + 1;
     CHECK(!(partition_pauses(r.source) & PAUSED_SPLIT_SWITCH) || service_thread_is_stopping(&all->thread));
     all->copied_percent = 0;
-    buf_fini(&r.unsent);
+    buf_fini(&r.stream.unsent);
+    buf_fini(&r.response.data);
     mutex_lock(&all->lock);
     memcpy(all->reason, r.reason, sizeof(all->reason));
     mutex_unlock(&all->lock);
@@ -132,7 +133,7 @@ static uint64_t step(void *arg)
     struct split_state state;
 
     if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY || !server_has_majority(s) ||
-        !split_drop_image(all))
+        !transfer_export_drop(&all->export))
         return clock_mono_us() + RETRY_US;
     state = split_state(s);
     if (state.view_index < all->view_index)
@@ -166,9 +167,9 @@ void splits_free(struct server *s)
 
     if (all == NULL)
         return;
-    (void)split_drop_image(all);
+    (void)transfer_export_drop(&all->export);
     mutex_lock(&all->lock);
-    buf_fini(&all->sessions[TARGET].received);
+    buf_fini(&all->sessions[TARGET].transfer.received);
     mutex_unlock(&all->lock);
     service_thread_fini(&all->thread);
     mutex_fini(&all->lock);

@@ -49,20 +49,21 @@ json_t *admin_partitions_splits(struct server *s, unsigned argc, const struct sl
 {
     static const char *const phases[] = {"waiting", "copying", "cleaning"};
     struct split_state state = split_state(s);
-    struct split_response progress = {0};
+    struct transfer_response progress = {0};
+    json_t *reason;
 
     (void)argc, (void)argv, (void)why;
     if (state.pending && !state.sharded)
-        progress = (struct split_response){
-            .reason = "slots move only while keys are sharded; see gomsgctl keys mode"};
+        buf_put_str(&progress.data, "slots move only while keys are sharded; see gomsgctl keys mode");
     else if (state.pending)
         (void)split_send(s, state.of[SOURCE].leader, &(struct split_request){.op = SPLIT_OP_PROGRESS},
                          &progress);
     if (!state.pending || state.phase == SPLIT_CLEANING)
         progress.number = 100;
+    reason = admin_json_slice(slice_str(transfer_reason(&progress)));
+    buf_fini(&progress.data);
     return json_pack("{s:i, s:i, s:s, s:o, s:o, s:I, s:o}", "partitions", (int)state.serving, "wanted",
                      (int)state.wanted, "phase", state.pending ? phases[state.phase] : "done", "source",
                      partition_json(&state, SOURCE), "target", partition_json(&state, TARGET),
-                     "copied_percent", (json_int_t)progress.number, "reason",
-                     admin_json_slice(slice_str(progress.reason)));
+                     "copied_percent", (json_int_t)progress.number, "reason", reason);
 }

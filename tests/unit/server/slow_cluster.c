@@ -188,7 +188,7 @@ void api_query_node(struct server *s, uint32_t node, struct buf *question, struc
     serving_node = node;
     cr_assert_eq(respond(&cluster.servers[node], &request, &report->bytes), 0);
     serving_node = 0;
-    if (report->bytes.data[0] != 0) /* neither SPLIT_DONE nor STEP_DONE */
+    if (report->bytes.data[0] != 0) /* not TRANSFER_DONE */
         catch_up(node);
     report->node = node;
     report->answered = true;

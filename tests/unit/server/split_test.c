@@ -37,7 +37,8 @@ static bool run_phase(void)
     r.source = partitions_get(s->partitions, SOURCE);
     s->splits->failures = UINT16_MAX; /* allows the longest pause */
     done = split_run_phase(&r);
-    buf_fini(&r.unsent);
+    buf_fini(&r.stream.unsent);
+    buf_fini(&r.response.data);
     if (!done)
         fprintf(stderr, "the split was interrupted: %s\n", r.reason);
     return done;
