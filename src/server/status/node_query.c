@@ -1,6 +1,7 @@
 /* Sends queries to other nodes and responds to theirs. Responses are built on a dedicated thread, because
  * they wait for workers and partitions. That thread also opens the queues that a report had no time for, and
- * samples counters for rates. Console writes wait for commits, so they have a second thread. */
+ * samples counters for rates. Console writes wait for commits, and clients wait for key transfers, so
+ * each of these has its own queue and thread. */
 #include "server/status/node_query.h"
 
 #include <semaphore.h>
@@ -28,7 +29,7 @@ struct node_queries {
     struct server *server;
     struct bus *bus; /* NULL: a standalone node */
     node_query_fn *handlers[API_QUESTIONS];
-    struct query_queue reports, writes;
+    struct query_queue reports, writes, transfers;
     bool opens;                /* atomic: a report left queues unopened */
     struct api_notes *sampler; /* owned */
     uint64_t sample_due_us;    /* reports thread only */
@@ -202,11 +203,25 @@ static uint64_t write_step(void *arg)
     return answer_next(a, &a->writes) ? SERVICE_AGAIN : SERVICE_IDLE;
 }
 
+static uint64_t transfer_step(void *arg)
+{
+    struct node_queries *a = arg;
+
+    return answer_next(a, &a->transfers) ? SERVICE_AGAIN : SERVICE_IDLE;
+}
+
+static struct query_queue *queue_for(struct node_queries *a, struct slice query)
+{
+    if (query.len != 0 && (query.data[0] == API_QUERY_LAYOUT || query.data[0] == API_QUERY_SPLIT))
+        return &a->transfers;
+    return is_write(query) ? &a->writes : &a->reports;
+}
+
 static void on_query(void *arg, const struct bus_peer *from, struct bus_request *request,
                      struct slice payload)
 {
     struct node_queries *a = arg;
-    struct query_queue *queue = is_write(payload) ? &a->writes : &a->reports;
+    struct query_queue *queue = queue_for(a, payload);
     struct question *q = NULL;
 
     (void)from;
@@ -267,6 +282,7 @@ struct node_queries *node_queries_new(struct server *s)
     node_queries_register(a, API_QUERY_HISTORY, api_history_report);
     query_queue_init(a, &a->reports, "reports", step);
     query_queue_init(a, &a->writes, "console-writes", write_step);
+    query_queue_init(a, &a->transfers, "key-transfer", transfer_step);
     CHECK(service_thread_wake(&a->reports.thread));
     if (a->bus != NULL)
         bus_handle(a->bus, BUS_REPORT, on_query, a);
@@ -283,6 +299,7 @@ void node_queries_stop(struct node_queries *a)
 {
     if (a == NULL)
         return;
+    query_queue_stop(a, &a->transfers);
     query_queue_stop(a, &a->writes);
     query_queue_stop(a, &a->reports);
 }
@@ -292,6 +309,7 @@ void node_queries_free(struct node_queries *a)
     if (a == NULL)
         return;
     api_notes_free(a->sampler);
+    query_queue_fini(&a->transfers);
     query_queue_fini(&a->writes);
     query_queue_fini(&a->reports);
     mem_free(a);
