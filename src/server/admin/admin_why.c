@@ -82,6 +82,20 @@ static void report_corruption(void *q, const char *what)
         report(q, "bad", ADVICE_CORRUPT, "%s", what);
 }
 
+static void report_pauses(struct diagnosis *q, const json_t *row)
+{
+    json_t *pause;
+    size_t i;
+
+    if (node_stats_flag(row, "paused"))
+        report(q, "warn", "CLIENT UNPAUSE on that node ends it",
+               "Redis clients of node %lld are paused by CLIENT PAUSE", node_stats_number(row, "node"));
+    json_array_foreach (json_object_get(row, "pauses"), i, pause)
+        report(q, "warn", "it resumes when that ends", "%s on node %lld is paused by %s",
+               node_stats_flag(pause, "blocks_clients") ? "access to keys" : "key expiry",
+               node_stats_number(row, "node"), node_stats_text(pause, "reason"));
+}
+
 static void check_writes(struct diagnosis *q)
 {
     json_t *findings = q->server->ops->doctor(q->server, 0, NULL, NULL), *row;
@@ -98,9 +112,7 @@ static void check_writes(struct diagnosis *q)
     (void)server_damage(q->server, topology_pin(q->server->topology), report_corruption, q);
     topology_unpin(q->server->topology);
     json_array_foreach (q->nodes, i, row)
-        if (node_stats_flag(row, "paused"))
-            report(q, "warn", "CLIENT UNPAUSE on that node ends it",
-                   "Redis clients of node %lld are paused by CLIENT PAUSE", node_stats_number(row, "node"));
+        report_pauses(q, row);
 }
 
 /* ---- memory, disk and connection limits ---- */

@@ -1,4 +1,5 @@
 /* Node statistics for gomsgctl top, stat, why and check. The reader computes rates from the counters. */
+#include "partition/pause.h"
 #include "server/status/status.h"
 
 #include <stdlib.h>
@@ -60,6 +61,22 @@ static void add_partitions(struct server *s, json_t *row)
     set_number(row, "leads", leads);
 }
 
+static json_t *pauses_json(struct server *s)
+{
+    json_t *pauses = json_array();
+    uint32_t reasons = 0;
+
+    for (uint32_t i = 0; i < partitions_count(s->partitions); i++)
+        reasons |= partition_pauses(partitions_get(s->partitions, i));
+    reasons &= ~(uint32_t)(PAUSED_CLIENT_WRITES | PAUSED_CLIENT_READS); /* the field "paused" */
+    for (unsigned bit = 0; bit < PAUSE_REASONS; bit++)
+        if (reasons >> bit & 1)
+            json_array_append_new(pauses,
+                                  json_pack("{s:s, s:b}", "reason", pause_reason_text(bit), "blocks_clients",
+                                            (int)(pauses_blocking(KEYS_CLIENTS) >> bit & 1)));
+    return pauses;
+}
+
 static void add_listeners(struct server *s, json_t *row)
 {
     unsigned count = __atomic_load_n(&s->listener_count, __ATOMIC_ACQUIRE);
@@ -117,6 +134,7 @@ json_t *server_own_node_stats(struct server *s)
     json_object_set_new(row, "no_inodes", json_boolean(limits_lack_inodes(s->config)));
     add_listeners(s, row);
     add_partitions(s, row);
+    json_object_set_new(row, "pauses", pauses_json(s));
     json_object_set_new(row, "outbox", server_outbox_summary(s));
     json_object_set_new(row, "engines", budgets_json(s));
     json_object_set_new(row, "queue_memory_alarm", json_boolean(engine_memory_is_short(ENGINE_QUEUES)));
