@@ -260,7 +260,10 @@ static int64_t group_lag(const struct kv_stream *s, const struct kv_group *g)
         return (int64_t)s->length; /* all entries, regardless of SETID */
     if (read == KV_ENTRIES_UNKNOWN || has_holes_after(s, g->last_id))
         read = stream_added_up_to(s, g->last_id);
-    return read == KV_ENTRIES_UNKNOWN ? KV_LAG_UNKNOWN : (int64_t)(s->entries_added - (uint64_t)read);
+    if (read == KV_ENTRIES_UNKNOWN)
+        return KV_LAG_UNKNOWN;
+    /* XSETID can lower entries_added, and an imported group can have any count. */
+    return (int64_t)(s->entries_added - MIN_OF((uint64_t)read, s->entries_added));
 }
 
 /* ---- commands ---- */

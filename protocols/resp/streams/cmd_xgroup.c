@@ -49,6 +49,11 @@ static bool parse_options(struct exec *x, bool create, struct options *o)
     return true;
 }
 
+static int64_t capped_entries_read(const struct options *o, const struct kv_stream_info *info)
+{
+    return MIN_OF(o->entries_read, (int64_t)MIN_OF(info->entries_added, (uint64_t)INT64_MAX));
+}
+
 void cmd_xgroup_create(struct exec *x)
 {
     struct kv_ctx *kv = exec_kv(x, x->argv[2]);
@@ -70,7 +75,7 @@ void cmd_xgroup_create(struct exec *x)
         return;
     if (!exec_has_level(x, EFFECT_KV_STREAM_GROUP))
         return;
-    err = kv_group_create(kv, x->argv[2], x->argv[3], id, o.entries_read);
+    err = kv_group_create(kv, x->argv[2], x->argv[3], id, capped_entries_read(&o, &info));
     if (err == ERR_EXISTS) {
         reply_error(&x->r, "BUSYGROUP Consumer Group name already exists");
     } else if (err != 0) {
@@ -101,7 +106,7 @@ void cmd_xgroup_setid(struct exec *x)
         id = info.last_id;
     else if (!(x->argv[4].len == 1 ? stream_arg_bound(x, 4, false, &id) : stream_arg_id(x, 4, &id)))
         return; /* "-" and "+" are ids, too */
-    kv_group_set(kv, x->argv[2], x->argv[3], id, o.entries_read);
+    kv_group_set(kv, x->argv[2], x->argv[3], id, capped_entries_read(&o, &info));
     notify(x->w->front, kv, NOTIFY_STREAM, "xgroup-setid", x->argv[2]);
     reply_ok(&x->r);
 }
