@@ -683,8 +683,10 @@ void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsi
     if (tr == NULL) {
         tr = s->track = mem_zalloc(sizeof(*tr));
         tr->s = s;
-        list_push_back(&s->w->tracks, &tr->node);
-        count_session(s, 1, options);
+        if (!s->sentinel_port) { /* a Sentinel's client may be anonymous, and must learn no key names */
+            list_push_back(&s->w->tracks, &tr->node);
+            count_session(s, 1, options);
+        }
     }
     tr->options = options;
     tr->broken = false;
@@ -702,7 +704,8 @@ void tracking_end(struct session *s)
 
     if (tr == NULL)
         return;
-    count_session(s, -1, tr->options);
+    if (!s->sentinel_port)
+        count_session(s, -1, tr->options);
     list_remove(&tr->node);
     for (uint32_t i = 0; i < tr->prefixes_count; i++)
         mem_free((void *)tr->prefixes[i].data);

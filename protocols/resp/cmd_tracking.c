@@ -116,6 +116,14 @@ static void find_target(struct gather *g, struct resp_worker *w)
         g->count = worker_index(w->worker) + 1;
 }
 
+static void find_sentinel_target(struct gather *g, struct resp_worker *w)
+{
+    const struct session *target = session_find(w, g->filter.ids[0]);
+
+    if (target != NULL && target->sentinel_port)
+        find_target(g, w);
+}
+
 /* g->text has the options and the prefixes. */
 static void begin_redirected(struct gather *g, struct session *s)
 {
@@ -146,7 +154,7 @@ static void start_redirect(struct exec *x, const struct track_args *t)
         return;
     }
     g = gather_new();
-    g->visit = find_target;
+    g->visit = x->s->sentinel_port ? find_sentinel_target : find_target;
     g->finish = begin_redirected;
     g->filter.ids = mem_alloc(sizeof(g->filter.ids[0]));
     g->filter.ids[g->filter.ids_count++] = (uint64_t)t->redirect;

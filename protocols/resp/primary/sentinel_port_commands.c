@@ -1,6 +1,7 @@
 /* What distinguishes a Sentinel port from the Redis port: its commands, their authorization, ROLE and INFO. */
 #include "base/clock.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/primary/sentinel_state.h"
 
@@ -14,18 +15,36 @@ const struct conn_ops *sentinel_conn_ops(const struct resp_front *f)
 
 /* ---- authorization ---- */
 
+/* Commands about other connections or about users are missing: they would act on the Redis port. */
 bool sentinel_port_has(const struct command *c)
 {
     switch (c->id) {
+    case COMMAND_ACL:
+    case COMMAND_ACL_CAT:
+    case COMMAND_ACL_GENPASS:
+    case COMMAND_ACL_HELP:
+    case COMMAND_ACL_WHOAMI:
     case COMMAND_AUTH:
     case COMMAND_CLIENT:
+    case COMMAND_CLIENT_CACHING:
+    case COMMAND_CLIENT_CAPA:
     case COMMAND_CLIENT_GETNAME:
+    case COMMAND_CLIENT_GETREDIR:
+    case COMMAND_CLIENT_HELP:
     case COMMAND_CLIENT_ID:
+    case COMMAND_CLIENT_INFO:
+    case COMMAND_CLIENT_NO_EVICT:
+    case COMMAND_CLIENT_REPLY:
     case COMMAND_CLIENT_SETINFO:
     case COMMAND_CLIENT_SETNAME:
+    case COMMAND_CLIENT_TRACKING:
+    case COMMAND_CLIENT_TRACKINGINFO:
     case COMMAND_COMMAND:
     case COMMAND_COMMAND_COUNT:
     case COMMAND_COMMAND_DOCS:
+    case COMMAND_COMMAND_GETKEYS:
+    case COMMAND_COMMAND_GETKEYSANDFLAGS:
+    case COMMAND_COMMAND_HELP:
     case COMMAND_COMMAND_INFO:
     case COMMAND_COMMAND_LIST:
     case COMMAND_HELLO:
@@ -52,14 +71,17 @@ bool sentinel_is_public(const struct session *s)
 static bool exceeds_anonymous_limits(const struct exec *x)
 {
     bool subscribes = x->cmd->id == COMMAND_SUBSCRIBE || x->cmd->id == COMMAND_PSUBSCRIBE;
+    bool tracks = x->cmd->id == COMMAND_CLIENT_TRACKING;
 
     if (x->argc > REQUEST_UNAUTH_ARGC_MAX) /* the parser does not limit inline commands */
         return true;
-    if (!subscribes && x->cmd->container != COMMAND_COMMAND)
+    if (!subscribes && !tracks && x->cmd->container != COMMAND_COMMAND)
         return false;
     for (uint32_t i = 1; i < x->argc; i++)
         if (x->argv[i].len > ANONYMOUS_ARGUMENT_MAX)
             return true;
+    if (tracks && x->argc > 3 && x->s->track != NULL)
+        return x->s->track->prefixes_count >= ANONYMOUS_SUBSCRIPTIONS_MAX;
     if (x->cmd->id == COMMAND_PSUBSCRIBE && x->s->patterns + x->argc - 1 > ANONYMOUS_PATTERNS_MAX)
         return true;
     return subscribes && x->s->channels + x->s->patterns + x->argc - 1 > ANONYMOUS_SUBSCRIPTIONS_MAX;
@@ -85,7 +107,7 @@ bool sentinel_port_refuse(struct exec *x)
 
     if (refuse_handshake(x))
         return true;
-    if (!sentinel_is_public(s) || (x->cmd->flags & CMD_ADMIN))
+    if (!sentinel_is_public(s) || ((x->cmd->flags & CMD_ADMIN) && x->cmd->id != COMMAND_CLIENT_NO_EVICT))
         return s->restricted && acl_refuse(x);
     if (!s->authenticated && exceeds_anonymous_limits(x)) {
         reply_error(&x->r, "NOAUTH Authentication required for more subscriptions or larger commands.");

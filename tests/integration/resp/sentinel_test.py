@@ -202,7 +202,7 @@ def the_sentinel_port_has_no_data() -> None:
         hello = connect(node).call("HELLO", 3)
         assert hello[b"mode"] == b"sentinel" and b"role" not in hello
         hidden = set(r.call("COMMAND", "LIST")) - set(s.call("COMMAND", "LIST"))
-        assert hidden >= {b"get", b"eval", b"publish", b"monitor", b"gomsg", b"client|list", b"client|tracking"}
+        assert hidden >= {b"get", b"eval", b"publish", b"monitor", b"gomsg", b"client|list", b"acl|setuser"}
         commands = [(*name.split(b"|"), "a") for name in hidden] + [("MSET", "a", 1)] * 2
         assert all(str(reply).startswith("ERR unknown") for reply in s.pipeline(commands))
         for subcommand in "MONITOR", "SET", "REMOVE":
@@ -293,6 +293,26 @@ def the_default_port_opens_only_in_primary_mode() -> None:
                 with contextlib.suppress(StartError):
                     node.start()
                 assert not node.alive() and f"resp.sentinel_{option}" in node.log()
+
+
+@test
+def the_sentinel_port_accepts_connection_commands_and_reveals_no_keys() -> None:
+    """These are in COMMAND LIST of redis-server --sentinel 8.8."""
+    commands = (
+        "HELLO 3, ACL WHOAMI, ACL CAT, ACL GENPASS, ACL HELP, CLIENT TRACKING ON OPTIN, CLIENT CACHING yes, "
+        "CLIENT GETREDIR, CLIENT TRACKINGINFO, CLIENT TRACKING OFF, CLIENT INFO, CLIENT HELP, CLIENT NO-EVICT on, "
+        "CLIENT REPLY ON, COMMAND HELP, CLIENT TRACKING ON BCAST"
+    )
+    with standalone(*PRIMARY_MODE).start() as node:
+        s, r = connect(node), connect(node, "resp")
+        for command in commands.split(", "):
+            s.call(*command.split())
+        assert "does not exist" in error(s, "CLIENT", "TRACKING", "ON", "BCAST", "REDIRECT", r.call("CLIENT", "ID"))
+        r.call("CLIENT", "TRACKING", "ON", "BCAST")
+        r.call("SET", "secret", 1)
+        r.call("FLUSHALL")
+        s.sock.sendall(b"PING\r\n")
+        assert s.read(7) == b"+PONG\r\n"
 
 
 if __name__ == "__main__":
