@@ -6,7 +6,10 @@
 #define OFFSET_MAX (INT64_MAX / 2)
 #define WITH_SENDERS 0x80u
 #define WITH_FSYNC_TO 0x40u
+#define AWAITS_APPLIED 0x20u
 #define FSYNC_ONLY 0x80u
+#define WITH_UNAPPLIED 0x40u
+#define HAS_READERS 0x20u
 
 static int64_t offset_get(struct reader *r)
 {
@@ -151,11 +154,13 @@ void fetch_position_put(struct buf *b, const struct fetch_position *p)
 {
     struct log_key key = p->key;
 
-    key.kind |= p->fsync_only ? FSYNC_ONLY : 0;
+    key.kind |= (p->fsync_only ? FSYNC_ONLY : 0) | (p->unapplied != 0 ? WITH_UNAPPLIED : 0) | (p->has_readers ? HAS_READERS : 0);
     log_key_put(b, &key);
     buf_put_uvarint(b, (uint64_t)p->end);
     buf_put_varint(b, p->epoch);
     buf_put_uvarint(b, (uint64_t)p->durable);
+    if (p->unapplied != 0)
+        buf_put_uvarint(b, (uint64_t)p->unapplied);
 }
 
 int fetch_position_get(struct reader *r, struct fetch_position *ret)
@@ -165,10 +170,14 @@ int fetch_position_get(struct reader *r, struct fetch_position *ret)
     ret->key.partition = u32_get(r);
     kind = reader_u8(r);
     ret->fsync_only = (kind & FSYNC_ONLY) != 0;
-    identity_get_after_kind(r, kind & ~FSYNC_ONLY, &ret->key);
+    ret->has_readers = (kind & HAS_READERS) != 0;
+    identity_get_after_kind(r, kind & ~(FSYNC_ONLY | WITH_UNAPPLIED | HAS_READERS), &ret->key);
     ret->end = offset_get(r);
     ret->epoch = epoch_get(r);
     ret->durable = offset_get(r);
+    ret->unapplied = kind & WITH_UNAPPLIED ? offset_get(r) : 0;
+    if (ret->unapplied > ret->end)
+        r->bad = 1;
     return verdict_of(r);
 }
 
@@ -221,7 +230,7 @@ void fetch_log_put(struct buf *b, const struct fetch_log *l)
     buf_put_uvarint(b, l->key.partition);
     buf_put_varint(b, l->epoch);
     identity_put(b, &l->key);
-    buf_put_u8(b, (uint8_t)(l->status | (l->senders.len != 0 ? WITH_SENDERS : 0) | (l->fsync_to != 0 ? WITH_FSYNC_TO : 0)));
+    buf_put_u8(b, (uint8_t)(l->status | (l->senders.len != 0 ? WITH_SENDERS : 0) | (l->fsync_to != 0 ? WITH_FSYNC_TO : 0) | (l->awaits_applied ? AWAITS_APPLIED : 0)));
     buf_put_uvarint(b, (uint64_t)l->start);
     buf_put_uvarint(b, (uint64_t)l->hw);
     if (l->senders.len != 0)
@@ -246,7 +255,8 @@ int fetch_log_get(struct reader *r, struct fetch_log *ret)
     ret->epoch = epoch_get(r);
     identity_get(r, &ret->key);
     told = reader_u8(r);
-    status = told & ~(WITH_SENDERS | WITH_FSYNC_TO);
+    status = told & ~(WITH_SENDERS | WITH_FSYNC_TO | AWAITS_APPLIED);
+    ret->awaits_applied = (told & AWAITS_APPLIED) != 0;
     if (status > FETCH_LONG)
         r->bad = 1;
     ret->status = (enum fetch_status)status;

@@ -6,7 +6,8 @@
  *   u count, count x partition:  u partition | u8 flags | v epoch
  *                                SUBSCRIBE: its logs follow below, those that are not listed have end 0.  MORE: not all of them yet.  PIECES: LONG is understood (builds of level 2 say neither and pass over the flag)
  *   until the end, a position:   u partition | u8 kind | u id | u index | u end | v last epoch (-1: empty) | u durable end
- *                                with 0x80 in the kind, from level 10 on: only the durable end is new, and this answers nothing that was sent
+ *                                with 0x80 in the kind, from level 10 on: only the durable or applied end is new, and this answers nothing that was sent
+ *                                from level 14 on, with 0x40 in the kind: then u unapplied records; with 0x20: clients read from this follower
  *
  * FETCH answer
  *   u8 version | u8 flags (1: the session is unknown: begin anew; 2, level 11: the leader has another number of shards) | u8 that number (2) | be64 session
@@ -14,6 +15,7 @@
  *   until the end, a log:        u partition | v epoch | u8 kind | u id | u index | u8 status | u start | u high watermark | by status
  *                                with 0x80 in the status, from level 6 on: u length | senders (log/trimmed_outbox_dedup.h) behind the high watermark
  *                                with 0x40 in the status, from level 10 on: then u offset up to which the follower is to fsync at once
+ *                                with 0x20 in the status, from level 14 on: the follower is to apply and report at once
  *                                  POSITION   -
  *                                  DATA       u length | whole batches
  *                                  DIVERGED   v epoch | u end         (R10, R11)
@@ -74,7 +76,8 @@ struct fetch_position {
     struct log_key key;
     int64_t end, durable;
     int32_t epoch;
-    bool fsync_only;
+    bool fsync_only, has_readers;
+    int64_t unapplied; /* records below `end` that readers do not see yet */
 };
 void fetch_position_put(struct buf *b, const struct fetch_position *p);
 int fetch_position_get(struct reader *r, struct fetch_position *ret);
@@ -95,6 +98,7 @@ struct fetch_log {
     int32_t epoch; /* of the partition */
     enum fetch_status status;
     int64_t start, hw;
+    bool awaits_applied;     /* apply up to `hw` and report it at once */
     int64_t fsync_to;        /* 0: no request */
     struct slice senders;    /* of what lies below the start, whenever that may be news */
     struct slice data;       /* DATA; LONG: the batch's header */

@@ -131,7 +131,9 @@ void fetcher_follow(struct rpart *part)
     fetcher_kick(part->following);
 }
 
-static void report(struct rlog *l, bool urgent, bool fsync_only)
+enum urgency { WITH_NEXT_REQUEST, SOON, AT_ONCE };
+
+static void report(struct rlog *l, enum urgency urgency, bool fsync_only)
 {
     struct rpart *part = l->part;
     struct fetcher *f = part->following;
@@ -145,23 +147,29 @@ static void report(struct rlog *l, bool urgent, bool fsync_only)
     l->reports_fsync_only = fsync_only && (l->report.next == NULL || l->reports_fsync_only);
     if (l->report.next == NULL)
         list_push_back(&f->report, &l->report);
-    if (urgent) {
+    if (urgency == AT_ONCE) {
         f->urgent = true;
         fetcher_kick(f);
-    } else {
+    } else if (urgency == SOON) {
+        f->report_due = true;
         replication_arm_soon(part->r);
     }
 }
 
 void fetcher_report(struct rlog *l, bool urgent)
 {
-    report(l, urgent, false);
+    report(l, urgent ? AT_ONCE : SOON, false);
+}
+
+void fetcher_report_applied(struct rlog *l, bool urgent)
+{
+    report(l, urgent ? AT_ONCE : WITH_NEXT_REQUEST, true);
 }
 
 void fetcher_report_fsync(struct rlog *l, bool urgent)
 {
     /* Without the flag, the leader sends the records in flight again. A leader that can request fsyncs knows it. */
-    report(l, urgent, l->fsync_to != 0 || l->part->r->followers_fsync);
+    report(l, urgent ? AT_ONCE : SOON, l->fsync_to != 0 || l->part->r->followers_fsync);
 }
 
 /* ---- asking ------------------------------------------------------------------------------------------------------------------ */
@@ -206,6 +214,7 @@ static void put_position(struct buf *b, struct rlog *l)
     p.fsync_only = l->reports_fsync_only;
     l->reports_fsync_only = false;
     l->told_durable = p.durable;
+    applied_offset_describe(l, &p);
     fetch_position_put(b, &p);
 }
 
@@ -293,7 +302,7 @@ static void fetcher_kick(struct fetcher *f)
         replication_arm_soon(r);
         return;
     }
-    f->urgent = false;
+    f->urgent = f->report_due = false;
     more = false;
     f->requests++;
     idle->number = f->requests;
@@ -619,7 +628,7 @@ void follower_committed(struct rlog *l, bool advanced)
     if (l->key.kind == LOG_MAIN && log_hw(l->log) > partition_applied(part->p)) {
         part->apply_wanted = true;
         replication_arm_soon(part->r);
-        if (part->received.batches.len >= APPLY_BYTES)
+        if (part->received.batches.len >= APPLY_BYTES || applied_offset_is_urgent(part))
             work_kick(part);
     }
 }
@@ -635,6 +644,8 @@ static void take_watermark(struct rlog *l, const struct fetch_log *a)
         synced_request(l);
     l->leader_start = a->start;
     follower_committed(l, advanced);
+    if (l->key.kind == LOG_MAIN)
+        applied_offset_report(l->part);
 }
 
 void follower_take_batches(struct rlog *l, uint32_t from, const struct fetch_log *a)
@@ -689,6 +700,8 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     partition_leader_heard(part->p);
     l = rlog_get(part, &a->key);
     l->fsync_to = MAX_OF(l->fsync_to, a->fsync_to);
+    if (a->awaits_applied)
+        part->awaited_applied = a->hw;
     if (l->busy) {
         l->missed_hw = a->hw; /* it is told once: taken when the work is done */
         l->leader_start = a->start;
@@ -856,7 +869,7 @@ static void look_again(struct fetcher *f, uint64_t now)
     }
     if (!list_empty(&f->refused))
         replication_arm_soon(f->r);
-    if (!list_empty(&f->report) || !list_empty(&f->subscribe))
+    if (f->report_due || !list_empty(&f->subscribe))
         f->urgent = true;
     fetcher_kick(f);
 }

@@ -119,7 +119,7 @@ static bool key_of_dir(const struct replication *all, const char *dir, uint64_t 
 
 /* ---- one log ---------------------------------------------------------------------------------------------------------------- */
 
-static void rlog_flag(struct rlog *l)
+void rlog_flag(struct rlog *l)
 {
     struct repl_shard *r = l->part->r;
     struct rlog *head;
@@ -250,7 +250,7 @@ struct rlog *rlog_get(struct rpart *part, const struct log_key *key)
     r->hash_count++;
     list_push_back(&part->logs, &l->node);
     if (key->kind == LOG_MAIN)
-        part->main = l;
+        ASTORE(&part->main, l);
     return l;
 }
 

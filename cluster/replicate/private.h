@@ -72,7 +72,7 @@ struct follower {
     uint64_t fsync_awaited_us; /* since when an fsync is awaited and none was reported; 0: none is */
     /* any thread */
     uint64_t seed_bytes, seed_left; /* atomic: struct seed_progress, while it is being added; else no bytes */
-    int64_t main_end, main_durable; /* atomic; -1: unknown */
+    int64_t main_end, main_applied, main_durable; /* atomic; -1: unknown */
 };
 
 enum work_kind { WORK_NONE, WORK_STEP, WORK_COPY, WORK_PARK, WORK_UNPARK, WORK_REPAIR, WORK_CUT, WORK_INSTALL, WORK_APPLY, WORK_FOLLOW };
@@ -128,6 +128,8 @@ struct rpart {
     int32_t carried_epoch;   /* following: the leader of that epoch carried its queues in memory here; -1: nobody did */
     int64_t carried_at;      /* ... and how far its main log was here then */
     uint32_t insync_known;
+    int64_t told_applied, awaited_applied; /* applied_offset.c, on a follower */
+    uint64_t readers_until_us;
     bool held;              /* a watermark waits for hold_until_us, or for insync_vouch */
     bool recent;            /* a watermark took who is not in the set into account (R16) */
     /* following */
@@ -163,6 +165,7 @@ struct rpos {
     bool wrong;         /* what it told last diverges: ask_end, ask_epoch; it is to be told where (R10) */
     bool inflight;      /* something was sent and not answered by a position */
     bool behind;
+    bool has_readers;
     bool cold;          /* its range is being read */
     bool read_cold;     /* ... was read */
     bool held;          /* by the throttle: `ready` stands in seed.held */
@@ -172,6 +175,7 @@ struct rpos {
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
     int64_t sync_goal;  /* fsync_before_isr_join.c: the high watermark when it first caught up */
     int64_t fsync_to, fsync_to_sent; /* the offset that it is asked to fsync */
+    int64_t unapplied, awaited_sent; /* applied_offset.c */
     int64_t ask_end;
     int32_t ask_epoch;
     int64_t prev_end;   /* the follower's target: the leader's end at prev_us (R21) */
@@ -256,6 +260,7 @@ struct fetcher {
     struct list refused;   /* the same: the leader is not there yet, or not any more */
     bool urgent;          /* news that must not wait for the long poll */
     bool taking;          /* a response is being read; one request then reports all its logs */
+    bool report_due; /* a position in `report` must not wait for the next request */
     uint64_t requests, answered; /* how many were sent; the latest that the leader has dealt with, and with it all before */
     uint64_t not_before_us;
     struct backoff retry;
@@ -458,6 +463,7 @@ void rlogs_stop(struct repl_shard *r);
 void rlogs_adopt(struct repl_shard *r); /* what engines opened while a step ran */
 void rlogs_sweep(struct repl_shard *r, unsigned max);
 void rlogs_open_named(struct repl_shard *r); /* after a change of the topology */
+void rlog_flag(struct rlog *l); /* any thread: its shard looks at it again */
 void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading began or ended */
 
 /* work.c */
@@ -484,6 +490,7 @@ void fetcher_follow(struct rpart *part);   /* subscribe with the leader it has n
 void fetcher_unfollow(struct rpart *part);
 void fetcher_resubscribe(struct rpart *part); /* all positions are told again */
 void fetcher_report(struct rlog *l, bool urgent);
+void fetcher_report_applied(struct rlog *l, bool urgent); /* otherwise with the next request */
 void fetcher_report_fsync(struct rlog *l, bool urgent); /* only its durable offset changed */
 /* R11: cuts a log where it parts from another's, as work. */
 void follower_cut(struct rlog *l, int32_t epoch, int64_t end);
@@ -688,5 +695,11 @@ void replication_arm_soon(struct repl_shard *r);
 #define ALOADX(p) __atomic_load_n(p, __ATOMIC_RELAXED)
 #define ASTORE(p, v) __atomic_store_n(p, v, __ATOMIC_RELEASE)
 #define ASTOREX(p, v) __atomic_store_n(p, v, __ATOMIC_RELAXED)
+
+/* applied_offset.c */
+void applied_offset_describe(struct rlog *l, struct fetch_position *ret);
+bool applied_offset_is_urgent(struct rpart *part);
+void applied_offset_report(struct rpart *part); /* if it has advanced */
+bool applied_offset_is_awaited(const struct rlog *l, const struct rpos *pos); /* and the follower was not told yet */
 
 #endif

@@ -79,7 +79,7 @@ static void consider(struct rlog *l, struct rpos *pos)
         return;
     if (seed_holds(pos))
         return;
-    if (data || pos->fsync_to > pos->fsync_to_sent) {
+    if (data || pos->fsync_to > pos->fsync_to_sent || applied_offset_is_awaited(l, pos) || (pos->has_readers && log_hw(l->log) != pos->hw_sent)) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
         s->urgent = true;
@@ -161,6 +161,7 @@ static void note_main(struct rlog *l, struct follower *f)
     int64_t fetched = INT64_MAX;
 
     __atomic_store_n(&f->main_end, pos->known ? pos->end : -1, __ATOMIC_RELEASE);
+    __atomic_store_n(&f->main_applied, pos->known ? pos->end - pos->unapplied : -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, pos->known ? pos->durable : -1, __ATOMIC_RELEASE);
     for (unsigned i = 0; i < l->part->follower_count; i++)
         fetched = MIN_OF(fetched, l->part->followers[i].main_end);
@@ -289,6 +290,8 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
         if (p->durable > pos->durable)
             f->fsync_awaited_us = 0;
         pos->durable = p->durable;
+        pos->unapplied = p->unapplied;
+        pos->has_readers = p->has_readers;
     }
     if (l->key.kind == LOG_MAIN)
         note_main(l, f);
@@ -319,6 +322,7 @@ static void reset_positions(struct rpart *part, struct follower *f, unsigned slo
     CHECK(f->behind == 0);
     f->sync_look_us = 0;
     __atomic_store_n(&f->main_end, -1, __ATOMIC_RELEASE);
+    __atomic_store_n(&f->main_applied, -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, -1, __ATOMIC_RELEASE);
 }
 
@@ -650,6 +654,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     if (a.start != pos->start_sent || !pos->known || pos->end < a.start)
         log_senders_put(l->log, a.start, &senders);
     a.senders = buf_slice(&senders);
+    a.awaits_applied = applied_offset_is_awaited(l, pos);
     a.fsync_to = pos->fsync_to > pos->durable ? pos->fsync_to : 0;
     if (pos->wrong) {
         session_tell_where(l->log, pos->ask_end, pos->ask_epoch, &a);
@@ -670,6 +675,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     if (told && (a.status == FETCH_DATA || a.status == FETCH_POSITION)) {
         pos->fsync_to_sent = pos->fsync_to;
         pos->hw_sent = a.hw;
+        pos->awaited_sent = a.awaits_applied ? a.hw : pos->awaited_sent;
         pos->start_sent = a.start;
     }
     buf_fini(&senders);

@@ -54,7 +54,7 @@ static void followers_set(struct rpart *part)
         if (rec->nodes[i] == r->node_id)
             continue;
         /* R6: members of the in-sync set begin as caught up now, others never were. */
-        now[n] = (struct follower){.node_id = rec->nodes[i], .member = i, .caught_us = rec->insync >> i & 1 ? at : 0, .main_end = -1, .main_durable = -1};
+        now[n] = (struct follower){.node_id = rec->nodes[i], .member = i, .caught_us = rec->insync >> i & 1 ? at : 0, .main_end = -1, .main_applied = -1, .main_durable = -1};
         now[n].peer = peer_get(r, rec->nodes[i]);
         n++;
     }

@@ -15,7 +15,7 @@ uint32_t replication_acked(struct replication *all, struct partition *p, int64_t
     mutex_lock(&part->wait_mutex);
     for (unsigned i = 0; i < part->follower_count; i++) {
         struct follower *f = &part->followers[i];
-        int64_t has = ALOAD(durable ? &f->main_durable : &f->main_end);
+        int64_t has = ALOAD(durable ? &f->main_durable : &f->main_applied);
 
         if ((ALOADX(&part->insync_seen) >> f->member & 1) && has >= end)
             n++;
@@ -50,6 +50,8 @@ void replication_wait(struct replication *all, struct partition *p, struct repli
     }
     mutex_unlock(&part->wait_mutex);
     fence_publish();
+    if (ALOAD(&part->main) != NULL)
+        rlog_flag(part->main); /* its followers may have to be asked for their applied offsets */
     if (w->goal_count != 0)
         waiters_count_topics(r);
 }

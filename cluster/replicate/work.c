@@ -209,6 +209,8 @@ static void done(struct bg_job *job)
         part->apply_wanted = true;
     else if (was == WORK_APPLY && err != 0 && part->main != NULL)
         fetcher_report(part->main, true); /* the partition has failed: its leader must know */
+    else if (was == WORK_APPLY)
+        applied_offset_report(part);
     if (was != WORK_STEP && err != 0)
         repair_look(part);
     if (was == WORK_STEP && r->opened_waiting)
@@ -288,6 +290,7 @@ void work_kick(struct rpart *part)
         partition_apply_received(part->p, &part->received, part->apply_to);
         if (part->apply_to > partition_applied(part->p))
             submit(part, WORK_APPLY);
+        applied_offset_report(part);
     }
     if (part->working == WORK_NONE && (l = pop_follow(part)) != NULL) {
         part->work_log = l;

@@ -120,6 +120,7 @@ struct partition {
     int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
     uint64_t former_lease_end_us; /* atomic */
+    bool replica_was_read;      /* atomic: replica_reads.h */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
@@ -322,7 +323,7 @@ static inline bool partition_writes(const struct partition *p)
     return __atomic_load_n(&p->role, __ATOMIC_RELAXED) >= PARTITION_LEADER;
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
-int partition_stale_refusal(const struct partition *p);
+int partition_stale_refusal(struct partition *p);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
 static inline int partition_still_leased(const struct partition *p)

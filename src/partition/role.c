@@ -143,7 +143,7 @@ int partition_admit_slow(struct partition *p, struct partition_park *park)
 }
 
 /* A follower shows what it has applied, which is below the high watermark (rule 2); a former leader's memory may hold more until it is rebuilt, a fuzzy snapshot's less than it needs to be consistent. */
-int partition_stale_refusal(const struct partition *p)
+int partition_stale_refusal(struct partition *p)
 {
     int64_t applied = ALOAD(&p->applied);
 
@@ -151,6 +151,7 @@ int partition_stale_refusal(const struct partition *p)
     case PARTITION_LEADER:
         return 0; /* without a lease too: stale reads were asked for */
     case PARTITION_FOLLOWER:
+        ASTOREX(&p->replica_was_read, true);
         if (!partition_keys_are_current(p))
             return ERR_NOT_LEADER;
         /* A standby's log may stay ahead of its high watermark until it is promoted. */

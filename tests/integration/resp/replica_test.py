@@ -1,0 +1,45 @@
+"""What clients assume about the replicas and failovers of primary mode."""
+
+import contextlib
+import site
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster, healthy
+from node import UNREACHABLE, eventually
+from runner import run_tests, test
+from wire import Resp
+
+
+def connect(node):
+    return Resp(node.ports["resp"])
+
+
+def roles(cluster):
+    """The primary, and then the replicas."""
+    is_primary = {n: connect(n).call("ROLE")[0] == b"master" for n in cluster.living()}
+    return sum(is_primary.values()) == 1 and sorted(is_primary, key=is_primary.get, reverse=True)
+
+
+@contextlib.contextmanager
+def primary_mode(*options):
+    with Cluster(3, "--resp.mode=primary", *options) as cluster:
+        healthy(cluster)
+        yield cluster, eventually(lambda: roles(cluster), retry=UNREACHABLE)
+
+
+@test
+def a_replica_that_wait_has_counted_returns_the_write():
+    with primary_mode() as (_, nodes):
+        primary, *replicas = map(connect, nodes)
+        for i in range(1, 101):
+            # Replicas apply the first on their data thread, and the second in the background.
+            write = ("SET", "k", "x" * i) if i % 4 < 2 else ("SETRANGE", "k", i - 1, "x")
+            assert primary.pipeline([write, ("WAIT", 2, 0)])[1] == 2
+            assert replicas[i % 2].call("STRLEN", "k") == i
+        primary.call("SET", "k", "reported without a waiting client")
+        eventually(lambda: primary.pipeline([("MULTI",), ("WAIT", 2, 0), ("EXEC",)])[2] == [2])
+
+
+if __name__ == "__main__":
+    run_tests()
