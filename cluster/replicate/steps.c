@@ -15,6 +15,7 @@
 #include "stream/follower_state.h"
 #include "log/backup_pin.h"
 #include "partition/former_lease.h"
+#include "partition/replica_reads.h"
 
 static enum partition_role wanted(const struct repl_shard *r, const struct part_record *rec)
 {
@@ -159,6 +160,20 @@ static bool has_joined(const struct rpart *part)
     return me >= 0 && (part->rec.insync >> me & 1) && part->rec.leader != 0 && part->rec.leader != r->node_id && epoch == topology_node_epoch(r->o.topology);
 }
 
+static void publish_replica_sync(struct rpart *part)
+{
+    const struct part_record *rec = &part->rec;
+    int me = record_member(rec, part->r->node_id);
+    bool is_new;
+
+    if (me < 0 || part->main == NULL || part->main->log == NULL)
+        return;
+    /* A restart in the middle of the first copy leaves records, but the replica is still being added. */
+    is_new = (rec->adding >> me & 1) ||
+             (part->role == PARTITION_NONE && log_end(part->main->log) == 0 && !((rec->eligible | rec->last_known) >> me & 1));
+    partition_set_replica_sync(part->p, rec->insync >> me & 1 ? REPLICA_IN_SYNC : is_new ? REPLICA_NEW : REPLICA_OUT_OF_SYNC);
+}
+
 void step_plan(struct rpart *part)
 {
     const struct topology *v = topology_view(part->r->o.topology);
@@ -176,6 +191,7 @@ void step_plan(struct rpart *part)
     part->took_part |= has_joined(part) || leader_has_answered(part);
     repair_mask(part);
     ASTOREX(&part->insync_seen, part->rec.insync);
+    publish_replica_sync(part);
     if (part->working == WORK_STEP)
         return; /* looked at again when it is done */
     if (plays(part, &part->rec)) {

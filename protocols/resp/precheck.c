@@ -212,7 +212,7 @@ bool exec_refuse(struct exec *x)
         return true;
     if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && refuse_on_standby(x))
         return true;
-    if (cluster_on(f) && primary_mode(f) && primary_reject_write(x))
+    if (cluster_on(f) && primary_mode(f) && (primary_reject_write(x) || primary_reject_read(x)))
         return true;
     if (GM_UNLIKELY(__atomic_load_n(&f->min_replicas, __ATOMIC_RELAXED) != 0) && refuse_no_replicas(x))
         return true;

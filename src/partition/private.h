@@ -120,7 +120,8 @@ struct partition {
     int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
     uint64_t former_lease_end_us; /* atomic */
-    bool replica_was_read;      /* atomic: replica_reads.h */
+    bool replica_was_read, out_of_sync; /* atomic: replica_reads.h */
+    int64_t loaded_at;                  /* the same: the applied offset that ends loading */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
@@ -175,6 +176,7 @@ struct partitions {
     struct partition_tapper *tapper; /* atomic, borrowed; NULL: none so far */
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     bool serving_ended;      /* atomic */
+    bool refuses_stale;      /* atomic: replica_reads.h */
     bool standby;            /* atomic */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 

@@ -10,4 +10,20 @@ struct partitions;
 /* Whether a client has read from this replica since the last call. */
 bool partition_take_replica_read(struct partition *p);
 
+enum replica_sync {
+    REPLICA_IN_SYNC,
+    REPLICA_OUT_OF_SYNC,
+    REPLICA_NEW, /* it has never caught up */
+};
+/* From one thread. After REPLICA_NEW, the replica is loading until it is in sync and has applied what was
+ * committed by then. */
+void partition_set_replica_sync(struct partition *p, enum replica_sync sync);
+bool partition_replica_is_loading(const struct partition *p);
+
+/* replica-serve-stale-data */
+void partitions_set_serve_stale(struct partitions *ps, bool serve);
+bool partitions_serve_stale(const struct partitions *ps);
+/* Whether that setting forbids reads now: the follower is outside the ISR, or cannot know that it is not. */
+bool partition_replica_is_too_stale(const struct partition *p);
+
 #endif

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "cluster/rpc/connectivity.h"
+#include "partition/replica_reads.h"
 #include "partition/standby.h"
 #include "protocols/resp/forward/forward.h"
 #include "server/internal.h"
@@ -58,6 +59,9 @@ bool server_is_ready(struct server *s, const char **ret_state)
         *ret_state = "about to lead its partitions";
     else if (layout_delays_startup(s))
         *ret_state = "applying resp.mode";
+    else if (partitions_in_primary_mode(s->partitions) &&
+             partition_replica_is_loading(partitions_get(s->partitions, PRIMARY_PARTITION)))
+        *ret_state = "copying the keys from the primary";
     else
         return true;
     return false;

@@ -15,6 +15,7 @@
 #include "config/config.h"
 #include "kv/number.h"
 #include "partition/cache_mode.h"
+#include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/keyspace_events.h"
@@ -383,6 +384,20 @@ static void get_min_replicas(struct exec *x, char *text, size_t size)
 static const char *set_min_replicas(struct exec *x, struct slice value, bool apply)
 {
     return set_form(&x->w->front->min_replicas, value, apply);
+}
+
+static void get_serve_stale(struct exec *x, char *text, size_t size)
+{
+    snprintf(text, size, "%s", partitions_serve_stale(x->w->front->o.partitions) ? "yes" : "no");
+}
+
+static const char *set_serve_stale(struct exec *x, struct slice value, bool apply)
+{
+    if (!slice_ieq(value, "yes") && !slice_ieq(value, "no"))
+        return "argument must be 'yes' or 'no'";
+    if (apply)
+        partitions_set_serve_stale(x->w->front->o.partitions, slice_ieq(value, "yes"));
+    return NULL;
 }
 
 static void get_save_delay(struct exec *x, char *text, size_t size)

@@ -6,6 +6,7 @@
 #include "cluster/topology/partition.h"
 #include "config/config.h"
 #include "partition/redis_mode_key_copy.h"
+#include "partition/replica_reads.h"
 #include "partition/standby.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/scripting/nested_loop.h"
@@ -128,6 +129,21 @@ bool primary_reject_write(struct exec *x)
     if (!must_reconnect(x) && (!primary_command_writes(x) || !primary_is_follower(x->w->front)))
         return false;
     reply_readonly(x);
+    return true;
+}
+
+bool primary_reject_read(struct exec *x)
+{
+    const struct partition *p = partitions_get(x->w->front->o.partitions, PRIMARY_PARTITION);
+    bool reads = (x->cmd->flags & CMD_READONLY) && !(x->cmd->flags & CMD_LOADING);
+
+    if (reads && partition_replica_is_loading(p))
+        reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
+    else if ((reads || (x->cmd->id == COMMAND_PING && !x->s->ctl)) && partition_replica_is_too_stale(p))
+        reply_error(&x->r,
+                    "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
+    else
+        return false;
     return true;
 }
 

@@ -41,5 +41,21 @@ def a_replica_that_wait_has_counted_returns_the_write():
         eventually(lambda: primary.pipeline([("MULTI",), ("WAIT", 2, 0), ("EXEC",)])[2] == [2])
 
 
+@test("slow", "faults")
+def a_replica_can_refuse_stale_reads():
+    with primary_mode() as (_, (primary, other, replica)):
+        assert connect(primary).pipeline([("SET", "k", "v"), ("WAIT", 2, 0)]) == [b"OK", 2]
+        r = connect(replica)
+        r.call("CONFIG", "SET", "replica-serve-stale-data", "no")
+        eventually(lambda: r.pipeline([("GET", "k")]) == [b"v"])
+        other.kill()
+        primary.kill()
+        eventually(lambda: str(r.pipeline([("GET", "k")])[0]).startswith("MASTERDOWN Link with MASTER is down"))
+        for reply in r.pipeline([("PING",), ("DBSIZE",), ("EVAL", "return redis.call('GET', 'k')", 0)]):
+            assert "MASTERDOWN" in str(reply) or "READONLY" in str(reply), reply
+        r.call("CONFIG", "SET", "replica-serve-stale-data", "yes")
+        assert r.call("GET", "k") == b"v"
+
+
 if __name__ == "__main__":
     run_tests()
