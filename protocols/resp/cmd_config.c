@@ -9,6 +9,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/config_parameters.h"
+#include "protocols/resp/primary/shared_parameters.h"
 
 /* ---- GET ---- */
 
@@ -221,6 +222,8 @@ void cmd_config_set(struct exec *x)
         return;
     for (uint32_t i = 2; i < x->argc && audit_is_on(); i += 2)
         tell_audit(x, x->argv[i], x->argv[i + 1]);
+    if (shared_parameters_store(x, new_password == 0 && !x->in_exec))
+        return;
     if (new_password != 0)
         acl_set_default_password(x, x->argv[new_password]);
     else

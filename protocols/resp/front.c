@@ -9,6 +9,7 @@
 #include "partition/pause.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/swapdb.h"
@@ -133,6 +134,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->feed = feed_new(f);
     f->ping_follower_s = 10;
     f->parameters = parameters_new();
+    f->shared_parameters = shared_parameters_new();
     if (f->o.forms == NULL)
         f->o.forms = &f->own_forms;
     kv_forms_default(f->o.forms);
@@ -172,6 +174,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
 void resp_front_settings_changed(struct resp_front *f)
 {
     databases_sync(f);
+    shared_parameters_adopt(f);
 }
 
 void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port)
@@ -213,6 +216,7 @@ void resp_front_free(struct resp_front *f)
     scripts_free(f->scripts);
     busy_free(f->busy);
     parameters_free(f->parameters);
+    shared_parameters_free(f->shared_parameters);
     mem_free(f->sentinel_announced);
     info_free(f);
     mem_free(f);

@@ -194,3 +194,4 @@ libresp_a_CFLAGS = $(AM_CFLAGS) $(HIREDIS_CFLAGS) $(LUA_CFLAGS)
 libresp_a_SOURCES += %D%/modules/cmd_bloom.c %D%/modules/cmd_json_read.c %D%/modules/cmd_json_set.c \
 	%D%/modules/cmd_json_update.c %D%/modules/json_request.c %D%/modules/json_request.h \
 	%D%/modules/module_list.c %D%/modules/modules.h %D%/modules/rdb_values.c
+libresp_a_SOURCES += %D%/primary/shared_parameters.c %D%/primary/shared_parameters.h

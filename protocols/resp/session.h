@@ -197,6 +197,7 @@ struct resp_front {
     char run_id[41];
     uint64_t started_us;
     struct parameters *parameters;     /* owned */
+    struct shared_parameters *shared_parameters; /* owned */
     struct kv_forms own_forms;         /* o.forms of tests */
     uint32_t own_heeded;               /* the same of o.heeded */
     struct buffer_limits limits;

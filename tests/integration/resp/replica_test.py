@@ -57,5 +57,24 @@ def a_replica_can_refuse_stale_reads():
         assert r.call("GET", "k") == b"v"
 
 
+@test
+def config_set_on_the_primary_reaches_every_node():
+    values = {"notify-keyspace-events": b"xE", "maxmemory": b"104857600", "timeout": b"900"}
+    values["min-replicas-to-write"] = b"1"
+
+    def settings(node):
+        return {name: connect(node).call("CONFIG", "GET", name)[1] for name in values}
+
+    with primary_mode() as (_, (primary, replica, restarted)):
+        connect(primary).call("CONFIG", "SET", *(word for pair in values.items() for word in pair))
+        assert settings(replica) == values
+        connect(replica).call("CONFIG", "SET", "timeout", 800)
+        connect(primary).pipeline([("MULTI",), ("CONFIG", "SET", "notify-keyspace-events", ""), ("EXEC",)])
+        values["notify-keyspace-events"] = b""
+        eventually(lambda: settings(replica) == values | {"timeout": b"800"})
+        restarted.stop()
+        assert settings(restarted.start()) == values
+
+
 if __name__ == "__main__":
     run_tests()
