@@ -6,7 +6,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/vec.h"
+#include "partition/memory_accounting.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/cluster.h"
 #include "protocols/resp/strmap.h"
 
 enum { STRIPES = 64, WORKER_BITS = 10 };
@@ -399,8 +401,30 @@ static void deliver(struct worker *worker, struct mail *mail)
     drain_inbox(CONTAINER_OF(mail, struct inbox, mail), true);
 }
 
+void tracking_note_eviction(struct session *s)
+{
+    uint64_t request = partitions_take_eviction_request();
+
+    if (request != 0)
+        s->track->eviction = request;
+}
+
+bool tracking_await_eviction(struct exec *x)
+{
+    if (x->s->track->eviction != 0 && !x->joined && !x->in_exec && cluster_retry_later(x))
+        return true;
+    x->s->track->eviction = 0;
+    return false;
+}
+
 void tracking_catch_up(struct session *s)
 {
+    (void)partitions_take_eviction_request(); /* of another client */
+    if (s->track->eviction != 0 &&
+        partitions_eviction_has_run(s->w->front->o.partitions, s->track->eviction)) {
+        s->track->eviction = 0;
+        cluster_retry_end(s);
+    }
     drain_inbox(&s->w->front->tracking->inboxes[worker_index(s->w->worker)], false);
 }
 

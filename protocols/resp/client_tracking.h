@@ -35,7 +35,8 @@ struct track {
     bool broken;       /* the redirect target has closed */
     uint64_t redirect; /* 0: no redirect */
     unsigned redirect_worker;
-    struct buf late; /* lslices of keys: invalidations deferred until a served blocking command replies */
+    uint64_t eviction; /* that its write has started; 0: none, or its invalidations were sent */
+    struct buf late;   /* lslices of keys: invalidations deferred until a served blocking command replies */
     struct slice *prefixes; /* owned, as is each prefix; ascending */
     uint32_t prefixes_count;
 };
@@ -50,6 +51,11 @@ void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsi
 void tracking_end(struct session *s); /* no-op if tracking is off */
 /* Before a session's commands run, sends invalidations for all writes that may have been acknowledged. */
 void tracking_catch_up(struct session *s);
+/* Call after a tracking session's input was executed. */
+void tracking_note_eviction(struct session *s);
+/* Redis evicts before the command that follows a write, so the invalidations precede that command's reply.
+ * True: the command is parked until then. */
+bool tracking_await_eviction(struct exec *x);
 /* Sends the deferred invalidations once a blocked session has its reply. */
 void tracking_unblocked(struct session *s);
 /* Records the keys that a tracking session's command read. Its partitions must still be locked. */

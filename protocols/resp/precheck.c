@@ -7,6 +7,7 @@
 #include "partition/redis_mode_key_copy.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/client_tracking.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/admin/write_blockers.h"
@@ -208,6 +209,8 @@ bool exec_refuse(struct exec *x)
         reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
         return true;
     }
+    if (GM_UNLIKELY(s->track != NULL) && tracking_await_eviction(x))
+        return true;
     if (GM_UNLIKELY(x->w->hears_busy) && busy_refuse(x))
         return true;
     if (cluster_on(f) && GM_UNLIKELY(partitions_are_standby(f->o.partitions)) && refuse_on_standby(x))

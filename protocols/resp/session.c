@@ -364,6 +364,8 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
     n = read_commands(s, data, len);
     s->foreseen = SLICE_NONE;
     w->current = NULL;
+    if (GM_UNLIKELY(s->track != NULL))
+        tracking_note_eviction(s);
     if (GM_UNLIKELY(w->hold != NULL))
         hold_arm(w);
     if (GM_UNLIKELY(__atomic_load_n(&w->front->limits.output_was_set, __ATOMIC_RELAXED)))

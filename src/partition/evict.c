@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "partition/memory_accounting.h"
 #include "partition/private.h"
 
 enum {
@@ -57,6 +58,8 @@ static void wake_thread(struct partitions *ps)
     mutex_unlock(&ps->mutex);
 }
 
+static _Thread_local uint64_t requested_round;
+
 void partitions_start_eviction(struct partitions *ps, uint64_t over)
 {
     if (ALOADX(&ps->evict_policy) == KV_NOEVICTION)
@@ -64,8 +67,23 @@ void partitions_start_eviction(struct partitions *ps, uint64_t over)
     ASTOREX(&ps->evict_owed, (int64_t)over);
     /* A small excess is left to the writers and to the thread's next round. */
     if (over > ALOADX(&ps->led_limit) / URGENT_SHARE &&
-        !__atomic_exchange_n(&ps->evict_woken, true, __ATOMIC_RELAXED))
+        !__atomic_exchange_n(&ps->evict_woken, true, __ATOMIC_RELAXED)) {
+        requested_round = ++ps->evict_requested;
         wake_thread(ps);
+    }
+}
+
+uint64_t partitions_take_eviction_request(void)
+{
+    uint64_t round = requested_round;
+
+    requested_round = 0;
+    return round;
+}
+
+bool partitions_eviction_has_run(const struct partitions *ps, uint64_t request)
+{
+    return ps->evict_served >= request;
 }
 
 bool partitions_evict(struct partitions *ps, enum kv_policy policy, uint64_t over)
@@ -196,7 +214,7 @@ static uint64_t evict_everywhere(struct partitions *ps, enum kv_policy policy, u
     return freed;
 }
 
-bool partitions_evict_round(struct partitions *ps, bool waits)
+static bool evict_round(struct partitions *ps, bool waits)
 {
     enum kv_policy policy = (enum kv_policy)ALOADX(&ps->evict_policy);
     uint64_t begun = clock_mono_us(), all;
@@ -212,4 +230,14 @@ bool partitions_evict_round(struct partitions *ps, bool waits)
     } while (all != 0 && evict_everywhere(ps, policy, (uint64_t)owed, all, waits) != 0 &&
              clock_mono_us() - begun < ROUND_US && !ALOAD(&ps->stopping));
     return all != 0 && ALOADX(&ps->evict_owed) > 0;
+}
+
+bool partitions_evict_round(struct partitions *ps, bool waits)
+{
+    uint64_t requested = ps->evict_requested;
+    bool more = evict_round(ps, waits);
+
+    if (!waits)
+        ps->evict_served = requested;
+    return more;
 }

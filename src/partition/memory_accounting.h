@@ -22,4 +22,10 @@ uint64_t partitions_snapshot_workspace(const struct partitions *ps, uint64_t *re
 /* Publishes the sizes after a command on several partitions. Under their locks. */
 void partitions_note_memory(struct partition_guard *guards, uint32_t n);
 
+/* A write that exceeds the limit by much starts an eviction in the background. Returns the last one that this
+ * thread has started since the previous call, or 0. */
+uint64_t partitions_take_eviction_request(void);
+/* Whether one round of bounded length has followed it. */
+bool partitions_eviction_has_run(const struct partitions *ps, uint64_t request);
+
 #endif

@@ -212,6 +212,7 @@ struct partitions {
     uint32_t evict_policy; /* enum kv_policy */
     int64_t evict_owed;    /* bytes that are too many */
     uint64_t evict_bar;    /* how ripe a key has to be to go */
+    _Atomic uint64_t evict_requested, evict_served; /* partitions_take_eviction_request */
     bool evict_woken;      /* the thread was woken, and has not begun its round */
 
     /* memory_accounting.c; all atomic */

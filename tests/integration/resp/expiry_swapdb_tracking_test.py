@@ -232,5 +232,21 @@ def info_tells_the_memory_of_scripts():
         assert 0 < info(c, "used_memory_lua") < 500000
 
 
+@test
+def an_eviction_is_announced_before_the_reply_that_follows_its_write():
+    with Node("--kv.maxmemory_policy=volatile-ttl").start() as node:
+        c = Resp(node.ports["resp"])
+        c.call("HELLO", 3)
+        c.call("CLIENT", "TRACKING", "ON")
+        c.call("CONFIG", "SET", "maxmemory", info(c, "used_memory") + 100_000)
+        for _ in range(20):
+            c.call("SETEX", "volatile", 10000, "x")
+            assert c.call("GET", "volatile") == b"x"
+            assert c.call("SETBIT", "large", 1_600_000, 0) == 0
+            assert c.call("PING") == [b"invalidate", [b"volatile"]]
+            assert c.reply() == b"PONG"
+            c.call("DEL", "large")
+
+
 if __name__ == "__main__":
     run_tests()
