@@ -257,7 +257,10 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
         part->subscribed_in = f->requests;
     }
     while (count < POSITIONS_MAX && (n = list_pop_front(&f->report)) != NULL) {
-        put_position(&positions, LIST_ENTRY(n, struct rlog, report));
+        struct rlog *l = LIST_ENTRY(n, struct rlog, report);
+
+        if (!l->busy || !l->reports_fsync_only) /* a busy log reports when its work is done */
+            put_position(&positions, l);
         count++;
     }
     q.follower = (struct fetch_shard){f->r->index, ALOAD(&f->r->all->active_shards)};

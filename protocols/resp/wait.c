@@ -28,6 +28,7 @@ struct write_end {
     uint32_t cuts; /* the partition's, as is the epoch, at the first write that is not confirmed */
     int32_t epoch;
     bool confirmed;                   /* a wait has seen it committed, though perhaps on no disk */
+    bool applied;                     /* since then, all in-sync replicas were seen to have applied it */
     struct replication_copies synced; /* what waits have counted; it stays true when another node leads */
     int64_t end;
     struct added added;
@@ -366,12 +367,24 @@ static bool awaits_entries(const struct exec *x, const struct write_end *e)
     return e->added.count != 0 && !e->added.confirmed && !x->in_exec && cluster_answers_for(x->w->front, e->partition);
 }
 
+/* A committed write may not be applied on all replicas yet. */
+static bool is_being_applied(const struct resp_front *f, const struct write_end *e)
+{
+    struct replication *r = __atomic_load_n(&f->replication, __ATOMIC_ACQUIRE);
+    struct partition *p = partitions_get(f->o.partitions, e->partition);
+
+    return r != NULL && !has_left(p) && partition_epoch(p) == e->epoch &&
+           replication_acked(r, p, e->end, false) < replication_acked(r, p, 0, false);
+}
+
 /* False: nothing of the partition is left to wait for. */
 static bool awaited_of(const struct exec *x, const struct write_end *e, bool aof, struct write_end *ret)
 {
-    *ret = aof || !e->confirmed ? *e : write_end_of(x->s, e->partition, 0);
+    bool keys = aof || !e->applied;
+
+    *ret = keys ? *e : write_end_of(x->s, e->partition, 0);
     ret->added = aof || awaits_entries(x, e) ? e->added : (struct added){0};
-    return aof || !e->confirmed || ret->added.count != 0;
+    return keys || ret->added.count != 0;
 }
 
 static void watch_end(struct replica_wait *w, struct worker *worker, struct write_end wrote)
@@ -398,8 +411,12 @@ static struct replica_wait *wait_new(struct exec *x, int64_t replicas, bool loca
     struct write_end e;
     struct replica_wait *w;
 
-    for (uint32_t i = 0; i < written; i++)
-        awaited += awaited_of(x, &writes->ends[i], aof, &e);
+    for (uint32_t i = 0; i < written; i++) {
+        struct write_end *end = &writes->ends[i];
+
+        end->applied = end->applied || (end->confirmed && !is_being_applied(f, end));
+        awaited += awaited_of(x, end, aof, &e);
+    }
     room = !cluster_on(f) ? 0 : awaited != 0 ? written : all;
     w = mem_zalloc(sizeof(*w) + sizeof(w->watched[0]) * room);
     w->condition.reply = write_counts;

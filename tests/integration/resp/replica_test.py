@@ -5,6 +5,7 @@ import site
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from busy_script import STARTED, start_script
 from local_cluster import Cluster, healthy
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
@@ -39,6 +40,17 @@ def a_replica_that_wait_has_counted_returns_the_write():
             assert replicas[i % 2].call("STRLEN", "k") == i
         primary.call("SET", "k", "reported without a waiting client")
         eventually(lambda: primary.pipeline([("MULTI",), ("WAIT", 2, 0), ("EXEC",)])[2] == [2])
+
+
+@test
+def wait_does_not_count_a_replica_whose_script_delays_the_write():
+    with primary_mode("--resp.busy_reply_threshold=100ms") as (_, (primary, replica, _)):
+        script = "redis.call('GET', 'k') " + STARTED + "while true do end"
+        runner, p = start_script(replica, ("EVAL_RO", script, 1, "k")), connect(primary)
+        counts = p.pipeline([("SET", "k", "v"), ("WAIT", 1, 0), ("WAIT", 2, 20)])[1:]
+        connect(replica).call("SCRIPT", "KILL")
+        runner.close()
+        assert counts == [1, 1] and p.call("WAIT", 2, 0) == 2, counts
 
 
 @test("slow", "faults")

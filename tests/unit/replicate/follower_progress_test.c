@@ -389,7 +389,7 @@ Test(session, a_disk_counts_up_to_what_it_has)
     upto = write_one(&f);
     tell(&f, 0, epoch_of(&f), upto, epoch_of(&f), upto - 1);
     cr_assert(SIM_WAIT(replication_acked(s.node[f.leader].r, p, upto, true) == 1));
-    cr_assert_eq(replication_acked(s.node[f.leader].r, p, upto, false), 2);
+    cr_assert(SIM_WAIT(replication_acked(s.node[f.leader].r, p, upto, false) == 2));
     tell(&f, f.session, -1, upto, epoch_of(&f), upto);
     cr_assert_eq(replication_acked(s.node[f.leader].r, p, upto, true), 2);
     end(&f);
