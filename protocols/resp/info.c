@@ -14,6 +14,7 @@
 #include "kv/snapshot.h"
 #include "partition/cache_mode.h"
 #include "partition/redis_mode_key_copy.h"
+#include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/modules/modules.h"
@@ -454,7 +455,8 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
         changes += (uint64_t)(info.log_end - MAX_OF(info.snapshot_start, info.log_start));
         bytes += info.log_bytes;
     }
-    field(b, "loading", !partitions_ready(f->o.partitions) || partitions_keys_frozen(f->o.partitions));
+    field(b, "loading", !partitions_ready(f->o.partitions) || partitions_keys_frozen(f->o.partitions) ||
+                            partitions_primary_replica_is_loading(f->o.partitions));
     field(b, "async_loading", 0);
     field(b, "rdb_changes_since_last_save", changes);
     field(b, "rdb_bgsave_in_progress", save.running || save.scheduled || (ks->snapshots != 0 && !rewrite.running));

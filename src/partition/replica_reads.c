@@ -18,7 +18,14 @@ void partition_set_replica_sync(struct partition *p, enum replica_sync sync)
 
 bool partition_replica_is_loading(const struct partition *p)
 {
-    return partition_role(p) == PARTITION_FOLLOWER && ALOAD(&p->applied) < ALOAD(&p->loaded_at);
+    return partition_role(p) == PARTITION_FOLLOWER &&
+           (ALOAD(&p->applied) < ALOAD(&p->loaded_at) || !partition_keys_are_current(p));
+}
+
+bool partitions_primary_replica_is_loading(struct partitions *ps)
+{
+    return partitions_in_primary_mode(ps) && !ALOAD(&ps->standby) &&
+           partition_replica_is_loading(&ps->all[PRIMARY_PARTITION]);
 }
 
 void partitions_set_serve_stale(struct partitions *ps, bool serve)

@@ -18,7 +18,9 @@ enum replica_sync {
 /* From one thread. After REPLICA_NEW, the replica is loading until it is in sync and has applied what was
  * committed by then. */
 void partition_set_replica_sync(struct partition *p, enum replica_sync sync);
-bool partition_replica_is_loading(const struct partition *p);
+bool partition_replica_is_loading(const struct partition *p); /* also during a resync in cache mode */
+/* The same for the partition that holds all keys in primary mode. */
+bool partitions_primary_replica_is_loading(struct partitions *ps);
 
 /* replica-serve-stale-data */
 void partitions_set_serve_stale(struct partitions *ps, bool serve);

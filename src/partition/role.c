@@ -153,7 +153,7 @@ int partition_stale_refusal(struct partition *p)
         return 0; /* without a lease too: stale reads were asked for */
     case PARTITION_FOLLOWER:
         ASTOREX(&p->replica_was_read, true);
-        if (!partition_keys_are_current(p) || partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
+        if (partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
             return ERR_NOT_LEADER;
         /* A standby's log may stay ahead of its high watermark until it is promoted. */
         if (applied < ALOAD(&p->replay_end) && (!partitions_are_standby(p->ps) || applied < log_hw(p->main)))

@@ -59,8 +59,7 @@ bool server_is_ready(struct server *s, const char **ret_state)
         *ret_state = "about to lead its partitions";
     else if (layout_delays_startup(s))
         *ret_state = "applying resp.mode";
-    else if (partitions_in_primary_mode(s->partitions) &&
-             partition_replica_is_loading(partitions_get(s->partitions, PRIMARY_PARTITION)))
+    else if (partitions_primary_replica_is_loading(s->partitions))
         *ret_state = "copying the keys from the primary";
     else
         return true;

@@ -90,7 +90,7 @@ def found(node, subject):
 
 @test
 def why_and_check_know_what_is_wrong():
-    with Node(*SMALL).start() as node:
+    with Node(*SMALL, "--resp.enable_debug_command=yes").start() as node:
         assert [r["level"] for r in rows(node, "why")] == ["ok"]
         for check in ("alive", "ready", "in-service", "healthy", "alarms", "local-alarms", "quorum-critical", "data"):
             ctl(node, "check", check)
@@ -110,10 +110,9 @@ def why_and_check_know_what_is_wrong():
         r.call("CLIENT", "PAUSE", 600000, "WRITE")
         assert "CLIENT PAUSE" in found(node, "writes")
         r.call("CLIENT", "UNPAUSE")
-        debug = Resp(f"{node.data}/ctl.sock")
-        debug.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+        r.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
         assert found(node, "writes") == "key expiry on node 1 is paused by DEBUG SET-ACTIVE-EXPIRE 0"
-        debug.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+        r.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
         for option in ("kv.maxmemory", "node.memory_limit"):
             ctl(node, "config", "set", option, "1")
             eventually(lambda option=option: option in ctl(node, "why", "memory"))

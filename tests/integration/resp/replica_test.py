@@ -6,7 +6,7 @@ from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from busy_script import STARTED, start_script
-from local_cluster import Cluster, healthy
+from local_cluster import Cluster, healthy, node_id
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
 from wire import Resp
@@ -14,6 +14,11 @@ from wire import Resp
 
 def connect(node):
     return Resp(node.ports["resp"])
+
+
+def get(node, key):
+    """The value, or the error."""
+    return connect(node).pipeline([("GET", key)])[0]
 
 
 def roles(cluster):
@@ -86,6 +91,23 @@ def config_set_on_the_primary_reaches_every_node():
         eventually(lambda: settings(replica) == values | {"timeout": b"800"})
         restarted.stop()
         assert settings(restarted.start()) == values
+
+
+@test("slow", "faults")
+def a_new_replica_is_loading_until_it_has_caught_up():
+    with primary_mode("--cluster.replication_factor=2") as (_, (primary, *others)):
+        p = connect(primary)
+        p.pipeline([("SET", i, "x" * 100_000) for i in range(50)])
+        assert p.pipeline([("SET", "last", "v"), ("WAIT", 1, 0)]) == [b"OK", 1]
+        old, new = sorted(others, key=lambda n: get(n, "last") != b"v")
+        primary.ctl("cluster", "moves", "--throttle", "64KiB/s")
+        primary.ctl("cluster", "decommission", str(node_id(old)), "--no-wait")
+        eventually(lambda: str(get(new, "last")).startswith("LOADING"))
+        assert not new.is_ready() and b"\nloading:1" in connect(new).call("INFO", "persistence")
+        primary.ctl("cluster", "moves", "--throttle", "off")
+        eventually(lambda: not str(get(new, "last")).startswith("LOADING"), every=0)
+        assert get(new, "last") == b"v"
+        eventually(new.is_ready)
 
 
 if __name__ == "__main__":
