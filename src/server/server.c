@@ -42,6 +42,7 @@
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
 #include "protocols/resp/forward/forward.h"
+#include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/resp.h"
 #include "protocols/resp/streams/topic_key_hooks.h"
 #include "server/added_partitions.h"
@@ -689,6 +690,8 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
             bus_set_secrets(s->bus, next->cluster_secret, next->cluster_former_secret);
         config_reload(s->config, next, &text);
         config_free(next);
+        shared_parameters_note_configured(s->resp);
+        shared_parameters_adopt(s->resp);
         (void)server_read_token_keys(s);
     }
     audit_verb(&(struct audit_actor){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);
@@ -780,6 +783,8 @@ static int start(struct server *s)
         err = open_fronts(s);
     if (err == 0)
         err = resp_front_configure(s->resp);
+    if (err == 0)
+        shared_parameters_note_configured(s->resp);
     if (err < 0)
         return err;
     config_on_change(s->config, apply_config, s);

@@ -1,5 +1,6 @@
 #include "protocols/resp/primary/shared_parameters.h"
 
+#include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
@@ -8,7 +9,9 @@
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/topology_propose.h"
 
-#define SETTING "redis-parameters" /* of the topology: pairs of lslices */
+/* Of the topology. It has a pair for each parameter, whose value is:
+ *   be64 wall time of the command in ms | lslice value | lslice the primary's configured value */
+#define SETTING "cluster.redis_parameters"
 
 /* Sorted, as pairs must be. */
 static const char *const names[] = {
@@ -16,9 +19,15 @@ static const char *const names[] = {
     "notify-keyspace-events", "proto-max-bulk-len",         "timeout",
 };
 
+struct parameter_state {
+    char *configured; /* owned: by the configuration, as read at `configured_ms` */
+    int64_t configured_ms;
+    struct buf adopted; /* the pair's value */
+};
+
 struct shared_parameters {
     struct mutex mutex;
-    char *adopted[ARRAY_LEN(names)] GUARDED_BY(mutex); /* owned; NULL: none yet */
+    struct parameter_state of[ARRAY_LEN(names)] GUARDED_BY(mutex);
 };
 
 struct shared_parameters *shared_parameters_new(void)
@@ -31,19 +40,34 @@ struct shared_parameters *shared_parameters_new(void)
 
 void shared_parameters_free(struct shared_parameters *shared) NO_THREAD_SAFETY_ANALYSIS
 {
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        mem_free(shared->adopted[i]);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        mem_free(shared->of[i].configured);
+        buf_fini(&shared->of[i].adopted);
+    }
     mutex_fini(&shared->mutex);
     mem_free(shared);
 }
 
-/* -1: the parameter belongs to each node. */
-static int index_of(const struct parameter *p)
+void shared_parameters_note_configured(struct resp_front *f)
 {
-    for (size_t i = 0; p != NULL && i < ARRAY_LEN(names); i++)
-        if (strcmp(p->name, names[i]) == 0)
-            return (int)i;
-    return -1;
+    struct shared_parameters *shared = f->shared_parameters;
+
+    mutex_lock(&shared->mutex);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        const struct parameter *p = parameter_find(slice_str(names[i]));
+        struct parameter_state *state = &shared->of[i];
+        char text[PARAMETER_TEXT_MAX];
+
+        if (state->configured != NULL && !p->kept)
+            continue; /* a reload does not read resp.parameters */
+        parameter_text(&(struct exec){.w = &f->workers[0]}, p, text, sizeof(text));
+        if (state->configured == NULL || strcmp(state->configured, text) != 0)
+            state->configured_ms = clock_wall_ms();
+        mem_free(state->configured);
+        state->configured = mem_strdup(text);
+        buf_clear(&state->adopted);
+    }
+    mutex_unlock(&shared->mutex);
 }
 
 static bool was_set(const struct exec *x, const struct parameter *p)
@@ -57,8 +81,10 @@ static bool was_set(const struct exec *x, const struct parameter *p)
 /* Writes nothing if the command has set no shared parameter. */
 static void put_command(struct exec *x, struct buf *out)
 {
-    struct buf pairs = {0};
+    struct shared_parameters *shared = x->w->front->shared_parameters;
+    struct buf pairs = {0}, value = {0};
 
+    mutex_lock(&shared->mutex);
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct parameter *p = parameter_find(slice_str(names[i]));
         char text[PARAMETER_TEXT_MAX];
@@ -66,9 +92,14 @@ static void put_command(struct exec *x, struct buf *out)
         if (!was_set(x, p))
             continue;
         parameter_text(x, p, text, sizeof(text));
+        buf_put_be64(&value, (uint64_t)clock_wall_ms());
+        buf_put_lslice(&value, slice_str(text));
+        buf_put_lslice(&value, slice_str(shared->of[i].configured));
         buf_put_lslice(&pairs, slice_str(p->name));
-        buf_put_lslice(&pairs, slice_str(text));
+        buf_put_lslice(&pairs, buf_slice(&value));
+        buf_fini(&value);
     }
+    mutex_unlock(&shared->mutex);
     if (pairs.len != 0)
         topo_cmd_config_edit(out, SLICE_LIT(SETTING), buf_slice(&pairs), SLICE_NONE);
     buf_fini(&pairs);
@@ -108,38 +139,39 @@ bool shared_parameters_store(struct exec *x, bool may_block)
     return may_block;
 }
 
-static void adopt(struct resp_front *f, const struct parameter *p, struct slice value, char **adopted)
+static void adopt(struct resp_front *f, const char *name, struct slice stored, struct parameter_state *state)
 {
+    struct reader r = reader_of(stored);
+    int64_t set_ms = (int64_t)reader_be64(&r);
+    struct slice value = reader_lslice(&r);
+    struct slice replaced = reader_lslice(&r);
     const char *wrong;
 
-    if (*adopted != NULL && slice_eq(value, slice_str(*adopted)))
+    if (r.bad || state->configured == NULL || slice_eq(stored, buf_slice(&state->adopted)))
         return;
-    mem_free(*adopted);
-    *adopted = mem_strdup_slice(value);
-    wrong = parameter_set(&(struct exec){.w = &f->workers[0]}, p, value, true);
+    buf_clear(&state->adopted);
+    buf_put_slice(&state->adopted, stored);
+    if (state->configured_ms > set_ms && !slice_eq(replaced, slice_str(state->configured)))
+        return; /* the configuration has a newer value */
+    wrong = parameter_set(&(struct exec){.w = &f->workers[0]}, parameter_find(slice_str(name)), value, true);
     if (wrong != NULL)
-        diag_warn("the primary's CONFIG SET cannot be applied", "parameter=%s why=\"%s\"", p->name, wrong);
+        diag_warn("the primary's CONFIG SET cannot be applied", "parameter=%s why=\"%s\"", name, wrong);
     else
-        diag_info("the primary's CONFIG SET is applied", "parameter=%s value=\"%s\"", p->name, *adopted);
+        diag_info("the primary's CONFIG SET is applied", "parameter=%s value=\"%.*s\"", name, (int)value.len,
+                  (const char *)value.data);
 }
 
 void shared_parameters_adopt(struct resp_front *f)
 {
     struct shared_parameters *shared = f->shared_parameters;
-    struct reader pairs;
+    struct slice pairs;
 
     if (!cluster_on(f) || !primary_mode(f))
         return;
     mutex_lock(&shared->mutex); /* first, so that no older view is adopted after a newer one */
-    pairs = reader_of(topo_config(topology_pin(f->o.topology), SETTING));
-    while (reader_left(&pairs) != 0 && !pairs.bad) {
-        const struct parameter *p = parameter_find(reader_lslice(&pairs));
-        struct slice value = reader_lslice(&pairs);
-        int i = index_of(p);
-
-        if (i >= 0 && !pairs.bad)
-            adopt(f, p, value, &shared->adopted[i]);
-    }
+    pairs = topo_config(topology_pin(f->o.topology), SETTING);
+    for (size_t i = 0; i < ARRAY_LEN(names) && pairs.len != 0; i++)
+        adopt(f, names[i], topo_pairs_get(pairs, slice_str(names[i])), &shared->of[i]);
     topology_unpin(f->o.topology);
     mutex_unlock(&shared->mutex);
 }

@@ -11,6 +11,8 @@ struct resp_front;
 struct shared_parameters *shared_parameters_new(void);
 void shared_parameters_free(struct shared_parameters *shared);
 
+/* Call when the configuration was read or reloaded. A value that has changed there replaces the stored one. */
+void shared_parameters_note_configured(struct resp_front *f);
 /* Call after CONFIG SET has changed this node. True: the reply follows when all nodes have the values, which
  * needs `may_block`. False: the caller replies. */
 bool shared_parameters_store(struct exec *x, bool may_block);

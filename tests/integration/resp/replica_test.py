@@ -1,6 +1,7 @@
 """What clients assume about the replicas and failovers of primary mode."""
 
 import contextlib
+import signal
 import site
 from pathlib import Path
 
@@ -89,8 +90,14 @@ def config_set_on_the_primary_reaches_every_node():
         connect(primary).pipeline([("MULTI",), ("CONFIG", "SET", "notify-keyspace-events", ""), ("EXEC",)])
         values["notify-keyspace-events"] = b""
         eventually(lambda: settings(replica) == values | {"timeout": b"800"})
+        replica.signal(signal.SIGHUP)
+        eventually(lambda: "the configuration was reloaded" in replica.log())
+        assert settings(replica) == values
         restarted.stop()
-        assert settings(restarted.start()) == values
+        restarted.args.append("--kv.maxmemory=200000000")
+        assert settings(restarted.start()) == values | {"maxmemory": b"200000000"}
+        connect(primary).call("CONFIG", "SET", "maxmemory", values["maxmemory"])
+        eventually(lambda: settings(restarted) == values)
 
 
 @test("slow", "faults")
