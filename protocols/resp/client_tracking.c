@@ -696,7 +696,7 @@ static void add_prefix(struct session *s, struct slice prefix)
     memmove(tr->prefixes + at + 1, tr->prefixes + at, sizeof(tr->prefixes[0]) * (tr->prefixes_count - at));
     tr->prefixes[at] = slice_of(copy, prefix.len);
     tr->prefixes_count++;
-    add(&s->w->front->tracking->prefixes, 1);
+    add(&s->w->front->tracking->prefixes, !s->sentinel_port);
 }
 
 void tracking_begin(struct session *s, unsigned options, uint64_t redirect, unsigned redirect_worker,
@@ -733,7 +733,7 @@ void tracking_end(struct session *s)
     list_remove(&tr->node);
     for (uint32_t i = 0; i < tr->prefixes_count; i++)
         mem_free((void *)tr->prefixes[i].data);
-    add(&s->w->front->tracking->prefixes, -(int64_t)tr->prefixes_count);
+    add(&s->w->front->tracking->prefixes, s->sentinel_port ? 0 : -(int64_t)tr->prefixes_count);
     mem_free(tr->prefixes);
     buf_fini(&tr->late);
     mem_free(tr);

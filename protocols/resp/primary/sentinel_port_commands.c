@@ -75,6 +75,8 @@ static bool exceeds_anonymous_limits(const struct exec *x)
 
     if (x->argc > REQUEST_UNAUTH_ARGC_MAX) /* the parser does not limit inline commands */
         return true;
+    if (x->cmd->id == COMMAND_CLIENT_REPLY) /* unread replies are what limits its work */
+        return !exec_arg_is(x, 2, "on");
     if (!subscribes && !tracks && x->cmd->container != COMMAND_COMMAND)
         return false;
     for (uint32_t i = 1; i < x->argc; i++)

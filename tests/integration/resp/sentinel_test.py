@@ -236,6 +236,7 @@ def discovery_needs_no_password_unless_required() -> None:
         assert [client.sock.recv(1) for client in clients[4:]] == [b"", b""]
         assert all(client.call("PING") == b"PONG" for client in clients[:4])
         s, subscriber = clients[:2]
+        assert error(s, "CLIENT", "REPLY", "OFF").startswith("NOAUTH")
         s.sock.sendall(b"COMMAND DOCS" + b" client" * 9 + b"\r\n")
         assert str(s.reply()).startswith("NOAUTH")
         assert error(s, "COMMAND", "LIST", "FILTERBY", "PATTERN", "c" * 257).startswith("NOAUTH")
