@@ -411,7 +411,10 @@ void tracking_note_eviction(struct session *s)
 
 bool tracking_await_eviction(struct exec *x)
 {
-    if (x->s->track->eviction != 0 && !x->joined && !x->in_exec && cluster_retry_later(x))
+    tracking_note_eviction(x->s);
+    if (x->s->track->eviction == 0 || x->joined || x->in_exec)
+        return false;
+    if (cluster_retry_later(x))
         return true;
     x->s->track->eviction = 0;
     return false;

@@ -66,11 +66,11 @@ void partitions_start_eviction(struct partitions *ps, uint64_t over)
         return;
     ASTOREX(&ps->evict_owed, (int64_t)over);
     /* A small excess is left to the writers and to the thread's next round. */
-    if (over > ALOADX(&ps->led_limit) / URGENT_SHARE &&
-        !__atomic_exchange_n(&ps->evict_woken, true, __ATOMIC_RELAXED)) {
-        requested_round = ++ps->evict_requested;
+    if (over <= ALOADX(&ps->led_limit) / URGENT_SHARE)
+        return;
+    requested_round = ++ps->evict_requested;
+    if (!__atomic_exchange_n(&ps->evict_woken, true, __ATOMIC_SEQ_CST))
         wake_thread(ps);
-    }
 }
 
 uint64_t partitions_take_eviction_request(void)
@@ -220,8 +220,6 @@ static bool evict_round(struct partitions *ps, bool waits)
     uint64_t begun = clock_mono_us(), all;
     int64_t owed;
 
-    if (!waits)
-        ASTOREX(&ps->evict_woken, false);
     do {
         owed = ALOADX(&ps->evict_owed);
         if (owed <= 0)
@@ -234,10 +232,14 @@ static bool evict_round(struct partitions *ps, bool waits)
 
 bool partitions_evict_round(struct partitions *ps, bool waits)
 {
-    uint64_t requested = ps->evict_requested;
-    bool more = evict_round(ps, waits);
+    uint64_t requested;
+    bool more;
 
-    if (!waits)
-        ps->evict_served = requested;
+    if (waits)
+        return evict_round(ps, true);
+    __atomic_store_n(&ps->evict_woken, false, __ATOMIC_SEQ_CST);
+    requested = ps->evict_requested;
+    more = evict_round(ps, false);
+    ps->evict_served = requested;
     return more;
 }
