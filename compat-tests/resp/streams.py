@@ -171,8 +171,6 @@ READ = (
     (FROM_0, "XGROUP SETID s g 0 ENTRIESREAD 2", 2, 5),
     ("XGROUP CREATE s g 3", READ_1, None, None),
     ("XGROUP CREATE s g 3 ENTRIESREAD 3", READ_1, 4, 1),
-    ("XGROUP CREATE s g $ ENTRIESREAD 100", READ_1, 5, 0),
-    (FROM_0, "XGROUP SETID s g $ ENTRIESREAD 100", 5, 0),
     ("XGROUP CREATE s g $", None, 0),
     ("XGROUP CREATE s g 9", None, None),
 )

@@ -248,5 +248,15 @@ def an_eviction_is_announced_before_the_reply_that_follows_its_write():
             c.call("DEL", "large")
 
 
+@test
+def entries_read_is_capped_as_in_redis_8():
+    with Node().start() as node:
+        c = Resp(node.ports["resp"])
+        c.call("XADD", "jobs", "1-0", "a", "b")
+        for subcommand in "CREATE", "SETID":
+            c.call("XGROUP", subcommand, "jobs", "workers", "$", "ENTRIESREAD", 100)
+            assert c.call("XINFO", "GROUPS", "jobs")[0][-4:] == [b"entries-read", 1, b"lag", 0]
+
+
 if __name__ == "__main__":
     run_tests()
