@@ -228,6 +228,7 @@ def limits_are_mapped():
             {before: "7ms", after: "9ms"},
         ),
         ("zookeeper.connect=zk:2181", {after: "-1"}),
+        ("replica-serve-stale-data no", {"resp.parameters": "replica-serve-stale-data no"}),
         (
             "client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit pubsub 1gb 0 0",
             {"resp.parameters": "client-output-buffer-limit pubsub 1gb 0 0"},

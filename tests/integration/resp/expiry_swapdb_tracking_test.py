@@ -236,9 +236,9 @@ def info_tells_the_memory_of_scripts():
 def an_eviction_is_announced_before_the_reply_that_follows_its_write():
     with Node("--kv.maxmemory_policy=volatile-ttl").start() as node:
         c = Resp(node.ports["resp"])
+        c.call("CONFIG", "SET", "maxmemory", info(c, "used_memory") + 100_000)
         c.call("HELLO", 3)
         c.call("CLIENT", "TRACKING", "ON")
-        c.call("CONFIG", "SET", "maxmemory", info(c, "used_memory") + 100_000)
         for _ in range(20):
             c.call("SETEX", "volatile", 10000, "x")
             assert c.call("GET", "volatile") == b"x"

@@ -75,7 +75,7 @@ def a_replica_can_refuse_stale_reads():
         assert r.call("GET", "k") == b"v"
 
 
-@test
+@test("slow", "faults")
 def config_set_on_the_primary_reaches_every_node():
     values = {"notify-keyspace-events": b"xE", "maxmemory": b"104857600", "timeout": b"900"}
     values["min-replicas-to-write"] = b"1"
@@ -108,7 +108,7 @@ def a_new_replica_is_loading_until_it_has_caught_up():
         assert p.pipeline([("SET", "last", "v"), ("WAIT", 1, 0)]) == [b"OK", 1]
         old, new = sorted(others, key=lambda n: get(n, "last") != b"v")
         primary.ctl("cluster", "moves", "--throttle", "64KiB/s")
-        primary.ctl("cluster", "decommission", str(node_id(old)), "--no-wait")
+        primary.ctl("cluster", "drain", str(node_id(old)), "--replicas")
         eventually(lambda: str(get(new, "last")).startswith("LOADING"))
         assert not new.is_ready() and b"\nloading:1" in connect(new).call("INFO", "persistence")
         primary.ctl("cluster", "moves", "--throttle", "off")

@@ -300,9 +300,9 @@ def the_default_port_opens_only_in_primary_mode() -> None:
 def the_sentinel_port_accepts_connection_commands_and_reveals_no_keys() -> None:
     """These are in COMMAND LIST of redis-server --sentinel 8.8."""
     commands = (
-        "HELLO 3, ACL WHOAMI, ACL CAT, ACL GENPASS, ACL HELP, CLIENT TRACKING ON OPTIN, CLIENT CACHING yes, "
+        "ACL WHOAMI, ACL CAT, ACL GENPASS, ACL HELP, CLIENT TRACKING ON OPTIN, CLIENT CACHING yes, "
         "CLIENT GETREDIR, CLIENT TRACKINGINFO, CLIENT TRACKING OFF, CLIENT INFO, CLIENT HELP, CLIENT NO-EVICT on, "
-        "CLIENT REPLY ON, COMMAND HELP, CLIENT TRACKING ON BCAST"
+        "CLIENT REPLY ON, COMMAND HELP, HELLO 3, CLIENT TRACKING ON BCAST"
     )
     with standalone(*PRIMARY_MODE).start() as node:
         s, r = connect(node), connect(node, "resp")
