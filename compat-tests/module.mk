@@ -72,6 +72,8 @@ EXTRA_DIST += %D%/amqp/differential/run %D%/amqp/differential/random_methods.py 
 EXTRA_DIST += %D%/amqp/streams.py %D%/amqp/version_skips.py %D%/cross/streams.py
 EXTRA_DIST += %D%/resp/sentinel/JedisClient.java %D%/resp/sentinel/LettuceClient.java \
 	%D%/resp/sentinel/bullmq_app.js %D%/resp/sentinel/celery_app.py %D%/resp/sentinel/django_app.py \
+	%D%/resp/sentinel/RedissonApp.java %D%/resp/sentinel/rueidis_client.go %D%/resp/sentinel/pom.xml \
+	%D%/resp/sentinel/go.mod %D%/resp/sentinel/go.sum \
 	%D%/resp/sentinel/go_redis_client.go %D%/resp/sentinel/ioredis_client.js %D%/resp/sentinel/redis_py_client.py \
 	%D%/resp/sentinel/rq_app.py %D%/resp/sentinel/run %D%/resp/sentinel/sentinel_catalog.py \
 	%D%/resp/sentinel/sentinel_program.py %D%/resp/sentinel/sidekiq_app.rb

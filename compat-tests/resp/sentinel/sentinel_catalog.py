@@ -1,4 +1,4 @@
-"""The ten programs and their installation. Versions are pinned by the other tests of each library."""
+"""The programs and their installation. Versions are pinned by the other tests of a library, if it has any."""
 
 import os
 import shutil
@@ -35,6 +35,8 @@ CATALOG = {
     "go-redis": Entry("go_redis_client.go", "cross/redis_failover"),
     "jedis": Entry("JedisClient.java", "cross/redis_failover"),
     "lettuce": Entry("LettuceClient.java", "cross/redis_failover"),
+    "rueidis": Entry("rueidis_client.go", "resp/sentinel"),
+    "redisson": Entry("RedissonApp.java", "resp/sentinel"),
     "celery": Entry("celery_app.py", "apps/celery", jobs=True, plain_pop=True),
     "rq": Entry("rq_app.py", "apps/rq", jobs=True, worker_exits=True),
     "sidekiq": Entry("sidekiq_app.rb", "apps/sidekiq", jobs=True, plain_pop=True),

@@ -1,0 +1,9 @@
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>gomsg</groupId>
+  <artifactId>sentinel-clients</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.7.0</version></dependency>
+  </dependencies>
+</project>
