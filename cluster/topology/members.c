@@ -235,6 +235,10 @@ static void registration_done(struct topology_proposal *p)
     }
     if (t->failed < 0 || starts_is_old_copy(t))
         return;
+    if (topo_node_find(&t->state.v, t->identity.node_id) == NULL) { /* while the answer waited for other nodes */
+        host_fail(t, ERR_FENCED, TOPO_REMOVED_TEXT);
+        return;
+    }
     if (!topo_accepts_partition_count(&t->state.v, t->o.total_partitions)) {
         host_fail(t, ERR_MISMATCH, "cluster.total_partitions differs from the cluster's; set it to that");
         return;

@@ -1075,6 +1075,28 @@ Test(group, a_node_that_was_removed_while_it_was_away_is_told_so, .init = setup,
     cr_assert_not_null(strstr(group(2).text, "empty data directory"), "%s", group(2).text);
 }
 
+static void answer_registration_after_removal(struct worker *w, void *arg)
+{
+    struct topology_store *t = arg;
+    struct topo_result result = {0};
+    struct buf command = {0};
+
+    (void)w;
+    topo_cmd_node_remove(&command, t->identity.node_id);
+    cr_assert(topo_state_apply(&t->state, buf_slice(&command), &result) == 0 && result.err == 0);
+    buf_fini(&command);
+    store_publish(t);
+    t->registration.done(&t->registration);
+}
+
+Test(group, a_node_that_is_removed_while_it_registers_is_told_so, .init = setup, .fini = teardown)
+{
+    form();
+    worker_run(workers_extra(nodes[2].workers, 0), answer_registration_after_removal, nodes[2].topology);
+    eventually(group(2).phase == TOPOLOGY_FAILED);
+    cr_assert_not_null(strstr(group(2).text, "removed from its cluster"), "%s", group(2).text);
+}
+
 Test(group, a_removed_node_rejects_proposals_as_in_a_shutdown, .init = setup, .fini = teardown)
 {
     struct topology_proposal p = {0};
