@@ -44,6 +44,14 @@ static bool sum_is_right(const struct buf *b)
            (sscanf(line, "\nsum: %8x\n", &sum) == 1 && sum == crc32c(0, text, (size_t)(line + 1 - text)));
 }
 
+/* Only files of level 1, such as those that an operator wrote, may end before the epoch. */
+static bool is_truncated(const char *text, uint32_t level)
+{
+    const char *line = strstr(text, "\nepoch: ");
+
+    return line == NULL ? level > 1 : strchr(line + 1, '\n') == NULL;
+}
+
 int identity_load(const char *data_dir, struct identity *ret)
 {
     char *path = mem_printf("%s/node.id", data_dir), cluster[33] = "", node[33] = "", formed[4] = "";
@@ -58,7 +66,8 @@ int identity_load(const char *data_dir, struct identity *ret)
         ret->node_id = 0;
         if (sscanf((char *)b.data, "cluster_id: %32s\nnode_uuid: %32s\nlevel: %u\nformed: %3s\nnode_id: %u\nepoch: %llu\n", cluster, node,
                    &ret->level, formed, &ret->node_id, &epoch) < 4 ||
-            !parse_hex(cluster, ret->cluster_id) || !parse_hex(node, ret->node_uuid) || !sum_is_right(&b))
+            !parse_hex(cluster, ret->cluster_id) || !parse_hex(node, ret->node_uuid) || !sum_is_right(&b) ||
+            is_truncated((const char *)b.data, ret->level))
             err = ERR_CORRUPT;
         else if (ret->level > EFFECT_LEVEL_MAX)
             err = ERR_LEVEL;

@@ -197,8 +197,10 @@ def node_id_is_made_again() -> None:
         node.stop()
         path = pathlib.Path(node.data, "node.id")
         whole = path.read_text()
-        path.write_text(whole.replace("formed", "forged"))
-        assert "node.id is damaged" in refusal_to_start(node)
+        truncated = [whole[: whole.index(word)] for word in ("es\n", "node_id", "epoch", "\nsum")]
+        for text in whole.replace("formed", "forged"), *truncated:
+            path.write_text(text)
+            assert "node.id is damaged" in refusal_to_start(node)
         path.unlink()
         alone, node.args = node.args, node.args + cluster_of_one()
         assert "node.id is missing" in refusal_to_start(node)

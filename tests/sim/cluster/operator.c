@@ -66,9 +66,8 @@ void operator_note_corruption(const struct machine *m, const char *path)
         d->fatal = f;
         d->fatal_reports = node_count_log_lines(m, f->message);
     }
-    /* A damaged end of the Raft log looks like a torn write, and a node.id without its last lines like that of
-     * an early release. Either makes the disk an old copy. */
-    if (strncmp(path, "raft/log", strlen("raft/log")) == 0 || strcmp(path, "node.id") == 0)
+    /* A damaged end of the Raft log looks like a torn write, which makes the disk an old copy. */
+    if (strncmp(path, "raft/log", strlen("raft/log")) == 0)
         watch_for_rejection(m);
 }
 
