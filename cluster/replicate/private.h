@@ -468,6 +468,7 @@ void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading 
 
 /* work.c */
 void work_init(struct rpart *part);
+void work_expedite(struct rpart *part); /* a change of role must not wait behind a stalled disk (rule 25) */
 void work_kick(struct rpart *part);
 void work_cut(struct rlog *l, int64_t to);       /* log_truncate, and memory with it */
 void work_install(struct rlog *l);

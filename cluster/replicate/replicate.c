@@ -11,6 +11,8 @@
 #include "cluster/replicate/private.h"
 #include "log/replication_window.h"
 
+#define STALLED_DISK_MS 1000
+
 uint64_t replication_now_us(void)
 {
     return clock_mono_us();
@@ -163,6 +165,8 @@ static void fire_tick(struct worker *w, struct io_timer *t)
     RPART_FOREACH (part, r) {
         if (stood != 0)
             insync_excuse(part, stood);
+        if ((rpart_leads(part) || part->rec.leader == r->node_id) && part->working != WORK_NONE && log_store_sync_age_ms(r->o.logs) > STALLED_DISK_MS)
+            work_expedite(part);
         insync_scan(part, now);
         seed_scan(part);
         discard_look(part, now);

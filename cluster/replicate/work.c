@@ -231,6 +231,15 @@ static void submit(struct rpart *part, enum work_kind kind)
         bg_submit(part->r->o.workers, BG_FREE, &part->job);
 }
 
+void work_expedite(struct rpart *part)
+{
+    bool is_next = part->working == WORK_STEP || (part->working == WORK_APPLY && part->step_wanted);
+
+    /* Other steps delete logs, and would wait for the disk themselves. */
+    if (is_next && !part->discards && part->target.link_role != LINK_RESETTING)
+        bg_make_urgent(part->r->o.workers, &part->job);
+}
+
 void work_init(struct rpart *part)
 {
     part->job.run = run;

@@ -212,6 +212,19 @@ void bg_submit_urgent(struct workers *ws, struct bg_job *job)
     submit(ws, BG_URGENT, job);
 }
 
+void bg_make_urgent(struct workers *ws, struct bg_job *job)
+{
+    struct bg_queue *q = &ws->bg->queues[BG_URGENT];
+
+    mutex_lock(&ws->bg->mutex);
+    if (list_linked(&job->node)) {
+        list_remove(&job->node);
+        list_push_back(&q->jobs, &job->node);
+        wake_or_start_thread(q);
+    }
+    mutex_unlock(&ws->bg->mutex);
+}
+
 /* ---- grace periods ---- */
 
 static void wait_grace(struct workers *ws)

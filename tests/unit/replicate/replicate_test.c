@@ -553,6 +553,11 @@ static void wait_for_disk(struct bg_job *job)
         sim_nap();
 }
 
+static void stall_round(void *arg)
+{
+    wait_for_disk(arg);
+}
+
 Test(replicate, a_handover_does_not_wait_for_other_background_jobs)
 {
     static struct bg_job jobs[8];
@@ -571,6 +576,9 @@ Test(replicate, a_handover_does_not_wait_for_other_background_jobs)
     }
     replication_hand_over(s.node[from].r, 0, to);
     cr_expect(SIM_WAIT(leader_of("k") == to));
+    log_store_set_cut(s.node[from].store, NULL, stall_round, NULL);
+    (void)log_store_request_round(s.node[from].store);
+    cr_expect(SIM_WAIT(partition_role(sim_partition(&s, from, 0)) == PARTITION_FOLLOWER), "nor does the change of role");
     __atomic_store_n(&disk_stalls, false, __ATOMIC_SEQ_CST);
     sim_end(&s);
 }
