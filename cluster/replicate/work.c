@@ -237,7 +237,7 @@ void work_expedite(struct rpart *part)
 
     /* Other steps delete logs, and would wait for the disk themselves. */
     if (is_next && !part->discards && part->target.link_role != LINK_RESETTING)
-        bg_make_urgent(part->r->o.workers, &part->job);
+        bg_expedite(part->r->o.workers, &part->job);
 }
 
 void work_init(struct rpart *part)

@@ -20,7 +20,7 @@
 #include "io/blocking.h"
 #include "io/internal.h"
 
-enum { BG_URGENT = BG_FREE + 1, BG_CLASSES, BG_THREADS_MAX = 64 };
+enum { BG_URGENT = BG_FREE + 1, BG_EXPEDITED, BG_CLASSES, BG_THREADS_MAX = 64 };
 
 struct bg_queue {
     struct bg *bg;
@@ -212,15 +212,16 @@ void bg_submit_urgent(struct workers *ws, struct bg_job *job)
     submit(ws, BG_URGENT, job);
 }
 
-void bg_make_urgent(struct workers *ws, struct bg_job *job)
+void bg_expedite(struct workers *ws, struct bg_job *job)
 {
-    struct bg_queue *q = &ws->bg->queues[BG_URGENT];
+    struct bg_queue *q = &ws->bg->queues[BG_EXPEDITED];
 
     mutex_lock(&ws->bg->mutex);
-    if (list_linked(&job->node)) {
+    if (list_linked(&job->node))
+        wake_or_start_thread(q);
+    if (list_linked(&job->node) && q->count > 0) {
         list_remove(&job->node);
         list_push_back(&q->jobs, &job->node);
-        wake_or_start_thread(q);
     }
     mutex_unlock(&ws->bg->mutex);
 }

@@ -13,8 +13,8 @@ struct workers;
 void bg_set_blocked(bool blocked);
 /* Like bg_submit with BG_FREE, but on separate threads: the job runs even if a stalled disk blocks all others. */
 void bg_submit_urgent(struct workers *ws, struct bg_job *job);
-/* Moves a submitted job to those threads, unless it has started. */
-void bg_make_urgent(struct workers *ws, struct bg_job *job);
+/* Moves a job that has not started to a further set of threads, where it cannot block the urgent jobs. */
+void bg_expedite(struct workers *ws, struct bg_job *job);
 
 /* Makes `w` the calling thread's worker. The caller ensures that only one thread at a time acts as it. */
 void worker_set_current(struct worker *w);
