@@ -78,6 +78,7 @@ def clock_was_ahead(r) -> None:
         a.publish(long, b"lives")
         assert a.confirmed()[0]
     set_clock(r, node, 0)
+    r.expect(lambda: "clock off" not in str(row_of(node, node)), "the node may lead again")
     lead_ballast(r, node)
     if call(r, "GET", tag + "long") is None or messages(node, long) != [b"lives"]:
         r.wrong("16: a key or a message has expired by a clock that is no more")
