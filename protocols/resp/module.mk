@@ -74,6 +74,7 @@ libresp_a_SOURCES = \
 	%D%/command_syntax.h \
 	%D%/cmd_compare_and_set.h \
 	%D%/commands.def \
+	%D%/cmd_swapdb.c \
 	%D%/swapdb.c \
 	%D%/swapdb.h \
 	%D%/scripting/debugger.c \

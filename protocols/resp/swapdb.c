@@ -6,7 +6,6 @@
 #include "config/config.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/blocked.h"
-#include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/pause.h"
@@ -224,7 +223,7 @@ void databases_sync(struct resp_front *f)
     start_step(s, HOLD);
 }
 
-/* ---- SWAPDB ---- */
+/* ---- SWAPDB below the level of KV_SWAP ---- */
 
 static void start(struct exec *x, uint32_t a, uint32_t b)
 {
@@ -246,30 +245,17 @@ static void start(struct exec *x, uint32_t a, uint32_t b)
     start_step(s, HOLD);
 }
 
-void cmd_swapdb(struct exec *x)
+void databases_propose_swap(struct exec *x, uint32_t a, uint32_t b)
 {
-    int64_t a, b;
-
-    if (cluster_has_slots(x->w->front)) {
-        reply_error(&x->r, "ERR SWAPDB is not allowed in cluster mode");
-    } else if (!slice_to_i64(x->argv[1], &a) || a != (int32_t)a) {
-        reply_error(&x->r, "ERR invalid first DB index");
-    } else if (!slice_to_i64(x->argv[2], &b) || b != (int32_t)b) {
-        reply_error(&x->r, "ERR invalid second DB index");
-    } else if (a < 0 || b < 0 || MAX_OF(a, b) >= databases_count(x->w->front)) {
-        reply_error(&x->r, "ERR DB index is out of range");
+    if (x->in_exec) {
+        reply_error(&x->r, "ERR 'swapdb' in a script needs a newer version on all nodes of the cluster");
     } else if (x->w->front->o.topology == NULL) {
         reply_error(&x->r, "ERR this server cannot keep the order of databases");
-    } else if (a == b) {
-        reply_ok(&x->r);
-    } else if (cdc_covers_db(x->w->front, (uint32_t)a) || cdc_covers_db(x->w->front, (uint32_t)b)) {
-        reply_error(
-            &x->r, "ERR SWAPDB is not allowed while keys of one of the two are captured (gomsgctl cdc list)");
     } else if (cluster_on(x->w->front) ? cluster_await_commit(x, PRIMARY_PARTITION)
                                        : standalone_await_sync(x)) {
         return; /* the swap survives any failure, so the writes before it must survive too */
     } else if (transaction_lend_hold(x->s) || pause_hold(x->w->front)) {
-        start(x, (uint32_t)a, (uint32_t)b);
+        start(x, a, b);
     } else { /* another pause is in progress */
         pause_wait(x->s);
         x->outcome = EXEC_PARKED;

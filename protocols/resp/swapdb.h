@@ -1,14 +1,19 @@
-/* Maps SELECT indexes to keyspace databases, and implements SWAPDB. The mapping is the identity until SWAPDB
- * exchanges two entries. The topology stores it, and a session stores the mapped database (session.db).
+/* Maps SELECT indexes to keyspace databases. The topology stores the mapping, and a session stores the mapped
+ * database (session.db). It is the identity unless SWAPDB ran below the feature level of KV_SWAP.
  *
- * SWAPDB pauses commands on all workers, like CLIENT PAUSE, proposes the new mapping, remaps every session,
- * and resumes. The topology's mapping is authoritative, even if the proposal's response was lost or the
- * mapping predates this node's cluster membership; see databases_sync. */
+ * Such a SWAPDB pauses commands on all workers, like CLIENT PAUSE, proposes the new mapping, remaps every
+ * session, and resumes. The topology's mapping is authoritative, even if the proposal's response was lost or
+ * the mapping predates this node's cluster membership; see databases_sync. */
 #ifndef GM_RESP_SWAPDB_H
 #define GM_RESP_SWAPDB_H
 
 #include "protocols/resp/session.h"
 
+struct exec;
+
+/* Whether SWAPDB is an effect in the log. Otherwise it calls databases_propose_swap. */
+bool swapdb_is_logged(const struct resp_front *f);
+void databases_propose_swap(struct exec *x, uint32_t a, uint32_t b);
 /* Gets the database of each index from a view, which may be NULL. */
 void databases_order(const struct topology *v, uint8_t ret[KV_DATABASES]);
 /* After the topology was loaded, before the first session. */

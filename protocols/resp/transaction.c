@@ -169,6 +169,12 @@ static void free_queue(struct resp_worker *w, struct transaction *tx)
     }
 }
 
+/* Whether the command needs a piece of its own. The feature level only rises, so this never becomes true later. */
+static bool waits(const struct exec *x, const struct command *c)
+{
+    return (c->flags & CMD_WALKS) || (c->id == COMMAND_SWAPDB && !swapdb_is_logged(x->w->front));
+}
+
 static struct transaction *transaction_of(struct session *s)
 {
     if (s->tx == NULL) {
@@ -405,7 +411,7 @@ void transaction_queue(struct exec *x)
     tx->bytes += bytes;
     if (x->cmd->id == COMMAND_SELECT)
         tx->last_select = tx->count;
-    tx->flags |= script_command_flags(x->w, x->cmd, x->argv);
+    tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (waits(x, x->cmd) ? CMD_WALKS : 0);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
     if (bytes >= OFFLOAD_BYTES)
         q->input = conn_take_input(x->s->c);
@@ -598,7 +604,7 @@ static bool refuse_whole(struct exec *x, struct transaction *tx, uint32_t n)
 /* With its partitions held, of the commands from `from` on: a capture cannot take what one would change. They are left then. */
 static bool refuse_captured(struct exec *x, const struct transaction *tx, uint32_t from)
 {
-    for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !(q->cmd->flags & CMD_WALKS); q++) {
+    for (const struct queued *q = tx->queue + from; q < tx->queue + tx->count && !waits(x, q->cmd); q++) {
         if ((q->cmd->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) && cdc_reject(x, q->cmd, q->argv, q->argc)) {
             (void)exec_leave(x);
             return true;
@@ -776,7 +782,7 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
             transaction_drop(x->s);
             return false;
         }
-        for (; tx->at < tx->count && !(tx->queue[tx->at].cmd->flags & CMD_WALKS); tx->at++)
+        for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++)
             buf_put_slice(&tx->reply, buf_slice(&text));
         buf_fini(&text);
         return true;
@@ -790,7 +796,7 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
     tx->asked = true;
     inner->in_exec = true;
     ticks = clock_ticks();
-    for (; tx->at < tx->count && !(tx->queue[tx->at].cmd->flags & CMD_WALKS); tx->at++) {
+    for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++) {
         run_queued(inner, &tx->queue[tx->at], &ticks);
         CHECK(inner->outcome == EXEC_DONE);
     }
@@ -833,7 +839,7 @@ static void run_pieces(struct exec *x, struct transaction *tx)
     uint64_t ticks;
 
     while (!tx->asked || tx->at < tx->count) {
-        if (!tx->asked || !(tx->queue[tx->at].cmd->flags & CMD_WALKS)) {
+        if (!tx->asked || !waits(x, tx->queue[tx->at].cmd)) {
             if (!run_piece(x, &inner, tx))
                 return;
             continue;
@@ -841,6 +847,8 @@ static void run_pieces(struct exec *x, struct transaction *tx)
         ticks = clock_ticks();
         s->last_command = tx->queue[tx->at].cmd;
         run_queued(&inner, &tx->queue[tx->at], &ticks);
+        if (exec_leave(&inner) != 0) /* of a SWAPDB, if the feature level has just risen */
+            conn_abort(s->c, ERR_NOT_LEADER);
         if (inner.outcome != EXEC_PARKED)
             tx->at++;
         if (inner.outcome != EXEC_DONE) {

@@ -111,6 +111,8 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
     case EFFECT_KV_FLUSH:
         kv_db_clear(kv, e->db);
         return 0;
+    case EFFECT_KV_SWAP:
+        return kv_apply_swap(kv, e);
     case EFFECT_KV_DEL_MANY:
         return apply_del_many(kv, e);
     default:

@@ -585,7 +585,8 @@ uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(s
 
 enum kv_walk_step kv_walk_keys(struct kv_ctx *c, struct kv_walk *w, uint32_t count, void (*fn)(struct slice key, enum kv_type type, void *arg), void *arg)
 {
-    const struct table *t = &kv_db_at(c->kv, c->db)->keys;
+    uint32_t db = w->begun ? w->db : kv_db_original(c->kv, c->db);
+    const struct table *t = &kv_db_at(c->kv, kv_db_current(c->kv, db))->keys;
     struct scan s = {c, fn, arg, 0, false};
     uint64_t buckets = 0, families;
 
@@ -593,7 +594,7 @@ enum kv_walk_step kv_walk_keys(struct kv_ctx *c, struct kv_walk *w, uint32_t cou
     if (!w->begun || t->level < w->level) {
         bool lost = w->begun;
 
-        *w = (struct kv_walk){.level = t->level, .begun = true};
+        *w = (struct kv_walk){.db = db, .level = t->level, .begun = true};
         if (lost)
             return KV_WALK_RESTARTED;
     }

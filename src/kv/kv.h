@@ -127,6 +127,7 @@ uint64_t kv_scan(struct kv_ctx *c, uint64_t cursor, uint32_t count, void (*fn)(s
  * twice. KV_WALK_RESTARTED: the table has shrunk below what the walk stood on; it begins anew, and what was visited is to be forgotten. */
 struct kv_walk {
     uint32_t next; /* family of buckets */
+    uint32_t db;   /* kv_db_original: the walk follows the keys through a swap */
     uint8_t level;
     bool begun;
 };

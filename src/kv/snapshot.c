@@ -276,7 +276,7 @@ static void copy_entry(void *entry, void *arg)
     struct walk *w = arg;
 
     w->db = w->origins.db;
-    if (copy_small(w, w->db, entry, entry_key(entry)))
+    if (copy_small(w, permutation_current(&w->origins.swaps, w->db), entry, entry_key(entry)))
         w->keys++;
     else
         origins_defer(&w->origins, entry_key(entry));

@@ -11,6 +11,11 @@ enum {
 
 /* ---- names ---- */
 
+static const struct table *keys_of(const struct origins *o, uint32_t db)
+{
+    return &kv_db_at(o->kv, permutation_current(&o->swaps, db))->keys;
+}
+
 static bool is_scanned(const struct origins *o, uint32_t db, uint64_t hash)
 {
     return db < o->db || (db == o->db && (hash & ((UINT64_C(1) << o->level) - 1)) < o->family);
@@ -58,13 +63,15 @@ static struct origin *track(const struct kv_ref *r)
 {
     struct origins *o = r->kv->origins;
     table_slot *slot;
+    uint32_t db;
 
     if (o == NULL)
         return NULL;
-    slot = kv_name_find(&o->names, r->db_index, r->key);
+    db = permutation_original(&o->swaps, r->db_index);
+    slot = kv_name_find(&o->names, db, r->key);
     if (slot != NULL)
         return origin_at(table_slot_entry(*slot));
-    return is_scanned(o, r->db_index, r->hash) ? NULL : enqueue(o, &o->moved, r->db_index, r->key);
+    return is_scanned(o, db, r->hash) ? NULL : enqueue(o, &o->moved, db, r->key);
 }
 
 void origins_note_rename(const struct kv_ref *from, const struct kv_ref *to)
@@ -76,14 +83,14 @@ void origins_note_rename(const struct kv_ref *from, const struct kv_ref *to)
         detach(o, overwritten);
     if (moved != NULL) {
         detach(o, moved);
-        attach(o, moved, to->db_index, to->key);
+        attach(o, moved, permutation_original(&o->swaps, to->db_index), to->key);
     }
 }
 
 /* The new table has different bucket families, and its future keys are in the log or tracked by name. */
 void origins_note_flush(struct kv *kv, uint32_t db)
 {
-    if (kv->origins != NULL && kv->origins->db == db)
+    if (kv->origins != NULL && kv->origins->db == permutation_original(&kv->origins->swaps, db))
         kv->origins->family = UINT64_MAX;
 }
 
@@ -91,7 +98,8 @@ bool origin_find(struct kv *kv, const struct origin *k, struct kv_ref *ret)
 {
     if (k->current == NULL)
         return false;
-    kv_ref_find(kv, k->current->db, slice_of(k->current->key, k->current->key_len), ret);
+    kv_ref_find(kv, permutation_current(&kv->origins->swaps, k->current->db),
+                slice_of(k->current->key, k->current->key_len), ret);
     return ret->e != NULL;
 }
 
@@ -99,16 +107,17 @@ bool origin_find(struct kv *kv, const struct origin *k, struct kv_ref *ret)
 
 static void begin_database(struct origins *o, uint32_t db)
 {
-    while (db < KV_DB_COUNT && kv_db_at(o->kv, db)->keys.buckets == 0)
+    while (db < KV_DB_COUNT && keys_of(o, db)->buckets == 0)
         db++;
     o->db = db;
-    o->level = db < KV_DB_COUNT ? kv_db_at(o->kv, db)->keys.level : 0;
+    o->level = db < KV_DB_COUNT ? keys_of(o, db)->level : 0;
     o->family = 0;
 }
 
 void origins_init(struct origins *o, struct kv *kv, uint32_t first_db, bool may_restart)
 {
     o->kv = kv;
+    o->swaps = (struct db_permutation){0};
     o->runs_left = may_restart ? RUNS_MAX : SIZE_MAX;
     table_init(&o->names, kv_name_hash_of);
     list_init(&o->scanned);
@@ -155,7 +164,7 @@ bool origins_scan(struct origins *o, table_visit_fn *visit, void *arg)
         begin_database(o, o->db + 1);
     if (o->db == KV_DB_COUNT)
         return false;
-    t = &kv_db_at(o->kv, o->db)->keys;
+    t = keys_of(o, o->db);
     table_prefetch_family(t, (uint32_t)o->family);
     table_visit_family(t, o->level, (uint32_t)o->family++, visit_untracked, &(struct scan){o, visit, arg});
     return true;

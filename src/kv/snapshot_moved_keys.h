@@ -1,6 +1,6 @@
 /* Which keys a running snapshot still has to copy, and where their contents were when it started.
  *
- * KV_RENAME, KV_LIST_INSERT and KV_LIST_REMOVE move data instead of carrying it, so they are not idempotent.
+ * KV_RENAME, KV_SWAP, KV_LIST_INSERT and KV_LIST_REMOVE move data without carrying it, so they are not idempotent.
  * Replay from the snapshot's start offset S applies each of them exactly once. The snapshot therefore stores
  * every value under the name it had at S, and every list element under the index it had at S. Replay moves
  * them again, and the idempotent effects in between correct whatever was copied in a later state (P18).
@@ -33,14 +33,15 @@ struct origin {
 };
 
 struct origins {
-    struct kv *kv;       /* borrowed */
-    uint32_t db;         /* the database being scanned; KV_DB_COUNT: the scan is complete */
-    unsigned level;      /* of its table when its scan began */
-    uint64_t family;     /* the next bucket family; UINT64_MAX: none */
-    struct table names;  /* struct kv_name, owned: the current names that the scan skips */
-    struct list scanned; /* struct origin, owned: large keys that the scan has found */
-    struct list moved;   /* struct origin, owned: keys that moved before the scan reached them */
-    size_t runs_left;    /* of removals with several runs, before the snapshot restarts */
+    struct kv *kv;               /* borrowed */
+    uint32_t db;                 /* the database being scanned; KV_DB_COUNT: the scan is complete */
+    unsigned level;              /* of its table when its scan began */
+    uint64_t family;             /* the next bucket family; UINT64_MAX: none */
+    struct table names;          /* struct kv_name, owned: the current names that the scan skips */
+    struct list scanned;         /* struct origin, owned: large keys that the scan has found */
+    struct list moved;           /* struct origin, owned: keys that moved before the scan reached them */
+    struct db_permutation swaps; /* since S; all other members number the databases as at S */
+    size_t runs_left;            /* of removals with several runs, before the snapshot restarts */
 };
 
 /* ---- for the snapshot writer ---- */

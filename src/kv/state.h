@@ -10,6 +10,7 @@
 #include "kv/compact.h"
 #include "kv/entry.h"
 #include "kv/kv.h"
+#include "kv/swap.h"
 #include "kv/table.h"
 #include "kv/change_hook.h"
 #include "kv/field_ttl.h"
@@ -60,6 +61,7 @@ struct kv {
     /* blocked.c */
     struct table blocked; /* struct kv_name, owned */
     int64_t due_ms;       /* atomic: no kv_blocked.due_ms is earlier; 0: there is none */
+    struct db_permutation swaps; /* swap.c: since kv_new */
     /* databases.c */
     struct kv_db *dbs[KV_DB_COUNT]; /* borrowed from the list at `first`; NULL: never used */
 };
@@ -214,6 +216,7 @@ void kv_entry_release_object(struct kv *kv, struct kv_entry *e);
 
 void kv_touched(struct kv *kv, uint32_t db, struct slice key, bool lapsed); /* watch.c; lapsed: removed because it had expired, or evicted */
 void kv_touched_all(struct kv *kv, uint32_t db);                            /* watch.c: a flush */
+void kv_watch_swapping(struct kv *kv, uint32_t a, uint32_t b, int64_t now_ms); /* watch.c: before a swap */
 void kv_blocked_ready(struct kv *kv, uint32_t db, struct slice key); /* blocked.c: it got elements */
 void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key);  /* blocked.c: a stream or one of its groups has gone */
 void kv_blocked_gone_all(struct kv *kv, uint32_t db);                /* blocked.c: a flush */

@@ -187,6 +187,38 @@ void kv_touched_all(struct kv *kv, uint32_t db)
     table_each(&kv->watched, mark_of_db, &f);
 }
 
+struct swapping {
+    struct kv *kv;
+    uint32_t a, b;
+    int64_t now_ms;
+};
+
+/* A key that is missing or expired in both databases has not changed (Redis, touchAllWatchedKeysInDb). */
+static void mark_swapped(void *name, void *arg)
+{
+    const struct swapping *s = arg;
+    struct kv_name *n = name;
+    struct kv_ref r;
+
+    if (n->db != s->a && n->db != s->b)
+        return;
+    mark_of_db(n, &(struct flush){s->kv, n->db});
+    kv_ref_find(s->kv, n->db == s->a ? s->b : s->a, slice_of(n->key, n->key_len), &r);
+    if (r.e == NULL)
+        return;
+    if (!entry_is_expired(r.e, s->now_ms))
+        mark(n, false);
+    else
+        LIST_FOREACH (p, &n->who)
+            LIST_ENTRY(p, struct kv_watch, peers)->was_expired = true;
+}
+
+void kv_watch_swapping(struct kv *kv, uint32_t a, uint32_t b, int64_t now_ms)
+{
+    if (kv->watched.count != 0)
+        table_each(&kv->watched, mark_swapped, &(struct swapping){kv, a, b, now_ms});
+}
+
 static void unlink_watches(void *name, void *arg)
 {
     struct kv_name *n = name;

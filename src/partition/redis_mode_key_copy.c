@@ -2,6 +2,7 @@
 
 #include "kv/change_hook.h"
 #include "kv/snapshot.h"
+#include "kv/swap.h"
 #include "partition/private.h"
 #include "partition/slot_routing.h"
 
@@ -75,8 +76,9 @@ static void collect_misplaced(struct slice key, enum kv_type type, void *arg)
 
 static int purge_database(struct partition_guard *g, struct purge_cursor *cursor, bool keeps_shard)
 {
-    struct effect e = {.kind = EFFECT_KV_FLUSH, .db = cursor->db, .name = SLICE_LIT("")};
-    struct kv_ctx kv = kv_peek_ctx(g->kv.kv, cursor->db);
+    struct effect e = {
+        .kind = EFFECT_KV_FLUSH, .db = kv_db_current(g->kv.kv, cursor->db), .name = SLICE_LIT("")};
+    struct kv_ctx kv = kv_peek_ctx(g->kv.kv, e.db);
     struct misplaced m = {.p = g->p};
     int err;
 
@@ -98,7 +100,7 @@ static int purge_some(struct partition_guard *g, struct purge_cursor *cursor, bo
 {
     int err;
 
-    while (cursor->db < KV_DATABASES && kv_db_size(g->kv.kv, cursor->db) == 0)
+    while (cursor->db < KV_DATABASES && kv_db_size(g->kv.kv, kv_db_current(g->kv.kv, cursor->db)) == 0)
         *cursor = (struct purge_cursor){.db = cursor->db + 1};
     if (cursor->db == KV_DATABASES)
         return 0;

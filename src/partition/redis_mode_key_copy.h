@@ -17,7 +17,7 @@ uint64_t partition_key_bytes(const struct partition *p);
 int partition_put_effects(struct partition_guard *g, struct slice effects);
 
 struct purge_cursor {
-    uint32_t db; /* KV_DATABASES: the purge is complete */
+    uint32_t db; /* as kv_db_original; KV_DATABASES: the purge is complete */
     uint64_t scan;
 };
 /* Deletes some of the keys that the current layout places elsewhere. Start with a zeroed cursor. */

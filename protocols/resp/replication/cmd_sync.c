@@ -67,8 +67,8 @@ struct sync_job {
     struct sync_end {
         struct log *log;
         int64_t end;
-    } * ends;                          /* owned; per partition, the log offset that covers the file's data */
-    uint32_t slot_version, partitions; /* at the start */
+    } * ends; /* owned; per partition, the log offset that covers the file's data */
+    uint32_t slot_version, partitions, swaps; /* at the start */
 };
 
 static void free_changes(struct sync_job *j)
@@ -220,6 +220,8 @@ static int end_file(struct sync_job *j)
 {
     int err = write_out(j);
 
+    if (j->swaps != __atomic_load_n(&j->w->front->swaps, __ATOMIC_RELAXED))
+        return ERR_MISMATCH;
     j->ended = j->follower == NULL;
     j->selected = -1;
     rdb_put_end(&j->out, j->crc);
@@ -397,6 +399,8 @@ static void send_file(struct sync_job *j)
     r = session_reply(j->s);
     if (j->err == ERR_NOT_LEADER || (j->err == ERR_AGAIN && cluster_on(j->w->front))) {
         reply_error(&r, "ERR a partition changed its leader meanwhile: try again");
+    } else if (j->err == ERR_MISMATCH) {
+        reply_error(&r, "ERR databases were swapped meanwhile: try again");
     } else if (j->err != 0) {
         reply_err(&r, j->err);
     } else {
@@ -488,6 +492,7 @@ void cmd_sync(struct exec *x)
     if (!(x->s->rdb & RDB_ONLY))
         j->follower = feed_attach(x->s, j->timed);
     j->slot_version = partitions_slot_version(x->w->front->o.partitions);
+    j->swaps = __atomic_load_n(&x->w->front->swaps, __ATOMIC_RELAXED);
     j->partitions = partitions_key_count(x->w->front->o.partitions);
     j->ends = mem_calloc(j->partitions, sizeof(j->ends[0]));
     rdb_put_head(&j->out);

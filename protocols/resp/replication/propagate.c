@@ -370,7 +370,7 @@ static void note_changes(struct resp_front *f, const struct partition_guard *g)
     struct effect e;
 
     while (effect_walk_next(&w, &e)) {
-        if (e.kind == EFFECT_KV_FLUSH) {
+        if (e.kind == EFFECT_KV_FLUSH || e.kind == EFFECT_KV_SWAP) {
             feed_changed(f, e.db, SLICE_NONE);
         } else if (e.kind == EFFECT_KV_DEL_MANY) {
             for (struct reader r = reader_of(e.value); reader_left(&r) > 0;)

@@ -35,7 +35,7 @@ void propagate_as(struct kv_ctx *kv, struct kv_ctx *to, const struct slice *argv
 void propagate_popped(struct kv_ctx *kv, const char *name, struct slice key, uint64_t count);
 /* Ends a unit outside any handler, after serving a blocked client. */
 void propagate_end(struct kv_ctx *kv);
-/* FLUSHDB or FLUSHALL has run, with all partitions held. */
+/* FLUSHDB, FLUSHALL or SWAPDB has run, with all partitions held. */
 void propagate_flushed(struct exec *x);
 /* Propagates a command's implicit deletion of a key as DEL, or as UNLINK with lazyfree-lazy-server-del. */
 void propagate_deleted(const struct resp_front *f, struct kv_ctx *kv, struct slice key);

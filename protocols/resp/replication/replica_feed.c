@@ -215,7 +215,7 @@ void feed_changed(struct resp_front *f, uint32_t db, struct slice key)
         struct follower *fo = follower_of(node);
 
         if (fo->state == COPYING && key.data == NULL)
-            mark_lost(fo, "a database was emptied while it was copied");
+            mark_lost(fo, "a database was emptied or swapped while it was copied");
         else if (fo->state == COPYING)
             note_change(fo, buf_slice(&name));
     }
