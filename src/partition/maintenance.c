@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "partition/placement_marker.h"
 #include "partition/private.h"
 
 #define TICK_MS 20
@@ -185,6 +186,7 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
             swept_us += clock_mono_us() - begun;
         }
         if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
+            placement_marker_maintain(p);
             partition_queues_tick(&p->queues, now_ms);
             if (kv_blocked_due(p->kv) <= now_ms)
                 serve_due(p, false);

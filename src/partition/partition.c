@@ -518,7 +518,7 @@ static int enter_reader(struct partition *p, uint32_t db, bool check, struct par
         return err;
     err = refusal(p);
     if (err == 0 && check)
-        err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_stale_refusal(p);
+        err = partition_is_frozen(p, db) ? ERR_AGAIN : partition_stale_refusal(p, db);
     if (err != 0) {
         partition_unlock(p);
         return err;

@@ -54,6 +54,13 @@ struct partition_split {
     struct buf recorded;            /* under the lock */
 };
 
+/* placement_marker.c; the maintenance thread only */
+struct checked_placement {
+    uint64_t version;
+    int32_t epoch;
+    uint32_t cuts;
+};
+
 struct partition {
     /* the fast path's: one cache line */
     _Alignas(64) struct futex_lock lock;
@@ -122,6 +129,8 @@ struct partition {
     uint64_t former_lease_end_us; /* atomic */
     bool replica_was_read, out_of_sync; /* atomic: replica_reads.h */
     int64_t loaded_at;                  /* the same: the applied offset that ends loading */
+    struct checked_placement checked_placement;
+    uint16_t slots_gained;      /* atomic: since formation, modulo 2^16 */
     bool has_slots;             /* atomic */
     bool outbox_idle;           /* atomic: outbox_is_idle */
     uint64_t transit_until_us;  /* atomic: partition_in_transit */
@@ -151,6 +160,7 @@ struct slot_routing {
     uint32_t version;
     uint32_t formed;
     uint64_t offset_base;
+    uint64_t layout_version; /* placement_marker.h */
     uint32_t limit;   /* the highest owner + 1 */
     uint32_t owning;  /* partitions that have slots */
     uint16_t *owners; /* owned, by slot; NULL: the formed partitions have equal ranges */
@@ -326,7 +336,7 @@ static inline bool partition_writes(const struct partition *p)
     return __atomic_load_n(&p->role, __ATOMIC_RELAXED) >= PARTITION_LEADER;
 }
 void partition_discard_changes(struct partition_guard *g); /* of a guard that must not write */
-int partition_stale_refusal(struct partition *p);
+int partition_stale_refusal(struct partition *p, uint32_t db);
 bool partitions_serve(const struct partitions *ps); /* the lease runs, and is still used */
 /* Looked at again when a command was executed (rule 20): ERR_NO_LEASE. */
 static inline int partition_still_leased(const struct partition *p)

@@ -3,6 +3,7 @@
 #include "kv/change_hook.h"
 #include "kv/snapshot.h"
 #include "kv/swap.h"
+#include "partition/placement_marker.h"
 #include "partition/private.h"
 #include "partition/slot_routing.h"
 
@@ -98,8 +99,10 @@ static int purge_database(struct partition_guard *g, struct purge_cursor *cursor
 
 static int purge_some(struct partition_guard *g, struct purge_cursor *cursor, bool keeps_shard)
 {
-    int err;
+    int err = placement_marker_update(g);
 
+    if (err != 0)
+        return err;
     while (cursor->db < KV_DATABASES && kv_db_size(g->kv.kv, kv_db_current(g->kv.kv, cursor->db)) == 0)
         *cursor = (struct purge_cursor){.db = cursor->db + 1};
     if (cursor->db == KV_DATABASES)

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "kv/snapshot.h"
 #include "partition/former_lease.h"
+#include "partition/placement_marker.h"
 #include "partition/private.h"
 #include "partition/replica_reads.h"
 #include "partition/standby.h"
@@ -144,7 +145,7 @@ int partition_admit_slow(struct partition *p, struct partition_park *park)
 }
 
 /* A follower shows what it has applied, which is below the high watermark (rule 2); a former leader's memory may hold more until it is rebuilt, a fuzzy snapshot's less than it needs to be consistent. */
-int partition_stale_refusal(struct partition *p)
+int partition_stale_refusal(struct partition *p, uint32_t db)
 {
     int64_t applied = ALOAD(&p->applied);
 
@@ -155,6 +156,8 @@ int partition_stale_refusal(struct partition *p)
         ASTOREX(&p->replica_was_read, true);
         if (partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
             return ERR_NOT_LEADER;
+        if (db < KV_DATABASES && !placement_marker_is_current(p))
+            return partitions_in_primary_mode(p->ps) ? ERR_AGAIN : ERR_NOT_LEADER;
         /* A standby's log may stay ahead of its high watermark until it is promoted. */
         if (applied < ALOAD(&p->replay_end) && (!partitions_are_standby(p->ps) || applied < log_hw(p->main)))
             return ERR_AGAIN;

@@ -12,9 +12,9 @@
 #include "partition/private.h"
 #include "partition/standby.h"
 
-static int admit(struct partition *p, bool stale, struct partition_park *park)
+static int admit(struct partition *p, uint32_t db, bool stale, struct partition_park *park)
 {
-    return stale && partition_state(p) == PARTITION_OPEN ? partition_stale_refusal(p) : partition_admit(p, park);
+    return stale && partition_state(p) == PARTITION_OPEN ? partition_stale_refusal(p, db) : partition_admit(p, park);
 }
 
 static int enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n, uint32_t db, bool stale, struct partition_park *park,
@@ -36,7 +36,7 @@ static int enter_set(struct partitions *ps, const uint32_t *indexes, uint32_t n,
             err = stale ? partition_lock_worker(p, db, park) : partition_lock_client(p, db, park);
         if (err != 0)
             break;
-        err = partition_is_frozen(p, db) ? ERR_AGAIN : admit(p, stale, park);
+        err = partition_is_frozen(p, db) ? ERR_AGAIN : admit(p, db, stale, park);
         if (err != 0) {
             partition_unlock(p);
             break;

@@ -16,18 +16,27 @@ static void store_owners(struct slot_routing *r, const uint16_t *owners)
 static void mark_owners(struct partitions *ps, uint32_t formed, const uint16_t *owners)
 {
     uint32_t count = ps->count, limit = 0, owning = 0;
-    bool *owns = mem_calloc(count, sizeof(*owns));
+    struct {
+        uint16_t now, formed;
+    } *slots = mem_calloc(count, sizeof(*slots));
 
-    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
-        owns[owners != NULL ? owners[slot] : placement_of_slot(slot, formed)] = true;
+    for (uint32_t slot = 0; slot < SLOT_COUNT; slot++) {
+        uint32_t first_owner = placement_of_slot(slot, formed);
+
+        slots[first_owner].formed++;
+        slots[owners != NULL ? owners[slot] : first_owner].now++;
+    }
     for (uint32_t i = 0; i < count; i++) {
-        ASTORE(&ps->all[i].has_slots, owns[i]);
-        owning += owns[i];
-        limit = owns[i] ? i + 1 : limit;
+        bool owns = slots[i].now != 0;
+
+        ASTORE(&ps->all[i].has_slots, owns);
+        ASTORE(&ps->all[i].slots_gained, (uint16_t)(slots[i].now - slots[i].formed));
+        owning += owns;
+        limit = owns ? i + 1 : limit;
     }
     ASTORE(&ps->slots.owning, owning);
     ASTORE(&ps->slots.limit, limit);
-    mem_free(owns);
+    mem_free(slots);
 }
 
 void partitions_set_slots(struct partitions *ps, uint32_t formed, const uint16_t *owners)

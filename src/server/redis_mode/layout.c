@@ -2,6 +2,7 @@
  * The layout thread then waits for running commands, so that placement never changes during one. */
 #include "cluster/topology/commands.h"
 #include "partition/pause.h"
+#include "partition/placement_marker.h"
 #include "partition/standby.h"
 #include "protocols/resp/mode_change.h"
 #include "server/cdc/capture.h"
@@ -88,6 +89,7 @@ static bool has_work(const struct layout_state *state)
 static void set_placement(struct layout *l, const struct key_layout *stored) REQUIRES(l->lock)
 {
     partitions_set_primary_mode(l->server->partitions, stored->primary);
+    partitions_set_layout_version(l->server->partitions, stored->offset_base);
     captures_set_offset_base(l->server, stored->offset_base);
     l->adopted = stored->generation;
 }
