@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/number.h"
+#include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
@@ -38,6 +39,8 @@ struct blocked {
     uint32_t slot; /* in a cluster: of its keys */
     uint32_t db;
     uint16_t command;
+    bool on_replica;        /* it began to wait as a replica read */
+    bool served_by_replica; /* so its reply has only committed entries */
     struct slice *argv; /* owned, with the bytes behind it: rules may change while it waits; NULL: it has no keys */
     uint32_t argc;
     struct blocked_pop pop; /* `take` NULL: it waits for a condition */
@@ -108,6 +111,10 @@ static void write_reply(struct blocked *b)
     struct session *s = b->s;
     struct reply r;
 
+    if (b->served_by_replica) {
+        buf_put_slice(session_answer(s).out, buf_slice(&b->reply));
+        return;
+    }
     /* The element is taken from the list by an effect that nobody can answer for any more. */
     if (cluster_on(f) && (!partitions_lease_ok(f->o.partitions) || (b->apart && !cluster_leads(f, b->served)))) {
         conn_abort(s->c, ERR_NOT_LEADER);
@@ -469,6 +476,7 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
 
         count_no_more(b);
         b->served = k->index;
+        b->served_by_replica = c->on_replica;
         b->cuts = partition_cuts(partitions_get(b->w->front->o.partitions, k->index));
         b->mark = log_commit_mark();
         if (propagate_wanted(c))
@@ -501,7 +509,9 @@ void blocked_change_database(struct session *s)
     if (b == NULL || b->pop.take == NULL)
         return;
     b->db = s->db;
-    if (leave_waiting(b, MOVES))
+    if (b->on_replica && leave_waiting(b, ENDED))
+        run_again(b);
+    else if (leave_waiting(b, MOVES))
         move(b);
 }
 
@@ -526,6 +536,10 @@ void blocked_redirect(struct session *s, uint32_t partition)
 
     if (b == NULL)
         return;
+    if (b->on_replica && (partition_role(partitions_get(s->w->front->o.partitions, partition)) != PARTITION_NONE || has_moved_key(b))) {
+        blocked_follow_slots(s);
+        return;
+    }
     for (uint32_t i = 0; i < b->count; i++)
         there = there || b->keys[i].index == partition;
     if (!there || !leave_waiting(b, ENDED))
@@ -693,6 +707,7 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
     b->pop = *pop;
     b->proto = x->r.proto;
     b->slot = x->slot;
+    b->on_replica = x->guards->stale;
     b->db = x->s->db;
     remember_words(b, x);
     if (pop->to.data != NULL)
@@ -706,6 +721,9 @@ void blocked_wait(struct exec *x, const struct command_keys *keys, const struct 
         k->b.type = pop->type;
         k->b.when_gone = pop->when_gone;
         k->b.serve = serve;
+        k->b.reads_only = b->on_replica;
+        if (b->on_replica)
+            partition_note_blocked_reader(exec_held(x, k->index)->p);
         k->linked = true;
         note_due(k, exec_kv(x, x->argv[i]), x->argv[i]);
         kv_blocked_add(exec_kv(x, x->argv[i]), &k->b, x->argv[i]);

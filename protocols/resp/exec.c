@@ -165,13 +165,12 @@ static void not_entered(struct exec *x, int err)
     reply_err(&x->r, err);
 }
 
-/* A client that said READONLY reads from a replica, too (rule 2: what it sees there is committed). One that may wait is sent to
- * the leader, where commands serve it. */
+/* A client that said READONLY reads from a replica, too (rule 2: what it sees there is committed). */
 static bool may_be_stale(const struct exec *x)
 {
     if (primary_mode(x->w->front) || partitions_are_standby(x->w->front->o.partitions))
         return primary_replica_serves(x);
-    return x->s->readonly && x->cmd != NULL && (x->cmd->flags & (CMD_READONLY | CMD_BLOCKING)) == CMD_READONLY;
+    return x->s->readonly && x->cmd != NULL && (x->cmd->flags & CMD_READONLY);
 }
 
 static int enter_one(struct exec *x, uint32_t index, struct partition_guard *g)

@@ -284,6 +284,11 @@ void resp_front_role_changed(struct resp_front *f, uint32_t partition)
         return;
     feed_disconnect(f, true, "a partition changed its leader");
     primary_check_deposed(f);
+    resp_front_recheck_clients(f, partition);
+}
+
+void resp_front_recheck_clients(struct resp_front *f, uint32_t partition)
+{
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct role_news *n = mem_zalloc(sizeof(*n));
 

@@ -79,6 +79,8 @@ void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), voi
 /* This node stopped leading a partition or holds it no more: who is blocked there is sent on, shard channels end
  * where no replica is left. Any thread. */
 void resp_front_role_changed(struct resp_front *f, uint32_t partition);
+/* Only the part that concerns blocked clients and shard channels, for a follower that has lost slots. */
+void resp_front_recheck_clients(struct resp_front *f, uint32_t partition);
 /* This node started to lead a partition. Any thread. */
 void resp_front_became_leader(struct resp_front *f, uint32_t partition);
 /* Users of the topology changed: returns when all workers go by it, or after a second. `known`: the view is as new as

@@ -193,6 +193,7 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
     case EFFECT_KV_STREAM_CONSUMER_DEL:
     case EFFECT_KV_STREAM_PENDING:
     case EFFECT_KV_STREAM_ACK:
+        kv_blocked_ready(kv, e->db, e->name);
         return is_other(&r, KV_STREAM) ? 0 : stream_apply(&r, e->kind, e->value);
     case EFFECT_KV_JSON_SET:
     case EFFECT_KV_JSON_EDIT:

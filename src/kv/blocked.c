@@ -171,7 +171,7 @@ static bool serve_one(struct kv_ctx *c, struct kv_name *n)
 
         if (!there && !n->gone)
             return false;
-        if (!(there && entry_type(r.e) == b->type) && !(n->gone && b->when_gone)) {
+        if ((!(there && entry_type(r.e) == b->type) && !(n->gone && b->when_gone)) || (c->on_replica && !b->reads_only)) {
             p = p->next;
             continue;
         }
@@ -213,6 +213,11 @@ static __attribute__((noinline)) void serve_ready(struct kv_ctx *c)
     c->spares = before.spares;
     c->known = before.known;
     c->known_hash = before.known_hash;
+}
+
+bool kv_has_blocked(const struct kv *kv)
+{
+    return kv->blocked.count != 0;
 }
 
 bool kv_blocked_pending(const struct kv *kv)

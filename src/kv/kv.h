@@ -44,6 +44,7 @@ struct kv_ctx {
     uint64_t known_hash;
     uint8_t uses;       /* enum kv_uses: what a key that is looked up knows of it */
     bool spares;        /* expired keys that a reader meets are not noted */
+    bool on_replica;    /* kv_blocked_serve serves only those that change nothing */
     bool met;           /* some were: kv_expire_met */
 };
 
@@ -334,6 +335,7 @@ enum kv_serve {
 struct kv_blocked {
     struct list node;
     enum kv_type type;
+    bool reads_only; /* serve changes nothing */
     bool when_gone; /* serve is called, too, when a stream or one of its groups has gone */
     int64_t due_ms; /* and once this time has come (kv_blocked_come_due); serve may set another one. 0: never */
     uint32_t db;
@@ -355,6 +357,8 @@ int64_t kv_blocked_due(const struct kv *kv);
 void kv_blocked_serve(struct kv_ctx *c);
 /* Whether there are such keys: their waiters come before the next command. */
 bool kv_blocked_pending(const struct kv *kv);
+/* Whether any client is blocked. */
+bool kv_has_blocked(const struct kv *kv);
 
 /* ---- expiry: kv/expire.c ------------------------------------------------------------------------------------------------------- */
 /* Deletes up to `max` expired keys, sampled as Redis does, as one effect, and as many fields that are due; returns how many were deleted. The caller bounds the time by max and loops. */

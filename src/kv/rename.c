@@ -41,6 +41,7 @@ static void move_value(uint32_t db, struct slice key, struct kv_ref *to)
     kv->bytes = target_bytes;
     *kv->bytes += bytes;
     kv_ref_insert(to, e);
+    kv_blocked_ready(kv, to->db_index, to->key);
 }
 
 int kv_apply_rename(const struct kv_ref *from, struct reader *rd)
@@ -82,6 +83,5 @@ int kv_key_rename(struct kv_ctx *from, struct slice key, struct kv_ctx *to, stru
     move_value(from->db, key, &target);
     entry_use(target.e, used); /* inserting counted it as a new key */
     kv_ref_touch(&source);
-    kv_blocked_ready(to->kv, to->db, to_key);
     return 0;
 }

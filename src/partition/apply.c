@@ -13,6 +13,7 @@
 #include "log/delete_replica.h"
 #include "partition/delete_replica.h"
 #include "partition/private.h"
+#include "partition/replica_reads.h"
 
 #define WINDOW (64u << 10)
 #define SLICE_US 50000 /* after a start many partitions have much to read, and few threads read it: what a leader waits for comes in between */
@@ -74,11 +75,11 @@ int partition_apply(struct partition *p, int64_t to) NO_THREAD_SAFETY_ANALYSIS /
         }
         partition_lock_background(p);
         if (ALOADX(&p->applied) == from && ALOAD(&p->cuts) == cuts) {
-            kv_set_apply_time(p->kv, clock_wall_ms());
+            partition_begin_apply(p);
             err = replay_apply(&p->apply);
-            kv_set_apply_time(p->kv, 0);
             if (err == 0)
                 ASTORE(&p->applied, p->apply.next);
+            partition_end_apply(p);
         } else {
             err = ERR_AGAIN; /* it was rebuilt meanwhile */
         }

@@ -2,8 +2,8 @@
 
 #include <string.h>
 
-#include "base/clock.h"
 #include "partition/private.h"
+#include "partition/replica_reads.h"
 
 enum { KEPT_BYTES_MAX = 512 << 10 };
 
@@ -99,11 +99,11 @@ static bool try_apply(struct partition *p, uint32_t cuts, struct slice batches, 
         return false;
     if (!keys_are_reserved(p) && partition_state(p) == PARTITION_OPEN && !partition_writes(p) &&
         ALOADX(&p->applied) == from && ALOAD(&p->cuts) == cuts) {
-        kv_set_apply_time(p->kv, clock_wall_ms());
+        partition_begin_apply(p);
         applied = replay_batches(p, &replay, batches, end) == 0;
-        kv_set_apply_time(p->kv, 0);
         if (applied)
             ASTORE(&p->applied, end);
+        partition_end_apply(p);
         partition_note_counts(p);
     }
     partition_unlock(p);

@@ -12,6 +12,7 @@
 #include "base/thread.h"
 #include "partition/placement_marker.h"
 #include "partition/private.h"
+#include "partition/replica_reads.h"
 
 #define TICK_MS 20
 #define IDLE_MS 100
@@ -188,10 +189,12 @@ static bool look(struct partitions *ps, bool expiry, bool *ret_behind)
         if (partition_role(p) == PARTITION_LEADER && partitions_lease_ok(ps)) { /* without a lease nobody's use of a queue is known here */
             placement_marker_maintain(p);
             partition_queues_tick(&p->queues, now_ms);
-            if (kv_blocked_due(p->kv) <= now_ms)
+            /* Readers that blocked on the follower may have received entries while it opened. */
+            if (__atomic_exchange_n(&p->has_blocked_readers, false, __ATOMIC_RELAXED) || kv_blocked_due(p->kv) <= now_ms)
                 serve_due(p, false);
             soon = soon || kv_blocked_due(p->kv) <= now_ms + IDLE_MS;
         } else if (partition_role(p) <= PARTITION_FOLLOWER) {
+            partition_maintain_readers(p);
             partition_queues_tick(&p->queues, now_ms); /* exclusive queues live here whoever leads (rule 18) */
         }
         soon = soon || partition_queues_due_soon(&p->queues, now_ms);

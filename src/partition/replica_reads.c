@@ -1,10 +1,57 @@
 #include "partition/replica_reads.h"
 
+#include "base/clock.h"
+#include "kv/change_hook.h"
 #include "partition/private.h"
 
 bool partition_take_replica_read(struct partition *p)
 {
     return ALOADX(&p->replica_was_read) && __atomic_exchange_n(&p->replica_was_read, false, __ATOMIC_RELAXED);
+}
+
+static void serve_blocked_readers(struct partition *p)
+{
+    struct partition_guard g = {.p = p, .stale = true, .kv = kv_peek_ctx(p->kv, 0)};
+
+    ASTOREX(&p->has_blocked_readers, kv_has_blocked(p->kv));
+    if (partition_state(p) != PARTITION_OPEN || keys_are_reserved(p) || partition_is_frozen(p, 0) ||
+        partition_stale_refusal(p, 0) != 0)
+        return;
+    g.kv.fx = &g.fx;
+    g.kv.now_ms = clock_wall_ms();
+    g.kv.on_replica = true;
+    kv_blocked_serve(&g.kv);
+}
+
+void partition_begin_apply(struct partition *p)
+{
+    kv_set_apply_time(p->kv, clock_wall_ms());
+}
+
+void partition_end_apply(struct partition *p)
+{
+    kv_set_apply_time(p->kv, 0);
+    if (kv_has_blocked(p->kv))
+        serve_blocked_readers(p);
+}
+
+void partition_note_blocked_reader(struct partition *p)
+{
+    ASTOREX(&p->has_blocked_readers, true);
+}
+
+bool partition_has_blocked_readers(const struct partition *p)
+{
+    return ALOADX(&p->has_blocked_readers);
+}
+
+void partition_maintain_readers(struct partition *p) NO_THREAD_SAFETY_ANALYSIS
+{
+    if (!ALOADX(&p->has_blocked_readers) || !futex_lock_try(&p->lock))
+        return;
+    if (partition_role(p) == PARTITION_FOLLOWER)
+        serve_blocked_readers(p);
+    partition_unlock(p);
 }
 
 void partition_set_replica_sync(struct partition *p, enum replica_sync sync)

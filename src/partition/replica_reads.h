@@ -10,6 +10,15 @@ struct partitions;
 /* Whether a client has read from this replica since the last call. */
 bool partition_take_replica_read(struct partition *p);
 
+/* Around applying records on a follower, under the lock. The second serves blocked readers. */
+void partition_begin_apply(struct partition *p);
+void partition_end_apply(struct partition *p);
+/* Under the lock: a reader has blocked on this follower. */
+void partition_note_blocked_reader(struct partition *p);
+bool partition_has_blocked_readers(const struct partition *p); /* may stay true for a moment */
+/* On the maintenance thread: serves the readers whose entries arrived while reads were refused. */
+void partition_maintain_readers(struct partition *p);
+
 enum replica_sync {
     REPLICA_IN_SYNC,
     REPLICA_OUT_OF_SYNC,

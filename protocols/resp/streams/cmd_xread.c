@@ -7,7 +7,6 @@
 #include "base/memory_budget.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "partition/standby.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/keyspace_events.h"
@@ -501,10 +500,6 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
         reply_deferred_map(&x->r, at, n);
     } else if (!o->waits || x->in_exec) {
         reply_null_array(&x->r);
-    } else if (x->guards->stale && partitions_are_standby(x->w->front->o.partitions)) {
-        reply_error(&x->r, "READONLY A standby cluster cannot wait for entries; use XREAD without BLOCK.");
-    } else if (x->guards->stale) {
-        reply_error(&x->r, "READONLY A replica cannot wait for entries; send XREAD BLOCK to the primary.");
     } else if (topic_key_used(x)) {
         topic_key_wait(x, o->timeout_ms);
     } else {

@@ -2,6 +2,7 @@
 #include "base/rand.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/key_layout.h"
+#include "partition/replica_reads.h"
 #include "partition/slot_routing.h"
 #include "protocols/resp/resp.h"
 #include "server/split/private.h"
@@ -53,6 +54,15 @@ static void notify_lost_slots(struct server *s, const struct topo_split *split)
         resp_front_role_changed(s->resp, split->target);
 }
 
+static void notify_blocked_readers(struct server *s)
+{
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) != SERVER_READY)
+        return;
+    for (uint32_t i = 0; i < partitions_count(s->partitions); i++)
+        if (partition_has_blocked_readers(partitions_get(s->partitions, i)))
+            resp_front_recheck_clients(s->resp, i);
+}
+
 static void adopt_foreign_keys(struct partitions *ps, const struct topology *v)
 {
     for (uint32_t i = 0; i < v->total_partitions; i++)
@@ -94,6 +104,8 @@ void splits_follow(struct server *s, const struct topology *next)
         adopt_source_map(all, next);
     else if (next->slots != NULL && next->slots->attempt != all->adopted.attempt)
         adopt_step(all, next);
+    if (next->slots != all->adopted.map)
+        notify_blocked_readers(s);
     all->adopted.map = next->slots;
     if (topo_current_split(next) != NULL) {
         all->view_index = next->index;
