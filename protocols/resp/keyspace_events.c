@@ -3,6 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/replica_events.h"
+#include "partition/replica_reads.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/pubsub.h"
 
@@ -45,35 +48,90 @@ void notify_text(uint32_t set, char text[24])
     text[n] = '\0';
 }
 
-static void publish(struct resp_front *f, const char *what, uint32_t db, struct slice name,
-                    struct slice message)
+/* Returns whether it had subscribers. */
+static bool publish_to(struct resp_front *f, const char *what, uint32_t db, struct slice name,
+                       struct slice message)
 {
     struct buf channel = {0};
+    bool received;
 
     buf_printf(&channel, "__%s@%u__:", what, database_index(f, db));
     buf_put_slice(&channel, name);
-    pubsub_publish(f, PUBSUB_CHANNEL, buf_slice(&channel), message);
+    received = pubsub_publish(f, PUBSUB_CHANNEL, buf_slice(&channel), message) != 0;
     buf_fini(&channel);
+    return received;
 }
 
-void notify_publish(struct resp_front *f, uint32_t db, const char *event, struct slice key)
+static bool publish(struct resp_front *f, uint32_t db, unsigned kind, struct slice event, struct slice key)
 {
-    if (notify_wanted(f, NOTIFY_KEYSPACE))
-        publish(f, "keyspace", db, key, slice_str(event));
-    if (notify_wanted(f, NOTIFY_KEYEVENT))
-        publish(f, "keyevent", db, slice_str(event), key);
+    uint32_t enabled = __atomic_load_n(&f->notify, __ATOMIC_RELAXED);
+    bool received = false;
+
+    if (!(enabled & kind) || db >= KV_DATABASES)
+        return false;
+    if (enabled & NOTIFY_KEYSPACE)
+        received |= publish_to(f, "keyspace", db, key, event);
+    if (enabled & NOTIFY_KEYEVENT)
+        received |= publish_to(f, "keyevent", db, event, key);
+    return received;
+}
+
+/* ---- replicas ---- */
+
+static bool logs_events(const struct resp_front *f)
+{
+    return cluster_on(f) && primary_mode(f) && notify_wanted(f, NOTIFY_KEYSPACE | NOTIFY_KEYEVENT);
+}
+
+void notify_update_engine(struct resp_front *f)
+{
+    __atomic_store_n(&f->o.forms->tell_created, notify_wanted(f, NOTIFY_NEW), __ATOMIC_RELAXED);
+    __atomic_store_n(&f->o.forms->logs_events, logs_events(f), __ATOMIC_RELAXED);
+}
+
+/* Redis sends these commands to its replicas as other ones. */
+static const char *event_on_replica(const char *event)
+{
+    static const char *const names[][2] = {
+        {"incrbyfloat", "set"}, {"hincrbyfloat", "hset"}, {"spop", "srem"}};
+
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (strcmp(event, names[i][0]) == 0)
+            return names[i][1];
+    return event;
+}
+
+void resp_front_replicated(struct resp_front *f, uint32_t db, struct slice key, char class_letter,
+                           struct slice event)
+{
+    for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
+        if (kinds[k].letter == class_letter && publish(f, db, kinds[k].kind, event, key))
+            partition_note_replica_read(partitions_get(f->o.partitions, PRIMARY_PARTITION));
+}
+
+/* ---- the leader ---- */
+
+void notify_publish(struct resp_front *f, const struct kv_ctx *kv, unsigned kind, const char *event,
+                    struct slice key)
+{
+    (void)publish(f, kv->db, kind, slice_str(event), key);
+    if (!(kind & ALL) || !logs_events(f))
+        return;
+    for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
+        if (kinds[k].kind == kind)
+            kv_log_event(kv, key, kinds[k].letter, event_on_replica(event));
 }
 
 void notify_if_deleted(struct resp_front *f, struct kv_ctx *kv, struct slice key)
 {
     if (notify_wanted(f, NOTIFY_GENERIC) && kv_key_type(kv, key) == KV_NONE)
-        notify_publish(f, kv->db, "del", key);
+        notify_publish(f, kv, NOTIFY_GENERIC, "del", key);
 }
 
 void notify_expire(struct resp_front *f, struct kv_ctx *kv, struct slice key)
 {
     if (notify_wanted(f, NOTIFY_GENERIC))
-        notify_publish(f, kv->db, kv_key_type(kv, key) == KV_NONE ? "del" : "expire", key);
+        notify_publish(f, kv, NOTIFY_GENERIC, kv_key_type(kv, key) == KV_NONE ? "del" : "expire", key);
 }
 
 void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum kv_lapse how)
@@ -88,12 +146,10 @@ void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum
         [KV_LAPSE_EMPTY] = {NOTIFY_GENERIC, "del"},
     };
 
-    if (notify_wanted(f, events[how].class) && db < KV_DATABASES)
-        notify_publish(f, db, events[how].event, key);
+    (void)publish(f, db, events[how].class, slice_str(events[how].event), key);
 }
 
 void resp_front_created(struct resp_front *f, uint32_t db, struct slice key)
 {
-    if (notify_wanted(f, NOTIFY_NEW) && db < KV_DATABASES)
-        notify_publish(f, db, "new", key);
+    (void)publish(f, db, NOTIFY_NEW, SLICE_LIT("new"), key);
 }

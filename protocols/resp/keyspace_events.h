@@ -1,5 +1,6 @@
 /* Keyspace notifications (https://redis.io/docs/manual/keyspace-notifications), selected by
- * notify-keyspace-events. As in Redis, only this node's clients receive the events for its keys.
+ * notify-keyspace-events. As in Redis, only this node's clients receive the events for its keys. In
+ * primary mode, replicas publish them too (kv/replica_events.h).
  *
  * Events are published under the lock of the key's partition, so a subscriber that then reads the key sees
  * the change. Any thread. */
@@ -25,17 +26,22 @@ enum {
     NOTIFY_MISS = 1 << 13,
 };
 
-void notify_publish(struct resp_front *f, uint32_t db, const char *event, struct slice key);
+void notify_publish(struct resp_front *f, const struct kv_ctx *kv, unsigned kind, const char *event,
+                    struct slice key);
+/* Call when the classes or resp.mode have changed. */
+void notify_update_engine(struct resp_front *f);
 
 static inline bool notify_wanted(const struct resp_front *f, unsigned kind)
 {
-    return GM_UNLIKELY(__atomic_load_n(&f->notify, __ATOMIC_RELAXED) & kind);
+    return GM_UNLIKELY((__atomic_load_n(&f->notify, __ATOMIC_RELAXED) |
+                        __atomic_load_n(&f->notify_replicas, __ATOMIC_RELAXED)) &
+                       kind);
 }
 static inline void notify(struct resp_front *f, const struct kv_ctx *kv, unsigned kind, const char *event,
                           struct slice key)
 {
     if (notify_wanted(f, kind))
-        notify_publish(f, kv->db, event, key);
+        notify_publish(f, kv, kind, event, key);
 }
 /* Reports a read lookup, and counts it in INFO's hits and misses. */
 static inline void notify_read(struct resp_front *f, const struct kv_ctx *kv, struct slice key, bool found)

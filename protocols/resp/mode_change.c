@@ -1,6 +1,7 @@
 #include "protocols/resp/mode_change.h"
 
 #include "protocols/resp/admin/maxmemory.h"
+#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "protocols/resp/replication/replica_feed.h"
@@ -34,6 +35,7 @@ static void refresh(struct worker *w, void *front)
 {
     (void)w;
     maxmemory_enforce(front);
+    notify_update_engine(front);
     primary_check_deposed(front);
     sentinel_topology_changed(front);
 }

@@ -74,6 +74,8 @@ void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum
 void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
 /* A command has made a key; while somebody wants to know (kv_forms.tell_created). The same. */
 void resp_front_created(struct resp_front *f, uint32_t db, struct slice key);
+/* kv_options.replicated. The same. */
+void resp_front_replicated(struct resp_front *f, uint32_t db, struct slice key, char class_letter, struct slice event);
 /* A snapshot of every partition, which LASTSAVE and INFO tell of; done(arg, err) on a background thread. Any thread. */
 void resp_front_save(struct resp_front *f, void (*done)(void *arg, int err), void *arg);
 /* This node stopped leading a partition or holds it no more: who is blocked there is sent on, shard channels end

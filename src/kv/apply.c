@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "kv/bloom.h"
 #include "kv/json.h"
+#include "kv/replica_events.h"
 #include "kv/stream_private.h"
 
 static bool is_other(const struct kv_ref *r, enum kv_type type)
@@ -33,6 +34,7 @@ static int apply_del_many(struct kv *kv, const struct effect *e)
         if (r.e != NULL) {
             kv_ref_touch(&r);
             kv_ref_remove(&r);
+            kv_report_event(kv, e->db, key, 'g', SLICE_LIT("del"));
         }
     }
     return 0;
@@ -111,6 +113,8 @@ static int apply(struct kv *kv, const struct effect *e, uint64_t hash)
     case EFFECT_KV_FLUSH:
         kv_db_clear(kv, e->db);
         return 0;
+    case EFFECT_KEY_EVENT:
+        return kv_apply_event(kv, e);
     case EFFECT_KV_SWAP:
         return kv_apply_swap(kv, e);
     case EFFECT_KV_DEL_MANY:

@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/replica_events.h"
 #include "kv/state.h"
 
 enum {
@@ -495,6 +496,11 @@ static uint32_t expire_hash(struct kv_ctx *c, struct hash_ttls *t, uint32_t max)
         kv->o.lapsed(kv->o.lapsed_arg, c->db, r.key, KV_LAPSE_FIELDS);
         if (elements_count(r.e) == 0)
             kv->o.lapsed(kv->o.lapsed_arg, c->db, r.key, KV_LAPSE_EMPTY);
+    }
+    if (__atomic_load_n(&kv->forms->logs_events, __ATOMIC_RELAXED) != 0) {
+        kv_log_event(c, r.key, 'h', "hdel");
+        if (elements_count(r.e) == 0)
+            kv_log_event(c, r.key, 'g', "del");
     }
     log_removal(c, &r);
     kv_value_done(kv);

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "kv/bloom.h"
 #include "kv/json.h"
+#include "kv/replica_events.h"
 #include "kv/snapshot_moved_keys.h"
 #include "kv/stream_private.h"
 
@@ -37,7 +38,7 @@ static bool entry_is(const void *entry, const void *arg)
 
 void kv_forms_default(struct kv_forms *f)
 {
-    static const struct kv_forms defaults = {512, 64, 128, 64, 512, 128, 64, 100, 4096, 5, 10, 1, 0, 8192, -2};
+    static const struct kv_forms defaults = {512, 64, 128, 64, 512, 128, 64, 100, 4096, 5, 10, 1, 0, 8192, -2, 0};
     uint32_t *to = (uint32_t *)f;
 
     for (unsigned i = 0; i < sizeof(*f) / sizeof(*to); i++)
@@ -251,8 +252,10 @@ void kv_ref_insert(struct kv_ref *r, struct kv_entry *e)
     count_entry(r, e, 1);
     r->slot = table_find(&r->db->keys, r->hash, entry_is, e); /* the insert may have split its bucket */
     r->e = e;
-    if (GM_UNLIKELY(__atomic_load_n(&r->kv->forms->tell_created, __ATOMIC_RELAXED) != 0) && r->clock != 0 &&
-        r->kv->o.created != NULL)
+    if (GM_LIKELY(__atomic_load_n(&r->kv->forms->tell_created, __ATOMIC_RELAXED) == 0))
+        return;
+    kv_report_event(r->kv, r->db_index, r->key, 'n', SLICE_LIT("new"));
+    if (r->clock != 0 && r->kv->o.created != NULL)
         r->kv->o.created(r->kv->o.created_arg, r->db_index, r->key);
 }
 

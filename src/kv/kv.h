@@ -62,6 +62,7 @@ struct kv_forms {
     uint32_t tell_created;                      /* not 0: kv_options.created is called */
     uint32_t list_chunk_bytes; /* 8192: lists grow in chunks of so many */
     int32_t list_listpack_size; /* -2: a list is called a listpack up to 4 KiB << (-1 - this), or of so many elements; 0 later on: of one */
+    uint32_t logs_events;       /* not 0: the expiry of fields is logged with its events (replica_events.h) */
 };
 void kv_forms_default(struct kv_forms *f); /* in place of each 0 */
 
@@ -84,6 +85,9 @@ struct kv_options {
     /* A command has made a key, before it says so itself; replay makes none. As the others; NULL: nobody is told. */
     void (*created)(void *arg, uint32_t db, struct slice key);
     void *created_arg;
+    /* A replica has applied a change with this keyspace event (replica_events.h). As the others. */
+    void (*replicated)(void *arg, uint32_t db, struct slice key, char class_letter, struct slice event);
+    void *replicated_arg;
     /* The feature level that effects are written at (rule 10); under the lock. NULL: the newest. */
     uint32_t (*level)(void *arg);
     void *level_arg;

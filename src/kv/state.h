@@ -47,6 +47,7 @@ struct kv {
     uint64_t keys, expires; /* of the databases that SELECT reaches */
     uint64_t timed;         /* hashes with fields that have a time to live */
     uint32_t apply_clock;   /* kv_set_apply_time, as entries keep it */
+    bool reports_events;    /* replica_events.c */
     /* memory_usage.c */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
     uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */

@@ -13,6 +13,7 @@ static bool is_quick_effect(unsigned kind)
     switch (kind) {
     case EFFECT_PARTICIPANTS:
     case EFFECT_NOOP:
+    case EFFECT_KEY_EVENT:
     case EFFECT_KV_DEL:
     case EFFECT_KV_DEL_MANY:
     case EFFECT_KV_EXPIRE:

@@ -2,7 +2,13 @@
 
 #include "base/clock.h"
 #include "kv/change_hook.h"
+#include "kv/replica_events.h"
 #include "partition/private.h"
+
+void partition_note_replica_read(struct partition *p)
+{
+    ASTOREX(&p->replica_was_read, true);
+}
 
 bool partition_take_replica_read(struct partition *p)
 {
@@ -25,12 +31,21 @@ static void serve_blocked_readers(struct partition *p)
 
 void partition_begin_apply(struct partition *p)
 {
+    const struct kv_options *o = &p->ps->o.kv;
+    bool has_all_keys = partitions_in_primary_mode(p->ps) && p->index == PRIMARY_PARTITION;
+
     kv_set_apply_time(p->kv, clock_wall_ms());
+    /* In cluster mode, clients subscribe on every master and would get each event from all replicas. */
+    kv_set_reports_events(p->kv, has_all_keys && ALOADX(&p->applied) >= ALOADX(&p->replay_end) &&
+                                     !partition_replica_is_loading(p));
+    if (has_all_keys && o->heeded != NULL && ALOADX(o->heeded) != 0)
+        partition_note_replica_read(p); /* tracking clients read from their own caches */
 }
 
 void partition_end_apply(struct partition *p)
 {
     kv_set_apply_time(p->kv, 0);
+    kv_set_reports_events(p->kv, false);
     if (kv_has_blocked(p->kv))
         serve_blocked_readers(p);
 }

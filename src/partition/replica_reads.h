@@ -7,6 +7,7 @@
 struct partition;
 struct partitions;
 
+void partition_note_replica_read(struct partition *p);
 /* Whether a client has read from this replica since the last call. */
 bool partition_take_replica_read(struct partition *p);
 

@@ -153,7 +153,7 @@ int partition_stale_refusal(struct partition *p, uint32_t db)
     case PARTITION_LEADER:
         return 0; /* without a lease too: stale reads were asked for */
     case PARTITION_FOLLOWER:
-        ASTOREX(&p->replica_was_read, true);
+        partition_note_replica_read(p);
         if (partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
             return ERR_NOT_LEADER;
         if (db < KV_DATABASES && !placement_marker_is_current(p))

@@ -181,6 +181,13 @@ static void server_key_changed(void *arg, uint32_t db, struct slice key, bool la
     resp_front_changed(s->resp, db, key, lapsed);
 }
 
+static void server_key_replicated(void *arg, uint32_t db, struct slice key, char class_letter, struct slice event)
+{
+    struct server *s = arg;
+
+    resp_front_replicated(s->resp, db, key, class_letter, event);
+}
+
 static void server_key_created(void *arg, uint32_t db, struct slice key)
 {
     struct server *s = arg;
@@ -362,6 +369,8 @@ static int open_engines(struct server *s)
                .changed = server_key_changed,
                .changed_arg = s,
                .heeded = &s->internal->heeded,
+               .replicated = server_key_replicated,
+               .replicated_arg = s,
                .created = server_key_created,
                .created_arg = s},
     };

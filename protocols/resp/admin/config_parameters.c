@@ -459,7 +459,7 @@ static const char *set_notify(struct exec *x, struct slice value, bool apply)
 
     if (wrong == NULL && apply) {
         __atomic_store_n(&x->w->front->notify, kinds, __ATOMIC_RELAXED);
-        __atomic_store_n(&x->w->front->o.forms->tell_created, kinds & NOTIFY_NEW, __ATOMIC_RELAXED);
+        notify_update_engine(x->w->front);
     }
     return wrong;
 }
