@@ -444,7 +444,9 @@ void tracking_on_behalf(bool on)
 static uint64_t current_writer(const struct resp_front *f)
 {
     struct worker *w = worker_current();
-    const struct session *s = w == NULL ? NULL : f->workers[worker_index(w)].current;
+    bool serves_clients =
+        w != NULL && worker_index(w) < f->workers_count && f->workers[worker_index(w)].worker == w;
+    const struct session *s = !serves_clients ? NULL : f->workers[worker_index(w)].current;
 
     return s == NULL || on_behalf ? 0 : s->c->id;
 }
