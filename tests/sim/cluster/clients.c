@@ -1,6 +1,7 @@
 #include "clients.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "world.h"
 
@@ -19,6 +20,8 @@ static const struct kind {
     {"cache", NULL, cache_start, cache_join, cache_judge}, /* keys may be lost: only by name */
     {"primary-quorum", NULL, primary_start, primary_join, primary_judge},
     {"primary-leader", NULL, primary_start, primary_join, primary_judge},
+    {"replica-reads", replica_reads_make, replica_reads_start, replica_reads_join, replica_reads_judge},
+    {"replica-swaps", replica_reads_make, replica_reads_start, replica_reads_join, replica_reads_judge},
     {"modes", modes_make, modes_start, modes_join, modes_judge},
     {"modes-static", modes_make, modes_start, modes_join, modes_judge},
     {"splits", splits_make, splits_start, splits_join, splits_judge},
@@ -46,9 +49,12 @@ uint64_t clients_done(void)
 
 void clients_print_workloads(void)
 {
+    puts("splits,replica-reads");
+    puts("modes,replica-reads");
     /* Backlogs alone leave the disks idle, so a node could not notice the fault that stalls its fsyncs. */
     for (unsigned i = 0; i < ARRAY_LEN(kinds); i++)
-        printf("%s%s\n", kinds[i].name, kinds[i].start == backlogs_start ? ",keys" : "");
+        if (strcmp(kinds[i].name, "replica-reads") != 0)
+            printf("%s%s\n", kinds[i].name, kinds[i].start == backlogs_start ? ",keys" : "");
 }
 
 void clients_start(void)

@@ -40,6 +40,11 @@ void splits_make(void);
 void splits_start(void);
 void splits_join(void);
 void splits_judge(uint64_t until);
+
+void replica_reads_make(void);
+void replica_reads_start(void);
+void replica_reads_join(void);
+void replica_reads_judge(uint64_t until);
 void topics_make(void);
 void topics_start(void);
 void topics_join(void);

@@ -12,7 +12,7 @@ sim_gomsgd_LDADD = $(GOMSGD_LIBS) -l:libev.a $(JEMALLOC_LIBS) -lpthread -lm
 
 cluster_sim_SOURCES = $(SIM_OS_SCHED) $(SIM_OS_NET) $(SIM_OS_DISK) %D%/amqp_client.c %D%/amqp_client.h %D%/backlog_workload.c %D%/clients.c %D%/clients.h %D%/cluster_sim.c %D%/faults.c \
 	%D%/faults.h %D%/history.c %D%/history.h %D%/kafka_client.c %D%/kafka_client.h %D%/keys_workload.c %D%/client_connection.c %D%/client_connection.h %D%/mode_change_workload.c %D%/queues_workload.c %D%/resp_client.c %D%/resp_client.h %D%/topics_workload.c \
-	%D%/split_workload.c %D%/cache_mode_workload.c %D%/primary_mode_workload.c %D%/primary_mode_history_checker.c %D%/primary_mode_history_checker.h %D%/rename_move_workload.c tests/sim/shuffle.h %D%/world.c %D%/world.h
+	%D%/replica_reads_workload.c %D%/split_workload.c %D%/cache_mode_workload.c %D%/primary_mode_workload.c %D%/primary_mode_history_checker.c %D%/primary_mode_history_checker.h %D%/rename_move_workload.c tests/sim/shuffle.h %D%/world.c %D%/world.h
 cluster_sim_SOURCES += \
 	%D%/allowed_loss.c %D%/allowed_loss.h %D%/features/amqp_items.c \
 	%D%/features/amqp_queue_workloads.c %D%/features/group_members_workload.c \

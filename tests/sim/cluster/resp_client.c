@@ -217,7 +217,7 @@ static enum outcome direct_outcome(const redisReply *reply, const char *command)
         return UNSURE;
     if (reply->type != REDIS_REPLY_ERROR)
         return DONE;
-    if ((starts(command, "SWAPDB ") || starts(command, "ACL ") || starts(command, "GOMSG ")) &&
+    if ((starts(command, "ACL ") || starts(command, "GOMSG ")) &&
         starts(reply->str, "ERR ")) /* the metadata change may still commit */
         return UNSURE;
     if (starts(reply->str, "MOVED ") || starts(reply->str, "CLUSTERDOWN ") ||
@@ -255,6 +255,30 @@ enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *form
     else
         freeReplyObject(reply);
     return outcome;
+}
+
+redisReply *resp_read_replica(struct resp *c, unsigned host, unsigned db, const char *key)
+{
+    uint64_t until = sched_now_ns() + c->timeout_ns;
+    struct link *l = c->link[host];
+    redisReply *reply = NULL;
+    char command[100];
+
+    snprintf(command, sizeof(command), "SELECT %u\r\nGET %s\r\n", db, key);
+    if ((l->fd >= 0 || link_open(l, host, PORT, NULL, until)) && link_send(l, "READONLY\r\n", 10, until))
+        reply = read_reply(l, until); /* an error in primary mode */
+    if (reply != NULL) {
+        freeReplyObject(reply);
+        reply = link_send(l, command, strlen(command), until) ? read_replies(l, 2, until) : NULL;
+    }
+    if (reply == NULL)
+        link_close(l);
+    if (reply == NULL || reply->type != REDIS_REPLY_ERROR)
+        return reply;
+    if (!refused(reply->str))
+        world_fail("unexpected reply of n%u to GET %s: %s", host, key, reply->str);
+    freeReplyObject(reply);
+    return NULL;
 }
 
 char *resp_verb(const char *machine, const char *verb)

@@ -27,6 +27,8 @@ bool resp_connect(struct resp *c, unsigned host);
 /* Like resp_call, on that connection and without redirects or retries. Any outcome but DONE closes the
  * connection, and further calls are REFUSED. `ret` may be NULL. */
 enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *format, ...);
+/* GET on that host, whatever its role. The caller owns the reply; NULL: none, or a refusal. */
+redisReply *resp_read_replica(struct resp *c, unsigned host, unsigned db, const char *key);
 /* An administrator's verb on the machine itself: its JSON, owned by the caller; NULL: no answer. */
 char *resp_verb(const char *machine, const char *verb);
 

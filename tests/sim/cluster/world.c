@@ -62,7 +62,7 @@ void machine_start(struct machine *m)
     if (world_has_workload("cache"))
         argv[n++] = mem_strdup("--kv.persistence=none");
     if (world_has_workload("primary-quorum") || world_has_workload("primary-leader") ||
-        feature_is_selected("swapdb")) {
+        world_has_workload("replica-swaps") || feature_is_selected("swapdb")) {
         argv[n++] = mem_strdup("--resp.mode=primary");
         argv[n++] = mem_strdup("--resp.databases=256");
     }

@@ -226,55 +226,29 @@ bool eviction_verify(struct workload *w)
             feature_pending("no key was evicted"));
 }
 
-/* ---- swapdb, in primary mode: an acknowledged swap survives every fault, and so does the write before it ---- */
+/* ---- swapdb, in primary mode: each item swaps the list and the number of its database together ---- */
 
 void swapdb_setup(struct workload *w)
 {
-    w->items.level = ACK_SYNCED;
-    SETUP(keys_write(w, 0, 0, "call('SELECT', 1) call('SET', 'marker', 1)") == DONE);
+    w->items.level = world.kv_ack;
 }
 
-static bool is_on_primary(struct resp *c)
-{
-    redisReply *role;
-    bool primary = resp_call_direct(c, &role, "ROLE") == DONE && strcmp(role->element[0]->str, "master") == 0;
-
-    freeReplyObject(role);
-    return primary;
-}
+#define SELECT_SWAPPED "local db = tonumber(call('GET', 'swapped-db') or 1) call('SELECT', db) "
 
 bool swapdb_step(struct workload *w)
 {
-    static const char script[] = "redis.call('SELECT', 1) redis.call('RPUSH', 'swapped', ARGV[1]) "
-                                 "return redis.call('EXISTS', 'marker')";
-    static long long previous = -1; /* the script's result before the last swap; -1: that swap is unknown */
-    static unsigned unknown_swaps;  /* each may take effect later, and reverse an acknowledged one */
-    enum outcome outcome;
-    redisReply *marker;
-
-    if (!is_on_primary(w->resp)) {
-        resp_connect(w->resp, 1 + (unsigned)sched_below(world.machines));
-        return false;
-    }
-    outcome = resp_call_direct(w->resp, &marker, "EVAL %s 0 %u", script, items_begin(&w->items));
-    if (outcome != DONE)
-        return items_end(&w->items, outcome);
-    outcome = resp_call_direct(w->resp, NULL, "SWAPDB 1 2") == DONE ? DONE : UNSURE;
-    unknown_swaps += outcome != DONE;
-    if (outcome == DONE && marker->integer == previous && unknown_swaps-- == 0)
-        world_fail("swapdb: the swap before item %u is lost", w->items.count);
-    previous = outcome == DONE ? marker->integer : -1;
-    freeReplyObject(marker);
-    return items_end(&w->items, outcome);
+    return items_end(&w->items,
+                     keys_write(w, 0, items_begin(&w->items),
+                                SELECT_SWAPPED "call('RPUSH', 'swapped', n) call('SWAPDB', 1, 2) "
+                                               "call('SELECT', 0) call('SET', 'swapped-db', 3 - db)"));
 }
 
 bool swapdb_verify(struct workload *w)
 {
-    struct view both = {.items = &w->items, .name = "the pair of databases"};
+    struct view list = {.items = &w->items, .name = "the swapped list"};
 
-    return keys_read(w, 0, "call('SELECT', 1) return call('LRANGE', 'swapped', 0, -1)", &both) &&
-           keys_read(w, 0, "call('SELECT', 2) return call('LRANGE', 'swapped', 0, -1)", &both) &&
-           view_is_complete(&both);
+    return keys_read(w, 0, SELECT_SWAPPED "return call('LRANGE', 'swapped', 0, -1)", &list) &&
+           view_is_complete(&list);
 }
 
 /* ---- functions: item n is a library; they are metadata, so they survive every fault ---- */
