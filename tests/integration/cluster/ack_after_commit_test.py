@@ -44,9 +44,9 @@ KEYS = {
     "@x": "XADD @x 1 a 1, XADD @x 2 a 1, XGROUP CREATE @x g 0, XREADGROUP GROUP g c COUNT 1 STREAMS @x >",
 }
 LARGE_WRITES = "SET @s $large; MSET @s 2 @new $large; RPUSH @l $large"
-LONE_WRITES = "FLUSHDB; FLUSHALL; MIGRATE 127.0.0.1 $port s 0 60000 REPLACE"  # they disturb other cases
+LONE_WRITES = "SWAPDB 3 4; FLUSHDB; FLUSHALL; MIGRATE 127.0.0.1 $port s 0 60000 REPLACE"  # they disturb other cases
 # These change the topology, whose answers no thread of the log holds back.
-NOT_IN_THE_LOG = "SWAPDB; FUNCTION DELETE; FUNCTION FLUSH; FUNCTION LOAD; FUNCTION RESTORE"
+NOT_IN_THE_LOG = "FUNCTION DELETE; FUNCTION FLUSH; FUNCTION LOAD; FUNCTION RESTORE"
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = f"#!lua name=lib\nredis.register_function('run', function(KEYS, ARGV) {CALL} end)"
 numbers = itertools.count()

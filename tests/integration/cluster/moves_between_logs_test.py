@@ -107,12 +107,13 @@ def moves_continue_on_one_of_two_replicas():
 @test
 def swapdb_survives_only_with_the_writes_before_it():
     with Node(*RARE_SYNCS).start() as node:
+        old = [("FLUSHALL",), *(("SET", i, "old") for i in range(100))]
         fill = [("SELECT", 1), *(("SET", i, "new") for i in range(100))]
         for commands in [*fill, ("SWAPDB", 0, 1)], [("MULTI",), *fill, ("SWAPDB", 0, 1), ("EXEC",)]:
-            Resp(node.ports["resp"]).pipeline([("FLUSHALL",), *commands])
+            Resp(node.ports["resp"]).pipeline([*old, ("WAITAOF", 1, 0, 0), *commands])
             node.kill()
             cut_power(node)
-            assert Resp(node.start().ports["resp"]).call("DBSIZE") == 100
+            assert Resp(node.start().ports["resp"]).call("MGET", *range(100)) in ([b"old"] * 100, [b"new"] * 100)
 
 
 def is_deleted_if_empty(node, queue):

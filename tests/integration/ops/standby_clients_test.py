@@ -92,8 +92,9 @@ def watch_fails_only_after_a_change(source, standby):
 @test
 def redis_refusals_name_the_standby(_, standby):
     c = standby.members[0].resp()
-    for command in "CONFIG SET maxmemory-policy allkeys-lru", "XREAD BLOCK 0 STREAMS s $", "XRANGE events - +", "SYNC":
+    for command in "CONFIG SET maxmemory-policy allkeys-lru", "XRANGE events - +", "SYNC":
         assert "standby" in error_of(c, *command.split()), command
+    assert c.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$") is None
     assert c.call("CONFIG", "GET", "maxmemory-policy")[1] == b"noeviction"
     run(standby, "config set log.fsync interval")
 

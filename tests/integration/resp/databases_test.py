@@ -141,24 +141,7 @@ def primary_of(cluster: Cluster) -> Any:
 
 
 @test("slow", "faults")
-def swapdb_waits_until_earlier_writes_are_replicated() -> None:
-    with Cluster(3, "--resp.mode=primary", "--cluster.min_insync=3") as cluster:
-        healthy(cluster)
-        primary = primary_of(cluster)
-        r = connect(primary)
-        transaction = [("MULTI",), ("SET", "k", 1), ("SWAPDB", 0, 1), ("GET", "k"), ("EXEC",)]
-        assert r.pipeline(transaction)[-1] == [b"OK", b"OK", None]
-        replica = next(m for m in cluster.members if m not in (primary, cluster.controller()))
-        replica.pause()
-        try:
-            assert str(r.pipeline([("SET", "k", 2), ("SWAPDB", 0, 1)])[1]).startswith("NOREPLICAS")
-            assert r.call("GET", "k") == b"2"
-        finally:
-            replica.resume()
-
-
-@test("slow", "faults")
-def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
+def a_replica_learns_a_setting_from_a_raft_snapshot() -> None:
     library = "#!lua name=big\nredis.register_function('f', function() return 1 end)\n--" + "x" * 500_000
     with Cluster(3, "--resp.mode=primary", *SCALED_TIMERS) as cluster:
         healthy(cluster)
@@ -171,13 +154,13 @@ def a_replica_learns_a_swap_from_a_raft_snapshot() -> None:
         try:
             for version in range(15):  # fills the replica's socket buffer
                 r.call("FUNCTION", "LOAD", "REPLACE", f"{library}{version}")
-            eventually(lambda: r.pipeline([("SWAPDB", 0, 1)]) == [b"OK"])
+            eventually(lambda: r.pipeline([("CONFIG", "SET", "timeout", 777)]) == [b"OK"])
             for version in range(120):  # compacts the Raft log without changing a setting
                 r.call("ACL", "SETUSER", "filler", "reset", f"~{version}" + "x" * 50_000)
         finally:
             replica.resume()
         healthy(cluster)
-        eventually(lambda: in_use(replica) == [1])
+        eventually(lambda: connect(replica).call("CONFIG", "GET", "timeout")[1] == b"777")
 
 
 @test("slow", "faults")

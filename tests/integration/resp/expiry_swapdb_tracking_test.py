@@ -123,9 +123,8 @@ def swapdb_changes_a_watched_key_only_where_there_is_one():
         c, other = started(node), Resp(node.ports["resp"])
         assert outcome(put(0)) is None and outcome(put(1)) is None
         assert outcome([], put(0)) is None
-        # A partition that is busy at that moment counts as a change.
-        assert eventually(lambda: outcome([], put(1))) == [b"PONG"]
-        assert eventually(lambda: outcome(put(0, "PX", 1) + put(1, "PX", 1))) == [b"PONG"]
+        assert outcome([], put(1)) == [b"PONG"]
+        assert outcome(put(0, "PX", 1) + put(1, "PX", 1)) == [b"PONG"]
 
 
 @test

@@ -10,7 +10,7 @@ from busy_script import STARTED, start_script
 from local_cluster import Cluster, healthy, node_id
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
-from wire import Resp
+from wire import Resp, RespError
 
 
 def connect(node):
@@ -115,6 +115,116 @@ def a_new_replica_is_loading_until_it_has_caught_up():
         eventually(lambda: not str(get(new, "last")).startswith("LOADING"), every=0)
         assert get(new, "last") == b"v"
         eventually(new.is_ready)
+
+
+def run(client, commands):
+    replies = client.pipeline([command.split() for command in commands.split("; ")])
+    assert not any(isinstance(reply, Exception) for reply in replies), replies
+    return replies[-1]
+
+
+def blocked_reader(node, stream, readonly=False):
+    def count():
+        return int(connect(node).call("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
+
+    reader, before = connect(node), count()
+    if readonly:
+        reader.call("READONLY")
+    reader.send(reader.encode("XREAD", "BLOCK", 0, "STREAMS", stream, "$"))
+    eventually(lambda: count() > before)
+    return reader
+
+
+def entry(stream, entry_id):
+    return [[stream.encode(), [[entry_id.encode(), [b"f", b"v"]]]]]
+
+
+@test
+def a_replica_sees_a_transaction_with_swapdb_as_a_whole():
+    with primary_mode() as (_, (primary, replica, _)):
+        p, r = connect(primary), connect(replica)
+        run(p, "SET k 0; WAIT 2 0")
+        for i in range(1, 30):
+            commands = ("MULTI", "SWAPDB 0 1", f"SET k {i}", "SELECT 1", "FLUSHDB", "SELECT 0", "EXEC")
+            p.send(b"".join(p.encode(*command.split()) for command in commands))
+            while (value := r.call("GET", "k")) != b"%d" % i:
+                assert value == b"%d" % (i - 1)
+            assert [p.reply() for _ in commands][-1] == [b"OK"] * 5
+        assert p.call("EVAL", "redis.call('SWAPDB', 0, 2) return redis.call('EXISTS', 'k')", 0) == 0
+
+
+@test
+def a_replica_serves_blocking_xread_and_tracking():
+    with primary_mode() as (_, (primary, replica, _)):
+        p, r = connect(primary), connect(replica)
+        assert r.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$") is None
+        ways = "XADD s 1 f v", "XADD t 2 f v; RENAME t s", "SELECT 1; XADD s 3 f v; SWAPDB 0 1; SELECT 0"
+        for number, commands in enumerate(ways, 1):
+            reader = blocked_reader(replica, "s")
+            run(p, commands)
+            assert reader.reply() == entry("s", f"{number}-0")
+        listener = connect(replica)
+        r.call("CLIENT", "TRACKING", "on", "NOLOOP", "REDIRECT", listener.call("CLIENT", "ID"))
+        listener.call("SUBSCRIBE", "__redis__:invalidate")
+        for command, keys in ("SET k v", [b"k"]), ("APPEND k v", [b"k"]), ("SWAPDB 0 1", None):
+            r.call("GET", "k")
+            run(p, command)
+            assert listener.reply()[2] == keys
+
+
+@test("slow", "faults")
+def readers_keep_waiting_on_replicas_through_a_failover():
+    with primary_mode() as (cluster, (primary, *replicas)):
+        readers = [blocked_reader(replica, "s") for replica in replicas]
+        primary.kill()
+        successor = eventually(lambda: roles(cluster), retry=UNREACHABLE)[0]
+        eventually(lambda: connect(successor).pipeline([("XADD", "s", 1, "f", "v")]) == [b"1-0"])
+        assert [reader.reply() for reader in readers] == [entry("s", "1-0")] * 2
+
+
+@test("slow")
+def readers_on_replicas_follow_their_slots_through_a_split():
+    with Cluster(3, "--cluster.total_partitions=3") as cluster:
+        healthy(cluster)
+        node = cluster.members[0]
+        followed = [s for s in map(str, range(20)) if str(get(node, s)).startswith("MOVED")]
+        readers = {s: blocked_reader(node, s, readonly=True) for s in followed}
+        node.ctl("config", "set", "cluster.total_partitions", "6")
+        eventually(lambda: len(connect(node).call("CLUSTER", "SLOTS")) >= 6)
+        for stream, reader in readers.items():
+            add = [("XADD", stream, 1, "f", "v")]
+            eventually(lambda add=add: any(connect(m).pipeline(add) == [b"1-0"] for m in cluster.members))
+            try:
+                assert reader.reply() == entry(stream, "1-0")
+            except RespError as error:  # the follower had not applied the switch yet
+                assert str(error).startswith("MOVED")
+        assert readers
+
+
+# What a replica of Redis 8 publishes.
+EVENTS = {
+    "SET s 1; INCR s; INCRBYFLOAT s 1.5; APPEND s 1; SETBIT s 1 1": "new set incrby set append setbit",
+    "RENAME s t; PEXPIRE t 50": "new rename_from rename_to expire del",
+    "LPUSH l a; RPUSH l b; LSET l 0 c; RPOP l; BLPOP l 0": "new lpush rpush lset rpop lpop del",
+    "HINCRBY h f 1; HPEXPIRE h 50 FIELDS 1 f": "new hincrby hexpire hdel del",
+    "SADD u a b; SPOP u; SUNIONSTORE w u": "new sadd srem new sunionstore",
+    "ZINCRBY z 1 a; ZPOPMIN z; XADD x * f v": "new zincr zpopmin del new xadd",
+}
+
+
+@test
+def a_replica_publishes_the_keyspace_events_that_it_has_enabled():
+    with primary_mode() as (_, nodes):
+        connect(nodes[1]).call("CONFIG", "SET", "notify-keyspace-events", "EAn")
+        p, subscribers = connect(nodes[0]), [connect(node) for node in nodes]
+        for subscriber in subscribers:
+            subscriber.call("PSUBSCRIBE", "__key*")
+        for commands, events in EVENTS.items():
+            run(p, commands)
+            assert [subscribers[1].reply()[2].decode().split(":")[1] for _ in events.split()] == events.split()
+        run(p, "WAIT 2 0; CONFIG SET notify-keyspace-events K$; DEL x; SET last v")
+        for subscriber in subscribers:
+            assert subscriber.reply()[2:] == [b"__keyspace@0__:last", b"set"]
 
 
 if __name__ == "__main__":

@@ -76,7 +76,9 @@ static void step(struct world *w)
 
     c->db = draw(w, DATABASES);
     to.db = draw(w, DATABASES);
-    if (dice < 90)
+    if (dice < 6)
+        kv_db_swap(c, to.db);
+    else if (dice < 90)
         grow(w, key);
     else if (dice < 190)
         kv_list_insert(c, key, draw(w, 2), pivot, value, SIZE_MAX, &len);

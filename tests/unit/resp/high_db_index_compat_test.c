@@ -1,4 +1,4 @@
-/* Compatibility of databases above 15 with older builds and their data. */
+/* Compatibility of databases above 15 and of SWAPDB with older builds and their data. */
 #include <criterion/criterion.h>
 
 #include "base/features.h"
@@ -33,6 +33,31 @@ Test(databases, the_feature_level_limits_the_option)
     rig_stop(&r);
     config_free(r.ro.config);
     buf_fini(&errors);
+}
+
+Test(databases, swapdb_is_logged_only_from_its_level_and_keeps_the_earlier_order)
+{
+    struct log *log;
+    struct rig r;
+    int64_t end;
+
+    rig_init(&r);
+    r.has_users = true;
+    r.lo.level = effect_kind_since(EFFECT_KV_SWAP) - 1;
+    rig_start(&r);
+    expect(&r, "SET k v\r\n", "+OK\r\n");
+    log = partition_main_log(
+        partitions_get(r.ro.partitions, partitions_index_of_key(r.ro.partitions, SLICE_LIT("k"))));
+    end = log_end(log);
+    expect(&r, "MULTI\r\nSWAPDB 0 1\r\nEXISTS k\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
+    expect(&r, "EXEC\r\n", "*2\r\n+OK\r\n:0\r\n");
+    cr_assert_eq(log_end(log), end);
+    cr_assert_eq(log_durable(log), end, "the order is durable, so the writes before it must be");
+    log_store_set_level(r.po.store, effect_kind_since(EFFECT_KV_SWAP));
+    expect(&r, "SWAPDB 1 2\r\n", "+OK\r\n");
+    cr_assert_eq(log_end(log), end + 1);
+    expect(&r, "SELECT 2\r\nEXISTS k\r\n", "+OK\r\n:1\r\n");
+    rig_stop(&r);
 }
 
 static uint32_t database_read_from(struct slice key)
