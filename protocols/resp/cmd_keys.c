@@ -60,6 +60,7 @@ static struct slice pattern_of(struct slice s)
 /* ---- KEYS ---- */
 
 struct keys_job {
+    bool follows_swaps; /* `db` is an original number of resp_front.swaps */
     struct mail mail;
     struct partition_park park;
     struct resp_worker *w;
@@ -168,6 +169,10 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
         follow_slots(j);
         return ERR_MORE;
     }
+    if (!j->follows_swaps)
+        j->db = permutation_original(&j->w->front->swaps, j->db);
+    j->follows_swaps = true;
+    g.kv.db = permutation_current(&j->w->front->swaps, j->db);
     j->walk.partition = p;
     while (step != KV_WALK_END && clock_mono_us() < until_us && j->walk.visited < visited_max) {
         step = kv_walk_keys(&g.kv, &j->at, STEP_KEYS, keys_visit, &j->walk);

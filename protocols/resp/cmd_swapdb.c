@@ -25,7 +25,7 @@ static void log_swap(struct exec *x, uint32_t a, uint32_t b)
         if (partition_has_slots(g->p)) /* the target of a split gets the effect from its source */
             kv_db_swap(&kv, database_of(f, b));
     }
-    __atomic_add_fetch(&f->swaps, 1, __ATOMIC_RELAXED);
+    permutation_swap(&f->swaps, database_of(f, a), database_of(f, b));
     if (x->guards[0].followed)
         propagate_flushed(x);
     tracking_flushed(f);

@@ -18,6 +18,7 @@
 #include "base/rand.h"
 #include "cluster/login/login.h"
 #include "io/conn.h"
+#include "kv/swap.h"
 #include "log/hold_replies_until_commit.h"
 #include "metrics/metrics.h"
 #include "partition/partition.h"
@@ -203,7 +204,7 @@ struct resp_front {
     struct buffer_limits limits;
     uint64_t query_limit_closes, output_limit_closes; /* atomic */
     uint32_t keepalive_s;              /* atomic; tcp-keepalive */
-    uint32_t swaps;                    /* atomic; counts logged SWAPDBs */
+    struct db_permutation swaps;       /* the SWAPDBs that ran here; changed under the locks of all key partitions */
     uint32_t notify_replicas;          /* atomic; the classes that CONFIG SET has enabled on any replica */
     uint32_t notify;                   /* atomic; notify-keyspace-events: NOTIFY_… */
     uint64_t look_ns;                  /* atomic; what took so long is looked at: 0 while somebody monitors or tracks, else slow_us */

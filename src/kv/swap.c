@@ -12,7 +12,7 @@ uint32_t kv_db_current(const struct kv *kv, uint32_t original)
     return permutation_current(&kv->swaps, original);
 }
 
-static void permute(struct db_permutation *p, uint32_t a, uint32_t b)
+void permutation_swap(struct db_permutation *p, uint32_t a, uint32_t b)
 {
     uint32_t from_a = permutation_original(p, a), from_b = permutation_original(p, b);
 
@@ -36,9 +36,9 @@ static void swap(struct kv *kv, uint32_t a, uint32_t b, int64_t now_ms)
     kv_watch_swapping(kv, a, b, now_ms);
     set_contents(first, *second);
     set_contents(second, saved);
-    permute(&kv->swaps, a, b);
+    permutation_swap(&kv->swaps, a, b);
     if (kv->origins != NULL)
-        permute(&kv->origins->swaps, a, b);
+        permutation_swap(&kv->origins->swaps, a, b);
     kv_blocked_gone_all(kv, a);
     kv_blocked_gone_all(kv, b);
 }

@@ -19,6 +19,8 @@ struct db_permutation {
     uint8_t current[KV_DATABASES], original[KV_DATABASES];
 };
 
+void permutation_swap(struct db_permutation *p, uint32_t a, uint32_t b);
+
 static inline uint32_t permutation_current(const struct db_permutation *p, uint32_t original)
 {
     return original < KV_DATABASES ? original ^ p->current[original] : original;

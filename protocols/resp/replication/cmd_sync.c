@@ -67,8 +67,10 @@ struct sync_job {
     struct sync_end {
         struct log *log;
         int64_t end;
-    } * ends; /* owned; per partition, the log offset that covers the file's data */
-    uint32_t slot_version, partitions, swaps; /* at the start */
+    } * ends;                          /* owned; per partition, the log offset that covers the file's data */
+    uint32_t slot_version, partitions; /* at the start */
+    struct db_permutation swaps;       /* resp_front.swaps when the first partition was entered */
+    bool has_swaps;
 };
 
 static void free_changes(struct sync_job *j)
@@ -185,6 +187,18 @@ static int leave(struct sync_job *j, struct partition_guard *guards, uint32_t n)
     return err;
 }
 
+/* Under a partition's lock. A file numbers the databases as they were at its start. A replica starts over after
+ * a swap of keys instead, because the commands after its file use the current numbers. */
+static uint32_t current_database(struct sync_job *j, uint32_t db)
+{
+    const struct db_permutation *now = &j->w->front->swaps;
+
+    if (!j->has_swaps)
+        j->swaps = *now;
+    j->has_swaps = true;
+    return j->follower != NULL ? db : permutation_current(now, permutation_original(&j->swaps, db));
+}
+
 /* Lists or writes some keys during one short hold of the partition's lock. */
 static int export_some(struct sync_job *j)
 {
@@ -195,11 +209,14 @@ static int export_some(struct sync_job *j)
     if (err != 0)
         return err == ERR_BUSY ? 0 : err;
     until = clock_mono_us() + HOLD_US;
+    g.kv.db = current_database(j, j->db);
     if (!j->listed)
         list_keys(j, &g.kv, until);
     else
         write_keys(j, &g.kv, until);
-    j->next_db = kv_db_next(g.kv.kv, j->db);
+    j->next_db = j->db + 1;
+    while (j->next_db < KV_DATABASES && kv_db_size(g.kv.kv, current_database(j, j->next_db)) == 0)
+        j->next_db++;
     return leave(j, &g, 1);
 }
 
@@ -220,8 +237,6 @@ static int end_file(struct sync_job *j)
 {
     int err = write_out(j);
 
-    if (j->swaps != __atomic_load_n(&j->w->front->swaps, __ATOMIC_RELAXED))
-        return ERR_MISMATCH;
     j->ended = j->follower == NULL;
     j->selected = -1;
     rdb_put_end(&j->out, j->crc);
@@ -399,8 +414,6 @@ static void send_file(struct sync_job *j)
     r = session_reply(j->s);
     if (j->err == ERR_NOT_LEADER || (j->err == ERR_AGAIN && cluster_on(j->w->front))) {
         reply_error(&r, "ERR a partition changed its leader meanwhile: try again");
-    } else if (j->err == ERR_MISMATCH) {
-        reply_error(&r, "ERR databases were swapped meanwhile: try again");
     } else if (j->err != 0) {
         reply_err(&r, j->err);
     } else {
@@ -492,7 +505,6 @@ void cmd_sync(struct exec *x)
     if (!(x->s->rdb & RDB_ONLY))
         j->follower = feed_attach(x->s, j->timed);
     j->slot_version = partitions_slot_version(x->w->front->o.partitions);
-    j->swaps = __atomic_load_n(&x->w->front->swaps, __ATOMIC_RELAXED);
     j->partitions = partitions_key_count(x->w->front->o.partitions);
     j->ends = mem_calloc(j->partitions, sizeof(j->ends[0]));
     rdb_put_head(&j->out);

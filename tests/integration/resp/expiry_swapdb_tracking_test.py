@@ -1,7 +1,9 @@
 """Corners of the keyspace that clients of Redis can see: who removes expired keys, SWAPDB, tracking, freeing."""
 
 import site
+import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -255,6 +257,27 @@ def entries_read_is_capped_as_in_redis_8():
         for subcommand in "CREATE", "SETID":
             c.call("XGROUP", subcommand, "jobs", "workers", "$", "ENTRIESREAD", 100)
             assert c.call("XINFO", "GROUPS", "jobs")[0][-4:] == [b"entries-read", 1, b"lag", 0]
+
+
+@test("slow")
+def keys_and_sync_read_one_database_while_it_is_swapped():
+    count = 40_000
+    with debuggable() as node, ThreadPoolExecutor(1) as pool:
+        c, swapper = started(node), Resp(node.ports["resp"])
+        for db in 0, 1:
+            c.pipeline([("SELECT", db), ("MSET", *(word for i in range(count) for word in (f"db{db}:{i}", 1)))])
+
+        def read():
+            for _ in range(10):
+                assert len({key[:3] for key in c.call("KEYS", "*00")}) == 1
+            with socket.create_connection(("127.0.0.1", node.ports["resp"]), 60) as s, s.makefile("rb") as replies:
+                s.sendall(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
+                return replies.read(int(next(line for line in replies if line[:1] in b"$-")[1:]))
+
+        rdb = pool.submit(read)
+        while not rdb.done():
+            swapper.call("SWAPDB", 0, 1)
+        assert rdb.result().count(b"db0:") == rdb.result().count(b"db1:") == count
 
 
 if __name__ == "__main__":
