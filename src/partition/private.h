@@ -128,6 +128,7 @@ struct partition {
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
     uint64_t former_lease_end_us; /* atomic */
     bool replica_was_read, out_of_sync, has_blocked_readers; /* atomic: replica_reads.h */
+    bool applying, applying_reset;      /* under the lock: replica_reads.h */
     int64_t loaded_at;                  /* the same: the applied offset that ends loading */
     struct checked_placement checked_placement;
     uint16_t slots_gained;      /* atomic: since formation, modulo 2^16 */

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "partition/private.h"
+#include "partition/replica_reads.h"
 
 #define GATHER_BYTES (64u << 10)
 
@@ -84,6 +85,8 @@ int replay_batches(struct partition *p, struct kv_replay *kv, struct slice batch
         struct batch_header h;
 
         err = batch_header_read(batches.data + at, batches.len - at, &h);
+        if (err == 0)
+            err = partition_between_batches(p, kv, h.base_sequence == CACHE_RESET);
         if (err == 0 && h.base_sequence == CACHE_STUB)
             err = kv_replay_flush(kv); /* before the keys are dropped */
         if (err == 0)

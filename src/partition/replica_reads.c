@@ -29,21 +29,46 @@ static void serve_blocked_readers(struct partition *p)
     kv_blocked_serve(&g.kv);
 }
 
+static bool has_all_keys(const struct partition *p)
+{
+    return partitions_in_primary_mode(p->ps) && p->index == PRIMARY_PARTITION;
+}
+
+/* In cluster mode, clients subscribe on every master and would get each event from all replicas. */
+static bool publishes_events(const struct partition *p)
+{
+    return has_all_keys(p) && ALOADX(&p->applied) >= ALOADX(&p->replay_end) &&
+           !partition_replica_is_loading(p);
+}
+
 void partition_begin_apply(struct partition *p)
 {
-    const struct kv_options *o = &p->ps->o.kv;
-    bool has_all_keys = partitions_in_primary_mode(p->ps) && p->index == PRIMARY_PARTITION;
+    const uint32_t *tracking_clients = p->ps->o.kv.heeded;
 
+    p->applying = true;
     kv_set_apply_time(p->kv, clock_wall_ms());
-    /* In cluster mode, clients subscribe on every master and would get each event from all replicas. */
-    kv_set_reports_events(p->kv, has_all_keys && ALOADX(&p->applied) >= ALOADX(&p->replay_end) &&
-                                     !partition_replica_is_loading(p));
-    if (has_all_keys && o->heeded != NULL && ALOADX(o->heeded) != 0)
-        partition_note_replica_read(p); /* tracking clients read from their own caches */
+    kv_set_reports_events(p->kv, publishes_events(p));
+    if (has_all_keys(p) && tracking_clients != NULL && ALOADX(tracking_clients) != 0)
+        partition_note_replica_read(p); /* they read from their own caches */
+}
+
+int partition_between_batches(struct partition *p, struct kv_replay *pending, bool next_is_reset)
+{
+    int err;
+
+    if (!p->applying || !(kv_has_blocked(p->kv) || next_is_reset || p->applying_reset))
+        return 0;
+    err = kv_replay_flush(pending);
+    if (err == 0 && kv_blocked_pending(p->kv))
+        serve_blocked_readers(p);
+    p->applying_reset = next_is_reset;
+    kv_set_reports_events(p->kv, publishes_events(p) && !next_is_reset);
+    return err;
 }
 
 void partition_end_apply(struct partition *p)
 {
+    p->applying = false;
     kv_set_apply_time(p->kv, 0);
     kv_set_reports_events(p->kv, false);
     if (kv_has_blocked(p->kv))

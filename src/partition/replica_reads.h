@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 
+struct kv_replay;
 struct partition;
 struct partitions;
 
@@ -14,6 +15,8 @@ bool partition_take_replica_read(struct partition *p);
 /* Around applying records on a follower, under the lock. The second serves blocked readers. */
 void partition_begin_apply(struct partition *p);
 void partition_end_apply(struct partition *p);
+/* A reader must get an entry that the next batch deletes, and the rewrite of a cache's keys causes no events. */
+int partition_between_batches(struct partition *p, struct kv_replay *pending, bool next_is_reset);
 /* Under the lock: a reader has blocked on this follower. */
 void partition_note_blocked_reader(struct partition *p);
 bool partition_has_blocked_readers(const struct partition *p); /* may stay true for a moment */

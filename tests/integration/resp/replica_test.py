@@ -158,7 +158,7 @@ def a_replica_serves_blocking_xread_and_tracking():
     with primary_mode() as (_, (primary, replica, _)):
         p, r = connect(primary), connect(replica)
         assert r.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$") is None
-        ways = "XADD s 1 f v", "XADD t 2 f v; RENAME t s", "SELECT 1; XADD s 3 f v; SWAPDB 0 1; SELECT 0"
+        ways = "XADD s 1 f v; DEL s", "XADD t 2 f v; RENAME t s", "SELECT 1; XADD s 3 f v; SWAPDB 0 1; SELECT 0"
         for number, commands in enumerate(ways, 1):
             reader = blocked_reader(replica, "s")
             run(p, commands)
@@ -225,6 +225,18 @@ def a_replica_publishes_the_keyspace_events_that_it_has_enabled():
         run(p, "WAIT 2 0; CONFIG SET notify-keyspace-events K$; DEL x; SET last v")
         for subscriber in subscribers:
             assert subscriber.reply()[2:] == [b"__keyspace@0__:last", b"set"]
+
+
+@test("slow")
+def leaving_cache_mode_publishes_no_events_on_a_replica():
+    with primary_mode("--kv.persistence=none") as (_, (primary, replica, _)):
+        p, subscriber = connect(primary), connect(replica)
+        run(p, "CONFIG SET notify-keyspace-events En; SET old v; WAIT 2 0")
+        subscriber.call("PSUBSCRIBE", "__key*")
+        primary.ctl("config", "set", "kv.persistence", "log")
+        eventually(lambda: "partition=0 persistence=log" in primary.log())
+        run(p, "SET last v")
+        assert subscriber.reply()[3] == b"last"
 
 
 if __name__ == "__main__":
