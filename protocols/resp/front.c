@@ -9,6 +9,7 @@
 #include "partition/pause.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
+#include "protocols/resp/primary/replica_event_classes.h"
 #include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
@@ -74,8 +75,10 @@ static void memory_tick(struct worker *w, struct io_timer *t)
     maxmemory_enforce(f);
     primary_check_deposed(f);
     sentinel_announce_changes(f);
-    if (++f->memory_ticks % 10 == 0)
+    if (++f->memory_ticks % 10 == 0) {
         info_sample(f);
+        replica_event_classes_maintain(f);
+    }
 }
 
 static void worker_init(struct resp_front *f, unsigned i)
@@ -175,6 +178,7 @@ void resp_front_settings_changed(struct resp_front *f)
 {
     databases_sync(f);
     shared_parameters_adopt(f);
+    replica_event_classes_adopt(f);
 }
 
 void resp_front_set_port(struct resp_front *f, bool tls, uint16_t port)

@@ -75,6 +75,8 @@ libresp_a_SOURCES = \
 	%D%/cmd_compare_and_set.h \
 	%D%/commands.def \
 	%D%/cmd_swapdb.c \
+	%D%/primary/replica_event_classes.c \
+	%D%/primary/replica_event_classes.h \
 	%D%/swapdb.c \
 	%D%/swapdb.h \
 	%D%/scripting/debugger.c \

@@ -205,7 +205,7 @@ struct resp_front {
     uint64_t query_limit_closes, output_limit_closes; /* atomic */
     uint32_t keepalive_s;              /* atomic; tcp-keepalive */
     struct db_permutation swaps;       /* the SWAPDBs that ran here; changed under the locks of all key partitions */
-    uint32_t notify_replicas;          /* atomic; the classes that CONFIG SET has enabled on any replica */
+    uint32_t notify_replicas;          /* atomic; the classes that any node has enabled */
     uint32_t notify;                   /* atomic; notify-keyspace-events: NOTIFY_… */
     uint64_t look_ns;                  /* atomic; what took so long is looked at: 0 while somebody monitors or tracks, else slow_us */
     uint64_t hll_sparse_max;           /* atomic; hll-sparse-max-bytes */

@@ -6,17 +6,13 @@
 #include "cluster/topology/commands.h"
 #include "partition/standby.h"
 #include "protocols/resp/admin/config_parameters.h"
-#include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/primary/primary.h"
+#include "protocols/resp/primary/replica_event_classes.h"
 #include "protocols/resp/topology_propose.h"
 
 /* Of the topology. It has a pair for each parameter, whose value is:
  *   be64 wall time of the command in ms | lslice value | lslice the primary's configured value */
 #define SETTING "cluster.redis_parameters"
-
-/* Has a pair for each node whose notify-keyspace-events was set while it was a replica: be32 id, and the classes
- * as a be32. The primary logs those events too. Setting the parameter on the primary deletes it. */
-#define REPLICA_EVENTS_SETTING "cluster.replica_events"
 
 /* Sorted, as pairs must be. */
 static const char *const names[] = {
@@ -83,48 +79,6 @@ static bool was_set(const struct exec *x, const struct parameter *p)
     return false;
 }
 
-/* Appends the command as an lslice, and frees it. */
-static void add_command(struct buf *commands, struct buf *command)
-{
-    if (command->len != 0)
-        buf_put_lslice(commands, buf_slice(command));
-    buf_fini(command);
-}
-
-/* A replica without a lease could not store it, and must still accept CONFIG SET. */
-static void put_replica_events(const struct resp_front *f, struct buf *out)
-{
-    uint8_t node[4], classes[4];
-    struct buf pair = {0};
-
-    if (!primary_reports_replica(f)) {
-        if (topo_config(topology_view(f->o.topology), REPLICA_EVENTS_SETTING).len != 0)
-            topo_cmd_config_delete(out, SLICE_LIT(REPLICA_EVENTS_SETTING));
-    } else if (partitions_lease_ok(f->o.partitions)) {
-        be32_put(node, topology_node_id(f->o.topology));
-        be32_put(classes, __atomic_load_n(&f->notify, __ATOMIC_RELAXED));
-        buf_put_lslice(&pair, slice_of(node, sizeof(node)));
-        buf_put_lslice(&pair, slice_of(classes, sizeof(classes)));
-        topo_cmd_config_edit(out, SLICE_LIT(REPLICA_EVENTS_SETTING), buf_slice(&pair), SLICE_NONE);
-        buf_fini(&pair);
-    }
-}
-
-static void adopt_replica_events(struct resp_front *f, struct reader pairs)
-{
-    uint32_t classes = 0;
-
-    while (!pairs.bad && reader_left(&pairs) != 0) {
-        struct reader value;
-
-        (void)reader_lslice(&pairs);
-        value = reader_of(reader_lslice(&pairs));
-        classes |= reader_be32(&value);
-    }
-    __atomic_store_n(&f->notify_replicas, classes, __ATOMIC_RELAXED);
-    notify_update_engine(f);
-}
-
 /* Writes nothing if the command has set no shared parameter. */
 static void put_command(struct exec *x, struct buf *out)
 {
@@ -162,34 +116,27 @@ static void stored(struct topology_proposal *p)
 bool shared_parameters_store(struct exec *x, bool may_block)
 {
     struct resp_front *f = x->w->front;
-    struct buf commands = {0}, command = {0};
+    struct buf command = {0};
 
-    if (!cluster_on(f) || !primary_mode(f) || partitions_are_standby(f->o.partitions))
-        return false;
-    if (!primary_reports_replica(f))
+    if (cluster_on(f) && primary_mode(f) && !primary_reports_replica(f) &&
+        !partitions_are_standby(f->o.partitions))
         put_command(x, &command);
-    add_command(&commands, &command);
-    if (was_set(x, parameter_find(SLICE_LIT("notify-keyspace-events"))))
-        put_replica_events(f, &command);
-    add_command(&commands, &command);
-    if (commands.len == 0)
-        return false;
+    if (command.len == 0)
+        return may_block && replica_event_classes_await(x);
     if (may_block) {
         struct change *c = change_new(x);
         struct reply reply = change_reply(x, c);
 
         reply_ok(&reply);
-        buf_put_slice(&c->commands, buf_slice(&commands));
+        buf_put_lslice(&c->commands, buf_slice(&command));
+        buf_fini(&command);
         change_start(x, c);
-    }
-    for (struct reader r = reader_of(buf_slice(&commands)); !may_block && reader_left(&r) != 0;) {
+    } else {
         struct topology_proposal *p = mem_alloc(sizeof(*p));
 
-        *p = (struct topology_proposal){.done = stored};
-        buf_put_slice(&p->command, reader_lslice(&r));
+        *p = (struct topology_proposal){.command = command, .done = stored};
         topology_propose(f->o.topology, p);
     }
-    buf_fini(&commands);
     return may_block;
 }
 
@@ -218,15 +165,12 @@ static void adopt(struct resp_front *f, const char *name, struct slice stored, s
 void shared_parameters_adopt(struct resp_front *f)
 {
     struct shared_parameters *shared = f->shared_parameters;
-    const struct topology *v;
     struct slice pairs;
 
     if (!cluster_on(f) || !primary_mode(f))
         return;
     mutex_lock(&shared->mutex); /* first, so that no older view is adopted after a newer one */
-    v = topology_pin(f->o.topology);
-    adopt_replica_events(f, reader_of(topo_config(v, REPLICA_EVENTS_SETTING)));
-    pairs = topo_config(v, SETTING);
+    pairs = topo_config(topology_pin(f->o.topology), SETTING);
     for (size_t i = 0; i < ARRAY_LEN(names) && pairs.len != 0; i++)
         adopt(f, names[i], topo_pairs_get(pairs, slice_str(names[i])), &shared->of[i]);
     topology_unpin(f->o.topology);

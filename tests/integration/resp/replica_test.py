@@ -68,6 +68,7 @@ def a_replica_can_refuse_stale_reads():
         eventually(lambda: r.pipeline([("GET", "k")]) == [b"v"])
         other.kill()
         primary.kill()
+        assert r.call("CONFIG", "SET", "notify-keyspace-events", "EA") == b"OK"
         eventually(lambda: str(r.pipeline([("GET", "k")])[0]).startswith("MASTERDOWN Link with MASTER is down"))
         for reply in r.pipeline([("PING",), ("DBSIZE",), ("EVAL", "return redis.call('GET', 'k')", 0)]):
             assert "MASTERDOWN" in str(reply) or "READONLY" in str(reply), reply
