@@ -45,6 +45,10 @@ void cmd_select(struct exec *x)
 
     if (!exec_arg_i32(x, 1, &db))
         return;
+    if (db != 0 && primary_mode_pending(x->w->front)) {
+        reply_error(&x->r, "LOADING Redis is loading the dataset in memory");
+        return;
+    }
     if (db != 0 && databases_disabled(x->w->front)) {
         reply_error(&x->r, "ERR SELECT is not allowed in cluster mode");
         return;
