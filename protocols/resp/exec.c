@@ -717,10 +717,12 @@ static bool may_join(struct session *s, const struct request *q, const struct co
 }
 
 /* In a cluster, writes do not join reads: a replica may have been entered for these (READONLY), and too few
- * replicas refuse those. */
+ * replicas refuse those. Replicas serve blocked readers between batches, so a removal of stream entries begins one. */
 static bool joins(const struct exec *x, const struct command *first, const struct command *next)
 {
-    return !cluster_on(x->w->front) || !((first->flags ^ next->flags) & CMD_WRITE);
+    bool removes_entries = next->id == COMMAND_XDEL || next->id == COMMAND_XDELEX || next->id == COMMAND_XTRIM;
+
+    return !cluster_on(x->w->front) || (!((first->flags ^ next->flags) & CMD_WRITE) && (!removes_entries || next == first));
 }
 
 /* P6: first the buckets of all keys of the pipeline, then their entries, then those of the few whose bucket is the second of a

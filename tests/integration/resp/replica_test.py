@@ -159,7 +159,7 @@ def a_replica_serves_blocking_xread_and_tracking():
     with primary_mode() as (_, (primary, replica, _)):
         p, r = connect(primary), connect(replica)
         assert r.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$") is None
-        ways = "XADD s 1 f v; DEL s", "XADD t 2 f v; RENAME t s", "SELECT 1; XADD s 3 f v; SWAPDB 0 1; SELECT 0"
+        ways = "XADD s 1 f v; XDEL s 1", "XADD t 2 f v; RENAME t s", "SELECT 1; XADD s 3 f v; SWAPDB 0 1; SELECT 0"
         for number, commands in enumerate(ways, 1):
             reader = blocked_reader(replica, "s")
             run(p, commands)
