@@ -99,6 +99,8 @@ static inline void conn_write(struct conn *c, const void *data, size_t n)
 {
     buf_put(conn_out(c), data, n);
 }
+/* Writes the output that is not held now, instead of at the end of the turn. */
+void conn_flush(struct conn *c);
 /* Appends memory that is not copied; `release(arg)` runs on this worker when it was sent or the connection
  * died. */
 void conn_write_ref(struct conn *c, const void *data, size_t n, void (*release)(void *arg), void *arg);

@@ -629,6 +629,14 @@ void output_write_large(struct conn_impl *c)
         flush(c);
 }
 
+void conn_flush(struct conn *conn)
+{
+    struct conn_impl *c = conn_impl(conn);
+
+    if (c->dirty && !c->away && !c->shut)
+        flush(c);
+}
+
 void output_write_dirty(struct worker *w)
 {
     struct conn_impl *c = w->dirty;
