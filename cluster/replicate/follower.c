@@ -140,7 +140,7 @@ static void report(struct rlog *l, enum urgency urgency, bool fsync_only)
 
     if (f == NULL || !part->subscribed || l->log == NULL || l->busy)
         return; /* a subscription tells all positions; a log at work tells its own when it is done */
-    if (l->key.kind == LOG_MAIN && part->told_resync != partition_needs_resync(part->p)) {
+    if (l->key.kind == LOG_MAIN && part->told_resync != partition_lacks_keys(part->p)) {
         fetcher_resubscribe(part);
         return;
     }
@@ -249,7 +249,7 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
         struct rpart *part = LIST_ENTRY(n, struct rpart, fetch_node);
 
         CHECK(part->following == f);
-        part->told_resync = partition_needs_resync(part->p);
+        part->told_resync = partition_lacks_keys(part->p);
         fetch_part_put(&parts, part->index, FETCH_SUBSCRIBE | FETCH_PIECES | (part->told_resync ? FETCH_NEEDS_RESYNC : 0), part->epoch);
         q.parts++;
         count += put_subscription(&positions, part);
@@ -893,7 +893,7 @@ void fetchers_tick(struct repl_shard *r, uint64_t now)
             part->followed_us = 0;
             queue_unfollow(partition_queues(part->p), 0);
         }
-        if (part->following != NULL && part->main != NULL && part->told_resync != partition_needs_resync(part->p))
+        if (part->following != NULL && part->main != NULL && part->told_resync != partition_lacks_keys(part->p))
             fetcher_report(part->main, true); /* applying has lost the keys, or met a reset */
         if ((part->following == NULL && !rpart_leads_standby(part)) || !part->retry_appends)
             continue;

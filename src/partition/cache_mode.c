@@ -43,6 +43,11 @@ bool partition_needs_resync(const struct partition *p)
     return ALOADX(&p->cache.lost) || ALOADX(&p->cache.gap);
 }
 
+bool partition_lacks_keys(const struct partition *p)
+{
+    return partition_needs_resync(p) || log_end(p->main) < ALOADX(&p->cache.resync_end);
+}
+
 /* ---- replay ---- */
 
 void cache_drop_keys(struct partition *p)

@@ -32,6 +32,8 @@ uint64_t partitions_backlog_bytes(const struct partitions *ps);
 bool partition_keys_are_current(const struct partition *p);
 /* Whether a follower needs a full resync. */
 bool partition_needs_resync(const struct partition *p);
+/* Whether a follower would lose the keys as leader: it needs a resync, or the writes made during one. */
+bool partition_lacks_keys(const struct partition *p);
 
 /* Inserts the payloads into batches that were read for a follower. Drops the batches beyond `max` bytes. */
 void partition_insert_payloads(struct partition *p, struct buf *batches, size_t max);
