@@ -5,6 +5,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/member/plan_private.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/power_loss.h"
@@ -408,6 +409,28 @@ static void recover(struct work *w, uint32_t index)
     elect_by_word(change, leader);
 }
 
+/* Whether an absent replica may still return with its cached keys. A node that refuses connections has no process, and so no keys. */
+static bool awaits_keys(const struct work *w, const struct topo_partition_change *c)
+{
+    struct topo_replica_set with_keys = topo_eligible_with_keys(w->v, c);
+
+    for (unsigned i = 0; i < with_keys.count; i++) {
+        const struct seat *s = seat_of(w, with_keys.nodes[i]);
+
+        if (s != NULL && !is_gone(w, s) && (s->f == NULL || !s->f->refused))
+            return true;
+    }
+    return false;
+}
+
+static void elect_empty_replica(struct work *w, uint32_t index)
+{
+    struct topo_partition_change c = current(w, index);
+
+    if (c.leader == 0 && !awaits_keys(w, &c) && topo_change_elect_eligible(w->v, &c))
+        *touch(w, index) = c;
+}
+
 static bool has_synced_log(struct work *w, uint32_t index)
 {
     if (w->v->level < ACK_SYNCED_LEVEL || w->in->mark_synced == NULL)
@@ -448,7 +471,7 @@ static void recover_from_majority(struct work *w, uint32_t index)
     struct topo_replica_set candidates = {0};
     uint32_t leader;
 
-    if (c.leader != 0 || c.insync.count != 0)
+    if (c.leader != 0 || c.insync.count != 0 || awaits_keys(w, &c))
         return;
     for (unsigned i = 0; i < c.last_known.count; i++)
         if (topo_node_alive(topo_node_find(w->v, c.last_known.nodes[i])))
@@ -810,6 +833,7 @@ void plan_partitions(const struct plan_input *in, struct plan *ret)
     if (!in->options->ignore_hold)
         topo_held(w.v, w.held);
     walk(&w, count_moves);
+    walk(&w, elect_empty_replica);
     walk(&w, recover);
     walk(&w, recover_from_majority);
     walk(&w, drop_slow);
@@ -847,6 +871,8 @@ int plan_recover(const struct plan_input *in, uint32_t partition, struct topo_pa
     if (p->leader != 0)
         return ERR_EXISTS;
     topo_change_of(ret, p);
+    if (topo_change_elect_eligible(in->view, ret))
+        return 0; /* only cached keys are lost */
     for (unsigned i = 0; i < ret->replicas.count; i++)
         if (topo_node_alive(topo_node_find(in->view, ret->replicas.nodes[i])))
             topo_set_add(&alive, ret->replicas.nodes[i]);

@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
 
 void cluster_link_encode(const struct cluster_link *l, struct buf *out)
@@ -78,8 +79,8 @@ char *cluster_link_all_addresses(const struct cluster_link *l)
 bool topo_setting_is_local(struct slice name)
 {
     static const char *const prefixes[] = {
-        LINK_SETTING, "cluster.", "events.",   "kafka_broker.", "kafka_listeners.",
-        "log.fsync",  "moves.",   "replicas.", "sentinel_",     POWER_LOSS_SETTING,
+        LINK_SETTING, "cluster.",  "events.",   "kafka_broker.",    "kafka_listeners.",     "log.fsync",
+        "moves.",     "replicas.", "sentinel_", POWER_LOSS_SETTING, EMPTY_REPLICAS_SETTING,
     };
 
     if (slice_eq(name, SLICE_LIT("kafka_broker.0"))) /* the defaults of all brokers */

@@ -6,6 +6,7 @@
 #include "base/rand.h"
 #include "cluster/raft/raft_log.h"
 #include "cluster/topology/owned_parameter.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_private.h"
 
@@ -28,6 +29,7 @@ static void remove_nodes(struct topo_state *s)
         topo_each_node(&s->v, first_node, &n);
         topo_defaults_forget(s, n->id);
         topo_power_loss_forget(s, n->id);
+        topo_empty_replicas_forget(s, n->id);
         be32_put(key, n->id);
         topo_map_remove(s, &s->v.nodes, slice_of(key, sizeof(key)));
         topo_retire_object(s, (void *)n);

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/features.h"
 #include "base/mem.h"
+#include "cluster/topology/empty_replicas.h"
 
 _Static_assert(sizeof(struct topo_partition) == 56, "a node keeps one a partition");
 
@@ -329,7 +330,9 @@ void topo_change_elect(const struct topology *v, struct topo_partition_change *c
         return;
     leader = first_live(v, &c->replicas, &c->insync, not);
     if (leader == 0 && c->insync.count == 0) {
-        leader = first_live(v, &c->replicas, &c->eligible, not);
+        struct topo_replica_set with_keys = topo_eligible_with_keys(v, c);
+
+        leader = first_live(v, &c->replicas, with_keys.count != 0 ? &with_keys : &c->eligible, not);
         if (leader == 0 && may_elect_last_known(v, c)) {
             leader = first_live(v, &c->replicas, &c->last_known, not);
             if (leader != 0)
@@ -342,4 +345,16 @@ void topo_change_elect(const struct topology *v, struct topo_partition_change *c
         }
     }
     c->leader = leader;
+}
+
+bool topo_change_elect_eligible(const struct topology *v, struct topo_partition_change *c)
+{
+    if (c->leader != 0 || c->insync.count != 0)
+        return false;
+    c->leader = first_live(v, &c->replicas, &c->eligible, 0);
+    if (c->leader == 0)
+        return false;
+    topo_set_add(&c->insync, c->leader);
+    topo_change_settle(v, c);
+    return true;
 }

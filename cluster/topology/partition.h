@@ -58,5 +58,8 @@ void topo_change_settle(const struct topology *v, struct topo_partition_change *
 /* R26, R30: keeps a leader that is alive and in sync; else the fittest live one of the in-sync set, the first in order of preference; that set empty, of the eligible set; both empty, the only one of last_known. Else 0. `not` is passed over
  * (0: nobody). */
 void topo_change_elect(const struct topology *v, struct topo_partition_change *c, uint32_t not);
+/* Gives a partition without a leader a live eligible one, even one that topo_change_elect passes over because it has no keys
+ * (empty_replicas.h). False: nothing changed. */
+bool topo_change_elect_eligible(const struct topology *v, struct topo_partition_change *c);
 
 #endif

@@ -1,76 +1,24 @@
 #include "cluster/topology/power_loss.h"
 
-#include <stdio.h>
-
 #include "base/features.h"
+#include "cluster/topology/replica_marks.h"
 #include "cluster/topology/state_private.h"
-
-enum { NAME_BYTES = sizeof(POWER_LOSS_SETTING) + 10 };
-
-static const char *setting_of(uint32_t node, char name[NAME_BYTES])
-{
-    snprintf(name, NAME_BYTES, POWER_LOSS_SETTING "%u", node);
-    return name;
-}
-
-static struct slice marks_of(const struct topology *v, uint32_t node)
-{
-    char name[NAME_BYTES];
-
-    return topo_config(v, setting_of(node, name));
-}
-
-static bool is_marked(struct slice marks, uint32_t partition)
-{
-    return partition / 8 < marks.len && (marks.data[partition / 8] >> partition % 8 & 1) != 0;
-}
-
-static void store_marks(struct topo_state *s, uint32_t node, struct slice marks)
-{
-    char name[NAME_BYTES];
-    struct slice key = slice_str(setting_of(node, name));
-
-    while (marks.len > 0 && marks.data[marks.len - 1] == 0)
-        marks.len--;
-    if (marks.len > 0)
-        topo_insert_config(s, &(struct topo_config_item){.name = key, .value = marks});
-    else if (pmap_get(&s->v.configs, key) != NULL)
-        topo_retire_object(s, pmap_remove(&s->v.configs, key, &s->retired.nodes));
-}
 
 bool topo_replica_lost_power(const struct topology *v, const struct topo_node *n, uint32_t partition)
 {
-    return v->level < PENDING_POWER_LOSS_LEVEL ? n->unclean : is_marked(marks_of(v, n->id), partition);
+    return v->level < PENDING_POWER_LOSS_LEVEL ? n->unclean
+                                               : topo_marks_has(v, POWER_LOSS_SETTING, n->id, partition);
+}
+
+static bool is_one_of_several(const struct topo_partition *p, uint32_t node)
+{
+    return p->replica_count > 1 && topo_is_replica(p, node);
 }
 
 void topo_power_loss_record(struct topo_state *s, uint32_t node)
 {
-    const struct topo_partition *p;
-    struct buf marks = {0};
-
-    if (s->v.level < PENDING_POWER_LOSS_LEVEL)
-        return;
-    for (uint32_t i = 0; (p = topo_partition_at(&s->v, i)) != NULL; i++) {
-        if (i % 8 == 0)
-            buf_put_u8(&marks, 0);
-        if (p->replica_count > 1 && topo_is_replica(p, node))
-            marks.data[i / 8] |= (uint8_t)(1u << i % 8);
-    }
-    store_marks(s, node, buf_slice(&marks));
-    buf_fini(&marks);
-}
-
-static void unmark(struct topo_state *s, uint32_t node, uint32_t partition)
-{
-    struct slice old = marks_of(&s->v, node);
-    struct buf marks = {0};
-
-    if (!is_marked(old, partition))
-        return;
-    buf_put_slice(&marks, old);
-    marks.data[partition / 8] ^= (uint8_t)(1u << partition % 8);
-    store_marks(s, node, buf_slice(&marks));
-    buf_fini(&marks);
+    if (s->v.level >= PENDING_POWER_LOSS_LEVEL)
+        topo_marks_set(s, POWER_LOSS_SETTING, node, is_one_of_several);
 }
 
 void topo_power_loss_update(struct topo_state *s, const struct topo_partition *old,
@@ -84,11 +32,11 @@ void topo_power_loss_update(struct topo_state *s, const struct topo_partition *o
         uint32_t node = old->members[i];
 
         if (!topo_is_replica(next, node) || (commits && topo_set_has(&isr, node)))
-            unmark(s, node, old->index);
+            topo_marks_remove(s, POWER_LOSS_SETTING, node, old->index);
     }
 }
 
 void topo_power_loss_forget(struct topo_state *s, uint32_t node)
 {
-    store_marks(s, node, SLICE_NONE);
+    topo_marks_clear(s, POWER_LOSS_SETTING, node);
 }

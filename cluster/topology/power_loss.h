@@ -1,7 +1,7 @@
 /* The replicas that lost power and have not recovered since (rule 19, cluster-wide power failure). A node's
  * flag `unclean` cannot tell: a restart clears it, and a recovery does not.
  *
- * The setting `power_loss.<node id>` has bit i % 8 of byte i / 8 set for each such partition i. */
+ * The settings `power_loss.<node id>` mark these replicas (replica_marks.h). */
 #ifndef GM_TOPOLOGY_POWER_LOSS_H
 #define GM_TOPOLOGY_POWER_LOSS_H
 

@@ -4,6 +4,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/abandoned_queues.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_private.h"
 #include "log/effect.h"
@@ -173,6 +174,8 @@ int topo_apply_node_enter(struct topo_state *s, struct reader *r, struct topo_re
         topo_partitions_without(s, n.id, n.unclean);
     if (!alone && n.unclean)
         topo_power_loss_record(s, n.id);
+    if (!alone)
+        topo_empty_replicas_record(s, n.id);
     return 0;
 }
 

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/slots.h"
 #include "cluster/topology/cluster_link.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
@@ -32,6 +33,7 @@ static void put(struct topo_state *s, struct topo_partition_edit *e, const struc
     n.version++;
     n.epoch += n.leader != p->leader || dropped;
     topo_power_loss_update(s, p, &n);
+    topo_empty_replicas_update(s, p, &n);
     topo_partition_edit_put(e, &n);
     topo_add_change(s, TOPO_PARTITION_CHANGED, SLICE_NONE)->partition = n.index;
 }

@@ -9,6 +9,7 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
+#include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/identity.h"
 #include "cluster/rpc/connectivity.h"
 #include "cluster/topology/placement.h"
@@ -337,6 +338,8 @@ static const char *partition_health(const struct server *s, const struct topolog
 {
     struct topo_replica_set insync = topo_insync(p);
 
+    if (topo_awaited_for_keys(v, p).count != 0)
+        return "offline: waits for a replica with the cached keys";
     if (p->leader == 0)
         return p->insync != 0     ? "offline: waits for an in-sync replica" :
                p->eligible != 0   ? "offline: waits for an eligible replica" :

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 
 #include "cluster/bus/bus.h"
+#include "cluster/topology/empty_replicas.h"
 #include "partition/standby.h"
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
@@ -13,7 +14,7 @@
 #include "server/status/status.h"
 
 enum {
-    NAMED_MAX = 5,  /* most groups, and most queues, to list */
+    NAMED_MAX = 5,  /* most groups, queues or partitions to list */
     BACKLOG = 1000, /* below this, active consumers count as keeping up */
     OUTBOX_SLOW_S = 5,
 };
@@ -96,11 +97,32 @@ static void report_pauses(struct diagnosis *q, const json_t *row)
                node_stats_number(row, "node"), node_stats_text(pause, "reason"));
 }
 
+static void report_awaited_keys(struct diagnosis *q)
+{
+    const struct topology *v = topology_pin(q->server->topology);
+    const struct topo_partition *p;
+    unsigned named = 0;
+
+    for (uint32_t i = 0; named < NAMED_MAX && (p = topo_partition_at(v, i)) != NULL; i++) {
+        struct topo_replica_set awaited = topo_awaited_for_keys(v, p);
+
+        if (awaited.count == 0)
+            continue;
+        named++;
+        report(q, "bad",
+               "resume or reconnect that node; the partition continues without its keys once the node "
+               "is stopped or has been down for cluster.replace_after",
+               "partition %u waits for node %u, which may still have the cached keys", i, awaited.nodes[0]);
+    }
+    topology_unpin(q->server->topology);
+}
+
 static void check_writes(struct diagnosis *q)
 {
     json_t *findings = q->server->ops->doctor(q->server, 0, NULL, NULL), *row;
     size_t i;
 
+    report_awaited_keys(q);
     json_array_foreach (findings, i, row) {
         const char *check = node_stats_text(row, "check"), *level = node_stats_text(row, "level");
 

@@ -158,6 +158,32 @@ def keys_survive_failovers_but_not_the_loss_of_all_nodes():
         assert values(nodes) == {None} and brokers.offset("g", "t") == (0, 7)
 
 
+def restart_the_others_and_stall(cluster, survivor):
+    others = [node for node in cluster.living() if node is not survivor]
+    for node in cluster.living():
+        node.pause()  # no majority remains that could remove the survivor from the ISR
+    for node in others:
+        node.kill()
+    cluster.start(*[node.index for node in others])
+    eventually(lambda: "the cached keys" in str(others[0].ctl("why", "writes", check=False)), retry=UNREACHABLE)
+
+
+@test("slow", "faults", cases={"cluster": ("cluster", "leader"), "primary": ("primary", "quorum")})
+def restarted_replicas_wait_for_the_keys_until_they_are_gone(mode, ack):
+    options = {"resp_mode": mode, "kv_ack": ack, "cluster_replace_after": "1h"}
+    with formed(kv_persistence="none", cluster_total_partitions=4, **options) as cluster:
+        nodes = cluster.living()
+        fill(nodes)
+        replicas_agree(cluster)
+        restart_the_others_and_stall(cluster, nodes[0])
+        nodes[0].resume()
+        replicas_agree(cluster)
+        assert values(nodes) == {VALUE}
+        restart_the_others_and_stall(cluster, nodes[1])
+        nodes[1].kill()
+        fill(cluster.living(), b"newer")
+
+
 @test("slow", "faults")
 def the_backlog_is_bounded_and_a_stalled_replica_resynchronises():
     with formed(kv_persistence="none", kv_ack="quorum", cluster_total_partitions=4) as cluster:

@@ -1,6 +1,7 @@
 /* Cache mode, switched off and on during the run. One client appends ascending numbers to a list in each
  * partition. A list may lose acknowledged elements only all at once, and only when a leader has reported that
- * its cache starts empty. faults.c compares the replicas. Runs only when --clients names it. */
+ * its cache starts empty. faults.c compares the replicas. At the end, all nodes but one restart, which must
+ * lose nothing. Runs only when --clients names it. */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,10 +9,11 @@
 
 #include "base/mem.h"
 #include "clients.h"
+#include "faults.h"
 #include "resp_client.h"
 #include "world.h"
 
-enum { LANES_MAX = 64, PUSHES_MAX = 20000, TIMEOUT_MS = 700, SWITCH_EVERY = 150 };
+enum { LANES_MAX = 64, PUSHES_MAX = 20000, TIMEOUT_MS = 700, SWITCH_EVERY = 150, RECOVERY_MS = 60000 };
 
 static struct lane {
     uint8_t outcomes[PUSHES_MAX]; /* by the number pushed */
@@ -103,9 +105,11 @@ static void judge_list(unsigned index, const redisReply *list)
     }
 }
 
-void cache_judge(uint64_t until)
+/* Returns the total length of the lists. */
+static size_t judge_lists(uint64_t until)
 {
     struct resp *c = resp_new(5000, 0);
+    size_t total = 0;
 
     for (unsigned i = 0; i < world.partitions; i++) {
         redisReply *list;
@@ -117,7 +121,38 @@ void cache_judge(uint64_t until)
             world_sleep_ms(100);
         }
         judge_list(i, list);
+        total += list->elements;
         freeReplyObject(list);
     }
     resp_free(c);
+    return total;
+}
+
+static void restart_the_others_and_stall(struct machine *survivor)
+{
+    mem_free(resp_verb(survivor->name, "GOMSG config set kv.persistence none"));
+    world_sleep_ms(2000);
+    faults_await_whole(RECOVERY_MS, "before two cache nodes restart");
+    for (unsigned i = 1; i <= world.machines; i++)
+        if (&world.machine[i] != survivor)
+            machine_kill(&world.machine[i]);
+    for (unsigned i = 1; i <= world.machines; i++)
+        if (&world.machine[i] != survivor)
+            machine_start(&world.machine[i]);
+    world_sleep_ms(sched_below(1 + sched_below(1500)));
+    machine_pause(survivor, true);
+    world_sleep_ms(3000 + sched_below(5000));
+    machine_pause(survivor, false);
+    faults_await_whole(RECOVERY_MS, "after two cache nodes restarted");
+}
+
+void cache_judge(uint64_t until)
+{
+    size_t total = judge_lists(until);
+
+    if (world.machines != 3) /* with more, the survivor lacks some partitions */
+        return;
+    restart_the_others_and_stall(&world.machine[1 + sched_below(world.machines)]);
+    if (judge_lists(sched_now_ns() + RECOVERY_MS * UINT64_C(1000000)) != total)
+        world_fail("the cache has lost keys although one node kept running");
 }
