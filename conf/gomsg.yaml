@@ -273,6 +273,10 @@ kv:
   # Ack level that a Redis write must reach before the reply is sent: none, leader, quorum, synced.
   # Reloadable, the same on all nodes
   ack: leader
+  # Answer pops (BRPOP, LPOP, ZPOPMIN and similar) without waiting for kv.ack, so that a failover
+  # repeats a job instead of losing it; recommended for Celery and Sidekiq. Reloadable, the same on
+  # all nodes
+  early_pop_reply: false
   # log: keys are persisted to disk; none: cache mode, which keeps keys only in the memory of their
   # replicas. Reloadable, the same on all nodes
   persistence: log

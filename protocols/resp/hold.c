@@ -3,7 +3,10 @@
  * With `kv.ack: quorum` or `synced` every reply waits until its logs have reached that level up to where they
  * ended when the command ran (rule 13); with `log.fsync: always` a reply to a write waits for the sync. The
  * replies of one input call wait together: one hold over the logs it touched. Nothing to wait for is found out
- * when it is armed, and costs nothing but that. */
+ * when it is armed, and costs nothing but that.
+ *
+ * `kv.early_pop_reply` exempts pops. An element is lost if its pop reaches the next leader and its reply is never
+ * sent. Followers fetch a pop while its reply waits, so any wait, even one for earlier writes, causes such losses. */
 #include "base/mem.h"
 #include "config/config.h"
 #include "protocols/resp/session.h"
@@ -15,6 +18,11 @@ bool hold_wanted(const struct resp_front *f)
     if (cfg == NULL || CONFIG_GET(cfg, kv_ack) == CONFIG_ACK_NONE)
         return false;
     return CONFIG_GET(cfg, kv_ack) >= CONFIG_ACK_QUORUM || CONFIG_GET(cfg, log_fsync) == CONFIG_FSYNC_ALWAYS;
+}
+
+bool hold_exempts(const struct resp_front *f, const struct command *cmd)
+{
+    return cmd != NULL && (cmd->flags & CMD_POP) && f->o.config != NULL && CONFIG_GET(f->o.config, kv_early_pop_reply);
 }
 
 /* Reads mostly have nothing to wait for: the next input call finds the hold of the last. */

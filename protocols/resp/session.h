@@ -282,6 +282,8 @@ void hold_begin(struct session *s);
 /* After a partition was left: the reply depends on this log's end. */
 void hold_note(struct resp_worker *w, struct log *log, int64_t end, bool wrote);
 void hold_add(struct resp_worker *w, struct log *log, int64_t end); /* also if it appears to be committed */
+/* Whether the reply to this command waits for no log (kv.early_pop_reply). `cmd` may be NULL. */
+bool hold_exempts(const struct resp_front *f, const struct command *cmd);
 /* Ends the input call: the hold goes on its own. */
 void hold_arm(struct resp_worker *w);
 
