@@ -105,6 +105,21 @@ static void write_reply_after_leading(struct blocked *b)
     hold_arm(b->w);
 }
 
+/* Also after the leadership or the lease was lost, because the next leader may have the pop. */
+static bool write_early_reply(struct blocked *b)
+{
+    struct resp_front *f = b->w->front;
+
+    if (!hold_exempts(f, &command_table[b->command]) || partition_cuts(partitions_get(f->o.partitions, b->served)) != b->cuts ||
+        (b->error != 0 && b->error != ERR_NOT_LEADER && b->error != ERR_NO_LEASE))
+        return false;
+    if (cluster_on(f))
+        wait_note_write(b->s, b->served, b->popped_at + 1);
+    buf_put_slice(session_answer(b->s).out, buf_slice(&b->reply));
+    conn_flush(b->s->c);
+    return true;
+}
+
 static void write_reply(struct blocked *b)
 {
     struct resp_front *f = b->w->front;
@@ -115,6 +130,8 @@ static void write_reply(struct blocked *b)
         buf_put_slice(session_answer(s).out, buf_slice(&b->reply));
         return;
     }
+    if (write_early_reply(b))
+        return;
     /* The element is taken from the list by an effect that nobody can answer for any more. */
     if (cluster_on(f) && (!partitions_lease_ok(f->o.partitions) || (b->apart && !cluster_leads(f, b->served)))) {
         conn_abort(s->c, ERR_NOT_LEADER);

@@ -305,6 +305,8 @@ static void prefetch_keys(struct exec *x, const struct command_keys *keys)
 
 void exec_hold_for(const struct exec *x, const struct partition_guard *g)
 {
+    if (!x->ran_non_pop && hold_exempts(x->w->front, x->cmd))
+        return;
     /* A retry may find all done and write nothing: its answer vouches for the first attempt. */
     hold_note(x->w, g->main, partition_guard_end(g), g->wrote || (x->ran & (CMD_WRITE | CMD_MAY_REPLICATE)));
 }
@@ -504,6 +506,7 @@ uint64_t exec_call(struct exec *x, uint64_t began)
     uint64_t ended;
 
     x->ran |= x->cmd->flags;
+    x->ran_non_pop |= !(x->cmd->flags & CMD_POP);
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     exec_note_reads(x);
     exec_run_handler(x);

@@ -32,6 +32,7 @@ struct exec {
     bool pushed;  /* what it answers are pushes, as those of SUBSCRIBE: CLIENT REPLY holds none of them back */
     bool unknown; /* set by leaving: something is in the log that cannot be answered for */
     bool error_counted; /* a script answers the error of one of its commands, which errorstats has already */
+    bool ran_non_pop;   /* one of the commands so far lacks CMD_POP */
     enum exec_outcome outcome;
     size_t error_at; /* exec_each_partition: where its error begins */
     uint32_t slot;   /* in a cluster: of its keys */

@@ -368,6 +368,8 @@ static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len)
         tracking_note_eviction(s);
     if (GM_UNLIKELY(w->hold != NULL))
         hold_arm(w);
+    if (GM_UNLIKELY(hold_exempts(w->front, s->last_command)))
+        conn_flush(c); /* before a follower fetches the pop */
     if (GM_UNLIKELY(__atomic_load_n(&w->front->limits.output_was_set, __ATOMIC_RELAXED)))
         session_check_output(s);
     return n;
