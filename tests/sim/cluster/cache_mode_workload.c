@@ -141,7 +141,7 @@ static void restart_the_others_and_stall(struct machine *survivor)
             machine_start(&world.machine[i]);
     world_sleep_ms(sched_below(1 + sched_below(1500)));
     machine_pause(survivor, true);
-    world_sleep_ms(3000 + sched_below(5000));
+    world_sleep_ms(3000 + sched_below(1500)); /* less than cluster.replace_after */
     machine_pause(survivor, false);
     faults_await_whole(RECOVERY_MS, "after two cache nodes restarted");
 }
