@@ -18,7 +18,6 @@ class Entry:
     source: str
     pins: str  # the folder of compat-tests that pins the packages
     jobs: bool = False  # has a producer and a worker
-    plain_pop: bool = False  # the library can only fetch with BRPOP, so a lost reply loses a job
     worker_exits: bool = False  # the library relies on a process supervisor after a connection error
 
     @property
@@ -37,9 +36,9 @@ CATALOG = {
     "lettuce": Entry("LettuceClient.java", "cross/redis_failover"),
     "rueidis": Entry("rueidis_client.go", "resp/sentinel"),
     "redisson": Entry("RedissonApp.java", "resp/sentinel"),
-    "celery": Entry("celery_app.py", "apps/celery", jobs=True, plain_pop=True),
+    "celery": Entry("celery_app.py", "apps/celery", jobs=True),
     "rq": Entry("rq_app.py", "apps/rq", jobs=True, worker_exits=True),
-    "sidekiq": Entry("sidekiq_app.rb", "apps/sidekiq", jobs=True, plain_pop=True),
+    "sidekiq": Entry("sidekiq_app.rb", "apps/sidekiq", jobs=True),
     "bullmq": Entry("bullmq_app.js", "apps/bullmq", jobs=True),
     "django": Entry("django_app.py", "apps/django"),
 }

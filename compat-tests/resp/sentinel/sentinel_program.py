@@ -27,8 +27,6 @@ RESTART_INTERVAL_S = 1
 class Fault:
     name: str
     outage_ms: int
-    numbers: range  # between the last completion before the fault and the recovery
-    deposed: int  # primaries
 
 
 class Program:
@@ -93,12 +91,11 @@ class Program:
             self.worker = self.spawn_worker()
             self.restarts, self.restarted_at = self.restarts + 1, time.monotonic()
 
-    def record_fault(self, name: str, begin: float, deposed: int) -> None:
+    def record_fault(self, name: str, begin: float) -> None:
         completed = self.completed()
         times = [begin, *sorted(at for at in completed.values() if at > begin), time.monotonic()]
         outage = max(b - a for a, b in itertools.pairwise(times))
-        first = max((n for n, at in completed.items() if at <= begin), default=-1) + 1
-        self.faults.append(Fault(name, round(outage * 1000), range(first, max(completed, default=0)), deposed))
+        self.faults.append(Fault(name, round(outage * 1000)))
 
     def stop_writing(self) -> None:
         assert self.writer.stdin
@@ -109,16 +106,6 @@ class Program:
         exited = self.writer.poll() is not None and not self.writer_output.is_alive()
         return exited and not (self.entry.jobs and self.missing())
 
-    def lost_pops(self, missing: set[int]) -> set[int]:
-        """Reports the jobs that lost BRPOP replies can explain. A worker has one BRPOP in flight."""
-        explained: set[int] = set()
-        for fault in self.faults:
-            lost = sorted(missing.intersection(fault.numbers))
-            if 0 < len(lost) <= fault.deposed:
-                self.notes.append("%s: LOST jobs %s, within the BRPOP limit of %d" % (fault.name, lost, fault.deposed))
-                explained.update(lost)
-        return explained
-
     def verify(self) -> None:
         with contextlib.suppress(subprocess.TimeoutExpired):
             self.writer.wait(5)  # nothing has waited for a program that failed earlier
@@ -127,8 +114,6 @@ class Program:
             self.failures.append("the writer did not finish (exit status %s)" % self.writer.returncode)
         missing = self.missing()
         self.notes.append("%d acknowledged, %d missing" % (len(self.numbers("acked")), len(missing)))
-        if self.entry.plain_pop:
-            missing -= self.lost_pops(missing)
         if missing:
             verb = "run" if self.entry.jobs else "read back"
             self.failures.append("%d acknowledged but not %s: %s" % (len(missing), verb, sorted(missing)[:10]))
