@@ -36,7 +36,7 @@ CATALOG = {
     "lettuce": Entry("LettuceClient.java", "cross/redis_failover"),
     "rueidis": Entry("rueidis_client.go", "resp/sentinel"),
     "redisson": Entry("RedissonApp.java", "resp/sentinel"),
-    "celery": Entry("celery_app.py", "apps/celery", jobs=True),
+    "celery": Entry("celery_app.py", "apps/celery", jobs=True, worker_exits=True),
     "rq": Entry("rq_app.py", "apps/rq", jobs=True, worker_exits=True),
     "sidekiq": Entry("sidekiq_app.rb", "apps/sidekiq", jobs=True),
     "bullmq": Entry("bullmq_app.js", "apps/bullmq", jobs=True),

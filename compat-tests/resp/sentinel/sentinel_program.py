@@ -78,6 +78,10 @@ class Program:
     def missing(self) -> set[int]:
         return self.numbers("acked").keys() - self.numbers("ran" if self.entry.jobs else "read").keys()
 
+    def is_idle(self) -> bool:
+        """Whether the latest acknowledged job has run."""
+        return not self.entry.jobs or max(self.numbers("acked"), default=-1) not in self.missing()
+
     def supervise(self) -> None:
         if self.failures:
             return
