@@ -51,6 +51,7 @@ struct part_record {
     uint8_t factor;   /* its own replication factor; 0: the cluster's */
     bool mine;        /* this node is a member */
     bool lease_may_run; /* the former leader's, by what the topology says of it */
+    uint64_t deposed_us; /* when this node last saw a leader change that may not have been a handover */
     enum link_role link_role; /* of the cluster */
 };
 /* Member i's bit, or -1. */
@@ -446,6 +447,8 @@ uint64_t replication_now_us(void); /* monotonic */
 
 /* record.c: valid for this turn's view. */
 void record_read(struct repl_shard *r, const struct topology *v, uint32_t index, struct part_record *ret);
+/* Replaces `rec` with the current record, and maintains deposed_us. */
+void record_update(struct repl_shard *r, const struct topology *v, uint32_t index, struct part_record *rec);
 const struct topo_topic *record_topic(struct repl_shard *r, uint64_t id);
 bool record_node_active(struct repl_shard *r, uint32_t node, uint64_t *ret_epoch); /* it may be handed leaderships; the epoch is told of any node that is known */
 bool record_node_full(struct repl_shard *r, uint32_t node);                        /* its disk is */

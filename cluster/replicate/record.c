@@ -60,6 +60,23 @@ void record_read(struct repl_shard *r, const struct topology *v, uint32_t index,
     }
 }
 
+/* An unfenced node loses leadership only through its own handover (invariant 15). A skipped epoch may have had any
+ * leader. */
+static bool may_be_deposed(const struct topology *v, const struct part_record *before, int32_t epoch)
+{
+    const struct topo_node *leader = topo_node_find(v, before->leader);
+
+    return leader == NULL || !topo_node_alive(leader) || (epoch != before->epoch && epoch != before->epoch + 1);
+}
+
+void record_update(struct repl_shard *r, const struct topology *v, uint32_t index, struct part_record *rec)
+{
+    struct part_record before = *rec;
+
+    record_read(r, v, index, rec);
+    rec->deposed_us = may_be_deposed(v, &before, rec->epoch) ? replication_now_us() : before.deposed_us;
+}
+
 bool record_node_active(struct repl_shard *r, uint32_t node, uint64_t *ret_epoch)
 {
     const struct topo_node *n = topo_node_find(topology_view(r->o.topology), node);

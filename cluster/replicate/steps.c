@@ -186,7 +186,7 @@ void step_plan(struct rpart *part)
         follow_min_insync(part, topo_partition_min_insync(v, tp));
         return;
     }
-    record_read(part->r, v, part->index, &part->rec);
+    record_update(part->r, v, part->index, &part->rec);
     part->seen = tp->version;
     part->took_part |= has_joined(part) || leader_has_answered(part);
     repair_mask(part);
@@ -298,7 +298,7 @@ static int open_leader(struct rpart *part)
 
 static uint64_t former_lease_end(const struct rpart *part)
 {
-    uint64_t end_us = replication_now_us() + ALOAD(&part->r->lease_us);
+    uint64_t end_us = part->target.deposed_us + ALOAD(&part->r->lease_us);
 
     return part->target.lease_may_run ? MAX_OF(end_us, ALOADX(&part->r->longer_until_us)) : 0;
 }

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/reassignment_settings.h"
+#include "partition/former_lease.h"
 #include "random.h"
 #include "sim.h"
 
@@ -509,6 +510,30 @@ Test(replicate, a_successor_commits_nothing_while_the_old_lease_may_run)
 Test(replicate, a_lease_that_was_longer_is_waited_for)
 {
     succeed_within_a_lease(1);
+}
+
+Test(replicate, a_handover_neither_restarts_nor_drops_the_wait_for_a_fenced_leader)
+{
+    uint32_t old, first, second;
+    uint64_t fenced_us, end_us;
+    int64_t end;
+
+    sim_init(&s, 3, 1);
+    sim_begin(&s, 3);
+    old = leader_of("k");
+    sim_stop(&s, old);
+    fenced_us = clock_mono_us();
+    sim_fence(&s, old, true);
+    first = leader_of("k");
+    second = 1 + 2 + 3 - old - first;
+    cr_assert_eq(set("k", "v", &end), 0);
+    cr_assert(SIM_WAIT(log_hw(main_log(first, 0)) >= end));
+    end_us = partition_former_lease_end(sim_partition(&s, second, 0));
+    cr_assert_geq(end_us, fenced_us + 240000); /* 1.2 leases */
+    replication_hand_over(s.node[first].r, 0, second);
+    cr_assert(SIM_WAIT(partition_role(sim_partition(&s, second, 0)) == PARTITION_LEADER));
+    cr_assert_eq(partition_former_lease_end(sim_partition(&s, second, 0)), end_us);
+    sim_end(&s);
 }
 
 Test(replicate, a_handover_moves_the_leadership_and_loses_nothing)
