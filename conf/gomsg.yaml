@@ -83,6 +83,9 @@ resp:
   # all keys, as Redis with Sentinel) or auto (the mode of the existing data; cluster for new data).
   # Reloadable, the same on all nodes
   # mode: auto
+  # Adapt CLUSTER NODES for Redisson, so that it keeps its sharded subscriptions when leaders
+  # change; auto: yes (for upgraded clusters, see docs/operate/upgrade.md)
+  redisson_workarounds: auto
   # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
   # Listen addresses on which connections are relayed to the primary; empty: disabled

@@ -113,6 +113,7 @@ struct session {
     bool sentinel_port;    /* it connected to a Sentinel listener (primary/sentinel.h) */
     bool reply_off, reply_skip;
     bool follows_redirects; /* CLIENT CAPA redirect */
+    bool pinged;            /* it has sent PING (redisson.c) */
     bool got_readonly; /* a write was answered with READONLY */
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
@@ -226,6 +227,8 @@ struct resp_front {
     bool over_memory;                  /* atomic; maxmemory_enforce */
     bool evicts;                       /* the same: a limit and a policy are set */
     struct maxmemory_context memory_context; /* atomics */
+    uint32_t alias_generation;         /* atomic; redisson.c; 0: not yet known */
+    uint64_t stagger_until_us;         /* atomic; redisson.c */
     bool debug_in_scripts;             /* atomic; DEBUG SET-DISABLE-DENY-SCRIPTS */
     uint64_t memory_peak;              /* atomic */
     uint64_t memory_start;             /* used when the front was made */
