@@ -119,6 +119,17 @@ bool cluster_retry_later(struct exec *x)
     return true;
 }
 
+bool cluster_delay(struct exec *x, uint32_t ms)
+{
+    const struct cluster_retry *r = x->s->retry;
+    uint64_t waited_us = r == NULL || r->since_us == 0 ? 0 : worker_now_us(x->w->worker) - r->since_us;
+
+    if (waited_us < ms * 1000ull && cluster_retry_later(x))
+        return true;
+    cluster_retry_end(x->s);
+    return false;
+}
+
 void cluster_retry_end(struct session *s)
 {
     if (s->retry == NULL)

@@ -56,6 +56,8 @@ bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too);
 
 /* The command is run again in a moment; false: it has waited long enough. Nothing of it was done yet. */
 bool cluster_retry_later(struct exec *x);
+/* Parks the command until `ms` after its first try. False: that time has passed. */
+bool cluster_delay(struct exec *x, uint32_t ms);
 /* Waits until the writes that preceded the command in a partition led here are synced. True: the command
  * is parked or an error was written. */
 bool cluster_await_commit(struct exec *x, uint32_t partition);

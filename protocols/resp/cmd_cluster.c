@@ -12,6 +12,7 @@
 #include "cluster/topology/slot_map.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/redisson.h"
 
 static bool is_on(struct exec *x)
 {
@@ -194,6 +195,15 @@ static void slots_entry(struct exec *x, const struct topology *v, const struct r
         slots_node(x, v, replicas[i]);
 }
 
+/* With useReplicas, node-redis closes its connection to a master that is also listed as a replica. Without
+ * replicas it reads from the leaders. Frameworks append their own name to the library name. */
+static bool accepts_mixed_roles(const struct session *s)
+{
+    static const char name[] = "node-redis";
+
+    return s->lib_name == NULL || strncmp(s->lib_name, name, sizeof(name) - 1) != 0;
+}
+
 /* Some clients (redis-py) take for a node's only role the one they read first, and here a node leads some ranges
  * and copies others. So each leader's first range begins with a slot named alone, and these come before all
  * entries that name replicas. */
@@ -223,7 +233,7 @@ void cmd_cluster_slots(struct exec *x)
                 slots_entry(x, v, &r, r.first, r.first, false);
                 count++;
             } else if (pass == 1 && (!first || r.last > r.first)) {
-                slots_entry(x, v, &r, first ? r.first + 1 : r.first, r.last, true);
+                slots_entry(x, v, &r, first ? r.first + 1 : r.first, r.last, accepts_mixed_roles(x->s));
                 count++;
             }
         }
@@ -343,30 +353,31 @@ static int32_t epoch_of(const struct topology *v, uint32_t node)
     return epoch;
 }
 
-static void node_slots(const struct topology *v, uint32_t node, struct buf *b)
+static void node_slots(const struct session *s, const struct topology *v, uint32_t node, struct buf *b)
 {
-    struct range r;
     uint32_t first = 0, last = 0;
     bool open = false;
 
-    for (uint32_t at = 0; next_range(v, &at, &r);) {
-        if (r.p->leader != node)
+    for (uint32_t at = 0; at < SLOT_COUNT; at = topo_slot_run_end(v, at)) {
+        const struct topo_partition *p = topo_partition_at(v, topo_slot_owner(v, at));
+
+        if (p == NULL || redisson_listed_leader(s, v, p) != node)
             continue;
-        if (open && r.first == last + 1) {
-            last = r.last;
+        if (open && at == last + 1) {
+            last = topo_slot_run_end(v, at) - 1;
             continue;
         }
         if (open)
             buf_printf(b, first == last ? " %u" : " %u-%u", first, last);
-        first = r.first;
-        last = r.last;
+        first = at;
+        last = topo_slot_run_end(v, at) - 1;
         open = true;
     }
     if (open)
         buf_printf(b, first == last ? " %u" : " %u-%u", first, last);
 }
 
-/* "id ip:port@cport flags master ping pong epoch link slots", as Redis' clusterGenNodeDescription. */
+/* "id ip:port@cport[,hostname] flags master ping pong epoch link slots", as Redis' clusterGenNodeDescription. */
 static void node_line(struct exec *x, const struct topology *v, const struct topo_node *n, uint32_t master, struct buf *b)
 {
     char host[256] = "?", id[NODE_ID_LEN + 1], master_id[NODE_ID_LEN + 1] = "-";
@@ -377,11 +388,13 @@ static void node_line(struct exec *x, const struct topology *v, const struct top
     redis_id(v, n->id, false, id);
     if (master != 0)
         redis_id(v, master, false, master_id);
-    buf_printf(b, "%s %s:%u@%u %s%s%s %s 0 0 %d %s", id, host, port, n->endpoints[TOPO_BUS].port,
+    buf_printf(b, "%s %s:%u@%u", id, host, port, n->endpoints[TOPO_BUS].port);
+    redisson_append_alias(x->s, v, n->id, host, b);
+    buf_printf(b, " %s%s%s %s 0 0 %d %s",
                myself ? "myself," : "", master != 0 ? "slave" : "master", is_up(n) || myself ? "" : ",fail", master_id,
                epoch_of(v, n->id), is_up(n) || myself ? "connected" : "disconnected");
     if (master == 0)
-        node_slots(v, n->id, b);
+        node_slots(x->s, v, n->id, b);
 }
 
 void cmd_cluster_nodes(struct exec *x)

@@ -8,6 +8,7 @@
 #include "protocols/resp/modules/modules.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/redisson.h"
 #include "protocols/resp/admin/monitor.h"
 #include "protocols/resp/pubsub.h"
 #include "protocols/resp/client_tracking.h"
@@ -22,6 +23,9 @@ void cmd_ping(struct exec *x)
         reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", x->cmd->name);
         return;
     }
+    if (!x->s->pinged && redisson_delay_first_ping(x))
+        return;
+    x->s->pinged = true;
     /* RESP2 subscribers only understand messages. */
     if (session_is_subscribed(x->s) && x->s->proto == 2) {
         reply_array(&x->r, 2);

@@ -8,6 +8,7 @@ libresp_a_SOURCES = \
 	%D%/acl/acl_rules.h \
 	%D%/admin.h \
 	%D%/arguments.c \
+	%D%/redisson.c %D%/redisson.h \
 	%D%/moved_slots.c %D%/moved_slots.h %D%/mode_change.c \
 	%D%/mode_change.h \
 	%D%/large_command_offload.c \

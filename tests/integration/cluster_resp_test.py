@@ -138,6 +138,57 @@ def links_are_listed_both_ways():
         eventually(lambda: not any(x[b"node"] == ids[3] for x in c.call("CLUSTER", "LINKS")))
 
 
+def listed_nodes(c):
+    """CLUSTER NODES as {host: (hostname field, slot ranges)}."""
+    rows = [line.split() for line in c.call("CLUSTER", "NODES").decode().splitlines()]
+    return {r[1].split(":")[0]: (r[1].partition(",")[2], r[8:]) for r in rows}
+
+
+def like_redisson(node):
+    c = node.resp()
+    c.call("PING")
+    return c
+
+
+@test
+def the_slot_map_is_adapted_only_for_the_libraries_that_need_it():
+    with formed() as cluster:
+        node = cluster.nodes[1]
+        c = like_redisson(node)
+        assert socket.inet_aton(listed_nodes(c)[node.host][0]) == socket.inet_aton(node.host)
+        c.call("CLIENT", "SETINFO", "LIB-NAME", "Lettuce")
+        for other in (c, node.resp()):
+            assert not any(alias for alias, _ in listed_nodes(other).values())
+        eventually(lambda: any(entry[3:] for entry in c.call("CLUSTER", "SLOTS")))
+        c.call("CLIENT", "SETINFO", "LIB-NAME", "node-redis(app)")
+        assert not any(entry[3:] for entry in c.call("CLUSTER", "SLOTS"))
+
+
+@test("slow")
+def the_redisson_workarounds_can_be_disabled():
+    with formed(resp_redisson_workarounds="no") as cluster:
+        assert not any(alias for alias, _ in listed_nodes(like_redisson(cluster.nodes[1])).values())
+
+
+@test("slow", "faults")
+def redisson_sees_a_new_address_for_a_node_that_gains_slots():
+    with formed() as cluster:
+        c, plain, victim = like_redisson(cluster.nodes[1]), cluster.nodes[1].resp(), cluster.nodes[2]
+        host, before = victim.host, listed_nodes(c)
+        survivors = before.keys() - {host}
+        victim.kill()
+        eventually(lambda: not listed_nodes(c)[host][1])
+        failed = listed_nodes(c)
+        assert all(failed[h][0] != before[h][0] for h in survivors), (before, failed)
+        eventually(lambda: listed_nodes(like_redisson(cluster.nodes[3])) == failed)
+        victim.start()
+        eventually(lambda: listed_nodes(c)[host][1] == before[host][1])
+        announced = listed_nodes(c)
+        assert all(announced[h][0] == failed[h][0] for h in survivors), (failed, announced)
+        eventually(lambda: listed_nodes(plain)[host][1] == before[host][1])
+        assert listed_nodes(c) == announced
+
+
 @test
 def what_the_controller_does_is_refused_with_a_hint():
     with formed() as cluster:
