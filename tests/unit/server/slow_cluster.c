@@ -231,6 +231,11 @@ void resp_front_role_changed(struct resp_front *f, uint32_t partition)
     (void)f, (void)partition;
 }
 
+void resp_front_recheck_clients(struct resp_front *f, uint32_t partition)
+{
+    (void)f, (void)partition;
+}
+
 void resp_front_leave_mode(struct resp_front *f)
 {
     (void)f;
