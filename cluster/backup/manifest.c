@@ -86,6 +86,21 @@ uint64_t manifest_bytes(const struct manifest *m)
     return bytes;
 }
 
+void manifest_copy_log(struct manifest *m, const struct manifest *from, const struct backup_log *l)
+{
+    manifest_add_log(m, l);
+    manifest_add_senders(m, manifest_senders(from, l));
+    for (size_t i = 0; i < l->count; i++)
+        manifest_add_piece(m, &from->pieces[l->first + i]);
+}
+
+void manifest_merge(struct manifest *m, const struct manifest *from)
+{
+    for (size_t i = 0; i < from->log_count; i++)
+        manifest_copy_log(m, from, &from->logs[i]);
+    manifest_sort(m);
+}
+
 bool manifest_is_complete(const struct manifest *m)
 {
     size_t mains = 0;

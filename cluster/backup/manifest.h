@@ -66,6 +66,9 @@ void manifest_add_log(struct manifest *m, const struct backup_log *l);
 void manifest_add_senders(struct manifest *m, struct slice senders);
 struct slice manifest_senders(const struct manifest *m, const struct backup_log *l);
 void manifest_add_piece(struct manifest *m, const struct backup_piece *p);
+/* Adds a log of `from` with its senders and pieces. */
+void manifest_copy_log(struct manifest *m, const struct manifest *from, const struct backup_log *l);
+void manifest_merge(struct manifest *m, const struct manifest *from); /* copies all its logs, and sorts */
 void manifest_sort(struct manifest *m);
 const struct backup_log *manifest_find(const struct manifest *m, enum log_kind kind, uint64_t id);
 uint64_t manifest_bytes(const struct manifest *m); /* of all pieces */

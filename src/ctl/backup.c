@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "cluster/backup/offline_topics.h"
 #include "cluster/backup/restore.h"
 #include "cluster/backup/protocol.h"
 #include "config/size.h"
@@ -84,6 +85,39 @@ static void put_id(json_t *report, const char *name, const uint8_t id[16])
     json_object_set_new(report, name, json_string(text));
 }
 
+struct offline_report {
+    const struct manifest *manifest;
+    json_t *topics;
+};
+
+static void report_offline_log(const struct offline_log *l, void *arg)
+{
+    const struct offline_report *r = arg;
+    const struct backup_log *kept = manifest_find(r->manifest, LOG_TOPIC, l->id);
+    json_t *name = json_stringn((const char *)l->topic.data, l->topic.len);
+
+    fprintf(stderr, "gomsgctl: partition %u of topic %.*s was offline; the backup has ", l->index,
+            (int)l->topic.len, (const char *)l->topic.data);
+    if (kept != NULL)
+        fprintf(stderr, "only its records before offset %lld, from an earlier backup\n",
+                (long long)kept->end);
+    else
+        fprintf(stderr, "none of its records\n");
+    if (!json_equal(name, json_array_get(r->topics, json_array_size(r->topics) - 1)))
+        json_array_append(r->topics, name);
+    json_decref(name);
+}
+
+static void report_offline_topics(const struct manifest *m, json_t *report)
+{
+    struct offline_report r = {m, json_array()};
+
+    manifest_each_offline_log(m, report_offline_log, &r);
+    if (json_array_size(r.topics) != 0)
+        json_object_set(report, "offline_topics", r.topics);
+    json_decref(r.topics);
+}
+
 static json_t *report_of(const struct manifest *m, const struct backup_contents *contents)
 {
     json_t *report = json_object();
@@ -100,6 +134,7 @@ static json_t *report_of(const struct manifest *m, const struct backup_contents 
     }
     put_number(report, "pieces", m->piece_count);
     put_number(report, "total_bytes", manifest_bytes(m));
+    report_offline_topics(m, report);
     return report;
 }
 
@@ -322,6 +357,47 @@ static int run_rounds(struct backup *b)
     }
 }
 
+/* ---- offline topics ---- */
+
+struct kept_logs {
+    struct backup *backup;
+    struct manifest last, kept;
+};
+
+static void keep_offline_log(const struct offline_log *offline, void *arg)
+{
+    struct kept_logs *k = arg;
+    struct backup *b = k->backup;
+    const struct backup_log *l = manifest_find(&k->last, LOG_TOPIC, offline->id);
+
+    if (l == NULL || manifest_find(&b->point, LOG_TOPIC, offline->id) != NULL)
+        return;
+    for (size_t i = 0; i < l->count; i++) {
+        buf_clear(&b->why);
+        if (folder_read(b->folder, &k->last, l, &k->last.pieces[l->first + i], keepalive, b, &b->why) != 0) {
+            fprintf(stderr, "gomsgctl: %.*s\n", (int)b->why.len, (const char *)b->why.data);
+            return;
+        }
+    }
+    manifest_copy_log(&k->kept, &k->last, l);
+    k->kept.logs[k->kept.log_count - 1].partition = offline->partition;
+}
+
+/* The previous backup may be the only copy that is left of them. */
+static void keep_offline_logs(struct backup *b)
+{
+    struct kept_logs k = {.backup = b};
+
+    if (folder_load(b->folder, &b->why, &k.last) == 0)
+        manifest_each_offline_log(&b->point, keep_offline_log, &k);
+    manifest_merge(&b->point, &k.kept);
+    manifest_fini(&k.kept);
+    manifest_fini(&k.last);
+    buf_clear(&b->why);
+}
+
+/* ---- the command ---- */
+
 /* Unlike in other subcommands, a number without a unit is in MiB per second. */
 static bool read_rate(const char *text, double *ret_mib)
 {
@@ -382,6 +458,8 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
     err = folder_open(b.dir, true, &b.why, &b.folder);
     if (err == 0)
         err = run_rounds(&b);
+    if (err == 0)
+        keep_offline_logs(&b);
     backup_nodes_free(b.nodes);
     if (err == 0)
         err = folder_commit(b.folder, &b.point, &b.why);

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/backup/offline_topics.h"
 #include "cluster/backup/protocol.h"
 #include "ctl/client/admin_client.h"
 
@@ -299,10 +300,7 @@ static void add_share(struct backup_nodes *n, unsigned from, const struct manife
         const struct backup_log *l = &share->logs[i];
 
         n->leader_of[l->partition] = from;
-        manifest_add_log(all, l);
-        manifest_add_senders(all, manifest_senders(share, l));
-        for (size_t k = 0; k < l->count; k++)
-            manifest_add_piece(all, &share->pieces[l->first + k]);
+        manifest_copy_log(all, share, l);
     }
 }
 
@@ -334,9 +332,11 @@ static int merge_manifests(struct backup_nodes *n, struct buf *why, struct manif
         manifest_fini(&share);
     }
     manifest_sort(all);
+    if (err == 0 && !manifest_is_complete(all))
+        manifest_add_offline_partitions(all);
     if (err != 0 || manifest_is_complete(all))
         return err;
-    buf_put_str(why, "not every partition has a leader; see gomsgctl cluster health");
+    buf_put_str(why, "not every partition has a leader; see gomsgctl why writes");
     return ERR_NO_LEADER;
 }
 
