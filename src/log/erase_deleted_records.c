@@ -4,6 +4,7 @@
  * below the start. A batch that contains the start keeps its header, so that producer sequences and the ids
  * of Redis stream entries do not change. */
 #include "log/compaction_private.h"
+#include "log/retention_hold.h"
 
 static int remove_leading_records(struct pass *p, const struct batch_header *h, struct slice records,
                                   struct filter_result *ret)
@@ -106,6 +107,7 @@ int log_erase_deleted(struct log *l, const struct log_clean_rules *rules, struct
     if (err != 0 || log_suspect(l) || log_failed(l) != 0)
         return err;
     pass_begin(&p);
+    p.start = MIN_OF(p.start, log_held_from(l));
     if (p.seg_count != 0 && !(p.cuts & 1)) {
         struct cleaning *c = cleaning_of(&p);
 

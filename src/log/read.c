@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "log/pager.h"
 #include "log/private.h"
+#include "log/retention_hold.h"
 
 #define WARM_TAIL (8u << 20) /* the last bytes of a log are taken to be in the page cache (P16) */
 #define PROBE_STEP (64u * 1024)
@@ -329,7 +330,7 @@ static int try_read(struct log *l, int64_t offset, struct log_place hint, int64_
 
     *ret = (struct log_span){.fd = -1, .base = offset, .next = offset};
     log_end_now = ALOAD(&l->end);
-    if (offset < ALOAD(&l->start) || offset > log_end_now)
+    if (offset > log_end_now)
         return ERR_OFFSET_RANGE;
     end = MIN_OF(end, log_end_now);
     if (offset >= end)
@@ -385,13 +386,12 @@ static int read_at(struct log *l, int64_t offset, struct log_place hint, int64_t
     uint32_t cuts;
     int err = log_touch(l);
 
-    if (err == ERR_CORRUPT) {
-        *ret = (struct log_span){.fd = -1, .base = offset, .next = offset};
+    *ret = (struct log_span){.fd = -1, .base = offset, .next = offset};
+    if (err == ERR_CORRUPT)
         return err;
-    }
     do {
         cuts = ALOAD(&l->cuts);
-        err = try_read(l, offset, hint, end, max_bytes, strict, on_cold, ret);
+        err = offset < ALOAD(&l->start) ? ERR_OFFSET_RANGE : try_read(l, offset, hint, end, max_bytes, strict, on_cold, ret);
     } while (err == ERR_CORRUPT && log_was_cut_since(l, cuts));
     if (err == 0 && ret->len != 0 && hint.segment < 0)
         note_left_off(l, ret, cuts);
@@ -418,6 +418,17 @@ int log_read_cached(struct log *l, int64_t offset, int64_t end, size_t max_bytes
 int log_read(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool strict, struct log_span *ret)
 {
     return log_read_at(l, offset, LOG_NOWHERE, end, max_bytes, strict, ret);
+}
+
+int log_read_trimmed(struct log *l, int64_t offset, int64_t end, size_t max_bytes, bool wait, struct log_span *ret)
+{
+    int err = try_read(l, offset, LOG_NOWHERE, end, max_bytes, false, wait ? COLD_WAIT : COLD_STOP, ret);
+
+    if (err == 0 && (ret->len == 0 || ret->base > offset)) {
+        log_span_release(ret);
+        return ERR_OFFSET_RANGE;
+    }
+    return err == ERR_CORRUPT ? ERR_OFFSET_RANGE : err; /* the log does not need these bytes */
 }
 
 void log_span_release(struct log_span *span)

@@ -14,6 +14,7 @@
 #include "log/effect.h"
 #include "log/delete_replica.h"
 #include "log/private.h"
+#include "log/retention_hold.h"
 
 #define ROLL_EMPTY (1u << 20) /* a log emptied by log_advance_start keeps at most this much of dead active segment */
 
@@ -107,11 +108,25 @@ int log_seal(struct log *l)
     return err;
 }
 
+/* Of the sealed segments between the hold and the start. Under log_list_lock. */
+static uint64_t held_bytes(const struct log *l, int64_t held_from)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i + 1 < l->seg_count && seg_at(l, i)->next <= ALOAD(&l->start); i++)
+        bytes += seg_at(l, i)->next > held_from ? seg_at(l, i)->bytes : 0;
+    return bytes;
+}
+
 /* One that the cleaner is replacing is dropped by the cleaner. */
 void log_drop_passed(struct log *l)
 {
+    int64_t held_from = l->kind == LOG_TOPIC ? log_held_from(l) : INT64_MAX;
+
     log_list_lock(l);
-    while (l->seg_count > 1 && (seg_at(l, 0)->flags & (SEG_SEALED | SEG_GOING)) == SEG_SEALED && seg_at(l, 0)->next <= ALOAD(&l->start))
+    if (held_bytes(l, held_from) > LOG_HELD_BYTES_MAX)
+        held_from = INT64_MAX;
+    while (l->seg_count > 1 && (seg_at(l, 0)->flags & (SEG_SEALED | SEG_GOING)) == SEG_SEALED && seg_at(l, 0)->next <= MIN_OF(held_from, ALOAD(&l->start)))
         drop(l, 0);
     log_list_unlock(l);
 }

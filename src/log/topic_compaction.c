@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "log/compaction_private.h"
+#include "log/retention_hold.h"
 
 #define MERGE_MAX 256 /* segments at once */
 #define DIRTY_MAX 64  /* this many dirty segments trigger a pass, however small */
@@ -118,6 +119,7 @@ void pass_begin(struct pass *p)
     p->cuts = ALOAD(&l->cuts);
     p->start = ALOAD(&l->start);
     p->committed = p->rules->follower || log_replicated(l) ? log_hw_stored(l) : ALOAD(&l->end);
+    p->committed = MIN_OF(p->committed, log_held_from(l));
     mutex_lock(log_stripe(l));
     p->seg_count = l->seg_count;
     p->segs = mem_calloc(p->seg_count + 1, sizeof(*p->segs));
