@@ -8,7 +8,8 @@
  *
  * The administrator's word may elect a damaged copy, since only main logs are compared and no copy may be sound. That one then repairs too, and leads with its other logs and what it pulls (pull.c).
  *
- * A partition with one replica has nobody to fetch from: it stays refused. */
+ * A partition with one replica has nobody to fetch from: it stays refused, unless it is a standby's, which fetches from the source. */
+#include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -20,6 +21,7 @@
 #define AGAIN_US 1000000
 #define REFUSED_AGAIN_US 10000000
 #define SUSPECT_AGAIN_US 2000000
+#define RECENT_POINT_MS 10000
 
 enum stage { FOUND, TELLING, PROPOSING, WAITING, REPAIRING };
 
@@ -34,6 +36,7 @@ struct repair {
     int32_t word_epoch; /* only an administrator elects in this epoch, since no set counted any copy before it; 0: none */
     struct rlog **logs; /* owned: the damaged ones but the main log, while REPAIRING */
     unsigned count;
+    bool from_source;   /* a standby's only replica, which has nobody to tell or to wait for */
     bool memory;        /* the main log, and what is built from it */
 };
 
@@ -45,11 +48,16 @@ static bool memory_is_damaged(const struct rpart *part)
            (part->main != NULL && part->main->log != NULL && log_failed(part->main->log) == ERR_CORRUPT);
 }
 
+static bool is_only_replica(const struct part_record *rec, int me)
+{
+    return rec->count - (uint32_t)__builtin_popcount(rec->adding) < 2 && !(rec->adding >> me & 1);
+}
+
 bool repair_is_due(const struct rpart *part, const struct part_record *rec)
 {
     int me = record_member(rec, part->r->node_id);
 
-    if (!rec->placed || me < 0 || (rec->count - (uint32_t)__builtin_popcount(rec->adding) < 2 && !(rec->adding >> me & 1)))
+    if (!rec->placed || me < 0 || (is_only_replica(rec, me) && rec->link_role <= LINK_DEMOTED))
         return false;
     if (memory_is_damaged(part))
         return true;
@@ -79,6 +87,7 @@ void repair_look(struct rpart *part)
     p = mem_zalloc(sizeof(*p));
     p->r = r;
     p->part = part;
+    p->from_source = is_only_replica(&part->rec, record_member(&part->rec, r->node_id));
     list_push_back(&r->repairs, &p->node);
     part->repair = p;
     ASTORE(&part->damaged, true);
@@ -261,6 +270,14 @@ static struct rlog *suspect_log(const struct rpart *part)
     return NULL;
 }
 
+static bool follows_source(const struct rpart *part)
+{
+    struct cluster_link link;
+
+    topo_cluster_link(topology_view(part->r->o.topology), &link);
+    return link.role == LINK_STANDBY && clock_wall_ms() - link.point_ms < RECENT_POINT_MS;
+}
+
 /* All but a batch of a suspect log is sound: it is better than nothing, so it is given up only where there is a leader to fetch from. A leader hands over first, to somebody in sync, and is a follower then: nobody waits. */
 void repair_suspects(struct rpart *part, uint64_t now)
 {
@@ -271,10 +288,10 @@ void repair_suspects(struct rpart *part, uint64_t now)
     if (part->repair != NULL || part->handover != NULL || part->working != WORK_NONE || part->step_wanted || r->stopping || me < 0 ||
         (part->role == PARTITION_LEADER && now < part->suspect_not_before_us) || (l = suspect_log(part)) == NULL)
         return;
-    if (part->role == PARTITION_LEADER) {
+    if (part->role == PARTITION_LEADER && !(is_only_replica(&part->rec, me) && follows_source(part))) {
         part->suspect_not_before_us = now + SUSPECT_AGAIN_US;
         handover_to_any(part);
-    } else if (part->role == PARTITION_FOLLOWER && part->leader != 0 && part->leader != r->node_id) {
+    } else if (rpart_follows(part) && part->leader != 0 && part->leader != r->node_id) {
         log_damaged(l->log, "a segment fails its checksum");
         repair_look(part);
     }
@@ -337,7 +354,12 @@ void repair_go_on(struct rpart *part, uint64_t now)
 
     if (p == NULL || part->r->stopping || part->working != WORK_NONE || part->step_wanted || part->role != PARTITION_FOLLOWER || now < p->not_before_us)
         return;
-    if (p->stage == FOUND && f != NULL) {
+    if (p->from_source) {
+        if (p->stage != REPAIRING && collect(p)) {
+            p->stage = WAITING;
+            put_aside(p);
+        }
+    } else if (p->stage == FOUND && f != NULL) {
         p->stage = TELLING;
         fetcher_resubscribe(part);
     } else if (p->stage == FOUND || (p->stage == TELLING && (f == NULL || leader_has_answered(part)))) {
