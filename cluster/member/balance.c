@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "cluster/member/balance_layout.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/reassignment_settings.h"
@@ -54,7 +55,8 @@ static bool is_pending(const struct topology *v, const struct topo_partition *p,
             return false;
     }
     return target->count != 0 &&
-           target->count == (p->factor != 0 ? topo_effective_factor(v, p->factor) : cluster_factor) &&
+           target->count ==
+               (topo_partition_factor(v, p) != 0 ? topo_effective_factor(v, p->factor) : cluster_factor) &&
            p->leader != 0 && !p->chosen &&
            !topo_reassignment_is_met(&(struct topo_reassignment){.replicas = *target}, p);
 }

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "cluster/member/plan.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/partition.h"
 
 /* A node. `load` and `preferred` count only partitions of the current class. */
@@ -36,7 +37,7 @@ struct work {
 
 static inline unsigned factor_of(const struct work *w, uint32_t index)
 {
-    unsigned own = topo_partition_at(w->v, index)->factor;
+    unsigned own = topo_partition_factor(w->v, topo_partition_at(w->v, index));
 
     return own == 0 ? w->desired : MIN_OF(own, w->hosts);
 }

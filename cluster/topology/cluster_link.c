@@ -3,10 +3,12 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/empty_replicas.h"
 #include "cluster/topology/power_loss.h"
+#include "cluster/topology/reassignment.h"
 
 void cluster_link_encode(const struct cluster_link *l, struct buf *out)
 {
@@ -26,6 +28,11 @@ void cluster_link_encode(const struct cluster_link *l, struct buf *out)
     buf_put_lslice(out, slice_str(l->addresses));
     buf_put_lslice(out, slice_str(l->advertised));
     buf_put_lslice(out, slice_str(l->problem));
+    if (l->history == 0 && !l->drill && !l->starts_over)
+        return;
+    buf_put_be64(out, l->history);
+    buf_put_u8(out, l->drill);
+    buf_put_u8(out, l->starts_over);
 }
 
 static void read_text(struct reader *r, char *to, size_t size)
@@ -61,6 +68,11 @@ bool cluster_link_decode(struct slice in, struct cluster_link *ret)
     read_text(&r, ret->addresses, sizeof(ret->addresses));
     read_text(&r, ret->advertised, sizeof(ret->advertised));
     read_text(&r, ret->problem, sizeof(ret->problem));
+    if (reader_left(&r) != 0) {
+        ret->history = reader_be64(&r);
+        ret->drill = reader_u8(&r) != 0;
+        ret->starts_over = reader_u8(&r) != 0;
+    }
     return !r.bad && ret->role <= LINK_PROMOTING && ret->point_ms >= 0;
 }
 
@@ -74,6 +86,13 @@ char *cluster_link_all_addresses(const struct cluster_link *l)
     bool both = l->addresses[0] != '\0' && l->advertised[0] != '\0';
 
     return mem_printf("%s%s%s", l->addresses, both ? "," : "", l->advertised);
+}
+
+unsigned topo_partition_factor(const struct topology *v, const struct topo_partition *p)
+{
+    if (p->factor == 0 || v->link_role <= LINK_DEMOTED || v->formed_level < STANDBY_FACTOR_LEVEL)
+        return p->factor;
+    return p->factor < topo_effective_factor(v, v->replication_factor) ? 0 : p->factor;
 }
 
 bool topo_setting_is_local(struct slice name)

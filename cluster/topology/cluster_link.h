@@ -3,6 +3,7 @@
  *   "link"                 struct cluster_link; see cluster_link_encode
  *   "link.end.<log>"       a log's position at the recovery point: struct link_end
  *   "link.address.<node>"  where the other cluster reaches that node
+ *   "link.consumers"       whether a diverged source runs its shovels (src/server/link/hold_consumers.c)
  *   "link.chunk.<n>"       part of a patch that is too large for one Raft entry */
 #ifndef GM_CLUSTER_TOPOLOGY_CLUSTER_LINK_H
 #define GM_CLUSTER_TOPOLOGY_CLUSTER_LINK_H
@@ -12,6 +13,7 @@
 #define LINK_SETTING "link"
 #define LINK_END_SETTING "link.end."
 #define LINK_ADDRESS_SETTING "link.address."
+#define LINK_CONSUMERS_SETTING "link.consumers"
 #define LINK_CHUNK_SETTING "link.chunk."
 
 enum {
@@ -43,9 +45,14 @@ struct cluster_link {
 
     /* The last promotion. The state machine sets the epochs. */
     bool lossless;
-    bool truncates;      /* leaders drop earlier epochs' records beyond the recovery point */
+    bool truncates;      /* leaders drop earlier epochs' records beyond the recovery point, until all have */
     int32_t first_epoch; /* of all partitions */
     int32_t lossy_epoch; /* first_epoch of the last promotion that may have lost writes; 0: none */
+
+    /* From LINK_HISTORY_LEVEL on. */
+    uint64_t history; /* a source raises it for new recovery points; a standby has the last value received */
+    bool drill;       /* the promotion is a test, and the peer is still production */
+    bool starts_over; /* only in an update to LINK_RESETTING: nothing is shared with the source */
 
     char name[LINK_NAME_SIZE];            /* empty: no link */
     char addresses[LINK_ADDRESSES_SIZE];  /* of the peer, comma-separated, as the administrator gave them */
@@ -63,6 +70,10 @@ static inline bool topo_is_standby(const struct topology *v)
 {
     return v->link_role != LINK_SOURCE;
 }
+
+/* A partition's own replication factor in this cluster; 0: the cluster's. A standby ignores a lower one, so that
+ * the loss of a node costs it neither a topic nor the progress of its recovery point. */
+unsigned topo_partition_factor(const struct topology *v, const struct topo_partition *p);
 
 /* Whether a setting describes this cluster's nodes, so that a standby keeps its own. */
 bool topo_setting_is_local(struct slice name);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/placement.h"
 
@@ -67,7 +68,7 @@ bool topo_reassignment_get(const struct topology *v, uint32_t partition, unsigne
 
     if (value.data == NULL)
         return false;
-    if (p != NULL && p->factor != 0)
+    if (p != NULL && topo_partition_factor(v, p) != 0)
         factor = p->factor;
     r = reader_of(value);
     read_nodes(&r, &ret->replicas);

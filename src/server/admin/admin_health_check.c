@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/features.h"
+#include "cluster/topology/cluster_link.h"
 #include "server/admin/admin.h"
 #include "server/status/kafka_groups.h"
 #include "server/status/status.h"
@@ -117,7 +118,8 @@ static bool depends_on_suspect(const struct topology *v, const struct topo_parti
 
         reliable += id != self && topo_is_insync(p, id) && !is_suspect(v, nodes, node);
     }
-    return p->factor != 1 && topo_is_insync(p, self) && reliable < topo_partition_min_insync(v, p);
+    return topo_partition_factor(v, p) != 1 && topo_is_insync(p, self) &&
+           reliable < topo_partition_min_insync(v, p);
 }
 
 static bool is_voter(const struct topology_group *g, uint32_t node)

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/placement.h"
 #include "cluster/topology/reassignment_settings.h"
@@ -183,8 +184,11 @@ json_t *admin_cluster_replace(struct server *s, unsigned argc, const struct slic
     return retire(s, argc, argv, why);
 }
 
-static const char *recovery_hint(const struct topo_partition *p)
+static const char *recovery_hint(const struct topology *v, const struct topo_partition *p)
 {
+    if (v->link_role > LINK_DEMOTED)
+        return "retry after cluster.replace_after, when the standby copies it again; if the source is lost, "
+               "gomsgctl link promote NAME shows what a promotion loses";
     if (p->use == TOPO_USE_FREE)
         return "retry when it has been down for cluster.replace_after";
     return p->factor == 1 ? "delete the topics whose only replica it has" : "see gomsgctl partition recover";
@@ -203,7 +207,7 @@ static bool is_still_needed(const struct topology *v, const struct topo_node *n,
                 why,
                 "partition %u has no leader, and node %u may have its newest copy; start that node, or "
                 "%s",
-                i, n->id, recovery_hint(topo_partition_at(v, i)));
+                i, n->id, recovery_hint(v, topo_partition_at(v, i)));
             return true;
         }
     }

@@ -8,6 +8,7 @@
 #include "base/cgroup.h"
 #include "base/memory_budget.h"
 #include "base/clock.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/policy/parameter.h"
 #include "metrics/metrics.h"
 #include "server/status/status.h"
@@ -162,7 +163,7 @@ json_t *api_critical_partitions(struct server *s)
     for (uint32_t i = 0; i < v->total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(v, i);
 
-        if (p != NULL && p->factor != 1 && topo_is_insync(p, self) &&
+        if (p != NULL && topo_partition_factor(v, p) != 1 && topo_is_insync(p, self) &&
             topo_insync(p).count <= topo_partition_min_insync(v, p))
             json_array_append_new(critical, json_integer(i));
     }
