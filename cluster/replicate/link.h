@@ -7,11 +7,15 @@
 
 /* The numbers are on the wire. Each query covers the partitions that this node leads, unless noted. */
 enum link_query_kind {
-    LINK_MARK_ENDS,  /* notes the end offsets; the partitions must be paused */
-    LINK_LIST_ENDS,  /* `result`: those offsets, as link_end pairs; ready once they are committed */
-    LINK_FETCH_TO,   /* `ends`: what differs from the stored point. `result`: logs that the source deleted */
-    LINK_CHECK_ROLE, /* of all partitions: ready once the local replica has the role */
-    LINK_LIST_DIVERGENT, /* `ends`: the peer's promotion point. `result`: the ranges beyond it */
+    LINK_MARK_ENDS, /* notes the end offsets; the partitions must be paused */
+    LINK_LIST_ENDS, /* `result`: those offsets, as link_end pairs; ready once they are committed */
+    /* `ends`: what differs from the stored point. `result`: logs that the source deleted, or during a promotion
+     * those that are not at the point */
+    LINK_FETCH_TO,
+    LINK_CHECK_ROLE,      /* of all partitions: ready once the local replica has the role */
+    LINK_LIST_DIVERGENT,  /* `ends`: the peer's promotion point. `result`: the ranges beyond it */
+    LINK_CHECK_TRUNCATED, /* of all partitions: ready once a promotion has nothing left to truncate here */
+    LINK_CHECK_CLEARED,   /* no partitions: fails unless the node may run shovels; the server answers it */
 };
 
 enum link_gap {

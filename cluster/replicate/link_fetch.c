@@ -222,6 +222,8 @@ static void on_response(struct bus_call *call, int err, struct slice payload)
     if (err == ERR_INELIGIBLE) {
         k->deleted = true;
         list_remove(&k->node);
+    } else if (err == ERR_MISMATCH) { /* the request for the next point reports it */
+        stop_polling(k, f.point);
     } else if (err != 0) {
         struct slice text = payload.len != 0 ? payload : slice_str(err_text(err));
 
@@ -240,6 +242,7 @@ static void send_if_due(struct link_log *k, uint64_t now)
     struct rlog *l = k->log;
     struct fetch_position position = {.key = l->key};
     struct buf request = {0};
+    struct cluster_link link;
     size_t bytes;
 
     if (k->fetch != NULL || now < k->next_fetch_us || !may_append(l))
@@ -256,6 +259,9 @@ static void send_if_due(struct link_log *k, uint64_t now)
     position.epoch = log_start(l->log) == position.end ? -1 : log_last_epoch(l->log);
     fetch_position_put(&request, &position);
     buf_put_uvarint(&request, bytes);
+    topo_cluster_link(topology_view(l->part->r->o.topology), &link);
+    buf_put_uvarint(&request, link.history);
+    buf_put_u8(&request, position.end != 0 || link.point_ms != 0); /* the first copy begins at the start */
     k->fetch = mem_alloc(sizeof(*k->fetch));
     *k->fetch = (struct link_fetch){
         .call.done = on_response, .owner = k, .from = position.end, .point = k->wanted_point};

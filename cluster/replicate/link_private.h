@@ -18,7 +18,7 @@ struct link_log {
     struct rlog *log;
 
     /* source */
-    int64_t marked_end;
+    int64_t marked_start, marked_end;
     int64_t hold_goal; /* the hold is renewed when the standby gets here */
 
     /* standby */
@@ -70,6 +70,7 @@ int64_t link_commit_limit(const struct rlog *l); /* the high watermark stays at 
 
 /* link_truncate.c */
 void link_list_divergent(struct repl_shard *r, struct link_query *q);
+void link_check_truncated(struct repl_shard *r, struct link_query *q);
 /* Within a role transition, on its background thread. */
 int link_reset_logs(struct rpart *part);
 int link_open_promoted(struct rpart *part);

@@ -31,7 +31,8 @@ struct link_end link_end_of(const struct rlog *l)
 
 uint32_t link_record_bytes(const struct log *log)
 {
-    int64_t start = log_start(log), records = log_end(log) - start;
+    struct log_segment_info first; /* may begin far below the start */
+    int64_t records = log_segments(log, &first, 1) == 0 ? 0 : log_end(log) - first.base;
 
     return records <= 0 ? 0 : (uint32_t)MIN_OF(log_bytes(log) / (uint64_t)records, (uint64_t)INT32_MAX);
 }
@@ -73,6 +74,7 @@ static void run_on_shard(struct worker *w, struct mail *m)
         [LINK_FETCH_TO] = link_fetch_to,
         [LINK_CHECK_ROLE] = check_role,
         [LINK_LIST_DIVERGENT] = link_list_divergent,
+        [LINK_CHECK_TRUNCATED] = link_check_truncated,
     };
     struct link_query *q = CONTAINER_OF(m, struct link_query, mail);
     struct repl_shard *r = q->replication->shards[q->shard++];

@@ -2,11 +2,13 @@
  * as BUS_LINK_LOG. The standby gets only committed records, and no commit waits for it.
  *
  *   request     log key | be32 the standby's node | u8 bus type | the payload of that type (codec.h)
- *   LOG_READ    request: a position | u max bytes      response: a log, as in FETCH | be32 log_purges |
- *               u log_cleaned. ERR_INELIGIBLE: its queue or topic was deleted */
+ *   LOG_READ    request: a position | u max bytes | optional: u the standby's history | u8 wants trimmed records
+ *               response: a log, as in FETCH | be32 log_purges | u log_cleaned
+ *               ERR_INELIGIBLE: its queue or topic was deleted. ERR_MISMATCH: this cluster was rolled back */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
+#include "log/retention_hold.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "partition/cache_mode.h"
@@ -19,7 +21,8 @@ struct link_read {
     struct fetch_position from;
     size_t max_bytes;
     struct log_span span;
-    bool prefetched;
+    uint64_t history;
+    bool wants_trimmed, prefetched;
 };
 
 static void serve_read(struct link_read *read);
@@ -71,13 +74,22 @@ static void prefetched(struct bg_job *job)
     __atomic_sub_fetch(&r->jobs, 1, __ATOMIC_ACQ_REL);
 }
 
+static int find_span(struct link_read *read, struct log *log, int64_t hw)
+{
+    int64_t from = read->from.end;
+
+    if (read->wants_trimmed && from < log_start(log))
+        return log_read_trimmed(log, from, hw, read->max_bytes, read->prefetched, &read->span);
+    return read->prefetched
+               ? log_read(log, from, hw, read->max_bytes, false, &read->span)
+               : log_read_nowait(log, from, LOG_NOWHERE, hw, read->max_bytes, false, &read->span);
+}
+
 /* ERR_PARKED: the range is not cached, and the request is served again after a background read. */
 static int read_batches(struct link_read *read, struct rlog *l, struct fetch_log *a, struct buf *bytes)
 {
     struct log_span *span = &read->span;
-    int err = read->prefetched
-                  ? log_read(l->log, read->from.end, a->hw, read->max_bytes, false, span)
-                  : log_read_nowait(l->log, read->from.end, LOG_NOWHERE, a->hw, read->max_bytes, false, span);
+    int err = find_span(read, l->log, a->hw);
 
     if (err == 0 && span->len > LONG_BYTES) {
         a->status = FETCH_LONG;
@@ -101,6 +113,34 @@ static int read_batches(struct link_read *read, struct rlog *l, struct fetch_log
     return err;
 }
 
+/* The log has no epochs below its start, so the first batch must show that it continues the standby's log and
+ * was not erased. */
+static bool continues_below_start(const struct rlog *l, const struct fetch_position *from,
+                                  const struct buf *batches)
+{
+    struct batch_header h;
+
+    if (batch_header_read(batches->data, batches->len, &h) != 0 || h.base_offset != from->end ||
+        (int64_t)h.record_count != (int64_t)h.last_offset_delta + 1)
+        return false;
+    return from->epoch < 0 || h.leader_epoch == from->epoch ||
+           (h.leader_epoch > from->epoch && from->end == l->epoch_start);
+}
+
+/* ERR_OFFSET_RANGE: nothing here continues the standby's log. */
+static int read_continuation(struct link_read *read, struct rlog *l, struct fetch_log *a, struct buf *bytes)
+{
+    const struct fetch_position from = read->from;
+    int err;
+
+    if (session_agrees(l->log, from.end, from.epoch))
+        return from.end < a->hw ? read_batches(read, l, a, bytes) : 0;
+    if (!read->wants_trimmed || from.end >= log_start(l->log))
+        return ERR_OFFSET_RANGE;
+    err = read_batches(read, l, a, bytes);
+    return err == 0 && !continues_below_start(l, &from, bytes) ? ERR_OFFSET_RANGE : err;
+}
+
 static void put_response(struct rlog *l, struct fetch_log *a, uint32_t purges, struct buf *out)
 {
     struct buf senders = {0};
@@ -120,20 +160,24 @@ static int read_log(struct link_read *read, struct rlog *l, struct buf *out)
     const struct fetch_position from = read->from;
     struct fetch_log a = {
         .key = l->key, .epoch = l->part->epoch, .status = FETCH_POSITION, .start = log_start(l->log)};
-    bool continues = session_agrees(l->log, from.end, from.epoch);
     uint32_t purges = log_purges(l->log);
     struct buf bytes = {0};
-    int err = 0;
+    int err;
 
     CHECK(rpart_leads(l->part) && l->part->link_role <= LINK_DEMOTED);
     a.hw = log_hw(l->log);
     if (l->key.kind == LOG_TOPIC && from.end < log_cleaned(l->log))
         log_defer_purges(l->log);
-    link_hold_log(l, continues ? from.end : a.start, !continues);
-    if (!continues)
+    err = read_continuation(read, l, &a, &bytes);
+    if (err == ERR_OFFSET_RANGE) {
+        err = 0;
+        buf_clear(&bytes);
+        a.start = log_start(l->log);
+        link_hold_log(l, a.start, true);
         session_tell_where(l->log, from.end, from.epoch, &a);
-    else if (from.end < a.hw)
-        err = read_batches(read, l, &a, &bytes);
+    } else {
+        link_hold_log(l, from.end, false);
+    }
     if (err == 0 && log_purges(l->log) != purges)
         err = ERR_AGAIN;
     a.data = buf_slice(&bytes);
@@ -143,6 +187,15 @@ static int read_log(struct link_read *read, struct rlog *l, struct buf *out)
     return err;
 }
 
+/* The standby would drop the records that this cluster has lost. */
+static bool was_rolled_back(const struct link_read *read)
+{
+    struct cluster_link link;
+
+    topo_cluster_link(topology_view(read->r->o.topology), &link);
+    return link.history < read->history;
+}
+
 static void serve_read(struct link_read *read)
 {
     struct buf out = {0};
@@ -150,7 +203,7 @@ static void serve_read(struct link_read *read)
     int err = find_led_log(read->r, &read->from.key, &l);
 
     if (err == 0)
-        err = read_log(read, l, &out);
+        err = was_rolled_back(read) ? ERR_MISMATCH : read_log(read, l, &out);
     if (err == ERR_PARKED)
         return;
     bus_reply(read->r->o.bus, read->req, err, buf_slice(&out));
@@ -165,6 +218,10 @@ static void handle_read(struct repl_shard *r, uint32_t node, struct bus_request 
     int err = fetch_position_get(&in, &read.from);
     uint64_t max_bytes = reader_uvarint(&in);
 
+    if (reader_left(&in) != 0) {
+        read.history = reader_uvarint(&in);
+        read.wants_trimmed = reader_u8(&in) != 0 && read.from.key.kind == LOG_TOPIC;
+    }
     read.max_bytes = (size_t)MIN_OF(max_bytes, (uint64_t)LINK_READ_MAX);
     if (err != 0 || in.bad)
         bus_reply(r->o.bus, req, ERR_MALFORMED, SLICE_NONE);

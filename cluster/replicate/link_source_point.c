@@ -27,7 +27,8 @@ static void mark_end(struct rlog *l)
         link_hold_log(l, 0, true);
     else if (end == l->link->marked_end && log_held_from(l->log) >= end)
         link_hold_log(l, end, true);
-    link_log_of(l)->marked_end = end;
+    l->link->marked_start = log_start(l->log);
+    l->link->marked_end = end;
 }
 
 void link_mark_ends(struct repl_shard *r, struct link_query *q)
@@ -48,7 +49,6 @@ void link_mark_ends(struct repl_shard *r, struct link_query *q)
 static bool list_end(const struct rlog *l, struct link_query *q)
 {
     struct link_end e = link_end_of(l);
-    int64_t start;
 
     if (l->log == NULL || l->link == NULL || log_failed(l->log) == ERR_NOT_FOUND)
         return true;
@@ -58,11 +58,10 @@ static bool list_end(const struct rlog *l, struct link_query *q)
         return false;
     }
     e.epoch = log_epoch_at(l->log, e.end - 1);
-    start = log_start(l->log);
-    if (start >= e.end)
+    if (log_start(l->log) >= e.end)
         e.epoch = -1;
     if (e.kind != LOG_MAIN) /* each replica trims its own main log */
-        e.start = MIN_OF(start, e.end);
+        e.start = MIN_OF(l->link->marked_start, e.end);
     e.record_bytes = link_record_bytes(l->log);
     if (e.end > 0 || e.kind == LOG_MAIN)
         link_end_put(&q->result, &e);

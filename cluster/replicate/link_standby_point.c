@@ -86,13 +86,20 @@ static bool has_reached(struct rlog *l, const struct link_end *e, struct link_qu
     int64_t stored_end = link_commit_limit(l);
     bool can_truncate;
 
-    if (l->busy || rlog_open(l) != 0 || log_failed(l->log) != 0)
+    if (l->busy || rlog_open(l) != 0)
         return false;
-    can_truncate = earliest_state(l) <= e->end;
+    can_truncate = log_failed(l->log) == 0 && earliest_state(l) <= e->end;
     if (q->role != LINK_STANDBY) {
-        q->unreachable |= !can_truncate || !has_records(l, e);
+        bool is_corrupt = l->key.kind != LOG_MAIN && log_suspect(l->log) && l->part->rec.count == 1;
+
+        if (!can_truncate || is_corrupt || !has_records(l, e)) {
+            q->unreachable = true;
+            link_end_put(&q->result, e);
+        }
         return true;
     }
+    if (log_failed(l->log) != 0)
+        return false;
     q->unreachable |= !can_truncate;
     if (stored_end != 0 && earliest_state(l) > stored_end)
         q->gaps |= LINK_GAP_STORED_POINT;

@@ -154,6 +154,11 @@ static bool was_last_written_before(const struct rlog *l, int32_t epoch)
     return is_usable(l) && log_start(l->log) < log_end(l->log) && log_last_epoch(l->log) < epoch;
 }
 
+static bool exceeds_point(const struct rlog *l, const struct link_end *e)
+{
+    return log_end(l->log) > e->end && log_hw_stored(l->log) <= e->end;
+}
+
 static int open_promoted_log(struct rlog *l, const struct cluster_link *link)
 {
     struct link_end e;
@@ -162,7 +167,7 @@ static int open_promoted_log(struct rlog *l, const struct cluster_link *link)
     if (link->truncates && was_last_written_before(l, link->first_epoch)) {
         if (!read_stored_end(l, &e))
             return ERR_AGAIN;
-        if (log_end(l->log) > e.end && log_hw_stored(l->log) <= e.end)
+        if (exceeds_point(l, &e))
             err = work_truncate(l, e.end);
         if (err == 0 && l->key.kind == LOG_TOPIC && e.start > log_start(l->log) && e.start <= log_end(l->log))
             log_advance_start(l->log, e.start);
@@ -192,4 +197,36 @@ int link_open_promoted(struct rpart *part)
     }
     partition_set_promotion_epoch(part->p, link.lossy_epoch); /* aborts open transactions */
     return 0;
+}
+
+/* ---- the end of a promotion ---- */
+
+/* A replica that is in no election set is truncated by its leader before it can join one. */
+static bool is_truncated(const struct rpart *part, const struct topology *v, const struct cluster_link *link)
+{
+    if (part->link_role != LINK_SOURCE || part->step_wanted || part->working == WORK_STEP ||
+        part->retry_step_us != 0 || part->rec.epoch < link->first_epoch || part->rec.leader == 0 ||
+        (part->rec.eligible | part->rec.last_known) != 0)
+        return false;
+    LIST_FOREACH (node, &part->logs) {
+        const struct rlog *l = LIST_ENTRY(node, struct rlog, node);
+        struct link_end e = link_end_of(l);
+
+        (void)topo_link_end(v, &e);
+        if (part->rec.mine &&
+            (l->busy || (was_last_written_before(l, link->first_epoch) && exceeds_point(l, &e))))
+            return false;
+    }
+    return true;
+}
+
+void link_check_truncated(struct repl_shard *r, struct link_query *q)
+{
+    const struct topology *v = topology_view(r->o.topology);
+    struct cluster_link link;
+
+    topo_cluster_link(v, &link);
+    RPART_FOREACH (part, r)
+        if (is_truncated(part, v, &link))
+            buf_put_be32(&q->ready, part->index);
 }

@@ -86,6 +86,7 @@ void topo_from_backup(struct topo_state *s, struct identity *ret)
     place_all(s, self.id);
     topo_remove_queues(s, is_transient, NULL);
     topo_remove_transient_exchanges(s);
+    topo_forget_link(s);
     topo_mark_parameters_restored(s);
     topo_state_clear_changes(s);
 }

@@ -106,7 +106,7 @@ static bool is_exclusive(const struct topo_queue *q, const void *arg)
     return q->exclusive;
 }
 
-/* An unrelated source uses the same ids and offsets for other data. */
+/* An unrelated or rolled back source uses the same ids and offsets for other data. */
 static void forget_own_history(struct topo_state *s)
 {
     struct buf image = {0}, deletions = {0};
@@ -129,7 +129,7 @@ static void change_role(struct topo_state *s, enum link_role from, struct cluste
     topo_cluster_link(&s->v, &stored);
     if (from == LINK_SOURCE)
         topo_remove_queues(s, is_exclusive, NULL);
-    if (next->role == LINK_RESETTING && stored.name[0] == '\0')
+    if (next->role == LINK_RESETTING && (stored.name[0] == '\0' || next->starts_over))
         forget_own_history(s);
     if (next->role == LINK_SOURCE && from != LINK_DEMOTED)
         promote(s, next);
@@ -157,26 +157,33 @@ static bool append_chunk(struct slice name, struct slice value, void *arg)
     return true;
 }
 
-static bool remove_chunk(struct slice name, void *item, void *state)
+static bool remove_setting(struct slice name, void *item, void *state)
 {
     topo_map_remove(state, &((struct topo_state *)state)->v.configs, name);
     topo_retire_object(state, item);
     return true;
 }
 
+static void store(struct topo_state *s, const struct cluster_link *link)
+{
+    struct buf value = {0};
+
+    cluster_link_encode(link, &value);
+    topo_insert_config(s, &(struct topo_config_item){SLICE_LIT(LINK_SETTING), buf_slice(&value)});
+    buf_fini(&value);
+}
+
 static void update(struct topo_state *s, struct cluster_link *next, struct slice patch)
 {
     const struct pmap settings = s->v.configs; /* retired nodes stay readable */
-    struct buf value = {0};
 
-    pmap_each_prefix(&settings, SLICE_LIT(LINK_CHUNK_SETTING), remove_chunk, s);
+    pmap_each_prefix(&settings, SLICE_LIT(LINK_CHUNK_SETTING), remove_setting, s);
     topo_apply_image_patch(s, patch);
     if (next->role != s->v.link_role)
         change_role(s, (enum link_role)s->v.link_role, next);
+    next->starts_over = false;
     next->version++;
-    cluster_link_encode(next, &value);
-    topo_insert_config(s, &(struct topo_config_item){SLICE_LIT(LINK_SETTING), buf_slice(&value)});
-    buf_fini(&value);
+    store(s, next);
 }
 
 int topo_apply_link_update(struct topo_state *s, struct reader *r, struct topo_result *ret)
@@ -202,4 +209,15 @@ int topo_apply_link_update(struct topo_state *s, struct reader *r, struct topo_r
         update(s, &next, buf_slice(&patch.bytes));
     buf_fini(&patch.bytes);
     return matches ? 0 : ERR_MISMATCH;
+}
+
+/* The generation stays: it keeps the ids of gateways apart from those of a former source, which the logs still
+ * have (AMQP_PRODUCER_GENERATION). */
+void topo_forget_link(struct topo_state *s)
+{
+    const struct pmap settings = s->v.configs; /* retired nodes stay readable */
+
+    pmap_each_prefix(&settings, SLICE_LIT(LINK_SETTING "."), remove_setting, s);
+    if (topo_config(&s->v, LINK_SETTING).data != NULL)
+        store(s, &(struct cluster_link){.generation = s->v.link_generation});
 }

@@ -88,6 +88,7 @@ void topo_object_decode(struct topo_state *s, enum image_kind kind, struct slice
 
 /* state_image.c, state_cluster_link.c */
 void topo_apply_image_patch(struct topo_state *s, struct slice patch);
+void topo_forget_link(struct topo_state *s);
 bool topo_standby_accepts(enum topo_command command, struct reader fields);
 void topo_note_link_setting(struct topology *v);
 

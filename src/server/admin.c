@@ -176,6 +176,8 @@ static const struct verb {
     {{"link", "throttle"}, 2, 2, true, false, .handle = admin_link_throttle},
     {{"link", "switchover"}, 1, 1, true, false, .handle = admin_link_switchover},
     {{"link", "promote"}, 1, 3, true, false, .handle = admin_link_promote},
+    {{"link", "drill"}, 1, 3, true, false, .handle = admin_link_drill},
+    {{"link", "release"}, 0, 1, true, false, .handle = admin_link_release},
     {{"link", "rejoin"}, 1, 2, true, false, .handle = admin_link_rejoin},
     {{"link", "delete"}, 1, 1, true, false, .handle = admin_link_delete},
     {{"backup"}, 1, 6, true, false, .handle = NULL},

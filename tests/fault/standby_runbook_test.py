@@ -105,8 +105,8 @@ class Drill:
         self.commands = re.findall(r"^    (east|west)\$ gomsgctl (.+)$", RUNBOOK.read_text(), re.MULTILINE)
         self.writers = [kind(east.members) for kind in (Keys, Records, Messages)]
 
-    def next_command(self, action):
-        where, command = self.commands.pop(0)
+    def next_command(self, action, index=0):
+        where, command = self.commands.pop(index)
         assert command.split()[1] == action, command
         words = command.replace("east-1:9001", self.east.address).split()
         return ctl("-d", getattr(self, where).living()[0].data, *words)
@@ -132,6 +132,21 @@ class Drill:
             self.await_writes()
             self.west.catch_up()
             region.start(1).wait_healthy()
+
+    def run_drill(self):
+        """The page describes it last, when the link is gone."""
+        for w in self.writers:
+            w.nodes = self.east.members
+        self.await_writes()
+        self.next_command("release", -3)
+        self.west.catch_up()
+        assert self.next_command("drill", -2)["consistent"]
+        Redis(self.west.members).call("DEL", "numbers")
+        self.await_writes()
+        self.next_command("rejoin", -1)
+        self.west.catch_up()
+        for w in self.writers:
+            w.nodes = self.east.members + self.west.members
 
     def switch_over_and_back(self):
         for standby in self.west, self.east:
@@ -192,6 +207,7 @@ def the_runbook_accounts_for_every_acknowledged_write():
         stack.callback(drill.stop_writers)
         drill.await_writes()
         drill.follow_through_faults()
+        drill.run_drill()
         drill.switch_over_and_back()
         point_ms = drill.lose_the_source()
         drill.stop_writers()

@@ -2,14 +2,17 @@
 
 import contextlib
 import json
+import random
+import struct
 import time
 
-from backup_load import amqp
+from backup_load import amqp, brokers, drain
 from backups import ctl
+from kafka_txn import Consumer, ask
 from local_cluster import Cluster
 from netns import Loopback
 from node import eventually, free_port
-from wire import Resp
+from wire import Resp, batch
 
 NAME = "dr"
 CONFIG = {
@@ -65,9 +68,9 @@ class Region(Cluster):
 
 
 @contextlib.contextmanager
-def regions(source_nodes, standby_nodes, config=None):
+def regions(source_nodes, standby_nodes, config=None, standby_config=None):
     """Two formed clusters without a link. `config` applies to the first."""
-    with Region(source_nodes, config) as source, Region(standby_nodes) as standby:
+    with Region(source_nodes, config) as source, Region(standby_nodes, standby_config) as standby:
         for region in source, standby:
             region.start()
         for region in source, standby:
@@ -93,3 +96,41 @@ def publish(region, queue, bodies):
             c.publish(queue, body)
             assert c.confirmed()[0]
         c.close()
+
+
+def produce(region, topic, values):
+    cluster = brokers(region.members)
+    for value in values:
+        assert cluster.insist(topic, lambda k, value=value: k.produce(topic, 0, batch([value])))[0] == 0
+
+
+def delete_records(region, topic, offset):
+    def request(k):
+        k.request(21, 0, struct.pack(">i", 1) + k.string(topic) + struct.pack(">iiqi", 1, 0, offset, 30000))
+        return struct.unpack(">h", k.response()[-2:])
+
+    assert brokers(region.members).insist(topic, request) == (0,)
+
+
+def records(region, topic):
+    def earliest(k):
+        return ask(k, 2, 2, "ib[s[iq]]", (-1, 0, [(topic, [(0, -2)])]), "i[s[ihqq]]")[1][0][1][0][1:]
+
+    cluster = brokers(region.members)
+    return Consumer(topic, 0, cluster.insist(topic, earliest)[2]).read(cluster)
+
+
+def messages(region, queue):
+    return drain(amqp(region.members[0]), queue)
+
+
+def add_backlog(region):
+    """Three minutes at the lowest throttle."""
+    produce(region, "bulk", [random.randbytes(30000) for _ in range(400)])
+
+
+def follow(source, standby, *topics):
+    for topic in topics:
+        source.gomsg("topics", "create", topic)
+    standby.link("create", source.address)
+    standby.catch_up()

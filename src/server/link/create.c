@@ -73,7 +73,7 @@ static json_t *list_divergent(struct links *l, enum link_role role, struct slice
     if (answers.complete)
         rows = describe_ranges(l->server, buf_slice(&answers.result));
     else
-        (void)link_fail(why, ERR_AGAIN, "cannot inspect all partitions: %s",
+        (void)link_fail(why, ERR_AGAIN, "cannot inspect all partitions: %s; see gomsgctl why writes",
                         answers.problem[0] != '\0' ? answers.problem : "leaders are changing");
     buf_fini(&answers.result);
     return rows;
@@ -98,7 +98,8 @@ static int check_can_follow(struct server *s, const struct peer_status *source, 
     if (memcmp(v->cluster_id, source->id, sizeof(source->id)) == 0)
         err = link_fail(why, ERR_INVALID, "this address belongs to this cluster itself");
     else if (source->link.role != LINK_SOURCE)
-        err = link_fail(why, ERR_INVALID, "the other cluster is a standby itself");
+        err =
+            link_fail(why, ERR_INVALID, "the other cluster is a standby itself; see gomsgctl why link there");
     else if (v->level < MAX_OF(source->level, (uint32_t)CLUSTER_LINK_LEVEL))
         err = link_fail(why, ERR_UNSUPPORTED,
                         "upgrade all nodes of this cluster to the source's version first");
@@ -117,6 +118,14 @@ static int check_can_follow(struct server *s, const struct peer_status *source, 
 static int begin_reset(struct server *s, struct cluster_link *link, const struct peer_status *source,
                        struct slice patch, struct buf *why)
 {
+    struct cluster_link stored;
+
+    link_read(s, &stored);
+    if (stored.role == link->role && stored.generation == link->generation && stored.drill == link->drill)
+        link->version = stored.version; /* the controller may have completed the last promotion */
+    if (!link->drill)                   /* a rollback during a drill is reported afterwards */
+        link->history = source->link.history;
+    link->drill = false;
     link->role = LINK_RESETTING;
     link->generation = MAX_OF(link->generation, source->link.generation);
     link->lossy_epoch = source->link.lossy_epoch;
@@ -219,7 +228,10 @@ static int create(struct server *s, struct slice name, struct slice addresses, b
     if (s->links == NULL)
         return err;
     if (link.name[0] != '\0' && !exists)
-        return link_fail(why, ERR_EXISTS, "this cluster already has the link %s", link.name);
+        return link_fail(why, ERR_EXISTS,
+                         "this cluster already has the link %s; see gomsgctl why link, or end it with "
+                         "gomsgctl link delete %s",
+                         link.name, link.name);
     if (read_name(name, &link, why) != 0 || read_addresses(addresses, &link, why) != 0)
         return ERR_INVALID;
     if (exists)
@@ -243,19 +255,43 @@ json_t *admin_link_create(struct server *s, unsigned argc, const struct slice *a
 
 /* ---- link rejoin ---- */
 
-static int check_was_replaced(struct server *s, struct slice name, struct cluster_link *link,
-                              struct peer_status *ret, struct buf *why)
+static int check_may_rejoin(struct server *s, struct slice name, struct cluster_link *link,
+                            struct peer_status *ret, struct buf *why)
 {
     int err = link_find(s, name, link, why);
 
-    if (err == 0 && link->role > LINK_DEMOTED)
-        return link_fail(why, ERR_INVALID, "this cluster is a standby already");
     if (err == 0)
         err = check_source(s, link, ret, why);
-    if (err == 0 && ret->link.generation <= link->generation)
-        return link_fail(why, ERR_INVALID,
-                         "this cluster was promoted last; run the command on the former source");
-    return err;
+    if (err != 0)
+        return err;
+    if (!ret->is_linked)
+        return link_fail(why, ERR_ACCESS, "the other cluster has no link to this one; see gomsgctl why link");
+    if (link->role > LINK_DEMOTED && (link->role == LINK_RESETTING || ret->link.history >= link->history))
+        return link_fail(why, ERR_INVALID, "this cluster is a standby already; see gomsgctl link list");
+    if (ret->link.drill)
+        return link_fail(
+            why, ERR_INVALID,
+            "this cluster is production; to end the drill, run the command on the other cluster");
+    if (link->role <= LINK_DEMOTED && !link->drill && ret->link.generation <= link->generation)
+        return link_fail(
+            why, ERR_INVALID,
+            "this cluster was promoted last. If the applications still use the former source, first run "
+            "gomsgctl link drill %s --force here, which deletes nothing; otherwise see gomsgctl why link",
+            link->name);
+    return 0;
+}
+
+/* A cluster that was rolled back may have reused epochs and ids, so the two then share nothing. */
+static int find_shared_point(struct server *s, struct cluster_link *link, const struct peer_status *source,
+                             struct buf *point, struct buf *patch, struct buf *why)
+{
+    if (link->drill) {
+        topo_image_ends(topology_pin(s->topology), point);
+        topology_unpin(s->topology);
+        return 0;
+    }
+    link->starts_over = link->role > LINK_DEMOTED || link->history < source->link.history;
+    return link->starts_over ? 0 : link_adopt_promotion_point(s->links, link, point, patch, why);
 }
 
 json_t *admin_link_rejoin(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -268,8 +304,8 @@ json_t *admin_link_rejoin(struct server *s, unsigned argc, const struct slice *a
 
     if (discard && !slice_eq(argv[1], DISCARD))
         buf_put_str(why, "the only option is --discard");
-    else if (check_was_replaced(s, argv[0], &link, &source, why) == 0 &&
-             link_adopt_promotion_point(s->links, &link, &point, &patch, why) == 0)
+    else if (check_may_rejoin(s, argv[0], &link, &source, why) == 0 &&
+             find_shared_point(s, &link, &source, &point, &patch, why) == 0)
         rows = list_divergent(s->links, link.role, buf_slice(&point), why);
     if (rows != NULL && discard && begin_reset(s, &link, &source, buf_slice(&patch), why) != 0) {
         json_decref(rows);

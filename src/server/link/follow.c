@@ -72,7 +72,9 @@ static int read_point(struct round *r, struct slice response)
     struct reader in = reader_of(response);
     uint64_t id = reader_be64(&in);
     uint8_t flags = reader_u8(&in);
-    struct slice addresses = reader_lslice(&in), patch = reader_slice(&in, reader_left(&in));
+    struct slice addresses = reader_lslice(&in);
+    uint64_t history = flags & POINT_HISTORY ? reader_be64(&in) : r->link.history;
+    struct slice patch = reader_slice(&in, reader_left(&in));
 
     if (in.bad || id == 0 || !sorted_pairs_are_valid(patch))
         return link_fail(&r->why, ERR_MALFORMED, "the source sent a malformed recovery point");
@@ -80,6 +82,7 @@ static int read_point(struct round *r, struct slice response)
         buf_clear(&next->image);
     sorted_pairs_patch(&next->image, patch);
     next->id = id;
+    r->link.history = history;
     r->final = flags & POINT_FINAL;
     r->unchanged = patch.len == 0;
     link_copy_text(r->link.advertised, sizeof(r->link.advertised), addresses);
@@ -95,6 +98,7 @@ static int request_point(struct round *r)
     buf_put_be64(&request, l->standby.next.id);
     link_put_own_addresses(l->server, &request);
     buf_put_be32(&request, log_store_level(l->server->logs));
+    buf_put_be64(&request, r->link.history);
     err = link_call_peer(
         l, &r->link,
         (struct peer_request){WAN_POINT, buf_slice(&request), POINT_TIMEOUT_MS, &l->standby.peer}, &response,
@@ -187,8 +191,10 @@ static int await_data(struct round *r, struct slice patch, struct node_answers *
         }
         if (answers->unreachable || !links_sleep_ms(r->links, ms) || !is_current(r))
             return ERR_CANCELLED;
+        link_repair(r->links, &r->link);
         link_query_nodes(r->links, &q, answers);
     }
+    r->links->standby.leaderless = 0;
     return err;
 }
 
@@ -285,6 +291,7 @@ static int finish_reset(struct round *r)
 {
     struct node_answers answers = {0};
 
+    link_repair(r->links, &r->link);
     link_query_nodes(r->links,
                      &(struct link_query){.kind = LINK_CHECK_ROLE, .role = LINK_RESETTING, .point = 1},
                      &answers);
@@ -304,13 +311,18 @@ static int finish_switchover(struct round *r)
 
     if (err != 0 || peer.link.role > LINK_DEMOTED || peer.link.generation <= r->link.generation)
         return err;
+    if (peer.link.drill)
+        return link_fail(&r->why, ERR_MISMATCH, "the other cluster runs a drill");
     if (!peer.link.lossless)
-        return link_fail(&r->why, ERR_MISMATCH, "the other cluster was promoted; run gomsgctl link rejoin %s",
+        return link_fail(&r->why, ERR_MISMATCH,
+                         "the other cluster was promoted; if the applications use it, gomsgctl link rejoin "
+                         "%s lists what this one would lose",
                          r->link.name);
     err = link_adopt_promotion_point(r->links, &r->link, &point, &patch, &r->why);
     if (err == 0) {
         r->link.role = LINK_STANDBY;
         r->link.generation = peer.link.generation;
+        r->link.history = peer.link.history;
         r->link.partial = false;
         r->link.point_ms = clock_wall_ms() - MAX_OF(peer.lag_ms, (int64_t)0);
         err = store(r, buf_slice(&patch));
@@ -320,6 +332,21 @@ static int finish_switchover(struct round *r)
     return err;
 }
 
+/* Afterwards, no log is truncated because of its old epoch, however it came to have one. */
+static void finish_promotion(struct round *r)
+{
+    uint64_t index = link_topology_index(r->links->server);
+    struct node_answers answers = {0};
+
+    link_query_nodes(r->links,
+                     &(struct link_query){.kind = LINK_CHECK_TRUNCATED, .role = LINK_SOURCE, .point = 1},
+                     &answers);
+    buf_fini(&answers.result);
+    r->link.truncates = false;
+    if (answers.complete && answers.oldest_index >= index && store(r, SLICE_NONE) == 0)
+        diag_info("all replicas have completed the promotion", "generation=%u", r->link.generation);
+}
+
 uint64_t link_follow(struct links *l)
 {
     uint64_t begun_us = clock_mono_us();
@@ -327,6 +354,12 @@ uint64_t link_follow(struct links *l)
     int err = 0;
 
     link_read(l->server, &r.link);
+    if (r.link.role == LINK_SOURCE && r.link.truncates) {
+        link_stop_following(l);
+        finish_promotion(&r);
+        buf_fini(&r.why);
+        return begun_us + REPORT_US;
+    }
     if (r.link.role == LINK_STANDBY)
         err = advance(&r);
     else

@@ -74,10 +74,10 @@ int link_update(struct server *s, struct cluster_link *next, struct slice patch,
             topo_cmd_link_update(&p.command, next, patch);
         err = topology_propose_wait(s->topology, &p);
         buf_fini(&p.command);
+        if (err == ERR_MISMATCH)
+            return link_fail(why, err, "the link was changed meanwhile; repeat the command");
         if (err != 0)
-            return link_fail(why, err, "%s",
-                             err == ERR_MISMATCH ? "the link was changed meanwhile"
-                                                 : topology_answer_text(err));
+            return link_fail(why, err, "%s; see gomsgctl why writes", topology_answer_text(err));
     }
     next->version++;
     return 0;
@@ -93,7 +93,7 @@ int link_edit(struct server *s, enum link_role role, void (*edit)(struct cluster
 
         link_read(s, &link);
         if (link.role != role)
-            return link_fail(why, ERR_MISMATCH, "the cluster's role has changed to %s",
+            return link_fail(why, ERR_MISMATCH, "the cluster's role has changed to %s; see gomsgctl why link",
                              link_role_name(link.role));
         edit(&link, arg);
         err = link_update(s, &link, SLICE_NONE, why);
@@ -169,11 +169,16 @@ static void publish_address(struct links *l)
 
 /* ---- setup ---- */
 
-static bool is_available(struct wan_server *wan)
+bool links_are_available(struct links *l)
 {
-    struct server *s = CONTAINER_OF(wan, struct links, wan)->server;
+    struct server *s = l->server;
 
     return __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY && server_has_majority(s);
+}
+
+static bool is_available(struct wan_server *wan)
+{
+    return links_are_available(CONTAINER_OF(wan, struct links, wan));
 }
 
 static uint64_t step(void *arg)
@@ -181,12 +186,14 @@ static uint64_t step(void *arg)
     struct links *l = arg;
 
     link_probe_standby(l, topology_is_leading(l->server->topology));
-    if (is_available(&l->wan)) {
+    if (links_are_available(l)) {
         publish_address(l);
+        link_check_clearance(l);
         if (topology_is_leading(l->server->topology))
             return link_follow(l);
     }
     link_stop_following(l);
+    l->standby.leaderless = 0;
     return clock_mono_us() + IDLE_US;
 }
 
@@ -253,6 +260,7 @@ void links_start(struct server *s, struct replication *replication)
     if (s->links == NULL)
         return;
     __atomic_store_n(&s->links->replication, replication, __ATOMIC_RELEASE);
+    worker_run(s->links->worker, link_start_clearance, s->links);
     (void)service_thread_wake(&s->links->following);
 }
 
@@ -263,6 +271,8 @@ static void stop_on_worker(struct worker *w, void *links)
     if (w != l->worker)
         return;
     link_end_pause(l);
+    if (l->replication != NULL)
+        io_timer_stop(w, &l->consumers.timer);
     if (l->listener != NULL)
         listener_close(l->listener);
 }

@@ -8,7 +8,9 @@
  *   take_point.c      the source takes a recovery point
  *   follow.c          the standby's controller advances from point to point
  *   create.c          subcommands that make a cluster a standby
- *   switch.c          switchover, promotion and deletion
+ *   repair.c          a standby replaces partitions whose replicas are lost
+ *   switch.c          switchover, promotion, drills and deletion
+ *   hold_consumers.c  whether a source may run shovels and federation links
  *   status.c          the listing and the metrics */
 #ifndef GM_SERVER_LINK_LINK_H
 #define GM_SERVER_LINK_LINK_H
@@ -29,9 +31,12 @@ void links_start(struct server *s, struct replication *replication);
 void links_stop(struct server *s); /* while the workers and the bus run */
 void links_free(struct server *s);
 
+/* Why shovels and federation links must not run on this node, with advice; NULL: they may. Any thread. */
+const char *links_hold_reason(struct server *s, const struct topology *v);
+
 void links_register_metrics(struct server *s);
 
 admin_handler admin_link_list, admin_link_create, admin_link_rejoin, admin_link_throttle,
-    admin_link_switchover, admin_link_promote, admin_link_delete;
+    admin_link_switchover, admin_link_promote, admin_link_drill, admin_link_release, admin_link_delete;
 
 #endif

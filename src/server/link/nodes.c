@@ -110,6 +110,7 @@ static void add_answer(struct slice answer, struct tally *t, struct node_answers
 
     if (in.bad)
         return;
+    sum->answered++;
     sum->oldest_index = MIN_OF(sum->oldest_index, before);
     sum->newest_index = MAX_OF(sum->newest_index, after);
     sum->unreachable |= reader_u8(&in) != 0;
@@ -139,10 +140,22 @@ static uint32_t count_partitions(struct server *s, struct node_answers *answers)
     return count;
 }
 
+static bool is_ready_where_led(struct server *s, const struct tally *t)
+{
+    const struct topology *v = topology_pin(s->topology);
+    bool ready = v->partitions != NULL;
+
+    for (uint32_t i = 0; ready && i < t->partitions; i++)
+        ready = t->ready[i] == 1 || topo_partition_at(v, i)->leader == 0;
+    topology_unpin(s->topology);
+    return ready;
+}
+
 void link_query_nodes(struct links *l, const struct link_query *q, struct node_answers *answers)
 {
-    bool all_replicas = q->kind == LINK_CHECK_ROLE;
-    struct rounds r = {.type = BUS_LINK_QUERY, .timeout_ms = QUERY_TIMEOUT_MS, .with_fenced = all_replicas};
+    bool all_replicas = q->kind == LINK_CHECK_ROLE || q->kind == LINK_CHECK_TRUNCATED;
+    struct rounds r = {
+        .type = BUS_LINK_QUERY, .timeout_ms = QUERY_TIMEOUT_MS, .with_fenced = q->kind == LINK_CHECK_ROLE};
     struct tally t = {0};
 
     buf_fini(&answers->result);
@@ -156,6 +169,7 @@ void link_query_nodes(struct links *l, const struct link_query *q, struct node_a
         add_answer(buf_slice(&r.all.targets[i].reply), &t, answers);
     for (uint32_t i = 0; i < t.partitions; i++)
         answers->complete &= t.ready[i] == (all_replicas ? r.all.count : 1);
+    answers->complete_where_led = is_ready_where_led(l->server, &t);
     if (r.failed_node != 0)
         snprintf(answers->problem, sizeof(answers->problem), "node %u is down or has no cluster.link_listen",
                  r.failed_node);

@@ -3,8 +3,9 @@
  *                    request                                response
  *   STATUS           -                                      struct peer_status; see link_put_status
  *   ATTACH           lslice name | lslice addresses         -
- *   POINT            be64 previous point | lslice addresses | be32 level
- *                                                           be64 point | u8 flags | lslice addresses | a patch
+ *   POINT            be64 previous point | lslice addresses | be32 level | optional: be64 history
+ *                                                           be64 point | u8 flags | lslice addresses |
+ *                                                           with POINT_HISTORY: be64 history | a patch
  *   DEMOTE           -                                      -
  *   PROMOTION_POINT  -                                      link_end pairs
  *
@@ -26,7 +27,11 @@
 enum point_flag {
     POINT_WHOLE = 1, /* the patch applies to an empty image */
     POINT_FINAL = 2, /* the source is demoted */
+    POINT_HISTORY = 4,
 };
+
+/* A link's `problem`; status.c adds the advice. */
+#define LINK_ROLLED_BACK "the source was rolled back to older disks"
 
 /* An image with the log positions of one recovery point. */
 struct recovery_point {
@@ -62,6 +67,8 @@ struct links {
         struct recovery_point last;
         struct buf definitions;
         uint64_t definitions_index, next_us;
+        uint64_t history_us; /* when the history was last raised */
+        bool history_is_due;
         uint32_t pause_ms;
     } source;
 
@@ -72,6 +79,8 @@ struct links {
         struct buf stored; /* the image of this cluster at `stored_version` */
         uint64_t stored_version, updated_us;
         unsigned points_with_gaps; /* in a row */
+        uint64_t leaderless_us;    /* since when `leaderless` partitions have had no leader */
+        uint32_t leaderless;
     } standby;
 
     struct { /* the same thread's, on the source's controller */
@@ -81,12 +90,19 @@ struct links {
         _Atomic int64_t point_ms; /* the standby's last known recovery point, on our clock; 0: none */
         _Atomic uint64_t lag_bytes;
     } probe;
+
+    struct {
+        _Atomic uint64_t cleared_until_us;
+        struct io_timer timer; /* the worker's */
+        uint64_t next_us;      /* the thread `following` */
+    } consumers;
 };
 
 /* ---- link.c ---- */
 
 __attribute__((format(printf, 3, 4))) int link_fail(struct buf *why, int err, const char *format, ...);
 bool links_sleep_ms(struct links *l, uint64_t ms); /* false: the node is stopping */
+bool links_are_available(struct links *l);         /* the node is ready, and its topology is current */
 uint64_t link_random_id(void);
 void link_copy_text(char *to, size_t size, struct slice text); /* truncates */
 
@@ -110,6 +126,12 @@ struct peer_status {
     bool is_linked; /* to this cluster */
     struct cluster_link link;
 };
+
+/* `link` must have been read after `peer`, because a source's history keeps rising. */
+static inline bool link_was_rolled_back(const struct cluster_link *link, const struct peer_status *peer)
+{
+    return peer->is_linked && link->history < peer->link.history && peer->link.role > LINK_DEMOTED;
+}
 
 struct peer_request {
     enum wan_type type;
@@ -145,7 +167,9 @@ void link_drop_queued(struct links *l);
 enum pause_step { PAUSE_BEGIN, PAUSE_MARK, PAUSE_END };
 
 struct node_answers {
-    bool complete; /* every partition is ready on its leader, or for LINK_CHECK_ROLE on every node */
+    bool complete;           /* every partition is ready on its leader, or for LINK_CHECK_* on every node */
+    bool complete_where_led; /* the same, without the partitions that have no leader */
+    unsigned answered;       /* nodes */
     bool unreachable;
     uint8_t gaps;
     uint64_t missing_bytes;
@@ -161,6 +185,21 @@ int link_mark_point(struct links *l, enum link_role role, uint64_t point, uint32
 
 void link_serve_nodes(struct links *l); /* registers the handlers */
 void link_end_pause(struct links *l);   /* on the worker */
+
+/* ---- hold_consumers.c ---- */
+
+void link_start_clearance(struct worker *w, void *links);
+void link_clear_node(struct links *l);
+bool link_node_is_cleared(struct links *l);
+void link_judge_peer(struct links *l, const struct peer_status *peer); /* holds or clears; may block */
+void link_check_clearance(struct links *l); /* periodically, on the thread `following` of every node */
+
+/* ---- repair.c ---- */
+
+/* Gives every partition without a leader one, and loses what only its absent replicas have. */
+void link_replace_lost_partitions(struct server *s);
+/* On the controller: does that after cluster.replace_after, if the source can supply the data. */
+void link_repair(struct links *l, const struct cluster_link *link);
 
 /* ---- take_point.c, follow.c, status.c ---- */
 

@@ -8,6 +8,7 @@ enum { PAUSE_MAX_MS = 1000 };
 struct node_request {
     struct link_query query;
     struct mail mail;
+    struct bg_job sync;
     struct links *links;
     struct bus_request *req;
     struct buf payload;
@@ -72,18 +73,45 @@ static void send_answer(struct link_query *q)
     buf_fini(&out);
 }
 
+static void sync_logs(struct bg_job *job)
+{
+    struct node_request *n = CONTAINER_OF(job, struct node_request, sync);
+
+    if (log_store_sync(n->links->server->logs) != 0)
+        buf_clear(&n->query.ready);
+}
+
+static void logs_synced(struct bg_job *job)
+{
+    send_answer(&CONTAINER_OF(job, struct node_request, sync)->query);
+}
+
+/* A power failure must not bring truncated records back. */
+static void sync_and_answer(struct link_query *q)
+{
+    struct node_request *n = CONTAINER_OF(q, struct node_request, query);
+
+    n->sync = (struct bg_job){.run = sync_logs, .done = logs_synced, .reply_to = n->links->worker};
+    bg_submit(n->links->server->workers, BG_DISK, &n->sync);
+}
+
 static void handle_query(void *links, const struct bus_peer *from, struct bus_request *req,
                          struct slice payload)
 {
-    struct node_request *n = accept_request(links, req, payload, LINK_LIST_DIVERGENT);
+    struct node_request *n = accept_request(links, req, payload, LINK_CHECK_CLEARED);
 
     (void)from;
     if (n == NULL)
         return;
     n->topology_index = topology_view(n->links->server->topology)->index;
     n->query.kind = (enum link_query_kind)n->step;
-    n->query.done = send_answer;
-    replication_link_query(n->links->replication, &n->query);
+    n->query.done = n->step == LINK_CHECK_TRUNCATED ? sync_and_answer : send_answer;
+    if (n->step != LINK_CHECK_CLEARED)
+        replication_link_query(n->links->replication, &n->query);
+    else if (link_node_is_cleared(n->links))
+        send_answer(&n->query);
+    else
+        respond(n, ERR_AGAIN, SLICE_NONE);
 }
 
 /* ---- the pause ---- */

@@ -1,10 +1,13 @@
 /* The worker answers status requests and relays log requests to the leaders. Requests that block are queued
  * for a thread. */
+#include "base/features.h"
 #include "cluster/rpc/leader_call.h"
 #include "partition/cache_mode.h"
 #include "server/link/private.h"
 
 #define CACHE_MODE_REFUSAL "the source has kv.persistence: none, so its keys are in no log"
+
+enum { HISTORY_INTERVAL_US = 1000000 };
 
 /* ---- relaying ---- */
 
@@ -69,13 +72,16 @@ static int check_request(const struct cluster_link *link, const struct wan_reque
     bool is_peer = link->name[0] != '\0' && memcmp(link->peer_id, q->sender, sizeof(q->sender)) == 0;
 
     if (link->role > (q->type == WAN_ATTACH ? LINK_SOURCE : LINK_DEMOTED))
-        return link_fail(why, ERR_STANDBY, "the other cluster is a standby itself");
+        return link_fail(why, ERR_STANDBY,
+                         "the other cluster is a standby itself; see gomsgctl why link there");
     if (q->type == WAN_ATTACH && !is_peer && link->name[0] != '\0')
         return link_fail(why, ERR_EXISTS,
                          "the source already has a standby; to replace it, run gomsgctl link delete %s there",
                          link->name);
     if (q->type != WAN_ATTACH && !is_peer)
-        return link_fail(why, ERR_ACCESS, "the link was deleted on the other cluster");
+        return link_fail(why, ERR_ACCESS,
+                         "the link was deleted on the other cluster; to restore it, run gomsgctl link create "
+                         "NAME ADDRESS on the standby");
     return 0;
 }
 
@@ -92,10 +98,66 @@ static int attach(struct links *l, struct cluster_link *link, const struct wan_r
     return link_update(l->server, link, SLICE_NONE, why);
 }
 
-static int send_point(struct links *l, struct cluster_link *link, struct reader *in, struct buf *out)
+static void increment_history(struct cluster_link *link, const void *arg)
+{
+    (void)arg;
+    link->history++;
+}
+
+/* A standby learns of new epochs and ids only after the history has been raised, so a source that could issue them
+ * again has a lower history. New records raise it at intervals; the epochs reveal a smaller loss. */
+static int raise_history(struct links *l, enum link_role role, struct slice patch, struct buf *why)
+{
+    struct reader in = reader_of(patch);
+    struct key_value first;
+    bool has_definitions = sorted_pairs_next(&in, &first) && first.key.data[0] != IMAGE_END;
+    int err;
+
+    l->source.history_is_due |= patch.len != 0;
+    if (!l->source.history_is_due ||
+        (!has_definitions && clock_mono_us() < l->source.history_us + HISTORY_INTERVAL_US))
+        return 0;
+    err = link_edit(l->server, role, increment_history, NULL, why);
+    if (err == 0) {
+        l->source.history_is_due = false;
+        l->source.history_us = clock_mono_us();
+    }
+    return err;
+}
+
+static int put_point(struct links *l, enum link_role role, uint8_t flags, struct buf *out)
 {
     struct recovery_point *last = &l->source.last, next = {0};
-    bool whole = reader_be64(in) != last->id || last->id == 0;
+    struct cluster_link link;
+    struct buf patch = {0};
+    int err = link_take_point(l, role, &next, out);
+
+    if (err != 0)
+        return err;
+    sorted_pairs_diff(flags & POINT_WHOLE ? SLICE_NONE : buf_slice(&last->image), buf_slice(&next.image),
+                      &patch);
+    buf_fini(&last->image);
+    *last = next;
+    if (flags & POINT_HISTORY)
+        err = raise_history(l, role, buf_slice(&patch), out);
+    if (err == 0) {
+        link_read(l->server, &link);
+        buf_clear(out); /* may describe an update that was retried */
+        buf_put_be64(out, next.id);
+        buf_put_u8(out, flags);
+        link_put_own_addresses(l->server, out);
+        if (flags & POINT_HISTORY)
+            buf_put_be64(out, link.history);
+        buf_put_slice(out, buf_slice(&patch));
+    }
+    buf_fini(&patch);
+    return err;
+}
+
+static int send_point(struct links *l, struct cluster_link *link, struct reader *in, struct buf *out)
+{
+    bool whole = reader_be64(in) != l->source.last.id || l->source.last.id == 0;
+    uint8_t flags = (whole ? POINT_WHOLE : 0) | (link->role == LINK_DEMOTED ? POINT_FINAL : 0);
     struct slice addresses = reader_lslice(in);
     uint32_t level = reader_be32(in);
     int err = in->bad ? ERR_MALFORMED : 0;
@@ -105,21 +167,21 @@ static int send_point(struct links *l, struct cluster_link *link, struct reader 
     if (level < log_store_level(l->server->logs))
         return link_fail(out, ERR_UNSUPPORTED,
                          "the source runs a newer version; upgrade all nodes of the standby");
+    if (reader_left(in) != 0 && log_store_level(l->server->logs) >= LINK_HISTORY_LEVEL)
+        flags |= POINT_HISTORY;
+    if (reader_left(in) != 0 && reader_be64(in) > link->history)
+        return link_fail(out, ERR_MISMATCH, LINK_ROLLED_BACK);
     if (err == 0 && !slice_eq(addresses, slice_str(link->advertised))) {
         link_copy_text(link->advertised, sizeof(link->advertised), addresses);
         err = link_update(l->server, link, SLICE_NONE, out);
     }
-    if (err == 0)
-        err = link_take_point(l, link->role, &next, out);
-    if (err != 0)
-        return err;
-    buf_put_be64(out, next.id);
-    buf_put_u8(out, (whole ? POINT_WHOLE : 0) | (link->role == LINK_DEMOTED ? POINT_FINAL : 0));
-    link_put_own_addresses(l->server, out);
-    sorted_pairs_diff(whole ? SLICE_NONE : buf_slice(&last->image), buf_slice(&next.image), out);
-    buf_fini(&last->image);
-    *last = next;
-    return 0;
+    return err != 0 ? err : put_point(l, link->role, flags, out);
+}
+
+static void set_demoted(struct cluster_link *link, const void *standby)
+{
+    link->role = LINK_DEMOTED;
+    link->throttle = ((const struct cluster_link *)standby)->throttle;
 }
 
 static int demote(struct links *l, struct cluster_link *link, struct buf *why)
@@ -134,9 +196,7 @@ static int demote(struct links *l, struct cluster_link *link, struct buf *why)
             (int)why->len, (const char *)why->data);
     if (standby.link.role != LINK_STANDBY)
         return link_fail(why, ERR_MISMATCH, "this cluster is no longer a standby");
-    link->role = LINK_DEMOTED;
-    link->throttle = standby.link.throttle;
-    return link_update(l->server, link, SLICE_NONE, why);
+    return link_edit(l->server, link->role, set_demoted, &standby.link, why);
 }
 
 static int execute(struct links *l, struct queued_request *q)

@@ -2,7 +2,7 @@
 #include "metrics/metrics.h"
 #include "server/link/private.h"
 
-enum { PROBE_MS = 1500, PROBE_INTERVAL_US = 5000000 };
+enum { PROBE_MS = 1500, PROBE_INTERVAL_US = 1000000 };
 
 const char *link_role_name(enum link_role role)
 {
@@ -33,9 +33,47 @@ static const char *standby_state(const struct cluster_link *link, int64_t lag_ms
     return lag_ms > LINK_LAG_WARNING_MS ? "lagging" : "following";
 }
 
+static void put_advice(const struct cluster_link *link, struct buf *out)
+{
+    const char *name = link->name;
+
+    if (link->role == LINK_DEMOTED)
+        buf_printf(
+            out, "gomsgctl link promote %s --force on the former source cancels the switchover without loss",
+            name);
+    else if (link->role == LINK_PROMOTING)
+        buf_printf(
+            out,
+            "if the promotion was interrupted, repeat gomsgctl link promote %s or gomsgctl link drill %s",
+            name, name);
+    else if (link->role == LINK_RESETTING)
+        buf_put_str(out,
+                    "start all nodes of the standby, or remove lost ones with gomsgctl cluster forget NODE");
+    else if (strcmp(link->problem, LINK_ROLLED_BACK) == 0)
+        buf_printf(
+            out,
+            "on the standby, gomsgctl link promote %s --force opens its data, which lacks the source's "
+            "writes since the rollback, and gomsgctl link rejoin %s --discard copies the source again, "
+            "which loses the writes that were rolled back",
+            name, name);
+    else
+        buf_printf(
+            out,
+            "see gomsgctl why on both clusters; if the source is lost, run gomsgctl link promote %s on "
+            "the standby, which loses the writes since the recovery point",
+            name);
+}
+
 static void describe_standby(json_t *row, const struct cluster_link *link, int64_t lag_ms)
 {
-    set_state(row, standby_state(link, lag_ms), slice_str(link->problem));
+    struct buf text = {0};
+
+    if (link->problem[0] != '\0')
+        buf_printf(&text, "%s; ", link->problem);
+    if (text.len != 0 || link->role == LINK_DEMOTED || link->role == LINK_PROMOTING)
+        put_advice(link, &text);
+    set_state(row, standby_state(link, lag_ms), text.len != 0 ? buf_slice(&text) : SLICE_LIT(""));
+    buf_fini(&text);
     if (link->role == LINK_DEMOTED)
         return;
     if (lag_ms >= 0)
@@ -43,6 +81,27 @@ static void describe_standby(json_t *row, const struct cluster_link *link, int64
     json_object_set_new(row, "lag_bytes", json_integer((json_int_t)link->lag_bytes));
     if (link->throttle != 0)
         json_object_set_new(row, "throttle", json_integer((json_int_t)link->throttle));
+}
+
+static void put_drill(const struct cluster_link *link, struct buf *out)
+{
+    buf_printf(
+        out,
+        "%s cluster runs a drill, so production has no standby; to end it and delete the drill's changes, "
+        "run gomsgctl link rejoin %s --discard on the drill's cluster",
+        link->drill ? "this" : "the other", link->name);
+}
+
+/* Only the administrator knows which cluster the applications use. */
+static void put_divergence(const struct cluster_link *link, const struct peer_status *peer, struct buf *out)
+{
+    buf_printf(
+        out,
+        "both clusters accept writes, and %s was promoted last. If the applications still use the former "
+        "source, run gomsgctl link drill %s --force on the promoted cluster, which deletes nothing. If they "
+        "have "
+        "moved, gomsgctl link rejoin %s on the former source lists what it would lose as a standby",
+        peer->link.generation > link->generation ? "the other" : "this one", link->name, link->name);
 }
 
 static void describe_peer(json_t *row, struct server *s, const struct cluster_link *link)
@@ -53,14 +112,27 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
     if (s->links == NULL) {
         set_state(row, "interrupted", SLICE_LIT("this node has no cluster.link_listen"));
     } else if (link_peer_status(s->links, link, PROBE_MS, &peer, &text) != 0) {
+        if (link->drill)
+            buf_printf(&text,
+                       "; this cluster runs a drill; if production is lost, gomsgctl link promote %s shows "
+                       "what a promotion loses",
+                       link->name);
+        else
+            buf_printf(&text,
+                       "; if the other cluster is lost, run gomsgctl link delete %s, which deletes no data",
+                       link->name);
         set_state(row, "interrupted", buf_slice(&text));
     } else if (!peer.is_linked) {
-        buf_printf(&text, "the other cluster has no link to this one; run gomsgctl link delete %s",
-                   link->name);
+        buf_printf(
+            &text,
+            "the other cluster has no link to this one; run gomsgctl link delete %s, which deletes no data",
+            link->name);
         set_state(row, "interrupted", buf_slice(&text));
+    } else if (link->drill || peer.link.drill) {
+        put_drill(link, &text);
+        set_state(row, "drill", buf_slice(&text));
     } else if (peer.link.role == LINK_SOURCE) {
-        buf_printf(&text, "both clusters accept writes; on %s cluster, run gomsgctl link rejoin %s",
-                   peer.link.generation > link->generation ? "this" : "the other", link->name);
+        put_divergence(link, &peer, &text);
         set_state(row, "diverged", buf_slice(&text));
     } else {
         describe_standby(row, &peer.link, peer.lag_ms);
@@ -114,6 +186,8 @@ void link_probe_standby(struct links *l, bool is_controller)
     if (clock_mono_us() < l->probe.next_us)
         return;
     err = link_peer_status(l, &link, PROBE_MS, &peer, &why);
+    if (err == 0)
+        link_judge_peer(l, &peer);
     if (err == 0 && peer.is_linked && peer.link.role > LINK_DEMOTED && peer.lag_ms >= 0) {
         l->probe.point_ms = clock_wall_ms() - peer.lag_ms;
         l->probe.lag_bytes = peer.link.lag_bytes;

@@ -1,16 +1,25 @@
-/* `link switchover`, `promote`, `throttle` and `delete`. */
+/* `link switchover`, `promote`, `drill`, `throttle` and `delete`. */
 #include <time.h>
 
+#include "base/features.h"
+#include "cluster/topology/placement.h"
 #include "server/link/private.h"
 
-enum { WAIT_MS = 30000, POLL_MS = 20, PROBE_MS = 3000, DEMOTE_MS = 15000 };
+enum {
+    WAIT_MS = 30000,
+    POLL_MS = 20,
+    PROBE_MS = 3000,
+    DEMOTE_MS = 15000,
+    ELECTION_MS = 3000,
+    NAMED_TOPICS_MAX = 100
+};
 
 static void set_role(struct cluster_link *link, const void *role)
 {
     link->role = *(const enum link_role *)role;
 }
 
-static json_t *describe_promotion(struct server *s)
+static json_t *describe_promotion(struct server *s, bool consistent)
 {
     struct cluster_link link;
     char text[32];
@@ -24,8 +33,8 @@ static json_t *describe_promotion(struct server *s)
     seconds = (time_t)(link.point_ms / 1000);
     strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&seconds, &tm));
     return json_pack("{s:s, s:b, s:b, s:s, s:I, s:I}", "role", "source", "lossless", false, "consistent",
-                     link.truncates && !link.partial, "recovery_point", text, "recovery_point_ms",
-                     (json_int_t)link.point_ms, "age_ms", (json_int_t)link_lag_ms(&link));
+                     consistent, "recovery_point", text, "recovery_point_ms", (json_int_t)link.point_ms,
+                     "age_ms", (json_int_t)link_lag_ms(&link));
 }
 
 /* ---- link switchover ---- */
@@ -51,12 +60,14 @@ static int switch_over(struct server *s, struct slice name, struct buf *why)
     if (err != 0)
         return err;
     if (link.role != LINK_STANDBY)
-        return link_fail(why, ERR_INVALID, "this cluster's role is %s; run the command on the standby",
-                         link_role_name(link.role));
+        return link_fail(
+            why, ERR_INVALID,
+            "this cluster's role is %s; run the command on the standby, or see gomsgctl why link",
+            link_role_name(link.role));
     if (!catches_up(s, &link))
         return link_fail(why, ERR_AGAIN,
                          "the standby is too far behind, and neither cluster would accept writes until it "
-                         "has caught up; see gomsgctl link list");
+                         "has caught up; see gomsgctl why link");
     err = link_peer_status(s->links, &link, 0, &(struct peer_status){0}, why); /* finds a live node */
     if (err != 0)
         return err;
@@ -79,14 +90,25 @@ static int switch_over(struct server *s, struct slice name, struct buf *why)
 json_t *admin_link_switchover(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     (void)argc;
-    return switch_over(s, argv[0], why) == 0 ? describe_promotion(s) : NULL;
+    return switch_over(s, argv[0], why) == 0 ? describe_promotion(s, true) : NULL;
 }
 
 /* ---- link promote ---- */
 
 struct promotion {
-    bool force, accept_inconsistent;
+    bool force, accept_inconsistent, drill;
+
+    /* What is not at the recovery point. */
+    bool copying;       /* unspecified logs */
+    bool beyond_topics; /* keys or queues */
+    bool leaderless;
+    json_t *topics; /* owned: an object with their names as keys */
 };
+
+static bool is_consistent(const struct promotion *p)
+{
+    return !p->copying && !p->beyond_topics && json_object_size(p->topics) == 0;
+}
 
 static int check_source_is_gone(struct server *s, const struct cluster_link *link, struct buf *why)
 {
@@ -94,60 +116,170 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
 
     if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0 || !peer.is_linked)
         return 0;
-    return link_fail(why, ERR_IN_USE,
-                     "the source is reachable; to lose nothing, run gomsgctl link switchover %s; with "
-                     "--force, both clusters accept writes",
-                     link->name);
+    if (link->drill || peer.link.role > LINK_DEMOTED || peer.link.history < link->history)
+        return link_fail(
+            why, ERR_IN_USE,
+            "the other cluster is reachable; see gomsgctl why link; with --force, this one becomes "
+            "production, without what only the other has");
+    return link_fail(
+        why, ERR_IN_USE,
+        "the source is reachable; to lose nothing, run gomsgctl link switchover %s; for a test, run "
+        "gomsgctl link drill %s; with --force, both clusters accept writes, and the source's shovels stop",
+        link->name, link->name);
 }
 
-/* ERR_CORRUPT: some log is not at the recovery point. */
-static int check_point(struct server *s, bool *ret_can_truncate, struct buf *why)
+/* The main log of a partition that has only topics holds no data. */
+static void note_incomplete_logs(const struct topology *v, struct slice ends, struct promotion *p)
 {
-    const struct link_query q = {.kind = LINK_FETCH_TO, .role = LINK_PROMOTING, .point = link_random_id()};
-    uint64_t until_us = clock_mono_us() + (uint64_t)WAIT_MS * 1000;
-    struct node_answers answers = {0};
+    struct link_end e;
+
+    for (struct reader in = reader_of(ends); link_end_next(&in, &e);) {
+        const struct topo_topic *t = e.kind == LOG_TOPIC ? topo_topic_by_number(v, e.id) : NULL;
+
+        if (t != NULL)
+            json_object_setn_new(p->topics, (const char *)t->name.data, t->name.len, json_true());
+        p->beyond_topics |= e.kind != LOG_TOPIC && topo_partition_is_general(v, e.partition);
+    }
+}
+
+static void assess(struct server *s, struct node_answers *answers, struct promotion *p)
+{
+    const struct topology *v;
     struct cluster_link link;
 
-    while (!answers.complete && clock_mono_us() < until_us && links_sleep_ms(s->links, POLL_MS))
-        link_query_nodes(s->links, &q, &answers);
-    buf_fini(&answers.result);
     link_read(s, &link);
-    if (!answers.complete)
-        return link_fail(why, ERR_TIMEOUT, "cannot check all partitions: %s",
-                         answers.problem[0] != '\0' ? answers.problem : "leaders are changing");
-    *ret_can_truncate = !answers.unreachable && link.point_ms != 0;
-    if (!*ret_can_truncate || link.partial)
-        return link_fail(why, ERR_CORRUPT,
-                         "the standby was still copying, so it has no consistent state; "
-                         "--accept-inconsistent opens what it has copied");
-    return 0;
+    v = topology_pin(s->topology);
+    p->copying = link.partial || link.point_ms == 0;
+    /* Older nodes do not name the logs. */
+    p->beyond_topics = link.point_ms == 0 || (answers->unreachable && v->level < LINK_HISTORY_LEVEL);
+    p->leaderless = !answers->complete;
+    json_object_clear(p->topics);
+    for (uint32_t i = 0; p->leaderless && i < v->total_partitions; i++)
+        if (topo_partition_at(v, i)->leader == 0)
+            topo_link_ends_of(v, i, &answers->result);
+    note_incomplete_logs(v, buf_slice(&answers->result), p);
+    topology_unpin(s->topology);
 }
 
-static void open_for_writes(struct cluster_link *link, const void *truncates)
+static int refuse_loss(const struct promotion *p, const char *link, struct buf *why)
 {
+    size_t count = 0;
+    const char *name;
+    json_t *unused;
+
+    buf_clear(why);
+    buf_printf(
+        why,
+        "the standby has no consistent state, because %s; gomsgctl link %s %s%s --accept-inconsistent opens ",
+        p->leaderless ? "some partitions have no leader until their nodes are started"
+                      : "it was still copying",
+        p->drill ? "drill" : "promote", link, p->force ? " --force" : "");
+    buf_put_str(why, p->beyond_topics ? "what it has, and any key, message or record may be missing"
+                     : p->copying ? "the recovery point, without what it lacks of queues and topics that the "
+                                    "source has since trimmed, compacted or replaced"
+                                  : "the recovery point");
+    json_object_foreach (p->topics, name, unused)
+        if (count++ < NAMED_TOPICS_MAX)
+            buf_printf(why, "%s%s", count == 1 ? "; it gives up records of these topics: " : ", ", name);
+    if (count > NAMED_TOPICS_MAX)
+        buf_printf(why, " and %zu more", count - NAMED_TOPICS_MAX);
+    return ERR_CORRUPT;
+}
+
+/* Does not wait longer than `election_ms` for partitions without a leader. */
+static int check_point(struct server *s, const char *link, uint64_t election_ms, struct promotion *p,
+                       struct buf *why)
+{
+    const struct link_query q = {.kind = LINK_FETCH_TO, .role = LINK_PROMOTING, .point = link_random_id()};
+    uint64_t begun_us = clock_mono_us();
+    struct node_answers answers = {0};
+    bool checked = false;
+
+    for (uint64_t ms = 0; !checked && ms < WAIT_MS && links_sleep_ms(s->links, POLL_MS);
+         ms = (clock_mono_us() - begun_us) / 1000) {
+        link_query_nodes(s->links, &q, &answers);
+        checked = answers.complete || (answers.complete_where_led && ms >= election_ms);
+    }
+    if (checked)
+        assess(s, &answers, p);
+    buf_fini(&answers.result);
+    if (!checked)
+        return link_fail(why, ERR_TIMEOUT,
+                         "cannot check all partitions: %s; see gomsgctl why writes, and repeat the command",
+                         answers.problem[0] != '\0' ? answers.problem : "leaders are changing");
+    return is_consistent(p) || p->accept_inconsistent ? 0 : refuse_loss(p, link, why);
+}
+
+static void open_for_writes(struct cluster_link *link, const void *promotion)
+{
+    const struct promotion *p = promotion;
+
     link->role = LINK_SOURCE;
     link->lossless = false;
-    link->truncates = *(const bool *)truncates;
+    link->drill = p->drill;
+    link->truncates = !p->beyond_topics;
     link->problem[0] = '\0';
 }
 
-static int promote_standby(struct server *s, const struct cluster_link *link, struct promotion options,
-                           struct buf *why)
+static int check_and_open(struct server *s, const struct cluster_link *link, struct promotion *p,
+                          struct buf *why)
 {
     struct buf ignored = {0};
-    bool can_truncate = false;
-    int err = options.force ? 0 : check_source_is_gone(s, link, why);
+    int err = link_edit(s, link->role, set_role, &(enum link_role){LINK_PROMOTING}, why);
 
-    if (err == 0)
-        err = link_edit(s, link->role, set_role, &(enum link_role){LINK_PROMOTING}, why);
     if (err != 0)
         return err;
-    err = check_point(s, &can_truncate, why);
-    if (err == 0 || (err == ERR_CORRUPT && options.accept_inconsistent))
-        return link_edit(s, LINK_PROMOTING, open_for_writes, &can_truncate, why);
+    err = check_point(s, link->name, ELECTION_MS, p, why);
+    if (err == 0 && p->leaderless) {
+        link_replace_lost_partitions(s);
+        err = check_point(s, link->name, WAIT_MS, p, why);
+    }
+    if (err == 0) {
+        link_clear_node(s->links);
+        return link_edit(s, LINK_PROMOTING, open_for_writes, p, why);
+    }
     (void)link_edit(s, LINK_PROMOTING, set_role, &(enum link_role){LINK_STANDBY}, &ignored);
     buf_fini(&ignored);
     return err;
+}
+
+static json_t *promote_standby(struct server *s, const struct cluster_link *link, struct promotion p,
+                               struct buf *why)
+{
+    json_t *result = NULL, *names = json_array(), *unused;
+    const char *name;
+
+    p.topics = json_object();
+    if (check_and_open(s, link, &p, why) == 0)
+        result = describe_promotion(s, is_consistent(&p));
+    json_object_foreach (p.topics, name, unused)
+        json_array_append_new(names, json_string(name));
+    if (result != NULL && json_array_size(names) != 0)
+        json_object_set(result, "incomplete_topics", names);
+    json_decref(names);
+    json_decref(p.topics);
+    return result;
+}
+
+static void set_drill(struct cluster_link *link, const void *drill)
+{
+    link->drill = *(const bool *)drill;
+}
+
+static json_t *promote_drill(struct server *s, const struct cluster_link *link, struct promotion p,
+                             struct buf *why)
+{
+    if (!p.accept_inconsistent) {
+        (void)link_fail(why, ERR_CORRUPT,
+                        "this cluster runs a drill; gomsgctl link promote %s%s --accept-inconsistent makes "
+                        "it production, "
+                        "with the drill's changes and without production's writes since the drill began",
+                        link->name, p.force ? " --force" : "");
+        return NULL;
+    }
+    link_clear_node(s->links);
+    return link_edit(s, LINK_SOURCE, set_drill, &(bool){false}, why) == 0 ? describe_promotion(s, false)
+                                                                          : NULL;
 }
 
 static int read_options(unsigned argc, const struct slice *argv, struct promotion *ret, struct buf *why)
@@ -170,16 +302,64 @@ json_t *admin_link_promote(struct server *s, unsigned argc, const struct slice *
 
     if (read_options(argc, argv, &options, why) != 0 || link_find(s, argv[0], &link, why) != 0)
         return NULL;
-    if (link.role == LINK_STANDBY || link.role == LINK_PROMOTING)
-        return promote_standby(s, &link, options, why) == 0 ? describe_promotion(s) : NULL;
+    if (link.role == LINK_STANDBY || link.role == LINK_PROMOTING || link.drill) {
+        if (!options.force && check_source_is_gone(s, &link, why) != 0)
+            return NULL;
+        return (link.drill ? promote_drill : promote_standby)(s, &link, options, why);
+    }
     if (link.role != LINK_DEMOTED)
-        (void)link_fail(why, ERR_INVALID, "this cluster's role is %s; only a standby can be promoted",
+        (void)link_fail(why, ERR_INVALID,
+                        "this cluster's role is %s; only a standby can be promoted; see gomsgctl why link",
                         link_role_name(link.role));
     else if (!options.force)
         buf_put_str(why, "a switchover is running; if the other cluster is down, --force cancels it");
     else if (link_edit(s, LINK_DEMOTED, set_role, &(enum link_role){LINK_SOURCE}, why) == 0)
         return json_pack("{s:s, s:b, s:b}", "role", "source", "lossless", true, "consistent", true);
     return NULL;
+}
+
+/* ---- link drill ---- */
+
+/* An older source would take the drill for a promotion, and advise discarding its own data. */
+static int check_may_drill(struct server *s, const struct cluster_link *link, bool force, struct buf *why)
+{
+    struct peer_status peer;
+    int err = link_peer_status(s->links, link, 0, &peer, why);
+
+    if (err != 0)
+        return link_fail(why, err, "a drill needs a running source: %.*s; see gomsgctl why link",
+                         (int)why->len, (const char *)why->data);
+    if (MIN_OF(peer.level, log_store_level(s->logs)) < LINK_HISTORY_LEVEL)
+        return link_fail(why, ERR_UNSUPPORTED, "upgrade all nodes of both clusters first");
+    if (link->drill || !peer.is_linked || peer.link.role != LINK_SOURCE || peer.link.drill ||
+        (link->role < LINK_STANDBY &&
+         (link->role != LINK_SOURCE || link->generation <= peer.link.generation)))
+        return link_fail(why, ERR_INVALID,
+                         "only a standby that follows its source can begin a drill; see gomsgctl why link");
+    if (link->role != LINK_SOURCE && peer.link.history < link->history)
+        return link_fail(why, ERR_MISMATCH, LINK_ROLLED_BACK "; see gomsgctl why link");
+    if (link->role == LINK_SOURCE && !force)
+        return link_fail(
+            why, ERR_INVALID,
+            "this cluster was promoted; if the applications still use the former source, gomsgctl link "
+            "drill %s --force turns the promotion into a drill, and deletes nothing",
+            link->name);
+    return 0;
+}
+
+json_t *admin_link_drill(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
+{
+    struct promotion options = {.drill = true};
+    struct cluster_link link;
+
+    if (read_options(argc, argv, &options, why) != 0 || link_find(s, argv[0], &link, why) != 0 ||
+        check_may_drill(s, &link, options.force, why) != 0)
+        return NULL;
+    if (link.role != LINK_SOURCE)
+        return promote_standby(s, &link, options, why);
+    return link_edit(s, LINK_SOURCE, set_drill, &options.drill, why) == 0
+               ? json_pack("{s:s}", "role", "source")
+               : NULL;
 }
 
 /* ---- link throttle, link delete ---- */
@@ -217,11 +397,13 @@ json_t *admin_link_delete(struct server *s, unsigned argc, const struct slice *a
     struct cluster_link link;
 
     (void)argc;
-    if (link_find(s, argv[0], &link, why) != 0)
+    /* A node without cluster.link_listen may delete the link too. */
+    if (link_find(s, argv[0], &link, why) != 0 &&
+        (argv[0].len == 0 || !slice_eq(argv[0], slice_str(link.name))))
         return NULL;
-    if (link.role != LINK_SOURCE)
-        (void)link_fail(why, ERR_INVALID, "this cluster is a standby; first run gomsgctl link promote %s",
-                        link.name);
+    if (link.role != LINK_SOURCE || link.drill)
+        (void)link_fail(why, ERR_INVALID, "this cluster %s; first run gomsgctl link promote %s",
+                        link.drill ? "runs a drill" : "is a standby", link.name);
     else if (link_edit(s, LINK_SOURCE, forget_peer, NULL, why) == 0)
         return json_object();
     return NULL;

@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
-#include "cluster/topology/cluster_link.h"
+#include "server/link/link.h"
 #include "server/shovel/task.h"
 
 enum { TASKS_MAX = 1000, STEP_US = 100 * 1000, PAUSE_PER_PLAN_TIME = 20, PAUSE_US_MAX = 2000 * 1000 };
@@ -104,7 +104,8 @@ static void apply_plan(struct shovels *all)
     uint64_t start_us = clock_mono_us();
     struct map plan = {0};
 
-    shovel_plan(all->server, &plan);
+    if (!shovel_plan(all->server, &plan))
+        all->planned_index = 0;
     all->next_plan_us =
         clock_mono_us() + MIN_OF((clock_mono_us() - start_us) * PAUSE_PER_PLAN_TIME, (uint64_t)PAUSE_US_MAX);
     mutex_lock(&all->lock);
@@ -118,12 +119,12 @@ static uint64_t step(void *arg)
 {
     struct shovels *all = arg;
     const struct topology *v = topology_pin(all->server->topology);
-    bool is_standby = topo_is_standby(v);
+    bool is_held = links_hold_reason(all->server, v) != NULL;
     uint64_t index = v->index;
 
     topology_unpin(all->server->topology);
     reap(all, false);
-    if (is_standby || !server_has_majority(all->server)) {
+    if (is_held || !server_has_majority(all->server)) {
         stop_all(all);
         all->planned_index = 0;
     } else if (index != all->planned_index && clock_mono_us() >= all->next_plan_us) {
@@ -142,17 +143,23 @@ static bool note_found(const struct topo_parameter *p, void *found)
     return false;
 }
 
+bool shovels_are_defined(const struct topology *v)
+{
+    bool found = false;
+
+    topo_each_parameter(v, PARAMETER_SHOVEL, SLICE_NONE, note_found, &found);
+    topo_each_parameter(v, PARAMETER_UPSTREAM, SLICE_NONE, note_found, &found);
+    return found;
+}
+
 /* While there are tasks, the thread does not need wakeups. */
 void shovels_poll(struct server *s)
 {
     const struct topology *v = topology_view(s->topology);
-    bool found = false;
 
     if (v->index == s->shovels->polled_index)
         return;
-    topo_each_parameter(v, PARAMETER_SHOVEL, SLICE_NONE, note_found, &found);
-    topo_each_parameter(v, PARAMETER_UPSTREAM, SLICE_NONE, note_found, &found);
-    if (!found || service_thread_wake(&s->shovels->thread))
+    if (!shovels_are_defined(v) || service_thread_wake(&s->shovels->thread))
         s->shovels->polled_index = v->index;
 }
 

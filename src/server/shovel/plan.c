@@ -3,8 +3,8 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/regex.h"
-#include "cluster/topology/cluster_link.h"
 #include "protocols/amqp/policy.h"
+#include "server/link/link.h"
 #include "server/shovel/settings.h"
 #include "server/shovel/stored.h"
 
@@ -14,6 +14,7 @@ struct planner {
     struct server *server;
     const struct topology *view;
     struct map *plan;
+    const char *hold_reason; /* static; NULL: none */
     struct slice vhost;
     json_t *by_policy; /* owned; the upstreams of this vhost's policies, by policy name */
 };
@@ -76,8 +77,8 @@ static void add(struct planner *p, struct shovel_spec spec, struct slice name, c
 
     if (memchr(name.data, 0, name.len) != NULL || memchr(p->vhost.data, 0, p->vhost.len) != NULL)
         return;
-    if (problem.data == NULL && topo_is_standby(p->view))
-        problem = SLICE_LIT("this cluster is a standby; it starts after a promotion");
+    if (problem.data == NULL && p->hold_reason != NULL)
+        problem = slice_str(p->hold_reason);
     spec.settings = json_incref(json_object_get(loaded, "value"));
     spec.owner = shovel_stored_owner(loaded);
     object = shovel_text(spec.settings, spec.kind == SHOVEL_QUEUE_LINK ? "queue" : "exchange");
@@ -228,13 +229,15 @@ static bool add_vhost_of(const struct topo_parameter *upstream, void *arg)
     return true;
 }
 
-void shovel_plan(struct server *s, struct map *ret)
+bool shovel_plan(struct server *s, struct map *ret)
 {
     struct planner p = {.server = s, .view = topology_pin(s->topology), .plan = ret};
 
+    p.hold_reason = links_hold_reason(s, p.view);
     topo_each_parameter(p.view, PARAMETER_UPSTREAM, SLICE_NONE, add_vhost_of, &p);
     topo_each_parameter(p.view, PARAMETER_SHOVEL, SLICE_NONE, add_shovel, &p);
     topology_unpin(s->topology);
+    return p.hold_reason == NULL;
 }
 
 bool shovel_plan_is_complete(const struct map *plan)

@@ -23,8 +23,9 @@ struct shovel_spec {
     char *problem; /* why it does not run; NULL: it does */
 };
 
-/* Fills an empty map with struct shovel_spec. */
-void shovel_plan(struct server *s, struct map *ret);
+/* Fills an empty map with struct shovel_spec. False: a cluster link holds them all, which can end without a
+ * change of the topology. */
+bool shovel_plan(struct server *s, struct map *ret);
 bool shovel_plan_is_complete(const struct map *plan); /* false: there are too many links to list */
 void shovel_plan_fini(struct map *plan);
 void shovel_spec_fini(struct shovel_spec *spec);

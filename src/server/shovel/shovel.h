@@ -36,6 +36,7 @@ struct shovel_owner {
     bool administrator, deleted;
 };
 
+bool shovels_are_defined(const struct topology *v); /* or upstreams */
 bool shovel_is_component(struct slice component);
 /* On false, the reason is appended to `why`. It never quotes a URI. */
 bool shovel_check_value(struct slice component, const json_t *value, struct buf *why);

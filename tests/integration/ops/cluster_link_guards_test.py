@@ -120,6 +120,8 @@ def only_administrators_change_a_link(a, b, relay):
         (b, "switchover"),
         (b, "promote", "--force"),
         (a, "rejoin", "--discard"),
+        (b, "drill"),
+        (a, "release"),
         (a, "delete"),
     ):
         reply = reply_to("monitoring", *command)

@@ -5,45 +5,18 @@ import contextlib
 import random
 import select
 import site
-import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from backup_load import Redis, amqp, brokers, drain
-from kafka_txn import Consumer, Producer, ask
-from linked_clusters import publish, regions
+from backup_load import Redis, amqp, brokers
+from kafka_txn import Producer
+from linked_clusters import add_backlog, delete_records, follow, messages, produce, publish, records, regions
 from migration import Relay
 from node import eventually
 from runner import run_tests, test
-from wire import AmqpClosed, batch, shortstr
-
-
-def produce(region, topic, values):
-    cluster = brokers(region.members)
-    for value in values:
-        assert cluster.insist(topic, lambda k, value=value: k.produce(topic, 0, batch([value])))[0] == 0
-
-
-def delete_records(region, topic, offset):
-    def request(k):
-        k.request(21, 0, struct.pack(">i", 1) + k.string(topic) + struct.pack(">iiqi", 1, 0, offset, 30000))
-        return struct.unpack(">h", k.response()[-2:])
-
-    assert brokers(region.members).insist(topic, request) == (0,)
-
-
-def records(region, topic):
-    def earliest(k):
-        return ask(k, 2, 2, "ib[s[iq]]", (-1, 0, [(topic, [(0, -2)])]), "i[s[ihqq]]")[1][0][1][0][1:]
-
-    cluster = brokers(region.members)
-    return Consumer(topic, 0, cluster.insist(topic, earliest)[2]).read(cluster)
-
-
-def messages(region, queue):
-    return drain(amqp(region.members[0]), queue)
+from wire import AmqpClosed, shortstr
 
 
 def delete_queue(region, queue):
@@ -61,18 +34,6 @@ def raise_partitions(region, count):
     node = region.members[0]
     node.ctl("config", "set", "cluster.total_partitions", count)
     eventually(lambda: node.ctl("partition", "splits")["phase"] == "done", 60)
-
-
-def add_backlog(region):
-    """Three minutes at the lowest throttle."""
-    produce(region, "bulk", [random.randbytes(30000) for _ in range(400)])
-
-
-def follow(source, standby, *topics):
-    for topic in topics:
-        source.gomsg("topics", "create", topic)
-    standby.link("create", source.address)
-    standby.catch_up()
 
 
 @test("slow", "faults")
@@ -128,9 +89,10 @@ def a_lost_point_is_reported():
         b.catch_up()
         b.link("throttle", "64KiB/s")
         b.kill()
+        a.restart()  # ends the hold
         add_backlog(a)
-        produce(a, "purged", [b"2"])
-        delete_records(a, "purged", 2)
+        produce(a, "purged", [bytes(600000)] * 3)
+        delete_records(a, "purged", 4)
         b.restart()
         eventually(lambda: b.status()["state"] == "copying", 60)
         assert "no consistent state" in b.link("promote", "--force", code=1)

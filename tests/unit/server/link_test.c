@@ -29,7 +29,7 @@ static void put_ready(uint32_t node, enum link_query_kind kind, struct buf *out)
     bool is_late = !has_caught_up() && ((late == PARTITION && node == 2) || (late == REPLICA && node == 3));
 
     for (uint32_t i = 0; i < PARTITIONS && !is_late; i++)
-        if (kind == LINK_CHECK_ROLE || node == i + 1)
+        if (kind == LINK_CHECK_ROLE || kind == LINK_CHECK_TRUNCATED || node == i + 1)
             buf_put_be32(out, i);
 }
 
@@ -102,7 +102,23 @@ void link_disconnect(struct links *l, struct wan_client **client)
     (void)l, (void)client;
 }
 
-/* ---- in place of link.c and status.c ---- */
+/* ---- in place of link.c, status.c, repair.c and hold_consumers.c ---- */
+
+void link_repair(struct links *l, const struct cluster_link *link)
+{
+    (void)l, (void)link;
+}
+
+void link_replace_lost_partitions(struct server *unused)
+{
+    (void)unused;
+    cr_assert_fail("all partitions have a leader");
+}
+
+void link_clear_node(struct links *l)
+{
+    (void)l;
+}
 
 bool links_sleep_ms(struct links *l, uint64_t ms)
 {
@@ -281,6 +297,19 @@ Test(link, a_reset_ends_when_all_replicas_have_made_it_even_fenced_ones)
     late = NOBODY;
     (void)link_follow(&links);
     cr_assert_eq(stored.role, LINK_STANDBY);
+    end();
+}
+
+Test(link, the_truncation_of_a_promotion_ends_when_all_replicas_have_made_it)
+{
+    late = REPLICA;
+    begin(LINK_SOURCE);
+    stored.truncates = true;
+    (void)link_follow(&links);
+    cr_assert(stored.truncates);
+    late = NOBODY;
+    (void)link_follow(&links);
+    cr_assert_not(stored.truncates);
     end();
 }
 
