@@ -10,6 +10,7 @@
 #include "server/admin/admin.h"
 #include "server/admin/advice.h"
 #include "server/link/link.h"
+#include "server/shovel/shovel.h"
 #include "server/status/kafka_groups.h"
 #include "server/status/status.h"
 
@@ -477,6 +478,16 @@ static void check_lag(struct diagnosis *q)
     json_decref(groups);
 }
 
+static void report_held_shovels(struct diagnosis *q)
+{
+    const struct topology *v = topology_pin(q->server->topology);
+    const char *reason = shovels_are_defined(v) ? links_hold_reason(q->server, v) : NULL;
+
+    topology_unpin(q->server->topology);
+    if (reason != NULL)
+        report(q, "warn", "", "shovels and federation links are %s", reason);
+}
+
 static void check_link(struct diagnosis *q)
 {
     json_t *rows = admin_link_list(q->server, 0, NULL, NULL);
@@ -488,6 +499,8 @@ static void check_link(struct diagnosis *q)
     if (strcmp(role, "source") != 0)
         report(q, "note", ADVICE_STANDBY,
                "this cluster is a standby, and refuses writes and AMQP connections");
+    else
+        report_held_shovels(q);
     if (strcmp(state, "following") != 0)
         report(q, "warn", problem[0] != '\0' ? "" : ADVICE_LINK_LAG, "link %s is %s%s%s", name, state,
                problem[0] != '\0' ? ": " : "", problem);
