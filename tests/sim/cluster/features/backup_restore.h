@@ -5,7 +5,10 @@
 /* Takes a backup, and starts a thread that updates it until the faults are over. */
 void backups_start(void);
 void backups_join(void);
-/* Replaces the cluster with one restored from the last successful backup. */
+/* Updates the backup while topics with one replica may be offline. Call backups_restore next. */
+void backups_take_with_node_down(void);
+/* Replaces the cluster with one restored from the last successful backup. By the seed, its first node takes writes
+ * as a standalone node before it grows. */
 void backups_restore(void);
 
 #endif

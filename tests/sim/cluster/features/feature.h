@@ -31,6 +31,7 @@ struct workload {
 
 /* Records why verification has not succeeded yet, and returns false. */
 bool feature_pending(const char *format, ...) __attribute__((format(printf, 1, 2)));
+const char *feature_pending_reason(void);
 /* Runs an administrative command, which must succeed. */
 void feature_admin(const char *command);
 /* Quorum or synced, by the seed. */

@@ -60,6 +60,11 @@ bool feature_pending(const char *format, ...)
     return false;
 }
 
+const char *feature_pending_reason(void)
+{
+    return pending;
+}
+
 void feature_admin(const char *command)
 {
     char *reply = resp_verb(world.machine[1].name, command);
@@ -220,7 +225,9 @@ void features_judge_backup(void)
         standby_promote();
         verify_all("after the promotion", SKIP_AFTER_RESTORE);
     }
-    if (!with_backup)
+    if ((with_backup || with_standby) && world.seed % 3 == 0)
+        backups_take_with_node_down();
+    else if (!with_backup)
         return;
     backups_restore();
     verify_all("after the restore", SKIP_AFTER_RESTORE);

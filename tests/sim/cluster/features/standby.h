@@ -6,7 +6,7 @@
 void standby_start(void);
 void standby_await_faults(void);
 /* Promotes the standby. The simulated cluster then rejoins it and takes over again, so that the checkers find
- * the promoted state at the usual addresses. */
+ * the promoted state at the usual addresses. Further disasters follow, by the seed. */
 void standby_promote(void);
 
 #endif
