@@ -35,7 +35,9 @@ class Region(Cluster):
     def wait_healthy(self, timeout=60):
         for node in self.living():
             node.wait_ready(timeout)
-        return super().wait_healthy(timeout)
+        super().wait_healthy(timeout)
+        # A restarted node is ready a moment before the controller activates it.
+        return eventually(lambda: self.gomsg("cluster", "health")["active"] >= len(self.living()), timeout)
 
     def gomsg(self, *words):
         return json.loads(Resp(self.living()[0].data + "/ctl.sock").call("GOMSG", *words))

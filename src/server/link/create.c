@@ -108,6 +108,8 @@ static int check_can_follow(struct server *s, const struct peer_status *source, 
                         "a standby must be formed with cluster.total_partitions: %u, as its source was; this "
                         "cluster was formed with %u",
                         source->formed_partitions, v->formed_partitions);
+    else if (down == topology_node_id(s->topology))
+        err = link_fail(why, ERR_AGAIN, "this node is not active yet; repeat the command");
     else if (down != 0)
         err = link_fail(why, ERR_AGAIN, "node %u is down; start it, or run gomsgctl cluster forget %u", down,
                         down);
