@@ -59,7 +59,7 @@ PUBLIC = {
     ),
     "protocols/resp/forward": "forward",
     "protocols/resp/modules": "modules",
-    "protocols/resp/primary": "primary sentinel shared_parameters",
+    "protocols/resp/primary": "primary replica_event_classes sentinel shared_parameters",
     "protocols/resp/replication": "migrate propagate rdb_serialize replica_feed role write_throttle",
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",
     "protocols/resp/streams": "topic_key topic_key_hooks",
