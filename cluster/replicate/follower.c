@@ -17,6 +17,7 @@
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
 #include "queue/queue.h"
+#include "partition/pending_writes.h"
 
 #define BACKOFF_US 20000
 #define BACKOFF_MAX_US 500000
@@ -543,6 +544,8 @@ static void append(struct rlog *l, struct slice data)
         topic_state_appended(l, data);
     if (err == 0 && l->key.kind == LOG_MAIN && l->part->repair == NULL)
         partition_keep_received(l->part->p, &l->part->received, data);
+    if (err == 0 && l->key.kind == LOG_MAIN && applied_offset_is_urgent(l->part))
+        partition_note_pending_writes(l->part->p, data);
     follower_appended(l, err, data.len);
 }
 

@@ -13,6 +13,10 @@
 enum {
     RETRY_MS = 3,          /* between two tries of a partition that is being opened */
     OPENING_MAX_MS = 1000, /* so long a client waits for one */
+    APPLY_RETRY_MS = 1,
+    APPLY_MAX_US = 10000,   /* how long a read on a replica waits for a received write */
+    APPLY_WAIT_SHARE = 20,  /* a connection waits so for at most a twentieth of its time, */
+    APPLY_WINDOW_US = 1000000, /* averaged over this period */
 };
 
 /* Made when a session first waits for an opening partition; most never do. */
@@ -21,6 +25,8 @@ struct cluster_retry {
     struct io_timer timer;
     uint64_t since_us; /* 0: not waiting */
     int64_t commit_end; /* the offset that cluster_await_commit waits for, or the sync round; 0: none */
+    int64_t apply_end;  /* the offset that cluster_await_applied waits for; 0: none */
+    uint64_t apply_charged_us; /* until when its earlier waits use up the connection's share */
 };
 
 bool cluster_leads(const struct resp_front *f, uint32_t partition)
@@ -136,6 +142,27 @@ void cluster_retry_end(struct session *s)
         return;
     s->retry->since_us = 0;
     s->retry->commit_end = 0;
+    s->retry->apply_end = 0;
+}
+
+bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t end)
+{
+    struct cluster_retry *r = x->s->retry;
+    uint64_t now = worker_now_us(x->w->worker);
+
+    if (r != NULL && r->apply_end != 0) {
+        if (now - r->since_us >= APPLY_MAX_US)
+            return false;
+        end = r->apply_end; /* later writes do not extend the wait */
+    }
+    if (partition_applied(p) >= end || (r != NULL && r->apply_charged_us > now + APPLY_WINDOW_US) ||
+        !cluster_retry_later(x))
+        return false;
+    r = x->s->retry;
+    r->apply_end = end;
+    r->apply_charged_us = MAX_OF(r->apply_charged_us, now) + APPLY_RETRY_MS * 1000ull * APPLY_WAIT_SHARE;
+    io_timer_start(x->w->worker, &r->timer, APPLY_RETRY_MS, 0);
+    return true;
 }
 
 /* One sync round covers all partitions. It has no time limit, like other replies that wait for the disk. */

@@ -58,6 +58,8 @@ bool cluster_check_here(struct exec *x, uint32_t slot, bool replica_too);
 bool cluster_retry_later(struct exec *x);
 /* Parks the command until `ms` after its first try. False: that time has passed. */
 bool cluster_delay(struct exec *x, uint32_t ms);
+/* Parks a read until a replica has applied up to `end`, for a few milliseconds at most. False: run it now. */
+bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t end);
 /* Waits until the writes that preceded the command in a partition led here are synced. True: the command
  * is parked or an error was written. */
 bool cluster_await_commit(struct exec *x, uint32_t partition);

@@ -188,6 +188,7 @@ struct partitions {
     bool judging; /* atomic: recovery has not looked for incomplete commands yet */
     bool serving_ended;      /* atomic */
     bool refuses_stale;      /* atomic: replica_reads.h */
+    int64_t pending_write_ends[4096]; /* atomic: pending_writes.h */
     bool standby;            /* atomic */
     uint64_t lease_until_us; /* atomic: CLOCK_BOOTTIME; UINT64_MAX: for ever */
 

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "cluster/topology/partition.h"
 #include "config/config.h"
+#include "partition/pending_writes.h"
 #include "partition/redis_mode_key_copy.h"
 #include "partition/replica_reads.h"
 #include "partition/standby.h"
@@ -132,6 +133,25 @@ bool primary_reject_write(struct exec *x)
     return true;
 }
 
+/* Redis applies a write when it arrives, and clients that read from replicas expect to see their last write.
+ * Here it is applied one round trip later, when it is committed. */
+static bool awaits_received_write(struct exec *x, const struct partition *p)
+{
+    struct command_keys keys;
+    int64_t end = 0;
+
+    if (partition_role(p) != PARTITION_FOLLOWER || x->s->in_multi ||
+        !command_keys(x->cmd, x->argv, x->argc, &keys))
+        return false;
+    EACH_KEY(i, &keys)
+    {
+        int64_t key_end = partition_pending_write_end(p, x->argv[i]);
+
+        end = MAX_OF(end, key_end);
+    }
+    return end != 0 && cluster_await_applied(x, p, end);
+}
+
 bool primary_reject_read(struct exec *x)
 {
     const struct partition *p = partitions_get(x->w->front->o.partitions, PRIMARY_PARTITION);
@@ -143,7 +163,7 @@ bool primary_reject_read(struct exec *x)
         reply_error(&x->r,
                     "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
     else
-        return false;
+        return reads && awaits_received_write(x, p);
     return true;
 }
 

@@ -26,7 +26,8 @@ bool primary_link_is_up(const struct resp_front *f);
 bool primary_replica_serves(const struct exec *x);
 /* Returns true after answering a write on a follower with READONLY. */
 bool primary_reject_write(struct exec *x);
-/* The same for a read on a replica that has never caught up, or must not serve stale data. */
+/* The same for a read on a replica that has never caught up, or must not serve stale data. Also true if the
+ * read was parked for a write that the replica has received. */
 bool primary_reject_read(struct exec *x);
 bool primary_command_writes(const struct exec *x); /* for EXEC: any of its commands */
 /* cluster_refuse in this mode. */

@@ -240,5 +240,18 @@ def leaving_cache_mode_publishes_no_events_on_a_replica():
         assert subscriber.reply()[3] == b"last"
 
 
+@test
+def pipelined_reads_on_a_replica_stay_in_order_while_their_key_is_written():
+    with primary_mode() as (_, nodes):
+        primary, replica, _ = map(connect, nodes)
+        assert primary.pipeline([("RPUSH", "list", 1), ("WAIT", 2, 0)]) == [1, 2]
+        seen = []
+        for i in range(2, 300):
+            primary.call("RPUSH", "list", i)
+            seen += map(int, replica.pipeline([("LLEN", "list"), ("LINDEX", "list", -1)] * 20))
+        assert seen == sorted(seen)
+        eventually(lambda: replica.call("LLEN", "list") == 299)
+
+
 if __name__ == "__main__":
     run_tests()

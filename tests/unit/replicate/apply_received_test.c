@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "partition/apply_received.h"
+#include "partition/pending_writes.h"
 #include "topic_queue_fixture.h"
 
 static uint32_t leader, follower;
@@ -42,6 +43,7 @@ static int64_t replicate_set(const char *value, bool keep)
     cr_assert_eq(log_span_copy(&span, &bytes), 0);
     log_span_release(&span);
     cr_assert_eq(partition_append_replica(replica, bytes.data, bytes.len, &end), 0);
+    partition_note_pending_writes(replica, buf_slice(&bytes));
     if (keep)
         partition_keep_received(replica, &received, buf_slice(&bytes));
     buf_fini(&bytes);
@@ -87,4 +89,18 @@ Test(apply_received, ignores_batches_from_before_a_truncation)
 
     cr_assert_eq(partition_prepare_cut(replica, start), 0);
     cr_assert_not(applies_up_to(end));
+}
+
+Test(apply_received, a_key_is_pending_until_its_last_write_is_applied)
+{
+    int64_t first = replicate_set("a", true), second = replicate_set("b", true);
+    unsigned others_pending = 0;
+
+    cr_assert(applies_up_to(first));
+    cr_assert_eq(partition_pending_write_end(replica, slice_of("k", 1)), second);
+    for (uint32_t other = 0; other < 100; other++)
+        others_pending += partition_pending_write_end(replica, slice_of(&other, sizeof(other))) != 0;
+    cr_assert_lt(others_pending, 10);
+    cr_assert(applies_up_to(second));
+    cr_assert_eq(partition_pending_write_end(replica, slice_of("k", 1)), 0);
 }

@@ -1,0 +1,41 @@
+#include "partition/pending_writes.h"
+
+#include "partition/private.h"
+
+static int64_t *entry_of(const struct partition *p, struct slice key)
+{
+    return &p->ps->pending_write_ends[kv_key_hash(key) % ARRAY_LEN(p->ps->pending_write_ends)];
+}
+
+static void note_batch(struct partition *p, const struct batch_header *h, const uint8_t *batch)
+{
+    struct record_iter it;
+    struct record rec;
+    struct effect e;
+
+    record_iter_init(&it, h, slice_of(batch + BATCH_HEADER_SIZE, h->length - BATCH_HEADER_SIZE));
+    while (record_iter_next(&it, &rec) == 1 && effect_read(&rec, &e) == 0)
+        ASTOREX(entry_of(p, e.name), h->base_offset + h->last_offset_delta + 1);
+}
+
+void partition_note_pending_writes(struct partition *p, struct slice batches)
+{
+    struct batch_header h;
+
+    if (p->index != PRIMARY_PARTITION)
+        return;
+    for (size_t at = 0; at < batches.len; at += h.length) {
+        if (batch_header_read(batches.data + at, batches.len - at, &h) != 0 || h.length > batches.len - at)
+            return;
+        if ((h.attributes & BATCH_ATTR_CODEC) == 0)
+            note_batch(p, &h, batches.data + at);
+    }
+}
+
+int64_t partition_pending_write_end(const struct partition *p, struct slice key)
+{
+    int64_t end = ALOADX(entry_of(p, key));
+
+    /* An entry beyond the end of the log is from before a truncation. */
+    return end > ALOAD(&p->applied) && end <= log_end(p->main) ? end : 0;
+}
