@@ -225,7 +225,7 @@ static int create(struct server *s, struct slice name, struct slice addresses, b
     struct cluster_link link;
     struct peer_status source;
     int err = link_find(s, name, &link, why);
-    bool exists = err == 0 && link.role == LINK_STANDBY;
+    bool exists = err == 0 && (link.role == LINK_STANDBY || link.drill);
 
     if (s->links == NULL)
         return err;

@@ -122,6 +122,12 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
                        "; if the other cluster is lost, run gomsgctl link delete %s, which deletes no data",
                        link->name);
         set_state(row, "interrupted", buf_slice(&text));
+    } else if (!peer.is_linked && link->drill) {
+        buf_printf(&text,
+                   "this cluster runs a drill, and production has deleted the link; restore it with gomsgctl "
+                   "link create %s ADDRESS on this cluster",
+                   link->name);
+        set_state(row, "interrupted", buf_slice(&text));
     } else if (!peer.is_linked) {
         buf_printf(
             &text,

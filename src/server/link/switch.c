@@ -114,7 +114,7 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
 {
     struct peer_status peer;
 
-    if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0 || !peer.is_linked)
+    if (link_peer_status(s->links, link, PROBE_MS, &peer, why) != 0 || (!peer.is_linked && !link->drill))
         return 0;
     if (link->drill || peer.link.role > LINK_DEMOTED || peer.link.history < link->history)
         return link_fail(
@@ -402,8 +402,10 @@ json_t *admin_link_delete(struct server *s, unsigned argc, const struct slice *a
         (argv[0].len == 0 || !slice_eq(argv[0], slice_str(link.name))))
         return NULL;
     if (link.role != LINK_SOURCE || link.drill)
-        (void)link_fail(why, ERR_INVALID, "this cluster %s; first run gomsgctl link promote %s",
-                        link.drill ? "runs a drill" : "is a standby", link.name);
+        (void)link_fail(why, ERR_INVALID, "this cluster %s run gomsgctl link promote %s",
+                        link.drill ? "runs a drill; see gomsgctl why link, or, if production is lost,"
+                                   : "is a standby; first",
+                        link.name);
     else if (link_edit(s, LINK_SOURCE, forget_peer, NULL, why) == 0)
         return json_object();
     return NULL;

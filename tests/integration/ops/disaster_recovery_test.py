@@ -331,5 +331,22 @@ def a_backup_reports_offline_topics_and_keeps_their_earlier_records():
                 assert call(c, "GET", "k") == b"later"
 
 
+@test("slow", "faults")
+def a_drill_returns_after_production_has_deleted_the_link():
+    with regions(1, 1) as (a, b):
+        follow(a, b)
+        b.link("drill")
+        call(b, "SET", "k", "drill")
+        a.link("delete")
+        await_finding(b, "link create")
+        assert "--force" in b.link("promote", "--accept-inconsistent", code=1)
+        b.link("create", a.address)
+        b.link("rejoin", "--discard")
+        call(a, "SET", "k", "production")
+        b.catch_up()
+        b.link("switchover")
+        assert call(b, "GET", "k") == b"production"
+
+
 if __name__ == "__main__":
     run_tests()
