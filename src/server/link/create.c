@@ -125,8 +125,7 @@ static int begin_reset(struct server *s, struct cluster_link *link, const struct
     link_read(s, &stored);
     if (stored.role == link->role && stored.generation == link->generation && stored.drill == link->drill)
         link->version = stored.version; /* the controller may have completed the last promotion */
-    if (!link->drill)                   /* a rollback during a drill is reported afterwards */
-        link->history = source->link.history;
+    link->history = source->link.history;
     link->drill = false;
     link->role = LINK_RESETTING;
     link->generation = MAX_OF(link->generation, source->link.generation);
@@ -287,12 +286,12 @@ static int check_may_rejoin(struct server *s, struct slice name, struct cluster_
 static int find_shared_point(struct server *s, struct cluster_link *link, const struct peer_status *source,
                              struct buf *point, struct buf *patch, struct buf *why)
 {
-    if (link->drill) {
+    if (link->drill && source->link.history >= link->history) {
         topo_image_ends(topology_pin(s->topology), point);
         topology_unpin(s->topology);
         return 0;
     }
-    link->starts_over = link->role > LINK_DEMOTED || link->history < source->link.history;
+    link->starts_over = link->drill || link->role > LINK_DEMOTED || link->history < source->link.history;
     return link->starts_over ? 0 : link_adopt_promotion_point(s->links, link, point, patch, why);
 }
 

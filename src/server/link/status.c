@@ -83,8 +83,17 @@ static void describe_standby(json_t *row, const struct cluster_link *link, int64
         json_object_set_new(row, "throttle", json_integer((json_int_t)link->throttle));
 }
 
-static void put_drill(const struct cluster_link *link, struct buf *out)
+static void put_drill(const struct cluster_link *link, const struct cluster_link *peer, struct buf *out)
 {
+    if (link->drill ? peer->history < link->history : link->history < peer->history) {
+        buf_printf(out,
+                   "production was rolled back, and only the drill's cluster has the lost writes; there, "
+                   "gomsgctl link promote %s --force --accept-inconsistent keeps them, with the drill's "
+                   "changes and without production's later writes, and gomsgctl link rejoin %s --discard "
+                   "deletes them",
+                   link->name, link->name);
+        return;
+    }
     buf_printf(
         out,
         "%s cluster runs a drill, so production has no standby; to end it and delete the drill's changes, "
@@ -135,7 +144,7 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
             link->name);
         set_state(row, "interrupted", buf_slice(&text));
     } else if (link->drill || peer.link.drill) {
-        put_drill(link, &text);
+        put_drill(link, &peer.link, &text);
         set_state(row, "drill", buf_slice(&text));
     } else if (peer.link.role == LINK_SOURCE) {
         put_divergence(link, &peer, &text);

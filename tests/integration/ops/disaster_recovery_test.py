@@ -348,5 +348,24 @@ def a_drill_returns_after_production_has_deleted_the_link():
         assert call(b, "GET", "k") == b"production"
 
 
+@test("slow", "faults")
+def a_rollback_of_production_is_reported_during_a_drill():
+    with regions(1, 1) as (a, b):
+        follow(a, b)
+        a.kill()
+        disk = a.members[0].copy_disk()
+        a.restart()
+        call(a, "SET", "k", "rolled back")
+        b.catch_up()
+        b.link("drill")
+        a.kill()
+        a.members[0].restore_disk(disk)
+        a.restart()
+        await_finding(a, "production was rolled back")
+        await_finding(b, "production was rolled back")
+        follow_advice(b, why(b))
+        assert call(b, "GET", "k") == b"rolled back"
+
+
 if __name__ == "__main__":
     run_tests()
