@@ -123,12 +123,16 @@ void machine_cut_power(struct machine *m)
 
 bool machine_stop(struct machine *m, uint64_t within_ns)
 {
+    uint64_t deadline = sched_now_ns() + within_ns;
+    bool ended = false;
     int status;
 
     sched_note("%s is told to stop", m->name);
     m->exit_status = 0;
-    net_signal(m->process, SIGTERM);
-    if (!sched_reap(m->process, sched_now_ns() + within_ns, &status))
+    /* A process that has just started does not listen for signals yet. */
+    while (!ended && sched_now_ns() < deadline && !net_signal(m->process, SIGTERM))
+        ended = sched_reap(m->process, sched_now_ns() + 1000000, &status);
+    if (!ended && !sched_reap(m->process, deadline, &status))
         return false;
     m->process = 0;
     m->exit_status = status;

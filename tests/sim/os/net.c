@@ -599,9 +599,10 @@ void net_delay(uint64_t least_ns, uint64_t most_ns)
     net_state()->most = most_ns;
 }
 
-void net_signal(int process, int signal)
+bool net_signal(int process, int signal)
 {
     struct net *n = net_state();
+    bool delivered = false;
 
     for (uint32_t i = 1; i <= n->socks; i++) {
         struct sock *s = &n->sock[i];
@@ -609,6 +610,8 @@ void net_signal(int process, int signal)
         if (s->kind == SIGNAL && s->process == process) {
             s->count |= 1ull << signal;
             sock_notify(s, sched_now_ns());
+            delivered = true;
         }
     }
+    return delivered;
 }

@@ -32,7 +32,7 @@ void net_refuse(unsigned from, unsigned to);
 void net_power(unsigned host, bool on);
 /* Each packet takes between these; one in a hundred ten times as long. */
 void net_delay(uint64_t least_ns, uint64_t most_ns);
-/* A signal for signalfd(2). */
-void net_signal(int process, int signal);
+/* A signal for signalfd(2). False if the process has no such descriptor. */
+bool net_signal(int process, int signal);
 
 #endif
