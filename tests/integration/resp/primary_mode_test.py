@@ -94,8 +94,9 @@ def check_replica(replica, primary):
     assert r.pipeline([("WATCH", "a"), ("MULTI",), ("GET", "a"), ("EXEC",)])[-1] == [b"2"]
     assert r.call("EVAL", "return redis.call('mget', 'a', 'b')", 0) == [b"2", b"3"]
     assert r.call("XREAD", "STREAMS", "s", 0)[0][0] == b"s"
+    assert r.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$") is None
     writes = [("SET", "a", 1), ("FLUSHALL",), ("BLPOP", "y", 0), ("EVAL", "return redis.call('del', 'a')", 0)]
-    writes += [("EVAL", "#!lua\nreturn 1", 0), ("XREAD", "BLOCK", 0, "STREAMS", "s", "$"), ("DEBUG", "POPULATE", 1)]
+    writes += [("EVAL", "#!lua\nreturn 1", 0), ("DEBUG", "POPULATE", 1)]
     assert codes(r, *writes) == ["READONLY"] * len(writes)
     assert all("replica" in str(e) for e in r.pipeline([("WAIT", 1, 1), ("WAITAOF", 0, 1, 1), ("SYNC",)]))
     assert codes(r, ("GET", "a"), ("DEL", "a"))[1] == "READONLY"
