@@ -367,7 +367,7 @@ bool faults_are_absent(void)
 /* Three nodes, so that each has a copy of whatever is written, and nothing else is the matter. */
 static bool is_calm(void)
 {
-    return world.machines == 3 && faults_are_absent();
+    return world.machines == 3 && faults_are_absent() && cluster_can_lose_voter();
 }
 
 static void await_other_leaders(const struct machine *m, const char *why)
@@ -472,7 +472,7 @@ static void restart_all_but(const struct machine *absent)
  * may fail again during the recovery. Partitions without a synced log need the operator. */
 static void cut_power_and_lose_one(struct machine *m)
 {
-    if (!faults_may_cut_all_power() || !is_calm() || !cluster_can_lose_voter())
+    if (!faults_may_cut_all_power() || !is_calm())
         return;
     if (operator_corrupt_machine() != NULL)
         m = operator_corrupt_machine(); /* two intact replicas must remain */
@@ -504,7 +504,7 @@ static void lose_majority(struct machine *survivor)
 {
     if (feature_is_selected("reassignment"))
         return; /* a topic with two replicas may lose both, and no command repairs that */
-    if (survivor == operator_corrupt_machine() || !is_calm() || !cluster_can_lose_voter())
+    if (survivor == operator_corrupt_machine() || !is_calm())
         return;
     disks_lost++;
     for (struct machine *m = &world.machine[1]; m <= &world.machine[world.machines]; m++) {
