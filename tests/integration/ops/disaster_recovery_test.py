@@ -348,8 +348,8 @@ def a_drill_returns_after_production_has_deleted_the_link():
         assert call(b, "GET", "k") == b"production"
 
 
-@test("slow", "faults")
-def a_rollback_of_production_is_reported_during_a_drill():
+@test("slow", "faults", cases={"a_drill_keeps_rolled_back_writes": (True,), "a_drill_follows_a_rollback": (False,)})
+def a_rollback_of_production_is_reported_during_a_drill(keep):
     with regions(1, 1) as (a, b):
         follow(a, b)
         a.kill()
@@ -363,8 +363,14 @@ def a_rollback_of_production_is_reported_during_a_drill():
         a.restart()
         await_finding(a, "production was rolled back")
         await_finding(b, "production was rolled back")
-        follow_advice(b, why(b))
-        assert call(b, "GET", "k") == b"rolled back"
+        call(a, "SET", "k", "later")
+        if keep:
+            follow_advice(b, why(b))
+        else:
+            b.link("rejoin", "--discard")
+            b.catch_up()
+            b.link("switchover")
+        assert call(b, "GET", "k") == (b"rolled back" if keep else b"later")
 
 
 if __name__ == "__main__":
