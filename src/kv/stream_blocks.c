@@ -3,6 +3,7 @@
  *
  *   block  the field names of its first entry, then the entries
  *   entry  uvarint 2 * (ms - block's first ms), +1 if it uses the block's names |
+ *          [uvarint rest of that delta, which is capped at MS_DELTA_MAX] |
  *          uvarint seq, minus the block's first seq if ms is equal |
  *          [uvarint pairs] | values, or names and values
  *   item   uvarint 2 * length, then the bytes; or 2 * width + 1, then an integer of that width
@@ -25,7 +26,7 @@ struct block {
     uint8_t data[];
 };
 
-#define MS_MAX (UINT64_C(1) << 62) /* a larger delta starts a new block */
+#define MS_DELTA_MAX (UINT64_C(1) << 62)
 #define BLOCK_MIN 64u
 #define FORM(kv, field) __atomic_load_n(&(kv)->forms->field, __ATOMIC_RELAXED)
 
@@ -125,12 +126,15 @@ static size_t names_count(const struct block *b, const uint8_t **ret_names)
 static struct kv_stream_id id_read(const struct block_item *i, const uint8_t **p, bool *ret_same)
 {
     const uint8_t *end = i->block->data + i->block->len;
-    uint64_t ms = 0, seq = 0;
+    uint64_t ms = 0, rest = 0, seq = 0;
 
     *p += uvarint_get(*p, end, &ms);
-    *p += uvarint_get(*p, end, &seq);
     *ret_same = ms & 1;
-    return (struct kv_stream_id){i->first.ms + (ms >> 1), seq + (ms >> 1 == 0 ? i->first.seq : 0)};
+    ms >>= 1;
+    if (GM_UNLIKELY(ms == MS_DELTA_MAX))
+        *p += uvarint_get(*p, end, &rest);
+    *p += uvarint_get(*p, end, &seq);
+    return (struct kv_stream_id){i->first.ms + ms + rest, seq + (ms == 0 ? i->first.seq : 0)};
 }
 
 /* Prepares `e` to read the entry at byte position `at`. Returns the next entry's position. */
@@ -278,14 +282,17 @@ static void entry_insert(struct kv *kv, struct kv_stream *s, struct block_item *
 {
     struct block *b = i->block;
     bool same = same_names(b, n, pairs);
-    size_t bound = 3 * VARINT_MAX + pairs.len, want; /* an item is at most its lslice plus one byte */
+    size_t bound = 4 * VARINT_MAX + pairs.len, want; /* an item is at most its lslice plus one byte */
     struct reader rd = reader_of(pairs);
     uint8_t stack[512], *begin, *p;
     uint32_t max = FORM(kv, stream_node_max_bytes);
+    uint64_t delta = id.ms - i->first.ms;
 
     bound += 2 * n;
     p = begin = bound <= sizeof(stack) ? stack : mem_alloc(bound);
-    p += uvarint_put(p, (id.ms - i->first.ms) << 1 | same);
+    p += uvarint_put(p, MIN_OF(delta, MS_DELTA_MAX) << 1 | same);
+    if (delta >= MS_DELTA_MAX)
+        p += uvarint_put(p, delta - MS_DELTA_MAX);
     p += uvarint_put(p, id.seq - (id.ms == i->first.ms ? i->first.seq : 0));
     if (!same)
         p += uvarint_put(p, n);
@@ -374,7 +381,7 @@ void stream_put(struct kv *kv, struct kv_stream *s, struct kv_stream_id id, uint
     }
     if (i == NULL && ids_prev(&s->blocks, &at))
         i = ids_at(&s->blocks, at);
-    if (i == NULL || id.ms - i->first.ms >= MS_MAX) {
+    if (i == NULL) {
         i = block_new(s, id, n, pairs);
         entry_insert(kv, s, i, i->block->len, id, n, pairs);
         return;

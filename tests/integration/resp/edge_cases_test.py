@@ -503,5 +503,17 @@ def a_pipeline_of_moves_that_wait_loses_no_answer() -> None:
         assert [worker.reply() for _ in range(3)] == [b"a", b"b", b"c"]
 
 
+@test
+def distant_stream_ids_share_a_block_for_approximate_trimming():
+    ids = [b"%d-7" % ms for ms in (1, 2**62, 2**62 + 1, 2**62 + 2, 2**63 + 1, 2**64 - 1)]
+    with Node() as node:
+        node.start()
+        c = Resp(node.ports["resp"])
+        for entry_id in ids:
+            c.call("XADD", "s", "MAXLEN", "~", 1, entry_id, "f", entry_id)
+        entries = [[entry_id, [b"f", entry_id]] for entry_id in ids]
+        assert c.call("XRANGE", "s", "-", "+") == entries == c.call("XREVRANGE", "s", "+", "-")[::-1]
+
+
 if __name__ == "__main__":
     run_tests()
