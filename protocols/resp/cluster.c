@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "metrics/metrics.h"
 #include "partition/standby.h"
 #include "protocols/resp/primary/primary.h"
 
@@ -159,6 +160,8 @@ bool cluster_await_applied(struct exec *x, const struct partition *p, int64_t en
         !cluster_retry_later(x))
         return false;
     r = x->s->retry;
+    if (r->apply_end == 0)
+        metrics_add(METRIC_REPLICA_DELAYED_READS, 1);
     r->apply_end = end;
     r->apply_charged_us = MAX_OF(r->apply_charged_us, now) + APPLY_RETRY_MS * 1000ull * APPLY_WAIT_SHARE;
     io_timer_start(x->w->worker, &r->timer, APPLY_RETRY_MS, 0);

@@ -253,5 +253,25 @@ def pipelined_reads_on_a_replica_stay_in_order_while_their_key_is_written():
         eventually(lambda: replica.call("LLEN", "list") == 299)
 
 
+@test("faults")
+def a_read_waits_for_an_uncommitted_write_of_its_key_and_never_returns_it():
+    with primary_mode("--cluster.min_insync=3") as (_, (primary, replica, other)):
+        p, metric = connect(primary), "gomsg_replica_delayed_reads_total"
+        assert p.pipeline([("SET", "k", "old"), ("WAIT", 2, 0)])[1] == 2
+        assert (get(replica, "k"), replica.metric(metric)) == (b"old", 0)
+
+        def a_read_has_waited():
+            assert get(replica, "k") == b"old"
+            return replica.metric(metric) > 0
+
+        other.signal(signal.SIGSTOP)  # nothing commits without it
+        try:
+            p.call("SET", "k", "new")
+            eventually(a_read_has_waited)
+        finally:
+            other.signal(signal.SIGCONT)
+        eventually(lambda: get(replica, "k") == b"new")
+
+
 if __name__ == "__main__":
     run_tests()
