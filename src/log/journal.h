@@ -95,7 +95,8 @@ static inline bool journal_is_empty(const struct journal *j)
 
 /* ---- journal_replay.c ---- */
 
-/* Repeats the journal's writes and fsyncs their files. ERR_CORRUPT if more than the last record is invalid. */
+/* Repeats the journal's writes and fsyncs their files. If more than the last record is invalid, a
+ * replicated store becomes incomplete, and another fails with ERR_CORRUPT. */
 int journal_replay(struct log_store *s);
 
 #endif

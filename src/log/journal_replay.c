@@ -61,7 +61,41 @@ static int repeat_write(int dirfd, const char *path, uint64_t pos, struct slice 
     return err;
 }
 
-static int replay_record(int dirfd, struct slice writes, struct sync_set *files, struct sync_set *revoked)
+/* One pass over records. */
+struct pass {
+    int dirfd;
+    int (*visit)(struct pass *p, const char *path, uint64_t pos, struct slice bytes);
+    struct sync_set *marked; /* borrowed; the paths that `visit` selects */
+    struct sync_set revoked;
+};
+
+static int apply_write(struct pass *p, const char *path, uint64_t pos, struct slice bytes)
+{
+    sync_set_add(p->marked, path);
+    return repeat_write(p->dirfd, path, pos, bytes);
+}
+
+/* Where a write was lost, its file has zeros or ends. Other data means that the file was replaced. */
+static int mark_if_replaced(struct pass *p, const char *path, uint64_t pos, struct slice bytes)
+{
+    int fd = openat(p->dirfd, path, O_RDONLY | O_CLOEXEC);
+    uint8_t *found;
+    bool differs = false;
+
+    if (fd < 0)
+        return errno == ENOENT ? 0 : err_from_errno(errno);
+    found = mem_zalloc(bytes.len);
+    (void)file_pread_all(fd, found, bytes.len, pos);
+    for (size_t i = 0; i < bytes.len; i++)
+        differs |= found[i] != 0 && found[i] != bytes.data[i];
+    if (differs)
+        sync_set_add(p->marked, path);
+    mem_free(found);
+    close(fd);
+    return 0;
+}
+
+static int visit_record(struct pass *p, struct slice writes)
 {
     struct reader r = reader_of(writes);
     int err = 0;
@@ -78,36 +112,50 @@ static int replay_record(int dirfd, struct slice writes, struct sync_set *files,
         if (path[1] == '/' || strstr(path, "/../") != NULL)
             return ERR_CORRUPT;
         if (bytes.len == 0)
-            sync_set_add(revoked, path + 1);
-        if (sync_set_contains(revoked, path + 1))
-            continue;
-        sync_set_add(files, path + 1);
-        err = repeat_write(dirfd, path + 1, pos, bytes);
+            sync_set_add(&p->revoked, path + 1);
+        if (!sync_set_contains(&p->revoked, path + 1))
+            err = p->visit(p, path + 1, pos, bytes);
     }
     return err;
 }
 
 /* The newest first, so that a revocation is read before the writes that it cancels. */
-static int replay_backwards(int dirfd, const struct slice *records, size_t count)
+static int visit_backwards(struct pass *p, const struct slice *records, size_t count)
 {
-    struct sync_set files = {0}, revoked = {0};
     int err = 0;
 
     while (err == 0 && count > 0)
-        err = replay_record(dirfd, records[--count], &files, &revoked);
-    if (err == 0)
-        err = sync_set_flush(&files, dirfd);
-    sync_set_fini(&files);
-    sync_set_fini(&revoked);
+        err = visit_record(p, records[--count]);
     return err;
 }
 
-/* A record is written after the previous one is durable, so only the last one can be torn. Records after a
- * corrupt one are applied too, which limits the loss if an administrator deletes the journal. */
+/* A lost record follows the first `before_loss` ones. It may have been a revocation, so these are first
+ * compared with their files: they must not put valid batches of a deleted log into its successor. */
+static int apply_records(int dirfd, const struct slice *records, size_t count, size_t before_loss)
+{
+    struct sync_set files = {0};
+    struct pass apply = {.dirfd = dirfd, .visit = apply_write, .marked = &files};
+    struct pass compare = {.dirfd = dirfd, .visit = mark_if_replaced, .marked = &apply.revoked};
+    int err = visit_backwards(&apply, records + before_loss, count - before_loss);
+
+    if (err == 0)
+        err = visit_backwards(&compare, records, before_loss);
+    if (err == 0)
+        err = visit_backwards(&apply, records, before_loss);
+    if (err == 0)
+        err = sync_set_flush(&files, dirfd);
+    sync_set_fini(&files);
+    sync_set_fini(&apply.revoked);
+    sync_set_fini(&compare.revoked);
+    return err;
+}
+
+/* A record is written after the previous one is durable, so only the last one can be torn. The records on
+ * both sides of a corrupt one are applied, because this may be the only copy of a log. */
 static int replay_records(struct log_store *s, struct slice file)
 {
     struct slice *records = mem_calloc(file.len / JOURNAL_SECTOR + 1, sizeof(*records));
-    size_t count = 0;
+    size_t count = 0, before_loss = 0;
     uint64_t generation = 0;
     bool gap = false, corrupt = false;
     int err = read_generation(file, &generation) ? 0 : ERR_CORRUPT;
@@ -115,7 +163,11 @@ static int replay_records(struct log_store *s, struct slice file)
     for (size_t at = JOURNAL_SECTOR; at < file.len && err == 0; at += -at % JOURNAL_SECTOR) {
         struct slice rest = slice_of(file.data + at, file.len - at), writes;
 
-        corrupt |= gap && starts_record(rest, generation);
+        if (gap && starts_record(rest, generation)) {
+            corrupt = true;
+            gap = false;
+            before_loss = count;
+        }
         if (starts_record(rest, generation) && read_record(rest, &writes)) {
             records[count++] = writes;
             at += JOURNAL_RECORD_HEADER_BYTES + writes.len;
@@ -125,7 +177,7 @@ static int replay_records(struct log_store *s, struct slice file)
         }
     }
     if (err == 0)
-        err = replay_backwards(s->dirfd, records, count);
+        err = apply_records(s->dirfd, records, count, before_loss);
     mem_free(records);
     return err == 0 && corrupt ? ERR_CORRUPT : err;
 }
@@ -143,6 +195,16 @@ static int flush_journal(struct log_store *s, const char *name)
     return err;
 }
 
+static int report_corruption(struct log_store *s, const char *path)
+{
+    diag_error("the commit journal is corrupt, and acknowledged writes may be missing",
+               "path=\"%s\" hint=\"%s\"", path,
+               s->opt.is_replicated
+                   ? "this node fetches what other replicas have; check its disk, and topics with one replica"
+                   : "restore a backup, or delete this file to accept the loss");
+    return s->opt.is_replicated ? store_mark_incomplete(s) : ERR_CORRUPT;
+}
+
 static int replay_file(struct log_store *s, const char *name)
 {
     char *path = mem_printf("%s/%s", s->data_dir, name);
@@ -156,11 +218,7 @@ static int replay_file(struct log_store *s, const char *name)
     else if (err == ERR_NOT_FOUND)
         err = 0;
     if (err == ERR_CORRUPT)
-        diag_error(
-            "the commit journal is corrupt, and acknowledged writes may be missing",
-            "path=\"%s\" hint=\"on a cluster node, start with an empty data directory; on a standalone "
-            "node, restore a backup or delete this file to accept the loss\"",
-            path);
+        err = report_corruption(s, path);
     buf_fini(&file);
     mem_free(path);
     return err;

@@ -412,6 +412,7 @@ void janitor_spare(struct log_store *s, const char *path);
 bool unlinks_take(struct log *l, int64_t from, struct list *ret);
 int unlinks_end(struct log_store *s, struct list *jobs, int err); /* now, unless `err`, which is returned; ERR_IO: one stays */
 void store_refresh_disk(struct log_store *s);
+int store_mark_incomplete(struct log_store *s); /* durably; during log_store_open */
 void *store_janitor_main(void *arg);
 void *store_scrub_main(void *arg);
 void scrub_absolve(struct log *l); /* it begins anew, or is deleted */

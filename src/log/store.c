@@ -523,6 +523,14 @@ static void forget_what(struct log_store *s, const char *name)
         diag_warn("a file cannot be removed; the next start will use it again", "path=\"%s/%s\" error=\"%s\"", s->data_dir, name, strerror(errno));
 }
 
+#define INCOMPLETE_TEXT "The log manifest or the commit journal was lost. This node's replicas may lack data until they have caught up.\n"
+
+int store_mark_incomplete(struct log_store *s)
+{
+    s->incomplete = true;
+    return remember(s, "incomplete", INCOMPLETE_TEXT, &s->incomplete);
+}
+
 /* Before the ledger has this boot's id, or is whole again. */
 static int remember_all(struct log_store *s)
 {
@@ -531,7 +539,7 @@ static int remember_all(struct log_store *s)
     if (err == 0)
         err = remember(s, "salvaged", "The logs were found without their ledger, and it was not looked yet which commands over several partitions are incomplete.\n", &s->salvaged);
     if (err == 0)
-        err = remember(s, "incomplete", "The log manifest was lost. This node's replicas may lack data until they have caught up.\n", &s->incomplete);
+        err = remember(s, "incomplete", INCOMPLETE_TEXT, &s->incomplete);
     return err;
 }
 

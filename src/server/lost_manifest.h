@@ -1,6 +1,6 @@
-/* A node that starts without a valid log manifest cannot tell which data it lacks. The file `incomplete`
- * records this across restarts. While it exists, the node registers as after a power failure, and the
- * controller does not rely on its replicas alone (rule 19, cluster-wide power failure). */
+/* A node that starts without a valid log manifest or commit journal cannot tell which data it lacks. The file
+ * `incomplete` records this across restarts. While it exists, the node registers as after a power failure,
+ * and the controller does not rely on its replicas alone (rule 19, cluster-wide power failure). */
 #ifndef GM_SERVER_LOST_MANIFEST_H
 #define GM_SERVER_LOST_MANIFEST_H
 

@@ -346,6 +346,7 @@ static int open_engines(struct server *s)
         .disk_reserve_bytes = (uint64_t)s->config->log_disk_reserve,
         .hot_max = (uint32_t)s->config->log_hot_max,
         .failpoint = getenv("GOMSG_FAILPOINT"),
+        .is_replicated = server_is_clustered(s) && CONFIG_GET(s->config, cluster_replication_factor) != 1,
         .expects_manifest = s->internal->expects_manifest,
     };
     struct partitions_options partitions = {

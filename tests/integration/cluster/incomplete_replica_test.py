@@ -109,4 +109,24 @@ def an_intact_majority_recovers_beside_a_corrupt_replica() -> None:
         check_queue(cluster)
 
 
+@test("faults")
+def a_node_with_a_corrupt_journal_fetches_its_data_again() -> None:
+    expect_errors("the commit journal is corrupt", *CORRUPTION_ERRORS)
+    with Cluster(3, *OPTIONS, "--kv.ack=synced") as cluster:
+        leader, *_ = fill(cluster)
+        Resp(leader.ports["resp"]).call("SET", "k", "only in the journal")
+        kill_all(cluster)
+        for member in cluster.members:
+            cut_power(member)
+        for name in "journal", "journal.2":
+            Path(leader.data, name).write_bytes(b"x" * 4096)
+        min(Path(leader.data).glob("p-0000/main/*.log")).write_bytes(b"")
+        cluster.form()
+        check_queue(cluster)
+        assert "its replicas may lack data" in leader.log()
+        eventually(lambda: not Path(leader.data, "incomplete").exists(), WAIT)
+        read = [("READONLY",), ("GET", "k")]
+        eventually(lambda: Resp(leader.ports["resp"]).pipeline(read)[1] == b"only in the journal", WAIT)
+
+
 run_tests()

@@ -21,7 +21,6 @@ enum {
 static const struct fatal_file {
     const char *path, *message;
 } fatal_files[] = {
-    {"journal", "the commit journal is corrupt"},
     {"node.id", "the data directory is refused"},
     {"raft/vote", "the Raft vote cannot be read"},
     {"raft/log", "the Raft log is missing"},

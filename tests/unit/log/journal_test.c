@@ -255,6 +255,44 @@ Test(journal, replay_does_not_overwrite_newer_data)
     expect_end(&r, 2, 1);
 }
 
+Test(journal, a_replica_keeps_the_commits_before_a_corrupt_record)
+{
+    struct rig r;
+
+    lose_page_cache(&r);
+    rig_flip(path_in(&r, JOURNAL_FILE), 2 * JOURNAL_SECTOR + 100);
+    r.opt.is_replicated = true;
+    expect_end(&r, 1, 2);
+}
+
+static void recreate_and_write_more(struct rig *r)
+{
+    struct log *l;
+
+    log_delete(write_records(r));
+    l = rig_log(r, LOG_MAIN, "main", 2);
+    for (unsigned i = 0; i < ROUNDS; i++)
+        commit(r, l, 150);
+}
+
+/* Each of the first records in turn, among them the revocation of the deleted log's segment. */
+Test(journal, a_corrupt_record_makes_a_replica_incomplete_and_restores_no_deleted_data)
+{
+    for (unsigned sector = 1; sector <= ROUNDS + 2; sector++) {
+        struct rig r;
+
+        crash_after(&r, recreate_and_write_more);
+        rig_flip(path_in(&r, JOURNAL_FILE), sector * JOURNAL_SECTOR + JOURNAL_RECORD_HEADER_BYTES);
+        r.opt.is_replicated = true;
+        for (unsigned start = 0; start < 2; start++) {
+            rig_open(&r);
+            cr_expect(log_store_incomplete(r.s), "sector %u", sector);
+            rig_close(&r);
+        }
+        expect_end(&r, 2, ROUNDS);
+    }
+}
+
 static void write_after_a_failed_frame(struct rig *r)
 {
     struct log *l = rig_log(r, LOG_MAIN, "main", 1);
