@@ -42,7 +42,7 @@ void bus_identity(struct bus *b, enum bus_channel channel, struct hello *ret)
     *ret = (struct hello){.version = BUS_VERSION,
                           .channel = (uint8_t)channel,
                           .total_partitions = __atomic_load_n(&b->options.total_partitions, __ATOMIC_RELAXED),
-                          .level_min = b->options.level_min,
+                          .level_min = __atomic_load_n(&b->options.level_min, __ATOMIC_RELAXED),
                           .level_max = b->options.level_max,
                           .heartbeat_ms = b->options.heartbeat_ms};
     memcpy(ret->uuid, b->options.node_uuid, sizeof(ret->uuid));
@@ -112,6 +112,16 @@ void bus_judge_again(struct bus *b)
 {
     judge_all(b, BUS_CONTROL);
     do_on_data(b, judge_all);
+}
+
+void bus_require_level(struct bus *b, uint32_t level)
+{
+    CHECK(level <= b->options.level_max);
+    __atomic_store_n(&b->options.level_min, level, __ATOMIC_RELAXED);
+    if (!b->started)
+        return;
+    tell_all(b, BUS_CONTROL);
+    do_on_data(b, tell_all);
 }
 
 void bus_set_identity(struct bus *b, const uint8_t cluster_id[16], uint32_t node_id, uint64_t node_epoch)

@@ -176,6 +176,9 @@ enum bus_refusal hello_judge(const struct hello *mine, const struct hello *their
         return REFUSAL_PARTITIONS;
     if (mine->level_min > theirs->level_max || theirs->level_min > mine->level_max)
         return REFUSAL_LEVEL;
+    /* They might form a cluster, and that starts at the highest level of its first controller. */
+    if (is_zero(mine->cluster_id) && is_zero(theirs->cluster_id) && mine->level_max != theirs->level_max)
+        return REFUSAL_LEVEL;
     if (mine->node_id != 0 && mine->node_id == theirs->node_id)
         return REFUSAL_DISK;
     return REFUSAL_NONE;

@@ -154,7 +154,7 @@ static void find_obstacles(const struct form_view *v, char *text, size_t size)
         }
     }
     if (text[0] != '\0') {
-        say(text, size, "; start them, or leave one out with: gomsgctl cluster form --without HOST:PORT");
+        say(text, size, "; start them, or, if no cluster exists yet, leave one out with: gomsgctl cluster form --without HOST:PORT");
         return;
     }
     for (unsigned i = 0; i < v->count; i++) {

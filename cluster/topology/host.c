@@ -225,6 +225,8 @@ static void note_level(struct topology_store *t)
     if (t->state.v.level <= t->identity.level || t->failed < 0)
         return;
     t->identity.level = t->state.v.level;
+    if (t->o.bus != NULL)
+        bus_require_level(t->o.bus, t->identity.level);
     err = identity_save(t->o.data_dir, &t->identity);
     if (err < 0)
         host_fail(t, err, "the feature level cannot be written to node.id");

@@ -549,6 +549,7 @@ int topology_open(const struct topology_options *o, char *why, size_t why_size, 
     }
     if (t->o.bus != NULL) {
         handle_bus(t);
+        bus_require_level(t->o.bus, t->identity.level);
         if (t->identity.formed) {
             bus_set_identity(t->o.bus, t->identity.cluster_id, t->identity.node_id, t->identity.epoch);
             members_know_cluster(t);

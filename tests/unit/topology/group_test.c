@@ -28,6 +28,7 @@ struct node {
     struct workers *workers;
     struct bus *bus;
     struct topology_store *topology;
+    bool is_older; /* its bus announces a lower feature level */
     _Atomic unsigned deleted, published;
     _Atomic unsigned told; /* a bit for each kind of change */
 };
@@ -71,7 +72,7 @@ static void node_open(unsigned i)
 {
     struct node *n = &nodes[i];
     struct workers_options wo = {.count = 1, .extra = 2};
-    struct bus_options bo = {.listen = addresses[i], .secret = "s", .total_partitions = 8, .level_min = 1, .level_max = EFFECT_LEVEL_MAX};
+    struct bus_options bo = {.listen = addresses[i], .secret = "s", .total_partitions = 8, .level_min = 1, .level_max = EFFECT_LEVEL_MAX - n->is_older};
     struct topology_options to = {.data_dir = n->dir, .node_name = addresses[i], .total_partitions = 8, .seeds = seeds, .seed_count = seed_count, .listen = addresses[i],
                                   .changed = changed, .changed_arg = n, .published = published, .arg = n};
     struct identity id;
@@ -835,6 +836,27 @@ Test(group, a_restarted_node_catches_up_and_a_late_one_joins, .init = setup, .fi
     cr_assert(knows(3, id));
     cr_assert_eq(topology_node_id(nodes[3].topology), 4);
     cr_assert_eq(group(3).count, 4);
+}
+
+static void expect_to_wait_for_upgrade(unsigned i)
+{
+    nodes[i].is_older = true;
+    node_open(i);
+    eventually(strstr(group(i).text, "upgrade the older node") != NULL);
+    cr_assert_eq(topology_node_id(nodes[i].topology), 0);
+    node_close(i);
+    nodes[i].is_older = false;
+    node_open(i);
+    for (unsigned k = 0; k <= i; k++)
+        eventually(is_member(k));
+}
+
+Test(group, an_older_node_neither_forms_nor_joins_until_it_is_upgraded, .init = setup, .fini = teardown)
+{
+    node_open(0);
+    node_open(1);
+    expect_to_wait_for_upgrade(2);
+    expect_to_wait_for_upgrade(3);
 }
 
 /* A machine image made after a founder's first start: its uuid is that of a voter, its log is empty. */
