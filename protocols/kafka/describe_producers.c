@@ -20,12 +20,20 @@ static void put_producer(const struct stream_producer *p, void *arg)
     kout_i64(o, "CurrentTxnStartOffset", p->txn_first);
 }
 
+/* Followers answer too: `kafka-transactions find-hanging --broker-id` asks about all replicas of a broker. */
+static struct stream *local_replica(struct kafka_session *s, const struct kafka_iter *w,
+                                    struct kafka_open **open, int16_t *ret_code)
+{
+    *ret_code = kafka_topic_refusal(s, MAY_READ, w->topic, w->ref.name);
+    return *ret_code != 0 ? NULL : kafka_stream_to_read(s, w->topic, w->index, open, ret_code);
+}
+
 static void put_partition(struct kafka_session *s, const struct kafka_iter *w, size_t begin, struct kout *o)
 {
     struct kafka_open *open = NULL;
     const char *why = NULL;
     int16_t code;
-    struct stream *st = kafka_walked_stream(s, MAY_READ, w, &open, &code);
+    struct stream *st = local_replica(s, w, &open, &code);
 
     if (open != NULL) { /* it was open a moment ago */
         kafka_open_drop(open);
@@ -63,7 +71,7 @@ int kafka_handle_describe_producers(struct kafka_session *s, struct kafka_reques
     while (kafka_iter_next(&w)) {
         int16_t code;
 
-        stream_unref(kafka_walked_stream(s, MAY_READ, &w, &open, &code));
+        stream_unref(local_replica(s, &w, &open, &code));
     }
     if (open != NULL)
         return kafka_open_start(s, open);

@@ -230,6 +230,7 @@ static void open_run(struct bg_job *job)
         int err = stream_open(o->streams, &o->places[i], &st);
 
         if (err == 0) {
+            stream_refresh_stable(st); /* a follower's log may have grown meanwhile */
             stream_unref(st);
             continue;
         }

@@ -82,5 +82,23 @@ def followers_remember_deleted_batches_across_a_restart():
         assert produce(Brokers(cluster.ports()), numbered(49)) == (0, 49)
 
 
+@test
+def every_replica_describes_the_producers():
+    with KafkaCluster(3) as cluster:
+        roles(cluster)
+
+        def described():
+            """Each broker's error code, and its producers with the start of their open transaction."""
+            answers = [ask(Kafka(port), 61, 0, "[s{i}]", ([("t", [0])],), "i[s[ihs[qiiqiq]]]") for port in ports]
+            return [(code, [(p[0], p[5]) for p in found]) for _, ((_, ((_, code, _, found),)),) in answers]
+
+        ports = [m.ports["kafka"] for m in cluster.members]
+        producer = Producer(Brokers(cluster.ports()), "open")
+        assert (producer.init(600000), producer.send("t", 0, "x")) == (0, 0)
+        eventually(lambda: described() == [(0, [(producer.id, 0)])] * 3)
+        assert producer.end(True) == 0
+        eventually(lambda: described() == [(0, [(producer.id, -1)])] * 3)
+
+
 if __name__ == "__main__":
     run_tests()
