@@ -23,6 +23,7 @@
 #include "base/rand.h"
 #include "base/thread.h"
 #include "cluster/raft/raft_log.h"
+#include "cluster/topology/raft_progress.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/private.h"
@@ -508,6 +509,7 @@ static void handle_bus(struct topology_store *t)
     bus_handle(t->o.bus, BUS_PROPOSE_AGAIN, proposals_handle_again, t);
     bus_handle(t->o.bus, BUS_APPLIED, proposals_handle_applied, t);
     bus_handle(t->o.bus, BUS_READ_INDEX, members_handle_read_index, t);
+    bus_handle(t->o.bus, BUS_RAFT_PROGRESS, raft_progress_handle, t);
     bus_handle(t->o.bus, BUS_FORM_PROBE, forming_handle_probe, t);
     bus_handle(t->o.bus, BUS_FORM_COMMIT, forming_handle_commit, t);
     bus_handle(t->o.bus, BUS_JOIN, join_handle, t);
