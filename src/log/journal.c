@@ -78,6 +78,24 @@ static int write_and_flush(int fd, const struct buf *bytes, uint64_t pos)
     return err == 0 && fdatasync(fd) < 0 ? err_from_errno(errno) : err;
 }
 
+static void put_size(struct buf *b, uint64_t size)
+{
+    buf_put_be64(b, size);
+    buf_put_be32(b, crc32c(0, b->data + b->len - 8, 8));
+}
+
+/* Lets replay tell a truncated file from a torn record. The next record's flush makes it durable. If the write
+ * fails, the earlier size is still true. */
+static void note_durable_size(struct journal_file *f, uint64_t size)
+{
+    struct buf field = {0};
+
+    f->size = size;
+    put_size(&field, size);
+    (void)file_pwrite_all(f->fd, field.data, field.len, JOURNAL_SIZE_POS);
+    buf_fini(&field);
+}
+
 static int start_generation(struct log_store *s, struct journal_file *f)
 {
     char *path = mem_printf("%s/%s", s->data_dir, f->name);
@@ -90,6 +108,7 @@ static int start_generation(struct log_store *s, struct journal_file *f)
         buf_put_be64(&header, f->generation);
         buf_put_be32(&header, crc32c(0, header.data, JOURNAL_HEADER_BYTES - 4));
     }
+    put_size(&header, f->fd >= 0 ? f->size : JOURNAL_SECTOR);
     put_zeros(&header, JOURNAL_SECTOR - header.len);
     f->pos = JOURNAL_SECTOR;
     if (f->fd >= 0) {
@@ -186,7 +205,8 @@ static int append_record(struct log_store *s, struct journal_file *f)
     err = write_and_flush(f->fd, record, f->pos);
     s->journal.needs_checkpoint = err != 0;
     if (err == 0) {
-        f->size = MAX_OF(f->size, f->pos + record->len);
+        if (end > f->size)
+            note_durable_size(f, f->pos + record->len);
         f->pos = end;
     }
     return err;

@@ -13,7 +13,8 @@
  * that file and to *revoke* its path: a write without bytes cancels the earlier writes in its journal file.
  * Below TWO_JOURNALS_LEVEL, there is one file and no revocation.
  *
- *   header   one sector; twice: "GMJOURN1", generation be64, CRC32C be32
+ *   header   one sector; twice: "GMJOURN1", generation be64, CRC32C be32;
+ *            then a size that the file has durably reached be64, its CRC32C be32 (optional)
  *   record   at a sector boundary: generation be64, length be32, CRC32C of the writes be32, writes
  *   write    lslice path, uvarint position, lslice bytes
  *
@@ -30,6 +31,7 @@
 #define JOURNAL_SECOND_FILE "journal.2"
 #define JOURNAL_MAGIC "GMJOURN1"
 enum { JOURNAL_SECTOR = 512, JOURNAL_HEADER_BYTES = 20, JOURNAL_RECORD_HEADER_BYTES = 16 };
+enum { JOURNAL_SIZE_POS = 2 * JOURNAL_HEADER_BYTES };
 
 struct log;
 struct log_store;

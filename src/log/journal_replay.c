@@ -26,6 +26,14 @@ static bool read_generation(struct slice file, uint64_t *ret)
     return false;
 }
 
+/* Older builds leave the field zeroed. */
+static bool is_truncated(struct slice file)
+{
+    const uint8_t *size = file.data + JOURNAL_SIZE_POS;
+
+    return crc32c(0, size, 8) == be32_get(size + 8) && file.len < be64_get(size);
+}
+
 static bool starts_record(struct slice rest, uint64_t generation)
 {
     return rest.len >= JOURNAL_RECORD_HEADER_BYTES && be64_get(rest.data) == generation;
@@ -175,6 +183,10 @@ static int replay_records(struct log_store *s, struct slice file)
             gap = true;
             at++;
         }
+    }
+    if (err == 0 && is_truncated(file)) {
+        corrupt = true;
+        before_loss = count;
     }
     if (err == 0)
         err = apply_records(s->dirfd, records, count, before_loss);

@@ -265,6 +265,17 @@ Test(journal, a_replica_keeps_the_commits_before_a_corrupt_record)
     expect_end(&r, 1, 2);
 }
 
+Test(journal, a_truncated_file_is_corrupt_if_it_has_recorded_its_size)
+{
+    struct rig r;
+
+    lose_page_cache(&r);
+    cr_assert_eq(truncate(path_in(&r, JOURNAL_FILE), 2 * JOURNAL_SECTOR), 0);
+    cr_assert_eq(log_store_open(&r.opt, NULL, &r.s), ERR_CORRUPT);
+    rig_flip(path_in(&r, JOURNAL_FILE), JOURNAL_SIZE_POS);
+    expect_end(&r, 1, 2);
+}
+
 static void recreate_and_write_more(struct rig *r)
 {
     struct log *l;
