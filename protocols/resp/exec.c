@@ -798,7 +798,9 @@ struct plan {
 
 static void plan_batch(struct session *s, const struct request *q, uint32_t n, struct plan *plan)
 {
-    const struct partitions *ps = s->w->front->o.partitions;
+    const struct resp_front *f = s->w->front;
+    const struct partitions *ps = f->o.partitions;
+    bool is_replica = cluster_on(f) && primary_mode(f) && primary_is_follower(f);
 
     if (slots_have_moved(s))
         follow_slots(s);
@@ -808,6 +810,8 @@ static void plan_batch(struct session *s, const struct request *q, uint32_t n, s
         plan->index[k] = UINT32_MAX;
         if (c == NULL || !c->one_key || q[k].argc < 2 || (GM_UNLIKELY(topo_has_redis_streams()) && topo_may_be_redis_stream(q[k].argv[1])))
             continue;
+        if (GM_UNLIKELY(is_replica) && primary_key_is_pending(f, q[k].argv[1]))
+            continue; /* it needs its own exec_refuse */
         if (q[k].argv[1].data == s->foreseen.data) {
             plan->index[k] = s->foreseen_index;
             plan->hashes[k] = s->foreseen_hash;

@@ -140,8 +140,7 @@ static bool awaits_received_write(struct exec *x, const struct partition *p)
     struct command_keys keys;
     int64_t end = 0;
 
-    if (partition_role(p) != PARTITION_FOLLOWER || x->s->in_multi ||
-        !command_keys(x->cmd, x->argv, x->argc, &keys))
+    if (partition_role(p) != PARTITION_FOLLOWER || !command_keys(x->cmd, x->argv, x->argc, &keys))
         return false;
     EACH_KEY(i, &keys)
     {
@@ -150,6 +149,11 @@ static bool awaits_received_write(struct exec *x, const struct partition *p)
         end = MAX_OF(end, key_end);
     }
     return end != 0 && cluster_await_applied(x, p, end);
+}
+
+bool primary_key_is_pending(const struct resp_front *f, struct slice key)
+{
+    return partition_pending_write_end(partitions_get(f->o.partitions, PRIMARY_PARTITION), key) != 0;
 }
 
 bool primary_reject_read(struct exec *x)
@@ -163,7 +167,7 @@ bool primary_reject_read(struct exec *x)
         reply_error(&x->r,
                     "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
     else
-        return reads && awaits_received_write(x, p);
+        return awaits_received_write(x, p);
     return true;
 }
 

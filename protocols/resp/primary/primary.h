@@ -29,6 +29,8 @@ bool primary_reject_write(struct exec *x);
 /* The same for a read on a replica that has never caught up, or must not serve stale data. Also true if the
  * read was parked for a write that the replica has received. */
 bool primary_reject_read(struct exec *x);
+/* On a follower: whether primary_reject_read may park a read of this key. */
+bool primary_key_is_pending(const struct resp_front *f, struct slice key);
 bool primary_command_writes(const struct exec *x); /* for EXEC: any of its commands */
 /* cluster_refuse in this mode. */
 void primary_refuse(struct exec *x, int err, bool may_wait);
