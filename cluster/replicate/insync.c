@@ -209,7 +209,7 @@ static uint64_t lag_us(struct rpart *part, struct follower *f, uint64_t now)
 
     if (!f->subscribed) { /* R21: with nothing to fetch it is in sync */
         if (f->behind != 0 || f->caught_us == 0)
-            return now - f->caught_us;
+            return now - MIN_OF(f->caught_us, now);
         ASTOREX(&f->caught_us, now);
         return 0;
     }
@@ -278,20 +278,26 @@ void insync_joined(struct rpart *part, struct follower *f)
     propose(part, part->rec.insync | 1u << f->member);
 }
 
-void insync_excuse(struct rpart *part, uint64_t us)
+/* A time from within the stall must not end up in the future, where it would count as a huge lag. */
+static uint64_t postponed(uint64_t time_us, uint64_t by_us, uint64_t now)
+{
+    return time_us == 0 ? 0 : MIN_OF(time_us + by_us, now);
+}
+
+void insync_excuse(struct rpart *part, uint64_t us, uint64_t now)
 {
     for (unsigned i = 0; i < part->follower_count; i++) {
-        ASTOREX(&part->followers[i].caught_us, part->followers[i].caught_us == 0 ? 0 : part->followers[i].caught_us + us);
-        part->followers[i].fsync_awaited_us += part->followers[i].fsync_awaited_us == 0 ? 0 : us;
+        ASTOREX(&part->followers[i].caught_us, postponed(part->followers[i].caught_us, us, now));
+        part->followers[i].fsync_awaited_us = postponed(part->followers[i].fsync_awaited_us, us, now);
     }
     LIST_FOREACH(node, &part->logs)
     {
         struct rlog *l = LIST_ENTRY(node, struct rlog, node);
 
         for (unsigned i = 0; l->pos != NULL && i < part->follower_count; i++) {
-            l->pos[i].caught_us += l->pos[i].caught_us == 0 ? 0 : us;
-            l->pos[i].served_us += l->pos[i].served_us == 0 ? 0 : us;
-            l->pos[i].prev_us += l->pos[i].prev_us == 0 ? 0 : us;
+            l->pos[i].caught_us = postponed(l->pos[i].caught_us, us, now);
+            l->pos[i].served_us = postponed(l->pos[i].served_us, us, now);
+            l->pos[i].prev_us = postponed(l->pos[i].prev_us, us, now);
         }
     }
 }

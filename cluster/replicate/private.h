@@ -613,7 +613,7 @@ void insync_joined(struct rpart *part, struct follower *f); /* it may have caugh
 void insync_scan(struct rpart *part, uint64_t now);
 void insync_vouch(struct rpart *part); /* has the last known forgotten, if this node has synced */
 bool insync_vouch_is_overdue(const struct rpart *part);
-void insync_excuse(struct rpart *part, uint64_t us); /* this worker stood still for so long, and heard nobody: no follower is late by that */
+void insync_excuse(struct rpart *part, uint64_t us, uint64_t now); /* this worker stood still for so long, and heard nobody: no follower is late by that */
 void insync_forget(struct rpart *part);
 void insync_free_all(struct repl_shard *r);
 void insync_note_record(struct rpart *part); /* its record changed */

@@ -164,7 +164,7 @@ static void fire_tick(struct worker *w, struct io_timer *t)
     }
     RPART_FOREACH (part, r) {
         if (stood != 0)
-            insync_excuse(part, stood);
+            insync_excuse(part, stood, now);
         if ((rpart_leads(part) || part->rec.leader == r->node_id) && part->working != WORK_NONE && log_store_sync_age_ms(r->o.logs) > STALLED_DISK_MS)
             work_expedite(part);
         insync_scan(part, now);

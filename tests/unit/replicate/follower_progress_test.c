@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "cluster/replicate/codec.h"
+#include "cluster/replicate/private.h"
 #include "fakes.h"
 
 static struct sim s;
@@ -617,4 +618,17 @@ Test(session, who_opens_snapshots_again_and_again_has_one)
     buf_fini(&request);
     buf_fini(&answer);
     end(&f);
+}
+
+Test(session, a_stall_of_the_leader_moves_no_time_into_the_future)
+{
+    struct follower followers[2] = {0};
+    struct rpart part = {.followers = followers, .follower_count = 2};
+
+    list_init(&part.logs);
+    part.followers[0].caught_us = 100;
+    part.followers[1].caught_us = 900; /* this node became its leader during the stall */
+    insync_excuse(&part, 500, 1000);
+    cr_assert_eq(part.followers[0].caught_us, 600);
+    cr_assert_eq(part.followers[1].caught_us, 1000);
 }
