@@ -14,6 +14,7 @@
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/topic_move.h"
 #include "log/effect.h"
 
 #define EACH(map, type, body)                                                                                \
@@ -145,6 +146,11 @@ EACH(topics, topo_topic, {
         buf_put_u8(b, 'H');
         buf_put_lslice(b, o->name);
         buf_put_lslice(b, o->homes);
+    }
+    if (o->moves.len != 0) {
+        buf_put_u8(b, 'm');
+        buf_put_lslice(b, o->name);
+        buf_put_lslice(b, o->moves);
     }
 })
 EACH(configs, topo_config_item, {
@@ -614,6 +620,24 @@ static int decode_topic_homes(struct topo_state *s, struct reader *r)
     return 0;
 }
 
+static int decode_topic_moves(struct topo_state *s, struct reader *r)
+{
+    const struct topo_topic *t = topo_topic_find(&s->v, reader_lslice(r));
+    struct slice moves = reader_lslice(r);
+    struct topo_topic o;
+
+    if (t == NULL || moves.len % TOPIC_MOVE_BYTES != 0 || moves.len / TOPIC_MOVE_BYTES > t->homes.len / 2)
+        return ERR_CORRUPT;
+    for (size_t at = 0; at < moves.len; at += TOPIC_MOVE_BYTES)
+        if (!has_record(&s->v, be16_get(moves.data + at)))
+            return ERR_CORRUPT;
+    o = *t;
+    o.moves = moves;
+    topo_insert_topic(s, &o);
+    s->v.topic_move_index = s->v.index + 1;
+    return 0;
+}
+
 static int decode_config(struct topo_state *s, struct reader *r)
 {
     struct topo_config_item o = {.name = reader_lslice(r)};
@@ -640,6 +664,7 @@ static int (*const decode[256])(struct topo_state *s, struct reader *r) = {
     ['h'] = decode_foreign_hash,
     ['O'] = decode_partition_use,
     ['H'] = decode_topic_homes,
+    ['m'] = decode_topic_moves,
 };
 
 int topo_state_read(struct topo_state *s, struct reader *r)
@@ -687,7 +712,7 @@ static const struct {
     [IMAGE_PERMISSION] = OBJECTS(permissions, "P"), [IMAGE_RULE] = OBJECTS(rules, "A"),
     [IMAGE_PARAMETER] = OBJECTS(parameters, "p"),   [IMAGE_EXCHANGE] = OBJECTS(exchanges, "X"),
     [IMAGE_QUEUE] = OBJECTS(queues, "Q"),           [IMAGE_BINDING] = OBJECTS(bindings, "B"),
-    [IMAGE_TOPIC] = OBJECTS(topics, "TH"),          [IMAGE_SETTING] = OBJECTS(configs, "C"),
+    [IMAGE_TOPIC] = OBJECTS(topics, "THm"),         [IMAGE_SETTING] = OBJECTS(configs, "C"),
 };
 
 struct pmap *topo_object_map(struct topology *v, enum image_kind kind)

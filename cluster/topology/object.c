@@ -55,7 +55,7 @@ COPY(topo_parameter, AT(topo_parameter, component), AT(topo_parameter, scope), A
 COPY(topo_exchange, AT(topo_exchange, vhost), AT(topo_exchange, name), AT(topo_exchange, args))
 COPY(topo_queue, AT(topo_queue, vhost), AT(topo_queue, name), AT(topo_queue, args))
 COPY(topo_binding, AT(topo_binding, routing_key), AT(topo_binding, args))
-COPY(topo_topic, AT(topo_topic, name), AT(topo_topic, configs), AT(topo_topic, inherited), AT(topo_topic, homes))
+COPY(topo_topic, AT(topo_topic, name), AT(topo_topic, configs), AT(topo_topic, inherited), AT(topo_topic, homes), AT(topo_topic, moves))
 COPY(topo_node, AT(topo_node, name), AT(topo_node, rack), AT(topo_node, endpoints[0].host), AT(topo_node, endpoints[1].host),
      AT(topo_node, endpoints[2].host), AT(topo_node, endpoints[3].host), AT(topo_node, endpoints[4].host),
      AT(topo_node, endpoints[5].host), AT(topo_node, endpoints[6].host), AT(topo_node, endpoints[7].host),

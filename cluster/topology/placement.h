@@ -1,6 +1,6 @@
 /* Placement of topic partitions and queues (docs/kafka/placement.md).
  *
- * The state machine chooses the partition when it creates the object, stores it, and never changes it.
+ * The state machine chooses the partition when it creates the object, and stores it (but see topic_move.h).
  * Replicas and leadership belong to partitions, so a topic that needs its own replica lists gets partitions
  * without Redis slots. Those are reused after the topic is deleted.
  *

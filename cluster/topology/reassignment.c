@@ -44,14 +44,14 @@ static const char *setting_of(uint32_t partition, char name[NAME_SIZE])
     return name;
 }
 
-static void read_nodes(struct reader *r, struct topo_replica_set *set)
+void topo_read_nodes(struct reader *r, struct topo_replica_set *set)
 {
     set->count = 0;
     for (unsigned n = reader_u8(r); n > 0; n--)
         (void)topo_set_add(set, reader_be32(r));
 }
 
-static void put_nodes(struct buf *out, const struct topo_replica_set *set)
+void topo_put_nodes(struct buf *out, const struct topo_replica_set *set)
 {
     buf_put_u8(out, set->count);
     for (unsigned i = 0; i < set->count; i++)
@@ -71,8 +71,8 @@ bool topo_reassignment_get(const struct topology *v, uint32_t partition, unsigne
     if (p != NULL && topo_partition_factor(v, p) != 0)
         factor = p->factor;
     r = reader_of(value);
-    read_nodes(&r, &ret->replicas);
-    read_nodes(&r, &ret->origin);
+    topo_read_nodes(&r, &ret->replicas);
+    topo_read_nodes(&r, &ret->origin);
     for (unsigned i = 0; i < ret->replicas.count; i++) {
         const struct topo_node *n = topo_node_find(v, ret->replicas.nodes[i]);
 
@@ -99,8 +99,8 @@ void topo_cmd_reassignment(struct buf *out, uint32_t partition, const struct top
     char name[NAME_SIZE];
     struct buf value = {0};
 
-    put_nodes(&value, &w->replicas);
-    put_nodes(&value, &w->origin);
+    topo_put_nodes(&value, &w->replicas);
+    topo_put_nodes(&value, &w->origin);
     topo_cmd_config_put(out, slice_str(setting_of(partition, name)), buf_slice(&value));
     buf_fini(&value);
 }

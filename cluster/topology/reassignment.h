@@ -28,6 +28,9 @@ bool topo_reassignment_is_met(const struct topo_reassignment *w, const struct to
 void topo_cmd_reassignment(struct buf *out, uint32_t partition, const struct topo_reassignment *w);
 void topo_cmd_reassignment_end(struct buf *out, uint32_t partition);
 uint32_t topo_reassignment_partition(struct slice setting); /* UINT32_MAX: it is another setting */
+/* u8 count | be32 nodes */
+void topo_put_nodes(struct buf *out, const struct topo_replica_set *set);
+void topo_read_nodes(struct reader *r, struct topo_replica_set *set);
 bool topo_set_same_order(const struct topo_replica_set *a, const struct topo_replica_set *b);
 
 #endif

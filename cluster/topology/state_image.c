@@ -7,6 +7,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
+#include "log/log.h"
 
 static bool is_object(enum image_kind kind)
 {
@@ -147,11 +148,14 @@ static void set_end(struct topo_state *s, struct slice key, struct slice value)
 
 static void insert_object(struct topo_state *s, enum image_kind kind, struct slice key, struct slice value)
 {
-    bool exists = pmap_get(topo_object_map(&s->v, kind), key) != NULL;
+    const void *old = pmap_get(topo_object_map(&s->v, kind), key);
+    bool exists = old != NULL;
 
     if (kind == IMAGE_QUEUE && exists) /* a queue never changes */
         return;
     topo_object_decode(s, kind, value);
+    if (kind == IMAGE_TOPIC && exists)
+        topo_follow_copied_moves(s, old, topo_topic_find(&s->v, key));
     if (kind == IMAGE_TOPIC && topo_topic_find(&s->v, key) != NULL)
         topo_notify_topic(s, exists ? TOPO_TOPIC_CHANGED : TOPO_TOPIC_CREATED, topo_topic_find(&s->v, key));
     if (kind == IMAGE_SETTING)
@@ -183,6 +187,21 @@ static void each_pair(struct topo_state *s, struct slice patch,
 
     for (struct key_value p; sorted_pairs_next(&r, &p);)
         fn(s, (enum image_kind)p.key.data[0], slice_of(p.key.data + 1, p.key.len - 1), p.value);
+}
+
+void topo_move_link_end(struct topo_state *s, uint64_t topic_id, uint32_t index, uint32_t source,
+                        uint32_t target)
+{
+    struct link_end e = {.partition = source, .index = index, .kind = LOG_TOPIC, .id = topic_id};
+    struct buf patch = {0};
+
+    if (!topo_link_end(&s->v, &e))
+        return;
+    link_end_put_deletion(&patch, &e);
+    e.partition = target;
+    link_end_put(&patch, &e);
+    each_pair(s, buf_slice(&patch), insert_new);
+    buf_fini(&patch);
 }
 
 void topo_apply_image_patch(struct topo_state *s, struct slice patch)

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/state_placement.h"
+#include "cluster/topology/topic_move.h"
 
 enum { FREE_MAX = 64 }; /* with this many free, one is reused even if its replicas must move first */
 
@@ -24,11 +25,11 @@ static void unpin(struct topo_state *s, uint32_t index)
     apply_and_free(s, &command);
 }
 
-static void pin(struct topo_state *s, uint32_t index, const struct topo_replica_set *replicas)
+static void pin(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted)
 {
     struct buf command = {0};
 
-    topo_cmd_reassignment(&command, index, &(struct topo_reassignment){*replicas, *replicas});
+    topo_cmd_reassignment(&command, index, wanted);
     apply_and_free(s, &command);
 }
 
@@ -99,7 +100,7 @@ uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use us
     p.factor = factor;
     topo_put_partition(s, &p, &c);
     if (manual)
-        pin(s, index, replicas);
+        pin(s, index, &(struct topo_reassignment){*replicas, *replicas});
     else
         unpin(s, index);
     return index;
@@ -118,6 +119,20 @@ void topo_free_partition(struct topo_state *s, uint32_t index)
         p.factor = 0;
     topo_put_partition(s, &p, &c);
     unpin(s, index);
+    topo_set_transit(s, index, TRANSIT_NONE);
+}
+
+void topo_pin_pool(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted)
+{
+    struct topo_partition p = *topo_partition_at(&s->v, index);
+    struct topo_partition_change c;
+
+    topo_change_of(&c, &p);
+    c.chosen = c.replicas.nodes[0];
+    p.use = TOPO_USE_POOLED;
+    p.factor = wanted->replicas.count;
+    topo_put_partition(s, &p, &c);
+    pin(s, index, wanted);
 }
 
 void topo_follow_reassignment(struct topo_state *s, const struct topo_config_item *setting)

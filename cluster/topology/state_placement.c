@@ -12,6 +12,7 @@
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/slot_map.h"
+#include "cluster/topology/topic_move.h"
 
 enum { POOL_MIN = 12 }; /* pooled partitions per factor, so that added nodes can take a share */
 
@@ -81,6 +82,21 @@ void topo_release_topic(struct topo_state *s, const struct topo_topic *t)
         if (is_for_topics(topo_partition_at(&s->v, home)) && --usage_of(s, home)->topic_partitions == 0)
             topo_free_partition(s, home);
     }
+}
+
+void topo_count_moved(struct topo_state *s, uint32_t source, uint32_t target, uint32_t count)
+{
+    usage_of(s, target)->topic_partitions += count;
+    if (!is_for_topics(topo_partition_at(&s->v, source)))
+        return;
+    usage_of(s, source)->topic_partitions -= count;
+    if (usage_of(s, source)->topic_partitions == 0)
+        topo_free_partition(s, source);
+}
+
+uint32_t topo_topic_partitions_in(struct topo_state *s, uint32_t partition)
+{
+    return usage_of(s, partition)->topic_partitions;
 }
 
 /* ---- nodes and the partitions that they lead ---- */
@@ -253,6 +269,11 @@ static uint32_t count_use(const struct topology *v, enum topo_partition_use use)
     return count;
 }
 
+bool topo_has_room_for_pool(const struct topology *v)
+{
+    return count_use(v, TOPO_USE_POOLED) < TOPO_POOLED_MAX;
+}
+
 /* How many more partitions of this use the cluster can have. */
 static uint32_t room_for(const struct topology *v, enum topo_partition_use use, uint32_t max)
 {
@@ -370,7 +391,8 @@ static int pool_by_lists(struct placer *p, const struct topo_placement *request,
     struct topo_reassignment pinned;
 
     for (uint32_t i = v->formed_partitions; i < v->total_partitions; i++)
-        if (topo_partition_at(v, i)->use == TOPO_USE_POOLED && topo_reassignment_get(v, i, 0, &pinned))
+        if (topo_partition_at(v, i)->use == TOPO_USE_POOLED && topo_transit_source(v, i) == TRANSIT_NONE &&
+            topo_reassignment_get(v, i, 0, &pinned))
             *find_list(table, &pinned.replicas) = (struct pooled_list){pinned.replicas, i};
     for (uint32_t i = 0; i < count && missing <= room; i++) {
         struct topo_replica_set list = nth_list(request, i);

@@ -4,6 +4,7 @@
 #define GM_CLUSTER_TOPOLOGY_STATE_PLACEMENT_H
 
 #include "cluster/topology/placement.h"
+#include "cluster/topology/reassignment.h"
 #include "cluster/topology/state_private.h"
 
 /* ---- state_placement.c ---- */
@@ -28,6 +29,9 @@ uint32_t topo_place_queue(struct topo_state *s, uint32_t hash, struct topo_locat
 void topo_count_queue(struct topo_state *s, const struct topo_queue *q, int change);
 void topo_count_topic(struct topo_state *s, const struct topo_topic *t, uint32_t first);
 void topo_release_topic(struct topo_state *s, const struct topo_topic *t); /* frees partitions left empty */
+void topo_count_moved(struct topo_state *s, uint32_t source, uint32_t target, uint32_t count); /* the same */
+uint32_t topo_topic_partitions_in(struct topo_state *s, uint32_t partition); /* 0 for a general one */
+bool topo_has_room_for_pool(const struct topology *v);
 
 /* ---- state_partition_pool.c: partitions without slots ---- */
 
@@ -36,8 +40,23 @@ void topo_release_topic(struct topo_state *s, const struct topo_topic *t); /* fr
 uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use use, uint8_t factor,
                                 const struct topo_replica_set *replicas, bool manual);
 void topo_free_partition(struct topo_state *s, uint32_t index);
+/* Makes it a pooled partition, and requests these replicas. */
+void topo_pin_pool(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted);
 /* If the setting reassigns a dedicated partition, its number of replicas becomes the partition's factor. */
 void topo_follow_reassignment(struct topo_state *s, const struct topo_config_item *setting);
+
+/* ---- state_topic_move.c ---- */
+
+void topo_set_transit(struct topo_state *s, uint32_t partition, uint32_t source);
+void topo_forget_move_requests(struct topo_state *s, const struct topo_topic *t);
+/* A standby has received a topic again, whose partitions may have moved on its source. */
+void topo_follow_copied_moves(struct topo_state *s, const struct topo_topic *old, const struct topo_topic *t);
+
+/* ---- state_image.c ---- */
+
+/* The stored recovery point names each log by its home. */
+void topo_move_link_end(struct topo_state *s, uint64_t topic_id, uint32_t index, uint32_t source,
+                        uint32_t target);
 
 /* ---- state_partition.c ---- */
 

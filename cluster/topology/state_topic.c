@@ -34,6 +34,7 @@ void topo_unlink_topic(struct topo_state *s, const struct topo_topic *o)
     uint8_t id[8];
 
     topo_notify_topic(s, TOPO_TOPIC_DELETED, o);
+    topo_forget_move_requests(s, o);
     s->v.topic_changes++;
     s->v.topic_deletions++;
     topo_map_remove(s, &s->v.topics, o->name);

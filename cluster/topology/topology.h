@@ -139,6 +139,7 @@ struct topo_topic {
     struct slice configs;       /* pairs: lslice name, lslice value; sorted by name */
     struct slice inherited;     /* pairs: its defaults on this node (topic_defaults.h); not stored */
     struct slice homes;         /* be16 each: the partition of every topic partition; empty: hashed (placement.h) */
+    struct slice moves;         /* be16 first home | be32 epoch, for the first topic partitions (topic_move.h) */
     uint32_t hash_modulus;      /* the number of partitions when the cluster formed; not stored */
     bool in_primary;            /* it backs a Redis stream in primary mode, so it is in partition 0 */
     bool spared;                /* those may keep its records longer than the options do, never less long */
@@ -281,6 +282,7 @@ struct topology {
     struct pmap rules, rules_by_user; /* rule.h */
     struct pmap parameters;           /* parameter.h */
     uint64_t rights_index; /* is another whenever users, permissions, rules, sinks or captures are; not stored */
+    uint64_t topic_move_index; /* changes whenever a topic partition may have moved; not stored */
     uint64_t topic_changes; /* grows whenever a topic is made, changed or deleted; not stored, so a snapshot sets it back */
     uint64_t topic_deletions; /* the same for deletions alone */
 };

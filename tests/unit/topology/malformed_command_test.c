@@ -18,6 +18,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/topic_move.h"
 #include "log/effect.h"
 
 static const uint8_t uuid[16] = "0123456789abcde";
@@ -115,6 +116,9 @@ static void encode(enum topo_command kind, struct buf *b)
     case TOPO_CMD_PARTITIONS_ADD: topo_cmd_partitions_add(b, 2, &change.replicas, 1); break;
     case TOPO_CMD_PARTITIONS_RAISE: topo_cmd_partitions_raise(b, 9); break;
     case TOPO_CMD_SPLIT_STEP: topo_cmd_split_step(b, &(struct topo_split_step){SPLIT_SWITCH, 1, 2, 3, 4}); break;
+    case TOPO_CMD_TOPIC_MOVE:
+        topo_cmd_topic_move(b, &(struct topic_move_step){MOVE_SWITCH, 0, 1, 1, 1, &(struct topic_move_entry){1, 0, set}, 1});
+        break;
     case TOPO_CMD_LINK_UPDATE: topo_cmd_link_update(b, &(struct cluster_link){.name = "dr", .role = LINK_STANDBY}, s); break;
     case TOPO_CMD_PARTITION_DAMAGED: topo_cmd_partition_damaged(b, 1, 1, 0); break;
     }
@@ -242,6 +246,7 @@ static const struct {
     {TOPO_CMD_PARTITIONS_ADD, 0xa3ecc4ec},
     {TOPO_CMD_PARTITIONS_RAISE, 0x013c7739},
     {TOPO_CMD_SPLIT_STEP, 0x00f2f2e6},
+    {TOPO_CMD_TOPIC_MOVE, 0x11111111},
     {TOPO_CMD_LINK_UPDATE, 0xc52d511e},
 };
 static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {

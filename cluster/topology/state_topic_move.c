@@ -1,0 +1,275 @@
+/* Applies TOPIC_MOVE; see topic_move.h. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "base/slots.h"
+#include "cluster/topology/reassignment.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/state_placement.h"
+#include "cluster/topology/topic_move.h"
+
+/* ---- settings ---- */
+
+/* An empty value deletes the setting. */
+static void store(struct topo_state *s, const char *name, struct slice value)
+{
+    if (value.len != 0)
+        topo_insert_config(s, &(struct topo_config_item){slice_str(name), value});
+    else if (pmap_get(&s->v.configs, slice_str(name)) != NULL)
+        topo_retire_object(s, pmap_remove(&s->v.configs, slice_str(name), &s->retired.nodes));
+}
+
+static void forget_request(struct topo_state *s, uint64_t topic_id, uint32_t index)
+{
+    char name[TOPIC_MOVE_NAME_BYTES];
+
+    store(s, topo_move_request_name(topic_id, index, name), SLICE_NONE);
+}
+
+void topo_forget_move_requests(struct topo_state *s, const struct topo_topic *t)
+{
+    for (uint32_t i = topo_has_topic_moves(&s->v) ? t->partitions : 0; i > 0; i--)
+        forget_request(s, t->id, i - 1);
+}
+
+void topo_set_transit(struct topo_state *s, uint32_t partition, uint32_t source)
+{
+    char name[TOPIC_MOVE_NAME_BYTES];
+    uint8_t value[4];
+
+    be32_put(value, source);
+    store(s, topo_transit_name(partition, name), slice_of(value, source == TRANSIT_NONE ? 0 : sizeof(value)));
+}
+
+static const struct topo_topic *topic_of(const struct topology *v, const struct topic_move_entry *e)
+{
+    const struct topo_topic *t = topo_topic_by_number(v, e->topic_id);
+
+    return t != NULL && e->index < t->partitions && topo_topic_is_movable(v, t) ? t : NULL;
+}
+
+static void request(struct topo_state *s, const struct topic_move_entry *e)
+{
+    const struct topo_topic *t = topic_of(&s->v, e);
+    char name[TOPIC_MOVE_NAME_BYTES];
+    struct buf value = {0};
+
+    if (t != NULL && e->replicas.count != 0 && e->replicas.count <= TOPO_FACTOR_MAX) {
+        struct topo_replica_set pinned = topo_pool_replicas(&s->v, topo_topic_home(t, e->index));
+
+        if (!topo_set_same_order(&pinned, &e->replicas))
+            topo_put_nodes(&value, &e->replicas);
+    }
+    store(s, topo_move_request_name(e->topic_id, e->index, name), buf_slice(&value));
+    buf_fini(&value);
+}
+
+/* ---- transit partitions ---- */
+
+static int reserve(struct topo_state *s, const struct topo_partition *source)
+{
+    struct topo_replica_set replicas = {1, {source->leader}};
+
+    if (source->leader == 0 || source->replica_count > TOPO_FACTOR_MAX)
+        return ERR_AGAIN;
+    if (s->v.total_partitions == PARTITION_COUNT_MAX)
+        return ERR_LIMIT;
+    for (unsigned i = 0; i < source->replica_count; i++)
+        topo_set_add(&replicas, source->members[i]);
+    /* As a pooled partition it could receive new topics. */
+    topo_set_transit(s, topo_acquire_partition(s, TOPO_USE_DEDICATED, replicas.count, &replicas, true),
+                     source->index);
+    return 0;
+}
+
+static int release(struct topo_state *s, uint32_t partition)
+{
+    if (topo_transit_source(&s->v, partition) == TRANSIT_NONE)
+        return ERR_NOT_FOUND;
+    topo_set_transit(s, partition, TRANSIT_NONE);
+    if (topo_topic_partitions_in(s, partition) == 0)
+        topo_free_partition(s, partition);
+    return 0;
+}
+
+static void start_transit(struct topo_state *s, const struct topo_partition *source, uint32_t partition,
+                          const struct topo_replica_set *replicas)
+{
+    struct topo_reassignment next = {*replicas, topo_replicas(source)}, running;
+
+    if (topo_transit_source(&s->v, source->index) == TRANSIT_LOADED &&
+        topo_reassignment_get(&s->v, source->index, 0, &running) &&
+        !topo_reassignment_is_met(&running, source))
+        next.origin = running.origin;
+    topo_pin_pool(s, partition, &next);
+    topo_set_transit(s, partition, TRANSIT_LOADED);
+}
+
+/* ---- moving ---- */
+
+/* Whether the entry is in the source and still wants these replicas. */
+static bool is_due(const struct topology *v, uint32_t source, const struct topic_move_entry *e,
+                   const struct topo_replica_set *replicas)
+{
+    const struct topo_topic *t = topic_of(v, e);
+    struct topo_replica_set wanted = topo_move_request(v, e->topic_id, e->index);
+
+    if (wanted.count == 0)
+        wanted = topo_pool_replicas(v, source);
+    return t != NULL && topo_topic_home(t, e->index) == source && wanted.count != 0 &&
+           topo_set_same_order(&wanted, replicas);
+}
+
+static bool all_are_due(const struct topology *v, const struct topic_move_step *step,
+                        const struct topo_replica_set *replicas)
+{
+    for (const struct topic_move_entry *e = step->entries; e < step->entries + step->count; e++) {
+        bool ascends = e == step->entries || e[-1].topic_id < e->topic_id ||
+                       (e[-1].topic_id == e->topic_id && e[-1].index < e->index);
+
+        if (!ascends || !is_due(v, step->source, e, replicas))
+            return false;
+    }
+    return step->count != 0;
+}
+
+static int repin(struct topo_state *s, const struct topo_partition *source,
+                 const struct topic_move_step *step)
+{
+    if (source->use != TOPO_USE_POOLED || topo_topic_partitions_in(s, step->source) != step->count ||
+        !all_are_due(&s->v, step, &step->entries[0].replicas))
+        return ERR_MISMATCH;
+    for (uint32_t i = 0; i < step->count; i++)
+        forget_request(s, step->entries[i].topic_id, step->entries[i].index);
+    start_transit(s, source, step->source, &step->entries[0].replicas);
+    return 0;
+}
+
+/* A log's leader epochs must keep rising, and every replica of the target must report the new log. */
+static int32_t begin_epoch(struct topo_state *s, uint32_t source, uint32_t target)
+{
+    struct topo_partition p = *topo_partition_at(&s->v, target);
+    struct topo_partition_change unchanged;
+
+    topo_change_of(&unchanged, &p);
+    p.epoch = MAX_OF(p.epoch, topo_partition_at(&s->v, source)->epoch) + 1;
+    topo_put_partition(s, &p, &unchanged);
+    s->v.topic_move_index = s->v.index + 1;
+    return p.epoch;
+}
+
+/* Moves the entries of one topic, from `e` on. Returns the next entry. */
+static const struct topic_move_entry *move_topic(struct topo_state *s, const struct topic_move_step *step,
+                                                 const struct topic_move_entry *e, int32_t epoch)
+{
+    struct topo_topic t = *topo_topic_by_number(&s->v, e->topic_id);
+    struct buf homes = {0}, moves = {0};
+
+    for (uint32_t i = 0; i < t.partitions; i++) {
+        bool moved = e < step->entries + step->count && e->topic_id == t.id && e->index == i;
+
+        buf_put_be16(&homes, (uint16_t)(moved ? step->target : topo_topic_home(&t, i)));
+        buf_put_be16(&moves, (uint16_t)topo_topic_first_home(&t, i));
+        buf_put_be32(&moves, (uint32_t)(moved ? epoch : topo_topic_arrival_epoch(&t, i)));
+        if (!moved)
+            continue;
+        forget_request(s, t.id, i);
+        topo_move_link_end(s, t.id, i, step->source, step->target);
+        e++;
+    }
+    t.homes = buf_slice(&homes);
+    t.moves = buf_slice(&moves);
+    topo_insert_topic(s, &t);
+    topo_notify_topic(s, TOPO_TOPIC_CHANGED, &t);
+    buf_fini(&homes);
+    buf_fini(&moves);
+    return e;
+}
+
+static int switch_home(struct topo_state *s, const struct topo_partition *source,
+                       const struct topic_move_step *step)
+{
+    const struct topo_partition *target = topo_partition_at(&s->v, step->target);
+    bool reserved = topo_transit_source(&s->v, step->target) == step->source;
+    struct topo_replica_set replicas =
+        reserved ? step->entries[0].replicas : topo_pool_replicas(&s->v, step->target);
+    struct topo_partition_change unchanged;
+    int32_t epoch;
+
+    if (target == NULL || source->version != step->source_version || target->version != step->target_version)
+        return ERR_MISMATCH;
+    if (!topo_may_switch(source, target) || !all_are_due(&s->v, step, &replicas) ||
+        (reserved && !topo_has_room_for_pool(&s->v))) {
+        topo_change_of(&unchanged, target);
+        topo_put_partition(s, target, &unchanged);
+        return 0;
+    }
+    epoch = begin_epoch(s, step->source, step->target);
+    if (reserved)
+        start_transit(s, source, step->target, &replicas);
+    for (const struct topic_move_entry *e = step->entries; e < step->entries + step->count;)
+        e = move_topic(s, step, e, epoch);
+    topo_count_moved(s, step->source, step->target, step->count);
+    return 0;
+}
+
+void topo_follow_copied_moves(struct topo_state *s, const struct topo_topic *old, const struct topo_topic *t)
+{
+    for (uint32_t i = 0; i < MIN_OF(old->partitions, t->partitions); i++) {
+        uint32_t source = topo_topic_home(old, i), target = topo_topic_home(t, i);
+
+        if (source == target)
+            continue;
+        topo_move_link_end(s, t->id, i, source, target);
+        (void)begin_epoch(s, source, target);
+    }
+}
+
+/* ---- the command ---- */
+
+static int apply(struct topo_state *s, const struct topic_move_step *step)
+{
+    const struct topo_partition *source = topo_partition_at(&s->v, step->source);
+
+    if (source == NULL)
+        return ERR_NOT_FOUND;
+    switch (step->op) {
+    case MOVE_REQUEST:
+        for (uint32_t i = 0; i < step->count; i++)
+            request(s, &step->entries[i]);
+        return 0;
+    case MOVE_RESERVE:
+        return reserve(s, source);
+    case MOVE_SWITCH:
+        return switch_home(s, source, step);
+    case MOVE_REPIN:
+        return repin(s, source, step);
+    case MOVE_RELEASE:
+        return release(s, step->target);
+    }
+    return ERR_INVALID;
+}
+
+int topo_apply_topic_move(struct topo_state *s, struct reader *r, struct topo_result *ret)
+{
+    struct topic_move_step step = {.op = (enum topic_move_op)reader_u8(r)};
+    struct topic_move_entry *entries;
+    int err;
+
+    (void)ret;
+    step.source = reader_be32(r);
+    step.source_version = reader_be32(r);
+    step.target = reader_be32(r);
+    step.target_version = reader_be32(r);
+    step.count = reader_be32(r);
+    if (r->bad || step.count > TOPIC_MOVE_ENTRIES_MAX)
+        return ERR_CORRUPT;
+    step.entries = entries = mem_calloc(step.count + 1, sizeof(*entries));
+    for (uint32_t i = 0; i < step.count; i++) {
+        entries[i].topic_id = reader_be64(r);
+        entries[i].index = reader_be32(r);
+        topo_read_nodes(r, &entries[i].replicas);
+    }
+    err = r->bad ? ERR_CORRUPT : apply(s, &step);
+    mem_free(entries);
+    return err;
+}
