@@ -45,7 +45,7 @@ static bool has_role(const struct rpart *part, enum link_role role)
 
 bool link_query_covers(const struct link_query *q, const struct rpart *part)
 {
-    return rpart_leads(part) && has_role(part, q->role);
+    return rpart_leads(part) && has_role(part, q->role) && moved_logs_are_settled(part);
 }
 
 struct rlog *link_log_at(struct repl_shard *r, const struct link_query *q, const struct link_end *e)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "log/retention_hold.h"
+#include "cluster/topology/topic_move.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "partition/cache_mode.h"
@@ -33,6 +34,8 @@ static bool was_deleted(struct repl_shard *r, const struct log_key *key)
 
     if (key->kind == LOG_MAIN || key->id >= v->next_id)
         return false;
+    if (key->kind == LOG_TOPIC && topo_topic_is_elsewhere(v, key->id, key->index, key->partition))
+        return true; /* from this partition; the next recovery point names its new home */
     return key->kind == LOG_QUEUE ? topo_queue_by_id(v, key->id) == NULL : record_topic(r, key->id) == NULL;
 }
 

@@ -11,6 +11,9 @@
 #include "base/mem.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
+#include "log/owner.h"
 
 #define TOPIC_INDEX_BITS 20 /* of a topic log's identity, as src/stream makes it */
 
@@ -81,7 +84,7 @@ static char *dir_of(struct repl_shard *r, const struct log_key *k)
         t = record_topic(r, k->id);
         if (t == NULL || k->index >= t->partitions)
             return NULL;
-        return mem_printf("p-%04u/topic/%.*s-%u", k->partition, (int)t->name.len, (const char *)t->name.data, k->index);
+        return mem_printf("p-%04u/topic/%.*s-%u", topo_topic_first_home(t, k->index), (int)t->name.len, (const char *)t->name.data, k->index);
     }
     return NULL;
 }
@@ -181,11 +184,20 @@ int rlog_open(struct rlog *l)
         return ERR_NOT_FOUND;
     }
     list_remove(&l->unnamed);
+    if (l->departed || !moved_logs_belongs_here(l)) {
+        mem_free(dir);
+        moved_logs_depart(l);
+        return ERR_NOT_FOUND;
+    }
     err = log_open(r->o.logs,
                    &(struct log_options){.kind = (enum log_kind)l->key.kind, .dir = dir, .log_id = identity_of(&l->key),
                                          .segment_bytes = l->key.kind != LOG_QUEUE ? 0 : r->o.queue_segment_bytes != 0 ? r->o.queue_segment_bytes : QUEUE_SEGMENT_BYTES},
                    &l->log);
     mem_free(dir);
+    if ((err == 0 || err == ERR_CORRUPT) && l->key.kind == LOG_TOPIC && !log_claim(l->log, part->index)) {
+        moved_logs_depart(l); /* it comes back when its former home has released it */
+        err = ERR_NOT_FOUND;
+    }
     if (err != 0 && err != ERR_CORRUPT) { /* what is damaged is opened all the same, to be told of and repaired */
         if (l->log != NULL)
             log_close(l->log);
@@ -278,6 +290,7 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     if (l->log != NULL) {
         log_set_watch(l->log, NULL); /* it is not called any more */
         log_set_replicated(l->log, false, 0);
+        log_unclaim(l->log);
         if (delete_files)
             log_delete(l->log);
         else
@@ -315,6 +328,24 @@ static void rlog_drop(struct rlog *l, bool delete_files)
     mem_free(l);
 }
 
+struct log *rlog_release(struct rlog *l)
+{
+    struct log *log = l->log;
+
+    pieces_cancel(l);
+    work_forget_first(l);
+    link_log_free(l);
+    if (log != NULL) {
+        log_set_watch(log, NULL);
+        log_fail_commits(log, ERR_NOT_LEADER);
+        log_unclaim(log);
+    }
+    l->log = NULL;
+    l->busy = false; /* a truncation that has not begun is dropped */
+    rlog_drop(l, false);
+    return log;
+}
+
 /* ---- opened by engines -------------------------------------------------------------------------------------------------------- */
 
 struct opened_log {
@@ -333,6 +364,13 @@ static void opened(void *arg, struct log *log, uint64_t log_id)
 
     if (!key_of_dir(all, log_dir(log), log_id, &key))
         return;
+    if (key.kind == LOG_TOPIC) {
+        const struct topo_topic *t = topo_topic_by_number(topology_pin(all->o.topology), key.id);
+
+        if (t != NULL && rpart_at(all, topo_topic_home(t, key.index)) != NULL)
+            key.partition = topo_topic_home(t, key.index);
+        topology_unpin(all->o.topology);
+    }
     r = rpart_owner(all, key.partition);
     part = rpart_at(all, key.partition);
     if (key.kind == LOG_MAIN && partition_state(part->p) < PARTITION_OPEN)
@@ -549,6 +587,15 @@ static void open_and_report(struct rlog *l)
     rlog_flag(l);
     if (l->part->role == PARTITION_FOLLOWER)
         fetcher_report(l, true);
+}
+
+void rlog_receive(struct rpart *part, const struct log_key *key)
+{
+    struct rlog *l = rlog_get(part, key);
+
+    part->discarded = false;
+    if (l->log == NULL)
+        open_and_report(l);
 }
 
 /* Ids ascend, and only a standby can receive an old one. */

@@ -8,3 +8,4 @@ libreplicate_a_SOURCES += \
 	%D%/link_source_point.c %D%/link_standby_point.c %D%/link_truncate.c
 libreplicate_a_SOURCES += %D%/queue_checkpoint.c %D%/queue_checkpoint.h
 libreplicate_a_SOURCES += %D%/applied_offset.c
+libreplicate_a_SOURCES += %D%/moved_logs.c

@@ -144,6 +144,9 @@ struct rpart {
     struct repair *repair;  /* owned; NULL: this copy is whole */
     uint64_t suspect_not_before_us; /* a suspect log's leader tries again to hand over */
     bool damaged;           /* atomic: the same for other threads */
+    /* moved_logs.c */
+    uint64_t settled_move;  /* the topic_move_index at which it last had all its logs */
+    bool has_departed;      /* some log is to be released */
     /* delete_old_replica.c */
     uint64_t spare_us;      /* since when the partition is whole without this node; 0: it is not */
     bool discards;          /* the step under way deletes this copy */
@@ -206,6 +209,7 @@ struct rlog {
     struct log *log;      /* counted; NULL: the topology does not name it yet */
     int64_t epoch_start;  /* leading: where this epoch began */
     uint32_t min_insync;  /* of its topic (rule 23); 0: none of its own */
+    bool departed;        /* moved_logs.c is to release it */
     struct list unnamed;  /* in r->unnamed */
     struct rpos *pos;     /* owned: one a follower; NULL when not leading */
     struct link_log *link; /* owned; may be NULL */
@@ -313,6 +317,7 @@ struct replication {
     uint64_t carried_us;   /* atomic: a successor took something of queues in memory, or a handover began anew */
     struct mutex lock;     /* for the rest; no other lock is taken under it */
     uint64_t seed_paid_us; /* atomic: the throttled bytes sent so far are paid for by then */
+    struct buf moved_logs; /* moved_logs.c: released, and not yet taken by their homes */
     uint32_t *fetching_nodes; /* owned: the nodes that have begun a session with any shard */
     size_t fetching_count, fetching_cap;
 };
@@ -323,7 +328,8 @@ struct repl_shard {
     struct replication_options o;
     struct worker *w; /* its data worker */
     uint32_t node_id;
-    bool awaits_partition; /* an added partition is not open yet */
+    bool awaits_partition; /* an added partition is not open yet, or one waits for moved logs */
+    uint64_t marked_move, released_move; /* moved_logs.c: values of topic_move_index; the second is atomic */
     struct list peers, fetchers, sessions;
     struct rlog **hash;  /* owned; chains */
     uint32_t hash_size, hash_count;
@@ -468,6 +474,18 @@ void rlogs_sweep(struct repl_shard *r, unsigned max);
 void rlogs_open_named(struct repl_shard *r); /* after a change of the topology */
 void rlog_flag(struct rlog *l); /* any thread: its shard looks at it again */
 void rlog_positions_reset(struct rlog *l); /* the followers changed, or leading began or ended */
+/* Frees `l` and returns its open log, or NULL, for another partition. */
+struct log *rlog_release(struct rlog *l);
+void rlog_receive(struct rpart *part, const struct log_key *key);
+
+/* moved_logs.c */
+void moved_logs_mark(struct repl_shard *r, const struct topology *v); /* before a record of `v` is used */
+void moved_logs_depart(struct rlog *l);
+bool moved_logs_belongs_here(const struct rlog *l);
+void moved_logs_transfer(struct repl_shard *r);
+bool moved_logs_delay_step(const struct rpart *part);
+bool moved_logs_are_settled(const struct rpart *part); /* as of the latest view */
+void moved_logs_free(struct replication *all);
 
 /* work.c */
 void work_init(struct rpart *part);

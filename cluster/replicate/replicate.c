@@ -98,6 +98,8 @@ static void plan_all(struct repl_shard *r)
             rlog_adopt_main(part);
         step_plan(part);
     }
+    moved_logs_mark(r, topology_view(r->o.topology)); /* also in a shard without partitions */
+    moved_logs_transfer(r);
 }
 
 static void deliver_topology(struct worker *w, struct mail *m)

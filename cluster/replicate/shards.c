@@ -180,6 +180,7 @@ void replication_free(struct replication *all)
         mem_free(all->parts[i]);
     }
     mem_free(all->parts);
+    moved_logs_free(all);
     mem_free(all->fetching_nodes);
     mutex_fini(&all->lock);
     MAGIC_FINI(all, REPLICATION_MAGIC);

@@ -180,6 +180,7 @@ void step_plan(struct rpart *part)
     const struct topo_partition *tp = topo_partition_at(v, part->index);
     struct part_record before = part->rec;
 
+    moved_logs_mark(part->r, v);
     if (tp == NULL)
         return;
     if (tp->version == part->seen) {

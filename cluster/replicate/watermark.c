@@ -97,7 +97,7 @@ static void advance(struct rlog *l)
 
 void watermark_update(struct rlog *l)
 {
-    if (l->log == NULL || l->pos == NULL || !rpart_leads(l->part) || l->part->working == WORK_STEP || !log_replicated(l->log))
+    if (l->log == NULL || l->pos == NULL || l->departed || !rpart_leads(l->part) || l->part->working == WORK_STEP || !log_replicated(l->log))
         return;
     advance(l);
     synced_offset_update(l);

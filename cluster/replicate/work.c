@@ -269,6 +269,8 @@ void work_kick(struct rpart *part)
 
     if (part->working != WORK_NONE || part->r->stopping)
         return;
+    if (part->has_departed || (part->step_wanted && moved_logs_delay_step(part)))
+        return; /* moved_logs_transfer calls again */
     if (part->step_wanted && pull_is_due(part) && part->role == PARTITION_FOLLOWER && list_empty(&part->cuts)) {
         part->step_wanted = false; /* it comes back when that is done */
         pull_begin(part);

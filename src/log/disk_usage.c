@@ -1,6 +1,7 @@
 /* Reports the disk space of logs to their engines' budgets (base/engine_budget.h). */
 #include <stdlib.h>
 
+#include "log/owner.h"
 #include "log/partition_usage.h"
 #include "log/private.h"
 
@@ -65,8 +66,8 @@ bool log_store_each_usage(struct log_store *s,
     for (uint32_t i = 0; i < s->table_size; i++)
         for (const struct log *l = s->table[i]; l != NULL; l = l->table_next)
             if (strncmp(l->dir, "p-", 2) == 0)
-                fn(arg, (uint32_t)strtoul(l->dir + 2, NULL, 10),
-                   (uint64_t)ALOADX(&l->reported_blocks) * USAGE_BLOCK, ALOADX(&l->appended));
+                fn(arg, log_owner(l), (uint64_t)ALOADX(&l->reported_blocks) * USAGE_BLOCK,
+                   ALOADX(&l->appended));
     mutex_unlock(&s->table_mutex);
     return true;
 }

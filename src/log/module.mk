@@ -16,3 +16,4 @@ liblog_a_SOURCES += \
 	%D%/retention_hold.c %D%/retention_hold.h
 liblog_a_SOURCES += %D%/imported_batch.h
 liblog_a_SOURCES += %D%/erase_deleted_records.c
+liblog_a_SOURCES += %D%/owner.c %D%/owner.h

@@ -157,6 +157,7 @@ struct log {
     uint32_t reserved;      /* blocks are allocated up to here (log_append_prepare) */
     uint32_t reported_blocks; /* atomic: disk_usage.c */
     bool low_rate;          /* atomic: periodic rounds cooled it; it needs HOT_APPENDS_PERIODIC to become hot */
+    uint16_t owner; /* atomic: partition + 1, or 0 (owner.h) */
     uint64_t written_back;  /* write-back was started up to here */
 
     int64_t start;   /* atomic */

@@ -237,8 +237,7 @@ unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64
 
 static char *snapshot_path(const struct stream *s)
 {
-    return mem_printf("%s/p-%04u/topic/%s-%u/" LOG_PRODUCERS_FILE, stream_table_data_dir(s->table), s->partition,
-                      s->topic, s->index);
+    return mem_printf("%s/%s/" LOG_PRODUCERS_FILE, stream_table_data_dir(s->table), log_dir(s->log));
 }
 
 int stream_table_forget(struct stream_table *t, uint32_t partition, const struct log *l)

@@ -2,6 +2,7 @@
  * makes openers of a stripe take turns, so that a slow recovery delays no request that finds its stream open.
  */
 #include "base/engine_budget.h"
+#include "stream/location.h"
 #include "stream/stream_priv.h"
 
 #include <dirent.h>
@@ -27,6 +28,8 @@ struct stripe {
 struct stream_table {
     int (*judge)(void *arg, const struct stream_place *place); /* NULL: no stream has ids */
     void *judge_arg;
+    struct stream_location (*locate)(void *arg, const struct stream_place *place); /* NULL: none moves */
+    void *locate_arg;
     struct log_store *store;
     struct workers *workers;
     char *data_dir;
@@ -194,9 +197,20 @@ static void let_go(struct stream *s)
     stream_destroy(s);
 }
 
-static char *dir_of(const struct stream_place *place)
+void stream_table_set_locator(struct stream_table *t, struct stream_location (*locate)(void *arg, const struct stream_place *place), void *arg)
 {
-    return mem_printf("p-%04u/topic/%.*s-%u", place->partition, (int)place->topic.len,
+    t->locate = locate;
+    t->locate_arg = arg;
+}
+
+static struct stream_location location_of(const struct stream_table *t, const struct stream_place *place)
+{
+    return t->locate != NULL ? t->locate(t->locate_arg, place) : (struct stream_location){place->partition, true};
+}
+
+static char *dir_of(const struct stream_table *t, const struct stream_place *place)
+{
+    return mem_printf("p-%04u/topic/%.*s-%u", location_of(t, place).directory, (int)place->topic.len,
                       (const char *)place->topic.data, place->index);
 }
 
@@ -212,7 +226,7 @@ uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place)
         stream_unref(s);
         return bytes;
     }
-    dir = dir_of(place);
+    dir = dir_of(t, place);
     path = mem_printf("%s/%s", t->data_dir, dir);
     files = opendir(path);
     for (struct dirent *e; files != NULL && (e = readdir(files)) != NULL;) {
@@ -231,7 +245,7 @@ uint64_t stream_bytes(struct stream_table *t, const struct stream_place *place)
 
 static int open_log(struct stream_table *t, const struct stream_place *place, bool to_delete, struct log **ret)
 {
-    char *dir = dir_of(place);
+    char *dir = dir_of(t, place);
     struct log_options lo = {
         .kind = LOG_TOPIC,
         .dir = dir,
@@ -357,7 +371,7 @@ int stream_open(struct stream_table *t, const struct stream_place *place, struct
 
         if (topic_is_gone(t, place->topic_id))
             err = ERR_NOT_FOUND;
-        else if (directory_in_use(t, place))
+        else if (directory_in_use(t, place) || !location_of(t, place).may_open)
             err = ERR_BUSY;
         else
             err = make_stream(t, place, true, &s);
@@ -379,7 +393,7 @@ static bool needs_following(struct stream_table *t, const struct stream_place *p
 
     stream_unref(s);
     return s == NULL && !stream_table_admits(t, place->partition) && !stream_table_is_stopping(t) &&
-           !topic_is_gone(t, place->topic_id) && !directory_in_use(t, place);
+           !topic_is_gone(t, place->topic_id) && !directory_in_use(t, place) && location_of(t, place).may_open;
 }
 
 int stream_open_followed(struct stream_table *t, const struct stream_place *place)
@@ -399,9 +413,7 @@ int stream_open_followed(struct stream_table *t, const struct stream_place *plac
     s->followed = true;
     err = stream_load_producers(s);
     mutex_lock(&st->opening);
-    while (err == 0 && !published && needs_following(t, place)) {
-        uint32_t closings = t->closings;
-
+    for (uint32_t closings = t->closings; err == 0 && !published && needs_following(t, place); closings = t->closings) {
         err = stream_read_new_batches(s);
         published = err == 0 && publish(t, st, hash, s, closings);
     }
@@ -509,8 +521,10 @@ static void bury(struct stripe *st, uint64_t hash, struct stream *s)
     stream_unref(s); /* the table's */
 }
 
-/* Takes the streams of the partition out of one stripe; their references pass to `ret`. */
-static uint32_t take_out(struct stripe *st, uint32_t partition, bool keep_promoted, struct stream ***ret)
+typedef bool stream_selector(const struct stream *s, uint32_t partition);
+
+/* Takes the selected streams out of one stripe; their references pass to `ret`. */
+static uint32_t take_out(struct stripe *st, uint32_t partition, stream_selector *selects, struct stream ***ret)
 {
     struct stream **all;
     uint32_t n = 0;
@@ -521,7 +535,7 @@ static uint32_t take_out(struct stripe *st, uint32_t partition, bool keep_promot
         for (struct stream **at = &st->buckets[b]; *at != NULL;) {
             struct stream *s = *at;
 
-            if (s->partition != partition || (keep_promoted && s->promoted)) {
+            if (!selects(s, partition)) {
                 at = &s->next;
                 continue;
             }
@@ -566,13 +580,13 @@ void stream_table_admit(struct stream_table *t, uint32_t partition, bool appends
         stream_table_each(t, wait_for_append, &partition);
 }
 
-static void close_streams(struct stream_table *t, uint32_t partition, bool keep_promoted)
+static void close_streams(struct stream_table *t, uint32_t partition, stream_selector *selects)
 {
     follower_opener_retry_failed(&t->opener);
     atomic_fetch_add(&t->closings, 1);
     for (unsigned i = 0; i < STRIPES; i++) {
         struct stream **all;
-        uint32_t n = take_out(&t->stripes[i], partition, keep_promoted, &all);
+        uint32_t n = take_out(&t->stripes[i], partition, selects, &all);
 
         for (uint32_t k = 0; k < n; k++) {
             struct stream *s = all[k];
@@ -588,14 +602,37 @@ static void close_streams(struct stream_table *t, uint32_t partition, bool keep_
     }
 }
 
+static bool is_in(const struct stream *s, uint32_t partition)
+{
+    return s->partition == partition;
+}
+
+static bool is_unpromoted_in(const struct stream *s, uint32_t partition)
+{
+    return s->partition == partition && !s->promoted;
+}
+
+static bool has_moved(const struct stream *s, uint32_t any)
+{
+    struct stream_place place = stream_place(s);
+
+    (void)any;
+    return !location_of(s->table, &place).may_open;
+}
+
+void stream_table_close_moved(struct stream_table *t)
+{
+    close_streams(t, 0, has_moved);
+}
+
 void stream_table_close_partition(struct stream_table *t, uint32_t partition)
 {
-    close_streams(t, partition, false);
+    close_streams(t, partition, is_in);
 }
 
 void stream_table_close_unpromoted(struct stream_table *t, uint32_t partition)
 {
-    close_streams(t, partition, true);
+    close_streams(t, partition, is_unpromoted_in);
 }
 
 void stream_delete(struct stream_table *t, const struct stream_place *place)
