@@ -20,7 +20,8 @@ enum key_access {
     KEYS_EVICTION = 1 << 4,      /* also expiry by writers, and serving blocked clients on a timer */
     KEYS_SINK = 1 << 5,
     KEYS_CDC_SNAPSHOT = 1 << 6,
-    KEYS_INTERNAL = 1 << 7, /* every other use, such as the outbox, snapshots and replay */
+    KEYS_INTERNAL = 1 << 7,    /* every other use, such as the outbox, snapshots and replay */
+    KEYS_SHARE_STATE = 1 << 8, /* the records of Kafka share groups */
 
     KEYS_CLIENTS = KEYS_READ | KEYS_WRITE,
     KEYS_MAINTENANCE = KEYS_ACTIVE_EXPIRY | KEYS_LAZY_EXPIRY | KEYS_EVICTION,

@@ -10,6 +10,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
 #include "metrics/metrics.h"
 #include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
@@ -95,7 +96,7 @@ static void delete_streams(struct server *s, const struct topology_change *c)
 
         if (c->replayed && !stream_is_open(s, c->id, i))
             continue;
-        place.partition = topo_topic_home(c->topic, i);
+        place.partition = topo_topic_first_home(c->topic, i);
         stream_delete(s->streams, &place);
     }
 }

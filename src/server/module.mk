@@ -43,6 +43,7 @@ libserver_a_SOURCES += \
 	%D%/common/json.c %D%/common/system_limits.c %D%/common/system_limits.h
 libserver_a_SOURCES += \
 	%D%/redis_mode/mode_change_coordinator.c %D%/redis_mode/copy_partition_keys.c %D%/redis_mode/layout.c %D%/redis_mode/layout.h %D%/redis_mode/mode_change_participant.c \
+	%D%/topic_move/plan_moves.c %D%/topic_move/private.h %D%/topic_move/switch_home.c %D%/topic_move/topic_mover.c %D%/topic_move/topic_mover.h \
 	%D%/split/copy_keys.c %D%/split/phases.c %D%/split/private.h %D%/split/send_request.c %D%/split/serve_request.c %D%/split/split.c %D%/split/split.h %D%/split/subcommands.c \
 	%D%/redis_mode/mode_change_checks.c %D%/redis_mode/private.h %D%/redis_mode/mode_status.c %D%/redis_mode/send_coordinator_request.c
 libserver_a_SOURCES += \

@@ -53,6 +53,7 @@
 #include "server/no_effect_settings.h"
 #include "server/shovel/shovel.h"
 #include "server/split/split.h"
+#include "server/topic_move/topic_mover.h"
 #include "server/topology_events_push.h"
 #include "server/out_of_range_db_warning.h"
 #include "server/cluster_listing.h"
@@ -403,6 +404,7 @@ static int open_engines(struct server *s)
     log_store_set_scrub(s->logs, (uint64_t)CONFIG_GET(s->config, log_scrub_interval_ms), (uint64_t)CONFIG_GET(s->config, log_scrub_rate));
     partitions.store = s->logs;
     splits_open(s);
+    topic_mover_open(s);
     err = partitions_new(&partitions, &s->partitions);
     if (err == 0)
         err = server_find_partitions(s);
@@ -414,6 +416,7 @@ static int open_engines(struct server *s)
     partitions_set_cache_mode(s->partitions, CONFIG_GET(s->config, kv_persistence) == CONFIG_PERSISTENCE_NONE);
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_init_redis_streams(s);
+    topic_mover_init_streams(s);
     return 0;
 }
 
@@ -843,6 +846,7 @@ static void stop(struct server *s)
     links_stop(s);
     layout_stop(s);
     splits_stop(s);
+    topic_mover_stop(s);
     node_queries_stop(s->queries);
     server_policies_stop(s->internal->policies);
     captures_stop(s);
@@ -887,6 +891,7 @@ static void stop(struct server *s)
     partitions_free(s->partitions);
     layout_free(s);
     splits_free(s);
+    topic_mover_free(s);
     captures_free(s);
     if (s->logs != NULL)
         log_store_close(s->logs);

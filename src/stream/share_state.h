@@ -106,5 +106,8 @@ typedef bool share_topic_fn(uint64_t topic_id, struct slice topic, void *arg);
 void share_topic_each(struct kv_ctx *c, struct slice group, share_topic_fn *fn, void *arg);
 /* Removes the topics for which `is_gone` returns true from both kinds of hash. */
 void share_forget_topics(struct kv_ctx *c, share_topic_fn *is_gone, void *arg);
+/* Appends the state of all groups in the selected topic partitions, as lslices: hash key, field, value. */
+void share_state_export(struct kv_ctx *c, bool (*selects)(uint64_t topic_id, uint32_t index, const void *arg),
+                        const void *arg, struct buf *out);
 
 #endif

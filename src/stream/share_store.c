@@ -212,7 +212,7 @@ static void collect_key(struct slice key, enum kv_type type, void *keys)
         buf_put_lslice(keys, key);
 }
 
-void share_forget_topics(struct kv_ctx *c, share_topic_fn *is_gone, void *arg)
+static struct buf all_keys(struct kv_ctx *c)
 {
     struct buf keys = {0};
     uint64_t cursor = 0;
@@ -220,7 +220,46 @@ void share_forget_topics(struct kv_ctx *c, share_topic_fn *is_gone, void *arg)
     do
         cursor = kv_scan(c, cursor, 1000, collect_key, &keys);
     while (cursor != 0);
+    return keys;
+}
+
+void share_forget_topics(struct kv_ctx *c, share_topic_fn *is_gone, void *arg)
+{
+    struct buf keys = all_keys(c);
+
     for (struct reader r = reader_of(buf_slice(&keys)); reader_left(&r) != 0;)
         remove_chosen(c, reader_lslice(&r), is_gone, arg);
+    buf_fini(&keys);
+}
+
+struct state_export {
+    bool (*selects)(uint64_t topic_id, uint32_t index, const void *arg);
+    const void *arg;
+    struct slice key;
+    struct buf *out;
+};
+
+static void export_field(struct slice field, struct slice value, void *arg)
+{
+    struct state_export *x = arg;
+
+    if (field.len <= FIELD_HEAD || !x->selects(be64_get(field.data), be32_get(field.data + 8), x->arg))
+        return;
+    buf_put_lslice(x->out, x->key);
+    buf_put_lslice(x->out, field);
+    buf_put_lslice(x->out, value);
+}
+
+void share_state_export(struct kv_ctx *c, bool (*selects)(uint64_t topic_id, uint32_t index, const void *arg),
+                        const void *arg, struct buf *out)
+{
+    struct state_export x = {.selects = selects, .arg = arg, .out = out};
+    struct buf keys = all_keys(c);
+
+    for (struct reader r = reader_of(buf_slice(&keys)); reader_left(&r) != 0;) {
+        x.key = reader_lslice(&r);
+        if (slice_begins_with(x.key, SLICE_LIT(STATE_PREFIX)))
+            (void)kv_hash_each(c, x.key, export_field, &x);
+    }
     buf_fini(&keys);
 }

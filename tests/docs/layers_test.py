@@ -90,6 +90,7 @@ PUBLIC = {
     "src/server/key_transfer": "key_transfer",
     "src/server/redis_mode": "layout",
     "src/server/split": "split",
+    "src/server/topic_move": "topic_mover",
     "src/server/link": "link",
     "src/server/shovel": "shovel",
     "src/server/monitor": "monitor",

@@ -173,6 +173,8 @@ static void attempt_done(struct leader_call *call, int err, struct slice respons
         rpc->result.code = KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     misrouted = all->only_here && rpc->result.code == KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     if (rpc_is_retriable(rpc->result.code) && !misrouted && age_ms(rpc) < RPC_RETRY_FOR_MS) {
+        rpc->partition =
+            rpc_partition(all->front, &rpc->result.order); /* its topic partition may have moved */
         leader_call_retry(call, MIN_OF(rpc->attempts, RETRY_MAX_MS));
         return;
     }

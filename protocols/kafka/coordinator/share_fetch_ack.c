@@ -1,5 +1,7 @@
 /* Serves a share session's request: applies acknowledgements, acquires records and waits for new ones. See
  * share_session.h. */
+#include "cluster/topology/topic_move.h"
+#include "partition/pause.h"
 #include "protocols/kafka/coordinator/share_session.h"
 
 #include "base/err.h"
@@ -48,7 +50,13 @@ static int lock_state(struct locked_state *v, struct share_session *ss, struct s
     err = partition_enter(p, PARTITION_NO_KEYS, NULL, &v->g);
     if (err != 0)
         return err;
-    err = stream_is_closed(st) ? ERR_NOT_LEADER : share_state_load(&v->g.kv, &v->key, &v->state);
+    if (!partition_allows(p, KEYS_SHARE_STATE))
+        err = ERR_BUSY;
+    else if (stream_is_closed(st) || topo_topic_is_elsewhere(topology_view(f->options.topology), topic_id,
+                                                             v->key.index, stream_partition(st)))
+        err = ERR_NOT_LEADER;
+    else
+        err = share_state_load(&v->g.kv, &v->key, &v->state);
     if (err != 0 && err != ERR_NOT_FOUND) {
         share_state_fini(&v->state);
         (void)partition_leave(&v->g);

@@ -1,4 +1,5 @@
 /* Executes share group RPCs on the receiving node. See share.h. */
+#include "partition/pause.h"
 #include "protocols/kafka/coordinator/share.h"
 
 #include "base/err.h"
@@ -65,6 +66,11 @@ int16_t share_rpc_step(struct kafka_front *f, struct partition_guard *g, struct 
     int16_t code = 0;
     int err;
 
+    /* An erasure names a partition. The client must repeat it, so that it reaches the state's new one. */
+    if (order->kind != RPC_SHARE_ENROL &&
+        (!partition_allows(g->p, KEYS_SHARE_STATE) || rpc_partition(f, order) != partition_index(g->p)))
+        return order->kind == RPC_SHARE_ERASE ? KAFKA_ERR_REQUEST_TIMED_OUT
+                                              : KAFKA_ERR_COORDINATOR_NOT_AVAILABLE;
     switch (order->kind) {
     case RPC_SHARE_ENROL:
         return enrol(f, g, order);

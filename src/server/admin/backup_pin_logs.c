@@ -40,8 +40,9 @@ struct backup_point {
     int32_t *epochs;       /* owned: by partition; 0: another node leads */
     struct entry *entries; /* owned; the first `sorted` by kind and id */
     size_t count, cap, sorted;
-    uint64_t listed_index; /* index of the view that the entries come from */
-    uint64_t index;        /* index of the view in the manifest */
+    uint64_t listed_index;     /* index of the view that the entries come from */
+    uint64_t index;            /* index of the view in the manifest */
+    uint64_t topic_move_index; /* when the logs were first listed */
     bool begun;
     struct manifest manifest;
 };
@@ -58,7 +59,7 @@ static int compare_entries(const void *left, const void *right)
     return a->id < b->id ? -1 : a->id > b->id;
 }
 
-static void add(struct backup_point *c, struct backup_log info, struct slice topic)
+static void add(struct backup_point *c, struct backup_log info, const struct topo_topic *topic)
 {
     struct entry e = {.info = info};
 
@@ -73,7 +74,7 @@ static void add(struct backup_point *c, struct backup_log info, struct slice top
 static bool add_queue(const struct topo_queue *q, void *arg)
 {
     if (q->durable && !q->exclusive && !q->stream)
-        add(arg, (struct backup_log){.kind = LOG_QUEUE, .id = q->id, .partition = q->partition}, SLICE_NONE);
+        add(arg, (struct backup_log){.kind = LOG_QUEUE, .id = q->id, .partition = q->partition}, NULL);
     return true;
 }
 
@@ -87,7 +88,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
         add(c,
             (struct backup_log){
                 .kind = LOG_TOPIC, .id = backup_topic_log_id(t->id, i), .partition = partition},
-            t->name);
+            t);
     }
     return true;
 }
@@ -111,7 +112,8 @@ static void list_logs(struct backup_point *c)
 static bool record_topology(struct backup_point *c)
 {
     const struct topology *v = topology_pin(c->server->topology);
-    bool same_partitions = v->total_partitions == c->manifest.partitions;
+    bool same_partitions =
+        v->total_partitions == c->manifest.partitions && v->topic_move_index == c->topic_move_index;
 
     if (!c->begun || v->index != c->index) {
         c->index = v->index;
@@ -248,7 +250,7 @@ int backup_point_advance(struct backup_point *c, struct buf *why)
         }
     }
     if (!record_topology(c)) {
-        buf_put_str(why, "partitions are being added");
+        buf_put_str(why, "partitions are being added, or topics are moving");
         return ERR_AGAIN;
     }
     c->manifest.time_ms = clock_wall_ms();
@@ -268,7 +270,7 @@ static void list_led_partitions(struct backup_point *c)
             continue;
         c->led[c->led_count++] = i;
         c->epochs[i] = epoch;
-        add(c, (struct backup_log){.kind = LOG_MAIN, .id = i, .partition = i}, SLICE_NONE);
+        add(c, (struct backup_log){.kind = LOG_MAIN, .id = i, .partition = i}, NULL);
     }
 }
 
@@ -279,6 +281,7 @@ int backup_point_new(struct server *s, uint64_t name, struct buf *why, struct ba
 
     c->server = s;
     c->manifest.partitions = topology_pin(s->topology)->total_partitions;
+    c->topic_move_index = topology_view(s->topology)->topic_move_index;
     topology_unpin(s->topology);
     topology_cluster_id(s->topology, c->manifest.cluster_id);
     list_led_partitions(c);

@@ -72,6 +72,7 @@ struct server {
     struct shovels *shovels;
     struct sinks *sinks;
     struct splits *splits;
+    struct topic_mover *topic_mover;
 };
 
 /* Any thread. */

@@ -2,6 +2,7 @@
  * own, so the pause does not depend on the standby. */
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/slot_map.h"
+#include "cluster/topology/topic_move.h"
 #include "server/link/private.h"
 
 enum {
@@ -17,7 +18,7 @@ static uint64_t placement_digest(const struct topology *v)
 {
     return topo_settings_digest(v, SLICE_LIT("keys.")) + topo_settings_digest(v, SLICE_LIT("databases")) +
            topo_settings_digest(v, SLICE_LIT("capture/")) + (v->slots == NULL ? 0 : v->slots->attempt) +
-           v->total_partitions;
+           v->total_partitions + v->topic_move_index;
 }
 
 static int mark(struct links *l, enum link_role role, uint64_t point, struct buf *why)
@@ -51,10 +52,21 @@ static int await_commit(struct links *l, enum link_role role, uint64_t point, st
                      ends->problem[0] != '\0' ? ends->problem : "leaders are changing");
 }
 
-static int encode_definitions(struct links *l, enum link_role role, uint64_t digest, struct buf *why)
+/* A leader whose view lags lists a moved log under its former partition. */
+static bool names_current_homes(const struct topology *v, struct reader ends)
+{
+    for (struct link_end e; v->topic_move_index != 0 && link_end_next(&ends, &e);)
+        if (e.kind == LOG_TOPIC && topo_topic_is_elsewhere(v, e.id, e.index, e.partition))
+            return false;
+    return true;
+}
+
+static int encode_definitions(struct links *l, enum link_role role, uint64_t digest, struct slice ends,
+                              struct buf *why)
 {
     const struct topology *v = topology_pin(l->server->topology);
-    bool unchanged = placement_digest(v) == digest && v->link_role == role;
+    bool unchanged =
+        placement_digest(v) == digest && v->link_role == role && names_current_homes(v, reader_of(ends));
 
     if (unchanged && v->index != l->source.definitions_index) {
         l->source.definitions_index = v->index;
@@ -62,7 +74,7 @@ static int encode_definitions(struct links *l, enum link_role role, uint64_t dig
         topo_image_definitions(v, &l->source.definitions);
     }
     topology_unpin(l->server->topology);
-    return unchanged ? 0 : link_fail(why, ERR_AGAIN, "the source is moving keys between partitions");
+    return unchanged ? 0 : link_fail(why, ERR_AGAIN, "the source is moving data between partitions");
 }
 
 int link_take_point(struct links *l, enum link_role role, struct recovery_point *ret, struct buf *why)
@@ -80,7 +92,7 @@ int link_take_point(struct links *l, enum link_role role, struct recovery_point 
     if (err == 0)
         err = await_commit(l, role, ret->id, &ends, why);
     if (err == 0)
-        err = encode_definitions(l, role, digest, why);
+        err = encode_definitions(l, role, digest, buf_slice(&ends.result), why);
     if (err == 0) {
         buf_put_slice(&ret->image, buf_slice(&l->source.definitions));
         buf_put_slice(&ret->image, buf_slice(&ends.result));

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "cluster/topology/redis_stream_topic.h"
 #include "server/status/status.h"
 
 struct scan {
@@ -47,6 +48,8 @@ static void check_log(void *arg, const char *dir, uint64_t log_id, int err)
     uint32_t partition = rest == NULL ? 0 : (uint32_t)strtoul(dir + 2, NULL, 10); /* "p-0003/…" */
     char what[320];
 
+    if (strstr(dir, "/topic/") != NULL && topo_topic_by_number(w->v, log_id >> 20) != NULL)
+        partition = topo_topic_home(topo_topic_by_number(w->v, log_id >> 20), (uint32_t)log_id & 0xfffff);
     if (rest == NULL || !is_only_replica(w->s, w->v, partition))
         return;
     if (strncmp(rest, "/topic/", 7) == 0 && dash > rest) {

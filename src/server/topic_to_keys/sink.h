@@ -34,6 +34,9 @@ void sink_export_marks(const struct effect *e, uint32_t source, struct buf *out)
 /* Appends the effects that the target of a split needs. Under the lock of its source. */
 void sink_export_split_marks(struct kv_ctx *internal, struct buf *effects);
 
+/* Appends a reader's progress for its new partition, as lslices: hash key, field, value. Under the lock. */
+void sink_export_progress(struct kv_ctx *internal, uint64_t topic_id, uint32_t index, struct buf *out);
+
 admin_handler admin_keys_sink, admin_keys_unsink, admin_keys_sinks, admin_keys_lag;
 
 #endif

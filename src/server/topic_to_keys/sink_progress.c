@@ -222,6 +222,28 @@ void sink_store_set_progress(struct kv_ctx *c, uint64_t topic_id, struct slice t
     save_take(c, n.key, n.field, &value);
 }
 
+void sink_export_progress(struct kv_ctx *internal, uint64_t topic_id, uint32_t index, struct buf *out)
+{
+    struct buf entry = {0};
+    struct slice progress;
+    struct names n;
+    struct reader r;
+
+    name(&n, topic_id, 'p', index);
+    if (kv_hash_get(internal, n.key, n.field, &progress) != 0)
+        return;
+    buf_put_lslice(out, n.key);
+    buf_put_lslice(out, n.field);
+    buf_put_lslice(out, progress);
+    r = load(internal, INDEX, n.id);
+    buf_put_lslice(&entry, reader_lslice(&r));
+    sink_counts_put(&entry, &(struct sink_counts){0}); /* the new partition has no keys */
+    buf_put_lslice(out, INDEX);
+    buf_put_lslice(out, n.id);
+    buf_put_lslice(out, buf_slice(&entry));
+    buf_fini(&entry);
+}
+
 struct sweep {
     const struct topology *view;
     struct buf gone; /* be64 each */

@@ -305,8 +305,12 @@ static int take_over(struct pump *p)
     struct server *s = p->all->server;
     const struct topo_topic *t = sink_topic(topology_view(s->topology), p->place.topic_id, p->place.topic);
     struct partition_guard g;
-    int err = t == NULL ? ERR_NOT_FOUND : partition_enter(own_partition(p), PARTITION_NO_KEYS, NULL, &g);
+    int err = ERR_NOT_FOUND;
 
+    if (t != NULL) {
+        p->window.head.partition = topo_topic_home(t, p->place.index);
+        err = partition_enter(own_partition(p), PARTITION_NO_KEYS, NULL, &g);
+    }
     stream_unref(p->stream);
     p->stream = NULL;
     p->placed = false;
