@@ -25,6 +25,7 @@ static enum topo_command type_of(struct slice command)
 uint32_t command_cost(struct slice command)
 {
     switch (type_of(command)) {
+    case TOPO_CMD_TOPIC_MOVE:
     case TOPO_CMD_QUEUES_DELETE:
         return 1 + (uint32_t)(command.len / sizeof(uint64_t));
     case TOPO_CMD_LIBRARIES_CHANGE:

@@ -4,7 +4,7 @@ libkafka_a_SOURCES = \
 	%D%/admin.c %D%/admin.h %D%/api.h %D%/apis.c %D%/apis.def %D%/away.c %D%/cluster.c %D%/topic_collision.c %D%/config_table.c %D%/config_table.h %D%/configs.c %D%/admin/scram_credentials.c %D%/cut_off.c \
 	%D%/describe_producers.c %D%/discovery.c %D%/errors.c %D%/errors.def %D%/fetch.c %D%/fetch.h %D%/fetch_answer.c %D%/fetch_session.c %D%/startup_and_timers.c %D%/front.h \
 	%D%/admin/list_config_resources.c %D%/admin/describe_partitions.c %D%/admin/elect_leaders.c %D%/listeners.c %D%/listeners.h %D%/admin/log_dirs.c \
-	%D%/admin/readonly_broker_configs.c %D%/admin/readonly_broker_configs.h %D%/admin/describe_quorum.c %D%/admin/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/admin/reassignments.c %D%/admin/topic_placement.c %D%/admin/topic_placement.h \
+	%D%/admin/readonly_broker_configs.c %D%/admin/readonly_broker_configs.h %D%/admin/describe_quorum.c %D%/admin/quota_admin.c %D%/quotas.c %D%/quotas.h %D%/admin/list_reassignments.c %D%/admin/reassignments.c %D%/admin/topic_placement.c %D%/admin/topic_placement.h \
 	%D%/messages/alter_partition_reassignments.c %D%/messages/describe_log_dirs.c %D%/messages/describe_quorum.c \
 	%D%/messages/describe_topic_partitions.c %D%/messages/elect_leaders.c %D%/messages/list_config_resources.c \
 	%D%/messages/alter_client_quotas.c %D%/messages/list_partition_reassignments.c \

@@ -1,16 +1,18 @@
-/* AlterPartitionReassignments 0-1 and ListPartitionReassignments 0 (KIP-455). Replicas belong to the GoMsg
- * partition that owns the topic partition, so a reassignment applies to that whole partition
- * (cluster/topology/reassignment.h), and all entries of a request that map to it must agree (rule 23).
- * A dedicated partition has one topic partition, and only its replication factor can change. */
+/* AlterPartitionReassignments 0-1 (KIP-455; rule 23). A topic partition that shares its GoMsg partition moves out
+ * of it (cluster/topology/topic_move.h). For a dedicated partition, and for topics that cannot move, the whole
+ * partition is reassigned (cluster/topology/reassignment.h), and all its entries must agree. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/topic_placement.h"
 #include "protocols/kafka/time_slicing.h"
 
 #include "base/err.h"
+#include "base/hash.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/reassignment.h"
+#include "cluster/topology/topic_move.h"
 
 unsigned kafka_replication_factor(const struct kafka_session *s)
 {
@@ -21,7 +23,14 @@ unsigned kafka_replication_factor(const struct kafka_session *s)
                                         : (unsigned)KAFKA_CONFIG(s, cluster_replication_factor));
 }
 
-/* ---- AlterPartitionReassignments: an item for each partition; `partitions` is 1 when it is named ---- */
+/* Many entries share an item. The items are, in order: the refusal of the whole request, distinct refusals of
+ * entries, one for each partition, and one for each command with requests. `kept` has each entry's item. */
+enum {
+    WHOLE_REQUEST,
+    FIRST_REFUSAL,
+    FIRST_PARTITION = FIRST_REFUSAL + 64,
+    DETAILED_REFUSALS_END = FIRST_PARTITION - 8
+};
 
 struct asked {
     struct topo_replica_set replicas; /* empty: cancel */
@@ -51,17 +60,9 @@ static void check_factor(const struct kafka_session *s, uint32_t partition, unsi
                          "The replication factor is changed from %u to %u", factor, count);
 }
 
-static struct kafka_admin_item *item_of(struct kafka_admin *a, const struct kafka_iter *w)
-{
-    if (w->topic == NULL || (uint32_t)w->index >= w->topic->partitions ||
-        topo_topic_home(w->topic, (uint32_t)w->index) >= a->count - 1)
-        return NULL;
-    return &a->items[topo_topic_home(w->topic, (uint32_t)w->index)];
-}
-
 static void answer_alter(struct kafka_session *s, const struct kafka_request *rq, struct kafka_admin *a)
 {
-    const struct kafka_admin_item *whole = &a->items[a->count - 1];
+    const struct kafka_admin_item *whole = &a->items[WHOLE_REQUEST];
     struct kafka_reply r;
     struct kout *o = kafka_reply_begin(s, rq, &r);
     struct kafka_iter w;
@@ -74,8 +75,6 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     kout_array(o, "Responses");
     kafka_iter_begin(&w, &in, kafka_view(s), NULL);
     while (whole->code == 0 && kafka_iter_next(&w)) {
-        const struct kafka_admin_item *item = item_of(a, &w);
-
         if (w.first && w.nth != 0)
             kout_array_end(o);
         if (w.first) {
@@ -85,12 +84,7 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
         }
         kout_item(o);
         kout_i32(o, "PartitionIndex", w.index);
-        if (item != NULL && item->partitions == 1) {
-            kafka_admin_tell(o, item);
-        } else {
-            kout_i16(o, "ErrorCode", KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION);
-            kout_str(o, "ErrorMessage", kafka_error_text(KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION));
-        }
+        kafka_admin_tell(o, &a->items[((const uint32_t *)a->kept)[w.nth]]);
     }
     if (o->depth == 2)
         kout_array_end(o);
@@ -103,7 +97,7 @@ static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
 {
     const struct topology *v = kafka_view(s);
     struct kafka_leadership l = kafka_leadership_of(s, partition);
-    struct kafka_admin_item *item = &a->items[partition];
+    struct kafka_admin_item *item = &a->items[FIRST_PARTITION + partition];
     struct topo_reassignment target = {*asked, kafka_replicas_of(s, &l).all}, was;
     bool requested =
         l.record != NULL && topo_reassignment_get(v, partition, kafka_replication_factor(s), &was);
@@ -131,173 +125,190 @@ static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
     kafka_admin_propose(a, item);
 }
 
+struct alteration {
+    struct kafka_session *s;
+    const struct topology *view;
+    struct kafka_admin *admin;
+    bool may_change_factor;
+    struct asked *asked;               /* owned; by partition */
+    struct topic_move_entry *requests; /* owned */
+    uint32_t request_count;
+    struct map lists; /* hashes of the replica lists that need a pooled partition */
+};
+
+static uint32_t add_refusal(struct kafka_admin *a, const struct kafka_admin_item *refusal)
+{
+    for (uint32_t i = FIRST_REFUSAL;; i++) {
+        struct kafka_admin_item *item = &a->items[i];
+        const char *why = i < DETAILED_REFUSALS_END ? refusal->why : kafka_error_text(refusal->code);
+
+        CHECK(i < FIRST_PARTITION); /* there are fewer codes than items without details */
+        if (item->code == 0)
+            kafka_admin_fail(item, refusal->code, "%s", why);
+        if (item->code == refusal->code && (i >= DETAILED_REFUSALS_END || strcmp(item->why, why) == 0))
+            return i;
+    }
+}
+
+/* ---- whole partitions ---- */
+
+static uint32_t add_to_partition(struct alteration *x, const struct kafka_iter *w,
+                                 struct topo_replica_set replicas, struct kafka_admin_item *refusal)
+{
+    uint32_t home = topo_topic_home(w->topic, (uint32_t)w->index);
+    struct kafka_admin_item *item = &x->admin->items[FIRST_PARTITION + home];
+
+    check_factor(x->s, home, replicas.count, x->may_change_factor, refusal);
+    if (item->code == 0 && refusal->code != 0)
+        kafka_admin_fail(item, refusal->code, "%s", refusal->why);
+    else if (item->code == 0 && x->asked[home].topic.data != NULL &&
+             !topo_set_same_order(&replicas, &x->asked[home].replicas))
+        kafka_admin_fail(item, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
+                         "Partition %u of the cluster owns %.*s-%d and others of this request, whose "
+                         "replicas differ; it moves as a whole.",
+                         home, (int)MIN_OF(w->ref.name.len, (size_t)70), (const char *)w->ref.name.data,
+                         w->index);
+    x->asked[home] = (struct asked){replicas, w->ref.name};
+    return FIRST_PARTITION + home;
+}
+
+/* ---- single topic partitions ---- */
+
+/* False: there are too many other lists. */
+static bool note_list(struct map *lists, const struct topo_replica_set *list)
+{
+    uint64_t key = hash_bytes(list->nodes, list->count * sizeof(list->nodes[0])) >> 1;
+
+    if (lists->count < TOPIC_MOVE_LISTS_MAX)
+        (void)map_insert(lists, key, sizeof(struct map_slot));
+    return map_lookup(lists, key) != NULL;
+}
+
+static void note_requested_list(const struct topic_move_entry *e, void *lists)
+{
+    (void)note_list(lists, &e->replicas);
+}
+
+static void note_existing_lists(struct alteration *x)
+{
+    const struct topo_partition *p;
+
+    for (uint32_t i = 0; (p = topo_partition_at(x->view, i)) != NULL; i++) {
+        struct topo_replica_set pinned = topo_pool_replicas(x->view, i);
+
+        if (pinned.count != 0)
+            (void)note_list(&x->lists, &pinned);
+        else if (p->use == TOPO_USE_POOLED)
+            (void)map_insert(&x->lists, i, sizeof(struct map_slot));
+    }
+    topo_each_move_request(x->view, note_requested_list, &x->lists);
+}
+
+/* Requests the former replicas if the move has begun, and otherwise withdraws the request. */
+static void cancel(const struct alteration *x, const struct topo_partition *home, struct topic_move_entry *e,
+                   struct kafka_admin_item *refusal)
+{
+    struct topo_reassignment running,
+        requested = {.replicas = topo_move_request(x->view, e->topic_id, e->index)};
+
+    if (topo_reassignment_get(x->view, home->index, kafka_replication_factor(x->s), &running) &&
+        !topo_reassignment_is_met(&running, home))
+        e->replicas = running.origin;
+    else if (requested.replicas.count == 0 || topo_reassignment_is_met(&requested, home))
+        (void)kafka_admin_refused(refusal, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
+}
+
+static void check_request(struct alteration *x, const struct topo_partition *home, struct topic_move_entry *e,
+                          struct kafka_admin_item *refusal)
+{
+    unsigned factor = topo_move_request(x->view, e->topic_id, e->index).count;
+
+    if (factor == 0)
+        factor = factor_of(x->s, home);
+    if (e->replicas.count == 0)
+        cancel(x, home, e, refusal);
+    else if (!x->may_change_factor && e->replicas.count != factor)
+        kafka_admin_fail(refusal, KAFKA_ERR_INVALID_REPLICATION_FACTOR,
+                         "The replication factor is changed from %u to %u", factor, e->replicas.count);
+    else if (!note_list(&x->lists, &e->replicas))
+        kafka_admin_fail(refusal, KAFKA_ERR_POLICY_VIOLATION,
+                         "A cluster can have at most %d different replica lists.", TOPIC_MOVE_LISTS_MAX);
+}
+
+static uint32_t item_of_request(const struct alteration *x, uint32_t nth)
+{
+    return FIRST_PARTITION + x->view->total_partitions + nth / TOPIC_MOVE_ENTRIES_MAX;
+}
+
+/* ---- the request ---- */
+
+/* Returns the entry's item. */
+static uint32_t add_entry(struct alteration *x, const struct kafka_iter *w)
+{
+    struct kafka_admin_item refusal = {0};
+    struct topic_move_entry e = {
+        .index = (uint32_t)w->index,
+        .replicas = kafka_read_replicas(x->view, w->in, kin_list(w->in, "Replicas"), &refusal)};
+    const struct topo_partition *home;
+
+    if (w->topic == NULL || e.index >= w->topic->partitions) {
+        (void)kafka_admin_refused(&refusal, KAFKA_ERR_UNKNOWN_TOPIC_OR_PARTITION);
+        return add_refusal(x->admin, &refusal);
+    }
+    home = topo_partition_at(x->view, topo_topic_home(w->topic, e.index));
+    if (!topo_topic_is_movable(x->view, w->topic) || home->use == TOPO_USE_DEDICATED ||
+        x->view->nodes.count == 1)
+        return add_to_partition(x, w, e.replicas, &refusal);
+    e.topic_id = w->topic->id;
+    if (refusal.code == 0)
+        check_request(x, home, &e, &refusal);
+    if (refusal.code != 0)
+        return add_refusal(x->admin, &refusal);
+    x->requests[x->request_count] = e;
+    return item_of_request(x, x->request_count++);
+}
+
+static void propose_all(struct alteration *x)
+{
+    for (uint32_t i = 0; i < x->view->total_partitions; i++)
+        if (x->asked[i].topic.data != NULL && x->admin->items[FIRST_PARTITION + i].code == 0)
+            reassign(x->s, x->admin, i, &x->asked[i].replicas, x->asked[i].topic);
+    for (uint32_t i = 0; i < x->request_count; i += TOPIC_MOVE_ENTRIES_MAX) {
+        struct kafka_admin_item *item = &x->admin->items[item_of_request(x, i)];
+        struct topic_move_step step = {.op = MOVE_REQUEST,
+                                       .entries = x->requests + i,
+                                       .count =
+                                           MIN_OF(x->request_count - i, (uint32_t)TOPIC_MOVE_ENTRIES_MAX)};
+
+        topo_cmd_topic_move(&item->proposal.command, &step);
+        kafka_admin_propose(x->admin, item);
+    }
+}
+
 int kafka_handle_alter_partition_reassignments(struct kafka_session *s, struct kafka_request *rq)
 {
-    uint32_t count = kafka_view(s)->total_partitions;
-    struct asked *asked;
-    struct kafka_admin_item *whole;
-    struct kin in;
-    bool may_change;
-    struct kafka_admin *a;
+    struct alteration x = {.s = s, .view = kafka_view(s)};
+    uint32_t entries = 0, *items;
     struct kafka_iter w;
+    struct kin in;
 
-    for (kafka_iter_request(&w, rq, NULL, NULL); kafka_iter_next(&w);)
+    for (kafka_iter_request(&w, rq, NULL, NULL); kafka_iter_next(&w); entries++)
         if (w.nth >= KAFKA_ADMIN_PARTITIONS_MAX)
             return ERR_TOO_LARGE;
-    a = kafka_admin_begin(s, rq, count + 1, answer_alter);
-    whole = &a->items[count];
-    if (kafka_admin_refused(whole, kafka_cluster_refusal(s, MAY_ALTER)))
-        return kafka_admin_run(a);
+    x.admin = kafka_admin_begin(s, rq, item_of_request(&x, entries) + 1, answer_alter);
+    if (kafka_admin_refused(&x.admin->items[WHOLE_REQUEST], kafka_cluster_refusal(s, MAY_ALTER)))
+        return kafka_admin_run(x.admin);
     kin_init(&in, rq->api->request, rq->version, rq->body);
-    may_change = kin_bool(&in, "AllowReplicationFactorChange", true);
-    asked = mem_calloc(count, sizeof(*asked));
-    for (kafka_iter_request(&w, rq, kafka_view(s), NULL); kafka_iter_next(&w);) {
-        struct kafka_admin_item *item = item_of(a, &w), line = {0};
-        struct topo_replica_set replicas =
-            kafka_read_replicas(kafka_view(s), w.in, kin_list(w.in, "Replicas"), &line);
-
-        if (item == NULL || item->code != 0)
-            continue;
-        check_factor(s, (uint32_t)(item - a->items), replicas.count, may_change, &line);
-        if (line.code != 0)
-            kafka_admin_fail(item, line.code, "%s", line.why);
-        else if (item->partitions == 1 && !topo_set_same_order(&replicas, &asked[item - a->items].replicas))
-            kafka_admin_fail(item, KAFKA_ERR_INVALID_REPLICA_ASSIGNMENT,
-                             "Partition %td of the cluster owns %.*s-%d and others of this request, whose "
-                             "replicas differ; it moves as a whole.",
-                             item - a->items, (int)MIN_OF(w.ref.name.len, (size_t)70),
-                             (const char *)w.ref.name.data, w.index);
-        item->partitions = 1;
-        asked[item - a->items] = (struct asked){replicas, w.ref.name};
-    }
-    for (uint32_t i = 0; i < count; i++)
-        if (a->items[i].partitions == 1 && a->items[i].code == 0)
-            reassign(s, a, i, &asked[i].replicas, asked[i].topic);
-    mem_free(asked);
-    return kafka_admin_run(a);
-}
-
-/* ---- ListPartitionReassignments ---- */
-
-struct move { /* all.count 0: none */
-    struct topo_replica_set all, adding, removing;
-};
-
-/* Includes the controller's own moves. It picks the replica to remove only once the new one is in sync. */
-static bool find_move(const struct kafka_session *s, uint32_t partition, unsigned factor, struct move *ret)
-{
-    const struct topo_partition *p = topo_partition_at(kafka_view(s), partition);
-    struct topo_reassignment target;
-
-    if (p == NULL)
-        return false;
-    if (topo_reassignment_get(kafka_view(s), partition, factor, &target) &&
-        !topo_reassignment_is_met(&target, p)) {
-        ret->all = ret->adding = target.replicas;
-        for (unsigned i = 0; i < p->replica_count; i++) {
-            topo_set_remove(&ret->adding, p->members[i]);
-            if (!topo_set_has(&target.replicas, p->members[i]))
-                (void)topo_set_add(&ret->removing, p->members[i]);
-            (void)topo_set_add(&ret->all, p->members[i]);
-        }
-    } else if (p->adding_count != 0) {
-        ret->adding = topo_adding(p);
-        for (unsigned i = 0; i < (unsigned)p->replica_count + p->adding_count; i++)
-            (void)topo_set_add(&ret->all, p->members[i]);
-    }
-    return ret->all.count != 0;
-}
-
-struct listing {
-    struct kafka_turns turns;
-    bool all;
-    struct buf name; /* owned: the last topic written, when listing all */
-    uint32_t count;  /* of partitions when the request arrived */
-    struct move moves[];
-};
-
-/* Writes all partitions if `in` is NULL, otherwise those listed at its position. */
-static void put_moves(struct listing *l, const struct topo_topic *t, struct kin *in)
-{
-    struct kout *o = &l->turns.reply.out;
-    int64_t count = in == NULL ? t->partitions : kin_list(in, "PartitionIndexes");
-    bool begun = false;
-
-    for (int64_t i = 0; i < count; i++) {
-        uint32_t index = in == NULL ? (uint32_t)i : (uint32_t)kin_elem_i32(in);
-        uint32_t home = topo_topic_home(t, index);
-        const struct move *m = home < l->count ? &l->moves[home] : NULL;
-
-        if (index >= t->partitions || m == NULL || m->all.count == 0)
-            continue;
-        if (!begun) {
-            kout_item(o);
-            kout_string(o, "Name", t->name);
-            kout_array(o, "Partitions");
-            begun = true;
-        }
-        kout_item(o);
-        kout_i32(o, "PartitionIndex", (int32_t)index);
-        kafka_put_nodes(o, "Replicas", &m->all);
-        kafka_put_nodes(o, "AddingReplicas", &m->adding);
-        kafka_put_nodes(o, "RemovingReplicas", &m->removing);
-    }
-    if (begun)
-        kout_array_end(o);
-}
-
-static bool next_topic(struct kafka_session *s, struct listing *l)
-{
-    const struct topo_topic *t;
-
-    if (!l->all && !kin_item(&l->turns.in))
-        return false;
-    t = l->all ? topo_topic_after(kafka_view(s), buf_slice(&l->name))
-               : topo_topic_find(kafka_view(s), kin_string(&l->turns.in, "Name"));
-    if (t == NULL)
-        return !l->all;
-    put_moves(l, t, l->all ? NULL : &l->turns.in);
-    buf_clear(&l->name);
-    buf_put_slice(&l->name, t->name);
-    return true;
-}
-
-static void listing_free(struct kafka_turns *t)
-{
-    struct listing *l = CONTAINER_OF(t, struct listing, turns);
-
-    buf_fini(&l->name);
-    mem_free(l);
-}
-
-/* Returns whether there are reassignments to report. */
-static bool begin_listing(struct kafka_session *s, const struct kafka_request *rq)
-{
-    uint32_t count = kafka_view(s)->total_partitions;
-    struct listing *l = mem_zalloc(sizeof(*l) + count * sizeof(l->moves[0]));
-    int16_t refusal = kafka_cluster_refusal(s, MAY_DESCRIBE);
-    unsigned factor = kafka_replication_factor(s), moving = 0;
-
-    kafka_turns_begin(s, rq, &l->turns, listing_free);
-    l->count = count;
-    l->all = kin_array(&l->turns.in, "Topics") < 0;
-    for (uint32_t i = 0; refusal == 0 && i < count; i++)
-        moving += find_move(s, i, factor, &l->moves[i]);
-    kout_i32(&l->turns.reply.out, "ThrottleTimeMs", 0);
-    kout_i16(&l->turns.reply.out, "ErrorCode", refusal);
-    kout_str(&l->turns.reply.out, "ErrorMessage", NULL);
-    kout_array(&l->turns.reply.out, "Topics");
-    return moving != 0;
-}
-
-int kafka_handle_list_partition_reassignments(struct kafka_session *s, struct kafka_request *rq)
-{
-    bool moving = s->turns != NULL || begin_listing(s, rq);
-    struct listing *l = CONTAINER_OF(kafka_turns_resume(s, rq), struct listing, turns);
-
-    while (moving && next_topic(s, l))
-        if (kafka_turn_is_over(&l->turns))
-            return kafka_turns_yield(&l->turns);
-    kout_array_end(&l->turns.reply.out);
-    return kafka_turns_end(&l->turns);
+    x.may_change_factor = kin_bool(&in, "AllowReplicationFactorChange", true);
+    x.admin->kept = items = mem_calloc(entries + 1, sizeof(*items));
+    x.asked = mem_calloc(x.view->total_partitions, sizeof(*x.asked));
+    x.requests = mem_calloc(entries + 1, sizeof(*x.requests));
+    note_existing_lists(&x);
+    for (kafka_iter_request(&w, rq, x.view, NULL); kafka_iter_next(&w);)
+        items[w.nth] = add_entry(&x, &w);
+    propose_all(&x);
+    map_fini(&x.lists);
+    mem_free(x.requests);
+    mem_free(x.asked);
+    return kafka_admin_run(x.admin);
 }
