@@ -69,6 +69,10 @@ bool queue_receive(struct workload *w, const char *queue, struct amqp_event *ret
 bool queue_acknowledge_one(struct workload *w, const char *queue);
 bool queue_read(const char *queue, const char *arguments, struct view *v);
 
+/* ---- reassignment_workload.c: lets "topic-moves" reassign this topic, whose name must stay valid ---- */
+
+void topic_moves_add(const char *topic, unsigned partitions);
+
 /* ---- kafka_items.c ---- */
 
 struct item_record {

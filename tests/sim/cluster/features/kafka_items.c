@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "feature.h"
+#include "runner.h"
 
 enum { TOPIC_ALREADY_EXISTS = 36, EARLIEST = -2 };
 
@@ -27,6 +28,7 @@ void topic_create(struct workload *w, const char *topic, unsigned partitions, en
                   const char *const *configs)
 {
     struct buf encoded = {0};
+    bool moves = feature_is_selected("topic-moves");
     unsigned strings = 0;
     int error;
 
@@ -37,10 +39,12 @@ void topic_create(struct workload *w, const char *topic, unsigned partitions, en
         kafka_put_string(&encoded, "synced");
         strings += 2;
     }
-    error = kafka_call(w->kafka, &create_topics, NULL, topic, partitions, 3, 0, strings / 2,
+    error = kafka_call(w->kafka, &create_topics, NULL, topic, partitions, moves ? -1 : 3, 0, strings / 2,
                        buf_slice(&encoded), 5000, 0);
     if (error != 0 && error != TOPIC_ALREADY_EXISTS)
         world_fail("the topic %s cannot be created: error %d", topic, error);
+    if (moves && (configs == NULL || strcmp(configs[0], "redis.stream") != 0))
+        topic_moves_add(topic, partitions);
     buf_fini(&encoded);
 }
 

@@ -113,6 +113,7 @@ void features_print_workloads(void)
 {
     for (unsigned i = 0; i < ARRAY_LEN(features); i++)
         puts(features[i].name);
+    puts("topic-moves,transactions,share-group,sink");
     puts("features,backup");
     puts("features,standby");
 }
