@@ -254,6 +254,8 @@ int kafka_group_leave(struct kafka_front *f, struct partition_guard *g, uint32_t
 {
     struct kafka_group_part *part = &f->parts[partition];
 
+    if (partition >= f->partition_count) /* an added partition has share group state, but coordinates no groups */
+        return partition_leave(g);
     if (group != NULL && !g->stale) {
         if (group->changed)
             kafka_offsets_topic_touch(f, slice_str(group->id));
