@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
+#include "cluster/topology/topic_move.h"
 
 enum {
     PLAN_EVERY_US = 250000,
@@ -427,11 +428,15 @@ static void act(struct member *m, const struct plan_input *in, const struct plan
     for (unsigned i = 0; i < plan->handover_count; i++) {
         const struct plan_handover *h = &plan->handovers[i];
         struct mark *mark = &m->marks[h->partition];
+        int32_t epoch = topo_partition_at(in->view, h->partition)->epoch;
 
+        if (epoch != mark->handover_epoch && topo_transit_source(in->view, h->partition) == TRANSIT_LOADED)
+            mark->handover_us = 0; /* it is reused for another move */
         if (mark->handover_us != 0 && now - mark->handover_us < in->options->handover_again_ms * 1000ull)
             continue;
         mark->handover_us = now;
-        member_hand_over(m, h->partition, topo_partition_at(in->view, h->partition)->epoch, h->from, h->to);
+        mark->handover_epoch = epoch;
+        member_hand_over(m, h->partition, epoch, h->from, h->to);
     }
     for (unsigned i = 0; i < plan->end_count; i++)
         ends_want(m, plan->ends[i]);

@@ -10,6 +10,7 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/power_loss.h"
 #include "cluster/topology/reassignment.h"
+#include "cluster/topology/topic_move.h"
 
 /* Rule 19: how long a surviving majority waits for the other replicas, which may have more of the unsynced logs. */
 enum { POWER_LOSS_WAIT_MS = 5000, ABSENT_WAIT_MS = 30000 };
@@ -637,6 +638,11 @@ static void follow_wish(struct work *w, uint32_t index)
     struct topo_reassignment wish;
     bool manual = topo_reassignment_get(w->v, index, w->desired, &wish);
 
+    if (manual && topo_transit_source(w->v, index) == TRANSIT_EVACUATING) {
+        wish.replicas = current(w, index).replicas; /* until its topics have left */
+        if (wish.replicas.count != w->desired)
+            return;
+    }
     if (!manual)
         wish.replicas = w->in->targets != NULL ? w->in->targets[index] : (struct topo_replica_set){0};
     if (wish.replicas.count == 0 || current(w, index).leader == 0)

@@ -101,6 +101,7 @@ struct mark {
     uint32_t version;      /* a change from this one was proposed */
     uint64_t proposed_us;
     uint64_t handover_us;
+    int32_t handover_epoch;
     uint32_t leader;       /* told */
     int32_t epoch;
     struct topo_replica_set insync;

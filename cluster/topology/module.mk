@@ -21,4 +21,5 @@ libtopology_a_SOURCES += %D%/offsets_topic_name.h %D%/topic_segment_size.h
 libtopology_a_SOURCES += \
 	%D%/cluster_link.c %D%/cluster_link.h %D%/image.c %D%/image.h %D%/state_cluster_link.c \
 	%D%/state_image.c
-libtopology_a_SOURCES += %D%/topic_move.c %D%/topic_move.h %D%/state_topic_move.c
+libtopology_a_SOURCES += %D%/topic_move.c %D%/topic_move.h %D%/state_topic_move.c %D%/state_topic_move.h \
+	%D%/state_topic_move_link.c

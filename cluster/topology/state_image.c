@@ -7,6 +7,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/state_topic_move.h"
 #include "log/log.h"
 
 static bool is_object(enum image_kind kind)
@@ -207,10 +208,13 @@ void topo_move_link_end(struct topo_state *s, uint64_t topic_id, uint32_t index,
 void topo_apply_image_patch(struct topo_state *s, struct slice patch)
 {
     const struct topology before = s->v;
+    struct reader ends = reader_of(patch);
 
     topo_free_orphans(s, UINT64_MAX); /* the source may use their ids */
     each_pair(s, patch, remove_old);
     each_pair(s, patch, insert_new);
+    if (link_end_next(&ends, &(struct link_end){0}))
+        topo_forget_move_settings(s, TOPIC_MOVE_POINT_PREFIX);
     if (before.users.root != s->v.users.root || before.permissions.root != s->v.permissions.root ||
         before.rules.root != s->v.rules.root)
         topo_add_change(s, TOPO_USER_CHANGED, SLICE_NONE);

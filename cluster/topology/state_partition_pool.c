@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/state_placement.h"
-#include "cluster/topology/topic_move.h"
+#include "cluster/topology/state_topic_move.h"
 
 enum { FREE_MAX = 64 }; /* with this many free, one is reused even if its replicas must move first */
 
@@ -25,7 +25,7 @@ static void unpin(struct topo_state *s, uint32_t index)
     apply_and_free(s, &command);
 }
 
-static void pin(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted)
+void topo_pin(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted)
 {
     struct buf command = {0};
 
@@ -100,7 +100,7 @@ uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use us
     p.factor = factor;
     topo_put_partition(s, &p, &c);
     if (manual)
-        pin(s, index, &(struct topo_reassignment){*replicas, *replicas});
+        topo_pin(s, index, &(struct topo_reassignment){*replicas, *replicas});
     else
         unpin(s, index);
     return index;
@@ -132,7 +132,7 @@ void topo_pin_pool(struct topo_state *s, uint32_t index, const struct topo_reass
     p.use = TOPO_USE_POOLED;
     p.factor = wanted->replicas.count;
     topo_put_partition(s, &p, &c);
-    pin(s, index, wanted);
+    topo_pin(s, index, wanted);
 }
 
 void topo_follow_reassignment(struct topo_state *s, const struct topo_config_item *setting)
@@ -142,7 +142,9 @@ void topo_follow_reassignment(struct topo_state *s, const struct topo_config_ite
     struct topo_partition_change c;
     struct topo_partition p;
 
-    if (old == NULL || old->use != TOPO_USE_DEDICATED || factor == old->factor || factor > TOPO_FACTOR_MAX)
+    if (old == NULL || factor == old->factor || factor > TOPO_FACTOR_MAX)
+        return;
+    if (old->use != TOPO_USE_DEDICATED && topo_transit_source(&s->v, old->index) != TRANSIT_LOADED)
         return;
     p = *old;
     p.factor = factor;

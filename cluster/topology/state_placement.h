@@ -40,23 +40,11 @@ bool topo_has_room_for_pool(const struct topology *v);
 uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use use, uint8_t factor,
                                 const struct topo_replica_set *replicas, bool manual);
 void topo_free_partition(struct topo_state *s, uint32_t index);
+void topo_pin(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted);
 /* Makes it a pooled partition, and requests these replicas. */
 void topo_pin_pool(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted);
-/* If the setting reassigns a dedicated partition, its number of replicas becomes the partition's factor. */
+/* If the setting reassigns a dedicated or transit partition, its number of replicas becomes the factor. */
 void topo_follow_reassignment(struct topo_state *s, const struct topo_config_item *setting);
-
-/* ---- state_topic_move.c ---- */
-
-void topo_set_transit(struct topo_state *s, uint32_t partition, uint32_t source);
-void topo_forget_move_requests(struct topo_state *s, const struct topo_topic *t);
-/* A standby has received a topic again, whose partitions may have moved on its source. */
-void topo_follow_copied_moves(struct topo_state *s, const struct topo_topic *old, const struct topo_topic *t);
-
-/* ---- state_image.c ---- */
-
-/* The stored recovery point names each log by its home. */
-void topo_move_link_end(struct topo_state *s, uint64_t topic_id, uint32_t index, uint32_t source,
-                        uint32_t target);
 
 /* ---- state_partition.c ---- */
 

@@ -4,6 +4,7 @@
 #include "cluster/topology/libraries.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_placement.h"
+#include "cluster/topology/state_topic_move.h"
 #include "cluster/topology/state_private.h"
 #include "cluster/topology/stream_queue_topic_names.h"
 

@@ -5,7 +5,7 @@
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_placement.h"
-#include "cluster/topology/topic_move.h"
+#include "cluster/topology/state_topic_move.h"
 
 /* ---- settings ---- */
 
@@ -16,6 +16,20 @@ static void store(struct topo_state *s, const char *name, struct slice value)
         topo_insert_config(s, &(struct topo_config_item){slice_str(name), value});
     else if (pmap_get(&s->v.configs, slice_str(name)) != NULL)
         topo_retire_object(s, pmap_remove(&s->v.configs, slice_str(name), &s->retired.nodes));
+}
+
+static bool remove_setting(struct slice name, void *item, void *state)
+{
+    topo_map_remove(state, &((struct topo_state *)state)->v.configs, name);
+    topo_retire_object(state, item);
+    return true;
+}
+
+void topo_forget_move_settings(struct topo_state *s, const char *prefix)
+{
+    const struct pmap settings = s->v.configs; /* retired nodes stay readable */
+
+    pmap_each_prefix(&settings, slice_str(prefix), remove_setting, s);
 }
 
 static void forget_request(struct topo_state *s, uint64_t topic_id, uint32_t index)
@@ -63,6 +77,18 @@ static void request(struct topo_state *s, const struct topic_move_entry *e)
     buf_fini(&value);
 }
 
+static void withdraw(struct topo_state *s, const struct topic_move_step *step)
+{
+    if (step->count == 0)
+        topo_forget_move_settings(s, TOPIC_MOVE_REQUEST_PREFIX);
+    for (const struct topic_move_entry *e = step->entries; e < step->entries + step->count; e++) {
+        struct topo_replica_set stored = topo_move_request(&s->v, e->topic_id, e->index);
+
+        if (topo_set_same_order(&stored, &e->replicas))
+            forget_request(s, e->topic_id, e->index);
+    }
+}
+
 /* ---- transit partitions ---- */
 
 static int reserve(struct topo_state *s, const struct topo_partition *source)
@@ -83,11 +109,16 @@ static int reserve(struct topo_state *s, const struct topo_partition *source)
 
 static int release(struct topo_state *s, uint32_t partition)
 {
-    if (topo_transit_source(&s->v, partition) == TRANSIT_NONE)
+    struct topo_replica_set pinned = topo_pool_replicas(&s->v, partition);
+    uint32_t transit = topo_transit_source(&s->v, partition);
+
+    if (transit == TRANSIT_NONE)
         return ERR_NOT_FOUND;
     topo_set_transit(s, partition, TRANSIT_NONE);
-    if (topo_topic_partitions_in(s, partition) == 0)
+    if (transit != TRANSIT_EVACUATING && topo_topic_partitions_in(s, partition) == 0)
         topo_free_partition(s, partition);
+    else if (pinned.count != 0) /* later arrivals have other origins */
+        topo_pin(s, partition, &(struct topo_reassignment){pinned, pinned});
     return 0;
 }
 
@@ -145,7 +176,7 @@ static int repin(struct topo_state *s, const struct topo_partition *source,
 }
 
 /* A log's leader epochs must keep rising, and every replica of the target must report the new log. */
-static int32_t begin_epoch(struct topo_state *s, uint32_t source, uint32_t target)
+int32_t topo_begin_move_epoch(struct topo_state *s, uint32_t source, uint32_t target)
 {
     struct topo_partition p = *topo_partition_at(&s->v, target);
     struct topo_partition_change unchanged;
@@ -185,6 +216,14 @@ static const struct topic_move_entry *move_topic(struct topo_state *s, const str
     return e;
 }
 
+void topo_change_homes(struct topo_state *s, const struct topic_move_step *step)
+{
+    int32_t epoch = topo_begin_move_epoch(s, step->source, step->target);
+
+    for (const struct topic_move_entry *e = step->entries; e < step->entries + step->count;)
+        e = move_topic(s, step, e, epoch);
+}
+
 static int switch_home(struct topo_state *s, const struct topo_partition *source,
                        const struct topic_move_step *step)
 {
@@ -193,35 +232,43 @@ static int switch_home(struct topo_state *s, const struct topo_partition *source
     struct topo_replica_set replicas =
         reserved ? step->entries[0].replicas : topo_pool_replicas(&s->v, step->target);
     struct topo_partition_change unchanged;
-    int32_t epoch;
 
     if (target == NULL || source->version != step->source_version || target->version != step->target_version)
         return ERR_MISMATCH;
-    if (!topo_may_switch(source, target) || !all_are_due(&s->v, step, &replicas) ||
-        (reserved && !topo_has_room_for_pool(&s->v))) {
+    if (!topo_may_switch(source, target) || !topo_link_allows_moves(&s->v) ||
+        !all_are_due(&s->v, step, &replicas) || (reserved && !topo_has_room_for_pool(&s->v))) {
         topo_change_of(&unchanged, target);
         topo_put_partition(s, target, &unchanged);
         return 0;
     }
-    epoch = begin_epoch(s, step->source, step->target);
     if (reserved)
         start_transit(s, source, step->target, &replicas);
-    for (const struct topic_move_entry *e = step->entries; e < step->entries + step->count;)
-        e = move_topic(s, step, e, epoch);
+    topo_change_homes(s, step);
     topo_count_moved(s, step->source, step->target, step->count);
     return 0;
 }
 
-void topo_follow_copied_moves(struct topo_state *s, const struct topo_topic *old, const struct topo_topic *t)
-{
-    for (uint32_t i = 0; i < MIN_OF(old->partitions, t->partitions); i++) {
-        uint32_t source = topo_topic_home(old, i), target = topo_topic_home(t, i);
+/* ---- evacuation ---- */
 
-        if (source == target)
-            continue;
-        topo_move_link_end(s, t->id, i, source, target);
-        (void)begin_epoch(s, source, target);
-    }
+static int evacuate(struct topo_state *s, const struct topo_partition *p, const struct topic_move_step *step)
+{
+    struct topo_reassignment next = {step->entries[0].replicas, topo_replicas(p)}, running;
+
+    if (p->use != TOPO_USE_GENERAL || next.replicas.count == 0)
+        return ERR_INVALID;
+    if (topo_reassignment_get(&s->v, p->index, next.replicas.count, &running) &&
+        !topo_reassignment_is_met(&running, p))
+        next.origin = running.origin;
+    topo_pin(s, p->index, &next);
+    topo_set_transit(s, p->index, TRANSIT_EVACUATING);
+    return 0;
+}
+
+static void keep(struct topo_state *s, uint32_t source, const struct topic_move_entry *e)
+{
+    if (!topo_topic_is_elsewhere(&s->v, e->topic_id, e->index, source) &&
+        topo_move_request(&s->v, e->topic_id, e->index).count == 0)
+        request(s, e);
 }
 
 /* ---- the command ---- */
@@ -245,6 +292,15 @@ static int apply(struct topo_state *s, const struct topic_move_step *step)
         return repin(s, source, step);
     case MOVE_RELEASE:
         return release(s, step->target);
+    case MOVE_WITHDRAW:
+        withdraw(s, step);
+        return 0;
+    case MOVE_EVACUATE:
+        return evacuate(s, source, step);
+    case MOVE_KEEP:
+        for (uint32_t i = 0; i < step->count; i++)
+            keep(s, step->source, &step->entries[i]);
+        return 0;
     }
     return ERR_INVALID;
 }

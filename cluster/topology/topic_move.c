@@ -5,14 +5,13 @@
 #include <stdlib.h>
 
 #include "cluster/topology/acl/audit.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
-
-#define PREFIX "moves.topics."
-#define REQUEST_PREFIX PREFIX "request."
+#include "cluster/topology/stream_queue_topic_names.h"
 
 void topo_cmd_topic_move(struct buf *out, const struct topic_move_step *step)
 {
@@ -47,6 +46,13 @@ int32_t topo_topic_arrival_epoch(const struct topo_topic *t, uint32_t index)
     return at < t->moves.len ? (int32_t)be32_get(t->moves.data + at + 2) : 0;
 }
 
+uint32_t topo_queue_home(const struct topology *v, const struct topo_queue *q)
+{
+    const struct topo_topic *t = topo_stream_topic(v, q);
+
+    return t != NULL ? topo_topic_home(t, 0) : q->partition;
+}
+
 bool topo_topic_is_elsewhere(const struct topology *v, uint64_t topic_id, uint32_t index, uint32_t partition)
 {
     const struct topo_topic *t = topo_topic_by_number(v, topic_id);
@@ -73,17 +79,25 @@ bool topo_may_switch(const struct topo_partition *source, const struct topo_part
            (source->eligible | source->last_known | target->eligible | target->last_known) == 0;
 }
 
+bool topo_link_allows_moves(const struct topology *v)
+{
+    struct cluster_link link;
+
+    topo_cluster_link(v, &link);
+    return link.role == LINK_SOURCE && !link.truncates;
+}
+
 /* ---- settings ---- */
 
 const char *topo_move_request_name(uint64_t topic_id, uint32_t index, char name[TOPIC_MOVE_NAME_BYTES])
 {
-    snprintf(name, TOPIC_MOVE_NAME_BYTES, REQUEST_PREFIX "%" PRIu64 ".%u", topic_id, index);
+    snprintf(name, TOPIC_MOVE_NAME_BYTES, TOPIC_MOVE_REQUEST_PREFIX "%" PRIu64 ".%u", topic_id, index);
     return name;
 }
 
 const char *topo_transit_name(uint32_t partition, char name[TOPIC_MOVE_NAME_BYTES])
 {
-    snprintf(name, TOPIC_MOVE_NAME_BYTES, PREFIX "transit.%u", partition);
+    snprintf(name, TOPIC_MOVE_NAME_BYTES, TOPIC_MOVE_PREFIX "transit.%u", partition);
     return name;
 }
 
@@ -98,7 +112,7 @@ bool topo_has_topic_moves(const struct topology *v)
 {
     bool found = false;
 
-    topo_each_config(v, SLICE_LIT(PREFIX), note_found, &found);
+    topo_each_config(v, SLICE_LIT(TOPIC_MOVE_PREFIX), note_found, &found);
     return found;
 }
 
@@ -130,7 +144,7 @@ static bool visit_request(struct slice name, struct slice value, void *arg)
     char text[TOPIC_MOVE_NAME_BYTES + 2] = "", *dot;
 
     memcpy(text, name.data, MIN_OF(name.len, (size_t)TOPIC_MOVE_NAME_BYTES));
-    e.topic_id = strtoull(text + strlen(REQUEST_PREFIX), &dot, 10);
+    e.topic_id = strtoull(text, &dot, 10);
     e.index = (uint32_t)strtoul(dot + 1, NULL, 10);
     visitor->fn(&e, visitor->arg);
     return true;
@@ -139,7 +153,8 @@ static bool visit_request(struct slice name, struct slice value, void *arg)
 void topo_each_move_request(const struct topology *v, void (*fn)(const struct topic_move_entry *e, void *arg),
                             void *arg)
 {
-    topo_each_config(v, SLICE_LIT(REQUEST_PREFIX), visit_request, &(struct request_visitor){fn, arg});
+    topo_each_config(v, SLICE_LIT(TOPIC_MOVE_REQUEST_PREFIX), visit_request,
+                     &(struct request_visitor){fn, arg});
 }
 
 uint32_t topo_transit_source(const struct topology *v, uint32_t partition)

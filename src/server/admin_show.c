@@ -9,6 +9,7 @@
 #include "base/mutex.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
 #include "partition/cache_mode.h"
 #include "partition/standby.h"
 #include "protocols/amqp/amqp.h"
@@ -296,7 +297,7 @@ counted:
     row = json_pack("{s:o, s:o, s:I, s:I, s:I, s:I, s:s, s:i, s:s, s:I}", "vhost", admin_json_slice(q->vhost), "name",
                     admin_json_slice(q->name), "ready", (json_int_t)info.ready, "unacked", (json_int_t)info.unacked, "consumers",
                     (json_int_t)info.consumers, "bytes", (json_int_t)bytes, "flags", flags, "partition",
-                    (int)q->partition, "error", err == 0 ? led : err_text(err), "dead_letters", (json_int_t)info.letters);
+                    (int)topo_queue_home(topology_view(s->topology), q), "error", err == 0 ? led : err_text(err), "dead_letters", (json_int_t)info.letters);
     json_object_set_new(row, "id", json_integer((json_int_t)id));
     json_object_set_new(row, "type", admin_json_slice(api_queue_type(q)));
     json_object_set_new(row, "leader", json_integer(api_node_of_queue(s, topology_view(s->topology), q)));

@@ -61,10 +61,11 @@ static struct move move_of(const struct listing *l, const struct topology *v, co
         return m;
     if (l->has_requests)
         requested.replicas = topo_move_request(v, t->id, index);
-    if (requested.replicas.count == 0)
+    if (requested.replicas.count != 0)
+        return topo_reassignment_is_met(&requested, home) ? m : move_to(home, &requested.replicas);
+    if (!l->has_requests || topo_transit_source(v, home->index) != TRANSIT_EVACUATING ||
+        !topo_topic_is_movable(v, t))
         (void)find_move(v, home->index, l->factor, &m);
-    else if (!topo_reassignment_is_met(&requested, home))
-        m = move_to(home, &requested.replicas);
     return m;
 }
 

@@ -1,6 +1,6 @@
 /* AlterPartitionReassignments 0-1 (KIP-455; rule 23). A topic partition that shares its GoMsg partition moves out
- * of it (cluster/topology/topic_move.h). For a dedicated partition, and for topics that cannot move, the whole
- * partition is reassigned (cluster/topology/reassignment.h), and all its entries must agree. */
+ * of it (cluster/topology/topic_move.h). For a dedicated partition, for topics that cannot move and on a standby,
+ * the whole partition is reassigned (cluster/topology/reassignment.h), and all its entries must agree. */
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/topic_placement.h"
 #include "protocols/kafka/time_slicing.h"
@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/reassignment.h"
@@ -39,7 +40,8 @@ struct asked {
 
 static unsigned factor_of(const struct kafka_session *s, const struct topo_partition *p)
 {
-    return p == NULL || p->factor == 0 ? kafka_replication_factor(s) : p->factor;
+    return p == NULL || topo_partition_factor(kafka_view(s), p) == 0 ? kafka_replication_factor(s)
+                                                                     : p->factor;
 }
 
 static void check_factor(const struct kafka_session *s, uint32_t partition, unsigned count, bool may_change,
@@ -92,6 +94,14 @@ static void answer_alter(struct kafka_session *s, const struct kafka_request *rq
     kafka_reply_end(s, &r);
 }
 
+static void put_evacuation(struct buf *out, uint32_t partition, const struct topo_replica_set *replicas)
+{
+    struct topic_move_entry e = {.replicas = *replicas};
+
+    topo_cmd_topic_move(
+        out, &(struct topic_move_step){.op = MOVE_EVACUATE, .source = partition, .entries = &e, .count = 1});
+}
+
 static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t partition,
                      const struct topo_replica_set *asked, struct slice topic)
 {
@@ -121,7 +131,11 @@ static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
         return;
     if (l.record->use != TOPO_USE_GENERAL) /* after a deletion, another topic may have the partition */
         topo_cmd_guard(&item->proposal.command, v, TOPO_OF_TOPIC, topic);
-    topo_cmd_reassignment(&item->proposal.command, partition, &target);
+    if (l.record->use == TOPO_USE_GENERAL && v->level >= TOPIC_MOVE_LEVEL && !topo_is_standby(v) &&
+        asked->count != 0 && !topo_reassignment_is_met(&target, l.record))
+        put_evacuation(&item->proposal.command, partition, asked);
+    else
+        topo_cmd_reassignment(&item->proposal.command, partition, &target);
     kafka_admin_propose(a, item);
 }
 
@@ -211,7 +225,8 @@ static void cancel(const struct alteration *x, const struct topo_partition *home
     struct topo_reassignment running,
         requested = {.replicas = topo_move_request(x->view, e->topic_id, e->index)};
 
-    if (topo_reassignment_get(x->view, home->index, kafka_replication_factor(x->s), &running) &&
+    if (topo_transit_source(x->view, home->index) != TRANSIT_EVACUATING &&
+        topo_reassignment_get(x->view, home->index, kafka_replication_factor(x->s), &running) &&
         !topo_reassignment_is_met(&running, home))
         e->replicas = running.origin;
     else if (requested.replicas.count == 0 || topo_reassignment_is_met(&requested, home))
@@ -257,7 +272,7 @@ static uint32_t add_entry(struct alteration *x, const struct kafka_iter *w)
     }
     home = topo_partition_at(x->view, topo_topic_home(w->topic, e.index));
     if (!topo_topic_is_movable(x->view, w->topic) || home->use == TOPO_USE_DEDICATED ||
-        x->view->nodes.count == 1)
+        x->view->nodes.count == 1 || topo_is_standby(x->view))
         return add_to_partition(x, w, e.replicas, &refusal);
     e.topic_id = w->topic->id;
     if (refusal.code == 0)

@@ -9,6 +9,7 @@
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
+#include "cluster/topology/topic_move.h"
 #include "server/admin/admin.h"
 
 /* Proposes and frees the command. Deleting something that is already gone succeeds. */
@@ -268,6 +269,17 @@ static int cancel_reassignment(struct server *s, uint32_t partition)
     return propose(s, &command);
 }
 
+static int withdraw_topic_moves(struct server *s)
+{
+    const struct topology *v = topology_pin(s->topology);
+    struct buf command = {0};
+
+    if (topo_has_topic_moves(v) && !topo_is_standby(v))
+        topo_cmd_topic_move(&command, &(struct topic_move_step){.op = MOVE_WITHDRAW});
+    topology_unpin(s->topology);
+    return command.len == 0 ? 0 : propose(s, &command);
+}
+
 static bool add_leaving(const struct topo_node *n, void *ids)
 {
     if (topo_node_leaves(n))
@@ -279,7 +291,7 @@ static bool add_leaving(const struct topo_node *n, void *ids)
 static int cancel_all(struct server *s)
 {
     struct buf ids = {0}, command = {0};
-    int err = 0;
+    int err = withdraw_topic_moves(s);
 
     topo_each_node(topology_pin(s->topology), add_leaving, &ids);
     topology_unpin(s->topology);

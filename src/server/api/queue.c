@@ -1,5 +1,6 @@
 /* Handlers for /api/queues. */
 #include "base/clock.h"
+#include "cluster/topology/topic_move.h"
 #include "protocols/amqp/policy.h"
 #include "queue/queue.h"
 #include "server/api/pagination.h"
@@ -96,7 +97,7 @@ static void fill_placement(struct row *row, struct queues *qs, const struct topo
 {
     const struct server *s = qs->listing.request->server;
     const struct topo_partition *p =
-        server_is_clustered(s) ? topo_partition_at(qs->view, q->partition) : NULL;
+        server_is_clustered(s) ? topo_partition_at(qs->view, topo_queue_home(qs->view, q)) : NULL;
     struct topo_replica_set single = {1, {api_node_of_queue(s, qs->view, q)}};
 
     ROW_AS(row_put_json, row, "node", node_name(qs, single.nodes[0]));
@@ -234,8 +235,9 @@ static void fill_or_copy(struct row *row, struct queues *qs, const struct topo_q
 static void fill_by_memos(struct row *row, struct queues *qs, const struct topo_queue *q)
 {
     const uint64_t declaration[] = {q->vhost_id, q->stream, q->durable, q->auto_delete, q->exclusive};
-    const uint64_t place[] = {qs->view->index, q->partition,  topo_queue_is_on_disk(q),
-                              q->exclusive,    q->owner_node, qs->count->failed};
+    const uint64_t place[] = {
+        qs->view->index,  topo_queue_home(qs->view, q), topo_queue_is_on_disk(q), q->exclusive, q->owner_node,
+        qs->count->failed};
     struct api_count numbers = *qs->count;
 
     numbers.id = numbers.id != 0;

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "cluster/topology/stream_queue_topic_names.h"
+#include "cluster/topology/topic_move.h"
 #include "partition/standby.h"
 #include "protocols/amqp/table.h"
 #include "queue/replica_size.h"
@@ -34,7 +35,7 @@ struct slice api_queue_type(const struct topo_queue *q)
 /* An exclusive queue is on its connection's node (rule 18, queues in memory). */
 uint32_t api_node_of_queue(const struct server *s, const struct topology *v, const struct topo_queue *q)
 {
-    const struct topo_partition *p = topo_partition_at(v, q->partition);
+    const struct topo_partition *p = topo_partition_at(v, topo_queue_home(v, q));
 
     if (q->exclusive)
         return q->owner_node;

@@ -12,7 +12,7 @@ enum { TRANSITS_MAX = 4 };
 
 struct source {
     struct buf requests; /* struct topic_move_entry: those that want the same replicas as the first */
-    struct buf contents; /* the same: its first topic partitions, if it is in transit */
+    struct buf contents; /* the same: its first movable topic partitions, if they all are to leave */
     uint32_t topic_partitions;
     uint32_t transit;  /* topo_transit_source */
     uint32_t reserved; /* its empty transit partition; 0: none */
@@ -95,11 +95,14 @@ static bool collect_topic(const struct topo_topic *t, void *planner)
 {
     struct planner *p = planner;
 
-    for (uint32_t i = 0; i < t->homes.len / 2; i++) {
+    if (!topo_topic_is_movable(p->v, t))
+        return true;
+    for (uint32_t i = 0; i < t->partitions; i++) {
         struct source *s = &p->sources[topo_topic_home(t, i)];
         struct topic_move_entry e = {.topic_id = t->id, .index = i};
 
-        if (s->topic_partitions++ < TOPIC_MOVE_ENTRIES_MAX && s->transit == TRANSIT_LOADED)
+        if (s->topic_partitions++ < TOPIC_MOVE_ENTRIES_MAX &&
+            (s->transit == TRANSIT_LOADED || s->transit == TRANSIT_EVACUATING))
             buf_put(&s->contents, &e, sizeof(e));
     }
     return true;
@@ -108,6 +111,11 @@ static bool collect_topic(const struct topo_topic *t, void *planner)
 static bool stays(const struct topo_node *n)
 {
     return n != NULL && !topo_node_leaves(n);
+}
+
+static bool may_lead(const struct topo_node *n)
+{
+    return topo_node_unfitness(n) == 0;
 }
 
 static bool all_nodes(const struct topology *v, struct topo_replica_set set,
@@ -141,7 +149,7 @@ static void review_transit(struct planner *p, uint32_t index)
 
     if (p->sources[index].transit == TRANSIT_LOADED) {
         /* One that waits for a node must not hold up the others. */
-        p->transits += leads(p, index) && all_nodes(p->v, topo_pool_replicas(p->v, index), topo_node_alive);
+        p->transits += leads(p, index) && all_nodes(p->v, topo_pool_replicas(p->v, index), may_lead);
         return;
     }
     if (source == NULL || source->leader != p->node)
@@ -189,6 +197,23 @@ static void plan_arrival(struct planner *p, const struct topo_partition *transit
     }
 }
 
+/* The controller may have changed the replicas since the request, and the topics keep what they have now. */
+static void plan_evacuation(struct planner *p, const struct topo_partition *general)
+{
+    const struct buf *contents = &p->sources[general->index].contents;
+    unsigned factor = topo_effective_factor(p->v, p->v->replication_factor);
+    struct topo_reassignment wanted;
+
+    if (contents->len == 0 || !topo_reassignment_get(p->v, general->index, factor, &wanted) ||
+        topo_reassignment_is_met(&wanted, general)) {
+        add_step(p, MOVE_RELEASE, 0, general->index, NULL);
+    } else if (general->replica_count == factor && all_nodes(p->v, topo_replicas(general), stays)) {
+        for (uint32_t i = 0; i < count_of(contents); i++)
+            entries_of(contents)[i].replicas = topo_replicas(general);
+        add_step(p, MOVE_KEEP, general->index, 0, contents);
+    }
+}
+
 /* ---- requests ---- */
 
 /* A cancellation in a transit partition does not wait for the moves that it is meant to end. */
@@ -206,9 +231,7 @@ static void plan_requests(struct planner *p, const struct topo_partition *source
     const struct topo_partition *pool = find_pool(p, &replicas);
 
     if (!all_nodes(p->v, replicas, stays) || pool == source) {
-        for (uint32_t i = 0; i < count_of(&s->requests); i++)
-            entries_of(&s->requests)[i].replicas.count = 0;
-        add_step(p, MOVE_REQUEST, 0, 0, &s->requests);
+        add_step(p, MOVE_WITHDRAW, 0, 0, &s->requests);
     } else if (pool != NULL && topo_may_switch(source, pool)) {
         add_step(p, MOVE_SWITCH, source->index, pool->index, &s->requests);
     } else if (source->use == TOPO_USE_POOLED && s->topic_partitions == count_of(&s->requests)) {
@@ -238,6 +261,8 @@ struct move_plan plan_topic_moves(const struct topology *v, uint32_t node)
             plan_requests(&p, topo_partition_at(v, i));
         else if (p.sources[i].transit == TRANSIT_LOADED && leads(&p, i))
             plan_arrival(&p, topo_partition_at(v, i));
+        else if (p.sources[i].transit == TRANSIT_EVACUATING && leads(&p, i))
+            plan_evacuation(&p, topo_partition_at(v, i));
         buf_fini(&p.sources[i].requests);
         buf_fini(&p.sources[i].contents);
     }

@@ -1,4 +1,3 @@
-#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "server/topic_move/private.h"
 #include "stream/location.h"
@@ -32,7 +31,7 @@ static uint64_t run_round(void *arg)
     if (!may_move(s))
         return begun_us + POLL_US;
     v = topology_pin(s->topology);
-    has_moves = topo_has_topic_moves(v) && !topo_is_standby(v);
+    has_moves = topo_has_topic_moves(v) && topo_link_allows_moves(v);
     is_current = v->index >= m->view_index;
     if (has_moves)
         plan = plan_topic_moves(v, topology_node_id(s->topology));

@@ -246,7 +246,7 @@ static const struct {
     {TOPO_CMD_PARTITIONS_ADD, 0xa3ecc4ec},
     {TOPO_CMD_PARTITIONS_RAISE, 0x013c7739},
     {TOPO_CMD_SPLIT_STEP, 0x00f2f2e6},
-    {TOPO_CMD_TOPIC_MOVE, 0x11111111},
+    {TOPO_CMD_TOPIC_MOVE, 0x0fe389f2},
     {TOPO_CMD_LINK_UPDATE, 0xc52d511e},
 };
 static const uint32_t snapshots[EFFECT_LEVEL_MAX + 1] = {
