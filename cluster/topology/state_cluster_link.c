@@ -5,6 +5,7 @@
 #include "cluster/topology/object.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_private.h"
+#include "cluster/topology/state_topic_move.h"
 
 /* The former source may keep issuing these after a promotion, and must not reach the promoted cluster's. */
 enum { EPOCHS_SKIPPED = 1 << 16, IDS_SKIPPED = 1 << 30 };
@@ -135,6 +136,7 @@ static void change_role(struct topo_state *s, enum link_role from, struct cluste
         promote(s, next);
     else
         begin_epochs(s, 0);
+    topo_moves_change_role(s, from, next->role);
     topo_add_change(s, TOPO_CONFIG_CHANGED, SLICE_LIT(LINK_SETTING));
 }
 
