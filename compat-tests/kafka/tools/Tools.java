@@ -15,8 +15,11 @@ import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.SubscriptionPattern;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.common.utils.Exit;
 
 public class Tools {
@@ -113,11 +116,69 @@ public class Tools {
         }
     }
 
+    // Writes the number of its commits to every partition, aborts every third transaction, and reads the numbers
+    // back meanwhile. Words: transact, name, servers, topic.
+    static class Transactor extends Member {
+        static volatile int commits;
+
+        Transactor(String[] words) {
+            super(words);
+        }
+
+        void read(KafkaConsumer<String, String> consumer, int[] next) {
+            for (var record : consumer.poll(Duration.ofMillis(20))) {
+                if (!record.value().equals("" + next[record.partition()]++)) {
+                    throw new IllegalStateException("unexpected " + record);
+                }
+            }
+        }
+
+        public void run() {
+            Map<String, Object> config = Map.of("bootstrap.servers", words[2], "transactional.id", words[1],
+                    "isolation.level", "read_committed", "auto.offset.reset", "none");
+            try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+                    var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+                var partitions = producer.partitionsFor(words[3]).stream()
+                        .map(p -> new TopicPartition(p.topic(), p.partition())).toList();
+                int[] next = new int[partitions.size()];
+                consumer.assign(partitions);
+                partitions.forEach(p -> consumer.seek(p, 0));
+                producer.initTransactions();
+                for (int round = 0; !stop; round++) {
+                    String value = round % 3 == 2 ? "aborted" : "" + commits;
+                    producer.beginTransaction();
+                    partitions.forEach(p -> producer.send(new ProducerRecord<>(p.topic(), p.partition(), "", value)));
+                    producer.flush();
+                    read(consumer, next);
+                    if (value.equals("aborted")) {
+                        producer.abortTransaction();
+                    } else {
+                        producer.commitTransaction();
+                        commits++;
+                    }
+                }
+                for (int polls = 0; Arrays.stream(next).anyMatch(n -> n != commits); polls++) {
+                    if (polls == 3000) {
+                        throw new IllegalStateException("read " + Arrays.toString(next) + " of " + commits);
+                    }
+                    read(consumer, next);
+                }
+            } catch (RuntimeException e) {
+                wrong += e + "\n";
+            }
+        }
+    }
+
     static int run(String[] words) throws Exception {
         switch (words[0]) {
             case "start", "share" -> {
                 members.put(words[1], words[0].equals("share") ? new Sharer(words) : new Member(words));
                 members.get(words[1]).start();
+            }
+            case "transact" -> members.computeIfAbsent(words[1], name -> new Transactor(words)).start();
+            case "commits" -> {
+                System.out.println(wrong + Transactor.commits);
+                return wrong.isEmpty() ? 0 : 1;
             }
             case "stop" -> {
                 members.get(words[1]).stop = true;

@@ -3,7 +3,6 @@
 
 import site
 import socket
-import struct
 import tempfile
 import time
 from collections import Counter
@@ -15,64 +14,17 @@ from backup_load import USER
 from backups import back_up, ctl
 from kafka_admin import delete_topic
 from kafka_cluster import KafkaCluster
-from kafka_flexible import ask, describe_partitions
+from kafka_flexible import ask
 from key_moves import await_contents, contents, fill
 from local_cluster import PARTITIONS, healthy, key_of, node_id, partitions
 from node import UNREACHABLE, Node, eventually
 from redis_mode import change_mode
 from runner import run_tests, test
 from server_checks import REMOVAL_ERRORS, expect_errors
-from wire import Amqp, Kafka, Resp, RespError, batch
+from topic_admin import Admin
+from wire import Amqp, Kafka, Resp, RespError
 
 NOT_ENOUGH_REPLICAS, INVALID_FACTOR, INVALID_ASSIGNMENT, ELECTION_NOT_NEEDED = 19, 38, 39, 84
-
-
-class Admin:
-    def __init__(self, cluster):
-        healthy(cluster)
-        self.nodes = {node_id(m): m for m in cluster.members}
-        self.k = self.at(1)
-
-    def at(self, node):
-        assert node != -1, "no leader"
-        return Kafka(self.nodes[node].ports["kafka"])
-
-    def create(self, name, count=-1, factor=-1, lists=(), configs=()):
-        topic = name, count, struct.pack(">h", factor), list(enumerate(lists))[::-1], list(configs)
-        return ask(self.k, 19, 5, ["i", ["sh"]], [topic], 20000, b"\0")[1][0][1]
-
-    def grow(self, name, count, lists=None):
-        return ask(self.k, 37, 2, ["i", ["sh"]], [(name, count, lists and [(x,) for x in lists])], 20000, b"\0")[1][0][
-            1
-        ]
-
-    def reassign(self, plan, may_change_factor=True):
-        topics = [(name, list(enumerate(lists))) for name, lists in plan.items()]
-        answer = ask(self.k, 45, 1, ["ibhs", ["s", ["ihs"]]], 20000, bytes([may_change_factor]), topics)
-        return {p[1] for _, results in answer[4] for p in results}
-
-    def describe(self, name):
-        return describe_partitions(self.k, [name])[0][0][2]
-
-    def replicas(self, name):
-        return [p[2] for p in self.describe(name)]
-
-    def leaders(self, name):
-        return [p[1] for p in self.describe(name)]
-
-    def produce(self, name, index=0):
-        return self.at(self.leaders(name)[index]).produce(name, index, batch([name.encode()]))[0]
-
-    def fill(self, name):
-        for index in range(len(self.leaders(name))):
-            eventually(lambda index=index: self.produce(name, index) == 0, retry=UNREACHABLE)
-
-    def check_records(self, name):
-        for index in range(len(self.leaders(name))):
-            eventually(
-                lambda i=index: (0, name.encode()) in self.at(self.leaders(name)[i]).read_all(name, i),
-                retry=(AssertionError, UNREACHABLE),
-            )
 
 
 def check_creation(a):
@@ -154,7 +106,6 @@ def a_replaced_node_passes_on_its_topics():
         a = Admin(c)
         assert a.create("alone", lists=[[3]]) == a.create("wide", 1, 3) == a.create("pooled", lists=[[3, 1]] * 2) == 0
         assert [p["use"] for p in partitions(a.nodes[1])[PARTITIONS:]] == ["dedicated", "dedicated", "pooled"]
-        assert a.reassign({"pooled": [[1]]}) == {INVALID_ASSIGNMENT}
         for name in "alone", "wide", "pooled":
             a.fill(name)
         assert "a topic with 3 replicas" in ctl("-d", a.nodes[1].data, "cluster", "decommission", 3, code=1)
@@ -247,8 +198,11 @@ def check_unchanged_plan_is_stored(a):
         files = (path for path in Path(a.nodes[1].data, "raft").rglob("*") if path.is_file())
         return any(b"replicas." in path.read_bytes() for path in files)
 
+    assert a.reassign({"t": a.replicas("t")}) == {0} and not a.moving()
+    eventually(lambda: any(p["use"] == "pooled" for p in partitions(a.nodes[1])))
+    assert a.create("stream", 1, configs=[("redis.stream", "true")]) == 0
     assert not is_stored()
-    assert a.reassign({"t": a.replicas("t")}) == {0}
+    assert a.reassign({"stream": a.replicas("stream")}) == {0}
     eventually(is_stored)
 
 

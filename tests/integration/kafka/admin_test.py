@@ -13,6 +13,7 @@ from access_clients import NULL, Client, i8, i64, pack
 from kafka_admin import settings
 from kafka_cluster import KafkaCluster
 from kafka_flexible import At, ask, describe_partitions
+from local_cluster import partitions
 from node import BUILD, Node, eventually, free_port
 from runner import run_tests, test
 from wire import FetchError, Resp, batch, longstr
@@ -223,10 +224,8 @@ def replicas_move_as_wished_and_leaders_are_elected():
         assert Client(node_of[leader]).produce("t", 0, batch([b"kept"]))[0] == 0
         quorum = ask(k, 55, 0, ["h", ["s", ["ihiiq", ["iq"], ["iq"]]]], [("__cluster_metadata", [(0,)])])[1][0][1][0]
         assert (node_of[quorum[2]], sorted(v[0] for v in quorum[5])) == (c.controller(), [1, 2, 3])
-        for wrong in [1], [1, 1], [1, 4], [1, 2, 3]:
+        for wrong in [1, 1], [1, 4]:
             assert reassign(k, (0, wrong)) == [INVALID_ASSIGNMENT]
-        # Two or three nodes lead up to four partitions each, so the first and the last move together or not at all.
-        assert reassign(k, (0, [1, 2]), (72, [2, 3])) == [INVALID_ASSIGNMENT] * 2
 
         k = Client(node_of[second])
         node_of[third].kill()
@@ -236,7 +235,7 @@ def replicas_move_as_wished_and_leaders_are_elected():
             retry=AssertionError,
         )
         assert reassign(k, (0, [third, second])) == [0]
-        assert moves(k)[0] == moves(k)[72] == [[third, second, first], [third], [first]]
+        assert moves(k) == {0: [[third, second, first], [third], [first]]}
         assert reassign(k, (0, None)) == [0]
         eventually(lambda: 0 not in moves(k), every=0.1)
         assert (placement(k)[1], reassign(k, (0, None))) == ([first, second], [NONE_IN_PROGRESS])
@@ -253,9 +252,9 @@ def replicas_move_as_wished_and_leaders_are_elected():
         eventually(lambda: ("t", 0) not in sizes(Client(node_of[first])), every=0.1, retry=AssertionError)
 
         # A transfer by hand changes the wish's first choice too, so the controller does not take it back.
-        (home,) = (d.parts[-3].removeprefix("p-") for d in Path(node_of[third].data).glob("p-*/topic/t-0"))
+        (home,) = (p["partition"] for p in partitions(node_of[third]) if p["use"] == "pooled")
         for to, other in (second, third), (third, second):
-            Resp(node_of[to].control).call("GOMSG", "cluster", "transfer-leader", int(home), to)
+            Resp(node_of[to].control).call("GOMSG", "cluster", "transfer-leader", home, to)
             asked = Client(node_of[to])
             assert placement(asked)[:2] == (to, [to, other]) and 0 not in moves(asked)
             eventually(

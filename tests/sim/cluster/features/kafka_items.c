@@ -43,7 +43,7 @@ void topic_create(struct workload *w, const char *topic, unsigned partitions, en
                        buf_slice(&encoded), 5000, 0);
     if (error != 0 && error != TOPIC_ALREADY_EXISTS)
         world_fail("the topic %s cannot be created: error %d", topic, error);
-    if (moves && (configs == NULL || strcmp(configs[0], "redis.stream") != 0))
+    if (moves)
         topic_moves_add(topic, partitions);
     buf_fini(&encoded);
 }

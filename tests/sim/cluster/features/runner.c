@@ -114,6 +114,9 @@ void features_print_workloads(void)
     for (unsigned i = 0; i < ARRAY_LEN(features); i++)
         puts(features[i].name);
     puts("topic-moves,transactions,share-group,sink");
+    puts("topic-moves,reassignment");
+    puts("topic-moves,features");
+    puts("topic-moves,share-group,standby");
     puts("features,backup");
     puts("features,standby");
 }

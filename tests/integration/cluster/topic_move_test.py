@@ -1,0 +1,254 @@
+#!/usr/bin/env python3
+"""Reassignment of topic partitions that share their partition with other data."""
+
+import os
+import site
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+import kafka_share
+from amqp_methods import table
+from backup_load import brokers
+from kafka_admin import delete_topic
+from kafka_cluster import KafkaCluster
+from kafka_flexible import ask
+from kafka_txn import Brokers, Consumer, Producer, fetch
+from linked_clusters import follow, produce, records, regions
+from local_cluster import healthy, partitions
+from node import UNREACHABLE, eventually
+from runner import run_tests, test
+from topic_admin import Admin
+from wire import Amqp, batch
+
+INVALID_FACTOR, INVALID_ASSIGNMENT, NONE_IN_PROGRESS = 38, 39, 85
+
+
+def round_robin(count, factor):
+    return [[(i + k) % 3 + 1 for k in range(factor)] for i in range(count)]
+
+
+def general_replicas(a):
+    return [p["replicas"] for p in partitions(a.nodes[1]) if p["use"] == "general"]
+
+
+def used_partitions(a):
+    return [p for p in partitions(a.nodes[1]) if p["use"] in ("dedicated", "pooled")]
+
+
+def leader_epoch(a, topic):
+    return ask(a.k, 75, 0, ["i", ["hsub", ["hiiiIIIII"], "i"]], [(topic,)], 1, b"\xff")[1][0][4][0][3]
+
+
+def move(a, **plan):
+    assert a.reassign(plan) == {0}
+    a.await_plan(plan)
+
+
+class Ledger:
+    """Partition 0 of a topic, with an idempotent producer and transactions that stay open during a move."""
+
+    def __init__(self, cluster, topic):
+        self.topic, self.brokers, self.values, self.sequence = topic, Brokers(cluster.ports()), [], -1
+        self.committer, self.aborter = (Producer(self.brokers, name) for name in ("commits", "aborts"))
+        assert self.committer.init(600000) == self.aborter.init(600000) == 0
+
+    def ask(self, request):
+        return self.brokers.insist((self.topic, 0), request)
+
+    def produce_once(self):
+        return self.ask(lambda k: k.produce(self.topic, 0, batch([b"once"], producer=(1 << 30, 0, self.sequence))))
+
+    def batches(self):
+        self.brokers.latest(self.topic, 0, True)  # finds the leader
+        return self.ask(lambda k: fetch(k, self.topic, 0, 0))[3]
+
+    def begin(self):
+        self.sequence += 1
+        code, self.offset = self.produce_once()
+        assert code == self.committer.send(self.topic, 0, "before") == self.aborter.send(self.topic, 0, "never") == 0
+        self.stored = self.batches()
+
+    def finish(self):
+        assert self.produce_once() == (0, self.offset)
+        assert self.brokers.latest(self.topic, 0, True) == self.offset + 1
+        assert self.stored and self.batches() == self.stored  # includes offsets and leader epochs
+        assert self.committer.send(self.topic, 0, "after") == self.committer.end(True) == self.aborter.end(False) == 0
+        eventually(lambda: self.brokers.latest(self.topic, 0, True) >= self.offset + 6)
+        self.values += ["once", "before", "after"]
+        assert Consumer(self.topic, 0).read_all(self.brokers) == self.values
+
+
+@test
+def a_plan_changes_only_what_it_names():
+    with KafkaCluster(3) as c:
+        a = Admin(c)
+        assert a.create("t", 14) == a.create("other", 6) == 0
+        ledger = Ledger(c, "t")
+        unnamed = a.replicas("other"), a.replicas("t")[12:], general_replicas(a)
+        assert a.reassign({"t": [[1]]}, may_change_factor=False) == {INVALID_FACTOR}
+        for factor in 1, 3:
+            ledger.begin()
+            epoch = leader_epoch(a, "t")
+            move(a, t=round_robin(12, factor))
+            assert not a.moving() and leader_epoch(a, "t") >= epoch + (factor == 1)
+            eventually(lambda: len(used_partitions(a)) == 3, 60, 0.1)  # one for each list
+            ledger.finish()
+        assert (a.replicas("other"), a.replicas("t")[12:], general_replicas(a)) == unnamed
+        delete_topic(a.k, "t")
+        assert not used_partitions(a)
+        eventually(lambda: not any(any(Path(m.data).glob("p-*/topic/t-*")) for m in c.members))
+
+
+def check_other_topics_stay_behind(a):
+    assert a.create("stream", 1, configs=[("redis.stream", "true")]) == a.create("other", 12) == 0
+    a.fill("other")
+    others, ((first, second),) = a.replicas("other"), a.replicas("stream")
+    wanted = [[6 - first - second, second]]
+    assert a.reassign({"stream": [[first]]}) == {INVALID_ASSIGNMENT}
+    assert a.reassign({"stream": wanted}) == {0}
+
+    def has_moved():
+        now, moving = a.replicas("other"), a.moving()
+        assert now == others and moving <= {("stream", 0)}, (others, now, moving)
+        return a.replicas("stream") == wanted
+
+    eventually(has_moved, 60)
+    assert a.replicas("other") == others
+    a.check_records("other")
+
+
+def check_stream_queue_follows_its_topic(a):
+    client = Amqp(a.nodes[1].ports["amqp"])
+    client.declare("q", arguments=table(x_queue_type="stream"))
+    client.confirm_select()
+    for node in 2, 3:
+        move(a, q=[[node]])
+        client.publish("q", b"body")
+        assert client.confirmed()[0]
+        assert partitions(a.nodes[1])[a.nodes[1].gomsg("queues")[0]["partition"]]["leader"] == node
+    assert a.at(3).read_all("q", 0) == [(0, b"body"), (1, b"body")]
+
+
+def check_share_group_keeps_its_offset(a, c):
+    assert a.create("jobs", 1) == 0
+    for _ in range(3):
+        a.fill("jobs")
+    coordinator = a.at(c.coordinator("g"))
+    assert kafka_share.alter(coordinator, "g", "jobs", {0: 2}) == 0
+    move(a, jobs=[[6 - sum(a.replicas("jobs")[0])]])
+    eventually(lambda: kafka_share.offsets(coordinator, "g") == {("jobs", 0): (2, 1)})
+
+
+@test("slow")
+def streams_and_share_groups_are_reassigned():
+    with KafkaCluster(3, "--cluster.replication_factor=2", "--cluster.total_partitions=1") as c:
+        a = Admin(c)
+        check_share_group_keeps_its_offset(a, c)
+        check_stream_queue_follows_its_topic(a)
+        check_other_topics_stay_behind(a)
+
+
+@test("slow", "faults")
+def moves_to_an_absent_node_are_cancelled():
+    with KafkaCluster(3) as c:
+        a = Admin(c)
+        assert a.create("t", 8) == 0
+        a.fill("t")
+        a.nodes[3].kill()
+        eventually(lambda: all(sorted(p[3]) == [1, 2] for p in a.describe("t")), every=0.1)
+        before = {"t": a.replicas("t")}
+        for cancel in lambda: a.reassign({"t": [None] * 8}), lambda: a.nodes[1].gomsg("cluster", "cancel-moves"):
+            assert a.reassign({"t": [[3]] * 8}) == {0} and len(a.moving()) == 8
+            eventually(lambda: all(replicas[0] == 3 for replicas in a.replicas("t")), 60, 0.1)
+            cancel()
+            a.await_plan(before)
+            assert not a.moving() and a.reassign({"t": [None]}) == {NONE_IN_PROGRESS}
+        move(a, t=[[2, 1]] * 8)
+        a.check_records("t")
+
+
+def share_start(region):
+    def request(k):
+        answer = kafka_share.offsets(k, "g")
+        result = answer if isinstance(answer, int) else answer.get(("t", 0), (None,))
+        return (result,) if isinstance(result, int) else (0, result[0])
+
+    return brokers(region.members).insist("g", request)[1]
+
+
+@test("slow", "faults")
+def a_standby_is_promoted_before_its_recovery_point_has_a_move():
+    with regions(3, 1) as (source, standby):
+        follow(source, standby, "t", "bulk")
+        produce(source, "t", [b"a", b"b"])
+        cluster = brokers(source.members)
+        assert cluster.insist("g", lambda k: [kafka_share.alter(k, "g", "t", {0: 1})]) == [0]
+        standby.catch_up()
+        standby.link("throttle", "64KiB")
+        standby.kill()
+        produce(source, "bulk", [os.urandom(900000) for _ in range(12)])  # three minutes at that rate
+        cluster.insist("t", lambda k: ask(k, 45, 0, "ih", 20000, [("t", [(0, [3, 2, 1])])])[1:])
+        eventually(lambda: source.gomsg("cluster", "partitions")[-1]["use"] == "pooled")
+        standby.start()
+        eventually(lambda: standby.gomsg("cluster", "partitions")[-1]["use"] == "pooled", retry=UNREACHABLE)
+        source.kill()
+        standby.link("promote")
+        assert records(standby, "t") == ["a", "b"] and share_start(standby) == 1
+        assert standby.gomsg("cluster", "partitions")[-1]["use"] == "free"
+
+
+def await_phase(a, phase, target):
+    """Requests the move, and returns once it has reached the phase."""
+    epoch = leader_epoch(a, "t")
+    reached = {
+        "requested": lambda: True,
+        "reserved": lambda: len(used_partitions(a)) > 1 or leader_epoch(a, "t") > epoch,
+        "switched": lambda: leader_epoch(a, "t") > epoch,
+        "copied": lambda: target[0] in a.describe("t")[0][3],
+        "handed_over": lambda: a.leaders("t")[0] == target[0],
+    }
+    assert a.reassign({"t": [target]}) == {0}
+    eventually(reached[phase], 60, 0.002)
+
+
+def kill_during_move(phase, victim):
+    with KafkaCluster(3, "--cluster.replication_factor=2") as c:
+        a = Admin(c)
+        assert a.create("t", 1) == 0
+        first, second = a.replicas("t")[0]
+        target = [6 - first - second, second]
+        assert a.create("pool", 1) == 0
+        move(a, pool=[target])  # so that the move ends with a second switch
+        eventually(lambda: len(used_partitions(a)) == 1)
+        ledger = Ledger(c, "t")
+        ledger.begin()
+        await_phase(a, phase, target)
+        victims = {"source": [a.nodes[first]], "target": [a.nodes[target[0]]], "all": c.members}[victim]
+        for node in victims:
+            node.kill()
+        for node in victims:
+            node.begin()
+        for node in victims:
+            node.ready()
+        healthy(c)
+        a.k = eventually(lambda: a.at(1), retry=UNREACHABLE)
+        a.await_plan({"t": [target]})
+        eventually(lambda: len(used_partitions(a)) == 1, 60, 0.1)
+        ledger.finish()
+
+
+@test("slow", "faults")
+def a_move_resumes_after_all_nodes_were_killed():
+    kill_during_move("switched", "all")
+
+
+PHASES = "requested", "reserved", "switched", "copied", "handed_over"
+
+
+@test("long", "faults", cases={f"{v}_{p}": (p, v) for p in PHASES for v in ("source", "target", "all")})
+def a_move_survives_a_kill(phase, victim):
+    kill_during_move(phase, victim)
+
+
+if __name__ == "__main__":
+    run_tests()
