@@ -332,6 +332,7 @@ struct log *rlog_release(struct rlog *l)
 {
     struct log *log = l->log;
 
+    repair_forget_log(l);
     pieces_cancel(l);
     work_forget_first(l);
     link_log_free(l);

@@ -695,6 +695,7 @@ bool tail_recovery_takes(const struct pull_item *it, const struct rlog *l, const
 
 /* repair.c */
 bool repair_is_due(const struct rpart *part, const struct part_record *rec); /* something here is damaged, and there are others to fetch from; any thread that has the partition's work */
+void repair_forget_log(struct rlog *l); /* it moves to another partition, whose sets may still count it */
 void repair_look(struct rpart *part);  /* something may be damaged */
 void repair_mask(struct rpart *part);  /* its record was read: a damaged copy does not lead */
 void repair_go_on(struct rpart *part, uint64_t now);

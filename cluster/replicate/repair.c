@@ -205,6 +205,15 @@ static void set_busy(struct repair *p, bool busy)
         p->part->main->busy = busy;
 }
 
+void repair_forget_log(struct rlog *l)
+{
+    struct repair *p = l->part->repair;
+
+    for (unsigned i = 0; p != NULL && p->stage == REPAIRING && i < p->count; i++)
+        if (p->logs[i] == l)
+            p->logs[i] = p->logs[--p->count];
+}
+
 /* On a background thread. */
 int repair_run(struct rpart *part)
 {
