@@ -165,7 +165,7 @@ kafka:
   # factor or replicas, or all (dedicated); auto: requested (for upgraded clusters, see
   # docs/operate/upgrade.md). Cluster only
   topic_placement: auto
-  # Maximum number of topic partitions that can be reassigned independently; further ones share
+  # Maximum number of topic partitions that each have a dedicated partition; further ones share
   # replica lists. Cluster only
   max_dedicated_partitions: 256
   # Whether a standalone node waits for an fsync before it answers acks=all; false: it answers at
