@@ -167,6 +167,10 @@ def moves_to_an_absent_node_are_cancelled():
         a.check_records("t")
 
 
+def uses(region):
+    return {p["use"] for p in region.gomsg("cluster", "partitions")}
+
+
 def share_start(region):
     def request(k):
         answer = kafka_share.offsets(k, "g")
@@ -188,13 +192,13 @@ def a_standby_is_promoted_before_its_recovery_point_has_a_move():
         standby.kill()
         produce(source, "bulk", [os.urandom(900000) for _ in range(12)])  # three minutes at that rate
         cluster.insist("t", lambda k: ask(k, 45, 0, "ih", 20000, [("t", [(0, [3, 2, 1])])])[1:])
-        eventually(lambda: source.gomsg("cluster", "partitions")[-1]["use"] == "pooled")
+        eventually(lambda: "pooled" in uses(source))
         standby.start()
-        eventually(lambda: standby.gomsg("cluster", "partitions")[-1]["use"] == "pooled", retry=UNREACHABLE)
+        eventually(lambda: "pooled" in uses(standby), retry=UNREACHABLE)
         source.kill()
         standby.link("promote")
         assert records(standby, "t") == ["a", "b"] and share_start(standby) == 1
-        assert standby.gomsg("cluster", "partitions")[-1]["use"] == "free"
+        assert uses(standby) == {"general", "free"}
 
 
 def await_phase(a, phase, target):
