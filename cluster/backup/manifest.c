@@ -8,7 +8,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/vec.h"
-#include "cluster/topology/topic_move.h"
 #include "log/topic_compaction.h"
 #include "log/effect.h"
 
@@ -254,16 +253,14 @@ uint64_t backup_topic_log_id(uint64_t topic_id, uint32_t index)
     return topic_id << TOPIC_INDEX_BITS | index;
 }
 
-char *backup_log_dir(const struct backup_log *l, const struct topo_topic *topic)
+char *backup_log_dir(const struct backup_log *l, struct slice topic, uint32_t topic_first_home)
 {
-    uint32_t index = (uint32_t)(l->id & ((1u << TOPIC_INDEX_BITS) - 1));
-
     if (l->kind == LOG_MAIN)
         return mem_printf("p-%04u/main", l->partition);
     if (l->kind == LOG_QUEUE)
         return mem_printf("p-%04u/queue/%016llx", l->partition, (unsigned long long)l->id);
-    return mem_printf("p-%04u/topic/%.*s-%u", topo_topic_first_home(topic, index), (int)topic->name.len,
-                      (const char *)topic->name.data, index);
+    return mem_printf("p-%04u/topic/%.*s-%u", topic_first_home, (int)topic.len, (const char *)topic.data,
+                      (unsigned)(l->id & ((1u << TOPIC_INDEX_BITS) - 1)));
 }
 
 char *backup_state_path(const struct backup_log *l, const char *dir, int64_t base)

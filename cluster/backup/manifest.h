@@ -82,8 +82,7 @@ int manifest_decode(struct slice in, bool sources, struct manifest *ret);
 
 /* A log's id and its directory within a data directory (owned), as the engines make them. */
 uint64_t backup_topic_log_id(uint64_t topic_id, uint32_t index);
-struct topo_topic;
-char *backup_log_dir(const struct backup_log *l, const struct topo_topic *topic);
+char *backup_log_dir(const struct backup_log *l, struct slice topic, uint32_t topic_first_home);
 /* The path of the PIECE_STATE piece within a data directory (owned). */
 char *backup_state_path(const struct backup_log *l, const char *dir, int64_t base);
 

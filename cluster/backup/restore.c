@@ -19,6 +19,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
 #include "cluster/topology/from_backup.h"
 #include "cluster/topology/slot_map.h"
 #include "kv/snapshot_cluster_id.h"
@@ -195,7 +196,7 @@ static int write_log(struct restore *r, const struct backup_log *l, const char *
 /* ---- all logs in the topology ---- */
 
 static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t partition,
-                  const struct topo_topic *topic)
+                  const struct topo_topic *topic, uint32_t index)
 {
     const struct manifest *m = r->from->manifest;
     const struct backup_log *l = manifest_find(m, kind, id);
@@ -203,7 +204,8 @@ static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t p
 
     if (l == NULL) /* nothing was ever written to it */
         return true;
-    dir = backup_log_dir(l, topic);
+    dir = topic == NULL ? backup_log_dir(l, SLICE_NONE, 0)
+                        : backup_log_dir(l, topic->name, topo_topic_first_home(topic, index));
     if (l->partition != partition &&
         (topic == NULL || topic->moves.len == 0)) /* it may have moved just after */
         r->err = ERR_CORRUPT;
@@ -219,7 +221,7 @@ static bool visit(struct restore *r, enum log_kind kind, uint64_t id, uint32_t p
 
 static bool visit_queue(const struct topo_queue *q, void *arg)
 {
-    return visit(arg, LOG_QUEUE, q->id, q->partition, NULL);
+    return visit(arg, LOG_QUEUE, q->id, q->partition, NULL, 0);
 }
 
 /* The name is validated because it becomes part of a path. */
@@ -241,14 +243,14 @@ static bool visit_topic(const struct topo_topic *t, void *arg)
         r->err = ERR_CORRUPT;
     }
     for (uint32_t i = 0; i < t->partitions && r->err == 0; i++)
-        visit(r, LOG_TOPIC, backup_topic_log_id(t->id, i), topo_topic_home(t, i), t);
+        visit(r, LOG_TOPIC, backup_topic_log_id(t->id, i), topo_topic_home(t, i), t, i);
     return r->err == 0;
 }
 
 static int visit_all(struct restore *r)
 {
     for (uint32_t i = 0; i < r->state.v.total_partitions && r->err == 0; i++)
-        visit(r, LOG_MAIN, i, i, NULL);
+        visit(r, LOG_MAIN, i, i, NULL, 0);
     if (r->err == 0)
         topo_each_queue_and_hidden(&r->state.v, visit_queue, r);
     if (r->err == 0)

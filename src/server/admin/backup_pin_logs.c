@@ -16,6 +16,7 @@
 #include "cluster/backup/directory.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
 #include "cluster/topology/state.h"
 #include "log/trimmed_outbox_dedup.h"
 #include "partition/backup_pause.h"
@@ -59,7 +60,7 @@ static int compare_entries(const void *left, const void *right)
     return a->id < b->id ? -1 : a->id > b->id;
 }
 
-static void add(struct backup_point *c, struct backup_log info, const struct topo_topic *topic)
+static void add(struct backup_point *c, struct backup_log info, struct slice topic, uint32_t topic_first_home)
 {
     struct entry e = {.info = info};
 
@@ -67,14 +68,15 @@ static void add(struct backup_point *c, struct backup_log info, const struct top
         (c->sorted != 0 && bsearch(&e, c->entries, c->sorted, sizeof(e), compare_entries) != NULL))
         return;
     VEC_RESERVE(c->entries, c->count, c->cap, 64);
-    e.dir = backup_log_dir(&info, topic);
+    e.dir = backup_log_dir(&info, topic, topic_first_home);
     c->entries[c->count++] = e;
 }
 
 static bool add_queue(const struct topo_queue *q, void *arg)
 {
     if (q->durable && !q->exclusive && !q->stream)
-        add(arg, (struct backup_log){.kind = LOG_QUEUE, .id = q->id, .partition = q->partition}, NULL);
+        add(arg, (struct backup_log){.kind = LOG_QUEUE, .id = q->id, .partition = q->partition}, SLICE_NONE,
+            0);
     return true;
 }
 
@@ -88,7 +90,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
         add(c,
             (struct backup_log){
                 .kind = LOG_TOPIC, .id = backup_topic_log_id(t->id, i), .partition = partition},
-            t);
+            t->name, topo_topic_first_home(t, i));
     }
     return true;
 }
@@ -270,7 +272,7 @@ static void list_led_partitions(struct backup_point *c)
             continue;
         c->led[c->led_count++] = i;
         c->epochs[i] = epoch;
-        add(c, (struct backup_log){.kind = LOG_MAIN, .id = i, .partition = i}, NULL);
+        add(c, (struct backup_log){.kind = LOG_MAIN, .id = i, .partition = i}, SLICE_NONE, 0);
     }
 }
 
