@@ -79,10 +79,11 @@ static void shrink(struct topo_partition_change *c, struct topo_replica_set keep
     c->adding.count = 0;
 }
 
-uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use use, uint8_t factor,
-                                const struct topo_replica_set *replicas, bool manual)
+/* Adds a partition unless one is `reused`. */
+static uint32_t acquire(struct topo_state *s, const struct topo_partition *reused,
+                        enum topo_partition_use use, uint8_t factor, const struct topo_replica_set *replicas,
+                        bool manual)
 {
-    const struct topo_partition *reused = find_free(&s->v, replicas, manual ? replicas->count : 1);
     uint32_t index = reused == NULL ? 0 : reused->index;
     struct topo_partition_change c;
     struct topo_replica_set ready;
@@ -104,6 +105,41 @@ uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use us
     else
         unpin(s, index);
     return index;
+}
+
+uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use use, uint8_t factor,
+                                const struct topo_replica_set *replicas, bool manual)
+{
+    return acquire(s, find_free(&s->v, replicas, manual ? replicas->count : 1), use, factor, replicas,
+                   manual);
+}
+
+static const struct topo_partition *find_free_like(const struct topology *v,
+                                                   const struct topo_partition *source)
+{
+    struct topo_replica_set wanted = topo_replicas(source);
+    const struct topo_partition *p;
+
+    for (uint32_t i = v->formed_partitions; (p = topo_partition_at(v, i)) != NULL; i++) {
+        struct topo_replica_set replicas = topo_replicas(p);
+
+        if (p->use == TOPO_USE_FREE && topo_may_switch(source, p) && topo_set_equal(&replicas, &wanted))
+            return p;
+    }
+    return NULL;
+}
+
+/* find_free passes over partitions with an absent replica, which suit a source that lacks the same one. */
+uint32_t topo_acquire_like(struct topo_state *s, const struct topo_partition *source)
+{
+    const struct topo_partition *reused = find_free_like(&s->v, source);
+    struct topo_replica_set replicas = {1, {source->leader}};
+
+    for (unsigned i = 0; i < source->replica_count; i++)
+        topo_set_add(&replicas, source->members[i]);
+    if (reused == NULL)
+        reused = find_free(&s->v, &replicas, replicas.count);
+    return acquire(s, reused, TOPO_USE_DEDICATED, replicas.count, &replicas, true);
 }
 
 /* It gets at least the cluster's factor, so that it stays available when a node fails. */

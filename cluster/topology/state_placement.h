@@ -39,6 +39,8 @@ bool topo_has_room_for_pool(const struct topology *v);
  * caller has checked the nodes and the partition limit. */
 uint32_t topo_acquire_partition(struct topo_state *s, enum topo_partition_use use, uint8_t factor,
                                 const struct topo_replica_set *replicas, bool manual);
+/* A dedicated partition that has, or will get, the same leader and replicas. */
+uint32_t topo_acquire_like(struct topo_state *s, const struct topo_partition *source);
 void topo_free_partition(struct topo_state *s, uint32_t index);
 void topo_pin(struct topo_state *s, uint32_t index, const struct topo_reassignment *wanted);
 /* Makes it a pooled partition, and requests these replicas. */

@@ -93,17 +93,11 @@ static void withdraw(struct topo_state *s, const struct topic_move_step *step)
 
 static int reserve(struct topo_state *s, const struct topo_partition *source)
 {
-    struct topo_replica_set replicas = {1, {source->leader}};
-
     if (source->leader == 0 || source->replica_count > TOPO_FACTOR_MAX)
         return ERR_AGAIN;
     if (s->v.total_partitions == PARTITION_COUNT_MAX)
         return ERR_LIMIT;
-    for (unsigned i = 0; i < source->replica_count; i++)
-        topo_set_add(&replicas, source->members[i]);
-    /* As a pooled partition it could receive new topics. */
-    topo_set_transit(s, topo_acquire_partition(s, TOPO_USE_DEDICATED, replicas.count, &replicas, true),
-                     source->index);
+    topo_set_transit(s, topo_acquire_like(s, source), source->index);
     return 0;
 }
 

@@ -224,6 +224,14 @@ static bool may_reserve(const struct planner *p, const struct topo_partition *so
            all_nodes(p->v, topo_replicas(source), stays);
 }
 
+/* Its leader fetches what the other last-known replicas have, and starts over whenever the record changes. */
+static bool is_recovering(const struct topo_partition *p)
+{
+    struct topo_replica_set last_known = topo_last_known(p);
+
+    return topo_set_has(&last_known, p->leader);
+}
+
 static void plan_requests(struct planner *p, const struct topo_partition *source)
 {
     struct source *s = &p->sources[source->index];
@@ -235,7 +243,8 @@ static void plan_requests(struct planner *p, const struct topo_partition *source
     } else if (pool != NULL && topo_may_switch(source, pool)) {
         add_step(p, MOVE_SWITCH, source->index, pool->index, &s->requests);
     } else if (source->use == TOPO_USE_POOLED && s->topic_partitions == count_of(&s->requests)) {
-        add_step(p, MOVE_REPIN, source->index, 0, &s->requests);
+        if (!is_recovering(source))
+            add_step(p, MOVE_REPIN, source->index, 0, &s->requests);
     } else if (s->reserved != 0) {
         if (topo_may_switch(source, topo_partition_at(p->v, s->reserved)))
             add_step(p, MOVE_SWITCH, source->index, s->reserved, &s->requests);

@@ -11,7 +11,7 @@ from amqp_methods import table
 from backup_load import brokers
 from kafka_admin import delete_topic
 from kafka_cluster import KafkaCluster
-from kafka_flexible import ask
+from kafka_flexible import ask, describe_partitions
 from kafka_txn import Brokers, Consumer, Producer, fetch
 from linked_clusters import follow, produce, records, regions
 from local_cluster import healthy, partitions
@@ -191,14 +191,38 @@ def a_standby_is_promoted_before_its_recovery_point_has_a_move():
         standby.link("throttle", "64KiB")
         standby.kill()
         produce(source, "bulk", [os.urandom(900000) for _ in range(12)])  # three minutes at that rate
-        cluster.insist("t", lambda k: ask(k, 45, 0, "ih", 20000, [("t", [(0, [3, 2, 1])])])[1:])
-        eventually(lambda: "pooled" in uses(source))
+        move_in(source, [3, 2, 1])
         standby.start()
         eventually(lambda: "pooled" in uses(standby), retry=UNREACHABLE)
         source.kill()
         standby.link("promote")
         assert records(standby, "t") == ["a", "b"] and share_start(standby) == 1
         assert uses(standby) == {"general", "free"}
+
+
+def move_in(region, replicas):
+    def placement(k):
+        return 0, describe_partitions(k, ["t"])[0][0][2][0][1:3]
+
+    cluster = brokers(region.members)
+    assert cluster.insist("t", lambda k: ask(k, 45, 0, "ih", 20000, [("t", [(0, replicas)])])[1:]) == [0]
+    eventually(lambda: "pooled" in uses(region) and cluster.insist("t", placement)[1] == (replicas[0], replicas), 60)
+
+
+@test("long", "faults")
+def a_standby_follows_moves_to_partitions_on_other_nodes():
+    with regions(3, 3, standby_config={"cluster.replication_factor": 1, "cluster.min_insync": 1}) as (source, standby):
+        follow(source, standby, "t")
+        for node in 1, 2, 3:
+            produce(source, "t", [b"%d" % node])
+            standby.catch_up()
+            move_in(source, [node])
+        standby.link("switchover")
+        move_in(standby, [2, 1])
+        produce(standby, "t", [b"4"])
+        source.catch_up()
+        source.link("switchover")
+        assert records(source, "t") == list("1234")
 
 
 def await_phase(a, phase, target):

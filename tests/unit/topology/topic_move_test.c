@@ -162,6 +162,34 @@ Test(topic_move, a_change_of_the_link_role_ends_all_moves, .init = reserve)
     cr_assert_eq(at(TRANSIT)->use, TOPO_USE_FREE);
 }
 
+static void confirm_two_replicas(uint32_t index)
+{
+    uint64_t epoch = topo_node_find(&s.v, 1)->epoch;
+    struct topo_insync_request q = {.node = 1,
+                                    .node_epoch = epoch,
+                                    .partition = index,
+                                    .leader_epoch = at(index)->epoch,
+                                    .version = at(index)->version,
+                                    .insync = {2, {1, 2}},
+                                    .epochs = {epoch, topo_node_find(&s.v, 2)->epoch}};
+
+    topo_cmd_partition_insync(&b, &q);
+    cr_assert_eq(apply(), 0);
+}
+
+Test(topic_move, a_transit_partition_is_reused_while_a_node_is_down)
+{
+    form(TOPIC_MOVE_LEVEL);
+    topo_cmd_node_state(&b, 3, topo_node_find(&s.v, 3)->epoch, TOPO_NODE_FENCED, 0);
+    cr_assert_eq(apply(), 0);
+    confirm_two_replicas(GENERAL);
+    cr_assert_eq(run(step_of(MOVE_RESERVE)), 0);
+    confirm_two_replicas(TRANSIT);
+    cr_assert_eq(run(step_of(MOVE_RELEASE)), 0);
+    cr_assert_eq(run(step_of(MOVE_RESERVE)), 0);
+    cr_assert_eq(s.v.total_partitions, 2);
+}
+
 Test(topic_move, nothing_moves_below_the_feature_level)
 {
     form(TOPIC_MOVE_LEVEL - 1);
