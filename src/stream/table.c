@@ -501,24 +501,29 @@ void stream_unref(struct stream *s)
     stream_destroy(s);
 }
 
-/* Takes an open stream out of the table; its directory goes with the last reference. */
+/* Takes an open stream out of the table; its directory goes with the last reference. A concurrent
+ * close_streams may have taken it out already, together with the table's reference. */
 static void bury(struct stripe *st, uint64_t hash, struct stream *s)
 {
+    bool in_table = false;
+
     mutex_lock(&st->mu);
     for (struct stream **at = slot_of(st, hash); *at != NULL; at = &(*at)->next)
         if (*at == s) {
             *at = s->next;
-            s->next = st->dying;
-            st->dying = s;
             st->count--;
+            in_table = true;
             break;
         }
+    s->next = st->dying;
+    st->dying = s;
     mutex_unlock(&st->mu);
     mutex_lock(&s->mu);
     s->deleted = true;
     mutex_unlock(&s->mu);
     stream_notify(s);
-    stream_unref(s); /* the table's */
+    if (in_table)
+        stream_unref(s); /* the table's */
 }
 
 typedef bool stream_selector(const struct stream *s, uint32_t partition);

@@ -5,4 +5,5 @@ unit_stream_SOURCES = %D%/assign_test.c %D%/kip848_group_coordinator_test.c %D%/
 	tests/unit/log/fake_workers.c tests/unit/kv/fixture.c
 unit_stream_CPPFLAGS = $(AM_CPPFLAGS) -I$(srcdir)/tests/unit/log -I$(srcdir)/tests/unit/kv
 unit_stream_CFLAGS = $(AM_CFLAGS) $(CRITERION_CFLAGS)
+unit_stream_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=pthread_mutex_unlock
 unit_stream_LDADD = libstream.a libkv.a liblog.a libbase.a $(LOG_LIBS) $(CRITERION_LIBS) $(JEMALLOC_LIBS) -lpthread

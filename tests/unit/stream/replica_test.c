@@ -1,5 +1,6 @@
 /* Streams of a replicated partition: who may read what, and what happens when the node's role changes. */
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -488,4 +489,36 @@ Test(stream_replica, a_followers_snapshot_records_that_it_missed_batches)
     cr_assert_eq(produce(s, 9, 100, NULL, &a), 0);
     stream_unref(s);
     end();
+}
+
+static _Thread_local unsigned unlocks_until_close; /* 0: never */
+
+int __real_pthread_mutex_unlock(pthread_mutex_t *m);
+int __wrap_pthread_mutex_unlock(pthread_mutex_t *m);
+
+int __wrap_pthread_mutex_unlock(pthread_mutex_t *m)
+{
+    int err = __real_pthread_mutex_unlock(m);
+
+    if (unlocks_until_close != 0 && --unlocks_until_close == 0)
+        stream_table_close_partition(t, 0);
+    return err;
+}
+
+/* Only one of the two may release the table's reference. */
+Test(stream_replica, a_deletion_may_race_with_the_closing_of_its_partition)
+{
+    for (unsigned unlocks = 1; unlocks <= 4; unlocks++) {
+        struct stream_place place;
+        struct stream *s;
+
+        begin();
+        s = open_stream(0);
+        place = stream_place(s);
+        unlocks_until_close = unlocks;
+        stream_delete(t, &place);
+        cr_assert_eq(unlocks_until_close, 0);
+        stream_unref(s);
+        end();
+    }
 }
