@@ -188,7 +188,7 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
 {
     struct plan_node *facts = mem_alloc((m->peer_count + 1) * sizeof(facts[0]));
     struct plan_input in = controller_input(m, facts, m->peer_count);
-    uint32_t total = in.view->partitions == NULL ? 0 : in.view->total_partitions, left = 0, n = 0;
+    uint32_t total = in.view->partitions == NULL ? 0 : in.view->total_partitions, left = 0, absent = 0, n = 0;
     struct topo_partition_change *changes = mem_alloc((total + 1) * sizeof(changes[0]));
     int err = partition != UINT32_MAX && partition >= total ? ERR_NOT_FOUND : 0;
 
@@ -202,6 +202,7 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
             one = ERR_AGAIN;
         n += one == 0;
         left += one == ERR_AGAIN || one == ERR_NOT_FOUND;
+        absent += one == ERR_NOT_FOUND && !awaits_replica(m, in.view, &changes[n]);
         if (one == ERR_AGAIN)
             ends_want(m, i);
     }
@@ -214,6 +215,7 @@ static int recover(struct member *m, uint32_t partition, struct buf *out)
     }
     buf_put_uvarint(out, n);
     buf_put_uvarint(out, left);
+    buf_put_uvarint(out, absent); /* of those left: no replica is running or starting. Older nodes omit it. */
     mem_free(changes);
     mem_free(facts);
     return err;
@@ -228,15 +230,17 @@ int member_recover(struct member *m, uint32_t partition, uint32_t *ret_recovered
     do {
         struct buf b = {0};
         struct reader r;
+        uint32_t absent = 0;
 
         err = ask(m, 0, ASK_RECOVER, partition, &b);
         if (err == 0) {
             r = reader_of(buf_slice(&b));
             *ret_recovered += (uint32_t)reader_uvarint(&r);
             *ret_left = (uint32_t)reader_uvarint(&r);
+            absent = reader_left(&r) == 0 ? 0 : (uint32_t)reader_uvarint(&r);
         }
         buf_fini(&b);
-        if (err < 0 || *ret_left == 0)
+        if (err < 0 || *ret_left == absent)
             return err;
         thread_sleep_ms(300); /* the ends come meanwhile */
     } while (clock_mono_us() < until);

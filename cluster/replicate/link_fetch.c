@@ -230,6 +230,9 @@ static void on_response(struct bus_call *call, int err, struct slice payload)
         snprintf(r->link_problem, sizeof(r->link_problem), "node %u cannot fetch: %.*s", r->node_id,
                  (int)MIN_OF(text.len, (size_t)200), (const char *)text.data);
         k->next_fetch_us = replication_now_us() + RETRY_US;
+        if (err == ERR_NO_LEADER &&
+            !topo_partition_is_general(topology_view(r->o.topology), k->log->key.partition))
+            stop_polling(k, f.point); /* a later point leaves the partition out */
     } else if (list_linked(&k->node)) {
         send_if_due(k, replication_now_us());
     }

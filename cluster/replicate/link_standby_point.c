@@ -86,6 +86,8 @@ static bool has_reached(struct rlog *l, const struct link_end *e, struct link_qu
     int64_t stored_end = link_commit_limit(l);
     bool can_truncate;
 
+    if (e->epoch == LINK_EPOCH_OFFLINE)
+        return true;
     if (l->busy || rlog_open(l) != 0)
         return false;
     can_truncate = log_failed(l->log) == 0 && earliest_state(l) <= e->end;

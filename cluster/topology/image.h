@@ -37,6 +37,9 @@ void topo_image_ends(const struct topology *v, struct buf *out);
 /* Whether an entry of a patch replaces a queue or topic with another of the same name. */
 bool topo_image_replaces_logs(const struct topology *v, const struct key_value *change);
 
+/* The epoch of a main log's position if the partition was offline. Its topics are at an earlier point. */
+enum { LINK_EPOCH_OFFLINE = -2 };
+
 /* A log's position at a recovery point. Logs that were never written have none, except for main logs. */
 struct link_end {
     uint32_t partition, index;

@@ -14,6 +14,7 @@
 #include "cluster/rpc/connectivity.h"
 #include "cluster/topology/placement.h"
 #include "partition/standby.h"
+#include "server/common/lost_partitions.h"
 #include "server/internal.h"
 #include "server/status/status.h"
 
@@ -519,12 +520,21 @@ json_t *admin_cluster_transfer_leader(struct server *s, unsigned argc, const str
 json_t *admin_partitions_recover(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
     int64_t partition = UINT32_MAX;
-    uint32_t recovered = 0, left = 0;
+    uint32_t recovered = 0, left = 0, emptied = 0;
+    bool accept = false, allow_empty = false;
     int err;
 
     if (!slice_ieq(argv[0], "all") && !partition_arg(s, argv[0], &partition, why))
         return NULL;
-    if (argc != 2 || !slice_ieq(argv[1], "--accept-loss")) {
+    for (unsigned i = 1; i < argc; i++) {
+        accept |= slice_ieq(argv[i], "--accept-loss");
+        allow_empty |= slice_ieq(argv[i], "--allow-empty");
+    }
+    if (accept && argc != 2u + allow_empty) {
+        buf_put_str(why, "the options are --accept-loss and --allow-empty");
+        return NULL;
+    }
+    if (!accept) {
         buf_put_str(why, "data that only the absent replicas have will be lost; pass --accept-loss to continue without them");
         return NULL;
     }
@@ -532,10 +542,12 @@ json_t *admin_partitions_recover(struct server *s, unsigned argc, const struct s
         buf_put_str(why, "this node is standalone: its partitions have no other replicas");
         return NULL;
     }
+    if (allow_empty)
+        emptied = lost_partitions_start_empty(s, (uint32_t)partition, true);
     err = member_recover(s->member, (uint32_t)partition, &recovered, &left);
     if (err < 0) {
         buf_put_str(why, err == ERR_NO_LEADER ? "the cluster has no controller now: a majority of the voters must run" : err_text(err));
         return NULL;
     }
-    return json_pack("{s:i, s:i}", "recovered", (int)recovered, "left", (int)left);
+    return json_pack("{s:i, s:i}", "recovered", (int)(recovered + emptied), "left", (int)left);
 }

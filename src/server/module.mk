@@ -58,6 +58,7 @@ libserver_a_SOURCES += \
 	%D%/topic_to_keys/sink_reader.c %D%/topic_to_keys/sink_progress.c %D%/topic_to_keys/sink_batch.c %D%/topic_to_keys/sink_manager.c
 libserver_a_SOURCES += \
 	%D%/status/corruption.c %D%/status/exchange_stats.c %D%/status/kafka_groups.c %D%/status/kafka_groups.h \
+	%D%/common/lost_partitions.c %D%/common/lost_partitions.h %D%/link/offline_topics.c \
 	%D%/common/spool.c %D%/common/spool.h \
 	%D%/status/json_row.c %D%/status/json_row.h %D%/status/node_info.c %D%/status/node_query.c \
 	%D%/status/node_query.h %D%/status/node_stats.c %D%/status/outbox_stats.c %D%/status/queue_counts.c \

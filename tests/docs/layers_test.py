@@ -82,7 +82,7 @@ PUBLIC = {
     "src/ctl/migrate/redis": "live_migrate rdb_export rdb_import",
     "src/ctl/top": "top",
     # Lowest first.
-    "src/server/common": "context json_table spool system_limits",
+    "src/server/common": "context json_table lost_partitions spool system_limits",
     "src/server/outbox": "outbox",
     "src/server/status": "kafka_groups node_query status",
     "src/server/topic_to_keys": "sink",

@@ -11,6 +11,8 @@
 #include "cluster/bus/bus.h"
 #include "cluster/member/member.h"
 #include "cluster/topology/commands.h"
+#include "cluster/topology/partition.h"
+#include "cluster/topology/placement.h"
 #include "server/admin/admin.h"
 
 enum { POLL_MS = 100, TIMEOUT_MS = 20000 };
@@ -40,9 +42,30 @@ static bool wait_until_leading(const struct server *s, uint64_t until_us)
     return true;
 }
 
+/* Whether the node has a partition whose replicas are all lost, and all other partitions have recovered. */
+static bool must_stay(struct server *s, const struct topology_take_over *t, uint32_t node)
+{
+    const struct topology *v = topology_pin(s->topology);
+    bool has_last_replica = false, settled = true;
+    const struct topo_partition *p;
+
+    for (uint32_t i = 0; (p = topo_partition_at(v, i)) != NULL; i++) {
+        struct topo_replica_set survivors = topo_replicas(p);
+
+        for (unsigned k = 0; k < t->lost_count; k++)
+            topo_set_remove(&survivors, t->lost[k]);
+        if (survivors.count == 0 && p->use != TOPO_USE_FREE)
+            has_last_replica |= topo_is_replica(p, node);
+        settled &= survivors.count == 0 ? p->leader == 0 : topo_set_has(&survivors, p->leader);
+    }
+    topology_unpin(s->topology);
+    return has_last_replica && settled;
+}
+
 /* Retries, because removal fails while the controller considers the node active, and while the node holds a
  * partition's last replica. */
-static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
+static bool remove_node(struct server *s, const struct topology_take_over *t, uint32_t node,
+                        uint64_t until_us)
 {
     struct backoff retry = {.deadline_us = until_us};
     uint32_t recovered, left;
@@ -59,7 +82,7 @@ static bool remove_node(struct server *s, uint32_t node, uint64_t until_us)
         buf_fini(&p.command);
         if (err == 0 || err == ERR_NOT_FOUND)
             return true;
-    } while (backoff_sleep(&retry, POLL_MS * 1000ull, 4000ull * POLL_MS));
+    } while (!must_stay(s, t, node) && backoff_sleep(&retry, POLL_MS * 1000ull, 4000ull * POLL_MS));
     return false;
 }
 
@@ -76,7 +99,7 @@ static json_t *finish_takeover(struct server *s, const struct topology_take_over
         return NULL;
     }
     for (unsigned i = 0; i < t->lost_count; i++)
-        if (!remove_node(s, t->lost[i], until))
+        if (!remove_node(s, t, t->lost[i], until))
             json_array_append_new(kept, json_integer(t->lost[i]));
     answer = result_json(s, t);
     json_object_set_new(answer, "not_removed", kept);

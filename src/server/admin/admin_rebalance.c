@@ -192,7 +192,8 @@ static const char *recovery_hint(const struct topology *v, const struct topo_par
                "gomsgctl link promote NAME shows what a promotion loses";
     if (p->use == TOPO_USE_FREE)
         return "retry when it has been down for cluster.replace_after";
-    return p->factor == 1 ? "delete the topics whose only replica it has" : "see gomsgctl partition recover";
+    return p->factor == 1 ? "delete the topics whose only replica it has, or see gomsgctl why writes"
+                          : "see gomsgctl why writes";
 }
 
 /* Returns true, with a reason, if the node cannot be forgotten. */

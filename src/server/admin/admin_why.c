@@ -9,6 +9,7 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "server/admin/admin.h"
 #include "server/admin/advice.h"
+#include "server/common/lost_partitions.h"
 #include "server/link/link.h"
 #include "server/shovel/shovel.h"
 #include "server/status/kafka_groups.h"
@@ -28,6 +29,12 @@ struct diagnosis {
     bool one_subject;
 };
 
+static void add_finding(struct diagnosis *q, const char *level, const char *advice, struct slice text)
+{
+    json_array_append_new(q->rows, json_pack("{s:s, s:s, s:o, s:s}", "level", level, "subject", q->subject,
+                                             "finding", admin_json_slice(text), "advice", advice));
+}
+
 __attribute__((format(printf, 4, 5))) static void report(struct diagnosis *q, const char *level,
                                                          const char *advice, const char *format, ...)
 {
@@ -37,8 +44,7 @@ __attribute__((format(printf, 4, 5))) static void report(struct diagnosis *q, co
     va_start(ap, format);
     vsnprintf(text, sizeof(text), format, ap);
     va_end(ap);
-    json_array_append_new(q->rows, json_pack("{s:s, s:s, s:o, s:s}", "level", level, "subject", q->subject,
-                                             "finding", admin_json_slice(slice_str(text)), "advice", advice));
+    add_finding(q, level, advice, slice_str(text));
 }
 
 static long long mib(const json_t *row, const char *key)
@@ -118,12 +124,46 @@ static void report_awaited_keys(struct diagnosis *q)
     topology_unpin(q->server->topology);
 }
 
+/* Lists of topics can exceed the length that `report` allows. */
+static void report_with_topics(struct diagnosis *q, const char *level, const char *advice,
+                               struct buf *finding, json_t *topics)
+{
+    topic_names_put(topics, "; affected topics: ", finding);
+    add_finding(q, level, advice, buf_slice(finding));
+    buf_fini(finding);
+}
+
+static void report_lost_partitions(struct diagnosis *q)
+{
+    const struct topology *v = topology_pin(q->server->topology);
+    json_t *topics = json_object();
+    unsigned lost = 0, general = 0;
+    struct buf finding = {0};
+
+    for (uint32_t i = 0; i < v->total_partitions; i++) {
+        if (partition_has_no_live_replica(v, i)) {
+            lost++;
+            general += topo_partition_is_general(v, i);
+        }
+    }
+    if (lost != 0 && server_has_majority(q->server)) {
+        buf_printf(&finding, "%u partitions have no running replica", lost);
+        if (general != 0)
+            buf_printf(&finding, "; %u of them hold keys, queues and groups", general);
+        topic_names_collect(v, partition_has_no_live_replica, topics);
+        report_with_topics(q, "bad", ADVICE_NO_REPLICA, &finding, topics);
+    }
+    topology_unpin(q->server->topology);
+    json_decref(topics);
+}
+
 static void check_writes(struct diagnosis *q)
 {
     json_t *findings = q->server->ops->doctor(q->server, 0, NULL, NULL), *row;
     size_t i;
 
     report_awaited_keys(q);
+    report_lost_partitions(q);
     json_array_foreach (findings, i, row) {
         const char *check = node_stats_text(row, "check"), *level = node_stats_text(row, "level");
 
@@ -488,6 +528,21 @@ static void report_held_shovels(struct diagnosis *q)
         report(q, "warn", "", "shovels and federation links are %s", reason);
 }
 
+static void report_topics_behind(struct diagnosis *q)
+{
+    json_t *topics = json_object();
+    struct buf finding = {0};
+
+    topic_names_collect(topology_pin(q->server->topology), link_partition_is_behind, topics);
+    topology_unpin(q->server->topology);
+    if (json_object_size(topics) != 0) {
+        buf_put_str(&finding,
+                    "the recovery point may lack records of partitions that are offline on the source");
+        report_with_topics(q, "warn", "on the source, see gomsgctl why writes", &finding, topics);
+    }
+    json_decref(topics);
+}
+
 static void check_link(struct diagnosis *q)
 {
     json_t *rows = admin_link_list(q->server, 0, NULL, NULL);
@@ -501,6 +556,7 @@ static void check_link(struct diagnosis *q)
                "this cluster is a standby, and refuses writes and AMQP connections");
     else
         report_held_shovels(q);
+    report_topics_behind(q);
     if (strcmp(state, "following") != 0)
         report(q, "warn", problem[0] != '\0' ? "" : ADVICE_LINK_LAG, "link %s is %s%s%s", name, state,
                problem[0] != '\0' ? ": " : "", problem);
@@ -525,13 +581,14 @@ static const struct {
     {"link", check_link},
 };
 
+/* A node with a new disk at a member's address does not count: that member may be lost. */
 static bool has_refusal(struct server *s)
 {
     struct bus_peer_info peers[64];
     unsigned count = s->bus == NULL ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
 
     for (unsigned i = 0; i < count && i < ARRAY_LEN(peers); i++)
-        if (peers[i].refused[0] != '\0')
+        if (peers[i].refused[0] != '\0' && !peers[i].wrong_node)
             return true;
     return false;
 }
@@ -540,6 +597,7 @@ static void report_not_ready(struct diagnosis *q)
 {
     struct server *s = q->server;
     json_t *health = s->ops->cluster_health(s, 0, NULL, NULL), *reason;
+    struct topology_group group;
     size_t i;
 
     q->subject = "nodes";
@@ -551,6 +609,9 @@ static void report_not_ready(struct diagnosis *q)
     json_array_foreach (json_object_get(health, "reasons"), i, reason)
         report(q, "bad", "check the connections to the other nodes with gomsgctl doctor", "%s",
                json_string_value(reason));
+    topology_group_get(s->topology, &group);
+    if (server_is_clustered(s) && group.phase != TOPOLOGY_FORMING && group.leader == 0 && !has_refusal(s))
+        report(q, "bad", ADVICE_NO_MAJORITY, "this node reaches no majority of the cluster");
     json_decref(health);
 }
 

@@ -10,7 +10,8 @@
     "check cluster.advertise, DNS and the firewall in front of each cluster.listen port"
 #define ADVICE_NO_MAJORITY                                                                                   \
     "start the other nodes, and check the network; if their disks are permanently lost, run gomsgctl "       \
-    "cluster recover"
+    "cluster recover, which lists the loss; then, on the node with the highest log_end, run gomsgctl "       \
+    "cluster recover --accept-loss, which also loses the writes that the remaining nodes have missed"
 #define ADVICE_EMPTY_DISK                                                                                    \
     "it joins as a new node; if the old one is not removed automatically, run gomsgctl cluster replace OLD " \
     "NEW; without a majority, run gomsgctl cluster recover"
@@ -20,7 +21,10 @@
 #define ADVICE_CLOCK "synchronize the clocks with NTP; a node that is off by more than 10 s cannot lead"
 #define ADVICE_NO_LEADER                                                                                     \
     "start the nodes that hold them, as shown by gomsgctl partition list; if those are lost, run gomsgctl "  \
-    "partition recover all --accept-loss"
+    "partition recover all --accept-loss, which loses the writes that only they have"
+#define ADVICE_NO_REPLICA                                                                                    \
+    "start their nodes; if those are lost, run gomsgctl partition recover all --accept-loss --allow-empty, " \
+    "which loses all data of these partitions, also on a standby"
 #define ADVICE_FEW_IN_SYNC                                                                                   \
     "writes at ack level quorum are refused there; start or replace the missing nodes, as shown by "         \
     "gomsgctl node list"

@@ -219,6 +219,19 @@ static int recreate(struct server *s, struct cluster_link *link, struct buf *why
     return err != 0 ? err : link_edit(s, link->role, set_addresses, link->addresses, why);
 }
 
+/* As after a restore of the source. A detour through a promotion would start the shovels. */
+static int forget_source(struct server *s, struct cluster_link *link, bool discard, struct buf *why)
+{
+    if (log_store_level(s->logs) < LINK_HISTORY_LEVEL)
+        return link_fail(why, ERR_UNSUPPORTED, LINK_FOREIGN "; to follow it, upgrade all nodes first");
+    if (!discard)
+        return link_fail(why, ERR_NOT_EMPTY,
+                         LINK_FOREIGN "; to replace this cluster's data with that one's, add --discard");
+    memset(link->peer_id, 0, sizeof(link->peer_id));
+    link->starts_over = true;
+    return 0;
+}
+
 static int create(struct server *s, struct slice name, struct slice addresses, bool discard, struct buf *why)
 {
     struct cluster_link link;
@@ -235,8 +248,11 @@ static int create(struct server *s, struct slice name, struct slice addresses, b
                          link.name, link.name);
     if (read_name(name, &link, why) != 0 || read_addresses(addresses, &link, why) != 0)
         return ERR_INVALID;
-    if (exists)
-        return recreate(s, &link, why);
+    if (exists) {
+        err = recreate(s, &link, why);
+        if (err != ERR_FOREIGN || forget_source(s, &link, discard, why) != 0)
+            return err;
+    }
     err = check_source(s, &link, &source, why);
     if (err == 0 && !discard)
         err = check_is_empty(s, why);
@@ -295,17 +311,35 @@ static int find_shared_point(struct server *s, struct cluster_link *link, const 
     return link->starts_over ? 0 : link_adopt_promotion_point(s->links, link, point, patch, why);
 }
 
+/* The usual end of a drill must not delete the only copy of production's writes. */
+static int check_drill_is_expendable(const struct cluster_link *link, const struct peer_status *source,
+                                     struct buf *why)
+{
+    if (!link->drill || source->link.history >= link->history)
+        return 0;
+    return link_fail(why, ERR_NOT_EMPTY,
+                     "production was rolled back, and only this cluster has the lost writes; to keep them, "
+                     "see gomsgctl why link; "
+                     "gomsgctl link rejoin %s --discard --accept-loss deletes them",
+                     link->name);
+}
+
 json_t *admin_link_rejoin(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    bool discard = argc == 2;
+    bool discard = false, accept_loss = false;
     struct buf point = {0}, patch = {0};
     struct cluster_link link;
     struct peer_status source;
     json_t *rows = NULL;
 
-    if (discard && !slice_eq(argv[1], DISCARD))
-        buf_put_str(why, "the only option is --discard");
+    for (unsigned i = 1; i < argc; i++) {
+        discard |= slice_eq(argv[i], DISCARD);
+        accept_loss |= slice_eq(argv[i], SLICE_LIT("--accept-loss"));
+    }
+    if (argc != 1u + discard + accept_loss)
+        buf_put_str(why, "the options are --discard and --accept-loss");
     else if (check_may_rejoin(s, argv[0], &link, &source, why) == 0 &&
+             (!discard || accept_loss || check_drill_is_expendable(&link, &source, why) == 0) &&
              find_shared_point(s, &link, &source, &point, &patch, why) == 0)
         rows = list_divergent(s->links, link.role, buf_slice(&point), why);
     if (rows != NULL && discard && begin_reset(s, &link, &source, buf_slice(&patch), why) != 0) {

@@ -146,7 +146,7 @@ static int store_definitions(struct round *r, struct buf *ret_rest)
     int err;
 
     load_stored_image(r);
-    sorted_pairs_diff(buf_slice(&l->standby.stored), buf_slice(&l->standby.next.image), &all);
+    link_diff_points(buf_slice(&l->standby.stored), buf_slice(&l->standby.next.image), &all);
     v = topology_pin(l->server->topology);
     for (struct reader in = reader_of(buf_slice(&all)); sorted_pairs_next(&in, &change);) {
         bool replaces = topo_image_replaces_logs(v, &change);
@@ -206,7 +206,7 @@ static void exclude_logs(struct links *l, struct slice deletions, struct buf *pa
     buf_put_slice(&image, buf_slice(&l->standby.next.image));
     sorted_pairs_patch(&image, deletions);
     buf_clear(patch);
-    sorted_pairs_diff(buf_slice(&l->standby.stored), buf_slice(&image), patch);
+    link_diff_points(buf_slice(&l->standby.stored), buf_slice(&image), patch);
     buf_fini(&image);
 }
 

@@ -102,9 +102,9 @@ static int store_verdict(struct server *s, struct slice verdict)
 
 static bool was_replaced(const struct cluster_link *link, const struct peer_status *peer)
 {
-    if (peer->is_linked && peer->link.role > LINK_DEMOTED)
+    if (peer->is_linked && (peer->link.role > LINK_DEMOTED || peer->link.drill))
         return link_was_rolled_back(link, peer);
-    return peer->link.generation > link->generation && !(peer->is_linked && peer->link.drill);
+    return peer->link.generation > link->generation;
 }
 
 void link_judge_peer(struct links *l, const struct peer_status *peer)
@@ -115,6 +115,8 @@ void link_judge_peer(struct links *l, const struct peer_status *peer)
 
     link_read(s, &link);
     if (!is_linked_source(&link) || !links_are_available(l) || peer->link.role == LINK_PROMOTING)
+        return;
+    if (link_was_rolled_back(&link, peer) && !link_confirm_rollback(l, peer->link.history))
         return;
     if (!was_replaced(&link, peer)) {
         err = store_verdict(s, SLICE_NONE);

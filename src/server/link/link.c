@@ -101,6 +101,21 @@ int link_edit(struct server *s, enum link_role role, void (*edit)(struct cluster
     return err;
 }
 
+/* A fenced node misses updates before its lease ends. An update succeeds only from the current version. */
+bool link_confirm_rollback(struct links *l, uint64_t peer_history)
+{
+    struct cluster_link link;
+    struct buf why = {0};
+
+    link_read(l->server, &link);
+    if (link.history >= peer_history)
+        return false;
+    if (l->lost_history != peer_history && link_update(l->server, &link, SLICE_NONE, &why) == 0)
+        l->lost_history = peer_history;
+    buf_fini(&why);
+    return l->lost_history == peer_history;
+}
+
 int link_find(struct server *s, struct slice name, struct cluster_link *ret, struct buf *why)
 {
     link_read(s, ret);

@@ -39,4 +39,7 @@ void links_register_metrics(struct server *s);
 admin_handler admin_link_list, admin_link_create, admin_link_rejoin, admin_link_throttle,
     admin_link_switchover, admin_link_promote, admin_link_drill, admin_link_release, admin_link_delete;
 
+/* On a standby: whether the partition was offline on the source at the recovery point. */
+bool link_partition_is_behind(const struct topology *v, uint32_t partition);
+
 #endif

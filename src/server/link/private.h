@@ -32,6 +32,7 @@ enum point_flag {
 
 /* A link's `problem`; status.c adds the advice. */
 #define LINK_ROLLED_BACK "the source was rolled back to older disks"
+#define LINK_FOREIGN "another cluster answers at the peer's address"
 
 /* An image with the log positions of one recovery point. */
 struct recovery_point {
@@ -51,6 +52,7 @@ struct links {
     _Atomic unsigned good_address; /* of the peer: the one that last answered a status request */
     bool stopping;                 /* atomic */
     unsigned running;              /* atomic: requests of nodes that still use the bus */
+    _Atomic uint64_t lost_history; /* the peer's, when a rollback was last confirmed */
 
     struct mutex lock;
     pthread_cond_t finished;               /* a blocking request */
@@ -69,6 +71,7 @@ struct links {
         uint64_t definitions_index, next_us;
         uint64_t history_us; /* when the history was last raised */
         bool history_is_due;
+        bool has_offline_topics; /* the last point had */
         uint32_t pause_ms;
     } source;
 
@@ -113,6 +116,8 @@ int link_update(struct server *s, struct cluster_link *next, struct slice patch,
 /* Repeats read, `edit` and update until no other update interferes. ERR_MISMATCH: the role is not `role`. */
 int link_edit(struct server *s, enum link_role role, void (*edit)(struct cluster_link *, const void *),
               const void *arg, struct buf *why);
+/* For a history that seems lower than the peer's. False: this node's view may only be stale. */
+bool link_confirm_rollback(struct links *l, uint64_t peer_history);
 /* For subcommands: links must be enabled, and the link must have this name. */
 int link_find(struct server *s, struct slice name, struct cluster_link *ret, struct buf *why);
 void link_put_own_addresses(struct server *s, struct buf *out); /* an lslice */
@@ -130,7 +135,8 @@ struct peer_status {
 /* `link` must have been read after `peer`, because a source's history keeps rising. */
 static inline bool link_was_rolled_back(const struct cluster_link *link, const struct peer_status *peer)
 {
-    return peer->is_linked && link->history < peer->link.history && peer->link.role > LINK_DEMOTED;
+    return peer->is_linked && link->history < peer->link.history &&
+           (peer->link.role > LINK_DEMOTED || peer->link.drill);
 }
 
 struct peer_request {
@@ -194,8 +200,16 @@ bool link_node_is_cleared(struct links *l);
 void link_judge_peer(struct links *l, const struct peer_status *peer); /* holds or clears; may block */
 void link_check_clearance(struct links *l); /* periodically, on the thread `following` of every node */
 
+/* ---- offline_topics.c ---- */
+
+/* Completes the ends of the partitions that have a leader. False: the point cannot do without the others. */
+bool link_mark_offline_partitions(struct server *s, struct buf *ends);
+/* Appends the patch between two images, which keeps the stored positions of offline topics. */
+void link_diff_points(struct slice stored, struct slice next, struct buf *out);
+
 /* ---- repair.c ---- */
 
+uint32_t link_count_leaderless(struct server *s);
 /* Gives every partition without a leader one, and loses what only its absent replicas have. */
 void link_replace_lost_partitions(struct server *s);
 /* On the controller: does that after cluster.replace_after, if the source can supply the data. */

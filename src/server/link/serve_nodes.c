@@ -86,11 +86,17 @@ static void logs_synced(struct bg_job *job)
     send_answer(&CONTAINER_OF(job, struct node_request, sync)->query);
 }
 
-/* A power failure must not bring truncated records back. */
+/* A power failure must not bring truncated records back. While a partition is not ready, the query will be
+ * repeated, and an fsync would be wasted. */
 static void sync_and_answer(struct link_query *q)
 {
     struct node_request *n = CONTAINER_OF(q, struct node_request, query);
 
+    if (q->ready.len / sizeof(uint32_t) < topology_view(n->links->server->topology)->total_partitions) {
+        buf_clear(&q->ready);
+        send_answer(q);
+        return;
+    }
     n->sync = (struct bg_job){.run = sync_logs, .done = logs_synced, .reply_to = n->links->worker};
     bg_submit(n->links->server->workers, BG_DISK, &n->sync);
 }

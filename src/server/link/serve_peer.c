@@ -161,6 +161,7 @@ static int send_point(struct links *l, struct cluster_link *link, struct reader 
     struct slice addresses = reader_lslice(in);
     uint32_t level = reader_be32(in);
     int err = in->bad ? ERR_MALFORMED : 0;
+    uint64_t history;
 
     if (partitions_in_cache_mode(l->server->partitions))
         return link_fail(out, ERR_UNSUPPORTED, CACHE_MODE_REFUSAL);
@@ -169,8 +170,11 @@ static int send_point(struct links *l, struct cluster_link *link, struct reader 
                          "the source runs a newer version; upgrade all nodes of the standby");
     if (reader_left(in) != 0 && log_store_level(l->server->logs) >= LINK_HISTORY_LEVEL)
         flags |= POINT_HISTORY;
-    if (reader_left(in) != 0 && reader_be64(in) > link->history)
-        return link_fail(out, ERR_MISMATCH, LINK_ROLLED_BACK);
+    history = reader_left(in) != 0 ? reader_be64(in) : 0;
+    if (history > link->history)
+        return link_confirm_rollback(l, history)
+                   ? link_fail(out, ERR_MISMATCH, LINK_ROLLED_BACK)
+                   : link_fail(out, ERR_AGAIN, "a node of the source has stale metadata");
     if (err == 0 && !slice_eq(addresses, slice_str(link->advertised))) {
         link_copy_text(link->advertised, sizeof(link->advertised), addresses);
         err = link_update(l->server, link, SLICE_NONE, out);
@@ -196,6 +200,9 @@ static int demote(struct links *l, struct cluster_link *link, struct buf *why)
             (int)why->len, (const char *)why->data);
     if (standby.link.role != LINK_STANDBY)
         return link_fail(why, ERR_MISMATCH, "this cluster is no longer a standby");
+    if (link_count_leaderless(l->server) != 0)
+        return link_fail(why, ERR_AGAIN,
+                         "partitions of the source have no leader; see gomsgctl why writes there");
     return link_edit(l->server, link->role, set_demoted, &standby.link, why);
 }
 
@@ -302,7 +309,7 @@ void link_serve_peer(struct wan_server *wan, const struct wan_request *q, struct
 
     topo_cluster_link(v, &link);
     if (!is_for_us(v, q))
-        err = link_fail(&out, ERR_FOREIGN, "another cluster answers at the peer's address");
+        err = link_fail(&out, ERR_FOREIGN, LINK_FOREIGN);
     else if (q->type == WAN_STATUS)
         link_put_status(l->server, &out);
     else

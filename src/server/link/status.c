@@ -33,6 +33,14 @@ static const char *standby_state(const struct cluster_link *link, int64_t lag_ms
     return lag_ms > LINK_LAG_WARNING_MS ? "lagging" : "following";
 }
 
+static void put_new_source(const struct cluster_link *link, struct buf *out)
+{
+    buf_printf(out,
+               "; if the new cluster is production, gomsgctl link create %s ADDRESS --discard here replaces "
+               "all data with that cluster's",
+               link->name);
+}
+
 static void put_advice(const struct cluster_link *link, struct buf *out)
 {
     const char *name = link->name;
@@ -62,6 +70,8 @@ static void put_advice(const struct cluster_link *link, struct buf *out)
             "see gomsgctl why on both clusters; if the source is lost, run gomsgctl link promote %s on "
             "the standby, which loses the writes since the recovery point",
             name);
+    if (link->role == LINK_STANDBY && strcmp(link->problem, LINK_FOREIGN) == 0)
+        put_new_source(link, out);
 }
 
 static void describe_standby(json_t *row, const struct cluster_link *link, int64_t lag_ms)
@@ -90,7 +100,7 @@ static void put_drill(const struct cluster_link *link, const struct cluster_link
                    "production was rolled back, and only the drill's cluster has the lost writes; there, "
                    "gomsgctl link promote %s --force --accept-inconsistent keeps them, with the drill's "
                    "changes and without production's later writes, and gomsgctl link rejoin %s --discard "
-                   "deletes them",
+                   "--accept-loss deletes them",
                    link->name, link->name);
         return;
     }
@@ -117,10 +127,11 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
 {
     struct peer_status peer;
     struct buf text = {0};
+    int err;
 
     if (s->links == NULL) {
         set_state(row, "interrupted", SLICE_LIT("this node has no cluster.link_listen"));
-    } else if (link_peer_status(s->links, link, PROBE_MS, &peer, &text) != 0) {
+    } else if ((err = link_peer_status(s->links, link, PROBE_MS, &peer, &text)) != 0) {
         if (link->drill)
             buf_printf(&text,
                        "; this cluster runs a drill; if production is lost, gomsgctl link promote %s shows "
@@ -130,6 +141,8 @@ static void describe_peer(json_t *row, struct server *s, const struct cluster_li
             buf_printf(&text,
                        "; if the other cluster is lost, run gomsgctl link delete %s, which deletes no data",
                        link->name);
+        if (link->drill && err == ERR_FOREIGN)
+            put_new_source(link, &text);
         set_state(row, "interrupted", buf_slice(&text));
     } else if (!peer.is_linked && link->drill) {
         buf_printf(&text,

@@ -3,6 +3,7 @@
 
 #include "base/features.h"
 #include "cluster/topology/placement.h"
+#include "server/common/lost_partitions.h"
 #include "server/link/private.h"
 
 enum {
@@ -11,7 +12,6 @@ enum {
     PROBE_MS = 3000,
     DEMOTE_MS = 15000,
     ELECTION_MS = 3000,
-    NAMED_TOPICS_MAX = 100
 };
 
 static void set_role(struct cluster_link *link, const void *role)
@@ -101,7 +101,7 @@ struct promotion {
     /* What is not at the recovery point. */
     bool copying;       /* unspecified logs */
     bool beyond_topics; /* keys or queues */
-    bool leaderless;
+    bool leaderless, offline_on_source;
     json_t *topics; /* owned: an object with their names as keys */
 };
 
@@ -154,6 +154,8 @@ static void assess(struct server *s, struct node_answers *answers, struct promot
     p->beyond_topics = link.point_ms == 0 || (answers->unreachable && v->level < LINK_HISTORY_LEVEL);
     p->leaderless = !answers->complete;
     json_object_clear(p->topics);
+    topic_names_collect(v, link_partition_is_behind, p->topics);
+    p->offline_on_source = json_object_size(p->topics) != 0;
     for (uint32_t i = 0; p->leaderless && i < v->total_partitions; i++)
         if (topo_partition_at(v, i)->leader == 0)
             topo_link_ends_of(v, i, &answers->result);
@@ -163,26 +165,19 @@ static void assess(struct server *s, struct node_answers *answers, struct promot
 
 static int refuse_loss(const struct promotion *p, const char *link, struct buf *why)
 {
-    size_t count = 0;
-    const char *name;
-    json_t *unused;
-
     buf_clear(why);
     buf_printf(
         why,
         "the standby has no consistent state, because %s; gomsgctl link %s %s%s --accept-inconsistent opens ",
-        p->leaderless ? "some partitions have no leader until their nodes are started"
-                      : "it was still copying",
+        p->leaderless          ? "some partitions have no leader until their nodes are started"
+        : p->offline_on_source ? "topics were offline on the source"
+                               : "it was still copying",
         p->drill ? "drill" : "promote", link, p->force ? " --force" : "");
     buf_put_str(why, p->beyond_topics ? "what it has, and any key, message or record may be missing"
                      : p->copying ? "the recovery point, without what it lacks of queues and topics that the "
                                     "source has since trimmed, compacted or replaced"
                                   : "the recovery point");
-    json_object_foreach (p->topics, name, unused)
-        if (count++ < NAMED_TOPICS_MAX)
-            buf_printf(why, "%s%s", count == 1 ? "; it gives up records of these topics: " : ", ", name);
-    if (count > NAMED_TOPICS_MAX)
-        buf_printf(why, " and %zu more", count - NAMED_TOPICS_MAX);
+    topic_names_put(p->topics, "; it gives up records of these topics: ", why);
     return ERR_CORRUPT;
 }
 

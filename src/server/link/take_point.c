@@ -1,5 +1,6 @@
 /* A recovery point is a backup point without files (cluster/backup/protocol.h). The source takes it on its
  * own, so the pause does not depend on the standby. */
+#include "base/features.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/topic_move.h"
@@ -11,6 +12,7 @@ enum {
     REST_FACTOR = 30, /* the time between pauses, as a multiple of the last one */
     REST_MAX_US = 3000000,
     COMMIT_US = 2000000,
+    ELECTION_US = 1000000,
 };
 
 /* Covers the metadata that says where keys are. It must be the same before and after the pause. */
@@ -33,20 +35,33 @@ static int mark(struct links *l, enum link_role role, uint64_t point, struct buf
     return err;
 }
 
+/* A switchover's point must be complete. Other points first wait for an election. */
+static bool omits_offline_topics(struct links *l, enum link_role role, uint64_t waited_us,
+                                 struct node_answers *ends)
+{
+    return role == LINK_SOURCE && log_store_level(l->server->logs) >= LINK_HISTORY_LEVEL &&
+           ends->complete_where_led && (l->source.has_offline_topics || waited_us >= ELECTION_US) &&
+           link_mark_offline_partitions(l->server, &ends->result);
+}
+
 /* Also waits until this node knows every object that a leader knew. */
 static int await_commit(struct links *l, enum link_role role, uint64_t point, struct node_answers *ends,
                         struct buf *why)
 {
-    uint64_t until_us = clock_mono_us() + COMMIT_US;
+    uint64_t begun_us = clock_mono_us();
 
-    for (uint64_t ms = 1; !ends->unreachable && clock_mono_us() < until_us && links_sleep_ms(l, ms);
+    for (uint64_t ms = 1;
+         !ends->unreachable && clock_mono_us() < begun_us + COMMIT_US && links_sleep_ms(l, ms);
          ms += ms / 2 + 1) {
         if (!ends->complete)
             link_query_nodes(l, &(struct link_query){.kind = LINK_LIST_ENDS, .role = role, .point = point},
                              ends);
-        if (ends->complete && link_topology_index(l->server) >= ends->newest_index &&
-            sorted_pairs_are_valid(buf_slice(&ends->result)))
+        if (link_topology_index(l->server) >= ends->newest_index &&
+            sorted_pairs_are_valid(buf_slice(&ends->result)) &&
+            (ends->complete || omits_offline_topics(l, role, clock_mono_us() - begun_us, ends))) {
+            l->source.has_offline_topics = !ends->complete;
             return 0;
+        }
     }
     return link_fail(why, ERR_AGAIN, "on the source, %s",
                      ends->problem[0] != '\0' ? ends->problem : "leaders are changing");

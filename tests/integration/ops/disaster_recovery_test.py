@@ -3,6 +3,7 @@
 
 import json
 import re
+import shutil
 import site
 import tempfile
 from pathlib import Path
@@ -363,14 +364,102 @@ def a_rollback_of_production_is_reported_during_a_drill(keep):
         a.restart()
         await_finding(a, "production was rolled back")
         await_finding(b, "production was rolled back")
+        eventually(lambda: "shovels and federation links are held" in a.members[0].log())
         call(a, "SET", "k", "later")
         if keep:
             follow_advice(b, why(b))
         else:
-            b.link("rejoin", "--discard")
+            assert "is production" in a.link("rejoin", "--discard", "--accept-loss", code=1)
+            assert "the options are" in b.link("rejoin", "--discard", "--discard", code=1)
+            follow_advice(b, b.link("rejoin", "--discard", code=1))
             b.catch_up()
             b.link("switchover")
         assert call(b, "GET", "k") == (b"rolled back" if keep else b"later")
+
+
+def await_command(node, pattern):
+    """A command that `why` advises, and its finding."""
+
+    def find():
+        for row in node.gomsg("why", "writes"):
+            if found := re.search(f"gomsgctl ({pattern})", row["advice"]):
+                return found[1].split(), row["finding"]
+        return None
+
+    return eventually(find, 60, 0.1, retry=UNREACHABLE)
+
+
+@test("slow", "faults")
+def the_advice_leads_out_of_a_lost_majority_with_lost_topics():
+    with Region(3) as a:
+        a.start().wait_healthy()
+        create_scratch_topics(a)
+        call(a, "SET", "k", 1)
+        a.kill()
+        last, empty, _ = a.members
+        shutil.rmtree(empty.data)
+        empty.start()
+        last.start()
+        eventually(lambda: "another node answers" in str(last.gomsg("why")), retry=UNREACHABLE)
+        command, _ = await_command(last, "cluster recover --accept-loss")
+        kept = ctl("-d", last.data, *command)["not_removed"]
+        command, finding = await_command(last, "partition recover .* --allow-empty")
+        lost = re.findall(r"scratch\d", finding)
+        assert lost and "keys" not in finding, finding
+        assert ctl("-d", last.data, *command[:-1]) == {"recovered": 0, "left": len(lost)}
+        assert "--accept-loss" in ctl("-d", last.data, "partition", "recover", "all", "--allow-empty", code=1)
+        assert ctl("-d", last.data, *command) == {"recovered": len(lost), "left": 0}
+        for node in kept:
+            last.gomsg("cluster", "forget", node)
+        eventually(lambda: last.gomsg("cluster", "health")["healthy"], 60)
+        for topic in SCRATCH:
+            produce(a, topic, [b"2"])
+            assert records(a, topic) == ["1"] * (topic not in lost) + ["2"]
+        assert call(a, "GET", "k") == b"1"
+
+
+@test("slow", "faults", cases={"an_offline_topic_is_named": (False,), "an_offline_topic_catches_up": (True,)})
+def the_recovery_point_advances_without_an_offline_topic(returns):
+    with regions(3, 1) as (a, b):
+        create_scratch_topics(a)
+        follow(a, b)
+        lose_leader_of_last_partition(a)
+        call(a, "SET", "k", "later")
+        b.catch_up()
+        await_finding(b, SCRATCH[-1])
+        assert "have no leader" in b.link("switchover", code=1)
+        if returns:
+            a.restart()
+            b.catch_up()
+        a.kill()
+        if returns:
+            assert b.link("promote")["consistent"]
+        else:
+            assert SCRATCH[-1] in follow_advice(b, b.link("promote", code=1))["incomplete_topics"]
+        assert call(b, "GET", "k") == b"later"
+        eventually(lambda: [records(b, topic) for topic in SCRATCH] == [["1"]] * 3)
+
+
+@test("slow", "faults", cases={"a_standby_follows_a_restore": (False,), "a_drill_follows_a_restore": (True,)})
+def a_restored_source_gets_its_standby_back(drill):
+    with regions(1, 1) as (a, b), tempfile.TemporaryDirectory() as folder:
+        follow(a, b, "t")
+        back_up(a.members[0], folder)
+        produce(a, "t", [b"lost"])
+        b.catch_up()
+        if drill:
+            b.link("drill")
+        a.kill()
+        shutil.rmtree(a.members[0].data)
+        ctl("restore", folder, a.members[0].data)
+        a.start().wait_healthy()
+        produce(a, "t", [b"new"])
+        await_finding(b, "gomsgctl link create dr ADDRESS --discard")
+        assert "add --discard" in b.link("create", a.address, code=1)
+        b.link("create", a.address, "--discard")
+        b.catch_up()
+        b.link("switchover")
+        assert records(b, "t") == ["new"]
 
 
 if __name__ == "__main__":
