@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "os/sched.h"
+#include "world.h"
 
 static bool wait_for(int fd, short events, uint64_t until)
 {
@@ -24,8 +24,10 @@ static bool wait_for(int fd, short events, uint64_t until)
 
 bool link_open(struct link *l, unsigned host, uint16_t port, const char *path, uint64_t until)
 {
-    struct sockaddr_in in = {
-        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(0x0a000000u + host)};
+    unsigned offset = host <= MACHINES_MAX ? world.host_offset : 0;
+    struct sockaddr_in in = {.sin_family = AF_INET,
+                             .sin_port = htons(port),
+                             .sin_addr.s_addr = htonl(0x0a000000u + host + offset)};
     struct sockaddr_un un = {.sun_family = AF_UNIX};
     int error = 0;
     socklen_t len = sizeof(error);

@@ -10,6 +10,7 @@
  *                      primary-quorum and primary-leader
  *                      Or, instead of those: names from features/features.def; "features" draws a few;
  *                      "standby" adds a second cluster, which is promoted
+ *                      Or "operator" alone, whose --faults are in disasters/disasters.c
  *   --harsh 1          power goes and disks are lost while other nodes are away, too
  *
  * Exit code 0: no violation. */
@@ -25,6 +26,7 @@
 
 #include "base/mem.h"
 #include "clients.h"
+#include "disasters/disasters.h"
 #include "faults.h"
 #include "features/runner.h"
 #include "tests/sim/number.h"
@@ -49,6 +51,26 @@ static void stuck(int sig)
     _exit(1);
 }
 
+static void run_workloads(const struct options *o)
+{
+    world_make();
+    for (unsigned i = 1; i <= world.machines; i++)
+        machine_start(&world.machine[i]);
+    faults_await_whole(30000, "after its start");
+    if (world.features)
+        features_start();
+    if (!world.features || world_has_workload("splits-static"))
+        clients_start();
+    faults_run(o->ms);
+    faults_await_whole(60000, "a minute after the last fault");
+    if (world.features)
+        features_judge();
+    if (!world.features || world_has_workload("splits-static"))
+        clients_judge();
+    faults_judge();
+    features_judge_backup();
+}
+
 static int run(const struct options *o, const char *program)
 {
     signal(SIGALRM, stuck);
@@ -66,22 +88,10 @@ static int run(const struct options *o, const char *program)
     world.faults = o->faults;
     world.clients = o->clients;
     world.harsh = o->harsh != 0;
-    world_make();
-    for (unsigned i = 1; i <= world.machines; i++)
-        machine_start(&world.machine[i]);
-    faults_await_whole(30000, "after its start");
-    if (world.features)
-        features_start();
-    if (!world.features || world_has_workload("splits-static"))
-        clients_start();
-    faults_run(o->ms);
-    faults_await_whole(60000, "a minute after the last fault");
-    if (world.features)
-        features_judge();
-    if (!world.features || world_has_workload("splits-static"))
-        clients_judge();
-    faults_judge();
-    features_judge_backup();
+    if (world_has_workload("operator"))
+        disasters_run();
+    else
+        run_workloads(o);
     printf("seed %llu: %llu operations done in %.1f s; sum %016llx\n", (unsigned long long)o->seed,
            (unsigned long long)clients_done(), world_seconds(), (unsigned long long)sched_sum());
     world_end();
@@ -243,6 +253,7 @@ int main(int argc, char **argv)
         } else if (strcmp(a, "--workloads") == 0) {
             clients_print_workloads();
             features_print_workloads();
+            puts("operator");
             return 0;
         } else {
             fprintf(stderr, "cluster_sim: unknown option %s; the head of cluster_sim.c lists them\n", a);

@@ -503,7 +503,7 @@ static void cut_power_and_lose_one(struct machine *m)
 static void lose_majority(struct machine *survivor)
 {
     if (feature_is_selected("reassignment"))
-        return; /* a topic with two replicas may lose both, and no command repairs that */
+        return; /* a topic with two replicas may lose both, which its checker does not allow */
     if (survivor == operator_corrupt_machine() || !is_calm())
         return;
     disks_lost++;

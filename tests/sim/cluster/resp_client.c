@@ -160,8 +160,9 @@ static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char w
         }
         snprintf(why, 200, "n%u: %s", host, (*ret)->str);
         c->leader[lane] = 0;
-        if (sscanf((*ret)->str, "MOVED %*u 10.0.0.%u:", &to) == 1 && to >= 1 && to <= world.machines) {
-            c->leader[lane] = to;
+        if (sscanf((*ret)->str, "MOVED %*u 10.0.0.%u:", &to) == 1 && to > world.host_offset &&
+            to <= world.host_offset + world.machines) {
+            c->leader[lane] = to - world.host_offset;
         } else if (is_failed_proposal((*ret)->str)) {
             freeReplyObject(*ret);
             *ret = NULL;
@@ -283,7 +284,12 @@ redisReply *resp_read_replica(struct resp *c, unsigned host, unsigned db, const 
 
 char *resp_verb(const char *machine, const char *verb)
 {
-    uint64_t until = sched_now_ns() + 5000000000u;
+    return resp_verb_or_error(machine, verb, 5000, NULL);
+}
+
+char *resp_verb_or_error(const char *machine, const char *verb, uint64_t timeout_ms, char **ret_error)
+{
+    uint64_t until = sched_now_ns() + timeout_ms * 1000000;
     struct link *l = mem_alloc(sizeof(*l));
     char path[64], *command, *text = NULL;
     redisReply *reply = NULL;
@@ -294,6 +300,9 @@ char *resp_verb(const char *machine, const char *verb)
         reply = read_reply(l, until);
     if (reply != NULL && reply->type == REDIS_REPLY_STRING)
         text = mem_strdup(reply->str);
+    else if (ret_error != NULL)
+        *ret_error =
+            mem_strdup(reply != NULL && reply->type == REDIS_REPLY_ERROR ? reply->str : "no response");
     freeReplyObject(reply);
     redisFreeCommand(command);
     link_close(l);

@@ -31,5 +31,7 @@ enum outcome resp_call_direct(struct resp *c, redisReply **ret, const char *form
 redisReply *resp_read_replica(struct resp *c, unsigned host, unsigned db, const char *key);
 /* An administrator's verb on the machine itself: its JSON, owned by the caller; NULL: no answer. */
 char *resp_verb(const char *machine, const char *verb);
+/* With NULL, it also sets *ret_error, which the caller owns. `ret_error` may be NULL. */
+char *resp_verb_or_error(const char *machine, const char *verb, uint64_t timeout_ms, char **ret_error);
 
 #endif

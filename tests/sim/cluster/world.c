@@ -43,7 +43,7 @@ void machine_start(struct machine *m)
     argv[n++] = mem_strdup(world.program);
     argv[n++] = mem_printf("--node.data_dir=%s", disk_root(m->disk));
     argv[n++] = mem_printf("--node.name=%s", m->name);
-    argv[n++] = mem_printf("--cluster.seeds=%s", seeds);
+    argv[n++] = mem_printf("--cluster.seeds=%s", m->seeds != NULL ? m->seeds : seeds);
     argv[n++] = mem_printf("--cluster.listen=10.0.0.%u:9000", m->host);
     argv[n++] = mem_printf("--resp.listen=10.0.0.%u:6379", m->host);
     argv[n++] = mem_printf("--kafka.listen=10.0.0.%u:9092", m->host);
@@ -55,7 +55,7 @@ void machine_start(struct machine *m)
     argv[n++] = mem_printf("--log.fsync=%s", world.fsync_always ? "always" : "interval");
     if (m->host % 2 == 1) /* the declaring node decides, so both kinds occur */
         argv[n++] = mem_strdup("--amqp.non_durable_queues=memory");
-    if (world_has_workload("standby")) {
+    if (world_has_workload("standby") || world_has_workload("operator")) {
         argv[n++] = mem_printf("--cluster.link_listen=10.0.0.%u:9001", m->host);
         argv[n++] = mem_printf("--cluster.link_secret=%032d", 0);
     }

@@ -40,6 +40,7 @@ struct machine {
     int exit_status;      /* of its last process that ended by itself or was stopped, as from waitpid */
     unsigned node_id;     /* as of the last cluster_can_lose_voter */
     bool lists_all_seeds; /* no member will contact it, so it must find one itself */
+    const char *seeds;    /* borrowed; NULL: those of the world */
     bool powered, paused;
     int64_t skew_ns; /* of its wall clock */
     char name[8];
@@ -50,6 +51,7 @@ struct world {
     unsigned machines;      /* there are now; others may come */
     unsigned seeds;         /* those that form the cluster */
     unsigned standby_nodes; /* from STANDBY_HOST on */
+    unsigned host_offset;   /* clients number their cluster's nodes from 1; this gives the hosts */
     struct machine machine[MACHINES_MAX + 1];
     const char *program;
     const char *faults, *clients; /* names, joined by commas; NULL: drawn by the seed */

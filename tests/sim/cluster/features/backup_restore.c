@@ -14,19 +14,26 @@ static char directory[] = "backup";
 static uint64_t last_start_ns; /* of the last successful backup */
 static pthread_t thread;
 
-static bool take_backup(void)
+bool backup_write(char *path)
 {
-    uint64_t start_ns = sched_now_ns();
     char server[32];
     int code;
 
     snprintf(server, sizeof(server), "10.0.0.%u:6379", 1 + (unsigned)sched_below(world.machines));
     code = backup_main(&(struct ctl_options){.server = server, .user = "rig", .timeout_ms = 3000}, 1,
-                       (char *[]){directory});
+                       (char *[]){path});
     sched_note("a backup through %s ends with code %d", server, code);
-    if (code == EXIT_DONE)
-        last_start_ns = start_ns;
     return code == EXIT_DONE;
+}
+
+static bool take_backup(void)
+{
+    uint64_t start_ns = sched_now_ns();
+
+    if (!backup_write(directory))
+        return false;
+    last_start_ns = start_ns;
+    return true;
 }
 
 static void *update_backup(void *arg)
@@ -62,7 +69,7 @@ void backups_take_with_node_down(void)
 }
 
 /* In its own process, because a process uses one simulated disk for the rest of its life. */
-static void restore_to(struct machine *m)
+void backup_restore_to(const char *path, struct machine *m)
 {
     int status, process = sched_spawn("restore", NULL);
 
@@ -70,7 +77,7 @@ static void restore_to(struct machine *m)
         CHECK(freopen("restore.diag", "w", stderr) != NULL);
         setvbuf(stderr, NULL, _IONBF, 0);
         disk_use(m->disk);
-        _exit(restore_main(&(struct ctl_options){0}, directory, disk_root(m->disk)));
+        _exit(restore_main(&(struct ctl_options){0}, path, disk_root(m->disk)));
     }
     if (!sched_reap(process, SCHED_FOREVER, &status) || status != 0)
         world_fail("the restore fails: see restore.diag");
@@ -112,7 +119,7 @@ void backups_restore(void)
             machine_kill(&world.machine[i]);
         machine_new_disk(&world.machine[i]);
     }
-    restore_to(&world.machine[1]);
+    backup_restore_to(directory, &world.machine[1]);
     machine_cut_power(&world.machine[1]); /* a completed restore is durable */
     loss_note_restore(last_start_ns);
     operator_note_restore();

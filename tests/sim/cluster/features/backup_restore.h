@@ -2,6 +2,12 @@
 #ifndef GM_TESTS_SIM_FEATURES_BACKUP_RESTORE_H
 #define GM_TESTS_SIM_FEATURES_BACKUP_RESTORE_H
 
+#include "cluster/world.h"
+
+/* `gomsgctl backup` and `gomsgctl restore`. */
+bool backup_write(char *path);
+void backup_restore_to(const char *path, struct machine *m);
+
 /* Takes a backup, and starts a thread that updates it until the faults are over. */
 void backups_start(void);
 void backups_join(void);
