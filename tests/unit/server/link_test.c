@@ -214,6 +214,12 @@ bool topology_is_leading(const struct topology_store *t)
     return true;
 }
 
+unsigned bus_peers(struct bus *b, struct bus_peer_info *ret, unsigned max)
+{
+    (void)b, (void)ret, (void)max;
+    return 0;
+}
+
 /* ---- tests ---- */
 
 static void begin(enum link_role role)
