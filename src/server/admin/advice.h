@@ -23,8 +23,9 @@
     "start the nodes that hold them, as shown by gomsgctl partition list; if those are lost, run gomsgctl "  \
     "partition recover all --accept-loss, which loses the writes that only they have"
 #define ADVICE_NO_REPLICA                                                                                    \
-    "start their nodes; if those are lost, run gomsgctl partition recover all --accept-loss --allow-empty, " \
-    "which loses all data of these partitions, also on a standby"
+    "start all nodes that are down; if those are lost, run gomsgctl partition recover all --accept-loss "    \
+    "--allow-empty, which loses all data of these partitions, also on a standby, and elsewhere loses the "   \
+    "writes that only they have"
 #define ADVICE_FEW_IN_SYNC                                                                                   \
     "writes at ack level quorum are refused there; start or replace the missing nodes, as shown by "         \
     "gomsgctl node list"

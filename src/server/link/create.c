@@ -293,7 +293,7 @@ static int check_may_rejoin(struct server *s, struct slice name, struct cluster_
         return link_fail(
             why, ERR_INVALID,
             "this cluster was promoted last. If the applications still use the former source, first run "
-            "gomsgctl link drill %s --force here, which deletes nothing; otherwise see gomsgctl why link",
+            "gomsgctl link drill %s --force here, which " LINK_DRILL_LOSS "; otherwise see gomsgctl why link",
             link->name);
     return 0;
 }

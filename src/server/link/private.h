@@ -34,6 +34,9 @@ enum point_flag {
 #define LINK_ROLLED_BACK "the source was rolled back to older disks"
 #define LINK_FOREIGN "another cluster answers at the peer's address"
 
+/* Of turning a promotion into a drill. */
+#define LINK_DRILL_LOSS "deletes nothing, but ending the drill loses the messages that its shovels have taken"
+
 /* An image with the log positions of one recovery point. */
 struct recovery_point {
     uint64_t id; /* 0: none */

@@ -117,9 +117,9 @@ static void put_divergence(const struct cluster_link *link, const struct peer_st
     buf_printf(
         out,
         "both clusters accept writes, and %s was promoted last. If the applications still use the former "
-        "source, run gomsgctl link drill %s --force on the promoted cluster, which deletes nothing. If they "
-        "have "
-        "moved, gomsgctl link rejoin %s on the former source lists what it would lose as a standby",
+        "source, run gomsgctl link drill %s --force on the promoted cluster, which " LINK_DRILL_LOSS
+        ". If they have moved, gomsgctl link rejoin %s on the former source lists what it would lose as a "
+        "standby",
         peer->link.generation > link->generation ? "the other" : "this one", link->name, link->name);
 }
 

@@ -337,7 +337,7 @@ static int check_may_drill(struct server *s, const struct cluster_link *link, bo
         return link_fail(
             why, ERR_INVALID,
             "this cluster was promoted; if the applications still use the former source, gomsgctl link "
-            "drill %s --force turns the promotion into a drill, and deletes nothing",
+            "drill %s --force turns the promotion into a drill, which " LINK_DRILL_LOSS,
             link->name);
     return 0;
 }

@@ -172,6 +172,7 @@ def a_promotion_becomes_a_drill_and_a_drill_a_promotion():
         b.link("promote", "--force")
         call(a, "SET", "real", 1)
         assert "--discard" not in why(a) + why(b)
+        assert "loses the messages that its shovels have taken" in why(b)
         follow_advice(b, b.link("rejoin", "--discard", code=1))
         follow_advice(b, why(b))
         b.catch_up()

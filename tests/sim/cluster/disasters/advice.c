@@ -64,6 +64,11 @@ static void allow_announced_loss(const struct advice *a, const json_t *result)
     if (contains(a->command, "link rejoin") &&
         (contains(says, "loses the writes that were rolled back") || contains(says, "deletes them")))
         applications_allow_loss(situation.begun_ns, situation.rolled_back_ns);
+    if (contains(a->command, "link drill") &&
+        contains(says, "loses the messages that its shovels have taken")) {
+        applications_allow_lost_orders(situation.begun_ns);
+        world_sleep_ms(POLL_MS); /* shovels notice a hold within 100 ms */
+    }
     if (a->site != situation.production)
         return;
     if (contains(a->command, "link promote"))
@@ -216,8 +221,8 @@ static const struct rule {
     {"was rolled back", "link promote", on_production},
     {"was rolled back", "link rejoin", on_other_cluster},
     {"to end it", "link rejoin", on_other_cluster},
-    {"If they have moved", "link rejoin", list_and_discard},
     {"If the applications still use the former source", "link drill", on_other_cluster},
+    {"If they have moved", "link rejoin", list_and_discard},
     {"if the new cluster is production", "link create", on_other_cluster},
     {"restore it", "link create", on_other_cluster},
     {"if the other cluster is lost", "link delete", if_other_is_destroyed},

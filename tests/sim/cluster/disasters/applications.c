@@ -182,6 +182,11 @@ void applications_allow_loss(uint64_t from_ns, uint64_t to_ns)
     }
 }
 
+void applications_allow_lost_orders(uint64_t from_ns)
+{
+    allow_loss(orders, from_ns, sched_now_ns());
+}
+
 void applications_allow_named_loss(const char *message, unsigned replicas_max)
 {
     FOR_APPLICATIONS (a) {

@@ -318,6 +318,7 @@ static void promote_by_mistake(void)
 {
     SETUP(node_command(site_survivor(situation.other), "GOMSG link promote dr --force"));
     pause_up_to(2000);
+    applications_place_order();
     if (one_in(2))
         restart(situation.production);
 }

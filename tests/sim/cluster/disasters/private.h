@@ -79,6 +79,7 @@ void applications_place_order(void);
 /* Every writer must succeed, and production must have all writes whose loss was not allowed. */
 void applications_verify(void);
 void applications_allow_loss(uint64_t from_ns, uint64_t to_ns);
+void applications_allow_lost_orders(uint64_t from_ns);
 /* Allows the loss of all data that a message names, which must have at most `replicas_max` replicas. */
 void applications_allow_named_loss(const char *message, unsigned replicas_max);
 
