@@ -218,6 +218,17 @@ void topo_change_homes(struct topo_state *s, const struct topic_move_step *step)
         e = move_topic(s, step, e, epoch);
 }
 
+/* A follower that lags in the source has nothing to lag behind in an empty partition. */
+static void adopt_isr(struct topo_state *s, const struct topo_partition *source,
+                      const struct topo_partition *target)
+{
+    struct topo_partition_change c;
+
+    topo_change_of(&c, target);
+    c.insync = topo_insync(source);
+    topo_put_partition(s, target, &c);
+}
+
 static int switch_home(struct topo_state *s, const struct topo_partition *source,
                        const struct topic_move_step *step)
 {
@@ -235,8 +246,10 @@ static int switch_home(struct topo_state *s, const struct topo_partition *source
         topo_put_partition(s, target, &unchanged);
         return 0;
     }
-    if (reserved)
+    if (reserved) {
+        adopt_isr(s, source, target);
         start_transit(s, source, step->target, &replicas);
+    }
     topo_change_homes(s, step);
     topo_count_moved(s, step->source, step->target, step->count);
     return 0;

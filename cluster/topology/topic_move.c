@@ -69,13 +69,15 @@ bool topo_topic_is_movable(const struct topology *v, const struct topo_topic *t)
 /* Equal numbers of replicas keep the minimum ISR, and the majority of ack level synced. */
 bool topo_may_switch(const struct topo_partition *source, const struct topo_partition *target)
 {
-    struct topo_replica_set isr = topo_insync(target);
+    struct topo_replica_set isr = topo_insync(source);
+    bool is_reserved = target->use == TOPO_USE_DEDICATED; /* and empty, so it can adopt the source's ISR */
 
     for (unsigned i = 0; i < isr.count; i++)
-        if (!topo_is_insync(source, isr.nodes[i]))
+        if (!topo_is_insync(target, isr.nodes[i]))
             return false;
     return source != target && source->leader != 0 && source->leader == target->leader &&
-           source->replica_count == target->replica_count && topo_insync(source).count == isr.count &&
+           source->replica_count == target->replica_count &&
+           (is_reserved || topo_insync(target).count == isr.count) &&
            (source->eligible | source->last_known | target->eligible | target->last_known) == 0;
 }
 

@@ -278,5 +278,19 @@ def a_move_survives_a_kill(phase, victim):
     kill_during_move(phase, victim)
 
 
+@test("slow", "faults")
+def a_topic_moves_away_from_a_full_disk():
+    with KafkaCluster(3) as c:
+        a = Admin(c)
+        assert a.create("t", 3) == 0
+        a.nodes[3].stop()
+        a.fill("t")
+        a.nodes[3].args.append("--log.disk_reserve=1000000GiB")
+        a.nodes[3].begin()
+        eventually(lambda: all(n["state"] == "active" for n in a.nodes[1].gomsg("cluster", "nodes")), 60)
+        move(a, t=[[1, 2]] * 3)
+        a.check_records("t")
+
+
 if __name__ == "__main__":
     run_tests()

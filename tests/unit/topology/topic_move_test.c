@@ -117,6 +117,8 @@ Test(topic_move, a_switch_needs_equal_isrs, .init = reserve)
     struct topo_partition source = *at(GENERAL), target = *at(TRANSIT);
 
     source.insync = 3;
+    cr_assert(topo_may_switch(&source, &target)); /* an empty one shrinks its ISR */
+    target.use = TOPO_USE_POOLED;
     cr_assert_not(topo_may_switch(&source, &target));
     target.insync = 5;
     cr_assert_not(topo_may_switch(&source, &target));
