@@ -287,7 +287,11 @@ static int open_leader(struct rpart *part)
     if (err != 0 || partition_state(p) != PARTITION_OPEN)
         return err != 0 ? err : ERR_AGAIN;
     CHECK(partition_role(p) == PARTITION_OPENING && partition_epoch(p) == part->target.epoch);
-    stream_table_promote(part->r->o.streams, part->index);
+    /* Closing a stream fails its pending produce requests, whose records stay if this node continues to lead. */
+    if (!led || has_watermark(&part->target) != ALOADX(&part->replicated))
+        stream_table_promote(part->r->o.streams, part->index);
+    else
+        stream_table_raise_epoch(part->r->o.streams, part->index, part->target.epoch);
     each_log(part, set_epoch);
     ASTORE(&part->replicated, part->target.count > 1);
     if (me >= 0 && (part->target.last_known >> me & 1))

@@ -198,6 +198,8 @@ enum partition_role { PARTITION_NONE, PARTITION_FOLLOWER, PARTITION_OPENING, PAR
 enum partition_role partition_role(const struct partition *p); /* any thread */
 const char *partition_role_name(enum partition_role role);
 int32_t partition_epoch(const struct partition *p);            /* leader epoch of that role; any thread */
+/* The epoch since which this node has led without interruption. Under the partition's lock. */
+int32_t partition_first_led_epoch(const struct partition *p);
 /* The last epoch at which this node led although no set allowed it (rule 19), so that committed writes may be lost; 0: none. Any thread. */
 int32_t partition_lossy_epoch(const struct partition *p);
 void partition_set_lossy_epoch(struct partition *p, int32_t epoch);

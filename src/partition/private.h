@@ -126,6 +126,7 @@ struct partition {
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */
+    int32_t first_led_epoch; /* under the lock; see partition_first_led_epoch */
     uint64_t former_lease_end_us; /* atomic */
     bool replica_was_read, out_of_sync, has_blocked_readers; /* atomic: replica_reads.h */
     bool applying, applying_reset;      /* under the lock: replica_reads.h */

@@ -58,6 +58,11 @@ void partition_set_lossy_epoch(struct partition *p, int32_t epoch)
     ASTORE(&p->lossy_epoch, epoch);
 }
 
+int32_t partition_first_led_epoch(const struct partition *p)
+{
+    return p->first_led_epoch;
+}
+
 void partition_set_former_lease_end(struct partition *p, uint64_t end_us)
 {
     ASTORE(&p->former_lease_end_us, end_us);
@@ -99,6 +104,8 @@ void partition_set_role(struct partition *p, enum partition_role role, int32_t e
     CHECK(epoch >= ALOADX(&p->epoch));
     cache_check_resync(p);
     ASTORE(&p->epoch, epoch);
+    if (from < PARTITION_OPENING)
+        p->first_led_epoch = epoch;
     if (from < PARTITION_LEADER && role >= PARTITION_OPENING)
         partition_begin_time(p); /* others wrote the log so far */
     ASTORE(&p->transit_until_us, from == PARTITION_PARKED && role == PARTITION_FOLLOWER ? clock_boot_us() + TRANSIT_US : 0);

@@ -170,3 +170,16 @@ void stream_table_promote(struct stream_table *t, uint32_t partition)
     stream_table_each(t, prepare_to_lead, &partition);
     stream_table_close_unpromoted(t, partition);
 }
+
+static void raise_epoch(struct stream *s, void *arg)
+{
+    const struct stream_place *place = arg;
+
+    if (s->partition == place->partition)
+        log_raise_epoch(s->log, place->epoch);
+}
+
+void stream_table_raise_epoch(struct stream_table *t, uint32_t partition, int32_t epoch)
+{
+    stream_table_each(t, raise_epoch, &(struct stream_place){.partition = partition, .epoch = epoch});
+}

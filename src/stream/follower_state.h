@@ -18,5 +18,7 @@ void stream_follow_batches(struct stream *s, struct slice batches);
 /* Step 4, after the last replicated append and before the partition admits appends. Streams whose state is
  * not current are closed, as by stream_table_close_partition. Background threads. */
 void stream_table_promote(struct stream_table *t, uint32_t partition);
+/* Instead, if this node already leads. It includes new logs that replication does not know yet. */
+void stream_table_raise_epoch(struct stream_table *t, uint32_t partition, int32_t epoch);
 
 #endif

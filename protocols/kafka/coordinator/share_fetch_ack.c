@@ -64,7 +64,7 @@ static int lock_state(struct locked_state *v, struct share_session *ss, struct s
     }
     v->found = err == 0;
     ss->busy_since_ms = 0;
-    ss->actor.term = f->share_reign + (uint64_t)partition_epoch(p);
+    ss->actor.term = f->share_reign + (uint64_t)partition_first_led_epoch(p);
     ss->actor.now_ms = kafka_now_ms(ss->owner);
     v->was_full = share_next(&v->state, &ss->actor) < 0;
     if (v->found) {

@@ -292,5 +292,30 @@ def a_topic_moves_away_from_a_full_disk():
         a.check_records("t")
 
 
+@test("slow")
+def arrivals_do_not_disturb_the_other_topics_of_a_partition():
+    with KafkaCluster(3) as c:
+        a = Admin(c)
+        assert a.create("jobs", 1) == a.create("other", 12) == 0
+        move(a, jobs=[[1, 2]])
+        a.fill("jobs")
+        kafka_share.configure(a.k, "g", auto_offset_reset="earliest")
+        kafka_share.beat(a.at(c.coordinator("g")), "g", "m", 0, ["jobs"])
+        session, producer = kafka_share.Session(a.at(1), "m", kafka_share.topic_id(a.k, "jobs")), a.at(1)
+        eventually(lambda: session.fetch(wait=200))
+        accepted = []
+
+        def produce_until_moved():
+            for _ in range(50):
+                code, offset = producer.produce("jobs", 0, batch([b"x"]))
+                accepted.extend([offset] * (code == 0))
+            return code == 0 and not a.moving() and len(used_partitions(a)) == 1
+
+        assert a.reassign({"other": [[1, 2]] * 12}) == {0}
+        eventually(produce_until_moved, 60, 0.001)
+        assert accepted == list(range(1, len(accepted) + 1)), "a refused record was stored"
+        assert session.ack((0, 0, 1)) == 0
+
+
 if __name__ == "__main__":
     run_tests()
