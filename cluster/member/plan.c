@@ -554,6 +554,19 @@ static void review_adding(struct work *w, uint32_t index)
     }
 }
 
+/* A reassignment that lowers the factor keeps the former replicas while it waits for a lost node, as in Kafka. */
+static unsigned replicas_to_keep(const struct work *w, const struct topo_partition_change *c)
+{
+    struct topo_reassignment wish;
+
+    if (w->class != PLAN_TOPICS || !topo_reassignment_get(w->v, c->index, w->desired, &wish))
+        return factor_of(w, c->index);
+    for (unsigned i = 0; i < wish.replicas.count; i++)
+        if (!topo_set_has(&c->replicas, wish.replicas.nodes[i]))
+            return MAX_OF(factor_of(w, c->index), staying(w, &wish.origin));
+    return factor_of(w, c->index);
+}
+
 static void trim(struct work *w, uint32_t index)
 {
     for (;;) {
@@ -561,7 +574,7 @@ static void trim(struct work *w, uint32_t index)
         struct seat *s;
         uint32_t id;
 
-        if (c.replicas.count <= factor_of(w, index) || c.leader == 0)
+        if (c.replicas.count <= replicas_to_keep(w, &c) || c.leader == 0)
             return;
         s = next_owner(w, &c);
         if (s != NULL) {
@@ -687,6 +700,18 @@ static uint32_t handover_target(const struct work *w, const struct topo_partitio
     return best;
 }
 
+/* A reassignment that removes the leader needs one of its replicas to lead, even if the first cannot. 0: none. */
+static uint32_t other_wished_leader(const struct work *w, struct topo_partition_change c)
+{
+    struct topo_reassignment wish;
+
+    if (!w->wished[c.index] || c.replicas.count <= factor_of(w, c.index) ||
+        !topo_reassignment_get(w->v, c.index, w->desired, &wish) || topo_set_has(&wish.replicas, c.leader))
+        return 0;
+    c.replicas = wish.replicas;
+    return handover_target(w, &c, 0);
+}
+
 /* A leader that may not lead hands over to who may, one without room to who has some; one that is not the first choice to that one, once it has settled. Who builds its memory is waited for. */
 static void place_leader(struct work *w, uint32_t index)
 {
@@ -702,6 +727,8 @@ static void place_leader(struct work *w, uint32_t index)
             ask_handover(w, index, c.leader, to);
     } else if (first != now && leads_well(first) && settled(w, first) && topo_set_has(&c.insync, first->n->id)) {
         ask_handover(w, index, c.leader, first->n->id);
+    } else if (!leads_well(first) && (to = other_wished_leader(w, c)) != 0) {
+        ask_handover(w, index, c.leader, to);
     }
 }
 

@@ -317,5 +317,21 @@ def arrivals_do_not_disturb_the_other_topics_of_a_partition():
         assert session.ack((0, 0, 1)) == 0
 
 
+@test("slow", "faults")
+def a_plan_may_name_a_drained_or_lost_node():
+    with KafkaCluster(3, "--cluster.replace_after=1s") as c:
+        a = Admin(c)
+        assert a.create("t", 1) == a.create("u", 1) == 0
+        move(a, t=[[2, 1]], u=[[1, 2]])
+        a.nodes[1].gomsg("cluster", "drain", "3")
+        assert a.reassign({"t": [[3, 1]]}) == {0}
+        eventually(lambda: a.replicas("t") == [[3, 1]], 60)
+        a.nodes[3].kill()
+        eventually(lambda: 2 in a.replicas("t")[0], 60)  # the controller substitutes for it
+        assert a.reassign({"u": [[3]]}) == {0}
+        move(a, t=[[1]])  # gives the controller several rounds
+        assert sorted(a.describe("u")[0][3]) == [1, 2]
+
+
 if __name__ == "__main__":
     run_tests()
