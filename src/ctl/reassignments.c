@@ -80,6 +80,7 @@ static void show_notes(const json_t *reply)
 static void show_moves(const struct ctl_options *o, const json_t *reply)
 {
     json_t *jobs = json_object_get(reply, "jobs"), *moves = json_object_get(reply, "moves");
+    long long waiting = (long long)number_of(reply, "waiting_count");
 
     if (o->json) {
         render_as_json(reply);
@@ -93,8 +94,13 @@ static void show_moves(const struct ctl_options *o, const json_t *reply)
     }
     if (json_array_size(moves) != 0)
         render_table(moves, MOVE_COLUMNS, o->style);
-    else
+    else if (waiting == 0)
         fprintf(stderr, "gomsgctl: no reassignments\n");
+    if (waiting != 0 && !o->style.bare) {
+        printf("Reassignments of topic partitions that have not started: %lld\n", waiting);
+        render_table(json_object_get(reply, "waiting"), "topic:TOPIC:s|index:INDEX:n|partition:PARTITION:n",
+                     o->style);
+    }
     if (!o->style.bare)
         show_notes(reply);
 }

@@ -1,5 +1,7 @@
 /* GOMSG cluster moves and plan: list running and planned reassignments, computed from this node's view. Copy
  * progress is queried from the leaders. */
+#include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/topic_move.h"
 #include "server/admin/admin.h"
 
 #include "base/mem.h"
@@ -10,9 +12,12 @@
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
 
+enum { WAITING_ROWS_MAX = 100 };
+
 struct listing {
     const struct topology *v;
-    json_t *jobs, *away, *kafka_throttles;
+    json_t *jobs, *away, *kafka_throttles, *waiting;
+    json_int_t waiting_count;
 };
 
 static const char *job_of(const struct topology *v, const struct topo_node *n, uint32_t *ret_successor)
@@ -128,6 +133,18 @@ static bool add_kafka_throttle(const struct topo_node *n, void *arg)
     return true;
 }
 
+/* The controller plans nothing for a topic partition until it has left the partition that it shares. */
+static void add_waiting(const struct topic_move_entry *e, void *arg)
+{
+    struct listing *l = arg;
+    const struct topo_topic *t = topo_topic_by_number(l->v, e->topic_id);
+
+    if (t != NULL && l->waiting_count++ < WAITING_ROWS_MAX)
+        json_array_append_new(l->waiting,
+                              json_pack("{s:o, s:i, s:i}", "topic", admin_json_slice(t->name), "index",
+                                        (int)e->index, "partition", (int)topo_topic_home(t, e->index)));
+}
+
 static json_t *moves_json(struct server *s, bool as_if_released)
 {
     struct listing l = {.v = topology_pin(s->topology), .jobs = json_array(), .away = json_array()};
@@ -148,6 +165,10 @@ static json_t *moves_json(struct server *s, bool as_if_released)
     l.kafka_throttles = json_array();
     topo_each_node(l.v, add_kafka_throttle, &l);
     json_object_set_new(answer, "kafka_throttles", l.kafka_throttles);
+    l.waiting = json_array();
+    topo_each_move_request(l.v, add_waiting, &l);
+    json_object_set_new(answer, "waiting", l.waiting);
+    json_object_set_new(answer, "waiting_count", json_integer(l.waiting_count));
     topology_unpin(s->topology);
     if (__atomic_load_n(&s->member, __ATOMIC_ACQUIRE) != NULL)
         add_progress(s, &f, rows);

@@ -322,7 +322,9 @@ def a_plan_may_name_a_drained_or_lost_node():
     with KafkaCluster(3, "--cluster.replace_after=1s") as c:
         a = Admin(c)
         assert a.create("t", 1) == a.create("u", 1) == 0
-        move(a, t=[[2, 1]], u=[[1, 2]])
+        assert a.create("offline", 2) == 0
+        move(a, t=[[2, 1, 3]], u=[[1, 2]], offline=[[3], [3]])
+        eventually(lambda: len(used_partitions(a)) == 3, 60)
         a.nodes[1].gomsg("cluster", "drain", "3")
         assert a.reassign({"t": [[3, 1]]}) == {0}
         eventually(lambda: a.replicas("t") == [[3, 1]], 60)
@@ -331,6 +333,9 @@ def a_plan_may_name_a_drained_or_lost_node():
         assert a.reassign({"u": [[3]]}) == {0}
         move(a, t=[[1]])  # gives the controller several rounds
         assert sorted(a.describe("u")[0][3]) == [1, 2]
+        assert a.reassign({"offline": [[1]]}) == {0}
+        waiting = a.nodes[1].gomsg("cluster", "moves")["waiting"]
+        assert [(row["topic"], row["index"]) for row in waiting] == [("offline", 0)]
 
 
 if __name__ == "__main__":

@@ -171,11 +171,12 @@ def a_node_that_leaves_is_told_of():
         eventually(lambda: first.ctl("cluster", "moves", "--throttle", "64KiB"), retry=UNREACHABLE)
         begun = rows(first, "cluster", "decommission", last)
         eventually(lambda: "leaves the cluster permanently" in ctl(first, "why", "nodes"), retry=UNREACHABLE)
+        absent = {"to", "topic", "index", "partition"}  # there is no successor, and no topic is waiting
         eventually(
-            lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= {"to"},
+            lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= absent,
             retry=(AssertionError, UNREACHABLE),
         )
-        assert lacking("cluster decommission", begun) <= {"to", "bytes", "left", "node", "removed"}
+        assert lacking("cluster decommission", begun) <= {*absent, "bytes", "left", "node", "removed"}
 
 
 @test
