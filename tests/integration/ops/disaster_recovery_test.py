@@ -43,6 +43,7 @@ def follow_advice(region, refusal):
 
 
 def create_scratch_topics(region):
+    eventually(lambda: region.gomsg("cluster", "health")["healthy"])  # wait_healthy passes before the placement
     for topic in SCRATCH:
         assert region.members[0].kafka().create_topic(topic, 1, 1) == 0
         produce(region, topic, [b"1"])
