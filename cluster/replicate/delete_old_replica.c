@@ -6,7 +6,7 @@
  * as on a node that never had the partition. */
 #include "base/diag.h"
 #include "base/err.h"
-#include "cluster/replicate/private.h"
+#include "cluster/replicate/link_private.h"
 #include "log/delete_replica.h"
 #include "partition/delete_replica.h"
 
@@ -63,6 +63,8 @@ void discard_look(struct rpart *part, uint64_t now)
     if (now - part->spare_us < after_us || !is_idle(part))
         return;
     part->spare_us = 0;
+    if (link_needs_old_copies(part))
+        return;
     part->discarded = true;
     if (!has_data(part))
         return;

@@ -18,7 +18,8 @@ void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req
     }
     part = rpart_find(r, index);
     /* Logs that were not closed cleanly know their ends when a step has scanned them. */
-    if (!r->started || r->stopping || part->working == WORK_STEP || part->step_wanted || part->rec.epoch < epoch || partition_state(part->p) < PARTITION_OPEN) {
+    if (!r->started || r->stopping || part->working == WORK_STEP || part->step_wanted || part->rec.epoch < epoch || partition_state(part->p) < PARTITION_OPEN ||
+        (part->rec.link_role >= LINK_STANDBY && !moved_logs_are_settled(part))) {
         bus_reply(r->o.bus, req, ERR_AGAIN, SLICE_NONE);
         return;
     }

@@ -67,6 +67,11 @@ void link_follow_topology(struct repl_shard *r);
 void link_fetch_to(struct repl_shard *r, struct link_query *q);
 void link_follow_start(struct rlog *l);
 int64_t link_commit_limit(const struct rlog *l); /* the high watermark stays at or below it */
+/* Whether this standby node lacks records of the stored point in a log that has had another home. */
+bool link_lacks_moved_log(const struct rpart *part, const struct log_key *key);
+bool link_lacks_moved_logs(const struct rpart *part);
+/* Whether the stored point may depend on this node's copies, although it is no replica. */
+bool link_needs_old_copies(const struct rpart *part);
 
 /* link_truncate.c */
 void link_list_divergent(struct repl_shard *r, struct link_query *q);

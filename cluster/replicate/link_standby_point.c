@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/replicate/link_private.h"
+#include "cluster/topology/topic_move.h"
 #include "partition/standby.h"
 #include "queue/queue.h"
 
@@ -48,6 +49,45 @@ static bool has_records(const struct rlog *l, const struct link_end *e)
     if (log_end(l->log) < e->end)
         return false;
     return e->epoch < 0 || e->end <= log_start(l->log) || log_epoch_at(l->log, e->end - 1) == e->epoch;
+}
+
+bool link_lacks_moved_log(const struct rpart *part, const struct log_key *key)
+{
+    const struct topo_topic *t = key->kind == LOG_TOPIC ? record_topic(part->r, key->id) : NULL;
+    struct link_end e = {.partition = part->index, .kind = LOG_TOPIC, .id = key->id, .index = key->index};
+    const struct rlog *l = rlog_find(part->r, key);
+
+    if (t == NULL || key->index >= t->partitions || topo_topic_arrival_epoch(t, key->index) == 0 ||
+        !topo_link_end(topology_view(part->r->o.topology), &e))
+        return false;
+    return l == NULL || l->log == NULL || !has_records(l, &e);
+}
+
+bool link_lacks_moved_logs(const struct rpart *part)
+{
+    struct buf stored = {0};
+    struct link_end e;
+    bool lacks = false;
+
+    if (part->rec.link_role < LINK_STANDBY)
+        return false;
+    topo_link_ends_of(topology_view(part->r->o.topology), part->index, &stored);
+    for (struct reader in = reader_of(buf_slice(&stored)); !lacks && link_end_next(&in, &e);)
+        lacks = link_lacks_moved_log(
+            part, &(struct log_key){.partition = e.partition, .kind = e.kind, .id = e.id, .index = e.index});
+    buf_fini(&stored);
+    return lacks;
+}
+
+bool link_needs_old_copies(const struct rpart *part)
+{
+    LIST_FOREACH (node, &part->logs) {
+        struct link_end e = link_end_of(LIST_ENTRY(node, struct rlog, node));
+
+        if (topo_moved_since_point(topology_view(part->r->o.topology), &e))
+            return true;
+    }
+    return false;
 }
 
 static void fetch_for(struct rlog *l, const struct link_end *e, struct link_query *q)
@@ -97,6 +137,10 @@ static bool has_reached(struct rlog *l, const struct link_end *e, struct link_qu
         if (!can_truncate || is_corrupt || !has_records(l, e)) {
             q->unreachable = true;
             link_end_put(&q->result, e);
+        } else if (topo_moved_since_point(topology_view(l->part->r->o.topology), e)) {
+            /* Any in-sync replica may lead next, and may have joined while the log was elsewhere. */
+            k->required_end = e->end;
+            return synced_offset_request(l, e->end) || !partition_quorum_ok(l->part->p);
         }
         return true;
     }

@@ -594,7 +594,9 @@ void rlog_receive(struct rpart *part, const struct log_key *key)
 {
     struct rlog *l = rlog_get(part, key);
 
-    part->discarded = false;
+    part->discarded = part->discards = false;
+    /* A standby's leader may fetch this copy, and only a role transition scans it after a crash. */
+    part->step_wanted |= part->role == PARTITION_NONE && part->rec.link_role >= LINK_STANDBY;
     if (l->log == NULL)
         open_and_report(l);
 }

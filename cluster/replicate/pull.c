@@ -10,11 +10,14 @@
  * Who does not answer for PATIENCE is left out, and asked only once for each further log: what only it had is lost, and that is said. But a compacted log
  * that missed a purge is copied from its beginning (log/topic_compaction.h), and what was given up for that is waited for until it is back.
  *
- * Gleaning goes the same way with less at stake: it waits little for the absent, and new_leader_log_recovery.c says whom it asks and what it takes. */
+ * Gleaning goes the same way with less at stake: it waits little for the absent, and new_leader_log_recovery.c says whom it asks and what it takes.
+ *
+ * A standby's leader first fetches the moved logs of its recovery point in the same way, from any node (docs/internals/topic-moves.md). */
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cluster/replicate/private.h"
+#include "cluster/replicate/link_private.h"
+#include "cluster/topology/partition.h"
 #include "log/topic_compaction.h"
 #include "log/trimmed_outbox_dedup.h"
 
@@ -26,11 +29,15 @@
 #define READ_BYTES (1u << 20)
 #define LONG_TRIES 40 /* one a tick */
 
+/* In this order; each runs only if it is needed. */
+enum pull_pass { PASS_MOVED_FROM_LIVE, PASS_MOVED_FROM_ALL, PASS_REPLICAS, PASS_NONE };
+
 struct pull {
     struct rpart *part; /* NULL: forgotten; it ends with its call */
     struct repl_shard *r;
     struct list node;   /* r->pulls */
-    uint32_t nodes[TOPO_REPLICAS_MAX];
+    enum pull_pass pass;
+    uint32_t *nodes; /* owned */
     unsigned count, asked;
     struct pull_item *items; /* owned */
     size_t n, cap, at;
@@ -52,6 +59,7 @@ static void go_on(struct pull *p);
 static void end(struct pull *p)
 {
     list_remove(&p->node);
+    mem_free(p->nodes);
     mem_free(p->items);
     mem_free(p);
 }
@@ -65,34 +73,72 @@ static bool is_last_known(const struct rpart *part)
     return me >= 0 && (rec->last_known >> me & 1) && (rec->last_known & ~(1u << me)) != 0;
 }
 
+/* A promotion does not wait for absent nodes, because it has a time limit and can be repeated. */
+static enum pull_pass next_pass(const struct rpart *part, enum pull_pass from)
+{
+    if ((from == PASS_MOVED_FROM_LIVE || (from == PASS_MOVED_FROM_ALL && part->rec.link_role == LINK_STANDBY)) && link_lacks_moved_logs(part))
+        return from;
+    return from <= PASS_REPLICAS && (tail_recovery_is_due(part) || is_last_known(part)) ? PASS_REPLICAS : PASS_NONE;
+}
+
 bool pull_is_due(const struct rpart *part)
 {
     const struct part_record *rec = &part->rec;
 
-    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && (tail_recovery_is_due(part) || is_last_known(part));
+    return rec->leader == part->r->node_id && part->pulled_epoch != rec->epoch && next_pass(part, PASS_MOVED_FROM_LIVE) != PASS_NONE;
 }
 
-void pull_begin(struct rpart *part)
+static void add_node(struct pull *p, uint32_t node)
+{
+    if (node == p->r->node_id)
+        return;
+    p->nodes = mem_realloc(p->nodes, (p->count + 1) * sizeof(p->nodes[0]));
+    p->nodes[p->count++] = node;
+}
+
+static bool add_cluster_node(const struct topo_node *n, void *pull)
+{
+    struct pull *p = pull;
+
+    if (p->pass == PASS_MOVED_FROM_ALL || topo_node_alive(n))
+        add_node(p, n->id);
+    return true;
+}
+
+static void begin_pass(struct rpart *part, enum pull_pass pass)
 {
     struct repl_shard *r = part->r;
     struct pull *p;
 
-    if (part->pull != NULL)
+    if (pass == PASS_NONE) {
+        part->pulled_epoch = part->rec.epoch;
+        part->step_wanted = true;
+        work_kick(part);
         return;
+    }
     CHECK(part->role == PARTITION_FOLLOWER && part->rec.leader == r->node_id);
     p = mem_zalloc(sizeof(*p));
     p->part = part;
     p->r = r;
-    p->recovers_tail = !is_last_known(part);
-    for (unsigned i = 0; i < part->rec.count; i++)
-        if (((p->recovers_tail ? tail_recovery_sources(part) : part->rec.last_known) >> i & 1) && part->rec.nodes[i] != r->node_id)
-            p->nodes[p->count++] = part->rec.nodes[i];
+    p->pass = pass;
+    p->recovers_tail = pass == PASS_REPLICAS && !is_last_known(part);
+    if (pass != PASS_REPLICAS)
+        topo_each_node(topology_view(r->o.topology), add_cluster_node, p);
+    for (unsigned i = 0; pass == PASS_REPLICAS && i < part->rec.count; i++)
+        if ((p->recovers_tail ? tail_recovery_sources(part) : part->rec.last_known) >> i & 1)
+            add_node(p, part->rec.nodes[i]);
     p->begun_us = p->since_us = replication_now_us();
     part->pull = p;
     list_push_back(&r->pulls, &p->node);
     if (!p->recovers_tail)
         diag_info("fetching missing records from the other replicas", "partition=%u epoch=%d replicas=%u", part->index, part->rec.epoch, p->count);
     go_on(p);
+}
+
+void pull_begin(struct rpart *part)
+{
+    if (part->pull == NULL)
+        begin_pass(part, next_pass(part, PASS_MOVED_FROM_LIVE));
 }
 
 void pull_forget(struct rpart *part)
@@ -121,6 +167,11 @@ static bool is_ahead(struct log *log, int32_t epoch, int64_t end_there)
 static bool starts_later(const struct rlog *l, int64_t start_there)
 {
     return l->key.kind == LOG_TOPIC && start_there > log_start(l->log) && start_there <= log_end(l->log);
+}
+
+static bool wants_log(const struct pull *p, const struct log_key *key)
+{
+    return p->pass == PASS_REPLICAS ? key->kind != LOG_MAIN || p->recovers_tail : link_lacks_moved_log(p->part, key);
 }
 
 static void add_item(struct pull *p, uint32_t node, const struct log_end_entry *e)
@@ -174,7 +225,7 @@ static void got_ends(struct bus_call *c, int err, struct slice payload)
         struct log_end_entry e;
 
         err = log_end_get(&rd, p->part->index, &e);
-        if (err == 0 && (e.key.kind != LOG_MAIN || p->recovers_tail) && e.end > 0)
+        if (err == 0 && wants_log(p, &e.key) && e.end > 0)
             add_item(p, p->nodes[p->asked], &e);
     }
     if (err == 0 || try_later(p, p->nodes[p->asked], err)) {
@@ -436,6 +487,7 @@ static bool ask_start(struct pull *p)
 static void go_on(struct pull *p)
 {
     struct rpart *part = p->part;
+    enum pull_pass pass = p->pass;
 
     if (p->busy || p->r->stopping)
         return;
@@ -460,7 +512,7 @@ static void go_on(struct pull *p)
 
         if (l->busy || pieces_come(l))
             return; /* work comes back */
-        if (rlog_open(l) != 0 || !is_ahead(l->log, it->epoch, it->end))
+        if (rlog_open(l) != 0 || !wants_log(p, &it->key) || !is_ahead(l->log, it->epoch, it->end))
             continue;
         if (awaits_checkpoint(p, it)) {
             pieces_cancel(l);
@@ -470,18 +522,16 @@ static void go_on(struct pull *p)
         }
         return;
     }
-    if (must_go_round_again(p))
+    if (pass == PASS_REPLICAS && must_go_round_again(p))
         return;
     if (!p->recovers_tail && ask_start(p))
         return;
     if (!p->recovers_tail || p->took)
         diag_info("finished fetching missing records from the other replicas", "partition=%u epoch=%d logs=%zu", part->index, part->rec.epoch, p->n);
     CHECK(part->pull == p && !rpart_leads(part));
-    part->pulled_epoch = part->rec.epoch;
     part->pull = NULL;
     end(p);
-    part->step_wanted = true;
-    work_kick(part);
+    begin_pass(part, next_pass(part, pass + 1));
 }
 
 void pull_continue(struct rpart *part)

@@ -59,5 +59,7 @@ bool link_end_next(struct reader *pairs, struct link_end *ret);
 /* Looks up the log that `e` names in the stored recovery point. */
 bool topo_link_end(const struct topology *v, struct link_end *e);
 void topo_link_ends_of(const struct topology *v, uint32_t partition, struct buf *out);
+/* Whether a standby has given the log another home since it stored its recovery point. */
+bool topo_moved_since_point(const struct topology *v, const struct link_end *e);
 
 #endif

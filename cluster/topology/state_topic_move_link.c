@@ -5,17 +5,34 @@
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/state_placement.h"
 #include "cluster/topology/state_topic_move.h"
+#include "log/log.h"
 
 enum { HOME_KEY_BYTES = 8 + 4 };
+
+static void put_home_key(struct buf *out, uint64_t topic_id, uint32_t index)
+{
+    buf_put_str(out, TOPIC_MOVE_POINT_PREFIX);
+    buf_put_be64(out, topic_id);
+    buf_put_be32(out, index);
+}
+
+bool topo_moved_since_point(const struct topology *v, const struct link_end *e)
+{
+    struct buf name = {0};
+    bool moved;
+
+    put_home_key(&name, e->id, e->index);
+    moved = e->kind == LOG_TOPIC && pmap_get(&v->configs, buf_slice(&name)) != NULL;
+    buf_fini(&name);
+    return moved;
+}
 
 static void note_home_at_point(struct topo_state *s, uint64_t topic_id, uint32_t index, uint32_t home)
 {
     struct buf name = {0};
     uint8_t value[4];
 
-    buf_put_str(&name, TOPIC_MOVE_POINT_PREFIX);
-    buf_put_be64(&name, topic_id);
-    buf_put_be32(&name, index);
+    put_home_key(&name, topic_id, index);
     be32_put(value, home);
     if (pmap_get(&s->v.configs, buf_slice(&name)) == NULL)
         topo_insert_config(s, &(struct topo_config_item){buf_slice(&name), slice_of(value, sizeof(value))});
@@ -91,5 +108,6 @@ void topo_moves_change_role(struct topo_state *s, enum link_role from, enum link
         topo_each_config(&before, SLICE_LIT(TOPIC_MOVE_POINT_PREFIX), return_to_home_at_point, s);
     if (to == LINK_SOURCE)
         free_empty_partitions(s);
-    topo_forget_move_settings(s, TOPIC_MOVE_PREFIX);
+    if (from < LINK_STANDBY || to < LINK_STANDBY) /* otherwise the stored point stays in use */
+        topo_forget_move_settings(s, TOPIC_MOVE_PREFIX);
 }

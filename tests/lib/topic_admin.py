@@ -5,7 +5,7 @@ import struct
 from kafka_flexible import ask, describe_partitions
 from local_cluster import healthy, node_id
 from node import UNREACHABLE, eventually
-from wire import Kafka, batch
+from wire import batch
 
 
 class Admin:
@@ -16,7 +16,7 @@ class Admin:
 
     def at(self, node):
         assert node != -1, "no leader"
-        return Kafka(self.nodes[node].ports["kafka"])
+        return self.nodes[node].kafka()
 
     def create(self, name, count=-1, factor=-1, lists=(), configs=()):
         topic = name, count, struct.pack(">h", factor), list(enumerate(lists))[::-1], list(configs)

@@ -3,6 +3,7 @@
 
 import os
 import site
+import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -198,6 +199,40 @@ def a_standby_is_promoted_before_its_recovery_point_has_a_move():
         standby.link("promote")
         assert records(standby, "t") == ["a", "b"] and share_start(standby) == 1
         assert uses(standby) == {"general", "free"}
+
+
+def add_megabytes(a, topic, count):
+    data = batch([os.urandom(200000)])
+    for index, k in enumerate(map(a.at, a.leaders(topic))):
+        for _ in range(5 * count):
+            assert k.produce(topic, index, data)[0] == 0
+
+
+@test("slow", "faults", cases={"standby_with_one_copy": (3, 1), "standby_with_a_spare_node": (4, 3)})
+def a_move_to_other_standby_nodes_keeps_the_recovery_point(nodes, factor):
+    config = {"cluster.replication_factor": factor, "cluster.min_insync": min(factor, 2), "cluster.replace_after": "2s"}
+    with regions(3, nodes, standby_config=config) as (source, standby):
+        a = Admin(source)
+        assert a.create("t", 4) == 0
+        add_megabytes(a, "t", 3)
+        written = [a.at(leader).read_all("t", index) for index, leader in enumerate(a.leaders("t"))]
+        follow(source, standby, "bulk")
+        standby.link("throttle", "64KiB")
+        standby.kill()
+        add_megabytes(a, "bulk", 12)  # three minutes at that rate
+        move(a, t=[[1, 2, 3][:factor]] * 4)
+        eventually(lambda: len(used_partitions(a)) == 1, 60, 0.1)
+        standby.start().wait_healthy()
+        eventually(lambda: "pooled" in uses(standby))
+        source.kill()
+        time.sleep(6)  # copies that nothing needs are deleted after twice replace_after
+        standby.link("promote")
+        b = Admin(standby)
+        eventually(
+            lambda: [b.at(leader).read_all("t", index) for index, leader in enumerate(b.leaders("t"))] == written,
+            every=0.2,
+            retry=AssertionError,
+        )
 
 
 def move_in(region, replicas):
