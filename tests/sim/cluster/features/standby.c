@@ -17,7 +17,7 @@
 
 enum { WAIT_MS = 60000, POLL_MS = 100, DISASTERS = 2, ORDERS = 10 };
 
-static struct machine machines[3];
+static struct machine machines[5];
 static struct workload orders, test_orders;
 static pthread_t thread;
 static bool faults_ended, machines_stopped;
@@ -104,6 +104,8 @@ static void *run_faults(void *arg)
 void standby_start(void)
 {
     world.standby_nodes = sched_below(2) == 0 ? 1 : 3;
+    if (world_has_workload("topic-moves") && sched_below(2) == 0)
+        world.standby_nodes = ARRAY_LEN(machines); /* the homes of a log are on different nodes */
     for (unsigned i = 0; i < world.standby_nodes; i++) {
         struct machine *m = &machines[i];
 
