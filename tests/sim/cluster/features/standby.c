@@ -34,7 +34,8 @@ static json_t *ask(const struct machine *m, const char *verb)
 static void await_answer(const struct machine *m, const char *verb, const char *expected)
 {
     for (unsigned ms = 0;; ms += POLL_MS) {
-        char *text = resp_verb(m->name, verb);
+        /* A switchover cannot be repeated, and also waits as long as the controller's clock is behind. */
+        char *text = resp_verb_or_error(m->name, verb, WAIT_MS, NULL);
         bool found = text != NULL && strstr(text, expected) != NULL;
 
         if (!found && ms > WAIT_MS)
