@@ -6,6 +6,7 @@ import random
 import struct
 import time
 
+import kafka_share
 from backup_load import amqp, brokers, drain
 from backups import ctl
 from kafka_txn import Consumer, ask
@@ -136,3 +137,16 @@ def follow(source, standby, *topics):
         source.gomsg("topics", "create", topic)
     standby.link("create", source.address)
     standby.catch_up()
+
+
+def set_share_start(region, topic, offset):
+    assert brokers(region.members).insist("g", lambda k: [kafka_share.alter(k, "g", topic, {0: offset})]) == [0]
+
+
+def share_start(region, topic):
+    def request(k):
+        answer = kafka_share.offsets(k, "g")
+        result = answer if isinstance(answer, int) else answer.get((topic, 0), (None,))
+        return (result,) if isinstance(result, int) else (0, result[0])
+
+    return brokers(region.members).insist("g", request)[1]

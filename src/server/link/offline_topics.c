@@ -44,9 +44,12 @@ void link_diff_points(struct slice stored, struct slice next, struct buf *out)
 
     for (struct reader in = reader_of(next); link_end_next(&in, &mark);)
         for (; mark.epoch == LINK_EPOCH_OFFLINE && more && e.partition <= mark.partition;
-             more = link_end_next(&old, &e))
-            if (e.partition == mark.partition && e.kind == LOG_TOPIC)
+             more = link_end_next(&old, &e)) {
+            if (e.kind == LOG_MAIN) /* it has share group state and sink progress */
+                e.epoch = LINK_EPOCH_OFFLINE;
+            if (e.partition == mark.partition)
                 link_end_put(&kept, &e);
+        }
     if (kept.len != 0) {
         buf_put_slice(&image, next);
         sorted_pairs_patch(&image, buf_slice(&kept));

@@ -14,7 +14,7 @@ from kafka_admin import delete_topic
 from kafka_cluster import KafkaCluster
 from kafka_flexible import ask, describe_partitions
 from kafka_txn import Brokers, Consumer, Producer, fetch
-from linked_clusters import follow, produce, records, regions
+from linked_clusters import follow, produce, records, regions, set_share_start, share_start
 from local_cluster import healthy, partitions
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
@@ -172,22 +172,12 @@ def uses(region):
     return {p["use"] for p in region.gomsg("cluster", "partitions")}
 
 
-def share_start(region):
-    def request(k):
-        answer = kafka_share.offsets(k, "g")
-        result = answer if isinstance(answer, int) else answer.get(("t", 0), (None,))
-        return (result,) if isinstance(result, int) else (0, result[0])
-
-    return brokers(region.members).insist("g", request)[1]
-
-
 @test("slow", "faults")
 def a_standby_is_promoted_before_its_recovery_point_has_a_move():
     with regions(3, 1) as (source, standby):
         follow(source, standby, "t", "bulk")
         produce(source, "t", [b"a", b"b"])
-        cluster = brokers(source.members)
-        assert cluster.insist("g", lambda k: [kafka_share.alter(k, "g", "t", {0: 1})]) == [0]
+        set_share_start(source, "t", 1)
         standby.catch_up()
         standby.link("throttle", "64KiB")
         standby.kill()
@@ -197,7 +187,7 @@ def a_standby_is_promoted_before_its_recovery_point_has_a_move():
         eventually(lambda: "pooled" in uses(standby), retry=UNREACHABLE)
         source.kill()
         standby.link("promote")
-        assert records(standby, "t") == ["a", "b"] and share_start(standby) == 1
+        assert records(standby, "t") == ["a", "b"] and share_start(standby, "t") == 1
         assert uses(standby) == {"general", "free"}
 
 

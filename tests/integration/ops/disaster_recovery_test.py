@@ -11,7 +11,19 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import USER, Redis, amqp
 from backups import back_up, ctl
-from linked_clusters import Region, add_backlog, delete_records, follow, messages, produce, publish, records, regions
+from linked_clusters import (
+    Region,
+    add_backlog,
+    delete_records,
+    follow,
+    messages,
+    produce,
+    publish,
+    records,
+    regions,
+    set_share_start,
+    share_start,
+)
 from local_cluster import node_id, partitions
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
@@ -424,6 +436,7 @@ def the_advice_leads_out_of_a_lost_majority_with_lost_topics():
 def the_recovery_point_advances_without_an_offline_topic(returns):
     with regions(3, 1) as (a, b):
         create_scratch_topics(a)
+        set_share_start(a, SCRATCH[-1], 1)
         follow(a, b)
         lose_leader_of_last_partition(a)
         call(a, "SET", "k", "later")
@@ -440,6 +453,7 @@ def the_recovery_point_advances_without_an_offline_topic(returns):
             assert SCRATCH[-1] in follow_advice(b, b.link("promote", code=1))["incomplete_topics"]
         assert call(b, "GET", "k") == b"later"
         eventually(lambda: [records(b, topic) for topic in SCRATCH] == [["1"]] * 3)
+        assert share_start(b, SCRATCH[-1]) == 1
 
 
 @test("slow", "faults", cases={"a_standby_follows_a_restore": (False,), "a_drill_follows_a_restore": (True,)})
