@@ -200,6 +200,20 @@ static void check_changed_log(struct repl_shard *r, const struct link_end *e, st
     part->link_reached &= has_reached(l, e, q);
 }
 
+/* The point omits a log that the source has restarted empty, so its stored end may never be reached again. */
+static void skip_omitted_logs(struct repl_shard *r, const struct link_query *q)
+{
+    struct link_end e;
+
+    for (struct reader in = reader_of(q->ends); link_end_next_deletion(&in, &e);) {
+        struct rlog *l = rlog_find(
+            r, &(struct log_key){.partition = e.partition, .kind = e.kind, .id = e.id, .index = e.index});
+
+        if (l != NULL && link_query_covers(q, l->part))
+            link_log_of(l)->point = q->point;
+    }
+}
+
 void link_fetch_to(struct repl_shard *r, struct link_query *q)
 {
     struct link_end e;
@@ -209,6 +223,7 @@ void link_fetch_to(struct repl_shard *r, struct link_query *q)
     for (struct reader in = reader_of(q->ends); link_end_next(&in, &e);) {
         check_changed_log(r, &e, q);
     }
+    skip_omitted_logs(r, q);
     RPART_FOREACH (part, r) {
         if (!link_query_covers(q, part))
             continue;

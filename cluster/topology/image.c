@@ -123,20 +123,32 @@ static bool read_position(struct slice value, struct link_end *e)
     return !r.bad && e->start >= 0 && e->start <= e->end;
 }
 
+static bool read_end_key(struct slice bytes, struct link_end *ret)
+{
+    struct reader key = reader_of(bytes);
+
+    if (reader_u8(&key) != IMAGE_END)
+        return false;
+    ret->partition = reader_be32(&key);
+    ret->kind = reader_u8(&key);
+    ret->id = reader_be64(&key);
+    ret->index = reader_be32(&key);
+    return !key.bad;
+}
+
 bool link_end_next(struct reader *pairs, struct link_end *ret)
 {
-    for (struct key_value p; sorted_pairs_next(pairs, &p);) {
-        struct reader key = reader_of(p.key);
-
-        if (reader_u8(&key) != IMAGE_END)
-            continue;
-        ret->partition = reader_be32(&key);
-        ret->kind = reader_u8(&key);
-        ret->id = reader_be64(&key);
-        ret->index = reader_be32(&key);
-        if (!key.bad && read_position(p.value, ret))
+    for (struct key_value p; sorted_pairs_next(pairs, &p);)
+        if (read_end_key(p.key, ret) && read_position(p.value, ret))
             return true;
-    }
+    return false;
+}
+
+bool link_end_next_deletion(struct reader *pairs, struct link_end *ret)
+{
+    for (struct key_value p; sorted_pairs_next(pairs, &p);)
+        if (p.value.len == 0 && read_end_key(p.key, ret))
+            return true;
     return false;
 }
 

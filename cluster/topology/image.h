@@ -56,6 +56,7 @@ void link_end_put_deletion(struct buf *out, const struct link_end *e);
 /* Skips deletions and other kinds. */
 bool link_end_next(struct reader *pairs, struct link_end *ret);
 
+bool link_end_next_deletion(struct reader *pairs, struct link_end *ret); /* sets only the log's name */
 /* Looks up the log that `e` names in the stored recovery point. */
 bool topo_link_end(const struct topology *v, struct link_end *e);
 void topo_link_ends_of(const struct topology *v, uint32_t partition, struct buf *out);

@@ -2,6 +2,7 @@
 """The unplanned paths of standby clusters and backups, and the advice that leads through them."""
 
 import json
+import os
 import re
 import shutil
 import site
@@ -476,6 +477,28 @@ def a_restored_source_gets_its_standby_back(drill):
         b.catch_up()
         b.link("switchover")
         assert records(b, "t") == ["new"]
+
+
+@test("slow", "faults")
+def the_recovery_point_advances_after_a_queue_restarted_empty():
+    with regions(3, 1, ONE_REPLICA) as (a, b):
+        queues = [f"q{i}" for i in range(4)]
+        for i in range(12):
+            call(a, "SET", f"k{i}", 1)
+            publish(a, queues[i % 4], [b"m"])
+        follow(a, b)
+        b.link("throttle", "64KiB")
+        for queue in queues:
+            publish(a, queue, [os.urandom(8000) for _ in range(150)])
+        eventually(lambda: b.status()["lag_bytes"] > 3_000_000)
+        a.members[2].kill()
+        ctl("-d", a.members[0].data, *await_command(a.members[0], "partition recover all .*--allow-empty")[0])
+        b.link("throttle", "1GiB")
+        call(a, "SET", "k0", "later")
+        b.catch_up()
+        a.kill()
+        b.link("promote")
+        assert call(b, "GET", "k0") == b"later"
 
 
 if __name__ == "__main__":
