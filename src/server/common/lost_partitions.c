@@ -3,6 +3,7 @@
 #include "base/diag.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/partition.h"
+#include "cluster/topology/reassignment.h"
 #include "cluster/topology/redis_stream_topic.h"
 
 enum { NAMED_TOPICS_MAX = 100, PEERS_MAX = 64 };
@@ -78,10 +79,24 @@ static bool add_active_node(const struct topo_node *n, void *ids)
     return true;
 }
 
-/* The controller adds the other replicas and balances them. */
-static void put_empty_replica(const struct topo_partition *p, const struct buf *nodes, struct buf *changes)
+/* A replica that was being added has a partial copy, and one that was just reassigned away an old one. */
+static uint32_t choose_node(const struct topology *v, const struct topo_partition *p, const struct buf *nodes)
 {
-    uint32_t node = be32_get(nodes->data + p->index % (nodes->len / 4) * 4);
+    struct topo_replica_set candidates[2] = {topo_adding(p)};
+    struct topo_reassignment last;
+
+    if (topo_reassignment_get(v, p->index, p->replica_count, &last))
+        candidates[1] = last.origin;
+    for (const struct topo_replica_set *set = candidates; set < candidates + ARRAY_LEN(candidates); set++)
+        for (unsigned i = 0; i < set->count; i++)
+            if (topo_node_alive(topo_node_find(v, set->nodes[i])))
+                return set->nodes[i];
+    return be32_get(nodes->data + p->index % (nodes->len / 4) * 4);
+}
+
+/* The controller adds the other replicas and balances them. */
+static void put_empty_replica(const struct topo_partition *p, uint32_t node, struct buf *changes)
+{
     const struct topo_replica_set only = {.count = 1, .nodes = {node}};
     const struct topo_partition_change c = {.index = p->index,
                                             .version = p->version,
@@ -106,7 +121,7 @@ uint32_t lost_partitions_start_empty(struct server *s, uint32_t partition, bool 
         if ((partition != UINT32_MAX && partition != i) || !partition_has_no_live_replica(v, i) ||
             (unless_connected && has_connected_replica(s, p)))
             continue;
-        put_empty_replica(p, &nodes, &changes);
+        put_empty_replica(p, choose_node(v, p, &nodes), &changes);
         count++;
     }
     topology_unpin(s->topology);

@@ -363,5 +363,18 @@ def a_plan_may_name_a_drained_or_lost_node():
         assert [(row["topic"], row["index"]) for row in waiting] == [("offline", 0)]
 
 
+@test("slow", "faults")
+def a_lost_partition_restarts_from_the_copy_of_its_former_replica():
+    with KafkaCluster(3) as c:
+        a = Admin(c)
+        assert a.create("t", lists=[[1], [1]]) == 0
+        a.fill("t")
+        move(a, t=[[3], [3]])
+        a.nodes[3].kill()
+        eventually(lambda: a.leaders("t") == [-1, -1], 60)
+        a.nodes[1].gomsg("partitions", "recover", "all", "--accept-loss", "--allow-empty")
+        a.check_records("t")
+
+
 if __name__ == "__main__":
     run_tests()
