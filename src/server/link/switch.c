@@ -128,7 +128,7 @@ static int check_source_is_gone(struct server *s, const struct cluster_link *lin
         link->name, link->name);
 }
 
-/* The main log of a partition that has only topics holds no data. */
+/* The main log of a partition that has only topics holds no keys. */
 static void note_incomplete_logs(const struct topology *v, struct slice ends, struct promotion *p)
 {
     struct link_end e;
@@ -178,6 +178,9 @@ static int refuse_loss(const struct promotion *p, const char *link, struct buf *
                                     "source has since trimmed, compacted or replaced"
                                   : "the recovery point");
     topic_names_put(p->topics, "; it gives up records of these topics: ", why);
+    if (json_object_size(p->topics) != 0)
+        buf_put_str(why, "; before clients use them, reset the offsets of their consumer and share groups, "
+                         "and abort what kafka-transactions find-hanging lists");
     return ERR_CORRUPT;
 }
 

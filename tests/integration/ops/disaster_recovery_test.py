@@ -292,6 +292,7 @@ def a_standby_survives_corruption_of_its_only_replica(has_source):
         else:
             refusal = b.link("promote", code=1)
             assert "opens the recovery point; it gives up records of these topics: t" in refusal, refusal
+            assert "reset the offsets" in refusal, refusal
             follow_advice(b, refusal)
         assert call(b, "GET", "k") == b"1"
 
