@@ -3,6 +3,7 @@
  * effects. */
 #include <stdarg.h>
 
+#include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "cluster/topology/empty_replicas.h"
 #include "partition/standby.h"
@@ -137,11 +138,13 @@ static void report_lost_partitions(struct diagnosis *q)
 {
     const struct topology *v = topology_pin(q->server->topology);
     json_t *topics = json_object();
+    bool *is_lost = mem_calloc(v->total_partitions + 1, sizeof(*is_lost));
     unsigned lost = 0, general = 0;
     struct buf finding = {0};
 
     for (uint32_t i = 0; i < v->total_partitions; i++) {
-        if (partition_has_no_live_replica(v, i)) {
+        is_lost[i] = partition_is_lost(q->server, v, i);
+        if (is_lost[i]) {
             lost++;
             general += topo_partition_is_general(v, i);
         }
@@ -150,11 +153,12 @@ static void report_lost_partitions(struct diagnosis *q)
         buf_printf(&finding, "%u partitions have no running replica", lost);
         if (general != 0)
             buf_printf(&finding, "; %u of them hold keys, queues and groups", general);
-        topic_names_collect(v, partition_has_no_live_replica, topics);
+        topic_names_collect_marked(v, is_lost, topics);
         report_with_topics(q, "bad", ADVICE_NO_REPLICA, &finding, topics);
     }
     topology_unpin(q->server->topology);
     json_decref(topics);
+    mem_free(is_lost);
 }
 
 static void check_writes(struct diagnosis *q)

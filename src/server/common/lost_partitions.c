@@ -1,6 +1,7 @@
 #include "server/common/lost_partitions.h"
 
 #include "base/diag.h"
+#include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/partition.h"
 #include "cluster/topology/reassignment.h"
@@ -23,8 +24,7 @@ bool partition_has_no_live_replica(const struct topology *v, uint32_t partition)
 /* ---- their topics ---- */
 
 struct topic_search {
-    const struct topology *view;
-    partition_filter *matches;
+    const bool *partitions;
     json_t *names;
 };
 
@@ -33,16 +33,26 @@ static bool collect_topic(const struct topo_topic *t, void *arg)
     const struct topic_search *search = arg;
     uint32_t i = 0;
 
-    while (i < t->partitions && !search->matches(search->view, topo_topic_home(t, i)))
+    while (i < t->partitions && !search->partitions[topo_topic_home(t, i)])
         i++;
     if (i < t->partitions)
         json_object_setn_new(search->names, (const char *)t->name.data, t->name.len, json_true());
     return true;
 }
 
+void topic_names_collect_marked(const struct topology *v, const bool *partitions, json_t *names)
+{
+    topo_each_topic(v, collect_topic, &(struct topic_search){partitions, names});
+}
+
 void topic_names_collect(const struct topology *v, partition_filter *matches, json_t *names)
 {
-    topo_each_topic(v, collect_topic, &(struct topic_search){v, matches, names});
+    bool *partitions = mem_calloc(v->total_partitions + 1, sizeof(*partitions));
+
+    for (uint32_t i = 0; i < v->total_partitions; i++)
+        partitions[i] = matches(v, i);
+    topic_names_collect_marked(v, partitions, names);
+    mem_free(partitions);
 }
 
 void topic_names_put(json_t *names, const char *prefix, struct buf *out)
@@ -70,6 +80,12 @@ static bool has_connected_replica(struct server *s, const struct topo_partition 
         if (peers[i].control_up && topo_set_has(&replicas, peers[i].said_id))
             return true;
     return topo_set_has(&replicas, topology_node_id(s->topology));
+}
+
+bool partition_is_lost(struct server *s, const struct topology *v, uint32_t partition)
+{
+    return partition_has_no_live_replica(v, partition) && s->bus != NULL &&
+           !has_connected_replica(s, topo_partition_at(v, partition));
 }
 
 static bool add_active_node(const struct topo_node *n, void *ids)

@@ -7,9 +7,12 @@
 typedef bool partition_filter(const struct topology *v, uint32_t partition);
 
 partition_filter partition_has_no_live_replica;
+/* The same, and no replica is on a connected node, which may be starting. */
+bool partition_is_lost(struct server *s, const struct topology *v, uint32_t partition);
 
 /* Adds the topics that use a matching partition to an object, as its keys. */
 void topic_names_collect(const struct topology *v, partition_filter *matches, json_t *names);
+void topic_names_collect_marked(const struct topology *v, const bool *partitions, json_t *names);
 /* Appends `prefix` and the first hundred names, unless there are none. */
 void topic_names_put(json_t *names, const char *prefix, struct buf *out);
 
