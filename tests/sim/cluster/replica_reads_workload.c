@@ -19,15 +19,17 @@ static bool swaps(void)
     return world_has_workload("replica-swaps");
 }
 
-/* Between its commands, the live database is empty. */
+/* Between its commands, the live database is empty. A full disk refuses the whole transaction because of MSET,
+ * whereas a script would fail alone. */
 static bool replace_keys(struct resp *c)
 {
-    char commands[300];
+    char commands[100 + KEYS * 20];
+    size_t len = (size_t)snprintf(commands, sizeof(commands), "SELECT %d\r\nFLUSHDB\r\nSELECT %d\r\nMSET",
+                                  LIVE_DB, SPARE_DB);
 
-    snprintf(commands, sizeof(commands),
-             "SELECT %d\r\nFLUSHDB\r\nSELECT %d\r\n"
-             "EVAL \"for i = 0, %d do redis.call('SET', 'replicated' .. i, 1) end\" 0\r\nSWAPDB %d %d\r\n",
-             LIVE_DB, SPARE_DB, KEYS - 1, LIVE_DB, SPARE_DB);
+    for (unsigned key = 0; key < KEYS; key++)
+        len += (size_t)snprintf(commands + len, sizeof(commands) - len, " replicated%u 1", key);
+    snprintf(commands + len, sizeof(commands) - len, "\r\nSWAPDB %d %d\r\n", LIVE_DB, SPARE_DB);
     return resp_transaction(c, 0, commands, 5) == DONE;
 }
 
