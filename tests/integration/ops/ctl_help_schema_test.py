@@ -176,6 +176,8 @@ def a_node_that_leaves_is_told_of():
             lambda: lacking("cluster moves", rows(first, "cluster", "moves")) <= absent,
             retry=(AssertionError, UNREACHABLE),
         )
+        for answer in begun, rows(first, "cluster", "moves"):
+            assert answer["moves"] and all("partition" in move for move in answer["moves"])
         assert lacking("cluster decommission", begun) <= {*absent, "bytes", "left", "node", "removed"}
 
 
