@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/bus/private.h"
+#include "io/inline_mail.h"
 
 enum { CALL_NONE, CALL_WAITS, CALL_OVER };
 
@@ -121,7 +122,7 @@ static void put_into_inbox(struct calls *s, struct bus_call *c, int err, struct 
     list_push_back(&box->done, &c->node);
     if (!box->posted) {
         box->posted = true;
-        worker_post(c->worker, &box->mail);
+        worker_post_inline(c->worker, &box->mail);
     }
 }
 

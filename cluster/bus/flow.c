@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/bus/private.h"
+#include "io/inline_mail.h"
 
 /* ---- LZ4 ---- */
 
@@ -105,7 +106,7 @@ static void post_pump(struct link *l)
     if (!l->posted) {
         l->posted = true;
         link_ref(l);
-        worker_post(l->worker, &l->pump);
+        worker_post_inline(l->worker, &l->pump);
     }
 }
 

@@ -13,6 +13,7 @@
 #include "cluster/replicate/private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_move.h"
+#include "io/inline_mail.h"
 #include "log/owner.h"
 
 #define TOPIC_INDEX_BITS 20 /* of a topic log's identity, as src/stream makes it */
@@ -134,7 +135,7 @@ void rlog_flag(struct rlog *l)
         l->news_next = head;
     } while (!__atomic_compare_exchange_n(&r->news, &head, l, true, __ATOMIC_RELEASE, __ATOMIC_RELAXED));
     if (!__atomic_exchange_n(&r->news_posted, true, __ATOMIC_SEQ_CST))
-        worker_post(r->w, &r->news_mail);
+        worker_post_inline(r->w, &r->news_mail);
 }
 
 static void changed(struct log_watch *w, struct log *log)

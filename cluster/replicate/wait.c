@@ -2,6 +2,7 @@
 #include "base/memory_barrier.h"
 #include "base/list.h"
 #include "cluster/replicate/private.h"
+#include "io/inline_mail.h"
 
 uint32_t replication_acked(struct replication *all, struct partition *p, int64_t end, bool durable)
 {
@@ -81,7 +82,7 @@ void waiters_notify(struct rpart *part)
         struct replication_waiter *w = LIST_ENTRY(node, struct replication_waiter, node);
 
         if (!__atomic_exchange_n(&w->posted, true, __ATOMIC_ACQ_REL))
-            worker_post(w->worker, &w->mail);
+            worker_post_inline(w->worker, &w->mail);
     }
     mutex_unlock(&part->wait_mutex);
 }

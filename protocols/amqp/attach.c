@@ -3,6 +3,7 @@
  * At each new leader every attachment is made anew before the next operation is sent, telling what its client still holds: deliveries that are unsettled on the channel, and those whose settlement was sent and not answered
  * yet. Whatever the leader believed beyond that was lost on the way and is ready again. */
 #include "base/diag.h"
+#include "io/inline_mail.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/remote_private.h"
 #include "protocols/amqp/reply.h"
@@ -1058,7 +1059,7 @@ static void hand_over(struct amqp_front *f, struct bus_request *r, bool gone, st
     d->left = n;
     d->len = reader_left(&in);
     memcpy(d->payload, in.p, d->len);
-    worker_post(d->aw->worker, &d->mail);
+    worker_post_inline(d->aw->worker, &d->mail);
 }
 
 static void on_deliver(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)

@@ -4,6 +4,7 @@
  * close or queue deletion). It is then freed immediately, or when the last pending mail or disk read that
  * refers to it completes. */
 #include "base/mem.h"
+#include "io/inline_mail.h"
 #include "protocols/amqp/consumer.h"
 #include "protocols/amqp/exchanges/trace.h"
 
@@ -80,7 +81,7 @@ void amqp_consumer_news(struct queue_consumer *qc)
     if (__atomic_exchange_n(&c->mailed, true, __ATOMIC_ACQ_REL))
         return;
     c->mail.deliver = on_notify;
-    worker_post(c->aw->worker, &c->mail);
+    worker_post_inline(c->aw->worker, &c->mail);
 }
 
 uint32_t amqp_consumer_share(const struct amqp_consumer *c)

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/mem.h"
+#include "io/inline_mail.h"
 #include "protocols/amqp/keep_unacked_on_failover.h"
 #include "protocols/amqp/served.h"
 #include "queue/auto_delete_grace_period.h"
@@ -146,7 +147,7 @@ void served_news(struct queue_consumer *qc)
     if (__atomic_exchange_n(&c->mailed, true, __ATOMIC_ACQ_REL)) /* as in amqp_consumer_news */
         return;
     c->mail.deliver = news_mail;
-    worker_post(c->serve->worker, &c->mail);
+    worker_post_inline(c->serve->worker, &c->mail);
 }
 
 void served_take_off(struct served *c, int64_t now_ms)

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "io/inline_mail.h"
 #include "log/topic_compaction.h"
 #include "log/legacy_message_set.h"
 #include "protocols/kafka/access.h"
@@ -54,7 +55,7 @@ static void part_notify(struct stream_waiter *w)
         post = f->posted = true;
     mutex_unlock(&f->mu);
     if (post)
-        worker_post(f->async.worker, &f->mail);
+        worker_post_inline(f->async.worker, &f->mail);
 }
 
 static struct fetch_part *fetch_part_new(struct fetch *f)

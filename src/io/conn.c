@@ -134,7 +134,7 @@ static void start_reading(struct conn_impl *c)
 {
     if (c->read_stopped && !c->eof && !c->dead && !c->away) {
         c->read_stopped = false;
-        ev_io_start(c->pub.worker->loop, &c->rio);
+        watcher_start(c->pub.worker, &c->rio);
         if (c->tls != NULL)
             tls_read_on(c);
     }
@@ -704,7 +704,7 @@ int conn_begin(struct conn_impl *c)
     }
     c->opened = true;
     if (!c->dead)
-        ev_io_start(w->loop, &c->rio);
+        watcher_start(w, &c->rio);
     return 0;
 }
 

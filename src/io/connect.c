@@ -114,7 +114,7 @@ static bool try_next(struct connecting *c)
         if (connect(fd, (const struct sockaddr *)&t->addr, t->len) == 0 || errno == EINPROGRESS) {
             c->fd = fd;
             ev_io_set(&c->ready, fd, EV_WRITE);
-            ev_io_start(c->worker->loop, &c->ready);
+            watcher_start(c->worker, &c->ready);
             return true;
         }
         if (errno == ECONNREFUSED)

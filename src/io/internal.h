@@ -1,6 +1,6 @@
 /* The inside of src/io: struct worker and struct conn_impl, seen by this folder alone.
  *
- * Everything in struct worker belongs to its thread except what stands behind "any thread": the mailbox head,
+ * Everything in struct worker belongs to the thread that acts as it (inline_mail.h), except what stands behind "any thread": the mailbox head,
  * the quiescent counter, the async watcher (ev_async_send is thread-safe) and the counters, which their owner
  * writes with relaxed stores and others read. */
 #ifndef GM_IO_INTERNAL_H
@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/futex_lock.h"
 #include "base/list.h"
 #include "base/mutex.h"
 #include "io/conn.h"
@@ -178,6 +179,9 @@ struct worker {
     pthread_t thread;
     bool started, running;
     bool stopping;
+    bool allows_inline;
+    bool runs_inline;      /* another worker's thread acts as this one */
+    bool watchers_changed; /* a watcher or timer was started, which a poll in progress does not see */
 
     uint64_t now_us;
     int64_t wall_ms;
@@ -219,11 +223,29 @@ struct worker {
     uint64_t bytes_tick, bytes_last_second, rate_checked_us;
 
     /* any thread */
-    _Alignas(64) _Atomic(struct mail *) mailbox;
+    _Alignas(64) _Atomic uintptr_t mailbox; /* the newest struct mail, and MAILBOX_NOT_INLINE */
+    struct futex_lock loop_lock;            /* with allows_inline: free only during the poll */
     ev_async async;
     _Alignas(64) _Atomic uint64_t quiescent; /* odd: inside a turn */
     _Atomic uint32_t conn_count[CONN_PROTOCOLS];
 };
+
+enum { MAILBOX_NOT_INLINE = 1 }; /* some of its mail needs the worker's own thread */
+
+/* worker.c */
+void worker_deliver_mail(struct worker *w, uintptr_t mailbox);
+bool worker_has_local_work(const struct worker *w); /* other than mail */
+void worker_run_inline(struct worker *w);           /* from another worker, under loop_lock */
+
+/* inline_mail.c */
+void inline_mail_drain(struct worker *w);
+void inline_mail_deliver_or_wake(struct worker *w); /* for each worker that `w` has posted to */
+
+static inline void watcher_start(struct worker *w, ev_io *watcher)
+{
+    w->watchers_changed = true;
+    ev_io_start(w->loop, watcher);
+}
 
 struct bg;
 

@@ -220,7 +220,7 @@ static void resume_accept(struct worker *w, struct io_timer *t)
     struct listener *l = CONTAINER_OF(t, struct listener, pause);
 
     take_spare(l);
-    ev_io_start(w->loop, &l->accept);
+    watcher_start(w, &l->accept);
 }
 
 /* The pending connections stay in the backlog; without a pause their readiness would spin. */
@@ -429,7 +429,7 @@ int listener_reserve(struct workers *ws, const struct listener_options *options,
 void listener_begin(struct listener *l)
 {
     CHECK(worker_is_here(l->worker));
-    ev_io_start(l->worker->loop, &l->accept);
+    watcher_start(l->worker, &l->accept);
 }
 
 int listener_open(struct workers *ws, const struct listener_options *options, struct listener **ret)

@@ -397,7 +397,7 @@ static void block_write(struct conn_impl *c)
         c->write_blocked = true;
         c->blocked_us = w->now_us;
         if (!ev_is_active(&c->wio))
-            ev_io_start(w->loop, &c->wio);
+            watcher_start(w, &c->wio);
     }
     /* Many slow readers with little to read should not own a whole buffer each. */
     if (s != NULL && s == c->tail && s->kind == SEG_MEM && s->mem.len - s->off <= MIN_OF(s->mem.cap / 8, (size_t)REST_COPY_MAX)) {
@@ -613,7 +613,7 @@ static void flush_and_follow_up(struct conn_impl *c)
         c->deadline_us = w->now_us + LINGER_US;
         if (c->read_stopped) {
             c->read_stopped = false;
-            ev_io_start(w->loop, &c->rio);
+            watcher_start(w, &c->rio);
             if (c->tls != NULL)
                 tls_read_on(c);
         }

@@ -100,7 +100,7 @@ bool proxy_accept(struct conn_impl *c, const struct listener_options *options)
         return false;
     c->after_proxy_header = options;
     ev_set_cb(&c->rio, on_readable);
-    ev_io_start(c->pub.worker->loop, &c->rio);
+    watcher_start(c->pub.worker, &c->rio);
     return true;
 }
 

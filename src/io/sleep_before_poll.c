@@ -141,7 +141,7 @@ static bool sleep_through(struct worker *w, unsigned us)
     bool has_mail;
 
     atomic_store(&w->nap.asleep, 1);
-    has_mail = atomic_load(&w->mailbox) != NULL;
+    has_mail = atomic_load(&w->mailbox) != 0;
     if (!has_mail)
         syscall(SYS_futex, &w->nap.asleep, FUTEX_WAIT_PRIVATE, 1,
                 &(struct timespec){.tv_nsec = (long)us * 1000});

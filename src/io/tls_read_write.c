@@ -245,7 +245,7 @@ ssize_t tls_write(struct conn_impl *c, struct iovec *iov, int count, int file, u
     if (t->read_waits) {
         t->read_waits = false;
         if (!c->read_stopped)
-            ev_io_start(c->pub.worker->loop, &c->rio);
+            watcher_start(c->pub.worker, &c->rio);
         tls_read_on(c);
     }
     tls_clear_errors();

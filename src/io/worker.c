@@ -25,6 +25,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "io/blocking.h"
+#include "io/inline_mail.h"
 #include "io/internal.h"
 
 static __thread struct worker *current;
@@ -116,19 +117,24 @@ static void read_clock(struct worker *w)
 
 /* ---- mail ---- */
 
+static struct mail *newest_mail(uintptr_t mailbox)
+{
+    return (struct mail *)(mailbox & ~(uintptr_t)MAILBOX_NOT_INLINE);
+}
+
 /* The box is a stack that posters push and the owner takes whole; reversed, it is in order of posting. */
-void worker_post(struct worker *to, struct mail *m)
+static void post(struct worker *to, struct mail *m, uintptr_t flags)
 {
     struct worker *me = current;
-    struct mail *head = atomic_load_explicit(&to->mailbox, memory_order_relaxed);
+    uintptr_t head = atomic_load_explicit(&to->mailbox, memory_order_relaxed);
 
     MAGIC_CHECK(to, WORKER_MAGIC);
     CHECK(m->under_way != m); /* a second post would cut other mails out of the box */
     m->under_way = m;
     do {
-        m->next = head;
-    } while (!atomic_compare_exchange_weak_explicit(&to->mailbox, &head, m, memory_order_release,
-                                                    memory_order_relaxed));
+        m->next = newest_mail(head);
+    } while (!atomic_compare_exchange_weak_explicit(&to->mailbox, &head, (uintptr_t)m | flags | (head & MAILBOX_NOT_INLINE),
+                                                    memory_order_release, memory_order_relaxed));
     if (me != NULL && me->set == to->set) {
         /* One's own mail needs no wake-up: the box is looked at before the poll. */
         if (me != to) {
@@ -141,14 +147,21 @@ void worker_post(struct worker *to, struct mail *m)
     }
 }
 
-static void worker_drain_mail(struct worker *w)
+void worker_post(struct worker *to, struct mail *m)
 {
-    struct mail *m, *in_order = NULL;
+    post(to, m, MAILBOX_NOT_INLINE);
+}
+
+void worker_post_inline(struct worker *to, struct mail *m)
+{
+    post(to, m, 0);
+}
+
+void worker_deliver_mail(struct worker *w, uintptr_t mailbox)
+{
+    struct mail *m = newest_mail(mailbox), *in_order = NULL;
     uint64_t n = 0;
 
-    if (atomic_load_explicit(&w->mailbox, memory_order_relaxed) == NULL)
-        return;
-    m = atomic_exchange_explicit(&w->mailbox, NULL, memory_order_acquire);
     while (m != NULL) {
         struct mail *next = m->next;
 
@@ -167,20 +180,12 @@ static void worker_drain_mail(struct worker *w)
     stat_add(&w->stats.mails, n);
 }
 
-static void send_wakeups(struct worker *w)
+static void worker_drain_mail(struct worker *w)
 {
-    if (!w->wakes)
+    if (atomic_load_explicit(&w->mailbox, memory_order_relaxed) == 0)
         return;
-    w->wakes = false;
-    for (unsigned i = 0; i < ARRAY_LEN(w->wake); i++) {
-        while (w->wake[i] != 0) {
-            unsigned bit = (unsigned)__builtin_ctzll(w->wake[i]);
-            struct worker *to = &w->set->list[i * 64 + bit];
-
-            w->wake[i] &= w->wake[i] - 1;
-            ev_async_send(to->loop, &to->async);
-        }
-    }
+    worker_deliver_mail(w, atomic_exchange_explicit(&w->mailbox, 0, memory_order_acquire));
+    inline_mail_drain(w); /* its output then shares this iteration's writes */
 }
 
 /* ---- hooks ---- */
@@ -207,10 +212,29 @@ static void run_hooks(struct worker *w, struct list *hooks)
 
 /* ---- the turn ---- */
 
+bool worker_has_local_work(const struct worker *w)
+{
+    return w->dirty != NULL || !list_empty(&w->resumes) || !list_empty(&w->once) || !list_empty(&w->dead) || !list_empty(&w->unread);
+}
+
 static bool work_is_pending(const struct worker *w)
 {
-    return w->dirty != NULL || !list_empty(&w->resumes) || !list_empty(&w->once) || !list_empty(&w->dead) || !list_empty(&w->unread) ||
-           atomic_load_explicit(&w->mailbox, memory_order_relaxed) != NULL;
+    return worker_has_local_work(w) || atomic_load_explicit(&w->mailbox, memory_order_relaxed) != 0;
+}
+
+void worker_run_inline(struct worker *w)
+{
+    struct worker *host = current;
+
+    CHECK(host != NULL && host != w && !w->runs_inline);
+    current = w;
+    w->runs_inline = true; /* the host's quiescent counter is odd, which protects the views */
+    read_clock(w);
+    inline_mail_drain(w);
+    run_hooks(w, &w->once);
+    output_write_dirty(w);
+    w->runs_inline = false;
+    current = host;
 }
 
 static void before_poll(struct worker *w)
@@ -229,7 +253,8 @@ static void before_poll(struct worker *w)
     nap_us = nap_plan(w);
     if (GM_UNLIKELY(!list_empty(&w->nap.lull)) && nap_is_lull(w))
         run_hooks(w, &w->nap.lull);
-    send_wakeups(w);
+    if (w->wakes)
+        inline_mail_deliver_or_wake(w);
     pending = w->stopping || work_is_pending(w);
     if (w->stopping)
         ev_break(w->loop, EVBREAK_ALL); /* in the very first turn a poll follows nevertheless: it must not wait */
@@ -431,7 +456,7 @@ static bool deliver_late_mail(struct workers *ws)
     for (unsigned i = 0; i < ws->count; i++) {
         struct worker *w = &ws->list[i];
 
-        if (atomic_load(&w->mailbox) == NULL && list_empty(&w->conns))
+        if (atomic_load(&w->mailbox) == 0 && list_empty(&w->conns))
             continue;
         any = true;
         current = w;
@@ -604,8 +629,9 @@ void io_timer_start(struct worker *w, struct io_timer *t, uint64_t delay_ms, uin
     CHECK(t->fire != NULL && (i->worker == NULL || i->worker == w));
     i->worker = w;
     ev_timer_stop(w->loop, &i->timer);
-    if (!w->running)
+    if (!w->running || w->runs_inline)
         ev_now_update(w->loop);
+    w->watchers_changed = true;
     ev_timer_set(&i->timer, (double)delay_ms / 1000.0, (double)repeat_ms / 1000.0);
     ev_timer_start(w->loop, &i->timer);
 }

@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "base/features.h"
 #include "base/mem.h"
+#include "io/inline_mail.h"
 #include "log/private.h"
 
 enum { COMMIT_IDLE, COMMIT_ARMING, COMMIT_WAITING, COMMIT_READY };
@@ -80,7 +81,7 @@ static void end_wait(struct log_wait *wt, int err, uint64_t round)
         post = make_ready(q, c);
     mutex_unlock(&q->mutex);
     if (post)
-        worker_post(q->worker, &q->mail);
+        worker_post_inline(q->worker, &q->mail);
 }
 
 static void end_waits(struct list *waits, int64_t up_to, int err, uint64_t round)
@@ -135,7 +136,7 @@ void commits_round_over(struct log_store *s)
             post = want_mail(q);
         mutex_unlock(&q->mutex);
         if (post)
-            worker_post(q->worker, &q->mail);
+            worker_post_inline(q->worker, &q->mail);
     }
 }
 

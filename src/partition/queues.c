@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "io/inline_mail.h"
 #include "partition/former_lease.h"
 #include "partition/private.h"
 #include "queue/auto_delete_grace_period.h"
@@ -123,7 +124,7 @@ static void hw_moved(void *arg)
     struct partition_queues *pq = arg;
 
     if (!atomic_exchange(&pq->hw_posted, true))
-        worker_post(pq->hw_park.worker, &pq->hw_mail);
+        worker_post_inline(pq->hw_park.worker, &pq->hw_mail);
 }
 
 static void opened(void *arg)

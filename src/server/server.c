@@ -33,6 +33,7 @@
 #include "cluster/topology/identity.h"
 #include "cluster/topology/slot_map.h"
 #include "config/seeds.h"
+#include "io/inline_mail.h"
 #include "io/proxy_accept.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
@@ -253,6 +254,17 @@ static unsigned data_thread_count(const struct config *c, unsigned workers)
     return workers <= SHARED_UP_TO ? 1 : MIN_OF(workers, (unsigned)AUTOMATIC_MAX);
 }
 
+/* Not the control worker, whose heartbeats nothing may delay, nor the link's, which keeps locks while it polls. */
+static void allow_inline_mail(struct server *s)
+{
+    unsigned control = workers_client_count(s->workers);
+    unsigned data = server_is_clustered(s) ? data_thread_count(s->config, control) : 0;
+
+    for (unsigned i = 0; i <= control + data; i++)
+        if (i != control)
+            worker_allow_inline_mail(workers_get(s->workers, i));
+}
+
 static int open_workers(struct server *s)
 {
     struct workers_options o = {.count = (unsigned)s->config->node_threads, .coalesce_us = (unsigned)s->config->amqp_coalesce_us,
@@ -266,6 +278,8 @@ static int open_workers(struct server *s)
     err = workers_new(&o, &s->workers);
     if (err < 0)
         diag_error("cannot create the worker threads", "err=\"%s\"", err_text(err));
+    else
+        allow_inline_mail(s);
     for (unsigned i = 0; err == 0 && i < s->config->security_proxy_networks.count; i++) {
         struct ip_network network;
 

@@ -2,6 +2,7 @@
 #include "fake_workers.h"
 
 #include "base/mutex.h"
+#include "io/inline_mail.h"
 
 struct worker {
     unsigned index;
@@ -72,4 +73,9 @@ struct worker *workers_get(struct workers *ws, unsigned index)
 unsigned worker_index(const struct worker *w)
 {
     return w->index;
+}
+
+void worker_post_inline(struct worker *to, struct mail *m)
+{
+    worker_post(to, m);
 }

@@ -1,0 +1,101 @@
+#include "io/inline_mail.h"
+
+#include "base/clock.h"
+#include "io/internal.h"
+
+enum {
+    BUSY_ITERATION_US = 500, /* a worker with longer iterations leaves work to other cores */
+    PASSES_MAX = 4,          /* through mail that mail has caused */
+};
+
+static void unlock_loop(struct ev_loop *loop) NO_THREAD_SAFETY_ANALYSIS
+{
+    futex_lock_release(&((struct worker *)ev_userdata(loop))->loop_lock);
+}
+
+static void lock_loop(struct ev_loop *loop) NO_THREAD_SAFETY_ANALYSIS
+{
+    futex_lock_take(&((struct worker *)ev_userdata(loop))->loop_lock);
+}
+
+void worker_allow_inline_mail(struct worker *w)
+{
+    CHECK(!w->running && !w->allows_inline);
+    w->allows_inline = true;
+    lock_loop(w->loop);
+    ev_set_loop_release_cb(w->loop, unlock_loop, lock_loop);
+}
+
+static bool has_only_inline_mail(uintptr_t mailbox)
+{
+    return mailbox != 0 && (mailbox & MAILBOX_NOT_INLINE) == 0;
+}
+
+void inline_mail_drain(struct worker *w)
+{
+    for (unsigned i = 0; i < PASSES_MAX; i++) {
+        uintptr_t mailbox = atomic_load_explicit(&w->mailbox, memory_order_relaxed);
+
+        if (!has_only_inline_mail(mailbox))
+            return;
+        if (atomic_compare_exchange_strong(&w->mailbox, &mailbox, 0))
+            worker_deliver_mail(w, mailbox);
+    }
+}
+
+/* A nested loop runs inside a command, which has state on its thread. */
+static bool takes_part(const struct worker *w)
+{
+    return w->allows_inline && w->away_read_buf == NULL && !w->stopping;
+}
+
+/* Under the loop's lock. Returns whether the worker may go on sleeping. */
+static bool deliver_locked(struct worker *host, struct worker *w)
+{
+    if (!takes_part(w) || worker_has_local_work(w))
+        return false;
+    w->watchers_changed = false;
+    worker_run_inline(w);
+    for (unsigned i = 0; i < ARRAY_LEN(w->wake); i++) {
+        host->wake[i] |= w->wake[i];
+        w->wake[i] = 0;
+    }
+    host->wakes |= w->wakes;
+    w->wakes = false;
+    return !w->watchers_changed && !worker_has_local_work(w) && list_empty(&w->nap.lull) &&
+           atomic_load(&w->mailbox) == 0;
+}
+
+static bool try_deliver(struct worker *host, struct worker *to)
+{
+    bool done;
+
+    if (!takes_part(host) || !to->allows_inline || !has_only_inline_mail(atomic_load(&to->mailbox)))
+        return false;
+    if (clock_mono_us() - host->now_us > BUSY_ITERATION_US || !futex_lock_try(&to->loop_lock))
+        return false;
+    done = deliver_locked(host, to);
+    futex_lock_release(&to->loop_lock);
+    return done;
+}
+
+static void notify_marked(struct worker *w, bool may_deliver)
+{
+    w->wakes = false;
+    for (unsigned i = 0; i < ARRAY_LEN(w->wake); i++) {
+        uint64_t marked = w->wake[i];
+
+        for (w->wake[i] = 0; marked != 0; marked &= marked - 1) {
+            struct worker *to = &w->set->list[i * 64 + (unsigned)__builtin_ctzll(marked)];
+
+            if (to != w && !(may_deliver && try_deliver(w, to)))
+                ev_async_send(to->loop, &to->async);
+        }
+    }
+}
+
+void inline_mail_deliver_or_wake(struct worker *w)
+{
+    for (unsigned i = 0; w->wakes; i++)
+        notify_marked(w, i < PASSES_MAX);
+}

@@ -1,0 +1,19 @@
+/* Inline mail is delivered by the posting worker's thread if the receiving worker is asleep.
+ *
+ * At low request rates, waking a thread costs more than the work that it then does. A worker therefore unlocks
+ * its event loop while it polls. At the end of its own iteration, the poster locks that loop and acts as its
+ * worker: it delivers the mail, runs the hooks and writes the output. Input, timers and closed connections are
+ * left to the worker's own thread. Only one thread at a time acts as a worker, and mail stays in order. */
+#ifndef GM_IO_INLINE_MAIL_H
+#define GM_IO_INLINE_MAIL_H
+
+#include "io/worker.h"
+
+/* Like worker_post, from any thread. The handler and the hooks that it adds must be short, must not keep
+ * state in thread-local variables, and must not post the same mail again in order to yield. */
+void worker_post_inline(struct worker *to, struct mail *m);
+
+/* Before workers_start. Only workers that allow it deliver each other's mail. */
+void worker_allow_inline_mail(struct worker *w);
+
+#endif
