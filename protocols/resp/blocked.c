@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "io/inline_mail.h"
 #include "kv/number.h"
 #include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
@@ -504,6 +505,7 @@ static enum kv_serve serve(struct kv_ctx *c, struct kv_blocked *kb, struct slice
         if (propagate_wanted(c))
             propagate_end(c);
         b->popped_at = log_end(partition_main_log(partitions_get(b->w->front->o.partitions, k->index)));
+        worker_request_inline_timing(INLINE_NEVER); /* as for other pops (exec_call) */
         worker_post(b->w->worker, &b->mail);
     }
     return KV_SERVE_DONE;

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "io/inline_mail.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
@@ -507,6 +508,8 @@ uint64_t exec_call(struct exec *x, uint64_t began)
 
     x->ran |= x->cmd->flags;
     x->ran_non_pop |= !(x->cmd->flags & CMD_POP);
+    if (GM_UNLIKELY(x->cmd->flags & CMD_POP)) /* a crash between its replication and its reply loses the element */
+        worker_request_inline_timing(INLINE_NEVER);
     x->r.refusable = !(x->cmd->flags & CMD_WRITE);
     exec_note_reads(x);
     exec_run_handler(x);

@@ -26,6 +26,14 @@ void worker_allow_inline_mail(struct worker *w)
     ev_set_loop_release_cb(w->loop, unlock_loop, lock_loop);
 }
 
+void worker_request_inline_timing(enum inline_timing timing)
+{
+    struct worker *w = worker_current();
+
+    if (w != NULL && !w->runs_inline && timing > w->inline_timing)
+        w->inline_timing = timing;
+}
+
 static bool has_only_inline_mail(uintptr_t mailbox)
 {
     return mailbox != 0 && (mailbox & MAILBOX_NOT_INLINE) == 0;
@@ -97,5 +105,5 @@ static void notify_marked(struct worker *w, bool may_deliver)
 void inline_mail_deliver_or_wake(struct worker *w)
 {
     for (unsigned i = 0; w->wakes; i++)
-        notify_marked(w, i < PASSES_MAX);
+        notify_marked(w, i < PASSES_MAX && w->inline_timing != INLINE_NEVER);
 }

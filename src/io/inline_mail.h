@@ -13,6 +13,11 @@
  * state in thread-local variables, and must not post the same mail again in order to yield. */
 void worker_post_inline(struct worker *to, struct mail *m);
 
+/* When the calling worker delivers the inline mail of its current iteration. The last of these values that was
+ * requested applies. */
+enum inline_timing { INLINE_AFTER_OUTPUT, INLINE_BEFORE_OUTPUT, INLINE_NEVER };
+void worker_request_inline_timing(enum inline_timing timing); /* does nothing on other threads */
+
 /* Before workers_start. Only workers that allow it deliver each other's mail. */
 void worker_allow_inline_mail(struct worker *w);
 

@@ -22,6 +22,7 @@
 #include "base/mutex.h"
 #include "io/conn.h"
 #include "io/conn_relay.h"
+#include "io/inline_mail.h"
 #include "io/listener.h"
 #include "io/worker.h"
 
@@ -180,6 +181,7 @@ struct worker {
     bool started, running;
     bool stopping;
     bool allows_inline;
+    enum inline_timing inline_timing;
     bool runs_inline;      /* another worker's thread acts as this one */
     bool watchers_changed; /* a watcher or timer was started, which a poll in progress does not see */
 

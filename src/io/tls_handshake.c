@@ -38,6 +38,7 @@ static void watch(struct conn_impl *c, bool reading, bool writing)
 {
     struct ev_loop *loop = c->pub.worker->loop;
 
+    c->pub.worker->watchers_changed = true;
     (reading ? ev_io_start : ev_io_stop)(loop, &c->rio);
     (writing ? ev_io_start : ev_io_stop)(loop, &c->wio);
 }

@@ -248,6 +248,8 @@ static void before_poll(struct worker *w)
     if (GM_UNLIKELY(!list_empty(&w->unread) || !list_empty(&w->reading)))
         tls_run_unread(w);
     run_hooks(w, &w->once);
+    if (w->inline_timing == INLINE_BEFORE_OUTPUT)
+        inline_mail_deliver_or_wake(w);
     output_write_dirty(w);
     conn_finish_dead(w);
     nap_us = nap_plan(w);
@@ -255,6 +257,7 @@ static void before_poll(struct worker *w)
         run_hooks(w, &w->nap.lull);
     if (w->wakes)
         inline_mail_deliver_or_wake(w);
+    w->inline_timing = INLINE_AFTER_OUTPUT;
     pending = w->stopping || work_is_pending(w);
     if (w->stopping)
         ev_break(w->loop, EVBREAK_ALL); /* in the very first turn a poll follows nevertheless: it must not wait */
