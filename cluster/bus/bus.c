@@ -363,6 +363,12 @@ static void release_request(struct bus_request *r)
     link_unref(l);
 }
 
+bool bus_reply_interim(struct bus *b, struct bus_request *r, struct slice payload)
+{
+    MAGIC_CHECK(b, BUS_MAGIC);
+    return !r->link->loopback && link_queue(r->link, r->type, FRAME_REPLY | FRAME_INTERIM, r->id, payload) == SEND_OK;
+}
+
 void bus_reply(struct bus *b, struct bus_request *r, int err, struct slice payload)
 {
     if (r == NULL) /* a peer has sent a request as a one-way message */

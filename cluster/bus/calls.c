@@ -148,6 +148,31 @@ void calls_complete(struct bus *b, const struct link *l, uint64_t id, int err, s
         c->done(c, err, payload);
 }
 
+void bus_handle_interim(struct bus *b, enum bus_type type, bus_interim_handler *fn)
+{
+    mutex_lock(&b->calls.lock);
+    b->calls.interim[type] = fn;
+    mutex_unlock(&b->calls.lock);
+}
+
+void calls_take_interim(struct bus *b, const struct link *l, const struct frame *f)
+{
+    struct calls *s = &b->calls;
+    bus_interim_handler *handler = NULL;
+    struct bus_call *c;
+
+    mutex_lock(&s->lock);
+    c = find(s, f->id);
+    if (c != NULL && c->link == l) {
+        handler = c->worker == worker_current() ? s->interim[f->type] : NULL;
+        if (handler == NULL)
+            put_into_inbox(s, c, ERR_MALFORMED, SLICE_NONE);
+    }
+    mutex_unlock(&s->lock);
+    if (handler != NULL) /* only this worker can free the call */
+        handler(c, f->payload);
+}
+
 void calls_refuse(struct bus *b, uint64_t id, int err)
 {
     struct calls *s = &b->calls;

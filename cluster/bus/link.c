@@ -917,6 +917,10 @@ static bool take_reply(struct link *l, const struct frame *f)
 
     if (!l->dialled || f->id == 0)
         return false;
+    if ((f->flags & (FRAME_INTERIM | FRAME_ERROR)) == FRAME_INTERIM) {
+        calls_take_interim(l->bus, l, f);
+        return true;
+    }
     if ((f->flags & FRAME_ERROR) != 0) {
         struct reader r = reader_of(payload);
 
@@ -967,7 +971,7 @@ static bool take_message(struct link *l, const struct frame *f)
     struct bus *b = l->bus;
     struct bus_request *r;
 
-    if (l->dialled || (f->flags & FRAME_ERROR) != 0)
+    if (l->dialled || (f->flags & (FRAME_ERROR | FRAME_INTERIM)) != 0)
         return false;
     r = f->id != 0 ? new_request(l, f) : NULL;
     if (b->handlers[f->type].fn != NULL) {

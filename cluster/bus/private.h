@@ -20,6 +20,7 @@
 #include "base/mutex.h"
 #include "cluster/bus/bus.h"
 #include "cluster/bus/client_tunnel.h"
+#include "cluster/bus/interim_reply.h"
 #include "cluster/bus/shards.h"
 #include "cluster/bus/wire.h"
 #include "io/conn.h"
@@ -74,6 +75,7 @@ struct inbox {
 };
 
 struct calls {
+    bus_interim_handler *interim[STREAMS / 2]; /* by type */
     struct mutex lock;
     struct list *buckets; /* owned array, by id */
     size_t bucket_mask;
@@ -89,6 +91,7 @@ void calls_fini(struct bus *b);
 uint64_t calls_add(struct bus *b, struct bus_call *c, const struct link *l, uint32_t timeout_ms);
 /* The call with this id, if it still waits on this link, is over; `payload` is copied unless the caller is its worker, when `done` may run at once. */
 void calls_complete(struct bus *b, const struct link *l, uint64_t id, int err, struct slice payload);
+void calls_take_interim(struct bus *b, const struct link *l, const struct frame *f);
 void calls_refuse(struct bus *b, uint64_t id, int err); /* it was not sent */
 void calls_fail_link(struct bus *b, const struct link *l, int err); /* NULL: all */
 void calls_tick(struct bus *b, uint64_t now_us);

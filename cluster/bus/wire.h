@@ -3,6 +3,7 @@
  *   frame     be32 length of what follows | be32 CRC32C of what follows it | u16 type | u16 flags | be64 request id | payload
  *   chunk     the payload of a frame with FRAME_CHUNK begins: be32 bytes of the whole message | be32 where this piece goes; then the piece
  *   LZ4       the (rest of the) payload is: be32 length when unpacked | one LZ4 block
+ *   interim   a reply with FRAME_INTERIM (level 14) leaves its request open
  *   error     the payload of a reply with FRAME_ERROR: uvarint length and name of the error as in base/err.def | text for people */
 #ifndef GM_CLUSTER_BUS_WIRE_H
 #define GM_CLUSTER_BUS_WIRE_H
@@ -24,7 +25,7 @@ enum {
     HELLO_FRAME_MAX = 1024, /* of anything read before the proof */
 };
 
-enum frame_flag { FRAME_REPLY = 1, FRAME_LZ4 = 2, FRAME_ERROR = 4, FRAME_CHUNK = 8, FRAME_FLAGS = 15 };
+enum frame_flag { FRAME_REPLY = 1, FRAME_LZ4 = 2, FRAME_ERROR = 4, FRAME_CHUNK = 8, FRAME_INTERIM = 16, FRAME_FLAGS = 31 };
 
 /* Types of the handshake, beside those of messages.def. */
 enum { FRAME_HELLO = 0xfff0, FRAME_PROOF = 0xfff1, FRAME_REFUSED = 0xfff2, FRAME_TUNNEL = 0xfff3 /* client_tunnel.h */ };

@@ -1,7 +1,7 @@
 /* Following: one fetcher for each shard of a leader node, for all partitions that this shard follows from it.
  *
  *     subscribe   a partition's logs with their ends go into the next request (R7: from this log's end, with the epoch of its last batch)
- *     fetch       one request is long-polled by the leader; news that should not wait for it overtakes it in a second one, and the leader answers the first at once
+ *     fetch       one request is long-polled by the leader; news that should not wait for it overtakes it in a second one
  *     take        of an answer: R14 (only of the epoch that is played), R12 (only what begins at the end), R11 (cut where epochs part), R13 and rule 3 (out of range), R18 (high watermark)
  *     report      whatever was sent for a log is answered by its position in the next request, also when it could not be taken
  *
@@ -306,7 +306,7 @@ static void fetcher_kick(struct fetcher *f)
         replication_arm_soon(r);
         return;
     }
-    f->urgent = f->report_due = false;
+    f->urgent = f->report_due = f->pipelined = false;
     more = false;
     f->requests++;
     idle->number = f->requests;
@@ -488,7 +488,7 @@ static bool continues(struct rlog *l, struct slice data)
         work_restart_with(l, h.base_offset, slice_of(data.data, h.length), NULL);
         return false;
     }
-    if (err != 0 || h.base_offset < log_end(l->log)) {
+    if (err != 0 || h.base_offset < log_end(l->log) || (l->pipelined && h.base_offset > log_end(l->log))) {
         fetcher_report(l, true); /* R12: it does not begin where this log ends */
         return false;
     }
@@ -528,6 +528,7 @@ static size_t fitting(const struct rlog *l, struct slice data)
 
 static void append(struct rlog *l, struct slice data)
 {
+    size_t received = data.len;
     int64_t end;
     int err;
 
@@ -547,6 +548,23 @@ static void append(struct rlog *l, struct slice data)
     if (err == 0 && l->key.kind == LOG_MAIN && applied_offset_is_urgent(l->part))
         partition_note_pending_writes(l->part->p, data);
     follower_appended(l, err, data.len);
+    if (err == 0 && data.len < received && l->pipelined)
+        fetcher_report(l, true); /* the leader must send the rest again */
+}
+
+static bool is_taking_interim(const struct rpart *part)
+{
+    return part->following != NULL && part->following->taking_interim;
+}
+
+static void report_appended(struct rlog *l)
+{
+    if (l->key.kind != LOG_MAIN || !is_taking_interim(l->part)) {
+        fetcher_report(l, true);
+        return;
+    }
+    l->part->following->pipelined = true;
+    report(l, applied_offset_is_urgent(l->part) ? AT_ONCE : WITH_NEXT_REQUEST, true);
 }
 
 /* Only once the leader has found this log to be a prefix of its own. */
@@ -565,7 +583,7 @@ void follower_appended(struct rlog *l, int err, size_t bytes)
     if (err == 0) {
         resync_if_needed(l); /* before the position tells that the writes are here */
         metrics_add(METRIC_REPLICA_FETCHED_BYTES, bytes);
-        fetcher_report(l, true);
+        report_appended(l);
         synced_offset_follow(l);
         synced_appended(l);
         if (bytes > LONG_BYTES)
@@ -633,9 +651,11 @@ void follower_committed(struct rlog *l, bool advanced)
     follower_replay_backlog(l);
     if (l->key.kind == LOG_MAIN && log_hw(l->log) > partition_applied(part->p)) {
         part->apply_wanted = true;
-        replication_arm_soon(part->r);
-        if (part->received.batches.len >= APPLY_BYTES || applied_offset_is_urgent(part))
+        /* While the leader pipelines, the high watermark advances no more often than the timer fires. */
+        if (part->received.batches.len >= APPLY_BYTES || applied_offset_is_urgent(part) || is_taking_interim(part))
             work_kick(part);
+        if (part->apply_wanted)
+            replication_arm_soon(part->r);
     }
 }
 
@@ -706,6 +726,7 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     partition_leader_heard(part->p);
     l = rlog_get(part, &a->key);
     l->fsync_to = MAX_OF(l->fsync_to, a->fsync_to);
+    l->pipelined |= f->taking_interim && a->key.kind == LOG_MAIN;
     if (a->awaits_applied)
         part->awaited_applied = a->hw;
     if (l->busy) {
@@ -744,6 +765,7 @@ static void take_log(struct fetcher *f, const struct fetch_log *a)
     case FETCH_DATA:
     case FETCH_LONG:
         follower_take_batches(l, f->peer->node_id, a);
+        l->pipelined &= f->taking_interim;
         break;
     case FETCH_DIVERGED:
         pieces_cancel(l);
@@ -837,6 +859,32 @@ static int take(struct fetcher *f, struct slice payload)
     return err;
 }
 
+static void fail_session(struct fetcher *f)
+{
+    f->not_before_us = replication_now_us() + backoff_next_us(&f->retry, BACKOFF_US, BACKOFF_MAX_US);
+    begin_anew(f);
+}
+
+void fetcher_take_interim(struct bus_call *c, struct slice payload)
+{
+    struct fetch_call *call = CONTAINER_OF(c, struct fetch_call, call);
+    struct fetcher *f;
+    int err;
+
+    if (c->done != fetched)
+        return; /* the peer used the id of another type of request */
+    f = call->f;
+    CHECK(call->busy && !f->taking);
+    if (f->r->stopping || (call->session != f->session && call->session != 0))
+        return;
+    f->taking = f->taking_interim = true;
+    err = take(f, payload);
+    f->taking = f->taking_interim = false;
+    if (err != 0)
+        fail_session(f);
+    fetcher_kick(f);
+}
+
 static void fetched(struct bus_call *c, int err, struct slice payload)
 {
     struct fetch_call *call = CONTAINER_OF(c, struct fetch_call, call);
@@ -851,9 +899,9 @@ static void fetched(struct bus_call *c, int err, struct slice payload)
     if (err == 0 && !stale)
         err = take(f, payload);
     f->taking = false;
+    f->urgent |= f->pipelined;
     if (err != 0 && !stale) {
-        f->not_before_us = replication_now_us() + backoff_next_us(&f->retry, BACKOFF_US, BACKOFF_MAX_US);
-        begin_anew(f);
+        fail_session(f);
     } else if (err == 0) {
         backoff_reset(&f->retry);
         if (!stale)

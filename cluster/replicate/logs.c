@@ -140,8 +140,12 @@ void rlog_flag(struct rlog *l)
 
 static void changed(struct log_watch *w, struct log *log)
 {
+    struct rlog *l = CONTAINER_OF(w, struct rlog, watch);
+
     (void)log;
-    rlog_flag(CONTAINER_OF(w, struct rlog, watch));
+    if (ALOADX(&l->has_readers)) /* the write should reach them before the client's next read does */
+        worker_request_inline_timing(INLINE_BEFORE_OUTPUT);
+    rlog_flag(l);
 }
 
 static uint32_t topic_min_insync(struct repl_shard *r, const struct log_key *k)
@@ -221,6 +225,7 @@ static void rlog_positions_drop(struct rlog *l)
         return;
     for (unsigned i = 0; i < l->part->follower_count; i++)
         list_remove(&l->pos[i].ready);
+    ASTOREX(&l->has_readers, false);
     mem_free(l->pos);
     l->pos = NULL;
 }

@@ -12,6 +12,7 @@
 
 #include "base/backoff.h"
 #include "base/mutex.h"
+#include "cluster/bus/interim_reply.h"
 #include "cluster/bus/shards.h"
 #include "cluster/replicate/codec.h"
 #include "cluster/replicate/replicate.h"
@@ -177,6 +178,8 @@ struct rpos {
     int64_t owed;       /* ... the records of its backlog that are still to be paid for */
     bool sent_data;     /* what is in flight is data from `end` on */
     int64_t end, durable; /* R15: of the last fetch that did not diverge */
+    int64_t pipelined_end; /* of what interim responses have carried; may be below `end` */
+    uint64_t pipeline_not_before_us;
     int64_t sync_goal;  /* fsync_before_isr_join.c: the high watermark when it first caught up */
     int64_t fsync_to, fsync_to_sent; /* the offset that it is asked to fsync */
     int64_t unapplied, awaited_sent; /* applied_offset.c */
@@ -200,6 +203,7 @@ struct rpos {
 
 struct rlog {
     struct log_watch watch;
+    bool has_readers;     /* atomic; leading: clients read it on some follower */
     bool flagged;         /* atomic: stands in the news */
     struct rlog *news_next;
     struct rpart *part;
@@ -220,7 +224,8 @@ struct rlog {
     int32_t judged_epoch; /* in which that was decided; 0: none */
     int64_t told_durable;
     int64_t fsync_to;     /* as the leader requested */
-    bool reports_fsync_only; /* the pending report answers no fetch response */
+    bool reports_fsync_only; /* the pending report answers no final fetch response */
+    bool pipelined;       /* its last records came in an interim response */
     struct list cut_node;
     int64_t cut_to;       /* what work does to it */
     bool restart;         /* ... begin anew there instead of cutting */
@@ -258,13 +263,15 @@ struct fetcher {
     struct list node;     /* r->fetchers */
     unsigned shard;       /* of the leader */
     uint64_t session;     /* 0: begin anew */
-    struct fetch_call calls[2]; /* one long-polled; a second overtakes it with news */
+    struct fetch_call calls[3]; /* one long-polled, one that it has overtaken, and one that overtakes it with news */
     struct list report;   /* of struct rlog */
     struct list followed;  /* of struct rpart: all that are followed from this node */
     struct list subscribe; /* of them, by fetch_node: to be told of in the next request */
     struct list refused;   /* the same: the leader is not there yet, or not any more */
     bool urgent;          /* news that must not wait for the long poll */
     bool taking;          /* a response is being read; one request then reports all its logs */
+    bool taking_interim;
+    bool pipelined;       /* records from interim responses are not reported yet */
     bool report_due; /* a position in `report` must not wait for the next request */
     uint64_t requests, answered; /* how many were sent; the latest that the leader has dealt with, and with it all before */
     uint64_t not_before_us;
@@ -277,6 +284,13 @@ struct session {
     struct list node;     /* r->sessions */
     uint64_t id;
     struct bus_request *parked;
+    struct bus_request *overtaken; /* its empty response is sent together with the next one */
+    struct pipeline {
+        bool open;        /* interim responses were sent since the last final one */
+        bool must_end;    /* the next response is final */
+        size_t bytes;
+        uint64_t sent_us; /* of the last records, in either kind of response */
+    } pipeline;
     uint64_t parked_until_us, heard_us;
     uint64_t paced_us;    /* until when the follower was idle, or appended at the minimum rate */
     uint64_t node_epoch;  /* of its node when it was heard; 0: a build that does not say */
@@ -381,6 +395,7 @@ struct repl_shard {
     } seed;
     bool seeds_sync; /* fsync_before_isr_join.c */
     bool followers_fsync;           /* all nodes support ack level synced */
+    bool pipelines;                 /* ... and interim responses */
     unsigned replication_factor;
     struct wan_client *source; /* owned; NULL until this cluster is a standby */
     struct list link_polling;  /* of struct link_log */
@@ -441,6 +456,17 @@ static inline bool rpart_in_sync(const struct rpart *part, uint32_t node)
 static inline bool rlog_lacks(const struct rlog *l, unsigned slot)
 {
     return (!l->pos[slot].known || l->pos[slot].end < log_end(l->log)) && log_end(l->log) > 0;
+}
+
+/* Where the next records for the follower begin. */
+static inline int64_t rpos_next(const struct rpos *pos)
+{
+    return pos->known ? MAX_OF(pos->end, pos->pipelined_end) : 0;
+}
+
+static inline bool rpos_has_unsent(const struct rpos *pos)
+{
+    return !pos->known || log_end(pos->log->log) > rpos_next(pos);
 }
 
 /* The leader has taken the subscription, and so has opened its own copy. */
@@ -529,6 +555,7 @@ bool follower_has_room(const struct rlog *l, size_t bytes); /* on the disk; else
 void follower_appended(struct rlog *l, int err, size_t bytes); /* what follows an append: the leader is told, or it is tried again */
 void fetchers_soon(struct repl_shard *r, uint64_t now);
 void fetchers_tick(struct repl_shard *r, uint64_t now);
+bus_interim_handler fetcher_take_interim;
 void fetcher_free(struct fetcher *f);
 
 /* ship.c */
@@ -619,6 +646,15 @@ void session_forget(struct rpart *part); /* it is not led here any more */
 void sessions_stop(struct repl_shard *r); /* answers what is parked */
 void session_free(struct session *s);
 void sessions_turn_end(struct repl_shard *r);
+
+/* pipelining.c */
+bool pipeline_may_continue(const struct session *s, uint64_t now); /* the next response is an interim one */
+void pipeline_note_sent(struct session *s, struct rpos *pos, struct slice batches);
+bool pipeline_is_progress(const struct rpos *pos, const struct fetch_position *p); /* the rest is still in flight */
+void pipeline_restart_at(struct rpos *pos, int64_t end);
+/* These two return true if the final response is due now. */
+bool pipeline_end_if_awaited(struct session *s, const struct rpos *pos);
+bool pipeline_expire(struct session *s, uint64_t now); /* every SOON_MS */
 
 /* watermark.c */
 bool watermark_counts(struct rpart *part, const struct follower *f, const struct rpos *pos, uint64_t now);

@@ -42,6 +42,7 @@ void requests_register(struct replication *all)
     struct bus *bus = all->o.bus;
 
     bus_handle_sharded(bus, BUS_FETCH, by_leader_shard, session_handle_fetch, all);
+    bus_handle_interim(bus, BUS_FETCH, fetcher_take_interim);
     bus_handle_sharded(bus, BUS_LOG_ENDS, by_varint_partition, ends_handle, all);
     bus_handle_sharded(bus, BUS_LOG_READ, by_varint_partition, pull_handle_read, all);
     bus_handle_sharded(bus, BUS_LINK_LOG, by_varint_partition, link_handle_log_request, all);

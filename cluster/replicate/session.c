@@ -2,8 +2,8 @@
  *
  *     position   a follower told where its log ends: R10 finds whether it parts from ours, R15 takes its end, the watermark is computed
  *     ready      logs with news for the follower stand in a list: data, a divergence to be told, a watermark or start that moved
- *     inflight   what was sent for a log is answered by a position; until then nothing more is sent for it
- *     parked     a request that finds no news waits for some, for as long as it said; the next request of the session lets it go at once
+ *     inflight   what was sent for a log is answered by a position; until then nothing more is sent for it, except as pipelining.c describes
+ *     parked     a request that finds no news waits for some, for as long as it said; the next request of the session takes its place
  *
  * Watermarks alone wait for SOON_MS, since they usually go with the next data. What is not in the page cache is read on a background thread first (P16). */
 #include "base/clock.h"
@@ -79,7 +79,7 @@ static void consider(struct rlog *l, struct rpos *pos)
         return;
     if (seed_holds(pos))
         return;
-    if (data || pos->fsync_to > pos->fsync_to_sent || applied_offset_is_awaited(l, pos) || (pos->has_readers && log_hw(l->log) != pos->hw_sent)) {
+    if (pipeline_end_if_awaited(s, pos) || rpos_has_unsent(pos) || pos->fsync_to > pos->fsync_to_sent || applied_offset_is_awaited(l, pos) || (pos->has_readers && log_hw(l->log) != pos->hw_sent)) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
         s->urgent = true;
@@ -87,6 +87,8 @@ static void consider(struct rlog *l, struct rpos *pos)
     } else if (log_hw(l->log) != pos->hw_sent || log_start(l->log) != pos->start_sent) {
         if (pos->ready.next == NULL)
             list_push_back(&s->ready, &pos->ready);
+        if (l->key.kind == LOG_QUEUE)
+            return; /* no client reads a queue on a follower, so this waits for the tick */
         s->hw_news = true;
         replication_arm_soon(s->r);
     }
@@ -159,12 +161,16 @@ static void note_main(struct rlog *l, struct follower *f)
 {
     struct rpos *pos = &l->pos[f - l->part->followers];
     int64_t fetched = INT64_MAX;
+    bool has_readers = false;
 
     __atomic_store_n(&f->main_end, pos->known ? pos->end : -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_applied, pos->known ? pos->end - pos->unapplied : -1, __ATOMIC_RELEASE);
     __atomic_store_n(&f->main_durable, pos->known ? pos->durable : -1, __ATOMIC_RELEASE);
-    for (unsigned i = 0; i < l->part->follower_count; i++)
+    for (unsigned i = 0; i < l->part->follower_count; i++) {
         fetched = MIN_OF(fetched, l->part->followers[i].main_end);
+        has_readers |= l->pos[i].has_readers;
+    }
+    ASTOREX(&l->has_readers, has_readers);
     partition_release_payloads(l->part->p, fetched);
 }
 
@@ -267,6 +273,7 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
     if (pos->sent_data && p->end > pos->end)
         note_appended(follower_session(l->part, f), pos, now);
     pos->inflight = pos->sent_data = false;
+    pipeline_restart_at(pos, p->end);
     pos->ask_end = p->end;
     pos->ask_epoch = p->epoch;
     pos->wrong = !session_agrees(l->log, p->end, p->epoch) || may_differ_below_start(l, f, p);
@@ -281,10 +288,22 @@ static void take_end(struct rlog *l, struct follower *f, struct rpos *pos, const
     }
 }
 
+static void take_progress(struct rlog *l, struct follower *f, struct rpos *pos, int64_t end)
+{
+    uint64_t now = replication_now_us();
+
+    note_appended(follower_session(l->part, f), pos, now);
+    pos->refused_us = 0;
+    pos->end = end;
+    update_caught_up_time(pos, log_end(l->log), now);
+}
+
 static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, const struct fetch_position *p)
 {
     /* The report of an fsync may cross records that are in flight, which must not be sent twice. */
-    if (!p->fsync_only || !pos->known || p->end != pos->end)
+    if (pipeline_is_progress(pos, p))
+        take_progress(l, f, pos, p->end);
+    else if (!p->fsync_only || !pos->known || p->end != pos->end)
         take_end(l, f, pos, p);
     if (pos->known) {
         if (p->durable > pos->durable)
@@ -589,7 +608,7 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     struct rlog *l = pos->log;
     struct log_span span;
     struct buf bytes = {0};
-    int64_t from = pos->known ? pos->end : 0, end = log_end(l->log), records;
+    int64_t from = rpos_next(pos), end = log_end(l->log), records;
     struct seed_read read = seed_read_of(pos, max);
     int err;
 
@@ -636,6 +655,7 @@ static bool put_data(struct session *s, struct rpos *pos, struct fetch_log *a, s
     fetch_log_put(out, a);
     buf_put_lslice(out, buf_slice(&bytes));
     pos->sent_bytes = (uint32_t)bytes.len;
+    pipeline_note_sent(s, pos, buf_slice(&bytes));
     if (read.paid)
         seed_sent(pos, records, bytes.len);
     metrics_add(METRIC_REPLICA_SERVED_BYTES, bytes.len);
@@ -648,7 +668,7 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
     struct rlog *l = pos->log;
     struct fetch_log a = {.key = l->key, .epoch = l->part->epoch, .start = log_start(l->log), .hw = log_hw(l->log)};
     struct buf senders = {0};
-    bool told = true;
+    bool told = true, pipelined = false;
 
     CHECK(rpart_leads(l->part) && !pos->inflight && !(pos->known && pos->wrong));
     if (a.start != pos->start_sent || !pos->known || pos->end < a.start)
@@ -662,10 +682,13 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
         fetch_log_put(out, &a);
         pos->wrong = false;
         pos->inflight = true;
-    } else if (!pos->known || log_end(l->log) > pos->end) {
+    } else if (rpos_has_unsent(pos)) {
+        int64_t from = rpos_next(pos);
+
         a.status = FETCH_DATA;
         told = put_data(s, pos, &a, max, out);
-        pos->inflight = told;
+        pipelined = rpos_next(pos) > from;
+        pos->inflight = told && !pipelined;
         pos->sent_data = told && a.status == FETCH_DATA;
     } else {
         a.status = FETCH_POSITION;
@@ -679,9 +702,36 @@ static void put_log(struct session *s, struct rpos *pos, size_t max, struct buf 
         pos->start_sent = a.start;
     }
     buf_fini(&senders);
+    if (pipelined) /* no position will come to put it back on the list */
+        consider(l, pos);
 }
 
-static void answer(struct session *s)
+static void answer_overtaken(struct session *s)
+{
+    struct buf b = {0};
+
+    if (s->overtaken == NULL)
+        return;
+    fetch_answer_put(&b, &(struct fetch_answer){.session = s->id});
+    bus_reply(s->r->o.bus, s->overtaken, 0, buf_slice(&b));
+    s->overtaken = NULL;
+    buf_fini(&b);
+}
+
+static void send_interim(struct session *s, struct bus_request *req, struct slice payload)
+{
+    if (!bus_reply_interim(s->r->o.bus, req, payload)) {
+        s->pipeline = (struct pipeline){0};
+        bus_reply(s->r->o.bus, req, ERR_LIMIT, SLICE_NONE); /* the follower begins a new session */
+        return;
+    }
+    s->parked = req;
+    replication_arm_soon(s->r);
+    if (s->urgent || s->pipeline.must_end)
+        session_answer_later(s);
+}
+
+static void answer(struct session *s, bool interim)
 {
     struct repl_shard *r = s->r;
     struct bus_request *req = s->parked;
@@ -692,7 +742,11 @@ static void answer(struct session *s)
     unsigned appends = 0;
     struct list *n;
 
+    answer_overtaken(s);
     s->parked = NULL;
+    if (!interim)
+        s->pipeline = (struct pipeline){.sent_us = s->pipeline.sent_us};
+    s->pipeline.open = interim;
     buf_reserve(&b, ANSWER_BYTES);
     fetch_answer_put(&b, &head);
     buf_put_slice(&b, buf_slice(&s->verdicts));
@@ -706,10 +760,13 @@ static void answer(struct session *s)
             continue;
         put_log(s, pos, alone ? max - b.len : MIN_OF(max - b.len, (size_t)FETCH_LOG_BYTES), &b);
         pos->served_us = now;
-        appends += pos->inflight ? appends_for(pos) : 0;
+        appends += pos->inflight || interim ? appends_for(pos) : 0;
     }
     s->urgent = s->hw_news = !list_empty(&s->ready);
-    bus_reply(r->o.bus, req, 0, buf_slice(&b));
+    if (interim)
+        send_interim(s, req, buf_slice(&b));
+    else
+        bus_reply(r->o.bus, req, 0, buf_slice(&b));
     buf_fini(&b);
 }
 
@@ -722,7 +779,7 @@ void sessions_turn_end(struct repl_shard *r)
 
         s->answer_queued = false;
         if (s->parked != NULL)
-            answer(s);
+            answer(s, pipeline_may_continue(s, replication_now_us()));
     }
 }
 
@@ -733,7 +790,7 @@ static void session_reset(struct session *s)
     struct repl_shard *r = s->r;
 
     if (s->parked != NULL)
-        answer(s);
+        answer(s, false);
     s->id = ++r->next_session;
     buf_clear(&s->verdicts);
     s->verdict_count = 0;
@@ -831,6 +888,17 @@ static int take_request(struct session *s, struct reader *rd, uint64_t parts)
     return err;
 }
 
+/* An older follower has no third request, so it could not report again before the response. */
+static void overtake(struct session *s)
+{
+    if (!s->r->pipelines || s->overtaken != NULL || s->answer_queued) {
+        answer(s, false);
+        return;
+    }
+    s->overtaken = s->parked;
+    s->parked = NULL;
+}
+
 void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_request *req, struct slice payload)
 {
     struct repl_shard *r = requests_shard(arg);
@@ -860,9 +928,10 @@ void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_req
     s->heard_us = replication_now_us();
     s->node_epoch = from->node_epoch;
     if (s->parked != NULL)
-        answer(s);
+        overtake(s);
     err = take_request(s, &rd, q.parts);
     if (err != 0) {
+        answer_overtaken(s);
         s->id = ++r->next_session; /* it begins anew */
         bus_reply(r->o.bus, req, err, SLICE_NONE);
         return;
@@ -883,12 +952,11 @@ void session_handle_fetch(void *arg, const struct bus_peer *from, struct bus_req
 
 void sessions_soon(struct repl_shard *r, uint64_t now)
 {
-    (void)now;
     LIST_FOREACH(node, &r->sessions)
     {
         struct session *s = LIST_ENTRY(node, struct session, node);
 
-        if (s->hw_news)
+        if (pipeline_expire(s, now) || s->hw_news)
             session_answer_later(s);
     }
 }
@@ -899,7 +967,7 @@ void sessions_tick(struct repl_shard *r, uint64_t now)
     {
         struct session *s = LIST_ENTRY(node, struct session, node);
 
-        if (s->parked != NULL && now >= s->parked_until_us)
+        if (now >= s->parked_until_us || !list_empty(&s->ready))
             session_answer_later(s);
     }
 }
@@ -910,6 +978,7 @@ void sessions_stop(struct repl_shard *r)
     {
         struct session *s = LIST_ENTRY(node, struct session, node);
 
+        answer_overtaken(s);
         if (s->parked == NULL)
             continue;
         bus_reply(r->o.bus, s->parked, ERR_CLOSED, SLICE_NONE);

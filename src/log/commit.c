@@ -18,6 +18,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
+#include "log/commit_waiters.h"
 #include "log/private.h"
 
 enum { COMMIT_IDLE, COMMIT_ARMING, COMMIT_WAITING, COMMIT_READY };
@@ -312,6 +313,21 @@ void log_commit_add_synced(struct log_commit *c, struct log *l, int64_t end)
     add(c, l, end, true);
 }
 
+void log_commit_add_quorum(struct log_commit *c, struct log *l, int64_t end)
+{
+    add(c, l, end, false);
+}
+
+bool log_has_commit_waiters(struct log *l)
+{
+    bool any;
+
+    mutex_lock(log_wait_mutex(l));
+    any = !list_empty(&l->waits) || !list_empty(&l->synced_waits);
+    mutex_unlock(log_wait_mutex(l));
+    return any;
+}
+
 int64_t log_synced(const struct log *l)
 {
     if (!ALOAD(&l->replicated))
@@ -344,6 +360,8 @@ static int join(struct log_wait *wt, uint64_t *ret_round)
         if (store_fsync(l->store) != LOG_FSYNC_NEVER && wt->end > ALOAD(&l->durable))
             *ret_round = __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST);
     } else if (wt->end > ALOAD(wt->synced ? &l->synced : &l->hw)) {
+        if (l->kind == LOG_MAIN && list_empty(waits) && l->watch != NULL)
+            l->watch->changed(l->watch, l);
         for (at = waits->prev; at != waits && LIST_ENTRY(at, struct log_wait, node)->end > wt->end; at = at->prev)
             ;
         list_push_front(at, &wt->node); /* behind `at` */

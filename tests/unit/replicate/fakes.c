@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
+#include "cluster/bus/interim_reply.h"
 #include "cluster/bus/shards.h"
 #include "base/rand.h"
 
@@ -97,6 +99,7 @@ void topology_propose(struct topology_store *t, struct topology_proposal *p)
 struct handler {
     bus_handler *fn;
     void *arg;
+    bus_interim_handler *interim;
 };
 
 struct bus {
@@ -118,7 +121,7 @@ struct bus_request {
     enum bus_type type;
     struct buf payload;
     int err;
-    bool replied, handed;
+    bool replied, handed, interim;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -160,7 +163,9 @@ static void deliver_reply(struct worker *w, struct mail *m)
     pthread_mutex_lock(&lock);
     list_remove(&q->node);
     pthread_mutex_unlock(&lock);
-    if (q->call != NULL)
+    if (q->interim)
+        q->from->handlers[q->type].interim(q->call, buf_slice(&q->payload));
+    else if (q->call != NULL)
         q->call->done(q->call, q->err, buf_slice(&q->payload));
     free_request(q);
 }
@@ -299,7 +304,8 @@ void bus_handle_sharded(struct bus *b, enum bus_type type, bus_router *route, bu
 
 void bus_handle(struct bus *b, enum bus_type type, bus_handler *fn, void *arg)
 {
-    b->handlers[type] = (struct handler){fn, arg};
+    b->handlers[type].fn = fn;
+    b->handlers[type].arg = arg;
 }
 
 void bus_reply(struct bus *b, struct bus_request *q, int err, struct slice payload)
@@ -315,6 +321,30 @@ void bus_reply(struct bus *b, struct bus_request *q, int err, struct slice paylo
         buf_put_slice(&q->payload, payload);
     post_reply(q);
     pthread_mutex_unlock(&lock);
+}
+
+void bus_handle_interim(struct bus *b, enum bus_type type, bus_interim_handler *fn)
+{
+    b->handlers[type].interim = fn;
+}
+
+bool bus_reply_interim(struct bus *b, struct bus_request *q, struct slice payload)
+{
+    bool sent;
+
+    CHECK(b->sim->level >= APPLIED_OFFSET_LEVEL);
+    pthread_mutex_lock(&lock);
+    sent = !broken(q->to, q->from);
+    if (sent) {
+        struct bus_request *part = mem_alloc(sizeof(*part));
+
+        *part = (struct bus_request){.from = q->from, .to = q->to, .call = q->call, .worker = q->worker, .type = q->type, .interim = true};
+        buf_put_slice(&part->payload, payload);
+        __atomic_add_fetch(&b->sim->interim_replies, 1, __ATOMIC_SEQ_CST);
+        post_reply(part);
+    }
+    pthread_mutex_unlock(&lock);
+    return sent;
 }
 
 /* Rule 10: an older peer would end the connection. */

@@ -46,6 +46,7 @@ struct sim {
     uint32_t slow_ms;                       /* atomic: what a read of a file there takes longer */
     size_t longest;                         /* atomic: bytes of the longest message since it was last set to 0 */
     size_t unanswered;                      /* atomic: bytes of the longest command since then that did not reach the controller */
+    uint64_t interim_replies;               /* atomic */
     uint64_t seed;
 };
 
