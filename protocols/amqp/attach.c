@@ -9,6 +9,8 @@
 #include "protocols/amqp/reply.h"
 #include "protocols/amqp/tx.h"
 
+#define SYNC_SETTLEMENTS_US 1000000 /* after the last one, so that much later replies do not depend on the leader */
+
 static void op_done(struct bus_call *call, int err, struct slice payload);
 static void attach_done(struct bus_call *call, int err, struct slice payload);
 static void keep_or_lend(struct amqp_attachment *a, uint64_t now_us);
@@ -173,11 +175,34 @@ bool amqp_remote_deduplicates(const struct amqp_attachment *a)
     return a->remote->deduplicates;
 }
 
+/* As on the leader, a consumer's acks need an fsync only before a synchronous reply. This node must be in the
+ * ISR: a power failure of the others then cannot lose acks that it will report as final. */
+static bool may_skip_fsync(const struct amqp_remote *q)
+{
+    struct topology_store *topology = q->aw->front->o.topology;
+    const struct topo_partition *p = topo_partition_at(topology_view(topology), q->partition);
+    struct topo_replica_set isr;
+
+    if (!q->acks_synced || q->deduplicates || !list_empty(&q->waits) || p == NULL)
+        return false;
+    isr = topo_insync(p);
+    return topo_set_has(&isr, topology_node_id(topology));
+}
+
+/* The answer to an empty settlement waits for the fsync of the earlier ones. */
+static void sync_settlements(struct amqp_remote *q)
+{
+    if (q->unsynced_us != 0)
+        (void)op_new(q, BUS_QUEUE_SETTLE, 0, NULL);
+    q->unsynced_us = 0;
+}
+
 void amqp_remote_wait(struct amqp_attachment *a, struct amqp_round *round)
 {
     struct amqp_remote *q = a->remote;
     struct remote_wait *w;
 
+    sync_settlements(q);
     if (list_empty(&q->ops))
         return;
     w = mem_zalloc(sizeof(*w));
@@ -273,6 +298,11 @@ static void send_op(struct amqp_remote *q, struct remote_op *op, uint32_t node, 
 
     if (waits_for_publishes(q, op))
         return;
+    if (op->type == BUS_QUEUE_SETTLE) {
+        if (!may_skip_fsync(q))
+            op->flags = 0;
+        q->unsynced_us = op->flags == FORWARD_NO_FSYNC ? worker_now_us(aw->worker) : 0;
+    }
     buf_clear(text);
     remote_put_head(q, text, epoch, op->flags);
     switch (op->type) {
@@ -631,6 +661,8 @@ void attach_tick(struct amqp_remote *q, uint64_t now_us)
     if (!partitions_lease_ok(q->aw->front->o.partitions))
         q->at_node = 0;
     turn_to_new_leader(q);
+    if (now_us - q->unsynced_us > SYNC_SETTLEMENTS_US)
+        sync_settlements(q);
     LIST_FOREACH_SAFE (n, &q->ops) {
         struct remote_op *op = LIST_ENTRY(n, struct remote_op, node);
         struct amqp_session *asker = op->asker;
@@ -681,7 +713,7 @@ void amqp_remote_settle(struct amqp_channel *ch, uint16_t source, enum queue_set
     struct remote_op *op = list_empty(&q->ops) ? NULL : LIST_ENTRY(q->ops.prev, struct remote_op, node);
 
     if (op == NULL || op->type != BUS_QUEUE_SETTLE || op->settle_count >= 4096 || (q->op_running && q->attaching == NULL && q->ops.next == q->ops.prev))
-        op = op_new(q, BUS_QUEUE_SETTLE, 0, NULL);
+        op = op_new(q, BUS_QUEUE_SETTLE, ch->sources[source].get ? 0 : FORWARD_NO_FSYNC, NULL);
     if (op->settle_count == op->settle_cap) {
         op->settle_cap = op->settle_cap == 0 ? 16 : op->settle_cap * 2;
         op->settles = mem_realloc(op->settles, op->settle_cap * sizeof(op->settles[0]));

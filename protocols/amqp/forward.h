@@ -34,6 +34,7 @@ enum forward_flag {
     FORWARD_HOME = 1,      /* an exclusive queue of the node that is asked (rule 18): there is no leader */
     FORWARD_COMMIT = 2,    /* PUBLISH: answer when it is committed */
     FORWARD_NO_ACK = 4,    /* ATTACH, GET */
+    FORWARD_NO_FSYNC = 4,  /* SETTLE: answer at ack level quorum; older leaders ignore it */
     FORWARD_EXCLUSIVE = 8, /* ATTACH: the only consumer */
     FORWARD_HOLD = 16,     /* ATTACH: only to hold deliveries (basic.get, a cancelled consumer) */
     FORWARD_REQUEUE = 32,  /* DETACH: what it holds is ready again */

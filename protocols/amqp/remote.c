@@ -414,7 +414,7 @@ static void abandon_on_standby(struct amqp_remote *q)
 static bool has_work(const struct amqp_remote *q)
 {
     return !list_empty(&q->batches) || !list_empty(&q->ops) || !list_empty(&q->reattaching) || !list_empty(&q->subscribing) || q->op_running ||
-           q->at_node == 0 || q->unreachable;
+           q->at_node == 0 || q->unreachable || q->unsynced_us != 0;
 }
 
 static void tick_one(struct amqp_remote *q, uint64_t now_us)

@@ -127,7 +127,7 @@ struct amqp_remote {
     uint32_t partition, home;
     bool durable;
     bool only_attached; /* it had nothing under way at its last tick */
-    bool deduplicates;
+    bool deduplicates, acks_synced;
     bool unreachable;  /* its leader was, at the last tick */
     uint64_t retry_us; /* not before */
     uint64_t used_us;
@@ -149,6 +149,7 @@ struct amqp_remote {
     int32_t op_epoch;
     struct bus_call op_call;
     uint64_t issued;
+    uint64_t unsynced_us; /* when a settlement was last sent with FORWARD_NO_FSYNC; 0: a later one covers it */
     uint64_t frees_keys; /* the last settlement, if it deduplicates: a publish that overtook it could be dropped */
     struct list waits;
     struct list attachments;

@@ -104,13 +104,17 @@ struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32
     struct amqp_remote *q = remote_find(aw, queue_id);
 
     if (q == NULL) {
+        struct queue_spec spec;
+
         q = mem_zalloc(sizeof(*q));
         q->aw = aw;
         q->queue_id = queue_id;
         q->partition = partition;
         q->home = home;
         q->durable = durable;
-        q->deduplicates = remote_spec(q).key_of != NULL;
+        spec = remote_spec(q);
+        q->deduplicates = spec.key_of != NULL;
+        q->acks_synced = spec.ack_synced;
         list_init(&q->batches);
         list_init(&q->ops);
         list_init(&q->waits);

@@ -13,6 +13,7 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
+#include "log/commit_waiters.h"
 #include "protocols/amqp/exchanges/recent_history.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
@@ -759,7 +760,10 @@ static int run(struct amqp_serve *v, struct bus_request *r, uint32_t node_id, ui
         err = 0;
     } else if (err == 0 && a.commit_end > 0) {
         w = waiting_new(&a, committed);
-        log_commit_add(&w->commit, queue_log(a.q), a.commit_end);
+        if (type == BUS_QUEUE_SETTLE && (a.head.flags & FORWARD_NO_FSYNC) != 0)
+            log_commit_add_quorum(&w->commit, queue_log(a.q), a.commit_end);
+        else
+            log_commit_add(&w->commit, queue_log(a.q), a.commit_end);
     }
     left = partition_leave(&a.g);
     if (w != NULL) {

@@ -123,6 +123,30 @@ def only_synced_writes_wait_for_the_followers_disks():
         check_while_disks_hang(followers, answered, {})
 
 
+@test("faults")
+def forwarded_acks_need_an_fsync_only_before_a_synchronous_reply():
+    with Cluster(3, *ONE_PARTITION, "--cluster.replica_lag_max=60s") as cluster:
+        leader, gateway, other = roles(cluster)
+        publish = publisher(leader, "q", QUORUM_QUEUE)
+        for _ in range(6):
+            publish()
+        c = Amqp(gateway.ports["amqp"])
+        c.qos(1)
+        c.consume("q")
+        tag = c.delivery()[0]
+        time.sleep(0.2)  # lets the sync thread finish its round
+        with ThreadPoolExecutor(1) as pool:
+            with thread_held(other.process.pid, "sync"):
+                for _ in range(5):
+                    c.ack(tag)
+                    tag = c.delivery()[0]
+                reply = pool.submit(c.sync)
+                time.sleep(0.3)
+                early = reply.done()
+            reply.result()
+        assert not early
+
+
 @test
 def a_standalone_node_can_answer_acks_all_without_an_fsync():
     with Node("--log.fsync_interval=60s") as node:
