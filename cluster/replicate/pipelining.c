@@ -10,7 +10,8 @@
 #include "cluster/replicate/private.h"
 #include "log/commit_waiters.h"
 
-enum { WINDOW_BYTES = 256 << 10, SUSPEND_US = 1000000, SOON_US = SOON_MS * 1000 };
+enum { WINDOW_BYTES = 256 << 10 }; /* below the lag at which writers are throttled */
+enum { SUSPEND_US = 1000000, SOON_US = SOON_MS * 1000 };
 
 static bool is_awaited(const struct rpos *pos)
 {

@@ -19,6 +19,7 @@
 #include "partition/cache_mode.h"
 
 #define ANSWER_BYTES 4096   /* most answers fit */
+#define INTERIM_BYTES (128u << 10) /* the bus would copy a larger response into chunks, and again to join them */
 #define PIECE_PACE_US 250000 /* 4 MiB a second: a follower that is slower is late */
 #define APPEND_PACE_US 4000  /* ... plus this for each append */
 #define NEW_LOG_APPENDS 8    /* creating a log counts as so many */
@@ -736,7 +737,7 @@ static void answer(struct session *s, bool interim)
     struct repl_shard *r = s->r;
     struct bus_request *req = s->parked;
     struct fetch_answer head = {.session = s->id, .parts = s->verdict_count};
-    size_t max = MIN_OF(s->max_bytes, FETCH_BYTES);
+    size_t max = MIN_OF(s->max_bytes, interim ? INTERIM_BYTES : FETCH_BYTES);
     struct buf b = {0};
     uint64_t now = replication_now_us();
     unsigned appends = 0;
