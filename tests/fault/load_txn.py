@@ -17,6 +17,7 @@ class Worker(Client):
     def __init__(self, load, who):
         super().__init__(load, who.name, who.name)
         self.who = who
+        who.brokers.outage_max_s = 300  # fault 33 takes the majority away twenty times in a row
 
     def step(self):
         began = time.monotonic()

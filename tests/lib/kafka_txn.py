@@ -98,6 +98,8 @@ def transactional(data):
 class Brokers:
     """Asks the nodes in turn until one answers with a code that is final. A port may be (host, port)."""
 
+    outage_max_s = 60
+
     def __init__(self, ports, timeout=10):
         self.ports, self.timeout, self.open, self.served = list(ports), timeout, {}, {}
 
@@ -109,7 +111,7 @@ class Brokers:
 
     def insist(self, key, request):
         """request(connection) returns its code first."""
-        deadline, said = time.monotonic() + 60 * PATIENCE, None
+        deadline, said = time.monotonic() + self.outage_max_s * PATIENCE, None
         while time.monotonic() < deadline:
             port = self.ports[self.served.setdefault(key, 0) % len(self.ports)]
             try:
