@@ -35,14 +35,12 @@ uint64_t rand_u64(struct rand *r)
 
 uint64_t rand_below(struct rand *r, uint64_t bound)
 {
-    uint64_t limit;
-
     CHECK(bound > 0);
-    limit = UINT64_MAX - UINT64_MAX % bound;
     for (;;) {
         uint64_t x = rand_u64(r);
 
-        if (x < limit)
+        /* The first test implies the second, and almost always saves its division. */
+        if (x <= UINT64_MAX - bound || x < UINT64_MAX - UINT64_MAX % bound)
             return x % bound;
     }
 }
