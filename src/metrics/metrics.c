@@ -19,6 +19,7 @@ static struct mutex reading_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
 static struct mutex registry_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
 static struct metrics_slot shared_slot;
 static struct metrics_slot *slots[METRICS_SLOTS_MAX] = {&shared_slot};
+static unsigned slots_end = 1; /* atomic: no slot from here on is in use */
 static struct metrics_family families[METRICS_FAMILIES_MAX];
 static unsigned family_count;
 static struct metrics_gauge gauges[METRICS_GAUGES_MAX];
@@ -55,6 +56,7 @@ void metrics_thread_init(unsigned index)
         for (unsigned i = 0; i < family_count; i++)
             fill_cell(s, &families[i]);
         __atomic_store_n(&slots[index], s, __ATOMIC_RELEASE);
+        __atomic_store_n(&slots_end, MAX_OF(slots_end, index + 1), __ATOMIC_RELEASE);
     }
     metrics_here = slots[index];
     mutex_unlock(&registry_lock);
@@ -211,7 +213,7 @@ void metrics_gauges_clear(void)
 /* ---- reading ---- */
 
 #define EACH_SLOT(s)                                                                                         \
-    for (unsigned s##_i = 0; s##_i < METRICS_SLOTS_MAX; s##_i++)                                             \
+    for (unsigned s##_i = 0; s##_i < __atomic_load_n(&slots_end, __ATOMIC_ACQUIRE); s##_i++)                 \
         if (((s) = __atomic_load_n(&slots[s##_i], __ATOMIC_ACQUIRE)) != NULL)
 
 uint64_t metrics_read(enum metric id)
