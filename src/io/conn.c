@@ -33,6 +33,8 @@ enum {
     READS_A_TURN = 4,
     SHARED_KEEP_MAX = 16384, /* kept bytes up to this much go back into the shared buffer */
     READ_ROOM_MAX = 256 << 10,
+    READ_BEYOND = 512, /* the announced bytes may be followed by a few short arguments */
+    REPLY_AT_ONCE = 32 << 10, /* bytes of input: a turn with many such clients takes milliseconds */
     MOVE_MAX = 256 << 10,
     CLAIM_FROM = 1 << 20, /* a message of which so much is here goes on only if there is memory for it */
 };
@@ -259,6 +261,20 @@ static void starve(struct conn_impl *c)
     conn_close_soon(&c->pub, ERR_NOMEM);
 }
 
+static bool accepts_input(const struct conn_impl *c)
+{
+    return !c->dead && !c->closing && c->pauses == 0;
+}
+
+/* The shared buffer is full and ends with `len` bytes of a request. Returns how much to read into the spare
+ * space, so that the request is not copied; 0: it is too long. Kafka takes over the buffers of long requests. */
+static size_t spare_to_read(const struct conn_impl *c, size_t len)
+{
+    if (c->pub.ops->protocol != CONN_RESP || !accepts_input(c) || len <= SHARED_KEEP_MAX || c->want <= len)
+        return 0;
+    return c->want - len <= READ_BUF_SPARE - READ_BEYOND ? c->want - len + READ_BEYOND : 0;
+}
+
 /* Reads once. Returns true when the buffer was filled, so that there may be more. */
 static bool read_once(struct conn_impl *c)
 {
@@ -266,7 +282,7 @@ static bool read_once(struct conn_impl *c)
     bool shared = c->in.len <= SHARED_KEEP_MAX && c->in.len < w->read_buf_size / 2;
     const uint8_t *data;
     uint8_t *to;
-    size_t room, len, n;
+    size_t room, len, n, spare;
 
     if (shared) {
         if (c->in.len != 0)
@@ -299,10 +315,16 @@ static bool read_once(struct conn_impl *c)
         len = c->in.len - c->used;
     }
     len = give_input(c, &data, len);
+    c->bulky = n >= AHEAD_BYTES;
+    if (shared && n == room && (spare = spare_to_read(c, len)) != 0) {
+        CHECK(data + len == w->read_buf + w->read_buf_size);
+        room = spare;
+        n = receive(c, w->read_buf + w->read_buf_size, room);
+        len = give_input(c, &data, len + n);
+    }
     if (!c->dead)
         keep_input(c, data, len);
-    c->bulky = n >= AHEAD_BYTES;
-    return n == room && !c->dead && !c->closing && c->pauses == 0;
+    return n == room && accepts_input(c);
 }
 
 /* ---- reading ahead ----
@@ -422,6 +444,7 @@ static void discard_input(struct conn_impl *c)
 static void readable(struct ev_loop *loop, ev_io *watcher, int revents)
 {
     struct conn_impl *c = watcher->data;
+    uint64_t bytes_before = c->pub.bytes_in;
 
     (void)loop;
     (void)revents;
@@ -449,6 +472,8 @@ static void readable(struct ev_loop *loop, ev_io *watcher, int revents)
         return;
     for (unsigned i = 0; i < READS_A_TURN && read_once(c); i++)
         ;
+    if (c->pub.bytes_in - bytes_before >= REPLY_AT_ONCE && c->pub.ops->protocol == CONN_RESP)
+        conn_flush(&c->pub);
 }
 
 static void writable(struct ev_loop *loop, ev_io *watcher, int revents)
@@ -506,7 +531,7 @@ void conn_step_away(struct conn *conn)
     /* Its message lies in one of these, or in its own. */
     w->away_read_buf = w->read_buf;
     w->away_ahead_buf = w->ahead_buf;
-    w->read_buf = mem_alloc(w->read_buf_size);
+    w->read_buf = mem_alloc(w->read_buf_size + READ_BUF_SPARE);
     w->ahead_buf = mem_alloc((AHEAD + 1) * AHEAD_BYTES);
 }
 

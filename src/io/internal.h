@@ -36,6 +36,7 @@ enum {
     WHEEL_SLOTS = 8,     /* a connection is looked at once a second, an eighth of them every 125 ms */
     POOL_BUFS_MAX = 256, /* spare output buffers a worker keeps under load… */
     POOL_BUFS_IDLE = 16, /* …and when a second has passed */
+    READ_BUF_SPARE = 192 << 10, /* after read_buf_size, for the rest of a long request */
     OUT_BUF_FIRST = 4096,
     OUT_BUF_KEEP =
         16384, /* larger ones are freed when drained (P8) */

@@ -620,7 +620,7 @@ static void flush_and_follow_up(struct conn_impl *c)
     }
 }
 
-/* A large Redis reply is a copy of the value. By the end of the turn it would have left the CPU cache. */
+/* A large Redis reply may be a copy of the value. By the end of the turn it would have left the CPU cache. */
 void output_write_large(struct conn_impl *c)
 {
     uint64_t pending = output_end(c) - c->sent;

@@ -372,7 +372,7 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     if (w->loop == NULL)
         return ERR_NOFILE; /* an epoll descriptor and an eventfd are all it needs */
     w->read_buf_size = read_buf_size;
-    w->read_buf = mem_alloc(read_buf_size);
+    w->read_buf = mem_alloc(read_buf_size + READ_BUF_SPARE);
     w->ahead_buf = mem_alloc((AHEAD + 1) * AHEAD_BYTES);
     ev_set_userdata(w->loop, w);
     ev_set_invoke_pending_cb(w->loop, turn);

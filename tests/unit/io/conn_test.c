@@ -774,3 +774,57 @@ Test(conn, a_socket_that_was_taken_ends_when_its_taker_closes_it)
     close(e.client);
     server_stop();
 }
+
+enum { LONG_REQUEST = 100000 };
+static _Atomic int long_requests;
+static _Atomic size_t kept_at_input, unsent_at_turn_end;
+static struct conn *long_conn;
+
+static void note_unsent(struct worker *w, struct worker_hook *h)
+{
+    (void)w;
+    (void)h;
+    unsent_at_turn_end = conn_output_pending(long_conn);
+    long_requests++;
+}
+
+static ssize_t long_input(struct conn *c, const uint8_t *data, size_t len)
+{
+    static struct worker_hook hook = {.run = note_unsent};
+    size_t room;
+
+    if (len < LONG_REQUEST) {
+        conn_want_input(c, LONG_REQUEST);
+        return 0;
+    }
+    long_conn = c;
+    kept_at_input = conn_input_kept(c, &room);
+    conn_write(c, data, 1);
+    conn_write(c, data + LONG_REQUEST - 1, 1);
+    worker_hook_once(c->worker, &hook);
+    return LONG_REQUEST;
+}
+
+static void adopt_socket(struct worker *w, void *fd)
+{
+    cr_assert_eq(conn_adopt(w, *(int *)fd, &server.ops, NULL, NULL), 0);
+}
+
+Test(conn, a_long_redis_request_is_not_copied_and_is_answered_before_the_turn_ends)
+{
+    static char request[LONG_REQUEST] = {'a', [LONG_REQUEST - 1] = 'z'};
+    int fds[2];
+
+    server.ops.protocol = CONN_RESP;
+    server.ops.input = long_input;
+    server_start(1, 0);
+    cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
+    client_send(fds[0], request, sizeof(request));
+    worker_run(workers_get(server.ws, 0), adopt_socket, &fds[1]);
+    wait_for(&long_requests, 1);
+    cr_assert_eq(kept_at_input, 0);
+    cr_assert_eq(unsent_at_turn_end, 0);
+    client_expect(fds[0], "az");
+    close(fds[0]);
+    server_stop();
+}
