@@ -38,6 +38,9 @@
 #define REST_KEPT (16u * 1024)
 #define REST_WINDOW UINT32_MAX /* no append finds it large enough, so the first one calls */
 #define ASKED_AGAIN_US 50000 /* a window used up faster than this is doubled */
+#define WINDOWS_MAX (UINT64_C(6) << 20) /* no main log's window grows beyond its share of this */
+#define RELEASE_STEP (128u * 1024)
+#define REPLICAS_KEPT (1024u * 1024) /* of a replicated log: followers are served from the mapping */
 
 static void hot_ref(struct hot *h)
 {
@@ -165,7 +168,8 @@ void hot_want(struct log *l, struct hot *h)
         return;
     now = clock_mono_us();
     window = ALOADX(&h->window);
-    if (now - h->asked_us < ASKED_AGAIN_US && window < PREFAULT_WINDOW_MAX)
+    if (now - h->asked_us < ASKED_AGAIN_US && window < PREFAULT_WINDOW_MAX &&
+        (l->kind != LOG_MAIN || 2ull * window * ALOADX(&s->hot_count) <= WINDOWS_MAX))
         ASTOREX(&h->window, window * 2);
     h->asked_us = now;
     ASTOREX(&h->queued, true);
@@ -175,11 +179,26 @@ void hot_want(struct log *l, struct hot *h)
     mutex_unlock(&s->mutex);
 }
 
+/* Unmaps the written pages of a main log, which stay dirty in the page cache. Otherwise all writes since the
+ * last sync round would count as resident memory, and that round would write-protect them one by one. */
+static void release_written(struct log *l, struct hot *h)
+{
+    uint64_t kept = ALOAD(&l->replicated) ? REPLICAS_KEPT : 0, pos = ALOAD(&l->pos), from = ALOAD(&h->dropped), to;
+
+    if (l->kind != LOG_MAIN || pos < from + kept + RELEASE_STEP)
+        return;
+    to = page_floor(l->store, pos - kept);
+    CHECK(from <= to && to <= h->file->map_len);
+    ASTORE(&h->dropped, to);
+    madvise(h->file->map + from, (size_t)(to - from), MADV_DONTNEED);
+}
+
 int hot_extend(struct log *l, struct hot *h, uint64_t to)
 {
     static const uint8_t zeros[PREFAULT_STEP];
     uint64_t at = ALOAD(&h->zeroed);
 
+    release_written(l, h);
     to = MIN_OF(to, (uint64_t)h->file->map_len);
     while (at < to) {
         uint64_t next = MIN_OF(page_floor(l->store, at + PREFAULT_STEP), (uint64_t)h->file->map_len), from = page_floor(l->store, at);

@@ -16,6 +16,7 @@
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "log/private.h"
 #include "rig.h"
 
 #define MANY 1000 /* bench-log does the same with ten thousand, and takes the times */
@@ -107,6 +108,37 @@ Test(cost, killed_with_many_logs_the_first_write_looks_at_its_own_only)
 }
 
 /* tier: slow */
+Test(cost, busy_main_logs_keep_little_mapped_between_sync_rounds, .timeout = 60)
+{
+    enum { LOGS = 16 };
+    struct rig r;
+    struct log *l[LOGS];
+    uint64_t mapped = 0;
+    char dir[64];
+
+    rig_init(&r);
+    rig_close(&r);
+    r.opt.hot_idle_s = 600;
+    r.opt.segment_bytes = 64 << 20;
+    rig_open(&r);
+    for (int i = 0; i < LOGS; i++) {
+        snprintf(dir, sizeof(dir), "p-%04d/main", i);
+        l[i] = rig_log(&r, LOG_MAIN, dir, 1);
+        while (l[i]->hot == NULL)
+            rig_append(&r, l[i], 1, 100);
+    }
+    for (int i = 0; i < LOGS; i++) {
+        rig_append(&r, l[i], 1200, 1000);
+        mapped += ALOAD(&l[i]->hot->zeroed) - ALOAD(&l[i]->hot->dropped);
+    }
+    cr_assert_lt(mapped, LOGS * (640u << 10));
+    for (int i = 0; i < LOGS; i++) {
+        cr_assert_eq(rig_check(l[i], 0, log_end(l[i])), log_end(l[i]));
+        log_close(l[i]);
+    }
+    rig_fini(&r);
+}
+
 Test(cost, a_hot_log_that_rests_keeps_little_of_its_window_mapped, .timeout = 60)
 {
     enum { LOGS = 40 };
