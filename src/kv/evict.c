@@ -16,7 +16,7 @@
 enum {
     COUNT_NEW = 5, /* gives a new key a chance to be reused */
     COUNT_MAX = 255,
-    FOUND_MAX = 64,
+    FOUND_MAX = 128, /* more than the keys of FEW_BUCKETS */
     FEW_BUCKETS = 8,      /* tables up to this size are scanned fully */
     NAMES_MAX = 64 << 10, /* bytes of key names logged per call, plus one name; a longer name needs its own
                            * batch */
@@ -229,15 +229,27 @@ struct find {
     } found[FOUND_MAX];
 };
 
+/* Entries are read only afterwards, so that their cache misses overlap. */
 static void add_candidate(void *entry, void *arg)
 {
     struct find *f = arg;
-    uint64_t is = score(f->c, f->policy, entry);
 
-    if (is < f->bar || f->n == FOUND_MAX)
-        return;
-    f->found[f->n].e = entry;
-    f->found[f->n++].score = is;
+    __builtin_prefetch(entry);
+    if (f->n < FOUND_MAX)
+        f->found[f->n++].e = entry;
+}
+
+/* Keeps the candidates that reach the threshold. */
+static void score_candidates(struct find *f)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < f->n; i++) {
+        f->found[kept].e = f->found[i].e;
+        f->found[kept].score = score(f->c, f->policy, f->found[i].e);
+        kept += f->found[kept].score >= f->bar;
+    }
+    f->n = kept;
 }
 
 /* Takes a candidate with the highest score, breaking ties randomly. */
@@ -247,7 +259,7 @@ static struct kv_entry *take_best(struct find *f, struct rand *rand)
     struct kv_entry *e;
 
     for (uint32_t i = 1; i < f->n; i++) {
-        uint32_t at = (from + i) % f->n;
+        uint32_t at = from + i < f->n ? from + i : from + i - f->n;
 
         if (f->found[at].score > f->found[best].score)
             best = at;
@@ -314,6 +326,7 @@ uint64_t kv_evict(struct kv_ctx *c, enum kv_policy policy, uint64_t bar, uint32_
         f.n = 0;
         if (!visit_some(c, policy, add_candidate, &f))
             break;
+        score_candidates(&f);
         freed += evict_found(c, &f, bytes - freed);
     }
     c->db = db;

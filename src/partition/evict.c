@@ -18,6 +18,7 @@ enum {
     HOLD_US = 1000,     /* P1 */
     ROUND_US = 20000,   /* then the thread returns to its other work */
     EFFECT_ROOM = 256 << 10,
+    SMALL_EFFECT_ROOM = 32 << 10, /* unless the disk is full: reserving writes zeros under the lock */
     URGENT_SHARE = 128, /* of the limit */
 };
 
@@ -169,6 +170,7 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
                                 bool waits)
 {
     uint64_t begun, freed = 0, more;
+    size_t room = log_store_may_grow(p->ps->o.store) ? SMALL_EFFECT_ROOM : EFFECT_ROOM;
     struct partition_guard g;
 
     maintenance_enter(p, waits, &g);
@@ -179,11 +181,11 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
     if (candidates(p, policy) != 0 && partition_allows(p, KEYS_EVICTION) &&
-        log_append_prepare(p->main, EFFECT_ROOM) == 0) {
+        log_append_prepare(p->main, room) == 0) {
         do {
             more = kv_evict(&g.kv, policy, bar, 8, bytes - freed);
             freed += more;
-        } while (more != 0 && freed < bytes && g.fx.batch->bytes.len < EFFECT_ROOM / 2 &&
+        } while (more != 0 && freed < bytes && g.fx.batch->bytes.len < room / 2 &&
                  !partition_is_wanted(p) && clock_mono_us() - begun < HOLD_US);
     }
     return partition_leave(&g) == 0 ? freed : 0;
