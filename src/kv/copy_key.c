@@ -9,6 +9,7 @@
 
 #define EFFECT_BYTES (64u << 10) /* collection bytes per effect */
 #define KEY_SHARE 64             /* the key, repeated in each effect, is at most this fraction of it */
+#define ADOPTED_CHUNKS_MIN 2     /* a shorter list is copied, which may make it compact again */
 
 struct copy {
     struct kv_ctx *to;
@@ -16,7 +17,7 @@ struct copy {
     enum kv_type type;
     enum effect_kind kind;
     int64_t index; /* of a list's next element */
-    bool adopts;   /* the target takes over the source's table */
+    bool adopts;   /* the target takes over the source's table or list */
 };
 
 /* Call before adding `size` bytes to kv->value. Flushing short effects keeps that buffer from becoming a
@@ -46,6 +47,36 @@ static void copy_element(struct slice name, struct slice value, void *arg)
         buf_put_lslice(b, value);
 }
 
+/* Logs elements of an adopted table. */
+static void log_bucket(struct copy *p, const struct table_bucket *b, bool pairs)
+{
+    struct buf *out = &p->to->kv->value;
+    unsigned n = table_bucket_count(b), i = 0;
+
+    if (n != 0 && kv_effect_max(p->to->kv) >= MEMBERS_SHORT_BUCKET_MAX) {
+        reserve(p, p->kind, MEMBERS_SHORT_BUCKET_MAX);
+        i = members_encode_short(b, n, pairs, out);
+    }
+    for (; i < n; i++) {
+        struct slice name, value;
+
+        members_element_parts(table_slot_entry(b->slots[i]), pairs, &name, &value);
+        copy_element(name, value, p);
+    }
+}
+
+static void log_table(struct copy *p, const struct members *m)
+{
+    for (uint32_t bucket = 0; bucket < m->table.buckets; bucket++) {
+        table_prefetch_family(&m->table, bucket);
+        for (const struct table_bucket *b = table_bucket_at(&m->table, bucket);; b = table_next(b)) {
+            log_bucket(p, b, m->pairs);
+            if (!(b->meta & TABLE_CHAINED))
+                break;
+        }
+    }
+}
+
 static void copy_field_ttl(struct slice field, int64_t at_ms, void *arg)
 {
     struct copy *p = arg;
@@ -67,7 +98,9 @@ static bool copy_item(int64_t index, struct slice value, void *arg)
     if (b->len == 0)
         buf_put_varint(b, p->index);
     buf_put_lslice(b, value);
-    list_put(p->to->kv, entry_object(kv_list_entry(&p->ref)), p->index++, value);
+    if (!p->adopts)
+        list_put(p->to->kv, entry_object(kv_list_entry(&p->ref)), p->index, value);
+    p->index++;
     return true;
 }
 
@@ -107,11 +140,28 @@ static void copy_json_or_bloom(const struct kv_entry *e, struct kv_ctx *to, stru
         kv_key_expire_at(to, to_key, entry_expire_at(e));
 }
 
-static void adopt_table(struct kv_ref *source, struct kv_ref *target)
+/* A snapshot reads pinned elements without the lock, and change capture reads a key that is deleted. */
+static bool can_adopt(const struct kv_ref *source, const struct kv *to)
 {
-    struct kv_entry *e = entry_new(entry_type(source->e), ENC_TABLE, target->key, 0, 0);
+    const struct kv_entry *e = source->e;
+
+    if (source->kv == to || source->kv->pins_count != 0 || kv_tap_wants(source->kv, source->db_index, source->key))
+        return false;
+    if (entry_type(e) == KV_LIST)
+        return list_chunks(entry_object(e)) >= ADOPTED_CHUNKS_MIN;
+    return entry_encoding(e) == ENC_TABLE && !elements_timed(e) &&
+           elements_count(e) > elements_compact_max(to, entry_type(e));
+}
+
+/* Deletes the source key, and gives its value to the target. */
+static void adopt(struct kv_ctx *from, struct kv_ref *source, struct kv_ref *target)
+{
+    struct kv_entry *e = entry_new(entry_type(source->e), entry_encoding(source->e), target->key, 0, 0);
 
     entry_object_set(e, entry_object(source->e));
+    if (from->fx != NULL)
+        effect_add(from->fx, EFFECT_KV_DEL, from->db, source->key, SLICE_NONE);
+    kv_ref_touch(source);
     *target->kv->bytes += kv_ref_detach(source);
     kv_ref_insert(target, e);
 }
@@ -130,6 +180,7 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
     const struct kv_entry *e;
     struct kv_ref r;
     uint64_t bytes;
+    int64_t expire_at;
 
     if (!kv_ref_read(from, key, &r))
         return ERR_NOT_FOUND;
@@ -161,20 +212,24 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
     kv_ref_find(to->kv, to->db, to_key, &p.ref);
     p.ref.clock = kv_entry_note_use(to, NULL);
     p.type = entry_type(e);
+    p.adopts = may_adopt && can_adopt(&r, to->kv);
+    expire_at = entry_expire_at(e);
     if (p.type == KV_STREAM) {
         copy_stream(entry_object(e), to, &p.ref);
     } else if (p.type == KV_LIST) {
         p.kind = EFFECT_KV_LIST_PUT;
+        p.index = p.adopts ? list_head(entry_object(e)) : 0;
         list_walk(entry_object(e), list_head(entry_object(e)), copy_item, &p);
     } else {
         p.kind = elements_put_kind(p.type);
-        p.adopts = may_adopt && entry_encoding(e) == ENC_TABLE &&
-                   elements_count(e) > elements_compact_max(to->kv, p.type);
-        elements_walk(e, copy_element, &p);
-        if (p.adopts) {
-            adopt_table(&r, &p.ref);
-            e = p.ref.e;
-        }
+        if (p.adopts)
+            log_table(&p, entry_object(e));
+        else
+            elements_walk(e, copy_element, &p);
+    }
+    if (p.adopts) {
+        adopt(from, &r, &p.ref);
+        e = p.ref.e;
     }
     if (p.type != KV_STREAM)
         effect_add(to->fx, p.kind, to->db, to_key, buf_slice(&to->kv->value));
@@ -188,8 +243,8 @@ static int copy_key(struct kv_ctx *from, struct slice key, struct kv_ctx *to, st
     kv_value_done(to->kv);
     kv_ref_touch(&p.ref);
     kv_blocked_ready(to->kv, to->db, to_key);
-    if (e->flags & ENTRY_TTL)
-        kv_key_expire_at(to, to_key, entry_expire_at(e));
+    if (expire_at != 0)
+        kv_key_expire_at(to, to_key, expire_at);
     return 0;
 }
 

@@ -154,9 +154,11 @@ static inline size_t entry_size_of(const struct kv_entry *e)
 /* A new entry; the inline value or the payload is left to the caller. expire_at 0: no TTL. */
 struct kv_entry *entry_new(enum kv_type type, enum kv_encoding encoding, struct slice key, int64_t expire_at, size_t value_len);
 
-/* A long string. */
+/* A long string. It does not change while a reply refers to it (shared_string.h). */
 struct blob {
-    uint64_t len, cap;
+    uint64_t len;
+    uint32_t cap;
+    uint32_t refs; /* atomic; rises only under the partition lock */
     uint8_t data[];
 };
 

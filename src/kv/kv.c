@@ -5,6 +5,7 @@
 #include "kv/bloom.h"
 #include "kv/json.h"
 #include "kv/replica_events.h"
+#include "kv/shared_string.h"
 #include "kv/snapshot_moved_keys.h"
 #include "kv/stream_private.h"
 
@@ -94,7 +95,7 @@ static void (*object_free(const struct kv_entry *e, uint64_t *ret_bytes, uint64_
         const struct blob *b = entry_object(e);
 
         *ret_bytes = size_class(sizeof(*b) + b->cap);
-        return mem_free;
+        return kv_string_unref;
     }
     case ENC_COMPACT:
         *ret_bytes = size_class(compact_bytes(entry_object(e)));

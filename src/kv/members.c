@@ -217,3 +217,25 @@ void members_parts(const struct members *m, const void *element, struct slice *r
 {
     members_element_parts(element, m->pairs, ret_name, ret_value);
 }
+
+unsigned members_encode_short(const struct table_bucket *b, unsigned n, bool pairs, struct buf *out)
+{
+    uint8_t *start = buf_reserve(out, MEMBERS_SHORT_BUCKET_MAX), *to = start;
+    unsigned i;
+
+    for (i = 0; i < n; i++) {
+        const uint8_t *e = table_slot_entry(b->slots[i]);
+        uint8_t name_len = e[0], value_len = pairs ? e[1] : 0;
+
+        if ((name_len | value_len) >= 0x80)
+            break;
+        *to = name_len;
+        to = slice_copy(to + 1, slice_of(e + 1 + pairs, name_len));
+        if (pairs) {
+            *to = value_len;
+            to = slice_copy(to + 1, slice_of(e + 2 + name_len, value_len));
+        }
+    }
+    buf_advance(out, (size_t)(to - start));
+    return i;
+}

@@ -11,3 +11,4 @@ libkv_a_SOURCES += %D%/json.c %D%/json.h %D%/json_cbor.c %D%/json_edit.c %D%/jso
 	%D%/json_path_match.c %D%/json_path_parse.c %D%/json_print.c %D%/json_value.c %D%/json_value.h
 libkv_a_SOURCES += %D%/swap.c %D%/swap.h
 libkv_a_SOURCES += %D%/replica_events.c %D%/replica_events.h
+libkv_a_SOURCES += %D%/shared_string.h

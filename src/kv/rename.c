@@ -1,5 +1,5 @@
 /* RENAME and MOVE. Within a keyspace the value stays where it is in memory and the log gets the two names
- * (KV_RENAME). Otherwise the value is copied (copy_key.c). */
+ * (KV_RENAME). Otherwise the log gets the whole value (copy_key.c). */
 #include "kv/snapshot_moved_keys.h"
 
 /* A new entry that takes over the value, TTL and access statistics of `old`. */
@@ -69,7 +69,7 @@ int kv_key_rename(struct kv_ctx *from, struct slice key, struct kv_ctx *to, stru
         return ERR_NOT_FOUND;
     if (from->kv != to->kv || !kv_may_log_move(from, EFFECT_KV_RENAME, key) ||
         !kv_may_log_move(to, EFFECT_KV_RENAME, to_key)) {
-        int err = kv_key_copy(from, key, to, to_key, room);
+        int err = kv_key_take(from, key, to, to_key, room);
 
         if (err == 0)
             kv_key_del(from, key);

@@ -263,6 +263,9 @@ int members_put_all(struct kv *kv, struct members *m, struct reader *rd);
 bool members_get(const struct members *m, struct slice name, struct slice *ret_value);
 bool members_del(struct kv *kv, struct members *m, struct slice name);
 void members_element_parts(const void *element, bool pairs, struct slice *ret_name, struct slice *ret_value);
+/* Appends the first n elements of a bucket as an effect lists them, and stops at a name or value of 128 bytes or more. Returns how many. */
+unsigned members_encode_short(const struct table_bucket *b, unsigned n, bool pairs, struct buf *out);
+#define MEMBERS_SHORT_BUCKET_MAX ((size_t)TABLE_SLOTS * 2 * 128) /* bytes */
 void members_parts(const struct members *m, const void *element, struct slice *ret_name, struct slice *ret_value);
 
 /* hash_set_zset.c */
@@ -296,7 +299,7 @@ unsigned elements_parts(enum kv_type type); /* 1: names alone; 2: each with a va
 
 /* overwrite_as_diff.c: a collection with more elements is always a table. */
 uint32_t elements_compact_max(const struct kv *kv, enum kv_type type);
-/* copy_key.c: like kv_key_copy, for a source without TTLs in a temporary keyspace. May remove it. */
+/* copy_key.c: like kv_key_copy, but it may delete the source and take over its value. from->fx may be NULL. */
 int kv_key_take(struct kv_ctx *from, struct slice key, struct kv_ctx *to, struct slice to_key, size_t room);
 
 /* zset.c */

@@ -2,6 +2,7 @@
 #include "base/decimal.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/shared_string.h"
 #include "kv/state.h"
 
 struct slice kv_string_bytes(struct kv *kv, const struct kv_entry *e)
@@ -36,9 +37,47 @@ static struct blob *blob_new(struct kv *kv, size_t len)
     size_t n = size_class(sizeof(struct blob) + len);
     struct blob *b = mem_alloc(n);
 
-    b->len = len;
-    b->cap = n - sizeof(*b);
+    CHECK(n <= UINT32_MAX);
+    *b = (struct blob){.len = len, .cap = (uint32_t)(n - sizeof(*b)), .refs = 1};
     *kv->bytes += n;
+    return b;
+}
+
+static bool is_shared(const struct blob *b)
+{
+    return __atomic_load_n(&b->refs, __ATOMIC_ACQUIRE) != 1;
+}
+
+void *kv_string_ref(struct slice value)
+{
+    struct blob *b = (struct blob *)((uintptr_t)value.data - offsetof(struct blob, data));
+
+    _Static_assert(KV_SHARED_STRING_MIN > ENTRY_INLINE_MAX, "only a blob can be shared");
+    CHECK(value.len >= KV_SHARED_STRING_MIN && b->len == value.len);
+    __atomic_add_fetch(&b->refs, 1, __ATOMIC_RELAXED);
+    return b;
+}
+
+void kv_string_unref(void *ref)
+{
+    struct blob *b = ref;
+
+    if (!is_shared(b) || __atomic_sub_fetch(&b->refs, 1, __ATOMIC_ACQ_REL) == 0)
+        mem_free(b);
+}
+
+/* Returns the entry's blob, after replacing it with a copy if it is shared. */
+static struct blob *writable_blob(struct kv *kv, struct kv_entry *e)
+{
+    struct blob *old = entry_object(e), *b;
+
+    if (GM_LIKELY(!is_shared(old)))
+        return old;
+    b = blob_new(kv, old->cap);
+    b->len = old->len;
+    memcpy(b->data, old->data, (size_t)old->len);
+    kv_entry_release_object(kv, e);
+    entry_object_set(e, b);
     return b;
 }
 
@@ -62,7 +101,8 @@ void kv_string_put(struct kv_ref *r, struct slice value, int64_t expire_at)
             fits = size_class(entry_size_of(e)) ==
                    size_class(entry_size(ENC_RAW, r->key.len, expire_at != 0, value.len));
         else if (encoding == ENC_BLOB)
-            fits = size_class(sizeof(struct blob) + value.len) == sizeof(struct blob) + ((struct blob *)entry_object(e))->cap;
+            fits = size_class(sizeof(struct blob) + value.len) == sizeof(struct blob) + ((struct blob *)entry_object(e))->cap &&
+                   !is_shared(entry_object(e));
         if (fits) {
             e->flags &= (uint8_t)~ENTRY_PATCHED;
             if (expire_at != 0)
@@ -116,13 +156,14 @@ static struct blob *make_blob(struct kv_ref *r, size_t room)
     if (r->e != NULL && entry_encoding(r->e) == ENC_BLOB) {
         size_t n;
 
-        b = entry_object(r->e);
+        b = writable_blob(r->kv, r->e);
         if (b->cap >= room)
             return b;
-        n = size_class(sizeof(*b) + MAX_OF(room, MIN_OF(b->cap * 2, b->cap + (1u << 20))));
+        n = size_class(sizeof(*b) + MAX_OF(room, (size_t)b->cap + MIN_OF(b->cap, 1u << 20)));
+        CHECK(n <= UINT32_MAX);
         *r->kv->bytes += n - (sizeof(*b) + b->cap);
         b = mem_realloc(b, n);
-        b->cap = n - sizeof(*b);
+        b->cap = (uint32_t)(n - sizeof(*b));
         entry_object_set(r->e, b);
         return b;
     }
