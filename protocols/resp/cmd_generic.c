@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "kv/change_hook.h"
+#include "partition/key_count.h"
 #include "partition/slot_split.h"
 #include "protocols/resp/blocked.h"
 #include "protocols/resp/cdc_write_precheck.h"
@@ -249,11 +250,43 @@ static bool add_size(struct exec *x, struct kv_ctx *kv, uint32_t index, void *ar
     return true;
 }
 
+/* True with the probability n / total. Unlike rand_below, it needs no division. */
+static bool has_chance(struct rand *r, uint64_t n, uint64_t total)
+{
+    return (double)(rand_u64(r) >> 11) * 0x1p-53 * (double)total < (double)n;
+}
+
+/* Counts the keys without entering the partitions. `ret_random`, unless NULL, gets a partition that is chosen
+ * in proportion to its keys. False: the partitions must be entered, or the reply must wait for their logs. */
+static bool try_count_keys(struct exec *x, uint64_t *ret, uint32_t *ret_random)
+{
+    const struct resp_front *f = x->w->front;
+    uint32_t count = partitions_key_count(f->o.partitions);
+    bool cluster = cluster_on(f);
+    uint64_t total = 0, n;
+
+    if (x->in_exec || x->guards_count != 0 || x->w->hold != NULL)
+        return false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (cluster && !cluster_covers(f, i))
+            continue;
+        if (!partition_try_count_keys(partitions_get(f->o.partitions, i), x->s->db, &n))
+            return false;
+        total += n;
+        if (ret_random != NULL && has_chance(&x->w->rand, n, total))
+            *ret_random = i;
+    }
+    if (x->s->slot_version != partitions_slot_version(f->o.partitions))
+        return false;
+    *ret = total;
+    return true;
+}
+
 void cmd_dbsize(struct exec *x)
 {
     uint64_t n = 0;
 
-    if (exec_each_partition(x, 0, add_size, &n))
+    if (try_count_keys(x, &n, NULL) || exec_each_partition(x, 0, add_size, &n))
         reply_int(&x->r, (int64_t)n);
 }
 
@@ -290,11 +323,29 @@ static bool choose_random(struct exec *x, struct kv_ctx *kv, uint32_t index, voi
     return true;
 }
 
+static bool choose_in_one(struct exec *x, struct kv_ctx *kv, uint32_t index, void *arg)
+{
+    (void)choose_random(x, kv, index, arg);
+    return false;
+}
+
+/* False: as for exec_each_partition. */
+static bool find_random_key(struct exec *x, struct random_walk *walk)
+{
+    uint32_t index = 0;
+    uint64_t n;
+
+    if (try_count_keys(x, &n, &index) && n != 0 && !exec_each_partition(x, index, choose_in_one, walk))
+        return false;
+    walk->seen = 0;
+    return walk->found || exec_each_partition(x, 0, choose_random, walk); /* its keys may all have expired */
+}
+
 void cmd_randomkey(struct exec *x)
 {
     struct random_walk walk = {0};
 
-    if (exec_each_partition(x, 0, choose_random, &walk)) {
+    if (find_random_key(x, &walk)) {
         if (walk.found)
             reply_bulk(&x->r, buf_slice(&walk.key));
         else

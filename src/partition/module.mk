@@ -12,3 +12,4 @@ libpartition_a_SOURCES += %D%/pause.c %D%/pause.h %D%/pause_reasons.def
 libpartition_a_SOURCES += %D%/replica_reads.c %D%/replica_reads.h
 libpartition_a_SOURCES += %D%/pending_writes.c %D%/pending_writes.h
 libpartition_a_SOURCES += %D%/placement_marker.c %D%/placement_marker.h
+libpartition_a_SOURCES += %D%/key_count.c %D%/key_count.h

@@ -471,6 +471,7 @@ int partition_enter(struct partition *p, uint32_t db, struct partition_park *par
         return err;
     }
     NOTE_ENTERED();
+    DCHECK(db >= KV_DATABASES || ALOADX(&p->db0_keys) == kv_db_size(p->kv, 0)); /* key_count.c relies on it */
     guard_fill(g, p, db, thread_builder());
     return 0;
 }
@@ -563,6 +564,7 @@ void partition_note_counts(struct partition *p)
 
     kv_stats_counts(p->kv, &s);
     ASTOREX(&p->keys, s.keys);
+    ASTORE(&p->db0_keys, kv_db_size(p->kv, 0));
     ASTOREX(&p->expired_total, s.expired_total);
     ASTOREX(&p->evicted_total, s.evicted_total);
     ASTOREX(&p->expires, s.expires);

@@ -109,6 +109,7 @@ struct partition {
     int64_t erase_below;        /* atomic: a segment boundary below which the main log must go (erase.h) */
     bool snapshot_asked;        /* atomic: maintenance did, and it is not done */
     uint64_t keys;              /* atomic: as last seen under the lock */
+    uint64_t db0_keys;          /* the same, of database 0 */
     uint64_t expired_total, evicted_total; /* the same */
     uint64_t expires;           /* atomic: maintenance looks only where there are some */
     uint64_t timed;             /* the same of hashes with fields that expire */

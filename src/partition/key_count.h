@@ -1,0 +1,13 @@
+/* Counts keys without entering their partition. Any thread. */
+#ifndef GM_PARTITION_KEY_COUNT_H
+#define GM_PARTITION_KEY_COUNT_H
+
+#include "partition/partition.h"
+
+/* False: the caller must enter the partition, because it is locked, paused, being split or not served here. */
+bool partition_try_count_keys(struct partition *p, uint32_t db, uint64_t *ret);
+/* Since startup. */
+uint64_t partition_expired_keys(const struct partition *p);
+uint64_t partition_evicted_keys(const struct partition *p);
+
+#endif
