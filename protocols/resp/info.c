@@ -1,5 +1,7 @@
 /* INFO: https://redis.io/commands/info. Sections and fields as Redis 7.4 has them, where this server has what
  * they say; and CONFIG RESETSTAT. */
+#include <math.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/utsname.h>
@@ -13,6 +15,7 @@
 #include "kv/field_ttl.h"
 #include "kv/snapshot.h"
 #include "partition/cache_mode.h"
+#include "partition/key_count.h"
 #include "partition/redis_mode_key_copy.h"
 #include "partition/replica_reads.h"
 #include "protocols/resp/acl/acl.h"
@@ -181,12 +184,8 @@ static uint64_t keys_gone(struct resp_front *f, bool evicted)
 {
     uint64_t n = 0;
 
-    for (uint32_t i = 0; i < partitions_count(f->o.partitions); i++) {
-        struct partition_info info;
-
-        partition_info(partitions_get(f->o.partitions, i), &info);
-        n += evicted ? info.evicted_total : info.expired_total;
-    }
+    for (uint32_t i = 0, count = partitions_count(f->o.partitions); i < count; i++)
+        n += (evicted ? partition_evicted_keys : partition_expired_keys)(partitions_get(f->o.partitions, i));
     return n;
 }
 
@@ -245,18 +244,6 @@ void info_sample(struct resp_front *f)
     s->ring[s->count++ % ARRAY_LEN(s->ring)] = now;
 }
 
-static void human(char *text, size_t size, uint64_t n)
-{
-    if (n < 1024)
-        snprintf(text, size, "%lluB", (unsigned long long)n);
-    else if (n < 1 << 20)
-        snprintf(text, size, "%.2fK", (double)n / 1024);
-    else if (n < 1 << 30)
-        snprintf(text, size, "%.2fM", (double)n / (1 << 20));
-    else
-        snprintf(text, size, "%.2fG", (double)n / (1 << 30));
-}
-
 /* ---- sections ---- */
 
 /* What only the partitions know; asked once an INFO, for those that this node leads. */
@@ -267,49 +254,125 @@ struct keyspace {
     uint32_t snapshots; /* under way */
 };
 
-static void field(struct buf *b, const char *name, uint64_t v)
+/* Fields avoid printf, which would take most of the time of INFO. */
+static inline void put_texts(struct buf *b, const char *text, const char *suffix)
 {
-    buf_put_str(b, name);
-    buf_put_u8(b, ':');
+    buf_put_str(b, text);
+    buf_put_str(b, suffix);
+}
+
+static void put_number(struct buf *b, uint64_t v)
+{
     buf_advance(b, decimal_put(buf_reserve(b, DECIMAL_MAX), v));
-    buf_put(b, "\r\n", 2);
+}
+
+/* Ends a line with a number that is not negative, rounded to two decimals, and its unit. */
+static void put_fraction(struct buf *b, double v, const char *unit)
+{
+    uint64_t hundredths = (uint64_t)llrint(v * 100);
+    uint8_t decimals[] = {'.', (uint8_t)('0' + hundredths / 10 % 10), (uint8_t)('0' + hundredths % 10)};
+
+    put_number(b, hundredths / 100);
+    buf_put(b, decimals, sizeof(decimals));
+    put_texts(b, unit, "\r\n");
+}
+
+static void put_field(struct buf *b, struct slice name, uint64_t v)
+{
+    uint8_t *start = buf_reserve(b, name.len + DECIMAL_MAX + 3), *p = slice_copy(start, name);
+
+    *p++ = ':';
+    p = slice_copy(p + decimal_put(p, v), SLICE_LIT("\r\n"));
+    buf_advance(b, (size_t)(p - start));
+}
+
+/* Inline, so that the length of the name is a constant. */
+static inline void field(struct buf *b, const char *name, uint64_t v)
+{
+    put_field(b, slice_str(name), v);
+}
+
+static void field_signed(struct buf *b, const char *name, int64_t v)
+{
+    put_texts(b, name, ":");
+    buf_advance(b, decimal_put_signed(buf_reserve(b, DECIMAL_MAX), v));
+    buf_put_str(b, "\r\n");
+}
+
+static void field_text(struct buf *b, const char *name, const char *text)
+{
+    put_texts(b, name, ":");
+    put_texts(b, text, "\r\n");
+}
+
+static void field_fraction(struct buf *b, const char *name, double v, const char *unit)
+{
+    put_texts(b, name, ":");
+    put_fraction(b, v, unit);
 }
 
 /* Bytes, and the same for people. */
 static void field_memory(struct buf *b, const char *name, uint64_t v)
 {
-    char text[32];
+    field(b, name, v);
+    put_texts(b, name, "_human:");
+    if (v < 1024) {
+        put_number(b, v);
+        buf_put_str(b, "B\r\n");
+    } else if (v < 1 << 20) {
+        put_fraction(b, (double)v / 1024, "K");
+    } else if (v < 1 << 30) {
+        put_fraction(b, (double)v / (1 << 20), "M");
+    } else {
+        put_fraction(b, (double)v / (1 << 30), "G");
+    }
+}
 
-    human(text, sizeof(text), v);
-    buf_printf(b, "%s:%llu\r\n%s_human:%s\r\n", name, (unsigned long long)v, name, text);
+/* What does not change while the process runs. */
+static struct {
+    char platform[512]; /* whole lines */
+    char executable[4096];
+} process;
+
+static void describe_process(void)
+{
+    struct utsname u;
+
+    uname(&u);
+    snprintf(process.platform, sizeof(process.platform),
+             "os:%s %s %s\r\narch_bits:%d\r\n"
+             "redis_git_sha1:00000000\r\nredis_git_dirty:0\r\n" /* as a Redis that was not built from its repository */
+             "multiplexing_api:libev\r\ngcc_version:%d.%d.%d\r\nprocess_id:%ld\r\n",
+             u.sysname, u.release, u.machine, (int)sizeof(long) * 8, __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__, (long)getpid());
+    if (readlink("/proc/self/exe", process.executable, sizeof(process.executable) - 1) < 0)
+        process.executable[0] = '\0';
 }
 
 static void section_server(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
     struct resp_front *f = x->w->front;
     uint64_t up_s = (clock_mono_us() - f->started_us) / 1000000;
-    char executable[4096], hz[32];
-    ssize_t n = readlink("/proc/self/exe", executable, sizeof(executable) - 1);
-    struct utsname u;
+    char hz[32];
 
     (void)ks;
-    uname(&u);
-    buf_printf(b, "redis_version:%s\r\ngomsg_version:%s\r\nredis_mode:%s\r\nos:%s %s %s\r\narch_bits:%d\r\n",
-               RESP_REDIS_VERSION, PACKAGE_VERSION, cluster_has_slots(f) ? "cluster" : "standalone", u.sysname,
-               u.release, u.machine, (int)sizeof(long) * 8);
-    buf_put_str(b, "redis_git_sha1:00000000\r\nredis_git_dirty:0\r\n"); /* as a Redis that was not built from its repository */
-    buf_printf(
-        b, "multiplexing_api:libev\r\ngcc_version:%d.%d.%d\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%u\r\n",
-        __GNUC__, __GNUC_MINOR__, __GNUC_PATCHLEVEL__, (long)getpid(), f->run_id, f->o.tcp_port);
+    pthread_once(&once, describe_process);
+    field_text(b, "redis_version", RESP_REDIS_VERSION);
+    field_text(b, "gomsg_version", PACKAGE_VERSION);
+    field_text(b, "redis_mode", cluster_has_slots(f) ? "cluster" : "standalone");
+    buf_put_str(b, process.platform);
+    field_text(b, "run_id", f->run_id);
+    field(b, "tcp_port", f->o.tcp_port);
     field(b, "server_time_usec", (uint64_t)clock_wall_us());
     field(b, "uptime_in_seconds", up_s);
     field(b, "uptime_in_days", up_s / 86400);
     parameter_text(x, parameter_find(SLICE_LIT("hz")), hz, sizeof(hz));
-    buf_printf(b, "hz:%s\r\nconfigured_hz:%s\r\n", hz, hz);
+    field_text(b, "hz", hz);
+    field_text(b, "configured_hz", hz);
     field(b, "lru_clock", (uint64_t)(clock_wall_ms() / 1000) & 0xffffff); /* as DEBUG OBJECT dates a use */
-    if (n > 0)
-        buf_printf(b, "executable:%.*s\r\n", (int)n, executable);
-    buf_printf(b, "config_file:%s\r\n", f->o.config_file != NULL ? f->o.config_file : "");
+    if (process.executable[0] != '\0')
+        field_text(b, "executable", process.executable);
+    field_text(b, "config_file", f->o.config_file != NULL ? f->o.config_file : "");
     field(b, "io_threads_active", f->workers_count > 1);
 }
 
@@ -333,8 +396,10 @@ static void section_clients(struct exec *x, const struct keyspace *ks, struct bu
 /* By how much `more` exceeds `less`, in both ways. */
 static void field_excess(struct buf *b, const char *name, uint64_t more, uint64_t less)
 {
-    buf_printf(b, "%s_ratio:%.2f\r\n%s_bytes:%lld\r\n", name, less == 0 ? 1.0 : (double)more / (double)less, name,
-               (long long)more - (long long)less);
+    buf_put_str(b, name);
+    field_fraction(b, "_ratio", less == 0 ? 1.0 : (double)more / (double)less, "");
+    buf_put_str(b, name);
+    field_signed(b, "_bytes", (int64_t)more - (int64_t)less);
 }
 
 static void fields_of_dataset(struct buf *b, uint64_t used, uint64_t at_start, uint64_t dataset)
@@ -344,7 +409,7 @@ static void fields_of_dataset(struct buf *b, uint64_t used, uint64_t at_start, u
     field(b, "used_memory_overhead", used - MIN_OF(used, dataset));
     field(b, "used_memory_startup", at_start);
     field(b, "used_memory_dataset", dataset);
-    buf_printf(b, "used_memory_dataset_perc:%.2f%%\r\n", net == 0 ? 0.0 : 100.0 * (double)MIN_OF(dataset, net) / (double)net);
+    field_fraction(b, "used_memory_dataset_perc", net == 0 ? 0.0 : 100.0 * (double)MIN_OF(dataset, net) / (double)net, "%");
 }
 
 static void fields_of_allocator(struct buf *b, uint64_t used, uint64_t rss)
@@ -369,18 +434,20 @@ static void fields_of_texts(struct buf *b, uint64_t of_scripts, uint64_t of_libr
 }
 
 /* Each reading takes the allocator's locks and opens a file, and many clients send INFO when they connect. */
-static void sample_process_memory(uint64_t *ret_allocated, uint64_t *ret_rss)
+static void sample_process_memory(uint64_t *ret_allocated, uint64_t *ret_rss, uint64_t *ret_system)
 {
     enum { VALID_NS = 10000000 };
-    static __thread uint64_t allocated, rss, valid_until_ns;
+    static __thread uint64_t allocated, rss, system_bytes, valid_until_ns;
 
     if (clock_mono_ns() >= valid_until_ns) {
         allocated = mem_allocated();
         rss = mem_rss();
+        system_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
         valid_until_ns = clock_mono_ns() + VALID_NS;
     }
     *ret_allocated = allocated;
     *ret_rss = rss;
+    *ret_system = system_bytes;
 }
 
 static void section_memory(struct exec *x, const struct keyspace *ks, struct buf *b)
@@ -388,22 +455,22 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     struct resp_front *f = x->w->front;
     struct functions_totals functions = functions_totals(x->w);
     struct maxmemory_usage usage = maxmemory_usage(f);
-    uint64_t used = usage.used, peak = usage.peak, allocated, rss;
+    uint64_t used = usage.used, peak = usage.peak, allocated, rss, system_bytes;
     uint64_t freeing, freed, of_scripts = lua_memory_used(false), of_functions = lua_memory_used(true);
     struct scripts_totals scripts = scripts_totals(f->scripts);
     char policy[32];
 
     (void)ks;
-    sample_process_memory(&allocated, &rss);
+    sample_process_memory(&allocated, &rss, &system_bytes);
     front_policy(f, policy, sizeof(policy));
     field_memory(b, "used_memory", used);
     field_memory(b, "used_memory_rss", rss);
     field_memory(b, "used_memory_peak", peak);
-    buf_printf(b, "used_memory_peak_perc:%.2f%%\r\n", peak == 0 ? 100.0 : 100.0 * (double)used / (double)peak);
+    field_fraction(b, "used_memory_peak_perc", peak == 0 ? 100.0 : 100.0 * (double)used / (double)peak, "%");
     fields_of_dataset(b, used, f->memory_start, usage.dataset);
     field(b, "used_memory_replicas", usage.replicas);
     fields_of_allocator(b, allocated, rss);
-    field_memory(b, "total_system_memory", (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE));
+    field_memory(b, "total_system_memory", system_bytes);
     field_memory(b, "used_memory_lua", of_scripts);
     field(b, "used_memory_vm_eval", of_scripts);
     field(b, "used_memory_vm_functions", of_functions);
@@ -413,7 +480,7 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     field(b, "number_of_cached_scripts", scripts.count);
     field(b, "number_of_functions", functions.functions);
     field(b, "number_of_libraries", functions.libraries);
-    buf_printf(b, "maxmemory_policy:%s\r\n", policy);
+    field_text(b, "maxmemory_policy", policy);
     field_excess(b, "mem_fragmentation", rss, allocated);
     field(b, "mem_not_counted_for_evict", usage.not_counted);
     field(b, "mem_replication_backlog", 0);
@@ -426,11 +493,6 @@ static void section_memory(struct exec *x, const struct keyspace *ks, struct buf
     partitions_freeing(f->o.partitions, &freeing, &freed);
     field(b, "lazyfree_pending_objects", freeing);
     field(b, "lazyfreed_objects", since_reset(f, BASE_FREED, freed));
-}
-
-static void field_signed(struct buf *b, const char *name, int64_t v)
-{
-    buf_printf(b, "%s:%lld\r\n", name, (long long)v);
 }
 
 static const char *status(bool ok)
@@ -461,7 +523,7 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
     field(b, "rdb_changes_since_last_save", changes);
     field(b, "rdb_bgsave_in_progress", save.running || save.scheduled || (ks->snapshots != 0 && !rewrite.running));
     field_signed(b, "rdb_last_save_time", saves_last(f->saves));
-    buf_printf(b, "rdb_last_bgsave_status:%s\r\n", status(!save.failed));
+    field_text(b, "rdb_last_bgsave_status", status(!save.failed));
     field_signed(b, "rdb_last_bgsave_time_sec", save.last_took_s);
     field_signed(b, "rdb_current_bgsave_time_sec", save.running_s);
     field(b, "rdb_saves", save.done);
@@ -472,9 +534,9 @@ static void section_persistence(struct exec *x, const struct keyspace *ks, struc
     field(b, "aof_rewrite_scheduled", rewrite.scheduled);
     field_signed(b, "aof_last_rewrite_time_sec", rewrite.last_took_s);
     field_signed(b, "aof_current_rewrite_time_sec", rewrite.running_s);
-    buf_printf(b, "aof_last_bgrewrite_status:%s\r\n", status(!rewrite.failed));
+    field_text(b, "aof_last_bgrewrite_status", status(!rewrite.failed));
     field(b, "aof_rewrites", rewrite.done);
-    buf_printf(b, "aof_last_write_status:%s\r\n", status(ok));
+    field_text(b, "aof_last_write_status", status(ok));
     field(b, "aof_last_cow_size", 0);
     field(b, "aof_current_size", bytes);
     if (f->o.store != NULL) {
@@ -504,8 +566,8 @@ static void section_stats(struct exec *x, const struct keyspace *ks, struct buf 
     field(b, "instantaneous_ops_per_sec", rates[RATE_COMMANDS]);
     field(b, "total_net_input_bytes", since_reset(f, BASE_NET_IN, SUM(f, net_in)));
     field(b, "total_net_output_bytes", since_reset(f, BASE_NET_OUT, SUM(f, net_out)));
-    buf_printf(b, "instantaneous_input_kbps:%.2f\r\ninstantaneous_output_kbps:%.2f\r\n",
-               (double)rates[RATE_NET_IN] / 1024, (double)rates[RATE_NET_OUT] / 1024);
+    field_fraction(b, "instantaneous_input_kbps", (double)rates[RATE_NET_IN] / 1024, "");
+    field_fraction(b, "instantaneous_output_kbps", (double)rates[RATE_NET_OUT] / 1024, "");
     if (f->o.refused != NULL)
         field(b, "rejected_connections", since_reset(f, BASE_REFUSED, f->o.refused(f->o.refused_arg)));
     field(b, "expired_subkeys", since_reset(f, BASE_EXPIRED_FIELDS, kv_ttls_expired_total()));
@@ -541,17 +603,30 @@ static void section_replication(struct exec *x, const struct keyspace *ks, struc
 
     (void)ks;
     role_describe(x->s, b);
-    buf_printf(b, "connected_slaves:%u\r\n", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
+    field(b, "connected_slaves", (cluster_on(f) ? cluster_followers(f) : 0) + feed_count(f));
     for (uint32_t i = 0; i < followers.count; i++)
         buf_printf(b, "slave%u:ip=%s,port=%u,state=online,offset=%lld,lag=%llu\r\n", i, followers.list[i].host, followers.list[i].port,
                    (long long)followers.list[i].offset, (unsigned long long)followers.list[i].lag_ms / 1000);
     feed_describe(f, followers.count, b);
     mem_free(followers.list);
-    buf_printf(b, "master_failover_state:no-failover\r\nmaster_replid:%s\r\n", f->run_id);
+    field_text(b, "master_failover_state", "no-failover");
+    field_text(b, "master_replid", f->run_id);
     field_signed(b, "master_repl_offset", role_offset(f));
     /* A Redis that follows always begins with a whole copy: there is no backlog, and no earlier history. */
-    buf_printf(b, "master_replid2:%040d\r\nsecond_repl_offset:-1\r\n", 0);
+    buf_put_str(b, "master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\n");
     buf_put_str(b, "repl_backlog_active:0\r\nrepl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n");
+}
+
+static void field_seconds(struct buf *b, const char *name, struct timeval t)
+{
+    size_t point;
+
+    put_texts(b, name, ":");
+    put_number(b, (uint64_t)t.tv_sec);
+    point = b->len;
+    put_number(b, 1000000 + (uint64_t)t.tv_usec); /* the point replaces the leading 1 */
+    b->data[point] = '.';
+    buf_put_str(b, "\r\n");
 }
 
 static void section_cpu(struct exec *x, const struct keyspace *ks, struct buf *b)
@@ -561,12 +636,11 @@ static void section_cpu(struct exec *x, const struct keyspace *ks, struct buf *b
     (void)x;
     (void)ks;
     getrusage(RUSAGE_SELF, &u);
-    buf_printf(b, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n", (long)u.ru_stime.tv_sec,
-               (long)u.ru_stime.tv_usec, (long)u.ru_utime.tv_sec, (long)u.ru_utime.tv_usec);
+    field_seconds(b, "used_cpu_sys", u.ru_stime);
+    field_seconds(b, "used_cpu_user", u.ru_utime);
     getrusage(RUSAGE_CHILDREN, &u);
-    buf_printf(b, "used_cpu_sys_children:%ld.%06ld\r\nused_cpu_user_children:%ld.%06ld\r\n",
-               (long)u.ru_stime.tv_sec, (long)u.ru_stime.tv_usec, (long)u.ru_utime.tv_sec,
-               (long)u.ru_utime.tv_usec);
+    field_seconds(b, "used_cpu_sys_children", u.ru_stime);
+    field_seconds(b, "used_cpu_user_children", u.ru_utime);
 }
 
 static void section_modules(struct exec *x, const struct keyspace *ks, struct buf *b)
@@ -636,7 +710,7 @@ static void section_errorstats(struct exec *x, const struct keyspace *ks, struct
 static void section_cluster(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     (void)ks;
-    buf_printf(b, "cluster_enabled:%d\r\n", cluster_has_slots(x->w->front));
+    field(b, "cluster_enabled", cluster_has_slots(x->w->front));
 }
 
 static void section_keyspace(struct exec *x, const struct keyspace *ks, struct buf *b)
@@ -727,12 +801,14 @@ void cmd_info(struct exec *x)
         x->r.out->len = mark;
         x->error_at = 0;
     }
+    buf_reserve(&b, 8192); /* the default sections */
     for (size_t i = 0; i < ARRAY_LEN(sections); i++) {
         if (!wanted(x, &sections[i]))
             continue;
         if (b.len != 0)
             buf_put_str(&b, "\r\n");
-        buf_printf(&b, "# %s\r\n", sections[i].title);
+        buf_put_str(&b, "# ");
+        put_texts(&b, sections[i].title, "\r\n");
         sections[i].write(x, &ks, &b);
     }
     reply_verbatim(&x->r, "txt", buf_slice(&b));

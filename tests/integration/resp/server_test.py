@@ -1,6 +1,7 @@
 """The server as Redis clients see it: long scripts, DEBUG SLEEP, CONFIG, statistics, MIGRATE between two nodes."""
 
 import os
+import re
 import signal
 import site
 import socket
@@ -412,6 +413,19 @@ def migrate_loses_no_change_of_a_key_on_its_way():
             stop.set()
             thread.join()
         assert [int(n) for n in arrived + c.call("LRANGE", "l", 0, -1)] == list(range(pushed[0]))
+
+
+@test
+def info_formats_numbers_as_printf_does() -> None:
+    with Node() as node:
+        node.start()
+        c = client(node)
+        sizes = {1023: "1023B", 1152: "1.12K", 1075: "1.05K", (2 << 20) - 1: "2.00M", 3 << 29: "1.50G"}
+        for size, text in sizes.items():
+            c.call("CONFIG", "SET", "maxmemory", size)
+            assert info(c, "memory")["maxmemory_human"] == text
+        assert re.fullmatch(r"\d+\.\d\d%", info(c, "memory")["used_memory_peak_perc"])
+        assert all(re.fullmatch(r"\d+\.\d{6}", seconds) for seconds in info(c, "cpu").values())
 
 
 if __name__ == "__main__":
