@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/number.h"
+#include "kv/shared_string.h"
 #include "protocols/resp/large_command_offload.h"
 #include "protocols/resp/cmd_compare_and_set.h"
 #include "protocols/resp/expiry.h"
@@ -26,7 +27,10 @@ static bool reply_string(struct exec *x, struct kv_ctx *kv, struct slice key)
         }
         notify_read(x->w->front, kv, key, true);
         x->r.refusable = true;
-        reply_bulk(&x->r, value);
+        if (GM_UNLIKELY(value.len >= KV_SHARED_STRING_MIN) && (x->cmd->id == COMMAND_GET || x->cmd->id == COMMAND_GETEX))
+            exec_reply_value(x, value);
+        else
+            reply_bulk(&x->r, value);
         return !x->r.starved;
     }
     if (err == ERR_NOT_FOUND) {

@@ -4,10 +4,12 @@
 #include <stdio.h>
 
 #include "base/clock.h"
+#include "base/decimal.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
 #include "io/inline_mail.h"
+#include "kv/shared_string.h"
 #include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/large_command_offload.h"
@@ -47,6 +49,10 @@ uint32_t exec_index_add(struct exec *x, uint32_t n, uint32_t index)
     struct resp_worker *w = x->w;
     uint32_t low = 0, high = n;
 
+    if (n < w->guards_cap && (n == 0 || w->indexes[n - 1] < index)) {
+        w->indexes[n] = index;
+        return n + 1;
+    }
     while (low < high) {
         uint32_t mid = (low + high) / 2;
 
@@ -407,6 +413,45 @@ void exec_keep_last_error(struct exec *x, size_t at)
     b->len -= x->error_at - at;
 }
 
+/* ---- replies by reference ---- */
+
+/* A failed append replaces the replies in the buffer, so the reference is added only afterwards. A push
+ * message for the same client would overtake it. */
+void exec_reply_value(struct exec *x, struct slice value)
+{
+    struct session *s = x->s;
+
+    if (value.len < KV_SHARED_STRING_MIN || value.len >= OFFLOAD_BYTES || !x->joined || s->track != NULL ||
+        session_is_subscribed(s) || monitor_active(s)) {
+        reply_bulk(&x->r, value);
+    } else if (!reply_starves(&x->r, value.len)) {
+        CHECK(x->shared_ref == NULL);
+        x->shared = value;
+        x->shared_ref = kv_string_ref(value);
+    }
+}
+
+static size_t shared_reply_size(const struct exec *x)
+{
+    uint8_t digits[DECIMAL_MAX];
+
+    return x->shared_ref == NULL ? 0 : strlen("$\r\n\r\n") + decimal_put(digits, x->shared.len) + x->shared.len;
+}
+
+static void finish_shared_reply(struct exec *x, bool send)
+{
+    if (send) {
+        x->r = session_reply(x->s);
+        reply_header(&x->r, '$', (int64_t)x->shared.len);
+        conn_write_ref(x->s->c, x->shared.data, x->shared.len, kv_string_unref, x->shared_ref);
+        conn_write(x->s->c, "\r\n", 2);
+    } else {
+        kv_string_unref(x->shared_ref);
+    }
+    x->shared_ref = NULL;
+    x->cmd = NULL; /* run_batch then checks whether the output is full */
+}
+
 /* ---- calling ---- */
 
 void session_count_error(struct resp_worker *w, const uint8_t *text, size_t len)
@@ -472,7 +517,7 @@ static inline __attribute__((always_inline)) void count_call(struct exec *x, uin
 
     for (uint32_t i = 0; i < x->argc; i++)
         bytes += x->argv[i].len;
-    metrics_request(&f->metrics, x->cmd->id, ns, bytes, out->len > mark ? out->len - mark : 0);
+    metrics_request(&f->metrics, x->cmd->id, ns, bytes, out->len > mark ? out->len - mark : shared_reply_size(x));
     if (GM_UNLIKELY(out->len > mark && out->data[mark] == '-'))
         count_failed(x, mark);
     if (GM_UNLIKELY(ns >= __atomic_load_n(&f->look_ns, __ATOMIC_RELAXED)))
@@ -875,6 +920,8 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
             break;
         if (GM_UNLIKELY(kv_blocked_pending(g.kv.kv))) /* leaving serves them, before the next command can take it away */
             break;
+        if (GM_UNLIKELY(x->shared_ref != NULL))
+            break;
         x->argv = q[k].argv;
         x->argc = q[k].argc;
         if (x->cmd != plan->cmds[k]) {
@@ -899,6 +946,8 @@ static uint32_t run_joined(struct exec *x, const struct request *q, uint32_t i, 
         *ticks = clock_ticks();
     if (GM_UNLIKELY(err != 0))
         take_all_back(x, mark, err, q + i, k - i);
+    if (GM_UNLIKELY(x->shared_ref != NULL))
+        finish_shared_reply(x, err == 0);
     return k;
 }
 

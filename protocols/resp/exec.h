@@ -38,7 +38,12 @@ struct exec {
     uint32_t slot;   /* in a cluster: of its keys */
     uint32_t ran;    /* the flags of all commands so far: several may share one acquisition */
     const struct outbox_scope *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
+    struct slice shared; /* the reply that is added after the partition is left (exec_reply_value) */
+    void *shared_ref;    /* counted: keeps `shared` valid; NULL: there is no such reply */
 };
+
+/* Writes a whole result of kv_string_get as the command's whole reply, without a copy if possible. */
+void exec_reply_value(struct exec *x, struct slice value);
 
 /* The keyspace of a key whose partition was entered, with the session's database: of any key that the command's row names. */
 struct kv_ctx *exec_kv(struct exec *x, struct slice key);
