@@ -248,6 +248,10 @@ static ssize_t read_commands(struct session *s, const uint8_t *data, size_t len)
     enum exec_outcome outcome = EXEC_DONE;
     size_t at = 0;
 
+    if (GM_UNLIKELY(w->resume_due) && !conn_input_paused(c)) { /* the clients that waited for a script come first */
+        pause_wait(s);
+        return 0;
+    }
     limits.bulk_max = cfg != NULL ? (uint64_t)CONFIG_GET(cfg, resp_max_bulk_bytes) : REQUEST_BULK_MAX;
     limits.args_max = cfg != NULL ? (uint32_t)CONFIG_GET(cfg, resp_max_arguments) : REQUEST_ARGS_MAX;
     while (at < len && !conn_closing(c)) {

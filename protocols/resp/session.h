@@ -150,6 +150,7 @@ struct resp_worker {
     size_t current_len;           /* bytes that it was given */
     struct buf unheard;           /* owned: the answer to a silent session, until that goes on */
     struct nested_loop *nested_loop;            /* owned: the loop turns within a long command; NULL mostly */
+    bool resume_due; /* a nested loop has ended, and the mail that resumes `paused` is on its way */
     bool hears_busy;              /* the commands in hand came while a script was busy */
     uint64_t busy_heard;          /* atomic; busy_script.c */
     struct list monitors, tracks, paused; /* sessions that are shown everything, that track, that wait for the end of a pause */

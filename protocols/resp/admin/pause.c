@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "partition/pause.h"
+#include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/scripting/nested_loop.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/replication/migrate.h"
@@ -91,6 +92,9 @@ static void resume_all(struct resp_worker *w)
 {
     struct list *n;
 
+    /* All would park again, behind newer requests. The end of the nested loop resumes them. */
+    if (w->nested_loop != NULL && !busy_is_on(w->front))
+        return;
     while ((n = list_pop_front(&w->paused)) != NULL) {
         struct session *s = LIST_ENTRY(n, struct session, paused);
 
@@ -112,7 +116,8 @@ static void end_pause(struct resp_worker *w)
     mutex_lock(&w->front->rare);
     clear_if_expired(w->front);
     mutex_unlock(&w->front->rare);
-    resume_all(w);
+    if (!w->resume_due)
+        resume_all(w);
 }
 
 static void on_timeout(struct worker *worker, struct io_timer *t)
@@ -202,6 +207,7 @@ static void on_wake(struct worker *worker, struct mail *m)
     struct pause_mail *n = CONTAINER_OF(m, struct pause_mail, mail);
 
     (void)worker;
+    n->w->resume_due = false;
     resume_all(n->w);
     mem_free(n);
 }

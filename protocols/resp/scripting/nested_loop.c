@@ -71,6 +71,7 @@ void nested_loop_end(struct exec *x)
         worker_post(w->worker, m);
     }
     mem_free(a);
+    w->resume_due = !list_empty(&w->paused);
     pause_wake_all(w->front);
 }
 
