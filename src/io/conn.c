@@ -28,6 +28,7 @@
 #include "base/mem.h"
 #include "base/local_peer.h"
 #include "io/internal.h"
+#include "io/periodic.h"
 
 enum {
     READS_A_TURN = 4,
@@ -713,8 +714,8 @@ static struct conn_impl *conn_new(struct worker *w, int fd, const struct conn_op
     list_push_back(&w->wheel[w->wheel_next++ % WHEEL_SLOTS], &c->wheel);
     map_add(&w->map, c);
     stat_add(&w->stats.opened, 1);
-    if (!ev_is_active(&w->wheel_timer))
-        ev_timer_again(w->loop, &w->wheel_timer);
+    if (!io_timer_active(&w->wheel_timer))
+        io_periodic_start(w, &w->wheel_timer, 1000);
     return c;
 }
 

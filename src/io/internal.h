@@ -34,6 +34,7 @@ enum {
     WORKERS_EXTRA_MAX = 128,
     WORKERS_ALL = WORKERS_MAX + WORKERS_EXTRA_MAX, /* a multiple of 64 */
     WHEEL_SLOTS = 8,     /* a connection is looked at once a second, an eighth of them every 125 ms */
+    WHEEL_AT_ONCE = 256, /* up to this many connections are checked in one tick */
     POOL_BUFS_MAX = 256, /* spare output buffers a worker keeps under load… */
     POOL_BUFS_IDLE = 16, /* …and when a second has passed */
     READ_BUF_SPARE = 192 << 10, /* after read_buf_size, for the rest of a long request */
@@ -172,12 +173,37 @@ bool nap_is_lull(const struct worker *w); /* or it has been awaited long enough 
 void nap_take(struct worker *w, unsigned us);
 void nap_end(struct worker *w); /* on any thread, behind its mail */
 
+struct timer_impl {
+    ev_timer timer;
+    struct worker *worker;
+    struct periodic *periodic; /* owned by the worker; NULL unless it runs as a periodic timer */
+};
+_Static_assert(sizeof(struct timer_impl) <= sizeof(((struct io_timer *)NULL)->impl), "io_timer is too small");
+
+static inline struct timer_impl *timer_impl(const struct io_timer *t)
+{
+    return (struct timer_impl *)(uintptr_t)t->impl;
+}
+
+/* periodic.c */
+struct periodic_timers {
+    uint64_t earliest_us; /* no timer may fire before this time */
+    uint64_t origin_us, notified_until_us;
+    struct list list;
+    ev_timer wakeup;
+    ev_async notification;
+};
+void periodic_init(struct worker *w);
+void periodic_fini(struct worker *w);
+void periodic_fire_due(struct worker *w); /* before the turn invokes pending watchers */
+void periodic_stop(struct timer_impl *i);
+
 struct worker {
     uint32_t magic;
     unsigned index;
     struct workers *set;
     struct ev_loop *loop;
-    ev_timer wheel_timer;
+    struct io_timer wheel_timer;
     pthread_t thread;
     bool started, running;
     bool stopping;
@@ -191,6 +217,7 @@ struct worker {
     int64_t wall_offset_us; /* wall - mono */
     uint64_t wall_checked_us;
     int64_t wall_left_ms;
+    struct periodic_timers periodic;
 
     struct nap nap;
 
@@ -204,6 +231,7 @@ struct worker {
     struct conn_impl *dirty;
     struct list wheel[WHEEL_SLOTS];
     unsigned wheel_at, wheel_next;
+    bool wheel_in_steps; /* one slot per tick; otherwise all slots once a second */
     struct conn_map map;
     uint8_t *read_buf;
     size_t read_buf_size;
@@ -223,7 +251,7 @@ struct worker {
 
     /* written by the owner, read by any thread */
     struct worker_stats stats;
-    uint64_t bytes_tick, bytes_last_second, rate_checked_us;
+    uint64_t bytes_tick, bytes_last_second;
 
     /* any thread */
     _Alignas(64) _Atomic uintptr_t mailbox; /* the newest struct mail, and MAILBOX_NOT_INLINE */

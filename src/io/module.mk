@@ -9,3 +9,4 @@ libio_a_SOURCES += %D%/certificate_name.c %D%/certificate_name.h %D%/principal_r
 libio_a_SOURCES += \
 	%D%/tls_psk.c
 libio_a_SOURCES += %D%/wire.c %D%/wire.h %D%/wire_connect.c %D%/wire_connect.h
+libio_a_SOURCES += %D%/periodic.c %D%/periodic.h

@@ -27,6 +27,7 @@
 #include "io/blocking.h"
 #include "io/inline_mail.h"
 #include "io/internal.h"
+#include "io/periodic.h"
 
 static __thread struct worker *current;
 
@@ -284,6 +285,8 @@ static void turn(struct ev_loop *loop)
     struct worker *w = ev_userdata(loop);
 
     after_poll(w);
+    if (w->now_us >= w->periodic.earliest_us)
+        periodic_fire_due(w);
     ev_invoke_pending(loop);
     before_poll(w);
 }
@@ -317,23 +320,25 @@ static void wake_up(struct ev_loop *loop, ev_async *watcher, int revents)
     (void)revents;
 }
 
-static void wheel_fire(struct ev_loop *loop, ev_timer *watcher, int revents)
+static void wheel_fire(struct worker *w, struct io_timer *t)
 {
-    struct worker *w = watcher->data;
+    bool many = w->stats.opened - w->stats.closed > WHEEL_AT_ONCE;
 
-    (void)loop;
-    (void)revents;
-    conn_wheel_tick(w);
-    if (w->now_us - w->rate_checked_us >= 1000000) {
-        uint64_t total = w->stats.bytes_in + w->stats.bytes_out;
+    for (unsigned slots = many && w->wheel_in_steps ? 1 : WHEEL_SLOTS; slots > 0; slots--) {
+        conn_wheel_tick(w);
+        if (w->wheel_at % WHEEL_SLOTS == 0) {
+            uint64_t total = w->stats.bytes_in + w->stats.bytes_out;
 
-        __atomic_store_n(&w->bytes_last_second, total - w->bytes_tick, __ATOMIC_RELAXED);
-        w->bytes_tick = total;
-        w->rate_checked_us = w->now_us;
-        output_trim_pools(w, POOL_BUFS_IDLE);
+            __atomic_store_n(&w->bytes_last_second, total - w->bytes_tick, __ATOMIC_RELAXED);
+            w->bytes_tick = total;
+            output_trim_pools(w, POOL_BUFS_IDLE);
+        }
     }
     if (list_empty(&w->conns))
-        ev_timer_stop(loop, watcher);
+        io_timer_stop(w, t);
+    else if (many != w->wheel_in_steps)
+        io_periodic_start(w, t, many ? 1000 / WHEEL_SLOTS : 1000);
+    w->wheel_in_steps = many;
 }
 
 static void *worker_main(void *arg)
@@ -377,11 +382,11 @@ static int worker_init(struct worker *w, struct workers *ws, unsigned index, siz
     ev_set_userdata(w->loop, w);
     ev_set_invoke_pending_cb(w->loop, turn);
     ev_async_init(&w->async, wake_up);
-    ev_init(&w->wheel_timer, wheel_fire);
-    w->wheel_timer.repeat = 1.0 / WHEEL_SLOTS;
-    w->async.data = w->wheel_timer.data = w;
+    io_timer_init(&w->wheel_timer, wheel_fire);
+    w->async.data = w;
     ev_async_start(w->loop, &w->async);
     read_clock(w);
+    periodic_init(w);
     return 0;
 }
 
@@ -515,6 +520,7 @@ void workers_free(struct workers *ws)
         mem_free(w->map.slots);
         mem_free(w->read_buf);
         mem_free(w->ahead_buf);
+        periodic_fini(w);
         ev_loop_destroy(w->loop);
         w->magic = 0;
     }
@@ -594,17 +600,6 @@ void worker_get_stats(const struct worker *w, struct worker_stats *ret)
 
 /* ---- timers ---- */
 
-struct timer_impl {
-    ev_timer timer;
-    struct worker *worker;
-};
-_Static_assert(sizeof(struct timer_impl) <= sizeof(((struct io_timer *)NULL)->impl), "io_timer is too small");
-
-static struct timer_impl *timer_impl(const struct io_timer *t)
-{
-    return (struct timer_impl *)(uintptr_t)t->impl;
-}
-
 static void timer_fire(struct ev_loop *loop, ev_timer *watcher, int revents)
 {
     struct io_timer *t = watcher->data;
@@ -631,6 +626,7 @@ void io_timer_start(struct worker *w, struct io_timer *t, uint64_t delay_ms, uin
     DCHECK(worker_is_here(w));
     CHECK(t->fire != NULL && (i->worker == NULL || i->worker == w));
     i->worker = w;
+    periodic_stop(i);
     ev_timer_stop(w->loop, &i->timer);
     if (!w->running || w->runs_inline)
         ev_now_update(w->loop);
@@ -647,10 +643,11 @@ void io_timer_stop(struct worker *w, struct io_timer *t)
         return;
     DCHECK(worker_is_here(w));
     CHECK(i->worker == w);
+    periodic_stop(i);
     ev_timer_stop(w->loop, &i->timer);
 }
 
 bool io_timer_active(const struct io_timer *t)
 {
-    return t->fire != NULL && ev_is_active(&timer_impl(t)->timer);
+    return t->fire != NULL && (ev_is_active(&timer_impl(t)->timer) || timer_impl(t)->periodic != NULL);
 }

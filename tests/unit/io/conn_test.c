@@ -648,6 +648,21 @@ Test(conn, ticks_come_once_a_second)
     server_stop();
 }
 
+Test(conn, many_connections_get_their_ticks_in_steps)
+{
+    int fds[WHEEL_AT_ONCE + 1];
+    uint64_t began = clock_mono_us();
+
+    server_start(1, 0);
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+        fds[i] = client_connect();
+    wait_for(&server.ticks, 2 * ARRAY_LEN(fds));
+    cr_assert_geq(clock_mono_us() - began, 1900000);
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+        close(fds[i]);
+    server_stop();
+}
+
 static void texts(struct conn *c, void *arg)
 {
     char peer[64], local[64];
