@@ -143,11 +143,6 @@ void bus_set_identity(struct bus *b, const uint8_t cluster_id[16], uint32_t node
 
 /* ---- opening ---- */
 
-static void wheel_fired(struct worker *w, struct io_timer *t)
-{
-    calls_tick(CONTAINER_OF(t, struct bus, wheel_timer), worker_now_us(w));
-}
-
 static struct link *loopback_new(struct bus *b, unsigned slot)
 {
     struct link *l = link_new(b, slot);
@@ -190,7 +185,6 @@ int bus_open(const struct bus_options *options, struct bus **ret)
     list_init(&b->peers);
     list_init(&b->all_links);
     calls_init(b);
-    io_timer_init(&b->wheel_timer, wheel_fired);
     for (unsigned c = 0; c < b->slot_count; c++) {
         list_init(&b->links[c]);
         b->loop[c] = loopback_new(b, c);
@@ -212,9 +206,10 @@ static void start_control(struct worker *w, void *arg)
 {
     struct bus *b = arg;
 
+    (void)w;
     b->started = true;
     listener_begin(b->listener);
-    io_timer_start(w, &b->wheel_timer, WHEEL_STEP_MS, WHEEL_STEP_MS);
+    calls_start_timeouts(b);
     LIST_FOREACH (n, &b->peers)
         peer_start(b, LIST_ENTRY(n, struct peer, node));
 }
@@ -246,10 +241,11 @@ static void close_control(struct worker *w, void *arg)
     struct bus *b = arg;
     struct list *n;
 
+    (void)w;
     b->closing = true;
     listener_close(b->listener);
     b->listener = NULL;
-    io_timer_stop(w, &b->wheel_timer);
+    calls_stop_timeouts(b);
     end_links(b, BUS_CONTROL);
     while ((n = list_pop_front(&b->peers)) != NULL) {
         struct peer *p = LIST_ENTRY(n, struct peer, node);

@@ -38,7 +38,7 @@ void calls_init(struct bus *b)
 
 void calls_fini(struct bus *b)
 {
-    CHECK(b->calls.count == 0);
+    CHECK(b->calls.count == 0 && !b->calls.earlier_posted);
     for (unsigned i = 0; i < workers_count(b->options.workers); i++)
         CHECK(!b->calls.inboxes[i].posted && list_empty(&b->calls.inboxes[i].done));
     mutex_fini(&b->calls.lock);
@@ -83,6 +83,12 @@ uint64_t calls_add(struct bus *b, struct bus_call *c, const struct link *l, uint
         grow(s);
     list_push_back(&s->buckets[id & s->bucket_mask], &c->node);
     list_push_back(&s->wheel[c->deadline_us / 1000 / WHEEL_STEP_MS % WHEEL_SIZE], &c->wheel);
+    if (c->deadline_us + WHEEL_STEP_MS * 1000 < s->check_us) {
+        s->check_us = c->deadline_us;
+        if (!s->earlier_posted)
+            worker_post(b->workers[BUS_CONTROL], &s->earlier);
+        s->earlier_posted = true;
+    }
     mutex_unlock(&s->lock);
     return id;
 }
@@ -201,10 +207,38 @@ void calls_fail_link(struct bus *b, const struct link *l, int err)
     mutex_unlock(&s->lock);
 }
 
-void calls_tick(struct bus *b, uint64_t now_us)
+static void arm_timer(struct worker *w, struct calls *s)
 {
-    struct calls *s = &b->calls;
-    uint64_t to = now_us / 1000 / WHEEL_STEP_MS;
+    uint64_t now_us = worker_now_us(w);
+
+    io_timer_start(w, &s->timer, s->check_us > now_us ? (s->check_us - now_us + 999) / 1000 : 0, 0);
+}
+
+static void check_earlier(struct worker *w, struct mail *m)
+{
+    struct calls *s = CONTAINER_OF(m, struct calls, earlier);
+
+    mutex_lock(&s->lock);
+    s->earlier_posted = false;
+    if (s->check_us != 0)
+        arm_timer(w, s);
+    mutex_unlock(&s->lock);
+}
+
+/* The end of the first step that has calls, or of the wheel's revolution. */
+static uint64_t next_check_us(const struct calls *s)
+{
+    uint64_t step = s->wheel_at;
+
+    while (step < s->wheel_at + WHEEL_SIZE - 1 && list_empty(&s->wheel[step % WHEEL_SIZE]))
+        step++;
+    return (step + 1) * WHEEL_STEP_MS * 1000;
+}
+
+static void check_timeouts(struct worker *w, struct io_timer *t)
+{
+    struct calls *s = CONTAINER_OF(t, struct calls, timer);
+    uint64_t now_us = worker_now_us(w), to = now_us / 1000 / WHEEL_STEP_MS;
 
     mutex_lock(&s->lock);
     if (to > s->wheel_at + WHEEL_SIZE)
@@ -219,7 +253,24 @@ void calls_tick(struct bus *b, uint64_t now_us)
         }
     }
     s->wheel_at = to;
+    s->check_us = next_check_us(s);
+    arm_timer(w, s);
     mutex_unlock(&s->lock);
+}
+
+void calls_start_timeouts(struct bus *b)
+{
+    b->calls.earlier.deliver = check_earlier;
+    io_timer_init(&b->calls.timer, check_timeouts);
+    io_timer_start(b->workers[BUS_CONTROL], &b->calls.timer, 0, 0);
+}
+
+void calls_stop_timeouts(struct bus *b)
+{
+    mutex_lock(&b->calls.lock);
+    b->calls.check_us = 0;
+    mutex_unlock(&b->calls.lock);
+    io_timer_stop(b->workers[BUS_CONTROL], &b->calls.timer);
 }
 
 static struct bus_call *take_from_inbox(struct inbox *box)

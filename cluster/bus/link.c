@@ -19,6 +19,7 @@
 #include "base/rand.h"
 #include "cluster/bus/private.h"
 #include "cluster/bus/tunnel_header.h"
+#include "io/periodic.h"
 #include "io/protocol_mismatch.h"
 #include "io/resolver.h"
 
@@ -89,9 +90,10 @@ static uint32_t silence_max_ms(const struct link *l)
     return beat * (l->channel == BUS_CONTROL ? CONTROL_SILENT : DATA_SILENT);
 }
 
-static uint32_t half_beat_ms(const struct link *l)
+/* A control connection also checks for the pong between two pings. */
+static uint32_t timer_period_ms(const struct link *l)
 {
-    return MAX_OF(l->bus->options.heartbeat_ms / 2, 1u);
+    return MAX_OF(l->bus->options.heartbeat_ms / (l->channel == BUS_CONTROL ? 2 : 1), 1u);
 }
 
 /* Why it went, of a connection's closing reason. */
@@ -385,7 +387,7 @@ static void go_up(struct link *l)
     l->up_node = l->theirs.node_id;
     l->up_wall_ms = clock_wall_ms();
     mutex_unlock(&l->lock);
-    io_timer_start(l->worker, &l->timer, half_beat_ms(l), half_beat_ms(l));
+    io_periodic_start(l->worker, &l->timer, timer_period_ms(l));
     peer_tell(l, l->dialled ? EVENT_UP : EVENT_CALLED, BUS_DOWN_CLOSED, "");
 }
 
@@ -784,7 +786,7 @@ static bool peer_is_silent(const struct link *l, uint64_t now)
 /* Between two beats: an answer to the last ping would have come long ago. */
 static void look_for_pong(struct link *l)
 {
-    if (!l->pinged || l->silent || l->channel != BUS_CONTROL)
+    if (!l->pinged || l->silent)
         return;
     l->silent = true;
     peer_tell(l, EVENT_SILENT, BUS_DOWN_CLOSED, "");
@@ -826,7 +828,7 @@ static void timer_fired(struct worker *w, struct io_timer *t)
         link_end(l, BUS_DOWN_TIMEOUT, "");
         break;
     case LINK_UP:
-        l->half_beat = !l->half_beat;
+        l->half_beat = l->channel == BUS_CONTROL && !l->half_beat;
         if (l->half_beat)
             look_for_pong(l);
         else

@@ -83,6 +83,10 @@ struct calls {
     uint64_t last_id;
     struct list wheel[WHEEL_SIZE];
     uint64_t wheel_at; /* the step that was looked at last */
+    uint64_t check_us; /* when the wheel is checked next; 0: the bus is not running */
+    struct io_timer timer; /* control worker */
+    struct mail earlier;   /* to the control worker: a call has a deadline before check_us */
+    bool earlier_posted;
     struct inbox *inboxes; /* owned array, one a worker */
 };
 void calls_init(struct bus *b);
@@ -94,7 +98,8 @@ void calls_complete(struct bus *b, const struct link *l, uint64_t id, int err, s
 void calls_take_interim(struct bus *b, const struct link *l, const struct frame *f);
 void calls_refuse(struct bus *b, uint64_t id, int err); /* it was not sent */
 void calls_fail_link(struct bus *b, const struct link *l, int err); /* NULL: all */
-void calls_tick(struct bus *b, uint64_t now_us);
+void calls_start_timeouts(struct bus *b); /* these two on the control worker */
+void calls_stop_timeouts(struct bus *b);
 
 /* ---- links ---- */
 
@@ -299,7 +304,6 @@ struct bus {
     struct listener *listener;
     uint16_t port;
     struct calls calls;
-    struct io_timer wheel_timer; /* control worker */
     bool metrics;
     struct shown *shown; /* owned */
     struct list links[SLOTS_MAX]; /* each of its worker */

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/bus/private.h"
 #include "io/worker.h"
 #include "rig.h"
 
@@ -69,6 +70,31 @@ Test(bus, a_call_that_is_not_answered_times_out_and_its_late_answer_harms_nobody
         call_ok(0, to, BUS_PROPOSE, "echo");
         cr_assert_eq(r.done, 1);
     }
+    stop_nodes(2);
+}
+
+/* As if the next deadline were far away. */
+static void postpone_timeout_check(struct worker *w, void *arg)
+{
+    struct calls *calls = arg;
+
+    mutex_lock(&calls->lock);
+    calls->check_us = UINT64_MAX / 2;
+    mutex_unlock(&calls->lock);
+    io_timer_stop(w, &calls->timer);
+}
+
+Test(bus, a_call_with_an_earlier_deadline_moves_the_timeout_check)
+{
+    struct result r;
+
+    start_nodes(2);
+    worker_run(nodes[0].bus->workers[BUS_CONTROL], postpone_timeout_check, &nodes[0].bus->calls);
+    call_begin(&r, 0, 2, BUS_PROPOSE, SLICE_LIT("keep"), 50);
+    call_wait(&r);
+    cr_assert_eq(r.err, ERR_TIMEOUT);
+    WAIT_UNTIL(nodes[1].kept != NULL);
+    bus_reply(nodes[1].bus, nodes[1].kept, 0, SLICE_NONE);
     stop_nodes(2);
 }
 
