@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "cluster/member/private.h"
 #include "cluster/topology/partition.h"
+#include "io/periodic.h"
 
 #define MEMBER_MAGIC 0x6d656d62u
 
@@ -154,6 +155,7 @@ static void send_beat(struct member *m)
             controller_heartbeat(m, &h, member_now_us());
         return;
     }
+    m->beat_sent_to = controller;
     b->busy = true;
     b->sent_us = clock_boot_us(); /* before anything that takes time: the lease counts from here */
     fill(m, &h);
@@ -173,8 +175,12 @@ static void send_beat(struct member *m)
 
 static void fire_beat(struct worker *w, struct io_timer *t)
 {
-    (void)w;
-    send_beat(CONTAINER_OF(t, struct member, beat_timer));
+    struct member *m = CONTAINER_OF(t, struct member, beat_timer);
+
+    if (m->periodic_beat_ms != 0)
+        io_periodic_start(w, t, m->periodic_beat_ms);
+    m->periodic_beat_ms = 0;
+    send_beat(m);
 }
 
 static void fire_tick(struct worker *w, struct io_timer *t)
@@ -330,6 +336,8 @@ void member_topology_changed(struct member *m)
     if (m->leading)
         controller_view_changed(m);
     look_whether_taken_in(m, v);
+    if (m->beat_sent_to != 0 && m->beat_sent_to != topology_controller(m->o.topology))
+        send_beat(m); /* the election has used up part of the lease */
 }
 
 void member_leading(struct member *m, bool leading, uint64_t term)
@@ -358,6 +366,8 @@ static void start_heartbeats(struct member *m)
         diag_warn("the heartbeat interval is too long for the cluster's lease", "option=cluster.health_check_interval lease_ms=%u used_ms=%u",
                   m->timing.lease_ms, interval_ms);
     }
+    /* A periodic timer sends the heartbeat together with a Raft response, but its intervals vary. */
+    m->periodic_beat_ms = m->timing.lease_ms >= interval_ms + 10 * PERIODIC_EARLY_MS ? interval_ms : 0;
     io_timer_start(m->o.control, &m->beat_timer, 1, interval_ms);
 }
 
@@ -426,7 +436,7 @@ static void start_here(struct member *m)
         return;
     m->started = true;
     if (m->o.bus != NULL)
-        io_timer_start(m->o.control, &m->tick, TICK_MS, TICK_MS);
+        io_periodic_start(m->o.control, &m->tick, TICK_MS);
     member_topology_changed(m);
 }
 

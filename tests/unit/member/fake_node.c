@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "cluster/replicate/codec.h"
+#include "io/periodic.h"
 #include "log/log.h"
 #include "metrics/metrics.h"
 
@@ -178,6 +179,11 @@ void io_timer_init(struct io_timer *t, void (*fn)(struct worker *w, struct io_ti
 void io_timer_start(struct worker *w, struct io_timer *t, uint64_t delay_ms, uint64_t repeat_ms)
 {
     (void)w, (void)t, (void)delay_ms, (void)repeat_ms;
+}
+
+void io_periodic_start(struct worker *w, struct io_timer *t, uint32_t period_ms)
+{
+    (void)w, (void)t, (void)period_ms;
 }
 
 void io_timer_stop(struct worker *w, struct io_timer *t)
