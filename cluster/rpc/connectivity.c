@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "cluster/topology/partition.h"
+#include "io/periodic.h"
 
 enum {
     SAMPLE_MS = 250,
@@ -181,7 +182,7 @@ struct connectivity *connectivity_new(const struct connectivity_options *options
 
 static void start_timer(struct worker *w, void *timer)
 {
-    io_timer_start(w, timer, SAMPLE_MS, SAMPLE_MS);
+    io_periodic_start(w, timer, SAMPLE_MS);
 }
 
 static void stop_timer(struct worker *w, void *timer)

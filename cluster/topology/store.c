@@ -27,6 +27,7 @@
 #include "cluster/topology/slot_map.h"
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/private.h"
+#include "io/periodic.h"
 #include "log/effect.h"
 
 /* ---- views ------------------------------------------------------------------------------------------------------------ */
@@ -573,7 +574,10 @@ static void begin(struct worker *w, struct mail *m)
         host_begin(t);
     else if (t->o.bus != NULL)
         forming_start(t);
-    io_timer_start(t->control, &t->tick, STORE_TICK_MS, t->o.bus == NULL ? TICK_ALONE_MS : STORE_TICK_MS);
+    if (t->o.bus == NULL)
+        io_timer_start(t->control, &t->tick, STORE_TICK_MS, TICK_ALONE_MS);
+    else
+        io_periodic_start(t->control, &t->tick, STORE_TICK_MS);
     host_set_targets(t);
     store_turn(t);
 }

@@ -928,8 +928,12 @@ void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source)
 /* The channel's shared prefetch is used up by other queues: after a while what waits here is better off with other consumers. */
 static void keep_or_lend(struct amqp_attachment *a, uint64_t now_us)
 {
-    if (a->full_us == 0 || a->lent || now_us - a->full_us < REMOTE_HOLD_US || list_empty(&a->held) || !knows_claims(a->remote))
+    if (a->full_us == 0 || a->lent || list_empty(&a->held) || !knows_claims(a->remote))
         return;
+    if (now_us - a->full_us < REMOTE_HOLD_US) {
+        remote_needs_tick(a->remote->aw);
+        return;
+    }
     a->lent = true;
     tell_change(a);
 }
@@ -964,6 +968,7 @@ static bool write_delivery(struct amqp_consumer *c, struct remote_delivery *d, u
                 c->shared_out = true;
                 if (c->remote->full_us == 0)
                     c->remote->full_us = worker_now_us(c->aw->worker);
+                remote_needs_tick(c->aw);
             }
             return false;
         }

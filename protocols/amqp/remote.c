@@ -4,6 +4,7 @@
 #include "base/memory_budget.h"
 #include "base/diag.h"
 #include "cluster/topology/cluster_link.h"
+#include "io/periodic.h"
 #include "protocols/amqp/backpressure/block_publisher.h"
 
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch)
@@ -458,11 +459,20 @@ static void tick_due(struct amqp_remotes *all, uint64_t now_us)
         tick_one(LIST_ENTRY(due.next, struct amqp_remote, active), now_us);
 }
 
+void remote_needs_tick(struct amqp_worker *aw)
+{
+    io_periodic_set_idle(aw->worker, &aw->remotes->timer, false);
+}
+
 static void tick(struct worker *w, struct io_timer *t)
 {
     struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, timer);
 
+    /* Consumers that only wait for messages need the tick after a leader change or the end of the lease, and both are notified. */
+    io_periodic_set_idle(w, t, list_empty(&all->active) && all->bytes == 0 && all->count <= REMOTE_TURN_MAX && partitions_lease_ok(all->aw->front->o.partitions));
     tick_due(all, worker_now_us(w));
+    if (!list_empty(&all->active))
+        remote_needs_tick(all->aw);
     /* A few buckets a turn: thousands that are only remembered cost next to nothing. */
     for (unsigned i = 0; i < REMOTE_TICK_BUCKETS; i++) {
         struct list *bucket = &all->buckets[all->looked_at++ % REMOTE_BUCKETS];
@@ -483,7 +493,7 @@ void amqp_remote_turn(struct amqp_worker *aw)
 
     if (aw->remotes->count != 0 && !io_timer_active(&aw->remotes->timer)) {
         io_timer_init(&aw->remotes->timer, tick);
-        io_timer_start(aw->worker, &aw->remotes->timer, REMOTE_TICK_MS, REMOTE_TICK_MS);
+        io_periodic_start(aw->worker, &aw->remotes->timer, REMOTE_TICK_MS);
     }
     list_init(&now);
     list_splice(&now, &aw->remotes->dirty);

@@ -196,6 +196,7 @@ void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const str
 void remote_batches_stall(struct amqp_worker *aw, struct list *batches, size_t size);
 void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err, struct reader *refused);
 void remote_let_clients_go_on(struct amqp_worker *aw); /* if little waits by now */
+void remote_needs_tick(struct amqp_worker *aw);        /* the next tick comes within REMOTE_TICK_MS */
 /* What clients of this worker hold of that queue was claimed at this leader; if not, that is hurried up. */
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch);
 /* unreachable_leader.c */

@@ -137,6 +137,7 @@ void remote_mark_dirty(struct amqp_remote *q)
     q->only_attached = false;
     if (!list_linked(&q->active))
         list_push_back(&q->aw->remotes->active, &q->active);
+    remote_needs_tick(q->aw);
     worker_hook_once(q->aw->worker, &q->aw->hook);
 }
 

@@ -14,6 +14,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "log/commit_waiters.h"
+#include "io/periodic.h"
 #include "protocols/amqp/exchanges/recent_history.h"
 #include "protocols/amqp/exchanges/plugins.h"
 #include "protocols/amqp/remote.h"
@@ -319,6 +320,7 @@ static struct served *served_new(struct ask *a, uint64_t id)
         c->delivers[i].served = c;
     list_push_back(served_bucket(v, id), &c->node);
     v->count++;
+    io_periodic_set_idle(v->worker, &v->timer, false);
     return c;
 }
 
@@ -820,7 +822,7 @@ static void start(struct worker *w, struct mail *m)
 {
     struct amqp_serve *v = CONTAINER_OF(m, struct amqp_serve, start);
 
-    io_timer_start(w, &v->timer, TICK_MS, TICK_MS);
+    io_periodic_start(w, &v->timer, TICK_MS);
 }
 
 static void init_shard(struct amqp_serve *v, struct amqp_front *f, unsigned shard)

@@ -5,6 +5,7 @@
 #include "base/diag.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
+#include "io/periodic.h"
 #include "protocols/amqp/keep_unacked_on_failover.h"
 #include "protocols/amqp/served.h"
 #include "queue/auto_delete_grace_period.h"
@@ -496,7 +497,7 @@ void served_tick(struct worker *w, struct io_timer *t)
     struct amqp_serve *v = CONTAINER_OF(t, struct amqp_serve, timer);
     const struct topology *view = topology_view(v->front->o.topology);
 
-    (void)w;
+    io_periodic_set_idle(w, t, v->count == 0);
     for (unsigned i = 0; v->count != 0 && i < BUCKETS; i++) {
         LIST_FOREACH_SAFE (n, &v->buckets[i]) {
             struct served *c = LIST_ENTRY(n, struct served, node);

@@ -1,6 +1,7 @@
 /* Lifecycle of the Kafka front end. It is created after recovery, runs its timers on worker 0 (group
  * deadlines ten times a second, and maintenance), and is freed after the workers stop. See front.h. */
 #include "base/partition_array.h"
+#include "io/periodic.h"
 #include "protocols/kafka/listeners.h"
 #include "protocols/kafka/quotas.h"
 #include "protocols/kafka/coordinator/txn.h"
@@ -96,8 +97,8 @@ void kafka_front_start(struct kafka_front *f)
 
     io_timer_init(&f->group_timer, group_tick_timer);
     io_timer_init(&f->upkeep_timer, kafka_upkeep_tick);
-    io_timer_start(w, &f->group_timer, GROUP_TICK_MS, GROUP_TICK_MS);
-    io_timer_start(w, &f->upkeep_timer, UPKEEP_MS, UPKEEP_MS);
+    io_periodic_start(w, &f->group_timer, GROUP_TICK_MS);
+    io_periodic_start(w, &f->upkeep_timer, UPKEEP_MS);
 }
 
 void kafka_front_stop(struct kafka_front *f)

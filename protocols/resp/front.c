@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "config/config.h"
+#include "io/periodic.h"
 #include "partition/pause.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/blocked.h"
@@ -169,7 +170,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->sentinel_ops = f->ops;
     f->sentinel_ops.foresee = NULL;
     io_timer_init(&f->memory_timer, memory_tick);
-    io_timer_start(f->workers[0].worker, &f->memory_timer, MEMORY_CHECK_MS, MEMORY_CHECK_MS);
+    io_periodic_start(f->workers[0].worker, &f->memory_timer, MEMORY_CHECK_MS);
     *ret = f;
     return 0;
 }

@@ -24,6 +24,7 @@
 #include "cluster/replicate/catchup_throttle.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/reassignment_settings.h"
+#include "io/periodic.h"
 #include "log/effect.h"
 #include "log/partition_usage.h"
 #include "metrics/metrics.h"
@@ -67,6 +68,7 @@ static void peer_down(void *arg, const struct bus_peer *peer, enum bus_down why)
     if (!__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         return;
     member_peer_down(s->member, peer, why);
+    workers_notify_idle_timers(s->workers);
     kafka_front_peer(s->kafka, peer->node_id, false);
 }
 
@@ -289,6 +291,7 @@ void server_cluster_published(void *arg)
     }
     spare_full_nodes(s);
     server_set_snapshot_sizes(s);
+    workers_notify_idle_timers(s->workers);
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         member_topology_changed(s->member);
     if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
@@ -416,6 +419,7 @@ static void lease_ended(void *arg)
     diag_warn("this node cannot reach a majority of the cluster: it refuses writes", "hint=\"are the other nodes running, and does the network reach them? gomsgctl doctor\"");
     if (__atomic_load_n(&s->internal->members_run, __ATOMIC_ACQUIRE))
         kafka_front_lease_ended(s->kafka);
+    workers_notify_idle_timers(s->workers);
 }
 
 /* 0 when nobody asked: rule 12's default, 2, but 1 for fewer than three replicas. Who asks for 2 gets 2 where there are two. */

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "config/listener_policies.h"
+#include "io/periodic.h"
 #include "protocols/resp/primary/sentinel.h"
 #include "server/internal.h"
 #include "server/listeners.h"
@@ -163,7 +164,7 @@ int sentinel_listeners_open(struct server *s)
     sl->default_pending = c->resp_sentinel_port != 0 && c->resp_sentinel_listen.count == 0 &&
                           c->resp_sentinel_tls_listen.count == 0;
     io_timer_init(&sl->timer, check);
-    io_timer_start(workers_get(s->workers, 0), &sl->timer, CHECK_MS, CHECK_MS);
+    io_periodic_start(workers_get(s->workers, 0), &sl->timer, CHECK_MS);
     open_default_if_due(sl);
     err = open_configured(sl, &c->resp_sentinel_listen, false);
     return err < 0 ? err : open_configured(sl, &c->resp_sentinel_tls_listen, true);

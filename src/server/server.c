@@ -34,6 +34,7 @@
 #include "cluster/topology/slot_map.h"
 #include "config/seeds.h"
 #include "io/inline_mail.h"
+#include "io/periodic.h"
 #include "io/proxy_accept.h"
 #include "metrics/metrics.h"
 #include "partition/cache_mode.h"
@@ -832,7 +833,7 @@ static int start(struct server *s)
     s->internal->memory_there = budget_of_system();
     budget_set((uint64_t)s->config->node_memory_limit);
     io_timer_init(&s->internal->memory_timer, look_at_memory);
-    io_timer_start(workers_get(s->workers, 0), &s->internal->memory_timer, MEMORY_LOOK_MS, MEMORY_LOOK_MS);
+    io_periodic_start(workers_get(s->workers, 0), &s->internal->memory_timer, MEMORY_LOOK_MS);
     err = workers_start(s->workers);
     if (err < 0)
         return err;

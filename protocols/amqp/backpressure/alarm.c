@@ -3,6 +3,7 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
+#include "io/periodic.h"
 
 enum {
     BROADCAST_MS = 500,
@@ -82,7 +83,7 @@ static void on_alarm(void *arg, const struct bus_peer *from, struct bus_request 
 
 static void start(struct worker *w, struct mail *m)
 {
-    io_timer_start(w, &CONTAINER_OF(m, struct amqp_alarms, start)->timer, BROADCAST_MS, BROADCAST_MS);
+    io_periodic_start(w, &CONTAINER_OF(m, struct amqp_alarms, start)->timer, BROADCAST_MS);
 }
 
 struct amqp_alarms *amqp_alarms_new(struct amqp_front *f)

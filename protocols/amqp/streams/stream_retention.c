@@ -1,6 +1,7 @@
 /* Background work for stream queues: retention, size statistics, startup and shutdown. */
 #include "base/clock.h"
 #include "cluster/topology/topic_cleanup_policy.h"
+#include "io/periodic.h"
 #include "partition/standby.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/streams/stream_private.h"
@@ -178,7 +179,7 @@ void amqp_streams_init(struct amqp_front *f)
     f->keeper = mem_zalloc(sizeof(*f->keeper));
     f->keeper->front = f;
     io_timer_init(&f->keeper->timer, tick);
-    io_timer_start(workers_get(f->o.workers, 0), &f->keeper->timer, RETAIN_MS, RETAIN_MS);
+    io_periodic_start(workers_get(f->o.workers, 0), &f->keeper->timer, RETAIN_MS);
     if (f->o.bus != NULL)
         stream_jobs_listen(f);
 }

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "io/listener.h"
+#include "io/periodic.h"
 #include "protocols/resp/admin/config_parameters.h"
 #include "protocols/resp/forward/private.h"
 
@@ -273,7 +274,8 @@ static void update(struct forward_worker *w)
     if (list_empty(&w->waiting) && list_empty(&w->established))
         io_timer_stop(w->worker, &w->timer);
     else if (!io_timer_active(&w->timer))
-        io_timer_start(w->worker, &w->timer, CHECK_INTERVAL_MS, CHECK_INTERVAL_MS);
+        io_periodic_start(w->worker, &w->timer, CHECK_INTERVAL_MS);
+    io_periodic_set_idle(w->worker, &w->timer, list_empty(&w->waiting));
 }
 
 static void timer_fired(struct worker *worker, struct io_timer *t)

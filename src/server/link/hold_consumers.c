@@ -5,6 +5,7 @@
  * cleared, and stays so while it is part of a majority. That state is in memory, so it ends exactly when the whole
  * cluster is away. The verdict that the cluster was replaced is in the topology, and outlasts the link. */
 #include "cluster/topology/commands.h"
+#include "io/periodic.h"
 #include "server/link/private.h"
 
 #define HELD SLICE_LIT("held")
@@ -45,7 +46,7 @@ void link_start_clearance(struct worker *w, void *links)
     struct links *l = links;
 
     io_timer_init(&l->consumers.timer, renew);
-    io_timer_start(w, &l->consumers.timer, RENEW_MS, RENEW_MS);
+    io_periodic_start(w, &l->consumers.timer, RENEW_MS);
 }
 
 const char *links_hold_reason(struct server *s, const struct topology *v)

@@ -7,6 +7,7 @@
 
 #include "cluster/topology/commands.h"
 #include "cluster/topology/topic_defaults.h"
+#include "io/periodic.h"
 #include "metrics/metrics.h"
 #include "server/topic_to_keys/sink_private.h"
 
@@ -256,7 +257,6 @@ static void tick(struct worker *w, struct io_timer *t)
     struct sinks *all = CONTAINER_OF(t, struct sinks, timer);
     const struct topology *v = topology_view(all->server->topology);
 
-    (void)w;
     if (v->index != all->view_index && v->level >= SINK_LEVEL) {
         all->view_index = v->index;
         all->sweep_left = partitions_count(all->server->partitions);
@@ -264,6 +264,8 @@ static void tick(struct worker *w, struct io_timer *t)
     }
     sweep(all, v);
     measure(all);
+    /* Only a cluster node notifies idle timers of topology changes. */
+    io_periodic_set_idle(w, t, all->bus != NULL && list_empty(&all->list) && all->sweep_left == 0);
 }
 
 struct sinks *sinks_new(struct server *s)
@@ -290,7 +292,8 @@ static void start(struct worker *w, void *arg)
     struct sinks *all = arg;
 
     all->started = true;
-    io_timer_start(w, &all->timer, 0, TICK_MS);
+    io_periodic_start(w, &all->timer, TICK_MS);
+    tick(w, &all->timer);
 }
 
 void sinks_start(struct sinks *all)
