@@ -10,11 +10,16 @@ from typing import NamedTuple
 from bench_servers import Server
 
 CHARTED = {"redis": "Valkey 9 or Redis 8, whichever is better", "kafka": "Kafka 4", "amqp": "RabbitMQ 4"}
+SATURATED = 0.85  # of the available CPU time
 
 
 class Sample(NamedTuple):
     cost: float  # server CPU in microseconds per operation, or bytes per key
     rate: float = 0  # operations per second; 0: not measured
+    jit_cost: float = 0  # CPU of JIT compilers per operation, which `cost` excludes
+
+    def core_share(self) -> float:
+        return (self.cost + self.jit_cost) * self.rate / 1e6
 
 
 class Row(NamedTuple):
@@ -40,6 +45,13 @@ def figure(value: float) -> str:
     return f"{float(f'{value:.3g}'):,.0f}" if value >= 100 else f"{value:.3g}"
 
 
+def print_row(cells: dict[str, str], heading: str | None) -> None:
+    """A heading starts a new table."""
+    if heading:
+        print(f"\n## {heading}\n\n| {' | '.join(cells)} |\n{'|---' * len(cells)}|")
+    print(f"| {' | '.join(cells.values())} |", flush=True)
+
+
 def write_table(folder: Path, suite: str, rows: Iterable[Row]) -> None:
     results: list[dict[str, object]] = []
     for title, samples in rows:
@@ -51,9 +63,8 @@ def write_table(folder: Path, suite: str, rows: Iterable[Row]) -> None:
             rate_ratio = ours.rate / max(peer.rate for peer in peers)
             cells["GoMsg, per second"] = figure(ours.rate)
             cells["rate ratio"] = f"**{rate_ratio:.2f}**" if rate_ratio < 1 else f"{rate_ratio:.2f}"
-        if not results:
-            print(f"\n## {suite}\n\n| {' | '.join(cells)} |\n{'|---' * len(cells)}|")
-        print(f"| {' | '.join(cells.values())} |", flush=True)
+            cells["short of CPU"] = ", ".join(name for name, s in samples.items() if s.core_share() >= SATURATED)
+        print_row(cells, None if results else suite)
         results.append({"title": title, "ratio": ratio, "samples": samples})
     (folder / f"{suite}.json").write_text(json.dumps(results, indent=1))
 

@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +18,7 @@ from pathlib import Path
 SERVER_CPU, LOAD_CPU = sorted(os.sched_getaffinity(0))[:2]
 START_TIMEOUT_S = 300
 _ports = itertools.count(18000)
+_server_cpus = {SERVER_CPU}
 
 
 @dataclass
@@ -26,6 +28,19 @@ class Settings:
     sizes: list[int]
     rows: re.Pattern[str]
     scale: float
+
+
+@contextlib.contextmanager
+def shared_cores() -> Iterator[None]:
+    """Servers and loads that start in this context all use both cores."""
+    before = os.sched_getaffinity(0)
+    _server_cpus.add(LOAD_CPU)
+    os.sched_setaffinity(0, _server_cpus)
+    try:
+        yield
+    finally:
+        _server_cpus.remove(LOAD_CPU)
+        os.sched_setaffinity(0, before)
 
 
 def free_port() -> int:
@@ -53,6 +68,7 @@ class Server(contextlib.ExitStack):
         super().__init__()
         self.name, self.port = name, free_port()
         self.link_port = 0
+        self.protocol_ports: dict[str, int] = {}  # of GoMsg's first node
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="gomsg-bench-")))
         self.processes: list[subprocess.Popen[bytes]] = []
         self.pids: list[int] = []  # those that are measured
@@ -60,7 +76,7 @@ class Server(contextlib.ExitStack):
     def spawn(self, argv: Sequence[object], env: dict[str, str] | None = None) -> None:
         with open(self.folder / "output", "ab") as output:
             process = subprocess.Popen(
-                ["taskset", "-c", str(SERVER_CPU), *map(str, argv)],
+                ["taskset", "-c", ",".join(map(str, _server_cpus)), *map(str, argv)],
                 cwd=self.folder,
                 env=env,
                 stdin=subprocess.DEVNULL,
@@ -93,6 +109,26 @@ class Server(contextlib.ExitStack):
                     nanoseconds += int((task / "schedstat").read_text().split()[0])
         return nanoseconds / 1e9
 
+    def thread_counters(self, file: str, pattern: str) -> Counter[str]:
+        """A number from a file in /proc for each thread. Subtracting two results ignores threads that exited."""
+        counters: Counter[str] = Counter()
+        for task in (task for pid in self.pids for task in Path(f"/proc/{pid}/task").iterdir()):
+            with contextlib.suppress(OSError):
+                counters[task.name] = int(re.findall(pattern, (task / file).read_text())[0])
+        return counters
+
+    def bytes_read_from_disk(self) -> int:
+        counters = "".join(Path(f"/proc/{pid}/io").read_text() for pid in self.pids)
+        return sum(map(int, re.findall(r"read_bytes: (\d+)", counters)))
+
+    def evict_page_cache(self) -> None:
+        """Affects only this server's files."""
+        os.sync()
+        for path in (Path(folder, name) for folder, _, names in os.walk(self.folder) for name in names):
+            if path.is_file():
+                with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     def anonymous_bytes(self) -> int:
         status = "".join(Path(f"/proc/{pid}/status").read_text() for pid in self.pids)
         return 1024 * sum(map(int, re.findall(r"RssAnon:\s+(\d+)", status)))
@@ -102,7 +138,7 @@ class Server(contextlib.ExitStack):
 def gomsg(settings: Settings, protocol: str, nodes: int, *options: str, with_link: bool = False) -> Iterator[Server]:
     with Server("GoMsg") as server:
         members = [{name: free_port() for name in ("resp", "kafka", "amqp", "cluster", "http")} for _ in range(nodes)]
-        server.port = members[0][protocol]
+        server.port, server.protocol_ports = members[0][protocol], members[0]
         if nodes > 1 or with_link:
             options += ("--cluster.seeds=" + ",".join(f"127.0.0.1:{ports['cluster']}" for ports in members),)
         for i, ports in enumerate(members):

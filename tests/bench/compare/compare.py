@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Compares GoMsg with Valkey, Redis, Kafka and RabbitMQ, each under its own load tool.
 
-All servers run on the first core, and the load on the second. Needs micromamba, Maven and Java 17.
+All servers run on the first core, and the load on the second; in the suite "stack" they share both.
+A server is "short of CPU" if it uses 85 % of its core. Needs micromamba, Maven and Java 17.
 Prints a Markdown table per suite, and writes the results and a chart to BUILD/bench-results.
 """
 
@@ -18,6 +19,7 @@ import command_sweep
 import kafka_suite
 import link_suite
 import redis_suite
+import stack_suite
 from bench_report import write_chart, write_table
 from bench_servers import LOAD_CPU, Settings
 
@@ -29,18 +31,19 @@ SUITES = {
     "amqp": amqp_suite.messages,
     "link": link_suite.records,
 }
+NAMES = [*SUITES, "stack"]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("suites", nargs="*", help=f"{', '.join(SUITES)} (default: all)")
+    parser.add_argument("suites", nargs="*", help=f"{', '.join(NAMES)} (default: all)")
     parser.add_argument("--build", type=Path, default=Path(), help="the directory with gomsgd")
     parser.add_argument("--peers", type=Path, help="where the other servers are installed (default: BUILD/peers)")
     parser.add_argument("--nodes", type=int, choices=(1, 3), help="only this cluster size")
     parser.add_argument("--rows", type=re.compile, default="", help="only rows that match this regular expression")
     parser.add_argument("--scale", type=float, default=1, help="multiplies operation counts and warm-up times")
     args = parser.parse_args()
-    if unknown := set(args.suites) - set(SUITES):
+    if unknown := set(args.suites) - set(NAMES):
         parser.error(f"unknown suite: {', '.join(unknown)}")
     build = args.build.resolve()
     sizes = [args.nodes] if args.nodes else [1, 3]
@@ -49,8 +52,11 @@ def main() -> None:
     os.sched_setaffinity(0, {LOAD_CPU})
     results = build / "bench-results"
     results.mkdir(exist_ok=True)
-    for name in args.suites or SUITES:
-        write_table(results, name, SUITES[name](settings))
+    for name in args.suites or NAMES:
+        if name == "stack":
+            stack_suite.compare(settings, results)
+        else:
+            write_table(results, name, SUITES[name](settings))
     write_chart(results)
 
 

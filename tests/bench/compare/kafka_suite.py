@@ -6,10 +6,12 @@ import json
 import os
 import random
 import re
+import statistics
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from bench_report import Row, Sample, medians, titled
@@ -18,10 +20,12 @@ from java_tools import Tools, java_tools
 from peer_packages import class_path
 
 WARM_UP_S = {1: 75, 3: 150}
+RETENTION_TIMEOUT_S = 60
 # Those of kafka-server-start.sh. The last keeps compiler threads alive, so that their time can be subtracted.
 JVM_OPTIONS = """-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35
     -XX:MaxInlineLevel=15 -XX:-UseDynamicNumberOfCompilerThreads"""
 PRODUCED = r"(\d+) records sent, ([\d.]+) records/sec.* ms 99th"
+SENT = r"sent (\d+) at ([\d.]+)"
 CONSUMED = r"(?m)^(?:[^,\n]+, ){4}(\d+), .*, ([\d.]+)$"
 
 
@@ -60,6 +64,7 @@ def kafka(jars: str, nodes: int) -> Iterator[Server]:
                 "group.initial.rebalance.delay.ms": 0,
                 "log.segment.delete.delay.ms": 100,
                 "log.initial.task.delay.ms": 500,
+                "log.retention.check.interval.ms": 5000,  # as GoMsg
             }
             path = server.folder / f"{i}.properties"
             path.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
@@ -88,46 +93,136 @@ def payload_file(folder: Path, size: int) -> Path:
 
 
 def measure(tools: Tools, server: Server, command: str, summary: str) -> Sample:
-    before = server.cpu_seconds() - server.jit_seconds()
+    cpu, jit = server.cpu_seconds(), server.jit_seconds()
     output = "".join(tools(command))
-    used = server.cpu_seconds() - server.jit_seconds() - before
+    cpu, jit = server.cpu_seconds() - cpu, server.jit_seconds() - jit
     found = re.search(summary, output)
     if not found or "Exception" in output or "WARNING" in output:
         raise RuntimeError(f"{server.name}: {command}: {output[-2000:]}")
-    return Sample(used / int(found[1]) * 1e6, float(found[2]))
+    return Sample((cpu - jit) / int(found[1]) * 1e6, float(found[2]), jit / int(found[1]) * 1e6)
 
 
-def produce_and_consume(settings: Settings, tools: Tools, server: Server, load: Load) -> dict[str, Sample]:
-    address, topic = f"127.0.0.1:{server.port}", f"t{time.time_ns()}"
-    common = f"--bootstrap-server {address} --topic {topic} --num-records {int(load.count * settings.scale)}"
-    payload = (
-        f"--payload-file {payload_file(server.folder, load.size)} --command-property compression.type={load.codec}"
-    )
-    list(tools(f"create {address} {topic}"))
+class Topic:
+    """A topic for one round of a load."""
+
+    def __init__(self, settings: Settings, tools: Tools, server: Server, load: Load) -> None:
+        self.tools, self.server, self.load, self.count = tools, server, load, int(load.count * settings.scale)
+        self.address, self.name = f"127.0.0.1:{server.port}", f"t{time.time_ns()}"
+        self.flags = f"--bootstrap-server {self.address} --topic {self.name} --num-records {self.count}"
+
+    def admin(self, command: str, arguments: str = "") -> str:
+        return "".join(self.tools(f"{command} {self.address} {self.name} {arguments}"))
+
+    def start_offset(self) -> int:
+        return int(re.findall(r"offset: (\d+)", self.admin("start"))[0])
+
+    def produce(self) -> Sample:
+        payload = payload_file(self.server.folder, self.load.size)
+        flags = f"--throughput -1 --payload-file {payload} --command-property compression.type={self.load.codec}"
+        return measure(self.tools, self.server, f"produce {self.flags} {flags}", PRODUCED)
+
+    def consume(self) -> Sample:
+        command = f"consume {self.flags} --group {self.name} --timeout 60000 --hide-header"
+        return measure(self.tools, self.server, command, CONSUMED)
+
+
+Steps = dict[str, Sample]  # by the first word of the row's title
+
+
+def produce_and_consume(topic: Topic) -> Steps:
+    return {"produce": topic.produce(), "consume": topic.consume()}
+
+
+def produce_only(topic: Topic) -> Steps:
+    return {"produce": topic.produce()}
+
+
+def send(topic: Topic, producers: int = 1, keyed: bool = False) -> Steps:
+    command = f"send {topic.address} {topic.name} {topic.count} {topic.load.size} {producers} {keyed}"
+    return {"produce": measure(topic.tools, topic.server, command, SENT)}
+
+
+def produce_until_deletion(topic: Topic) -> Iterator[Sample]:
+    start, deadline = topic.start_offset(), time.monotonic() + RETENTION_TIMEOUT_S
+    while time.monotonic() < deadline:
+        yield topic.produce()
+        if topic.start_offset() > start:
+            return
+    raise RuntimeError(f"{topic.server.name} deleted no segment")
+
+
+def produce_at_retention_limit(topic: Topic) -> Steps:
+    """Measures from one deletion of old segments to the next."""
+    list(produce_until_deletion(topic))
+    costs, rates, jit_costs = zip(*produce_until_deletion(topic), strict=True)
+    return {"produce": Sample(statistics.mean(costs), statistics.harmonic_mean(rates), statistics.mean(jit_costs))}
+
+
+def drain_backlog(topic: Topic) -> Steps:
+    topic.produce()
+    topic.server.evict_page_cache()
+    before = topic.server.bytes_read_from_disk()
+    consumed = topic.consume()
+    share = (topic.server.bytes_read_from_disk() - before) / (topic.count * topic.load.size)
+    if share < 0.8:
+        raise RuntimeError(f"{topic.server.name} read only {share:.0%} of the backlog from disk; is TMPDIR on a disk?")
+    return {"consume": consumed}
+
+
+@dataclass
+class Scenario:
+    load: Load
+    steps: Callable[[Topic], Steps]
+    topic_settings: str = ""
+    default_fsync: bool = False  # a standalone GoMsg fsyncs before it responds; Kafka never does
+
+
+SCENARIOS = [
+    *(Scenario(load, produce_and_consume) for load in LOADS),
+    Scenario(Load("1 KiB, keyed", 1024, "none", 100_000), partial(send, keyed=True)),
+    Scenario(Load("1 KiB, 50 producers", 1024, "none", 100_000), partial(send, producers=50)),
+    Scenario(
+        Load("1 KiB, retention at its limit", 1024, "none", 100_000),
+        produce_at_retention_limit,
+        f"retention.bytes={16 << 20} segment.bytes={16 << 20}",
+    ),
+    Scenario(Load("1 KiB, backlog on disk", 1024, "none", 400_000), drain_backlog),
+    Scenario(Load("100 B, default fsync", 100, "none", 700_000), produce_only, default_fsync=True),
+    Scenario(Load("1 KiB, default fsync", 1024, "none", 100_000), produce_only, default_fsync=True),
+]
+
+
+def run_round(settings: Settings, tools: Tools, server: Server, scenario: Scenario) -> Steps:
+    topic = Topic(settings, tools, server, scenario.load)
+    topic.admin("create", scenario.topic_settings)
     os.sync()
-    produced = measure(tools, server, f"produce {common} --throughput -1 {payload}", PRODUCED)
-    consumed = measure(tools, server, f"consume {common} --group {topic} --timeout 60000 --hide-header", CONSUMED)
-    list(tools(f"delete {address} {topic}"))
-    return {"produce": produced, "consume": consumed}
+    steps = scenario.steps(topic)
+    topic.admin("delete")
+    return steps
+
+
+def compare(settings: Settings, tools: Tools, peer: Server, scenarios: list[Scenario]) -> Iterator[Row]:
+    nodes = len(peer.pids)
+    warm_at = time.monotonic() + WARM_UP_S[nodes] * settings.scale
+    for scenario in itertools.cycle(scenarios):
+        run_round(settings, tools, peer, scenario)
+        if time.monotonic() > warm_at:
+            break
+    for default_fsync, group in itertools.groupby(scenarios, lambda scenario: scenario.default_fsync):
+        options = [] if default_fsync else ["--kafka.standalone_fsync=false"]
+        with gomsg(settings, "kafka", nodes, "--kafka.group_initial_rebalance_delay=0", *options) as ours:
+            for scenario in group:
+                rounds = [{s.name: run_round(settings, tools, s, scenario) for s in (ours, peer)} for _ in range(3)]
+                for step in rounds[0][ours.name]:
+                    samples = {name: medians(result[name][step] for result in rounds) for name in rounds[0]}
+                    yield Row(titled(f"{step} {scenario.load.title}", nodes), samples)
 
 
 def records(settings: Settings) -> Iterator[Row]:
     jars = class_path(settings.peers, "kafka4")
-    loads = [load for load in LOADS if settings.rows.search(load.title)]
-    # Kafka does not fsync before it responds.
-    options = ["--kafka.standalone_fsync=false", "--kafka.group_initial_rebalance_delay=0"]
+    selected = [scenario for scenario in SCENARIOS if settings.rows.search(scenario.load.title)]
     with java_tools(jars, "KafkaTools.java") as tools:
         for nodes in settings.sizes:
-            with kafka(jars, nodes) as peer, gomsg(settings, "kafka", nodes, *options) as ours:
-                warm_at = time.monotonic() + WARM_UP_S[nodes] * settings.scale
-                for load in itertools.cycle(loads):
-                    produce_and_consume(settings, tools, peer, load)
-                    if time.monotonic() > warm_at:
-                        break
-                for load in loads:
-                    rounds = [
-                        {s.name: produce_and_consume(settings, tools, s, load) for s in (ours, peer)} for _ in range(3)
-                    ]
-                    for step in ("produce", "consume"):
-                        samples = {name: medians(result[name][step] for result in rounds) for name in rounds[0]}
-                        yield Row(titled(f"{step} {load.title}", nodes), samples)
+            if scenarios := [scenario for scenario in selected if nodes == 1 or not scenario.default_fsync]:
+                with kafka(jars, nodes) as peer:
+                    yield from compare(settings, tools, peer, scenarios)

@@ -58,20 +58,23 @@ def is_serving(port: int) -> bool:
 
 
 @contextlib.contextmanager
+def redis_peer(settings: Settings, name: str, nodes: int) -> Iterator[Server]:
+    package, program = PEERS[name]
+    with Server(name) as server:
+        for i in range(nodes):
+            port = free_port() if i else server.port
+            role = ["--replicaof", "127.0.0.1", str(server.port)] if i else ["--repl-diskless-sync-delay", "0"]
+            (server.folder / str(i)).mkdir()
+            path = conda_prefix(settings.peers, package) / "bin" / program
+            server.spawn([path, "--bind", "127.0.0.1", "--port", port, "--dir", i, *PERSISTENCE, *role])
+            server.wait_until(is_serving, port)
+        yield server
+
+
+@contextlib.contextmanager
 def redis_servers(settings: Settings, nodes: int) -> Iterator[list[Server]]:
-    with contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(gomsg(settings, "resp", nodes))]
-        for name, (package, program) in PEERS.items():
-            server = stack.enter_context(Server(name))
-            for i in range(nodes):
-                port = free_port() if i else server.port
-                role = ["--replicaof", "127.0.0.1", str(server.port)] if i else ["--repl-diskless-sync-delay", "0"]
-                (server.folder / str(i)).mkdir()
-                path = conda_prefix(settings.peers, package) / "bin" / program
-                server.spawn([path, "--bind", "127.0.0.1", "--port", port, "--dir", i, *PERSISTENCE, *role])
-                server.wait_until(is_serving, port)
-            servers.append(server)
-        yield servers
+    with gomsg(settings, "resp", nodes) as ours, contextlib.ExitStack() as stack:
+        yield [ours, *(stack.enter_context(redis_peer(settings, name, nodes)) for name in PEERS)]
 
 
 def run_load(settings: Settings, load: Load, server: Server, *flags: str) -> float:
