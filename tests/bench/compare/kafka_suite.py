@@ -20,7 +20,7 @@ from java_tools import Tools, java_tools
 from peer_packages import class_path
 
 WARM_UP_S = {1: 75, 3: 150}
-RETENTION_TIMEOUT_S = 60
+RETENTION_TIMEOUT_S = 150
 # Those of kafka-server-start.sh. The last keeps compiler threads alive, so that their time can be subtracted.
 JVM_OPTIONS = """-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35
     -XX:MaxInlineLevel=15 -XX:-UseDynamicNumberOfCompilerThreads"""
@@ -35,6 +35,7 @@ class Load:
     size: int
     codec: str
     count: int
+    rate: int = -1  # records per second; -1: unlimited
 
 
 LOADS = [
@@ -64,7 +65,7 @@ def kafka(jars: str, nodes: int) -> Iterator[Server]:
                 "group.initial.rebalance.delay.ms": 0,
                 "log.segment.delete.delay.ms": 100,
                 "log.initial.task.delay.ms": 500,
-                "log.retention.check.interval.ms": 5000,  # as GoMsg
+                "log.retention.check.interval.ms": 5000,
             }
             path = server.folder / f"{i}.properties"
             path.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
@@ -118,8 +119,9 @@ class Topic:
 
     def produce(self) -> Sample:
         payload = payload_file(self.server.folder, self.load.size)
-        flags = f"--throughput -1 --payload-file {payload} --command-property compression.type={self.load.codec}"
-        return measure(self.tools, self.server, f"produce {self.flags} {flags}", PRODUCED)
+        flags = f"--payload-file {payload} --command-property compression.type={self.load.codec}"
+        command = f"produce {self.flags} --throughput {self.load.rate} {flags}"
+        return measure(self.tools, self.server, command, PRODUCED)
 
     def consume(self) -> Sample:
         command = f"consume {self.flags} --group {self.name} --timeout 60000 --hide-header"
@@ -147,13 +149,14 @@ def produce_until_deletion(topic: Topic) -> Iterator[Sample]:
     while time.monotonic() < deadline:
         yield topic.produce()
         if topic.start_offset() > start:
+            yield topic.produce()  # the files are unlinked in the background
             return
     raise RuntimeError(f"{topic.server.name} deleted no segment")
 
 
 def produce_at_retention_limit(topic: Topic) -> Steps:
-    """Measures from one deletion of old segments to the next."""
-    list(produce_until_deletion(topic))
+    """Fills the topic, and measures until retention has deleted the excess. GoMsg does that once a minute."""
+    topic.produce()
     costs, rates, jit_costs = zip(*produce_until_deletion(topic), strict=True)
     return {"produce": Sample(statistics.mean(costs), statistics.harmonic_mean(rates), statistics.mean(jit_costs))}
 
@@ -174,6 +177,7 @@ class Scenario:
     load: Load
     steps: Callable[[Topic], Steps]
     topic_settings: str = ""
+    rounds: int = 3
     default_fsync: bool = False  # a standalone GoMsg fsyncs before it responds; Kafka never does
 
 
@@ -182,9 +186,10 @@ SCENARIOS = [
     Scenario(Load("1 KiB, keyed", 1024, "none", 100_000), partial(send, keyed=True)),
     Scenario(Load("1 KiB, 50 producers", 1024, "none", 100_000), partial(send, producers=50)),
     Scenario(
-        Load("1 KiB, retention at its limit", 1024, "none", 100_000),
+        Load("1 KiB, retention limit, 25,000/s", 1024, "none", 100_000, rate=25_000),
         produce_at_retention_limit,
         f"retention.bytes={16 << 20} segment.bytes={16 << 20}",
+        rounds=1,
     ),
     Scenario(Load("1 KiB, backlog on disk", 1024, "none", 400_000), drain_backlog),
     Scenario(Load("100 B, default fsync", 100, "none", 700_000), produce_only, default_fsync=True),
@@ -212,7 +217,10 @@ def compare(settings: Settings, tools: Tools, peer: Server, scenarios: list[Scen
         options = [] if default_fsync else ["--kafka.standalone_fsync=false"]
         with gomsg(settings, "kafka", nodes, "--kafka.group_initial_rebalance_delay=0", *options) as ours:
             for scenario in group:
-                rounds = [{s.name: run_round(settings, tools, s, scenario) for s in (ours, peer)} for _ in range(3)]
+                rounds = [
+                    {s.name: run_round(settings, tools, s, scenario) for s in (ours, peer)}
+                    for _ in range(scenario.rounds)
+                ]
                 for step in rounds[0][ours.name]:
                     samples = {name: medians(result[name][step] for result in rounds) for name in rounds[0]}
                     yield Row(titled(f"{step} {scenario.load.title}", nodes), samples)
