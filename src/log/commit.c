@@ -115,7 +115,7 @@ void commits_end(struct log *l, int err)
 
 void commits_convert(struct log *l)
 {
-    uint64_t round = store_fsync(l->store) == LOG_FSYNC_NEVER ? 0 : __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST);
+    uint64_t round = store_fsync(l->store) == LOG_FSYNC_NEVER ? 0 : sync_round_for_log(l);
 
     commits_synced(l, INT64_MAX); /* these already wait for a sync round too */
     if (list_empty(&l->waits))
@@ -278,7 +278,7 @@ static void add_round(struct log_commit *c, const struct log *l, int64_t end)
 {
     /* The append happened before this: if its round was not cut yet it is in it, else in the next, which is then the open one. */
     if (end > ALOAD(&l->durable))
-        c->round = MAX_OF(c->round, __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST));
+        c->round = MAX_OF(c->round, sync_round_for_log(l));
 }
 
 /* In a mixed-version cluster, ack level synced is the high watermark and the leader's fsync. */
@@ -358,7 +358,7 @@ static int join(struct log_wait *wt, uint64_t *ret_round)
         rc = l->lost_before > wt->mark || wt->end > (wt->synced ? l->lost_synced : l->lost_hw) ? ERR_NOT_LEADER : 0;
     } else if (!ALOAD(&l->replicated)) { /* since it was added */
         if (store_fsync(l->store) != LOG_FSYNC_NEVER && wt->end > ALOAD(&l->durable))
-            *ret_round = __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST);
+            *ret_round = sync_round_for_log(l);
     } else if (wt->end > ALOAD(wt->synced ? &l->synced : &l->hw)) {
         if (l->kind == LOG_MAIN && list_empty(waits) && l->watch != NULL)
             l->watch->changed(l->watch, l);

@@ -293,10 +293,11 @@ struct log_store {
     struct sync_set unsynced; /* under mutex: the next round fsyncs these */
     bool checkpoint_wanted;   /* under mutex: the next round starts a checkpoint */
 
-    /* rounds: `round_open` covers what is appended now; all up to `round_done` are complete */
+    /* rounds: `round_open` is the next to be cut (see sync_round_for_log); all up to `round_done` are complete */
     uint64_t round_open; /* atomic */
     uint64_t round_done; /* atomic */
     uint64_t round_wanted; /* under mutex */
+    bool all_logs_wanted;  /* atomic: the next round must not defer any log (deferred_logs.h) */
     uint64_t round_gathered; /* atomic: it waits for no company */
     uint64_t round_due_us; /* under mutex: then one is wanted; 0: never */
     uint64_t sync_requests; /* atomic: how often somebody asked for a round */
@@ -484,7 +485,7 @@ void log_push_chunk(struct log *l, size_t size); /* under the append lock: a mem
 void log_list_name(struct log *l);
 /* Lists sealed segments the ledger has not heard of, up to `base`. Under the stripe and store->mutex. */
 void log_list_sealed(struct log *l, int64_t base);
-/* The next round has the log, and whatever was published of it before this call. From then on its number is store->round_open. */
+/* After this call, the round of sync_round_for_log covers whatever was published of the log before it. */
 void log_mark_dirty(struct log *l);
 /* A segment's file, or its index, goes when a round has told the ledger what is pending now. */
 void log_unlink_later(struct log *l, int64_t base, const char *suffix); /* retain.c */
@@ -563,6 +564,9 @@ void spare_look(struct log_store *s); /* once a second, by the prefault thread *
 
 /* sync.c */
 void *sync_thread_main(void *arg);
+/* The number of a round that covers everything appended so far, to all logs or to one. They do not request it. */
+uint64_t sync_round_for_all(struct log_store *s);
+uint64_t sync_round_for_log(const struct log *l);
 void sync_request(struct log_store *s, uint64_t round);
 /* The next round makes this file or directory durable, with its name, or its removal. Not under s->mutex. */
 void sync_path_later(struct log_store *s, const char *path);

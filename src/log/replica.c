@@ -194,5 +194,5 @@ void log_fail_commits(struct log *l, int err)
 void log_request_sync(struct log *l)
 {
     if (!l->memory)
-        sync_request(l->store, __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST));
+        sync_request(l->store, sync_round_for_log(l));
 }

@@ -38,7 +38,7 @@ static void unlink_later(struct log *l, int64_t base, const char *suffix, uint64
 
     job->kind = JOB_UNLINK;
     job->path = mem_printf("%s/%020lld.%s", l->dir, (long long)base, suffix);
-    job->after_round = ALOAD(&l->store->round_open);
+    job->after_round = sync_round_for_all(l->store);
     log_usage_hold(l, job, bytes);
     store_submit(l->store, job);
 }
@@ -146,7 +146,7 @@ int log_advance_start(struct log *l, int64_t start)
     log_move_start(l, start);
     mutex_unlock(log_stripe(l));
     put_start(l, l->start);
-    ASTORE(&l->start_round, l->memory ? 0 : __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST));
+    ASTORE(&l->start_round, l->memory ? 0 : sync_round_for_all(l->store));
     hw_bound(l);
     if (start == l->end && ALOAD(&l->pos) >= (l->memory || l->kind == LOG_QUEUE ? MEMORY_CHUNK / 2 : ROLL_EMPTY) && log_seal(l) != 0)
         DIAG_EVERY(DIAG_WARN, "an emptied segment cannot be sealed", "log=\"%s\"", l->dir);

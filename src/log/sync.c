@@ -5,6 +5,8 @@
  *     mark     one frame in the ledger with the new durable positions; that record covers it, or it is synced
  *     publish  durable offsets, the round's number; one mail a worker that has waiters
  *
+ * A round that only replicated queues wait for defers the other logs (deferred_logs.h).
+ *
  * Where commits come in crowds, a round that would begin at once behind another waits for company: while more comes, and no longer than that one took. The answers just given bring the next requests, and one
  * round serves them where two would, each with a part. Nobody waits longer for it than he might have without: for the rest of a round that began just before he came.
  *
@@ -25,6 +27,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "log/deferred_logs.h"
 #include "log/private.h"
 
 #ifndef MADV_POPULATE_WRITE
@@ -39,6 +42,7 @@
 #define GATHER_BEHIND_US 10000 /* the end of the last round */
 #define POSTPONED_US 500000     /* after a round found no space for its marks */
 #define NEVER_INTERVAL_MS 30000 /* with `log.fsync: never`: as an operating system would by itself */
+#define FLUSH_WINDOW_DIVISOR 8  /* deferred logs are fsynced in this last part of the interval */
 #define WITHIN_MS_MAX INT64_C(86400000)
 
 struct item {
@@ -46,12 +50,14 @@ struct item {
     struct hot *hot; /* counted or NULL */
     int64_t end, segment;
     uint64_t pos;
+    uint64_t durable_pos; /* in the segment of its mark */
     bool clean; /* its last mark says the same: it is here for its high watermark */
     bool journaled;
 };
 
 struct round {
     struct log_store *s;
+    struct deferred_logs *deferred; /* borrowed */
     uint64_t number;
     struct item *items;
     size_t count, cap, unclean;
@@ -62,24 +68,18 @@ struct round {
     struct sync_set paths;
     bool whole_files, checkpoint, journaled;
     bool periodic;   /* nobody requested it */
+    bool no_commits; /* nor the one before it */
     int64_t records; /* made durable */
 };
 
 /* ---- cut -------------------------------------------------------------------------------------------------------------- */
 
-static void take_position(struct round *r, struct log *l)
+static void read_position(struct item *it, struct log *l)
 {
-    struct item *it;
     struct segment *seg;
     int64_t max_ts;
 
-    if (r->count == r->cap) {
-        r->cap = r->cap == 0 ? 64 : r->cap * 2;
-        r->items = mem_realloc(r->items, r->cap * sizeof(*r->items));
-    }
-    it = &r->items[r->count++];
-    it->log = l;
-    it->journaled = false;
+    *it = (struct item){.log = l};
     mutex_lock(log_stripe(l));
     seg = seg_active(l);
     log_tail(l, &it->end, &it->pos, &max_ts);
@@ -89,22 +89,93 @@ static void take_position(struct round *r, struct log *l)
     if (it->hot != NULL)
         __atomic_add_fetch(&it->hot->refs, 1, __ATOMIC_RELAXED);
     mutex_unlock(log_stripe(l));
+}
+
+static void take_position(struct round *r, struct log *l, uint64_t durable_pos)
+{
+    struct item *it;
+
+    if (r->count == r->cap) {
+        r->cap = r->cap == 0 ? 64 : r->cap * 2;
+        r->items = mem_realloc(r->items, r->cap * sizeof(*r->items));
+    }
+    it = &r->items[r->count++];
+    dirty_end(l); /* before the position: a later append stands in the stack again */
+    read_position(it, l);
+    it->durable_pos = durable_pos;
     r->unclean += !it->clean;
 }
 
-/* Of the dirty logs that are topics, or of the others; the rest stays dirty. */
-static void take_positions(struct round *r, bool topics)
+static void take_queues_and_defer_others(struct round *r)
 {
     for (struct log *l = dirty_take(r->s), *next; l != NULL; l = next) {
         next = l->dirty_next;
-        dirty_end(l); /* before the position: a later append stands in the stack again */
-        if ((l->kind == LOG_TOPIC) == topics) {
-            take_position(r, l);
+        if (l->kind == LOG_QUEUE)
+            take_position(r, l, l->mark_pos);
+        else
+            deferred_logs_add(r->deferred, l);
+    }
+}
+
+/* Those that became dirty during this cut. Other logs stay dirty. */
+static void defer_new_topics(struct round *r)
+{
+    for (struct log *l = dirty_take(r->s), *next; l != NULL; l = next) {
+        next = l->dirty_next;
+        if (l->kind == LOG_TOPIC) {
+            deferred_logs_add(r->deferred, l);
         } else {
+            dirty_end(l);
             log_mark_dirty(l);
             log_unref(l);
         }
     }
+}
+
+static void take_deferred(struct round *r, enum log_kind kind)
+{
+    for (size_t i = 0; i < r->deferred->count; i++) {
+        const struct deferred_log *entry = &r->deferred->logs[i];
+
+        if (entry->log->kind == kind)
+            take_position(r, entry->log, deferred_log_durable_pos(entry));
+    }
+}
+
+/* Call after the queues' positions were taken. Their marks may depend on new files and manifest entries, which
+ * become durable only together with the marks of all logs. */
+static bool may_defer(const struct round *r)
+{
+    struct log_store *s = r->s;
+    bool only_appends;
+
+    mutex_lock(&s->mutex);
+    only_appends = s->pending.len == 0 && list_empty(&s->sealed) && sync_set_count(&s->unsynced) == 0;
+    mutex_unlock(&s->mutex);
+    return only_appends && deferred_logs_within_limits(r->deferred, s);
+}
+
+static void take_remainder(struct round *r)
+{
+    struct log_store *s = r->s;
+
+    /* Topics last: the groups of a Redis stream are in a main log, and must not come back ahead of their topic. */
+    take_deferred(r, LOG_MAIN);
+    defer_new_topics(r);
+    take_deferred(r, LOG_TOPIC);
+    deferred_logs_clear(r->deferred);
+    mutex_lock(&s->mutex);
+    r->periodic = s->round_wanted < r->number;
+    r->no_commits = s->round_wanted + 1 < r->number;
+    list_splice(&r->sealed, &s->sealed);
+    r->paths = s->unsynced;
+    s->unsynced = (struct sync_set){0};
+    r->checkpoint = s->checkpoint_wanted;
+    s->checkpoint_wanted = false;
+    r->entries = s->pending;
+    s->pending = (struct buf){0};
+    mutex_unlock(&s->mutex);
+    r->pending_len = r->entries.len;
 }
 
 /* Leaves round_mutex taken: it is given back when the round is over. */
@@ -112,6 +183,7 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
 {
     struct log_store *s = r->s;
     void (*begin)(void *), (*end)(void *), *arg;
+    bool all_logs;
 
     mutex_lock(&s->mutex);
     begin = s->cut_begin;
@@ -125,20 +197,10 @@ static void cut(struct round *r) ACQUIRE(r->s->round_mutex) NO_THREAD_SAFETY_ANA
     ASTORE(&s->round_began_us, r->began_us);
     mutex_lock(&s->round_mutex);
     r->number = __atomic_fetch_add(&s->round_open, 1, __ATOMIC_SEQ_CST);
-    /* Topics last: the groups of a Redis stream are in a main log, and must not come back ahead of their topic. */
-    take_positions(r, false);
-    take_positions(r, true);
-    mutex_lock(&s->mutex);
-    r->periodic = s->round_wanted < r->number;
-    list_splice(&r->sealed, &s->sealed);
-    r->paths = s->unsynced;
-    s->unsynced = (struct sync_set){0};
-    r->checkpoint = s->checkpoint_wanted;
-    s->checkpoint_wanted = false;
-    r->entries = s->pending;
-    s->pending = (struct buf){0};
-    mutex_unlock(&s->mutex);
-    r->pending_len = r->entries.len;
+    all_logs = __atomic_exchange_n(&s->all_logs_wanted, false, __ATOMIC_SEQ_CST); /* see sync_round_for_all */
+    take_queues_and_defer_others(r);
+    if (all_logs || !may_defer(r))
+        take_remainder(r);
     if (end != NULL)
         end(arg);
     mutex_lock(&s->mutex);
@@ -191,8 +253,11 @@ static size_t journal_items(struct round *r)
         struct item *it = &r->items[i];
         struct log *l = it->log;
 
-        it->journaled = needs_sync(it) && it->segment == l->mark_seg && it->pos > l->mark_pos &&
-                        journal_add_segment(l, it->segment, l->mark_pos, it->pos);
+        if (!needs_sync(it) || it->segment != l->mark_seg || it->pos <= l->mark_pos)
+            continue;
+        if (r->no_commits && r->unclean <= PERIODIC_FILES_MAX && log_prefers_fsync(l))
+            continue;
+        it->journaled = it->pos == it->durable_pos || journal_add_segment(l, it->segment, it->durable_pos, it->pos);
         taken += it->journaled;
     }
     r->journaled = !journal_is_empty(&r->s->journal);
@@ -225,6 +290,43 @@ static int sync_files(struct round *r)
             err = err_from_errno(errno);
     }
     return err;
+}
+
+static void flush_deferred_log(struct log_store *s, struct deferred_log *entry)
+{
+    struct log *l = entry->log;
+    struct item it;
+    int err;
+
+    read_position(&it, l);
+    if (needs_sync(&it) && it.segment == l->mark_seg) {
+        journal_lock(&s->journal); /* a checkpoint must see the failure, because its own fsync would succeed */
+        err = sync_item(&it);
+        if (err == 0) {
+            entry->flushed_pos = it.pos;
+            entry->cuts = ALOAD(&l->cuts);
+        } else if (err != ERR_NOFILE) {
+            store_fail(s, err, "a sync round failed");
+        }
+        journal_unlock(&s->journal);
+    }
+    if (it.hot != NULL)
+        hot_unref(it.hot);
+}
+
+/* Fsyncs one segment ahead of the periodic round. False if none is left. */
+static bool flush_next_deferred(struct log_store *s, struct deferred_logs *deferred)
+{
+    struct deferred_log *entry;
+
+    ASTORE(&s->round_began_us, clock_mono_us()); /* rule 25, slow but alive */
+    mutex_lock(&s->round_mutex);
+    entry = deferred_logs_next_to_flush(deferred);
+    if (entry != NULL)
+        flush_deferred_log(s, entry);
+    mutex_unlock(&s->round_mutex);
+    ASTORE(&s->round_began_us, 0);
+    return entry != NULL;
 }
 
 void sync_path_later(struct log_store *s, const char *path)
@@ -267,6 +369,7 @@ static void postpone(struct round *r)
         if (!ALOAD(&r->items[i].log->deleted))
             log_mark_dirty(r->items[i].log);
     }
+    (void)sync_round_for_all(s);
     mutex_lock(&s->mutex);
     buf_put(&later, r->entries.data, r->pending_len);
     buf_put_slice(&later, buf_slice(&s->pending));
@@ -311,9 +414,9 @@ void store_fail(struct log_store *s, int err, const char *why)
 }
 
 /* False: postponed. *ret_gather_us: how long the next one may wait for company at most. */
-static bool run_round(struct log_store *s, uint64_t *ret_gather_us) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
+static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint64_t *ret_gather_us) NO_THREAD_SAFETY_ANALYSIS /* cut() takes what its end gives back */
 {
-    struct round r = {.s = s};
+    struct round r = {.s = s, .deferred = deferred};
     uint64_t us;
     bool postponed = false;
     int err;
@@ -412,29 +515,45 @@ void *sync_thread_main(void *arg)
 {
     struct log_store *s = arg;
     uint64_t last = clock_mono_us(), not_before = 0, ended = 0, gather_us = 0;
+    struct deferred_logs deferred = {0};
+    bool just_flushed = false, all_flushed = false;
 
     prctl(PR_SET_TIMERSLACK, 1000ul, 0ul, 0ul, 0ul);
     mutex_lock(&s->mutex);
     for (;;) {
         uint64_t now = clock_mono_us(), next = last + interval_us(s); /* it may be another by now */
+        uint64_t flush_at;
         bool due;
 
         if (s->round_due_us != 0 && now >= s->round_due_us) {
             s->round_due_us = 0;
-            s->round_wanted = __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST);
+            s->round_wanted = sync_round_for_all(s);
         }
         due = s->round_wanted > s->round_done;
-        if (now >= next) {
-            due = due || ALOAD(&s->dirty) != NULL || s->pending.len > 0 || !list_empty(&s->sealed);
+        if (now >= next || all_flushed) {
+            due = due || deferred.count > 0 || ALOAD(&s->dirty) != NULL || s->pending.len > 0 || !list_empty(&s->sealed);
             if (!due && ended <= last && !journal_is_empty(&s->journal)) /* idle for a whole interval */
                 due = s->checkpoint_wanted = true;
+            if (due)
+                (void)sync_round_for_all(s);
+            deferred_logs_start_interval(&deferred);
+            all_flushed = false;
             last = now;
             next = now + interval_us(s);
         }
         if (s->stopping)
             break;
+        flush_at = deferred.count > 0 && s->health == 0 ? next - (next - last) / FLUSH_WINDOW_DIVISOR : next;
+        if (flush_at < next && now >= flush_at && !(due && just_flushed)) { /* a commit waits for one file at most */
+            mutex_unlock(&s->mutex);
+            just_flushed = flush_next_deferred(s, &deferred);
+            all_flushed = !just_flushed;
+            mutex_lock(&s->mutex);
+            continue;
+        }
+        just_flushed = false;
         if (s->health != 0 || !due || now < not_before) {
-            uint64_t at = now < not_before ? MIN_OF(next, not_before) : next;
+            uint64_t at = now < not_before ? MIN_OF(next, not_before) : flush_at;
 
             cond_wait_until(&s->sync_cond, &s->mutex, s->round_due_us == 0 ? at : MIN_OF(at, s->round_due_us));
             continue;
@@ -442,7 +561,7 @@ void *sync_thread_main(void *arg)
         mutex_unlock(&s->mutex);
         if (gather_us != 0 && now - ended < GATHER_BEHIND_US && ALOADX(&s->round_gathered) <= ALOADX(&s->round_done))
             gather(s, gather_us);
-        not_before = run_round(s, &gather_us) ? 0 : clock_mono_us() + POSTPONED_US;
+        not_before = run_round(s, &deferred, &gather_us) ? 0 : clock_mono_us() + POSTPONED_US;
         ended = clock_mono_us();
         mutex_lock(&s->mutex);
         if (not_before != 0)
@@ -457,18 +576,38 @@ void *sync_thread_main(void *arg)
         n = l->dirty_next;
         log_unref(l);
     }
+    deferred_logs_fini(&deferred);
     return NULL;
+}
+
+/* A cut raises the number, then clears the flag, and then takes the logs. The round that clears this request
+ * is therefore the returned one or an earlier one, and it takes its positions after the caller's appends. */
+uint64_t sync_round_for_all(struct log_store *s)
+{
+    __atomic_store_n(&s->all_logs_wanted, true, __ATOMIC_SEQ_CST);
+    return __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST);
+}
+
+/* A standalone node keeps the order of writes to different logs across a power failure. Replicas do not. */
+uint64_t sync_round_for_log(const struct log *l)
+{
+    if (l->kind == LOG_QUEUE && ALOAD(&l->replicated))
+        return __atomic_load_n(&l->store->round_open, __ATOMIC_SEQ_CST);
+    return sync_round_for_all(l->store);
 }
 
 void sync_request(struct log_store *s, uint64_t round)
 {
+    bool is_new;
+
     __atomic_fetch_add(&s->sync_requests, 1, __ATOMIC_RELAXED);
     mutex_lock(&s->mutex);
-    if (round > s->round_wanted) {
+    is_new = round > s->round_wanted;
+    if (is_new)
         s->round_wanted = round;
-        pthread_cond_signal(&s->sync_cond);
-    }
     mutex_unlock(&s->mutex);
+    if (is_new) /* after the unlock: the woken thread may preempt this one, and needs the mutex */
+        pthread_cond_signal(&s->sync_cond);
 }
 
 void log_store_request_gathered(struct log_store *s, uint64_t round)
@@ -479,7 +618,7 @@ void log_store_request_gathered(struct log_store *s, uint64_t round)
 
 uint64_t log_store_request_round(struct log_store *s)
 {
-    uint64_t round = __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST);
+    uint64_t round = sync_round_for_all(s);
 
     sync_request(s, round);
     return round;
@@ -507,7 +646,7 @@ bool log_store_round_over(const struct log_store *s, uint64_t round)
 
 int log_store_sync(struct log_store *s)
 {
-    uint64_t round = __atomic_load_n(&s->round_open, __ATOMIC_SEQ_CST), postponed;
+    uint64_t round = sync_round_for_all(s), postponed;
     int err;
 
     mutex_lock(&s->mutex);

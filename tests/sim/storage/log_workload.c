@@ -7,7 +7,7 @@
 #include "log_model.h"
 
 #define LOGS 3
-#define ACTIONS 17
+#define ACTIONS 19
 #define SMALL_APPENDS 64 /* within a second make a log hot */
 
 struct one {
@@ -249,6 +249,37 @@ static void do_sync(struct run *r, struct logs *s, unsigned i)
     }
 }
 
+/* Every record that a log reports as durable must survive a power failure. */
+static void note_durable_offsets(struct logs *s)
+{
+    for (unsigned k = 0; k < s->n; k++) {
+        struct content *c = &s->log[k].m.now;
+
+        if (open_logs[k] != NULL && log_durable(open_logs[k]) > log_start(open_logs[k]))
+            c->synced = MAX_OF(c->synced, MIN_OF(log_durable(open_logs[k]), c->done));
+    }
+}
+
+/* Appends to the first log, a replicated queue, and requests a round that may defer the others. */
+static void do_commit(struct run *r, struct logs *s, unsigned i)
+{
+    (void)i;
+    if (open_logs[0] == NULL)
+        return;
+    log_set_replicated(open_logs[0], true, 0);
+    (void)append(r, s, 0, draw(r, 100), 1);
+    log_request_sync(open_logs[0]);
+    usleep((useconds_t)draw(r, 5000));
+    note_durable_offsets(s);
+}
+
+static void do_wait(struct run *r, struct logs *s, unsigned i)
+{
+    (void)i;
+    usleep((useconds_t)draw(r, 500 * (uint64_t)s->opt.sync_interval_ms));
+    note_durable_offsets(s);
+}
+
 /* ---- what goes
  * ------------------------------------------------------------------------------------- */
 
@@ -422,7 +453,8 @@ static const struct {
     {"seal", 4, 2, do_seal},         {"start", 4, 3, do_start},     {"drop", 4, 5, do_drop},
     {"truncate", 4, 2, do_truncate}, {"restart", 1, 1, do_restart}, {"delete", 1, 0, do_delete},
     {"reopen", 3, 0, do_reopen},     {"arrive", 3, 1, do_arrive},   {"segment", 0, 5, do_segment},
-    {"rewind", 0, 1, do_rewind},     {"ledger", 0, 3, do_ledger},
+    {"rewind", 0, 1, do_rewind},     {"ledger", 0, 3, do_ledger},   {"commit", 0, 0, do_commit},
+    {"wait", 0, 0, do_wait},
 };
 
 static void act(struct run *r, struct logs *s)
@@ -528,6 +560,8 @@ static void begin_holes(struct run *r)
         bool replicated =
             actions[a].fn == do_lead || actions[a].fn == do_replica || actions[a].fn == do_arrive;
 
+        if (actions[a].usual + actions[a].holes == 0)
+            continue;
         if (actions[a].fn == do_drop && s->log[0].kind != LOG_QUEUE) /* the others have no holes */
             continue;
         if (s->opt.level != 1 || !replicated)
@@ -544,3 +578,31 @@ static void live_holes(struct run *r)
 
 const struct subject holes_subject = {
     .name = "holes", .model_bytes = sizeof(struct logs), .begin = begin_holes, .live = live_holes};
+
+/* Commits of a replicated queue beside a main log and a topic, which periodic rounds make durable. */
+static void begin_deferred(struct run *r)
+{
+    struct logs *s = r->model;
+
+    draw_store(r);
+    s->n = LOGS;
+    s->log[0] = (struct one){.kind = LOG_QUEUE, .dir = "p-0007/queue/of-0", .id = s->next_id++};
+    s->log[1] = (struct one){.kind = LOG_MAIN, .dir = "p-0007/main1", .id = s->next_id++};
+    s->log[2] = (struct one){.kind = LOG_TOPIC, .dir = "p-0007/topic/orders-32", .id = s->next_id++};
+    s->big = 0;
+    s->opt.segment_bytes = 128 * 1024;
+    s->opt.sync_interval_ms = 20 + (uint32_t)draw(r, 300);
+    s->opt.ledger_ahead = 2048u << draw(r, 2);
+    s->brief = 100;
+    for (size_t a = 0; a < ACTIONS; a++) {
+        if (actions[a].fn == do_append || actions[a].fn == do_commit || actions[a].fn == do_wait)
+            s->weight[a] = 30;
+        else if (actions[a].fn == do_truncate || actions[a].fn == do_burst)
+            s->weight[a] = (unsigned)draw(r, 6);
+        else
+            s->weight[a] = actions[a].usual != 0 && chance(r, 30);
+    }
+}
+
+const struct subject deferred_subject = {
+    .name = "deferred", .model_bytes = sizeof(struct logs), .begin = begin_deferred, .live = live_holes};

@@ -18,5 +18,6 @@ check-storage: storage_sim
 	./storage_sim --only shuffle --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only swarm --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only holes --seeds $$(($(SEEDS) / 5))
+	./storage_sim --only deferred --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only erase-records --seeds $$(($(SEEDS) / 5))
 	./storage_sim --only erase-messages --seeds $$(($(SEEDS) / 5))
