@@ -200,7 +200,8 @@ static int append_record(struct log_store *s, struct journal_file *f)
     be32_put(record->data + 12, crc32c(0, record->data + JOURNAL_RECORD_HEADER_BYTES, len));
     put_zeros(record, -record->len % JOURNAL_SECTOR);
     end = f->pos + record->len;
-    if (end > f->size)
+    /* The zeros would hold at most one more large record, and double the bytes written for it. */
+    if (end > f->size && len <= s->opt.ledger_ahead / 2)
         put_zeros(record, s->opt.ledger_ahead);
     err = write_and_flush(f->fd, record, f->pos);
     s->journal.needs_checkpoint = err != 0;

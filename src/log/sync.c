@@ -38,6 +38,7 @@
 #define PERIODIC_FILES_MAX 64 /* a round that nobody waits for fsyncs so many files instead of writing their data twice */
 #define CROWD 8             /* records a round made durable: more will come */
 #define GATHER_US_MAX 1000
+#define GATHER_TOPIC_BYTES_MAX (64u * 1024) /* above, the transfer takes longer than the flush, and waiting only idles the disk */
 #define GATHER_STEPS 4
 #define GATHER_BEHIND_US 10000 /* the end of the last round */
 #define POSTPONED_US 500000     /* after a round found no space for its marks */
@@ -70,6 +71,7 @@ struct round {
     bool periodic;   /* nobody requested it */
     bool no_commits; /* nor the one before it */
     int64_t records; /* made durable */
+    uint64_t topic_bytes; /* the same, in active segments */
 };
 
 /* ---- cut -------------------------------------------------------------------------------------------------------------- */
@@ -104,6 +106,8 @@ static void take_position(struct round *r, struct log *l, uint64_t durable_pos)
     read_position(it, l);
     it->durable_pos = durable_pos;
     r->unclean += !it->clean;
+    if (l->kind == LOG_TOPIC && it->pos > durable_pos)
+        r->topic_bytes += it->pos - durable_pos;
 }
 
 static void take_queues_and_defer_others(struct round *r)
@@ -471,7 +475,7 @@ static bool run_round(struct log_store *s, struct deferred_logs *deferred, uint6
     sync_set_fini(&r.paths);
     buf_fini(&r.entries);
     us = clock_mono_us() - r.began_us;
-    *ret_gather_us = r.records >= CROWD ? MIN_OF(us, (uint64_t)GATHER_US_MAX) : 0;
+    *ret_gather_us = r.records >= CROWD && r.topic_bytes <= GATHER_TOPIC_BYTES_MAX ? MIN_OF(us, (uint64_t)GATHER_US_MAX) : 0;
     if (err == 0)
         ASTOREX(&s->sync_last_us, us);
     ASTORE(&s->round_ended_us, r.began_us + us);

@@ -10,6 +10,7 @@
 #include "base/features.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "log/detect_deleted.h"
 #include "log/private.h"
 #include "rig.h"
@@ -171,6 +172,53 @@ static struct log *write_records(struct rig *r)
     for (unsigned i = 0; i < ROUNDS; i++)
         commit(r, l, 100);
     return l;
+}
+
+Test(journal, only_a_small_record_extends_the_file_with_zeros)
+{
+    enum { LARGE = 200000 };
+    struct log *l;
+    struct rig r;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, "topic", 1);
+    commit(&r, l, 100);
+    commit(&r, l, LARGE);
+    cr_expect_lt(rig_size(path_in(&r, JOURNAL_FILE)), LARGE + 4 * JOURNAL_SECTOR);
+    commit(&r, l, 100);
+    cr_expect_gt(rig_size(path_in(&r, JOURNAL_FILE)), LARGE + r.s->opt.ledger_ahead);
+    log_close(l);
+    rig_fini(&r);
+}
+
+static unsigned sleeps; /* atomic */
+
+__typeof__(thread_sleep_us) __real_thread_sleep_us, __wrap_thread_sleep_us;
+
+void __wrap_thread_sleep_us(uint64_t us)
+{
+    __atomic_add_fetch(&sleeps, 1, __ATOMIC_SEQ_CST);
+    __real_thread_sleep_us(us);
+}
+
+Test(journal, rounds_wait_for_more_commits_only_after_small_writes_to_topics, .timeout = 120)
+{
+    struct log *l;
+    struct rig r;
+
+    rig_init(&r);
+    l = rig_log(&r, LOG_TOPIC, "topic", 1);
+    for (unsigned i = 0; i < 5; i++) {
+        rig_append(&r, l, 10, 16000);
+        cr_assert_eq(log_store_sync(r.s), 0);
+    }
+    cr_expect_eq(ALOAD(&sleeps), 0);
+    while (ALOAD(&sleeps) == 0) {
+        rig_append(&r, l, 10, 100);
+        cr_assert_eq(log_store_sync(r.s), 0);
+    }
+    log_close(l);
+    rig_fini(&r);
 }
 
 static void only_write(struct rig *r)
