@@ -8,7 +8,6 @@
  * Only reported positions count toward the high watermark. A follower that cannot append what it was sent
  * reports at once, and the leader resumes from that position without pipelining. */
 #include "cluster/replicate/private.h"
-#include "log/commit_waiters.h"
 
 enum { WINDOW_BYTES = 256 << 10 }; /* below the lag at which writers are throttled */
 enum { SUSPEND_US = 1000000, SOON_US = SOON_MS * 1000 };

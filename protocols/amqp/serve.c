@@ -13,7 +13,6 @@
 
 #include "base/diag.h"
 #include "base/mem.h"
-#include "log/commit_waiters.h"
 #include "io/periodic.h"
 #include "protocols/amqp/exchanges/recent_history.h"
 #include "protocols/amqp/exchanges/plugins.h"

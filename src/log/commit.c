@@ -18,7 +18,6 @@
 #include "base/features.h"
 #include "base/mem.h"
 #include "io/inline_mail.h"
-#include "log/commit_waiters.h"
 #include "log/private.h"
 
 enum { COMMIT_IDLE, COMMIT_ARMING, COMMIT_WAITING, COMMIT_READY };

@@ -311,6 +311,10 @@ void log_commit_since(struct log_commit *c, uint64_t mark);
 void log_commit_add(struct log_commit *c, struct log *l, int64_t end);
 /* The same at ack level synced, whatever `log.fsync` says. */
 void log_commit_add_synced(struct log_commit *c, struct log *l, int64_t end);
+/* The same at ack level quorum, whatever the log's own level. */
+void log_commit_add_quorum(struct log_commit *c, struct log *l, int64_t end);
+/* Whether a commit waits for replicas. The watch of a main log is called when this becomes true. Any thread. */
+bool log_has_commit_waiters(struct log *l);
 /* Everything below is at ack level synced: committed, and fsynced on a majority of the replicas (rule 12e). In a replicated log it
  * advances only on the leader and only on request, so it may be lower after a leader change. Any thread, like the next three. */
 int64_t log_synced(const struct log *l);

@@ -3,7 +3,7 @@ liblog_a_CFLAGS = $(AM_CFLAGS) $(LZ4_CFLAGS) $(ZSTD_CFLAGS) $(ZLIB_CFLAGS)
 liblog_a_SOURCES = \
 	%D%/append.c %D%/chunked_append.c %D%/batch.c %D%/batch.h %D%/topic_compaction.c %D%/topic_compaction.h %D%/compaction_filter.c %D%/compaction_key_map.c \
 	%D%/compaction_private.h %D%/compaction_producer_state.c %D%/compaction_swap.c %D%/codec.c %D%/commit.c %D%/effect.c %D%/effect.h %D%/epochs.c %D%/failpoint.c \
-	%D%/hold_replies_until_commit.c %D%/hold_replies_until_commit.h %D%/commit_waiters.h %D%/replication_window.c %D%/replication_window.h %D%/hot.c %D%/identity.c %D%/janitor.c %D%/backup_pin.c %D%/backup_pin.h %D%/kinds.def %D%/ledger.c %D%/log.h %D%/legacy_message_set.c %D%/legacy_message_set.h %D%/private.h %D%/read.c %D%/recover.c \
+	%D%/hold_replies_until_commit.c %D%/hold_replies_until_commit.h %D%/replication_window.c %D%/replication_window.h %D%/hot.c %D%/identity.c %D%/janitor.c %D%/backup_pin.c %D%/backup_pin.h %D%/kinds.def %D%/ledger.c %D%/log.h %D%/legacy_message_set.c %D%/legacy_message_set.h %D%/private.h %D%/read.c %D%/recover.c \
 	%D%/replica.c %D%/retain.c %D%/manifest_rebuild.c %D%/scrub.c %D%/segment.c %D%/trimmed_outbox_dedup.c %D%/trimmed_outbox_dedup.h %D%/emergency_space.c %D%/store.c %D%/sync.c %D%/torn_tail.c %D%/disk_usage.c %D%/partition_usage.h %D%/walk.c
 # What a program links behind liblog.a.
 LOG_LIBS = $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS)

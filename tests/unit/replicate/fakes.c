@@ -332,7 +332,7 @@ bool bus_reply_interim(struct bus *b, struct bus_request *q, struct slice payloa
 {
     bool sent;
 
-    CHECK(b->sim->level >= APPLIED_OFFSET_LEVEL);
+    CHECK(b->sim->level >= PIPELINING_LEVEL);
     pthread_mutex_lock(&lock);
     sent = !broken(q->to, q->from);
     if (sent) {

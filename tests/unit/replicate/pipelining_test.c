@@ -99,7 +99,7 @@ Test(pipelining, records_that_a_follower_could_not_append_are_sent_again)
 
 Test(pipelining, older_nodes_get_no_interim_responses)
 {
-    s.level = APPLIED_OFFSET_LEVEL - 1;
+    s.level = PIPELINING_LEVEL - 1;
     sim_begin(&s, 3);
     for (int i = 0; i < 100; i++) {
         write_one();
