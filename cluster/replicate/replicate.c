@@ -9,6 +9,7 @@
 #include "base/thread.h"
 #include "cluster/replicate/link_private.h"
 #include "cluster/replicate/private.h"
+#include "io/periodic.h"
 #include "log/replication_window.h"
 
 #define STALLED_DISK_MS 1000
@@ -258,7 +259,7 @@ static void deliver_start(struct worker *w, struct mail *m)
     rlogs_start(r);
     r->started = true;
     ASTORE(&r->pass_us, replication_now_us());
-    io_timer_start(w, &r->tick, TICK_MS, TICK_MS);
+    io_periodic_start(w, &r->tick, TICK_MS);
     if (r->node_id != 0)
         plan_all(r);
 }

@@ -272,6 +272,14 @@ void worker_run_inline(struct worker *w);           /* from another worker, unde
 void inline_mail_drain(struct worker *w);
 void inline_mail_deliver_or_wake(struct worker *w); /* for each worker that `w` has posted to */
 
+static inline void timer_start(struct worker *w, ev_timer *timer)
+{
+    if (!w->running || w->runs_inline)
+        ev_now_update(w->loop);
+    w->watchers_changed = true;
+    ev_timer_start(w->loop, timer);
+}
+
 static inline void watcher_start(struct worker *w, ev_io *watcher)
 {
     w->watchers_changed = true;

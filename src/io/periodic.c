@@ -46,7 +46,7 @@ static void arm(struct worker *w)
     if (deadline_us == UINT64_MAX)
         return;
     ev_timer_set(&all->wakeup, deadline_us > w->now_us ? (double)(deadline_us - w->now_us) / 1e6 : 0, 0);
-    ev_timer_start(w->loop, &all->wakeup);
+    timer_start(w, &all->wakeup);
 }
 
 void periodic_fire_due(struct worker *w)

@@ -628,11 +628,8 @@ void io_timer_start(struct worker *w, struct io_timer *t, uint64_t delay_ms, uin
     i->worker = w;
     periodic_stop(i);
     ev_timer_stop(w->loop, &i->timer);
-    if (!w->running || w->runs_inline)
-        ev_now_update(w->loop);
-    w->watchers_changed = true;
     ev_timer_set(&i->timer, (double)delay_ms / 1000.0, (double)repeat_ms / 1000.0);
-    ev_timer_start(w->loop, &i->timer);
+    timer_start(w, &i->timer);
 }
 
 void io_timer_stop(struct worker *w, struct io_timer *t)
