@@ -36,7 +36,7 @@ def is_within_limits(cluster: Cluster) -> bool:
     return all(0 < rates[name] <= limit for name, limit in LIMITS.items())
 
 
-@test
+@test("slow")
 def idle_workers_share_their_wakeups() -> None:
     with Cluster(3) as cluster, contextlib.ExitStack() as clients:
         cluster.learn()
