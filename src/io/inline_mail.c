@@ -1,5 +1,7 @@
 #include "io/inline_mail.h"
 
+#include <errno.h>
+
 #include "base/clock.h"
 #include "io/internal.h"
 
@@ -15,7 +17,10 @@ static void unlock_loop(struct ev_loop *loop) NO_THREAD_SAFETY_ANALYSIS
 
 static void lock_loop(struct ev_loop *loop) NO_THREAD_SAFETY_ANALYSIS
 {
+    int poll_errno = errno; /* libev checks it afterwards, and aborts unless it is EINTR */
+
     futex_lock_take(&((struct worker *)ev_userdata(loop))->loop_lock);
+    errno = poll_errno;
 }
 
 void worker_allow_inline_mail(struct worker *w)
