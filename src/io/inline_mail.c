@@ -7,6 +7,7 @@
 
 enum {
     BUSY_ITERATION_US = 500, /* a worker with longer iterations leaves work to other cores */
+    MAILS_MAX = 16,          /* more, such as a fan-out, would delay the poster's own connections */
     PASSES_MAX = 4,          /* through mail that mail has caused */
 };
 
@@ -62,10 +63,20 @@ static bool takes_part(const struct worker *w)
     return w->allows_inline && w->away_read_buf == NULL && !w->stopping;
 }
 
+/* Under the loop's lock, so that no mail is freed. */
+static bool has_much_mail(struct worker *w)
+{
+    const struct mail *m = mailbox_newest(atomic_load(&w->mailbox));
+
+    for (unsigned i = 0; m != NULL && i < MAILS_MAX; i++)
+        m = m->next;
+    return m != NULL;
+}
+
 /* Under the loop's lock. Returns whether the worker may go on sleeping. */
 static bool deliver_locked(struct worker *host, struct worker *w)
 {
-    if (!takes_part(w) || worker_has_local_work(w))
+    if (!takes_part(w) || worker_has_local_work(w) || has_much_mail(w))
         return false;
     w->watchers_changed = false;
     worker_run_inline(w);

@@ -263,6 +263,11 @@ struct worker {
 
 enum { MAILBOX_NOT_INLINE = 1 }; /* some of its mail needs the worker's own thread */
 
+static inline struct mail *mailbox_newest(uintptr_t mailbox)
+{
+    return (struct mail *)(mailbox & ~(uintptr_t)MAILBOX_NOT_INLINE);
+}
+
 /* worker.c */
 void worker_deliver_mail(struct worker *w, uintptr_t mailbox);
 bool worker_has_local_work(const struct worker *w); /* other than mail */

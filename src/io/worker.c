@@ -118,11 +118,6 @@ static void read_clock(struct worker *w)
 
 /* ---- mail ---- */
 
-static struct mail *newest_mail(uintptr_t mailbox)
-{
-    return (struct mail *)(mailbox & ~(uintptr_t)MAILBOX_NOT_INLINE);
-}
-
 /* The box is a stack that posters push and the owner takes whole; reversed, it is in order of posting. */
 static void post(struct worker *to, struct mail *m, uintptr_t flags)
 {
@@ -133,7 +128,7 @@ static void post(struct worker *to, struct mail *m, uintptr_t flags)
     CHECK(m->under_way != m); /* a second post would cut other mails out of the box */
     m->under_way = m;
     do {
-        m->next = newest_mail(head);
+        m->next = mailbox_newest(head);
     } while (!atomic_compare_exchange_weak_explicit(&to->mailbox, &head, (uintptr_t)m | flags | (head & MAILBOX_NOT_INLINE),
                                                     memory_order_release, memory_order_relaxed));
     if (me != NULL && me->set == to->set) {
@@ -160,7 +155,7 @@ void worker_post_inline(struct worker *to, struct mail *m)
 
 void worker_deliver_mail(struct worker *w, uintptr_t mailbox)
 {
-    struct mail *m = newest_mail(mailbox), *in_order = NULL;
+    struct mail *m = mailbox_newest(mailbox), *in_order = NULL;
     uint64_t n = 0;
 
     while (m != NULL) {
