@@ -7,7 +7,7 @@
 #define WITH_SENDERS 0x80u
 #define WITH_FSYNC_TO 0x40u
 #define AWAITS_APPLIED 0x20u
-#define FSYNC_ONLY 0x80u
+#define PROGRESS_ONLY 0x80u
 #define WITH_UNAPPLIED 0x40u
 #define HAS_READERS 0x20u
 
@@ -154,7 +154,7 @@ void fetch_position_put(struct buf *b, const struct fetch_position *p)
 {
     struct log_key key = p->key;
 
-    key.kind |= (p->fsync_only ? FSYNC_ONLY : 0) | (p->unapplied != 0 ? WITH_UNAPPLIED : 0) | (p->has_readers ? HAS_READERS : 0);
+    key.kind |= (p->progress_only ? PROGRESS_ONLY : 0) | (p->unapplied != 0 ? WITH_UNAPPLIED : 0) | (p->has_readers ? HAS_READERS : 0);
     log_key_put(b, &key);
     buf_put_uvarint(b, (uint64_t)p->end);
     buf_put_varint(b, p->epoch);
@@ -169,9 +169,9 @@ int fetch_position_get(struct reader *r, struct fetch_position *ret)
 
     ret->key.partition = u32_get(r);
     kind = reader_u8(r);
-    ret->fsync_only = (kind & FSYNC_ONLY) != 0;
+    ret->progress_only = (kind & PROGRESS_ONLY) != 0;
     ret->has_readers = (kind & HAS_READERS) != 0;
-    identity_get_after_kind(r, kind & ~(FSYNC_ONLY | WITH_UNAPPLIED | HAS_READERS), &ret->key);
+    identity_get_after_kind(r, kind & ~(PROGRESS_ONLY | WITH_UNAPPLIED | HAS_READERS), &ret->key);
     ret->end = offset_get(r);
     ret->epoch = epoch_get(r);
     ret->durable = offset_get(r);

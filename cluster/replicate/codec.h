@@ -6,7 +6,7 @@
  *   u count, count x partition:  u partition | u8 flags | v epoch
  *                                SUBSCRIBE: its logs follow below, those that are not listed have end 0.  MORE: not all of them yet.  PIECES: LONG is understood (builds of level 2 say neither and pass over the flag)
  *   until the end, a position:   u partition | u8 kind | u id | u index | u end | v last epoch (-1: empty) | u durable end
- *                                with 0x80 in the kind, from level 10 on: only the durable or applied end is new, and this answers nothing that was sent
+ *                                with 0x80 in the kind, from level 10 on: only the durable, applied or pipelined end is new, and this answers no final response
  *                                from level 14 on, with 0x40 in the kind: then u unapplied records; with 0x20: clients read from this follower
  *
  * FETCH answer
@@ -76,7 +76,7 @@ struct fetch_position {
     struct log_key key;
     int64_t end, durable;
     int32_t epoch;
-    bool fsync_only, has_readers;
+    bool progress_only, has_readers;
     int64_t unapplied; /* records below `end` that readers do not see yet */
 };
 void fetch_position_put(struct buf *b, const struct fetch_position *p);

@@ -134,7 +134,7 @@ void fetcher_follow(struct rpart *part)
 
 enum urgency { WITH_NEXT_REQUEST, SOON, AT_ONCE };
 
-static void report(struct rlog *l, enum urgency urgency, bool fsync_only)
+static void report(struct rlog *l, enum urgency urgency, bool progress_only)
 {
     struct rpart *part = l->part;
     struct fetcher *f = part->following;
@@ -145,7 +145,7 @@ static void report(struct rlog *l, enum urgency urgency, bool fsync_only)
         fetcher_resubscribe(part);
         return;
     }
-    l->reports_fsync_only = fsync_only && (l->report.next == NULL || l->reports_fsync_only);
+    l->reports_progress_only = progress_only && (l->report.next == NULL || l->reports_progress_only);
     if (l->report.next == NULL)
         list_push_back(&f->report, &l->report);
     if (urgency == AT_ONCE) {
@@ -212,8 +212,8 @@ static void put_position(struct buf *b, struct rlog *l)
         p.epoch = -1;
     }
     p.durable = MIN_OF(p.durable, p.end);
-    p.fsync_only = l->reports_fsync_only;
-    l->reports_fsync_only = false;
+    p.progress_only = l->reports_progress_only;
+    l->reports_progress_only = false;
     l->told_durable = p.durable;
     applied_offset_describe(l, &p);
     fetch_position_put(b, &p);
@@ -260,7 +260,7 @@ static void put_request(struct fetcher *f, struct buf *b, bool wait)
     while (count < POSITIONS_MAX && (n = list_pop_front(&f->report)) != NULL) {
         struct rlog *l = LIST_ENTRY(n, struct rlog, report);
 
-        if (!l->busy || !l->reports_fsync_only) /* a busy log reports when its work is done */
+        if (!l->busy || !l->reports_progress_only) /* a busy log reports when its work is done */
             put_position(&positions, l);
         count++;
     }

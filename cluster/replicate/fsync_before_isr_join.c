@@ -27,7 +27,6 @@ void synced_follow_topology(struct repl_shard *r)
 
     r->seeds_sync = v->level >= SYNCED_LEVEL;
     r->followers_fsync = v->level >= ACK_SYNCED_LEVEL;
-    r->pipelines = v->level >= PIPELINING_LEVEL;
     r->replication_factor = topo_effective_factor(v, v->replication_factor);
 }
 

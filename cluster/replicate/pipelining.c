@@ -18,8 +18,9 @@ static bool is_awaited(const struct rpos *pos)
 
     if (part->handover != NULL || !(part->rec.insync >> part->followers[pos->slot].member & 1))
         return true;
-    return pos->has_readers || pos->fsync_to > pos->durable || ALOAD(&part->waiter_count) != 0 ||
-           log_has_commit_waiters(pos->log->log);
+    /* Readers on any follower wait for the high watermark, which needs all reports. */
+    return ALOADX(&pos->log->has_readers) || pos->fsync_to > pos->durable ||
+           ALOAD(&part->waiter_count) != 0 || log_has_commit_waiters(pos->log->log);
 }
 
 static bool may_pipeline(const struct rpos *pos, uint64_t now)
@@ -76,7 +77,7 @@ bool pipeline_end_if_awaited(struct session *s, const struct rpos *pos)
 
 bool pipeline_is_progress(const struct rpos *pos, const struct fetch_position *p)
 {
-    return p->fsync_only && pos->known && p->end > pos->end && p->end <= pos->pipelined_end &&
+    return p->progress_only && pos->known && p->end > pos->end && p->end <= pos->pipelined_end &&
            session_agrees(pos->log->log, p->end, p->epoch);
 }
 

@@ -224,7 +224,7 @@ struct rlog {
     int32_t judged_epoch; /* in which that was decided; 0: none */
     int64_t told_durable;
     int64_t fsync_to;     /* as the leader requested */
-    bool reports_fsync_only; /* the pending report answers no final fetch response */
+    bool reports_progress_only; /* the pending report answers no final fetch response */
     bool pipelined;       /* its last records came in an interim response */
     struct list cut_node;
     int64_t cut_to;       /* what work does to it */

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/memory_barrier.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -87,6 +88,7 @@ static void plan_all(struct repl_shard *r)
 {
     seed_follow_throttle(r);
     synced_follow_topology(r);
+    r->pipelines = topology_view(r->o.topology)->level >= PIPELINING_LEVEL;
     link_follow_topology(r);
     r->awaits_partition = false;
     RPART_FOREACH (part, r) {

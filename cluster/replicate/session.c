@@ -304,7 +304,7 @@ static void take_position(struct rlog *l, struct follower *f, struct rpos *pos, 
     /* The report of an fsync may cross records that are in flight, which must not be sent twice. */
     if (pipeline_is_progress(pos, p))
         take_progress(l, f, pos, p->end);
-    else if (!p->fsync_only || !pos->known || p->end != pos->end)
+    else if (!p->progress_only || !pos->known || p->end != pos->end)
         take_end(l, f, pos, p);
     if (pos->known) {
         if (p->durable > pos->durable)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/features.h"
+#include "partition/replica_reads.h"
 #include "sim.h"
 
 static struct sim s;
@@ -94,6 +95,23 @@ Test(pipelining, records_that_a_follower_could_not_append_are_sent_again)
     sim_start(&s, 3);
     cr_assert(SIM_WAIT(sim_insync(&s, 0) == 3));
     write_until_pipelined(150);
+    finish();
+}
+
+Test(pipelining, a_reader_on_one_follower_ends_it_for_all)
+{
+    uint64_t before;
+
+    sim_begin(&s, 3);
+    partition_note_replica_read(sim_partition(&s, 2, 0));
+    write_one();
+    cr_assert(SIM_WAIT(committed() >= end));
+    before = interim_replies();
+    for (int i = 0; i < 100; i++) {
+        write_one();
+        sim_nap();
+    }
+    cr_assert_eq(interim_replies(), before);
     finish();
 }
 
