@@ -175,18 +175,37 @@ bool amqp_remote_deduplicates(const struct amqp_attachment *a)
     return a->remote->deduplicates;
 }
 
+static bool is_own_node_in(const struct amqp_remote *q, struct topo_replica_set (*set_of)(const struct topo_partition *))
+{
+    struct topology_store *topology = q->aw->front->o.topology;
+    const struct topo_partition *p = topo_partition_at(topology_view(topology), q->partition);
+    struct topo_replica_set set;
+
+    if (p == NULL)
+        return false;
+    set = set_of(p);
+    return topo_set_has(&set, topology_node_id(topology));
+}
+
 /* As on the leader, a consumer's acks need an fsync only before a synchronous reply. This node must be in the
  * ISR: a power failure of the others then cannot lose acks that it will report as final. */
 static bool may_skip_fsync(const struct amqp_remote *q)
 {
-    struct topology_store *topology = q->aw->front->o.topology;
-    const struct topo_partition *p = topo_partition_at(topology_view(topology), q->partition);
-    struct topo_replica_set isr;
+    return q->acks_synced && !q->deduplicates && list_empty(&q->waits) && is_own_node_in(q, topo_insync);
+}
 
-    if (!q->acks_synced || q->deduplicates || !list_empty(&q->waits) || p == NULL)
-        return false;
-    isr = topo_insync(p);
-    return topo_set_has(&isr, topology_node_id(topology));
+/* A leader that was elected after this replica fell out of the ISR may lack them. */
+static void check_unsynced_acks(struct amqp_remote *q, int32_t epoch)
+{
+    if (!q->has_unsynced_acks || epoch == q->at_epoch || is_own_node_in(q, topo_insync) || !is_own_node_in(q, topo_replicas))
+        return;
+    LIST_FOREACH (n, &q->attachments) {
+        struct amqp_attachment *a = LIST_ENTRY(n, struct amqp_attachment, node);
+
+        a->acks_may_be_lost |= a->channel != NULL && a->channel->sources[a->source].dirty;
+    }
+    LIST_FOREACH (n, &q->waits)
+        LIST_ENTRY(n, struct remote_wait, node)->round->err = ERR_NOT_LEADER;
 }
 
 /* The answer to an empty settlement waits for the fsync of the earlier ones. */
@@ -202,6 +221,8 @@ void amqp_remote_wait(struct amqp_attachment *a, struct amqp_round *round)
     struct amqp_remote *q = a->remote;
     struct remote_wait *w;
 
+    if (a->acks_may_be_lost)
+        round->err = ERR_NOT_LEADER;
     sync_settlements(q);
     if (list_empty(&q->ops))
         return;
@@ -484,6 +505,7 @@ void attach_run(struct amqp_remote *q)
         return;
     q->used_us = worker_now_us(q->aw->worker);
     if (node != q->at_node || epoch != q->at_epoch) {
+        check_unsynced_acks(q, epoch);
         q->at_node = node;
         q->at_epoch = epoch;
         detach_all(q);
@@ -592,6 +614,8 @@ static void op_done(struct bus_call *call, int err, struct slice payload)
     }
     switch (reader_u8(&r)) {
     case FORWARD_OK:
+        if (op->type == BUS_QUEUE_SETTLE)
+            q->has_unsynced_acks = op->flags == FORWARD_NO_FSYNC;
         finish_op(q, 0, slice_of(r.p, reader_left(&r)));
         break;
     case FORWARD_NO_QUEUE:

@@ -115,6 +115,7 @@ struct amqp_attachment {
     struct buf left;  /* owned: the claims that its channel had at its end, if the queue counts returns */
     struct list held; /* deliveries that the client's connection has no room for */
     uint64_t full_us; /* since when the channel's shared prefetch keeps them here; 0: it does not */
+    bool acks_may_be_lost; /* the next synchronous reply must not confirm them */
     bool lent;        /* they were given back, and the leader sends no more until there is room */
 };
 
@@ -149,6 +150,7 @@ struct amqp_remote {
     int32_t op_epoch;
     struct bus_call op_call;
     uint64_t issued;
+    bool has_unsynced_acks; /* the last settlement was answered without an fsync */
     uint64_t unsynced_us; /* when a settlement was last sent with FORWARD_NO_FSYNC; 0: a later one covers it */
     uint64_t frees_keys; /* the last settlement, if it deduplicates: a publish that overtook it could be dropped */
     struct list waits;

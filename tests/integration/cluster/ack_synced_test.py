@@ -147,6 +147,32 @@ def forwarded_acks_need_an_fsync_only_before_a_synchronous_reply():
         assert not early
 
 
+@test("slow", "faults")
+def a_gateway_that_missed_an_election_does_not_confirm_unsynced_acks():
+    with Cluster(3, *ONE_PARTITION) as cluster:
+        leader, gateway, other = roles(cluster)
+        publish = publisher(leader, "q", QUORUM_QUEUE)
+        for _ in range(3):
+            publish()
+        c = Amqp(gateway.ports["amqp"])
+        c.qos(1)
+        c.consume("q")
+        tag, successor, isr = c.delivery()[0], node_id(other), partitions(leader)[0]["insync"]
+        time.sleep(0.2)  # lets the sync thread finish its round
+        with thread_held(gateway.process.pid, "sync"):  # so that it cannot rejoin the ISR
+            for _ in range(2):
+                c.ack(tag)
+                tag = c.delivery()[0]
+            gateway.process.send_signal(signal.SIGSTOP)
+            eventually(lambda: partitions(leader)[0]["insync"] != isr)
+            leader.ctl("cluster", "transfer-leader", "0", str(successor))
+            eventually(lambda: partitions(leader)[0]["leader"] == successor)
+            gateway.process.send_signal(signal.SIGCONT)
+            with contextlib.suppress(EOFError, ConnectionError):
+                c.sync()
+                raise AssertionError("the acks were confirmed")
+
+
 @test
 def a_standalone_node_can_answer_acks_all_without_an_fsync():
     with Node("--log.fsync_interval=60s") as node:
