@@ -473,7 +473,8 @@ static void readable(struct ev_loop *loop, ev_io *watcher, int revents)
         return;
     for (unsigned i = 0; i < READS_A_TURN && read_once(c); i++)
         ;
-    if (c->pub.bytes_in - bytes_before >= REPLY_AT_ONCE && c->pub.ops->protocol == CONN_RESP)
+    if (c->pub.bytes_in - bytes_before >= REPLY_AT_ONCE && c->pub.ops->protocol == CONN_RESP &&
+        c->pub.worker->inline_timing != INLINE_BEFORE_OUTPUT)
         conn_flush(&c->pub);
 }
 

@@ -96,7 +96,9 @@ static bool try_deliver(struct worker *host, struct worker *to)
 
     if (!takes_part(host) || !to->allows_inline || !has_only_inline_mail(atomic_load(&to->mailbox)))
         return false;
-    if (clock_mono_us() - host->now_us > BUSY_ITERATION_US || !futex_lock_try(&to->loop_lock))
+    if (host->inline_timing != INLINE_BEFORE_OUTPUT && clock_mono_us() - host->now_us > BUSY_ITERATION_US)
+        return false;
+    if (!futex_lock_try(&to->loop_lock))
         return false;
     done = deliver_locked(host, to);
     futex_lock_release(&to->loop_lock);

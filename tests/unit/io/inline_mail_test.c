@@ -191,6 +191,7 @@ static void reply_after_mail(void)
 {
     worker_request_inline_timing(INLINE_BEFORE_OUTPUT);
     reply();
+    usleep(1000); /* even after a long iteration */
 }
 
 static void count_replies(struct worker *w)
