@@ -145,7 +145,8 @@ static bool can_adopt(const struct kv_ref *source, const struct kv *to)
 {
     const struct kv_entry *e = source->e;
 
-    if (source->kv == to || source->kv->pins_count != 0 || kv_tap_wants(source->kv, source->db_index, source->key))
+    if (source->kv == to || source->kv->pins_count != 0 ||
+        kv_tap_wants(source->kv, source->db_index, source->key))
         return false;
     if (entry_type(e) == KV_LIST)
         return list_chunks(entry_object(e)) >= ADOPTED_CHUNKS_MIN;

@@ -16,9 +16,9 @@
 enum {
     COUNT_NEW = 5, /* gives a new key a chance to be reused */
     COUNT_MAX = 255,
-    FOUND_MAX = 128, /* more than the keys of FEW_BUCKETS */
-    FEW_BUCKETS = 8,      /* tables up to this size are scanned fully */
-    NAMES_MAX = 8 << 10,  /* bytes of key names logged per call, plus one name; a longer name needs its own
+    FOUND_MAX = 128,     /* more than the keys of FEW_BUCKETS */
+    FEW_BUCKETS = 8,     /* tables up to this size are scanned fully */
+    NAMES_MAX = 8 << 10, /* bytes of key names logged per call, plus one name; a longer name needs its own
                            * batch */
 };
 

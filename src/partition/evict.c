@@ -19,7 +19,7 @@ enum {
     ROUND_US = 20000,   /* then the thread returns to its other work */
     EFFECT_ROOM = 256 << 10,
     SMALL_EFFECT_ROOM = 32 << 10, /* unless the disk is full: reserving writes zeros under the lock */
-    URGENT_SHARE = 128, /* of the limit */
+    URGENT_SHARE = 128,           /* of the limit */
 };
 
 /* Returns the number of evictable keys. */
@@ -185,8 +185,8 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
         do {
             more = kv_evict(&g.kv, policy, bar, 8, bytes - freed);
             freed += more;
-        } while (more != 0 && freed < bytes && g.fx.batch->bytes.len < room / 2 &&
-                 !partition_is_wanted(p) && clock_mono_us() - begun < HOLD_US);
+        } while (more != 0 && freed < bytes && g.fx.batch->bytes.len < room / 2 && !partition_is_wanted(p) &&
+                 clock_mono_us() - begun < HOLD_US);
     }
     return partition_leave(&g) == 0 ? freed : 0;
 }
