@@ -1,6 +1,6 @@
 /* The controller's side. Life of a term: begin (nobody was heard yet, what the former one knew is gone) -> heartbeats, ticks, new views -> end (the group has another leader; orders on their way come to whatever end).
  *
- *   a heartbeat   is noted when it arrives and answered after a round to a majority that began later: only then is it sure that this node still was the controller when the heartbeat came. Whoever is being fenced gets no answer
+ *   a heartbeat   is noted when it arrives and answered after a round to a majority that began then: only then is it sure that this node still was the controller when the heartbeat came. Whoever is being fenced gets no answer
  *                 that grants anything, from the moment the fencing is proposed: otherwise a lease could outlive it.
  *   a tick        who is silent, who is refused: states. What is to be done about partitions: the plan, run when something changed and every quarter of a second.
  *   an order      is proposed once and marked; it is proposed again only when the view shows that it came to nothing, or has not shown it for a while. */
@@ -186,26 +186,12 @@ static void answer(struct topology_read *r, int err, uint64_t index)
         int may = controller_may_grant(m, w->node_id, w->node_epoch);
 
         a.granted = may == 0;
-        if (a.granted)
-            controller_peer(m, w->node_id)->granted_us = w->arrived_us;
         err = may == ERR_AGAIN ? 0 : may;
     }
     heartbeat_answer_put(&b, &a);
     bus_reply(m->o.bus, w->request, err, err < 0 ? SLICE_NONE : buf_slice(&b));
     buf_fini(&b);
     mem_free(w);
-}
-
-/* The tick shares its wakeup with a Raft heartbeat, so a round that starts there needs no additional packets. */
-static bool may_defer_round(struct member *m, const struct waiting *w)
-{
-    const struct peer *p = controller_peer(m, w->node_id);
-
-    /* A round involves every node, so one round per heartbeat costs the square of the cluster's size. */
-    if (m->peer_count > BATCH_ABOVE_NODES && m->timing.lease_ms >= 10 * TICK_MS)
-        return true;
-    /* The node must still have three quarters of its lease after the wait. */
-    return p != NULL && p->granted_us != 0 && (w->arrived_us - p->granted_us) / 1000 + 2 * TICK_MS <= m->timing.lease_ms / 4;
 }
 
 void controller_handle_heartbeat(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
@@ -227,8 +213,8 @@ void controller_handle_heartbeat(void *arg, const struct bus_peer *from, struct 
     w = mem_zalloc(sizeof(*w));
     *w = (struct waiting){.m = m, .request = r, .node_id = h.node_id, .node_epoch = h.node_epoch, .term = m->term, .read = {.done = answer}};
     list_push_back(&m->waiting, &w->node);
-    w->arrived_us = member_now_us();
-    w->deferred = may_defer_round(m, w);
+    /* A round involves every node, so one round per heartbeat costs the square of the cluster's size. */
+    w->deferred = m->peer_count > BATCH_ABOVE_NODES && m->timing.lease_ms >= 10 * TICK_MS;
     if (!w->deferred)
         topology_read_index(m->o.topology, &w->read);
 }

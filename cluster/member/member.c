@@ -175,12 +175,8 @@ static void send_beat(struct member *m)
 
 static void fire_beat(struct worker *w, struct io_timer *t)
 {
-    struct member *m = CONTAINER_OF(t, struct member, beat_timer);
-
-    if (m->periodic_beat_ms != 0)
-        io_periodic_start(w, t, m->periodic_beat_ms);
-    m->periodic_beat_ms = 0;
-    send_beat(m);
+    (void)w;
+    send_beat(CONTAINER_OF(t, struct member, beat_timer));
 }
 
 static void fire_tick(struct worker *w, struct io_timer *t)
@@ -366,8 +362,6 @@ static void start_heartbeats(struct member *m)
         diag_warn("the heartbeat interval is too long for the cluster's lease", "option=cluster.health_check_interval lease_ms=%u used_ms=%u",
                   m->timing.lease_ms, interval_ms);
     }
-    /* A periodic timer sends the heartbeat together with a Raft response, but its intervals vary. */
-    m->periodic_beat_ms = m->timing.lease_ms >= interval_ms + 10 * PERIODIC_EARLY_MS ? interval_ms : 0;
     io_timer_start(m->o.control, &m->beat_timer, 1, interval_ms);
 }
 

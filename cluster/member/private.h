@@ -46,7 +46,6 @@ struct waiting {
     uint32_t node_id;
     uint64_t node_epoch;
     uint64_t term;
-    uint64_t arrived_us;
     bool deferred; /* its round starts at the next tick */
 };
 
@@ -58,7 +57,6 @@ struct peer {
     uint64_t state_since_us;
     bool heard;             /* since the last change of epoch or state, in this term */
     uint64_t heard_us;
-    uint64_t granted_us;    /* arrival of the last heartbeat that got a lease in this term; 0: none */
     bool refused;           /* the bus's last attempt */
     unsigned refuse_count;
     uint32_t refuses[REFUSED_MAX];
@@ -131,7 +129,6 @@ struct member {
     struct io_timer beat_timer, tick;
 
     /* this node */
-    uint32_t periodic_beat_ms; /* after the next heartbeat, beat_timer becomes a periodic timer; 0: no change */
     uint32_t beat_sent_to;     /* the controller of the last heartbeat */
     struct beat beats[HEARTBEATS_MAX];
     struct grant grants[HEARTBEATS_MAX];

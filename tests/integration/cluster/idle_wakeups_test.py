@@ -15,7 +15,7 @@ from runner import run_tests, test
 from wire import Amqp
 
 # Per node and second, for the client worker, the control worker and the data thread. A slow machine has fewer.
-LIMITS = {"worker-0": 15, "worker-1": 90, "worker-2": 26}
+LIMITS = {"worker-0": 15, "worker-1": 135, "worker-2": 26}
 
 
 def wakeups(cluster: Cluster) -> Counter[str]:

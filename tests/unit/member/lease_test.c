@@ -210,24 +210,6 @@ Test(lease, it_is_given_after_a_round_to_a_majority_that_began_with_the_heartbea
     expect_answer(ERR_NOT_LEADER, false);
 }
 
-Test(lease, only_the_renewal_of_a_fresh_lease_waits_for_the_tick, .init = controller, .fini = end)
-{
-    m->o.timing.lease_ms = 600000;
-    member_take_timing(m);
-    hear(2, 1);
-    end_round(0);
-    expect_answer(0, true);
-    hear(2, 1);
-    cr_assert_eq(around.read_count + around.reply_count, 0);
-    fire(m, &m->tick);
-    cr_assert_eq(around.reply_count, 0);
-    end_round(0);
-    expect_answer(0, true);
-    controller_peer(m, 2)->granted_us -= 150000000;
-    hear(2, 1);
-    cr_assert_eq(around.read_count, 1);
-}
-
 Test(lease, a_new_controller_gets_a_heartbeat_immediately, .init = follower, .fini = end)
 {
     beat();
