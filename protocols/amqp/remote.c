@@ -459,11 +459,6 @@ static void tick_due(struct amqp_remotes *all, uint64_t now_us)
         tick_one(LIST_ENTRY(due.next, struct amqp_remote, active), now_us);
 }
 
-void remote_needs_tick(struct amqp_worker *aw)
-{
-    io_periodic_set_idle(aw->worker, &aw->remotes->timer, false);
-}
-
 static void tick(struct worker *w, struct io_timer *t)
 {
     struct amqp_remotes *all = CONTAINER_OF(t, struct amqp_remotes, timer);

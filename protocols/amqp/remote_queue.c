@@ -1,5 +1,6 @@
 /* A worker's state for queues that other nodes lead: leader lookup, the per-queue entry and its pending
  * work. */
+#include "io/periodic.h"
 #include "protocols/amqp/policy.h"
 #include "protocols/amqp/remote_private.h"
 
@@ -126,6 +127,11 @@ struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32
     }
     q->used_us = worker_now_us(aw->worker);
     return q;
+}
+
+void remote_needs_tick(struct amqp_worker *aw)
+{
+    io_periodic_set_idle(aw->worker, &aw->remotes->timer, false);
 }
 
 void remote_mark_dirty(struct amqp_remote *q)
