@@ -184,6 +184,7 @@ struct amqp_remote *remote_find(struct amqp_worker *aw, uint64_t queue_id); /* N
 struct amqp_remote *remote_get(struct amqp_worker *aw, uint64_t queue_id, uint32_t partition, uint32_t home, bool durable);
 /* Node and epoch to ask now; 0: nobody leads. */
 uint32_t remote_target(const struct amqp_remote *q, int32_t *ret_epoch);
+void remote_needs_tick(struct amqp_worker *aw); /* the next tick comes within REMOTE_TICK_MS */
 void remote_mark_dirty(struct amqp_remote *q);
 void remote_put_head(const struct amqp_remote *q, struct buf *out, int32_t epoch, uint8_t flags);
 void remote_retry_later(struct amqp_remote *q, int err);
@@ -198,7 +199,6 @@ void remote_batch_note(struct remote_batch *b, struct amqp_session *s, const str
 void remote_batches_stall(struct amqp_worker *aw, struct list *batches, size_t size);
 void remote_batch_answer(struct amqp_worker *aw, struct remote_batch *b, int err, struct reader *refused);
 void remote_let_clients_go_on(struct amqp_worker *aw); /* if little waits by now */
-void remote_needs_tick(struct amqp_worker *aw);        /* the next tick comes within REMOTE_TICK_MS */
 /* What clients of this worker hold of that queue was claimed at this leader; if not, that is hurried up. */
 bool remote_is_attached(struct amqp_worker *aw, uint64_t queue_id, uint32_t node, int32_t epoch);
 /* unreachable_leader.c */

@@ -92,7 +92,7 @@ static int64_t commit_one(void)
 static struct follower follower_of(uint32_t node)
 {
     struct rpart *part = part_of(1);
-    struct follower found = {0};
+    struct follower found = {.main_end = -1, .main_durable = -1};
 
     mutex_lock(&part->wait_mutex);
     for (const struct follower *f = part->followers; f < part->followers + part->follower_count; f++)
@@ -1035,6 +1035,11 @@ int __wrap_link_reset_logs(struct rpart *part)
     return err;
 }
 
+static void stop_tick(struct worker *w, void *part)
+{
+    io_timer_stop(w, &((struct rpart *)part)->r->tick);
+}
+
 Test(waits, a_reset_succeeds_although_a_topic_is_deleted_meanwhile)
 {
     struct log *l;
@@ -1044,6 +1049,7 @@ Test(waits, a_reset_succeeds_although_a_topic_is_deleted_meanwhile)
     l = open_topic(1, "t", 0);
     append(l, 1, 10);
     cr_assert(SIM_WAIT(same_ends("t", 0, 1, 1)));
+    run_on(1, stop_tick); /* its sweep could delete the log before the reset sees it */
     __atomic_store_n(&deleted_when_truncated, l, __ATOMIC_SEQ_CST);
     update_link(LINK_RESETTING, SLICE_NONE);
     cr_assert(SIM_WAIT(is_ready(1, LINK_CHECK_ROLE, LINK_RESETTING, 0)));
