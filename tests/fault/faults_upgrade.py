@@ -12,6 +12,7 @@ from cluster_query_helpers import row_of, verb, whole
 from faults import proven_fault
 from history import OK
 from node import BUILD
+from server_checks import expect_errors
 
 # What sends a client elsewhere. AMQP has no redirect: a node that stops closes its connections with 320.
 REDIRECTS = re.compile(r"NOT_LEADER_OR_FOLLOWER|NOT_COORDINATOR|COORDINATOR_LOAD_IN_PROGRESS|UNBLOCKED |320 ")
@@ -69,6 +70,7 @@ def rolling_upgrade(r) -> None:
     only_redirects(r, began, upgraded, OF_THE_RELEASE)
     only_redirects(r, upgraded, ended, {})
     if newest > was:
+        expect_errors("the data directory is refused")
         one.stop()
         one.program = old
         one.start()
