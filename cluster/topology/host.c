@@ -349,9 +349,9 @@ static int load_snapshot(struct topology_store *t, uint64_t index, uint64_t term
     t->applied = index;
     t->starts_changed = true;
     t->applied_term = term;
-    proposals_skipped(t, whole);
     note_level(t);
     store_retire_state(t, &old);
+    proposals_skipped(t, whole); /* a proposer that gets no outcome looks for it in the published view */
     topo_events_skip(index);
     changes_tell(t);
     if (t->o.published != NULL)

@@ -610,6 +610,14 @@ Test(group, what_is_above_the_level_does_not_get_into_the_log, .init = setup, .f
     buf_fini(&p.command);
 }
 
+static bool visible_at_answer;
+
+static void note_visibility(struct topology_proposal *p)
+{
+    visible_at_answer = topo_vhost_find(topology_view(nodes[lagging].topology), slice_str("once")) != NULL;
+    lost_done(p);
+}
+
 /* The answer to a proposal that was applied, while its proposer is sent a snapshot of a later term instead. */
 static int answer_behind_a_snapshot(void)
 {
@@ -620,7 +628,7 @@ static int answer_behind_a_snapshot(void)
     lagging = (l + 1) % NODES;
     on_the_others(leave_out_who_lags);
     topo_cmd_vhost_add(&once.p.command, slice_str("once"));
-    once.p.done = lost_done;
+    once.p.done = note_visibility;
     topology_propose(nodes[lagging].topology, &once.p);
     eventually(has_vhost(next, "once"));
     topology_give_up_leading(nodes[l].topology, 2000);
@@ -635,7 +643,7 @@ static int answer_behind_a_snapshot(void)
     cr_assert(!has_vhost(lagging, "once"));
     on_the_others(send_to_all_again);
     eventually(once.done);
-    cr_assert(has_vhost(lagging, "once"));
+    cr_assert(visible_at_answer);
     buf_fini(&once.p.command);
     return once.p.err;
 }
