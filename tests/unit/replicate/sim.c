@@ -310,10 +310,14 @@ uint32_t sim_partition_of(struct sim *s, const char *key)
 
 int sim_set(struct sim *s, uint32_t id, const char *key, const char *value, int64_t *ret_end)
 {
+    struct partition *p = sim_partition(s, id, sim_partition_of(s, key));
     struct partition_guard g;
     int err;
 
-    err = partition_enter(sim_partition(s, id, sim_partition_of(s, key)), 0, NULL, &g);
+    /* A connection would be parked until the lock is free. The caller handles a handover. */
+    do {
+        err = partition_enter(p, 0, NULL, &g);
+    } while (err == ERR_BUSY && partition_role(p) != PARTITION_PARKED);
     if (err != 0)
         return err;
     kv_string_set(&g.kv, slice_str(key), slice_str(value), 0);
