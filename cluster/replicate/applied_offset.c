@@ -5,9 +5,12 @@
  * a follower by the applied offset that it reports with its position. */
 #include "base/features.h"
 #include "cluster/replicate/private.h"
+#include "cluster/replicate/received_writes.h"
+#include "io/await_input.h"
 #include "partition/replica_reads.h"
 
 enum { READERS_US = 60000000 }; /* after the last read */
+enum { AWAIT_RECEIVED_US = 2000 };
 
 /* ---- the follower ---- */
 
@@ -49,6 +52,11 @@ void applied_offset_report(struct rpart *part)
         return;
     if (visible_end(part) > part->told_applied)
         fetcher_report_applied(part->main, part->told_applied < part->awaited_applied);
+}
+
+void replication_await_received(struct replication *all, uint32_t partition)
+{
+    worker_await_input(rpart_owner(all, partition)->w, AWAIT_RECEIVED_US);
 }
 
 /* ---- the leader ---- */

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/replicate/received_writes.h"
 #include "cluster/topology/partition.h"
 #include "config/config.h"
 #include "partition/pending_writes.h"
@@ -133,6 +134,13 @@ bool primary_reject_write(struct exec *x)
     return true;
 }
 
+static int64_t pending_write_end(const struct resp_front *f, struct slice key)
+{
+    if (f->replication != NULL)
+        replication_await_received(f->replication, PRIMARY_PARTITION);
+    return partition_pending_write_end(partitions_get(f->o.partitions, PRIMARY_PARTITION), key);
+}
+
 /* Redis applies a write when it arrives, and clients that read from replicas expect to see their last write.
  * Here it is applied one round trip later, when it is committed. */
 static bool awaits_received_write(struct exec *x, const struct partition *p)
@@ -144,7 +152,7 @@ static bool awaits_received_write(struct exec *x, const struct partition *p)
         return false;
     EACH_KEY(i, &keys)
     {
-        int64_t key_end = partition_pending_write_end(p, x->argv[i]);
+        int64_t key_end = pending_write_end(x->w->front, x->argv[i]);
 
         end = MAX_OF(end, key_end);
     }
@@ -153,7 +161,7 @@ static bool awaits_received_write(struct exec *x, const struct partition *p)
 
 bool primary_key_is_pending(const struct resp_front *f, struct slice key)
 {
-    return partition_pending_write_end(partitions_get(f->o.partitions, PRIMARY_PARTITION), key) != 0;
+    return pending_write_end(f, key) != 0;
 }
 
 bool primary_reject_read(struct exec *x)
