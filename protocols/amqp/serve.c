@@ -231,6 +231,8 @@ static int on_publish(struct ask *a)
     /* Only what is new is refused: a refusal says that it is not in the log, and frees its number. */
     if (err == 0 && (a->head.flags & FORWARD_COMMIT) != 0 && !partition_quorum_ok(a->g.p))
         return refuse(a, ERR_NO_REPLICAS);
+    if (err == 0 && queue_awaits_claims(a->q) && queue_refuses_when_full(a->q))
+        return ERR_AGAIN; /* its length is not known yet */
     if (err == 0 && lacks_room_for_keys(a, n))
         return refuse(a, ERR_NOMEM);
     err = queue_forward_begin(a->q, producer, incarnation, number, &expected);

@@ -232,10 +232,12 @@ struct queue *amqp_queue_open(const struct amqp_front *f, struct worker *w, stru
 int amqp_session_await_opening(struct amqp_session *s, uint64_t queue_id, struct partition_guard *g)
 {
     int err;
+    const struct queue *q = amqp_queue_enter(s, partition_queues(g->p), queue_id, &err);
 
-    if (GM_LIKELY(amqp_queue_enter(s, partition_queues(g->p), queue_id, &err) != NULL || err != ERR_AGAIN))
-        return 0; /* other errors surface when the queue is entered */
-    return await_queue(s, g);
+    /* The length of a queue is not known until the claims have arrived. */
+    if (GM_UNLIKELY(q == NULL ? err == ERR_AGAIN : queue_awaits_claims(q) && queue_refuses_when_full(q)))
+        return await_queue(s, g);
+    return 0; /* other errors surface when the queue is entered */
 }
 
 int amqp_session_enter_queue(struct amqp_session *s, const struct topo_queue *q, struct partition_guard *g)

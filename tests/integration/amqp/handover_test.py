@@ -14,11 +14,32 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import netns
 from amqp_cluster import amqp, confirmed_to, formed, healthy, idle, move_leader, node_id, queue_led_by, roles
+from amqp_methods import table
 from local_cluster import Cluster
 from node import UNREACHABLE, eventually
 from rig import fault_cluster
 from runner import Skip, run_tests, test
 from wire import AmqpClosed, shortstr
+
+
+@test
+def a_new_leader_enforces_the_length_limit_from_the_first_publish() -> None:
+    with formed() as cluster:
+        q, leader, (a, b) = roles(cluster)
+        p, holder = amqp(a), amqp(b)
+        p.declare(q, arguments=table(x_max_length=2, x_overflow="reject-publish"))
+        p.confirm_select()
+        for _ in range(2):
+            p.publish(q, b"m")
+        assert confirmed_to(p, 2) == []
+        for tag, to in (3, a), (4, leader):  # on the leader, then through a gateway
+            move_leader(cluster, q, to)
+            p.publish(q, b"rejected")
+            assert confirmed_to(p, tag) == [tag]
+        assert holder.get(q, no_ack=False)
+        move_leader(cluster, q, a)
+        p.publish(q, b"unacknowledged messages do not count")
+        assert confirmed_to(p, 5) == []
 
 
 @test("slow")
