@@ -14,6 +14,16 @@
 #include "rig.h"
 #include "steps.h"
 
+/* The maintenance thread may hold the lock. */
+static int enter_stale(struct partition *p, struct partition_guard *g)
+{
+    int err;
+
+    while ((err = partition_enter_stale(p, 0, NULL, g)) == ERR_BUSY)
+        continue;
+    return err;
+}
+
 Test(partition, what_was_written_is_there_after_a_clean_stop)
 {
     struct rig r;
@@ -85,7 +95,7 @@ Test(partition, a_stale_read_has_no_end_to_wait_for)
     cr_assert_eq(rig_enter(p, &g), 0);
     cr_assert_gt(partition_guard_end(&g), 0);
     cr_assert_eq(partition_leave(&g), 0);
-    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), 0);
+    cr_assert_eq(enter_stale(p, &g), 0);
     cr_assert_eq(partition_guard_end(&g), 0);
     cr_assert_eq(partition_leave(&g), 0);
     rig_close(&r);
@@ -107,12 +117,12 @@ Test(partition, replica_reads_wait_until_the_log_is_replayed)
     cr_assert_eq(rig_set(&r, "b", "v"), 0);
     partition_set_role(p, PARTITION_FOLLOWER, partition_epoch(p) + 1);
     cr_assert_eq(partition_apply_snapshot(p), 0);
-    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), ERR_AGAIN);
+    cr_assert_eq(enter_stale(p, &g), ERR_AGAIN);
     while (partition_apply(p, first) == ERR_AGAIN)
         ;
-    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), ERR_AGAIN);
+    cr_assert_eq(enter_stale(p, &g), ERR_AGAIN);
     cr_assert_eq(partition_apply_cut(p, first), 0); /* the rest was never committed */
-    cr_assert_eq(partition_enter_stale(p, 0, NULL, &g), 0);
+    cr_assert_eq(enter_stale(p, &g), 0);
     cr_assert_eq(partition_leave(&g), 0);
     rig_close(&r);
     rig_fini(&r);
