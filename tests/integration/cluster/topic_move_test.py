@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Reassignment of topic partitions that share their partition with other data."""
 
+import itertools
 import os
 import site
 import time
@@ -21,7 +22,7 @@ from runner import run_tests, test
 from topic_admin import Admin
 from wire import Amqp, batch
 
-INVALID_FACTOR, INVALID_ASSIGNMENT, NONE_IN_PROGRESS = 38, 39, 85
+INVALID_FACTOR, INVALID_ASSIGNMENT, POLICY_VIOLATION, NONE_IN_PROGRESS = 38, 39, 44, 85
 
 
 def round_robin(count, factor):
@@ -166,6 +167,32 @@ def moves_to_an_absent_node_are_cancelled():
             assert not a.moving() and a.reassign({"t": [None]}) == {NONE_IN_PROGRESS}
         move(a, t=[[2, 1]] * 8)
         a.check_records("t")
+
+
+def move_many(a, plan):
+    assert a.reassign(plan) == {0}
+    eventually(lambda: all(a.replicas(name) == lists for name, lists in plan.items()), 600, 2)
+    assert not a.moving()
+
+
+@test("long", "faults")
+def a_plan_with_the_most_entries_completes():
+    with KafkaCluster(3) as c:
+        a, plan = Admin(c), {f"t{i}": round_robin(1000, 2) for i in range(200)}
+        assert {a.create(name, 1000) for name in plan} == {0}
+        move_many(a, plan)
+
+
+@test("long", "faults")
+def a_plan_with_the_most_replica_lists_completes():
+    with KafkaCluster(6) as c:
+        a, lists = Admin(c), [list(p) for n in range(1, 6) for p in itertools.permutations(range(1, 7), n)]
+        assert a.create("t", 1000) == a.create("other", 1) == 0
+        a.fill("other")
+        move_many(a, {"t": lists[:1000]})
+        assert a.reassign({"other": [lists[1000]]}) == {POLICY_VIOLATION}
+        move(a, other=[lists[999]])
+        a.check_records("other")
 
 
 def uses(region):
