@@ -632,6 +632,18 @@ void rlogs_open_named(struct repl_shard *r)
     }
 }
 
+/* An engine has deleted the log, but the topology names it: a standby can get the same id again. The leader may
+ * have sent records for the new log already, and sends no more until it gets a position. */
+static void drop_deleted_log(struct rlog *l)
+{
+    struct rpart *part = l->part;
+    struct log_key key = l->key;
+
+    rlog_drop(l, false);
+    if (part->role == PARTITION_FOLLOWER)
+        open_and_report(rlog_get(part, &key));
+}
+
 /* Looks at up to `max` slots of the table: logs whose object is gone from the topology are let go, and those the topology has come to name are opened. */
 void rlogs_sweep(struct repl_shard *r, unsigned max)
 {
@@ -651,7 +663,7 @@ void rlogs_sweep(struct repl_shard *r, unsigned max)
             } else if (l->log == NULL) {
                 open_and_report(l);
             } else if (l->log != NULL && log_failed(l->log) == ERR_NOT_FOUND) {
-                rlog_drop(l, false); /* deleted by its engine */
+                drop_deleted_log(l);
             } else if (l->log != NULL && log_failed(l->log) == ERR_CORRUPT) {
                 repair_look(l->part);
             } else if (l->log != NULL && l->key.kind == LOG_TOPIC) {
