@@ -13,6 +13,7 @@
 #include "cluster/replicate/private.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_move.h"
+#include "cluster/topology/topic_segment_size.h"
 #include "io/inline_mail.h"
 #include "log/owner.h"
 
@@ -156,12 +157,14 @@ static uint32_t topic_min_insync(struct repl_shard *r, const struct log_key *k)
     return n > 0 && n <= TOPO_REPLICAS_MAX ? (uint32_t)n : 0;
 }
 
-static void follow_topic_ack_level(struct rlog *l)
+static void follow_topic_settings(struct rlog *l)
 {
     const struct topo_topic *t = l->key.kind == LOG_TOPIC ? record_topic(l->part->r, l->key.id) : NULL;
 
-    if (t != NULL)
-        log_set_ack_synced(l->log, topo_topic_acks_synced(t));
+    if (t == NULL)
+        return;
+    log_set_ack_synced(l->log, topo_topic_acks_synced(t));
+    log_set_segment_bytes(l->log, topo_topic_segment_bytes(t));
 }
 
 /* After a power cut a queue's log may end before its checkpoint. What a follower appends from now on must not be taken for what the checkpoint knows by the same offsets. */
@@ -212,7 +215,7 @@ int rlog_open(struct rlog *l)
     if (err == 0)
         fit_checkpoints(l);
     l->min_insync = topic_min_insync(r, &l->key);
-    follow_topic_ack_level(l);
+    follow_topic_settings(l);
     if (ALOADX(&part->replicated) && !log_replicated(l->log))
         log_set_replicated(l->log, true, log_hw_stored(l->log));
     log_set_watch(l->log, &l->watch);
@@ -668,7 +671,7 @@ void rlogs_sweep(struct repl_shard *r, unsigned max)
                 repair_look(l->part);
             } else if (l->log != NULL && l->key.kind == LOG_TOPIC) {
                 look_at_min_insync(l);
-                follow_topic_ack_level(l);
+                follow_topic_settings(l);
             }
             mem_free(dir);
         }
