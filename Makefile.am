@@ -24,6 +24,7 @@ include src/base/module.mk
 include src/config/module.mk
 include src/metrics/module.mk
 include src/sasl/module.mk
+include src/s3/module.mk
 include src/io/module.mk
 include src/log/module.mk
 include src/rdb/module.mk

@@ -478,6 +478,30 @@ security:
   # Additional key that only decrypts, for a rolling change of security.encryption_key
   former_encryption_key: ""
 
+# Object storage for tiered topics. gomsgctl uses the connection settings for backups.
+s3:
+  # Bucket for tiered topics; empty: topics cannot be tiered
+  bucket: ""
+  # Path in the bucket under which the objects of tiered topics are stored
+  prefix: ""
+  # Region of the bucket; empty: AWS_REGION, AWS_DEFAULT_REGION or us-east-1
+  region: ""
+  # URL of the S3 service; empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or that of Amazon S3
+  endpoint: ""
+  # Put the bucket into the path instead of the host name; auto: with a custom endpoint or a dot in
+  # the bucket name
+  path_style: auto
+  # AWS credentials file, read for each request; empty: the AWS environment variables apply
+  credentials_file: ""
+  # CA certificates of the endpoint; empty: AWS_CA_BUNDLE or the system's
+  ca: ""
+  # Server-side encryption: AES256, aws:kms or the id of a KMS key; empty: the bucket's default
+  encryption: ""
+  # Deadline of a request, including its retries
+  timeout: 30s
+  # Memory for records that were read from the bucket, up to a quarter of the topics' memory budget
+  cache_size: 128MiB
+
 # Logins, denials, changes and admin commands as JSON lines: user, address, action and result.
 audit:
   # Audit log file, reopened on SIGHUP; empty: none

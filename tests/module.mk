@@ -4,6 +4,7 @@ include tests/unit/base/module.mk
 include tests/unit/config/module.mk
 include tests/unit/metrics/module.mk
 include tests/unit/sasl/module.mk
+include tests/unit/s3/module.mk
 include tests/unit/io/module.mk
 include tests/unit/log/module.mk
 include tests/unit/rdb/module.mk
@@ -40,7 +41,7 @@ include tests/fuzz/module.mk
 include tests/bench/module.mk
 EXTRA_DIST += %D%/access %D%/deploy
 EXTRA_DIST += .ci/expected-skips %D%/unit/missing %D%/summary %D%/lint %D%/lint-requirements.txt .clang-format .clang-tidy .editorconfig ruff.toml mypy.ini \
-	%D%/run $(srcdir)/%D%/docs/*.py $(srcdir)/%D%/harness/*.py %D%/lib/paths.pth $(srcdir)/%D%/lib/*.py
+	%D%/run $(srcdir)/%D%/docs/*.py $(srcdir)/%D%/harness/*.py %D%/lib/paths.pth %D%/lib/moto.txt $(srcdir)/%D%/lib/*.py
 
 # TESTS holds the compiled programs and the scripts that run them. tests/run finds the Python tests by itself.
 AM_TESTS_ENVIRONMENT = build='$(abs_top_builddir)'; export build; \

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/diag.h"
 #include "base/hash.h"
+#include "base/libcurl.h"
 #include "base/mem.h"
 #include "base/mutex.h"
 #include "base/thread.h"
@@ -129,8 +130,8 @@ const char *key_provider_new(const struct key_provider_options *options, struct 
 
     if (error != NULL)
         return error;
-    if (!http_download_init())
-        return "libcurl.so.4 cannot be loaded; install the package libcurl4";
+    if (!libcurl_load())
+        return LIBCURL_MISSING;
     p = mem_zalloc(sizeof(*p));
     p->options = *options;
     mutex_init(&p->mutex);

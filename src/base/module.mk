@@ -32,3 +32,4 @@ dist-hook:
 libbase_a_SOURCES += \
 	%D%/sorted_pairs.c %D%/sorted_pairs.h
 libbase_a_SOURCES += %D%/large_block.c %D%/large_block.h %D%/scratch_file.c %D%/scratch_file.h
+libbase_a_SOURCES += %D%/libcurl.c %D%/libcurl.h

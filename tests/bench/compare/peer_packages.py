@@ -3,7 +3,12 @@
 import subprocess
 from pathlib import Path
 
-CONDA = {"valkey": "valkey-server=9.1", "redis8": "redis-server=8.8", "rabbit4": "rabbitmq-server=4.2"}
+CONDA = {
+    "valkey": "valkey-server=9.1",
+    "redis8": "redis-server=8.8",
+    "rabbit4": "rabbitmq-server=4.2",
+    "seaweedfs": "seaweedfs=4.18",
+}
 MAVEN = {
     "kafka4": ["org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0"],
     "mirrormaker4": [f"org.apache.kafka:{name}:4.3.0" for name in ("kafka_2.13", "kafka-tools", "connect-mirror")],
