@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
+#include "cluster/backup/remote_store.h"
 #include "kv/snapshot.h"
 
 #define MANIFEST "manifest"
@@ -25,12 +26,15 @@
 /* Numbers in a name have a fixed width, so names sort numerically. */
 enum { STEM_LEN = 38, NAME_LEN = STEM_LEN + 25, NAME_SIZE = NAME_LEN + 1, CHUNK_BYTES = 1 << 20 };
 
+_Static_assert((int)NAME_SIZE == (int)PIECE_NAME_SIZE, "lists of names are shared with remote stores");
+
 struct name {
     char text[NAME_SIZE];
 };
 
 struct backup_folder {
-    char *path; /* owned */
+    char *path;                  /* owned */
+    struct remote_store *remote; /* owned; NULL for a directory */
     int fd, pieces_fd;
     struct name *names; /* owned: the pieces, sorted, as of folder_scan */
     size_t count;
@@ -43,7 +47,10 @@ static int report_errno(const struct backup_folder *f, const char *within, struc
 {
     int errnum = errno;
 
-    buf_printf(why, "%s%s%s: %s", f->path, within[0] == '\0' ? "" : "/", within, strerror(errnum));
+    if (f->remote != NULL)
+        buf_printf(why, "the temporary file in TMPDIR: %s", strerror(errnum));
+    else
+        buf_printf(why, "%s%s%s: %s", f->path, within[0] == '\0' ? "" : "/", within, strerror(errnum));
     return errnum == ENOENT ? ERR_NOT_FOUND : err_from_errno(errnum);
 }
 
@@ -69,6 +76,40 @@ static int compare_names(const void *a, const void *b)
     return strcmp(a, b);
 }
 
+bool piece_name_parse(const char *name, uint64_t *ret_bytes)
+{
+    if (!is_name(name))
+        return false;
+    *ret_bytes = strtoull(name + STEM_LEN, NULL, 16);
+    return true;
+}
+
+void piece_names_add(struct buf *names, const struct manifest *m)
+{
+    size_t kept = NAME_SIZE;
+
+    for (size_t k = 0; k < m->log_count; k++) {
+        for (size_t i = 0; i < m->logs[k].count; i++)
+            buf_put(names, name_of(&m->logs[k], &m->pieces[m->logs[k].first + i]).text, NAME_SIZE);
+    }
+    if (names->len == 0)
+        return;
+    qsort(names->data, names->len / NAME_SIZE, NAME_SIZE, compare_names);
+    for (size_t at = NAME_SIZE; at < names->len; at += NAME_SIZE) {
+        if (compare_names(names->data + at, names->data + kept - NAME_SIZE) != 0) {
+            memmove(names->data + kept, names->data + at, NAME_SIZE);
+            kept += NAME_SIZE;
+        }
+    }
+    names->len = kept;
+}
+
+bool piece_names_contain(const struct buf *names, const char *name)
+{
+    return names->len != 0 &&
+           bsearch(name, names->data, names->len / NAME_SIZE, NAME_SIZE, compare_names) != NULL;
+}
+
 static DIR *list_dir(int fd)
 {
     int own = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -76,24 +117,31 @@ static DIR *list_dir(int fd)
     return own < 0 ? NULL : fdopendir(own);
 }
 
-int folder_scan(struct backup_folder *f, struct buf *why)
+static int list_pieces(const struct backup_folder *f, struct buf *names, struct buf *why)
 {
     DIR *d = list_dir(f->pieces_fd);
-    struct buf all = {0};
 
     if (d == NULL)
         return report_errno(f, PIECES, why);
     for (struct dirent *e; (e = readdir(d)) != NULL;) {
         if (is_name(e->d_name))
-            buf_put(&all, e->d_name, NAME_SIZE);
+            buf_put(names, e->d_name, NAME_SIZE);
     }
     closedir(d);
+    return 0;
+}
+
+int folder_scan(struct backup_folder *f, struct buf *why)
+{
+    struct buf all = {0};
+    int err = f->remote != NULL ? f->remote->list(f->remote, &all, why) : list_pieces(f, &all, why);
+
     mem_free(f->names);
     f->names = (struct name *)all.data;
     f->count = all.len / NAME_SIZE;
     if (f->count != 0)
         qsort(f->names, f->count, NAME_SIZE, compare_names);
-    return 0;
+    return err;
 }
 
 bool folder_find(const struct backup_folder *f, const struct backup_log *l, const struct backup_piece *p,
@@ -119,7 +167,8 @@ bool folder_find(const struct backup_folder *f, const struct backup_log *l, cons
     ret->crc = (uint32_t)strtoul(f->names[low - n - 1].text + NAME_LEN - 8, NULL, 16);
     if (ret->bytes != p->bytes && p->role == PIECE_SEGMENT)
         ret->next = -1;
-    return ret->bytes == p->bytes || (ret->bytes < p->bytes && p->role == PIECE_SEGMENT);
+    /* Downloading a prefix costs more than fetching it from the node. */
+    return ret->bytes == p->bytes || (ret->bytes < p->bytes && p->role == PIECE_SEGMENT && f->remote == NULL);
 }
 
 /* ---- opening ---- */
@@ -192,12 +241,33 @@ int folder_open(const char *path, bool write, struct buf *why, struct backup_fol
     return err;
 }
 
+struct backup_folder *folder_open_remote(struct remote_store *store, const char *url)
+{
+    struct backup_folder *f = mem_alloc(sizeof(*f));
+
+    *f = (struct backup_folder){
+        .path = mem_strdup(url), .remote = store, .fd = -1, .pieces_fd = -1, .new_fd = -1};
+    return f;
+}
+
+/* Returns a descriptor or an error. /tmp is often in memory. */
+static int open_temporary(struct buf *why)
+{
+    const char *set = getenv("TMPDIR"), *dir = set != NULL && set[0] != '\0' ? set : "/var/tmp";
+    int fd = file_open_unnamed(dir);
+
+    if (fd < 0)
+        buf_printf(why, "cannot create a temporary file in %s: %s; set TMPDIR", dir, strerror(errno));
+    return fd < 0 ? ERR_IO : fd;
+}
+
 static void drop_unfinished(struct backup_folder *f)
 {
     if (f->new_fd >= 0)
         close(f->new_fd);
     f->new_fd = -1;
-    unlinkat(f->pieces_fd, UNFINISHED, 0);
+    if (f->remote == NULL)
+        unlinkat(f->pieces_fd, UNFINISHED, 0);
 }
 
 void folder_close(struct backup_folder *f)
@@ -206,6 +276,8 @@ void folder_close(struct backup_folder *f)
         return;
     if (f->new_fd >= 0)
         drop_unfinished(f);
+    if (f->remote != NULL)
+        f->remote->close(f->remote);
     if (f->pieces_fd >= 0)
         close(f->pieces_fd);
     if (f->fd >= 0)
@@ -238,8 +310,11 @@ int folder_load(struct backup_folder *f, struct buf *why, struct manifest *ret)
 {
     struct buf bytes = {0};
     uint64_t size = 0;
-    int fd = open_file(f->fd, MANIFEST, &size), err;
+    int fd, err;
 
+    if (f->remote != NULL)
+        return f->remote->load(f->remote, why, ret);
+    fd = open_file(f->fd, MANIFEST, &size);
     *ret = (struct manifest){0};
     if (fd < 0 && errno == ENOENT) {
         buf_printf(why, "%s has no manifest: no backup into it has completed", f->path);
@@ -380,16 +455,25 @@ int folder_read(struct backup_folder *f, const struct manifest *m, const struct 
 {
     struct reading r = {.log = l, .piece = p, .fn = fn, .arg = arg};
     struct name name = name_of(l, p);
-    uint64_t size = 0;
-    int fd = open_file(f->pieces_fd, name.text, &size);
-    int err = fd < 0 ? corrupt(&r, strerror(errno)) : read_piece(&r, m, fd, size);
+    uint64_t size = p->bytes;
+    int fd = f->remote != NULL ? open_temporary(why) : open_file(f->pieces_fd, name.text, &size), err;
 
+    if (f->remote != NULL)
+        err = fd < 0 ? fd
+                     : f->remote->download(f->remote, &(struct piece_transfer){name.text, size, fd, fn, arg},
+                                           why);
+    else
+        err = fd < 0 ? corrupt(&r, strerror(errno)) : 0;
+    if (err == 0)
+        err = read_piece(&r, m, fd, size);
     if (fd >= 0)
         close(fd);
     if (r.defect != NULL) {
         buf_printf(why, "%s/" PIECES "/%s (", f->path, name.text);
         describe_piece(l, p, why);
         buf_printf(why, "): %s", r.defect);
+        if (f->remote != NULL)
+            buf_put_str(why, "; delete this object, so that the next backup uploads it again");
     }
     return err;
 }
@@ -400,6 +484,10 @@ int folder_begin(struct backup_folder *f, struct buf *why)
 {
     drop_unfinished(f);
     f->new_bytes = f->new_crc = 0;
+    if (f->remote != NULL) {
+        f->new_fd = open_temporary(why);
+        return MIN_OF(f->new_fd, 0);
+    }
     f->new_fd = openat(f->pieces_fd, UNFINISHED, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return f->new_fd < 0 ? report_errno(f, PIECES, why) : 0;
 }
@@ -440,6 +528,9 @@ int folder_end(struct backup_folder *f, const struct manifest *m, const struct b
     }
     if (err != 0)
         return err;
+    if (f->remote != NULL)
+        return f->remote->upload(f->remote, &(struct piece_transfer){name.text, p->bytes, f->new_fd, fn, arg},
+                                 why);
     /* The previous backup may refer to the file that this one replaces. */
     if (faccessat(f->pieces_fd, name.text, F_OK, 0) == 0 && fdatasync(f->new_fd) != 0)
         return report_errno(f, PIECES, why);
@@ -448,25 +539,24 @@ int folder_end(struct backup_folder *f, const struct manifest *m, const struct b
 
 static void remove_unlisted(struct backup_folder *f, const struct manifest *m)
 {
-    struct name *named = mem_calloc(m->piece_count + 1, sizeof(*named));
+    struct buf named = {0};
 
-    for (const struct backup_log *l = m->logs; l < m->logs + m->log_count; l++) {
-        for (size_t i = l->first; i < l->first + l->count; i++)
-            named[i] = name_of(l, &m->pieces[i]);
-    }
-    qsort(named, m->piece_count, NAME_SIZE, compare_names);
+    piece_names_add(&named, m);
     for (size_t i = 0; i < f->count; i++) {
-        if (bsearch(&f->names[i], named, m->piece_count, NAME_SIZE, compare_names) == NULL)
+        if (!piece_names_contain(&named, f->names[i].text))
             unlinkat(f->pieces_fd, f->names[i].text, 0); /* on failure, the next backup retries */
     }
-    mem_free(named);
+    buf_fini(&named);
 }
 
 int folder_commit(struct backup_folder *f, const struct manifest *m, struct buf *why)
 {
     struct buf bytes = {0};
-    int err = folder_begin(f, why);
+    int err;
 
+    if (f->remote != NULL)
+        return f->remote->commit(f->remote, m, why);
+    err = folder_begin(f, why);
     manifest_encode(m, false, &bytes);
     if (err == 0)
         err = folder_write(f, buf_slice(&bytes), why);

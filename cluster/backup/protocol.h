@@ -33,4 +33,7 @@ enum {
     BACKUP_RANGE_MAX = 1 << 20,
 };
 
+/* `GOMSG backup completed now` stores the time in this setting: be64 ms since 1970. */
+#define BACKUP_TIME_SETTING "backup.completed"
+
 #endif

@@ -18,6 +18,7 @@
 #include "cluster/backup/restore.h"
 #include "cluster/backup/protocol.h"
 #include "config/size.h"
+#include "ctl/backup_bucket.h"
 #include "ctl/backup_client.h"
 #include "ctl/client/admin_client.h"
 #include "ctl/progress.h"
@@ -27,6 +28,8 @@
 
 enum {
     RATE_DEFAULT = 100,
+    KEEP_DEFAULT = 7,
+    KEEP_MAX = 100000,
     SUM_DISCOUNT = 8, /* a remote checksum uses the disk but not the network */
     CANDIDATES = 3,   /* local pieces tried for each piece of the backup point */
     BROKEN_MAX = 20,  /* rounds that fail while pieces are fetched */
@@ -44,7 +47,8 @@ struct meter {
 struct backup {
     const struct ctl_options *options;
     const char *dir;
-    double rate; /* bytes a second; 0: no bound */
+    int64_t keep; /* backups in a bucket; 0: not given */
+    double rate;  /* bytes a second; 0: no bound */
     struct backup_folder *folder;
     struct backup_nodes *nodes;
     struct manifest point;
@@ -268,7 +272,8 @@ static int get_piece(struct backup *b, const struct backup_log *l, struct backup
 
     if (found < 0)
         return found;
-    if (found && old.bytes == p->bytes && read_old(b, l, &old, keepalive)) {
+    /* A bucket verifies its objects itself. */
+    if (found && old.bytes == p->bytes && (backup_is_in_bucket(b->dir) || read_old(b, l, &old, keepalive))) {
         p->crc = old.crc;
         count(&b->meter, p->bytes);
         return 0;
@@ -291,7 +296,8 @@ static int check_folder(struct backup *b)
     int err = folder_load(b->folder, &b->why, &last);
 
     if (err == 0 && memcmp(last.cluster_id, b->point.cluster_id, sizeof(last.cluster_id)) != 0) {
-        buf_printf(&b->why, "%s holds the backup of another cluster; use a new directory", b->dir);
+        buf_printf(&b->why, "%s holds the backup of another cluster; use a new %s", b->dir,
+                   backup_is_in_bucket(b->dir) ? "prefix" : "directory");
         err = ERR_FOREIGN;
     } else if (err == ERR_NOT_FOUND || err == ERR_CORRUPT) {
         buf_clear(&b->why);
@@ -362,7 +368,13 @@ static int run_rounds(struct backup *b)
 struct kept_logs {
     struct backup *backup;
     struct manifest last, kept;
+    int err; /* the bucket could not be read */
 };
+
+static bool is_unavailable(const struct backup *b, int err)
+{
+    return backup_is_in_bucket(b->dir) && err != 0 && err != ERR_NOT_FOUND && err != ERR_CORRUPT;
+}
 
 static void keep_offline_log(const struct offline_log *offline, void *arg)
 {
@@ -370,30 +382,39 @@ static void keep_offline_log(const struct offline_log *offline, void *arg)
     struct backup *b = k->backup;
     const struct backup_log *l = manifest_find(&k->last, LOG_TOPIC, offline->id);
 
-    if (l == NULL || manifest_find(&b->point, LOG_TOPIC, offline->id) != NULL)
+    if (k->err != 0 || l == NULL || manifest_find(&b->point, LOG_TOPIC, offline->id) != NULL)
         return;
     for (size_t i = 0; i < l->count; i++) {
+        int err;
+
         buf_clear(&b->why);
-        if (folder_read(b->folder, &k->last, l, &k->last.pieces[l->first + i], keepalive, b, &b->why) != 0) {
+        err = folder_read(b->folder, &k->last, l, &k->last.pieces[l->first + i], keepalive, b, &b->why);
+        if (is_unavailable(b, err))
+            k->err = err;
+        else if (err != 0)
             fprintf(stderr, "gomsgctl: %.*s\n", (int)b->why.len, (const char *)b->why.data);
+        if (err != 0)
             return;
-        }
     }
     manifest_copy_log(&k->kept, &k->last, l);
     k->kept.logs[k->kept.log_count - 1].partition = offline->partition;
 }
 
 /* The previous backup may be the only copy that is left of them. */
-static void keep_offline_logs(struct backup *b)
+static int keep_offline_logs(struct backup *b)
 {
     struct kept_logs k = {.backup = b};
+    int err = folder_load(b->folder, &b->why, &k.last);
 
-    if (folder_load(b->folder, &b->why, &k.last) == 0)
+    k.err = is_unavailable(b, err) ? err : 0;
+    if (err == 0)
         manifest_each_offline_log(&b->point, keep_offline_log, &k);
     manifest_merge(&b->point, &k.kept);
     manifest_fini(&k.kept);
     manifest_fini(&k.last);
-    buf_clear(&b->why);
+    if (k.err == 0)
+        buf_clear(&b->why);
+    return k.err;
 }
 
 /* ---- the command ---- */
@@ -418,7 +439,11 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
     double mib = RATE_DEFAULT;
 
     for (int i = 0; i < argc; i++) {
-        if (strcmp(argv[i], "--rate") != 0) {
+        if (strcmp(argv[i], "--keep") == 0) {
+            if (++i == argc || !slice_to_i64(slice_str(argv[i]), &b->keep) || b->keep < 1 ||
+                b->keep > KEEP_MAX)
+                return false;
+        } else if (strcmp(argv[i], "--rate") != 0) {
             if (b->dir != NULL)
                 return false;
             b->dir = argv[i];
@@ -427,7 +452,7 @@ static bool read_arguments(struct backup *b, int argc, char *const *argv)
         }
     }
     b->rate = mib * MIB;
-    return b->dir != NULL;
+    return b->dir != NULL && (b->keep == 0 || backup_is_in_bucket(b->dir));
 }
 
 static void warn_of_cache_mode(const struct ctl_options *o)
@@ -448,18 +473,22 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 
     if (!read_arguments(&b, argc, argv)) {
         fprintf(stderr,
-                "usage: gomsgctl backup DIR [--rate RATE]    (such as 50MiB/s; at least 11KiB/s, or off)\n");
+                "usage: gomsgctl backup DIR [--rate RATE]    (such as 50MiB/s; at least 11KiB/s, or off)\n"
+                "       gomsgctl backup s3://BUCKET/PREFIX [--rate RATE] [--keep N]\n");
         return EXIT_USAGE;
     }
     signal(SIGPIPE, SIG_IGN);
     b.nodes = backup_nodes_open(o, &code);
     if (b.nodes == NULL)
         return code;
-    err = folder_open(b.dir, true, &b.why, &b.folder);
+    err =
+        backup_is_in_bucket(b.dir)
+            ? bucket_open_for_backup(b.dir, b.keep != 0 ? (uint32_t)b.keep : KEEP_DEFAULT, &b.why, &b.folder)
+            : folder_open(b.dir, true, &b.why, &b.folder);
     if (err == 0)
         err = run_rounds(&b);
     if (err == 0)
-        keep_offline_logs(&b);
+        err = keep_offline_logs(&b);
     backup_nodes_free(b.nodes);
     if (err == 0)
         err = folder_commit(b.folder, &b.point, &b.why);
@@ -468,6 +497,7 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 
         put_number(report, "fetched_bytes", b.fetched);
         warn_of_cache_mode(o);
+        backup_report_completion(o);
         code = show(o, report);
     } else {
         code = refuse(&b.why);
@@ -481,7 +511,7 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
 /* ---- without a server ---- */
 
 /* Only verifies if data_dir is NULL. */
-static int read_backup(const struct ctl_options *o, const char *dir, const char *data_dir)
+static int read_backup(const struct ctl_options *o, const char *dir, const char *name, const char *data_dir)
 {
     struct manifest m = {0};
     struct meter meter = {0};
@@ -490,7 +520,8 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
     struct identity id;
     struct buf why = {0};
     json_t *report = NULL;
-    int err = folder_open(dir, false, &why, &from.folder);
+    int err = backup_is_in_bucket(dir) ? bucket_open_for_reading(dir, name, &why, &from.folder)
+                                       : folder_open(dir, false, &why, &from.folder);
 
     if (err == 0)
         err = folder_load(from.folder, &why, &m);
@@ -515,17 +546,80 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
     return err == 0 ? show(o, report) : refuse(&why);
 }
 
-int backup_verify_main(const struct ctl_options *o, const char *dir)
+/* Reads `count` paths, of which the first is the backup, and --name. */
+static bool read_selection(int argc, char *const *argv, int count, const char **ret_paths,
+                           const char **ret_name)
 {
-    return read_backup(o, dir, NULL);
+    int found = 0;
+
+    *ret_name = NULL;
+    for (int i = 0; i < argc; i++) {
+        if (strcmp(argv[i], "--name") == 0 && i + 1 < argc)
+            *ret_name = argv[++i];
+        else if (found < count)
+            ret_paths[found++] = argv[i];
+        else
+            return false;
+    }
+    return found == count && (*ret_name == NULL || backup_is_in_bucket(ret_paths[0]));
 }
 
-int restore_main(const struct ctl_options *o, const char *dir, const char *data_dir)
+int backup_verify_main(const struct ctl_options *o, int argc, char *const *argv)
 {
-    if (data_dir[0] == '\0') {
-        fprintf(stderr, "usage: gomsgctl restore DIR DATA_DIR\n");
+    const char *dir, *name;
+
+    if (!read_selection(argc, argv, 1, &dir, &name)) {
+        fprintf(stderr, "usage: gomsgctl backup verify DIR\n"
+                        "       gomsgctl backup verify s3://BUCKET/PREFIX [--name BACKUP]\n");
         return EXIT_USAGE;
     }
+    signal(SIGPIPE, SIG_IGN);
+    return read_backup(o, dir, name, NULL);
+}
+
+int restore_main(const struct ctl_options *o, int argc, char *const *argv)
+{
+    const char *paths[2], *name;
+
+    if (!read_selection(argc, argv, 2, paths, &name) || paths[1][0] == '\0') {
+        fprintf(stderr, "usage: gomsgctl restore DIR DATA_DIR\n"
+                        "       gomsgctl restore s3://BUCKET/PREFIX DATA_DIR [--name BACKUP]\n");
+        return EXIT_USAGE;
+    }
+    signal(SIGPIPE, SIG_IGN);
     umask(077);
-    return read_backup(o, dir, data_dir);
+    return read_backup(o, paths[0], name, paths[1]);
+}
+
+static void add_listed(const char *name, const struct manifest *m, const char *error, void *rows)
+{
+    json_t *row = json_pack("{s:s, s:s}", "name", name, "error", error);
+
+    if (m != NULL)
+        json_object_update_new(row, report_of(m, NULL));
+    json_array_append_new(rows, row);
+}
+
+int backup_list_main(const struct ctl_options *o, const char *url)
+{
+    struct buf why = {0};
+    json_t *rows;
+    int err;
+
+    if (!backup_is_in_bucket(url)) {
+        fprintf(stderr, "usage: gomsgctl backup list s3://BUCKET/PREFIX    (a directory holds one backup)\n");
+        return EXIT_USAGE;
+    }
+    rows = json_array();
+    err = bucket_each_backup(url, add_listed, rows, &why);
+    if (err == 0 && o->json)
+        render_as_json(rows);
+    else if (err == 0)
+        render_table(rows, "name:NAME:s|time:TIME:s|total_bytes:SIZE:B|cluster_id:CLUSTER:s-|error:NOTES:w",
+                     o->style);
+    json_decref(rows);
+    if (err != 0)
+        return refuse(&why);
+    buf_fini(&why);
+    return EXIT_DONE;
 }

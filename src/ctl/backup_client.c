@@ -456,3 +456,17 @@ void backup_nodes_free(struct backup_nodes *n)
     mem_free(n->leader_of);
     mem_free(n);
 }
+
+void backup_report_completion(const struct ctl_options *o)
+{
+    int code;
+    redisContext *c = client_connect(o, true, &code);
+    void *reply;
+
+    if (c == NULL)
+        return;
+    redisAppendCommand(c, "GOMSG backup completed now");
+    if (redisGetReply(c, &reply) == REDIS_OK)
+        freeReplyObject(reply);
+    redisFree(c);
+}

@@ -307,9 +307,11 @@ static int run_verb(struct call *c)
     if (is(v, "backup"))
         return backup_main(o, c->line->argc - 1, c->line->argv + 1);
     if (is(v, "backup verify"))
-        return backup_verify_main(o, arguments[0]);
+        return backup_verify_main(o, c->line->argc - 2, c->line->argv + 2);
+    if (is(v, "backup list"))
+        return backup_list_main(o, arguments[0]);
     if (is(v, "restore"))
-        return restore_main(o, arguments[0], arguments[1]);
+        return restore_main(o, c->line->argc - 1, c->line->argv + 1);
     if (is(v, "import rdb"))
         return import_rdb_main(o, count, arguments);
     if (is(v, "export rdb"))

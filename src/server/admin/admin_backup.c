@@ -12,10 +12,12 @@
 #include "base/crc32c.h"
 #include "base/diag.h"
 #include "base/err.h"
+#include "base/features.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "base/service_thread.h"
 #include "cluster/backup/protocol.h"
+#include "cluster/topology/commands.h"
 #include "partition/redis_mode_key_copy.h"
 #include "server/admin/backup_pin_logs.h"
 
@@ -354,11 +356,27 @@ static int run_step(struct backups *b, unsigned argc, const struct slice *argv, 
     return 0;
 }
 
+static int record_completion(struct server *s, struct buf *answer)
+{
+    struct topology_proposal p = {0};
+    uint8_t time[8];
+    int err;
+
+    be64_put(time, (uint64_t)clock_wall_ms());
+    topo_cmd_config_put(&p.command, SLICE_LIT(BACKUP_TIME_SETTING), slice_of(time, sizeof(time)));
+    err = log_store_level(s->logs) < BACKUP_TIME_LEVEL ? ERR_UNSUPPORTED
+                                                       : topology_propose_wait(s->topology, &p);
+    buf_fini(&p.command);
+    return err == 0 ? 0 : refuse(answer, err, topology_answer_text(err));
+}
+
 int backups_step(struct backups *b, unsigned argc, const struct slice *argv, struct buf *answer)
 {
     int err;
 
     MAGIC_CHECK(b, BACKUPS_MAGIC);
+    if (argc == 2 && slice_ieq(argv[0], "completed"))
+        return record_completion(b->server, answer);
     mutex_lock(&b->steps);
     if (argc == 2 && slice_ieq(argv[0], "begin"))
         err = begin(b, slice_ieq(argv[1], "tls"), answer);

@@ -77,7 +77,8 @@ void backup_restore_to(const char *path, struct machine *m)
         CHECK(freopen("restore.diag", "w", stderr) != NULL);
         setvbuf(stderr, NULL, _IONBF, 0);
         disk_use(m->disk);
-        _exit(restore_main(&(struct ctl_options){0}, path, disk_root(m->disk)));
+        _exit(
+            restore_main(&(struct ctl_options){0}, 2, (char *[]){(char *)path, (char *)disk_root(m->disk)}));
     }
     if (!sched_reap(process, SCHED_FOREVER, &status) || status != 0)
         world_fail("the restore fails: see restore.diag");

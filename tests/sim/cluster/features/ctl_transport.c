@@ -114,3 +114,15 @@ void render_object(const json_t *object)
 {
     sched_note("gomsgctl: %lld bytes fetched", json_integer_value(json_object_get(object, "fetched_bytes")));
 }
+
+void render_as_json(const json_t *value)
+{
+    render_object(value);
+}
+
+void render_table(const json_t *rows, const char *columns, struct render_style style)
+{
+    (void)columns;
+    (void)style;
+    render_object(rows);
+}
