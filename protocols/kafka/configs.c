@@ -4,6 +4,7 @@
 #include "protocols/kafka/admin.h"
 #include "protocols/kafka/admin/dynamic_broker_configs.h"
 #include "protocols/kafka/admin/group_configs.h"
+#include "protocols/kafka/tiered_configs.h"
 #include "protocols/kafka/time_slicing.h"
 
 #include <stdio.h>
@@ -314,6 +315,8 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
         struct topo_topic next = {.partitions = t->partitions, .homes = t->homes, .configs = buf_slice(&pairs)};
 
         why = topo_redis_stream_refusal(v->level, &next, t);
+        if (why == NULL)
+            why = kafka_tiering_refusal(s->front->options.config, v, next.configs, t);
         if (topo_factor_is_below_min_insync(v, &next) && !topo_factor_is_below_min_insync(v, t))
             why = "min.insync.replicas " TOPO_FACTOR_TOO_LOW;
         if (why != NULL)

@@ -5,6 +5,7 @@
 
 #include "cluster/topology/reassignment_settings.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/config_table.h"
@@ -64,6 +65,9 @@ static bool check_topic(const struct topo_topic *t, void *arg)
         struct no_effect found = {.name = reader_lslice(&r), .kind = "topic", .object = t->name};
 
         found.reason = reason_for(search->view, topo_topic_home(t, 0), found.name, reader_lslice(&r));
+        if (slice_begins_with(found.name, SLICE_LIT("local.retention.")) && !topo_topic_is_tiered(t) &&
+            !slice_eq(topo_pairs_get(t->configs, found.name), SLICE_LIT("-2")))
+            found.reason = "it needs remote.storage.enable";
         found.tuning = !is_significant(found.name);
         if (found.reason != NULL)
             no_effect_add(search->report, &found);

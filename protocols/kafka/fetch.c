@@ -16,8 +16,10 @@
 #include "io/inline_mail.h"
 #include "log/topic_compaction.h"
 #include "log/legacy_message_set.h"
+#include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/quotas.h"
+#include "stream/remote.h"
 
 #define FETCH_MAX_BYTES (55u << 20) /* Kafka's fetch.max.bytes: the most one answer holds */
 #define OLD_MAX_BYTES (1 << 20)     /* of versions below 4, whose records are made into messages, in memory */
@@ -268,7 +270,11 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
     if (p->code == 0)
         p->code = kafka_epoch_code(s, partition, p->leader_epoch);
     l = stream_log(p->stream);
-    p->start = log_start(l);
+    p->start = stream_start(p->stream);
+    /* Only the leader reads from the bucket: a follower's view may lack the last upload. */
+    if (p->code == 0 && p->offset < log_start(l) && stream_remote_range(p->stream, &(struct remote_range){0}) &&
+        !partition_leads_standby(partitions_get(s->front->options.partitions, partition)))
+        p->code = kafka_leader_code(s, partition);
     p->stable = stream_last_stable(p->stream);
     p->high_watermark = stream_high_watermark(p->stream);
     if (p->code != 0)
@@ -282,7 +288,7 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
         part_compare(p, l);
     if (p->code != 0 || p->diverges)
         return false;
-    if (f->rack != NULL && kafka_leader_code(s, partition) == 0)
+    if (f->rack != NULL && p->offset >= log_start(l) && kafka_leader_code(s, partition) == 0)
         p->preferred = kafka_preferred_reader(s, partition, slice_str(f->rack));
     return p->preferred < 0 && p->offset < part_limit(p);
 }
@@ -343,10 +349,22 @@ static int read_committed(struct fetch_part *p, size_t max, bool strict)
             return err;
         if (p->span.len != 0 && p->span.next > cleaned)
             stream_each_aborted(p->stream, MAX_OF(p->offset, cleaned), p->span.next, note_aborted, &p->aborted);
-        if (log_rewrites(l) == rewrites)
+        if (log_rewrites(l) == rewrites && p->offset >= log_start(l))
             return 0;
         log_span_release(&p->span);
     }
+}
+
+static int read_remote(struct fetch_part *p, size_t max, bool strict)
+{
+    struct buf aborted = {0};
+    struct remote_read r = {p->offset, part_limit(p), max, strict, false, p->fetch->isolation == FETCH_READ_COMMITTED ? &aborted : NULL};
+    int err = stream_read_remote(p->stream, &r, &p->span);
+
+    for (size_t at = 0; at < aborted.len; at += sizeof(struct stream_txn))
+        note_aborted((const void *)(aborted.data + at), &p->aborted);
+    buf_fini(&aborted);
+    return err == ERR_BUSY ? 0 : err; /* without records, the request waits as at the end of the log */
 }
 
 /* A span within what is left of the answer; the first one may be larger (KIP-74). */
@@ -359,6 +377,8 @@ static size_t part_read(struct fetch_part *p, size_t left, bool first)
         return 0;
     p->span = (struct log_span){.fd = -1};
     err = (p->fetch->isolation == FETCH_READ_COMMITTED ? read_committed : read_records)(p, max, !first);
+    if (err == ERR_OFFSET_RANGE)
+        err = read_remote(p, max, !first);
     if (err == 0 && span_is_cut(stream_log(p->stream), &p->span)) {
         log_span_release(&p->span);
         err = ERR_CORRUPT;
@@ -493,8 +513,12 @@ static void make_set(struct fetch_part *p, int version, size_t *spare)
         struct log_span span = {.fd = -1};
 
         p->set_err = log_read(stream_log(p->stream), next, part_limit(p), 1, false, &span);
-        if (p->set_err != 0)
+        if (p->set_err == ERR_OFFSET_RANGE)
+            p->set_err = stream_read_remote(p->stream, &(struct remote_read){next, part_limit(p), 1, .may_wait = true}, &span);
+        if (p->set_err != 0) {
+            p->set_err = p->set_err == ERR_BUSY ? 0 : p->set_err;
             return;
+        }
         if (span.len != 0)
             add_to_set(p, &span, version);
         next = span.len != 0 ? span.next : part_limit(p);
@@ -619,7 +643,7 @@ static bool register_parts(struct fetch *f)
             continue;
         stream_wait(p->stream, &p->waiter);
         if (stream_high_watermark(p->stream) != p->high_watermark || stream_last_stable(p->stream) != p->stable ||
-            stream_is_deleted(p->stream) || stream_is_closed(p->stream)) {
+            stream_is_deleted(p->stream) || stream_is_closed(p->stream) || p->offset < log_start(stream_log(p->stream))) {
             fetch_mark_ready(p);
             moved = true;
         }

@@ -38,3 +38,4 @@ libkafka_a_SOURCES += %D%/messages/streams_group_describe.c %D%/messages/streams
 	%D%/coordinator/streams_heartbeat.c %D%/coordinator/streams_partition_counts.c \
 	%D%/coordinator/streams_responses.c %D%/coordinator/streams_responses.h \
 	%D%/coordinator/streams_topology.c %D%/coordinator/streams_topology.h
+libkafka_a_SOURCES += %D%/tiered_configs.c %D%/tiered_configs.h

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "io/blocking.h"
+#include "stream/remote.h"
 
 /* Timestamps of ListOffsets that are places (KIP-79, KIP-734, KIP-405, KIP-1005, KIP-1023). */
 enum {
@@ -269,6 +270,7 @@ static bool watermark_is_known(const struct offsets_job *j, struct stream *st)
 static int16_t find_offset(struct stream *st, int64_t at, bool committed, int64_t *ret_offset, int64_t *ret_timestamp)
 {
     int64_t end = committed ? stream_last_stable(st) : stream_high_watermark(st);
+    struct remote_range remote;
     int err = 0;
 
     *ret_offset = *ret_timestamp = -1;
@@ -277,12 +279,16 @@ static int16_t find_offset(struct stream *st, int64_t at, bool committed, int64_
         *ret_offset = end;
         return 0;
     case AT_EARLIEST:
-    case AT_EARLIEST_LOCAL: /* all of a log is local */
         *ret_offset = stream_start(st);
+        return 0;
+    case AT_EARLIEST_LOCAL:
+        *ret_offset = log_start(stream_log(st));
         return 0;
     case AT_LATEST_TIERED:
     case AT_EARLIEST_PENDING:
-        return 0; /* there is no second tier: none */
+        if (stream_remote_range(st, &remote) && stream_start(st) < remote.end)
+            *ret_offset = remote.end - (at == AT_LATEST_TIERED);
+        return 0;
     case AT_MAX_TIMESTAMP:
         err = stream_find_max_time(st, ret_offset, ret_timestamp);
         break;
@@ -296,13 +302,13 @@ static int16_t find_offset(struct stream *st, int64_t at, bool committed, int64_
         *ret_offset = *ret_timestamp = -1;
         return 0;
     }
-    return kafka_error_of(err);
+    return err == ERR_BUSY ? KAFKA_ERR_KAFKA_STORAGE_ERROR : kafka_error_of(err); /* consumers retry it */
 }
 
 /* As in Kafka the epoch of the record that was found, of the newest offset the leader's: a consumer asks with it whether its log is still the same. */
 static int32_t found_epoch(const struct offsets_job *j, struct stream *st, int64_t at, int64_t offset)
 {
-    if (offset < 0)
+    if (offset < log_start(stream_log(st))) /* or remote, where the log knows no epochs */
         return -1;
     return at == AT_LATEST ? partition_epoch(owner(j, st)) : log_epoch_at(stream_log(st), offset);
 }

@@ -15,6 +15,7 @@
 #include "cluster/topology/topic_defaults.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/reassignment.h"
+#include "protocols/kafka/tiered_configs.h"
 
 /* ---- CreateTopics ------------------------------------------------------------------------------------- */
 
@@ -176,6 +177,8 @@ static void create_one(struct kafka_session *s, struct kafka_admin_item *item, s
 
     if (item->code != 0)
         return;
+    if (why == NULL)
+        why = kafka_tiering_refusal(s->front->options.config, kafka_view(s), t->configs, NULL);
     item->partitions = (int32_t)t->partitions;
     item->factor = (int16_t)(placement.factor != 0 ? placement.factor : kafka_replication_factor(s));
     if (why != NULL) {

@@ -68,6 +68,11 @@ void segfile_unref(struct segfile *f)
         pager_chunk_free(f);
         return;
     }
+    if (f->store == NULL) { /* memory_span.c */
+        mem_free(f->map);
+        mem_free(f);
+        return;
+    }
     if (f->map != NULL) {
         struct job *job = mem_zalloc(sizeof(*job));
 

@@ -15,6 +15,7 @@
 #include "partition/standby.h"
 #include "protocols/kafka/front.h"
 #include "server/split/split.h"
+#include "server/tiering/tiering.h"
 #include "server/topic_move/topic_mover.h"
 
 static void count_partition(void *count, const char *path, uint64_t log_id)
@@ -112,4 +113,5 @@ void server_follow_partitions(void *server, const struct topology *next)
     adopt_option(s, topo_general_partitions(next));
     splits_follow(s, next);
     topic_mover_follow(s, next);
+    tiering_follow(s, next);
 }

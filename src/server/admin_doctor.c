@@ -27,6 +27,7 @@
 #include "server/redis_mode/layout.h"
 #include "server/shovel/shovel.h"
 #include "server/status/status.h"
+#include "server/tiering/tiering.h"
 
 enum level { OK, WARN, BAD };
 
@@ -497,6 +498,7 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     doctor_check_token_keys(s, out);
+    doctor_check_bucket(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);
     doctor_check_shovels(s, out);

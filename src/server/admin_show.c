@@ -18,6 +18,7 @@
 #include "server/internal.h"
 #include "server/readiness.h"
 #include "server/status/status.h"
+#include "server/tiering/tiering.h"
 #include "stream/stream.h"
 
 json_t *admin_version(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
@@ -190,6 +191,7 @@ bool admin_topics(struct server *s, struct slice only, struct row_stream *rows, 
         struct stream_place place = {.topic = reader_lslice(&r)};
         uint32_t partitions;
         int64_t records = 0, bytes = 0;
+        struct tier_usage tier = {0};
         struct slice uuid;
 
         place.topic_id = reader_uvarint(&r);
@@ -205,11 +207,13 @@ bool admin_topics(struct server *s, struct slice only, struct row_stream *rows, 
                 continue;
             records += stream_high_watermark(stream) - stream_start(stream);
             bytes += (int64_t)log_bytes(stream_log(stream));
+            tiering_add_usage(s, stream, &tier);
             stream_unref(stream);
         }
-        row_stream_add(rows, json_pack("{s:o, s:i, s:I, s:I, s:o, s:s}", "name", admin_json_slice(place.topic), "partitions",
+        row_stream_add(rows, json_pack("{s:o, s:i, s:I, s:I, s:o, s:s, s:I, s:I}", "name", admin_json_slice(place.topic), "partitions",
                                        (int)partitions, "records", (json_int_t)records, "bytes", (json_int_t)bytes, "id",
-                                       admin_json_slice(uuid), "error", ""));
+                                       admin_json_slice(uuid), "error", "", "remote_bytes", (json_int_t)tier.remote_bytes,
+                                       "upload_lag_bytes", (json_int_t)tier.lag_bytes));
     }
     buf_fini(&n.bytes);
     return true;

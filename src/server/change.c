@@ -10,6 +10,7 @@
 #include "cluster/topology/commands.h"
 #include "cluster/topology/compare_and_set.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_move.h"
 #include "metrics/metrics.h"
 #include "partition/standby.h"
@@ -154,6 +155,8 @@ void server_topology_changed(void *arg, const struct topology_change *c)
         server_policies_changed(s->internal->policies);
         break;
     case TOPO_CONFIG_CHANGED:
+        if (slice_begins_with(c->name, SLICE_LIT(TIER_SETTING_PREFIX)))
+            break;
         if (slice_eq(c->name, SLICE_LIT(LINK_SETTING)))
             follow_link_role(s);
         if (slice_eq(c->name, SLICE_LIT("amqp.quorum_queue_ack")))

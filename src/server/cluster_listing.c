@@ -14,6 +14,7 @@
 #include "server/cdc/capture.h"
 #include "server/internal.h"
 #include "server/status/status.h"
+#include "server/tiering/tiering.h"
 #include "server/topic_to_keys/sink.h"
 #include "stream/stream.h"
 
@@ -23,7 +24,7 @@ enum { OPEN_FOR_US = 500000, ID_TEXT = 33 };
 enum report_kind { NO_REPORT, TOPICS, QUEUES, CONNECTIONS, OUTBOX, REPLICAS, PARTITIONS, CAPTURES };
 
 /* In a report on topics or queues, each object's id maps to an array with these elements. */
-enum usage { USAGE_LOGS, USAGE_RECORDS, USAGE_BYTES };
+enum usage { USAGE_LOGS, USAGE_RECORDS, USAGE_BYTES, USAGE_REMOTE, USAGE_UPLOAD_LAG };
 
 struct merge {
     struct server *server;
@@ -55,15 +56,17 @@ struct usage_scan {
 };
 
 static void put_usage(struct usage_scan *scan, const char *id, uint64_t logs, uint64_t records,
-                      uint64_t bytes)
+                      uint64_t bytes, struct tier_usage tier)
 {
     json_object_set_new(scan->report, id,
-                        json_pack("[I, I, I]", (json_int_t)logs, (json_int_t)records, (json_int_t)bytes));
+                        json_pack("[I, I, I, I, I]", (json_int_t)logs, (json_int_t)records, (json_int_t)bytes,
+                                  (json_int_t)tier.remote_bytes, (json_int_t)tier.lag_bytes));
 }
 
 static bool measure_topic(const struct topo_topic *t, void *arg)
 {
     struct usage_scan *scan = arg;
+    struct tier_usage tier = {0};
     struct server *s = scan->server;
     uint64_t logs = 0, records = 0, bytes = 0;
     char id[ID_TEXT];
@@ -86,11 +89,12 @@ static bool measure_topic(const struct topo_topic *t, void *arg)
         logs++;
         records += (uint64_t)MAX_OF(stream_high_watermark(stream) - stream_start(stream), 0);
         bytes += log_bytes(stream_log(stream));
+        tiering_add_usage(s, stream, &tier);
         stream_unref(stream);
     }
     identity_hex(t->uuid, id);
     if (logs != 0)
-        put_usage(scan, id, logs, records, bytes);
+        put_usage(scan, id, logs, records, bytes, tier);
     return true;
 }
 
@@ -119,7 +123,7 @@ static bool measure_queue(const struct topo_queue *q, void *arg)
         (void)partition_leave(&g);
     }
     if (bytes != 0)
-        put_usage(scan, id_text(q->id, id), 1, records, bytes);
+        put_usage(scan, id_text(q->id, id), 1, records, bytes, (struct tier_usage){0});
     return true;
 }
 
@@ -166,6 +170,8 @@ static void complete_topic(json_t *row, void *merge)
     if (total(merge, id, USAGE_LOGS) == (uint64_t)node_stats_number(row, "partitions")) {
         set_number(row, "records", total(merge, id, USAGE_RECORDS));
         set_number(row, "bytes", total(merge, id, USAGE_BYTES));
+        set_number(row, "remote_bytes", total(merge, id, USAGE_REMOTE));
+        set_number(row, "upload_lag_bytes", total(merge, id, USAGE_UPLOAD_LAG));
     } else {
         json_object_set_new(row, "error", json_string("a partition's leader did not report its size"));
     }

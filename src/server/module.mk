@@ -78,9 +78,9 @@ sbin_PROGRAMS += gomsgd
 gomsgd_SOURCES = src/main.c
 # Crash reports name functions from the dynamic symbol table, which stripping keeps.
 gomsgd_LDFLAGS = $(AM_LDFLAGS) -rdynamic
-GOMSGD_LIBS = libserver.a libbackup.a libamqp.a libkafka.a libresp.a libhttp.a librpc.a liblogin.a libsasl.a libmember.a libreplicate.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
+GOMSGD_LIBS = libserver.a libbackup.a libs3.a libamqp.a libkafka.a libresp.a libhttp.a librpc.a liblogin.a libsasl.a libmember.a libreplicate.a libwan.a libtopology.a libbus.a libraft.a libpartition.a libqueue.a libstream.a \
 	libkv.a librdb.a liblog.a libio.a libmetrics.a libconfig.a libbase.a libversion.a \
-	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(MICROHTTPD_LIBS)
+	$(HIREDIS_LIBS) $(LUA_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) $(SNAPPY_LIBS) $(YAML_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(EXPAT_LIBS) $(MICROHTTPD_LIBS)
 gomsgd_LDADD = $(GOMSGD_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread -lm
 libserver_a_SOURCES += \
 	%D%/link/create.c %D%/link/follow.c %D%/link/link.c %D%/link/link.h %D%/link/nodes.c %D%/link/peer.c \
@@ -88,3 +88,8 @@ libserver_a_SOURCES += \
 	%D%/link/hold_consumers.c %D%/link/repair.c %D%/link/take_point.c
 libserver_a_SOURCES += %D%/key_transfer/key_transfer.h %D%/key_transfer/transfer_participant.c \
 	%D%/key_transfer/transfer_request.c %D%/key_transfer/transfer_source.c
+libserver_a_SOURCES += \
+	%D%/tiering/cache.c %D%/tiering/catalog.c %D%/tiering/catalog.h %D%/tiering/catalog_table.c \
+	%D%/tiering/collector.c %D%/tiering/object.c %D%/tiering/object.h %D%/tiering/private.h \
+	%D%/tiering/remote_read.c %D%/tiering/retention.c %D%/tiering/state.c %D%/tiering/status.c \
+	%D%/tiering/tiering.c %D%/tiering/tiering.h %D%/tiering/upload.c

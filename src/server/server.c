@@ -55,6 +55,7 @@
 #include "server/no_effect_settings.h"
 #include "server/shovel/shovel.h"
 #include "server/split/split.h"
+#include "server/tiering/tiering.h"
 #include "server/topic_move/topic_mover.h"
 #include "server/topology_events_push.h"
 #include "server/out_of_range_db_warning.h"
@@ -420,6 +421,9 @@ static int open_engines(struct server *s)
     partitions.store = s->logs;
     splits_open(s);
     topic_mover_open(s);
+    err = tiering_open(s);
+    if (err < 0)
+        return err;
     err = partitions_new(&partitions, &s->partitions);
     if (err == 0)
         err = server_find_partitions(s);
@@ -432,6 +436,7 @@ static int open_engines(struct server *s)
     s->streams = stream_table_new(&(struct stream_table_options){s->logs, s->workers, s->config->node_data_dir});
     server_init_redis_streams(s);
     topic_mover_init_streams(s);
+    tiering_init_streams(s);
     return 0;
 }
 
@@ -862,6 +867,7 @@ static void stop(struct server *s)
     layout_stop(s);
     splits_stop(s);
     topic_mover_stop(s);
+    tiering_stop(s);
     node_queries_stop(s->queries);
     server_policies_stop(s->internal->policies);
     captures_stop(s);
@@ -907,6 +913,7 @@ static void stop(struct server *s)
     layout_free(s);
     splits_free(s);
     topic_mover_free(s);
+    tiering_free(s);
     captures_free(s);
     if (s->logs != NULL)
         log_store_close(s->logs);

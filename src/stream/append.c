@@ -171,7 +171,7 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
     ret->duplicate = false;
     if (s->deleted)
         return ERR_NOT_FOUND;
-    if (s->closed || !stream_table_admits(s->table, s->partition))
+    if (s->closed || !stream_table_admits(s->table, s->partition) || !stream_is_aligned(s))
         return ERR_NOT_LEADER;
     if (GM_UNLIKELY(batch_is_imported(h)))
         err = admit_imported(s, data, &appended);
@@ -205,7 +205,7 @@ static int append_locked(struct stream *s, uint8_t *data, const struct batch_hea
         if (!log_replicated(s->log)) /* else when the high watermark moves */
             stream_notify(s);
     }
-    ret->start = log_start(s->log);
+    ret->start = stream_start(s);
     if (commit != NULL)
         log_commit_add(commit, s->log, ret->next);
     return 0;

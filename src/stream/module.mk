@@ -12,3 +12,4 @@ libstream_a_SOURCES += %D%/follower_state.c %D%/follower_state.h
 libstream_a_SOURCES += %D%/group_streams.c %D%/group_streams.h %D%/group_streams_assignor.c
 libstream_a_SOURCES += %D%/import_check.h
 libstream_a_SOURCES += %D%/location.h
+libstream_a_SOURCES += %D%/remote.c %D%/remote.h

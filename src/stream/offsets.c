@@ -8,16 +8,12 @@
 #include "base/mem.h"
 #include "log/topic_compaction.h"
 #include "stream/redis_entries.h"
+#include "stream/remote.h"
 
 #define SNAPSHOT_EVERY_BYTES (32u << 20) /* what a restart after a crash reads again, at most and about */
 #define SNAPSHOT_BYTES_MAX (256u << 20)
 #define DOUBTED_RECORDS 10000
 #define OLD_WINDOW_BYTES (64u << 10)
-
-int stream_find_time(struct stream *s, int64_t timestamp_ms, int64_t *ret_offset, int64_t *ret_timestamp)
-{
-    return log_find_timestamp(s->log, timestamp_ms, ret_offset, ret_timestamp);
-}
 
 /* Of the records that are left. */
 static int64_t newest_time(struct log *l)
@@ -34,14 +30,14 @@ static int64_t newest_time(struct log *l)
 }
 
 /* The record of time `gone` was deleted, and the headers do not say which is the next newest: bisection. */
-static int find_max_time_below(struct log *l, int64_t gone, int64_t *ret_offset, int64_t *ret_timestamp)
+static int find_max_time_below(struct stream *s, int64_t gone, int64_t *ret_offset, int64_t *ret_timestamp)
 {
-    int err = log_find_timestamp(l, 0, ret_offset, ret_timestamp);
+    int err = stream_find_time(s, 0, ret_offset, ret_timestamp);
 
     while (err == 0 && *ret_timestamp < gone - 1) {
         int64_t middle = *ret_timestamp + (gone - *ret_timestamp) / 2;
 
-        err = log_find_timestamp(l, middle, ret_offset, ret_timestamp);
+        err = stream_find_time(s, middle, ret_offset, ret_timestamp);
         if (err == ERR_NOT_FOUND) {
             gone = middle;
             err = 0;
@@ -53,12 +49,15 @@ static int find_max_time_below(struct log *l, int64_t gone, int64_t *ret_offset,
 int stream_find_max_time(struct stream *s, int64_t *ret_offset, int64_t *ret_timestamp)
 {
     int64_t newest = log_cleaned(s->log) != 0 ? newest_time(s->log) : log_last_timestamp(s->log);
+    struct remote_range remote;
     int err;
 
-    if (log_end(s->log) == log_start(s->log) || newest < 0)
+    if (stream_remote_range(s, &remote))
+        newest = MAX_OF(newest, remote.max_timestamp);
+    if (log_end(s->log) == stream_start(s) || newest < 0)
         return ERR_NOT_FOUND;
-    err = log_find_timestamp(s->log, newest, ret_offset, ret_timestamp);
-    return err == ERR_NOT_FOUND ? find_max_time_below(s->log, newest, ret_offset, ret_timestamp) : err;
+    err = stream_find_time(s, newest, ret_offset, ret_timestamp);
+    return err == ERR_NOT_FOUND ? find_max_time_below(s, newest, ret_offset, ret_timestamp) : err;
 }
 
 int entries_trim(struct stream *s, int64_t offset, int64_t *ret_start)
@@ -72,7 +71,9 @@ int entries_trim(struct stream *s, int64_t offset, int64_t *ret_start)
         err = ERR_OFFSET_RANGE;
     else if (offset > log_start(s->log))
         err = stream_advance_start(s, offset);
-    *ret_start = log_start(s->log);
+    if (err == 0 && offset > s->trimmed)
+        s->trimmed = offset;
+    *ret_start = stream_start(s);
     mutex_unlock(&s->mu);
     return err;
 }
@@ -98,12 +99,17 @@ static void save_producers_below(struct stream *s, int64_t start)
         warn_if_unsaved(s, stream_save_producers(s));
 }
 
-int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start)
+int stream_trim(struct stream *s, int64_t offset, int64_t *ret_start)
 {
-    if (offset == -1)
-        offset = log_hw(s->log);
     save_producers_below(s, offset);
     return entries_trim(s, offset, ret_start);
+}
+
+int stream_delete_records(struct stream *s, int64_t offset, int64_t *ret_start)
+{
+    int err = stream_trim(s, offset == -1 ? log_hw(s->log) : offset, ret_start);
+
+    return err != 0 ? err : stream_store_start(s);
 }
 
 /* -1: the header does not tell. Records may have no timestamps, and earlier builds stored whatever maximum a
@@ -193,7 +199,7 @@ static int64_t retained_start(const struct stream *s, const struct log_segment_i
 static void drop_overdue(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
     struct old_batches old;
-    int64_t before_ms, start;
+    int64_t before_ms;
 
     if (r->max_age_ms < 0 || r->segment_ms == 0 || r->segment_ms >= now_ms - r->max_age_ms)
         return;
@@ -202,34 +208,60 @@ static void drop_overdue(struct stream *s, const struct stream_retention *r, int
         return;
     old = find_old_batches(s->log, log_start(s->log), log_hw(s->log), before_ms);
     s->oldest_ms = old.next_ms;
-    if (!s->deleted)
-        (void)stream_delete_records(s, old.end, &start);
+    (void)stream_drop_local(s, old.end);
+}
+
+size_t stream_segments(struct stream *s, struct log_segment_info **ret)
+{
+    size_t n;
+
+    mutex_lock(&s->mu);
+    n = log_segments(s->log, NULL, 0);
+    *ret = mem_calloc(n + 1, sizeof(**ret));
+    n = MIN_OF(log_segments(s->log, *ret, n), n);
+    mutex_unlock(&s->mu);
+    return n;
+}
+
+int64_t stream_retained_start(struct stream *s, const struct stream_retention *r, int64_t now_ms, unsigned *ret_dropped)
+{
+    struct log_segment_info *segments;
+    size_t n;
+    int64_t start;
+
+    *ret_dropped = 0;
+    if ((r->max_age_ms < 0 && r->max_bytes < 0) || log_end(s->log) == log_start(s->log))
+        return -1;
+    n = stream_segments(s, &segments);
+    start = retained_start(s, segments, n, r, now_ms, ret_dropped); /* may read much */
+    mem_free(segments);
+    return MIN_OF(start, log_hw(s->log));
+}
+
+int stream_drop_local(struct stream *s, int64_t start)
+{
+    int err = 0;
+
+    save_producers_below(s, start);
+    mutex_lock(&s->mu);
+    start = MIN_OF(start, log_hw(s->log));
+    if (start > log_start(s->log) && !s->deleted && !s->closed)
+        err = stream_advance_start(s, start);
+    mutex_unlock(&s->mu);
+    return err;
 }
 
 unsigned stream_retain(struct stream *s, const struct stream_retention *r, int64_t now_ms)
 {
-    struct log_segment_info *segments;
-    size_t n;
-    unsigned dropped = 0;
-    int64_t start;
+    struct stream_retention local = *r;
+    unsigned dropped;
 
-    if ((r->max_age_ms < 0 && r->max_bytes < 0) || log_end(s->log) == log_start(s->log))
+    stream_retain_remote(s, &local, now_ms);
+    if (log_end(s->log) == log_start(s->log))
         return 0;
-    mutex_lock(&s->mu);
-    n = log_segments(s->log, NULL, 0);
-    segments = mem_calloc(n + 1, sizeof(*segments));
-    n = MIN_OF(log_segments(s->log, segments, n), n);
-    mutex_unlock(&s->mu);
-    start = retained_start(s, segments, n, r, now_ms, &dropped); /* may read much */
-    mem_free(segments);
-    start = MIN_OF(start, log_hw(s->log));
-    save_producers_below(s, start);
-    mutex_lock(&s->mu);
-    start = MIN_OF(start, log_hw(s->log));
-    if (start > log_start(s->log) && !s->deleted && !s->closed && stream_advance_start(s, start) != 0)
+    if (stream_drop_local(s, stream_retained_start(s, &local, now_ms, &dropped)) != 0)
         dropped = 0;
-    mutex_unlock(&s->mu);
-    drop_overdue(s, r, now_ms);
+    drop_overdue(s, &local, now_ms);
     return dropped;
 }
 

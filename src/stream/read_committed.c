@@ -2,10 +2,17 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "stream/remote.h"
 
 enum {
     INLINE_MAX = 1 << 20,  /* largest span that a worker copies inline */
     PLAIN_MAX = 150 << 20, /* decompressed batch size; near the bus's limit */
+};
+
+struct found_span {
+    struct log_span span;
+    bool is_remote;
+    struct buf aborted; /* of a remote one */
 };
 
 struct abort_check {
@@ -17,20 +24,26 @@ static void check_aborted(const struct stream_txn *t, void *arg)
 {
     struct abort_check *j = arg;
 
-    j->aborted |= t->producer_id == j->batch->producer_id;
+    j->aborted |= t->producer_id == j->batch->producer_id && t->first <= j->batch->base_offset &&
+                  j->batch->base_offset <= t->marker;
 }
 
-bool stream_batch_is_visible(struct stream *s, const struct batch_header *h)
+/* Returns 1, 0, or ERR_OFFSET_RANGE if retention has deleted the batch since it was read, along with its
+ * aborted-transaction entry. */
+static int is_visible(struct stream *s, const struct found_span *f, const struct batch_header *h)
 {
     struct abort_check j = {.batch = h};
 
     if (h->attributes & BATCH_ATTR_CONTROL || h->record_count == 0)
-        return false;
+        return 0;
     if (!(h->attributes & BATCH_ATTR_TRANSACTIONAL))
-        return true;
+        return 1;
+    for (size_t at = 0; at < f->aborted.len; at += sizeof(struct stream_txn))
+        check_aborted((const void *)(f->aborted.data + at), &j);
+    if (f->is_remote)
+        return !j.aborted;
     stream_each_aborted(s, h->base_offset, h->base_offset + 1, check_aborted, &j);
-    /* Retention may have deleted the batch since it was read, along with its aborted-transaction entry. */
-    return !j.aborted && h->base_offset + h->last_offset_delta >= stream_start(s);
+    return h->base_offset + h->last_offset_delta < log_start(stream_log(s)) ? ERR_OFFSET_RANGE : !j.aborted;
 }
 
 static int emit_batch(const struct stream_reader *r, const uint8_t *data, const struct batch_header *h,
@@ -52,7 +65,7 @@ static int emit_batch(const struct stream_reader *r, const uint8_t *data, const 
     return err;
 }
 
-static int emit_batches(struct stream_reader *r, const struct log_span *span, struct slice bytes,
+static int emit_batches(struct stream_reader *r, const struct found_span *f, struct slice bytes,
                         int64_t *offset, stream_batch_fn *fn, void *arg)
 {
     struct batch_header h;
@@ -62,12 +75,14 @@ static int emit_batches(struct stream_reader *r, const struct log_span *span, st
         int err;
 
         if (batch_header_read(data, bytes.len - at, &h) != 0 || h.length > bytes.len - at ||
-            !batch_crc_ok(data, &h) || (at != 0 && h.base_offset != *offset)) {
+            !batch_crc_ok(data, &h) || (at != 0 && !f->is_remote && h.base_offset != *offset)) {
             log_doubt(stream_log(r->stream), *offset);
             return ERR_CORRUPT;
         }
-        r->hint = (struct log_place){span->segment, span->pos + at, h.base_offset};
-        err = stream_batch_is_visible(r->stream, &h) ? emit_batch(r, data, &h, fn, arg) : 0;
+        r->hint = (struct log_place){f->span.segment, f->span.pos + at, h.base_offset};
+        err = is_visible(r->stream, f, &h);
+        if (err == 1)
+            err = emit_batch(r, data, &h, fn, arg);
         if (err != 0)
             return err;
         *offset = MAX_OF(*offset, h.base_offset + h.last_offset_delta + 1);
@@ -76,12 +91,26 @@ static int emit_batches(struct stream_reader *r, const struct log_span *span, st
 }
 
 static int find_span(const struct stream_reader *r, int64_t offset, int64_t end, size_t bytes,
-                     struct log_span *ret)
+                     struct found_span *ret)
 {
-    struct log *l = stream_log(r->stream);
+    int err = (r->may_wait ? log_read_at : log_read_nowait)(stream_log(r->stream), offset, r->hint, end,
+                                                            bytes, false, &ret->span);
 
-    return r->may_wait ? log_read_at(l, offset, r->hint, end, bytes, false, ret)
-                       : log_read_nowait(l, offset, r->hint, end, bytes, false, ret);
+    if (err != ERR_OFFSET_RANGE)
+        return err;
+    ret->is_remote = true;
+    err = stream_read_remote(
+        r->stream, &(struct remote_read){offset, end, bytes, false, r->may_wait, &ret->aborted}, &ret->span);
+    return err == ERR_BUSY && !r->may_wait ? ERR_AGAIN : err;
+}
+
+/* True: local retention has overtaken the read, which the remote tier may be able to continue. */
+static bool release(struct found_span *f, struct buf *copy, int err)
+{
+    log_span_release(&f->span);
+    buf_fini(&f->aborted);
+    buf_fini(copy);
+    return err == ERR_OFFSET_RANGE && !f->is_remote;
 }
 
 /* *ret points into the log's mapping or into `copy`. */
@@ -100,36 +129,44 @@ static int bytes_of(const struct stream_reader *r, const struct log_span *span, 
 int stream_read_batches(struct stream_reader *r, int64_t *offset, int64_t end, size_t bytes,
                         stream_batch_fn *fn, void *arg)
 {
-    struct log_span span = {.fd = -1};
+    struct found_span f = {.span.fd = -1};
     struct buf copy = {0};
     struct slice data;
-    int err = find_span(r, *offset, end, bytes, &span);
+    int err;
 
-    if (err == 0 && span.len == 0)
-        *offset = end; /* the range is a gap */
-    else if (err == 0 && (err = bytes_of(r, &span, &copy, &data)) == 0)
-        err = emit_batches(r, &span, data, offset, fn, arg);
-    log_span_release(&span);
-    buf_fini(&copy);
+    do {
+        err = find_span(r, *offset, end, bytes, &f);
+        if (err == 0 && f.span.len == 0)
+            *offset = end; /* the range is a gap */
+        else if (err == 0 && (err = bytes_of(r, &f.span, &copy, &data)) == 0)
+            err = emit_batches(r, &f, data, offset, fn, arg);
+    } while (release(&f, &copy, err));
     return err;
 }
 
-int stream_read_header(struct stream_reader *r, int64_t offset, int64_t end, struct batch_header *ret)
+int stream_read_header(struct stream_reader *r, int64_t offset, int64_t end, struct batch_header *ret,
+                       bool *ret_visible)
 {
-    struct log_span span = {.fd = -1}, head;
+    struct found_span f = {.span.fd = -1};
     struct buf copy = {0};
-    struct slice data;
-    int err = find_span(r, offset, end, 1, &span);
+    int err;
 
-    head = span;
-    head.len = BATCH_HEADER_SIZE;
-    if (err == 0)
-        err = span.len == 0 ? ERR_NOT_FOUND : bytes_of(r, &head, &copy, &data);
-    if (err == 0)
-        err = batch_header_read(data.data, data.len, ret);
-    if (err == 0)
-        r->hint = (struct log_place){span.segment, span.pos, ret->base_offset};
-    log_span_release(&span);
-    buf_fini(&copy);
-    return err;
+    do {
+        struct log_span head;
+        struct slice data;
+
+        err = find_span(r, offset, end, 1, &f);
+        head = f.span;
+        head.len = BATCH_HEADER_SIZE;
+        if (err == 0)
+            err = f.span.len == 0 ? ERR_NOT_FOUND : bytes_of(r, &head, &copy, &data);
+        if (err == 0)
+            err = batch_header_read(data.data, data.len, ret);
+        if (err == 0) {
+            r->hint = (struct log_place){f.span.segment, f.span.pos, ret->base_offset};
+            err = is_visible(r->stream, &f, ret);
+        }
+    } while (release(&f, &copy, err));
+    *ret_visible = err == 1;
+    return MIN_OF(err, 0);
 }

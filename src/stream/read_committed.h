@@ -11,16 +11,16 @@ struct stream_reader {
     struct log_place hint; /* the last batch read; initially LOG_NOWHERE */
 };
 
-/* False for markers and aborted records. */
-bool stream_batch_is_visible(struct stream *s, const struct batch_header *h);
 /* `records` are decompressed. Return 0 to continue; any other value stops the read, which returns it. */
 typedef int stream_batch_fn(const struct batch_header *h, struct slice records, void *arg);
 /* Calls fn for the consumer-visible batches in about `bytes` of the log (at least one batch), from the one
  * that contains *offset up to `end`. Advances *offset past each finished batch. ERR_OFFSET_RANGE: retention
- * deleted the offset. */
+ * deleted the offset. ERR_BUSY: the remote tier has not delivered it in time. */
 int stream_read_batches(struct stream_reader *r, int64_t *offset, int64_t end, size_t bytes,
                         stream_batch_fn *fn, void *arg);
-/* Reads the header of the batch that contains the offset. ERR_NOT_FOUND: it is in a gap. ERR_OFFSET_RANGE. */
-int stream_read_header(struct stream_reader *r, int64_t offset, int64_t end, struct batch_header *ret);
+/* Reads the header of the batch that contains the offset. ERR_NOT_FOUND: it is in a gap. ERR_OFFSET_RANGE.
+ * *ret_visible is false for markers and aborted records. */
+int stream_read_header(struct stream_reader *r, int64_t offset, int64_t end, struct batch_header *ret,
+                       bool *ret_visible);
 
 #endif

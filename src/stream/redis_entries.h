@@ -33,10 +33,10 @@ bool stream_entry_verbatim(struct record_iter *it, int64_t *ret_offset, struct k
 /* ---- redis_entries_read.c ---- */
 struct entries_query {
     enum { ENTRIES_RANGE, ENTRIES_IDS, ENTRIES_EDGES, ENTRIES_SEEK } kind;
-    struct kv_stream_id from, to;   /* RANGE; SEEK has `from` */
-    uint64_t count;                 /* RANGE: maximum number of entries */
-    bool back;                      /* RANGE: read from the end */
-    bool partial_ok;                /* RANGE: may return fewer if they are large */
+    struct kv_stream_id from, to; /* RANGE; SEEK has `from` */
+    uint64_t count;               /* RANGE: maximum number of entries */
+    bool back;                    /* RANGE: read from the end */
+    bool partial_ok; /* RANGE: may return fewer if they are large. EDGES: a remote first id may be too low */
     const struct kv_stream_id *ids; /* IDS: ascending, each once */
     size_t n;
 };

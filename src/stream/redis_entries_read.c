@@ -23,6 +23,7 @@ struct search {
     size_t work;
     int64_t from; /* offset of the first record to take */
     size_t next;  /* index into the ids */
+    bool visible; /* the batch of the last header_at */
 };
 
 static int spend(struct search *q, size_t work)
@@ -45,7 +46,7 @@ static int header_at(struct search *q, int64_t offset, struct batch_header *ret)
 {
     int err = spend(q, STEP_WORK);
 
-    return err != 0 ? err : stream_read_header(&q->reader, offset, q->end, ret);
+    return err != 0 ? err : stream_read_header(&q->reader, offset, q->end, ret, &q->visible);
 }
 
 /* ---- from an id to an offset ---- */
@@ -81,7 +82,7 @@ static int narrow(struct search *q, struct kv_stream_id id, int64_t at, int64_t 
 /* Sets *ret to the offset from which all entry ids are >= `id`. */
 static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
 {
-    int64_t low = q->start, high = q->end;
+    int64_t low = q->start, high = q->end, local = log_start(stream_log(q->reader.stream));
     int err = 0;
 
     if (id.ms == 0 || id.ms > INT64_MAX) {
@@ -90,6 +91,8 @@ static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
     }
     if (id.seq > (uint64_t)low && id.seq <= (uint64_t)high)
         err = narrow(q, id, (int64_t)id.seq - 1, &low, &high);
+    if (err == 0 && low < local && local < high) /* recent ids do not depend on the remote tier */
+        err = narrow(q, id, local, &low, &high);
     while (err == 0 && low < high)
         err = narrow(q, id, low + (high - low) / 2, &low, &high);
     *ret = low;
@@ -314,7 +317,7 @@ static int find_edge(struct search *q, bool last, struct kv_stream_id *ret)
 
         if (err != 0)
             return err;
-        if (stream_batch_is_visible(q->reader.stream, &h)) {
+        if (q->visible) {
             *ret = id_in(&h, at);
             break;
         }
@@ -336,7 +339,10 @@ static int run_query(struct search *q)
         return err;
     }
     if (q->w->kind == ENTRIES_EDGES) {
-        err = find_edge(q, false, &e->first);
+        e->first = (struct kv_stream_id){1, (uint64_t)q->start};
+        err = q->w->partial_ok && q->start < log_start(stream_log(q->reader.stream))
+                  ? 0
+                  : find_edge(q, false, &e->first);
         if (err == 0)
             err = find_edge(q, true, &e->last);
         e->has_edges = err == 0;

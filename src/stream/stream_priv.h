@@ -46,6 +46,8 @@ struct stream {
     _Atomic bool followed, promoted; /* follower_state.c */
     bool load_failed GUARDED_BY(mu); /* the producers do not match `txns` */
     _Atomic int64_t oldest_ms; /* of the first batch, when retention last read it */
+    _Atomic int64_t trimmed;   /* remote.c: a start offset that the remote tier may not have stored yet */
+    bool aligned GUARDED_BY(mu), restarting GUARDED_BY(mu); /* stream_align_with_remote */
     struct mutex wait_mu; /* behind mu and the log's own locks */
     struct list waiters GUARDED_BY(wait_mu);
     uint64_t bytes_since_snapshot GUARDED_BY(mu); /* appended since the producers' snapshot was written */
@@ -91,6 +93,21 @@ int stream_append_txn_batch(struct stream *s, uint8_t *data, const struct batch_
 /* Writes the snapshot now, if anything was appended since the last. */
 int stream_save_producers(struct stream *s);
 bool stream_snapshot_is_due(struct stream *s);
+
+/* offsets.c */
+size_t stream_segments(struct stream *s, struct log_segment_info **ret); /* the caller frees them */
+/* The start of the log under these limits, or -1; *ret_dropped whole segments lie below it. */
+int64_t stream_retained_start(struct stream *s, const struct stream_retention *r, int64_t now_ms, unsigned *ret_dropped);
+int stream_drop_local(struct stream *s, int64_t start);
+/* As stream_delete_records, but it does not wait for the remote tier. */
+int stream_trim(struct stream *s, int64_t offset, int64_t *ret_start);
+
+/* remote.c */
+struct remote_tier *stream_table_remote_tier(const struct stream_table *t); /* may be NULL */
+bool stream_is_aligned(struct stream *s) REQUIRES(s->mu);
+/* Trims the remote tier, and removes the limits from `r` unless that is empty then. */
+void stream_retain_remote(struct stream *s, struct stream_retention *r, int64_t now_ms);
+int stream_store_start(struct stream *s);
 
 /* outbox_dedup.c: producers_note and log_advance_start, and with them what the log is to remember. */
 void stream_note_batch(struct stream *s, const struct batch_header *h, int64_t now_ms) REQUIRES(s->mu);

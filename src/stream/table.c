@@ -3,6 +3,7 @@
  */
 #include "base/engine_budget.h"
 #include "stream/location.h"
+#include "stream/remote.h"
 #include "stream/stream_priv.h"
 
 #include <dirent.h>
@@ -30,6 +31,7 @@ struct stream_table {
     void *judge_arg;
     struct stream_location (*locate)(void *arg, const struct stream_place *place); /* NULL: none moves */
     void *locate_arg;
+    struct remote_tier *remote; /* borrowed; may be NULL */
     struct log_store *store;
     struct workers *workers;
     char *data_dir;
@@ -201,6 +203,16 @@ void stream_table_set_locator(struct stream_table *t, struct stream_location (*l
 {
     t->locate = locate;
     t->locate_arg = arg;
+}
+
+void stream_table_set_remote_tier(struct stream_table *t, struct remote_tier *tier)
+{
+    t->remote = tier;
+}
+
+struct remote_tier *stream_table_remote_tier(const struct stream_table *t)
+{
+    return t->remote;
 }
 
 static struct stream_location location_of(const struct stream_table *t, const struct stream_place *place)
@@ -743,10 +755,6 @@ bool stream_is_deleted(const struct stream *s)
 bool stream_is_closed(const struct stream *s)
 {
     return s->closed;
-}
-int64_t stream_start(const struct stream *s)
-{
-    return log_start(s->log);
 }
 int64_t stream_high_watermark(const struct stream *s)
 {

@@ -170,7 +170,7 @@ static int end_locked(struct stream *s, struct stream_marker m, int64_t now_ms) 
 
     if (s->deleted)
         return ERR_NOT_FOUND;
-    if (s->closed || !stream_table_admits(s->table, s->partition))
+    if (s->closed || !stream_table_admits(s->table, s->partition) || !stream_is_aligned(s))
         return ERR_NOT_LEADER;
     if (p != NULL && !m.by_hand && m.decided_ms <= p->decided_ms)
         return 0;

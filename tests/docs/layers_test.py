@@ -21,6 +21,7 @@ LAYERS = {
     "src/config": "base",
     "src/metrics": "base",
     "src/sasl": "base",
+    "src/s3": "config sasl",
     "src/io": "base",
     "src/log": "io",
     "src/rdb": "base",
@@ -41,8 +42,8 @@ LAYERS = {
     "protocols/kafka": "config rpc login",
     "protocols/amqp": "rpc login",
     "protocols/http": "io",
-    "src/server": "member backup resp kafka amqp http",
-    "src/ctl": "rdb backup kafka amqp",
+    "src/server": "member backup resp kafka amqp http s3",
+    "src/ctl": "rdb backup kafka amqp s3",
     "src": "server",
 }
 ENGINES = ("src/kv", "src/stream", "src/queue")
@@ -91,6 +92,7 @@ PUBLIC = {
     "src/server/redis_mode": "layout",
     "src/server/split": "split",
     "src/server/topic_move": "topic_mover",
+    "src/server/tiering": "tiering",
     "src/server/link": "link",
     "src/server/shovel": "shovel",
     "src/server/monitor": "monitor",

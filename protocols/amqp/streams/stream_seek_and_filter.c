@@ -38,14 +38,15 @@ static int find_last(struct stream *s, int64_t end, int64_t *ret)
 
     for (unsigned i = 0; i < LAST_STEPS_MAX && at > stream_start(s); i++) {
         struct batch_header h;
-        int err = stream_read_header(&reader, --at, end, &h);
+        bool visible;
+        int err = stream_read_header(&reader, --at, end, &h, &visible);
 
         if (err == ERR_OFFSET_RANGE || err == ERR_NOT_FOUND)
             continue;
         if (err != 0)
             return err;
         at = MIN_OF(at, h.base_offset);
-        if (stream_batch_is_visible(s, &h))
+        if (visible)
             break;
     }
     *ret = at;

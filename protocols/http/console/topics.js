@@ -15,6 +15,10 @@ async function loadTopics(page) {
     {head: "Partitions", kind: "number minor", cell: t => number(t.partitions)},
     {head: "Records", kind: "number", cell: t => number(t.records)},
     {head: "Size", kind: "number", cell: t => size(t.bytes)},
+    ...list.items.some(t => t.remote_bytes || t.upload_lag_bytes) ? [
+      {head: "Remote size", kind: "number", cell: t => size(t.remote_bytes)},
+      {head: "Upload lag", kind: "number minor", cell: t => size(t.upload_lag_bytes)},
+    ] : [],
   ], list.items, name ? "No matching topics." : "No topics yet."),
   pager(page, list, "topic"));
 }

@@ -150,6 +150,8 @@ void kafka_each_node_config(const struct kafka_session *s, uint32_t node,
     emit_text(&t, "auto.create.topics.enable", BOOL,
               KAFKA_CONFIG(s, kafka_auto_create_topics) ? "true" : "false");
     emit_text(&t, "auto.leader.rebalance.enable", BOOL, "true");
+    emit_text(&t, "remote.log.storage.system.enable", BOOL,
+              s->front->options.config->s3_bucket[0] != '\0' ? "true" : "false");
     emit_text(&t, "delete.topic.enable", BOOL, "true");
     emit_text(&t, "group.consumer.assignors", LIST, "uniform,range");
     emit_text(&t, "group.consumer.migration.policy", STRING, "bidirectional");

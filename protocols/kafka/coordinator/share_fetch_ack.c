@@ -9,6 +9,7 @@
 #include "base/rand.h"
 #include "log/topic_compaction.h"
 #include "protocols/kafka/access.h"
+#include "stream/remote.h"
 
 enum {
     READ_BYTES_MIN = 32 << 10,
@@ -164,15 +165,18 @@ static int find_span(struct share_session *ss, struct stream *st, int64_t limit)
     for (;;) {
         uint32_t rewrites = log_rewrites(l);
         int64_t cleaned = log_cleaned(l);
-        int err =
-            log_read(l, r->from, limit, MIN_OF(ss->read_bytes, (size_t)ss->bytes_left), ss->got, &r->span);
+        struct remote_read read = {r->from, limit, MIN_OF(ss->read_bytes, (size_t)ss->bytes_left), ss->got,
+                                   .aborted = ss->settings.read_committed ? &r->aborted : NULL};
+        int err = log_read(l, r->from, limit, read.max_bytes, ss->got, &r->span);
 
         buf_clear(&r->aborted);
+        if (err == ERR_OFFSET_RANGE)
+            return stream_read_remote(st, &read, &r->span);
         if (err != 0 || !ss->settings.read_committed)
             return err;
         if (r->span.len != 0 && r->span.next > cleaned)
             stream_each_aborted(st, MAX_OF(r->from, cleaned), r->span.next, note_aborted, &r->aborted);
-        if (log_rewrites(l) == rewrites)
+        if (log_rewrites(l) == rewrites && r->from >= log_start(l))
             return 0;
         log_span_release(&r->span);
     }
@@ -205,8 +209,8 @@ static void read_run(struct bg_job *job)
 
     if (r->by_time) {
         r->err = stream_find_time(p->w.stream, r->time_ms, &offset, &time_ms);
-        if (r->err == 0)
-            p->w.begin = offset;
+        if (r->err != ERR_NOT_FOUND)
+            p->w.begin = r->err == 0 ? offset : -1;
         return;
     }
     buf_clear(&r->bytes);
@@ -241,7 +245,7 @@ static enum progress read_batches(struct share_session *ss, struct share_part *p
     err = find_enough(ss, st, limit);
     if (err == ERR_OFFSET_RANGE) /* the log's start has just moved */
         return SAME_PART;
-    if (err != 0 && err != ERR_TOO_LARGE)
+    if (err != 0 && err != ERR_TOO_LARGE && err != ERR_BUSY)
         p->w.code = KAFKA_ERR_KAFKA_STORAGE_ERROR;
     if (err != 0)
         return NEXT_PART;
@@ -379,7 +383,7 @@ static enum progress acquire(struct share_session *ss, struct share_part *p)
     int err = r->err;
 
     if (r->by_time) {
-        p->w.code = err == ERR_NOT_FOUND ? 0 : code_of(err);
+        p->w.code = err == ERR_NOT_FOUND ? 0 : err == ERR_BUSY ? KAFKA_ERR_KAFKA_STORAGE_ERROR : code_of(err);
         ss->has_read = false;
         return NEXT_PART;
     }

@@ -384,7 +384,9 @@ static bool find_log(struct exec *x, struct topic_use *u, const struct need *nee
     if (need->log != APPENDS && x->w->hold != NULL)
         hold_note(x->w, stream_log(u->stream), (int64_t)u->lent.end, false);
     return (need->log != READS_EDGES && !needs_last_id(x)) ||
-           topic_use_fetch(x, u, &(struct entries_query){.kind = ENTRIES_EDGES});
+           topic_use_fetch(x, u,
+                           &(struct entries_query){.kind = ENTRIES_EDGES,
+                                                   .partial_ok = x->cmd->id != COMMAND_XINFO_STREAM});
 }
 
 /* False: an error was written, or the command is parked. */

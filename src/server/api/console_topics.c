@@ -11,6 +11,7 @@
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/api/console.h"
 #include "server/api/pagination.h"
+#include "server/tiering/tiering.h"
 #include "stream/committed_record_iterator.h"
 
 enum { QUERY_US = 200000, PAGE_MESSAGES = 25, HEADERS_SHOWN = 32, VALUE_SHOWN = 16 << 10, NAME_SHOWN = 512 };
@@ -40,10 +41,11 @@ static int open_if_leader(struct server *s, struct slice name, uint64_t index, s
     return err;
 }
 
-/* Returns [partitions counted, total offsets, total bytes]. */
+/* Returns [partitions counted, total offsets, local bytes, remote bytes, upload lag]. */
 static json_t *size_of(struct server *s, struct slice name, uint64_t until_us)
 {
     json_int_t counted = 0, records = 0, bytes = 0;
+    struct tier_usage tier = {0};
     int err = 0;
 
     for (uint64_t i = 0; err != ERR_NOT_FOUND && clock_mono_us() < until_us; i++) {
@@ -55,9 +57,11 @@ static json_t *size_of(struct server *s, struct slice name, uint64_t until_us)
         counted++;
         records += stream_high_watermark(stream) - stream_start(stream);
         bytes += (json_int_t)log_bytes(stream_log(stream));
+        tiering_add_usage(s, stream, &tier);
         stream_unref(stream);
     }
-    return json_pack("[I, I, I]", counted, records, bytes);
+    return json_pack("[I, I, I, I, I]", counted, records, bytes, (json_int_t)tier.remote_bytes,
+                     (json_int_t)tier.lag_bytes);
 }
 
 json_t *console_report_sizes(struct server *s, struct reader *query)
@@ -262,7 +266,7 @@ static bool add_topic(const struct topo_topic *t, void *arg)
 /* Omits the size unless every partition was counted. */
 static void put_size(json_t *row, size_t place, const json_t *answers)
 {
-    json_int_t sums[3] = {0};
+    json_int_t sums[5] = {0};
 
     for (size_t n = 0; n < json_array_size(answers); n++) {
         const json_t *size = json_array_get(json_object_get(json_array_get(answers, n), "sizes"), place);
@@ -271,7 +275,8 @@ static void put_size(json_t *row, size_t place, const json_t *answers)
             sums[k] += json_integer_value(json_array_get(size, k));
     }
     if (sums[0] == json_integer_value(json_object_get(row, "partitions")))
-        json_object_update_new(row, json_pack("{s:I, s:I}", "records", sums[1], "bytes", sums[2]));
+        json_object_update_new(row, json_pack("{s:I, s:I, s:I, s:I}", "records", sums[1], "bytes", sums[2],
+                                              "remote_bytes", sums[3], "upload_lag_bytes", sums[4]));
 }
 
 /* Takes ownership of `rows`. */

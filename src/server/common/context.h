@@ -73,6 +73,7 @@ struct server {
     struct sinks *sinks;
     struct splits *splits;
     struct topic_mover *topic_mover;
+    struct tiering *tiering;
 };
 
 /* Any thread. */

@@ -7,6 +7,7 @@
 #include "cluster/topology/reassignment.h"
 #include "protocols/kafka/config_table.h"
 #include "protocols/kafka/session.h"
+#include "protocols/kafka/tiered_configs.h"
 #include "server/definitions/private.h"
 
 enum { TOPIC_PARTITIONS_MAX = 100000 };
@@ -160,8 +161,12 @@ void declared_topic_plan(const struct definitions *d, const struct server *s, co
     struct buf pairs = {0}, why = {0};
     struct topo_topic topic;
     bool good = read_topic(item, v->level, partitions, &pairs, &topic, &why);
+    const char *refusal =
+        good && old == NULL ? kafka_tiering_refusal(s->config, v, topic.configs, NULL) : NULL;
 
     (void)d;
+    if (refusal != NULL)
+        good = item_error(item, &why, "%s", refusal);
     if (good && old != NULL && differs(&topic, old))
         good = item_error(item, &why, "the topic exists with other settings, which are kept");
     if (good && old == NULL && topo_factor_is_below_min_insync(v, &topic))

@@ -4,8 +4,10 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/service_thread.h"
+#include "cluster/backup/protocol.h"
 #include "metrics/prometheus_format.h"
 #include "server/monitor/monitor.h"
+#include "server/tiering/tiering.h"
 
 enum { WAIT_US = 700000, MAX_AGE_US = 300000000, RETRY_US = 100000 };
 
@@ -33,6 +35,16 @@ static void put_omitted(struct monitor_result *f)
         metrics_put_series(&f->text, name, slice_str(kinds[i]), (double)f->omitted[i]);
 }
 
+static void put_backup_time(struct server *s, struct buf *out)
+{
+    struct reader r = reader_of(topo_config(topology_pin(s->topology), BACKUP_TIME_SETTING));
+    struct metrics_scalar time = {"gomsg_last_backup_timestamp_seconds",
+                                  "When the last backup completed; 0: never", (double)reader_be64(&r) / 1000};
+
+    topology_unpin(s->topology);
+    metrics_put_scalars(out, &time, 1);
+}
+
 static void take_survey(struct server *s, struct monitor_result *ret)
 {
     *ret = (struct monitor_result){.objects_max = (uint64_t)CONFIG_GET(s->config, http_metrics_objects)};
@@ -40,6 +52,8 @@ static void take_survey(struct server *s, struct monitor_result *ret)
     monitor_collect_rabbitmq(s, ret);
     monitor_collect_kafka(s, ret);
     monitor_collect_groups(s, ret);
+    tiering_put_metrics(s, ret->objects_max, &ret->text);
+    put_backup_time(s, &ret->text);
     if (ret->objects_max != 0)
         put_omitted(ret);
 }

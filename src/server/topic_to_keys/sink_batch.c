@@ -2,6 +2,8 @@
  * partition. Invalid records are sent too, so that each is counted exactly once. */
 #include "server/topic_to_keys/sink_private.h"
 #include "stream/committed_record_iterator.h"
+#include "stream/read_committed.h"
+#include "stream/remote.h"
 
 #define HEADER_PREFIX "redis-"
 #define TTL_MAX_MS (INT64_MAX / 4) /* adding the current time cannot overflow */
@@ -135,9 +137,24 @@ void window_drop(struct window *w)
 
 /* ---- reading ---- */
 
-static struct sink_mark mark_at(struct stream *s, int64_t offset)
+/* The log knows no epochs of remote records. */
+static struct sink_mark mark_at(struct stream *s, const struct batch_header *batch, int64_t offset)
 {
-    return (struct sink_mark){log_epoch_at(stream_log(s), offset), offset};
+    int32_t epoch = log_epoch_at(stream_log(s), offset);
+
+    return (struct sink_mark){offset < log_start(stream_log(s)) ? batch->leader_epoch : epoch, offset};
+}
+
+static int epoch_at(struct stream *s, int64_t offset, int64_t *ret)
+{
+    struct batch_header h = {.leader_epoch = log_epoch_at(stream_log(s), offset)};
+    int err = 0;
+
+    if (offset < log_start(stream_log(s)))
+        err = stream_read_header(&(struct stream_reader){s, true, LOG_NOWHERE}, offset, INT64_MAX, &h,
+                                 &(bool){false});
+    *ret = h.leader_epoch;
+    return err == ERR_OFFSET_RANGE ? ERR_AGAIN : err;
 }
 
 struct window_scan {
@@ -149,9 +166,8 @@ struct window_scan {
 static bool add_record(const struct record *r, const struct batch_header *batch, void *arg)
 {
     struct window_scan *scan = arg;
-    struct sink_item item = {.mark = mark_at(scan->stream, r->offset)};
+    struct sink_item item = {.mark = mark_at(scan->stream, batch, r->offset)};
 
-    (void)batch;
     if (scan->bytes >= WINDOW_BYTES_MAX)
         return false;
     scan->bytes += RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len;
@@ -170,11 +186,12 @@ static int skip_bad_batch(struct window *w, struct stream *s, int64_t *offset, i
 
     if (why != ERR_CORRUPT && why != ERR_TOO_LARGE && why != ERR_UNSUPPORTED)
         return why;
-    if (log_read(stream_log(s), *offset, stream_last_stable(s), 1, false, &span) == 0 &&
+    if ((log_read(stream_log(s), *offset, stream_last_stable(s), 1, false, &span) == 0 ||
+         stream_read_remote(s, &(struct remote_read){*offset, INT64_MAX, 1, .may_wait = true}, &span) == 0) &&
         log_span_copy(&span, &bytes) == 0 && batch_header_read(bytes.data, bytes.len, &h) == 0 &&
         h.length <= bytes.len && batch_crc_ok(bytes.data, &h) && h.base_offset <= *offset &&
         *offset <= h.base_offset + h.last_offset_delta) {
-        add_item(w, &(struct sink_item){.mark = mark_at(s, *offset), .fault = SINK_UNREADABLE});
+        add_item(w, &(struct sink_item){.mark = mark_at(s, &h, *offset), .fault = SINK_UNREADABLE});
         *offset = h.base_offset + h.last_offset_delta + 1;
         why = 0;
     }
@@ -223,7 +240,10 @@ int window_read(struct window *w, struct stream *s)
     w->partitions = partitions_count(w->routing);
     w->batches = mem_calloc(w->partitions, sizeof(*w->batches));
     err = scan(w, s, &offset);
-    next = (struct sink_mark){mark_at(s, MAX_OF(offset - 1, start)).epoch, offset};
+    next = (struct sink_mark){w->progress.next.epoch, offset};
+    if (err == 0 &&
+        (offset != w->progress.next.offset || offset > log_start(stream_log(s)) || offset == start))
+        err = epoch_at(s, MAX_OF(offset - 1, start), &next.epoch);
     /* Retention ran concurrently: records may be missing without being counted, and epochs may be wrong. */
     if (err == 0 && stream_start(s) > from)
         err = ERR_AGAIN;

@@ -80,7 +80,9 @@ void machine_start(struct machine *m)
         argv[n++] = mem_strdup("--log.scrub_interval=2s");
     if (world.seed % 4 == 3)
         argv[n++] = mem_strdup("--log.erase_interval=1s");
-    if (feature_is_selected("compaction") || world.seed % 4 == 3)
+    if (feature_is_selected("tiered"))
+        argv[n++] = mem_strdup("--s3.bucket=" WORLD_BUCKET);
+    if (feature_is_selected("compaction") || feature_is_selected("tiered") || world.seed % 4 == 3)
         argv[n++] = mem_strdup("--log.cleaner_interval=500ms");
     for (const char *const *fixed =
              (const char *const[]){"--http.listen=", "--cluster.secret=sim",

@@ -28,7 +28,11 @@ struct world_place {
     bool syncs_stand_still; /* changes while it runs */
 };
 
+#define WORLD_BUCKET "bucket" /* a directory */
+enum bucket_health { BUCKET_HEALTHY, BUCKET_UNRELIABLE, BUCKET_DOWN };
+
 struct world_shared {
+    enum bucket_health bucket;
     struct world_place place[SCHED_PROCS_MAX];
 };
 

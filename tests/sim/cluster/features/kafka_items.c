@@ -34,6 +34,13 @@ void topic_create(struct workload *w, const char *topic, unsigned partitions, en
 
     while (configs != NULL && configs[strings] != NULL)
         kafka_put_string(&encoded, configs[strings++]);
+    if (feature_is_selected("tiered") && (strings == 0 || strcmp(configs[0], "cleanup.policy") != 0)) {
+        static const char *const tiered[] = {
+            "remote.storage.enable", "true", "local.retention.ms", "1", "segment.ms", "500"};
+
+        for (size_t i = 0; i < ARRAY_LEN(tiered); i++, strings++)
+            kafka_put_string(&encoded, tiered[i]);
+    }
     if (level == ACK_SYNCED) {
         kafka_put_string(&encoded, "ack.level");
         kafka_put_string(&encoded, "synced");
@@ -111,12 +118,12 @@ bool topic_scan(struct workload *w, const char *topic, unsigned partition, kafka
     enum { BYTES = 900 << 10, READ_COMMITTED = 1 };
     struct reader r;
     int64_t offset = 0;
-    int error;
+    int wait_ms = feature_is_selected("tiered") ? FEATURE_TIMEOUT_MS / 2 : 0, error;
 
     if (!topic_start(w, topic, partition, &offset))
         return false;
-    while ((error = kafka_call(w->kafka, &fetch, &r, -1, 0, 0, BYTES, READ_COMMITTED, topic, partition,
-                               offset, BYTES)) == 0) {
+    while ((error = kafka_call(w->kafka, &fetch, &r, -1, wait_ms, wait_ms != 0, BYTES, READ_COMMITTED, topic,
+                               partition, offset, BYTES)) == 0) {
         struct slice aborted;
         int64_t stable, next;
         uint32_t n;

@@ -117,6 +117,9 @@ void features_print_workloads(void)
     puts("topic-moves,reassignment");
     puts("topic-moves,features");
     puts("topic-moves,share-group,standby");
+    puts("tiered,transactions,shared-stream,sink,share-group,delete-records");
+    puts("tiered,topic-moves,transactions");
+    puts("tiered,transactions,standby");
     puts("features,backup");
     puts("features,standby");
 }

@@ -1,0 +1,127 @@
+#ifndef GM_SERVER_TIERING_PRIVATE_H
+#define GM_SERVER_TIERING_PRIVATE_H
+
+#include "base/map.h"
+#include "base/service_thread.h"
+#include "s3/s3.h"
+#include "server/tiering/catalog.h"
+#include "server/tiering/tiering.h"
+#include "stream/remote.h"
+
+enum { UPLOADERS = 4, ROUND_US = 1000000, TOPIC_NAME_BYTES = 256, FAILURE_TEXT = 768 };
+
+enum tier_operation { TIER_UPLOAD, TIER_READ, TIER_DELETE, TIER_OPERATIONS };
+
+struct uploader {
+    struct tiering *tiering;
+    struct service_thread thread;
+    struct buf object;
+    bool has_more;
+};
+
+struct tiering {
+    struct remote_tier tier;
+    struct server *server;
+    struct s3 *s3;           /* owned; NULL without s3.bucket */
+    _Atomic bool has_states; /* some view has had one */
+    _Atomic bool started, stopping;
+    struct service_thread retention, collector;
+    struct uploader uploaders[UPLOADERS];
+    uint64_t collected_digest, collection_due_us; /* the collector's */
+    _Atomic uint64_t errors[TIER_OPERATIONS], uploaded_bytes, downloaded_bytes;
+
+    struct mutex lock; /* never held during a request; only the lock of the background threads follows it */
+    pthread_cond_t loaded;
+    struct map catalogs GUARDED_BY(lock);
+    struct list cache GUARDED_BY(lock); /* the least recently used first */
+    size_t cache_bytes GUARDED_BY(lock), cache_count GUARDED_BY(lock);
+    unsigned loading GUARDED_BY(lock), waiting GUARDED_BY(lock);
+    char failure[FAILURE_TEXT] GUARDED_BY(lock); /* the last one */
+    uint64_t failed_us GUARDED_BY(lock);
+};
+
+static inline struct tiering *tiering_of(struct remote_tier *tier)
+{
+    return CONTAINER_OF(tier, struct tiering, tier);
+}
+
+/* ---- state.c ---- */
+
+/* A topic partition as one view shows it. */
+struct tiered {
+    struct tiering *tiering;
+    uint64_t topic_id;
+    uint32_t index;
+    char topic[TOPIC_NAME_BYTES];
+    uint8_t cluster_id[16];
+    struct tier_state state;
+    /* Only for the leader: */
+    struct stream *stream; /* borrowed */
+    struct stream_retention total, local;
+    bool uploads, discards;
+};
+
+uint64_t tier_random_id(void); /* neither 0 nor UINT64_MAX */
+/* Any thread. False: it has no state. */
+bool tiered_init(struct tiered *p, struct tiering *t, const struct stream *s);
+int tiered_own_index(const struct tiered *p); /* among the owners; -1: none */
+/* Both return a text in `out`. A NULL object gives the directory of the owner. */
+const char *tier_cluster_directory(const uint8_t cluster_id[16], struct buf *out);
+const char *tiered_key(const struct tiered *p, unsigned owner, const struct tier_object *o, struct buf *out);
+
+/* Whether this node may change states and objects now. */
+bool tiering_is_active(struct tiering *t);
+/* Visits one of `shares` shares of the tiered topic partitions that this node leads. */
+void tiered_each(struct tiering *t, unsigned share, unsigned shares, void (*fn)(struct tiered *p, void *arg),
+                 void *arg);
+/* Rereads `p`, lets `change` edit p->state, and stores it if that returns 1. Repeats after a concurrent change.
+ * Returns 0, the error of `change` or of the proposal, or ERR_NOT_LEADER; p->state is invalid after an error. */
+int tiered_update(struct tiered *p, int (*change)(struct tiered *p, void *arg), void *arg);
+/* Moves the end to an offset where no object ends, so that running uploads fail. */
+void tier_state_set_end(struct tier_state *state, int64_t end);
+void tier_state_trim(struct tier_state *state, int64_t start);
+
+/* ---- catalog_table.c ---- */
+/* NULL unless it has the state's lineage. It may be older or newer than the state. */
+struct catalog *catalogs_find(struct tiering *t, const struct tier_state *state) REQUIRES(t->lock);
+bool catalogs_is_current(const struct tiered *p);
+int catalogs_load(const struct tiered *p, struct buf *why);
+/* The bucket may differ from the catalog, so the leader lists it again. */
+void catalogs_doubt(const struct tiered *p);
+void catalogs_drop_unused(struct tiering *t, uint64_t before_us);
+
+/* ---- cache.c ---- */
+struct batch_mark {
+    int64_t offset;
+    size_t pos;
+};
+/* An object's index, or one of its blocks. Valid while the lock is held. */
+struct cached {
+    struct tier_block index[BLOCKS_MAX];
+    struct log_span block;
+    struct buf marks; /* a struct batch_mark for every few batches */
+    bool consumed;    /* it may be evicted at once */
+};
+/* Returns the index if `block` is NULL. Returns NULL if it is not loaded yet, and starts that if there is room. */
+struct cached *cache_get(struct tiering *t, const struct tiered *p, const struct tier_object *o,
+                         const struct tier_block *block, bool ahead) REQUIRES(t->lock);
+void cache_request_catalog(struct tiering *t, const struct tiered *p, int64_t wanted_offset)
+    REQUIRES(t->lock);
+void cache_drop_unused(struct tiering *t, uint64_t before_us);
+
+/* ---- remote_read.c, retention.c: the operations of struct remote_tier ---- */
+int tier_read(struct remote_tier *tier, struct stream *s, const struct remote_read *r, struct log_span *ret);
+int tier_skip_older(struct remote_tier *tier, struct stream *s, int64_t timestamp_ms, int64_t *offset);
+int64_t tier_expired_end(struct remote_tier *tier, struct stream *s, int64_t before_ms, int64_t kept_bytes);
+int tier_store_start(struct remote_tier *tier, struct stream *s);
+
+/* ---- the threads ---- */
+uint64_t tier_retention_round(void *tiering);
+uint64_t tier_upload_round(void *uploader);
+uint64_t tier_collector_round(void *tiering);
+
+/* ---- status.c ---- */
+/* Counts and logs the failure if `why` has a text, and frees it. */
+void tiering_report(struct tiering *t, enum tier_operation operation, struct buf *why);
+
+#endif

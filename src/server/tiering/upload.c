@@ -1,0 +1,249 @@
+/* Uploads the next object of each topic partition in turn, and deletes those that are no longer needed. */
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/crc32c.h"
+#include "base/err.h"
+#include "log/topic_compaction.h"
+#include "server/tiering/private.h"
+
+enum { READ_BYTES = 256 << 10, DELETES_PER_TURN = 16, NICE = 10 };
+
+/* ---- building an object ---- */
+
+struct builder {
+    struct stream *stream;
+    struct log_cursor cursor;
+    int64_t end;
+    struct tier_object *object;
+    struct tier_block blocks[BLOCKS_MAX];
+    struct buf *out;
+};
+
+static int add_batches(struct builder *b, struct tier_block *block)
+{
+    while (b->object->next < b->end && b->out->len - block->pos < BLOCK_BYTES) {
+        struct batch_header h;
+        struct slice batch;
+        int got = log_cursor_next(&b->cursor, &h, &batch);
+
+        if (got != 1)
+            return got == 0 ? ERR_OFFSET_RANGE : got;
+        buf_put_slice(b->out, batch);
+        b->object->next = h.base_offset + h.last_offset_delta + 1;
+        /* Records without a timestamp age from their upload. */
+        block->max_timestamp =
+            MAX_OF(block->max_timestamp,
+                   h.max_timestamp < 0 && h.record_count != 0 ? clock_wall_ms() : h.max_timestamp);
+    }
+    return 0;
+}
+
+static int add_block(struct builder *b)
+{
+    struct tier_block *block = &b->blocks[b->object->blocks++];
+    int64_t from = MAX_OF(b->object->next, log_cleaned(stream_log(b->stream)));
+    int err;
+
+    *block = (struct tier_block){.pos = (uint32_t)b->out->len, .max_timestamp = -1};
+    err = add_batches(b, block);
+    if (err != 0)
+        return err;
+    block->next = b->object->next;
+    block->batch_bytes = (uint32_t)b->out->len - block->pos;
+    if (from < block->next)
+        stream_each_aborted(b->stream, from, block->next, block_put_aborted, b->out);
+    block->bytes = (uint32_t)b->out->len - block->pos;
+    block->crc = crc32c(0, b->out->data + block->pos, block->bytes);
+    b->object->max_timestamp = MAX_OF(b->object->max_timestamp, block->max_timestamp);
+    return 0;
+}
+
+static int build_object(const struct tiered *p, int64_t end, struct buf *out, struct tier_object *ret)
+{
+    struct builder b = {.stream = p->stream, .end = end, .object = ret, .out = out};
+    int err = 0;
+
+    *ret = (struct tier_object){.sequence = p->state.sequence,
+                                .id = tier_random_id(),
+                                .previous = p->state.last_object,
+                                .base = p->state.end,
+                                .next = p->state.end,
+                                .max_timestamp = -1,
+                                .owner = p->state.writer};
+    buf_clear(out);
+    log_cursor_init(&b.cursor, stream_log(p->stream), ret->base, READ_BYTES);
+    while (err == 0 && ret->next < end && out->len < OBJECT_BYTES)
+        err = add_block(&b);
+    log_cursor_fini(&b.cursor);
+    object_put_index(out, ret, b.blocks);
+    ret->end = ret->next;
+    ret->bytes = (uint32_t)out->len;
+    if (log_start(stream_log(p->stream)) > ret->base) /* its aborted transactions may have been forgotten */
+        return ERR_OFFSET_RANGE;
+    return err == 0 && out->len > OBJECT_BYTES_MAX ? ERR_TOO_LARGE : err;
+}
+
+/* ---- uploading ---- */
+
+/* The state names a directory before it has objects, so that the collector keeps them. */
+static int prepare_state(struct tiered *p, void *why)
+{
+    struct tier_state *s = &p->state;
+    int64_t local_start = log_start(stream_log(p->stream));
+
+    if (!p->uploads)
+        return ERR_CANCELLED;
+    if (s->generation != 0 && s->writer == tiered_own_index(p) && s->end >= local_start)
+        return 0;
+    if (s->generation == 0)
+        *s = (struct tier_state){.generation = tier_random_id()};
+    if (tiered_own_index(p) < 0 && s->owner_count == TIER_OWNERS_MAX) {
+        buf_printf(why, "topic %s has objects of %d clusters, which is the limit", p->topic, TIER_OWNERS_MAX);
+        return ERR_LIMIT;
+    }
+    if (tiered_own_index(p) < 0)
+        memcpy(s->owners[s->owner_count++], p->cluster_id, sizeof(p->cluster_id));
+    s->writer = (uint8_t)tiered_own_index(p);
+    s->lineage = tier_random_id(); /* the other cluster may continue with objects of its own */
+    tier_state_trim(s, s->end < local_start ? local_start : s->start);
+    return 1;
+}
+
+/* Reading the index back also shows that this node may read and decrypt the object. */
+static int put_and_verify(const struct tiered *p, const struct tier_object *o, struct slice body,
+                          struct buf *why)
+{
+    struct s3 *s3 = p->tiering->s3;
+    size_t len = object_index_bytes(o);
+    struct buf key = {0}, index = {0};
+    int err = s3_put(s3, tiered_key(p, o->owner, o, &key), body, why);
+
+    if (err == 0)
+        err = s3_get(s3, s3_text(&key), body.len - len, len, &index, why);
+    if (err == 0 && !slice_eq(buf_slice(&index), slice_of(body.data + body.len - len, len))) {
+        buf_printf(why, "the object %s differs from what was uploaded", s3_text(&key));
+        err = ERR_CORRUPT;
+    }
+    buf_fini(&key);
+    buf_fini(&index);
+    return err;
+}
+
+struct upload {
+    uint64_t lineage;
+    struct tier_object object;
+};
+
+static int add_object(struct tiered *p, void *upload)
+{
+    const struct upload *u = upload;
+    struct tier_state *s = &p->state;
+
+    if (s->generation == 0 || s->lineage != u->lineage || s->sequence != u->object.sequence)
+        return ERR_CANCELLED;
+    CHECK(s->end == u->object.base && s->last_object == u->object.previous);
+    s->sequence++;
+    s->last_object = u->object.id;
+    s->end = u->object.next;
+    s->max_timestamp = MAX_OF(s->max_timestamp, u->object.max_timestamp);
+    s->bytes += u->object.bytes;
+    /* A trim during the upload is known only from the log's start being above the former end. */
+    if (log_start(stream_log(p->stream)) > u->object.base)
+        tier_state_trim(s, log_start(stream_log(p->stream)));
+    return 1;
+}
+
+static int upload_next(struct uploader *uploader, struct tiered *p, int64_t end, struct buf *why)
+{
+    struct tiering *t = p->tiering;
+    struct upload u = {.lineage = p->state.lineage};
+    size_t cap = uploader->object.cap;
+    int err = build_object(p, end, &uploader->object, &u.object);
+    struct catalog *c;
+
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, (int64_t)(uploader->object.cap - cap));
+    if (err != 0 && err != ERR_OFFSET_RANGE && !stream_is_deleted(p->stream))
+        buf_printf(why, "cannot read partition %u of topic %s: %s", p->index, p->topic, err_text(err));
+    if (err == 0)
+        err = put_and_verify(p, &u.object, buf_slice(&uploader->object), why);
+    if (err == 0)
+        err = tiered_update(p, add_object, &u);
+    if (err != 0)
+        return err;
+    t->uploaded_bytes += u.object.bytes;
+    mutex_lock(&t->lock);
+    c = catalogs_find(t, &p->state);
+    if (c != NULL && c->sequence == u.object.sequence)
+        catalog_append(c, &u.object);
+    mutex_unlock(&t->lock);
+    uploader->has_more |= u.object.next < end;
+    return 0;
+}
+
+/* ---- deleting ---- */
+
+static bool take_garbage(const struct tiered *p, struct tier_object *ret)
+{
+    struct tiering *t = p->tiering;
+    struct catalog *c;
+    bool found;
+
+    mutex_lock(&t->lock);
+    c = catalogs_find(t, &p->state);
+    found = c != NULL && c->garbage.count != 0;
+    if (found)
+        *ret = c->garbage.items[--c->garbage.count];
+    mutex_unlock(&t->lock);
+    return found;
+}
+
+static int delete_garbage(struct uploader *u, const struct tiered *p, struct buf *why)
+{
+    struct tier_object o;
+    struct buf key = {0};
+    int err = 0, count = 0;
+
+    for (; err == 0 && count < DELETES_PER_TURN && take_garbage(p, &o); count++) {
+        CHECK(o.owner == tiered_own_index(p));
+        err = s3_delete(p->tiering->s3, tiered_key(p, o.owner, &o, &key), why);
+    }
+    u->has_more |= err == 0 && count == DELETES_PER_TURN;
+    buf_fini(&key);
+    return err;
+}
+
+static void take_turn(struct tiered *p, void *uploader)
+{
+    int64_t end = p->uploads ? stream_upload_end(p->stream, &p->local, clock_wall_ms()) : 0;
+    bool is_due = end > MAX_OF(p->state.end, log_start(stream_log(p->stream)));
+    struct buf why = {0};
+    int err = is_due ? tiered_update(p, prepare_state, &why) : 0;
+
+    if (err == 0 && p->state.generation != 0 && !catalogs_is_current(p))
+        err = catalogs_load(p, &why);
+    if (err == 0 && is_due && end > p->state.end)
+        err = upload_next(uploader, p, end, &why);
+    if (err != 0)
+        catalogs_doubt(p);
+    tiering_report(p->tiering, TIER_UPLOAD, &why);
+    /* Also after a failure, because the bucket may be full. */
+    if (err != ERR_TIMEOUT && delete_garbage(uploader, p, &why) != 0)
+        catalogs_doubt(p);
+    tiering_report(p->tiering, TIER_DELETE, &why);
+}
+
+uint64_t tier_upload_round(void *uploader)
+{
+    struct uploader *u = uploader;
+
+    (void)setpriority(PRIO_PROCESS, (id_t)gettid(), NICE);
+    u->has_more = false;
+    tiered_each(u->tiering, (unsigned)(u - u->tiering->uploaders), UPLOADERS, take_turn, u);
+    if (u->has_more)
+        return SERVICE_AGAIN;
+    engine_usage_add(ENGINE_TOPICS, ENGINE_MEMORY, -(int64_t)u->object.cap);
+    buf_fini(&u->object);
+    return SERVICE_IDLE;
+}
