@@ -179,3 +179,19 @@ groups:
         annotations:
           summary: "The standby of link {{ $labels.link }} is more than a minute behind"
           description: "gomsgctl why link shows the cause."
+      - alert: GomsgBackupIsOld
+        expr: time() - max by (job) (gomsg_last_backup_timestamp_seconds{job="gomsg"} > 0) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup is more than 26 hours old"
+          description: "Check the job that runs gomsgctl backup."
+      - alert: GomsgUploadsLag
+        expr: >-
+          gomsg_tier_upload_lag_bytes{job="gomsg"} > 2 ^ 30
+          or increase(gomsg_tier_upload_errors_total{job="gomsg"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is behind with the uploads of tiered topics"
+          description: "Their records stay on its disk. Run gomsgctl doctor, and look for an open transaction."

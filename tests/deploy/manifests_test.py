@@ -7,11 +7,13 @@ from runner import run_tests, test
 
 VARIANTS = [
     {},
+    {"backup": {"url": "s3://b/p"}, "config": {"s3": {"path_style": True}}, "serviceAccount": {"annotations": {"a": "b"}}},
     {"redis": {"mode": "primary"}, "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}}},
     {"external": {"enabled": True, "type": "NodePort"}, "spread": {"rackFromNode": True, "zones": "DoNotSchedule"}},
     {
         "external": {"enabled": True, "host": "n{ordinal}.example.com", "loadBalancerSourceRanges": ["10.0.0.0/8"]},
         "tls": {"existingSecret": "tls", "plaintext": False},
+        "backup": {"url": "s3://b/p"},
         "auth": {"existingSecret": "passwords"},
         "definitions": {"existingSecret": "definitions"},
         "serviceMonitor": {"enabled": True},
@@ -23,6 +25,7 @@ VARIANTS = [
     },
 ]
 INVALID = [
+    ({"backup": {"url": "/backup"}}, "s3://"),
     ({"replicas": 2}, "tolerate no failure"),
     ({"replicaCount": 3}, "replicaCount"),
     ({"redis": {"mode": "sentinel"}}, "primary"),
@@ -49,6 +52,16 @@ def every_variant_passes_lint_and_installs():
         lambda: len(api(CORE + "pods")["items"]) == 3, 60, 1, retry=OSError
     )  # the restricted policy admits them
     run("helm", "uninstall", "variants")
+
+
+@test
+def a_backup_is_scheduled_for_a_pod_that_serves_no_clients():
+    helm("install", "b-gomsg", values={"replicas": 0, "backup": {"url": "s3://b/p", "keep": 3}})
+    cronjob = api("/apis/batch/v1/namespaces/%s/cronjobs/b-gomsg-backup" % NAMESPACE)
+    pod = cronjob["spec"]["jobTemplate"]["spec"]["template"]
+    assert pod["spec"]["containers"][0]["args"][-3:] == ["backup", "s3://b/p", "--keep=3"]
+    assert not api(CORE + "services/b-gomsg")["spec"]["selector"].items() <= pod["metadata"]["labels"].items()
+    run("helm", "uninstall", "b-gomsg")
 
 
 @test

@@ -95,6 +95,18 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
+# A CronJob. It uses config.s3 and extraEnv, which can hold the AWS variables.
+backup:
+  url: ""  # s3://BUCKET/PREFIX; empty: no backups
+  schedule: "0 3 * * *"
+  keep: 7
+  user: admin  # of auth.users, with the tag administrator
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+
+serviceAccount:
+  annotations: {}  # such as eks.amazonaws.com/role-arn
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001

@@ -393,3 +393,32 @@ tests:
             exp_annotations:
               summary: "The standby of link dr is more than a minute behind"
               description: "gomsgctl why link shows the cause."
+  - interval: 1m
+    input_series:
+      - series: gomsg_last_backup_timestamp_seconds{job="gomsg", instance="a"}
+        values: 0+0x1620 60+0x60
+    alert_rule_test:
+      - alertname: GomsgBackupIsOld
+        eval_time: 27h
+        exp_alerts: []
+      - alertname: GomsgBackupIsOld
+        eval_time: 28h
+        exp_alerts:
+          - exp_labels: {job: gomsg, severity: warning}
+            exp_annotations:
+              summary: "The last backup is more than 26 hours old"
+              description: "Check the job that runs gomsgctl backup."
+  - interval: 1m
+    input_series:
+      - series: gomsg_tier_upload_errors_total{job="gomsg", instance="a"}
+        values: 0+1x60
+      - series: gomsg_tier_upload_lag_bytes{job="gomsg", instance="b"}
+        values: 70000000+0x60
+    alert_rule_test:
+      - alertname: GomsgUploadsLag
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: gomsg, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a is behind with the uploads of tiered topics"
+              description: "Their records stay on its disk. Run gomsgctl doctor, and look for an open transaction."

@@ -4,6 +4,9 @@ kind: ServiceAccount
 metadata:
   name: {{ include "gomsg.name" $ }}
   {{- include "gomsg.metadata" $ | nindent 2 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 ---
 # The preStop hook reads the StatefulSet to distinguish a scale-down from a restart.
 apiVersion: rbac.authorization.k8s.io/v1

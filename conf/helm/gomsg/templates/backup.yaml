@@ -1,0 +1,66 @@
+{{- if (.Values.backup).url }}
+{{- $name := include "gomsg.name" . }}
+{{- $tls := .Values.tls.existingSecret }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+  {{- include "gomsg.metadata" . | nindent 2 }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        metadata:
+          # Not the selector's labels, or the Services would send clients here.
+          labels:
+            app.kubernetes.io/name: gomsg-backup
+            app.kubernetes.io/instance: {{ .Release.Name | quote }}
+        spec:
+          restartPolicy: Never
+          serviceAccountName: {{ $name }}
+          enableServiceLinks: false
+          securityContext: {{ toJson .Values.podSecurityContext }}
+          imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+          nodeSelector: {{ toJson .Values.nodeSelector }}
+          tolerations: {{ toJson .Values.tolerations }}
+          containers:
+            - name: backup
+              image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+              imagePullPolicy: {{ .Values.image.pullPolicy }}
+              command: [gomsgctl]
+              args:
+                - --server={{ include "gomsg.headlessDomain" . }}:{{ if $tls }}6380{{ else }}6379{{ end }}
+                - --user={{ .Values.backup.user }}
+                {{- if $tls }}
+                - --tls
+                - --cacert=/etc/gomsg/tls/ca.crt
+                {{- end }}
+                - backup
+                - {{ quote .Values.backup.url }}
+                - --keep={{ int .Values.backup.keep }}
+              env:
+                - name: GOMSG_PASSWORD
+                  valueFrom: {secretKeyRef: {name: {{ include "gomsg.secretName" . | quote }}, key: {{ .Values.backup.user }}-password}}
+                {{- range $option, $value := .Values.config.s3 }}
+                - {name: GOMSG_S3_{{ upper $option }}, value: {{ quote $value }}}
+                {{- end }}
+                {{- with .Values.extraEnv }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
+              resources: {{ toJson .Values.backup.resources }}
+              securityContext: {{ toJson .Values.securityContext }}
+              volumeMounts:
+                - {name: temporary, mountPath: /var/tmp}
+                {{- if $tls }}
+                - {name: tls, mountPath: /etc/gomsg/tls, readOnly: true}
+                {{- end }}
+          volumes:
+            - {name: temporary, emptyDir: {}}
+            {{- if $tls }}
+            - name: tls
+              secret: {secretName: {{ quote $tls }}, items: [{key: ca.crt, path: ca.crt}]}
+            {{- end }}
+{{- end }}
