@@ -7,8 +7,8 @@
  * Produce v7 with one batch (format v2, uncompressed, made once: the CRC does not cover what the broker
  * writes) a request, partitions in turn. Fetch v11, one request in flight, as clients do by default (min 1
  * byte, 500 ms, 1 MiB a partition). Prints one line of JSON: operations are MiB produced and fetched by all
- * who read them. Latency is that of Produce's answer or, at a given rate, from when a batch was due until a
- * consumer has it.
+ * who read them. Latency is that of Produce's answer or, at a given rate with consumers, from when a batch
+ * was due until a consumer has it.
  */
 #include <sys/epoll.h>
 #include <sys/resource.h>

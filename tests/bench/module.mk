@@ -80,3 +80,4 @@ bench_amqp_rpc_SOURCES = %D%/amqp_rpc.c %D%/amqp_wire.h %D%/load.h
 bench_amqp_rpc_LDADD = libbase.a $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/amqp_workloads.py
 bench-details: bench-amqp-rpc
+EXTRA_DIST += %D%/tiered_topics_cost.py

@@ -7,7 +7,11 @@ from runner import run_tests, test
 
 VARIANTS = [
     {},
-    {"backup": {"url": "s3://b/p"}, "config": {"s3": {"path_style": True}}, "serviceAccount": {"annotations": {"a": "b"}}},
+    {
+        "backup": {"url": "s3://b/p"},
+        "config": {"s3": {"path_style": True}},
+        "serviceAccount": {"annotations": {"a": "b"}},
+    },
     {"redis": {"mode": "primary"}, "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}}},
     {"external": {"enabled": True, "type": "NodePort"}, "spread": {"rackFromNode": True, "zones": "DoNotSchedule"}},
     {
@@ -48,9 +52,7 @@ def every_variant_passes_lint_and_installs():
     for values in VARIANTS:
         helm("lint", "--strict", values=values)
         helm("upgrade", "--install", "variants", values=values)
-    eventually(
-        lambda: len(api(CORE + "pods")["items"]) == 3, 60, 1, retry=OSError
-    )  # the restricted policy admits them
+    eventually(lambda: len(api(CORE + "pods")["items"]) == 3, 60, 1, retry=OSError)  # the restricted policy admits them
     run("helm", "uninstall", "variants")
 
 

@@ -286,3 +286,13 @@ fuzz_cluster_link_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"cluster_link\"
 fuzz_cluster_link_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_cluster_link_LDADD = libwan.a $(fuzz_kafka_request_LDADD)
 EXTRA_DIST += %D%/corpus/cluster_link/patch
+
+check_PROGRAMS += fuzz-object_storage
+if !FUZZ
+TESTS += fuzz-object_storage
+endif
+fuzz_object_storage_SOURCES = %D%/fuzz_object_storage.c $(FUZZ_MAIN)
+fuzz_object_storage_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"object_storage\"
+fuzz_object_storage_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_object_storage_LDADD = libserver.a libs3.a libsasl.a libbase.a $(EXPAT_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/corpus/object_storage/error %D%/corpus/object_storage/index %D%/corpus/object_storage/listing

@@ -1,4 +1,4 @@
-"""S3 servers on loopback: moto, and SeaweedFS, which checks signatures. Tests that use them need the tag "downloads"."""
+"""S3 servers on loopback: moto, and SeaweedFS, which checks signatures. Their tests need the tag "downloads"."""
 
 import contextlib
 import fcntl
@@ -42,7 +42,7 @@ class Bucket:
         command = [*self.curl(body), "-X", method, *data, *more, f"{self.endpoint}/{NAME}{path}"]
         return subprocess.run(command, input=body, capture_output=True, check=True).stdout
 
-    def keys(self, prefix=""):
+    def objects(self, prefix=""):
         page = self.request("GET", "?list-type=2&prefix=" + quote(prefix, safe="")).decode()
         assert "<IsTruncated>false" in page
         return [key for key in re.findall("<Key>(.*?)</Key>", page) if not key.endswith("/")]
@@ -116,7 +116,9 @@ def seaweedfs():
         raise Skip("micromamba is not installed")
     with installing():
         weed = conda_prefix(PEERS, "seaweedfs") / "bin" / "weed"
-    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    ports = {
+        f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")
+    }
     identity = {"name": "test", "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}], "actions": ["Admin"]}
     with tempfile.TemporaryDirectory(prefix="gomsg-s3-") as folder:
         Path(folder, "s3.json").write_text(json.dumps({"identities": [identity]}))

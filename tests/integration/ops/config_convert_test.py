@@ -202,6 +202,17 @@ def only_kafka_ignores_unknown_names():
 
 
 @test
+def tiered_storage_settings_become_s3_options():
+    settings = "storage.s3.bucket.name=b", "key.prefix=p/", "storage.s3.path.style.access.enabled=true", "chunk.size=1"
+    r = convert("num.partitions=1\nremote.log.storage.system.enable=true\nrsm.config." + "\nrsm.config.".join(settings))
+    assert r.code == 0 and [r.options["s3." + name] for name in ("bucket", "prefix", "path_style")] == [
+        "b",
+        "p/",
+        "true",
+    ]
+
+
+@test
 def built_in_features_are_accepted():
     plugins = "shovel shovel_management shovel_prometheus federation federation_management queue_federation"
     r = convert(

@@ -33,8 +33,8 @@ def backups_are_incremental_and_pruned(server):
         older, newest = ctl("backup", "list", URL)
         assert (restored_value("k", "--name", older["name"]), restored_value("k")) == (b"1", b"2")
         assert back_up(node, URL, "--keep", 1)["fetched_bytes"] == 0
-        assert sum(len(bucket.get(key)) for key in bucket.keys("backups/pieces/")) == newest["total_bytes"]
-        assert restored_value("large") == large and not bucket.keys("backups/locks/")
+        assert sum(len(bucket.get(key)) for key in bucket.objects("backups/pieces/")) == newest["total_bytes"]
+        assert restored_value("large") == large and not bucket.objects("backups/locks/")
         assert "no backup of that name" in ctl("backup", "verify", URL, "--name", older["name"], code=1)
         eventually(lambda: node.metric("gomsg_last_backup_timestamp_seconds") > 0)
 
@@ -45,13 +45,13 @@ def earlier_backups_survive_interruptions_and_mistakes():
         r = node.resp()
         r.call("SET", "k", "first" * 20)
         back_up(node, URL)
-        pieces = bucket.keys("backups/pieces/")
+        pieces = bucket.objects("backups/pieces/")
         for i in range(400):
             r.call("SET", i, os.urandom(100000))
         r.call("SET", "k", "second")
         with spawn("-d", node.data, "backup", URL, "--keep", 1, "--rate", "500KiB/s") as interrupted:
             try:
-                eventually(lambda: bucket.keys("backups/pieces/") != pieces, 60, 0.2)
+                eventually(lambda: bucket.objects("backups/pieces/") != pieces, 60, 0.2)
             finally:
                 interrupted.kill()
         assert "another cluster" in back_up(other, URL, code=1)
@@ -60,7 +60,7 @@ def earlier_backups_survive_interruptions_and_mistakes():
         assert "in use by another gomsgctl" in back_up(node, URL, code=1)
         bucket.delete("backups/locks/prune-1")
         back_up(node, URL, "--keep", 1)
-        assert set(pieces) < set(bucket.keys()), "pruned while the other upload's lock was valid"
+        assert set(pieces) < set(bucket.objects()), "pruned while the other upload's lock was valid"
         assert restored_value("k") == b"second"
 
 
@@ -69,7 +69,7 @@ def a_corrupt_piece_is_named_and_replaced():
     with moto() as bucket, Node(*SMALL).start() as node:
         node.resp().call("SET", "k", "x" * 1000)
         back_up(node, URL)
-        piece = max(bucket.keys("backups/pieces/"), key=lambda key: len(bucket.get(key)))
+        piece = max(bucket.objects("backups/pieces/"), key=lambda key: len(bucket.get(key)))
         bucket.corrupt(piece)
         assert piece in ctl("backup", "verify", URL, code=1)
         bucket.delete(piece)

@@ -101,13 +101,13 @@ def a_standby_has_the_history_and_never_deletes_it():
         t.offload("linked")
         standby.catch_up()
         eventually(lambda: copy.read() == ["before the link", "linked"], 60)
-        sources = bucket.keys()
+        sources = bucket.objects()
         source.kill()
         standby.link("promote")
         copy.offload("promoted")
         assert copy.offset(EARLIEST) == 0 and copy.read() == ["before the link", "linked", "promoted"]
         copy.delete_before(3)
-        eventually(lambda: bucket.keys() == sources, 60, 0.2)
+        eventually(lambda: bucket.objects() == sources, 60, 0.2)
 
 
 if __name__ == "__main__":

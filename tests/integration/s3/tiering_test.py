@@ -65,14 +65,14 @@ def all_protocols_read_committed_records_of_both_tiers():
         eventually(lambda: t.brokers.latest("t", 0, True) == 8)
         check_other_protocols(node, [b"a", b"b", b"local"])
         assert t.read() == ["a", "b", "local"]
-        size = sum(len(bucket.get(key)) for key in bucket.keys())
+        size = sum(len(bucket.get(key)) for key in bucket.objects())
         assert node.ctl("topic", "show", "t")["remote_bytes"] == size
         eventually(lambda: node.metric("gomsg_topic_remote_bytes") == size)
         assert Api("127.0.0.1", node.ports["http"]).get("/gomsg/topics")["items"][0]["remote_bytes"] == size
         assert "can be listed, written and read" in finding(node)
         bucket.put("unrelated", b"x")
         delete_topic(node.kafka(), "t")
-        eventually(lambda: bucket.keys() == ["unrelated"], 60, 0.2)
+        eventually(lambda: bucket.objects() == ["unrelated"], 60, 0.2)
 
 
 @test
@@ -98,7 +98,7 @@ def configs_follow_kafkas_rules():
         t.produce("new")
         assert t.read() == ["old", "new"]
         assert t.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}) == 0
-        eventually(lambda: not bucket.keys(), 60, 0.2)
+        eventually(lambda: not bucket.objects(), 60, 0.2)
         assert t.alter(NOTHING_LOCAL | {"remote.log.copy.disable": "false"}) == 0
         t.await_offload()
         assert t.offset(EARLIEST) == 1 and t.read(1) == ["new"]
@@ -116,7 +116,7 @@ def times_and_retention_cover_both_tiers():
         assert t.offset(EARLIEST) == t.offset(0) == 1 and fetch(node.kafka(), "t", 0, 0)[0] == OUT_OF_RANGE
         for limit, start in ({"retention.bytes": "20000"}, 2), ({"retention.ms": str(2 * hour)}, 6):
             assert t.alter(limit) == 0
-            eventually(lambda start=start: len(bucket.keys()) == 5 - start // 2, 60, 0.2)
+            eventually(lambda start=start: len(bucket.objects()) == 5 - start // 2, 60, 0.2)
             assert t.offset(EARLIEST) == start
         t.offload("expired, but behind a newer record", timestamp=now - 5 * hour)
         assert len(t.read(6)) == 5
@@ -142,7 +142,7 @@ def an_outage_delays_only_old_reads_and_uploads():
             t.produce("never uploaded")
             assert t.alter({"retention.ms": "1"}) == 0
             eventually(lambda: t.offset(EARLIEST) == 5, 60, 0.1)
-        eventually(lambda: not bucket.keys(), 60, 0.5)
+        eventually(lambda: not bucket.objects(), 60, 0.5)
 
 
 @test("slow", "downloads")
@@ -150,7 +150,7 @@ def damaged_objects_are_named_and_never_served():
     with tiered(NOTHING_LOCAL) as (bucket, node, t):
         for value in "abc":
             t.offload(value * 20)
-        first, second, _ = bucket.keys()
+        first, second, _ = bucket.objects()
         originals = bucket.corrupt(first), bucket.get(second)
         bucket.delete(second)
         for offset, text in (0, "is corrupt"), (1, "lacks records"):
@@ -190,18 +190,18 @@ def a_restored_cluster_reads_its_sources_objects_and_never_deletes_them():
         back_up(source, source.root + "/backup")
         t.offload("later")
         t.delete_before(1)
-        eventually(lambda: len(bucket.keys()) == 2, 60, 0.2)
-        sources = bucket.keys()
+        eventually(lambda: len(bucket.objects()) == 2, 60, 0.2)
+        sources = bucket.objects()
         ctl("restore", source.root + "/backup", node.data)
         restored = topic_on(node.start())
         restored.offload("restored")
         eventually(lambda: restored.offset(EARLIEST) == 1)
         assert restored.read(1) == ["backed up", "restored"]
         restored.delete_before(3)
-        eventually(lambda: bucket.keys() == sources, 60, 0.2)
+        eventually(lambda: bucket.objects() == sources, 60, 0.2)
         restored.offload("again")
         delete_topic(node.kafka(), "t")
-        eventually(lambda: bucket.keys() == sources, 60, 0.2)
+        eventually(lambda: bucket.objects() == sources, 60, 0.2)
         assert t.read(1) == ["backed up", "later"]
 
 
