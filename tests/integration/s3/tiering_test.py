@@ -68,7 +68,8 @@ def all_protocols_read_committed_records_of_both_tiers():
         size = sum(len(bucket.get(key)) for key in bucket.objects())
         assert node.ctl("topic", "show", "t")["remote_bytes"] == size
         eventually(lambda: node.metric("gomsg_topic_remote_bytes") == size)
-        assert Api("127.0.0.1", node.ports["http"]).get("/gomsg/topics")["items"][0]["remote_bytes"] == size
+        (listed,) = Api(node.ports["http"], "guest", "guest").get("/console/topics?page=1")["items"]
+        assert listed["remote_bytes"] == size
         assert "can be listed, written and read" in finding(node)
         bucket.put("unrelated", b"x")
         delete_topic(node.kafka(), "t")
