@@ -329,6 +329,11 @@ static void publish_done(struct bus_call *call, int err, struct slice payload)
     q->publishing = false;
     if (err == ERR_TOO_LARGE) {
         finish_batch(q, err, NULL);
+    } else if (err == ERR_AGAIN) { /* it may wait for this worker's claims, which must not wait with it */
+        struct remote_batch *b = LIST_ENTRY(q->batches.next, struct remote_batch, node);
+
+        b->unsure = true;
+        b->resend_us = worker_now_us(q->aw->worker) + REMOTE_RETRY_US;
     } else if (err != 0) {
         LIST_ENTRY(q->batches.next, struct remote_batch, node)->unsure |= err != ERR_NOT_FOUND && err != ERR_LIMIT; /* else it was not sent */
         remote_retry_later(q, err);

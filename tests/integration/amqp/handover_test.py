@@ -43,6 +43,28 @@ def a_new_leader_enforces_the_length_limit_from_the_first_publish() -> None:
 
 
 @test("slow")
+def a_publish_that_waits_for_claims_does_not_delay_them() -> None:
+    with formed() as cluster:
+        q, _, (a, b) = roles(cluster)
+        holder, count = amqp(a), 1500
+        holder.sock.settimeout(60)
+        holder.declare(q, arguments=table(x_max_length=100000, x_overflow="reject-publish"))
+        holder.confirm_select()
+        holder.qos(1)
+        for _ in range(count):
+            holder.consume(q, no_ack=False)
+            holder.publish(q, b"held")
+        assert [holder.delivery()[2] for _ in range(count)] == [b"held"] * count
+        mover = threading.Thread(target=move_leader, args=(cluster, q, b))
+        mover.start()
+        while mover.is_alive() or count == 1500:
+            count += 1
+            holder.publish(q, b"new")
+            assert confirmed_to(holder, count) == []
+        assert b"new" in amqp(b).get(q)
+
+
+@test("slow")
 def a_slow_consumer_without_acknowledgements_gets_all_it_is_owed() -> None:
     with formed(cluster_replica_lag_max="30s") as cluster:  # 32 MB take their time
         q, leader, (a, b) = roles(cluster)
