@@ -26,6 +26,8 @@ struct advice {
     char command[COMMAND_SIZE];
 };
 
+static uint64_t confirmed_point_ns; /* the standby has reported a recovery point after this time */
+
 static bool follow(struct advice a);
 
 /* ---- running a command ---- */
@@ -50,11 +52,13 @@ static json_t *send_command(const struct machine *m, const char *command, char *
 static void allow_promotion_loss(const json_t *result)
 {
     enum { TRANSIT_MS = 10 };
-    uint64_t now_ns = sched_now_ns();
+    uint64_t now_ns = sched_now_ns(), point_ns = now_ns - (uint64_t)json_int(result, "age_ms") * 1000000;
 
-    if (json_object_get(result, "age_ms") != NULL)
-        applications_allow_loss(now_ns - (uint64_t)(json_int(result, "age_ms") + TRANSIT_MS) * 1000000,
-                                now_ns);
+    if (json_object_get(result, "age_ms") == NULL)
+        return;
+    if (situation.production->lost_count == 0 && point_ns + POLL_MS * 1000000ull < confirmed_point_ns)
+        world_fail("the promotion has used an older recovery point than the standby had");
+    applications_allow_loss(point_ns - TRANSIT_MS * 1000000ull, now_ns);
 }
 
 static void allow_announced_loss(const struct advice *a, const json_t *result)
@@ -79,9 +83,12 @@ static void allow_announced_loss(const struct advice *a, const json_t *result)
     if (contains(says, "loses all data of these partitions"))
         applications_allow_named_loss(says, a->site->lost_count);
     if (contains(says, "gives up records of these topics"))
-        applications_allow_named_loss(says, MACHINES_MAX);
-    if (contains(says, "any key, message or record may be missing"))
+        applications_allow_named_loss(says, a->site->lost_count != 0 ? MACHINES_MAX : 2);
+    if (contains(says, "any key, message or record may be missing")) {
+        if (a->site->lost_count == 0)
+            world_fail("the advice gives up consistency, although no disk was lost: %s", says);
         applications_allow_loss(0, sched_now_ns());
+    }
 }
 
 static bool run(struct advice *a)
@@ -367,6 +374,8 @@ static bool has_point_since(struct site *standby, uint64_t since_ns)
     bool has = (rows != NULL && json_array_size(rows) == 0) ||
                (lag != NULL && sched_now_ns() - (uint64_t)json_integer_value(lag) * 1000 >= since_ns);
 
+    if (has)
+        confirmed_point_ns = lag != NULL ? since_ns : 0;
     json_decref(rows);
     return has;
 }
