@@ -19,9 +19,9 @@ static const char *retention_refusal(const struct config *cfg, const struct topo
         int64_t local = kafka_topic_number(cfg, t, limits[i].local),
                 total = kafka_topic_number(cfg, t, limits[i].total);
 
-        if (local == KAFKA_LOCAL_IS_TOTAL || total < 0)
+        if (local == KAFKA_LOCAL_IS_TOTAL || (local < 0 && total < 0))
             continue;
-        if (local < 0 || local > total)
+        if (local < 0 || (total >= 0 && local > total))
             return limits[i].too_large;
         if (local != total && !topo_topic_uploads(t))
             return "with remote.log.copy.disable, local retention must equal the total retention or be -2";

@@ -1,5 +1,8 @@
 /* Finds the credentials for a request. Instance metadata is never queried: it is not a configured endpoint. */
 #include <ctype.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/err.h"
@@ -172,6 +175,7 @@ static int from_web_identity(struct s3 *s, uint64_t deadline_us, struct s3_crede
 int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *ret, struct buf *why)
 {
     const char *shared_file = s3_env("AWS_SHARED_CREDENTIALS_FILE", NULL);
+    char home_file[PATH_MAX];
 
     if (s->credentials_file[0] != '\0')
         return from_file(s->credentials_file, ret, why);
@@ -181,9 +185,11 @@ int s3_credentials(struct s3 *s, uint64_t deadline_us, struct s3_credentials *re
         return 0;
     if (s3_env("AWS_WEB_IDENTITY_TOKEN_FILE", NULL) != NULL)
         return from_web_identity(s, deadline_us, ret, why);
-    if (shared_file != NULL)
-        return from_file(shared_file, ret, why);
-    buf_put_str(why, "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, s3.credentials_file "
+    snprintf(home_file, sizeof(home_file), "%s/.aws/credentials", s3_env("HOME", ""));
+    if (shared_file != NULL || access(home_file, F_OK) == 0)
+        return from_file(shared_file != NULL ? shared_file : home_file, ret, why);
+    buf_put_str(why, "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+                     "AWS_SHARED_CREDENTIALS_FILE "
                      "or AWS_WEB_IDENTITY_TOKEN_FILE");
     return ERR_ACCESS;
 }

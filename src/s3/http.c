@@ -94,7 +94,7 @@ static int transport_error(CURLcode result, const char *url, struct buf *why)
     buf_printf(why, "%.*s: %s", (int)strcspn(host, "/"), host,
                result == CURLE_WRITE_ERROR ? "the response is too large" : libcurl.easy_strerror(result));
     if (result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE) {
-        buf_put_str(why, "; check s3.ca");
+        buf_put_str(why, "; check s3.ca or AWS_CA_BUNDLE");
         return ERR_ACCESS;
     }
     return result == CURLE_WRITE_ERROR ? ERR_MALFORMED : ERR_TIMEOUT;

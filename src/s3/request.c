@@ -141,8 +141,13 @@ static int run(struct s3 *s, const struct request *r, struct buf *why)
     retry.deadline_us =
         clock_mono_us() + (uint64_t)(r->timeout_ms != 0 ? r->timeout_ms : s->timeout_ms) * 1000;
     do {
-        buf_clear(&reason);
+        size_t earlier = reason.len;
+
         err = attempt(s, r, &p, retry.deadline_us, &reason);
+        if (earlier != 0 && err == ERR_TIMEOUT) /* the last attempt may only have been cut short */
+            reason.len = earlier;
+        else if (earlier != 0)
+            buf_consume(&reason, earlier);
     } while (err == ERR_TIMEOUT && backoff_sleep(&retry, RETRY_US, RETRY_MAX_US) &&
              clock_mono_us() < retry.deadline_us);
     if (err != 0)
@@ -228,7 +233,7 @@ static void ignore_entry(const struct s3_entry *e, void *arg)
 }
 
 /* It lists first, because some services create a missing bucket on PUT. */
-int s3_probe(struct s3 *s, const char *directory, struct buf *why)
+int s3_probe(struct s3 *s, const char *directory, bool writes, struct buf *why)
 {
     char *key = mem_printf("%sprobe", directory);
     const struct request steps[] = {{"PUT", key, .body = SLICE_LIT("x"), .timeout_ms = PROBE_MS},
@@ -236,7 +241,7 @@ int s3_probe(struct s3 *s, const char *directory, struct buf *why)
                                     {"DELETE", key, .timeout_ms = PROBE_MS}};
     int err = list(s, (struct request){"GET", directory, .timeout_ms = PROBE_MS}, ignore_entry, NULL, why);
 
-    for (size_t i = 0; i < ARRAY_LEN(steps) && err == 0; i++)
+    for (size_t i = 0; i < ARRAY_LEN(steps) && writes && err == 0; i++)
         err = run(s, &steps[i], why);
     mem_free(key);
     return err;

@@ -114,6 +114,9 @@ static const struct {
     {"RequestTimeTooSkewed", ERR_ACCESS, "the clock of this machine differs from the service's"},
     {"PermanentRedirect", ERR_ACCESS, "the bucket is in another region"},
     {"RequestTimeout", ERR_TIMEOUT, "the request was too slow"},
+    {"Throttling", ERR_TIMEOUT, "too many requests"},
+    {"KMS.ThrottlingException", ERR_TIMEOUT, "too many requests"},
+    {"IDPCommunicationError", ERR_TIMEOUT, "the identity provider is unreachable"},
     {"BadDigest", ERR_TIMEOUT, "the data was corrupted in transit"},
     {"XAmzContentSHA256Mismatch", ERR_TIMEOUT, "the data was corrupted in transit"},
 };

@@ -40,8 +40,8 @@ typedef void s3_entry_fn(const struct s3_entry *e, void *arg);
 /* Lists the objects and subdirectories of `directory`, which ends with a slash. `fn` may make requests. */
 int s3_list(struct s3 *s, const char *directory, s3_entry_fn *fn, void *arg, struct buf *why);
 
-/* Writes, reads, lists and deletes a small object in `directory`, with short deadlines. */
-int s3_probe(struct s3 *s, const char *directory, struct buf *why);
+/* Lists `directory`, with a short deadline. `writes`: it also writes, reads and deletes a small object there. */
+int s3_probe(struct s3 *s, const char *directory, bool writes, struct buf *why);
 
 /* For keys: terminates the buffer without changing its length. */
 const char *s3_text(struct buf *b);

@@ -88,7 +88,8 @@ static const char *configure(struct s3 *s, const struct config *config, const ch
     s->region = mem_strdup(
         option_or(config->s3_region, s3_env("AWS_REGION", s3_env("AWS_DEFAULT_REGION", "us-east-1"))));
     s->ca = mem_strdup(option_or(config->s3_ca, s3_env("AWS_CA_BUNDLE", "")));
-    s->encryption = mem_strdup(config->s3_encryption);
+    s->encryption =
+        mem_strdup(strcasecmp(config->s3_encryption, "AES256") == 0 ? "AES256" : config->s3_encryption);
     s->credentials_file = mem_strdup(config->s3_credentials_file);
     s->timeout_ms = (uint32_t)config->s3_timeout_ms;
     s->prefix = normalize_prefix(slice_str(prefix), &valid);

@@ -484,7 +484,6 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
 
     (void)argc;
     (void)argv;
-    (void)why;
     check_addresses(s, out);
     check_peers(s, out);
     check_inbound(s, out);
@@ -498,7 +497,8 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     doctor_check_token_keys(s, out);
-    doctor_check_bucket(s, out);
+    if (why != NULL) /* other checks call without it, and need not wait for the bucket */
+        doctor_check_bucket(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);
     doctor_check_shovels(s, out);

@@ -84,8 +84,10 @@ static int download(struct load *l, struct buf *why)
 
     t->downloaded_bytes += bytes.len;
     if (err == 0 && !accept_download(e, &l->object, &bytes)) {
-        buf_printf(why, "the object %s is corrupt; restore it, or delete the records before offset %" PRId64,
-                   s3_text(&key), l->object.end);
+        buf_printf(
+            why,
+            "the object %s is corrupt; restore it, or give it up with DeleteRecords before offset %" PRId64,
+            s3_text(&key), l->object.end);
         err = ERR_CORRUPT;
     }
     if (err == ERR_NOT_FOUND)
@@ -97,25 +99,9 @@ static int download(struct load *l, struct buf *why)
 
 static int load_catalog(struct load *l, struct buf *why)
 {
-    const struct tiered *p = &l->partition;
-    struct tiering *t = p->tiering;
-    int err = catalogs_load(p, why);
-    const struct tier_object *o;
-    const struct catalog *c;
+    int err = catalogs_load(&l->partition, why);
 
-    mutex_lock(&t->lock);
-    c = catalogs_find(t, &p->state);
-    if (err == 0 && c != NULL &&
-        ((o = catalog_seek(c, l->wanted_offset)) == NULL || o->base > l->wanted_offset)) {
-        buf_printf(why,
-                   "the bucket lacks records of partition %u of topic %s; check s3.bucket and s3.prefix, "
-                   "restore the "
-                   "objects, or delete the records before offset %" PRId64,
-                   p->index, p->topic, o != NULL ? o->base : p->state.end);
-        err = ERR_NOT_FOUND;
-    }
-    mutex_unlock(&t->lock);
-    return err;
+    return err != 0 ? err : catalogs_check(&l->partition, l->wanted_offset, ANY_MISSING, why);
 }
 
 static void run_load(struct bg_job *job)

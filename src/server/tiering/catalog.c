@@ -87,7 +87,8 @@ void catalog_init(struct catalog *c, const struct tier_state *state, int self, s
 {
     bool complete;
 
-    *c = (struct catalog){.lineage = state->lineage, .sequence = state->sequence, .self = self};
+    *c = (struct catalog){
+        .lineage = state->lineage, .sequence = state->sequence, .start = state->start, .self = self};
     sort(listed);
     complete = follow_links(c, state, listed);
     sort(&c->live);
@@ -116,6 +117,7 @@ void catalog_append(struct catalog *c, const struct tier_object *o)
 
 void catalog_trim(struct catalog *c, int64_t stored_start)
 {
+    c->start = MAX_OF(c->start, stored_start);
     for (; c->first < c->live.count && c->live.items[c->first].end <= stored_start; c->first++) {
         c->bytes -= c->live.items[c->first].bytes;
         discard(c, &c->live.items[c->first]);
@@ -140,6 +142,17 @@ const struct tier_object *catalog_seek(const struct catalog *c, int64_t offset)
             high = middle;
     }
     return low < c->live.count ? &c->live.items[low] : NULL;
+}
+
+int64_t catalog_gap_end(const struct catalog *c, int64_t from, int64_t to)
+{
+    for (const struct tier_object *o = catalog_seek(c, from);
+         o != NULL && o < c->live.items + c->live.count && from < to; o++) {
+        if (o->base > from)
+            return o->base;
+        from = o->end;
+    }
+    return from < to ? to : -1;
 }
 
 int64_t catalog_expired_end(const struct catalog *c, int64_t before_ms, int64_t kept_bytes)

@@ -37,6 +37,28 @@ bool catalogs_is_current(const struct tiered *p)
     return current;
 }
 
+int catalogs_check(const struct tiered *p, int64_t from, enum missing missing, struct buf *why)
+{
+    struct tiering *t = p->tiering;
+    const struct catalog *c;
+    int64_t gap_end = -1;
+
+    mutex_lock(&t->lock);
+    c = catalogs_find(t, &p->state);
+    if (c != NULL && c->sequence >= p->state.sequence &&
+        (missing == ANY_MISSING || catalog_seek(c, from) == NULL))
+        gap_end = catalog_gap_end(c, MAX_OF(from, c->start), p->state.end);
+    mutex_unlock(&t->lock);
+    if (gap_end < 0)
+        return 0;
+    buf_printf(why,
+               "the bucket lacks records of partition %u of topic %s; check s3.bucket and s3.prefix on all "
+               "nodes, restore "
+               "the objects, or give them up with DeleteRecords before offset %lld",
+               p->index, p->topic, (long long)gap_end);
+    return ERR_NOT_FOUND;
+}
+
 void catalogs_doubt(const struct tiered *p)
 {
     struct tiering *t = p->tiering;

@@ -38,6 +38,7 @@ struct tiering {
     unsigned loading GUARDED_BY(lock), waiting GUARDED_BY(lock);
     char failure[FAILURE_TEXT] GUARDED_BY(lock); /* the last one */
     uint64_t failed_us GUARDED_BY(lock);
+    _Atomic uint64_t write_probe_due_us, unreachable_until_us; /* the doctor's */
 };
 
 static inline struct tiering *tiering_of(struct remote_tier *tier)
@@ -86,6 +87,9 @@ void tier_state_trim(struct tier_state *state, int64_t start);
 struct catalog *catalogs_find(struct tiering *t, const struct tier_state *state) REQUIRES(t->lock);
 bool catalogs_is_current(const struct tiered *p);
 int catalogs_load(const struct tiered *p, struct buf *why);
+/* ERR_NOT_FOUND: the loaded catalog lacks any of the records from an offset on, or all of them. */
+enum missing { ANY_MISSING, ALL_MISSING };
+int catalogs_check(const struct tiered *p, int64_t from, enum missing missing, struct buf *why);
 /* The bucket may differ from the catalog, so the leader lists it again. */
 void catalogs_doubt(const struct tiered *p);
 void catalogs_drop_unused(struct tiering *t, uint64_t before_us);

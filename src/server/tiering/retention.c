@@ -24,21 +24,17 @@ int64_t tier_expired_end(struct remote_tier *tier, struct stream *s, int64_t bef
     return end;
 }
 
-/* Takes the size from the catalog, and follows the retention of a cluster whose objects this one has inherited. */
 static void follow_catalog(struct tiered *p)
 {
     struct tiering *t = p->tiering;
-    const struct tier_object *first;
     struct catalog *c;
 
     mutex_lock(&t->lock);
     c = catalogs_find(t, &p->state);
     if (c != NULL && c->sequence == p->state.sequence) {
         catalog_trim(c, p->state.start);
-        p->state.bytes = c->bytes;
-        first = catalog_seek(c, p->state.start);
-        if (first != NULL && first->owner == 0 && c->self != 0)
-            tier_state_trim(&p->state, MIN_OF(first->base, log_start(stream_log(p->stream))));
+        if (c->bytes != 0) /* otherwise this node may look in the wrong place */
+            p->state.bytes = c->bytes;
     }
     mutex_unlock(&t->lock);
 }

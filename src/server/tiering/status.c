@@ -3,10 +3,12 @@
 
 #include "base/clock.h"
 #include "base/diag.h"
+#include "base/err.h"
 #include "metrics/prometheus_format.h"
+#include "protocols/kafka/tiered_configs.h"
 #include "server/tiering/private.h"
 
-enum { RECENT_US = 60000000 };
+enum { RECENT_US = 60000000, WRITE_PROBE_US = 600000000, UNREACHABLE_US = 10000000 };
 
 void tiering_report(struct tiering *t, enum tier_operation operation, struct buf *why)
 {
@@ -110,49 +112,83 @@ void tiering_put_metrics(struct server *s, uint64_t topics_max, struct buf *out)
 
 /* ---- doctor ---- */
 
-static bool find_tiered(const struct topo_topic *t, void *finding)
+struct topic_check {
+    struct server *server;
+    const struct topology *view;
+    struct buf *finding;
+};
+
+/* The defaults that a topic inherits can break the rules later. */
+static bool check_topic(const struct topo_topic *t, void *topic_check)
 {
-    if (topo_topic_is_tiered(t))
-        buf_printf(finding, "topic %.*s is tiered, but this node has no s3.bucket", (int)t->name.len,
-                   (const char *)t->name.data);
-    return !topo_topic_is_tiered(t);
+    const struct topic_check *c = topic_check;
+    const char *problem = kafka_tiering_refusal(c->server->config, c->view, t->configs, t);
+
+    if (topo_topic_is_tiered(t) && c->server->config->s3_bucket[0] == '\0')
+        problem = "it is tiered, but this node has no s3.bucket";
+    if (problem != NULL)
+        buf_printf(c->finding, "topic %.*s: %s", (int)t->name.len, (const char *)t->name.data, problem);
+    return problem == NULL;
 }
 
-/* Returns the advice. */
-static const char *probe(struct tiering *t, struct buf *finding)
+static void check_catalog(struct tiered *p, void *finding)
 {
+    if (((struct buf *)finding)->len == 0 && catalogs_check(p, p->state.start, ANY_MISSING, finding) != 0)
+        catalogs_doubt(p);
+}
+
+/* The console asks every few seconds, so this rarely writes, and rarely waits for an unreachable bucket. */
+static int probe(struct tiering *t, struct buf *finding)
+{
+    uint64_t now_us = clock_mono_us();
+    bool writes = now_us >= t->write_probe_due_us;
     struct buf directory = {0};
     uint8_t cluster_id[16];
-    const char *advice = "";
+    int err;
 
+    if (now_us < t->unreachable_until_us) {
+        buf_printf(finding, "the bucket %s was unreachable a few seconds ago", t->server->config->s3_bucket);
+        return ERR_TIMEOUT;
+    }
     topology_cluster_id(t->server->topology, cluster_id);
     (void)tier_cluster_directory(cluster_id, &directory);
     buf_printf(&directory, "node-%u/", topology_node_id(t->server->topology));
-    if (s3_probe(t->s3, s3_text(&directory), finding) != 0)
-        advice = "uploads and reads of old records wait: check the s3 options, the credentials and the clock";
-    else
-        buf_printf(finding, "the bucket %s can be listed, written and read", t->server->config->s3_bucket);
+    err = s3_probe(t->s3, s3_text(&directory), writes, finding);
     buf_fini(&directory);
+    if (writes || err != 0)
+        t->write_probe_due_us = err == 0 ? now_us + WRITE_PROBE_US : 0;
+    if (err == ERR_TIMEOUT)
+        t->unreachable_until_us = clock_mono_us() + UNREACHABLE_US;
+    return err;
+}
+
+/* Returns the advice. */
+static const char *diagnose(struct tiering *t, struct buf *finding)
+{
+    struct topic_check topics = {t->server, topology_pin(t->server->topology), finding};
+
+    topo_each_topic(topics.view, check_topic, &topics);
+    topology_unpin(t->server->topology);
+    if (finding->len != 0 || t->s3 == NULL)
+        return "correct the topic's configs, the brokers' defaults or the s3 options";
+    if (probe(t, finding) != 0)
+        return "uploads and reads of old records wait: check the s3 options, the credentials and the clock";
     mutex_lock(&t->lock);
-    if (advice[0] == '\0' && t->failed_us != 0 && clock_mono_us() - t->failed_us < RECENT_US) {
-        buf_printf(finding, ", but within the last minute: %s", t->failure);
-        advice = "the operation is retried; see the server log if this persists";
-    }
+    if (t->failed_us != 0 && clock_mono_us() - t->failed_us < RECENT_US)
+        buf_printf(finding, "within the last minute: %s", t->failure);
     mutex_unlock(&t->lock);
-    return advice;
+    tiered_each(t, 0, 1, check_catalog, finding);
+    if (finding->len != 0)
+        return "the affected reads and uploads are retried; see the server log if this persists";
+    buf_printf(finding, "the bucket %s can be listed, written and read", t->server->config->s3_bucket);
+    return "";
 }
 
 void doctor_check_bucket(struct server *s, json_t *out)
 {
-    const char *advice = "set the same s3 options on all nodes";
     struct buf finding = {0};
+    const char *advice = s->tiering != NULL ? diagnose(s->tiering, &finding) : "";
 
-    if (s->tiering != NULL && s->tiering->s3 != NULL) {
-        advice = probe(s->tiering, &finding);
-    } else {
-        topo_each_topic(topology_pin(s->topology), find_tiered, &finding);
-        topology_unpin(s->topology);
-    }
     if (finding.len != 0)
         json_array_append_new(out, json_pack("{s:s, s:s, s:o, s:s}", "check", "bucket", "level",
                                              advice[0] == '\0' ? "ok" : "warn", "finding",

@@ -223,6 +223,8 @@ static void take_turn(struct tiered *p, void *uploader)
 
     if (err == 0 && p->state.generation != 0 && !catalogs_is_current(p))
         err = catalogs_load(p, &why);
+    if (err == 0 && is_due) /* with a wrong bucket or prefix, the other nodes would not find the upload */
+        err = catalogs_check(p, p->state.start, ALL_MISSING, &why);
     if (err == 0 && is_due && end > p->state.end)
         err = upload_next(uploader, p, end, &why);
     if (err != 0)

@@ -66,7 +66,7 @@ def write_credentials(node, key_id, secret):
 
 @test
 def transient_failures_are_retried_until_the_deadline():
-    with scripted(error(503, "SlowDown"), None, MORE, (500, ""), EMPTY) as requests:
+    with scripted(error(503, "SlowDown"), None, MORE, error(400, "Throttling"), EMPTY) as requests:
         assert ctl("backup", "list", URL) == []
         assert len(requests) == 5 and "?continuation-token=a%2B%2F%3D&" in requests[4].path
     with scripted(error(503, "SlowDown")):
@@ -88,7 +88,7 @@ def other_failures_are_named_at_once():
     with scripted(EMPTY) as requests:
         assert "bucket name" in ctl("backup", "list", "s3://a@b/", code=1)
         assert "prefix" in ctl("backup", "list", URL + "/../q", code=1)
-        del os.environ["AWS_ACCESS_KEY_ID"]
+        os.environ.update(AWS_ACCESS_KEY_ID="", HOME=os.devnull)
         assert "no credentials" in ctl("backup", "list", URL, code=1) and not requests
 
 

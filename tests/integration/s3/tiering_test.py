@@ -70,7 +70,7 @@ def all_protocols_read_committed_records_of_both_tiers():
         eventually(lambda: node.metric("gomsg_topic_remote_bytes") == size)
         (listed,) = Api(node.ports["http"], "guest", "guest").get("/console/topics?page=1")["items"]
         assert listed["remote_bytes"] == size
-        assert "can be listed, written and read" in finding(node)
+        eventually(lambda: "can be listed, written and read" in finding(node), 60, 1)  # its requests get only 2 s
         bucket.put("unrelated", b"x")
         delete_topic(node.kafka(), "t")
         eventually(lambda: bucket.objects() == ["unrelated"], 60, 0.2)
@@ -170,6 +170,18 @@ def damaged_objects_are_named_and_never_served():
 
 
 @test("slow", "downloads")
+def a_node_with_a_wrong_prefix_keeps_its_records():
+    with tiered(NOTHING_LOCAL) as (bucket, node, t):
+        t.offload("a")
+        node.stop()
+        node.args.append("--s3.prefix=typo")
+        node.start()
+        t.produce("b")
+        eventually(lambda: "lacks records" in node.last_run(), 60, 0.2)
+        assert t.offset(EARLIEST_LOCAL) == 1 and not bucket.objects("typo")
+
+
+@test("slow", "downloads")
 def sinks_and_share_groups_read_remote_records():
     with tiered(NOTHING_LOCAL) as (_, node, t):
         k = node.kafka()
@@ -196,7 +208,8 @@ def a_restored_cluster_reads_its_sources_objects_and_never_deletes_them():
         ctl("restore", source.root + "/backup", node.data)
         restored = topic_on(node.start())
         restored.offload("restored")
-        eventually(lambda: restored.offset(EARLIEST) == 1)
+        eventually(lambda: "DeleteRecords before offset 1" in finding(node), 60, 0.5)
+        assert restored.offset(EARLIEST) == 0  # the object may yet be copied to this bucket
         assert restored.read(1) == ["backed up", "restored"]
         restored.delete_before(3)
         eventually(lambda: bucket.objects() == sources, 60, 0.2)
