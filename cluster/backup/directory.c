@@ -472,8 +472,6 @@ int folder_read(struct backup_folder *f, const struct manifest *m, const struct 
         buf_printf(why, "%s/" PIECES "/%s (", f->path, name.text);
         describe_piece(l, p, why);
         buf_printf(why, "): %s", r.defect);
-        if (f->remote != NULL)
-            buf_put_str(why, "; delete this object, so that the next backup uploads it again");
     }
     return err;
 }

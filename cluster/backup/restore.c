@@ -19,6 +19,7 @@
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_move.h"
 #include "cluster/topology/from_backup.h"
 #include "cluster/topology/slot_map.h"
@@ -258,6 +259,13 @@ static int visit_all(struct restore *r)
     return r->err;
 }
 
+static void count_remote(uint64_t topic_id, uint32_t index, const struct tier_state *state, void *bytes)
+{
+    (void)topic_id;
+    (void)index;
+    *(uint64_t *)bytes += state->bytes;
+}
+
 static bool count_queue(const struct topo_queue *q, void *count)
 {
     (void)q;
@@ -280,6 +288,7 @@ static int read_topology(struct restore *r, struct backup_contents *ret)
     *ret = (struct backup_contents){.topics = r->state.v.topics.count, .users = r->state.v.users.count};
     ret->partitions_option = topo_general_partitions(&r->state.v);
     topo_each_queue(&r->state.v, SLICE_NONE, count_queue, &ret->queues);
+    topo_each_tier_state(&r->state.v, count_remote, &ret->remote_bytes);
     return 0;
 }
 

@@ -15,6 +15,7 @@ struct restore_source {
 
 struct backup_contents {
     uint64_t queues, topics, users;
+    uint64_t remote_bytes;      /* of tiered topics */
     uint32_t partitions_option; /* the value of cluster.total_partitions */
 };
 

@@ -28,7 +28,6 @@
 
 enum {
     RATE_DEFAULT = 100,
-    KEEP_DEFAULT = 7,
     KEEP_MAX = 100000,
     SUM_DISCOUNT = 8, /* a remote checksum uses the disk but not the network */
     CANDIDATES = 3,   /* local pieces tried for each piece of the backup point */
@@ -481,10 +480,8 @@ int backup_main(const struct ctl_options *o, int argc, char *const *argv)
     b.nodes = backup_nodes_open(o, &code);
     if (b.nodes == NULL)
         return code;
-    err =
-        backup_is_in_bucket(b.dir)
-            ? bucket_open_for_backup(b.dir, b.keep != 0 ? (uint32_t)b.keep : KEEP_DEFAULT, &b.why, &b.folder)
-            : folder_open(b.dir, true, &b.why, &b.folder);
+    err = backup_is_in_bucket(b.dir) ? bucket_open_for_backup(b.dir, (uint32_t)b.keep, &b.why, &b.folder)
+                                     : folder_open(b.dir, true, &b.why, &b.folder);
     if (err == 0)
         err = run_rounds(&b);
     if (err == 0)
@@ -533,6 +530,17 @@ static int read_backup(const struct ctl_options *o, const char *dir, const char 
     }
     if (err == 0)
         report = report_of(&m, &contents);
+    if (err == 0 && contents.remote_bytes != 0)
+        fprintf(stderr,
+                "gomsgctl: tiered topics have %llu bytes in their bucket, which the backup only refers to "
+                "and which were not checked; "
+                "a restored cluster needs the same s3.bucket and s3.prefix\n",
+                (unsigned long long)contents.remote_bytes);
+    if (err == ERR_CORRUPT && backup_is_in_bucket(dir))
+        buf_put_str(&why,
+                    data_dir == NULL
+                        ? "; if the cluster still has the data, delete this object and take a new backup"
+                        : "; select another backup of gomsgctl backup list with --name");
     if (err == 0 && data_dir != NULL) {
         put_id(report, "new_cluster_id", id.cluster_id);
         put_number(report, "node", id.node_id);
@@ -612,6 +620,8 @@ int backup_list_main(const struct ctl_options *o, const char *url)
     }
     rows = json_array();
     err = bucket_each_backup(url, add_listed, rows, &why);
+    if (err == 0 && json_array_size(rows) == 0)
+        fprintf(stderr, "gomsgctl: %s holds no backup\n", url);
     if (err == 0 && o->json)
         render_as_json(rows);
     else if (err == 0)

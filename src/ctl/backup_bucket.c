@@ -21,10 +21,13 @@
 #define MANIFESTS "manifests/"
 #define PIECES "pieces/"
 #define LOCKS "locks/"
+#define KEEP "keep"
 #define UPLOAD_LOCK "upload"
 #define PRUNE_LOCK "prune"
 
 enum {
+    KEEP_DEFAULT = 7,
+    KEEP_DIGITS = 10,
     PART_BYTES = 8 << 20,
     NAME_BYTES = 80,
     KEY_BYTES = 96,
@@ -37,8 +40,8 @@ struct bucket {
     struct remote_store store;
     struct s3 *s3;              /* owned */
     const char *url, *selected; /* borrowed */
-    uint32_t keep;
-    char lock[KEY_BYTES]; /* its key; empty: none */
+    uint32_t keep;              /* 0: as stored */
+    char lock[KEY_BYTES];       /* its key; empty: none */
     uint64_t locked_us;
 };
 
@@ -280,7 +283,13 @@ static int load(struct remote_store *store, struct buf *why, struct manifest *re
                    b->selected != NULL ? " of that name; see gomsgctl backup list" : "");
         err = ERR_NOT_FOUND;
     } else if (err == 0) {
-        err = read_manifest(b, &all.items[all.count - 1], why, ret);
+        err = read_manifest(b, &all.items[--all.count], why, ret);
+    }
+    while (err == ERR_CORRUPT && b->lock[0] != '\0' &&
+           all.count != 0) { /* a new backup builds on the last valid one */
+        manifest_fini(ret);
+        buf_clear(why);
+        err = read_manifest(b, &all.items[--all.count], why, ret);
     }
     mem_free(all.items);
     return err;
@@ -327,13 +336,36 @@ static int write_manifest(struct bucket *b, const struct manifest *m, struct buf
 
 /* ---- pruning ---- */
 
+/* A manual backup must not shorten the history that a scheduled one keeps. */
+static int store_or_recall_keep(struct bucket *b, struct buf *why)
+{
+    struct buf text = {0};
+    int err;
+
+    buf_printf(&text, "%0*u", KEEP_DIGITS, b->keep);
+    err = b->keep != 0 ? s3_put(b->s3, KEEP, buf_slice(&text), why)
+                       : s3_get(b->s3, KEEP, 0, KEEP_DIGITS, &text, why);
+    b->keep = err == ERR_NOT_FOUND ? KEEP_DEFAULT : (uint32_t)strtoul(s3_text(&text), NULL, 10);
+    buf_fini(&text);
+    if (err != 0 && err != ERR_NOT_FOUND)
+        return err;
+    buf_clear(why);
+    if (b->keep == 0)
+        buf_put_str(why, "the stored number of backups is invalid; pass --keep");
+    return b->keep == 0 ? ERR_CORRUPT : 0;
+}
+
 static int delete_old_manifests(struct bucket *b, struct buf *why)
 {
     struct objects all = {0};
-    int err = list(b, MANIFESTS, &all, why);
+    int err = store_or_recall_keep(b, why);
 
-    for (size_t i = 0; i + b->keep < all.count && err == 0; i++)
+    if (err == 0)
+        err = list(b, MANIFESTS, &all, why);
+    for (size_t i = 0; i + b->keep < all.count && err == 0; i++) {
+        fprintf(stderr, "gomsgctl: deleting the backup %s, to keep %u\n", all.items[i].name, b->keep);
         err = delete_object(b, MANIFESTS, &all.items[i], why);
+    }
     mem_free(all.items);
     return err;
 }
@@ -475,7 +507,6 @@ int bucket_open_for_backup(const char *url, uint32_t keep, struct buf *why, stru
     struct bucket *b;
     int err = open_bucket(url, why, &b);
 
-    CHECK(keep != 0);
     b->keep = keep;
     if (err == 0) /* some services create a misspelled bucket on PUT */
         err = list(b, MANIFESTS, &manifests, why);

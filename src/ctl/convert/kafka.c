@@ -97,6 +97,8 @@ void kafka_properties_convert(struct conversion *c)
     expand_timestamp_difference(c);
     drop_overridden_retention(c);
     conversion_note_data_dir(c, ORIGIN_KAFKA);
+    if (setting_peek(c, ORIGIN_KAFKA, "rsm.config.storage.s3.bucket.name", NULL) != NULL)
+        (void)setting_take(c, ORIGIN_KAFKA, "remote.log.storage.system.enable");
     mapping_apply(c, ORIGIN_KAFKA, table);
     /* Applications may rely on the record order that Kafka's default of one partition gives. */
     if (json_object_get(c->options, "kafka.num_partitions") == NULL)

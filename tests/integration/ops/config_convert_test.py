@@ -203,6 +203,7 @@ def only_kafka_ignores_unknown_names():
 
 @test
 def tiered_storage_settings_become_s3_options():
+    assert convert("num.partitions=1\nremote.log.storage.system.enable=true").code == 1
     settings = "storage.s3.bucket.name=b", "key.prefix=p/", "storage.s3.path.style.access.enabled=true", "chunk.size=1"
     r = convert("num.partitions=1\nremote.log.storage.system.enable=true\nrsm.config." + "\nrsm.config.".join(settings))
     assert r.code == 0 and [r.options["s3." + name] for name in ("bucket", "prefix", "path_style")] == [

@@ -27,9 +27,9 @@ def backups_are_incremental_and_pruned(server):
         r, large = node.resp(), os.urandom(9 << 20)  # two parts
         r.call("SET", "large", large)
         assert back_up(node, URL)["fetched_bytes"] > len(large)
-        for value in "12":
+        for value, options in ("1", ("--keep", 2)), ("2", ()):
             r.call("SET", "k", value)
-            assert 0 < back_up(node, URL + "/", "--keep", 2)["fetched_bytes"] < len(large)
+            assert 0 < back_up(node, URL + "/", *options)["fetched_bytes"] < len(large)
         older, newest = ctl("backup", "list", URL)
         assert (restored_value("k", "--name", older["name"]), restored_value("k")) == (b"1", b"2")
         assert back_up(node, URL, "--keep", 1)["fetched_bytes"] == 0
@@ -54,7 +54,9 @@ def earlier_backups_survive_interruptions_and_mistakes():
                 eventually(lambda: bucket.objects("backups/pieces/") != pieces, 60, 0.2)
             finally:
                 interrupted.kill()
+        bucket.put(corrupt := "backups/manifests/00000002-20300101T000000Z", b"corrupt")
         assert "another cluster" in back_up(other, URL, code=1)
+        bucket.delete(corrupt)
         assert restored_value("k") == b"first" * 20
         bucket.put("backups/locks/prune-1", b"x")
         assert "in use by another gomsgctl" in back_up(node, URL, code=1)

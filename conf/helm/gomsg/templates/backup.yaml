@@ -1,6 +1,9 @@
 {{- if (.Values.backup).url }}
 {{- $name := include "gomsg.name" . }}
 {{- $tls := .Values.tls.existingSecret }}
+{{- $users := list }}
+{{- range .Values.auth.users }}{{ $users = append $users .name }}{{ end }}
+{{- if not (has .Values.backup.user $users) }}{{ fail "backup.user must be one of auth.users" }}{{ end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -12,6 +15,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      # A stuck job would block all later ones. The next job reuses what was uploaded.
+      activeDeadlineSeconds: 82800
       template:
         metadata:
           # Not the selector's labels, or the Services would send clients here.
