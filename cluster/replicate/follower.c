@@ -547,6 +547,8 @@ static void append(struct rlog *l, struct slice data)
         partition_keep_received(l->part->p, &l->part->received, data);
     if (err == 0 && l->key.kind == LOG_MAIN && applied_offset_is_urgent(l->part))
         partition_note_pending_writes(l->part->p, data);
+    else if (err == 0 && l->key.kind == LOG_MAIN)
+        partition_note_all_keys_pending(l->part->p);
     follower_appended(l, err, data.len);
     if (err == 0 && data.len < received && l->pipelined)
         fetcher_report(l, true); /* the leader must send the rest again */

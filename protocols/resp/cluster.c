@@ -15,7 +15,7 @@ enum {
     RETRY_MS = 3,          /* between two tries of a partition that is being opened */
     OPENING_MAX_MS = 1000, /* so long a client waits for one */
     APPLY_RETRY_MS = 1,
-    APPLY_MAX_US = 10000,   /* how long a read on a replica waits for a received write */
+    APPLY_MAX_US = 50000,   /* how long a read on a replica waits for a received write; the first one needs two timers */
     APPLY_WAIT_SHARE = 20,  /* a connection waits so for at most a twentieth of its time, */
     APPLY_WINDOW_US = 1000000, /* averaged over this period */
 };

@@ -143,7 +143,7 @@ static int64_t pending_write_end(const struct resp_front *f, struct slice key)
 
 /* Redis applies a write when it arrives, and clients that read from replicas expect to see their last write.
  * Here it is applied one round trip later, when it is committed. */
-static bool awaits_received_write(struct exec *x, const struct partition *p)
+static bool awaits_received_write(struct exec *x, struct partition *p)
 {
     struct command_keys keys;
     int64_t end = 0;
@@ -156,6 +156,8 @@ static bool awaits_received_write(struct exec *x, const struct partition *p)
 
         end = MAX_OF(end, key_end);
     }
+    if (end != 0) /* so that it is applied as soon as it is committed */
+        partition_note_replica_read(p);
     return end != 0 && cluster_await_applied(x, p, end);
 }
 
@@ -166,7 +168,7 @@ bool primary_key_is_pending(const struct resp_front *f, struct slice key)
 
 bool primary_reject_read(struct exec *x)
 {
-    const struct partition *p = partitions_get(x->w->front->o.partitions, PRIMARY_PARTITION);
+    struct partition *p = partitions_get(x->w->front->o.partitions, PRIMARY_PARTITION);
     bool reads = (x->cmd->flags & CMD_READONLY) && !(x->cmd->flags & CMD_LOADING);
 
     if (reads && partition_replica_is_loading(p))

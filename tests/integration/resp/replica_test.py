@@ -281,5 +281,23 @@ def a_read_waits_for_an_uncommitted_write_of_its_key_and_never_returns_it():
         eventually(lambda: get(replica, "k") == b"new")
 
 
+@test("slow", "faults", cases={"the_first_read_waits": (False, ("SET", "k", "new"))})
+@test("slow", "faults", cases={"a_read_waits_for_a_flush": (True, ("FLUSHALL",))})
+@test("slow", "faults", cases={"a_read_waits_for_a_rename_to_its_key": (True, ("RENAME", "other", "k"))})
+def a_read_waits(has_read_before, write):
+    with primary_mode("--cluster.min_insync=3") as (_, (primary, replica, other)):
+        p = connect(primary)
+        assert p.pipeline([("MSET", "k", "old", "other", "x" * 10000), ("WAIT", 2, 0)])[1] == 2
+        assert not has_read_before or get(replica, "k") == b"old"
+        received = replica.metric("gomsg_replica_fetched_bytes_total")
+        other.pause()  # nothing commits without it
+        try:
+            p.send(" ".join(write).encode() + b"\r\n")
+            eventually(lambda: replica.metric("gomsg_replica_fetched_bytes_total") > received)
+            eventually(lambda: get(replica, "k") == b"old" and replica.metric("gomsg_replica_delayed_reads_total") > 0)
+        finally:
+            other.resume()
+
+
 if __name__ == "__main__":
     run_tests()
