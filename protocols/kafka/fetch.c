@@ -275,6 +275,8 @@ static bool part_look(struct kafka_session *s, struct fetch *f, struct fetch_par
     if (p->code == 0 && p->offset < log_start(l) && stream_remote_range(p->stream, &(struct remote_range){0}) &&
         !partition_leads_standby(partitions_get(s->front->options.partitions, partition)))
         p->code = kafka_leader_code(s, partition);
+    if (p->code == 0 && stream_is_behind_remote(p->stream))
+        p->code = KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     p->stable = stream_last_stable(p->stream);
     p->high_watermark = stream_high_watermark(p->stream);
     if (p->code != 0)
@@ -358,7 +360,7 @@ static int read_committed(struct fetch_part *p, size_t max, bool strict)
 static int read_remote(struct fetch_part *p, size_t max, bool strict)
 {
     struct buf aborted = {0};
-    struct remote_read r = {p->offset, part_limit(p), max, strict, false, p->fetch->isolation == FETCH_READ_COMMITTED ? &aborted : NULL};
+    struct remote_read r = {p->offset, part_limit(p), max, strict, false, p->fetch->isolation == FETCH_READ_COMMITTED ? &aborted : NULL, false};
     int err = stream_read_remote(p->stream, &r, &p->span);
 
     for (size_t at = 0; at < aborted.len; at += sizeof(struct stream_txn))

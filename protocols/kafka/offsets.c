@@ -246,6 +246,8 @@ static int16_t check_epoch(const struct offsets_job *j, const struct stream *st,
 {
     int32_t mine = partition_epoch(owner(j, st));
 
+    if (stream_is_behind_remote(st))
+        return KAFKA_ERR_NOT_LEADER_OR_FOLLOWER;
     if (epoch < 0 || epoch == mine)
         return 0;
     return epoch < mine ? KAFKA_ERR_FENCED_LEADER_EPOCH : KAFKA_ERR_UNKNOWN_LEADER_EPOCH;

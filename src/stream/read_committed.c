@@ -100,7 +100,8 @@ static int find_span(const struct stream_reader *r, int64_t offset, int64_t end,
         return err;
     ret->is_remote = true;
     err = stream_read_remote(
-        r->stream, &(struct remote_read){offset, end, bytes, false, r->may_wait, &ret->aborted}, &ret->span);
+        r->stream, &(struct remote_read){offset, end, bytes, false, r->may_wait, &ret->aborted, false},
+        &ret->span);
     return err == ERR_BUSY && !r->may_wait ? ERR_AGAIN : err;
 }
 

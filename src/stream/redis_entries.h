@@ -36,7 +36,7 @@ struct entries_query {
     struct kv_stream_id from, to; /* RANGE; SEEK has `from` */
     uint64_t count;               /* RANGE: maximum number of entries */
     bool back;                    /* RANGE: read from the end */
-    bool partial_ok; /* RANGE: may return fewer if they are large. EDGES: a remote first id may be too low */
+    bool partial_ok; /* RANGE: may return fewer if they are large. EDGES, SEEK: too low if remote */
     const struct kv_stream_id *ids; /* IDS: ascending, each once */
     size_t n;
 };

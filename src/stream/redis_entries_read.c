@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "stream/redis_entries.h"
+#include "stream/remote.h"
 
 enum {
     INLINE_WORK = 512 << 10, /* bytes a worker may scan under a partition lock */
@@ -79,20 +80,33 @@ static int narrow(struct search *q, struct kv_stream_id id, int64_t at, int64_t 
     return 0;
 }
 
+static bool is_after_remote(const struct search *q, struct kv_stream_id id, int64_t local)
+{
+    struct remote_range r;
+
+    return stream_remote_range(q->reader.stream, &r) && r.end >= local &&
+           kv_stream_id_cmp((struct kv_stream_id){(uint64_t)r.max_timestamp, (uint64_t)local}, id) <= 0;
+}
+
 /* Sets *ret to the offset from which all entry ids are >= `id`. */
 static int seek(struct search *q, struct kv_stream_id id, int64_t *ret)
 {
     int64_t low = q->start, high = q->end, local = log_start(stream_log(q->reader.stream));
+    bool only_local = q->w->kind == ENTRIES_SEEK && q->w->partial_ok;
     int err = 0;
 
     if (id.ms == 0 || id.ms > INT64_MAX) {
         *ret = id.ms == 0 ? low : high;
         return 0;
     }
-    if (id.seq > (uint64_t)low && id.seq <= (uint64_t)high)
+    if (low < local && is_after_remote(q, id, local))
+        low = MIN_OF(local, high);
+    if (id.seq > (uint64_t)(only_local ? local : low) && id.seq <= (uint64_t)high)
         err = narrow(q, id, (int64_t)id.seq - 1, &low, &high);
     if (err == 0 && low < local && local < high) /* recent ids do not depend on the remote tier */
         err = narrow(q, id, local, &low, &high);
+    if (only_local && low < local)
+        low = high = MAX_OF(low, MIN_OF(high, stream_remote_older_end(q->reader.stream, (int64_t)id.ms)));
     while (err == 0 && low < high)
         err = narrow(q, id, low + (high - low) / 2, &low, &high);
     *ret = low;
@@ -325,6 +339,17 @@ static int find_edge(struct search *q, bool last, struct kv_stream_id *ret)
     return 0;
 }
 
+/* Whether all entries are remote, and the last id is known without the bucket. */
+static bool knows_remote_last(const struct search *q, struct kv_stream_id *ret)
+{
+    struct stream *s = q->reader.stream;
+    struct remote_range r;
+
+    return q->start < q->end && stream_last_trimmed_id(s, ret) && stream_remote_range(s, &r) &&
+           r.end == q->end && ret->seq == (uint64_t)r.end - 1 && ret->ms == (uint64_t)r.max_timestamp &&
+           !stream_has_transactions(s);
+}
+
 /* ---- queries ---- */
 
 static int run_query(struct search *q)
@@ -343,7 +368,7 @@ static int run_query(struct search *q)
         err = q->w->partial_ok && q->start < log_start(stream_log(q->reader.stream))
                   ? 0
                   : find_edge(q, false, &e->first);
-        if (err == 0)
+        if (err == 0 && !(q->w->partial_ok && knows_remote_last(q, &e->last)))
             err = find_edge(q, true, &e->last);
         e->has_edges = err == 0;
         return err;

@@ -6,7 +6,7 @@
 #include "stream/redis_entries.h"
 #include "stream/stream_priv.h"
 
-enum { SEARCH_BYTES = 1 << 20, PLAIN_MAX = 256 << 20 };
+enum { SEARCH_BYTES = 8 << 20, PLAIN_MAX = 256 << 20 };
 
 static struct remote_tier *tier_of(const struct stream *s)
 {
@@ -22,10 +22,24 @@ int64_t stream_start(const struct stream *s)
 {
     int64_t local = log_start(s->log); /* first, because it moves after the remote end */
     struct remote_range remote;
+    int64_t start;
 
-    if (GM_LIKELY(!stream_remote_range(s, &remote)) || remote.end < local)
+    if (GM_LIKELY(!stream_remote_range(s, &remote)))
         return local;
-    return MIN_OF(local, MAX_OF(remote.start, atomic_load(&s->trimmed)));
+    start = MAX_OF(remote.start, atomic_load(&s->trimmed));
+    return remote.end >= local || (remote.inherited && start < remote.end) ? MIN_OF(local, start) : local;
+}
+
+bool stream_is_behind_remote(const struct stream *s)
+{
+    struct remote_range remote;
+
+    return stream_remote_range(s, &remote) && !remote.inherited && log_end(s->log) < remote.end;
+}
+
+int64_t stream_remote_older_end(struct stream *s, int64_t timestamp_ms)
+{
+    return tier_of(s)->expired_end(tier_of(s), s, timestamp_ms, INT64_MAX);
 }
 
 /* ---- reading ---- */
@@ -64,8 +78,11 @@ static int search_span(const struct log_span *span, int64_t from, int64_t timest
 
 static int search_remote(struct stream *s, int64_t end, int64_t timestamp_ms, struct record *ret)
 {
-    struct remote_read r = {
-        .offset = stream_start(s), .end = INT64_MAX, .max_bytes = SEARCH_BYTES, .may_wait = true};
+    struct remote_read r = {.offset = stream_start(s),
+                            .end = INT64_MAX,
+                            .max_bytes = SEARCH_BYTES,
+                            .may_wait = true,
+                            .is_search = true};
     struct log_span span;
     int found = 0;
 

@@ -1,6 +1,7 @@
 /* The remote tier of a stream: committed records in a bucket, which may lie below the start of its log.
  *
- * The log starts at or below the end of the remote records. If it starts above, all of those were trimmed.
+ * The log starts at or below the end of the remote records. If it starts above, all of those were trimmed,
+ * unless the range is inherited and may be outdated.
  * ERR_BUSY means that remote records are not available yet; the stream's waiters are notified when they arrive.
  * Any thread, but workers must not wait. */
 #ifndef GM_STREAM_REMOTE_H
@@ -19,6 +20,7 @@ struct remote_read {
     size_t max_bytes;
     bool strict, may_wait;
     struct buf *aborted; /* gets a struct stream_txn for each one that reaches into the span; may be NULL */
+    bool is_search;      /* the following records will not be read */
 };
 
 /* The server implements these. */
@@ -36,6 +38,10 @@ struct remote_tier {
 void stream_table_set_remote_tier(struct stream_table *t, struct remote_tier *tier);
 
 bool stream_remote_range(const struct stream *s, struct remote_range *ret);
+/* The log's end is about to move to the remote end, so it must not be reported to readers. */
+bool stream_is_behind_remote(const struct stream *s);
+/* The end of the leading objects that are older, or 0. Does not use the bucket. */
+int64_t stream_remote_older_end(struct stream *s, int64_t timestamp_ms);
 /* For an offset that the log has refused. ERR_OFFSET_RANGE: it is not in the remote tier either. */
 int stream_read_remote(struct stream *s, const struct remote_read *r, struct log_span *ret);
 

@@ -43,6 +43,8 @@ static int find_last(struct stream *s, int64_t end, int64_t *ret)
 
         if (err == ERR_OFFSET_RANGE || err == ERR_NOT_FOUND)
             continue;
+        if (err == ERR_BUSY) /* the bucket does not answer; the consumer waits for this record */
+            break;
         if (err != 0)
             return err;
         at = MIN_OF(at, h.base_offset);

@@ -53,8 +53,9 @@ static int lock_state(struct locked_state *v, struct share_session *ss, struct s
         return err;
     if (!partition_allows(p, KEYS_SHARE_STATE))
         err = ERR_BUSY;
-    else if (stream_is_closed(st) || topo_topic_is_elsewhere(topology_view(f->options.topology), topic_id,
-                                                             v->key.index, stream_partition(st)))
+    else if (stream_is_closed(st) || stream_is_behind_remote(st) ||
+             topo_topic_is_elsewhere(topology_view(f->options.topology), topic_id, v->key.index,
+                                     stream_partition(st)))
         err = ERR_NOT_LEADER;
     else
         err = share_state_load(&v->g.kv, &v->key, &v->state);

@@ -35,7 +35,8 @@ static bool prepare_trim(struct exec *x, struct topic_use *u, const struct kv_st
     if (how->by == KV_TRIM_ID && x->in_exec) /* finding the id may have to wait for the disk */
         return topic_key_refuse(x, x->argv[1], "MINID in a transaction");
     if (how->by == KV_TRIM_ID)
-        return topic_use_fetch(x, u, &(struct entries_query){.kind = ENTRIES_SEEK, .from = how->id});
+        return topic_use_fetch(
+            x, u, &(struct entries_query){.kind = ENTRIES_SEEK, .from = how->id, .partial_ok = how->approx});
     /* Transaction markers and aborted records use offsets, so fewer entries than requested would remain. */
     if (how->length != 0 && stream_has_transactions(u->stream))
         return topic_key_refuse(x, x->argv[1], "MAXLEN together with Kafka transactions");

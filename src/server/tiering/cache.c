@@ -29,7 +29,7 @@ struct entry {
     uint64_t id;           /* of the object, or the generation of a catalog */
     struct tier_block row; /* of a block; otherwise zeroed */
     enum { LOADING, READY, RETRY } state;
-    uint64_t used_us, retry_us;
+    uint64_t loaded_us, used_us, retry_us;
     size_t cost;
     struct cached value;
 };
@@ -118,7 +118,9 @@ static void run_load(struct bg_job *job)
     bg_set_blocked(false);
     mutex_lock(&t->lock);
     e->state = err == 0 && e->kind != CATALOG ? READY : RETRY;
-    e->used_us = clock_mono_us();
+    if (err == 0)
+        t->stalled_until_us = 0;
+    e->loaded_us = e->used_us = clock_mono_us();
     e->retry_us = e->used_us + (err == ERR_NOT_FOUND || err == ERR_CORRUPT ? MISSING_RETRY_US : RETRY_US);
     t->loading--;
     pthread_cond_broadcast(&t->loaded);
@@ -147,9 +149,11 @@ static void drop(struct tiering *t, struct entry *e) REQUIRES(t->lock)
     mem_free(e);
 }
 
-static bool is_evictable(const struct entry *e, uint64_t now_us)
+/* A slow reader keeps its block from read-ahead, but not from a waiting reader. */
+static bool is_evictable(const struct entry *e, uint64_t now_us, bool ahead)
 {
-    return e->state != LOADING && (e->value.consumed || now_us - e->used_us > PROTECTED_US);
+    return e->state != LOADING &&
+           (e->value.consumed || now_us - (ahead ? e->used_us : e->loaded_us) > PROTECTED_US);
 }
 
 /* Read-ahead may use half of everything. A block that exceeds the cache is admitted alone. */
@@ -162,8 +166,8 @@ static bool make_room(struct tiering *t, size_t cost, bool ahead) REQUIRES(t->lo
     LIST_FOREACH (n, &t->cache) {
         const struct entry *e = LIST_ENTRY(n, struct entry, node);
 
-        kept_count += !is_evictable(e, now_us);
-        kept_bytes += e->kind == BLOCK && !is_evictable(e, now_us) ? e->cost : 0;
+        kept_count += !is_evictable(e, now_us, ahead);
+        kept_bytes += e->kind == BLOCK && !is_evictable(e, now_us, ahead) ? e->cost : 0;
     }
     if (t->stopping || t->loading >= LOADS_MAX / share || kept_count >= ENTRIES_MAX / share ||
         (kept_bytes + cost > limit / share && (ahead || kept_bytes != 0)))
@@ -172,7 +176,7 @@ static bool make_room(struct tiering *t, size_t cost, bool ahead) REQUIRES(t->lo
         struct entry *e = LIST_ENTRY(n, struct entry, node);
 
         if ((t->cache_count >= ENTRIES_MAX || (t->cache_bytes + cost > limit && e->kind == BLOCK)) &&
-            is_evictable(e, now_us))
+            is_evictable(e, now_us, ahead))
             drop(t, e);
     }
     return true;

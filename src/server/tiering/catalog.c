@@ -36,11 +36,12 @@ static void sort(struct tier_objects *all)
         qsort(all->items, all->count, sizeof(all->items[0]), compare_sequences);
 }
 
-/* The object with that id among the first `count`. If it is missing, the newest one before the gap takes its place. */
+/* The object with that id among the first `count`; without an id, the newest one that has the record before `end`.
+ * If it is missing, the newest one before the gap takes its place. */
 static struct tier_object *find_link(struct tier_object *items, size_t count, uint64_t id, int64_t end)
 {
     for (size_t i = count; i > 0; i--)
-        if (items[i - 1].id == id)
+        if (id != 0 ? items[i - 1].id == id : items[i - 1].base < end && end <= items[i - 1].next)
             return &items[i - 1];
     for (size_t i = count; i > 0; i--)
         if (items[i - 1].next < end)

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/features.h"
-#include "cluster/topology/cluster_link.h"
+#include "server/link/link.h"
 #include "server/tiering/private.h"
 
 enum { GENERATION_DIGITS = 16, RETRY_US = 10000000, INTERVAL_US = 600000000 };
@@ -33,7 +33,8 @@ static void count_state(uint64_t topic_id, uint32_t index, const struct tier_sta
 static void census_init(struct census *c, struct tiering *t)
 {
     *c = (struct census){.view = topology_pin(t->server->topology)};
-    c->may_delete = !topo_is_standby(c->view) && c->view->level >= TIERED_TOPICS_LEVEL;
+    c->may_delete = links_hold_reason(t->server, c->view) == NULL && c->view->level >= TIERED_TOPICS_LEVEL;
+    c->digest = c->may_delete;
     memcpy(c->cluster_id, c->view->cluster_id, sizeof(c->cluster_id));
     topo_each_tier_state(c->view, count_state, c);
     topology_unpin(t->server->topology);

@@ -17,6 +17,7 @@ struct uploader {
     struct service_thread thread;
     struct buf object;
     bool has_more;
+    uint64_t resume_us; /* of uploads, after one could not be read back */
 };
 
 struct tiering {
@@ -25,6 +26,7 @@ struct tiering {
     struct s3 *s3;           /* owned; NULL without s3.bucket */
     _Atomic bool has_states; /* some view has had one */
     _Atomic bool started, stopping;
+    _Atomic bool may_delete; /* as tiering_may_delete said before the catalogs were loaded */
     struct service_thread retention, collector;
     struct uploader uploaders[UPLOADERS];
     uint64_t collected_digest, collection_due_us; /* the collector's */
@@ -36,6 +38,8 @@ struct tiering {
     struct list cache GUARDED_BY(lock); /* the least recently used first */
     size_t cache_bytes GUARDED_BY(lock), cache_count GUARDED_BY(lock);
     unsigned loading GUARDED_BY(lock), waiting GUARDED_BY(lock);
+    uint64_t
+        stalled_until_us GUARDED_BY(lock); /* a reader has waited in vain, and no load has succeeded since */
     char failure[FAILURE_TEXT] GUARDED_BY(lock); /* the last one */
     uint64_t failed_us GUARDED_BY(lock);
     _Atomic uint64_t write_probe_due_us, unreachable_until_us; /* the doctor's */
@@ -72,6 +76,8 @@ const char *tiered_key(const struct tiered *p, unsigned owner, const struct tier
 
 /* Whether this node may change states and objects now. */
 bool tiering_is_active(struct tiering *t);
+/* False while the linked cluster may be production, which reads the objects of this one. */
+bool tiering_may_delete(struct tiering *t);
 /* Visits one of `shares` shares of the tiered topic partitions that this node leads. */
 void tiered_each(struct tiering *t, unsigned share, unsigned shares, void (*fn)(struct tiered *p, void *arg),
                  void *arg);
@@ -81,6 +87,8 @@ int tiered_update(struct tiered *p, int (*change)(struct tiered *p, void *arg), 
 /* Moves the end to an offset where no object ends, so that running uploads fail. */
 void tier_state_set_end(struct tier_state *state, int64_t end);
 void tier_state_trim(struct tier_state *state, int64_t start);
+/* Extends an inherited state to the start of the log, if the other cluster has uploaded more than it says. */
+void tiered_close_gap(struct tiered *p);
 
 /* ---- catalog_table.c ---- */
 /* NULL unless it has the state's lineage. It may be older or newer than the state. */

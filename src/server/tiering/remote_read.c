@@ -90,6 +90,12 @@ static void select_batches(struct log_span *span, size_t at, const struct remote
     }
 }
 
+/* Searches by id read one batch at a time. */
+static bool is_search(const struct remote_read *r)
+{
+    return r->is_search || r->max_bytes <= 1;
+}
+
 static bool read_cached(struct tiering *t, struct query *q) REQUIRES(t->lock)
 {
     const struct tier_object *o = object_at(t, &q->partition, q->offset, false);
@@ -108,16 +114,15 @@ static bool read_cached(struct tiering *t, struct query *q) REQUIRES(t->lock)
     if (q->read->aborted != NULL)
         block_select_aborted(slice_of(c->block.data + block.batch_bytes, block.bytes - block.batch_bytes),
                              q->offset, q->span->next, q->read->aborted);
-    c->consumed = q->span->next >= MIN_OF(block.next, q->local_start) || q->read->max_bytes <= 1;
+    c->consumed = q->span->next >= MIN_OF(block.next, q->local_start) || is_search(q->read);
     return true;
 }
 
-/* Searches read one batch at a time. */
 static bool try_read(struct tiering *t, struct query *q) REQUIRES(t->lock)
 {
     bool done = read_cached(t, q);
 
-    if (q->read->max_bytes > 1)
+    if (!is_search(q->read))
         read_ahead(t, q);
     return done;
 }
@@ -147,14 +152,16 @@ static bool try_skip(struct tiering *t, struct query *q) REQUIRES(t->lock)
 static int run_query(struct tiering *t, struct stream *s, bool (*attempt)(struct tiering *t, struct query *q),
                      struct query *q, bool may_wait)
 {
-    uint64_t until_us = clock_mono_us() + WAIT_US;
+    uint64_t until_us = clock_mono_us();
     bool done;
 
     q->local_start = log_start(stream_log(s));
-    if (!tiered_init(&q->partition, t, s) || q->offset < q->partition.state.start ||
-        q->offset >= q->partition.state.end)
+    if (!tiered_init(&q->partition, t, s) || q->offset < q->partition.state.start)
         return ERR_OFFSET_RANGE;
+    if (q->offset >= q->partition.state.end) /* a standby's state can lag behind its log */
+        return q->offset >= stream_start(s) ? ERR_BUSY : ERR_OFFSET_RANGE;
     mutex_lock(&t->lock);
+    until_us += until_us < t->stalled_until_us ? POLL_US : WAIT_US; /* a request may name many partitions */
     while (!(done = attempt(t, q)) && may_wait && t->waiting < WAITING_MAX && !t->stopping &&
            clock_mono_us() < until_us) {
         t->waiting++;
@@ -163,6 +170,8 @@ static int run_query(struct tiering *t, struct stream *s, bool (*attempt)(struct
         bg_set_blocked(false);
         t->waiting--;
     }
+    if (!done && may_wait && clock_mono_us() >= until_us)
+        t->stalled_until_us = until_us + WAIT_US;
     mutex_unlock(&t->lock);
     return done ? 0 : ERR_BUSY;
 }

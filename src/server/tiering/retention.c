@@ -41,18 +41,19 @@ static void follow_catalog(struct tiered *p)
 
 static int set_start(struct tiered *p, void *arg)
 {
-    int64_t start = p->state.start;
+    int64_t start = p->state.start, end = p->state.end;
     uint64_t bytes = p->state.bytes;
 
     (void)arg;
     if (p->state.generation == 0)
         return 0;
     follow_catalog(p);
+    tiered_close_gap(p);
     if (p->state.start < p->state.end)
         tier_state_trim(&p->state, stream_start(p->stream));
     if (p->discards)
         p->state.generation = 0;
-    return p->discards || p->state.start != start || p->state.bytes != bytes;
+    return p->discards || p->state.start != start || p->state.end != end || p->state.bytes != bytes;
 }
 
 int tier_store_start(struct remote_tier *tier, struct stream *s)
@@ -101,6 +102,10 @@ uint64_t tier_retention_round(void *tiering)
 
     if (!tiering_is_active(t))
         return now_us + ROUND_US;
+    if (t->may_delete != tiering_may_delete(t)) {
+        catalogs_drop_unused(t, UINT64_MAX); /* their garbage may stem from a drill */
+        t->may_delete = !t->may_delete;
+    }
     tiered_each(t, 0, 1, retain, &leads_any);
     for (unsigned i = 0; i < UPLOADERS && leads_any; i++)
         (void)service_thread_wake(&t->uploaders[i].thread);

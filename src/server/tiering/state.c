@@ -1,6 +1,7 @@
 /* Reads and updates the replicated state of tiered topic partitions. */
 #include <inttypes.h>
 
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"
 #include "cluster/topology/cluster_link.h"
@@ -10,6 +11,7 @@
 #include "cluster/topology/topic_cleanup_policy.h"
 #include "cluster/topology/topic_segment_size.h"
 #include "protocols/kafka/session.h"
+#include "server/link/link.h"
 #include "server/tiering/private.h"
 
 uint64_t tier_random_id(void)
@@ -82,6 +84,14 @@ bool tiering_is_active(struct tiering *t)
 
     return !t->stopping && __atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY &&
            server_has_majority(s);
+}
+
+bool tiering_may_delete(struct tiering *t)
+{
+    bool may = links_hold_reason(t->server, topology_pin(t->server->topology)) == NULL;
+
+    topology_unpin(t->server->topology);
+    return may;
 }
 
 /* A role can lag behind the view, whose state may then be that of the next leader. */
@@ -222,4 +232,16 @@ void tier_state_trim(struct tier_state *state, int64_t start)
         state->bytes = 0;
         state->max_timestamp = -1;
     }
+}
+
+void tiered_close_gap(struct tiered *p)
+{
+    int64_t local_start = log_start(stream_log(p->stream));
+
+    if (p->state.end >= local_start || stream_start(p->stream) >= p->state.end)
+        return;
+    tier_state_set_end(&p->state, local_start);
+    p->state.sequence += UINT32_MAX; /* above those of the unknown objects */
+    p->state.last_object = 0;
+    p->state.max_timestamp = MAX_OF(p->state.max_timestamp, clock_wall_ms());
 }

@@ -8,7 +8,7 @@
 #include "log/topic_compaction.h"
 #include "server/tiering/private.h"
 
-enum { READ_BYTES = 256 << 10, DELETES_PER_TURN = 16, NICE = 10 };
+enum { READ_BYTES = 256 << 10, DELETES_PER_TURN = 16, NICE = 10, REFUSED_US = 10000000 };
 
 /* ---- building an object ---- */
 
@@ -105,6 +105,7 @@ static int prepare_state(struct tiered *p, void *why)
     }
     if (tiered_own_index(p) < 0)
         memcpy(s->owners[s->owner_count++], p->cluster_id, sizeof(p->cluster_id));
+    tiered_close_gap(p);
     s->writer = (uint8_t)tiered_own_index(p);
     s->lineage = tier_random_id(); /* the other cluster may continue with objects of its own */
     tier_state_trim(s, s->end < local_start ? local_start : s->start);
@@ -112,19 +113,26 @@ static int prepare_state(struct tiered *p, void *why)
 }
 
 /* Reading the index back also shows that this node may read and decrypt the object. */
-static int put_and_verify(const struct tiered *p, const struct tier_object *o, struct slice body,
+static int put_and_verify(struct uploader *u, const struct tiered *p, const struct tier_object *o,
                           struct buf *why)
 {
     struct s3 *s3 = p->tiering->s3;
+    struct slice body = buf_slice(&u->object);
     size_t len = object_index_bytes(o);
     struct buf key = {0}, index = {0};
     int err = s3_put(s3, tiered_key(p, o->owner, o, &key), body, why);
+    bool stored = err == 0;
 
-    if (err == 0)
+    if (stored)
         err = s3_get(s3, s3_text(&key), body.len - len, len, &index, why);
     if (err == 0 && !slice_eq(buf_slice(&index), slice_of(body.data + body.len - len, len))) {
         buf_printf(why, "the object %s differs from what was uploaded", s3_text(&key));
         err = ERR_CORRUPT;
+    }
+    if (stored && err != 0 &&
+        err != ERR_TIMEOUT) { /* each attempt would leave an object, or a version of one */
+        (void)s3_delete(s3, s3_text(&key), &index);
+        u->resume_us = clock_mono_us() + REFUSED_US;
     }
     buf_fini(&key);
     buf_fini(&index);
@@ -167,7 +175,7 @@ static int upload_next(struct uploader *uploader, struct tiered *p, int64_t end,
     if (err != 0 && err != ERR_OFFSET_RANGE && !stream_is_deleted(p->stream))
         buf_printf(why, "cannot read partition %u of topic %s: %s", p->index, p->topic, err_text(err));
     if (err == 0)
-        err = put_and_verify(p, &u.object, buf_slice(&uploader->object), why);
+        err = put_and_verify(uploader, p, &u.object, why);
     if (err == 0)
         err = tiered_update(p, add_object, &u);
     if (err != 0)
@@ -205,6 +213,8 @@ static int delete_garbage(struct uploader *u, const struct tiered *p, struct buf
     struct buf key = {0};
     int err = 0, count = 0;
 
+    if (!p->tiering->may_delete || !tiering_may_delete(p->tiering))
+        return 0;
     for (; err == 0 && count < DELETES_PER_TURN && take_garbage(p, &o); count++) {
         CHECK(o.owner == tiered_own_index(p));
         err = s3_delete(p->tiering->s3, tiered_key(p, o.owner, &o, &key), why);
@@ -225,7 +235,8 @@ static void take_turn(struct tiered *p, void *uploader)
         err = catalogs_load(p, &why);
     if (err == 0 && is_due) /* with a wrong bucket or prefix, the other nodes would not find the upload */
         err = catalogs_check(p, p->state.start, ALL_MISSING, &why);
-    if (err == 0 && is_due && end > p->state.end)
+    if (err == 0 && is_due && end > p->state.end &&
+        clock_mono_us() >= ((struct uploader *)uploader)->resume_us)
         err = upload_next(uploader, p, end, &why);
     if (err != 0)
         catalogs_doubt(p);

@@ -231,6 +231,7 @@ int64_t sink_resume_offset(struct stream *s, struct sink_mark next)
 
 int window_read(struct window *w, struct stream *s)
 {
+    bool is_behind = stream_is_behind_remote(s);
     int64_t start = stream_start(s), from = MAX_OF(sink_resume_offset(s, w->progress.next), start),
             offset = from;
     struct sink_mark next;
@@ -239,7 +240,7 @@ int window_read(struct window *w, struct stream *s)
 
     w->partitions = partitions_count(w->routing);
     w->batches = mem_calloc(w->partitions, sizeof(*w->batches));
-    err = scan(w, s, &offset);
+    err = is_behind ? ERR_AGAIN : scan(w, s, &offset);
     next = (struct sink_mark){w->progress.next.epoch, offset};
     if (err == 0 &&
         (offset != w->progress.next.offset || offset > log_start(stream_log(s)) || offset == start))

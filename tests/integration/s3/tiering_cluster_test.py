@@ -7,10 +7,11 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import brokers
 from buckets import NAME, moto, seaweedfs
+from kafka_admin import delete_topic
 from kafka_cluster import KafkaCluster
-from kafka_records import EARLIEST
-from kafka_txn import Brokers
-from linked_clusters import follow, regions
+from kafka_records import EARLIEST, LATEST
+from kafka_txn import Brokers, fetch
+from linked_clusters import add_backlog, follow, regions
 from local_cluster import healthy
 from node import eventually
 from routed_clients import RoutedRedis
@@ -87,7 +88,7 @@ def the_history_follows_a_move_and_outlives_the_only_replica():
         a.nodes[3].kill()
         eventually(lambda: a.leaders("t") == [-1], 60)
         a.nodes[1].gomsg("partitions", "recover", "all", "--accept-loss", "--allow-empty")
-        assert t.produce("c") == 2
+        assert t.offset(LATEST) == 2 and t.produce("c") == 2
         t.await_offload()
         assert t.read() == ["a", "b", "c"]
 
@@ -108,6 +109,45 @@ def a_standby_has_the_history_and_never_deletes_it():
         assert copy.offset(EARLIEST) == 0 and copy.read() == ["before the link", "linked", "promoted"]
         copy.delete_before(3)
         eventually(lambda: bucket.objects() == sources, 60, 0.2)
+
+
+@test("slow", "downloads")
+def a_drill_deletes_no_object_that_production_reads():
+    with moto(), regions(1, 1, {"s3.bucket": NAME}, {"s3.bucket": NAME}) as (former, production):
+        for name in "t", "u":
+            Topic(brokers(former.members), name).create(NOTHING_LOCAL).offload("history")
+        follow(former, production)
+        production.link("switchover")
+        former.catch_up()
+        former.link("drill")
+        t = Topic(brokers(former.members))
+        t.delete_before(1)
+        delete_topic(former.members[0].kafka(), "u")
+        t.offload("rounds that would")
+        t.offload("delete the objects")
+        assert [Topic(brokers(production.members), name).read() for name in "tu"] == [["history"]] * 2
+
+
+@test("long", "faults", "downloads")
+def a_standby_that_fell_behind_keeps_the_history():
+    with moto(), regions(1, 1, {"s3.bucket": NAME}, {"s3.bucket": NAME}) as (source, standby):
+        t, values = Topic(brokers(source.members)).create(NOTHING_LOCAL), ["old", *["x" * 600000] * 3]
+        t.offload("old")
+        follow(source, standby, "bulk")
+        standby.link("throttle", "64KiB/s")
+        standby.kill()
+        source.restart()
+        add_backlog(source)
+        for value in values[1:]:
+            t.offload(value)
+        standby.restart()
+        eventually(lambda: fetch(standby.members[0].kafka(), "t", 0, len(values))[0] == 0, 60, 0.2)
+        source.kill()
+        standby.link("promote", "--accept-inconsistent")
+        copy = Topic(brokers(standby.members))
+        copy.offload("promoted")
+        standby.restart()
+        assert copy.read() == [*values, "promoted"]
 
 
 if __name__ == "__main__":

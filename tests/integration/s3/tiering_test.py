@@ -130,7 +130,9 @@ def an_outage_delays_only_old_reads_and_uploads():
         node.stop()
         with bucket.outage():
             r = node.start().resp(60)
-            ids = [r.call("XADD", "t", "*", "value", "x" * 600000) for _ in range(3)]
+            assert r.call("XGROUP", "CREATE", "t", "early", "$") == b"OK"
+            ids = [r.call("XADD", "t", "MINID", "~", 1, "*", "value", "x" * 600000) for _ in range(3)]
+            assert r.call("XREADGROUP", "GROUP", "early", "c", "STREAMS", "t", ">")[0][1][0][0] == ids[0]
             assert fetch(node.kafka(), "t", 0, 0, wait_ms=100)[::3] == (0, b"")
             assert len(t.read(1)) == 3 and r.call("XRANGE", "t", ids[2], "+")[0][0] == ids[2]
             assert r.call("XREAD", "STREAMS", "t", "$") is None and r.call("XGROUP", "CREATE", "t", "g", "$")
@@ -144,6 +146,24 @@ def an_outage_delays_only_old_reads_and_uploads():
             assert t.alter({"retention.ms": "1"}) == 0
             eventually(lambda: t.offset(EARLIEST) == 5, 60, 0.1)
         eventually(lambda: not bucket.objects(), 60, 0.5)
+
+
+@test("slow", "downloads")
+def more_slow_readers_than_the_cache_holds_take_turns():
+    with moto(), Node(*OPTIONS, "--s3.cache_size=16MiB").start() as node:
+        topics, served, k = [topic_on(node, f"t{i}").create({}) for i in range(5)], set(), node.kafka()
+        for t in topics:
+            for _ in range(8):
+                t.produce("x" * 500000)
+            assert t.alter(NOTHING_LOCAL) == 0
+        for t in topics:
+            t.await_offload()
+
+        def all_were_served():
+            served.update(t for t in topics if fetch(k, t.name, 0, 0, wait_ms=100, max_bytes=1000)[3])
+            return len(served) == len(topics)
+
+        eventually(all_were_served, 60, 0.2)
 
 
 @test("slow", "downloads")
