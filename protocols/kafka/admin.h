@@ -58,5 +58,7 @@ void kafka_admin_tell(struct kout *o, const struct kafka_admin_item *item);
 void kafka_plan_topic(struct kafka_session *s, struct kafka_admin_item *item, struct topo_topic *t);
 /* All items are settled or proposed. KAFKA_WAIT, or KAFKA_DONE when nothing had to be proposed. */
 int kafka_admin_run(struct kafka_admin *a);
+/* away.c. KAFKA_RETRY while a new cluster has not assigned its partitions, and cannot place replicas; else 0. */
+int kafka_wait_formation(struct kafka_session *s);
 
 #endif

@@ -12,9 +12,11 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "protocols/kafka/admin.h"
 
 #define LOST_MAX_US 2500000
 #define WAIT_MAX_US 900000 /* of one request */
+#define FORMATION_MAX_US 10000000
 #define LOOK_MS 5 /* while a request waits */
 
 static struct kafka_away *find(struct kafka_front *f, uint32_t node) REQUIRES(f->away_mu)
@@ -147,7 +149,7 @@ static void gone(struct kafka_async *a)
     mem_free(e);
 }
 
-int kafka_wait_election(struct kafka_session *s)
+static int wait_for_change(struct kafka_session *s, uint64_t max_us)
 {
     struct election *e = mem_zalloc(sizeof(*e));
     struct worker *w = s->conn->worker;
@@ -158,10 +160,23 @@ int kafka_wait_election(struct kafka_session *s)
     e->heard = heard_count(s->front);
     if (s->election_us == 0)
         s->election_us = worker_now_us(w);
-    e->until_us = s->election_us + WAIT_MAX_US;
+    e->until_us = s->election_us + max_us;
     io_timer_init(&e->timer, look);
     io_timer_start(w, &e->timer, LOOK_MS, LOOK_MS);
     return KAFKA_RETRY;
+}
+
+int kafka_wait_election(struct kafka_session *s)
+{
+    return wait_for_change(s, WAIT_MAX_US);
+}
+
+int kafka_wait_formation(struct kafka_session *s)
+{
+    if (s->front->options.bus == NULL || kafka_view(s)->partitions != NULL ||
+        (s->election_us != 0 && worker_now_us(s->conn->worker) - s->election_us >= FORMATION_MAX_US))
+        return 0;
+    return wait_for_change(s, FORMATION_MAX_US);
 }
 
 void kafka_away_fini(struct kafka_front *f)

@@ -211,6 +211,8 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
     struct slice *names;
     bool validate_only;
 
+    if (kafka_wait_formation(s) != 0)
+        return KAFKA_RETRY;
     a = kafka_admin_read(s, rq, "Topics", create_finish, &in, &validate_only);
     if (a == NULL)
         return ERR_TOO_LARGE;

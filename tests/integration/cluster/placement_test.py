@@ -237,5 +237,14 @@ def busy_partitions_get_different_leaders():
         assert "load or size is uneven" in str(c.controller().gomsg("cluster", "events"))
 
 
+@test("slow")
+def a_topic_can_be_created_as_soon_as_a_new_cluster_listens():
+    with KafkaCluster(3, start=False) as c:
+        for m in c.members:
+            m.begin()
+        c.learn()
+        assert c.members[0].kafka().create_topic("t", 3, 3) == 0
+
+
 if __name__ == "__main__":
     run_tests()
