@@ -2,7 +2,7 @@
 """What tiering costs, on three nodes beside SeaweedFS. Run it in a build directory that has bench-kafka-load.
 
 It prints the producer's p99 with tiering on and off, the rate of a historical read beside a plain download of the
-same objects, and the leader's memory at one and at ten times the history.
+same objects, and the leader's memory at one and at ten times the history. `latency` or `history` selects one part.
 """
 
 import json
@@ -79,13 +79,20 @@ def measure_history(c: KafkaCluster, bucket: Bucket) -> None:
     )
 
 
+def measure_latency(c: KafkaCluster, bucket: Bucket) -> None:
+    for thread in os.listdir(f"/proc/{bucket.process.pid}/task"):  # a real bucket does not use the nodes' CPUs
+        os.sched_setscheduler(int(thread), os.SCHED_IDLE, os.sched_param(0))
+    create(c, PLAIN, {})
+    create(c, UPLOADING, TIERED)
+    pairs = [(producer_p99_ms(c, UPLOADING), producer_p99_ms(c, PLAIN)) for _ in range(ROUNDS)]
+    report("producer p99 with tiering on and off, ms", pairs)
+
+
 def main() -> None:
-    with seaweedfs() as bucket, KafkaCluster(3, f"--s3.bucket={NAME}") as c:
-        create(c, PLAIN, {})
-        create(c, UPLOADING, TIERED)
-        pairs = [(producer_p99_ms(c, UPLOADING), producer_p99_ms(c, PLAIN)) for _ in range(ROUNDS)]
-        report("producer p99 with tiering on and off, ms", pairs)
-        measure_history(c, bucket)
+    parts = {"latency": measure_latency, "history": measure_history}
+    for name in sys.argv[1:] or parts:
+        with seaweedfs() as bucket, KafkaCluster(3, f"--s3.bucket={NAME}") as c:
+            parts[name](c, bucket)
 
 
 if __name__ == "__main__":

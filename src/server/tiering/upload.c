@@ -1,4 +1,5 @@
 /* Uploads the next object of each topic partition in turn, and deletes those that are no longer needed. */
+#include <sched.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -252,6 +253,7 @@ uint64_t tier_upload_round(void *uploader)
     struct uploader *u = uploader;
 
     (void)setpriority(PRIO_PROCESS, (id_t)gettid(), NICE);
+    (void)sched_setscheduler(0, SCHED_BATCH, &(struct sched_param){0}); /* its wakeups preempt no worker */
     u->has_more = false;
     tiered_each(u->tiering, (unsigned)(u - u->tiering->uploaders), UPLOADERS, take_turn, u);
     if (u->has_more)
