@@ -11,8 +11,11 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backups import ctl
 from buckets import KEY_ID, NAME, SECRET, environment, seaweedfs
-from node import Node
+from kafka_records import EARLIEST_LOCAL
+from kafka_txn import Brokers
+from node import Node, eventually
 from runner import run_tests, test
+from tiered_topics import NOTHING_LOCAL, Topic
 
 URL = f"s3://{NAME}/p"
 EMPTY = 200, "<R><IsTruncated>false</IsTruncated></R>"
@@ -35,7 +38,7 @@ def scripted(*responses):
 
     class Handler(BaseHTTPRequestHandler):
         def respond(self):
-            self.body = self.rfile.read(int(self.headers.get("content-length", 0))).decode()
+            self.body = self.rfile.read(int(self.headers.get("content-length", 0))).decode(errors="replace")
             requests.append(self)
             if response := responses[min(len(requests), len(responses)) - 1]:
                 self.send_response_only(response[0])
@@ -112,6 +115,15 @@ def a_node_rereads_its_credentials_and_requests_encryption():
         headers = next(r.headers for r in requests if r.command == "PUT")
         assert "Credential=second/" in headers["authorization"]
         assert headers["x-amz-server-side-encryption-aws-kms-key-id"] == "alias/k"
+
+
+@test("slow")
+def an_upload_that_cannot_be_read_back_is_deleted():
+    with scripted(EMPTY) as requests, Node(f"--s3.bucket={NAME}").start() as node:
+        t = Topic(Brokers([node.ports["kafka"]])).create(NOTHING_LOCAL)
+        t.produce("x")
+        deleted = eventually(lambda: [r.path for r in requests if r.command == "DELETE"], 60, 0.1)
+        assert deleted[0] == next(r.path for r in requests if r.command == "PUT") and t.offset(EARLIEST_LOCAL) == 0
 
 
 @test("long", "downloads")
