@@ -17,4 +17,6 @@ console_files = %D%/console/index.html %D%/console/style.css %D%/console/icon.sv
 	%D%/console/policies.js %D%/console/vhosts.js %D%/console/definitions.js
 console_object = %D%/libhttp_a-console.$(OBJEXT)
 $(console_object): $(console_files)
+# ccache does not see the embedded files.
+$(console_object): export CCACHE_DISABLE = 1
 EXTRA_DIST += $(console_files)

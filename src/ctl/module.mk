@@ -36,7 +36,9 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/convert/text_file.c %D%/convert/text_file.h \
 	%D%/verbs.c %D%/verbs.def %D%/verbs.h
 gomsgctl_CFLAGS = $(AM_CFLAGS) $(CURL_CFLAGS) $(HIREDIS_CFLAGS) $(JANSSON_CFLAGS) $(SMARTCOLS_CFLAGS)
-# shell_completion.c has the scripts in it.
+# shell_completion.c has the scripts in it, which ccache does not see.
+completion_object = %D%/gomsgctl-shell_completion.$(OBJEXT)
+$(completion_object): export CCACHE_DISABLE = 1
 %D%/gomsgctl-shell_completion.$(OBJEXT): conf/completion/gomsgctl conf/completion/_gomsgctl conf/completion/gomsgctl.fish
 gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libs3.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(YAML_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
