@@ -352,7 +352,7 @@ def alerts_fire_when_they_should():
     assert promtool("check", "config", str(CONF / "prometheus.yml")) == ""
     assert promtool("test", "rules", str(HERE / "alerts_cases.yml")) == ""
     alerts = re.findall(r"alert: (\w+)", (CONF / "alerts.yml").read_text())
-    assert alerts == re.findall(r"alertname: (\w+)", (HERE / "alerts_cases.yml").read_text())
+    assert alerts == list(dict.fromkeys(re.findall(r"alertname: (\w+)", (HERE / "alerts_cases.yml").read_text())))
 
 
 if __name__ == "__main__":
