@@ -1,0 +1,192 @@
+/* Removal from the graph. Nodes do not record their incoming links, so a sweep over all nodes finds the
+ * links to tombstones. It starts when the tombstones reach a fixed share of the graph, which makes the cost
+ * per removal constant. It has two phases:
+ *
+ * 1. Repair: each node replaces its links to tombstones.
+ * 2. Release: the tombstones from before the sweep are now unreachable, and are freed. */
+#include "search/vector/hnsw.h"
+
+#include "base/check.h"
+
+enum {
+    ACTIVE_PER_TOMBSTONE = 8, /* a sweep starts at this ratio */
+    STEP_WORK_PER_EF = 8,     /* distances and nodes in a repair step, relative to ef_construction */
+    STEP_RELEASES = 64,
+};
+
+static void make_tombstone(struct vector_index *v, uint32_t handle)
+{
+    uint32_t parity = (v->sweep.number + 1) % 2;
+
+    hnsw_list_remove(v, &v->active[hnsw_node(v, handle)->level], handle);
+    v->active_count--;
+    v->store.states[handle] = VECTOR_TOMBSTONE_EVEN + parity;
+    hnsw_list_add(v, &v->tombstones[parity], handle);
+    v->tombstone_count++;
+}
+
+static void remove_duplicate(struct vector_index *v, uint32_t handle)
+{
+    uint32_t original = hnsw_node(v, handle)->original;
+    uint32_t *list = &hnsw_node(v, original)->duplicates;
+
+    hnsw_list_remove(v, list, handle);
+    if (*list == HNSW_NONE && v->store.states[original] == VECTOR_PROXY)
+        make_tombstone(v, original);
+    vector_store_release(&v->store, handle);
+}
+
+void hnsw_remove(struct vector_index *v, uint32_t handle)
+{
+    if (v->store.states[handle] == VECTOR_UNLINKED) {
+        hnsw_unlinked_remove(v, handle);
+        vector_store_release(&v->store, handle);
+    } else if (v->store.states[handle] == VECTOR_DUPLICATE) {
+        remove_duplicate(v, handle);
+    } else if (hnsw_node(v, handle)->duplicates != HNSW_NONE) {
+        v->store.states[handle] = VECTOR_PROXY;
+    } else {
+        make_tombstone(v, handle);
+    }
+}
+
+static uint32_t count_tombstones(const struct vector_index *v, const struct hnsw_links *links)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < links->count; i++)
+        count += hnsw_is_tombstone(v, links->to[i]);
+    return count;
+}
+
+static void drop_tombstones(const struct vector_index *v, struct hnsw_links *links)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < links->count; i++)
+        if (!hnsw_is_tombstone(v, links->to[i]))
+            links->to[kept++] = links->to[i];
+    links->count = kept;
+}
+
+static bool is_mostly_active(const struct vector_index *v, const struct hnsw_links *links)
+{
+    return 2 * count_tombstones(v, links) < links->count;
+}
+
+/* Whether the tombstones among these links of level 0 have enough active neighbors to replace them. */
+static bool can_repair_locally(const struct vector_index *v, const struct hnsw_links *links)
+{
+    for (uint32_t i = 0; i < links->count; i++)
+        if (hnsw_is_tombstone(v, links->to[i]) && !is_mostly_active(v, hnsw_links(v, links->to[i], 0)))
+            return false;
+    return is_mostly_active(v, links);
+}
+
+static void add_candidates(const struct vector_index *v, struct hnsw_walk *w, const void *row,
+                           const struct hnsw_links *links)
+{
+    struct vector_hit hits[HNSW_LINKS_MAX];
+    uint32_t count = hnsw_walk_expand(v, w, row, links, hits);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!hnsw_is_tombstone(v, hits[i].handle))
+            hit_heap_push(&w->nearest, hits[i]);
+}
+
+/* Leaves the candidates for new links in w->nearest. The upper levels are small and affect every search,
+ * so they always get a full traversal. */
+static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, uint32_t handle,
+                            uint32_t level)
+{
+    const struct hnsw_links *links = hnsw_links(v, handle, level);
+    const void *row = vector_store_row(&v->store, handle);
+
+    if (level == 0 && can_repair_locally(v, links))
+        hnsw_walk_reset(v, w);
+    else
+        hnsw_walk_level(v, w, row, hnsw_walk_descend(v, w, row, level), level,
+                        v->store.params.ef_construction);
+    add_candidates(v, w, row, links);
+    for (uint32_t i = 0; i < links->count; i++)
+        if (hnsw_is_tombstone(v, links->to[i]))
+            add_candidates(v, w, row, hnsw_links(v, links->to[i], level));
+}
+
+static void repair_links(struct vector_index *v, struct hnsw_walk *w, uint32_t handle, uint32_t level)
+{
+    struct hnsw_links *links = hnsw_links(v, handle, level);
+    uint32_t lost = count_tombstones(v, links), kept = links->count - lost;
+
+    if (lost == 0)
+        return;
+    find_candidates(v, w, handle, level);
+    drop_tombstones(v, links);
+    /* The node replaces half of its lost links. Other repairs add about as many reverse links to it. */
+    hnsw_select_neighbors(v, w, handle, level, MAX_OF(v->store.params.m, kept + (lost + 1) / 2));
+    for (uint32_t i = kept; i < links->count; i++)
+        hnsw_add_link(v, w, links->to[i], handle, level);
+}
+
+static void repair_node(struct vector_index *v, struct hnsw_walk *w, uint32_t handle)
+{
+    uint32_t state = v->store.states[handle];
+
+    /* The tombstones of this sweep keep their links, which the repairs of their neighbors follow. */
+    if (state < VECTOR_LINKED || state == VECTOR_TOMBSTONE_EVEN + v->sweep.number % 2)
+        return;
+    for (int level = hnsw_node(v, handle)->level; level >= 0; level--) {
+        if (hnsw_is_tombstone(v, handle))
+            drop_tombstones(v, hnsw_links(v, handle, level));
+        else
+            repair_links(v, w, handle, level);
+    }
+}
+
+static void repair_step(struct vector_index *v)
+{
+    uint32_t budget = STEP_WORK_PER_EF * v->store.params.ef_construction;
+    struct hnsw_walk w = {0};
+
+    for (uint32_t nodes = 0; v->sweep.cursor < v->store.limit && nodes + w.compared < budget; nodes++)
+        repair_node(v, &w, v->sweep.cursor++);
+    hnsw_walk_fini(&w);
+    if (v->sweep.cursor >= v->store.limit) {
+        v->sweep.phase = HNSW_SWEEP_RELEASE;
+        v->epoch++;
+    }
+}
+
+static void release_step(struct vector_index *v)
+{
+    uint32_t *list = &v->tombstones[v->sweep.number % 2];
+
+    for (int i = 0; i < STEP_RELEASES && *list != HNSW_NONE; i++) {
+        uint32_t handle = *list;
+
+        hnsw_list_remove(v, list, handle);
+        v->tombstone_count--;
+        mem_free(hnsw_node(v, handle)->upper);
+        vector_store_release(&v->store, handle);
+    }
+    if (*list == HNSW_NONE)
+        v->sweep.phase = HNSW_SWEEP_IDLE;
+}
+
+bool hnsw_sweep_is_due(const struct vector_index *v)
+{
+    return v->sweep.phase != HNSW_SWEEP_IDLE || v->tombstone_count > v->active_count / ACTIVE_PER_TOMBSTONE;
+}
+
+void hnsw_sweep_step(struct vector_index *v)
+{
+    if (v->sweep.phase == HNSW_SWEEP_IDLE) {
+        v->sweep.phase = HNSW_SWEEP_REPAIR;
+        v->sweep.number++;
+        v->sweep.cursor = 0;
+    }
+    if (v->sweep.phase == HNSW_SWEEP_REPAIR)
+        repair_step(v);
+    else
+        release_step(v);
+}
