@@ -115,9 +115,9 @@ uint32_t hnsw_walk_expand(const struct vector_index *v, struct hnsw_walk *w, con
 void hnsw_walk_level(const struct vector_index *v, struct hnsw_walk *w, const void *row,
                      struct vector_hit start, uint32_t level, uint32_t ef);
 /* Returns an active node near `row` from the levels above `level`, or else the entry point. The graph must
- * have an active node. */
+ * have an active node. `ef` is that of the traversal that follows. */
 struct vector_hit hnsw_walk_descend(const struct vector_index *v, struct hnsw_walk *w, const void *row,
-                                    uint32_t level);
+                                    uint32_t level, uint32_t ef);
 
 /* hnsw_neighbors.c */
 /* Adds links to the best nodes in w->nearest, which it empties, until the node has `limit` links. */

@@ -39,7 +39,7 @@ static uint32_t find_neighbors(struct vector_index *v, struct hnsw_walk *w, uint
     const struct vector_params *p = &v->store.params;
     const void *row = vector_store_row(&v->store, handle);
     uint32_t top = hnsw_node(v, handle)->level;
-    struct vector_hit start = hnsw_walk_descend(v, w, row, top);
+    struct vector_hit start = hnsw_walk_descend(v, w, row, top, p->ef_construction);
 
     for (int level = MIN_OF(top, hnsw_node(v, start.handle)->level); level >= 0; level--) {
         hnsw_walk_level(v, w, row, start, level, p->ef_construction);

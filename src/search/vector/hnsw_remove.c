@@ -101,12 +101,12 @@ static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, u
 {
     const struct hnsw_links *links = hnsw_links(v, handle, level);
     const void *row = vector_store_row(&v->store, handle);
+    uint32_t ef = v->store.params.ef_construction;
 
     if (level == 0 && can_repair_locally(v, links))
         hnsw_walk_reset(v, w);
     else
-        hnsw_walk_level(v, w, row, hnsw_walk_descend(v, w, row, level), level,
-                        v->store.params.ef_construction);
+        hnsw_walk_level(v, w, row, hnsw_walk_descend(v, w, row, level, ef), level, ef);
     add_candidates(v, w, row, links);
     for (uint32_t i = 0; i < links->count; i++)
         if (hnsw_is_tombstone(v, links->to[i]))

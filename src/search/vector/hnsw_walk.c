@@ -3,7 +3,11 @@
 
 #include "base/check.h"
 
-enum { TOMBSTONE_EXPANSIONS_MIN = 16, DESCENT_EF = 1 };
+enum { TOMBSTONE_EXPANSIONS_MIN = 16 };
+
+/* The paper descends with ef = 1, which can end in the wrong cluster. Level 0 then depends on the long links
+ * of the oldest nodes, which removals delete. The descent therefore uses a fraction of the final ef. */
+enum { DESCENT_EF_MIN = 2, DESCENT_EF_MAX = 16, DESCENT_EF_DIVISOR = 6 };
 
 void hnsw_walk_fini(struct hnsw_walk *w)
 {
@@ -82,9 +86,10 @@ void hnsw_walk_level(const struct vector_index *v, struct hnsw_walk *w, const vo
 }
 
 struct vector_hit hnsw_walk_descend(const struct vector_index *v, struct hnsw_walk *w, const void *row,
-                                    uint32_t level)
+                                    uint32_t level, uint32_t ef)
 {
     uint32_t top = HNSW_LEVELS - 1;
+    uint32_t descent_ef = MIN_OF(DESCENT_EF_MIN + ef / DESCENT_EF_DIVISOR, DESCENT_EF_MAX);
 
     CHECK(v->active_count > 0);
     while (v->active[top] == HNSW_NONE)
@@ -92,7 +97,7 @@ struct vector_hit hnsw_walk_descend(const struct vector_index *v, struct hnsw_wa
     struct vector_hit best = {.handle = v->active[top]};
     vector_store_measure(&v->store, row, &best, 1);
     for (; top > level; top--) {
-        hnsw_walk_level(v, w, row, best, top, DESCENT_EF);
+        hnsw_walk_level(v, w, row, best, top, descent_ef);
         hit_heap_sort(&w->nearest);
         best = w->nearest.hits[0];
     }

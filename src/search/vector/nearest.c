@@ -32,7 +32,7 @@ struct search {
     const struct vector_search *request; /* borrowed */
     uint32_t k, ef;
     double radius;         /* no result is farther */
-    double explore_radius; /* all nodes within it are expanded */
+    double explore_radius; /* a range search expands all nodes within it */
     struct hit_heap results;
     struct hnsw_walk walk;
     uint64_t epoch;            /* of the index when the traversal began */
@@ -156,7 +156,8 @@ static enum outcome visit(struct search *s, struct vector_hit hit)
     /* Reading the node is a cache miss, which an index without duplicates avoids. */
     if (v->store.used > v->unlinked_count + v->active_count + v->tombstone_count)
         outcome = visit_duplicates(s, hit, &counts);
-    if (counts)
+    /* A range search also expands ef nodes outside the range, which can lead to other parts of it. */
+    if (counts && (s->request->k > 0 || hit.distance > s->explore_radius))
         hit_heap_offer(&s->walk.nearest, s->ef, hit);
     return outcome;
 }
@@ -166,7 +167,7 @@ static enum outcome traverse(struct search *s)
 {
     const void *row = s->request->query->row;
     struct hnsw_walk *w = &s->walk;
-    struct vector_hit hits[HNSW_LINKS_MAX], start = hnsw_walk_descend(s->v, w, row, 0);
+    struct vector_hit hits[HNSW_LINKS_MAX], start = hnsw_walk_descend(s->v, w, row, 0, s->ef);
 
     s->epoch = s->v->epoch;
     hnsw_walk_reset(s->v, w);
@@ -175,14 +176,12 @@ static enum outcome traverse(struct search *s)
     while (outcome == OUTCOME_OK && w->frontier.count > 0) {
         struct vector_hit next = hnsw_walk_pop(s->v, w);
 
-        if (w->nearest.count == s->ef &&
-            next.distance > MAX_OF(w->nearest.hits[0].distance, s->explore_radius))
+        if (w->nearest.count == s->ef && next.distance > w->nearest.hits[0].distance)
             break;
         uint32_t count = hnsw_walk_expand(s->v, w, row, hnsw_links(s->v, next.handle, 0), hits);
         s->cost += COST_VISIT + count * (COST_VISIT + s->row_cost);
         for (uint32_t i = 0; i < count && outcome == OUTCOME_OK; i++)
-            if (hit_heap_admits(&w->nearest, s->ef, hits[i].distance) ||
-                hits[i].distance <= s->explore_radius)
+            if (hit_heap_admits(&w->nearest, s->ef, hits[i].distance))
                 outcome = visit(s, hits[i]);
         if (outcome == OUTCOME_OK)
             outcome = graph_checkpoint(s);
@@ -244,7 +243,6 @@ int vector_index_search(const struct vector_index *v, const struct vector_search
         .k = s->k,
         .ef = MAX_OF(s->ef, s->k),
         .radius = INFINITY,
-        .explore_radius = -INFINITY,
         .row_cost = v->store.row_size / ROW_ALIGN * COST_ROW_LINE,
         .proceed_at = COST_PER_PROCEED,
     };
