@@ -56,7 +56,8 @@ struct vector_index {
     uint32_t tombstones[2];       /* lists by the parity of the sweep that releases them */
     uint32_t active_count, tombstone_count;
     struct hnsw_sweep sweep;
-    uint64_t epoch; /* while it is unchanged, every node that a traversal has reached stays in the graph */
+    uint64_t epoch;    /* while it is unchanged, every node that a traversal has reached stays in the graph */
+    bool unnormalized; /* inner product: the graph has had a vector whose length is not 1 */
     struct rand rand;
 };
 

@@ -1,7 +1,12 @@
 /* Insertion into the graph (algorithm 1). */
 #include "search/vector/hnsw.h"
 
+#include <math.h>
+
 #include "base/check.h"
+
+/* For a squared length. It allows for the rounding of BFLOAT16. */
+#define UNIT_LENGTH_TOLERANCE 0.02
 
 /* Each level has 1/m of the nodes of the level below. */
 static void init_node(struct vector_index *v, uint32_t handle)
@@ -17,17 +22,24 @@ static void init_node(struct vector_index *v, uint32_t handle)
     hnsw_links(v, handle, 0)->count = 0;
 }
 
+static double distance_to_itself(const struct vector_store *s, uint32_t handle)
+{
+    struct vector_hit self = {.handle = handle};
+
+    vector_store_measure(s, vector_store_row(s, handle), &self, 1);
+    return self.distance;
+}
+
 static uint32_t find_identical(const struct vector_store *s, const struct hit_heap *candidates,
                                uint32_t handle)
 {
     const void *row = vector_store_row(s, handle);
-    struct vector_hit self = {.handle = handle};
+    double distance = distance_to_itself(s, handle);
 
-    vector_store_measure(s, row, &self, 1);
     for (uint32_t i = 0; i < candidates->count; i++) {
         struct vector_hit hit = candidates->hits[i];
 
-        if (hit.distance == self.distance && memcmp(row, vector_store_row(s, hit.handle), s->row_size) == 0)
+        if (hit.distance == distance && memcmp(row, vector_store_row(s, hit.handle), s->row_size) == 0)
             return hit.handle;
     }
     return HNSW_NONE;
@@ -60,6 +72,8 @@ static void activate(struct vector_index *v, struct hnsw_walk *w, uint32_t handl
     v->store.states[handle] = VECTOR_LINKED;
     hnsw_list_add(v, &v->active[top], handle);
     v->active_count++;
+    if (v->store.params.metric == VECTOR_IP)
+        v->unnormalized |= fabs(distance_to_itself(&v->store, handle)) > UNIT_LENGTH_TOLERANCE;
     for (uint32_t level = 0; level <= top; level++) {
         const struct hnsw_links *links = hnsw_links(v, handle, level);
 

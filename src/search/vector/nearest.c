@@ -196,6 +196,9 @@ static enum outcome search_graph(struct search *s)
 
     if (active <= SCAN_ALWAYS || active / SCAN_PER_EF <= s->ef || active < count)
         return OUTCOME_SCAN;
+    /* With the inner product, short vectors get no incoming links, but a range may contain them. */
+    if (s->request->k == 0 && s->v->unnormalized)
+        return OUTCOME_SCAN;
     /* These vectors may enter a part of the graph that the traversal has passed, so the list is copied. */
     if (count > 0)
         unlinked = memcpy(mem_alloc(count * sizeof(*unlinked)), s->v->unlinked, count * sizeof(*unlinked));
