@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum { STEPS_MAX = 100000, HEAP_KIB_MAX = 1024, PREFIX_MAX = 64 };
+enum { STEPS_MAX = 100000, BYTES_PER_STEP = 256, HEAP_KIB_MAX = 1024, PREFIX_MAX = 64 };
 
 struct pattern {
     pcre2_code *code; /* owned */
@@ -74,20 +74,28 @@ void pattern_free(struct pattern *p)
     mem_free(p);
 }
 
-/* PCRE's own limit begins again at each byte of the name, so the steps are counted here. */
+struct progress {
+    uint64_t steps;
+    size_t position;
+};
+
+/* PCRE's own limit begins again at each byte of the name, so the steps are counted here. One item, such as
+ * `a*`, can scan the whole of a long text. */
 static int count_step(pcre2_callout_block *block, void *arg)
 {
-    uint32_t *steps = arg;
+    struct progress *p = arg;
 
-    (void)block;
-    return ++*steps > STEPS_MAX ? PCRE2_ERROR_MATCHLIMIT : 0;
+    if (block->current_position > p->position)
+        p->steps += (block->current_position - p->position) / BYTES_PER_STEP;
+    p->position = block->current_position;
+    return ++p->steps > STEPS_MAX ? PCRE2_ERROR_MATCHLIMIT : 0;
 }
 
 static enum pattern_result run_pcre(const struct pattern *p, struct slice name, uint64_t *steps)
 {
     pcre2_match_data *data = pcre2_match_data_create(1, NULL);
     pcre2_match_context *limits = pcre2_match_context_create(NULL);
-    uint32_t own = 0;
+    struct progress own = {0};
     int found;
 
     CHECK(data != NULL && limits != NULL);
@@ -97,7 +105,7 @@ static enum pattern_result run_pcre(const struct pattern *p, struct slice name, 
     found = pcre2_match(p->code, bytes_of(name), name.len, 0, 0, data, limits);
     pcre2_match_context_free(limits);
     pcre2_match_data_free(data);
-    *steps += own;
+    *steps += own.steps;
     if (found == PCRE2_ERROR_NOMATCH)
         return PATTERN_MISSES;
     return found >= 0 ? PATTERN_MATCHES : PATTERN_GAVE_UP;
