@@ -41,7 +41,9 @@ struct path_node {
     enum path_kind kind;
     struct path_node *child, *next; /* owned */
     struct doc_value value;
-    struct pattern *regex; /* owned; the evaluator compiles a literal pattern once */
+    struct pattern *regex;       /* owned; the evaluator compiles it when the pattern changes */
+    struct automaton *automaton; /* owned; used instead of `regex` unless the pattern needs backtracking */
+    struct buf regex_source;
 };
 
 /* A legacy path selects one value, where a JSONPath selects a list. */

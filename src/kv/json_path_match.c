@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "base/regex.h"
+#include "base/regex_automaton.h"
 #include "base/vec.h"
 #include "kv/json_path.h"
 #include "kv/table.h"
@@ -96,31 +96,41 @@ static const struct doc_value *operand_of(struct evaluation *e, struct path_node
     return result.count == 1 ? result.last : NULL;
 }
 
-static struct pattern *compile_regex(struct slice text)
+static bool is_compiled(struct evaluation *e, const struct path_node *node, struct slice pattern)
 {
-    struct buf source = {0};
-    struct pattern *regex;
+    const struct buf *source = &node->regex_source;
+    size_t prefix = strlen(PATTERN_UNICODE);
 
-    buf_put_str(&source, "(*UTF)(*UCP)");
-    buf_put_slice(&source, text);
-    regex = pattern_new(buf_slice(&source), NULL);
-    buf_fini(&source);
-    return regex;
+    return source->len != 0 && (node->kind == PATH_LITERAL ||
+                                (spend(e, pattern.len / BYTES_PER_STEP) &&
+                                 slice_eq(slice_of(source->data + prefix, source->len - prefix), pattern)));
+}
+
+static void compile_regex(struct evaluation *e, struct path_node *node, struct slice pattern)
+{
+    pattern_free(node->regex);
+    automaton_free(node->automaton);
+    buf_clear(&node->regex_source);
+    buf_put_str(&node->regex_source, PATTERN_UNICODE);
+    buf_put_slice(&node->regex_source, pattern);
+    node->regex = pattern_new(buf_slice(&node->regex_source), NULL);
+    node->automaton = node->regex == NULL ? NULL : automaton_new(pattern, &e->matches->steps);
 }
 
 /* As in Redis, an invalid pattern matches nothing. */
 static bool matches_regex(struct evaluation *e, struct slice text, struct path_node *node,
                           struct slice pattern)
 {
-    enum pattern_result result;
+    enum pattern_result result = PATTERN_GAVE_UP;
 
-    if (node->regex == NULL || node->kind != PATH_LITERAL) {
-        pattern_free(node->regex);
-        node->regex = spend(e, REGEX_COMPILE_STEPS + 16 * pattern.len) ? compile_regex(pattern) : NULL;
-    }
-    if (node->regex == NULL || !spend(e, REGEX_MATCH_STEPS + text.len / 8))
+    if (!is_compiled(e, node, pattern) && spend(e, REGEX_COMPILE_STEPS + 16 * pattern.len))
+        compile_regex(e, node, pattern);
+    if (node->regex == NULL || !spend(e, REGEX_MATCH_STEPS))
         return false;
-    result = pattern_match_counted(node->regex, text, &e->matches->steps);
+    if (node->automaton != NULL)
+        result = automaton_search(node->automaton, text, &e->matches->steps, DOC_PATH_STEPS_MAX);
+    else if (spend(e, text.len / 8))
+        result = pattern_match_counted(node->regex, text, &e->matches->steps);
     if (result == PATTERN_GAVE_UP)
         e->err = ERR_LIMIT;
     return result == PATTERN_MATCHES;

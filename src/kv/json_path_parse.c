@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/regex.h"
+#include "base/regex_automaton.h"
 #include "base/utf8.h"
 #include "kv/json_path.h"
 
@@ -154,7 +154,7 @@ static bool parse_comparison(struct parser *p, struct path_node **link)
             return parse_operand(p, &node->child->next);
         }
     }
-    return true;
+    return peek(p) < 0 || strchr("&|)]", peek(p)) != NULL || fail(p, "unsupported operator or function");
 }
 
 static bool parse_junction(struct parser *p, enum path_kind kind, struct path_node **link)
@@ -239,6 +239,25 @@ static bool parse_bracket(struct parser *p, struct path_node **link)
     return ok && (accept_token(p, "]") || fail(p, "expected `]`"));
 }
 
+/* Operators of other JSONPath dialects that consist of name characters: `a~` (keys), `a^` (parent) and, in a
+ * filter, arithmetic such as `a%2` or `a-$.b`. As names, they would silently select nothing. */
+static bool has_operator(const struct parser *p, struct slice name)
+{
+    for (size_t i = 1; p->nesting != 0 && i < name.len; i++)
+        if ((isdigit(name.data[i]) && strchr("+/%^", name.data[i - 1]) != NULL) ||
+            (name.data[i] == '$' && strchr("+-/%^", name.data[i - 1]) != NULL))
+            return true;
+    return strchr("~^", name.data[name.len - 1]) != NULL;
+}
+
+static bool parse_name(struct parser *p, struct path_node **link)
+{
+    struct slice name = take_while(p, is_name_char);
+
+    *doc_array_push(&add_node(link, PATH_NAMES)->value) = doc_string(name);
+    return !has_operator(p, name) || fail(p, "unsupported operator; write a member name as ['name']");
+}
+
 static bool parse_selector(struct parser *p, struct path_node **link)
 {
     if (accept_token(p, "["))
@@ -246,16 +265,26 @@ static bool parse_selector(struct parser *p, struct path_node **link)
     if (accept_token(p, "*"))
         add_node(link, PATH_WILDCARD);
     else if (is_name_char(peek(p)))
-        *doc_array_push(&add_node(link, PATH_NAMES)->value) = doc_string(take_while(p, is_name_char));
+        return parse_name(p, link);
     else
         return fail(p, "expected a name, `*` or `[`");
     return true;
 }
 
-/* The first segment needs no dot. */
+/* The first segment needs no dot. In a filter, `@ in [1]` and `@-1` have an operator instead. */
+static bool at_bare_segment(struct parser *p)
+{
+    const uint8_t *start = p->in.p;
+    int c = peek(p);
+
+    if (p->nesting != 0 && (p->in.p != start || c == '-'))
+        return false;
+    return c == '*' || is_name_char(c);
+}
+
 static bool parse_segments(struct parser *p, struct path_node **link)
 {
-    for (bool bare = peek(p) == '*' || is_name_char(peek(p));; bare = false) {
+    for (bool bare = at_bare_segment(p);; bare = false) {
         if (accept_token(p, ".."))
             link = &add_node(link, PATH_DESCENDANTS)->next;
         else if (!bare && !accept_token(p, ".") && peek(p) != '[')
@@ -306,6 +335,8 @@ void doc_path_free(struct path_node *path)
         doc_path_free(path->child);
         doc_fini(&path->value);
         pattern_free(path->regex);
+        automaton_free(path->automaton);
+        buf_fini(&path->regex_source);
         mem_free(path);
         path = next;
     }

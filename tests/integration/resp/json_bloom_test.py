@@ -134,7 +134,8 @@ def limits(r: Resp) -> None:
         ("JSON.GET deep $" + ".a" * 40000, "64 KiB"),
         ("JSON.GET deep $[?" + "(" * 1000, "nested"),
         (f'JSON.SET text $ ["{"a" * 40}!"]', b"OK"),
-        ("JSON.GET text $[?(@=~'^(a|aa)+$')]", "too expensive"),
+        ("JSON.GET text $[?(@=~'^(a|aa)+$')]", b"[]"),
+        ("JSON.GET text $[?(@=~'^(?=a)(a|aa)+$')]", "too expensive"),
         (f"JSON.SET n $ {2**63 - 1}", b"OK"),
         ("JSON.NUMINCRBY n . 1", "overflow"),
         ("BF.RESERVE huge 0.0001 1000000000", "500 MiB"),
@@ -163,6 +164,46 @@ def payloads_of_redis(r: Resp) -> None:
     r.call("RESTORE", "theirs", 0, REDIS_FILTER)
     r.pipeline([("BF.RESERVE", "f", 0.01, 2), ("BF.MADD", "f", "a", "bb", "an item of more than 16 bytes")])
     assert r.call("DUMP", "f")[:-10] == r.call("DUMP", "theirs")[:-10] == REDIS_FILTER[:-10]
+
+
+@test
+def a_regular_expression_searches_long_texts() -> None:
+    sentence = "the parcel came on the day that the café had promised, and the box was in good shape. "
+    with small_node() as node:
+        r = client(node.start())
+        for copies in (70, 700, 7000):
+            texts = [sentence * copies, "the mouse works", sentence * copies + "the mouse"]
+            r.call("JSON.SET", "d", "$", json.dumps([{"id": i, "text": text} for i, text in enumerate(texts)]))
+            for pattern in (".*the.*mouse.*", r"(?i)\\b(CAT|MOUSE)\\b", r"^(\\w+\\W*)+mouse", "the.{0,200}mouse"):
+                assert r.call("JSON.GET", "d", f"$[?(@.text=~'{pattern}')].id") == b"[1,2]", (copies, pattern)
+        check(
+            r,
+            ("JSON.GET d $[?(@.text=~'.{30000}[#!]')]", "too expensive"),
+            ("JSON.GET d $[?(@.text=~'(?=.)[^#!]*+[#!]')]", "too expensive"),
+            ('JSON.SET d $ ["a","a","x","(","","a(?=b)"]', b"OK"),
+            ("JSON.GET d $[?('ab'=~@)]", b'["a","a","","a(?=b)"]'),
+        )
+
+
+@test
+def an_unknown_path_operator_is_an_error() -> None:
+    conditions = """@ in [1,2]; @ nin ['a']; @ subsetof [1]; @ anyof [1]; @ noneof [1]; $ in [1]; @.a in [1]; @ size 1;
+        @ empty; @.a empty true; !@.a; @.a+1==2; @.a + 1==2; @+1==2; @-1==0; @ -1==0; @.a%2==1; @.a/2<1; @.a*2==2;
+        @.a-$.b==0; length(@)>0; @.a.length()>0; @.a===1; @.a=1; @.a<>1; @.a=~/a/; @==[1]; @~=='a'; @ and @"""
+    with small_node() as node:
+        r = client(node.start())
+        r.call("JSON.SET", "d", "$", '{"o":{"a":1,"a-1":2,"a+1":3,"a~":4,"in":5,"a/b":6}}')
+        for path in (
+            "$.o~",
+            "$~",
+            "$.*~",
+            "$.o.a^",
+            "$.o.keys()",
+            *(f"$[?({c.strip()})]" for c in conditions.split(";")),
+        ):
+            for command in ("JSON.GET", "JSON.DEL"):
+                assert "position" in command_error(r, command, "d", path), path
+        assert r.call("JSON.GET", "d", "$[?( @.a-1 == 2 && @['a+1'] && @.in && @.a/b && @a )]['a~']") == b"[4]"
 
 
 @test
