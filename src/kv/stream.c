@@ -152,8 +152,9 @@ static bool emit(struct kv_stream_entry *e, void *arg)
 {
     struct range *t = arg;
 
+    e->stop = false;
     t->fn(e, t->arg);
-    return ++t->n != t->count;
+    return ++t->n != t->count && !e->stop;
 }
 
 int kv_stream_range(struct kv_ctx *c, struct slice key, struct kv_stream_id from, struct kv_stream_id to,

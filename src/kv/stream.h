@@ -46,6 +46,7 @@ struct kv_stream_entry {
     /* set by kv_stream_deliver with `claim`: idle time and number of earlier deliveries */
     int64_t idle_ms;
     uint64_t deliveries;
+    bool stop; /* a callback of kv_stream_range or kv_stream_deliver sets it to get no further entries */
 };
 /* Reads the next field and value, which are valid until the next call. */
 void kv_stream_pair(struct kv_stream_entry *e, struct slice *ret_name, struct slice *ret_value);

@@ -90,6 +90,14 @@ static void assign(struct delivery *d, struct kv_stream_id id, int64_t delivered
     id_list_add(&d->pending, id, p);
 }
 
+static void emit(struct delivery *d, struct kv_stream_entry *e)
+{
+    e->stop = false;
+    d->fn(e, d->arg);
+    if (e->stop)
+        d->count = d->n + 1;
+}
+
 static bool deliver(struct kv_stream_entry *e, void *arg)
 {
     struct delivery *d = arg;
@@ -97,7 +105,7 @@ static bool deliver(struct kv_stream_entry *e, void *arg)
 
     e->idle_ms = 0;
     e->deliveries = 0;
-    d->fn(e, d->arg);
+    emit(d, e);
     stream_group_advance(d->s, d->g, id);
     if (!d->no_ack) {
         d->consumer->active_ms = d->c->now_ms;
@@ -120,10 +128,10 @@ static void deliver_history(struct delivery *d, struct kv_stream_id after)
 
         if (stream_get(d->s, *id, &e)) {
             assign(d, *id, d->c->now_ms, -1, true);
-            d->fn(&e, d->arg);
+            emit(d, &e);
         } else {
             e = (struct kv_stream_entry){.id = *id};
-            d->fn(&e, d->arg);
+            emit(d, &e);
         }
     }
 }
@@ -141,7 +149,7 @@ static void deliver_idle(struct delivery *d, int64_t idle_ms)
         e.deliveries = p->deliveries;
         d->consumer->active_ms = d->c->now_ms;
         assign(d, e.id, d->c->now_ms, -1, true);
-        d->fn(&e, d->arg);
+        emit(d, &e);
         d->n++;
     }
 }
