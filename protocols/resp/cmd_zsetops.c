@@ -10,7 +10,7 @@
 #include "protocols/resp/handlers.h"
 
 enum operation { UNION, INTER, DIFF };
-enum aggregate { SUM, MIN, MAX };
+enum aggregate { SUM, MIN, MAX, SUM_OF_WEIGHTS /* COUNT */ };
 
 struct operand {
     struct kv_ctx *kv;
@@ -31,18 +31,19 @@ struct combination {
     struct kv_scores *result; /* NULL: count only */
 };
 
-static double score_of(const struct operand *o, struct slice value)
+static double score_of(enum aggregate how, const struct operand *o, struct slice value)
 {
-    return o->weight * (o->type == KV_SET ? 1 : zset_score(value)); /* 0 times inf is NaN */
+    /* 0 times inf is NaN */
+    return o->weight * (o->type == KV_SET || how == SUM_OF_WEIGHTS ? 1 : zset_score(value));
 }
 
-static bool look_up(const struct operand *o, struct slice member, double *ret)
+static bool look_up(enum aggregate how, const struct operand *o, struct slice member, double *ret)
 {
     struct slice value;
 
     if (o->type == KV_NONE || kv_elements_get(o->kv, o->key, o->type, member, &value) != 0)
         return false;
-    *ret = score_of(o, value);
+    *ret = score_of(how, o, value);
     return true;
 }
 
@@ -58,7 +59,7 @@ static double join(enum aggregate how, double a, double b)
 static void visit(struct slice member, struct slice value, void *arg)
 {
     struct combination *c = arg;
-    double score = score_of(&c->sets[c->walked], value), other;
+    double score = score_of(c->aggregate, &c->sets[c->walked], value), other;
 
     if (c->limit != 0 && c->found == c->limit)
         return;
@@ -69,7 +70,7 @@ static void visit(struct slice member, struct slice value, void *arg)
             score = join(c->aggregate, other, score);
     } else {
         for (uint32_t i = 1; i < c->count; i++) {
-            if (look_up(&c->sets[i], member, &other) != (c->op == INTER))
+            if (look_up(c->aggregate, &c->sets[i], member, &other) != (c->op == INTER))
                 return;
             if (c->op == INTER)
                 score = join(c->aggregate, score, other);
@@ -166,7 +167,7 @@ static bool parse_weights(struct exec *x, uint32_t at, struct combination *c)
 
 static bool parse_aggregate(struct exec *x, uint32_t i, struct combination *c)
 {
-    static const char *const words[] = {"sum", "min", "max"};
+    static const char *const words[] = {"sum", "min", "max", "count"};
 
     for (unsigned k = 0; k < ARRAY_LEN(words); k++) {
         if (exec_arg_is(x, i, words[k])) {

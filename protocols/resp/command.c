@@ -204,7 +204,8 @@ static bool keys_of_streams(const struct slice *argv, uint32_t argc, struct comm
     uint32_t i = 1, n;
 
     while (i < argc && !slice_ieq(argv[i], "streams")) {
-        if (slice_ieq(argv[i], "block") || slice_ieq(argv[i], "count") || slice_ieq(argv[i], "claim"))
+        if (slice_ieq(argv[i], "block") || slice_ieq(argv[i], "count") || slice_ieq(argv[i], "claim") ||
+            slice_ieq(argv[i], "maxcount") || slice_ieq(argv[i], "maxsize"))
             i += 2;
         else if (slice_ieq(argv[i], "group"))
             i += 3;

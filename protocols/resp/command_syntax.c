@@ -47,9 +47,10 @@ static const char *type_of(struct slice name)
 {
     static const char *const integers[] = {"seconds",   "milliseconds", "count",    "index",    "offset",
                                            "start",     "stop",         "end",      "cursor",   "numreplicas",
-                                           "increment", "decrement",    "protover", "client-id"};
+                                           "increment", "decrement",    "protover", "client-id", "integer",
+                                           "maxcount",  "maxsize"};
     static const char *const doubles[] = {"timeout", "score", "longitude", "latitude",
-                                          "radius",  "width", "height"};
+                                          "radius",  "width", "height",    "float"};
 
     if (slice_eq(name, SLICE_LIT("key")))
         return "key";

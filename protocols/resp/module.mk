@@ -46,6 +46,7 @@ libresp_a_SOURCES = \
 	%D%/cmd_hash.c \
 	%D%/cmd_hash_expire.c \
 	%D%/cmd_hll.c \
+	%D%/cmd_increx.c \
 	%D%/cmd_keys.c \
 	%D%/cmd_lcs.c \
 	%D%/cmd_list.c \

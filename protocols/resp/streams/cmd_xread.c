@@ -13,6 +13,8 @@
 #include "protocols/resp/streams/stream_args_replies.h"
 #include "protocols/resp/streams/topic_key.h"
 
+#define NO_LIMIT INT64_MAX /* the default of MAXCOUNT and MAXSIZE */
+
 struct source {
     struct slice key;
     uint32_t index;            /* partition */
@@ -26,7 +28,8 @@ struct reading {
     struct slice group, consumer; /* NULL data: no group */
     bool no_ack;
     int64_t idle_ms;
-    uint64_t count;
+    uint64_t count;                /* per stream */
+    uint64_t max_count, max_bytes; /* of the whole reply */
     uint32_t n;
     struct source from[];
 };
@@ -60,16 +63,46 @@ static bool refuse(const struct reading *g, const struct source *s, struct kv_ct
     return true;
 }
 
-/* Writes one stream's part of the reply. Returns false if it has none. */
-static bool read_one(const struct reading *g, const struct source *s, struct kv_ctx *kv, struct reply *r)
+/* The reply so far, for MAXCOUNT and MAXSIZE. */
+struct output {
+    const struct reading *g;
+    struct reply *r;
+    size_t start;
+    uint64_t entries;
+    bool claims; /* of the current stream */
+};
+
+/* The first entry is always returned, so that a reader makes progress. */
+static bool is_full(const struct output *out)
 {
+    return out->entries != 0 &&
+           (out->entries >= out->g->max_count || out->r->out->len - out->start >= out->g->max_bytes);
+}
+
+static void write_entry(struct kv_stream_entry *e, void *arg)
+{
+    struct output *out = arg;
+
+    if (out->claims)
+        reply_stream_claimed(e, out->r);
+    else
+        reply_stream_entry(e, out->r);
+    out->entries++;
+    e->stop = is_full(out);
+}
+
+/* Writes one stream's part of the reply. Returns false if it has none. */
+static bool read_one(const struct reading *g, const struct source *s, struct kv_ctx *kv, struct output *out)
+{
+    struct reply *r = out->r;
     struct kv_stream_id from = s->after;
     bool ready, made;
     size_t at;
     uint64_t n = 0;
 
-    if (check_ready(g, s, kv, &ready) != 0 || (!ready && g->group.data == NULL))
+    if (is_full(out) || check_ready(g, s, kv, &ready) != 0 || (!ready && g->group.data == NULL))
         return false;
+    out->claims = s->claims;
     ready = ready || s->again;
     if (ready) {
         if (r->proto == 2)
@@ -87,14 +120,13 @@ static bool read_one(const struct reading *g, const struct source *s, struct kv_
                                  .count = ready ? g->count : 0,
                                  .claim = s->claims,
                                  .idle_ms = g->idle_ms};
-        int err = kv_stream_deliver(kv, s->key, &how, how.claim ? reply_stream_claimed : reply_stream_entry,
-                                    r, &n, &made);
+        int err = kv_stream_deliver(kv, s->key, &how, write_entry, out, &n, &made);
 
         if (err == 0)
             stream_notify_consumer(g->front, kv, s->key, made);
     } else {
         kv_stream_id_next(&from);
-        kv_stream_range(kv, s->key, from, KV_STREAM_ID_MAX, g->count, false, reply_stream_entry, r, &n);
+        kv_stream_range(kv, s->key, from, KV_STREAM_ID_MAX, g->count, false, write_entry, out, &n);
     }
     if (ready)
         reply_deferred_array(r, at, n);
@@ -106,21 +138,22 @@ static bool read_one(const struct reading *g, const struct source *s, struct kv_
 enum { COPIES = 2 };         /* the reply is reallocated as it grows */
 enum { ENTRY_FRAMING = 32 }; /* bytes of an entry's id and headers in a reply */
 
+struct tally {
+    uint64_t n, max;
+};
+
 static void add_bytes(struct kv_stream_entry *e, void *arg)
 {
-    uint64_t *bytes = arg;
+    struct tally *bytes = arg;
 
     while (e->pairs > 0) {
         struct slice name, value;
 
         kv_stream_pair(e, &name, &value);
-        *bytes += name.len + value.len;
+        bytes->n += name.len + value.len;
     }
+    e->stop = bytes->n >= bytes->max;
 }
-
-struct tally {
-    uint64_t n, max;
-};
 
 static bool count_one(const struct kv_pending_info *p, void *arg)
 {
@@ -135,11 +168,18 @@ static uint64_t bytes_of_new(const struct reading *g, const struct source *s, st
                              uint64_t count)
 {
     struct kv_group_info group;
-    uint64_t bytes = 0, n = 0;
+    struct tally bytes = {.max = g->max_bytes};
+    uint64_t n = 0;
 
     if (kv_group_info(kv, s->key, g->group, &group) == 0 && kv_stream_id_next(&group.last_id))
         kv_stream_range(kv, s->key, group.last_id, KV_STREAM_ID_MAX, count, false, add_bytes, &bytes, &n);
-    return bytes + n * ENTRY_FRAMING;
+    return bytes.n + n * ENTRY_FRAMING;
+}
+
+/* How many of `n` entries of this size MAXSIZE allows. */
+static uint64_t within_max_bytes(const struct reading *g, uint64_t n, uint64_t entry_bytes)
+{
+    return MIN_OF(n, g->max_bytes / (entry_bytes + 1) + 1);
 }
 
 /* Estimated size of the redelivered entries, from the average entry size. */
@@ -148,7 +188,7 @@ static uint64_t bytes_of_pending(const struct reading *g, const struct source *s
     struct tally pending = {.max = g->count};
     struct kv_stream_info info;
     int64_t next_ms;
-    uint64_t all;
+    uint64_t all, average;
 
     if (s->again)
         kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one, &pending);
@@ -156,7 +196,8 @@ static uint64_t bytes_of_pending(const struct reading *g, const struct source *s
         kv_stream_idle(kv, s->key, g->group, g->idle_ms, g->count, &pending.n, &next_ms);
     if (pending.n == 0 || kv_stream_info(kv, s->key, &info) != 0 || kv_key_bytes(kv, s->key, &all) != 0)
         return 0;
-    return pending.n * (all / MAX_OF(info.length, pending.n) + ENTRY_FRAMING);
+    average = all / MAX_OF(info.length, pending.n);
+    return within_max_bytes(g, pending.n, average) * (average + ENTRY_FRAMING);
 }
 
 /* Checks the streams of one partition. A single entry may wake many groups at once. */
@@ -212,6 +253,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     const struct reading *g = p->request;
     uint32_t index = source_of(g, key)->index;
     size_t at = reply_deferred_begin(r), n = 0;
+    struct output out = {.g = g, .r = r, .start = r->out->len};
 
     (void)to;
     for (uint32_t i = 0; i < g->n; i++)
@@ -220,7 +262,7 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
     r->refusable = g->group.data == NULL;
     r->starved = !r->refusable && !has_memory_to_serve(g, index, kv);
     for (uint32_t i = 0; i < g->n && !r->starved; i++)
-        n += g->from[i].index == index && read_one(g, &g->from[i], kv, r);
+        n += g->from[i].index == index && read_one(g, &g->from[i], kv, &out);
     if (r->starved) {
         r->starved = false;
         r->out->len = at;
@@ -237,9 +279,16 @@ static bool take(const struct blocked_pop *p, struct kv_ctx *kv, struct slice ke
 static void reword(const struct blocked_pop *p, uint64_t timeout_ms, struct reply *r)
 {
     const struct reading *g = p->request;
+    bool limited = g->max_count != NO_LIMIT || g->max_bytes != NO_LIMIT;
 
-    reply_array(r, 6 + 2 * (size_t)g->n);
+    reply_array(r, (limited ? 10 : 6) + 2 * (size_t)g->n);
     reply_bulk_str(r, "XREAD");
+    if (limited) {
+        reply_bulk_str(r, "MAXCOUNT");
+        reply_bulk_int(r, (int64_t)g->max_count);
+        reply_bulk_str(r, "MAXSIZE");
+        reply_bulk_int(r, (int64_t)g->max_bytes);
+    }
     reply_bulk_str(r, "COUNT");
     reply_bulk_int(r, g->count == UINT64_MAX ? 0 : (int64_t)g->count);
     reply_bulk_str(r, "BLOCK");
@@ -287,7 +336,7 @@ static struct reading *reading_dup(const struct reading *g)
 struct options {
     bool waits;
     uint64_t timeout_ms;
-    int64_t count;
+    int64_t count, max_count, max_bytes;
     bool no_ack, claims;
     int64_t idle_ms;
     uint32_t group;   /* argument; 0: none */
@@ -318,6 +367,14 @@ static bool parse_idle(struct exec *x, uint32_t i, struct options *o)
     return o->claims && o->idle_ms >= 0;
 }
 
+static bool parse_limit(struct exec *x, uint32_t i, const char *name, int64_t *ret)
+{
+    if (slice_to_i64(x->argv[i], ret) && *ret > 0)
+        return true;
+    reply_errorf(&x->r, "ERR %s must be a positive integer", name);
+    return false;
+}
+
 static bool parse_options(struct exec *x, bool group, struct options *o)
 {
     for (uint32_t i = 1; i < x->argc && o->streams == 0; i++) {
@@ -328,6 +385,12 @@ static bool parse_options(struct exec *x, bool group, struct options *o)
                 return false;
         } else if (more > 0 && exec_arg_is(x, i, "count")) {
             if (!exec_arg_int(x, ++i, &o->count))
+                return false;
+        } else if (more > 0 && exec_arg_is(x, i, "maxcount")) {
+            if (!parse_limit(x, ++i, "MAXCOUNT", &o->max_count))
+                return false;
+        } else if (more > 0 && exec_arg_is(x, i, "maxsize")) {
+            if (!parse_limit(x, ++i, "MAXSIZE", &o->max_bytes))
                 return false;
         } else if (more > 0 && exec_arg_is(x, i, "streams")) {
             o->streams = i + 1;
@@ -357,6 +420,8 @@ static bool parse_options(struct exec *x, bool group, struct options *o)
             x->cmd->fullname, group ? '>' : '$');
     else if (group && o->group == 0)
         reply_error(&x->r, "ERR Missing GROUP option for XREADGROUP");
+    else if (o->max_count < o->count)
+        reply_error(&x->r, "ERR MAXCOUNT must be greater than or equal to COUNT");
     else
         return true;
     return false;
@@ -432,7 +497,7 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
 {
     enum { SCAN_FROM = 1 << 20 };
     struct kv_ctx *kv = exec_kv(x, s->key);
-    struct tally pending = {.max = g->count};
+    struct tally pending = {0};
     struct kv_stream_info info;
     uint64_t all, idle = 0;
     int64_t next_ms;
@@ -440,12 +505,13 @@ static bool has_memory(struct exec *x, const struct reading *g, const struct sou
     if (kv_stream_info(kv, s->key, &info) != 0 || info.length == 0 || kv_key_bytes(kv, s->key, &all) != 0 ||
         (double)all / (double)info.length * (double)MIN_OF(g->count, info.length) < SCAN_FROM)
         return true;
+    pending.max = within_max_bytes(g, g->count, all / info.length);
     if (s->again) {
         kv_pending_each(kv, s->key, g->group, g->consumer, s->after, KV_STREAM_ID_MAX, count_one, &pending);
         return exec_may_take(&x->r, kv, s->key, MIN_OF(pending.n, info.length), info.length, COPIES);
     }
     if (s->claims) {
-        kv_stream_idle(kv, s->key, g->group, g->idle_ms, g->count, &idle, &next_ms);
+        kv_stream_idle(kv, s->key, g->group, g->idle_ms, pending.max, &idle, &next_ms);
         if (!exec_may_take(&x->r, kv, s->key, idle, info.length, COPIES))
             return false;
     }
@@ -481,6 +547,7 @@ static bool load_topic_entries(struct exec *x, const struct reading *g)
 
 static void read_or_wait(struct exec *x, const struct options *o, struct reading *g)
 {
+    struct output out = {.g = g, .r = &x->r, .start = x->r.out->len};
     struct command_keys keys;
     size_t at, n = 0;
 
@@ -493,7 +560,7 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
         return;
     at = reply_deferred_begin(&x->r);
     for (uint32_t i = 0; i < g->n && !x->r.starved; i++)
-        n += read_one(g, &g->from[i], exec_kv(x, g->from[i].key), &x->r);
+        n += read_one(g, &g->from[i], exec_kv(x, g->from[i].key), &out);
     if (n != 0 && x->r.proto == 2) {
         reply_deferred_array(&x->r, at, n);
     } else if (n != 0) {
@@ -516,9 +583,20 @@ static void read_or_wait(struct exec *x, const struct options *o, struct reading
     }
 }
 
+/* The limits of the reply also bound what is loaded from a topic or scanned for a memory check. */
+static uint64_t count_per_stream(const struct options *o)
+{
+    enum { ENTRY_BYTES_MIN = 16 }; /* a deleted entry in RESP3 */
+    int64_t count = o->count > 0 ? o->count : o->max_count;
+
+    if (o->max_bytes != NO_LIMIT)
+        count = MIN_OF(count, o->max_bytes / ENTRY_BYTES_MIN + 1);
+    return count == NO_LIMIT ? UINT64_MAX : (uint64_t)count;
+}
+
 static void read_streams(struct exec *x, bool group)
 {
-    struct options o = {.count = 0};
+    struct options o = {.max_count = NO_LIMIT, .max_bytes = NO_LIMIT};
     struct reading *g;
     uint32_t n;
 
@@ -529,7 +607,9 @@ static void read_streams(struct exec *x, bool group)
     *g = (struct reading){.front = x->w->front,
                           .no_ack = o.no_ack,
                           .idle_ms = o.idle_ms,
-                          .count = o.count > 0 ? (uint64_t)o.count : UINT64_MAX,
+                          .count = count_per_stream(&o),
+                          .max_count = (uint64_t)o.max_count,
+                          .max_bytes = (uint64_t)o.max_bytes,
                           .n = n};
     if (group) {
         g->group = x->argv[o.group];
