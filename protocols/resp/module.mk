@@ -144,6 +144,9 @@ libresp_a_SOURCES = \
 	%D%/admin/pause.h \
 	%D%/pubsub.c \
 	%D%/pubsub.h \
+	%D%/missing_commands.c \
+	%D%/missing_commands.def \
+	%D%/missing_commands.h \
 	%D%/precheck.c \
 	%D%/primary/primary.c \
 	%D%/primary/primary.h \

@@ -12,6 +12,7 @@
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/admin/write_blockers.h"
 #include "protocols/resp/admin/monitor.h"
+#include "protocols/resp/missing_commands.h"
 #include "protocols/resp/primary/primary.h"
 #include "protocols/resp/run.h"
 #include "protocols/resp/streams/topic_key.h"
@@ -20,15 +21,16 @@
 
 static void unknown_command(struct exec *x)
 {
-    char args[160];
+    char args[160], error[384];
     size_t n = 0;
 
     args[0] = '\0';
     for (uint32_t i = 1; i < x->argc && n < 128; i++)
         n += (size_t)snprintf(args + n, sizeof(args) - n, "'%.*s' ", (int)MIN_OF(x->argv[i].len, 128 - n),
                               (const char *)x->argv[i].data);
-    reply_errorf(&x->r, "ERR unknown command '%.*s', with args beginning with: %s",
-                 (int)MIN_OF(x->argv[0].len, (size_t)128), (const char *)x->argv[0].data, args);
+    snprintf(error, sizeof(error), "ERR unknown command '%.*s', with args beginning with: %s",
+             (int)MIN_OF(x->argv[0].len, (size_t)128), (const char *)x->argv[0].data, args);
+    reply_error(&x->r, missing_command_explain(error, x->argv, x->argc));
 }
 
 static bool refuse_malformed(struct exec *x)
@@ -41,14 +43,15 @@ static bool refuse_malformed(struct exec *x)
     }
     if (c->has_subcommands && x->argc > 1 &&
         c->id != COMMAND_GOMSG) { /* its other subcommands are gomsgctl's */
-        char upper[32];
+        char upper[32], error[256];
         size_t n = 0;
 
         for (; c->name[n] != '\0'; n++)
             upper[n] = (char)(c->name[n] & ~0x20);
         upper[n] = '\0';
-        reply_errorf(&x->r, "ERR unknown subcommand '%.*s'. Try %s HELP.",
-                     (int)MIN_OF(x->argv[1].len, (size_t)128), (const char *)x->argv[1].data, upper);
+        snprintf(error, sizeof(error), "ERR unknown subcommand '%.*s'. Try %s HELP.",
+                 (int)MIN_OF(x->argv[1].len, (size_t)128), (const char *)x->argv[1].data, upper);
+        reply_error(&x->r, missing_command_explain(error, x->argv, x->argc));
         return true;
     }
     if (c->handler == NULL) {

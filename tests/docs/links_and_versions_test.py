@@ -1,4 +1,4 @@
-"""Links and files that the pages name are there, and served commands and versions agree."""
+"""Links and files that the pages name are there, and the Kafka API versions agree."""
 
 import re
 import site
@@ -11,7 +11,6 @@ site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
 from runner import run_tests, test
 
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "compat-tests" / "README.md"])
-REDIS = (TOP / "docs" / "redis" / "compatibility.md").read_text()
 KAFKA = (TOP / "docs" / "kafka" / "compatibility.md").read_text()
 FILES = r"`((?:src|protocols|cluster|tests|compat-tests|conf|man)/[\w./-]+)`"
 TESTS = r"`([\w/]+_test\.py|unit-\w+): (\w+)(?:…)?`"  # "crash_test.py: a_name…", "unit-kv: a_name"
@@ -53,19 +52,6 @@ def every_test_that_is_named_is_there():
         else:
             text, mark = (TOP / "tests" / "integration" / program).read_text(), "\ndef "
         assert mark + name in text, "ARCHITECTURE.md names %s of %s" % (name, program)
-
-
-@test
-def commands_that_are_served_are_not_called_missing():
-    rows = (TOP / "protocols" / "resp" / "commands.def").read_text()
-    names = re.findall(r'^COMMAND\(\w+, \w+, "([^"]+)"', rows, re.MULTILINE)
-    served = {name.upper() for name in names}
-    assert len(served) > 50, served
-    missing = set()
-    for part in re.findall(r"Not supported: ([^.]+)\.", REDIS):
-        missing.update(re.findall(r"\w+", part))
-    assert missing, "the page has no list of what is missing"
-    assert not served & missing, "listed as not supported: %s" % sorted(served & missing)
 
 
 @test

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "protocols/resp/acl/acl.h"
+#include "protocols/resp/missing_commands.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cdc_write_precheck.h"
 #include "protocols/resp/cluster.h"
@@ -183,7 +184,7 @@ static const char *refuse(struct lua_vm *h, struct exec *x, struct outbox_scope 
     uint32_t runs = LUA_RUNS;
 
     if (c == NULL || c->handler == NULL)
-        return "Unknown Redis command called from script";
+        return missing_command_explain("Unknown Redis command called from script", x->argv, x->argc);
     if (!command_arity_ok(c, x->argc))
         return "Wrong number of args calling Redis command from script";
     if ((c->flags & (CMD_NOSCRIPT | CMD_WALKS)) &&
