@@ -292,10 +292,10 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
 {
     struct kv *kv = c->kv;
     const uint64_t *now = &kv_db_at(kv, c->db)->bytes;
-    uint64_t before = *now;
+    uint64_t before = *now, freed;
 
     kv_value_begin(kv);
-    while (f->n != 0 && before - *now < bytes && f->names < NAMES_MAX) {
+    while (f->n != 0 && kv_bytes_with_derived(kv, before - *now) < bytes && f->names < NAMES_MAX) {
         const struct kv_entry *e = take_best(f, c->rand);
         struct slice key = entry_key(e);
 
@@ -309,7 +309,10 @@ static uint64_t evict_found(struct kv_ctx *c, struct find *f, uint64_t bytes)
     if (kv->value.len != 0)
         effect_add(c->fx, EFFECT_KV_DEL_MANY, c->db, SLICE_NONE, buf_slice(&kv->value));
     kv_value_done(kv);
-    return before - *now;
+    /* The derived data follows a moment later. Counting it until then would evict more keys. */
+    freed = kv_bytes_with_derived(kv, before - *now);
+    kv->derived_bytes -= freed - (before - *now);
+    return freed;
 }
 
 uint64_t kv_evict(struct kv_ctx *c, enum kv_policy policy, uint64_t bar, uint32_t looks, uint64_t bytes)

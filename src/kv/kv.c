@@ -336,7 +336,8 @@ void kv_ref_expire(struct kv_ref *r, int64_t at_ms)
 
 static inline bool is_heeded(const struct kv *kv)
 {
-    return kv->watched.count != 0 || __atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0;
+    return kv->watched.count != 0 || __atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0 ||
+           __atomic_load_n(&kv->observer, __ATOMIC_RELAXED) != NULL;
 }
 
 void kv_ref_touch(const struct kv_ref *r)
@@ -511,6 +512,7 @@ static void clear(struct kv *kv, uint32_t db)
     }
     kv->timed -= d->timed.count;
     origins_note_flush(kv, db);
+    kv_observe_database(kv, db);
     old = mem_alloc(sizeof(*old));
     *old = *d;
     kv_db_init_tables(d);

@@ -12,14 +12,14 @@ uint64_t *kv_byte_counter(struct kv *kv, uint32_t db, struct slice key)
 
 bool kv_memory_changed(struct kv *kv, struct kv_memory *ret)
 {
-    uint64_t entries = kv->outbox_bytes;
+    uint64_t entries = kv->outbox_bytes + kv->derived_bytes;
 
     for (const struct kv_db *d = &kv->first; d != NULL; d = d->next)
         entries += d->bytes;
     if (entries == kv->measured_bytes)
         return false;
     kv->measured_bytes = entries;
-    *ret = (struct kv_memory){.outbox = kv->outbox_bytes};
+    *ret = (struct kv_memory){.keys = kv->derived_bytes, .outbox = kv->outbox_bytes};
     for (const struct kv_db *d = &kv->first; d != NULL; d = d->next) {
         *(d->number == KV_DB_INTERNAL ? &ret->internal : &ret->keys) +=
             d->bytes + table_bytes(&d->keys) + table_bytes(&d->expires) + table_bytes(&d->timed);

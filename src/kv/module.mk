@@ -12,3 +12,4 @@ libkv_a_SOURCES += %D%/json.c %D%/json.h %D%/json_cbor.c %D%/json_edit.c %D%/jso
 libkv_a_SOURCES += %D%/swap.c %D%/swap.h
 libkv_a_SOURCES += %D%/replica_events.c %D%/replica_events.h
 libkv_a_SOURCES += %D%/shared_string.h
+libkv_a_SOURCES += %D%/observer.c %D%/observer.h

@@ -10,6 +10,7 @@
 #include "kv/compact.h"
 #include "kv/entry.h"
 #include "kv/kv.h"
+#include "kv/observer.h"
 #include "kv/swap.h"
 #include "kv/table.h"
 #include "kv/change_hook.h"
@@ -39,6 +40,7 @@ struct kv {
     struct kv_db first; /* database 0 */
     struct kv_options o;
     struct kv_tap *tap; /* borrowed; NULL: none */
+    struct kv_observer *observer; /* atomic, borrowed; NULL: none */
     const struct kv_forms *forms;
     struct buf scratch; /* integers rendered, names gathered */
     struct buf value;   /* an effect's, while a command makes it */
@@ -50,6 +52,7 @@ struct kv {
     bool reports_events;    /* replica_events.c */
     /* memory_usage.c */
     uint64_t outbox_bytes;   /* not part of its database's `bytes` */
+    uint64_t derived_bytes;  /* observer.h */
     uint64_t measured_bytes; /* of all entries, at the last kv_memory_changed */
     struct origins *origins; /* borrowed from the running snapshot; NULL: none */
     /* pin.c */
@@ -221,6 +224,11 @@ void kv_watch_swapping(struct kv *kv, uint32_t a, uint32_t b, int64_t now_ms); /
 void kv_blocked_ready(struct kv *kv, uint32_t db, struct slice key); /* blocked.c: it got elements */
 void kv_blocked_gone(struct kv *kv, uint32_t db, struct slice key);  /* blocked.c: a stream or one of its groups has gone */
 void kv_blocked_gone_all(struct kv *kv, uint32_t db);                /* blocked.c: a flush */
+/* observer.c */
+void kv_observe_key(const struct kv *kv, uint32_t db, struct slice key);
+void kv_observe_database(const struct kv *kv, uint32_t db);
+/* Estimates the memory that is freed, with their derived data, by entries of this size that were just removed. */
+uint64_t kv_bytes_with_derived(const struct kv *kv, uint64_t bytes);
 /* change_hook.c; called while there is a tap */
 void kv_tap_writing(struct kv *kv, uint32_t db, struct slice key);
 void kv_tap_lapsing(struct kv *kv, uint32_t db, struct slice key, enum kv_lapse how);

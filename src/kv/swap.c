@@ -41,6 +41,8 @@ static void swap(struct kv *kv, uint32_t a, uint32_t b, int64_t now_ms)
         permutation_swap(&kv->origins->swaps, a, b);
     kv_blocked_gone_all(kv, a);
     kv_blocked_gone_all(kv, b);
+    kv_observe_database(kv, a);
+    kv_observe_database(kv, b);
 }
 
 void kv_db_swap(struct kv_ctx *c, uint32_t other)

@@ -159,6 +159,7 @@ void kv_touched(struct kv *kv, uint32_t db, struct slice key, bool lapsed)
         mark(table_slot_entry(*s), lapsed);
     if (__atomic_load_n(kv->o.heeded, __ATOMIC_RELAXED) != 0)
         kv->o.changed(kv->o.changed_arg, db, key, lapsed);
+    kv_observe_key(kv, db, key);
 }
 
 struct flush {

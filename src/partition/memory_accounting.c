@@ -4,6 +4,7 @@
 
 #include "base/engine_budget.h"
 #include "base/mem.h"
+#include "kv/observer.h"
 #include "partition/private.h"
 
 #define UNREPORTED_MAX (UINT64_C(512) << 10) /* of all partitions together */
@@ -77,6 +78,12 @@ void partition_note_memory(struct partition *p)
 
     if (kv_memory_changed(p->kv, &now))
         publish(p, now);
+}
+
+void partition_set_derived_bytes(struct partition *p, uint64_t bytes)
+{
+    kv_set_derived_bytes(p->kv, bytes);
+    partition_note_memory(p);
 }
 
 /* A value that moves between partitions must never count in both, because that would evict keys. So those

@@ -28,4 +28,8 @@ uint64_t partitions_take_eviction_request(void);
 /* Whether one round of bounded length has followed it. */
 bool partitions_eviction_has_run(const struct partitions *ps, uint64_t request);
 
+struct partition;
+/* Under the lock of an open partition: the size of its share of the search indexes. */
+void partition_set_derived_bytes(struct partition *p, uint64_t bytes);
+
 #endif
