@@ -108,6 +108,7 @@ GM_NEED([YAML],[yaml-0.1],[libyaml-dev],[the configuration file])
 GM_NEED([JANSSON],[jansson >= 2.14],[libjansson-dev],[JSON answers])
 GM_NEED([SMARTCOLS],[smartcols],[libsmartcols-dev],[the tables of gomsgctl])
 GM_NEED([CURL],[libcurl >= 7.68],[libcurl4-openssl-dev],[S3, token key downloads and the HTTP requests of gomsgctl])
+GM_NEED([UTF8PROC],[libutf8proc],[libutf8proc-dev],[case folding in search indexes])
 GM_NEED([EXPAT],[expat],[libexpat1-dev],[the responses of S3])
 GM_NEED([CRYPTO],[libcrypto >= 3],[libssl-dev],[password hashes and node identities])
 GM_NEED([SSL],[libssl >= 3 libcrypto],[libssl-dev],[TLS])
@@ -121,6 +122,7 @@ LIBS="$PCRE2_LIBS $JANSSON_LIBS $LIBS"
 GM_NEED([MICROHTTPD],[libmicrohttpd >= 0.9.74],[libmicrohttpd-dev],[/metrics and the health checks])
 GM_NEED_HEADER([EV_LIBS],[ev.h],[ev_run],[ev],[libev-dev],[the event loop])
 GM_NEED_HEADER([SNAPPY_LIBS],[snappy-c.h],[snappy_compress],[snappy],[libsnappy-dev],[snappy record batches])
+GM_NEED_HEADER([STEMMER_LIBS],[libstemmer.h],[sb_stemmer_new],[stemmer],[libstemmer-dev],[stemming in search indexes])
 JEMALLOC_LIBS=""
 AS_IF([test "x$enable_sanitize" = xno && test "x$enable_fuzz" = xno],
   [GM_NEED_HEADER([JEMALLOC_LIBS],[jemalloc/jemalloc.h],[malloc_stats_print],[jemalloc],[libjemalloc-dev],[memory allocation])
