@@ -29,6 +29,7 @@ include src/io/module.mk
 include src/log/module.mk
 include src/rdb/module.mk
 include src/kv/module.mk
+include src/search/module.mk
 include src/stream/module.mk
 include src/queue/module.mk
 include src/partition/module.mk
@@ -36,6 +37,7 @@ include cluster/bus/module.mk
 include cluster/raft/module.mk
 include cluster/topology/module.mk
 include cluster/rpc/module.mk
+include cluster/search/module.mk
 include cluster/wan/module.mk
 include cluster/replicate/module.mk
 include cluster/member/module.mk

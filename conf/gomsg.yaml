@@ -86,6 +86,10 @@ resp:
   # Adapt CLUSTER NODES for Redisson, so that it keeps its sharded subscriptions when leaders
   # change; auto: yes (for upgraded clusters, see docs/operate/upgrade.md)
   redisson_workarounds: auto
+  # CPU time that a search query without TIMEOUT may use on one node; 0: the maximum
+  search_timeout: 500ms
+  # Query syntax of a search without DIALECT
+  search_dialect: 1
   # Allow the DEBUG command: no, local (local clients only), yes
   enable_debug_command: local
   # Listen addresses on which connections are relayed to the primary; empty: disabled

@@ -15,6 +15,8 @@
 #include "protocols/resp/keyspace_events.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/client_tracking.h"
+#include "protocols/resp/search/search.h"
+#include "protocols/resp/swapdb.h"
 
 void cmd_del(struct exec *x)
 {
@@ -388,8 +390,12 @@ static void flush(struct exec *x, bool (*fn)(struct exec *x, struct kv_ctx *kv, 
         return;
     if (kv_taps_exist() && cdc_reject_flush(x, fn == flush_one ? x->s->db : KV_DB_ANY))
         return;
-    if (exec_each_partition(x, 0, fn, NULL))
-        reply_ok(&x->r);
+    if (exec_each_partition(x, 0, fn, NULL)) {
+        if (fn == flush_every || session_database(x->s) == 0)
+            search_reply_flushed(x);
+        else
+            reply_ok(&x->r);
+    }
     if (x->guards_count != 0 && x->guards[0].followed)
         propagate_flushed(x);
     tracking_flushed(x->w->front); /* of a part, too, when it has to wait for the rest */

@@ -302,7 +302,7 @@ const char *command_acl_name(unsigned bit)
         "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
         "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
         "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting",
-        "json",     "bloom"};
+        "json",     "bloom", "search"};
 
     return bit < ARRAY_LEN(names) ? names[bit] : NULL;
 }

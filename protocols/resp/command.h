@@ -69,6 +69,7 @@ enum {
     ACL_SCRIPTING = 1 << 20,
     ACL_JSON = 1 << 21,
     ACL_BLOOM = 1 << 22,
+    ACL_SEARCH = 1 << 23,
 };
 
 /* In place of the last key's position. */

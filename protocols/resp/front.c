@@ -14,6 +14,7 @@
 #include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/scripting/busy_script.h"
 #include "protocols/resp/cluster.h"
+#include "protocols/resp/search/search.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/replication/replica_feed.h"
 #include "protocols/resp/scripting/functions.h"
@@ -72,8 +73,8 @@ static void memory_tick(struct worker *w, struct io_timer *t)
 {
     struct resp_front *f = CONTAINER_OF(t, struct resp_front, memory_timer);
 
-    (void)w;
     maxmemory_enforce(f);
+    search_cursors_expire(f->search_cursors, worker_now_us(w));
     primary_check_deposed(f);
     sentinel_announce_changes(f);
     if (++f->memory_ticks % 10 == 0) {
@@ -126,6 +127,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     f->slowlog = slowlog_new();
     f->acl_log = acl_log_new();
     f->scripts = scripts_new();
+    f->search_cursors = search_cursors_new();
     f->busy = busy_new();
     f->saves = saves_new(options->partitions);
     f->latency = latency_new();
@@ -219,6 +221,7 @@ void resp_front_free(struct resp_front *f)
     slowlog_free(f->slowlog);
     acl_log_free(f->acl_log);
     scripts_free(f->scripts);
+    search_cursors_free(f->search_cursors);
     busy_free(f->busy);
     parameters_free(f->parameters);
     shared_parameters_free(f->shared_parameters);

@@ -21,6 +21,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/cluster.h"
 #include "protocols/resp/modules/modules.h"
+#include "protocols/resp/search/search.h"
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/exec.h"
 #include "protocols/resp/replication/replica_feed.h"
@@ -643,6 +644,12 @@ static void section_cpu(struct exec *x, const struct keyspace *ks, struct buf *b
     field_seconds(b, "used_cpu_user_children", u.ru_utime);
 }
 
+static void section_search(struct exec *x, const struct keyspace *ks, struct buf *b)
+{
+    (void)ks;
+    search_put_info_section(x, b);
+}
+
 static void section_modules(struct exec *x, const struct keyspace *ks, struct buf *b)
 {
     (void)x;
@@ -741,6 +748,7 @@ static const struct section {
     {"replication", "Replication", section_replication, IN_DEFAULT | IN_ALL},
     {"cpu", "CPU", section_cpu, IN_DEFAULT | IN_ALL},
     {"modules", "Modules", section_modules, IN_DEFAULT | IN_ALL},
+    {"search", "Search", section_search, IN_ALL},
     {"commandstats", "Commandstats", section_commandstats, IN_ALL},
     {"latencystats", "Latencystats", section_latencystats, IN_ALL},
     {"errorstats", "Errorstats", section_errorstats, IN_DEFAULT | IN_ALL},

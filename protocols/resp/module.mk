@@ -203,3 +203,7 @@ libresp_a_SOURCES += %D%/modules/cmd_bloom.c %D%/modules/cmd_json_read.c %D%/mod
 	%D%/modules/cmd_json_update.c %D%/modules/json_request.c %D%/modules/json_request.h \
 	%D%/modules/module_list.c %D%/modules/modules.h %D%/modules/rdb_values.c
 libresp_a_SOURCES += %D%/primary/shared_parameters.c %D%/primary/shared_parameters.h
+libresp_a_SOURCES += \
+	%D%/search/call.c %D%/search/cmd_index.c %D%/search/cmd_index_info.c %D%/search/cmd_query.c \
+	%D%/search/cmd_search_config.c %D%/search/cursors.c %D%/search/lookup.c %D%/search/private.h \
+	%D%/search/result_reply.c %D%/search/search.h

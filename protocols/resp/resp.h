@@ -19,6 +19,7 @@ struct config;
 struct log_store;
 struct logins;
 struct replication;
+struct search_service;
 struct topology_store;
 struct partition_guard;
 struct partitions;
@@ -40,6 +41,7 @@ struct resp_options {
     resp_admin_submit *admin; /* GOMSG; NULL: unknown command */
     void *admin_arg;
     struct logins *logins; /* borrowed */
+    struct search_service *search; /* borrowed; NULL in tests */
     /* Cluster mode (cluster_mode): clients are sent to the leaders that `topology` names. */
     bool cluster_mode;
     struct topology_store *topology; /* borrowed; NULL without cluster mode */
@@ -74,6 +76,8 @@ void resp_front_lapsed(struct resp_front *f, uint32_t db, struct slice key, enum
 void resp_front_changed(struct resp_front *f, uint32_t db, struct slice key, bool lapsed);
 /* A command has made a key; while somebody wants to know (kv_forms.tell_created). The same. */
 void resp_front_created(struct resp_front *f, uint32_t db, struct slice key);
+/* FT.DROPINDEX has deleted a key. The same. */
+void resp_front_deleted(struct resp_front *f, const struct kv_ctx *kv, struct slice key);
 /* kv_options.replicated. The same. */
 void resp_front_replicated(struct resp_front *f, uint32_t db, struct slice key, char class_letter, struct slice event);
 /* A snapshot of every partition, which LASTSAVE and INFO tell of; done(arg, err) on a background thread. Any thread. */

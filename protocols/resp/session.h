@@ -181,6 +181,7 @@ struct resp_front {
     struct slowlog *slowlog;     /* owned */
     struct acl_log *acl_log;     /* owned */
     struct scripts *scripts;     /* owned */
+    struct search_cursors *search_cursors; /* owned */
     struct busy *busy;           /* owned */
     struct saves *saves;         /* owned */
     struct sentinel_state *sentinel_announced; /* owned, worker 0's; NULL outside primary mode */

@@ -43,7 +43,7 @@ struct reply change_reply(struct exec *x, struct change *c)
 
 static void finish(struct change *c, int err)
 {
-    struct session *s = session_find(c->w, c->conn_id);
+    struct session *s = c->is_detached ? NULL : session_find(c->w, c->conn_id);
 
     if (s != NULL) {
         struct reply r = session_answer(s);
@@ -142,6 +142,20 @@ static void derived(struct bg_job *job)
     propose_next(CONTAINER_OF(job, struct change, job));
 }
 
+static void prepare(struct change *c)
+{
+    c->p.worker = c->w->worker;
+    c->p.done = proposed;
+    io_timer_init(&c->resume, resume);
+}
+
+void change_start_detached(struct change *c)
+{
+    c->is_detached = true;
+    prepare(c);
+    propose_next(c);
+}
+
 void change_start(struct exec *x, struct change *c)
 {
     if (x->w->front->o.topology == NULL) {
@@ -158,10 +172,9 @@ void change_start(struct exec *x, struct change *c)
         }
         c->p.until_us = clock_mono_us() + HOLD_MS * 1000;
     }
-    c->p.worker = x->w->worker;
-    c->p.done = proposed;
-    io_timer_init(&c->resume, resume);
-    session_block(x->s);
+    prepare(c);
+    if (!x->s->waiting)
+        session_block(x->s);
     x->outcome = EXEC_BLOCKED;
     if (c->verifiers == NULL) {
         propose_next(c);

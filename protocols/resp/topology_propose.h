@@ -29,6 +29,7 @@ struct change {
     struct audit_actor by; /* set while auditing is on; the client may close early */
     char *user;            /* owned: the user name in `by`, or NULL */
     uint64_t conn_id;
+    bool is_detached;
     struct buf commands;               /* lslices: the commands to propose */
     size_t at;                         /* offset of the next command */
     struct change_source *source;      /* owned: replaces `commands`; may be NULL */
@@ -43,7 +44,9 @@ struct change *change_new(struct exec *x);
 void change_free(struct change *c);
 /* Returns a writer for the success reply. */
 struct reply change_reply(struct exec *x, struct change *c);
-/* Takes ownership of c, whose commands and reply must be filled in. */
+/* Takes ownership of c, whose commands and reply must be filled in. An earlier step may have blocked the session. */
 void change_start(struct exec *x, struct change *c);
+/* The same without a reply, for a command that cannot wait. */
+void change_start_detached(struct change *c);
 
 #endif

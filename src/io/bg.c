@@ -1,6 +1,6 @@
 /* Background threads and deferred reclamation.
  *
- * Three classes of job threads (worker.h, blocking.h), started as jobs come and kept; one more thread waits for grace
+ * Several classes of job threads (worker.h, blocking.h), started as jobs come and kept; one more thread waits for grace
  * periods. A grace period: remember every worker's quiescent counter; whoever was asleep (even) or whose
  * counter has moved since cannot still hold what was unpublished before. The calls that come in while one
  * period is waited for share the next one.
@@ -20,7 +20,7 @@
 #include "io/blocking.h"
 #include "io/internal.h"
 
-enum { BG_URGENT = BG_FREE + 1, BG_EXPEDITED, BG_CLASSES, BG_THREADS_MAX = 64 };
+enum { BG_URGENT = BG_FREE + 1, BG_EXPEDITED, BG_QUERY, BG_CLASSES, BG_THREADS_MAX = 64 };
 
 struct bg_queue {
     struct bg *bg;
@@ -210,6 +210,11 @@ void bg_submit(struct workers *ws, enum bg_class klass, struct bg_job *job)
 void bg_submit_urgent(struct workers *ws, struct bg_job *job)
 {
     submit(ws, BG_URGENT, job);
+}
+
+void bg_submit_query(struct workers *ws, struct bg_job *job)
+{
+    submit(ws, BG_QUERY, job);
 }
 
 void bg_expedite(struct workers *ws, struct bg_job *job)

@@ -13,6 +13,8 @@ struct workers;
 void bg_set_blocked(bool blocked);
 /* Like bg_submit with BG_FREE, but on separate threads: the job runs even if a stalled disk blocks all others. */
 void bg_submit_urgent(struct workers *ws, struct bg_job *job);
+/* The same for the queries of clients, which must not delay the node's own jobs. */
+void bg_submit_query(struct workers *ws, struct bg_job *job);
 /* Moves a job that has not started to a further set of threads, where it cannot block the urgent jobs. */
 void bg_expedite(struct workers *ws, struct bg_job *job);
 

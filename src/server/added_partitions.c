@@ -8,6 +8,7 @@
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/slots.h"
+#include "cluster/search/service.h"
 #include "cluster/topology/cluster_link.h"
 #include "cluster/topology/slot_map.h"
 #include "partition/partition.h"
@@ -111,6 +112,8 @@ void server_follow_partitions(void *server, const struct topology *next)
         __atomic_store_n(&s->recovered, partitions_count(s->partitions), __ATOMIC_RELAXED);
     adopt_formed_count(s, next->formed_partitions);
     adopt_option(s, topo_general_partitions(next));
+    if (s->search != NULL)
+        search_service_follow(s->search, next);
     splits_follow(s, next);
     topic_mover_follow(s, next);
     tiering_follow(s, next);

@@ -22,6 +22,7 @@
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
 #include "cluster/replicate/catchup_throttle.h"
+#include "cluster/search/service.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/reassignment_settings.h"
 #include "io/periodic.h"
@@ -663,6 +664,7 @@ void server_leave_cluster(struct server *s)
     /* Clients are told where to go on by those who lead then, instead of by a failure. */
     if (s->internal->replicating)
         replication_leave(s->internal->replication, HAND_OVER_MS);
+    search_service_stop(s->search);
     if (s->internal->replicating)
         connectivity_stop(s->internal->connectivity);
     server_events_stop(s); /* its clients hear who leads now */

@@ -29,6 +29,7 @@
 #include "cluster/rpc/connectivity.h"
 #include "cluster/member/member.h"
 #include "cluster/replicate/replicate.h"
+#include "cluster/search/service.h"
 #include "cluster/topology/commands.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/slot_map.h"
@@ -197,6 +198,13 @@ static void server_key_created(void *arg, uint32_t db, struct slice key)
     struct server *s = arg;
 
     resp_front_created(s->resp, db, key);
+}
+
+static void server_document_deleted(void *arg, const struct kv_ctx *kv, struct slice key)
+{
+    struct server *s = arg;
+
+    resp_front_deleted(s->resp, kv, key);
 }
 
 static void server_keys_swept(void *arg, uint64_t us)
@@ -527,6 +535,8 @@ static int open_fronts(struct server *s)
     layout_open(s);
     s->admin = admin_new(s);
     resp.admin_arg = s->admin;
+    resp.search = s->search = search_service_new(&(struct search_service_options){
+        s->workers, s->partitions, s->topology, s->bus, s->config, server_document_deleted, s});
     err = resp_front_new(&resp, &s->resp);
     if (err < 0)
         return err;
@@ -910,6 +920,7 @@ static void stop(struct server *s)
     if (s->streams != NULL)
         stream_table_free(s->streams);
     partitions_free(s->partitions);
+    search_service_free(s->search);
     layout_free(s);
     splits_free(s);
     topic_mover_free(s);

@@ -268,6 +268,19 @@ static inline bool name_matches(const struct entry *e, struct slice name)
     return e->test == EXACT && name.len == e->fixed.len;
 }
 
+/* A glob that ends with an unescaped star matches every continuation of a name that it matches. */
+static bool prefix_matches(const struct entry *e, struct slice prefix)
+{
+    struct slice glob = e->rule->name;
+
+    if (e->rule->deny)
+        return slice_begins_with(e->fixed, prefix) ||
+               (e->test != EXACT && slice_begins_with(prefix, e->fixed));
+    if (e->test == GLOB && glob.len >= 2 && glob.data[glob.len - 1] == '*' && glob.data[glob.len - 2] != '\\')
+        return memchr(glob.data, '[', glob.len) == NULL && name_matches(e, prefix);
+    return e->test == PREFIX && name_matches(e, prefix);
+}
+
 /* Redis allows a pattern only if a rule contains it verbatim. A denial applies if any name could match
  * both. */
 static bool pattern_matches(const struct entry *e, struct slice pattern)
@@ -329,8 +342,9 @@ static inline bool applies(const struct entry *e, const struct access_request *q
                scope_pattern_matches(e->rule->name, q->name, q->vhost);
     return (e->selector == 0 || e->selector == q->selector) && (q->vhost.len == 0 || is_within(e, q)) &&
            (e->hosts.bits == 0 || rule_hosts_have(&e->hosts, q->host)) &&
-           (q->is_pattern ? pattern_matches(e, q->name)
-                          : name_matches(e, q->name) || (e->rule->deny && might_match(e, q)));
+           (q->is_pattern  ? pattern_matches(e, q->name)
+            : q->is_prefix ? prefix_matches(e, q->name)
+                           : name_matches(e, q->name) || (e->rule->deny && might_match(e, q)));
 }
 
 static struct access_verdict verdict(bool allowed, const char *why)

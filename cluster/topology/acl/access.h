@@ -40,6 +40,7 @@ struct access_request {
     bool by_redis;         /* the user's Redis ACL allows this very key or command */
     uint32_t selector;     /* of keys and channels */
     bool is_pattern;       /* the name is a glob; all matches must be allowed */
+    bool is_prefix;        /* all names that begin with it must be allowed */
     enum access_verb verb; /* of verbs */
 };
 

@@ -706,6 +706,29 @@ bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, uint32_t
     return false;
 }
 
+bool acl_rules_allow_prefixes(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                              const struct slice *argv, uint32_t argc, uint32_t operations,
+                              const struct slice *prefixes, uint32_t count)
+{
+    for (struct subject a = {r, 0, host, 0}; a.selector < r->count; a.selector++) {
+        struct access_request q = {.kind = RULE_KEY,
+                                   .operations = operations,
+                                   .host = host,
+                                   .selector = a.selector + 1,
+                                   .is_prefix = true};
+        uint32_t at;
+        bool allowed = check_selector(&a, c, argv, argc, &at) == ACL_ALLOWED;
+
+        for (uint32_t i = 0; allowed && i < count; i++) {
+            q.name = prefixes[i];
+            allowed = access_decide(r->rights, NULL, &q).allowed;
+        }
+        if (allowed)
+            return true;
+    }
+    return false;
+}
+
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern)
 {

@@ -85,6 +85,10 @@ bool acl_rules_allow_fast(const struct acl_rules *r, const struct command *c, co
 /* Like acl_rules_check, for a command that reads keys other than its arguments. */
 bool acl_rules_read_all(const struct acl_rules *r, const uint8_t *host, uint32_t db, const struct command *c,
                         const struct slice *argv, uint32_t argc);
+/* The same for a command that performs MAY_… operations on all keys of database 0 with one of these prefixes. */
+bool acl_rules_allow_prefixes(const struct acl_rules *r, const uint8_t *host, const struct command *c,
+                              const struct slice *argv, uint32_t argc, uint32_t operations,
+                              const struct slice *prefixes, uint32_t count);
 bool acl_rules_allow_channel(const struct acl_rules *r, const uint8_t *host, struct slice name,
                              bool is_pattern);
 /* The MAY_… operations that the command performs on the key or channel in argv[i]. */

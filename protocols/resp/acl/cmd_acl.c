@@ -225,11 +225,11 @@ static void propose_rules(struct exec *x, struct slice name, const struct topo_u
     acl_rules_write(r, &text);
     if (text.len > ACL_TEXT_MAX) {
         reply_error(&x->r, "ERR the rules of this user are longer than 256 KiB");
-    } else if (view_of(x) != NULL && view_of(x)->level < JSON_BLOOM_LEVEL &&
-               modules_in_acl_rules(buf_slice(&text))) {
+    } else if (view_of(x) != NULL && view_of(x)->level < modules_level_of_acl_rules(buf_slice(&text))) {
         /* An older node would drop these rules when it changes the user. */
-        reply_error(&x->r,
-                    "ERR rules for JSON and Bloom filters need a newer version on all nodes of the cluster");
+        reply_error(
+            &x->r,
+            "ERR rules for search, JSON and Bloom filters need a newer version on all nodes of the cluster");
     } else {
         c = change_new(x);
         c->verifiers = verifiers_of(x, name, r, edits, count);

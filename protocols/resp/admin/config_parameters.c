@@ -136,6 +136,8 @@ static const char *set_slow_max(struct exec *x, struct slice value, bool apply)
     }
 GET_OPTION(get_max_clients, resp_max_connections, 1)
 GET_OPTION(get_timeout, resp_idle_timeout_ms, 1000)
+GET_OPTION(get_search_timeout, resp_search_timeout_ms, 1)
+GET_OPTION(get_search_dialect, resp_search_dialect, 1)
 GET_OPTION(get_bulk_max, resp_max_bulk_bytes, 1)
 GET_OPTION(get_busy, resp_busy_reply_threshold_ms, 1)
 GET_OPTION(get_node_timeout, cluster_failure_timeout_ms, 1)
@@ -594,6 +596,16 @@ static const char *set_number(struct exec *x, const char *option, struct slice v
         return wrong;
     snprintf(text, sizeof(text), "%lld%s", (long long)v, unit);
     return apply ? set_option(x, option, text) : NULL;
+}
+
+static const char *set_search_timeout(struct exec *x, struct slice value, bool apply)
+{
+    return set_number(x, "resp.search_timeout", value, "ms", 0, 300000, apply);
+}
+
+static const char *set_search_dialect(struct exec *x, struct slice value, bool apply)
+{
+    return set_number(x, "resp.search_dialect", value, "", 1, 4, apply);
 }
 
 static const char *set_timeout(struct exec *x, struct slice value, bool apply)

@@ -159,8 +159,7 @@ static const char *level_refusal(const struct import *x, const struct acl_rules 
     if (text.len > ACL_TEXT_MAX)
         return "its rules are longer than 256 KiB";
     if (level < REDIS_ACL_LEVEL || (level < EFFECTIVE_SETTINGS_LEVEL && acl_rules_limit_databases(r)) ||
-        (level < JSON_BLOOM_LEVEL && modules_in_acl_rules(text)) ||
-        (level < REDIS_ONLY_LEVEL && r->redis_only))
+        level < modules_level_of_acl_rules(text) || (level < REDIS_ONLY_LEVEL && r->redis_only))
         return "its rules need a newer version on all nodes of the cluster";
     return NULL;
 }

@@ -69,6 +69,7 @@ struct server {
     struct links *links; /* NULL without cluster.link_listen */
     struct monitor *monitor;
     struct node_queries *queries;
+    struct search_service *search;
     struct shovels *shovels;
     struct sinks *sinks;
     struct splits *splits;

@@ -1,0 +1,229 @@
+/* One step: copies a batch of documents under the partition's lock, then applies it to the indexes. */
+#include <stdio.h>
+
+#include "base/memory_budget.h"
+#include "base/vec.h"
+#include "cluster/search/indexer_private.h"
+#include "search/extract.h"
+
+/* A batch holds the partition for about 100 microseconds. */
+enum { BATCH_KEYS = 128, BATCH_BYTES = 128 << 10, SCAN_KEYS = 8 };
+
+struct pending {
+    struct index_part *part;
+    struct search_change change; /* without the addresses of its slices */
+};
+
+struct batch {
+    struct indexer *x;
+    struct partition_guard guard;
+    struct key_reader reader;
+    struct buf bytes;        /* the key and the content of each change */
+    struct buf scanned;      /* lslices */
+    struct pending *changes; /* owned */
+    uint32_t count, cap, keys;
+    uint64_t path_steps;
+};
+
+int indexer_enter(struct partition *p, uint32_t db, struct partition_guard *g)
+{
+    /* A background caller yields to all workers first, and would fall behind on a busy partition. */
+    int err = partition_enter_key_upkeep(p, NULL, g);
+
+    if (err == ERR_BUSY) {
+        partition_enter_background(p, db, g);
+        g->stale = true;
+        err = partition_state(p) == PARTITION_OPEN ? 0 : ERR_AGAIN;
+        if (err != 0)
+            (void)partition_leave(g);
+    }
+    if (err != 0)
+        return ERR_AGAIN;
+    g->kv.db = db;
+    g->kv.uses = KV_USES_UNTOLD;
+    g->kv.spares = true;
+    return 0;
+}
+
+void indexer_set_phase(struct indexer *x, struct index_part *part, enum build_phase phase)
+{
+    x->building += (phase != BUILD_DONE) - (part->phase != BUILD_DONE);
+    part->phase = phase == BUILD_PURGING && part->bytes == 0 ? BUILD_SCANNING : phase;
+    part->cursor = part->keys_scanned = 0;
+}
+
+/* The batch sees expired keys, because only queries compare their times with the clock. */
+static int batch_open(struct batch *b, struct indexer *x)
+{
+    int err;
+
+    *b = (struct batch){.x = x};
+    err = indexer_enter(x->partition, x->active->db, &b->guard);
+    b->guard.kv.now_ms = 0;
+    return err;
+}
+
+static bool batch_has_room(const struct batch *b)
+{
+    return b->keys < BATCH_KEYS && b->count < 2 * BATCH_KEYS && b->bytes.len + b->path_steps < BATCH_BYTES;
+}
+
+static void note_failure(struct index_part *part, struct slice key, uint64_t stamp,
+                         const struct search_error *why)
+{
+    struct indexer_status failure = {.failures = 1, .failure_stamp = stamp, .failure = *why};
+
+    snprintf(failure.failed_key, sizeof(failure.failed_key), "%.*s", SEARCH_QUOTE(key));
+    if (part->failures == NULL)
+        part->failures = mem_zalloc(sizeof(*part->failures));
+    indexer_status_add(part->failures, &failure);
+}
+
+/* Without memory the document is left out, and queries fail until a new scan has added it. */
+static void omit(struct indexer *x, struct index_part *part)
+{
+    if (part->phase != BUILD_PURGING)
+        indexer_set_phase(x, part, BUILD_SCANNING);
+    x->is_built = false;
+    x->omissions++;
+}
+
+static void add_change(struct batch *b, struct index_part *part, struct slice key, uint64_t stamp,
+                       bool has_memory)
+{
+    const struct search_schema *s = part->entry->schema;
+    struct search_change c = {.partition = partition_index(b->x->partition),
+                              .slot = placement_slot(key),
+                              .key.len = key.len,
+                              .stamp = stamp};
+    bool exists = key_reader_open(&b->reader, &b->guard.kv, key, s->on_json);
+    struct search_error why = {0};
+    size_t start = b->bytes.len + key.len;
+
+    buf_put_slice(&b->bytes, key);
+    if (exists && !has_memory)
+        omit(b->x, part);
+    else if (exists && search_extract(s, &b->reader, &b->bytes, &why))
+        c.expire_ms = kv_key_expire_time(&b->guard.kv, key);
+    else if (search_failed(&why))
+        note_failure(part, key, stamp, &why);
+    c.expire_ms = MAX_OF(c.expire_ms, 0);
+    c.content.len = b->bytes.len - start;
+    b->path_steps += b->reader.matches.steps;
+    VEC_RESERVE(b->changes, b->count, b->cap, 16);
+    b->changes[b->count++] = (struct pending){part, c};
+}
+
+static void batch_close(struct batch *b)
+{
+    struct reader bytes = reader_of(buf_slice(&b->bytes));
+
+    (void)partition_leave(&b->guard);
+    for (uint32_t i = 0; i < b->count; i++) {
+        b->changes[i].change.key = reader_slice(&bytes, b->changes[i].change.key.len);
+        b->changes[i].change.content = reader_slice(&bytes, b->changes[i].change.content.len);
+    }
+    for (uint32_t first = 0; first < b->count; first++) {
+        struct index_part *part = b->changes[first].part;
+        int64_t grown = 0;
+
+        if (part == NULL)
+            continue;
+        search_index_lock(part->entry->index);
+        for (struct pending *p = b->changes + first; p < b->changes + b->count; p++) {
+            if (p->part == part) {
+                grown += search_index_apply(part->entry->index, &p->change);
+                p->part = NULL;
+            }
+        }
+        search_index_unlock(part->entry->index);
+        part->bytes += (uint64_t)grown;
+        b->x->bytes += (uint64_t)grown;
+    }
+    mem_free(b->changes);
+    buf_fini(&b->bytes);
+    buf_fini(&b->scanned);
+    key_reader_fini(&b->reader);
+}
+
+int indexer_drain(struct indexer *x)
+{
+    bool has_memory = !budget_is_exceeded();
+    struct queued_key *k;
+    struct batch b;
+    int err = batch_open(&b, x);
+
+    if (err != 0)
+        return err;
+    while (batch_has_room(&b) && (k = indexer_take_key(x)) != NULL) {
+        struct slice key = slice_of(k->name, k->len);
+
+        /* The scan, if any, covers the writes from before an index existed. */
+        for (const struct catalog_prefix *p = catalog_match(x->active, key); p != NULL; p = p->parent)
+            if (k->serial >= p->entry->serial)
+                add_change(&b, map_lookup(&x->parts, p->entry->serial), key, k->stamp, has_memory);
+        b.keys++;
+        mem_free(k);
+    }
+    batch_close(&b);
+    return 0;
+}
+
+static void note_scanned(struct slice key, enum kv_type type, void *batch)
+{
+    struct batch *b = batch;
+
+    b->keys++;
+    if (type == KV_HASH || type == KV_JSON)
+        buf_put_lslice(&b->scanned, key);
+}
+
+static void add_scanned(struct batch *b, struct index_part *part)
+{
+    for (struct reader names = reader_of(buf_slice(&b->scanned)); reader_left(&names) != 0;) {
+        struct slice key = reader_lslice(&names);
+
+        for (const struct catalog_prefix *p = catalog_match(b->x->active, key); p != NULL; p = p->parent)
+            if (p->entry == part->entry)
+                add_change(b, part, key, indexer_queued_stamp(b->x, key), true);
+    }
+    buf_clear(&b->scanned);
+}
+
+static int scan(struct indexer *x, struct index_part *part)
+{
+    struct batch b;
+    int err = budget_is_spent() ? ERR_NOMEM : batch_open(&b, x);
+
+    if (err != 0)
+        return err;
+    do {
+        part->cursor = kv_scan(&b.guard.kv, part->cursor, SCAN_KEYS, note_scanned, &b);
+        add_scanned(&b, part);
+    } while (part->cursor != 0 && batch_has_room(&b));
+    part->keys_scanned += b.keys;
+    part->keys_total = kv_db_size(b.guard.kv.kv, b.guard.kv.db);
+    batch_close(&b);
+    if (part->cursor == 0)
+        indexer_set_phase(x, part, BUILD_DONE);
+    return 0;
+}
+
+int indexer_build(struct indexer *x, struct index_part *part)
+{
+    uint32_t cursor = (uint32_t)part->cursor;
+    uint64_t freed;
+
+    if (part->phase == BUILD_SCANNING)
+        return scan(x, part);
+    CHECK(part->phase == BUILD_PURGING);
+    search_index_lock(part->entry->index);
+    freed = search_index_purge(part->entry->index, partition_index(x->partition), &cursor);
+    search_index_unlock(part->entry->index);
+    part->bytes -= freed;
+    x->bytes -= freed;
+    part->cursor = cursor;
+    if (cursor == 0)
+        indexer_set_phase(x, part, BUILD_SCANNING);
+    return 0;
+}
