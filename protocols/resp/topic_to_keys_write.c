@@ -3,6 +3,7 @@
 #include "base/memory_budget.h"
 #include "base/decimal.h"
 #include "cluster/topology/redis_stream_topic.h"
+#include "kv/json.h"
 #include "kv/stream_topic_backed.h"
 #include "kv/change_hook.h"
 #include "protocols/resp/swapdb.h"
@@ -47,11 +48,27 @@ static int add_to_field(struct kv_ctx *kv, const struct key_write *w, int64_t by
     return kv_fields_update(kv, w->key, pair, 1);
 }
 
+static int store_document(struct kv_ctx *kv, const struct key_write *w)
+{
+    enum kv_type type = kv_key_type(kv, w->key);
+    struct doc_meter meter = {.max = DOC_BYTES_MAX};
+    struct doc_syntax_error why;
+    struct doc_value document;
+    int err =
+        type == KV_NONE || type == KV_JSON ? doc_parse(w->value, &meter, &document, &why) : ERR_WRONG_TYPE;
+
+    if (err == 0)
+        kv_json_set_take(kv, w->key, &document);
+    return err;
+}
+
 static int store(struct kv_ctx *kv, const struct key_write *w)
 {
     uint64_t added;
     int64_t by, sum;
 
+    if (w->op == KEY_WRITE_JSON_SET)
+        return store_document(kv, w);
     if (w->op == KEY_WRITE_SET && w->field.data == NULL)
         return kv_string_set(kv, w->key, w->value, KV_EXPIRE_NONE);
     if (w->op == KEY_WRITE_SET)
@@ -76,7 +93,9 @@ static int apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write
     err = store(kv, w);
     if (err != 0)
         return err;
-    if (w->field.data == NULL)
+    if (w->op == KEY_WRITE_JSON_SET)
+        notify(f, kv, NOTIFY_MODULE, "json.set", w->key);
+    else if (w->field.data == NULL)
         notify(f, kv, NOTIFY_STRING, w->op == KEY_WRITE_SET ? "set" : "incrby", w->key);
     else
         notify(f, kv, NOTIFY_HASH, w->op == KEY_WRITE_SET ? "hset" : "hincrby", w->key);

@@ -8,7 +8,7 @@
 
 struct resp_front;
 
-enum key_write_op { KEY_WRITE_SET, KEY_WRITE_DEL, KEY_WRITE_INCRBY };
+enum key_write_op { KEY_WRITE_SET, KEY_WRITE_DEL, KEY_WRITE_INCRBY, KEY_WRITE_JSON_SET };
 
 struct key_write {
     enum key_write_op op;
@@ -20,7 +20,7 @@ struct key_write {
 /* The database that SELECT 0 names now. */
 uint32_t key_write_database(const struct resp_front *f);
 /* Changes nothing on error. ERR_NOMEM, ERR_NOSPACE and ERR_BUSY (a capture lags) are transient.
- * ERR_WRONG_TYPE, ERR_NOT_INTEGER, ERR_OVERFLOW and ERR_TOO_LARGE mean that the write is invalid. */
+ * ERR_WRONG_TYPE, ERR_NOT_INTEGER, ERR_OVERFLOW, ERR_SYNTAX and ERR_TOO_LARGE mean that the write is invalid. */
 int key_write_apply(struct resp_front *f, struct kv_ctx *kv, const struct key_write *w);
 
 #endif

@@ -62,6 +62,8 @@ static enum sink_fault fault_of(int err)
 {
     if (err == 0)
         return SINK_OK;
+    if (err == ERR_SYNTAX)
+        return SINK_NOT_JSON;
     return err == ERR_WRONG_TYPE ? SINK_WRONG_TYPE : err == ERR_TOO_LARGE ? SINK_TOO_LARGE : SINK_NOT_INTEGER;
 }
 

@@ -25,6 +25,8 @@ static bool read_op(struct slice word, enum key_write_op *ret)
         *ret = KEY_WRITE_INCRBY;
     else if (slice_ieq(word, "set"))
         *ret = KEY_WRITE_SET;
+    else if (slice_ieq(word, "json.set"))
+        *ret = KEY_WRITE_JSON_SET;
     else
         return false;
     return true;
@@ -46,7 +48,7 @@ static bool read_header(struct slice name, struct slice value, struct key_write 
     return slice_ieq(name, HEADER_PREFIX "field");
 }
 
-static enum sink_fault read_record(const struct record *r, struct slice pattern, struct key_write *ret)
+static enum sink_fault read_record(const struct record *r, const struct window *w, struct key_write *ret)
 {
     struct reader headers = reader_of(r->headers);
     struct slice name, value;
@@ -54,12 +56,14 @@ static enum sink_fault read_record(const struct record *r, struct slice pattern,
     *ret = (struct key_write){.op = KEY_WRITE_SET, .key = r->key, .value = r->value};
     if (r->key.data == NULL)
         return SINK_NO_KEY;
-    if (!slice_eq(pattern, SLICE_LIT("*")) && !slice_glob(pattern, r->key, false))
+    if (!slice_eq(w->pattern, SLICE_LIT("*")) && !slice_glob(w->pattern, r->key, false))
         return SINK_NO_MATCH;
     while (stream_record_next_header(&headers, &name, &value))
         if (!read_header(name, value, ret))
             return SINK_BAD_HEADER;
-    if (ret->op == KEY_WRITE_SET && r->value.data == NULL) /* a tombstone, also with redis-op: set */
+    if (ret->op == KEY_WRITE_JSON_SET && (!w->allows_json || ret->field.data != NULL))
+        return SINK_BAD_HEADER;
+    if (ret->op != KEY_WRITE_INCRBY && r->value.data == NULL) /* a tombstone, also with redis-op: set */
         ret->op = KEY_WRITE_DEL;
     return headers.bad ? SINK_BAD_HEADER : SINK_OK;
 }
@@ -124,7 +128,7 @@ bool sink_item_get(struct reader *r, struct sink_item *ret)
     write->value = reader_lslice(r);
     if (!has_field)
         write->field = SLICE_NONE;
-    return !r->bad && write->op <= KEY_WRITE_INCRBY && write->ttl_ms >= 0 && write->ttl_ms <= TTL_MAX_MS;
+    return !r->bad && write->op <= KEY_WRITE_JSON_SET && write->ttl_ms >= 0 && write->ttl_ms <= TTL_MAX_MS;
 }
 
 void window_drop(struct window *w)
@@ -171,7 +175,7 @@ static bool add_record(const struct record *r, const struct batch_header *batch,
     if (scan->bytes >= WINDOW_BYTES_MAX)
         return false;
     scan->bytes += RECORD_OVERHEAD + r->key.len + r->value.len + r->headers.len;
-    item.fault = read_record(r, scan->window->pattern, &item.write);
+    item.fault = read_record(r, scan->window, &item.write);
     add_item(scan->window, &item);
     return true;
 }

@@ -80,6 +80,7 @@ enum sink_fault {
     SINK_WRONG_TYPE,
     SINK_NOT_INTEGER,
     SINK_TOO_LARGE,
+    SINK_NOT_JSON,
     SINK_FAULTS,
 };
 const char *sink_fault_text(uint64_t fault);
@@ -142,6 +143,7 @@ struct window {
     /* input */
     struct sink_batch_head head; /* head.partition hosts the topic partition */
     struct slice pattern;
+    bool allows_json;                 /* all nodes can apply it */
     const struct partitions *routing; /* borrowed */
     uint32_t partitions;
     struct sink_progress progress; /* advanced past the window */

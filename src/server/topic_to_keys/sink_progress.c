@@ -287,6 +287,7 @@ const char *sink_fault_text(uint64_t fault)
         [SINK_WRONG_TYPE] = "its key holds another type",
         [SINK_NOT_INTEGER] = "a value is not an integer, or the sum would overflow",
         [SINK_TOO_LARGE] = "it is too large",
+        [SINK_NOT_JSON] = "its value is not valid JSON",
     };
 
     return fault < SINK_FAULTS ? texts[fault] : "unknown";
