@@ -228,17 +228,27 @@ static void begin_turn(struct indexer *x)
         activate_take(x, changed, may_skip_scan);
 }
 
-static void end_turn(struct indexer *x)
+/* Eviction lowers the keyspace's figure in advance. That deduction stays for the part of the queue that is
+ * left, or the same bytes would be evicted again. */
+static void report_bytes(struct indexer *x)
 {
     struct partition_guard g;
+    uint64_t deducted = 0;
 
-    /* Eviction lowers the keyspace's figure in advance, so it is set again after every change. */
-    if ((x->bytes != x->reported_bytes || x->taken != x->indexed) &&
-        indexer_enter(x->partition, 0, &g) == 0) {
-        partition_set_derived_bytes(x->partition, x->bytes);
-        x->reported_bytes = x->bytes;
-        (void)partition_leave(&g);
-    }
+    if (indexer_enter(x->partition, 0, &g) != 0)
+        return;
+    if (x->queued != x->taken)
+        deducted = (x->reported_bytes - kv_derived_bytes(g.kv.kv)) / (x->queued - x->indexed) *
+                   (x->queued - x->taken);
+    partition_set_derived_bytes(x->partition, x->bytes - MIN_OF(deducted, x->bytes));
+    x->reported_bytes = x->bytes;
+    (void)partition_leave(&g);
+}
+
+static void end_turn(struct indexer *x)
+{
+    if (x->bytes != x->reported_bytes || x->taken != x->indexed)
+        report_bytes(x);
     mutex_lock(&x->mutex);
     x->is_built = x->building == 0 && x->catalog == x->active && x->resets == x->active_resets &&
                   x->bytes == x->reported_bytes;

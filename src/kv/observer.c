@@ -28,6 +28,11 @@ void kv_set_derived_bytes(struct kv *kv, uint64_t bytes)
     kv->derived_bytes = bytes;
 }
 
+uint64_t kv_derived_bytes(const struct kv *kv)
+{
+    return kv->derived_bytes;
+}
+
 uint64_t kv_bytes_with_derived(const struct kv *kv, uint64_t bytes)
 {
     uint64_t before = bytes;

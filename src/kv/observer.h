@@ -15,5 +15,7 @@ struct kv_observer {
 void kv_set_observer(struct kv *kv, struct kv_observer *o);
 /* The size of the derived data, which counts as memory of the keys. */
 void kv_set_derived_bytes(struct kv *kv, uint64_t bytes);
+/* That size, less an estimate for the keys that were evicted since it was set. */
+uint64_t kv_derived_bytes(const struct kv *kv);
 
 #endif
