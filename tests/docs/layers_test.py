@@ -26,6 +26,7 @@ LAYERS = {
     "src/log": "io",
     "src/rdb": "base",
     "src/kv": "log",
+    "src/search": "kv",
     "src/stream": "kv",
     "src/queue": "log",
     "src/partition": "stream queue",
@@ -34,11 +35,12 @@ LAYERS = {
     "cluster/raft": "base",
     "cluster/topology": "bus raft partition",
     "cluster/rpc": "topology",
+    "cluster/search": "config rpc src/search",
     "cluster/replicate": "topology wan",
     "cluster/member": "replicate",
     "cluster/backup": "topology",
     "cluster/login": "topology sasl",
-    "protocols/resp": "config rdb replicate login",
+    "protocols/resp": "config rdb replicate login cluster/search",
     "protocols/kafka": "config rpc login",
     "protocols/amqp": "rpc login",
     "protocols/http": "io",
@@ -46,10 +48,11 @@ LAYERS = {
     "src/ctl": "rdb backup kafka amqp s3",
     "src": "server",
 }
-ENGINES = ("src/kv", "src/stream", "src/queue")
+ENGINES = ("src/kv", "src/search", "src/stream", "src/queue")
 
 # Each subfolder, with the headers and tables that other folders may include.
 PUBLIC = {
+    "src/search/vector": "vector_index",
     "cluster/topology/acl": "access audit principal topics_exposing_keys rule user_scope",
     "cluster/topology/events": "events",
     "cluster/topology/policy": "parameter policy policy_keys",
@@ -63,6 +66,7 @@ PUBLIC = {
     "protocols/resp/primary": "primary replica_event_classes sentinel shared_parameters",
     "protocols/resp/replication": "migrate propagate rdb_serialize replica_feed role write_throttle",
     "protocols/resp/scripting": "busy_script debugger functions lua_sandbox nested_loop script",
+    "protocols/resp/search": "search",
     "protocols/resp/streams": "topic_key topic_key_hooks",
     "protocols/kafka/admin": "dynamic_broker_configs group_configs topic_placement",
     "protocols/kafka/coordinator": "group_offsets_report internode_rpc_transport offsets_topic share txn",
@@ -144,10 +148,10 @@ def the_architecture_page_lists_the_layers_in_order() -> None:
 def layers_include_only_lower_layers() -> None:
     allowed: dict[str, set[str]] = {}
     for layer, lower in LAYERS.items():
-        allowed[Path(layer).name] = {layer}.union(*(allowed[name] for name in lower.split()))
+        allowed[layer] = allowed[Path(layer).name] = {layer}.union(*(allowed[name] for name in lower.split()))
     for user, header in includes():
         layer, other = layer_of(user), layer_of(header)
-        assert other in allowed[Path(layer).name], f"{user} includes {header}"
+        assert other in allowed[layer], f"{user} includes {header}"
         assert layer not in ENGINES or other != "src/io", f"the engine {user} includes {header}"
 
 

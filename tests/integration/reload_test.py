@@ -216,6 +216,9 @@ ROWS = {
     "resp.idle_timeout": ("500ms", idle_client_is_closed),
     # No script runs here that could be too long: what is told of it follows.
     "resp.busy_reply_threshold": ("777ms", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "busy-reply-threshold")[1] == b"777"),
+    # resp/search_test.py looks for the effects.
+    "resp.search_timeout": ("77ms", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "search-timeout")[1] == b"77"),
+    "resp.search_dialect": ("2", lambda n: Resp(n.ports["resp"]).call("CONFIG", "GET", "search-default-dialect")[1] == b"2"),
     "resp.script_max_time": ("200ms", lambda n: resp_refuses(n, "EVAL", HALF_A_SECOND, 0)),
     "resp.databases": ("32", lambda n: Resp(n.ports["resp"]).pipeline([("SELECT", 31)]) == [b"OK"]),
     # A node alone has all its databases: cluster_resp_test.py looks for the effect.

@@ -227,7 +227,7 @@ def events_watch_acls_and_eviction() -> None:
             assert events.reply()[3].decode() == command.split()[0].lower()
             assert other.pipeline([("MULTI",), ("EXEC",)])[1] is None, command
         assert r.call("COMMAND", "LIST", "FILTERBY", "MODULE", "bf") == r.call("ACL", "CAT", "bloom") != []
-        assert len(r.call("MODULE", "LIST")) == r.call("INFO", "modules").count(b"module:name=") == 2
+        assert len(r.call("MODULE", "LIST")) == r.call("INFO", "modules").count(b"module:name=") == 3
         r.call("ACL", "SETUSER", "u", "on", ">secret", "~d", "%W~w", "+@json")
         other.call("AUTH", "u", "secret")
         denied = "BF.ADD d a", "JSON.MGET d x $", "JSON.MSET d $ 1 x $ 1", "JSON.DEBUG MEMORY x", "JSON.ARRPOP w"
