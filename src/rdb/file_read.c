@@ -80,6 +80,17 @@ static int read_function(struct rdb_file *f, struct rdb_item *ret)
     return err != 0 ? err : 1;
 }
 
+static int read_module_data(struct reader *r, struct rdb_item *ret)
+{
+    const uint8_t *from = r->p;
+
+    ret->what = RDB_OTHER;
+    if (rdb_value_skip(r, MODULE_VALUE, &ret->value_bytes) != 0)
+        return ERR_MALFORMED;
+    ret->value = slice_of(from, (size_t)(r->p - from));
+    return 1;
+}
+
 int rdb_file_next(struct rdb_file *f, struct rdb_item *ret)
 {
     struct reader *r = &f->r;
@@ -123,8 +134,7 @@ int rdb_file_next(struct rdb_file *f, struct rdb_item *ret)
         case FUNCTION:
             return read_function(f, ret);
         case MODULE_DATA:
-            ret->what = RDB_OTHER;
-            return rdb_value_skip(r, MODULE_VALUE, &ret->value_bytes) != 0 ? ERR_MALFORMED : 1;
+            return read_module_data(r, ret);
         default:
             if (opcode == RDB_KEY_META && f->version != RDB_VERSION_VALKEY) {
                 rdb_skip_key_meta(r);

@@ -3,7 +3,7 @@
 #include "rdb/decode.h"
 
 enum { TYPE_MODULE = 7, VERSION_BITS = 10 };
-enum tag { TAG_END = 0, TAG_UNSIGNED = 2, TAG_DOUBLE = 4, TAG_STRING = 5 };
+enum tag { TAG_END = 0, TAG_SIGNED = 1, TAG_UNSIGNED = 2, TAG_FLOAT = 3, TAG_DOUBLE = 4, TAG_STRING = 5 };
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -80,6 +80,27 @@ struct slice rdb_module_read_string(struct reader *r, struct buf *room)
     if (read_tag(r, TAG_STRING) && rdb_read_string(r, room, buf_reserve(room, 24), &s) == 0)
         return s;
     r->bad = 1;
+    return SLICE_NONE;
+}
+
+struct slice rdb_module_next_string(struct reader *r, struct buf *room)
+{
+    while (!r->bad) {
+        struct reader ahead = *r;
+        uint64_t tag = rdb_read_length(&ahead);
+
+        if (tag == TAG_STRING)
+            return rdb_module_read_string(r, room);
+        *r = ahead;
+        if (tag == TAG_END)
+            break;
+        if (tag == TAG_SIGNED || tag == TAG_UNSIGNED)
+            (void)rdb_read_length(r);
+        else if (tag == TAG_FLOAT || tag == TAG_DOUBLE)
+            (void)reader_take(r, tag == TAG_FLOAT ? sizeof(float) : sizeof(double));
+        else
+            r->bad = 1;
+    }
     return SLICE_NONE;
 }
 

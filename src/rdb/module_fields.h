@@ -18,6 +18,8 @@ unsigned rdb_module_read_id(struct reader *r, char ret_name[RDB_MODULE_NAME_LEN 
 uint64_t rdb_module_read_unsigned(struct reader *r);
 double rdb_module_read_double(struct reader *r);
 struct slice rdb_module_read_string(struct reader *r, struct buf *room); /* in the input or in `room` */
+/* The same, after skipping numbers. Returns SLICE_NONE at the end mark. */
+struct slice rdb_module_next_string(struct reader *r, struct buf *room);
 void rdb_module_read_end(struct reader *r);
 
 #endif
