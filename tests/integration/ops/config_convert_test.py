@@ -72,6 +72,11 @@ def convert(*texts, others=None):
 
 
 @test
+def the_search_module_is_built_in():
+    assert convert("port 7000\nloadmodule /opt/redis-stack/lib/redisearch.so\n").code == 0
+
+
+@test
 def several_files_in_any_encoding():
     for encoding, newline in ("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-8", "\r"):
         texts = REDIS, KAFKA, RABBITMQ, "user bob on nopass ~a:* +get"
