@@ -11,10 +11,12 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/diag.h"
 #include "base/err.h"
 #include "base/fileio.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "cluster/search/definitions.h"
 #include "config/config.h"
 #include "partition/slot_split.h"
 #include "partition/standby.h"
@@ -469,6 +471,14 @@ void sync_abandon(struct session *s)
         s->sync->s = NULL;
 }
 
+static void warn_about_indexes(const struct resp_options *o)
+{
+    uint32_t count = o->search == NULL ? 0 : search_list_indexes(topology_view(o->topology), NULL);
+
+    if (count != 0)
+        diag_warn("resp: SYNC does not include search index definitions", "indexes=%u", count);
+}
+
 void cmd_sync(struct exec *x)
 {
     const struct config *cfg = x->w->front->o.config;
@@ -496,6 +506,8 @@ void cmd_sync(struct exec *x)
         reply_err(&x->r, fd);
         return;
     }
+    if (!(x->s->rdb & RDB_NO_KEYS))
+        warn_about_indexes(&x->w->front->o);
     j = mem_zalloc(sizeof(*j));
     j->s = x->s;
     j->w = x->w;
