@@ -43,4 +43,7 @@ $(completion_object): export CCACHE_DISABLE = 1
 gomsgctl_LDADD = libversion.a libamqp.a libkafka.a libs3.a libsasl.a libmetrics.a libbackup.a libtopology.a libraft.a libpartition.a libstream.a libkv.a liblog.a librdb.a libio.a libconfig.a libbase.a $(CRYPTO_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(HIREDIS_LIBS) $(JANSSON_LIBS) $(SMARTCOLS_LIBS) $(LZ4_LIBS) $(ZSTD_LIBS) $(ZLIB_LIBS) \
 	$(SNAPPY_LIBS) $(YAML_LIBS) $(EV_LIBS) $(JEMALLOC_LIBS) -lpthread
 gomsgctl_SOURCES += %D%/migrate/redis/source_scan.c %D%/migrate/redis/source_scan.h
+gomsgctl_SOURCES += %D%/migrate/redis/index_copy.c %D%/migrate/redis/index_copy.h
+gomsgctl_SOURCES += %D%/migrate/redis/index_definition.c %D%/migrate/redis/index_definition.h
+gomsgctl_SOURCES += %D%/migrate/redis/module_data.c %D%/migrate/redis/module_data.h
 gomsgctl_SOURCES += %D%/backup_bucket.c %D%/backup_bucket.h

@@ -26,6 +26,7 @@
 #include "base/rand.h"
 #include "ctl/migrate/redis/checksum.h"
 #include "ctl/client/admin_client.h"
+#include "ctl/migrate/redis/index_copy.h"
 #include "ctl/migrate/redis/rdb_import.h"
 #include "ctl/migrate/redis/redis_users.h"
 #include "ctl/migrate/redis/source_scan.h"
@@ -66,6 +67,8 @@ struct follow {
     struct source sources[SOURCES_MAX];
     size_t count;
     struct loader loader;
+    struct index_copy indexes;
+    struct names ignored_commands; /* FT.* in the replication stream */
     /* Every key sent to the target is in these RDB files from the last full sync, or in `sent`. */
     struct slice files[SOURCES_MAX];
     size_t file_count;
@@ -101,6 +104,47 @@ static bool fail(const struct source *s, const redisReply *r)
 static bool is_error(const redisReply *r, const char *text)
 {
     return r->type == REDIS_REPLY_ERROR && strstr(r->str, text) != NULL;
+}
+
+/* ---- search indexes ---- */
+
+static void sync_indexes(struct follow *f)
+{
+    const struct ctl_options *sources[SOURCES_MAX] = {0};
+
+    if (f->exporting)
+        return;
+    for (size_t i = 0; i < f->count; i++)
+        sources[i] = f->sources[i].options;
+    f->indexes.has_rdb_names = !f->scans;
+    index_copy_sync(&f->indexes, sources, f->count, nodes_leader_of(f->loader.nodes, SLICE_LIT("")));
+}
+
+static bool take_index_changes(struct follow *f)
+{
+    bool changed = false;
+
+    for (size_t i = 0; i < f->count; i++)
+        changed |= replica_take_search(f->sources[i].replica, &f->indexes.candidates, &f->ignored_commands);
+    return changed;
+}
+
+/* Returns whether everything was copied. */
+static bool report_indexes(struct follow *f)
+{
+    for (struct reader r = reader_of(buf_slice(&f->ignored_commands.all)); reader_left(&r) > 0;) {
+        struct slice name;
+        uint32_t db;
+        char *shown;
+
+        names_split_key(reader_lslice(&r), &db, &name);
+        shown = render_name(name);
+        fprintf(stderr, "gomsgctl: search command not applied: %s\n", shown);
+        mem_free(shown);
+    }
+    if (f->indexes.incomplete)
+        fprintf(stderr, "gomsgctl: search indexes were not copied completely; see the messages above\n");
+    return !f->indexes.incomplete && f->ignored_commands.index.count == 0;
 }
 
 /* ---- keys that changed ---- */
@@ -249,6 +293,8 @@ static bool follow(struct follow *f)
             ok = copy_changes(&f->sources[i], &changed, &busy);
             done &= f->sources[i].done;
         }
+        if ((take_index_changes(f) || done) && ok)
+            sync_indexes(f);
         redis_users_refresh_if_due(&f->users);
         if (!busy && !done)
             (void)poll(NULL, 0, IDLE_MS);
@@ -676,11 +722,15 @@ static bool send_files(struct follow *f)
     bool ok = delete_gone(f);
 
     forget_sent(f);
+    if (ok) /* before the keys, so that they are indexed as they arrive */
+        sync_indexes(f);
     for (struct source *s = f->sources; ok && s < f->sources + f->count; s++) {
         ok = import_send(&f->loader, &s->file);
         f->files[f->file_count++] = s->file.bytes;
         s->file.bytes = SLICE_NONE;
     }
+    if (ok && f->indexes.candidates.index.count != 0) /* the files may have named aliases */
+        sync_indexes(f);
     f->unrecoverable |= !ok;
     return ok;
 }
@@ -796,13 +846,17 @@ static bool import_by_scan(struct follow *f)
     f->scans = true;
     f->forbidden = false;
     fprintf(stderr, "gomsgctl: copying the keys of %s with SCAN and DUMP\n", source_name(f));
-    if (!open_sources(f) || !scan_pass(f))
+    if (!open_sources(f))
+        return false;
+    sync_indexes(f);
+    if (!scan_pass(f))
         return false;
     if (!f->transfer.once) {
         await_cut_over(f);
         if (!has_same_masters(f) || !scan_pass(f))
             return false;
     }
+    sync_indexes(f);
     return has_same_masters(f) && compare(f, f->options);
 }
 
@@ -872,8 +926,16 @@ static int migrate(struct follow *f)
         return code;
     f->loader.pace = &f->transfer;
     f->loader.ttls = f->exporting ? LOADER_TTLS_PROBE : LOADER_TTLS_SEND;
+    index_copy_init(&f->indexes);
+    f->loader.search_names = &f->indexes.candidates;
+    if (f->exporting)
+        index_warn_not_exported(f->options);
     code = move(f) && f->loader.reasons_count == 0 ? EXIT_DONE : EXIT_REFUSED;
     loader_report_skipped(&f->loader);
+    if (!report_indexes(f))
+        code = EXIT_REFUSED;
+    index_copy_fini(&f->indexes);
+    names_fini(&f->ignored_commands);
     loader_close(&f->loader);
     return code;
 }

@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "ctl/client/admin_client.h"
+#include "ctl/migrate/redis/index_copy.h"
 #include "ctl/migrate/redis/rdb_fetch.h"
 #include "ctl/client/redis_cluster.h"
 #include "ctl/render.h"
@@ -180,8 +181,10 @@ int export_rdb_main(const struct ctl_options *o, const char *file)
         unlink(part);
     if (w.fd >= 0)
         close(w.fd);
-    if (nodes != NULL && code == EXIT_DONE)
+    if (nodes != NULL && code == EXIT_DONE) {
         print_summary(&w, o);
+        index_warn_not_exported(o);
+    }
     nodes_free(nodes);
     mem_free(part);
     return code;

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "ctl/migrate/redis/module_data.h"
 #include "ctl/progress.h"
 #include "ctl/render.h"
 #include "rdb/crc64.h"
@@ -111,7 +112,7 @@ bool import_send(struct loader *m, const struct import_file *s)
         else if (item.what == RDB_FUNCTION)
             ok = loader_library(m, item.value);
         else
-            loader_skip(m, 0, SLICE_NONE, "module data");
+            module_data_skip(m, item.value);
         progress_update(&progress, (uint64_t)(f.r.p - s->bytes.data), tally_keys(&m->loaded));
     }
     ok = ok && nodes_finish(m->nodes);

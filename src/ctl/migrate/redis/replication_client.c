@@ -46,6 +46,8 @@ struct replica {
     int64_t offset;
     char *error; /* owned */
     bool functions, emptied;
+    bool indexes_changed;
+    struct buf aliases, ignored; /* lslices: alias names, and search commands that are not followed */
     int64_t mark_offset; /* for Redis, if `marked` */
     char *mark_key;      /* for GoMsg; owned */
     unsigned mark_pings; /* if GoMsg rejected the mark key: PINGs left to wait for */
@@ -272,6 +274,32 @@ static bool is_one_of(const char *name, const char *words)
     return false;
 }
 
+static bool drops_documents(const char *name, const redisReply *c)
+{
+    const char *option = c->elements > 2 && c->element[2]->str != NULL ? c->element[2]->str : "";
+
+    if (is_one_of(name, "ft.drop ft._dropifx"))
+        return strcasestr(option, "keepdocs") == NULL;
+    return is_one_of(name, "ft.dropindex ft._dropindexifx") && strcasecmp(option, "dd") == 0;
+}
+
+static void on_search_command(struct replica *r, const char *name, const redisReply *c)
+{
+    pthread_mutex_lock(&r->lock);
+    if (strcasestr(name, "alias") != NULL && c->elements > 1) {
+        buf_put_lslice(&r->aliases, slice_of(c->element[1]->str, c->element[1]->len));
+        r->indexes_changed = true;
+    } else if (is_one_of(name, "ft.create ft._createifnx ft.alter ft._alterifnx ft.drop ft._dropifx "
+                               "ft.dropindex ft._dropindexifx")) {
+        r->indexes_changed = true;
+    } else {
+        buf_put_lslice(&r->ignored, slice_str(name));
+    }
+    pthread_mutex_unlock(&r->lock);
+    if (drops_documents(name, c)) /* the command names no keys, so only a full resync finds them */
+        give_up(r, "a search index was dropped with its documents");
+}
+
 /* Handles one command of the replication stream: a write or one of a few control commands. */
 static void on_command(struct replica *r, const redisReply *c)
 {
@@ -304,6 +332,11 @@ static void on_command(struct replica *r, const redisReply *c)
     if (is_one_of(wanted.name, "flushall flushdb swapdb")) {
         __atomic_store_n(&r->emptied, true, __ATOMIC_RELAXED);
         give_up(r, "its databases were flushed or swapped during the migration: start over");
+        return;
+    }
+    /* A cluster's shards use the prefix "_FT.". */
+    if (strncasecmp(wanted.name, "ft.", 3) == 0 || strncasecmp(wanted.name, "_ft.", 4) == 0) {
+        on_search_command(r, wanted.name + (wanted.name[0] == '_'), c);
         return;
     }
     row = bsearch(&wanted, r->commands, r->commands_count, sizeof(wanted), by_name);
@@ -464,6 +497,26 @@ bool replica_take(struct replica *r, struct names *changed)
     return reached;
 }
 
+static void move_names(struct buf *lslices, struct names *to)
+{
+    for (struct reader all = reader_of(buf_slice(lslices)); reader_left(&all) > 0;)
+        names_add_key(to, 0, reader_lslice(&all));
+    buf_clear(lslices);
+}
+
+bool replica_take_search(struct replica *r, struct names *aliases, struct names *ignored)
+{
+    bool changed;
+
+    pthread_mutex_lock(&r->lock);
+    changed = r->indexes_changed;
+    r->indexes_changed = false;
+    move_names(&r->aliases, aliases);
+    move_names(&r->ignored, ignored);
+    pthread_mutex_unlock(&r->lock);
+    return changed;
+}
+
 bool replica_was_emptied(struct replica *r)
 {
     return __atomic_load_n(&r->emptied, __ATOMIC_RELAXED);
@@ -504,6 +557,8 @@ void replica_free(struct replica *r)
         mem_free(r->commands[i].name);
     mem_free(r->commands);
     names_fini(&r->changed);
+    buf_fini(&r->aliases);
+    buf_fini(&r->ignored);
     pthread_mutex_destroy(&r->lock);
     mem_free(r->error);
     mem_free(r->mark_key);

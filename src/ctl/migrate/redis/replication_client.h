@@ -32,6 +32,9 @@ bool replica_mark(struct replica *r, struct redisContext *c, const char *key);
 /* Moves the keys changed since the last call into *changed, which must be empty. Returns whether the mark was
  * reached. */
 bool replica_take(struct replica *r, struct names *changed);
+/* Returns whether search indexes or aliases changed since the last call. Adds the names of those aliases, and
+ * of all other FT.* commands, to the sets. */
+bool replica_take_search(struct replica *r, struct names *aliases, struct names *ignored);
 const char *replica_error(struct replica *r);      /* the error that stopped it, or NULL */
 bool replica_was_emptied(struct replica *r);       /* the error was a flush or SWAPDB */
 bool replica_functions_changed(struct replica *r); /* since replica_open */
