@@ -23,6 +23,7 @@
     X(bytes_field, js)                                                                                       \
     X(key_edit, js)                                                                                          \
     X(topic_edit, js)                                                                                        \
+    X(indexes, js)                                                                                           \
     X(topic_search, js)                                                                                      \
     X(queue_charts, js)                                                                                      \
     X(connections, js)                                                                                       \

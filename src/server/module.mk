@@ -23,6 +23,7 @@ libserver_a_SOURCES += \
 	%D%/api/console_group_reset.c %D%/api/console_key_edit.c %D%/api/console_produce.c \
 	%D%/api/console_topic_admin.c %D%/api/console_write.c %D%/api/internal_client.c \
 	%D%/api/internal_client.h %D%/api/internal_kafka_call.c %D%/api/internal_kafka_call.h \
+	%D%/api/console_indexes.c %D%/api/internal_redis_reply.c %D%/api/internal_redis_reply.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
 	%D%/api/exchange.c %D%/api/definitions_export.c %D%/api/field_table_json.c %D%/api/health.c %D%/api/definitions_import.c \
 	%D%/api/pagination.c %D%/api/pagination.h %D%/api/publish_get.c %D%/api/mutations.c %D%/api/rabbitmq_nodes.c \

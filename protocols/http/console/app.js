@@ -4,6 +4,7 @@ import {channels, connection, connections} from "./connections.js";
 import {definitions} from "./definitions.js";
 import {button, card, field, form, h, href, note, problem, subtitle, title, update} from "./dom.js";
 import {group, groups} from "./groups.js";
+import {index, indexes} from "./indexes.js";
 import {key, keys} from "./keys.js";
 import {nodes} from "./nodes.js";
 import {forgetSamples, overview} from "./overview.js";
@@ -17,7 +18,7 @@ import {user, users} from "./users.js";
 import {vhosts} from "./vhosts.js";
 
 const SECTIONS = [
-  ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}],
+  ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}], ["Indexes", {indexes, index}],
   ["Topics", {topics, topic, "topic-search": topicSearch, "topic-settings": topicSettings}],
   ["Groups", {groups, group}], ["Queues", {queues, queue, shovels}], ["Exchanges", {exchanges, exchange}],
   ["Connections", {connections, connection, channels}], ["Policies", {policies}], ["Vhosts", {vhosts}],

@@ -3,6 +3,7 @@
  *   origin_check         validates a browser request's Origin and Host
  *   console              authorization, subcommands, queries to other nodes
  *   console_keys         keys by prefix or pattern, and one key's value
+ *   console_indexes      search indexes and queries
  *   console_topics       topics, their messages, search
  *   console_stats        counters for the charts
  *   console_write        runs console_key_edit and console_produce on the leader

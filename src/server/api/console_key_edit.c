@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "protocols/resp/swapdb.h"
 #include "server/api/console.h"
-#include "server/api/internal_client.h"
+#include "server/api/internal_redis_reply.h"
 
 enum { ATTEMPTS = 5 };
 #define TTL_MS_MAX (INT64_C(1) << 52)
@@ -167,48 +167,15 @@ static bool send_command(struct edit *e, const char *command)
     return ok;
 }
 
-static bool check_reply(struct api_request *r, const redisReply *reply)
-{
-    static const char *const temporary[] = {"MOVED",   "ASK",  "TRYAGAIN",   "CLUSTERDOWN", "READONLY",
-                                            "LOADING", "BUSY", "MASTERDOWN", "NOREPLICAS"};
-    struct slice code;
-
-    if (reply->type != REDIS_REPLY_ERROR)
-        return true;
-    code = slice_of(reply->str, strcspn(reply->str, " "));
-    if (slice_ieq(code, "NOPERM") || slice_ieq(code, "NOAUTH"))
-        return api_refuse(r, reply->str);
-    for (size_t i = 0; i < ARRAY_LEN(temporary); i++)
-        if (slice_ieq(code, temporary[i]))
-            return api_fail(r, 503, "service_unavailable", "The key is not available now: %s", reply->str);
-    return api_bad(r, "%s", reply->str);
-}
-
 /* Sets e->reply. An error reply, also inside the reply to EXEC, fails the request. */
 static bool call(struct edit *e, const char *command)
 {
-    struct buf *in = &e->client.in;
-    void *reply = NULL;
-
-    if (!send_command(e, command))
+    if (!send_command(e, command) || !internal_redis_receive(&e->client, e->reader, &e->reply))
         return false;
-    while (reply == NULL) {
-        size_t fed = in->len;
-
-        if (!internal_client_receive(&e->client))
-            return false;
-        if (redisReaderFeed(e->reader, (const char *)in->data + fed, in->len - fed) != REDIS_OK ||
-            redisReaderGetReply(e->reader, &reply) != REDIS_OK) {
-            api_fail(e->request, 503, "service_unavailable", "%s", e->reader->errstr);
-            return false;
-        }
-    }
-    freeReplyObject(e->reply);
-    e->reply = reply;
     for (size_t i = 0; i < e->reply->elements; i++)
-        if (!check_reply(e->request, e->reply->element[i]))
+        if (!internal_redis_check(e->request, e->reply->element[i], "key"))
             return false;
-    return check_reply(e->request, e->reply);
+    return internal_redis_check(e->request, e->reply, "key");
 }
 
 /* ---- running an action ---- */

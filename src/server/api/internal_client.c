@@ -32,7 +32,7 @@ static int start_session(struct conn *c)
 
     memcpy(origin.ip, r->host, sizeof(origin.ip));
     snprintf(origin.peer, sizeof(origin.peer), "%s", r->call->peer);
-    if (!principal_is_scoped(r->user))
+    if (r->user.data != NULL && !principal_is_scoped(r->user))
         snprintf(origin.certificate, sizeof(origin.certificate), "%.*s", SHOWN(r->user));
     conn_set_origin(c, &origin);
     return c->ops->protocol == CONN_RESP ? conn_switch(c, resp_front_ops(s->resp), s->resp)
@@ -44,6 +44,8 @@ static bool log_in(struct conn *c, const struct api_request *r)
 {
     struct login *login;
 
+    if (r->user.data == NULL) /* console_admits has accepted the request as the Redis user "default" */
+        return c->ops->protocol == CONN_RESP && api_method_is(r, "GET");
     if (principal_is_scoped(r->user))
         return c->ops->protocol == CONN_KAFKA
                    ? login_as_scoped(&((struct kafka_session *)c->session)->login, r->user)

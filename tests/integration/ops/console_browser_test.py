@@ -12,6 +12,7 @@ import os
 import random
 import shutil
 import site
+import struct
 import sys
 import threading
 import time
@@ -155,6 +156,38 @@ def again_if_disturbed(test):
         return test()
 
     return run
+
+
+@test
+@again_if_disturbed
+def an_index_is_listed_and_queried():
+    with Node().start() as node, browser(node) as b:
+        r, long = Resp(node.ports["resp"]), "w" * 120
+        vector = "VECTOR", "FLAT", 6, "DIM", 8, "DISTANCE_METRIC", "L2", "TYPE"
+        fields = "title", "TEXT", long, "TAG", "v", *vector, "FLOAT32", "half", *vector, "FLOAT16"
+        r.call("FT.CREATE", MARKUP + long, "PREFIX", 2, "doc:", long, "SCHEMA", *fields)
+        vectors = "v", struct.pack("<8f", 0.1, *range(7)), "half", struct.pack("<8e", -1.5, *range(7))
+        for i in range(12):
+            r.call("HSET", f"doc:{i}{long * (i % 2)}", "title", f"word{i} {MARKUP}", long, b"\xff", *vectors)
+
+        def sees(*texts):
+            b.sees(*texts)
+            for width in (360, 640, 1280):
+                b.look(width)
+                assert b.fits() and b.run("return document.querySelector('main img')") is None, texts
+
+        b.open("indexes")
+        sees(MARKUP, "12")
+        b.click(MARKUP + long)
+        sees("12 documents", "1 of 2", "[0.1, 0, 1, 2, 3, 4, …]", "[-1.5, 0, 1,", r"\xff", "@title")
+        b.click("Next")
+        sees("2 of 2")
+        for query, shown in (("@nothing:x", "Unknown field"), ("word4", "1 document")):
+            b.fill(query=query)
+            b.click("Search")
+            sees(shown)
+        b.click("doc:4")
+        b.sees("Expires in")
 
 
 @test
