@@ -118,6 +118,13 @@ static struct search_term *find(const struct search_dictionary *d, struct slice 
     return t != NULL && slice_eq(term_text(t), text) ? t : NULL;
 }
 
+struct sorted_position dictionary_seek_after(const struct search_dictionary *d, struct slice text)
+{
+    struct sorted_position at;
+
+    return find(d, text, &at) != NULL ? dictionary_next(d, at) : at;
+}
+
 struct search_term *dictionary_find(const struct search_dictionary *d, struct slice text)
 {
     return find(d, text, &(struct sorted_position){0});

@@ -33,6 +33,7 @@ struct search_dictionary {
 };
 
 struct sorted_position dictionary_seek(const struct search_dictionary *d, struct slice text);
+struct sorted_position dictionary_seek_after(const struct search_dictionary *d, struct slice text);
 struct sorted_position dictionary_next(const struct search_dictionary *d, struct sorted_position at);
 struct search_term *dictionary_term(const struct search_dictionary *d,
                                     struct sorted_position at); /* NULL at the end */

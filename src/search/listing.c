@@ -26,17 +26,6 @@ static bool is_in_use(const struct search_snapshot *s, const struct search_term 
     return false;
 }
 
-/* The term may have left the dictionary. */
-static const struct search_term *term_after(const struct search_dictionary *d, const struct search_term *t)
-{
-    struct sorted_position at = dictionary_seek(d, term_text(t));
-    const struct search_term *found = dictionary_term(d, at);
-
-    return found != NULL && slice_eq(term_text(found), term_text(t))
-               ? dictionary_term(d, dictionary_next(d, at))
-               : found;
-}
-
 void search_list_tags(struct search_index *x, const struct search_field *f, struct search_source *source,
                       struct buf *out)
 {
@@ -45,7 +34,8 @@ void search_list_tags(struct search_index *x, const struct search_field *f, stru
 
     search_snapshot_begin(&s, x, source);
     for (const struct search_term *t = dictionary_term(d, (struct sorted_position){0});
-         t != NULL && search_snapshot_work(&s, 32); t = term_after(d, t))
+         t != NULL && search_snapshot_work(&s, 32);
+         t = dictionary_term(d, dictionary_seek_after(d, term_text(t))))
         if (is_in_use(&s, t) && search_within(&s.meter->error, SEARCH_LIMIT_RESULT_BYTES, out->len + t->len))
             buf_put_lslice(out, term_text(t));
     search_index_unlock(x);

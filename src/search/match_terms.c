@@ -23,8 +23,6 @@ static bool selects(const struct query_node *n, const struct search_term *t)
     double distance;
 
     switch (n->kind) {
-    case QUERY_GLOB:
-        return slice_glob(n->text, term_text(t), false);
     case QUERY_FUZZY:
         return t->len != 0 && search_is_within_edits(n->text, term_text(t), n->edits);
     case QUERY_NUMERIC:
@@ -34,6 +32,36 @@ static bool selects(const struct query_node *n, const struct search_term *t)
     default:
         return true;
     }
+}
+
+/* Unlike slice_glob, it can time out, because its cost is the product of both lengths. If it may have
+ * released the lock, it has added a whole interval to *work. */
+static bool matches_glob(struct matcher *m, struct slice glob, struct slice text, uint64_t *work)
+{
+    size_t at = 0, after_star = 0, steps = 0;
+
+    for (size_t i = 0, retry = 0; i < text.len;) {
+        int c = at < glob.len ? glob.data[at++] : -1;
+
+        if (++steps % (2 * SEARCH_METER_INTERVAL) == 0 && !matcher_work(m, SEARCH_METER_INTERVAL))
+            break;
+        if (c == '*') {
+            after_star = at;
+            retry = i;
+        } else if (c == '?' || (c == '\\' && at < glob.len ? glob.data[at++] : c) == text.data[i]) {
+            i++;
+        } else if (after_star != 0) {
+            at = after_star;
+            i = ++retry;
+        } else {
+            at = SIZE_MAX;
+            break;
+        }
+    }
+    *work += MIN_OF(steps / 2, (size_t)SEARCH_METER_INTERVAL);
+    while (at < glob.len && glob.data[at] == '*')
+        at++;
+    return at == glob.len;
 }
 
 /* Tries the terms from `first` to the last one that begins with `last`. */
@@ -47,17 +75,17 @@ static void expand_between(struct matcher *m, const struct query_node *n, const 
     while ((t = dictionary_term(d, at)) != NULL) {
         if (slice_cmp(slice_of(t->text, MIN_OF(t->len, last.len)), last) > 0)
             break;
-        if (work > SEARCH_METER_INTERVAL) {
-            if (!matcher_work(m, work))
-                break;
-            at = dictionary_seek(d, term_text(t));
-            work = 0;
-            continue;
-        }
-        if (selects(n, t))
+        if (n->kind == QUERY_GLOB ? matches_glob(m, n->text, term_text(t), &work) : selects(n, t))
             add_term(&m->nodes[n->number], t);
         work += 8 + t->len;
-        at = dictionary_next(d, at);
+        if (work < SEARCH_METER_INTERVAL) {
+            at = dictionary_next(d, at);
+            continue;
+        }
+        if (!matcher_work(m, work))
+            return;
+        at = dictionary_seek_after(d, term_text(t));
+        work = 0;
     }
     (void)matcher_work(m, work);
 }
