@@ -9,6 +9,9 @@
 #include "search/match.h"
 #include "search/rank.h"
 
+enum { KNN_ATTEMPTS = 4 };
+enum row_state { ROW_UNCHANGED, ROW_CHANGED, ROW_GONE };
+
 struct candidate {
     struct search_rank rank;
     const struct search_document *document;
@@ -24,6 +27,7 @@ struct execution {
     struct buf content; /* of a changed key */
     struct buf loaded;  /* a row's values from the key, as lslices */
     struct buf value;
+    struct hits_union gone; /* candidates that no longer match */
     bool reads_keys;
 };
 
@@ -167,14 +171,14 @@ static bool put_changed_row(struct execution *e, const struct candidate *old, st
     return matches;
 }
 
-static bool put_if_current(struct execution *e, const struct candidate *c, struct buf *out)
+static enum row_state put_if_current(struct execution *e, const struct candidate *c, struct buf *out)
 {
     if (e->reads_keys && !load(e, c))
-        return false;
+        return ROW_GONE;
     if (e->content.len != 0 && document_fingerprint(buf_slice(&e->content)) != c->document->fingerprint)
-        return put_changed_row(e, c, out);
+        return put_changed_row(e, c, out) ? ROW_CHANGED : ROW_GONE;
     put_row(e, c, out);
-    return true;
+    return ROW_UNCHANGED;
 }
 
 /* Which of a node's nearest vectors are among the cluster's is unknown here, unless they are returned by distance. */
@@ -209,14 +213,44 @@ static uint32_t put_rows(struct execution *e, struct candidate *all, uint32_t co
     for (uint32_t i = 0;
          i < count && wanted > 0 && search_meter_add(&e->source->meter, 32 + 2 * r->column_count); i++) {
         const struct candidate *c = selects ? search_heap_pop(&heap) : &all[i];
+        enum row_state state;
 
         if (i < skip)
             continue;
-        if (put_if_current(e, c, out))
-            wanted--;
-        else
-            dropped++;
+        state = put_if_current(e, c, out);
+        wanted -= state == ROW_UNCHANGED; /* a changed row may now rank below the next one */
+        dropped += state == ROW_GONE;
+        if (state == ROW_GONE)
+            hits_union_add(&e->gone, c->document->id, 0);
     }
+    return dropped;
+}
+
+/* Releases the index's lock. Adds the candidates that no longer match to m->gone, and returns their number. */
+static uint32_t put_part(struct execution *e, struct matcher *m, struct buf *out)
+{
+    struct search_hits hits = match_query(m);
+    struct candidate *candidates = mem_alloc((e->r->limit == 0 ? 1 : hits.count + 1) * sizeof(*candidates));
+    uint32_t count = 0, dropped;
+    size_t start = out->len;
+    double highest = 0;
+
+    for (; e->r->limit != 0 && count < hits.count && matcher_work(m, 8); count++) {
+        candidates[count] = candidate_of(e, m, hits.items[count]);
+        highest = MAX_OF(highest, candidates[count].rank.score);
+    }
+    search_index_unlock(m->snapshot.index);
+    buf_put_be64(out, 0);
+    search_put_value(out, search_number(highest));
+    e->gone = (struct hits_union){.id_limit = m->snapshot.id_limit};
+    for (uint32_t i = 0; i < m->gone.count; i++)
+        hits_union_add(&e->gone, m->gone.items[i].id, 0);
+    dropped = put_rows(e, candidates, count, out);
+    hits_fini(&m->gone);
+    m->gone = hits_union_finish(&e->gone);
+    be64_put(out->data + start, hits.count - dropped);
+    mem_free(candidates);
+    hits_fini(&hits);
     return dropped;
 }
 
@@ -224,30 +258,19 @@ void search_execute(struct search_index *x, const struct search_request *r, stru
                     struct buf *out)
 {
     struct execution e = {.r = r, .source = source, .error = &source->meter.error};
-    struct candidate *candidates;
-    struct search_hits hits;
-    struct matcher m;
-    uint32_t count = 0, dropped;
     size_t start = out->len;
-    double highest = 0;
+    struct matcher m;
 
     for (uint32_t i = 0; i < r->column_count; i++)
         e.reads_keys |= r->columns[i].kind >= COLUMN_PATH;
     matcher_init(&m, x, source, &r->query, r->scorer);
-    hits = match_query(&m);
-    candidates = mem_alloc((r->limit == 0 ? 1 : hits.count + 1) * sizeof(*candidates));
-    for (; r->limit != 0 && count < hits.count && matcher_work(&m, 8); count++) {
-        candidates[count] = candidate_of(&e, &m, hits.items[count]);
-        highest = MAX_OF(highest, candidates[count].rank.score);
+    /* KNN has no spare candidates, so it searches again for the replacements. */
+    for (int left = r->query.knn != NULL ? KNN_ATTEMPTS : 1;
+         put_part(&e, &m, out) != 0 && --left > 0 && !search_failed(e.error);) {
+        out->len = start;
+        index_lock_shared(x);
     }
-    search_index_unlock(x);
-    buf_put_be64(out, 0);
-    search_put_value(out, search_number(highest));
-    dropped = put_rows(&e, candidates, count, out);
-    be64_put(out->data + start, hits.count - dropped);
     matcher_fini(&m);
-    mem_free(candidates);
-    hits_fini(&hits);
     key_reader_fini(&e.key);
     buf_fini(&e.content);
     buf_fini(&e.loaded);

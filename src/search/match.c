@@ -20,6 +20,7 @@ void matcher_fini(struct matcher *m)
         mem_free(m->nodes[i].vector);
     }
     mem_free(m->nodes);
+    hits_fini(&m->gone);
     search_stemmers_fini(&m->stemmers);
 }
 

@@ -26,6 +26,7 @@ struct matcher {
     struct search_scoring scoring;
     struct node_state *nodes; /* owned */
     struct search_stemmers stemmers;
+    struct search_hits gone; /* KNN skips these documents */
 };
 
 /* Begins a snapshot. Unlock the index before the end. */

@@ -54,7 +54,7 @@ static bool accepts(void *filter, uint32_t handle)
     const struct filter *f = filter;
     uint32_t id = owner_of(f, handle);
 
-    return id != SEARCH_NO_ID &&
+    return id != SEARCH_NO_ID && (f->m->gone.count == 0 || hits_find(&f->m->gone, id) == NULL) &&
            (f->within != NULL ? hits_find(f->within, id) != NULL : search_snapshot_sees(&f->m->snapshot, id));
 }
 
@@ -102,6 +102,7 @@ static struct search_hits compare_each(struct matcher *m, const struct query_nod
     struct search_hits hits = match_all(m, within);
     uint32_t kept = 0;
 
+    hits_retain(&hits, &m->gone, false);
     for (uint32_t i = 0; i < hits.count; i++) {
         hits.items[i].value = match_distance(m, n, search_snapshot_document(&m->snapshot, hits.items[i].id));
         if (!isnan(hits.items[i].value))
