@@ -24,6 +24,7 @@ struct index_part {
     uint64_t generation;         /* of the last catalog that had it */
     enum build_phase phase;
     uint64_t cursor, keys_scanned, keys_total;
+    uint64_t resume_us; /* of a scan that met a document for which there was no memory */
     uint64_t bytes;
     struct indexer_status *failures; /* owned; NULL: none */
 };

@@ -1,6 +1,7 @@
 /* One step: copies a batch of documents under the partition's lock, then applies it to the indexes. */
 #include <stdio.h>
 
+#include "base/clock.h"
 #include "base/memory_budget.h"
 #include "base/vec.h"
 #include "cluster/search/indexer_private.h"
@@ -8,6 +9,7 @@
 
 /* A batch holds the partition for about 100 microseconds. */
 enum { BATCH_KEYS = 128, BATCH_BYTES = 128 << 10, SCAN_KEYS = 8 };
+enum { MEMORY_RETRY_US = 1000000 };
 
 struct pending {
     struct index_part *part;
@@ -23,6 +25,7 @@ struct batch {
     struct pending *changes; /* owned */
     uint32_t count, cap, keys;
     uint64_t path_steps;
+    bool is_scan, lacks_memory;
 };
 
 int indexer_enter(struct partition *p, uint32_t db, struct partition_guard *g)
@@ -80,16 +83,20 @@ static void note_failure(struct index_part *part, struct slice key, uint64_t sta
 }
 
 /* Without memory the document is left out, and queries fail until a new scan has added it. */
-static void omit(struct indexer *x, struct index_part *part)
+static void omit(struct batch *b, struct index_part *part)
 {
+    struct indexer *x = b->x;
+
+    b->lacks_memory = true;
+    if (b->is_scan)
+        return;
     if (part->phase != BUILD_PURGING)
         indexer_set_phase(x, part, BUILD_SCANNING);
     x->is_built = false;
     x->omissions++;
 }
 
-static void add_change(struct batch *b, struct index_part *part, struct slice key, uint64_t stamp,
-                       bool has_memory)
+static void add_change(struct batch *b, struct index_part *part, struct slice key, uint64_t stamp)
 {
     const struct search_schema *s = part->entry->schema;
     struct search_change c = {.partition = partition_index(b->x->partition),
@@ -101,8 +108,9 @@ static void add_change(struct batch *b, struct index_part *part, struct slice ke
     size_t start = b->bytes.len + key.len;
 
     buf_put_slice(&b->bytes, key);
-    if (exists && !has_memory)
-        omit(b->x, part);
+    /* A key is copied once for each of its indexes, so one key can exceed the size of a batch many times. */
+    if (exists && start > BATCH_BYTES && !budget_has_room(2 * start))
+        omit(b, part);
     else if (exists && search_extract(s, &b->reader, &b->bytes, &why))
         c.expire_ms = kv_key_expire_time(&b->guard.kv, key);
     else if (search_failed(&why))
@@ -112,6 +120,20 @@ static void add_change(struct batch *b, struct index_part *part, struct slice ke
     b->path_steps += b->reader.matches.steps;
     VEC_RESERVE(b->changes, b->count, b->cap, 16);
     b->changes[b->count++] = (struct pending){part, c};
+}
+
+/* The terms of a document can need twenty times its size. */
+static int64_t apply(struct batch *b, struct pending *p)
+{
+    struct search_index *index = p->part->entry->index;
+    size_t len = p->change.content.len;
+
+    if (len >= BUDGET_LARGE ? !budget_has_room(search_index_cost(index, &p->change))
+                            : len != 0 && budget_is_exceeded()) {
+        omit(b, p->part);
+        p->change.content = SLICE_NONE;
+    }
+    return search_index_apply(index, &p->change);
 }
 
 static void batch_close(struct batch *b)
@@ -132,7 +154,7 @@ static void batch_close(struct batch *b)
         search_index_lock(part->entry->index);
         for (struct pending *p = b->changes + first; p < b->changes + b->count; p++) {
             if (p->part == part) {
-                grown += search_index_apply(part->entry->index, &p->change);
+                grown += apply(b, p);
                 p->part = NULL;
             }
         }
@@ -148,7 +170,6 @@ static void batch_close(struct batch *b)
 
 int indexer_drain(struct indexer *x)
 {
-    bool has_memory = !budget_is_exceeded();
     struct queued_key *k;
     struct batch b;
     int err = batch_open(&b, x);
@@ -161,7 +182,7 @@ int indexer_drain(struct indexer *x)
         /* The scan, if any, covers the writes from before an index existed. */
         for (const struct catalog_prefix *p = catalog_match(x->active, key); p != NULL; p = p->parent)
             if (k->serial >= p->entry->serial)
-                add_change(&b, map_lookup(&x->parts, p->entry->serial), key, k->stamp, has_memory);
+                add_change(&b, map_lookup(&x->parts, p->entry->serial), key, k->stamp);
         b.keys++;
         mem_free(k);
     }
@@ -185,7 +206,7 @@ static void add_scanned(struct batch *b, struct index_part *part)
 
         for (const struct catalog_prefix *p = catalog_match(b->x->active, key); p != NULL; p = p->parent)
             if (p->entry == part->entry)
-                add_change(b, part, key, indexer_queued_stamp(b->x, key), true);
+                add_change(b, part, key, indexer_queued_stamp(b->x, key));
     }
     buf_clear(&b->scanned);
 }
@@ -193,17 +214,24 @@ static void add_scanned(struct batch *b, struct index_part *part)
 static int scan(struct indexer *x, struct index_part *part)
 {
     struct batch b;
-    int err = budget_is_spent() ? ERR_NOMEM : batch_open(&b, x);
+    uint64_t from = part->cursor;
+    int err = budget_is_spent() || clock_mono_us() < part->resume_us ? ERR_NOMEM : batch_open(&b, x);
 
     if (err != 0)
         return err;
+    b.is_scan = true;
     do {
         part->cursor = kv_scan(&b.guard.kv, part->cursor, SCAN_KEYS, note_scanned, &b);
         add_scanned(&b, part);
     } while (part->cursor != 0 && batch_has_room(&b));
-    part->keys_scanned += b.keys;
     part->keys_total = kv_db_size(b.guard.kv.kv, b.guard.kv.db);
     batch_close(&b);
+    if (b.lacks_memory) {
+        part->cursor = from;
+        part->resume_us = clock_mono_us() + MEMORY_RETRY_US;
+        return ERR_NOMEM;
+    }
+    part->keys_scanned += b.keys;
     if (part->cursor == 0)
         indexer_set_phase(x, part, BUILD_DONE);
     return 0;

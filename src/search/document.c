@@ -232,6 +232,35 @@ struct search_document *document_link(struct search_index *x, uint32_t id, const
     return slot->document;
 }
 
+static uint64_t value_cost(const struct search_field *f, struct slice text)
+{
+    enum { COPIES = 4 }; /* in a term, in the document, and in the builder's buffers */
+    uint64_t terms = 1;
+
+    if (f->type == SEARCH_VECTOR)
+        return vector_index_bytes_per_vector(&f->vector);
+    for (size_t i = 1; i < text.len && !(f->flags & SEARCH_NOINDEX); i++)
+        terms += f->type == SEARCH_TEXT
+                     ? search_is_word_byte(text.data[i - 1]) && !search_is_word_byte(text.data[i])
+                     : text.data[i] == f->separator;
+    return terms * (TERM_BYTES + POSTING_BYTES + 2 * sizeof(struct search_term *)) + COPIES * text.len;
+}
+
+uint64_t document_cost(const struct search_schema *s, struct slice content)
+{
+    struct reader r = reader_of(content);
+    uint64_t bytes = DOCUMENT_BYTES;
+
+    (void)reader_u8(&r);
+    (void)search_read_value(&r, NULL);
+    for (uint32_t i = 0; i < s->field_count; i++) {
+        (void)reader_u8(&r);
+        for (struct search_value v; (v = search_read_value(&r, NULL)).type != SEARCH_NULL;)
+            bytes += value_cost(&s->fields[i], search_string_of(v));
+    }
+    return bytes;
+}
+
 /* A running query may still point to the term. */
 static void retire_term(struct search_index *x, struct search_term *t)
 {

@@ -147,6 +147,16 @@ static struct search_document *add(struct search_index *x, const struct search_c
     return d;
 }
 
+uint64_t search_index_cost(struct search_index *x, const struct search_change *c)
+{
+    table_slot *entry = table_find(&x->by_key, hash_bytes(c->key.data, c->key.len), is_document_of, c);
+    const struct search_document *old = entry == NULL ? NULL : table_slot_entry(*entry);
+
+    if (c->content.len == 0 || (old != NULL && old->fingerprint == document_fingerprint(c->content)))
+        return 0;
+    return document_cost(x->schema, c->content);
+}
+
 int64_t search_index_apply(struct search_index *x, const struct search_change *c)
 {
     uint64_t hash = hash_bytes(c->key.data, c->key.len), before = x->stats.bytes;

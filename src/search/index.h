@@ -23,6 +23,8 @@ struct search_change {
 };
 
 void search_index_lock(struct search_index *x); /* exclusively, for the functions up to the unlock */
+/* The memory that applying the change needs if all its terms are new. */
+uint64_t search_index_cost(struct search_index *x, const struct search_change *c);
 /* Returns by how many bytes the index has grown, as an estimate. */
 int64_t search_index_apply(struct search_index *x, const struct search_change *c);
 /* Removes some documents of a partition, and returns their bytes. *cursor is 0 at the start and at the end. */

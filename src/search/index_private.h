@@ -99,6 +99,7 @@ struct search_index {
 struct search_document *document_link(struct search_index *x, uint32_t id, const struct search_change *c,
                                       struct search_document *older);
 void document_unlink(struct search_index *x, struct search_document *d); /* and frees it */
+uint64_t document_cost(const struct search_schema *s, struct slice content);
 struct search_value document_stored(const struct search_document *d, uint32_t field);
 
 /* snapshot.c */
