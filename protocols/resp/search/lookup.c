@@ -4,16 +4,24 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/search/private.h"
 
+bool ft_view_is_current(struct exec *x)
+{
+    if (partitions_lease_ok(x->w->front->o.partitions))
+        return true;
+    reply_error(&x->r, "CLUSTERDOWN this node may not know all indexes yet");
+    return false;
+}
+
 const struct topology *ft_view(struct exec *x)
 {
     const struct resp_options *o = &x->w->front->o;
 
     if (o->search == NULL)
         reply_error(&x->r, "ERR this server has no search indexes");
-    else if (topology_view(o->topology)->level < SEARCH_LEVEL)
-        reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
-    else
+    else if (topology_view(o->topology)->level >= SEARCH_LEVEL)
         return topology_view(o->topology);
+    else if (ft_view_is_current(x))
+        reply_errorf(&x->r, "ERR '%s' needs a newer version on all nodes of the cluster", x->cmd->fullname);
     return NULL;
 }
 
@@ -42,9 +50,9 @@ struct catalog_entry *ft_open(struct exec *x, struct slice name, uint32_t operat
         return NULL;
     if (search_definition_resolve(v, name, &d))
         e = search_service_find(x->w->front->o.search, d.name);
-    if (e == NULL)
+    if (e == NULL && ft_view_is_current(x))
         reply_errorf(&x->r, SEARCH_NO_INDEX, SEARCH_QUOTE(name));
-    else if (ft_authorize(x, e->schema, operations))
+    else if (e != NULL && ft_authorize(x, e->schema, operations))
         return e;
     catalog_entry_unref(e);
     return NULL;

@@ -11,6 +11,8 @@
 /* ---- lookup.c. Those that fail have written an error. ---- */
 
 const struct topology *ft_view(struct exec *x); /* NULL: the cluster cannot search */
+/* Whether the node may report an index as missing. Without a lease, as after a restart, its topology may be old. */
+bool ft_view_is_current(struct exec *x);
 /* Whether the user may perform MAY_… operations on all keys that the index can have. Writes no error. */
 bool ft_may_use(const struct exec *x, const struct search_schema *s, uint32_t operations);
 bool ft_authorize(struct exec *x, const struct search_schema *s, uint32_t operations);
