@@ -47,7 +47,8 @@ bool search_layout_is_current(const struct search_service *s, struct search_layo
 struct query_budget {
     struct search_source source;
     struct search_service *service;
-    uint32_t timeout_ms; /* 0: none */
+    const struct search_task *task; /* borrowed; NULL before the limit is set */
+    uint32_t timeout_ms;            /* 0: none */
     uint64_t began_us, cpu_start_us;
     bool has_own_thread;
 };

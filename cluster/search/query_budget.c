@@ -37,6 +37,8 @@ static void check(struct search_meter *m)
         take_own_thread(b);
     if (b->service->is_stopping)
         search_fail(&m->error, SEARCH_STOPPING);
+    else if (b->task != NULL && b->task->is_cancelled)
+        search_fail(&m->error, "ERR the query was cancelled");
     else if (budget_request_is_exhausted())
         search_fail(&m->error, "OOM not enough memory for this query");
     else if (has_timed_out(b, elapsed_us))
@@ -58,6 +60,7 @@ void query_budget_limit(struct query_budget *b, const struct search_task *t)
                  : r->timeout_ms >= 0 ? r->timeout_ms
                                       : (int64_t)t->timeout_ms * (r->with_cursor ? CURSOR_FACTOR : 1);
 
+    b->task = t;
     b->timeout_ms = ms == 0 || ms > SEARCH_TIMEOUT_MAX_MS ? SEARCH_TIMEOUT_MAX_MS : (uint32_t)ms;
     b->began_us = clock_mono_us();
     b->cpu_start_us = 0;

@@ -6,6 +6,7 @@
 #include "protocols/resp/transaction.h"
 
 enum { TRANSACTION_RETRY_US = 1000000 }; /* other clients of the node wait for an EXEC */
+enum { WATCH_MS = 250 };
 
 static void merge(struct search_scatter *s, const struct slice *parts, uint32_t count, struct search_meter *m)
 {
@@ -64,9 +65,18 @@ static void done(struct search_scatter *scatter, const char *error)
     struct ft_call *c = CONTAINER_OF(scatter, struct ft_call, scatter);
     struct session *s = session_find(c->w, c->conn_id);
 
+    io_timer_stop(c->w->worker, &c->watch);
     if (s != NULL)
         answer(c, s, error);
     call_free(c);
+}
+
+static void cancel_if_closed(struct worker *w, struct io_timer *t)
+{
+    struct ft_call *c = CONTAINER_OF(t, struct ft_call, watch);
+
+    (void)w;
+    c->scatter.task.is_cancelled = session_find(c->w, c->conn_id) == NULL;
 }
 
 void ft_call_start(struct exec *x, const struct ft_call_ops *ops, struct catalog_entry *entry_take,
@@ -96,6 +106,9 @@ void ft_call_start(struct exec *x, const struct ft_call_ops *ops, struct catalog
         call_free(c);
         return;
     }
+    io_timer_init(&c->watch, cancel_if_closed);
+    if (ops->kind != SEARCH_TASK_DELETE)
+        io_timer_start(x->w->worker, &c->watch, WATCH_MS, WATCH_MS);
     session_block(x->s);
     x->outcome = EXEC_BLOCKED;
 }

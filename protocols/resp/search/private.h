@@ -29,6 +29,7 @@ struct ft_call {
     const struct command *command;
     struct resp_worker *w;
     uint64_t conn_id, began_us, seed;
+    struct io_timer watch; /* for the end of the connection */
     int proto;
     struct buf reply;
     uint64_t total; /* for a cursor, whose rows are in `reply` */
