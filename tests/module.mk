@@ -9,6 +9,7 @@ include tests/unit/io/module.mk
 include tests/unit/log/module.mk
 include tests/unit/rdb/module.mk
 include tests/unit/kv/module.mk
+include tests/unit/search/module.mk
 include tests/unit/stream/module.mk
 include tests/unit/queue/module.mk
 include tests/unit/partition/module.mk

@@ -1,0 +1,128 @@
+"""Search at the server's limits: memory, names, cursors, killed clients and old topologies."""
+
+import site
+import time
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster
+from node import Node, eventually
+from refusals import command_error
+from runner import run_tests, test
+from wire import Resp
+
+SCHEMA = ("PREFIX", 1, "doc", "SCHEMA", "text", "TEXT", "tag", "TAG")
+
+
+def small_node(*args: str) -> Node:
+    return Node("--cluster.total_partitions=4", "--log.fsync=never", *args)
+
+
+def distinct_words(count: int) -> str:
+    return " ".join(f"{i:x}" for i in range(count))
+
+
+def await_count(r: Resp, index: int, count: int) -> None:
+    eventually(lambda: r.call("FT.SEARCH", index, "*", "LIMIT", 0, 0) == [count], retry=("OOM",))
+
+
+@test(cases={"many_words": (1, "text"), "many_indexes": (40, "tag")})
+def a_document_cannot_exceed_the_memory_limit(indexes: int, field: str) -> None:
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        for index in range(indexes):
+            r.call("FT.CREATE", index, *SCHEMA)
+        node.gomsg("config", "set", "node.memory_limit", str(node.rss() + (64 << 20)))
+        r.call("HSET", "doc:small", "text", "x")
+        r.call("HSET", "doc:large", field, distinct_words(1_000_000) if field == "text" else "x" * 2_000_000)
+        replies = r.pipeline([("FT.SEARCH", index, "*", "LIMIT", 0, 0) for index in range(indexes)])
+        assert all(reply == [2] or "OOM" in str(reply) for reply in replies), replies
+        assert any("the index is incomplete" in str(reply) for reply in replies), replies
+        r.call("DEL", "doc:large")
+        node.gomsg("config", "set", "node.memory_limit", "0")  # a sanitizer keeps freed memory
+        for index in range(indexes):
+            await_count(r, index, 1)
+
+
+@test
+def a_query_ends_when_its_client_is_killed() -> None:
+    def is_idle() -> bool:
+        before = node.cpu_seconds()
+        time.sleep(0.5)
+        return bool(node.cpu_seconds() - before < 0.03)
+
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        r.call("FT.CREATE", 0, *SCHEMA)
+        r.call("HSET", "doc", "text", distinct_words(50_000))
+        await_count(r, 0, 1)
+        start = node.cpu_seconds()
+        r.send(r.encode("FT.SEARCH", 0, "|".join(["%%%zzzzzz%%%"] * 50_000), "TIMEOUT", 0))
+        eventually(lambda: node.cpu_seconds() > start + 0.1)
+        await_count(node.resp(), 0, 1)
+        node.resp().call("CLIENT", "KILL", "TYPE", "normal")
+        eventually(is_idle)
+
+
+@test
+def names_and_cursors_are_limited() -> None:
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        name = "n" * 512
+        r.call("FT.CREATE", name, *SCHEMA)
+        assert "limit of 512" in command_error(r, "FT.CREATE", name + "n", *SCHEMA)
+        assert "limit of 512" in command_error(r, "FT.ALIASADD", name + "n", name)
+        assert "no such index" in command_error(r, "FT.INFO", name + "n")
+        r.pipeline([("HSET", f"doc{i}", "text", "x") for i in range(2)])
+        query = ("FT.AGGREGATE", name, "*", "WITHCURSOR", "COUNT", 1)
+        cursors = [cursor for _, cursor in r.pipeline([query] * 1024)]
+        assert "limit of 1024" in command_error(r, *query)
+        r.call("FT.CURSOR", "DEL", name, cursors[0])
+        r.call(*query)
+
+
+@test("long")
+def indexes_are_limited() -> None:
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        for index in range(4096):
+            r.call("FT.CREATE", index, *SCHEMA)
+        assert "limit of 4096" in command_error(r, "FT.CREATE", "more", *SCHEMA)
+        r.call("HSET", "doc", "text", "x")
+        await_count(r, 4095, 1)
+
+
+@test
+def a_search_needs_access_to_database_0() -> None:
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        r.call("FT.CREATE", 0, *SCHEMA)
+        r.call("ACL", "SETUSER", "other", "on", "nopass", "+@all", "~*", "db=1")
+        r.call("AUTH", "other", "")
+        r.call("SELECT", 1)
+        assert "NOPERM" in command_error(r, "FT.SEARCH", 0, "*")
+        assert "NOPERM" in command_error(r, "FT.DROPINDEX", 0, "DD")
+
+
+@test("slow", "faults")
+def a_node_with_an_old_topology_does_not_deny_an_index() -> None:
+    with Cluster(3) as cluster:
+        stale, *others = cluster.living()
+        stale.stop()
+        others[0].resp().call("FT.CREATE", 0, *SCHEMA)
+        for node in others:
+            node.kill()
+        stale.start(wait="resp")
+        r = stale.resp()
+        eventually(lambda: "LOADING" not in command_error(r, "FT.INFO", 0))
+        assert "CLUSTERDOWN" in command_error(r, "FT.INFO", 0)
+        assert "CLUSTERDOWN" in command_error(r, "FT._LIST")
+        stale.kill()
+
+
+run_tests()
