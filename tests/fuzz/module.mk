@@ -296,3 +296,13 @@ fuzz_object_storage_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"object_storage\"
 fuzz_object_storage_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
 fuzz_object_storage_LDADD = libserver.a libs3.a libsasl.a libbase.a $(EXPAT_LIBS) $(JANSSON_LIBS) $(CRYPTO_LIBS) $(JEMALLOC_LIBS)
 EXTRA_DIST += %D%/corpus/object_storage/error %D%/corpus/object_storage/index %D%/corpus/object_storage/listing
+
+check_PROGRAMS += fuzz-search
+if !FUZZ
+TESTS += fuzz-search
+endif
+fuzz_search_SOURCES = %D%/fuzz_search.c tests/unit/search/index_fixture.c $(FUZZ_MAIN)
+fuzz_search_CPPFLAGS = $(AM_CPPFLAGS) -DFUZZ_NAME=\"search\"
+fuzz_search_LDFLAGS = $(AM_LDFLAGS) $(FUZZ_LINK)
+fuzz_search_LDADD = libsearch.a libkv.a liblog.a libbase.a $(SEARCH_LIBS) $(LOG_LIBS) $(JEMALLOC_LIBS)
+EXTRA_DIST += %D%/corpus/search
