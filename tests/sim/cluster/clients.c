@@ -22,6 +22,7 @@ static const struct kind {
     {"primary-leader", NULL, primary_start, primary_join, primary_judge},
     {"replica-reads", replica_reads_make, replica_reads_start, replica_reads_join, replica_reads_judge},
     {"replica-swaps", replica_reads_make, replica_reads_start, replica_reads_join, replica_reads_judge},
+    {"search", search_make, search_start, search_join, search_judge},
     {"modes", modes_make, modes_start, modes_join, modes_judge},
     {"modes-static", modes_make, modes_start, modes_join, modes_judge},
     {"splits", splits_make, splits_start, splits_join, splits_judge},
@@ -51,6 +52,8 @@ void clients_print_workloads(void)
 {
     puts("splits,replica-reads");
     puts("modes,replica-reads");
+    puts("splits,search");
+    puts("modes,search");
     /* Backlogs alone leave the disks idle, so a node could not notice the fault that stalls its fsyncs. */
     for (unsigned i = 0; i < ARRAY_LEN(kinds); i++)
         if (strcmp(kinds[i].name, "replica-reads") != 0)

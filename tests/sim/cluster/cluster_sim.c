@@ -6,7 +6,7 @@
  *   --ms N             how long each is hurt
  *   --faults "a,b"     only these kinds of faults (faults.c names them), else a few that the seed draws
  *   --clients "a,b"    only these kinds of clients: keys, topics, queues, shuffles; and, only if named,
- *                      backlogs, cache, splits or splits-static, and one of modes, modes-static,
+ *                      backlogs, cache, search, splits or splits-static, and one of modes, modes-static,
  *                      primary-quorum and primary-leader
  *                      Or, instead of those: names from features/features.def; "features" draws a few;
  *                      "standby" adds a second cluster, which is promoted
