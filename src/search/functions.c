@@ -114,6 +114,8 @@ static struct search_value call_substr(const struct search_call *c)
     struct slice text = string_arg(c, 0);
     double len = (double)text.len, offset = trunc(number_arg(c, 1)), count = trunc(number_arg(c, 2));
 
+    if (offset < -len) /* as in Redis */
+        offset = len;
     offset = fmin(fmax(offset < 0 ? len + offset : offset, 0), len);
     count = fmin(fmax(count < 0 ? len - offset + count : count, 0), len - offset);
     return search_string(slice_of(text.data + (size_t)offset, (size_t)count));

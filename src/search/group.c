@@ -95,8 +95,8 @@ static void add_input(struct grouping *g, const struct search_reducer *r, struct
         add_input(g, r, v.items[i]);
     if (v.type == SEARCH_NULL || v.type == SEARCH_ARRAY)
         return;
-    if (r->kind >= REDUCE_SUM) {
-        if (!search_value_to_number(v, &number))
+    if (r->kind >= REDUCE_SUM && v.type == SEARCH_STRING) {
+        if (!slice_to_double(search_string_of(v), &number))
             return;
         v = search_number(number);
     }

@@ -103,7 +103,8 @@ struct search_value key_reader_get(struct key_reader *k, const struct search_pat
     else if (kv_hash_get(k->kv, k->key, p->text, &text) == 0 &&
              search_within(e, SEARCH_LIMIT_RESULT_BYTES, text.len))
         v = search_string(text);
-    return format == KEY_AS_NUMBER && search_value_to_number(v, &number) ? search_number(number) : v;
+    return format == KEY_AS_NUMBER && slice_to_double(search_string_of(v), &number) ? search_number(number)
+                                                                                    : v;
 }
 
 struct field_writer {

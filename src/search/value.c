@@ -18,6 +18,8 @@ struct slice search_value_text(struct search_value v, char space[SEARCH_NUMBER_T
 
 bool search_value_to_number(struct search_value v, double *ret)
 {
+    if (v.type == SEARCH_STRING && v.len == 0) /* as in Redis */
+        v = search_number(0);
     if (v.type != SEARCH_NUMBER)
         return slice_to_double(search_string_of(v), ret);
     *ret = v.number;
