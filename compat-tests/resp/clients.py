@@ -61,7 +61,7 @@ def a_master(t: Target) -> None:
             (("FAILOVER", "ABORT"), "-ERR No failover in progress."),
             (("FAILOVER",), "-ERR FAILOVER requires connected replicas."),
         )
-        assert [m[1] for m in w.do("MODULE", "LIST")] in ([], [b"ReJSON", b"bf"])  # Redis 7 has none
+        assert [m[1] for m in w.do("MODULE", "LIST")] in ([], [b"ReJSON", b"bf", b"search"])  # Redis 7 has none
 
 
 @test

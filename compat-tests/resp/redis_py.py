@@ -1,10 +1,15 @@
 """redis-py, unchanged, against the server: the commands of each type, transactions, blocking, pub/sub, scan."""
+import struct
 import threading
 import time
 
 import redis
+from redis.commands.search import reducers
+from redis.commands.search.aggregation import AggregateRequest
+from redis.commands.search.field import NumericField, TagField, TextField, VectorField
+from redis.commands.search.query import Query
 
-from compat import main, raises, same, test, unique, until
+from compat import Skip, main, raises, same, test, unique, until
 
 
 def client(t, **kw):
@@ -822,6 +827,27 @@ def errors_inside_a_pipeline(t):
     same(str(out[1]), "value is not an integer or out of range")
     assert "unknown command" in str(out[2])
     same(out[3], "text")
+
+
+# ---- search -----------------------------------------------------------------
+
+@test
+def search_and_aggregate(t):
+    r = fresh(t)
+    if t.real and not any(module["name"] == "search" for module in r.module_list()):
+        raise Skip("this Redis has no search module")
+    index = r.ft(unique("index"))
+    vector = VectorField("v", "HNSW", {"TYPE": "FLOAT32", "DIM": 2, "DISTANCE_METRIC": "L2"})
+    index.create_index([TextField("title"), TagField("color"), NumericField("price"), vector])
+    for n, (title, color) in enumerate([("running shoes", "red"), ("socks", "red"), ("a shoe", "blue")]):
+        r.hset("item:%d" % n, mapping={"title": title, "color": color, "price": n, "v": struct.pack("<2f", n, 0)})
+    same([d.id for d in index.search(Query("shoe").sort_by("price", asc=False)).docs], ["item:2", "item:0"])
+    nearest = Query("@color:{red}=>[KNN 1 @v $v AS d]").return_field("d").dialect(2)
+    same([(d.id, d.d) for d in index.search(nearest, {"v": struct.pack("<2f", 3, 0)}).docs], [("item:1", "4")])
+    counts = AggregateRequest("*").group_by("@color", reducers.count().alias("n")).sort_by("@n")
+    same(index.aggregate(counts).rows, [["color", "blue", "n", "1"], ["color", "red", "n", "2"]])
+    index.dropindex(delete_documents=True)
+    same(r.dbsize(), 0)
 
 
 if __name__ == "__main__":
