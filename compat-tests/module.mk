@@ -50,6 +50,8 @@ EXTRA_DIST += %D%/check %D%/run %D%/requirements.txt %D%/lib/compat.py %D%/lib/s
 	%D%/apps/spring-amqp/run %D%/apps/spring-amqp/App.java %D%/apps/spring-amqp/pom.xml \
 	%D%/apps/bunny/run %D%/apps/bunny/app.rb %D%/apps/php-amqplib/run %D%/apps/php-amqplib/app.php \
 	%D%/apps/rq/run %D%/apps/rq/app.py %D%/apps/rq/jobs.py %D%/apps/rq/clients.txt \
+	%D%/apps/search/app.py %D%/apps/search/libraries.py %D%/apps/search/clients.txt \
+	%D%/apps/search/KNOWN.md \
 	%D%/apps/sidekiq/run %D%/apps/sidekiq/app.rb %D%/apps/sidekiq/jobs.rb \
 	%D%/apps/django/run %D%/apps/django/app.py %D%/apps/django/clients.txt \
 	%D%/apps/limiter/run %D%/apps/limiter/app.js %D%/apps/limiter/package.json %D%/apps/limiter/package-lock.json \
