@@ -398,7 +398,7 @@ cluster:
   # Time for which a leader may keep serving, counted from when it sent its last acknowledged
   # heartbeat. Cluster only, the same on all nodes
   lease: 1s
-  # Time without a heartbeat after which a node is fenced (considered down). Cluster only, the same
+  # Time without a heartbeat after which a node is declared down. Cluster only, the same
   # on all nodes
   failure_timeout: 1500ms
   # Downtime after which a node's replicas are re-created on other nodes. Cluster only, the same on
@@ -517,5 +517,8 @@ audit:
 diag:
   # Minimum severity of server log messages, which are written to stderr. Reloadable
   level: info
+  # Time without progress after which gomsgctl why reports a consumer or a transaction as stuck.
+  # Reloadable
+  stall_after: 30s
   # Format of the server log: logfmt, or json (one object per line)
   format: logfmt

@@ -330,7 +330,7 @@ struct plan_input controller_input(struct member *m, struct plan_node *facts, un
 
 static void decide_states(struct member *m, const struct plan_input *in)
 {
-    static const char *const why[] = {[PLAN_HEARD] = "reachable again", [PLAN_SILENT] = "silent", [PLAN_REFUSED] = "connection refused", [PLAN_FITNESS] = "fitness"};
+    static const char *const why[] = {[PLAN_HEARD] = "reachable again", [PLAN_SILENT] = "unreachable", [PLAN_REFUSED] = "connection refused", [PLAN_FITNESS] = "fitness"};
     struct plan_state d[64];
     unsigned n = plan_states(in, d, ARRAY_LEN(d));
     uint64_t now = member_now_us();
@@ -344,7 +344,7 @@ static void decide_states(struct member *m, const struct plan_input *in)
         p->proposed_us = now;
         p->fencing |= d[i].state == TOPO_NODE_FENCED && topo_node_alive(topo_node_find(in->view, d[i].node));
         if (p->fencing)
-            events_add(m, "node %u is to be fenced: %s for %u ms", d[i].node, why[d[i].reason], ms_since(now, p->heard ? p->heard_us : m->lead_since_us));
+            events_add(m, "node %u will be declared down: %s for %u ms", d[i].node, why[d[i].reason], ms_since(now, p->heard ? p->heard_us : m->lead_since_us));
         topo_cmd_node_state(&b, d[i].node, d[i].epoch, d[i].state, d[i].flags);
         controller_order(m, &b, d[i].node);
     }

@@ -127,7 +127,7 @@ unsigned member_events(struct member *m, struct member_event *ret, unsigned max)
 
 static const char *state_text(enum topo_node_state s)
 {
-    static const char *const texts[] = {"joins", "is active", "is fenced", "is draining"};
+    static const char *const texts[] = {"joins", "is active", "is down", "is draining"};
 
     return texts[s];
 }

@@ -104,8 +104,8 @@ void search_serve(void *service, const struct bus_peer *from, struct bus_request
 #define INFO_SUMS(X)                                                                                         \
     X(partitions)                                                                                            \
     X(stats.documents)                                                                                       \
-    X(stats.added) X(stats.postings) X(stats.words) X(stats.key_bytes) X(stats.vector_bytes)                 \
-        X(stats.unlinked_vectors)
+    X(stats.added)                                                                                           \
+    X(stats.postings) X(stats.words) X(stats.key_bytes) X(stats.vector_bytes) X(stats.unlinked_vectors)
 
 void search_put_info(struct buf *out, const struct search_info *info)
 {

@@ -86,7 +86,7 @@ static void warn_of_replaced(const struct raft_member *members, size_t n, const 
 {
     for (size_t i = 0; i < n; i++) {
         if (members[i].node.id != j->node.id && slice_eq(members[i].address, slice_str(j->address)))
-            diag_warn("a node joins with an empty disk at the address of another", "address=%s new_node=%u old_node=%u hint=\"the old one stays fenced until it is replaced, automatically or with gomsgctl cluster replace %u %u\"", j->address, j->node.id,
+            diag_warn("a node joins with an empty disk at the address of another", "address=%s new_node=%u old_node=%u hint=\"the old one stays down until it is replaced, automatically or with gomsgctl cluster replace %u %u\"", j->address, j->node.id,
                       members[i].node.id, members[i].node.id, j->node.id);
     }
 }

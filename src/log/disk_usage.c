@@ -71,3 +71,15 @@ bool log_store_each_usage(struct log_store *s,
     mutex_unlock(&s->table_mutex);
     return true;
 }
+
+bool log_store_each_size(struct log_store *s,
+                         void (*fn)(void *arg, enum log_kind kind, uint64_t id, uint64_t bytes), void *arg)
+{
+    if (!mutex_trylock(&s->table_mutex))
+        return false;
+    for (uint32_t i = 0; i < s->table_size; i++)
+        for (const struct log *l = s->table[i]; l != NULL; l = l->table_next)
+            fn(arg, l->kind, l->log_id, (uint64_t)ALOADX(&l->reported_blocks) * USAGE_BLOCK);
+    mutex_unlock(&s->table_mutex);
+    return true;
+}

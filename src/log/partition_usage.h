@@ -9,5 +9,8 @@
 bool log_store_each_usage(struct log_store *s,
                           void (*fn)(void *arg, uint32_t partition, uint64_t bytes, uint64_t appended),
                           void *arg);
+/* The same with each log's kind and id. */
+bool log_store_each_size(struct log_store *s,
+                         void (*fn)(void *arg, enum log_kind kind, uint64_t id, uint64_t bytes), void *arg);
 
 #endif

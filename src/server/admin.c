@@ -15,6 +15,7 @@
 #include "cluster/topology/offsets_topic_name.h"
 #include "partition/standby.h"
 #include "server/admin/admin.h"
+#include "server/findings/findings.h"
 #include "server/link/link.h"
 #include "server/redis_mode/layout.h"
 #include "server/shovel/shovel.h"
@@ -124,6 +125,7 @@ static const struct verb {
     {{"check", "ready"}, 0, 0, false, true, .handle = admin_check_ready},
     {{"check", "in-service"}, 0, 0, false, true, .handle = admin_check_in_service},
     {{"check", "healthy"}, 0, 0, false, true, .handle = admin_check_healthy},
+    {{"check", "findings"}, 0, 1, false, true, .handle = admin_check_findings},
     {{"check", "alarms"}, 0, 0, false, false, .handle = admin_check_alarms},
     {{"check", "local-alarms"}, 0, 0, false, false, .handle = admin_check_local_alarms},
     {{"check", "quorum-critical"}, 0, 0, false, false, .handle = admin_check_quorum_critical},

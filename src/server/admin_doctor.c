@@ -18,7 +18,8 @@
 #include "cluster/topology/reassignment_settings.h"
 #include "config/listener_policies.h"
 #include "server/admin/admin.h"
-#include "server/admin/advice.h"
+#include "server/findings/advice.h"
+#include "server/findings/findings.h"
 #include "server/no_effect_settings.h"
 #include "server/out_of_range_db_warning.h"
 #include "server/internal.h"
@@ -125,15 +126,15 @@ static void find_replaced(json_t *out, const struct bus_peer_info *peer)
     find(out, "peers", WARN, ADVICE_EMPTY_DISK, "a node with another disk answers at %s, where node %u was", peer->address, peer->node_id);
 }
 
-/* check_peers covers the connections that this node opens. */
-static void check_inbound(struct server *s, json_t *out)
+json_t *server_network_cuts(struct server *s)
 {
     struct network_cut cuts[CONNECTIVITY_CUTS_MAX];
     unsigned count = connectivity_cuts(s->internal->connectivity, cuts);
+    json_t *pairs = json_array();
 
     for (unsigned i = 0; i < count; i++)
-        if (cuts[i].to == topology_node_id(s->topology))
-            find(out, "peers", BAD, ADVICE_NETWORK_CUT, "node %u cannot connect to this node", cuts[i].from);
+        json_array_append_new(pairs, json_pack("[I, I]", (json_int_t)cuts[i].from, (json_int_t)cuts[i].to));
+    return pairs;
 }
 
 static const char *advice_for_peer(struct server *s, const struct bus_peer_info *peer)
@@ -204,55 +205,15 @@ static void check_clocks(struct server *s, json_t *out)
         find(out, "clocks", OK, "", "clocks agree within %lld ms", (long long)worst);
 }
 
-struct drain_walk {
-    const struct topology *view;
-    json_t *out;
-};
-
-/* Easily forgotten: all is well, but for the load on the others. */
-static bool find_drained(const struct topo_node *n, void *arg)
-{
-    struct drain_walk *walk = arg;
-    uint32_t successor;
-    char advice[160];
-
-    if (n->drain == TOPO_DRAIN_NONE)
-        return true;
-    snprintf(advice, sizeof(advice), topo_retires(walk->view, n->id, &successor) ? ADVICE_LEAVING : ADVICE_DRAINED, n->id);
-    find(walk->out, "nodes", WARN, advice, "node %u (%.*s) is drained: it %s", n->id, (int)MIN_OF(n->name.len, (size_t)64), (const char *)n->name.data,
-         n->drain == TOPO_DRAIN_LEADERS ? "leads no partitions" : "leads no partitions and gives up its replicas");
-    return true;
-}
-
-static void check_drained(struct server *s, json_t *out)
-{
-    struct drain_walk walk = {topology_pin(s->topology), out};
-
-    topo_each_node(walk.view, find_drained, &walk);
-    topology_unpin(s->topology);
-}
-
 /* ---- partitions --------------------------------------------------------------------------------------------------------------- */
 
-static void check_majority(struct server *s, json_t *out)
+uint32_t server_corrupt_replicas(struct server *s)
 {
-    struct topology_group g;
+    struct replication_totals totals = {0};
 
-    if (!server_is_clustered(s))
-        return;
-    topology_group_get(s->topology, &g);
-    if (g.phase == TOPOLOGY_FORMING) /* there is nothing yet that could be lost */
-        find(out, "cluster", BAD, "nothing can be written before this node is in a cluster", "%s", g.text);
-    else if (server_has_majority(s))
-        find(out, "majority", OK, "", "this node reaches a majority of the cluster");
-    else
-        find(out, "majority", BAD, ADVICE_NO_MAJORITY,
-             "this node reaches no majority of the cluster: its view of the other nodes may be stale");
-}
-
-static void find_damage(void *arg, const char *what)
-{
-    find(arg, "data", BAD, ADVICE_CORRUPT, "%s", what);
+    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
+        replication_totals(s->internal->replication, &totals);
+    return totals.damaged;
 }
 
 struct short_topics {
@@ -282,41 +243,21 @@ static void check_requested_replicas(const struct topology *v, json_t *out)
 static void check_partitions(struct server *s, json_t *out)
 {
     const struct topology *v = topology_pin(s->topology);
-    struct replication_totals totals = {0};
     uint32_t factor = v->replication_factor == 0 ? 3 : v->replication_factor, few = 0;
-    uint32_t offline = 0, short_of = 0, behind = 0, led = 0, damaged, me = topology_node_id(s->topology), workers = workers_client_count(s->workers);
+    uint32_t led = 0, me = topology_node_id(s->topology), workers = workers_client_count(s->workers);
 
     for (uint32_t i = 0; i < v->total_partitions; i++) {
         const struct topo_partition *p = topo_partition_at(v, i);
-        struct topo_replica_set in;
 
         if (p == NULL)
             continue;
-        in = topo_insync(p);
-        offline += p->leader == 0;
-        short_of += p->leader != 0 && in.count < topo_partition_min_insync(v, p);
-        behind += p->leader != 0 && in.count < p->replica_count;
         led += p->leader == me;
         few += p->replica_count < (p->factor != 0 && p->use != TOPO_USE_FREE ? p->factor : factor);
     }
     check_requested_replicas(v, out);
-    damaged = server_damage(s, v, find_damage, out);
     topology_unpin(s->topology);
-    if (__atomic_load_n(&s->internal->replicating, __ATOMIC_ACQUIRE))
-        replication_totals(s->internal->replication, &totals);
-    if (totals.damaged != 0)
-        find(out, "partitions", BAD, "each is fetched again from its leader automatically, and the files are moved to damaged/ in the data directory; if it was the last replica eligible to lead: restore its files and restart if you can, then gomsgctl partition recover PARTITION --accept-loss. Check the disk: smartctl -a, dmesg",
-             "the replicas of %u partitions on this node are corrupt", totals.damaged);
-    if (offline != 0)
-        find(out, "partitions", BAD, ADVICE_NO_LEADER, "%u partitions have no leader", offline);
-    if (short_of != 0)
-        find(out, "partitions", BAD, ADVICE_FEW_IN_SYNC, "%u partitions have fewer than min_insync replicas in sync", short_of);
-    if (behind != 0)
-        find(out, "partitions", WARN, "they catch up automatically when their nodes are back; see gomsgctl partition list", "%u partitions lack a replica", behind);
     if (few != 0 && server_is_clustered(s))
         find(out, "copies", WARN, "start more nodes; or, if fewer replicas are enough: gomsgctl config set cluster.replication_factor N", "%u partitions have fewer replicas than cluster.replication_factor (%u)", few, factor);
-    if (damaged == 0 && offline + short_of + behind == 0 && server_has_majority(s))
-        find(out, "partitions", OK, "", "every partition has its leader and its replicas");
     if (led != 0 && led < 4 * workers)
         find(out, "parallelism", WARN, "a partition is used by one thread at a time: add partitions with gomsgctl config set cluster.total_partitions N", "this node leads %u partitions for %u worker threads", led, workers);
 }
@@ -484,12 +425,10 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
 
     (void)argc;
     (void)argv;
+    (void)why;
     check_addresses(s, out);
     check_peers(s, out);
-    check_inbound(s, out);
-    check_majority(s, out);
     check_clocks(s, out);
-    check_drained(s, out);
     check_partitions(s, out);
     check_link(s, out);
     check_disk(s, out);
@@ -497,11 +436,11 @@ json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, 
     server_check_tls(s, out);
     doctor_check_access(s, out);
     doctor_check_token_keys(s, out);
-    if (why != NULL) /* other checks call without it, and need not wait for the bucket */
-        doctor_check_bucket(s, out);
+    doctor_check_bucket(s, out);
     check_settings(s, out);
     doctor_check_no_effect(s, out);
     doctor_check_shovels(s, out);
     check_key_layout(s, out);
+    findings_add_to_doctor(s, out);
     return out;
 }

@@ -15,6 +15,7 @@
 #include "cluster/topology/placement.h"
 #include "partition/standby.h"
 #include "server/common/lost_partitions.h"
+#include "server/findings/findings.h"
 #include "server/internal.h"
 #include "server/status/status.h"
 
@@ -48,6 +49,18 @@ static void add_reason(struct health *h, const char *fmt, ...)
     json_array_append_new(h->reasons, admin_json_slice(slice_str(text)));
 }
 
+/* Without a majority nobody is fenced, so the states of nodes stay as they were. */
+static bool is_missed(const struct server *s, uint32_t node)
+{
+    struct bus_peer_info peers[64];
+    unsigned n = s->bus == NULL || server_has_majority(s) ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
+
+    for (unsigned i = 0; i < n && i < ARRAY_LEN(peers); i++)
+        if (peers[i].node_id == node && node != topology_node_id(s->topology))
+            return !peers[i].control_up;
+    return false;
+}
+
 static bool count_node(const struct topo_node *n, void *arg)
 {
     struct health *h = arg;
@@ -56,7 +69,7 @@ static bool count_node(const struct topo_node *n, void *arg)
     bool full = n->id == topology_node_id(h->s->topology) ? n->full || !log_store_may_grow(h->s->logs) : n->full;
 
     h->nodes++;
-    h->active += alive;
+    h->active += alive && !is_missed(h->s, n->id);
     h->unfit += alive && (full || n->building || n->slow || n->clock_off);
     if (!alive)
         add_reason(h, n->state == TOPO_NODE_JOINING ? "node %u (%.*s) is joining" : "node %u (%.*s) is down: start it, or check why it is unreachable", n->id, NAME_OF(n));
@@ -194,6 +207,7 @@ static json_t *health_json(const struct topology *v, struct health *h)
         add_reason(h, "%u partitions have replicas that are not in sync", h->led - h->whole);
     o = json_pack("{s:b, s:i, s:i, s:i, s:i, s:i, s:i}", "healthy", is_healthy(h), "nodes", (int)h->nodes, "active", (int)h->active, "partitions", (int)h->partitions, "led", (int)h->led, "quorum",
                   (int)h->quorum, "whole", (int)h->whole);
+    json_object_set_new(o, "majority", json_boolean(h->majority));
     json_object_set_new(o, "reasons", h->reasons);
     return o;
 }
@@ -246,18 +260,6 @@ static json_t *address_json(const struct topo_node *n, enum topo_listener l)
         return json_string("");
     snprintf(text, sizeof(text), strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
     return json_string(text);
-}
-
-/* Without a majority nobody is fenced, so the states of nodes stay as they were. */
-static bool is_missed(const struct server *s, uint32_t node)
-{
-    struct bus_peer_info peers[64];
-    unsigned n = s->bus == NULL || server_has_majority(s) ? 0 : bus_peers(s->bus, peers, ARRAY_LEN(peers));
-
-    for (unsigned i = 0; i < n && i < ARRAY_LEN(peers); i++)
-        if (peers[i].node_id == node && node != topology_node_id(s->topology))
-            return !peers[i].control_up;
-    return false;
 }
 
 static bool add_node(const struct topo_node *n, void *arg)
@@ -410,16 +412,15 @@ json_t *admin_cluster_events(struct server *s, unsigned argc, const struct slice
         return NULL;
     }
     rows = json_array();
-    if (__atomic_load_n(&s->member, __ATOMIC_ACQUIRE) == NULL)
-        return rows;
     events = mem_alloc((size_t)count * sizeof(events[0]));
-    n = member_events(s->member, events, (unsigned)count);
+    n = __atomic_load_n(&s->member, __ATOMIC_ACQUIRE) == NULL ? 0 : member_events(s->member, events, (unsigned)count);
     for (unsigned i = 0; i < n; i++) {
         char text[CLOCK_TEXT];
 
         json_array_append_new(rows, json_pack("{s:s, s:s}", "time", clock_text(events[i].wall_ms, text), "event", events[i].text));
     }
     mem_free(events);
+    findings_add_events(s, rows, (size_t)count);
     return rows;
 }
 

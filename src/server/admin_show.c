@@ -15,6 +15,7 @@
 #include "protocols/amqp/amqp.h"
 #include "queue/queue.h"
 #include "queue/replica_size.h"
+#include "server/findings/findings.h"
 #include "server/internal.h"
 #include "server/readiness.h"
 #include "server/status/status.h"
@@ -100,6 +101,7 @@ json_t *admin_status(struct server *s, unsigned argc, const struct slice *argv, 
                             (json_int_t)stats.sync_rounds, "disk_free_bytes", (json_int_t)stats.disk_free, "accepts_growth",
                             log_store_may_grow(s->logs)));
     topology_unpin(s->topology);
+    findings_add_to_status(s, o);
     return o;
 }
 

@@ -140,6 +140,8 @@ json_t *admin_cluster_drain(struct server *s, unsigned argc, const struct slice 
 json_t *admin_cluster_undrain(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 json_t *admin_cluster_remove(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_doctor.c */
+json_t *server_network_cuts(struct server *s);
+uint32_t server_corrupt_replicas(struct server *s);
 json_t *admin_doctor(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);
 /* admin_change.c */
 json_t *admin_config_get(struct server *s, unsigned argc, const struct slice *argv, struct buf *why);

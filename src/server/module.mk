@@ -13,10 +13,10 @@ libserver_a_SOURCES = \
 	%D%/out_of_range_db_warning.c %D%/out_of_range_db_warning.h \
 	%D%/sentinel_listeners.c %D%/sentinel_listeners.h %D%/tls_certificates.c
 libserver_a_SOURCES += \
-	%D%/admin/admin_amqp_change.c %D%/admin/admin_amqp_list.c %D%/admin/admin_topic_delete.c %D%/admin/advice.h \
+	%D%/admin/admin_amqp_change.c %D%/admin/admin_amqp_list.c %D%/admin/admin_topic_delete.c \
 	%D%/admin/admin.h %D%/admin/admin_acl.c %D%/admin/admin_user_import.c %D%/admin/admin_backup.c %D%/admin/admin_health_check.c \
 	%D%/admin/admin_kafka_groups.c %D%/admin/admin_rebalance.c %D%/admin/admin_list_reassignments.c %D%/admin/admin_policy.c \
-	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/admin_why.c %D%/admin/backup_pin_logs.c \
+	%D%/admin/admin_quorum_recovery.c %D%/admin/admin_tls_check.c %D%/admin/backup_pin_logs.c \
 	%D%/admin/backup_pin_logs.h %D%/admin/doctor_access.c %D%/admin/doctor_token_keys.c
 libserver_a_SOURCES += \
 	%D%/api/api.h %D%/api/binding.c %D%/api/connections.c %D%/api/console.c %D%/api/console.h \
@@ -94,3 +94,9 @@ libserver_a_SOURCES += \
 	%D%/tiering/collector.c %D%/tiering/object.c %D%/tiering/object.h %D%/tiering/private.h \
 	%D%/tiering/remote_read.c %D%/tiering/retention.c %D%/tiering/state.c %D%/tiering/status.c \
 	%D%/tiering/tiering.c %D%/tiering/tiering.h %D%/tiering/upload.c
+libserver_a_SOURCES += \
+	%D%/findings/advice.h %D%/findings/collect.c %D%/findings/findings.h %D%/findings/groups.c \
+	%D%/findings/kinds.def %D%/findings/largest.c %D%/findings/list.c %D%/findings/node_facts.c \
+	%D%/findings/nodes.c %D%/findings/private.h %D%/findings/progress.c %D%/findings/queues.c \
+	%D%/findings/remote.c %D%/findings/resources.c %D%/findings/subjects.def %D%/findings/transactions.c \
+	%D%/findings/watch.c %D%/findings/writes.c

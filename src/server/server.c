@@ -51,6 +51,7 @@
 #include "server/added_partitions.h"
 #include "server/api/api.h"
 #include "server/cdc/capture.h"
+#include "server/findings/findings.h"
 #include "server/link/link.h"
 #include "server/listeners.h"
 #include "server/no_effect_settings.h"
@@ -530,6 +531,7 @@ static int open_fronts(struct server *s)
     node_queries_register(s->queries, API_QUERY_SINKS, sinks_report);
     node_queries_register(s->queries, API_QUERY_LISTING, cluster_listing_report);
     node_queries_register(s->queries, API_QUERY_SPLIT, splits_respond);
+    findings_open(s);
     s->sinks = sinks_new(s);
     shovels_open(s);
     layout_open(s);
@@ -684,6 +686,7 @@ static int become_ready(struct server *s)
     logins_delay_amqp(s->logins, false);
     s->internal->recovery_us = clock_mono_us() - s->started_us;
     __atomic_store_n(&s->state, SERVER_READY, __ATOMIC_RELEASE);
+    findings_start(s);
     log_ready(s);
     return 0;
 }
@@ -870,6 +873,7 @@ static void stop(struct server *s)
     /* What looks at listeners and partitions from other threads goes first. */
     http_stop(s->internal->http);
     monitor_stop(s);
+    findings_stop(s);
     metrics_gauges_clear();
     admin_stop(s->admin);
     shovels_stop(s);
@@ -896,6 +900,7 @@ static void stop(struct server *s)
     partitions_join(s->partitions);
     admin_free(s->admin);
     node_queries_free(s->queries);
+    findings_free(s);
     api_fini(s);
     sinks_free(s->sinks);
     shovels_free(s);
@@ -952,7 +957,8 @@ int server_run(struct config *config, const struct definitions *definitions, con
         .submit = admin_submit,
         .cluster_health = admin_cluster_health,
         .cluster_remove = admin_cluster_remove,
-        .doctor = admin_doctor,
+        .network_cuts = server_network_cuts,
+        .corrupt_replicas = server_corrupt_replicas,
         .user_delete = admin_user_delete,
     };
     struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER}};

@@ -99,8 +99,9 @@ PUBLIC = {
     "src/server/link": "link",
     "src/server/tiering": "tiering",
     "src/server/shovel": "shovel",
+    "src/server/findings": "advice findings",
     "src/server/monitor": "monitor",
-    "src/server/admin": "admin advice",
+    "src/server/admin": "admin",
     "src/server/api": "api",
     "src/server/definitions": "definitions",
 }

@@ -51,7 +51,7 @@ def counts_nowhere(asked, node) -> bool:
 
 def fencings(r) -> int:
     """As the nodes' diagnostics tell them."""
-    return max(len(re.findall(r'event="node \d+[^"]* is fenced', n.log())) for n in r.cluster.nodes.values())
+    return max(len(re.findall(r'event="node \d+[^"]* is down', n.log())) for n in r.cluster.nodes.values())
 
 
 def anonymous_bytes(node) -> int:

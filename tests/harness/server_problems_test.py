@@ -128,7 +128,7 @@ def a_test_without_faults_has_long_timers_and_no_fencing():
         with raises(AssertionError, 'needs the tag "faults"'):
             node.kill()
         os.kill(cluster.nodes[3].pid, signal.SIGTERM)
-        eventually(lambda: any("is fenced" in m.log() for m in cluster.members))
+        eventually(lambda: any("is down" in m.log() for m in cluster.members))
 
 
 @test("faults")

@@ -113,7 +113,7 @@ def a_dead_process_is_fenced_when_all_see_it_and_returns_to_the_in_sync_sets():
         assert "node %d is active" % number in events(watcher)
         # What happened while it was away it tells as the others do, with the time of it.
         def fenced(m):
-            return [e["time"] for e in m.gomsg("cluster", "events", "1000") if e["event"] == "node %d is fenced" % number]
+            return [e["time"] for e in m.gomsg("cluster", "events", "1000") if e["event"] == "node %d is down" % number]
         assert fenced(watcher)
         eventually(lambda: fenced(victim) == fenced(watcher))
         assert watcher.metric("gomsg_cluster_elections_total") >= 1
@@ -181,7 +181,7 @@ def a_silent_node_is_fenced_and_does_not_serve_by_what_it_believed():
         healthy(c)
         eventually(lambda: ask_leader(c, led["partition"], "GET", key) == b"new")
         # Only who was the controller then tells the reason.
-        eventually(lambda: any("node %d is to be fenced: silent" % number in e for m in others(c, victim) for e in events(m)))
+        eventually(lambda: any("node %d will be declared down: unreachable" % number in e for m in others(c, victim) for e in events(m)))
 
 
 def by_id_of(watcher, cluster, partition, *but):

@@ -303,6 +303,7 @@ OF_THE_LAYOUT = ["resp.mode"]  # resp/mode_change_test.py
 OF_CACHE_MODE = ["kv.persistence"]  # resp/cache_mode_test.py
 # ops/per_engine_accounting_test.py, ops/noisy_neighbour_test.py
 OF_BUDGETS = ["node.engine_reserve", "kv.maxmemory_scope"] + ["%s.%s_budget" % (s, r) for s in ("kv", "amqp", "kafka") for r in ("memory", "disk")]
+OF_BUDGETS += ["diag.stall_after"]  # ops/incidents_test.py
 OF_ACK_LEVELS = ["amqp.quorum_queue_ack", "kafka.standalone_fsync"]  # cluster/ack_synced_test.py
 OF_ACK_LEVELS += ["kv.early_pop_reply"]  # resp/early_pop_reply_test.py
 OF_DEAD_LETTERS = ["amqp.dead_letter_overflow"]  # amqp/back_pressure_test.py

@@ -6,7 +6,7 @@ from pathlib import Path
 
 CRASH = re.compile(r'Sanitizer|runtime error:|level=fatal|"level":"fatal"|stack smashing|double free')
 ERROR = re.compile(r'^(?:(?:\S+ )?level=error .*?msg=|\{.*?"level":"error".*?"msg":)"(.*)', re.MULTILINE)
-FENCING = "is to be fenced"
+FENCING = "will be declared down"
 # Which of these a corrupt or missing file causes depends on who reads it first.
 CORRUPTION_ERRORS = (
     "a key snapshot is corrupt",

@@ -12,7 +12,7 @@ from routed_clients import RoutedKafka, RoutedRedis
 from wire import Amqp, batch, shortstr
 
 TIMEOUT = 120 * PATIENCE  # the clients of a storm may wait
-DISTURBANCE = re.compile(r".*(?:cannot reach a majority|leaves the ISR|left the ISR|is to be fenced).*")
+DISTURBANCE = re.compile(r".*(?:cannot reach a majority|leaves the ISR|left the ISR|will be declared down).*")
 LIGHT_OBJECTS = 6
 
 

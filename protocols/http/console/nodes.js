@@ -4,14 +4,14 @@ import {badge, card, code, facts, h, note, pageOf, pager, subtitle, table, title
 import {eventTable} from "./overview.js";
 import {counted, duration, number, size} from "./text.js";
 
-const STATES = {active: "good", failed: "bad"};
+const STATES = {active: "good", down: "bad"};
 const MAP_MAX = 512;
 
 function nodeCard(node, pulse) {
   const addresses = [["Redis", node.resp || node.resp_tls], ["Kafka", node.kafka || node.kafka_tls],
     ["AMQP", node.amqp || node.amqp_tls]].filter(([, address]) => address);
-  // Without a majority nobody is declared failed.
-  const state = node.state === "active" && !pulse ? "silent" : node.state;
+  // Without a majority nobody is declared down.
+  const state = node.state === "active" && !pulse ? "unreachable" : node.state.replace("failed", "down");
   return h("section.card.node",
     h("div.verdict", h("h2", node.name), badge(state, STATES[state] ?? "warn")),
     note([`node ${node.node}`, node.rack && `rack ${node.rack}`, node.notes].filter(Boolean).join(" · ")),

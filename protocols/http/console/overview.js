@@ -79,14 +79,15 @@ async function health() {
   const why = await verbIfAllowed("why"), doctor = await verbIfAllowed("doctor") ?? [];
   const explained = healthy || why?.some(f => f.level === "bad");
   const reasons = [...explained ? [] : state.reasons.map(text => ({level: "bad", finding: text})), ...why ?? []];
-  const more = doctor.filter(f => !reasons.some(known => known.finding === f.finding));
+  const more = doctor.filter(f => !reasons.some(known => f.code ? known.code === f.code : known.finding === f.finding));
   const urgent = [...[...reasons, ...more].filter(f => f.level === "bad"), ...reasons.filter(f => f.level === "warn")];
   const advice = [...more.filter(f => f.level === "warn"), ...reasons.filter(f => f.level === "note")];
   const well = healthy && !urgent.some(f => f.level === "bad");
   return h(`section.card.health.${well ? "good" : "bad"}`,
     h("div.verdict", h("h2", well ? "Healthy" : "Needs attention"),
-      h("span", `${state.active} of ${counted(state.nodes, "node")} up · ` +
-        `${number(state.whole + copying)} of ${counted(state.partitions, "partition")} in sync`)),
+      h("span", `${state.active} of ${counted(state.nodes, "node")} ` + (state.majority ?
+        `up · ${number(state.whole + copying)} of ${counted(state.partitions, "partition")} in sync` :
+        "reachable · the state of the partitions is unknown"))),
     copying > 0 && note(h("a", {href: href("nodes")}, `Moving: ${counted(copying, "partition")}`)),
     h("ul.findings", urgent.map(finding)),
     advice.length > 0 && h("details", h("summary.note", counted(advice.length, "hint")),

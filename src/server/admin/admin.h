@@ -22,10 +22,9 @@ admin_handler admin_limit_list, admin_limit_change, admin_vhost_queue_type;
 /* admin_kafka_groups.c */
 admin_lister admin_groups, admin_groups_members, admin_groups_lag;
 admin_handler admin_groups_reset, admin_groups_delete;
-admin_handler admin_why; /* admin_why.c */
 /* admin_health_check.c */
 admin_handler admin_check_alive, admin_check_ready, admin_check_in_service, admin_check_healthy;
-admin_handler admin_check_alarms, admin_check_local_alarms, admin_check_quorum_critical;
+admin_handler admin_check_quorum_critical;
 admin_handler admin_check_data, admin_check_listener, admin_check_lag, admin_check_backlog;
 admin_handler admin_cluster_recover;    /* admin_quorum_recovery.c */
 admin_handler admin_check_certificates; /* admin_tls_check.c */

@@ -206,44 +206,6 @@ json_t *admin_check_healthy(struct server *s, unsigned argc, const struct slice 
     return rows;
 }
 
-/* Takes ownership of `nodes`. */
-static json_t *check_alarms(json_t *nodes)
-{
-    static const char *const alarms[][2] = {{"keys_refused", "is out of memory"},
-                                            {"disk_full", "has a full disk"},
-                                            {"no_inodes", "has a disk that is out of inodes"},
-                                            {"disk_failed", "has a disk that failed"}};
-    json_t *rows = json_array(), *n;
-    size_t i;
-
-    json_array_foreach (nodes, i, n) {
-        if (strcmp(node_stats_text(n, "state"), "silent") == 0)
-            (void)add_result(rows, false, "node %lld does not answer", node_stats_number(n, "node"));
-        for (size_t k = 0; k < ARRAY_LEN(alarms); k++)
-            if (node_stats_flag(n, alarms[k][0]) || (k == 0 && node_stats_flag(n, "memory_short")))
-                (void)add_result(rows, false, "node %lld %s", node_stats_number(n, "node"), alarms[k][1]);
-        for (enum engine e = 0; e < ENGINES; e++)
-            for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
-                if (node_stats_flag(budgets_of_node(n, e, r), "exhausted"))
-                    (void)add_result(rows, false, "node %lld has exhausted the %s budget of %s",
-                                     node_stats_number(n, "node"), engine_resource_name(r), engine_name(e));
-    }
-    json_decref(nodes);
-    return ok_if_empty(rows, "enough memory and disk space are free");
-}
-
-json_t *admin_check_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
-{
-    (void)argc, (void)argv, (void)why;
-    return check_alarms(server_node_stats(s));
-}
-
-json_t *admin_check_local_alarms(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
-{
-    (void)argc, (void)argv, (void)why;
-    return check_alarms(json_pack("[o]", server_own_node_stats(s)));
-}
-
 /* ---- consumers ---- */
 
 static bool read_bound(struct slice word, int64_t *ret, struct buf *why)
@@ -273,6 +235,12 @@ json_t *admin_check_lag(struct server *s, unsigned argc, const struct slice *arg
     else if (group == NULL)
         rows = add_result(NULL, false, "there is no group %.*s", (int)MIN_OF(argv[0].len, (size_t)300),
                           (const char *)argv[0].data);
+    else if (node_stats_number(group, "uncommitted") != 0)
+        rows = add_result(
+            NULL, node_stats_number(group, "uncommitted") <= limit - node_stats_number(group, "known_lag"),
+            "the lag is not known: it is %lld, and up to %lld more in assigned partitions where the group "
+            "has committed nothing; the limit is %lld",
+            node_stats_number(group, "known_lag"), node_stats_number(group, "uncommitted"), (long long)limit);
     else if (json_is_null(json_object_get(group, "lag")))
         rows = add_result(NULL, false, "the lag is not known: the group has committed nothing");
     else

@@ -131,6 +131,11 @@ static void add_summary(const struct group_status *g, struct row_stream *rows)
         if (g->parts[i].end < 0)
             json_object_set_new(g->summary, "error", json_string("some lag is not known: no leader answers"));
     }
+    if (node_stats_number(g->summary, "uncommitted") != 0)
+        json_object_set_new(g->summary, "error",
+                            json_sprintf("the lag is %lld, and up to %lld more where nothing is committed",
+                                         node_stats_number(g->summary, "known_lag"),
+                                         node_stats_number(g->summary, "uncommitted")));
     json_object_set_new(g->summary, "topics", topics);
     row_stream_add(rows, json_incref(g->summary));
 }

@@ -6,8 +6,10 @@
 #include "base/clock.h"
 #include "io/tls.h"
 #include "server/admin/admin.h"
+#include "server/findings/advice.h"
+#include "server/findings/findings.h"
 
-enum { DAY_S = 86400, WARN_DAYS = 30, LINKS_MAX = 256 };
+enum { DAY_S = 86400, LINKS_MAX = 256 };
 
 struct listing {
     json_t *rows;
@@ -51,7 +53,7 @@ static json_t *list_certificates(struct server *s, int64_t days)
 
 json_t *admin_check_certificates(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
 {
-    int64_t days = WARN_DAYS;
+    int64_t days = CERTIFICATE_WARNING_DAYS;
 
     if (argc == 1 && (!slice_to_i64(argv[0], &days) || days < 0 || days > 36500)) {
         buf_put_str(why, "DAYS must be a number from 0 to 36500");
@@ -82,7 +84,7 @@ static const char *text_of(const json_t *row, const char *name)
 
 static void check_expiry(struct server *s, json_t *out)
 {
-    json_t *rows = list_certificates(s, WARN_DAYS), *row;
+    json_t *rows = list_certificates(s, CERTIFICATE_WARNING_DAYS), *row;
     size_t i;
 
     json_array_foreach (rows, i, row) {
@@ -92,9 +94,9 @@ static void check_expiry(struct server *s, json_t *out)
             add_finding(out, "bad", "the server log names the file; fix it before the node restarts",
                         "the last reload of the certificates failed, the previous ones are in use");
         else if (strcmp(state, "ok") != 0)
-            add_finding(out, strcmp(state, "expires soon") == 0 ? "warn" : "bad",
-                        "renew it, then SIGHUP (systemctl reload gomsgd)", "%s in %s: %s (until %s)",
-                        text_of(row, "subject"), text_of(row, "file"), state, text_of(row, "expires"));
+            add_finding(out, strcmp(state, "expires soon") == 0 ? "warn" : "bad", ADVICE_CERTIFICATE,
+                        "%s in %s: %s (until %s)", text_of(row, "subject"), text_of(row, "file"), state,
+                        text_of(row, "expires"));
         else if (i == 0)
             add_finding(out, "ok", "", "the node's certificate is valid until %s", text_of(row, "expires"));
     }

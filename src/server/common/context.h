@@ -35,7 +35,9 @@ struct server_ops {
     const char *(*state_text)(const struct server *s);
     bool (*has_subcommand)(struct slice name, bool is_prefix, enum access_verb *ret);
     void (*submit)(void *admin, struct resp_admin_call *call);
-    admin_handler *cluster_health, *cluster_remove, *doctor, *user_delete;
+    admin_handler *cluster_health, *cluster_remove, *user_delete;
+    json_t *(*network_cuts)(struct server *s); /* pairs of node ids, from and to */
+    uint32_t (*corrupt_replicas)(struct server *s);
 };
 
 struct server {
@@ -65,6 +67,7 @@ struct server {
     struct admin *admin;
     struct policy_cache *policy_cache; /* atomic; NULL while a request uses it */
     struct captures *captures;         /* atomic */
+    struct findings *findings;
     struct layout *layout;
     struct links *links; /* NULL without cluster.link_listen */
     struct monitor *monitor;

@@ -6,6 +6,7 @@
 #include "base/service_thread.h"
 #include "cluster/backup/protocol.h"
 #include "metrics/prometheus_format.h"
+#include "server/findings/findings.h"
 #include "server/monitor/monitor.h"
 #include "server/tiering/tiering.h"
 
@@ -91,6 +92,7 @@ void monitor_put_collected(struct server *s, struct buf *out)
     uint64_t age_us;
 
     s->monitor = v;
+    findings_put_metrics(s, out);
     if (service_thread_flush(&v->thread, 0)) { /* an overdue collection delays no further scrape */
         if (!service_thread_wake(&v->thread))
             return;

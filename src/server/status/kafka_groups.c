@@ -247,6 +247,26 @@ static void read_groups(struct collector *x, struct reader *r, struct source *so
     }
 }
 
+static void sum_lags(const struct group_status *g)
+{
+    int64_t lag = -1, uncommitted = 0;
+    bool lacks_end = false;
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct groups_partition *p = &g->parts[i];
+
+        if (p->lag >= 0 && __builtin_add_overflow(MAX_OF(lag, (int64_t)0), p->lag, &lag))
+            lag = INT64_MAX;
+        if (__builtin_add_overflow(uncommitted, groups_uncommitted(p), &uncommitted))
+            uncommitted = INT64_MAX;
+        lacks_end |= p->end < 0;
+    }
+    add_to(g->summary, "known_lag", MAX_OF(lag, (int64_t)0));
+    add_to(g->summary, "uncommitted", uncommitted);
+    if (lag >= 0 && uncommitted == 0 && !lacks_end)
+        json_object_set_new(g->summary, "lag", json_integer(lag));
+}
+
 static void visit_groups(struct collector *x)
 {
     struct groups_partition *parts = (void *)x->parts.data;
@@ -255,14 +275,10 @@ static void visit_groups(struct collector *x)
     x->lacks_ends |=
         !server_groups_offsets_among(x->server, &x->silent, parts, x->parts.len / sizeof(*parts), -1);
     for (size_t n = x->groups.len / sizeof(*g); n > 0; n--, g++) {
-        int64_t lag = -1;
-
         g->parts = parts;
-        for (size_t i = 0; i < g->count; i++, parts++)
-            if (parts->lag >= 0 && __builtin_add_overflow(MAX_OF(lag, (int64_t)0), parts->lag, &lag))
-                lag = INT64_MAX;
-        if (lag >= 0)
-            json_object_set_new(g->summary, "lag", json_integer(lag));
+        if (g->count != 0)
+            parts += g->count;
+        sum_lags(g);
         x->visit(g, x->arg);
         json_decref(g->summary);
         json_decref(g->members);
@@ -341,7 +357,7 @@ struct groups_coverage server_groups_each(struct server *s, struct slice only, g
 
 static bool ranks_before(const json_t *a, const json_t *b)
 {
-    long long lag = node_stats_number(a, "lag"), other = node_stats_number(b, "lag");
+    long long lag = node_stats_number(a, "known_lag"), other = node_stats_number(b, "known_lag");
 
     if (lag != other)
         return lag > other;

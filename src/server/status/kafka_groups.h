@@ -19,6 +19,11 @@ struct groups_partition {
     int64_t start, end, at_time, lag;
     uint64_t member; /* its position in the group, from 1; 0: unassigned */
 };
+/* The records of an assigned partition without a committed offset. Its member may have read none or all. */
+static inline int64_t groups_uncommitted(const struct groups_partition *p)
+{
+    return p->member != 0 && p->committed < 0 && p->end > p->start ? p->end - p->start : 0;
+}
 /* Queries the leaders for start, end, lag and, unless `time_ms` is -1, at_time. False if any is missing. */
 bool server_groups_offsets(struct server *s, struct groups_partition *places, size_t count, int64_t time_ms);
 /* For a series of such queries; see api_query_responsive. */
@@ -28,7 +33,8 @@ bool server_groups_offsets_among(struct server *s, struct buf *silent, struct gr
 /* Everything is borrowed during the visit. */
 struct group_status {
     /* {"name", "type": "classic", "consumer", "share" or "streams", "protocol", "state", "generation",
-     *  "coordinator": a node, "lag": the sum of the known lags or null, "members", "partitions": counts} */
+     *  "coordinator": a node, "lag": null unless it is known, "known_lag": the sum of the known lags,
+     *  "uncommitted": the sum of groups_uncommitted, "members", "partitions": counts} */
     json_t *summary;
     json_t *members;                      /* [{"id", "instance", "client", "host", "partitions": a count}] */
     const struct groups_partition *parts; /* sorted by topic and index */

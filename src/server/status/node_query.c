@@ -112,13 +112,6 @@ static int report_node(struct server *s, struct reader *question, struct buf *ou
     return 0;
 }
 
-static int report_node_stats(struct server *s, struct reader *question, struct buf *out)
-{
-    (void)question;
-    node_query_put_json(out, server_own_node_stats(s));
-    return 0;
-}
-
 static int report_exchanges(struct server *s, struct reader *question, struct buf *out)
 {
     (void)question;
@@ -278,7 +271,6 @@ struct node_queries *node_queries_new(struct server *s)
     node_queries_register(a, API_QUERY_NODE, report_node);
     node_queries_register(a, API_QUERY_EXCHANGES, report_exchanges);
     node_queries_register(a, API_QUERY_GROUPS, server_groups_report);
-    node_queries_register(a, API_QUERY_NODE_STATS, report_node_stats);
     node_queries_register(a, API_QUERY_HISTORY, api_history_report);
     query_queue_init(a, &a->reports, "reports", step);
     query_queue_init(a, &a->writes, "console-writes", write_step);

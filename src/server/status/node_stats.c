@@ -168,22 +168,37 @@ static bool add_node(const struct topo_node *n, void *arg)
     set_number(row, "node", n->id);
     json_object_set_new(row, "name", admin_json_slice(n->name));
     json_object_set_new(row, "state", json_string(state));
+    if (n->state != TOPO_NODE_FENCED)
+        json_object_update_new(row, json_pack("{s:b, s:b, s:b}", "slow", n->slow, "clock_off", n->clock_off,
+                                              "is_drained", n->drain != TOPO_DRAIN_NONE));
     json_array_append_new(merge->rows, row);
     return true;
 }
 
-json_t *server_node_stats(struct server *s)
+static json_t *query_stats(struct server *s, bool with_facts)
 {
     struct merge merge = {.rows = json_array()};
     struct buf query = {0};
 
     buf_put_u8(&query, API_QUERY_NODE_STATS);
+    if (with_facts)
+        buf_put_u8(&query, 1);
     api_query_nodes(s, &query, &merge.reports);
     merge.view = topology_pin(s->topology);
     topo_each_node(merge.view, add_node, &merge);
     topology_unpin(s->topology);
     api_reports_fini(&merge.reports);
     return merge.rows;
+}
+
+json_t *server_node_stats(struct server *s)
+{
+    return query_stats(s, false);
+}
+
+json_t *server_node_stats_with_facts(struct server *s)
+{
+    return query_stats(s, true);
 }
 
 long long node_stats_cut_from(const json_t *nodes, const json_t *row)
@@ -312,6 +327,7 @@ struct group_totals {
     json_t *shown;
     unsigned rows;
     uint64_t count, lag;
+    bool has_unknown_lag;
 };
 
 static void add_group(const struct group_status *group, void *arg)
@@ -319,6 +335,7 @@ static void add_group(const struct group_status *group, void *arg)
     struct group_totals *t = arg;
 
     t->count++;
+    t->has_unknown_lag |= node_stats_number(group->summary, "uncommitted") != 0;
     t->lag += (uint64_t)node_stats_number(group->summary, "lag");
     groups_rank_by_lag(t->shown, group->summary, t->rows);
 }
@@ -329,7 +346,7 @@ static void add_groups(struct server *s, json_t *answer, unsigned rows)
     bool whole = server_groups_each(s, SLICE_NONE, add_group, &t).whole;
 
     set_number(answer, "group_count", t.count);
-    if (whole)
+    if (whole && !t.has_unknown_lag)
         set_number(answer, "lag", t.lag);
     json_object_set_new(answer, "groups", t.shown);
 }

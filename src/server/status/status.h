@@ -109,7 +109,8 @@ json_t *api_nodes_churn(const json_t *facts);
  * "leaving" (permanently), "drained" or "active". Nodes that responded also have "uptime_ms" and the other
  * fields from node_stats.c. Owned. */
 json_t *server_node_stats(struct server *s);
-json_t *server_own_node_stats(struct server *s); /* this node's row, without name and state */
+json_t *server_node_stats_with_facts(struct server *s); /* see server/findings/node_facts.c */
+json_t *server_own_node_stats(struct server *s);        /* this node's row, without name and state */
 
 /* Returns the ids of live nodes that this node has no connection to. Owned; any thread. */
 json_t *server_unreached(struct server *s);

@@ -8,7 +8,7 @@
 #include "protocols/kafka/tiered_configs.h"
 #include "server/tiering/private.h"
 
-enum { RECENT_US = 60000000, WRITE_PROBE_US = 600000000, UNREACHABLE_US = 10000000 };
+enum { WRITE_PROBE_US = 600000000, UNREACHABLE_US = 10000000 };
 
 void tiering_report(struct tiering *t, enum tier_operation operation, struct buf *why)
 {
@@ -21,6 +21,20 @@ void tiering_report(struct tiering *t, enum tier_operation operation, struct buf
         mutex_unlock(&t->lock);
     }
     buf_fini(why);
+}
+
+bool tiering_recent_failure(struct server *s, struct buf *out)
+{
+    uint64_t window_us = 2 * (uint64_t)CONFIG_GET(s->config, diag_stall_after_ms) * 1000;
+    struct tiering *t = s->tiering;
+    bool is_recent;
+
+    mutex_lock(&t->lock);
+    is_recent = t->failed_us != 0 && clock_mono_us() - t->failed_us < window_us;
+    if (is_recent)
+        buf_put_str(out, t->failure);
+    mutex_unlock(&t->lock);
+    return is_recent;
 }
 
 void tiering_add_usage(struct server *s, struct stream *stream, struct tier_usage *sum)
@@ -173,10 +187,8 @@ static const char *diagnose(struct tiering *t, struct buf *finding)
         return "correct the topic's configs, the brokers' defaults or the s3 options";
     if (probe(t, finding) != 0)
         return "uploads and reads of old records wait: check the s3 options, the credentials and the clock";
-    mutex_lock(&t->lock);
-    if (t->failed_us != 0 && clock_mono_us() - t->failed_us < RECENT_US)
-        buf_printf(finding, "within the last minute: %s", t->failure);
-    mutex_unlock(&t->lock);
+    if (tiering_recent_failure(t->server, finding))
+        buf_put_str(finding, ", a moment ago");
     tiered_each(t, 0, 1, check_catalog, finding);
     if (finding->len != 0)
         return "the affected reads and uploads are retried; see the server log if this persists";

@@ -21,6 +21,7 @@ struct tier_usage {
 };
 void tiering_add_usage(struct server *s, struct stream *stream, struct tier_usage *sum);
 void tiering_put_metrics(struct server *s, uint64_t topics_max, struct buf *out);
+bool tiering_recent_failure(struct server *s, struct buf *out); /* appends its text */
 /* Sends requests to the bucket. */
 void doctor_check_bucket(struct server *s, json_t *out);
 

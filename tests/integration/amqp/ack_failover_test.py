@@ -309,7 +309,7 @@ def a_new_leader_delivers_nothing_while_the_former_lease_may_be_valid() -> None:
         c.sync()
         time.sleep(0.5)  # the followers learn the high watermark
         leader.kill()
-        eventually(lambda: " is fenced" in gateway.log())
+        eventually(lambda: " is down" in gateway.log())
         c = amqp(gateway)
         assert c.declare(queue, passive=True)[1] == 1, "only deliveries wait"
         c.sock.settimeout(1.5)
@@ -330,7 +330,7 @@ def a_queue_does_not_expire_while_a_get_waits_for_the_former_lease() -> None:
         c.publish(queue, b"kept")
         assert c.confirmed()[0]
         leader.kill()
-        eventually(lambda: " is fenced" in gateway.log())
+        eventually(lambda: " is down" in gateway.log())
         assert amqp(cluster.leader_of_queue(queue)).get(queue)[3] == b"kept"
         for node in cluster.living():
             node.kill()

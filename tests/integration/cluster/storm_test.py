@@ -287,7 +287,7 @@ def a_node_with_many_exclusive_queues_is_killed():
         fenced = {
             n
             for node, at in zip(others, logged, strict=True)
-            for n in re.findall(r"node (\d) is fenced", node.log()[at:])
+            for n in re.findall(r"node (\d) is down", node.log()[at:])
         }
         assert len(fenced) == 1, fenced
 

@@ -249,11 +249,11 @@ def strings_of(path):
 def advice_is_documented_and_parses():
     server = Path(TOP, "src/server")
     page = Path(TOP, "docs/operate/troubleshooting.md").read_text()
-    shared = strings_of(server / "admin/advice.h")
+    shared = strings_of(server / "findings/advice.h")
     for text in shared:
         assert text.replace("%u", "NODE").lower() in page.replace("`", "").lower(), text
     commands = set(re.findall(r"`gomsgctl ([^`]+)`", page))
-    for path in [*server.rglob("*doctor*.c"), server / "admin/admin_why.c", server / "admin/advice.h"]:
+    for path in [*server.rglob("*doctor*.c"), *server.glob("findings/*.[ch]")]:
         for text in strings_of(path):
             commands.update(re.findall(r"gomsgctl (.+?)(?:[;,.] |$)", text))
     assert len(shared) > 10 and len(commands) > 25

@@ -429,14 +429,14 @@ static void jump_clock(struct machine *m)
     if (features_use_timers() || !is_calm())
         return;
     world_sleep_ms(2000); /* whoever was silent before has been judged by then */
-    before = cluster_count_log_lines("is to be fenced");
+    before = cluster_count_log_lines("will be declared down");
     sched_note("the clock of %s jumps by %lld s", m->name, (long long)by_s);
     sched_skew(m->process, m->skew_ns + by_s * 1000000000);
     await_other_leaders(m, "its clock is off by half an hour");
     sched_note("the clock of %s jumps back", m->name);
     sched_skew(m->process, m->skew_ns);
     world_sleep_ms(500);
-    if (cluster_count_log_lines("is to be fenced") != before)
+    if (cluster_count_log_lines("will be declared down") != before)
         world_fail("a node was fenced when the clock of %s jumped", m->name);
 }
 

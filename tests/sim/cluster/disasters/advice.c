@@ -217,6 +217,7 @@ static const struct rule {
     bool (*apply)(struct advice *a);
 } rules[] = {
     {"is down", "cluster forget", forget_lost_node},
+    {"are down", "cluster forget", forget_lost_node},
     {"if those are lost", "partition recover", if_nodes_are_lost},
     {"on the node with the highest log_end", "cluster recover", recover_on_longest_log},
     {"if the source is lost", "link promote", if_other_is_down},

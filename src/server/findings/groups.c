@@ -1,0 +1,164 @@
+/* Findings about Kafka consumer groups. */
+#include "server/findings/private.h"
+#include "server/status/kafka_groups.h"
+
+static void explain_running_group(struct diagnosis *q, const json_t *group, const json_t *worst,
+                                  const char *what)
+{
+    size_t members = (size_t)node_stats_number(group, "members"),
+           partitions = (size_t)node_stats_number(group, "partitions");
+    bool is_share = strcmp(node_stats_text(group, "type"), "share") == 0;
+
+    if (strcmp(node_stats_text(group, "state"), "Stable") != 0)
+        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+                    "if that lasts, look for a member that restarts or polls too seldom",
+                    "%s and rebalances (%s)", what, node_stats_text(group, "state"));
+    else if (partitions > 1 &&
+             node_stats_number(worst, "lag") > node_stats_number(group, "known_lag") / 4 * 3)
+        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+                    "look for a hot key or a stuck member; see gomsgctl group lag GROUP",
+                    "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
+                    node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
+    else
+        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+                    is_share || members < partitions
+                        ? "if the lag grows, add consumers"
+                        : "if the lag grows, add partitions or make the consumers faster",
+                    "%s; members: %zu, partitions: %zu", what, members, partitions);
+}
+
+static void explain_group(struct diagnosis *q, const json_t *group)
+{
+    long long lag = node_stats_number(group, "known_lag"), missed = node_stats_number(group, "missed");
+    char what[400];
+
+    snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
+             lag == 1 ? "" : "s");
+    if (missed != 0)
+        finding_add(
+            q, FINDING_GROUP_MISSED, LEVEL_BAD,
+            "increase the topic's retention; to set where the group resumes, run gomsgctl group reset "
+            "GROUP TO",
+            "%s; %lld of them were deleted before it read them", what, missed);
+    else if (node_stats_number(group, "members") == 0)
+        finding_add(q, FINDING_GROUP_LAG, lag < BACKLOG ? LEVEL_NOTE : LEVEL_WARN,
+                    "start its consumers; if it is no longer used, run gomsgctl group delete GROUP",
+                    "%s and has no members", what);
+    else
+        explain_running_group(q, group, json_object_get(group, "worst"), what);
+}
+
+struct group_walk {
+    struct diagnosis *q;
+    json_t *ranking;
+    unsigned reported;
+};
+
+/* The marker of a transaction leaves a lag of 1 for a consumer that has read everything. */
+static int64_t stalled_ms(struct server *s, const struct group_status *g, const struct groups_partition *p)
+{
+    if (p->member == 0 || p->lag <= 1)
+        return 0;
+    return progress_stalled_ms(s, FINDING_GROUP_STUCK, api_slice(json_object_get(g->summary, "name")),
+                               p->topic_id << 20 | p->index, p->committed);
+}
+
+static const char *member_of(const struct group_status *g, const struct groups_partition *p, const char *key)
+{
+    return node_stats_text(json_array_get(g->members, p->member - 1), key);
+}
+
+static void report_partition(struct group_walk *walk, const struct group_status *g,
+                             const struct groups_partition *p)
+{
+    const char *name = node_stats_text(g->summary, "name");
+    long long records = groups_uncommitted(p);
+    struct finding *f;
+
+    if (p->committed >= 0)
+        f = finding_add(walk->q, FINDING_GROUP_STUCK, LEVEL_WARN, ADVICE_GROUP_STUCK,
+                        "group %.300s is stuck %lld records behind: it has stayed at offset %lld for %lld s",
+                        name, (long long)p->lag, (long long)p->committed,
+                        (long long)stalled_ms(walk->q->server, g, p) / 1000);
+    else
+        f = finding_add(
+            walk->q, FINDING_LAG_UNKNOWN, records < BACKLOG ? LEVEL_NOTE : LEVEL_WARN, ADVICE_UNCOMMITTED,
+            "group %.300s may be stuck %lld records behind: its lag is unknown, as it has committed nothing",
+            name, records);
+    buf_printf(&f->details, " in partition %u of %.*s", p->index, (int)p->topic.len,
+               (const char *)p->topic.data);
+    finding_add_detail(f, "the member is %.200s on %s", member_of(g, p, "client"), member_of(g, p, "host"));
+    walk->reported++;
+}
+
+/* Reports the worst partition that makes no progress. True: there is one with a known lag. */
+static bool check_progress(struct group_walk *walk, const struct group_status *g)
+{
+    const struct groups_partition *stuck = NULL, *unknown = NULL;
+    struct server *s = walk->q->server;
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct groups_partition *p = &g->parts[i];
+
+        if (stalled_ms(s, g, p) >= stall_limit_ms(s) && p->start <= p->committed &&
+            (stuck == NULL || p->lag > stuck->lag))
+            stuck = p;
+        if (groups_uncommitted(p) > (unknown == NULL ? 0 : groups_uncommitted(unknown)))
+            unknown = p;
+    }
+    if (unknown != NULL && walk->reported < NAMED_MAX)
+        report_partition(walk, g, unknown);
+    if (stuck == NULL || walk->reported >= 2 * NAMED_MAX)
+        return false;
+    report_partition(walk, g, stuck);
+    return true;
+}
+
+/* Ranks a group that deserves a finding, and adds "missed" and "worst" to its summary. */
+static void note_lagging_group(const struct group_status *g, void *arg)
+{
+    struct group_walk *walk = arg;
+    const struct groups_partition *worst = NULL;
+    uint64_t missed = 0;
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct groups_partition *p = &g->parts[i];
+
+        if (p->lag <= 0)
+            continue;
+        if (worst == NULL || p->lag > worst->lag)
+            worst = p;
+        if (p->start > p->committed)
+            missed += (uint64_t)(p->start - p->committed);
+    }
+    if ((check_progress(walk, g) && missed == 0) || worst == NULL ||
+        (missed == 0 && json_array_size(g->members) != 0 &&
+         node_stats_number(g->summary, "known_lag") < BACKLOG))
+        return;
+    json_object_set_new(g->summary, "missed", json_integer((json_int_t)missed));
+    json_object_set_new(g->summary, "worst",
+                        json_pack("{s:o, s:I, s:I}", "topic", admin_json_slice(worst->topic), "partition",
+                                  (json_int_t)worst->index, "lag", (json_int_t)worst->lag));
+    groups_rank_by_lag(walk->ranking, g->summary, NAMED_MAX + 1);
+}
+
+void diagnose_lag(struct diagnosis *q)
+{
+    json_t *groups = json_array(), *group;
+    struct group_walk walk = {.q = q, .ranking = groups};
+    bool whole =
+        q->has_majority && server_groups_each(q->server, SLICE_NONE, note_lagging_group, &walk).whole;
+    size_t i;
+
+    json_array_foreach (groups, i, group) {
+        if (i < NAMED_MAX)
+            explain_group(q, group);
+        else
+            finding_add(q, FINDING_GROUP_LAG, LEVEL_NOTE, "see gomsgctl group list",
+                        "further groups are behind");
+    }
+    if (!whole)
+        finding_add(q, FINDING_LAG_UNKNOWN, LEVEL_WARN, "see gomsgctl why writes",
+                    "the lag of some groups is not known: a leader does not answer");
+    json_decref(groups);
+}
