@@ -195,3 +195,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is behind with the uploads of tiered topics"
           description: "Their records stay on its disk. Run gomsgctl doctor, and look for an open transaction."
+      - alert: GomsgProblem
+        expr: max by (job, code) (gomsg_finding) == 2
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients are affected: {{ $labels.code }}"
+          description: "gomsgctl why shows the cause and the remedy."
+      - alert: GomsgWarning
+        expr: max by (job, code) (gomsg_finding) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster needs attention: {{ $labels.code }}"
+          description: "gomsgctl why shows the cause and the remedy."
+      - alert: GomsgFindingsUnknown
+        expr: min by (job) (gomsg_findings_age_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No node has evaluated the findings for 15 minutes"
+          description: "Problems may go unreported. Run gomsgctl why."

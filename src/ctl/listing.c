@@ -202,6 +202,8 @@ static void print(const struct ctl_options *o, const struct listing *l, json_t *
 
     if (!verb_in_group(l->verb, "node") && !is_for_old_script(l))
         node_names_apply(o, result);
+    for (size_t i = 0; verb_in_group(l->verb, "node") && !o->json && i < json_array_size(rows); i++)
+        node_names_apply_state(json_array_get(rows, i));
     if (o->json)
         render_as_json(result);
     else if (json_array_size(rows) == 0)

@@ -185,3 +185,14 @@ void node_names_apply_on_terminal(const struct ctl_options *o, json_t *result)
     if (isatty(STDOUT_FILENO))
         node_names_apply(o, result);
 }
+
+void node_names_apply_state(json_t *row)
+{
+    const char *state = "", *notes = "";
+
+    (void)json_unpack(row, "{s?s, s?s}", "state", &state, "notes", &notes);
+    if (strcmp(state, "failed") == 0 || strcmp(state, "away") == 0)
+        json_object_set_new(row, "state", json_string("down"));
+    else if (strcmp(state, "silent") == 0 || strstr(notes, "no connection") != NULL)
+        json_object_set_new(row, "state", json_string("unreachable"));
+}

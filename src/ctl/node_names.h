@@ -17,5 +17,7 @@ void node_names_apply(const struct ctl_options *o, json_t *result);
 void node_names_apply_on_terminal(const struct ctl_options *o, json_t *result);
 /* Returns the text (owned) with the name after each "node ID". With `o` NULL, it does not fetch the names. */
 char *node_names_in_text(const struct ctl_options *o, const char *text);
+/* Gives a node's row the state's name for text output. JSON has older names, which differ by command. */
+void node_names_apply_state(json_t *row);
 
 #endif

@@ -101,12 +101,12 @@ def installing():
         yield
 
 
-def moto():
+def moto(port=None):
     pip = f'"{sys.executable}" -m venv --clear venv && venv/bin/pip install -q --no-deps --no-compile -r moto.txt'
     with installing():
         packages = Packages(str(Path(__file__).parent), str(PEERS / "moto"))
         assert packages.install("moto", sys.executable, ["sh", "-c", pip], ["moto.txt"]), "cannot install moto"
-    port = free_port()
+    port = port or free_port()
     return serving([PEERS / "moto/venv/bin/python", "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)], port)
 
 

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "ctl/client/admin_client.h"
+#include "ctl/node_names.h"
 #include "ctl/subcommand_options.h"
 #include "ctl/top/rates.h"
 #include "ctl/top/terminal_io.h"
@@ -131,6 +132,8 @@ static void print_tables(const struct watch *w, FILE *out)
         for (size_t k = 0; k < shown[i]; k++) {
             json_t *row = json_copy(json_array_get(json_object_get(w->rates, tables[i].key), k));
 
+            if (strcmp(tables[i].key, "nodes") == 0)
+                node_names_apply_state(row);
             json_array_append_new(rows, w->on_screen && !style.wide ? with_short_name(row) : row);
         }
         if (shown[i] != 0) {

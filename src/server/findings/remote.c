@@ -44,14 +44,15 @@ void diagnose_link(struct diagnosis *q)
     else
         report_held_shovels(q);
     report_topics_behind(q);
-    if (strcmp(state, "following") != 0)
+    if (strcmp(state, "following") != 0 && (strcmp(state, "lagging") != 0 || problem[0] != '\0'))
         finding_add(q, FINDING_LINK, LEVEL_WARN, problem[0] != '\0' ? "" : ADVICE_LINK_LAG,
                     "link %s is %s%s%s", name, state, problem[0] != '\0' ? ": " : "", problem);
     if (lag_us >= 0 && strcmp(state, "interrupted") == 0) /* the source's log ends are unknown */
         finding_add(q, FINDING_STANDBY_LAG, LEVEL_WARN, "", "the standby is %.1f s behind",
                     (double)lag_us / 1e6);
     else if (lag_us >= 0)
-        finding_add(q, FINDING_STANDBY_LAG, lag_us / 1000 > LINK_LAG_WARNING_MS ? LEVEL_WARN : LEVEL_OK, "",
+        finding_add(q, FINDING_STANDBY_LAG, lag_us / 1000 > LINK_LAG_WARNING_MS ? LEVEL_WARN : LEVEL_OK,
+                    lag_us / 1000 > LINK_LAG_WARNING_MS ? ADVICE_LINK_LAG : "",
                     "the standby is %.1f s and about %lld bytes behind", (double)lag_us / 1e6,
                     (long long)lag_bytes);
     json_decref(rows);

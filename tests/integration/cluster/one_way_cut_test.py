@@ -137,7 +137,7 @@ def between_followers(cut):
             lambda: all("(%s) cannot connect to" % a.name in reasons(n) for n in cluster.living()), retry=UNREACHABLE
         )
         eventually(lambda: is_ready(controller) and not is_ready(a) and not is_ready(b), retry=UNREACHABLE)
-        assert "cannot connect to this node" in str(b.ctl("doctor", check=False))
+        assert "network_cut" in [row.get("code") for row in b.ctl("doctor", check=False)]
         heal(cluster, a, b)
 
 

@@ -422,3 +422,37 @@ tests:
             exp_annotations:
               summary: "a is behind with the uploads of tiered topics"
               description: "Their records stay on its disk. Run gomsgctl doctor, and look for an open transaction."
+  - interval: 1m
+    input_series:
+      - series: gomsg_finding{job="gomsg", instance="a", code="disk_budget"}
+        values: 2x60
+      - series: gomsg_finding{job="gomsg", instance="b", code="disk_budget"}
+        values: 2x60
+      - series: gomsg_finding{job="gomsg", instance="a", code="open_transaction"}
+        values: 1x60
+      - series: gomsg_finding{job="gomsg", instance="b", code="node_down"}
+        values: 0x57 2x3
+      - series: gomsg_findings_age_seconds{job="gomsg", instance="a"}
+        values: 0+60x60
+    alert_rule_test:
+      - alertname: GomsgProblem
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: gomsg, code: disk_budget, severity: critical}
+            exp_annotations:
+              summary: "Clients are affected: disk_budget"
+              description: "gomsgctl why shows the cause and the remedy."
+      - alertname: GomsgWarning
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: gomsg, code: open_transaction, severity: warning}
+            exp_annotations:
+              summary: "The cluster needs attention: open_transaction"
+              description: "gomsgctl why shows the cause and the remedy."
+      - alertname: GomsgFindingsUnknown
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: gomsg, severity: warning}
+            exp_annotations:
+              summary: "No node has evaluated the findings for 15 minutes"
+              description: "Problems may go unreported. Run gomsgctl why."

@@ -90,7 +90,7 @@ def json_commands(r: Resp) -> None:
         ("JSON.MSET e $ {} d $.n 5 e $.n 1", b"OK"), ("JSON.MGET d e n", [b"5", b"1"]),
         ("JSON.FORGET e $..*", 1), ("EXISTS e", 0), ("JSON.GET d FORMAT EXPAND", "RESP2"),
     )  # fmt: skip
-    assert [m[b"name"] for m in r.call("HELLO", 3)[b"modules"]] == [b"ReJSON", b"bf"]
+    assert [m[b"name"] for m in r.call("HELLO", 3)[b"modules"]] == [b"ReJSON", b"bf", b"search"]
     check(
         r,
         ("JSON.TYPE d $.t", [[b"boolean"]]),

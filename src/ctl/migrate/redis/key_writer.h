@@ -35,7 +35,7 @@ struct loader {
     unsigned reasons_count;
     char *fatal; /* owned; an error that stops the load */
     enum loader_ttls ttls;
-    struct names ttls_dropped; /* hashes sent without their field TTLs */
+    struct names ttls_dropped;  /* hashes sent without their field TTLs */
     struct names *search_names; /* borrowed, or NULL; see module_data.h */
     struct parts parts;
     struct buf payload;

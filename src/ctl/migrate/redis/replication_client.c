@@ -48,9 +48,9 @@ struct replica {
     bool functions, emptied;
     bool indexes_changed;
     struct buf aliases, ignored; /* lslices: alias names, and search commands that are not followed */
-    int64_t mark_offset; /* for Redis, if `marked` */
-    char *mark_key;      /* for GoMsg; owned */
-    unsigned mark_pings; /* if GoMsg rejected the mark key: PINGs left to wait for */
+    int64_t mark_offset;         /* for Redis, if `marked` */
+    char *mark_key;              /* for GoMsg; owned */
+    unsigned mark_pings;         /* if GoMsg rejected the mark key: PINGs left to wait for */
     bool marked, reached;
 };
 
