@@ -42,7 +42,7 @@ def recall(found: Any, truth: Any) -> float:
 class Server:
     def __init__(self, node: Node) -> None:
         self.redis = Resp(node.ports["resp"])
-        self.tasks = Path(f"/proc/{node.proc.pid}/task")
+        self.tasks = Path(f"/proc/{node.pid}/task")
 
     def cpu_seconds(self) -> float:
         return sum(int(path.read_text().split()[0]) for path in self.tasks.glob("*/schedstat")) / 1e9

@@ -17,12 +17,13 @@ from kafka_flexible import heartbeat
 from kafka_groups import Consumer, commit
 from kafka_txn import Producer
 from linked_clusters import add_backlog, follow, regions
+from local_cluster import slot_of
 from node import eventually, free_port
 from rig import fault_cluster
 from runner import run_tests, test
 from tiered_topics import NOTHING_LOCAL, Topic
 from tls_nodes import Authority, reload, secure_cluster
-from wire import batch
+from wire import batch, shortstr
 
 STALL = {"diag_stall_after": "1s"}
 MIB = 1 << 20
@@ -45,7 +46,7 @@ def has(texts, pattern):
 
 
 def holds(check):
-    eventually(lambda: check() or True, 60, 0.2, retry=AssertionError)
+    eventually(lambda: check() or True, 30, 0.2, retry=AssertionError)
 
 
 def add_operator(node):
@@ -62,7 +63,7 @@ def incident(node, code, cause, advice, summary=None):
         assert has(events(node), "^began: .*" + summary), events(node)
 
     def is_explained():
-        console = visitor(node, "operator").get("console/verbs/why")
+        console = visitor(node, "operator").get("/console/verbs/why")
         for rows in (node.ctl("why"), node.ctl("doctor", check=False), console):
             matching = [r for r in rows if r.get("code") == code and re.search(cause, r["finding"])]
             assert len(matching) == 1 and advice in matching[0]["advice"], rows
@@ -136,7 +137,7 @@ def a_connection_is_cut_one_way():
 def a_disk_is_slow():
     with fault_cluster(3, loopback=True, config={"diag.stall_after": "1s"}) as cluster:
         shimmed(cluster)
-        cluster.start().wait_healthy()
+        cluster.form()
         node = cluster.controller()
         add_operator(node)
         slow = next(n for n in cluster.members if n is not node)
@@ -155,20 +156,29 @@ def set_option(cluster, name, value):
 
 
 def fill_keys(cluster):
-    r = cluster.members[0].resp()
-    assert set(r.pipeline([["SET", f"key{i}", random.randbytes(MIB)] for i in range(12)])) == {b"OK"}
-    return "", "delete keys", lambda: r.pipeline([["DEL", f"key{i}"] for i in range(12)])
+    r = cluster.leader_of_slot(slot_of("k")).resp()
+    assert set(r.pipeline([["SET", f"{{k}}{i}", random.randbytes(MIB)] for i in range(12)])) == {b"OK"}
+    return "", "delete keys", lambda: r.pipeline([["DEL", f"{{k}}{i}"] for i in range(12)])
 
 
-def fill_queues(cluster, durable=True):
+def fill_queues(cluster):
     c = amqp(cluster.members[0])
     c.confirm_select()
-    for name, count, size in (("many", 30, 10), ("large", 12, MIB)):
-        c.declare(name, durable=durable)
+    for name, count, size in (("many", 30, 10), ("large", 120, MIB // 10)):
+        c.declare(name)
         for _ in range(count):
             c.publish(name, random.randbytes(size))
             assert c.confirmed()[0]
     return "the largest: queue large", "purge", lambda: cluster.members[0].ctl("queue", "purge", "large")
+
+
+def fill_priority_queue(cluster):
+    """The messages of other queues are on disk or are paged out."""
+    c, count = amqp(cluster.members[0]), 100_000
+    c.declare("ranked", arguments=shortstr("x-max-priority") + b"b\x05")
+    c.send(c.publish_bytes("ranked", b"m") * count)
+    eventually(lambda: c.declare("ranked", passive=True)[1] == count)
+    return "the largest: queue ranked", "purge", lambda: cluster.members[0].ctl("queue", "purge", "ranked")
 
 
 def fill_topics(cluster):
@@ -192,7 +202,7 @@ def fill_groups(cluster):
     cases={
         "the_memory_budget_of_keys_is_full": ("kv", "memory", "8MiB", fill_keys),
         "the_disk_budget_of_keys_is_full": ("kv", "disk", "8MiB", fill_keys),
-        "the_memory_budget_of_queues_is_full": ("amqp", "memory", "2MiB", lambda c: fill_queues(c, False)),
+        "the_memory_budget_of_queues_is_full": ("amqp", "memory", "256KiB", fill_priority_queue),
         "the_memory_budget_of_topics_is_full": ("kafka", "memory", "1", fill_groups),
         "the_disk_budget_of_topics_is_full": ("kafka", "disk", "8MiB", fill_topics),
     },
