@@ -18,9 +18,9 @@ CLEANFILES += %D%/unit/gomsgd.service
 
 # The file that the unit names. One that is there is an administrator's; only an untouched one goes again.
 installed_config = $(DESTDIR)$(sysconfdir)/gomsg/gomsg.yaml
-install-data-local:
+install-data-local: install-manual
 	$(MKDIR_P) $(DESTDIR)$(sysconfdir)/gomsg
 	test -e $(installed_config) || $(INSTALL_DATA) $(srcdir)/%D%/gomsg.yaml $(installed_config)
-uninstall-local:
+uninstall-local: uninstall-manual
 	cmp -s $(srcdir)/%D%/gomsg.yaml $(installed_config) && rm -f $(installed_config) || :
 	rmdir $(DESTDIR)$(sysconfdir)/gomsg 2>/dev/null || :
