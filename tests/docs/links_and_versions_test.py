@@ -35,6 +35,21 @@ def every_link_leads_somewhere():
 
 
 @test
+def the_index_lists_every_page():
+    index = TOP / "docs" / "README.md"
+    listed = {index.parent / target for target in re.findall(r"\]\(([^)#]+)", index.read_text())}
+    missing = {page for page in PAGES if index.parent in page.parents} - listed - {index}
+    assert not missing, "add to docs/README.md: %s" % sorted(map(str, missing))
+
+
+@test
+def the_docs_that_manual_pages_name_exist():
+    for page in TOP.glob("man/*.[0-9]"):
+        for name in re.findall(r"docs/[\w/-]+\.md", page.read_text()):
+            assert (TOP / name).exists(), "%s names %s" % (page.name, name)
+
+
+@test
 def every_file_that_is_named_is_there():
     for page in PAGES:
         for name in re.findall(FILES, page.read_text()):

@@ -1,4 +1,4 @@
-"""The README's recipe for a cluster, as it is written, on three machines made of network namespaces."""
+"""The manual's recipe for a cluster, as it is written, on three machines made of network namespaces."""
 
 import contextlib
 import os
@@ -21,10 +21,10 @@ SASL += ["-Xsasl.username=app", "-Xsasl.password=s3cret"]
 
 
 def recipe(subnet):
-    """The YAML of the README with this network's addresses, and the README's addresses for clients."""
-    with open(TOP / "README.md") as f:
+    """The YAML of the manual with this network's addresses."""
+    with open(TOP / "docs/start/running.md") as f:
         text = f.read()
-    block = re.search(r"\*\*A cluster\*\*.*?\n\n((?:    .*\n)+)", text).group(1)
+    block = re.search(r"## A cluster\n\n(?:.+\n)+\n((?:    .*\n)+)", text).group(1)
     return re.sub(r"10\.0\.0\.", subnet + ".", re.sub("^    ", "", block, flags=re.MULTILINE))
 
 
