@@ -17,7 +17,7 @@ CORE = "/api/v1/namespaces/%s/" % NAMESPACE
 PORT = 6443
 TOKEN = secrets.token_hex(16)
 CERTIFICATE, KEY = WORK / "api.crt", WORK / "api.key"
-CONTROLLERS = "statefulset,serviceaccount,root-ca-cert-publisher,garbagecollector,disruption"
+CONTROLLERS = "statefulset,serviceaccount,root-ca-cert-publisher,garbagecollector,disruption,horizontalpodautoscaling"
 SERVICE_MONITOR_CRD = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -1,11 +1,17 @@
 """The chart passes helm lint, and a real API server accepts its installation and upgrades. No pod runs."""
 
-from container_network import run
-from control_plane import CORE, NAMESPACE, api, helm, start_control_plane
+import json
+import shutil
+
+from container_network import WORK, run
+from control_plane import CHART, CORE, NAMESPACE, api, helm, start_control_plane
 from node import eventually
 from runner import run_tests, test
 
+AUTOSCALING = {"enabled": True}
+POD_METRIC = {"type": "Pods", "pods": {"metric": {"name": "m"}, "target": {"type": "AverageValue", "averageValue": 1}}}
 VARIANTS = [
+    {"autoscaling": {**AUTOSCALING, "scaleDown": True, "cpuPercent": 0, "metrics": [POD_METRIC]}},
     {},
     {
         "backup": {"url": "s3://b/p"},
@@ -36,7 +42,25 @@ INVALID = [
     ({"tls": {"plaintext": False}}, "needs tls.existingSecret"),
     ({"external": {"enabled": True}}, "must contain {ordinal}"),
     ({"shutdown": {"gracePeriodSeconds": 60}}, "must be at least"),
+    ({"autoscaling": AUTOSCALING, "replicas": 1}, "at least 3"),
+    ({"autoscaling": AUTOSCALING, "config": {"cluster": {"replication_factor": 5}}}, "replication_factor (5)"),
+    ({"autoscaling": AUTOSCALING, "replicas": 7}, "at least replicas"),
+    ({"autoscaling": AUTOSCALING, "resources": None}, "needs resources.requests.cpu"),
+    ({"autoscaling": {**AUTOSCALING, "cpuPercent": 0}}, "needs cpuPercent or metrics"),
+    ({"autoscaling": {**AUTOSCALING, "periodSeconds": 1801}}, "periodSeconds"),
 ]
+# Replaces common.sh. Each sleep is one step of 5,000 seconds, and the server exits once it is decommissioned.
+HOOK_MOCKS = """
+ordinal=3 step=0 scaled_down_marker=scaled-down drained_marker=drained
+GOMSG_NODE_NAME=gomsg-3 GOMSG_DATA_DIR=. GOMSG_POD_NAMESPACE=test GOMSG_POD_SCALE_DOWN_SECONDS=86400
+GOMSG_POD_QUORUM_WAIT_SECONDS=0 GOMSG_POD_STOP_DELAY_SECONDS=0
+log() { :; }
+node_id() { echo 4; }
+kubernetes_get() { cat "$step.json"; }
+timeout() { "${@:2}"; }
+sleep() { ((step++, SECONDS += 5000, step < 20)) && [[ ! -e scaled-down ]] || exit 0; }
+gomsgctl() { [[ $1 == check ]] || { ((step >= refusals)) && echo "$2 at step $step" >>actions; }; }
+"""
 
 
 def error_of(*argv, values):
@@ -85,6 +109,63 @@ def scaling_keeps_the_secrets_and_the_pod_template():
     helm("upgrade", "gomsg", values={"replicas": 5})
     assert state() == before
     assert "cannot scale down" in error_of("upgrade", "gomsg", values={"replicas": 1})
+
+
+@test
+def upgrades_keep_the_size_that_the_autoscaler_chose():
+    path = "/apis/apps/v1/namespaces/%s/statefulsets/a-gomsg" % NAMESPACE
+    autoscalers = "/apis/autoscaling/v2/namespaces/%s/horizontalpodautoscalers" % NAMESPACE
+
+    def upgrade(**values):
+        helm("upgrade", "--install", "a-gomsg", values=values)
+        return api(path)["spec"]
+
+    before = upgrade(replicas=4)
+    assert not api(autoscalers)["items"]
+    assert upgrade(autoscaling=AUTOSCALING) == before
+    spec = api(autoscalers + "/a-gomsg")["spec"]
+    assert (spec["minReplicas"], spec["behavior"]["scaleDown"]["selectPolicy"]) == (3, "Disabled")
+    for rules in spec["behavior"].values():
+        assert rules["policies"] == [{"type": "Pods", "value": 1, "periodSeconds": 1800}]
+
+    # Without metrics, the real autoscaler acts only on a size outside its bounds.
+    api(path + "/scale", "PATCH", {"spec": {"replicas": 7}})
+    eventually(lambda: api(path)["spec"]["replicas"] == 6, 60, 1)
+    spec = upgrade(autoscaling={**AUTOSCALING, "scaleDown": True}, external={"enabled": True, "type": "NodePort"})
+    assert (spec["replicas"], spec["template"]["spec"]["terminationGracePeriodSeconds"]) == (6, 86400)
+    assert api(CORE + "services/a-gomsg-external-5")
+    assert "one at a time" in error_of("upgrade", "a-gomsg", values={"autoscaling": {**AUTOSCALING, "maxReplicas": 4}})
+    assert "number of pods (6)" in error_of("upgrade", "a-gomsg", values={"replicas": 3})
+    assert upgrade(replicas=6)["replicas"] == 6
+    assert not api(autoscalers)["items"]
+    assert "conflict" in error_of("upgrade", "a-gomsg", values={"replicas": 5})
+    helm("upgrade", "--force-conflicts", "a-gomsg", values={"replicas": 5})
+    assert api(path)["spec"]["replicas"] == 5
+    run("helm", "uninstall", "a-gomsg")
+
+
+def actions_of_hook(sizes, refusals=0):
+    """Runs the fourth pod's preStop hook. `sizes` has the desired and the actual number of pods at each step."""
+    directory = WORK / "hook"
+    shutil.rmtree(directory, ignore_errors=True)
+    shutil.copytree(CHART / "scripts", directory)
+    (directory / "common.sh").write_text(HOOK_MOCKS + "refusals=%d\n" % refusals)
+    (directory / "actions").touch()
+    for step, (desired, actual) in enumerate(sizes + sizes[-1:] * 20):
+        statefulset = {"spec": {"replicas": desired}, "status": {"replicas": actual}}
+        (directory / ("%d.json" % step)).write_text(json.dumps(statefulset, indent=2))
+    run("bash", "./pre-stop.sh", cwd=directory)
+    return (directory / "actions").read_text().strip()
+
+
+@test
+def autoscaled_pods_leave_one_at_a_time():
+    assert actions_of_hook([(3, 4)]) == "decommission at step 0"
+    assert actions_of_hook([(3, 5), (3, 5), (None, None), (3, 4)]) == "decommission at step 3"
+    assert actions_of_hook([(3, 5)]) == "decommission at step 9", "the previous pod is stuck"
+    assert actions_of_hook([(3, 4)], refusals=12) == "decommission at step 12"
+    assert actions_of_hook([(3, 5), (4, 5)]) == "drain at step 1"
+    assert actions_of_hook([(3, 5), (0, 5)]) == ""
 
 
 if __name__ == "__main__":

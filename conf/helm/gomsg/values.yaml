@@ -10,6 +10,18 @@ replicas: 3
 fullnameOverride: ""
 clusterDomain: cluster.local
 
+# A HorizontalPodAutoscaler. Its minimum is `replicas`.
+autoscaling:
+  enabled: false
+  maxReplicas: 6
+  # The target, as a percentage of resources.requests.cpu. 0: use only `metrics`.
+  cpuPercent: 75
+  metrics: []  # further metrics, in the format of autoscaling/v2
+  # At most one pod is added or removed in this time (300 to 1800).
+  periodSeconds: 1800
+  # Also remove pods. All data must fit on `replicas` nodes. Raises the grace period to a day.
+  scaleDown: false
+
 redis:
   # cluster: sharded, for Redis Cluster clients. primary: for plain and Sentinel clients.
   mode: cluster

@@ -11,6 +11,11 @@
 {{ .Values.auth.existingSecret | default (include "gomsg.name" .) }}
 {{- end }}
 
+{{/* The size of the installed StatefulSet, or 0 if there is none or Helm cannot read it. */}}
+{{- define "gomsg.currentReplicas" -}}
+{{ lookup "apps/v1" "StatefulSet" .Release.Namespace (include "gomsg.name" .) | dig "spec" "replicas" 0 }}
+{{- end }}
+
 {{- define "gomsg.selector" -}}
 app.kubernetes.io/name: gomsg
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

@@ -25,7 +25,9 @@ spec:
       nodePort: {{ sub (get $external.nodePorts $protocol) 1 }}
       {{- end }}
     {{- end }}
-{{- range $ordinal := until (int .Values.replicas) }}
+{{- $pods := .Values.replicas }}
+{{- if (.Values.autoscaling).enabled }}{{ $pods = .Values.autoscaling.maxReplicas }}{{ end }}
+{{- range $ordinal := until (int $pods) }}
 ---
 apiVersion: v1
 kind: Service

@@ -1,11 +1,21 @@
 {{- $name := include "gomsg.name" . -}}
+{{- $autoscaled := (.Values.autoscaling).enabled -}}
+{{- $shrinks := and $autoscaled .Values.autoscaling.scaleDown -}}
+{{- /* Nobody watches an automatic scale-down, so its data transfer gets at least a day. */ -}}
+{{- $grace := int .Values.shutdown.gracePeriodSeconds -}}
+{{- if $shrinks }}{{ $grace = max $grace 86400 }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "gomsg.name" $ }}
   {{- include "gomsg.metadata" $ | nindent 2 }}
 spec:
+  {{- if $autoscaled }}
+  # Keeps the autoscaler's count. Removing the field from an existing release would reset it to 1.
+  replicas: {{ max .Values.replicas (include "gomsg.currentReplicas" .) }}
+  {{- else }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   serviceName: {{ $name }}-headless
   # No pod is ready without a majority, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
@@ -25,7 +35,7 @@ spec:
       serviceAccountName: {{ $name }}
       # Service links would add GOMSG_* variables.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ int .Values.shutdown.gracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ $grace }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- with .Values.image.pullSecrets }}
@@ -84,6 +94,9 @@ spec:
             - {name: GOMSG_POD_QUORUM_WAIT_SECONDS, value: "{{ int .Values.shutdown.quorumWaitSeconds }}"}
             - {name: GOMSG_POD_STOP_DELAY_SECONDS, value: "{{ int .Values.shutdown.delaySeconds }}"}
             - {name: GOMSG_POD_KILL_SECONDS, value: "{{ .Values.shutdown.killSeconds | default 60 | int }}"}
+            {{- if $shrinks }}
+            - {name: GOMSG_POD_SCALE_DOWN_SECONDS, value: "{{ $grace }}"}
+            {{- end }}
             {{- range $variable, $value := include "gomsg.advertised" . | fromYaml }}
             - {name: {{ $variable }}, value: {{ quote $value }}}
             {{- end }}

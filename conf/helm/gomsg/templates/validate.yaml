@@ -4,9 +4,32 @@
   {{- fail "replicas: two nodes tolerate no failure; use 1, or 3 and more" -}}
 {{- end -}}
 {{- $factor := dig "cluster" "replication_factor" 3 .Values.config | int -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "gomsg.name" .) | dig "spec" "replicas" 0 | int -}}
+{{- $running := include "gomsg.currentReplicas" . | int -}}
 {{- if and (gt $replicas 0) (lt $replicas $running) (lt $replicas $factor) -}}
   {{- fail (printf "replicas: cannot scale down below cluster.replication_factor (%d)" $factor) -}}
+{{- end -}}
+{{- if (.Values.autoscaling).enabled -}}
+  {{- $most := int .Values.autoscaling.maxReplicas -}}
+  {{- if lt $replicas (max 3 $factor) -}}
+    {{- fail (printf "autoscaling needs replicas of at least 3 and at least cluster.replication_factor (%d)" $factor) -}}
+  {{- end -}}
+  {{- if lt $most $replicas -}}
+    {{- fail "autoscaling.maxReplicas must be at least replicas" -}}
+  {{- end -}}
+  {{- /* The autoscaler would remove all pods above its maximum at once, whatever its policies say. */ -}}
+  {{- if lt $most (sub $running 1) -}}
+    {{- fail (printf "autoscaling.maxReplicas: the cluster has %d pods; remove one at a time" $running) -}}
+  {{- end -}}
+  {{- if not (or .Values.autoscaling.cpuPercent .Values.autoscaling.metrics) -}}
+    {{- fail "autoscaling needs cpuPercent or metrics" -}}
+  {{- end -}}
+  {{- if and .Values.autoscaling.cpuPercent (not ((.Values.resources).requests).cpu) -}}
+    {{- fail "autoscaling.cpuPercent needs resources.requests.cpu" -}}
+  {{- end -}}
+{{- else if and (gt $replicas 0) (lt $replicas $running) -}}
+  {{- if lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace (include "gomsg.name" .) -}}
+    {{- fail (printf "to turn autoscaling off, set replicas to the current number of pods (%d)" $running) -}}
+  {{- end -}}
 {{- end -}}
 {{- if not (or .Values.tls.plaintext .Values.tls.existingSecret) -}}
   {{- fail "tls.plaintext: false needs tls.existingSecret" -}}
