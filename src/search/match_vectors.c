@@ -69,12 +69,33 @@ static uint32_t search_width(const struct matcher *m, const struct query_vector 
     return MAX_OF((uint32_t)ceil(MAX_OF(v->ef, v->batch_size) * m->snapshot.source->share), v->k);
 }
 
+/* The filter costs two cache misses for each visited vector. If it rejects only the few documents that have just
+ * changed or expired, a search without it usually has the same result. */
+static int find_vectors(struct filter *f, struct vector_search s, struct vector_hit **ret,
+                        uint32_t *ret_count)
+{
+    const struct vector_index *index = f->m->snapshot.index->fields[f->field].vectors;
+
+    if (s.k != 0 && f->within == NULL && f->m->gone.count == 0 && f->m->snapshot.source->share == 1) {
+        uint32_t accepted = 0;
+        int err = vector_index_search(index, &s, ret, ret_count);
+
+        while (err == 0 && accepted < *ret_count && accepts(f, (*ret)[accepted].handle))
+            accepted++;
+        if (err != 0 || accepted == *ret_count)
+            return err;
+        mem_free(*ret);
+    }
+    s.accepts = accepts;
+    return vector_index_search(index, &s, ret, ret_count);
+}
+
 static struct search_hits search_index(struct matcher *m, const struct query_node *n,
                                        const struct search_hits *within)
 {
     const struct query_vector *v = n->vector;
     struct filter f = {m, n->fields.items[0]->number, within};
-    struct vector_search s = {query_of(m, n), v->k, search_width(m, v), v->radius, v->epsilon, accepts,
+    struct vector_search s = {query_of(m, n), v->k, search_width(m, v), v->radius, v->epsilon, NULL,
                               proceed,        &f};
 
     /* A document may have several of the nearest vectors. */
@@ -84,7 +105,7 @@ static struct search_hits search_index(struct matcher *m, const struct query_nod
         struct vector_hit *found;
         uint32_t count;
 
-        if (vector_index_search(m->snapshot.index->fields[f.field].vectors, &s, &found, &count) != 0)
+        if (find_vectors(&f, s, &found, &count) != 0)
             return hits;
         for (uint32_t i = 0; i < count; i++)
             hits_union_add(&u, owner_of(&f, found[i].handle), found[i].distance);
