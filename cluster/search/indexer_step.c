@@ -7,8 +7,10 @@
 #include "cluster/search/indexer_private.h"
 #include "search/extract.h"
 
-/* A batch holds the partition for about 100 microseconds. */
+/* Copying this much holds the partition for about 100 microseconds. */
 enum { BATCH_KEYS = 128, BATCH_BYTES = 128 << 10, SCAN_KEYS = 8 };
+/* A batch grows to the end of a queue of up to this size. That bounds its memory and its hold of an index. */
+enum { WHOLE_QUEUE_KEYS = 4096, WHOLE_QUEUE_BYTES = 4 << 20 };
 enum { MEMORY_RETRY_US = 1000000 };
 
 struct pending {
@@ -23,23 +25,31 @@ struct batch {
     struct buf bytes;        /* the key and the content of each change */
     struct buf scanned;      /* lslices */
     struct pending *changes; /* owned */
-    uint32_t count, cap, keys;
+    uint32_t count, cap;
     uint64_t path_steps;
+    struct {
+        uint32_t keys, changes;
+        uint64_t bytes; /* and path steps */
+    } hold;             /* copied since the last chance to yield the partition */
     bool is_scan, lacks_memory;
 };
+
+/* The partition is locked after an error too. */
+static int enter_after_workers(struct partition *p, uint32_t db, struct partition_guard *g)
+{
+    partition_enter_background(p, db, g);
+    g->stale = true;
+    g->kv.uses = KV_USES_UNTOLD;
+    return partition_state(p) == PARTITION_OPEN ? 0 : ERR_AGAIN;
+}
 
 int indexer_enter(struct partition *p, uint32_t db, struct partition_guard *g)
 {
     /* A background caller yields to all workers first, and would fall behind on a busy partition. */
     int err = partition_enter_key_upkeep(p, NULL, g);
 
-    if (err == ERR_BUSY) {
-        partition_enter_background(p, db, g);
-        g->stale = true;
-        err = partition_state(p) == PARTITION_OPEN ? 0 : ERR_AGAIN;
-        if (err != 0)
-            (void)partition_leave(g);
-    }
+    if (err == ERR_BUSY && (err = enter_after_workers(p, db, g)) != 0)
+        (void)partition_leave(g);
     if (err != 0)
         return ERR_AGAIN;
     g->kv.db = db;
@@ -66,9 +76,9 @@ static int batch_open(struct batch *b, struct indexer *x)
     return err;
 }
 
-static bool batch_has_room(const struct batch *b)
+static bool hold_has_room(const struct batch *b)
 {
-    return b->keys < BATCH_KEYS && b->count < 2 * BATCH_KEYS && b->bytes.len + b->path_steps < BATCH_BYTES;
+    return b->hold.keys < BATCH_KEYS && b->hold.changes < 2 * BATCH_KEYS && b->hold.bytes < BATCH_BYTES;
 }
 
 static void note_failure(struct index_part *part, struct slice key, uint64_t stamp,
@@ -118,6 +128,8 @@ static void add_change(struct batch *b, struct index_part *part, struct slice ke
     c.expire_ms = MAX_OF(c.expire_ms, 0);
     c.content.len = b->bytes.len - start;
     b->path_steps += b->reader.matches.steps;
+    b->hold.bytes += key.len + c.content.len + b->reader.matches.steps;
+    b->hold.changes++;
     VEC_RESERVE(b->changes, b->count, b->cap, 16);
     b->changes[b->count++] = (struct pending){part, c};
 }
@@ -168,23 +180,69 @@ static void batch_close(struct batch *b)
     key_reader_fini(&b->reader);
 }
 
+static bool add_queued(struct batch *b)
+{
+    struct indexer *x = b->x;
+    struct queued_key *k = indexer_take_key(x);
+    struct slice key;
+
+    if (k == NULL)
+        return false;
+    key = slice_of(k->name, k->len);
+    /* The scan, if any, covers the writes from before an index existed. */
+    for (const struct catalog_prefix *p = catalog_match(x->active, key); p != NULL; p = p->parent)
+        if (k->serial >= p->entry->serial)
+            add_change(b, map_lookup(&x->parts, p->entry->serial), key, k->stamp);
+    b->hold.keys++;
+    mem_free(k);
+    return true;
+}
+
+static uint64_t queue_length(const struct indexer *x)
+{
+    return x->queued - x->taken;
+}
+
+static bool batch_may_grow(const struct batch *b)
+{
+    uint64_t bytes = b->bytes.len + b->count * sizeof(*b->changes);
+
+    return queue_length(b->x) <= WHOLE_QUEUE_KEYS && bytes + b->path_steps < WHOLE_QUEUE_BYTES &&
+           budget_has_room(2 * (bytes + BATCH_BYTES));
+}
+
+/* False: the partition has closed. */
+static bool batch_yield(struct batch *b)
+{
+    int err;
+
+    (void)partition_leave(&b->guard);
+    err = enter_after_workers(b->x->partition, b->x->active->db, &b->guard);
+    b->guard.kv.now_ms = 0;
+    return err == 0;
+}
+
+/* Keys are read in their current state, so only a batch that empties the queue has all of every command.
+ * To get there despite new writes, it yields again only after the queue has become shorter. */
 int indexer_drain(struct indexer *x)
 {
-    struct queued_key *k;
+    uint64_t yield_below = UINT64_MAX;
     struct batch b;
     int err = batch_open(&b, x);
 
     if (err != 0)
         return err;
-    while (batch_has_room(&b) && (k = indexer_take_key(x)) != NULL) {
-        struct slice key = slice_of(k->name, k->len);
-
-        /* The scan, if any, covers the writes from before an index existed. */
-        for (const struct catalog_prefix *p = catalog_match(x->active, key); p != NULL; p = p->parent)
-            if (k->serial >= p->entry->serial)
-                add_change(&b, map_lookup(&x->parts, p->entry->serial), key, k->stamp);
-        b.keys++;
-        mem_free(k);
+    while (add_queued(&b) && queue_length(x) != 0) {
+        if (hold_has_room(&b))
+            continue;
+        if (!batch_may_grow(&b))
+            break;
+        if (queue_length(x) < yield_below && partition_is_wanted(x->partition)) {
+            yield_below = queue_length(x) - MIN_OF(queue_length(x), (uint64_t)b.hold.keys / 2);
+            if (!batch_yield(&b))
+                break;
+        }
+        memset(&b.hold, 0, sizeof(b.hold));
     }
     batch_close(&b);
     return 0;
@@ -194,7 +252,7 @@ static void note_scanned(struct slice key, enum kv_type type, void *batch)
 {
     struct batch *b = batch;
 
-    b->keys++;
+    b->hold.keys++;
     if (type == KV_HASH || type == KV_JSON)
         buf_put_lslice(&b->scanned, key);
 }
@@ -223,7 +281,7 @@ static int scan(struct indexer *x, struct index_part *part)
     do {
         part->cursor = kv_scan(&b.guard.kv, part->cursor, SCAN_KEYS, note_scanned, &b);
         add_scanned(&b, part);
-    } while (part->cursor != 0 && batch_has_room(&b));
+    } while (part->cursor != 0 && hold_has_room(&b));
     part->keys_total = kv_db_size(b.guard.kv.kv, b.guard.kv.db);
     batch_close(&b);
     if (b.lacks_memory) {
@@ -231,10 +289,11 @@ static int scan(struct indexer *x, struct index_part *part)
         part->resume_us = clock_mono_us() + MEMORY_RETRY_US;
         return ERR_NOMEM;
     }
-    part->keys_scanned += b.keys;
-    if (part->cursor == 0)
-        indexer_set_phase(x, part, BUILD_DONE);
-    return 0;
+    part->keys_scanned += b.hold.keys;
+    if (part->cursor != 0)
+        return 0;
+    indexer_set_phase(x, part, BUILD_DONE);
+    return queue_length(x) != 0 ? indexer_drain(x) : 0; /* the scan may have read part of a command */
 }
 
 int indexer_build(struct indexer *x, struct index_part *part)

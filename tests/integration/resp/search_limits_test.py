@@ -2,6 +2,7 @@
 
 import site
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
@@ -64,6 +65,28 @@ def a_query_ends_when_its_client_is_killed() -> None:
         await_count(node.resp(), 0, 1)
         node.resp().call("CLIENT", "KILL", "TYPE", "normal")
         eventually(is_idle)
+
+
+@test(cases={"whole_renames": (False,), "whole_transactions": (True,)})
+def a_query_sees_no_partial_write(in_transaction: bool) -> None:
+    count = 600  # several times what the indexer copies before it yields
+
+    def rename_all() -> None:
+        writer = node.resp()
+        for turn in range(150):
+            renames = [("RENAME", f"doc{{a}}{i}:{turn % 3}", f"doc{{a}}{i}:{(turn + 1) % 3}") for i in range(count)]
+            writer.pipeline([("MULTI",), *renames, ("EXEC",)] if in_transaction else renames)
+
+    with small_node() as node, ThreadPoolExecutor() as pool:
+        node.start()
+        r = node.resp()
+        r.call("FT.CREATE", 0, *SCHEMA)
+        r.pipeline([("HSET", f"doc{{a}}{i}:0", "text", distinct_words(20), "tag", "x" * i * 4) for i in range(count)])
+        writing = pool.submit(rename_all)
+        while not writing.done():
+            counts = {total for (total,) in r.pipeline([("FT.SEARCH", 0, "*", "LIMIT", 0, 0)] * 50)}
+            assert counts == {count}, counts
+        writing.result()
 
 
 @test
