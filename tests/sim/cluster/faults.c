@@ -367,7 +367,8 @@ bool faults_are_absent(void)
 /* Three nodes, so that each has a copy of whatever is written, and nothing else is the matter. */
 static bool is_calm(void)
 {
-    return world.machines == 3 && faults_are_absent() && cluster_can_lose_voter();
+    return world.machines == 3 && faults_are_absent() && cluster_can_lose_voter() &&
+           node_sees_three_replicas(&world.machine[1]);
 }
 
 static void await_other_leaders(const struct machine *m, const char *why)

@@ -72,6 +72,20 @@ bool node_sees_all_in_sync(const struct machine *m)
     return whole;
 }
 
+bool node_sees_three_replicas(const struct machine *m)
+{
+    json_t *partitions = node_ask(m, "GOMSG cluster partitions");
+    bool all = true;
+
+    for (unsigned i = 0; all && i < world.partitions; i++) {
+        const char *comma = strchr(json_text(json_array_get(partitions, i), "replicas"), ',');
+
+        all = comma != NULL && strchr(comma + 1, ',') != NULL;
+    }
+    json_decref(partitions);
+    return all;
+}
+
 /* As the next machine sees it. A name outlasts its disk, so several nodes may bear it. */
 bool node_leads_nothing(const struct machine *m)
 {

@@ -18,6 +18,8 @@ bool node_command(const struct machine *m, const char *format, ...) __attribute_
 const json_t *node_row(const json_t *nodes, unsigned node_id);
 
 bool node_sees_all_in_sync(const struct machine *m);
+/* Of the initial partitions. A new node is active for a moment before the controller assigns it replicas. */
+bool node_sees_three_replicas(const struct machine *m);
 bool node_leads_nothing(const struct machine *m);
 /* Whether there are three voters and all of them run. A lost disk keeps its vote for cluster.replace_after,
  * and a new node gets replicas before it gets a vote. Also updates each machine's node_id. */
