@@ -80,6 +80,16 @@ static void database_replaced(struct kv_observer *o, uint32_t db)
     x->wake(x->wake_arg);
 }
 
+void indexer_expire_fields(struct indexer *x, struct slice key, int64_t now_ms)
+{
+    mutex_lock(&x->mutex);
+    if (now_ms > x->fields_expired_ms)
+        x->fields_expired_ms = now_ms;
+    enqueue(x, key);
+    x->changes++;
+    mutex_unlock(&x->mutex);
+}
+
 struct queued_key *indexer_take_key(struct indexer *x)
 {
     struct queued_key *k = NULL;

@@ -18,6 +18,9 @@ void indexer_free(struct indexer *x); /* when no key can change any more */
 /* Writes that begin after the call are queued for these indexes. */
 void indexer_set_catalog(struct indexer *x, struct catalog *c);
 
+/* Queues a hash, to be indexed without the fields that have expired at now_ms. */
+void indexer_expire_fields(struct indexer *x, struct slice key, int64_t now_ms);
+
 /* A moment in the partition's history. */
 struct indexer_mark {
     uint64_t queued, changes, resets;

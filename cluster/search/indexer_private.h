@@ -44,7 +44,8 @@ struct indexer {
     uint32_t tickets GUARDED_BY(mutex), turn GUARDED_BY(mutex); /* for steps */
     /* These change under the mutex. */
     _Atomic uint64_t queued, indexed, changes, resets;
-    _Atomic bool is_built; /* all indexes of the catalog are complete apart from the queue */
+    _Atomic int64_t fields_expired_ms; /* hash fields that expire until then are not indexed */
+    _Atomic bool is_built;             /* all indexes of the catalog are complete apart from the queue */
     _Atomic uint64_t omissions, reported_bytes;
     /* Only for the thread that has the turn. */
     struct catalog *active; /* counted */

@@ -5,6 +5,7 @@
 #include "base/memory_budget.h"
 #include "base/vec.h"
 #include "cluster/search/indexer_private.h"
+#include "kv/field_ttl.h"
 #include "search/extract.h"
 
 /* Copying this much holds the partition for about 100 microseconds. */
@@ -106,6 +107,17 @@ static void omit(struct batch *b, struct index_part *part)
     x->omissions++;
 }
 
+/* Fields expire by the time of the last query that asked for it, so a follower's clock has no effect. */
+static int64_t read_time(struct batch *b, struct slice key)
+{
+    int64_t expired_ms = b->x->fields_expired_ms, now_ms;
+
+    if (expired_ms == 0 || kv_fields_first(&b->guard.kv, key) == 0)
+        return 0;
+    now_ms = clock_wall_ms(); /* it may have been set back */
+    return MIN_OF(expired_ms, now_ms);
+}
+
 static void add_change(struct batch *b, struct index_part *part, struct slice key, uint64_t stamp)
 {
     const struct search_schema *s = part->entry->schema;
@@ -113,10 +125,12 @@ static void add_change(struct batch *b, struct index_part *part, struct slice ke
                               .slot = placement_slot(key),
                               .key.len = key.len,
                               .stamp = stamp};
-    bool exists = key_reader_open(&b->reader, &b->guard.kv, key, s->on_json);
     struct search_error why = {0};
     size_t start = b->bytes.len + key.len;
+    bool exists;
 
+    b->guard.kv.now_ms = read_time(b, key);
+    exists = key_reader_open(&b->reader, &b->guard.kv, key, s->on_json);
     buf_put_slice(&b->bytes, key);
     /* A key is copied once for each of its indexes, so one key can exceed the size of a batch many times. */
     if (exists && start > BATCH_BYTES && !budget_has_room(2 * start))
@@ -126,6 +140,8 @@ static void add_change(struct batch *b, struct index_part *part, struct slice ke
     else if (search_failed(&why))
         note_failure(part, key, stamp, &why);
     c.expire_ms = MAX_OF(c.expire_ms, 0);
+    c.stale_ms = kv_ttls_next(&b->guard.kv, key);
+    b->guard.kv.now_ms = 0;
     c.content.len = b->bytes.len - start;
     b->path_steps += b->reader.matches.steps;
     b->hold.bytes += key.len + c.content.len + b->reader.matches.steps;

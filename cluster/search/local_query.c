@@ -130,6 +130,34 @@ static bool catch_up(struct local_query *q)
     return true;
 }
 
+static bool queue_stale(void *query, uint32_t partition, struct slice key)
+{
+    struct local_query *q = query;
+
+    if (partition >= q->count || !q->all[partition].is_covered)
+        return false;
+    indexer_expire_fields(q->service->indexers[partition], key, q->budget.source.now_ms);
+    return true;
+}
+
+/* The expiry of a hash field counts as an earlier write, although the field may not be deleted yet. */
+static bool update_index(struct local_query *q)
+{
+    struct search_source *source = &q->budget.source;
+
+    source->now_ms = clock_wall_ms();
+    while (catch_up(q)) {
+        int64_t now_ms = clock_wall_ms(); /* it may have been set back */
+
+        source->now_ms = MIN_OF(source->now_ms, now_ms);
+        if (!search_index_each_stale(q->task->entry->index, source->now_ms, queue_stale, q))
+            return true;
+        if (clock_mono_us() > q->budget.began_us + SEARCH_WAIT_MS * 1000)
+            return search_fail(error_of(q), "TRYAGAIN expired hash fields are being removed from the index");
+    }
+    return false;
+}
+
 /* ---- the source ---- */
 
 /* A split or a change of the mode leaves copies in partitions that do not own the slot. */
@@ -265,7 +293,7 @@ static void run(struct bg_job *job)
     struct search_error *e = error_of(q);
 
     query_budget_begin(&q->budget, q->service);
-    if (search_task_parse(q->task, e) && read_partitions(q) && serves_all(q, layout) && catch_up(q))
+    if (search_task_parse(q->task, e) && read_partitions(q) && serves_all(q, layout) && update_index(q))
         execute(q);
     if (!search_failed(e) && serves_all(q, layout))
         verify(q);

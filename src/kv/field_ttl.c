@@ -84,6 +84,19 @@ static uint64_t heap_due(const struct due_heap *h, uint32_t at, int64_t now_ms)
     return 1 + heap_due(h, 2 * at + 1, now_ms) + heap_due(h, 2 * at + 2, now_ms);
 }
 
+static int64_t heap_next(const struct due_heap *h, uint32_t at, int64_t now_ms)
+{
+    int64_t left, right;
+
+    if (at >= h->n)
+        return INT64_MAX;
+    if (h->items[at]->at_ms > now_ms)
+        return h->items[at]->at_ms;
+    left = heap_next(h, 2 * at + 1, now_ms);
+    right = heap_next(h, 2 * at + 2, now_ms);
+    return MIN_OF(left, right);
+}
+
 /* ---- the TTLs of one hash ---- */
 
 static struct slice key_of(const struct hash_ttls *t)
@@ -354,6 +367,17 @@ int64_t kv_fields_first(struct kv_ctx *c, struct slice key)
     struct kv_ref r;
 
     return kv_ref_read(c, key, &r) && elements_timed(r.e) ? find(&r)->due.at_ms : 0;
+}
+
+int64_t kv_ttls_next(struct kv_ctx *c, struct slice key)
+{
+    struct kv_ref r;
+    int64_t at_ms;
+
+    if (c->kv->timed == 0 || !kv_ref_read(c, key, &r) || !elements_timed(r.e))
+        return 0;
+    at_ms = heap_next(&find(&r)->fields, 0, c->now_ms);
+    return at_ms == INT64_MAX ? 0 : at_ms;
 }
 
 static bool allows(enum kv_when when, int64_t has, int64_t at_ms)

@@ -36,6 +36,9 @@ void kv_ttls_rename(const struct kv_ref *r, const struct kv_ref *to);
 /* Call when the hash is removed from its key. */
 void kv_ttls_drop(const struct kv_ref *r);
 
+/* The earliest expiry time after c->now_ms among the key's fields. 0: none, or it is no hash. */
+int64_t kv_ttls_next(struct kv_ctx *c, struct slice key);
+
 void kv_ttls_init(struct kv_db *d);
 void kv_ttls_fini(struct kv_db *d);
 /* Removes up to `max` expired fields from c->db, with one effect per hash. Returns their number. */

@@ -99,12 +99,15 @@ static void load_sort_key(struct execution *e, struct candidate *c)
 static bool load(struct execution *e, const struct candidate *c)
 {
     struct search_error invalid = {0};
+    int64_t first_expiry_ms;
     bool changed, exists;
 
     buf_clear(&e->loaded);
     buf_clear(&e->content);
     if (!open_key(e, c, &changed))
         return false;
+    first_expiry_ms = kv_fields_first(e->key.kv, c->rank.key);
+    changed |= first_expiry_ms != 0 && first_expiry_ms <= e->key.kv->now_ms;
     exists = !changed || search_extract(e->r->query.schema, &e->key, &e->content, &invalid);
     for (uint32_t i = 0; exists && i < e->r->column_count && !search_failed(e->error); i++) {
         const struct search_column *column = &e->r->columns[i];

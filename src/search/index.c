@@ -73,6 +73,7 @@ void search_index_free(struct search_index *x)
         vector_index_free(f->vectors);
         mem_free(f->owners);
     }
+    sorted_fini(&x->by_stale_time);
     table_fini(&x->by_key, NULL, NULL);
     search_stemmers_fini(&x->stemmers);
     pthread_cond_destroy(&x->turn);
@@ -120,6 +121,7 @@ static void retire(struct search_index *x, struct search_document *d)
     x->slots[d->id].until = x->version;
     *(x->retired == NULL ? &x->retired : &x->last_retired->next_retired) = d;
     x->last_retired = d;
+    document_set_stale_time(x, d, 0);
     count(x, d, -1);
 }
 
@@ -142,6 +144,7 @@ static struct search_document *add(struct search_index *x, const struct search_c
                                           .partition = (uint16_t)c->partition,
                                           .slot = (uint16_t)c->slot};
     d = document_link(x, id, c, older);
+    document_set_stale_time(x, d, c->stale_ms);
     x->stats.added++;
     count(x, d, 1);
     return d;
@@ -168,6 +171,7 @@ int64_t search_index_apply(struct search_index *x, const struct search_change *c
     if (old != NULL && old->fingerprint == fingerprint &&
         (x->slots[old->id].expire_ms == c->expire_ms || index_oldest_version(x) == SEARCH_CURRENT)) {
         x->slots[old->id].expire_ms = c->expire_ms;
+        document_set_stale_time(x, old, c->stale_ms);
         return 0;
     }
     x->version++;

@@ -19,6 +19,7 @@ struct search_change {
     struct slice key;
     struct slice content; /* extract.h; empty: the document is removed */
     int64_t expire_ms;    /* 0: never */
+    int64_t stale_ms;     /* when a hash field expires, so that the key must be read again; 0: never */
     uint64_t stamp;       /* orders documents that rank equally */
 };
 
@@ -34,6 +35,11 @@ void search_index_unlock(struct search_index *x);
 /* One short step of freeing retired documents and updating vector graphs. False: nothing can be done now. */
 bool search_index_maintain(struct search_index *x);
 bool search_index_has_backlog(const struct search_index *x); /* for that function, now or after a query */
+
+/* Reports a limited number of each partition's documents whose stale_ms has passed, under the shared lock.
+ * fn returns false to skip a partition. The result is whether it returned true for any document. */
+bool search_index_each_stale(struct search_index *x, int64_t now_ms,
+                             bool (*fn)(void *arg, uint32_t partition, struct slice key), void *arg);
 
 /* Of all partitions. */
 struct search_index_stats {

@@ -16,11 +16,12 @@ struct document_vector {
     uint32_t field, handle;
 };
 
-/* One allocation. Only the three links change. */
+/* One allocation. Only the three links and stale_ms change. */
 struct search_document {
     struct search_document *older, *newer; /* versions of the key, which may share vectors */
     struct search_document *next_retired;
     uint64_t stamp, fingerprint;
+    uint64_t stale_ms; /* 0: it is not in by_stale_time */
     uint32_t id, partition, bytes;
     uint32_t key_len, stored_len, vector_count, value_count, word_count;
     float max_frequency;
@@ -76,7 +77,8 @@ struct search_index {
     struct field_index *fields;  /* owned */
     struct document_slot *slots; /* owned */
     uint32_t slot_count, slot_cap, first_free;
-    struct table by_key; /* current documents */
+    struct table by_key;               /* current documents */
+    struct sorted_array by_stale_time; /* field_expiry.c */
     uint64_t version;
     double total_length;
     struct search_index_stats stats;
@@ -85,7 +87,7 @@ struct search_index {
     struct search_document *retired, *last_retired;
     struct retired_term *retired_terms, *last_retired_term;
     bool has_vectors;
-    _Atomic bool has_backlog;
+    _Atomic bool has_backlog, had_stale_times;
     /* snapshot.c */
     struct mutex mutex;
     pthread_cond_t turn;
@@ -101,6 +103,9 @@ struct search_document *document_link(struct search_index *x, uint32_t id, const
 void document_unlink(struct search_index *x, struct search_document *d); /* and frees it */
 uint64_t document_cost(const struct search_schema *s, struct slice content);
 struct search_value document_stored(const struct search_document *d, uint32_t field);
+
+/* field_expiry.c; with the exclusive lock. 0: never. */
+void document_set_stale_time(struct search_index *x, struct search_document *d, int64_t at_ms);
 
 /* snapshot.c */
 void index_lock_shared(struct search_index *x);

@@ -24,11 +24,15 @@ void search_path_fini(struct search_path *p)
 
 bool key_reader_open(struct key_reader *k, struct kv_ctx *kv, struct slice key, bool on_json)
 {
+    uint64_t fields;
+
     k->kv = kv;
     k->key = key;
     k->json = NULL;
     k->matches.steps = 0;
-    return on_json ? kv_json_get(kv, key, &k->json) == 0 : kv_key_type(kv, key) == KV_HASH;
+    if (on_json)
+        return kv_json_get(kv, key, &k->json) == 0;
+    return kv_hash_len(kv, key, &fields) == 0 && fields != 0; /* all fields may have expired */
 }
 
 void key_reader_fini(struct key_reader *k)

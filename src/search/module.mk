@@ -2,7 +2,7 @@ noinst_LIBRARIES += libsearch.a
 libsearch_a_SOURCES = \
 	%D%/arena.c %D%/arena.h %D%/arguments.c %D%/arguments.h %D%/columns.c %D%/dictionary.c \
 	%D%/dictionary.h %D%/document.c %D%/error.c %D%/error.h %D%/execute.c %D%/execute.h %D%/expression.c \
-	%D%/expression.h %D%/extract.c %D%/extract.h %D%/functions.c %D%/functions.h %D%/group.c %D%/heap.c \
+	%D%/expression.h %D%/extract.c %D%/extract.h %D%/field_expiry.c %D%/functions.c %D%/functions.h %D%/group.c %D%/heap.c \
 	%D%/heap.h %D%/hits.c %D%/hits.h %D%/index.c %D%/index.h %D%/index_private.h %D%/key_reader.c \
 	%D%/key_reader.h %D%/limits.def %D%/listing.c %D%/match.c %D%/match.h %D%/match_phrase.c \
 	%D%/match_terms.c %D%/match_vectors.c %D%/meter.h %D%/query.h %D%/query_parse.c \

@@ -90,6 +90,35 @@ def a_query_sees_no_partial_write(in_transaction: bool) -> None:
 
 
 @test
+def an_expired_field_does_not_match_before_it_is_deleted() -> None:
+    keys = [f"doc{i}" for i in range(1000)]
+
+    def expire(field: str, ms: int) -> None:
+        r.pipeline([("HPEXPIRE", key, ms, "FIELDS", 1, field) for key in keys])
+
+    def counts_without(field: str) -> list[int]:
+        eventually(lambda: not any(r.pipeline([("HEXISTS", key, field) for key in keys])))
+        return [r.call("FT.SEARCH", 0, query, "LIMIT", 0, 0)[0] for query in ("word", "-word", "@tag:{t}", "*")]
+
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        r.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+        r.call("FT.CREATE", 0, *SCHEMA)
+        r.pipeline([("HSET", key, "text", "word", "tag", "t", "unindexed", "x") for key in [*keys, "doc:kept"]])
+        expire("tag", 10**9)
+        assert counts_without("absent") == [1001, 0, 1001, 1001]
+        expire("text", 50)
+        assert counts_without("text") == [1, 1000, 1001, 1001]
+        expire("tag", 50)
+        expire("unindexed", 500)
+        assert counts_without("tag")[2] == 1
+        assert counts_without("unindexed") == [1, 0, 1, 1]
+        r.call("HSET", keys[0], "text", "word")
+        assert counts_without("tag") == [2, 0, 1, 2]
+
+
+@test
 def names_and_cursors_are_limited() -> None:
     with small_node() as node:
         node.start()
