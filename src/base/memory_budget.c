@@ -242,9 +242,12 @@ bool budget_must_claim(uint64_t n)
     return n >= (request.reported >= RESERVE_FROM ? NEGLIGIBLE : BUDGET_LARGE);
 }
 
+/* An earlier claim of the request may have fitted exactly, and its last huge page then lies in the margin. */
 bool budget_claim_admitted(uint64_t n)
 {
-    return !budget_must_claim(n) || (n < BUDGET_LARGE ? budget_claim(n) : budget_claim_data(n));
+    uint64_t limit = budget_limit() - (budget_limit() - request_limit()) / 4;
+
+    return !budget_must_claim(n) || (n < BUDGET_LARGE ? claim(n, limit) : budget_claim_data(n));
 }
 
 void budget_request_set_deferred(uint64_t n)

@@ -95,7 +95,7 @@ def small_writes_after_a_long_reply_are_not_rejected_halfway():
             fill = [("SET", f"{i}.{k}", bytes(50000)) for k in range(30)]
             if isinstance(replies := c.pipeline(fill + commands)[-1], RespError):
                 break
-            assert replies[1:] == [1, item]
+            assert replies[1:] == [1, item], replies[1:]
         assert i > 15 and str(replies).startswith("EXECABORT")
 
 
