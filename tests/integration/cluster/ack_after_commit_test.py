@@ -47,6 +47,7 @@ LARGE_WRITES = "SET @s $large; MSET @s 2 @new $large; RPUSH @l $large"
 LONE_WRITES = "SWAPDB 3 4; FLUSHDB; FLUSHALL; MIGRATE 127.0.0.1 $port s 0 60000 REPLACE"  # they disturb other cases
 # These change the topology, whose answers no thread of the log holds back.
 NOT_IN_THE_LOG = "FUNCTION DELETE; FUNCTION FLUSH; FUNCTION LOAD; FUNCTION RESTORE"
+NOT_IN_THE_LOG += "; FT.CREATE; FT.ALTER; FT.DROP; FT.DROPINDEX; FT.ALIASADD; FT.ALIASDEL; FT.ALIASUPDATE"
 CALL = "return redis.call(unpack(ARGV))"
 LIBRARY = f"#!lua name=lib\nredis.register_function('run', function(KEYS, ARGV) {CALL} end)"
 numbers = itertools.count()

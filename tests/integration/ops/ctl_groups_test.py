@@ -46,10 +46,11 @@ def groups_with_members_are_shown_and_left_alone():
         settle(modern)
         assert kafka_share.beat(k, "shared", "s", names=["t"])[0] == 0
         assert [(g["name"], g["type"], g["members"], g["lag"], g["topics"]) for g in rows(node, "groups")] == [
-            ("g", "classic", 1, 3, ["t"]),
-            ("new\x1b[31m", "consumer", 1, 3, ["t"]),
+            ("g", "classic", 1, None, ["t"]),
+            ("new\x1b[31m", "consumer", 1, None, ["t"]),
             ("shared", "share", 1, None, ["t"]),
         ]
+        assert [(g["known_lag"], g["uncommitted"]) for g in rows(node, "groups")[:2]] == [(3, 3), (3, 3)]
         for group, member in (("g", classic.id), ("new\x1b[31m", "m")):
             lags = [(p["committed"], p["end"], p["lag"], p["member"]) for p in rows(node, "groups", "lag", group)]
             assert lags == [(7, 10, 3, member), (None, 3, None, member)]

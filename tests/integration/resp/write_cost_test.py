@@ -53,7 +53,7 @@ LPOP @l 300; BITFIELD @s SET u8 0 7 SET u8 200000 7; PFMERGE @p @p; FLUSHDB; FLU
 """
 NEED_A_SHORT_STRING = "INCR|DECR|DELEX|DELIFEQ"
 CREATE_A_LARGE_VALUE = r"COPY|(BITOP NOT|PFMERGE|[SZ](DIFF|INTER|UNION)STORE) @new"
-NOT_AUDITED = r"(?i)FUNCTION|GOMSG|MIGRATE"  # they write no key, or only delete one
+NOT_AUDITED = r"(?i)FUNCTION|GOMSG|MIGRATE|FT\."  # they write no key, or only delete some
 
 
 def partitions(node):

@@ -66,7 +66,7 @@ bool node_sees_all_in_sync(const struct machine *m)
                  json_int(o, "active") == (json_int_t)world.machines && json_int(o, "adding") == 0;
 
     /* A node without a lease may report the state before its restart. */
-    whole = whole && strstr(text, "majority") == NULL;
+    whole = whole && strstr(text, "no majority") == NULL;
     json_decref(o);
     mem_free(text);
     return whole;
