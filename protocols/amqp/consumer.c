@@ -205,6 +205,7 @@ void amqp_consumer_put(struct amqp_consumer *c, const struct queue_delivery *d)
         fitted.properties = amqp_session_fit(s, d->properties);
         d = &fitted;
     }
+    ch->sources[c->source].active_us = worker_now_us(c->aw->worker);
     if (c->qc.no_ack) {
         tag = amqp_unacked_skip(&ch->unacked);
     } else {

@@ -44,6 +44,7 @@ uint16_t amqp_source_new(struct amqp_channel *ch, const struct topo_queue *q, st
     }
     ch->sources[i] = (struct amqp_source){.queue_id = q->id,
                                           .partition = q->partition,
+                                          .active_us = worker_now_us(ch->session->aw->worker),
                                           .consumer = consumer,
                                           .used = true,
                                           .get = consumer == NULL,
@@ -74,6 +75,7 @@ void amqp_source_settled(struct amqp_channel *ch, uint16_t index, uint32_t n, bo
 
     CHECK(src->outstanding >= n);
     src->outstanding -= n;
+    src->active_us = worker_now_us(ch->session->aw->worker);
     if (!src->get) {
         bool was_out = ch->prefetch_global != 0 && ch->global_outstanding >= ch->prefetch_global;
 

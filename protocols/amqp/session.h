@@ -321,6 +321,7 @@ struct amqp_source {
     uint32_t partition;
     uint32_t outstanding;           /* unsettled deliveries */
     uint32_t timeout_ms;            /* its consumer's x-consumer-timeout; 0: none */
+    uint64_t active_us;             /* when its consumer last subscribed, received or settled */
     struct amqp_consumer *consumer; /* NULL: basic.get, or it was cancelled */
     bool used;
     bool stream;  /* of a stream queue: settling is only credit */

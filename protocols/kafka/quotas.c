@@ -238,6 +238,11 @@ static bool is_muted(struct kafka_session *s)
     return true;
 }
 
+bool kafka_quota_is_muted(const struct kafka_session *s)
+{
+    return s->quota->muted_us > worker_now_us(s->conn->worker);
+}
+
 void kafka_quota_free(struct kafka_quota *q)
 {
     if (q == NULL)

@@ -47,6 +47,7 @@ void kafka_quota_done(struct kafka_session *s, uint64_t ns);
 int32_t kafka_quota_fetched(struct kafka_session *s, size_t bytes);
 /* Caps a fetch at ten seconds' worth of quota. */
 int32_t kafka_quota_fetch_max(struct kafka_session *s, int32_t asked);
+bool kafka_quota_is_muted(const struct kafka_session *s);
 void kafka_quota_free(struct kafka_quota *q); /* NULL is fine */
 
 #endif

@@ -383,6 +383,8 @@ static int handle_frame(struct kafka_session *s, uint8_t *data, size_t len)
         kafka_skip_tags(&r);
     if (r.bad)
         return refuse_request(s, "malformed header", key, rq.version);
+    if (GM_UNLIKELY(s->client_id == NULL) && rq.client_id.len != 0)
+        s->client_id = mem_strdup_slice(slice_of(rq.client_id.data, MIN_OF(rq.client_id.len, (size_t)UINT8_MAX)));
     rq.body = slice_of(r.p, reader_left(&r));
     rq.body_data = data + (r.p - data);
     if (GM_UNLIKELY(kafka_quotas_apply(s)) && kafka_quota_admit(s, &rq) != 0)
@@ -580,6 +582,7 @@ static void session_closed(struct conn *c, int reason)
     login_fini(&s->login);
     list_remove(&s->node);
     c->session = NULL;
+    mem_free(s->client_id);
     MAGIC_FINI(s, KAFKA_SESSION_MAGIC);
     mem_free(s);
 }

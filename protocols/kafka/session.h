@@ -84,6 +84,7 @@ struct kafka_session {
     uint64_t delay_hold;                 /* ... has this hold on the connection */
     struct partition_park park;
     struct login login;
+    char *client_id; /* owned: the start of the first one that it sent, for listings; may be NULL */
     enum kafka_sasl sasl;
     enum sasl_mechanism mechanism;
     uint64_t login_ends_us; /* 0: never */

@@ -25,7 +25,7 @@ static bool concerns(const struct amqp_session *s, enum amqp_alarm alarm)
 
 /* The reason for blocking, in RabbitMQ's wording where it has one; empty if not blocked. A short wait for the
  * pager is flow control and is not reported to clients. */
-static struct slice reason(const struct amqp_session *s)
+struct slice amqp_block_reason(const struct amqp_session *s)
 {
     if (s->published && s->front->o.bus != NULL && !partitions_lease_ok(s->front->o.partitions))
         return SLICE_LIT("cut off from the cluster");
@@ -38,7 +38,7 @@ static struct slice reason(const struct amqp_session *s)
 
 void amqp_block_notify(struct amqp_session *s)
 {
-    struct slice why = reason(s);
+    struct slice why = amqp_block_reason(s);
     bool blocked = why.len != 0;
 
     if (s->state != AMQP_RUNNING || !(s->capabilities & AMQP_CAP_BLOCKED) || blocked == s->blocked)

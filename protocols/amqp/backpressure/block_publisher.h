@@ -46,5 +46,6 @@ void amqp_unblock(struct amqp_session *s);            /* unless its last try has
 void amqp_block_notify(struct amqp_session *s);
 /* Whether the session is or recently was blocked, so that its acknowledgements may be unread. */
 bool amqp_was_blocked(const struct amqp_session *s, uint64_t now_us);
+struct slice amqp_block_reason(const struct amqp_session *s); /* empty: it is not blocked */
 
 #endif

@@ -93,16 +93,20 @@ static void end_record(struct walk *w, enum amqp_client_list_depth kind)
 /* The engine fields read here were set before the consumer was attached. */
 static void put_consumer(struct walk *w, const struct amqp_consumer *c)
 {
+    const struct amqp_source *src = &c->channel->sources[c->source];
+    uint64_t now_us = worker_now_us(c->aw->worker);
     struct amqp_consumer_info info = {.tag = c->tag,
-                                      .queue_id = (int64_t)c->channel->sources[c->source].queue_id,
+                                      .queue_id = (int64_t)src->queue_id,
                                       .prefetch = c->qc.prefetch,
                                       .priority = c->qc.priority,
                                       .no_ack = c->qc.no_ack,
                                       .exclusive = c->qc.exclusive,
-                                      .own_timeout_ms = c->channel->sources[c->source].timeout_ms,
+                                      .own_timeout_ms = src->timeout_ms,
                                       .node_timeout_ms =
                                           AMQP_LIMIT(c->channel->session, consumer_timeout_ms)};
 
+    info.unacked_plus_one = (int64_t)src->outstanding + 1;
+    info.idle_ms = (int64_t)(now_us - MIN_OF(now_us, src->active_us)) / 1000;
     AMQP_SEEN_CONSUMER(PUT_NUMBER, PUT_SLICE)
     end_record(w, AMQP_CLIENT_LIST_CONSUMERS);
 }

@@ -17,7 +17,7 @@
     N(unacked) N(tx_publishes) N(tx_settles) N(span_ms) S(events) N(unconfirmed_plus_one)
 #define AMQP_SEEN_CONSUMER(N, S) \
     S(tag) N(queue_id) N(prefetch) N(priority) N(no_ack) N(exclusive) N(own_timeout_ms) \
-    N(node_timeout_ms)
+    N(node_timeout_ms) N(unacked_plus_one) N(idle_ms)
 
 #define AMQP_SEEN_NUMBER(name) int64_t name;
 #define AMQP_SEEN_SLICE(name) struct slice name;
