@@ -68,6 +68,13 @@ static void add_members(json_t *schema, const char *members)
     mem_free(split);
 }
 
+static void add_extra_members(json_t *schema, const struct verb *v)
+{
+    for (size_t i = 0; i < ARRAY_LEN(extra_members); i++)
+        if (strcmp(extra_members[i].words, v->words) == 0)
+            add_members(schema, extra_members[i].members);
+}
+
 /* Returns NULL if the subcommand has no schema. */
 static json_t *schema_of(const struct verb *v)
 {
@@ -75,12 +82,11 @@ static json_t *schema_of(const struct verb *v)
     const struct verb *source = verb_has_action(v, "show") ? noun_list_verb(noun_of(v)) : v;
 
     add_columns(schema, source->columns);
-    for (size_t i = 0; i < ARRAY_LEN(extra_members); i++)
-        if (strcmp(extra_members[i].words, source->words) == 0)
-            add_members(schema, extra_members[i].members);
+    add_extra_members(schema, source);
     if (source != v && v->shape == OBJECT) { /* one row of the list */
         json_object_update(schema, json_object_get(schema, "items"));
         json_object_del(schema, "items");
+        add_extra_members(schema, v);
     }
     if (v->shape == OBJECT)
         json_object_set_new(schema, "type", json_string("object"));

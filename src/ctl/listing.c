@@ -8,6 +8,7 @@
 #include "ctl/client/admin_client.h"
 #include "ctl/node_names.h"
 #include "ctl/nouns.h"
+#include "ctl/show_details.h"
 
 enum { REQUEST_MAX = 4 }; /* two words, an argument and --all-nodes */
 
@@ -136,6 +137,7 @@ static void select_rows(const struct listing *l, json_t *rows)
 /* As a table does, omits the figures of a row that has an error: they are not known. */
 static void print_object(json_t *row, const char *columns)
 {
+    static const char *const other_figures[] = {"dead_letters", "remote_bytes", "upload_lag_bytes"};
     char *split = mem_strdup(columns), *rest = split;
     bool failed = json_string_length(json_object_get(row, "error")) != 0;
 
@@ -145,6 +147,8 @@ static void print_object(json_t *row, const char *columns)
         if (strchr("NB", strrchr(column, ':')[1]) != NULL)
             json_object_del(row, strsep(&column, ":"));
     }
+    for (size_t i = 0; failed && i < ARRAY_LEN(other_figures); i++)
+        json_object_del(row, other_figures[i]);
     if (!failed)
         json_object_del(row, "error");
     render_object(row);
@@ -199,7 +203,10 @@ static void print_table(const struct listing *l, const json_t *rows, const char 
 static void print(const struct ctl_options *o, const struct listing *l, json_t *rows, const char *columns)
 {
     json_t *result = l->verb->shape == OBJECT ? json_array_get(rows, 0) : rows;
+    json_t *tables = show_details_fetch(o, l->verb, result);
 
+    if (o->json)
+        json_object_update(result, tables);
     if (!verb_in_group(l->verb, "node") && !is_for_old_script(l))
         node_names_apply(o, result);
     for (size_t i = 0; verb_in_group(l->verb, "node") && !o->json && i < json_array_size(rows); i++)
@@ -212,6 +219,16 @@ static void print(const struct ctl_options *o, const struct listing *l, json_t *
         print_table(l, rows, columns, o->style);
     else
         print_object(result, columns);
+    if (!o->json)
+        show_details_print(o, tables);
+    json_decref(tables);
+}
+
+static void remove_internal(json_t *connections)
+{
+    for (size_t i = json_array_size(connections); i-- > 0;)
+        if (field_equals(json_object_get(json_array_get(connections, i), "protocol"), "bus"))
+            json_array_remove(connections, i);
 }
 
 int listing_main(const struct ctl_options *o, struct listing l)
@@ -221,11 +238,18 @@ int listing_main(const struct ctl_options *o, struct listing l)
     /* Scripts use `partitions` to examine one node, and poll `cluster partitions` while others are down. */
     bool local = l.local ||
                  (l.old_spelling && (verb_in_group(l.verb, "replica") || verb_in_group(l.verb, "partition")));
+    bool has_internal = verb_has_option(l.verb, "--internal");
+    bool internal = has_internal && l.count > 0 && strcmp(l.arguments[0], "--internal") == 0;
     int code;
-    json_t *rows = fetch(o, source, !shows && l.count > 0 ? l.arguments[0] : NULL, local, &code);
+    json_t *rows;
 
+    if (has_internal && l.count > 0 && !internal)
+        return help_usage(l.verb);
+    rows = fetch(o, source, !shows && !internal && l.count > 0 ? l.arguments[0] : NULL, local, &code);
     if (rows == NULL)
         return code == EXIT_DONE ? EXIT_REFUSED : code;
+    if (has_internal && !internal)
+        remove_internal(rows);
     if (shows)
         select_rows(&l, rows);
     if (shows && json_array_size(rows) == 0) {

@@ -9,6 +9,7 @@ gomsgctl_SOURCES = %D%/migrate/redis/checksum.c %D%/migrate/redis/checksum.h %D%
 	%D%/migrate/redis/redis_users.c %D%/migrate/redis/redis_users.h \
 	%D%/client/amqp.c %D%/client/amqp.h %D%/migrate/rabbitmq/shovel.c %D%/migrate/rabbitmq/shovel.h %D%/migrate/rabbitmq/journal.c %D%/migrate/rabbitmq/journal.h \
 	%D%/migrate/rabbitmq/management.c %D%/migrate/rabbitmq/management.h %D%/migrate/rabbitmq/message_batch.c %D%/migrate/rabbitmq/message_batch.h %D%/migrate/rabbitmq/rabbitmq_migrate.c %D%/migrate/rabbitmq/rabbitmq_migrate.h \
+	%D%/show_details.c %D%/show_details.h \
 	%D%/listing.c %D%/listing.h %D%/node_names.c %D%/node_names.h %D%/nouns.c %D%/nouns.def %D%/nouns.h \
 	%D%/reassignments.c %D%/reassignments.h \
 	%D%/topic_to_keys_wait.c %D%/topic_to_keys_wait.h %D%/argument_warnings.c %D%/argument_warnings.h \

@@ -149,7 +149,7 @@ static char *text_of(const json_t *value, char how)
         return mem_strdup(json_is_true(value) ? "yes" : "no");
     if (json_is_array(value))
         return text_of_list(value);
-    char *dumped = json_dumps(value, JSON_ENCODE_ANY | JSON_COMPACT);
+    char *dumped = json_dumps(value, JSON_ENCODE_ANY | JSON_COMPACT | JSON_REAL_PRECISION(15));
     char *text = dumped == NULL ? mem_strdup("") : shown(dumped, strlen(dumped));
 
     free(dumped);
@@ -165,7 +165,7 @@ struct column {
     char *key, *title; /* owned by the split text */
     char how;
     bool sound;    /* shown only in rows that tell no error */
-    bool spare;    /* left out first where a terminal is too narrow for all */
+    char spare;    /* '-': left out first where a terminal is too narrow for all; '+': next */
     bool left_out; /* now */
     size_t width;  /* of its longest text */
     size_t most;   /* its texts are folded to so many places, also within words; 0: they are not */
@@ -196,7 +196,7 @@ static size_t read_columns(char *split, struct column *columns)
                                            .title = title,
                                            .how = (char)tolower((unsigned char)*how),
                                            .sound = isupper((unsigned char)*how) != 0,
-                                           .spare = how[1] == '-'};
+                                           .spare = how[1]};
     }
     return count;
 }
@@ -224,9 +224,11 @@ static size_t fit(struct column *columns, size_t count, size_t terminal, bool al
         wrapped += columns[k].how == 'w';
         least += columns[k].how == 'w' ? MIN_OF(columns[k].width, (size_t)NARROW) : 0;
     }
-    for (size_t k = count; k-- > 0 && !all && terminal != 0 && taken + least > terminal + 1;) {
-        columns[k].left_out = columns[k].spare;
-        taken -= columns[k].spare ? 1 + columns[k].width : 0;
+    for (const char *mark = "-+"; *mark != '\0' && !all && terminal != 0; mark++) {
+        for (size_t k = count; k-- > 0 && taken + least > terminal + 1;) {
+            columns[k].left_out |= columns[k].spare == *mark;
+            taken -= columns[k].spare == *mark ? 1 + columns[k].width : 0;
+        }
     }
     if (terminal == 0 || wrapped == 0)
         return 0;
@@ -407,12 +409,8 @@ static void print_facts(const char *prefix, const json_t *value)
         bool bytes = n > 6 && strcmp(prefix + n - 6, "_bytes") == 0;
         bool seconds = n > 8 && strcmp(prefix + n - 8, "_seconds") == 0;
         char *text = text_of(value, bytes ? 'b' : seconds ? 't' : 's');
-        char *name = mem_strdup(prefix);
+        char *name = shown(prefix, n - (bytes ? 6 : seconds ? 8 : 0)); /* clients choose the names of arguments */
 
-        if (bytes)
-            name[n - 6] = '\0';
-        if (seconds)
-            name[n - 8] = '\0';
         printf("%-28s %s\n", name, text);
         mem_free(text);
         mem_free(name);

@@ -64,6 +64,9 @@ static const struct verb {
     {{"partitions"}, 0, 0, false, true, .handle = admin_partitions},
     {{"topics", "create"}, 1, 4, true, false, .handle = admin_topics_create},
     {{"topics", "delete"}, 1, 1, true, false, .handle = admin_topic_delete},
+    {{"topics", "partitions"}, 1, 1, false, false, .handle = admin_topic_partitions},
+    {{"topics", "settings"}, 1, 1, false, false, .handle = admin_topic_settings},
+    {{"topics", "records"}, 1, 5, false, false, .handle = admin_topic_records},
     {{"topics"}, 0, 0, false, false, .list = admin_topics},
     {{"groups", "members"}, 0, 1, false, false, .list = admin_groups_members},
     {{"groups", "lag"}, 0, 1, false, false, .list = admin_groups_lag},
@@ -83,6 +86,7 @@ static const struct verb {
     {{"federation", "enable"}, 1, 2, true, false, .handle = admin_federation_enable},
     {{"federation", "restart"}, 1, 1, true, false, .handle = admin_federation_restart},
     {{"queues"}, 0, 1, false, false, .list = admin_queues},
+    {{"queue", "details"}, 1, 2, false, false, .handle = admin_queue_details},
     {{"queue", "create"}, 1, 64, true, false, .handle = NULL},
     {{"queue", "delete"}, 1, 4, true, false, .handle = NULL},
     {{"queue", "purge"}, 1, 2, true, false, .handle = NULL},
@@ -391,6 +395,16 @@ static bool is_allowed(struct admin *a, const struct resp_admin_call *call, cons
     return d.allowed;
 }
 
+/* A rule that denies a listing also denies the details of its objects. */
+static bool may_list(struct admin *a, const struct resp_admin_call *call, const struct verb *v, bool *ret_by_rule)
+{
+    bool of_topic = !v->changes && v->handle != NULL && strcmp(v->words[0], "topics") == 0;
+
+    if (!of_topic && v->handle != admin_queue_details)
+        return true;
+    return is_allowed(a, call, &(struct verb){.words = {of_topic ? "topics" : "queues"}}, ret_by_rule);
+}
+
 /* On false, the reason is in call->answer. */
 static bool write_result(struct server *s, const struct verb *v, struct resp_admin_call *call, unsigned words, bool all_nodes, struct spool *out)
 {
@@ -425,7 +439,7 @@ static void run(struct admin *a, struct resp_admin_call *call)
         fail(call, ERR_SYNTAX, "wrong number of arguments for this GOMSG subcommand");
         return;
     }
-    if (!is_allowed(a, call, v, &by_rule)) {
+    if (!is_allowed(a, call, v, &by_rule) || !may_list(a, call, v, &by_rule)) {
         fail(call, ERR_ACCESS,
              by_rule      ? "a rule denies this subcommand; gomsgctl acl explain shows which"
              : v->changes ? "this needs an administrator: use the control socket in the data directory, or log in as a user with the tag administrator (gomsgctl -u NAME); guest needs another password for that"
@@ -434,6 +448,10 @@ static void run(struct admin *a, struct resp_admin_call *call)
     }
     if (v->handle == admin_topic_delete && !admin_may_delete_topic(a->server, call)) {
         fail(call, ERR_ACCESS, "this user may not delete the topic; gomsgctl acl explain USER delete topic:NAME shows why");
+        return;
+    }
+    if (!admin_may_inspect_topic(a->server, call, v->handle)) {
+        fail(call, ERR_ACCESS, "log in as a user whose ACLs allow this for the topic (gomsgctl -u NAME), or use the control socket");
         return;
     }
     if (!v->early && __atomic_load_n(&a->server->state, __ATOMIC_ACQUIRE) != SERVER_READY) {

@@ -1,4 +1,4 @@
-/* GOMSG status, partitions, topics, queues, connections, version: what only looks. On the admin thread. */
+/* GOMSG status, partitions, topics, queues, version: what only looks. On the admin thread. */
 #include <string.h>
 #include <unistd.h>
 
@@ -6,7 +6,6 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/mutex.h"
 #include "cluster/topology/identity.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_move.h"
@@ -334,52 +333,4 @@ bool admin_queues(struct server *s, struct slice only, struct row_stream *rows, 
     }
     buf_fini(&n.bytes);
     return true;
-}
-
-/* ---- connections --------------------------------------------------------------------------------------------------------------- */
-
-struct gather {
-    struct mutex lock;
-    json_t *rows;
-};
-
-static void add_connection(struct conn *c, void *arg)
-{
-    static const char *const protocols[] = {"resp", "kafka", "amqp", "ctl", "bus"};
-    struct gather *g = arg;
-    char peer[128], local[128];
-    uint64_t now = worker_now_us(c->worker);
-    json_t *row;
-
-    conn_peer_text(c, peer, sizeof(peer));
-    conn_local_text(c, local, sizeof(local));
-    row = json_pack("{s:I, s:s, s:s, s:s, s:i, s:I, s:I, s:I, s:I}", "id", (json_int_t)c->id, "protocol",
-                    protocols[c->ops->protocol], "peer", peer, "local", local, "worker", (int)worker_index(c->worker), "age",
-                    (json_int_t)((now - c->opened_us) / 1000000), "idle",
-                    (json_int_t)((now - MIN_OF(now, c->last_input_us)) / 1000000), "in", (json_int_t)c->bytes_in, "out",
-                    (json_int_t)c->bytes_out);
-    json_object_set_new(row, "tls", json_boolean(conn_is_tls(c)));
-    if (conn_peer_certificate_name(c, peer, sizeof(peer)))
-        json_object_set_new(row, "certificate", admin_json_slice(slice_str(peer)));
-    mutex_lock(&g->lock);
-    json_array_append_new(g->rows, row);
-    mutex_unlock(&g->lock);
-}
-
-static void gather_worker(struct worker *w, void *arg)
-{
-    worker_each_conn(w, add_connection, arg);
-}
-
-json_t *admin_connections(struct server *s, unsigned argc, const struct slice *argv, struct buf *why)
-{
-    struct gather g = {.rows = json_array()};
-
-    (void)argc;
-    (void)argv;
-    (void)why;
-    mutex_init(&g.lock);
-    workers_run_each(s->workers, gather_worker, &g);
-    mutex_fini(&g.lock);
-    return g.rows;
 }

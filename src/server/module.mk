@@ -23,6 +23,9 @@ libserver_a_SOURCES += \
 	%D%/api/console_group_reset.c %D%/api/console_key_edit.c %D%/api/console_produce.c \
 	%D%/api/console_topic_admin.c %D%/api/console_write.c %D%/api/internal_client.c \
 	%D%/api/internal_client.h %D%/api/internal_kafka_call.c %D%/api/internal_kafka_call.h \
+	%D%/admin_connections.c \
+	%D%/api/queue_details.c %D%/api/topic_details.c %D%/api/topic_records.c \
+	%D%/common/time_argument.c %D%/common/time_argument.h %D%/status/node_history.c %D%/status/node_history.h \
 	%D%/api/console_indexes.c %D%/api/internal_redis_reply.c %D%/api/internal_redis_reply.h \
 	%D%/api/console_keys.c %D%/api/console_stats.c %D%/api/console_topics.c %D%/api/dispatch.c \
 	%D%/api/exchange.c %D%/api/definitions_export.c %D%/api/field_table_json.c %D%/api/health.c %D%/api/definitions_import.c \

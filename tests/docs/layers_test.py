@@ -87,9 +87,9 @@ PUBLIC = {
     "src/ctl/migrate/redis": "live_migrate rdb_export rdb_import",
     "src/ctl/top": "top",
     # Lowest first.
-    "src/server/common": "context json_table lost_partitions spool system_limits",
+    "src/server/common": "context json_table lost_partitions spool system_limits time_argument",
     "src/server/outbox": "outbox",
-    "src/server/status": "kafka_groups node_query status",
+    "src/server/status": "kafka_groups node_history node_query status",
     "src/server/topic_to_keys": "sink",
     "src/server/cdc": "capture",
     "src/server/key_transfer": "key_transfer",

@@ -58,15 +58,20 @@ static bool add_row(const struct topo_rule *r, void *arg)
 {
     const struct listing *l = arg;
     struct buf operations = {0}, resource = {0};
+    json_t *row;
 
     if (l->user.data != NULL && !slice_eq(r->user, l->user) && !slice_eq(r->user, RULE_ANY))
         return true;
     rule_write_operations(&operations, r->operations);
     rule_write_resource(&resource, r);
-    json_array_append_new(
-        l->rows, json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "effect", r->deny ? "deny" : "allow", "user",
-                           admin_json_slice(r->user), "operations", take_text(&operations), "resource",
-                           take_text(&resource), "host", admin_json_slice(r->host), "kept", l->kept));
+    row = json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "effect", r->deny ? "deny" : "allow", "user",
+                    admin_json_slice(r->user), "operations", take_text(&operations), "resource",
+                    take_text(&resource), "host", admin_json_slice(r->host), "kept", l->kept);
+    if (r->vhost.len != 0) /* "resource" ends with these, but names may contain " in " */
+        json_object_set_new(row, "vhost", admin_json_slice(r->vhost));
+    if (r->exchange.len != 0)
+        json_object_set_new(row, "exchange", admin_json_slice(r->exchange));
+    json_array_append_new(l->rows, row);
     return true;
 }
 

@@ -1,12 +1,12 @@
 /* GOMSG groups: lists Kafka groups with their members and lag, resets their offsets and deletes them. */
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/clock.h"
 #include "base/err.h"
 #include "partition/standby.h"
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/admin/admin.h"
+#include "server/common/time_argument.h"
 #include "server/status/status.h"
 #include "server/status/kafka_groups.h"
 
@@ -195,41 +195,6 @@ struct goal {
     int64_t value; /* an offset, a distance or milliseconds since 1970 */
 };
 
-/* Parses an RFC 3339 timestamp, or a bare date in UTC. */
-static bool parse_timestamp(const char *text, int64_t *ret_ms)
-{
-    struct tm tm = {0};
-    const char *rest = strptime(text, "%Y-%m-%d", &tm);
-    int64_t ms = 0, zone_s;
-    int day = tm.tm_mday;
-
-    if (rest != NULL && *rest != '\0') {
-        rest = strptime(rest, "T%H:%M:%S", &tm);
-        if (rest != NULL && *rest == '.')
-            for (int scale = 100; *++rest >= '0' && *rest <= '9'; scale /= 10)
-                ms += (int64_t)scale * (*rest - '0');
-        rest = rest == NULL ? NULL : strptime(rest, "%z", &tm);
-    }
-    if (rest == NULL || *rest != '\0')
-        return false;
-    zone_s = tm.tm_gmtoff;
-    *ret_ms = MAX_OF(((int64_t)timegm(&tm) - zone_s) * 1000 + ms, (int64_t)0);
-    return tm.tm_mday == day; /* timegm normalizes February 30 into March */
-}
-
-static bool parse_age(int64_t count, const char *unit, int64_t *ret_ms)
-{
-    static const char units[] = "smhd";
-    static const int64_t unit_ms[] = {1000, 60000, 3600000, 86400000};
-    const char *at = strchr(units, unit[0]);
-    int64_t now_ms = clock_wall_ms();
-
-    if (at == NULL || unit[1] != '\0')
-        return false;
-    *ret_ms = count > now_ms / unit_ms[at - units] ? 0 : now_ms - count * unit_ms[at - units];
-    return true;
-}
-
 static bool parse_goal(struct slice word, struct goal *ret)
 {
     char text[48] = "", *end;
@@ -248,7 +213,7 @@ static bool parse_goal(struct slice word, struct goal *ret)
     ret->kind = shift ? TO_SHIFT : *end == '\0' ? TO_OFFSET : TO_TIME;
     if (ret->kind != TO_TIME)
         return *end == '\0';
-    return *end == '-' ? parse_timestamp(text, &ret->value) : parse_age(ret->value, end, &ret->value);
+    return time_argument_parse(word, &ret->value);
 }
 
 /* Clamps to the log's range, as Kafka's tool does. */

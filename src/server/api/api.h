@@ -18,6 +18,9 @@ void api_serve(void *arg, struct http_call *call);
 /* gomsgctl subcommands that the API implements. */
 admin_lister admin_consumers;
 admin_handler admin_definitions_export, admin_definitions_import;
+admin_handler admin_queue_details, admin_topic_partitions, admin_topic_settings, admin_topic_records;
+/* Whether the topic's ACLs let the caller run the handler. True unless it is one of the last three. */
+bool admin_may_inspect_topic(struct server *s, const struct resp_admin_call *call, admin_handler *handler);
 
 /* ---- RabbitMQ definitions from node.definitions; errors are appended to `why` ---- */
 

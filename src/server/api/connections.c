@@ -254,6 +254,10 @@ static void fill_consumer(struct row *row, const void *item, void *arg)
         s.priority == 0 ? json_object() : json_pack("{s:I}", "x-priority", (json_int_t)s.priority));
     ROW_NUMBER(row, "prefetch_count", s.prefetch);
     ROW_NUMBER(row, "consumer_timeout", timeout_ms_of(client_list->view, &s));
+    if (s.unacked_plus_one != 0) { /* 0: the node runs an older release */
+        ROW_NUMBER(row, "messages_unacknowledged", s.unacked_plus_one - 1);
+        ROW_NUMBER(row, "idle_seconds", s.idle_ms / 1000);
+    }
     /* Only the queue knows which of its single active consumers is active. */
     if (q != NULL && !(amqp_table_find(q->args, "x-single-active-consumer", &single) && single.i != 0)) {
         ROW(row, "active", json_true());
@@ -454,6 +458,8 @@ static json_t *flat_row(json_t *consumer)
         json_object_get(channel, "name"), "prefetch", json_object_get(consumer, "prefetch_count"), "acks",
         json_is_true(json_object_get(consumer, "ack_required")) ? "yes" : "no");
 
+    json_object_set(row, "unacked", json_object_get(consumer, "messages_unacknowledged"));
+    json_object_set(row, "idle", json_object_get(consumer, "idle_seconds"));
     json_decref(consumer);
     return row;
 }

@@ -1,4 +1,4 @@
-/* /api/console: authorization, read-only subcommands, and queries to other nodes. */
+/* /api/console: authorization, subcommands, and queries to other nodes. */
 #include "server/api/console.h"
 
 #include <semaphore.h>
@@ -78,13 +78,13 @@ bool console_require_login(struct api_request *r)
     return is_logged_in(r) || api_refuse(r, "Log in as a user with a password to do this");
 }
 
-static bool may_run_gomsg(const struct api_request *r)
+static bool may_run_gomsg(const struct api_request *r, struct slice subcommand)
 {
     struct acl_rules rules;
     bool allowed;
 
     console_rules(r->server, console_redis_user(r), &rules);
-    allowed = console_rules_allow(&rules, r->host, ACL_UNKNOWN_DATABASE, "gomsg", SLICE_LIT("status"));
+    allowed = console_rules_allow(&rules, r->host, ACL_UNKNOWN_DATABASE, "gomsg", subcommand);
     acl_rules_fini(&rules);
     return allowed;
 }
@@ -103,7 +103,7 @@ static bool may_run_readonly(const struct api_request *r, const char *verb)
 
     api_unpin(r);
     access_rights_free(rights);
-    return allowed && may_run_gomsg(r);
+    return allowed && may_run_gomsg(r, slice_of(verb, strcspn(verb, ".")));
 }
 
 bool console_require_verb(struct api_request *r, const char *verb)
@@ -141,6 +141,8 @@ static const struct verb {
     {"doctor", false},
     {"why", false},
     {"partitions", false},
+    {"connections", true},
+    {"acl.list", true},
     {"groups", false},
     {"groups.lag", true},
     {"groups.members", true},
@@ -184,6 +186,8 @@ static void run_verb(struct api_request *r, struct slice *argv, unsigned argc)
         r->call->spilled = v.call.file_bytes;
         buf_put_slice(&r->call->out, buf_slice(&v.call.answer));
         api_reply(r, 200, NULL);
+    } else if (v.call.err == ERR_ACCESS) { /* the subcommand has written the audit record */
+        api_fail(r, 401, "not_authorised", "%.*s", SHOWN(buf_slice(&v.call.answer)));
     } else {
         api_bad(r, "%.*s", SHOWN(buf_slice(&v.call.answer)));
     }
@@ -220,6 +224,27 @@ void api_console_verb(struct api_request *r)
     if (argument.data != NULL && !v->takes_argument)
         api_bad(r, "%s takes no argument", v->name);
     else if (console_require_verb(r, v->name))
+        run_verb(r, argv, argc);
+}
+
+/* Runs `acl add`, `acl delete` or `acl explain`, which authorize and audit the request. */
+void api_console_acl(struct api_request *r)
+{
+    const json_t *arguments = json_object_get(r->body, "arguments");
+    struct slice argv[12] = {SLICE_LIT("acl"), r->path.name};
+    unsigned argc = 2;
+
+    if (!console_require_login(r))
+        return;
+    for (; argc < ARRAY_LEN(argv) && json_is_string(json_array_get(arguments, argc - 2)); argc++)
+        argv[argc] = api_slice(json_array_get(arguments, argc - 2));
+    if (!slice_ieq(argv[1], "add") && !slice_ieq(argv[1], "delete") && !slice_ieq(argv[1], "explain"))
+        api_not_found(r);
+    else if (argc - 2 != json_array_size(arguments))
+        api_bad(r, "arguments must be a list of at most %zu strings", ARRAY_LEN(argv) - 2);
+    else if (!may_run_gomsg(r, argv[0]))
+        api_refuse(r, "The user's Redis ACL does not allow GOMSG ACL");
+    else
         run_verb(r, argv, argc);
 }
 
@@ -372,6 +397,7 @@ int console_report(struct server *s, struct reader *request, struct buf *out)
         [CONSOLE_STATS] = console_report_stats,
         [CONSOLE_KEY_SEARCH] = console_report_keys,
         [CONSOLE_MESSAGE_SEARCH] = console_report_message_search,
+        [CONSOLE_HISTORY] = console_report_history,
     };
     unsigned kind = reader_u8(request);
     json_t *answer;

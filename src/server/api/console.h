@@ -5,6 +5,8 @@
  *   console_keys         keys by prefix or pattern, and one key's value
  *   console_indexes      search indexes and queries
  *   console_topics       topics, their messages, search
+ *   topic_details        a topic's partitions and settings, also for gomsgctl
+ *   topic_records        the records of all partitions by time, also for gomsgctl
  *   console_stats        counters for the charts
  *   console_write        runs console_key_edit and console_produce on the leader
  *   console_topic_admin  creates, configures and deletes topics
@@ -47,7 +49,8 @@ enum console_query {
     CONSOLE_MESSAGES,
     CONSOLE_STATS,
     CONSOLE_KEY_SEARCH,
-    CONSOLE_MESSAGE_SEARCH
+    CONSOLE_MESSAGE_SEARCH,
+    CONSOLE_HISTORY
 };
 uint32_t console_leader_of(struct server *s, uint32_t partition); /* a node id; 0: none */
 struct buf console_query(enum console_query kind);
@@ -60,13 +63,19 @@ void console_forward(struct api_request *r, json_t *answer);
 /* Local query handlers. They return NULL if this node is not the leader or the query is malformed. */
 typedef json_t *console_reporter(struct server *s, struct reader *question);
 console_reporter console_report_keys, console_report_value, console_report_sizes, console_report_messages,
-    console_report_stats, console_report_message_search;
+    console_report_stats, console_report_message_search, console_report_history;
 
 /* ---- console_topics.c ---- */
 bool console_kafka_allows(const struct api_request *r, enum rule_kind kind, struct slice name,
                           uint32_t operation);
 /* Checks MAY_READ or MAY_WRITE. Returns the topic's partition count, or 0 after an error response. */
 uint32_t console_topic_partitions(struct api_request *r, struct slice name, uint32_t operation);
+
+/* ---- topic_details.c ---- */
+struct groups_partition;
+/* The offsets of each partition, as from server_groups_offsets. Owned; NULL: there is no such topic. */
+struct groups_partition *topic_offsets(struct server *s, struct slice name, int64_t time_ms,
+                                       uint32_t *ret_count);
 
 /* ---- console_write.c ---- */
 /* Decodes a base64 member into the zeroed `out`, whose data stays NULL if the member is absent or null. */

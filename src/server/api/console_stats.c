@@ -1,7 +1,8 @@
 /* Per-node statistics and message counters for the console's charts. Their cost is independent of the number
- * of keys and queues. The CONSOLE_STATS query has no fields. */
+ * of keys and queues. The CONSOLE_STATS and CONSOLE_HISTORY queries have no fields. */
 #include "metrics/metrics.h"
 #include "server/api/console.h"
+#include "server/status/node_history.h"
 
 static void put(json_t *stats, const char *name, uint64_t number)
 {
@@ -39,4 +40,25 @@ void api_console_pulse(struct api_request *r)
     put(answer, "queues", v->queues.count);
     api_unpin(r);
     api_reply(r, 200, answer);
+}
+
+json_t *console_report_history(struct server *s, struct reader *query)
+{
+    (void)query;
+    return json_pack("{s:o}", "samples", node_history_json(api_notes_node_history(api_notes_of(s))));
+}
+
+void api_console_history(struct api_request *r)
+{
+    struct buf query;
+    json_t *nodes;
+    bool whole;
+
+    if (!console_require_verb(r, "status"))
+        return;
+    query = console_query(CONSOLE_HISTORY);
+    nodes = console_query_all(r->server, &query, &whole);
+    whole &= json_array_size(nodes) >= api_pin(r)->nodes.count; /* fenced nodes are not queried */
+    api_unpin(r);
+    api_reply(r, 200, json_pack("{s:o, s:b}", "nodes", nodes, "whole", whole));
 }

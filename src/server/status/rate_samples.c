@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "protocols/amqp/stats/rates.h"
 #include "protocols/amqp/stats/sample_history.h"
+#include "server/status/node_history.h"
 #include "server/status/status.h"
 
 /* With very many queues the interval grows, so that sampling takes 1/500 of the time. */
@@ -24,6 +25,7 @@ struct api_notes {
     struct api_note *of[2] GUARDED_BY(lock);    /* references; the latest first */
     struct amqp_samples *node GUARDED_BY(lock); /* owned */
     struct history *history;                    /* owned */
+    struct node_history *node_history;          /* owned */
     uint64_t last_opened;                       /* reports thread only: the highest api_noted.opened so far */
 };
 
@@ -50,6 +52,7 @@ struct api_notes *api_notes_new(void)
     struct api_notes *n = mem_alloc(sizeof(*n));
 
     *n = (struct api_notes){.of = {sample_new(0), sample_new(0)}, .history = history_new()};
+    n->node_history = node_history_new();
     mutex_init(&n->lock);
     return n;
 }
@@ -62,6 +65,7 @@ void api_notes_free(struct api_notes *n)
     mem_free(n->node);
     mutex_unlock(&n->lock);
     history_free(n->history);
+    node_history_free(n->node_history);
     mutex_fini(&n->lock);
     mem_free(n);
 }
@@ -154,12 +158,18 @@ int api_history_report(struct server *s, struct reader *question, struct buf *ou
     return history_report(api_notes_of(s)->history, clock_mono_us() / 1000, question, out);
 }
 
+struct node_history *api_notes_node_history(struct api_notes *n)
+{
+    return n->node_history;
+}
+
 uint64_t api_notes_take(struct api_notes *n, struct server *s)
 {
     struct api_note *sample = sample_new(clock_mono_us()), *oldest;
     uint64_t events[HISTORY_VALUES] = {0}, wait_us;
 
     amqp_front_events(s->amqp, events);
+    node_history_sample(n->node_history, events);
     amqp_front_flows(s->amqp, &sample->flows);
     sample->next_id = api_counts_note(s, &sample->queues);
     index_queues(sample);

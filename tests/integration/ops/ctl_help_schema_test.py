@@ -29,6 +29,9 @@ NOT_ALWAYS = {  # members that an idle node alone does not tell
     "cluster": "heard_ms disk_free sync_age_ms skew_ms lag_records lag_ms",
     "top": "p50_us p99_us in out",
     "stat": "p99_us",
+    "connections": "client blocked_by",
+    "queue": "operator_policy published delivered acknowledged",
+    "acl": "exchange",
     "backup": "offline_topics",
     "restore": "offline_topics",
 }
