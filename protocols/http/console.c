@@ -23,6 +23,10 @@
     X(bytes_field, js)                                                                                       \
     X(key_edit, js)                                                                                          \
     X(topic_edit, js)                                                                                        \
+    X(acls, js)                                                                                              \
+    X(clients, js)                                                                                           \
+    X(overview_history, js)                                                                                  \
+    X(topic_partitions, js)                                                                                  \
     X(indexes, js)                                                                                           \
     X(topic_search, js)                                                                                      \
     X(queue_charts, js)                                                                                      \

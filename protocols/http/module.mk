@@ -13,6 +13,10 @@ console_files = %D%/console/index.html %D%/console/style.css %D%/console/icon.sv
 	%D%/console/overview.js %D%/console/nodes.js %D%/console/keys.js %D%/console/topics.js \
 	%D%/console/groups.js %D%/console/queues.js %D%/console/users.js \
 	%D%/console/bytes_field.js %D%/console/key_edit.js %D%/console/topic_edit.js \
+	%D%/console/acls.js \
+	%D%/console/clients.js \
+	%D%/console/overview_history.js \
+	%D%/console/topic_partitions.js \
 	%D%/console/indexes.js \
 	%D%/console/topic_search.js %D%/console/queue_charts.js %D%/console/shovels.js %D%/console/connections.js \
 	%D%/console/policies.js %D%/console/vhosts.js %D%/console/definitions.js

@@ -1,5 +1,7 @@
 // The frame: who is logged in, which page the address names, and refreshing it.
+import {acls} from "./acls.js";
 import {forget, get, remember, send} from "./api.js";
+import {clients} from "./clients.js";
 import {channels, connection, connections} from "./connections.js";
 import {definitions} from "./definitions.js";
 import {button, card, field, form, h, href, note, problem, subtitle, title, update} from "./dom.js";
@@ -12,6 +14,7 @@ import {policies} from "./policies.js";
 import {exchange, exchanges, queue, queues} from "./queues.js";
 import {shovels} from "./shovels.js";
 import {topicSettings} from "./topic_edit.js";
+import {topicPartitions} from "./topic_partitions.js";
 import {topicSearch} from "./topic_search.js";
 import {topic, topics} from "./topics.js";
 import {user, users} from "./users.js";
@@ -19,10 +22,11 @@ import {vhosts} from "./vhosts.js";
 
 const SECTIONS = [
   ["Overview", {overview}], ["Nodes", {nodes}], ["Keys", {keys, key}], ["Indexes", {indexes, index}],
-  ["Topics", {topics, topic, "topic-search": topicSearch, "topic-settings": topicSettings}],
+  ["Topics", {topics, topic, "topic-partitions": topicPartitions, "topic-search": topicSearch,
+    "topic-settings": topicSettings}],
   ["Groups", {groups, group}], ["Queues", {queues, queue, shovels}], ["Exchanges", {exchanges, exchange}],
-  ["Connections", {connections, connection, channels}], ["Policies", {policies}], ["Vhosts", {vhosts}],
-  ["Definitions", {definitions}], ["Users", {users, user}],
+  ["Connections", {clients, connections, connection, channels}], ["Policies", {policies}], ["Vhosts", {vhosts}],
+  ["Definitions", {definitions}], ["Users", {users, user}], ["ACLs", {acls}],
 ];
 const THEMES = ["auto", "light", "dark"];
 const main = document.querySelector("main");

@@ -2,7 +2,7 @@
 import {h, svg} from "./dom.js";
 import {duration} from "./text.js";
 
-export const WINDOW_MS = 120000;
+export const WINDOW_MS = 900000;
 const LEAST_WINDOW_MS = 30000;
 const GAP_MS = 12000;
 

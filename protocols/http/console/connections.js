@@ -39,9 +39,12 @@ async function loadChannels(page, route, params, heading) {
   ], list.items, params.name ? "No matching channels." : "No channels."), pager(page, list, "channel"));
 }
 
+export const connectionTabs = page =>
+  tabs(page, {...page.session.may.monitor && {clients: "All protocols"}, connections: "AMQP", channels: "Channels"});
+
 const listPage = (page, heading, load) => [title(heading, subtitle("AMQP clients of all nodes.")),
   page.lacks("manage", "This page") ??
-    [tabs(page, {connections: "Connections", channels: "Channels"}), nameFilter(page), page.live(load)]];
+    [connectionTabs(page), nameFilter(page), page.live(load)]];
 
 export const connections = page => listPage(page, "Connections", () => loadConnections(page));
 export const channels = page => listPage(page, "Channels", () => loadChannels(page, "channels", page.params));

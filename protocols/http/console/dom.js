@@ -177,8 +177,8 @@ export function form(fields, label, act) {
 }
 
 // Its values become the page's parameters. "/" leads to the first field.
-export function filter(page, fields, label = "Filter") {
-  const element = form(fields, label, values => page.go(page.with({page: null, ...values})));
+export function filter(page, fields, label = "Filter", paramsOf = values => values) {
+  const element = form(fields, label, values => page.go(page.with({page: null, ...paramsOf(values)})));
   element.querySelector("input").id = "filter";
   element.classList.add("filter");
   element.querySelector("button").className = "plain";

@@ -2,6 +2,7 @@
 import {get, verb, verbIfAllowed} from "./api.js";
 import {WINDOW_MS, chart} from "./chart.js";
 import {badge, card, h, href, note, subtitle, table, title} from "./dom.js";
+import {loadHistory} from "./overview_history.js";
 import {brief, counted, moment, number, size} from "./text.js";
 
 const COUNTERS = ["commands", "records_in", "bytes_in", "bytes_out", "published", "delivered"];
@@ -18,6 +19,7 @@ const LEVELS = {bad: ["problem", "bad"], warn: ["warning", "warn"]};
 
 let samples = [];
 let before = null;
+let partial = false;
 
 export function forgetSamples() {
   samples = [];
@@ -46,6 +48,7 @@ const tile = (label, value, page) =>
   h(page ? "a.tile" : "div.tile", {href: page && href(page)}, h("span", label), h("strong", value));
 
 async function pulse() {
+  if (!before || performance.now() - before.time > 10000) ({samples, partial} = await loadHistory());
   const {nodes, whole, topics, queues} = await get("console/pulse");
   for (const node of nodes) {
     node.commands = node.protocols.resp.requests;
@@ -55,10 +58,11 @@ async function pulse() {
   return [
     h("div.tiles", tile("Keys", number(sum(nodes, "keys")), "keys"), tile("Topics", number(topics), "topics"),
       tile("Queues", number(queues), "queues"), tile("Records/s", brief(samples.at(-1).records_in)),
-      tile("Connections", number(sum(nodes, "connections"))),
+      tile("Connections", number(sum(nodes, "connections")), "clients"),
       tile("Lowest free disk", size(Math.min(...nodes.map(n => n.disk_free_bytes))), "nodes")),
     !whole && note("A node is not responding, so these totals exclude it."),
     h("div.charts", CHARTS.map(options => chart(options, samples))),
+    partial && note("Earlier values exclude a node that is not responding or has started since."),
   ];
 }
 

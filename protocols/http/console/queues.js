@@ -4,7 +4,8 @@ import {PAGE_SIZE, askFirst, back, badge, card, choice, code, danger, drawer, fa
   jsonField, link, message, nameFilter, note, pager, paging, pairs, subtitle, table, title} from "./dom.js";
 import {queueCharts, sampleQuery} from "./queue_charts.js";
 import {mover, shovelsLink} from "./shovels.js";
-import {counted, number, rate} from "./text.js";
+import {counted, number, rate, seconds, size} from "./text.js";
+import {replicaBadges} from "./topic_partitions.js";
 
 const DEFAULT_EXCHANGE = "amq.default";
 const BODY_SHOWN = 16384;
@@ -160,19 +161,31 @@ function getter(page, vhost, name) {
     }));
 }
 
+const nodeName = node => node?.replace("gomsg@", "");
+
+const replicas = q => q.members && h("div.pairs", h("span.more", "Replicas"),
+  replicaBadges(q.members.map(nodeName), q.state === "running" && q.messages != null && q.online.map(nodeName)));
+
+const effectivePolicy = q => (q.policy || q.operator_policy) && h("div.pairs", h("span.more", "Effective policy"),
+  pairs(q.effective_policy_definition), q.operator_policy && pairs({"operator policy": q.operator_policy}));
+
 async function loadQueue(page, vhost, name) {
   const q = await get(path`queues/${vhost}/${name}` + sampleQuery(page)), consumers = q.consumer_details;
   return [
     card(null, facts([["Ready", number(q.messages_ready)], ["Unacked", number(q.messages_unacknowledged)],
       ...q.messages_dlx > 0 ? [["Pending dead letters", number(q.messages_dlx)]] : [],
       ["Consumers", number(q.consumers)], ["In", rate(q.message_stats?.publish_details)],
-      ["Out", rate(q.message_stats?.deliver_get_details)], ["Node", q.node?.replace("gomsg@", "") ?? "–"]]),
-    settings(q), q.type === "stream" && note(h("a", {href: href("topic", {name})}, "Read it as a topic"))),
+      ["Out", rate(q.message_stats?.deliver_get_details)], ["Acknowledged", rate(q.message_stats?.ack_details)],
+      ["Ready size", size(q.message_bytes_ready)], ["Memory", size(q.memory)], ["Node", nodeName(q.node) ?? "–"]]),
+    settings(q), replicas(q), effectivePolicy(q),
+    q.type === "stream" && note(h("a", {href: href("topic", {name})}, "Read it as a topic"))),
     queueCharts(page, q),
     consumers.length > 0 && card("Consumers", table([
       {head: "Tag", kind: "wide", cell: c => code(c.consumer_tag)},
       {head: "Channel", kind: "label minor", cell: c => code(c.channel_details?.name)},
-      {head: "Prefetch", kind: "number", cell: c => number(c.prefetch_count)},
+      {head: "Prefetch", kind: "number minor", cell: c => number(c.prefetch_count)},
+      {head: "Unacked", kind: "number", cell: c => number(c.messages_unacknowledged)},
+      {head: "Idle", kind: "number", cell: c => seconds(c.idle_seconds)},
     ], consumers.slice(0, PAGE_SIZE)),
     consumers.length > PAGE_SIZE && note(`And ${counted(consumers.length - PAGE_SIZE, "other")}.`)),
   ];

@@ -105,6 +105,8 @@ export function duration(ms) {
   return `${number(Math.floor(ms / length))}\u00a0${unit}` + (rest ? `\u00a0${rest}\u00a0${next[0]}` : "");
 }
 
+export const seconds = n => n === 0 ? "0\u00a0s" : duration(n && n * 1000);
+
 // In the browser's zone. Swedish has the order of ISO 8601.
 export function moment(time) {
   const date = new Date(time);

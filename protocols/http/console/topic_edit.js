@@ -47,7 +47,8 @@ export function topicHeader(page, ...buttons) {
   return [back("topics", "Topics"),
     title(code(name), h("div.actions", buttons, page.session.may.write &&
       [producer(page), danger("Delete", `Delete the topic ${name} with all its messages?`, remove)])),
-    tabs(page, {topic: "Messages", "topic-search": "Search", "topic-settings": "Settings"}, {name})];
+    tabs(page, {topic: "Messages", "topic-partitions": "Partitions", "topic-search": "Search",
+      "topic-settings": "Settings"}, {name})];
 }
 
 function settingActions(page, {name, value, overridden}) {

@@ -1,6 +1,6 @@
-// Topics, and the messages of one partition.
+// Topics, and the messages of one or all partitions.
 import {get, path, query} from "./api.js";
-import {PAGE_SIZE, badge, button, card, facts, field, filter, h, inline, link, message, nameFilter, pager,
+import {PAGE_SIZE, badge, button, card, facts, field, filter, h, inline, link, message, nameFilter, note, pager,
   step, subtitle, table, title} from "./dom.js";
 import {moment, number, size} from "./text.js";
 import {newTopic, topicHeader} from "./topic_edit.js";
@@ -30,7 +30,7 @@ export const topics = page => [
 
 export function record(m) {
   const lead = [m.partition !== undefined && badge(`partition ${m.partition}`), h("strong", number(m.offset)),
-    h("span.more.minor", moment(m.time_ms))];
+    h("span.more.minor", moment(m.time_ms)), m.key && h("span.record-key", inline(m.key).firstChild)];
   const details = [h("span.pair", h("span", "time"), moment(m.time_ms)),
     h("span.pair", h("span", "key"), inline(m.key)),
     m.headers.map(([name, value]) => h("span.pair", h("span", inline(name)), inline(value)))];
@@ -50,16 +50,37 @@ async function loadMessages(page) {
         step("oldest", "Oldest", read.first > read.start && page.with({offset: read.start})),
         step("older", "Older", read.first > read.start && page.with({offset: older})),
         step("newer", "Newer", read.next < read.end && page.with({offset: read.next})),
-        step("newest", "Newest", offset && page.with({offset: null}))))),
+        step("newest", "Newest", offset && page.with({partition: partition || 0, offset: null}))))),
   ];
 }
 
+async function loadAllPartitions(page) {
+  const {name = "", from, cursor} = page.params;
+  const read = await get(path`console/topics/${name}/records` + query({from_ms: from, cursor}));
+  return card("Messages of all partitions",
+    read.missing.length > 0 && note(`These partitions could not be read: ${read.missing.join(", ")}.`),
+    h("div", read.messages.length > 0 ? read.messages.map(record) : h("p.empty", "No messages.")),
+    h("div.pager", h("span", "Browsing commits no offsets."), h("div.steps",
+      step("oldest", "Oldest", page.with({from: 0, cursor: null})),
+      step("newer", "Newer", read.next && page.with({cursor: read.next})),
+      step("newest", "Newest", from && page.with({from: null, cursor: null})))));
+}
+
+// The URL has the time in milliseconds, so that a link means the same in every time zone.
+function positionOf({partition, offset, time}) {
+  if (time && (partition || offset)) throw new Error("Enter either a time, or a partition and an offset.");
+  return {partition, offset, cursor: null, from: time && Math.max(0, new Date(time).getTime())};
+}
+
 export function topic(page) {
-  const {partition = 0, offset} = page.params;
+  const {partition, offset, from} = page.params;
   return [
     topicHeader(page, button("Refresh", () => page.refresh())),
-    filter(page, [field("Partition", "partition", {type: "number", min: 0, value: partition}),
-      field("From offset", "offset", {type: "number", min: 0, value: offset, placeholder: "newest"})], "Show"),
-    page.live(() => loadMessages(page), 0),
+    filter(page, [field("Partition", "partition", {type: "number", min: 0, value: partition, placeholder: "all"}),
+      field("From offset", "offset", {type: "number", min: 0, value: offset, placeholder: "newest"}),
+      field("Or all partitions from", "time",
+        {type: "datetime-local", step: 1, value: from > 0 && moment(Number(from))}),
+    ], "Show", positionOf),
+    page.live(() => partition || offset ? loadMessages(page) : loadAllPartitions(page), 0),
   ];
 }

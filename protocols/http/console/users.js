@@ -28,8 +28,8 @@ export const users = page => [
   title("Users", subtitle("Shared by Redis, Kafka, AMQP and this console.")),
   page.lacks("administer", "This page") ?? [nameFilter(page), page.live(() => loadUsers(page), 0),
     drawer("New user",
-      note("A new user has no permissions. Grant virtual hosts on the user's page; use ", h("code", "gomsgctl acl add"),
-        " for keys and topics."),
+      note("A new user has no permissions. Grant virtual hosts on the user's page; use ",
+        h("a", {href: href("acls")}, "ACLs"), " for keys and topics."),
       form([field("Name", "name", {required: true}),
         field("Password", "password", {type: "password", autocomplete: "new-password", required: true}),
         choice("Tag", "tag", TAGS)], "Add", values => add(page, values)))],
@@ -46,7 +46,7 @@ async function loadUser(page, name) {
     ...Object.entries(PATTERNS).map(([right, head]) => ({head, cell: p => code(p[right])})),
     {head: h("span.unseen", "Action"), kind: "number", cell: clear},
   ], permissions, "No access to any virtual host."),
-  note(h("code", "gomsgctl acl list"), " also shows the user's rules for keys, topics and admin commands."))];
+  note(h("a", {href: href("acls", {user: name})}, "All rules of this user, including keys and topics")))];
 }
 
 export function user(page) {

@@ -22,6 +22,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin
 from amqp_cluster import amqp, formed
 from console_fixtures import commit, fill, timed, user, visitor
+from details_fixture import NAME, TOPIC, cluster_with_clients
 from node import UNREACHABLE, Node, eventually
 from reassignment_fixture import fill as fill_partitions
 from reassignment_fixture import join, seeding
@@ -250,6 +251,53 @@ def every_page_by_keyboard_on_a_narrow_screen():
         admin(node, "config", "set", "security.trust_loopback", "false")
         b.run("document.querySelector('#account button:last-child').click()")
         assert "Overview" not in b.sees("Password or token")
+
+
+@test
+@again_if_disturbed
+def details_of_a_cluster_with_long_names():
+    with cluster_with_clients() as cluster, browser(cluster.nodes[1]) as b:
+
+        def sees(*texts):
+            b.sees(*texts)
+            for width in (360, 1280):
+                b.look(width)
+                assert b.fits() and b.run("return document.querySelector('main img')") is None, texts
+
+        b.open("acls")
+        b.use("Log in")
+        b.log_in("root", "s3cret")
+        rule = {"user": "ada", "operations": "read", "resource": f"queue:{NAME} in x"}
+        b.submit("New rule", "Create", effect="deny", **rule)
+        sees(NAME + " in x in /")
+        b.open("acls?resource=img", "1 rule")
+        b.click("Check access")
+        b.run("document.querySelector('.filter').remove()")  # its fields have the same names
+        b.fill(**rule)
+        b.click("Check")
+        b.sees("denied no rule gives the user access")
+        b.submit("Delete", "Delete")
+        b.sees("No matching rules")
+        b.open("clients")
+        sees(NAME, "blocking command", "ANONYMOUS", "rig")
+        assert "Internal" not in b.run("return document.querySelector('tbody').innerText")
+        b.open("queue?name=" + NAME)
+        sees("Replicas", "max-length-bytes", "30\xa0B", "Idle")
+        b.open("topic-partitions?name=" + TOPIC)
+        sees("3 partitions", NAME)
+        b.click("Messages")
+        b.sees("k59" + NAME)
+        b.fill(time="2020-01-01T00:00")
+        b.click("Show")
+        b.sees("k0" + NAME)
+        b.click("Newer")
+        sees("v25", "v49")
+        api = visitor(cluster.nodes[1])
+        eventually(lambda: all(len(n["samples"]) > 2 for n in api.get("/console/history")["nodes"]), every=0.5)
+        b.run("window.setTimeout = () => 0")  # no polling, so only the history can provide a rate
+        b.open("")
+        sees("commands/s")
+        assert b.run("return document.querySelector('.chart.amqp polyline')")
 
 
 @test("long")
@@ -549,7 +597,9 @@ def pictures():
     pages = {name: name for name in ("nodes", "keys", "topics", "groups", "queues", "exchanges", "users")}
     pages |= {"hash": "key?name=user:7", "bytes": r"key?name=blob\xff", "stream": "key?name=visits"}
     pages |= {"topic": "topic?name=orders", "group": "group?name=shipping", "queue": "queue?name=emails"}
-    pages |= {name: name for name in ("connections", "channels", "policies", "vhosts", "definitions")}
+    pages |= {
+        name: name for name in ("clients", "acls", "connections", "channels", "policies", "vhosts", "definitions")
+    }
     pages |= {"search": "topic-search?name=orders&text=c-7", "settings": "topic-settings?name=orders"}
     dialogs = {"keys": "New key", "bytes": "Edit", "topic": "Produce", "policies": "Edit", "vhosts": "Delete"}
     with formed() as cluster, browser(cluster.nodes[1]) as b:
