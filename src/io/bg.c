@@ -165,7 +165,7 @@ static void wake_or_start_thread(struct bg_queue *q)
         pthread_cond_signal(&q->wake);
     } else if (q->count - q->blocked < q->max) {
         q->threads = mem_realloc(q->threads, (q->count + 1) * sizeof(q->threads[0]));
-        if (thread_start(&q->threads[q->count], q->klass == BG_DISK ? "bg-disk" : "bg-free", job_main, q) == 0)
+        if (thread_start(&q->threads[q->count], q->klass == BG_DISK ? "bg-disk" : (int)q->klass == BG_QUERY ? "bg-query" : "bg-free", job_main, q) == 0)
             q->count++;
     }
 }

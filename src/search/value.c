@@ -3,17 +3,53 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "base/check.h"
 #include "search/text.h"
+
+enum { PRECISION = 12 };
+
+/* "%.12g" without printf's long division, for the usual distances and scores. The scaled number is off by less than
+ * 1e-4, so it rounds correctly unless it is close to a tie. Returns the length, or 0 if printf must decide. */
+static size_t format_fraction(double number, char *text)
+{
+    double scale = 10, scaled;
+    int decimals = 1, len;
+    uint64_t digits;
+
+    if (!(number > 1e-3 && number < 1e10))
+        return 0;
+    for (; number * scale < 1e11; scale *= 10)
+        decimals++;
+    scaled = number * scale;
+    digits = (uint64_t)(scaled + 0.5);
+    if (fabs(scaled - (double)digits) > 0.499 || digits >= 1000000000000)
+        return 0;
+    len = MAX_OF((int)PRECISION, decimals + 1) + 1;
+    for (int at = len - 1; at >= 0; at--, digits /= 10) {
+        if (decimals-- == 0)
+            text[at--] = '.';
+        text[at] = (char)('0' + digits % 10);
+    }
+    while (text[len - 1] == '0')
+        len--;
+    len -= text[len - 1] == '.';
+    text[len] = '\0';
+    return (size_t)len;
+}
 
 struct slice search_value_text(struct search_value v, char space[SEARCH_NUMBER_TEXT])
 {
+    size_t len;
+
     if (v.type != SEARCH_NUMBER)
         return search_string_of(v);
     if (isnan(v.number))
         return SLICE_LIT("nan");
     if (fabs(v.number) < 0x1p63 && v.number == (double)(long long)v.number)
         return slice_of(space, (size_t)snprintf(space, SEARCH_NUMBER_TEXT, "%lld", (long long)v.number));
-    return slice_of(space, (size_t)snprintf(space, SEARCH_NUMBER_TEXT, "%.12g", v.number));
+    len = format_fraction(v.number, space);
+    return slice_of(
+        space, len != 0 ? len : (size_t)snprintf(space, SEARCH_NUMBER_TEXT, "%.*g", PRECISION, v.number));
 }
 
 bool search_value_to_number(struct search_value v, double *ret)

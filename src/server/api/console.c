@@ -137,21 +137,11 @@ static const struct verb {
     const char *name;
     bool takes_argument;
 } verbs[] = {
-    {"status", false},
-    {"doctor", false},
-    {"why", false},
-    {"partitions", false},
-    {"connections", true},
-    {"acl.list", true},
-    {"groups", false},
-    {"groups.lag", true},
-    {"groups.members", true},
-    {"cluster.status", false},
-    {"cluster.nodes", false},
-    {"cluster.partitions", false},
-    {"cluster.health", false},
-    {"cluster.events", true},
-    {"cluster.moves", false},
+    {"status", false},         {"doctor", false},        {"why", false},
+    {"partitions", false},     {"connections", true},    {"acl.list", true},
+    {"groups", false},         {"groups.lag", true},     {"groups.members", true},
+    {"cluster.status", false}, {"cluster.nodes", false}, {"cluster.partitions", false},
+    {"cluster.health", false}, {"cluster.events", true}, {"cluster.moves", false},
     {"link.list", false},
 };
 
