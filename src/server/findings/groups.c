@@ -8,19 +8,20 @@ static void explain_running_group(struct diagnosis *q, const json_t *group, cons
     size_t members = (size_t)node_stats_number(group, "members"),
            partitions = (size_t)node_stats_number(group, "partitions");
     bool is_share = strcmp(node_stats_text(group, "type"), "share") == 0;
+    enum finding_level level = node_stats_flag(group, "keeps_up") ? LEVEL_NOTE : LEVEL_WARN;
 
     if (strcmp(node_stats_text(group, "state"), "Stable") != 0)
-        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+        finding_add(q, FINDING_GROUP_LAG, level,
                     "if that lasts, look for a member that restarts or polls too seldom",
                     "%s and rebalances (%s)", what, node_stats_text(group, "state"));
     else if (partitions > 1 &&
              node_stats_number(worst, "lag") > node_stats_number(group, "known_lag") / 4 * 3)
-        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+        finding_add(q, FINDING_GROUP_LAG, level,
                     "look for a hot key or a stuck member; see gomsgctl group lag GROUP",
                     "%s, %lld of them in partition %lld of %s", what, node_stats_number(worst, "lag"),
                     node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
     else
-        finding_add(q, FINDING_GROUP_LAG, LEVEL_WARN,
+        finding_add(q, FINDING_GROUP_LAG, level,
                     is_share || members < partitions
                         ? "if the lag grows, add consumers"
                         : "if the lag grows, add partitions or make the consumers faster",
@@ -50,7 +51,7 @@ static void explain_group(struct diagnosis *q, const json_t *group)
 
 struct group_walk {
     struct diagnosis *q;
-    json_t *ranking;
+    json_t *ranking, *keeping_up; /* the latter must not displace groups with a problem */
     unsigned reported;
 };
 
@@ -114,16 +115,18 @@ static bool check_progress(struct group_walk *walk, const struct group_status *g
     return true;
 }
 
-/* Ranks a group that deserves a finding, and adds "missed" and "worst" to its summary. */
+/* Ranks a group that deserves a finding, and adds "missed", "keeps_up" and "worst" to its summary. */
 static void note_lagging_group(const struct group_status *g, void *arg)
 {
     struct group_walk *walk = arg;
     const struct groups_partition *worst = NULL;
-    uint64_t missed = 0;
+    uint64_t missed = 0, ends = 0;
+    bool keeps_up;
 
     for (size_t i = 0; i < g->count; i++) {
         const struct groups_partition *p = &g->parts[i];
 
+        ends += p->lag < 0 ? 0 : (uint64_t)p->end;
         if (p->lag <= 0)
             continue;
         if (worst == NULL || p->lag > worst->lag)
@@ -135,25 +138,33 @@ static void note_lagging_group(const struct group_status *g, void *arg)
         (missed == 0 && json_array_size(g->members) != 0 &&
          node_stats_number(g->summary, "known_lag") < BACKLOG))
         return;
+    /* A fast group reads more than BACKLOG records between two commits. */
+    keeps_up =
+        missed == 0 && json_array_size(g->members) != 0 &&
+        !progress_is_late(walk->q->server, FINDING_GROUP_LAG, api_slice(json_object_get(g->summary, "name")),
+                          (int64_t)(ends & INT64_MAX), node_stats_number(g->summary, "known_lag"));
+    json_object_set_new(g->summary, "keeps_up", json_boolean(keeps_up));
     json_object_set_new(g->summary, "missed", json_integer((json_int_t)missed));
     json_object_set_new(g->summary, "worst",
                         json_pack("{s:o, s:I, s:I}", "topic", admin_json_slice(worst->topic), "partition",
                                   (json_int_t)worst->index, "lag", (json_int_t)worst->lag));
-    groups_rank_by_lag(walk->ranking, g->summary, NAMED_MAX + 1);
+    groups_rank_by_lag(keeps_up ? walk->keeping_up : walk->ranking, g->summary, NAMED_MAX + 1);
 }
 
 void diagnose_lag(struct diagnosis *q)
 {
     json_t *groups = json_array(), *group;
-    struct group_walk walk = {.q = q, .ranking = groups};
+    struct group_walk walk = {.q = q, .ranking = groups, .keeping_up = json_array()};
     bool whole =
         q->has_majority && server_groups_each(q->server, SLICE_NONE, note_lagging_group, &walk).whole;
     size_t i;
 
+    json_array_extend(groups, walk.keeping_up);
+    json_decref(walk.keeping_up);
     json_array_foreach (groups, i, group) {
         if (i < NAMED_MAX)
             explain_group(q, group);
-        else
+        else if (i == NAMED_MAX)
             finding_add(q, FINDING_GROUP_LAG, LEVEL_NOTE, "see gomsgctl group list",
                         "further groups are behind");
     }

@@ -114,6 +114,8 @@ int64_t stall_limit_ms(const struct server *s);
 /* For how long evaluations have seen this position of a consumer or the like, which `name` and `part` identify. */
 int64_t progress_stalled_ms(struct server *s, enum finding_kind kind, struct slice name, uint64_t part,
                             int64_t position);
+/* Whether records wait for this reader for at least the stall limit. */
+bool progress_is_late(struct server *s, enum finding_kind kind, struct slice name, int64_t end, int64_t lag);
 void progress_forget_older(struct server *s, uint64_t than_us);
 
 /* ---- watch.c ---- */

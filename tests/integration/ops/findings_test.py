@@ -1,0 +1,40 @@
+"""Findings raise no false alarms, show what is unknown, and keep names from users who may not see them."""
+
+import site
+import time
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from admin_tools import admin
+from kafka_groups import SMALL, Consumer
+from kafka_txn import ask
+from node import Node, eventually
+from runner import run_tests, test
+from wire import Kafka, batch
+
+
+@test
+def a_group_lags_only_if_its_records_wait():
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        member, committed = Consumer(k, "m"), 0
+
+        def level_after_reading(count):
+            nonlocal committed
+            committed += count
+            k.produce("t", 0, batch([b"x"] * 2000))
+            values = "g", member.epoch, "m", None, [("t", [(0, committed, -1, "")])]
+            assert ask(k, 8, 9, "siss[s[iqis]]", values, "i[s[ih]]")[1][0][1][0][1] == member.beat() == 0
+            time.sleep(0.1)
+            return admin(node, "why", "lag")[0]["level"]
+
+        level_after_reading(0)
+        eventually(lambda: all(level_after_reading(2000) == "note" for _ in range(12)), 10)
+        eventually(lambda: level_after_reading(1) == "warn")
+        assert level_after_reading(admin(node, "groups")[0]["lag"]) == "warn"  # these records were late too
+        eventually(lambda: level_after_reading(2000) == "note")
+
+
+if __name__ == "__main__":
+    run_tests()
