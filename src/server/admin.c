@@ -405,6 +405,15 @@ static bool may_list(struct admin *a, const struct resp_admin_call *call, const 
     return is_allowed(a, call, &(struct verb){.words = {of_topic ? "topics" : "queues"}}, ret_by_rule);
 }
 
+/* The permission for `doctor` or a check does not include the names that `why` shows. */
+static void restrict_findings(struct admin *a, const struct resp_admin_call *call, const struct verb *v, json_t *result)
+{
+    bool by_rule;
+
+    if (v->handle == admin_doctor || strcmp(v->words[0], "check") == 0)
+        findings_choose_texts(result, is_allowed(a, call, &(struct verb){.words = {"why"}}, &by_rule));
+}
+
 /* On false, the reason is in call->answer. */
 static bool write_result(struct server *s, const struct verb *v, struct resp_admin_call *call, unsigned words, bool all_nodes, struct spool *out)
 {
@@ -416,6 +425,7 @@ static bool write_result(struct server *s, const struct verb *v, struct resp_adm
     result = v->handle == NULL ? admin_amqp_change(s, call) : v->handle(s, count, call->argv + words, &call->answer);
     if (result == NULL)
         return false;
+    restrict_findings(s->admin, call, v, result);
     spool_put_json(out, all_nodes ? cluster_listing_complete(s, v->handle, result) : result);
     return true;
 }

@@ -85,6 +85,25 @@ json_t *admin_why(struct server *s, unsigned argc, const struct slice *argv, str
     return rows;
 }
 
+/* findings_choose_texts removes the summary again. */
+static void add_with_summary(json_t *rows, json_t *row, const struct finding *f)
+{
+    json_object_set_new(row, "summary", finding_summary(f));
+    json_array_append_new(rows, row);
+}
+
+void findings_choose_texts(json_t *rows, bool with_names)
+{
+    json_t *row;
+    size_t i;
+
+    json_array_foreach (rows, i, row) {
+        if (!with_names && json_object_get(row, "summary") != NULL)
+            json_object_set(row, "finding", json_object_get(row, "summary"));
+        json_object_del(row, "summary");
+    }
+}
+
 /* ---- check ---- */
 
 static json_t *finish_check(struct diagnosis *q, bool alarms_only)
@@ -94,8 +113,9 @@ static json_t *finish_check(struct diagnosis *q, bool alarms_only)
     for (uint32_t i = 0; i < q->count; i++)
         if (q->findings[i].level >= LEVEL_WARN &&
             (!alarms_only || finding_types[q->findings[i].kind].is_alarm))
-            json_array_append_new(
-                rows, json_pack("{s:s, s:o}", "state", "failed", "finding", finding_text(&q->findings[i])));
+            add_with_summary(
+                rows, json_pack("{s:s, s:o}", "state", "failed", "finding", finding_text(&q->findings[i])),
+                &q->findings[i]);
     if (json_array_size(rows) == 0)
         json_array_append_new(
             rows, json_pack("{s:s, s:s}", "state", "ok", "finding",
@@ -176,7 +196,7 @@ void findings_add_to_doctor(struct server *s, json_t *out)
             f->level = LEVEL_WARN;
         if (f->level >= LEVEL_WARN &&
             !(is_only_of(f, topology_node_id(s->topology)) && has_problem(out, own, check)))
-            json_array_append_new(out, row_of(f, "check", check));
+            add_with_summary(out, row_of(f, "check", check), f);
     }
     if (q.has_majority && server_is_clustered(s))
         add_passed(out, "majority", "this node reaches a majority of the cluster");

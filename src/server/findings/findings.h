@@ -17,6 +17,8 @@ void findings_free(struct server *s);
 admin_handler admin_why, admin_check_findings, admin_check_alarms, admin_check_local_alarms;
 /* Appends rows of `doctor`, unless `out` reports the same about this node already. */
 void findings_add_to_doctor(struct server *s, json_t *out);
+/* Completes the rows of `doctor` and the checks, with or without the names of users' objects. */
+void findings_choose_texts(json_t *rows, bool with_names);
 
 /* These show the latest evaluation, without the names of users' objects. */
 void findings_add_to_status(struct server *s, json_t *status);

@@ -5,12 +5,21 @@ import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
-from admin_tools import admin
+from admin_tools import admin, ctl
 from kafka_groups import SMALL, Consumer
 from kafka_txn import ask
 from node import Node, eventually
 from runner import run_tests, test
-from wire import Kafka, batch
+from wire import Amqp, Kafka, Resp, batch
+
+
+def exhaust_disk_budget_of_queues(node):
+    c = Amqp(node.ports["amqp"])
+    c.declare("payroll")
+    c.send(c.publish_bytes("payroll", b"m" * 2000) * 1000)
+    eventually(lambda: c.declare("payroll", passive=True)[1] == 1000)
+    ctl(node, "config", "set", "amqp.disk_budget", "1")
+    eventually(lambda: "payroll" in str(admin(node, "check", "alarms")), every=0.1)
 
 
 @test
@@ -34,6 +43,21 @@ def a_group_lags_only_if_its_records_wait():
         eventually(lambda: level_after_reading(1) == "warn")
         assert level_after_reading(admin(node, "groups")[0]["lag"]) == "warn"  # these records were late too
         eventually(lambda: level_after_reading(2000) == "note")
+
+
+@test
+def names_need_the_permission_for_why():
+    with Node(*SMALL).start() as node:
+        exhaust_disk_budget_of_queues(node)
+        admin(node, "user", "add", "probe", "s3cret", "monitoring")
+        r = Resp(node.ports["resp"])
+        r.call("AUTH", "probe", "s3cret")
+        for action in "add", "delete":
+            admin(node, "acl", action, "--deny", "probe", "run", "verb:why")
+            for words in "doctor", "check findings", "check alarms", "check local-alarms":
+                text = r.call("GOMSG", *words.split()).decode()
+                assert "budget of queues" in text and "summary" not in text, text
+                assert ("payroll" in text) == (action == "delete"), (words, text)
 
 
 if __name__ == "__main__":
