@@ -37,7 +37,9 @@ void diagnosis_run(struct diagnosis *q)
     q->subject = (enum subject)__builtin_ctz(q->subjects);
     diagnose_reach(q); /* it limits what is known of any subject */
     examine(q);
-    findings_record(q, began_us);
+    /* On its own, this subject repeats what the full list reports under an exhausted budget. */
+    if (q->subjects != 1u << SUBJECT_PUBLISHERS)
+        findings_record(q, began_us);
 }
 
 static void diagnosis_init(struct diagnosis *q, struct server *s, uint32_t subjects)

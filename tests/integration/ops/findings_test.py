@@ -13,6 +13,10 @@ from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
 
 
+def events(node):
+    return [e["event"] for e in admin(node, "cluster", "events", "1000")]
+
+
 def exhaust_disk_budget_of_queues(node):
     c = Amqp(node.ports["amqp"])
     c.declare("payroll")
@@ -58,6 +62,15 @@ def names_need_the_permission_for_why():
                 text = r.call("GOMSG", *words.split()).decode()
                 assert "budget of queues" in text and "summary" not in text, text
                 assert ("payroll" in text) == (action == "delete"), (words, text)
+
+
+@test
+def asking_about_publishers_ends_no_finding():
+    with Node(*SMALL).start() as node:
+        exhaust_disk_budget_of_queues(node)
+        assert admin(node, "why", "publishers")[0]["level"] == "bad"
+        admin(node, "why")
+        assert not [e for e in events(node) if e.startswith("ended: AMQP")], events(node)
 
 
 if __name__ == "__main__":
