@@ -126,6 +126,7 @@ struct findings {
     struct map positions GUARDED_BY(lock);
     json_t *current[SUBJECTS] GUARDED_BY(lock); /* owned: summary -> kind and level; NULL: not evaluated */
     uint64_t evaluated_us[SUBJECTS] GUARDED_BY(lock);
+    bool had_majority[SUBJECTS] GUARDED_BY(lock);
     json_t *events GUARDED_BY(lock); /* owned */
     _Atomic uint32_t cpu_percent;    /* of all its cores, in the last minute */
     _Atomic bool is_wanted;

@@ -82,6 +82,7 @@ void findings_record(const struct diagnosis *q, uint64_t began_us)
         json_decref(all->current[i]);
         all->current[i] = now;
         all->evaluated_us[i] = began_us;
+        all->had_majority[i] = q->has_majority;
     }
     mutex_unlock(&all->lock);
 }
@@ -186,6 +187,24 @@ void findings_free(struct server *s) NO_THREAD_SAFETY_ANALYSIS
 
 /* ---- readers ---- */
 
+static bool has_result(const struct findings *all, enum subject i) REQUIRES(all->lock)
+{
+    return all->current[i] != NULL &&
+           (i != SUBJECT_QUEUES || clock_mono_us() - all->evaluated_us[i] < FORGET_US);
+}
+
+/* Returns a bit for each subject whose unreported findings are known to be absent. */
+static uint32_t known_subjects(struct findings *all)
+{
+    uint32_t known = 0;
+
+    mutex_lock(&all->lock);
+    for (enum subject i = 0; i < SUBJECTS; i++)
+        known |= (uint32_t)(has_result(all, i) && all->had_majority[i]) << i;
+    mutex_unlock(&all->lock);
+    return known;
+}
+
 /* Returns summary -> entry. *ret_us is the time of the last full evaluation, or 0. */
 static json_t *copy_current(struct findings *all, uint64_t *ret_us)
 {
@@ -196,8 +215,7 @@ static json_t *copy_current(struct findings *all, uint64_t *ret_us)
     for (enum subject i = 0; i < SUBJECTS; i++) {
         if (i != SUBJECT_QUEUES)
             *ret_us = MIN_OF(*ret_us, all->evaluated_us[i]);
-        if (all->current[i] != NULL &&
-            (i != SUBJECT_QUEUES || clock_mono_us() - all->evaluated_us[i] < FORGET_US))
+        if (has_result(all, i))
             json_object_update_new(copy, json_deep_copy(all->current[i]));
     }
     mutex_unlock(&all->lock);
@@ -252,6 +270,7 @@ void findings_put_metrics(struct server *s, struct buf *out)
 {
     static const char name[] = "gomsg_finding";
     long long levels[FINDING_KINDS] = {0};
+    uint32_t known = known_subjects(s->findings);
     uint64_t at_us;
     json_t *current = copy_current(s->findings, &at_us), *entry;
     struct metrics_scalar age = {"gomsg_findings_age_seconds", "Age of gomsg_finding",
@@ -266,11 +285,12 @@ void findings_put_metrics(struct server *s, struct buf *out)
     }
     json_decref(current);
     metrics_put_scalars(out, &age, 1);
-    metrics_put_head(
-        out, name, "A finding of gomsgctl why; 0: absent, 1: a warning, 2: a problem, -1: not examined yet");
+    metrics_put_head(out, name,
+                     "A finding of gomsgctl why; 0: absent, 1: a warning, 2: a problem, -1: unknown");
     for (enum finding_kind k = 0; k < FINDING_KINDS; k++) {
         snprintf(label, sizeof(label), "code=\"%s\"", finding_types[k].code);
         metrics_put_series(out, name, slice_str(label),
-                           at_us == 0 && levels[k] == 0 ? -1 : (double)levels[k]);
+                           levels[k] == 0 && !(known >> finding_types[k].subject & 1) ? -1
+                                                                                      : (double)levels[k]);
     }
 }

@@ -1,16 +1,23 @@
 """Findings raise no false alarms, show what is unknown, and keep names from users who may not see them."""
 
+import re
 import site
 import time
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl
+from amqp_cluster import formed
+from console_fixtures import fill
 from kafka_groups import SMALL, Consumer
 from kafka_txn import ask
 from node import Node, eventually
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
+
+
+def levels(node):
+    return {code: int(level) for code, level in re.findall(r'gomsg_finding{code="(\w+)"} (\S+)', node.http("/metrics"))}
 
 
 def events(node):
@@ -71,6 +78,28 @@ def asking_about_publishers_ends_no_finding():
         assert admin(node, "why", "publishers")[0]["level"] == "bad"
         admin(node, "why")
         assert not [e for e in events(node) if e.startswith("ended: AMQP")], events(node)
+
+
+@test("slow")
+def queues_that_are_not_examined_are_unknown():
+    with Node(*SMALL).start() as node:
+        fill(node, 0, 10001)
+        node.stop()
+        node.start()
+        eventually(lambda: admin(node, "status") and levels(node)["disk_full"] == 0, every=0.2)
+        assert levels(node)["queue_backlog"] == -1
+        admin(node, "why", "queues")
+        assert levels(node)["queue_backlog"] == 0
+
+
+@test("slow", "faults")
+def other_findings_are_unknown_without_a_majority():
+    with formed(True, diag_stall_after="1s") as cluster:
+        node, *others = cluster.members
+        for other in others:
+            other.kill()
+        eventually(lambda: levels(node)["no_majority"] == 2, 30, 0.2)
+        assert [levels(node)[code] for code in ("partitions_offline", "queue_backlog", "disk_full")] == [-1] * 3
 
 
 if __name__ == "__main__":
