@@ -37,13 +37,10 @@ static json_t *query_page(const struct scan *scan, const struct groups_partition
         scan->server, topo_topic_home_by_name(scan->server->topology, scan->topic, p->index), &query);
 }
 
-static bool read_partition(const struct scan *scan, struct groups_partition *p, json_t *records)
+/* Reads from at_time. It lowers the end to the start of an open transaction. */
+static bool read_forward(const struct scan *scan, struct groups_partition *p, json_t *records)
 {
-    if (p->end >= 0 && scan->from_ms < 0)
-        p->at_time = MAX_OF(p->start, p->end - scan->count);
-    if (p->end < 0 || p->at_time < 0)
-        return false;
-    while (p->at_time < p->end && json_array_size(records) < (size_t)scan->count) {
+    while (p->at_time < p->end && (scan->from_ms < 0 || json_array_size(records) < (size_t)scan->count)) {
         json_t *page = query_page(scan, p);
         bool read = json_array_extend(records, json_object_get(page, "messages")) == 0;
         int64_t stable = node_stats_number(page, "end"), next = node_stats_number(page, "next");
@@ -52,13 +49,40 @@ static bool read_partition(const struct scan *scan, struct groups_partition *p, 
         if (!read)
             return false;
         p->at_time = MAX_OF(p->at_time, next);
-        if (scan->from_ms < 0 && stable < p->end) { /* start again, before the open transaction */
-            json_array_clear(records);
-            p->at_time = MAX_OF(p->start, stable - scan->count);
-        }
         p->end = MIN_OF(p->end, stable);
+        while (scan->from_ms < 0 && json_array_size(records) > (size_t)scan->count)
+            json_array_remove(records, 0);
     }
     return true;
+}
+
+/* Markers, aborted transactions and compaction leave offsets without a record, so the range doubles until it
+ * has enough. After a failure, `records` has those of the last complete range. */
+static bool read_latest(const struct scan *scan, struct groups_partition *p, json_t *records)
+{
+    for (uint64_t span = (uint64_t)scan->count;; span *= 2) {
+        int64_t first = span < (uint64_t)p->end ? MAX_OF(p->start, p->end - (int64_t)span) : p->start;
+        json_t *range = json_array();
+        bool read;
+
+        p->at_time = first;
+        read = read_forward(scan, p, range);
+        if (read) {
+            json_array_clear(records);
+            json_array_extend(records, range);
+        }
+        json_decref(range);
+        if (!read || first == p->start || json_array_size(records) == (size_t)scan->count)
+            return read;
+    }
+}
+
+static bool read_partition(const struct scan *scan, struct groups_partition *p, json_t *records)
+{
+    if (p->end < 0)
+        return false;
+    return scan->from_ms < 0 ? read_latest(scan, p, records)
+                             : p->at_time >= 0 && read_forward(scan, p, records);
 }
 
 /* Takes both arrays. */

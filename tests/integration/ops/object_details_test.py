@@ -10,7 +10,8 @@ from admin_tools import ctl, rows
 from amqp_cluster import amqp
 from console_fixtures import user, visitor
 from details_fixture import NAME, TOPIC, cluster_with_clients
-from node import eventually
+from kafka_txn import Brokers, Producer
+from node import Node, eventually
 from runner import run_tests, test
 from wire import Resp, RespError
 
@@ -102,6 +103,20 @@ def records_are_merged_by_time_and_gaps_are_reported():
         assert rows(survivor, "topic", "partitions", TOPIC)[0]["end"] is None
         assert "could not be read" in ctl(survivor, "topic", "records", TOPIC)
         assert not visitor(survivor, "root").get("/console/history")["whole"]
+
+
+@test
+def the_latest_records_are_found_before_markers_and_aborted_records():
+    with Node().start() as node:
+        ctl(node, "topic", "create", "t")
+        producer = Producer(Brokers([node.ports["kafka"]]), "p")
+        assert producer.init() == 0
+        for values, commits in ("ab", True), ("c", True), ("x" * 30, False):
+            assert not any(producer.send("t", 0, value) for value in values) and producer.end(commits) == 0
+        assert producer.send("t", 0, "open") == 0
+        for count, expected in ("1", "c"), ("2", "bc"), ("25", "abc"):
+            found = rows(node, "topic", "records", "t", "--count", count)
+            assert [r["value"] for r in found] == list(expected), found
 
 
 @test
