@@ -32,6 +32,7 @@ NOT_ALWAYS = {  # members that an idle node alone does not tell
     "connections": "client blocked_by",
     "queue": "operator_policy published delivered acknowledged",
     "acl": "exchange",
+    "doctor": "code",
     "backup": "offline_topics",
     "restore": "offline_topics",
 }
