@@ -203,7 +203,8 @@ groups:
           summary: "Clients are affected: {{ $labels.code }}"
           description: "gomsgctl why shows the cause and the remedy."
       - alert: GomsgWarning
-        expr: max by (job, code) (gomsg_finding) == 1
+        # A healthy consumer that began at the end of a quiet topic has an unknown lag too.
+        expr: max by (job, code) (gomsg_finding{code!="lag_unknown"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
