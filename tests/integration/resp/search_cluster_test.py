@@ -1,6 +1,7 @@
 """Search in a cluster: every node returns the whole result or an error, also while keys and leaders move."""
 
 import contextlib
+import shlex
 import site
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -37,11 +38,11 @@ def any_node_answers_for_all_partitions():
             assert found(readers[n % 3]) == list(range(n + 1))
         for c in readers:
             assert_has(c, range(90))
-            page = c.call(*"FT.SEARCH i dog SORTBY n DESC LIMIT 5 2 RETURN 1 tag".split())
+            page = c.call(*shlex.split("FT.SEARCH i dog SORTBY n DESC LIMIT 5 2 RETURN 1 tag"))
             assert page == [45, b"d:79", [b"tag", b"t1"], b"d:77", [b"tag", b"t2"]]
             knn = "FT.SEARCH", "i", "*=>[KNN 7 @v $v]", "PARAMS", 2, "v", vector(40), "DIALECT", 2
-            assert c.call(*knn, *"NOCONTENT SORTBY n LIMIT 1 2".split()) == [7, b"d:38", b"d:39"]
-            sums = c.call(*"FT.AGGREGATE i * GROUPBY 1 @tag REDUCE SUM 1 @n AS s SORTBY 2 @s DESC MAX 1".split())
+            assert c.call(*knn, *shlex.split("NOCONTENT SORTBY n LIMIT 1 2")) == [7, b"d:38", b"d:39"]
+            sums = c.call(*shlex.split("FT.AGGREGATE i * GROUPBY 1 @tag REDUCE SUM 1 @n AS s SORTBY 2 @s DESC MAX 1"))
             assert sums == [3, [b"tag", b"t2", b"s", b"%d" % sum(range(2, 90, 3))]]
             assert c.call("FT.TAGVALS", "i", "tag") == [b"t0", b"t1", b"t2"]
             assert "Syntax error" in command_error(c, "FT.SEARCH", "i", "@n:[")

@@ -2,6 +2,7 @@
 
 import re
 import select
+import shlex
 import site
 from pathlib import Path
 
@@ -205,7 +206,7 @@ def a_cursor_returns_each_row_once_and_expires():
         r = client(node.start())
         create(r)
         fill(r, range(25))
-        query = "FT.AGGREGATE i * LOAD 1 n FILTER @n>1 WITHCURSOR COUNT 10".split()
+        query = shlex.split("FT.AGGREGATE i * LOAD 1 n FILTER @n>1 WITHCURSOR COUNT 10")
         (_, *rows), cursor = r.call(*query)
         r.call("DEL", "d:20")
         while cursor:
