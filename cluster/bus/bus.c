@@ -239,7 +239,7 @@ static void end_links(struct bus *b, unsigned slot)
 static void close_control(struct worker *w, void *arg)
 {
     struct bus *b = arg;
-    struct list *n;
+    struct list peers, *n;
 
     (void)w;
     b->closing = true;
@@ -247,7 +247,11 @@ static void close_control(struct worker *w, void *arg)
     b->listener = NULL;
     calls_stop_timeouts(b);
     end_links(b, BUS_CONTROL);
-    while ((n = list_pop_front(&b->peers)) != NULL) {
+    list_init(&peers);
+    mutex_lock(&b->lock); /* the data threads still run, and read the list */
+    list_splice(&peers, &b->peers);
+    mutex_unlock(&b->lock);
+    while ((n = list_pop_front(&peers)) != NULL) {
         struct peer *p = LIST_ENTRY(n, struct peer, node);
 
         for (unsigned c = 0; !b->started && c < b->slot_count; c++)

@@ -629,3 +629,40 @@ Test(bus, an_empty_answer_behind_a_large_one)
     buf_fini(&big.payload);
     stop_nodes(2);
 }
+
+struct peer_reader {
+    struct bus *bus;
+    _Atomic bool has_lock;
+    bool kept_peers;
+};
+
+/* Holds the lock while the bus begins to close, as a data thread does while it checks a connection. */
+static void *read_peers_slowly(void *arg)
+{
+    struct peer_reader *r = arg;
+
+    mutex_lock(&r->bus->lock);
+    r->has_lock = true;
+    while (!r->bus->closing)
+        usleep(1000);
+    usleep(100000);
+    r->kept_peers = !list_empty(&r->bus->peers);
+    mutex_unlock(&r->bus->lock);
+    return NULL;
+}
+
+Test(bus, closing_frees_no_peer_that_another_thread_reads)
+{
+    struct peer_reader r = {0};
+    pthread_t thread;
+
+    node_open(0, NULL);
+    node_open(1, NULL);
+    node_targets(0, 1u << 1, true);
+    r.bus = nodes[0].bus;
+    cr_assert_eq(pthread_create(&thread, NULL, read_peers_slowly, &r), 0);
+    WAIT_UNTIL(r.has_lock);
+    stop_nodes(2);
+    pthread_join(thread, NULL);
+    cr_assert(r.kept_peers);
+}
