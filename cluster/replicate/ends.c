@@ -16,9 +16,9 @@ void ends_handle(void *arg, const struct bus_peer *from, struct bus_request *req
         bus_reply(r->o.bus, req, ERR_MALFORMED, SLICE_NONE);
         return;
     }
-    part = rpart_find(r, index);
+    part = rpart_find(r, index); /* NULL: the request was routed before the start divided the partitions among the shards */
     /* Logs that were not closed cleanly know their ends when a step has scanned them. */
-    if (!r->started || r->stopping || part->working == WORK_STEP || part->step_wanted || part->rec.epoch < epoch || partition_state(part->p) < PARTITION_OPEN ||
+    if (part == NULL || !r->started || r->stopping || part->working == WORK_STEP || part->step_wanted || part->rec.epoch < epoch || partition_state(part->p) < PARTITION_OPEN ||
         (part->rec.link_role >= LINK_STANDBY && !moved_logs_are_settled(part))) {
         bus_reply(r->o.bus, req, ERR_AGAIN, SLICE_NONE);
         return;
