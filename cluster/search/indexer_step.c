@@ -10,7 +10,8 @@
 
 /* Copying this much holds the partition for about 100 microseconds. */
 enum { BATCH_KEYS = 128, BATCH_BYTES = 128 << 10, SCAN_KEYS = 8 };
-/* A batch grows to the end of a queue of up to this size. That bounds its memory and its hold of an index. */
+/* A batch grows to the end of a queue of up to this size. It yields the partition only until it has copied as
+ * many bytes, so twice that bounds its memory and its hold of an index. */
 enum { WHOLE_QUEUE_KEYS = 4096, WHOLE_QUEUE_BYTES = 4 << 20 };
 enum { MEMORY_RETRY_US = 1000000 };
 
@@ -219,12 +220,21 @@ static uint64_t queue_length(const struct indexer *x)
     return x->queued - x->taken;
 }
 
-static bool batch_may_grow(const struct batch *b)
+static uint64_t batch_bytes(const struct batch *b)
 {
-    uint64_t bytes = b->bytes.len + b->count * sizeof(*b->changes);
+    return b->bytes.len + b->count * sizeof(*b->changes);
+}
 
-    return queue_length(b->x) <= WHOLE_QUEUE_KEYS && bytes + b->path_steps < WHOLE_QUEUE_BYTES &&
-           budget_has_room(2 * (bytes + BATCH_BYTES));
+static uint64_t batch_cost(const struct batch *b)
+{
+    return batch_bytes(b) + b->path_steps;
+}
+
+/* The cost counts from the last yield, because writes may then have queued the copied keys again. */
+static bool batch_may_grow(const struct batch *b, uint64_t cost_at_yield)
+{
+    return queue_length(b->x) <= WHOLE_QUEUE_KEYS && batch_cost(b) - cost_at_yield < WHOLE_QUEUE_BYTES &&
+           budget_has_room(2 * (batch_bytes(b) + BATCH_BYTES));
 }
 
 /* False: the partition has closed. */
@@ -242,7 +252,7 @@ static bool batch_yield(struct batch *b)
  * To get there despite new writes, it yields again only after the queue has become shorter. */
 int indexer_drain(struct indexer *x)
 {
-    uint64_t yield_below = UINT64_MAX;
+    uint64_t yield_below = UINT64_MAX, cost_at_yield = 0;
     struct batch b;
     int err = batch_open(&b, x);
 
@@ -251,9 +261,11 @@ int indexer_drain(struct indexer *x)
     while (add_queued(&b) && queue_length(x) != 0) {
         if (hold_has_room(&b))
             continue;
-        if (!batch_may_grow(&b))
+        if (!batch_may_grow(&b, cost_at_yield))
             break;
-        if (queue_length(x) < yield_below && partition_is_wanted(x->partition)) {
+        if (queue_length(x) < yield_below && batch_cost(&b) < WHOLE_QUEUE_BYTES &&
+            partition_is_wanted(x->partition)) {
+            cost_at_yield = batch_cost(&b);
             yield_below = queue_length(x) - MIN_OF(queue_length(x), (uint64_t)b.hold.keys / 2);
             if (!batch_yield(&b))
                 break;
