@@ -1,8 +1,11 @@
 /* The SEARCH request. Its response is the node's part, or ERR_AGAIN or ERR_INVALID with a message.
  *
  *   u8 kind | u8 is alone | u8 dialect | be32 timeout in ms | be64 layout fingerprint | lslice index name |
- *   be64 index id | be32 length of its definition | lslice partitions | lslice arguments */
+ *   be64 index id | be32 length of its definition | lslice partitions | lslice arguments | be64 request id
+ *
+ * A one-way message with only the request id cancels it. If that is lost, the query's timeout ends it. */
 #include "base/mem.h"
+#include "cluster/bus/shards.h"
 #include "cluster/search/private.h"
 
 struct served {
@@ -10,6 +13,9 @@ struct served {
     struct search_task task;
     struct buf partitions;
     struct bus_request *request;
+    struct list link; /* in the service's list */
+    uint32_t node;
+    uint64_t id;
 };
 
 bool search_task_parse(struct search_task *t, struct search_error *e)
@@ -27,8 +33,9 @@ void search_task_fini(struct search_task *t)
     buf_fini(&t->arguments);
 }
 
-void search_put_request(struct buf *out, const struct local_query *q)
+uint64_t search_put_request(struct buf *out, const struct local_query *q)
 {
+    uint64_t id = ++q->service->last_request_id;
     const struct search_task *t = q->task;
 
     buf_put_u8(out, (uint8_t)t->kind);
@@ -41,6 +48,19 @@ void search_put_request(struct buf *out, const struct local_query *q)
     buf_put_be32(out, (uint32_t)t->entry->definition.arguments.len);
     buf_put_lslice(out, q->partitions);
     buf_put_lslice(out, buf_slice(&t->arguments));
+    buf_put_be64(out, id);
+    return id;
+}
+
+/* On the request's connection, so that it arrives later. */
+void search_cancel_request(struct search_service *s, struct leader to, uint64_t id)
+{
+    struct buf message = {0};
+
+    buf_put_be64(&message, id);
+    (void)bus_shard_send(s->o.bus, bus_shard_of(s->o.bus, to.partition), to.node, BUS_SEARCH,
+                         buf_slice(&message));
+    buf_fini(&message);
 }
 
 /* False also if this node has another version of the index. */
@@ -60,6 +80,7 @@ static bool read_request(struct served *s, struct slice payload)
         return false;
     buf_put_slice(&s->partitions, reader_lslice(&r));
     buf_put_slice(&t->arguments, reader_lslice(&r));
+    s->id = reader_left(&r) > 0 ? reader_be64(&r) : 0; /* an older node sends none, and cancels nothing */
     s->query.partitions = buf_slice(&s->partitions);
     return !r.bad && t->kind <= SEARCH_TASK_DELETE && t->dialect != 0;
 }
@@ -69,6 +90,9 @@ static void respond(struct local_query *q)
     struct served *s = CONTAINER_OF(q, struct served, query);
     struct search_service *service = q->service;
 
+    mutex_lock(&service->mutex);
+    list_remove(&s->link);
+    mutex_unlock(&service->mutex);
     bus_reply(service->o.bus, s->request, q->err, buf_slice(&q->out));
     buf_fini(&q->out);
     buf_fini(&s->partitions);
@@ -77,20 +101,45 @@ static void respond(struct local_query *q)
     search_query_end(service);
 }
 
-void search_serve(void *service, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+static void cancel(struct search_service *service, uint32_t node, struct slice payload)
 {
+    struct reader r = reader_of(payload);
+    uint64_t id = reader_be64(&r);
+
+    mutex_lock(&service->mutex);
+    for (struct list *l = service->served.next; l != &service->served; l = l->next) {
+        struct served *s = CONTAINER_OF(l, struct served, link);
+
+        if (s->node == node && s->id == id) {
+            s->task.is_cancelled = true;
+            list_remove(l);
+            break;
+        }
+    }
+    mutex_unlock(&service->mutex);
+}
+
+void search_serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload)
+{
+    struct search_service *service = arg;
     struct served *s;
 
-    (void)from;
-    if (r == NULL)
+    if (r == NULL) {
+        cancel(service, from->node_id, payload);
         return;
+    }
     if (!search_query_begin(service)) {
-        bus_reply(((struct search_service *)service)->o.bus, r, ERR_AGAIN, SLICE_LIT(SEARCH_STOPPING));
+        bus_reply(service->o.bus, r, ERR_AGAIN, SLICE_LIT(SEARCH_STOPPING));
         return;
     }
     s = mem_alloc(sizeof(*s));
-    *s = (struct served){.query = {.service = service, .task = &s->task, .done = respond}, .request = r};
+    *s = (struct served){.query = {.service = service, .task = &s->task, .done = respond},
+                         .request = r,
+                         .node = from->node_id};
     if (read_request(s, payload)) {
+        mutex_lock(&service->mutex);
+        list_push_back(&service->served, &s->link);
+        mutex_unlock(&service->mutex);
         local_query_start(&s->query, worker_current());
         return;
     }

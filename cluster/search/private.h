@@ -2,8 +2,9 @@
 #ifndef GM_CLUSTER_SEARCH_PRIVATE_H
 #define GM_CLUSTER_SEARCH_PRIVATE_H
 
+#include "base/list.h"
 #include "base/service_thread.h"
-#include "cluster/bus/bus.h"
+#include "cluster/rpc/leader_call.h"
 #include "cluster/search/scatter.h"
 #include "cluster/search/service.h"
 #include "search/source.h"
@@ -25,6 +26,7 @@ struct search_service {
     struct service_thread thread;
     _Atomic bool is_polling, is_stopping;
     _Atomic uint32_t slow_queries;
+    _Atomic uint64_t last_request_id;
     struct indexer **indexers; /* owned; allocated for all possible partitions with the first index */
     _Atomic uint32_t indexer_count;
     const void *settings; /* the root of the last view's settings */
@@ -33,7 +35,8 @@ struct search_service {
     struct catalog *catalog GUARDED_BY(mutex); /* counted */
     struct search_layout layout GUARDED_BY(mutex);
     uint32_t queries GUARDED_BY(mutex);
-    uint64_t worked_us; /* the thread's */
+    struct list served GUARDED_BY(mutex); /* other nodes' requests that can be cancelled, oldest first */
+    uint64_t worked_us;                   /* the thread's */
 };
 
 /* service.c; any thread. The service does not stop between these two. False: it is stopping. */
@@ -86,9 +89,10 @@ struct local_query {
 void local_query_start(struct local_query *q, struct worker *w);
 
 /* messages.c */
-bool search_task_parse(struct search_task *t, struct search_error *e); /* unless that is done */
-void search_put_request(struct buf *out, const struct local_query *q);
-void search_serve(void *service, const struct bus_peer *from, struct bus_request *r, struct slice payload);
+bool search_task_parse(struct search_task *t, struct search_error *e);     /* unless that is done */
+uint64_t search_put_request(struct buf *out, const struct local_query *q); /* returns its id */
+void search_cancel_request(struct search_service *s, struct leader to, uint64_t id);
+void search_serve(void *arg, const struct bus_peer *from, struct bus_request *r, struct slice payload);
 void search_put_info(struct buf *out, const struct search_info *info);
 
 #endif

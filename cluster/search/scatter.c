@@ -13,6 +13,7 @@ struct part {
     struct coordinator *coordinator;
     struct leader leader; /* of its first partition */
     struct buf partitions, request;
+    uint64_t request_id;
     struct leader_call call;
 };
 
@@ -27,6 +28,11 @@ struct coordinator {
     struct io_timer retry;
     struct bg_job merge_job;
 };
+
+static bool is_abandoned(const struct coordinator *c)
+{
+    return c->service->is_stopping || c->owner->task.is_cancelled;
+}
 
 static void end_attempt(struct coordinator *c)
 {
@@ -123,7 +129,7 @@ static struct leader locate(struct leader_call *call)
     const struct search_service *s = p->query.service;
     struct leader now = leader_of_partition(s->o.topology, s->o.bus, p->leader.partition);
 
-    return now.node == p->leader.node && !s->is_stopping ? now : (struct leader){0};
+    return now.node == p->leader.node && !is_abandoned(p->coordinator) ? now : (struct leader){0};
 }
 
 static void responded(struct leader_call *call, int err, struct slice response)
@@ -132,11 +138,13 @@ static void responded(struct leader_call *call, int err, struct slice response)
     bool is_from_peer = err == 0 || (response.len != 0 && (err == ERR_INVALID || err == ERR_AGAIN));
 
     p->query.err = is_from_peer ? err : ERR_AGAIN;
-    if (is_from_peer)
+    if (is_from_peer) {
         buf_put_slice(&p->query.out, response);
-    else
+    } else {
+        search_cancel_request(p->query.service, p->leader, p->request_id);
         buf_printf(&p->query.out, SEARCH_UNAVAILABLE, p->leader.partition,
                    err == ERR_NOT_FOUND ? "its leader is unreachable" : err_text(err));
+    }
     part_done(&p->query);
 }
 
@@ -151,7 +159,7 @@ static void start_part(struct part *p)
         local_query_start(&p->query, c->worker);
         return;
     }
-    search_put_request(&p->request, &p->query);
+    p->request_id = search_put_request(&p->request, &p->query);
     leader_call_init(&p->call, &ops, c->worker, c->service->o.bus, BUS_SEARCH, &p->request);
     leader_call_start(&p->call);
 }
@@ -224,7 +232,7 @@ static void on_retry(struct worker *w, struct io_timer *t)
 {
     struct coordinator *c = CONTAINER_OF(t, struct coordinator, retry);
 
-    if (c->service->is_stopping || worker_now_us(w) >= c->backoff.deadline_us || !refresh_index(c))
+    if (is_abandoned(c) || worker_now_us(w) >= c->backoff.deadline_us || !refresh_index(c))
         finish(c);
     else
         start_attempt(c);

@@ -27,7 +27,7 @@ struct search_task {
     struct buf arguments;
     uint32_t dialect, timeout_ms;   /* the defaults */
     struct search_request *request; /* owned; parsed on a background thread */
-    _Atomic bool is_cancelled;      /* ends this node's work on it */
+    _Atomic bool is_cancelled;      /* ends all nodes' work on it */
 };
 void search_task_fini(struct search_task *t);
 

@@ -198,6 +198,8 @@ struct search_service *search_service_new(const struct search_service_options *o
     struct search_service *s = mem_alloc(sizeof(*s));
 
     *s = (struct search_service){.o = *o, .catalog = catalog_new_empty()};
+    s->last_request_id = (uint64_t)clock_wall_ms() << 20; /* not those of the previous process */
+    list_init(&s->served);
     mutex_init(&s->mutex);
     pthread_cond_init(&s->idle, NULL);
     service_thread_init(&s->thread, "search-indexer", step, s);

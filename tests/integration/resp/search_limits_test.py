@@ -9,6 +9,7 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from local_cluster import Cluster
 from node import Node, eventually
 from refusals import command_error
+from routed_clients import RoutedRedis
 from runner import run_tests, test
 from wire import Resp
 
@@ -47,29 +48,32 @@ def a_document_cannot_exceed_the_memory_limit(indexes: int, field: str) -> None:
 
 
 @test
-def a_query_ends_when_its_client_is_killed() -> None:
+def a_query_ends_on_all_nodes_when_its_client_is_killed() -> None:
     def is_idle() -> bool:
-        before = node.cpu_seconds()
+        before = {node: node.cpu_seconds() for node in nodes}
         time.sleep(0.5)
-        return bool(node.cpu_seconds() - before < 0.03)
+        return all(node.cpu_seconds() - before[node] < 0.03 for node in nodes)
 
-    with small_node() as node:
-        node.start()
-        r = node.resp()
+    with Cluster(3) as cluster:
+        cluster.wait_healthy()
+        nodes = cluster.living()
+        r = nodes[0].resp()
         r.call("FT.CREATE", 0, *SCHEMA)
-        r.call("HSET", "doc", "text", distinct_words(50_000))
+        RoutedRedis(nodes).call("HSET", "doc", "text", distinct_words(50_000))
         await_count(r, 0, 1)
-        start = node.cpu_seconds()
+        eventually(is_idle)
+        start = {node: node.cpu_seconds() for node in nodes}
         r.send(r.encode("FT.SEARCH", 0, "|".join(["%%%zzzzzz%%%"] * 50_000), "TIMEOUT", 0))
-        eventually(lambda: node.cpu_seconds() > start + 0.1)
-        await_count(node.resp(), 0, 1)
-        node.resp().call("CLIENT", "KILL", "TYPE", "normal")
+        eventually(lambda: all(node.cpu_seconds() > start[node] + 0.2 for node in nodes))
+        await_count(nodes[0].resp(), 0, 1)
+        nodes[0].resp().call("CLIENT", "KILL", "TYPE", "normal")
         eventually(is_idle)
 
 
 @test(cases={"whole_renames": (False,), "whole_transactions": (True,)})
 def a_query_sees_no_partial_write(in_transaction: bool) -> None:
-    count = 600  # several times what the indexer copies before it yields
+    # The documents total 3 MiB: the indexer yields several times, and exceeds 4 MiB if it copies them twice.
+    count = 600
 
     def rename_all() -> None:
         writer = node.resp()
@@ -81,7 +85,7 @@ def a_query_sees_no_partial_write(in_transaction: bool) -> None:
         node.start()
         r = node.resp()
         r.call("FT.CREATE", 0, *SCHEMA)
-        r.pipeline([("HSET", f"doc{{a}}{i}:0", "text", distinct_words(20), "tag", "x" * i * 4) for i in range(count)])
+        r.pipeline([("HSET", f"doc{{a}}{i}:0", "text", distinct_words(20), "tag", "x" * i * 16) for i in range(count)])
         writing = pool.submit(rename_all)
         while not writing.done():
             counts = {total for (total,) in r.pipeline([("FT.SEARCH", 0, "*", "LIMIT", 0, 0)] * 50)}
