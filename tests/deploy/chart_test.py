@@ -51,6 +51,19 @@ def only_a_scale_down_removes_nodes():
 
 
 @test
+def the_autoscaler_removes_a_pod_without_loss():
+    autoscaling = {"enabled": True, "scaleDown": True}
+    with Release(KUBELET, "gomsg-auto", replicas=4, autoscaling=autoscaling) as release:
+        release.settle()
+        with Load(release.endpoints()):
+            # Helm keeps four pods. Without metrics, the autoscaler acts only on a size outside its bounds.
+            release.upgrade(replicas=3, autoscaling={**autoscaling, "maxReplicas": 3})
+            release.settle()
+        assert sorted(release.node_ids()) == ["gomsg-auto-%d" % i for i in range(3)]
+        assert "SuccessfulRescale" in [event["reason"] for event in api(CORE + "events")["items"]]
+
+
+@test
 def one_pod_grows_to_three_with_external_access():
     external = {"enabled": True, "type": "NodePort", "advertiseRedis": True}
     with Release(KUBELET, "gomsg-grow", replicas=1, external=external, spread={"rackFromNode": True}) as release:

@@ -9,6 +9,10 @@ kind: StatefulSet
 metadata:
   name: {{ include "gomsg.name" $ }}
   {{- include "gomsg.metadata" $ | nindent 2 }}
+  {{- if $autoscaled }}
+  # For the checks of the next upgrade, which then needs no permission to read autoscalers.
+  annotations: {gomsg/autoscaled: "true"}
+  {{- end }}
 spec:
   {{- if $autoscaled }}
   # Keeps the autoscaler's count. Removing the field from an existing release would reset it to 1.

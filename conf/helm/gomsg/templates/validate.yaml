@@ -27,7 +27,8 @@
     {{- fail "autoscaling.cpuPercent needs resources.requests.cpu" -}}
   {{- end -}}
 {{- else if and (gt $replicas 0) (lt $replicas $running) -}}
-  {{- if lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace (include "gomsg.name" .) -}}
+  {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "gomsg.name" .) -}}
+  {{- if dig "metadata" "annotations" "gomsg/autoscaled" "" $installed -}}
     {{- fail (printf "to turn autoscaling off, set replicas to the current number of pods (%d)" $running) -}}
   {{- end -}}
 {{- end -}}
