@@ -43,7 +43,8 @@ bool reply_has_room(const struct reply *r, size_t len)
 {
     size_t need = room_for(r->out, len, 26);
 
-    return need == 0 || budget_claim(need);
+    /* A short reply may use the same margin as the write that it belongs to. */
+    return need < BUDGET_LARGE ? budget_claim_admitted(need) : budget_claim(need);
 }
 
 bool reply_starves(struct reply *r, size_t len)

@@ -86,6 +86,24 @@ Test(budget, a_claim_outlasts_samples_until_its_request_ends)
     cr_assert(budget_claim(50 * MIB));
 }
 
+Test(budget, a_small_write_of_an_admitted_request_may_use_the_margin)
+{
+    const uint64_t small = BUDGET_LARGE / 2;
+    bool refuses_new, admits;
+
+    budget_add_unmapped(100 * MIB); /* for the full margin of 4 MiB */
+    budget_request_begin();
+    budget_meter(2 * MIB); /* a long reply */
+    mem_give_back();
+    budget_sample();
+    budget_set(budget_used() + 5 * MIB / 2);
+    refuses_new = !budget_claim(small);
+    admits = budget_claim_admitted(small);
+    cr_assert(budget_must_claim(small) && refuses_new && admits);
+    budget_set(budget_used() - 5 * MIB);
+    cr_assert(!budget_claim_admitted(small));
+}
+
 Test(budget, a_scratch_file_is_counted_in_memory_and_encrypted_on_disk)
 {
     const char text[] = "a value that must not be readable on the disk";
