@@ -32,6 +32,8 @@ static struct client redis_client(const struct session *s)
         client.blocked_by = SLICE_LIT("replication");
     else if (s->blocked != NULL)
         client.blocked_by = SLICE_LIT("blocking command");
+    else if (s->full) /* its input is still read, but not executed */
+        client.blocked_by = SLICE_LIT("unread output");
     return client;
 }
 

@@ -10,10 +10,11 @@ from admin_tools import ctl, rows
 from amqp_cluster import amqp
 from console_fixtures import user, visitor
 from details_fixture import NAME, TOPIC, cluster_with_clients
+from import_access import set_quota
 from kafka_txn import Brokers, Producer
 from node import Node, eventually
 from runner import run_tests, test
-from wire import Resp, RespError
+from wire import Amqp, Kafka, Resp, RespError, batch, longstr, shortstr
 
 RECORDS = f"/console/topics/{TOPIC}/records"
 
@@ -47,6 +48,34 @@ def connections_have_users_names_and_states():
             return ("amqp", "rig", None, "low on memory") in seen()
 
         eventually(is_blocked, every=0.2)
+
+
+@test
+def connections_show_why_they_wait():
+    with Node().start() as node:
+
+        def shows(protocol, field, value):
+            return any((c["protocol"], c.get(field)) == (protocol, value) for c in rows(node, "connection", "list"))
+
+        named = Amqp(node.ports["amqp"], properties=shortstr("connection_name") + b"S" + longstr("billing"))
+        assert shows("amqp", "client", "billing")
+        named.close()
+
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        set_quota(k, [("client-id", None)], "producer_byte_rate", 1000)
+        k.produce("t", 0, batch([b"x" * 500_000]))
+        eventually(lambda: shows("kafka", "blocked_by", "quota"), every=0.1)
+
+        reader, writer = node.resp(), node.resp()
+        reader.call("SET", "k", "x" * 30_000)
+        reader.send(reader.encode("GET", "k") * 3000)
+        eventually(lambda: shows("resp", "blocked_by", "unread output"), every=0.1)
+        reader.close()
+
+        writer.call("CLIENT", "PAUSE", 600_000, "WRITE")
+        writer.send(writer.encode("DEL", "k"))
+        eventually(lambda: shows("resp", "blocked_by", "CLIENT PAUSE"), every=0.1)
 
 
 @test("faults")
