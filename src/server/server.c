@@ -959,6 +959,7 @@ int server_run(struct config *config, const struct definitions *definitions, con
         .cluster_remove = admin_cluster_remove,
         .network_cuts = server_network_cuts,
         .corrupt_replicas = server_corrupt_replicas,
+        .is_consumed = api_partition_is_consumed,
         .user_delete = admin_user_delete,
     };
     struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER}};

@@ -334,7 +334,8 @@ int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf 
         buf_put_uvarint(out, nth);
         buf_put_varint(out, stream_start(st));
         buf_put_varint(out, end);
-        buf_put_varint(out, offset_at(st, time_ms, end));
+        buf_put_varint(out, time_ms == GROUP_TIME_LAST_STABLE ? stream_last_stable(st)
+                                                              : offset_at(st, time_ms, end));
         put_share_position(f, &k, st, out);
         stream_unref(st);
     }

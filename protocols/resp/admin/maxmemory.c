@@ -130,6 +130,11 @@ bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes)
     return LOAD(f->evicts) || engine_budget_left(ENGINE_KEYS, ENGINE_MEMORY) >= bytes;
 }
 
+bool resp_evicts_any_key(const struct resp_front *f)
+{
+    return LOAD(f->evicts) && !kv_policy_spares((enum kv_policy)OPTION_OF(f, kv_maxmemory_policy));
+}
+
 bool resp_is_out_of_memory(const struct resp_front *f)
 {
     return LOAD(f->over_memory) ||

@@ -8,6 +8,7 @@ struct exec;
 struct resp_front;
 
 bool resp_is_out_of_memory(const struct resp_front *f); /* commands that add data get -OOM */
+bool resp_evicts_any_key(const struct resp_front *f);   /* an allkeys policy and a limit are set */
 bool resp_is_paused(const struct resp_front *f);        /* by CLIENT PAUSE */
 
 /* Whether deleted values are still being freed in the background. */

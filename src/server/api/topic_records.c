@@ -56,6 +56,17 @@ static bool read_forward(const struct scan *scan, struct groups_partition *p, js
     return true;
 }
 
+bool api_partition_is_consumed(struct server *s, const struct groups_partition *p, uint64_t until_us)
+{
+    struct scan scan = {.server = s, .topic = p->topic, .count = 1, .until_us = until_us};
+    struct groups_partition rest = {.index = p->index, .at_time = p->committed, .end = p->end};
+    json_t *records = json_array();
+    bool is_consumed = read_forward(&scan, &rest, records) && json_array_size(records) == 0;
+
+    json_decref(records);
+    return is_consumed;
+}
+
 /* Markers, aborted transactions and compaction leave offsets without a record, so the range doubles until it
  * has enough. After a failure, `records` has those of the last complete range. */
 static bool read_latest(const struct scan *scan, struct groups_partition *p, json_t *records)

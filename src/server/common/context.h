@@ -18,6 +18,8 @@
 
 #define SERVER_LISTENERS_MAX 192
 
+struct groups_partition;
+
 enum server_state { SERVER_STARTING, SERVER_RECOVERING, SERVER_READY, SERVER_STOPPING };
 
 struct server_listener {
@@ -38,6 +40,7 @@ struct server_ops {
     admin_handler *cluster_health, *cluster_remove, *user_delete;
     json_t *(*network_cuts)(struct server *s); /* pairs of node ids, from and to */
     uint32_t (*corrupt_replicas)(struct server *s);
+    bool (*is_consumed)(struct server *s, const struct groups_partition *p, uint64_t until_us);
 };
 
 struct server {

@@ -7,6 +7,7 @@
 #include "metrics/metrics.h"
 #include "partition/memory_accounting.h"
 #include "protocols/resp/admin/maxmemory.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "server/common/context.h"
 
 enum {
@@ -75,11 +76,11 @@ static uint64_t steady_free_memory(struct server *s)
     return minus(budget_data_limit(), used + overhead);
 }
 
-/* A cache that evicts is at its budget by design. */
+/* A cache that evicts is at its budget by design, unless it finds nothing to evict. */
 static bool is_exhausted(const struct server *s, enum engine e, enum engine_resource r)
 {
-    return e == ENGINE_KEYS && r == ENGINE_MEMORY ? !maxmemory_budget_allows(s->resp, 1)
-                                                  : engine_budget_exhausted(e, r);
+    return engine_budget_exhausted(e, r) &&
+           (e != ENGINE_KEYS || r != ENGINE_MEMORY || resp_is_out_of_memory(s->resp));
 }
 
 static void log_change(struct server *s, enum engine e, enum engine_resource r)

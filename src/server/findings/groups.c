@@ -1,6 +1,11 @@
 /* Findings about Kafka consumer groups. */
+#include "base/clock.h"
 #include "server/findings/private.h"
 #include "server/status/kafka_groups.h"
+
+#define ADVICE_MISSED                                                                                        \
+    "increase the topic's retention; to set where the group resumes, run gomsgctl group reset GROUP TO"
+#define ADVICE_UNUSED "if it is no longer used, run gomsgctl group delete GROUP"
 
 static void explain_running_group(struct diagnosis *q, const json_t *group, const json_t *worst,
                                   const char *what)
@@ -14,6 +19,10 @@ static void explain_running_group(struct diagnosis *q, const json_t *group, cons
         finding_add(q, FINDING_GROUP_LAG, level,
                     "if that lasts, look for a member that restarts or polls too seldom",
                     "%s and rebalances (%s)", what, node_stats_text(group, "state"));
+    else if (node_stats_flag(worst, "awaits_transaction"))
+        finding_add(q, FINDING_GROUP_LAG, level, "see gomsgctl why transactions",
+                    "%s and waits for an open transaction in partition %lld of %s", what,
+                    node_stats_number(worst, "partition"), node_stats_text(worst, "topic"));
     else if (partitions > 1 &&
              node_stats_number(worst, "lag") > node_stats_number(group, "known_lag") / 4 * 3)
         finding_add(q, FINDING_GROUP_LAG, level,
@@ -31,20 +40,18 @@ static void explain_running_group(struct diagnosis *q, const json_t *group, cons
 static void explain_group(struct diagnosis *q, const json_t *group)
 {
     long long lag = node_stats_number(group, "known_lag"), missed = node_stats_number(group, "missed");
+    bool has_members = node_stats_number(group, "members") != 0;
     char what[400];
 
     snprintf(what, sizeof(what), "group %.300s is %lld record%s behind", node_stats_text(group, "name"), lag,
              lag == 1 ? "" : "s");
     if (missed != 0)
-        finding_add(
-            q, FINDING_GROUP_MISSED, LEVEL_BAD,
-            "increase the topic's retention; to set where the group resumes, run gomsgctl group reset "
-            "GROUP TO",
-            "%s; %lld of them were deleted before it read them", what, missed);
-    else if (node_stats_number(group, "members") == 0)
+        finding_add(q, FINDING_GROUP_MISSED, has_members ? LEVEL_BAD : LEVEL_WARN,
+                    has_members ? ADVICE_MISSED : ADVICE_MISSED "; " ADVICE_UNUSED,
+                    "%s; %lld of them were deleted before it read them", what, missed);
+    else if (!has_members)
         finding_add(q, FINDING_GROUP_LAG, lag < BACKLOG ? LEVEL_NOTE : LEVEL_WARN,
-                    "start its consumers; if it is no longer used, run gomsgctl group delete GROUP",
-                    "%s and has no members", what);
+                    "start its consumers; " ADVICE_UNUSED, "%s and has no members", what);
     else
         explain_running_group(q, group, json_object_get(group, "worst"), what);
 }
@@ -53,15 +60,52 @@ struct group_walk {
     struct diagnosis *q;
     json_t *ranking, *keeping_up; /* the latter must not displace groups with a problem */
     unsigned reported;
+    uint64_t read_us; /* spent in has_read_all */
 };
 
-/* The marker of a transaction leaves a lag of 1 for a consumer that has read everything. */
+/* The marker of a transaction remains for a consumer that has read everything. */
+enum { MARKER_LAG = 1 };
+
+/* Whether the group has read all that a read_committed consumer can. Markers and aborted records count as lag,
+ * so the log is read up to the first other record. */
+static bool has_read_all(struct group_walk *walk, const struct groups_partition *p)
+{
+    enum { READ_MAX_US = 1000000 };
+    struct server *s = walk->q->server;
+    int64_t below_stable = p->at_time - p->committed;
+    uint64_t began_us = clock_mono_us();
+    bool is_consumed;
+
+    if (p->committed < p->start || below_stable < 0)
+        return false;
+    if (below_stable <= MARKER_LAG)
+        return true;
+    is_consumed = walk->read_us < READ_MAX_US && s->ops->is_consumed(s, p, began_us + READ_MAX_US);
+    walk->read_us += clock_mono_us() - began_us;
+    return is_consumed;
+}
+
+static int64_t time_at_ms(struct server *s, const struct group_status *g, const struct groups_partition *p,
+                          int64_t offset)
+{
+    return progress_stalled_ms(s, FINDING_GROUP_STUCK, api_slice(json_object_get(g->summary, "name")),
+                               p->topic_id << 20 | p->index, offset);
+}
+
 static int64_t stalled_ms(struct server *s, const struct group_status *g, const struct groups_partition *p)
 {
-    if (p->member == 0 || p->lag <= 1)
+    if (p->member == 0 || p->lag <= MARKER_LAG)
         return 0;
-    return progress_stalled_ms(s, FINDING_GROUP_STUCK, api_slice(json_object_get(g->summary, "name")),
-                               p->topic_id << 20 | p->index, p->committed);
+    return time_at_ms(s, g, p, p->committed);
+}
+
+static bool confirm_stall(struct group_walk *walk, const struct group_status *g,
+                          const struct groups_partition *p)
+{
+    if (!has_read_all(walk, p))
+        return true;
+    (void)time_at_ms(walk->q->server, g, p, -1); /* the wait so far does not count */
+    return false;
 }
 
 static const char *member_of(const struct group_status *g, const struct groups_partition *p, const char *key)
@@ -102,17 +146,34 @@ static bool check_progress(struct group_walk *walk, const struct group_status *g
         const struct groups_partition *p = &g->parts[i];
 
         if (stalled_ms(s, g, p) >= stall_limit_ms(s) && p->start <= p->committed &&
-            (stuck == NULL || p->lag > stuck->lag))
+            (stuck == NULL || p->lag > stuck->lag) && walk->reported < 2 * NAMED_MAX &&
+            confirm_stall(walk, g, p))
             stuck = p;
         if (groups_uncommitted(p) > (unknown == NULL ? 0 : groups_uncommitted(unknown)))
             unknown = p;
     }
     if (unknown != NULL && walk->reported < NAMED_MAX)
         report_partition(walk, g, unknown);
-    if (stuck == NULL || walk->reported >= 2 * NAMED_MAX)
+    if (stuck == NULL)
         return false;
     report_partition(walk, g, stuck);
     return true;
+}
+
+/* Whether a running group has a backlog only because aborted records count as lag. */
+static bool is_lag_aborted(struct group_walk *walk, const struct group_status *g)
+{
+    int64_t unread = 0;
+
+    if (json_array_size(g->members) == 0)
+        return false;
+    for (size_t i = 0; i < g->count && unread < BACKLOG; i++) {
+        const struct groups_partition *p = &g->parts[i];
+
+        if (p->lag > 0 && (p->at_time < p->end || !has_read_all(walk, p)))
+            unread += p->lag;
+    }
+    return unread < BACKLOG;
 }
 
 /* Ranks a group that deserves a finding, and adds "missed", "keeps_up" and "worst" to its summary. */
@@ -143,11 +204,15 @@ static void note_lagging_group(const struct group_status *g, void *arg)
         missed == 0 && json_array_size(g->members) != 0 &&
         !progress_is_late(walk->q->server, FINDING_GROUP_LAG, api_slice(json_object_get(g->summary, "name")),
                           (int64_t)(ends & INT64_MAX), node_stats_number(g->summary, "known_lag"));
+    if (!keeps_up && missed == 0 && is_lag_aborted(walk, g))
+        return;
     json_object_set_new(g->summary, "keeps_up", json_boolean(keeps_up));
     json_object_set_new(g->summary, "missed", json_integer((json_int_t)missed));
     json_object_set_new(g->summary, "worst",
-                        json_pack("{s:o, s:I, s:I}", "topic", admin_json_slice(worst->topic), "partition",
-                                  (json_int_t)worst->index, "lag", (json_int_t)worst->lag));
+                        json_pack("{s:o, s:I, s:I, s:b}", "topic", admin_json_slice(worst->topic),
+                                  "partition", (json_int_t)worst->index, "lag", (json_int_t)worst->lag,
+                                  "awaits_transaction",
+                                  worst->at_time < worst->end && has_read_all(walk, worst)));
     groups_rank_by_lag(keeps_up ? walk->keeping_up : walk->ranking, g->summary, NAMED_MAX + 1);
 }
 

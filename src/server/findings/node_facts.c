@@ -2,6 +2,7 @@
  * because those may be the problem. */
 #include "base/clock.h"
 #include "io/tls.h"
+#include "protocols/resp/admin/write_blockers.h"
 #include "server/findings/private.h"
 #include "server/tiering/tiering.h"
 
@@ -49,10 +50,10 @@ static bool lacks_disk(struct server *s)
 
 json_t *node_facts(struct server *s)
 {
-    json_t *facts = json_pack("{s:I, s:I, s:I, s:o, s:o}", "fsync_ms", fsync_ms(s), "cpu_percent",
+    json_t *facts = json_pack("{s:I, s:I, s:I, s:o, s:o, s:b}", "fsync_ms", fsync_ms(s), "cpu_percent",
                               (json_int_t)s->findings->cpu_percent, "corrupt_replicas",
                               (json_int_t)s->ops->corrupt_replicas(s), "transactions", open_transactions(s),
-                              "blocked", blocked_topic_partitions(s));
+                              "blocked", blocked_topic_partitions(s), "evicts", resp_evicts_any_key(s->resp));
     struct buf failure = {0};
 
     if (s->tls != NULL)

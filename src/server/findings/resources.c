@@ -80,9 +80,22 @@ static void add_memory_figure(struct finding *f, const json_t *n)
                        mib(budgets_of_node(n, ENGINE_KEYS, ENGINE_MEMORY), "used_bytes"));
 }
 
+static bool is_mostly_keys(const json_t *n, enum engine_resource r)
+{
+    long long others = mib(budgets_of_node(n, ENGINE_QUEUES, r), "used_bytes") +
+                       mib(budgets_of_node(n, ENGINE_TOPICS, r), "used_bytes");
+
+    return mib(budgets_of_node(n, ENGINE_KEYS, r), "used_bytes") > others;
+}
+
+/* A cache is full by design, and refuses nothing while it can evict. */
 static bool is_low_on_memory(const json_t *n)
 {
-    return mib(n, "memory_bytes") * 100 > mib(n, "memory_limit_bytes") * BUSY_PERCENT;
+    if (json_is_true(node_fact(n, "evicts")) && !node_stats_flag(n, "keys_refused") &&
+        is_mostly_keys(n, ENGINE_MEMORY))
+        return false;
+    return node_stats_number(n, "memory_bytes") >
+           node_stats_number(n, "memory_limit_bytes") / 100 * BUSY_PERCENT;
 }
 
 void diagnose_memory(struct diagnosis *q)
@@ -224,14 +237,6 @@ static void check_capacity(struct diagnosis *q, const char *resource, bool (*is_
     finding_add(q, FINDING_ADD_NODE, LEVEL_WARN, is_sharded ? ADVICE_ADD_NODE : ADVICE_LARGER_NODES,
                 "the cluster has little room for more load: every node uses over %d%% of its %s",
                 BUSY_PERCENT, resource);
-}
-
-static bool is_mostly_keys(const json_t *n, enum engine_resource r)
-{
-    long long others = mib(budgets_of_node(n, ENGINE_QUEUES, r), "used_bytes") +
-                       mib(budgets_of_node(n, ENGINE_TOPICS, r), "used_bytes");
-
-    return mib(budgets_of_node(n, ENGINE_KEYS, r), "used_bytes") > others;
 }
 
 void diagnose_capacity(struct diagnosis *q)

@@ -105,7 +105,7 @@ static void sample_cpu(struct findings *all, uint64_t now_us)
     all->sampled_cpu_us = cpu_us;
 }
 
-static void evaluate(struct server *s)
+static void evaluate(struct server *s, uint64_t now_us)
 {
     bool has_many_queues = topology_pin(s->topology)->queues.count > QUEUES_MAX;
     struct diagnosis q = {.server = s,
@@ -115,6 +115,10 @@ static void evaluate(struct server *s)
     topology_unpin(s->topology);
     diagnosis_run(&q);
     diagnosis_fini(&q);
+    /* The positions of unexamined queues must last from one request to the next. */
+    progress_forget_older(s, has_many_queues ? now_us - MIN_OF(now_us, (uint64_t)FORGET_US)
+                                             : s->findings->previous_us);
+    s->findings->previous_us = now_us;
 }
 
 static uint64_t step(void *server)
@@ -129,9 +133,7 @@ static uint64_t step(void *server)
     sample_cpu(all, now_us);
     if (all->due_us != 0 ||
         all->is_wanted) { /* a node that has just started would report its peers' startup */
-        evaluate(s);
-        progress_forget_older(s, all->previous_us);
-        all->previous_us = now_us;
+        evaluate(s, now_us);
         all->allowed_us = now_us + (clock_thread_cpu_us() - cpu_us) * REST_FACTOR;
     }
     all->due_us = clock_mono_us() + (uint64_t)MIN_OF(period_ms, (int64_t)PERIOD_MAX_MS) * 1000;

@@ -272,8 +272,8 @@ static void visit_groups(struct collector *x)
     struct groups_partition *parts = (void *)x->parts.data;
     struct group_status *g = (void *)x->groups.data;
 
-    x->lacks_ends |=
-        !server_groups_offsets_among(x->server, &x->silent, parts, x->parts.len / sizeof(*parts), -1);
+    x->lacks_ends |= !server_groups_offsets_among(x->server, &x->silent, parts, x->parts.len / sizeof(*parts),
+                                                  GROUP_TIME_LAST_STABLE);
     for (size_t n = x->groups.len / sizeof(*g); n > 0; n--, g++) {
         g->parts = parts;
         if (g->count != 0)

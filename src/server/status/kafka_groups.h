@@ -37,7 +37,7 @@ struct group_status {
      *  "uncommitted": the sum of groups_uncommitted, "members", "partitions": counts} */
     json_t *summary;
     json_t *members;                      /* [{"id", "instance", "client", "host", "partitions": a count}] */
-    const struct groups_partition *parts; /* sorted by topic and index */
+    const struct groups_partition *parts; /* sorted by topic and index; at_time is the last stable offset */
     size_t count;
 };
 struct groups_coverage {

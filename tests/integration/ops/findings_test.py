@@ -9,8 +9,9 @@ site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from admin_tools import admin, ctl
 from amqp_cluster import formed
 from console_fixtures import fill
-from kafka_groups import SMALL, Consumer
-from kafka_txn import ask
+from kafka_groups import SMALL, Consumer, commit
+from kafka_txn import Brokers, Producer, ask
+from local_cluster import Cluster
 from node import Node, eventually
 from runner import run_tests, test
 from wire import Amqp, Kafka, Resp, batch
@@ -18,6 +19,10 @@ from wire import Amqp, Kafka, Resp, batch
 
 def levels(node):
     return {code: int(level) for code, level in re.findall(r'gomsg_finding{code="(\w+)"} (\S+)', node.http("/metrics"))}
+
+
+def codes(node):
+    return {finding["code"] for finding in admin(node, "why")}
 
 
 def events(node):
@@ -57,6 +62,105 @@ def a_group_lags_only_if_its_records_wait():
 
 
 @test
+def a_group_that_waits_for_a_transaction_is_not_stuck():
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        k.produce("t", 0, batch([b"x"] * 7))
+        assert commit(k, "g", "m", Consumer(k, "m").epoch) == 0  # offset 7
+        producer = Producer(Brokers([node.ports["kafka"]]), "billing")
+        assert producer.init(900_000) == 0 and producer.send("t", 0, "aborted") == 0 and producer.end(False) == 0
+        for _ in range(15):  # longer than the stall limit
+            assert "group_consumer_stuck" not in codes(node)
+            time.sleep(0.1)
+        assert producer.send("t", 0, "open") == 0
+        k.produce("t", 0, batch([b"x"] * 2000))
+        eventually(lambda: admin(node, "why", "lag")[0]["level"] == "warn", every=0.1)
+        (finding,) = admin(node, "why", "lag")
+        assert "waits for an open transaction in partition 0 of t" in finding["finding"], finding
+        assert producer.end(True) == 0
+        eventually(lambda: "group_consumer_stuck" in codes(node), every=0.1)
+
+
+@test("slow")
+def a_large_aborted_transaction_is_no_backlog():
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        k.produce("t", 0, batch([b"x"] * 7))
+        producer = Producer(Brokers([node.ports["kafka"]]), "billing")
+        assert producer.init(900_000) == 0 and producer.send("t", 0, "aborted") == 0
+        assert all(producer.produce("t", 0, "aborted") == 0 for _ in range(1100)) and producer.end(False) == 0
+        assert commit(k, "g", "m", Consumer(k, "m").epoch) == 0  # offset 7
+        for _ in range(25):  # longer than the stall limit
+            assert all(row["level"] != "warn" for row in admin(node, "why", "lag"))
+            time.sleep(0.1)
+        k.produce("t", 0, batch([b"x"]))
+        eventually(lambda: "group_consumer_stuck" in codes(node), every=0.1)
+
+
+@test
+def a_group_is_stuck_before_a_few_records():
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        k.produce("t", 0, batch([b"x"] * 10))
+        assert commit(k, "g", "m", Consumer(k, "m").epoch) == 0
+        eventually(lambda: "group g is stuck 3 records behind" in str(admin(node, "why", "lag")), every=0.1)
+
+
+@test
+def missed_records_are_critical_only_for_a_running_group():
+    with Node(*SMALL).start() as node:
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        k.produce("t", 0, batch([b"x"] * 100))
+        assert commit(k, "g") == 0
+        ask(k, 21, 2, "[s[iq]]i", ([("t", [(0, 50)])], 10000), "i[s[iqh]]")  # DeleteRecords
+        assert "group delete" in admin(node, "why", "lag")[0]["advice"]
+        assert levels(node)["group_missed_records"] == 1
+        Consumer(k, "m")
+        assert admin(node, "why", "lag")[0]["level"] == "bad"
+
+
+def codes_at_80_percent_of_memory(*nodes):
+    for node in nodes:
+        used = re.search(r"^rabbitmq_process_resident_memory_bytes (\S+)", node.http("/metrics"), re.MULTILINE)[1]
+        admin(node, "config", "set", "node.memory_limit", str(int(float(used) / 0.8)))
+    return codes(nodes[0])
+
+
+@test
+def a_cache_that_evicts_is_not_low_on_memory():
+    with Node(*SMALL, "--kv.maxmemory=1GiB", "--kv.maxmemory_policy=volatile-lru").start() as node:
+        r = node.resp()
+        r.pipeline([("SETRANGE", key, 1 << 20, "x") for key in range(40)])
+        eventually(lambda: "memory_low" in codes_at_80_percent_of_memory(node), every=0.1)
+        r.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+        eventually(lambda: not {"memory_low", "memory_full"} & codes_at_80_percent_of_memory(node), every=0.1)
+
+
+@test
+def a_cache_without_evictable_keys_names_its_budget():
+    with Node(*SMALL, "--kv.memory_budget=4MiB", "--kv.maxmemory_policy=volatile-lru").start() as node:
+        node.resp().pipeline([("SETRANGE", key, 1 << 20, "x") for key in range(8)])
+        eventually(lambda: codes(node) & {"memory_budget", "maxmemory"} == {"memory_budget"}, every=0.1)
+
+
+@test("slow")
+def a_new_node_is_advised_only_while_all_nodes_are_busy():
+    with Cluster(3) as cluster:
+        nodes = cluster.living()
+        eventually(lambda: "memory_low" in codes_at_80_percent_of_memory(*nodes[:2]), every=0.1)
+        assert "add_node" not in codes(nodes[0])
+        eventually(lambda: "add_node" in codes_at_80_percent_of_memory(*nodes), every=0.1)
+        (finding,) = admin(nodes[0], "why", "capacity")
+        assert "75% of its memory" in finding["finding"] and "add a node" in finding["advice"], finding
+        cluster.add("n4").start()
+        eventually(lambda: "add_node" not in codes_at_80_percent_of_memory(*nodes), every=0.1)
+
+
+@test
 def names_need_the_permission_for_why():
     with Node(*SMALL).start() as node:
         exhaust_disk_budget_of_queues(node)
@@ -90,6 +194,18 @@ def queues_that_are_not_examined_are_unknown():
         assert levels(node)["queue_backlog"] == -1
         admin(node, "why", "queues")
         assert levels(node)["queue_backlog"] == 0
+
+
+@test("slow")
+def a_stuck_consumer_among_many_queues_is_found_on_request():
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        fill(node, 0, 10001)
+        c = Amqp(node.ports["amqp"])
+        c.declare("jobs")
+        c.consume("jobs")
+        c.send(c.publish_bytes("jobs", b"job") * 5)
+        # Periodic evaluations run between these requests.
+        eventually(lambda: "queue jobs of virtual host / is stuck" in str(admin(node, "why", "queues")), every=4)
 
 
 @test("slow", "faults")
