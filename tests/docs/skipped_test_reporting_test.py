@@ -62,6 +62,16 @@ def the_cause_of_a_failure_follows_the_skips():
 
 
 @test
+def the_last_lines_name_every_failed_test():
+    failure = 'not ok {} (1.0 s)\nTraceback:\n  File "/a_test.py", line {}, in f\n    f()\nValueError: why\nnode log\n'
+    output = whole_summary(1, failure.format("a", 3) + "ok b (0.1 s)\n" + failure.format("c", 9))[1]
+    assert output.splitlines()[-3:-1] == [
+        "FAILED TEST: a (1.0 s), line 3: ValueError: why",
+        "FAILED TEST: c (1.0 s), line 9: ValueError: why",
+    ], output
+
+
+@test
 def the_runner_counts_whole_and_partial_skips():
     assert last_line(*run()) == (1, "3 passed, 1 failed, 2 skipped")
     assert last_line(*run("lacks_tool")) == (77, "0 passed, 0 failed, 1 skipped")
