@@ -167,7 +167,7 @@ def flood(r, protocols: tuple[str, ...]) -> None:
             r.wrong(f"17: {node.name} takes {busy:.0%} of a core, {quiet:.0%} before")
         assert early.call("SET", key, "v") == b"OK"
         restart(r, other)  # its links need new descriptors
-        r.expect(lambda: (h := verb(other, "cluster", "health"))["whole"] == h["partitions"], "a peer comes back", 60)
+        r.expect(lambda: 0 < (h := verb(other, "cluster", "health"))["whole"] == h["partitions"], "a peer is back", 60)
     if node.log().count("level=error") > errors:
         r.wrong(f"17: {node.name} has errors: {[x for x in node.log().splitlines() if 'level=error' in x][-1]}")
     r.goes_on("descriptors are free again")

@@ -9,8 +9,8 @@ import threading
 from pathlib import Path
 
 site.addsitedir(str(Path(__file__).resolve().parents[1] / "lib"))
-from local_cluster import Cluster, healthy
-from node import Node, StartError, WaitTimeout, eventually
+from local_cluster import Cluster, NotFormed, healthy
+from node import UNREACHABLE, Node, StartError, WaitTimeout, eventually
 from runner import run_tests, test
 from server_checks import ServerProblem, check_dev_logs, expect_errors
 from wire import RespError
@@ -146,6 +146,14 @@ def fails_once(error):
         return "done"
 
     return check
+
+
+@test
+def a_cluster_without_partitions_is_not_healthy():
+    with Cluster(3, SMALL, start=False) as cluster:
+        cluster.start(1)
+        with raises(NotFormed, '"partitions": 0'):
+            eventually(cluster.healthy, retry=(UNREACHABLE, "LOADING"))
 
 
 @test

@@ -129,7 +129,7 @@ class Node:
 
     # ---- the process -----------------------------------------------------------------------------------------------
     def listen_options(self):
-        return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS]
+        return ["--%s.listen=%s:%d" % (p, self.host, self.ports[p]) for p in PROTOCOLS if p in self.ports]
 
     def command(self):
         options = self.listen_options() if self.cluster is None else self.cluster.options_of(self)

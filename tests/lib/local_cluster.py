@@ -281,7 +281,8 @@ class Cluster:
         for n in self.living() if self.seeds else ():
             health = n.ctl("cluster", "health", check=False)
             # An emptied node's old id stays fenced until it is removed, so "healthy" would ask for too much.
-            if health["whole"] != health["partitions"]:
+            # A node reports no partitions until they are placed, or until it has heard from its cluster.
+            if not 0 < health["whole"] == health["partitions"]:
                 raise NotFormed("%s: %s" % (n.name, json.dumps(health)[:300]))
         return True
 
