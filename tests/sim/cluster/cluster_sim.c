@@ -32,7 +32,8 @@
 #include "tests/sim/number.h"
 #include "world.h"
 
-enum { STUCK_S = 120 }; /* of real time: a run takes some seconds */
+/* Of real time. A run takes some seconds, or minutes with a small share of a processor. */
+enum { STUCK_S = 120, PERIODS_MAX = 10 };
 
 struct options {
     uint64_t seed, start, seeds, ms, harsh;
@@ -41,13 +42,22 @@ struct options {
 
 /* ---- one run, in a process of its own ---- */
 
-static void stuck(int sig)
+static void check_progress(int sig)
 {
-    static const char text[] =
-        "VIOLATION: no progress in real time: a thread runs for ever, or waits where no call is wrapped\n";
+    static uint64_t previous_ns, periods;
+    uint64_t now_ns = sched_now_ns();
+    const char *text =
+        now_ns == previous_ns
+            ? "VIOLATION: virtual time has stopped: a thread loops, or waits in a call that is not wrapped\n"
+            : "VIOLATION: the run does not end, although virtual time advances\n";
 
     (void)sig;
-    (void)!write(STDOUT_FILENO, text, sizeof(text) - 1);
+    if (now_ns != previous_ns && ++periods < PERIODS_MAX) {
+        previous_ns = now_ns;
+        alarm(STUCK_S);
+        return;
+    }
+    (void)!write(STDOUT_FILENO, text, strlen(text));
     _exit(1);
 }
 
@@ -73,12 +83,12 @@ static void run_workloads(const struct options *o)
 
 static int run(const struct options *o, const char *program)
 {
-    signal(SIGALRM, stuck);
-    alarm(STUCK_S);
     sched_begin(
         &(struct sched_options){.seed = o->seed,
                                 .trace = o->trace,
                                 .shared_bytes = net_shared_bytes() + sizeof(struct world_shared) + 65536});
+    signal(SIGALRM, check_progress);
+    alarm(STUCK_S);
     if (chdir(o->dir) < 0) {
         perror(o->dir);
         return 2;
