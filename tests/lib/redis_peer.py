@@ -55,7 +55,10 @@ def stream_of(r: Resp, key: bytes) -> Any:
 
 
 def value_of(r: Resp, key: bytes) -> Any:
+    """Raises KeyError if the key does not exist, for example because it expired after KEYS listed it."""
     kind = r.call("TYPE", key)
+    if kind == b"none":
+        raise KeyError(key)
     if kind == b"string":
         return r.call("GET", key)
     if kind == b"list":

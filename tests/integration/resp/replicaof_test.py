@@ -46,7 +46,8 @@ def all_of(r):
 
 def is_caught_up(ours, theirs):
     mark = os.urandom(8).hex().encode()
-    ours.call("SELECT", 0)
+    for server in ours, theirs:  # a comparison may have ended in another database
+        server.call("SELECT", 0)
     ours.call("SET", "mark", mark)
     return eventually(lambda: theirs.pipeline([("GET", "mark")]) == [mark], every=0.002)
 
@@ -55,7 +56,7 @@ def differences(ours, theirs):
     is_caught_up(ours, theirs)
     try:
         one, other = all_of(ours), all_of(theirs)
-    except RespError as e:  # a key has expired meanwhile
+    except (KeyError, RespError) as e:  # a key has expired meanwhile
         return {"error": e}
     return {key: (one.get(key), other.get(key)) for key in {*one, *other} if one.get(key) != other.get(key)}
 
@@ -102,7 +103,7 @@ def random_writes_are_followed():
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 1)
             try:
                 # Fields go with the sweep.
-                eventually(lambda: not differences(ours, theirs), retry=AssertionError)
+                eventually(lambda: not differences(ours, theirs))
             except AssertionError as e:
                 raise AssertionError((seed, differences(ours, theirs), commands)) from e
             ours.call("DEBUG", "SET-ACTIVE-EXPIRE", 0)
