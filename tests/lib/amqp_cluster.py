@@ -8,6 +8,7 @@ import time
 from local_cluster import partition_of_queue
 from node import PATIENCE, UNREACHABLE, eventually
 from rig import fault_cluster
+from waiting import CtlError
 from wire import Amqp, shortstr
 
 
@@ -88,7 +89,12 @@ def move_leader(cluster, queue, to):
     def moved():
         if cluster.leader_of_queue(queue) is to:
             return True
-        cluster.living()[0].ctl("cluster", "transfer-leader", partition, str(node_id(cluster, to)))
+        try:
+            cluster.living()[0].ctl("cluster", "transfer-leader", partition, str(node_id(cluster, to)))
+        except CtlError as error:
+            # The command waits 5 s, however much slower an instrumented build copies in-memory queues.
+            if PATIENCE <= 1 or "did not hand over within" not in str(error):
+                raise
         time.sleep(0.1)
         return False
 

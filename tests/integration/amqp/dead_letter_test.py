@@ -17,6 +17,7 @@ from amqp_cluster import amqp, formed, healthy, move_leader, queue_led_by
 from amqp_methods import bind, count, delete_queue, exchange, into, publish, publish_confirmed, table
 from corruption import cut_power
 from disks import shimmed
+from harness_settings import PATIENCE
 from node import UNREACHABLE, Node, eventually
 from rig import fault_cluster
 from runner import report_skip, run_tests, test
@@ -243,6 +244,8 @@ def a_deletion_waits_for_dead_letters_that_keep_leaving():
         c.method(1, 60, 120, struct.pack(">QB", last, 1))  # basic.nack of all, without requeue
         delete_queue(c, "source")
         node.disk.sync_ms = 0
+        if PATIENCE > 1:  # a sanitized server can exceed the 6 s for which the reply waits
+            eventually(lambda: count(c, "target") == len(messages))
         assert (arrived := count(c, "target")) == len(messages), arrived
 
 

@@ -15,7 +15,7 @@ from cdc_mirror import Mirror, state_of
 from kafka_records import keyed
 from key_moves import KEYS, await_contents, back_up_cluster, connect, contents, fill, hold_copying, release_copying
 from local_cluster import Cluster, healthy, slot_of
-from node import UNREACHABLE, Node, StartError, eventually
+from node import PATIENCE, UNREACHABLE, Node, StartError, eventually
 from redis_mode import await_phase, change_mode, request_mode
 from runner import run_tests, test
 from sinks import INCR, Sunk
@@ -87,7 +87,7 @@ def script_with_rename(r, n):
 def large_value(r, n):
     assert r.call("MSET", "large", "x" * 1_100_000, "m" + KEYS[n % 40], n) == b"OK"
     assert r.pipeline([("STRLEN", "large"), ("GET", "m" + KEYS[n % 40])]) == [1_100_000, b"%d" % n]
-    threading.Event().wait(0.05)
+    threading.Event().wait(0.05 * PATIENCE)
 
 
 def scan_from(r, cursor):
