@@ -343,7 +343,8 @@ def forms_change_what_they_say():
 
         b.open("users", "guest")
         b.use("New user")
-        b.press(Keys.TAB, "bob", Keys.TAB, "s3cret", Keys.ENTER)
+        b.tab_to("Name")
+        b.press("bob", Keys.TAB, "s3cret", Keys.ENTER)
         b.sees("No access to any virtual host")
         b.use("Grant access to a virtual host")
         b.use("Set")
@@ -577,8 +578,8 @@ def a_move_is_no_trouble_and_a_dead_node_is_not_active():
         for index in (2, 3, 4):
             cluster.nodes[index].kill()
         text = b.open("", "Needs attention", "no majority", "warning")
-        assert text.rindex("problem") < text.index("warning"), text
-        b.open("nodes", "silent")
+        assert text.rindex("\nproblem\n") < text.index("\nwarning\n"), text
+        b.open("nodes", "unreachable")
 
 
 def shoot(b, folder, name):

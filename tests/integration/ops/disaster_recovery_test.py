@@ -56,7 +56,7 @@ def follow_advice(region, refusal):
 
 
 def create_scratch_topics(region):
-    eventually(lambda: region.gomsg("cluster", "health")["healthy"])  # wait_healthy passes before the placement
+    eventually(lambda: region.gomsg("cluster", "health")["healthy"])
     for topic in SCRATCH:
         assert region.members[0].kafka().create_topic(topic, 1, 1) == 0
         produce(region, topic, [b"1"])
@@ -489,8 +489,10 @@ def the_recovery_point_advances_after_a_queue_restarted_empty():
             publish(a, queues[i % 4], [b"m"])
         follow(a, b)
         b.link("throttle", "64KiB")
+        b.kill()  # so that the point which it then copies has all queues
         for queue in queues:
             publish(a, queue, [os.urandom(8000) for _ in range(150)])
+        b.restart()
         eventually(lambda: b.status()["lag_bytes"] > 3_000_000)
         a.members[2].kill()
         ctl("-d", a.members[0].data, *await_command(a.members[0], "partition recover all .*--allow-empty")[0])

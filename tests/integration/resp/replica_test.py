@@ -10,7 +10,7 @@ from busy_script import STARTED, start_script
 from local_cluster import Cluster, healthy, node_id
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
-from wire import Resp, RespError
+from wire import Resp
 
 
 def connect(node):
@@ -195,10 +195,8 @@ def readers_on_replicas_follow_their_slots_through_a_split():
         for stream, reader in readers.items():
             add = [("XADD", stream, 1, "f", "v")]
             eventually(lambda add=add: any(connect(m).pipeline(add) == [b"1-0"] for m in cluster.members))
-            try:
-                assert reader.reply() == entry(stream, "1-0")
-            except RespError as error:  # the follower had not applied the switch yet
-                assert str(error).startswith("MOVED")
+            reply = reader.reply()  # MOVED if the follower had not applied the switch yet
+            assert reply == entry(stream, "1-0") or str(reply).startswith("MOVED"), reply
         assert readers
 
 
