@@ -124,6 +124,7 @@ struct partition {
     struct replay apply;        /* the applier's (apply.c) */
     int64_t replay_end;         /* atomic: the log end at the last reload; replica reads wait until it is applied */
     int64_t stale_from;         /* atomic: below, memory is a fuzzy snapshot that its log has not made whole yet */
+    int64_t keys_readable_from; /* atomic: partition_keys_readable_from */
     int64_t pinned;             /* atomic: the log stays from here on for a replica that gets a snapshot; INT64_MAX: no pin */
     int32_t promotion_epoch;    /* atomic: partition_promotion_epoch */
     int32_t lossy_epoch;        /* atomic: partition_lossy_epoch */

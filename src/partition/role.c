@@ -163,7 +163,7 @@ int partition_stale_refusal(struct partition *p, uint32_t db)
         partition_note_replica_read(p);
         if (partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
             return ERR_NOT_LEADER;
-        if (db < KV_DATABASES && !placement_marker_is_current(p))
+        if (db < KV_DATABASES && (applied < partition_keys_readable_from(p) || !placement_marker_is_current(p)))
             return partitions_in_primary_mode(p->ps) ? ERR_AGAIN : ERR_NOT_LEADER;
         /* A standby's log may stay ahead of its high watermark until it is promoted. */
         if (applied < ALOAD(&p->replay_end) && (!partitions_are_standby(p->ps) || applied < log_hw(p->main)))
@@ -251,6 +251,16 @@ int partition_enter_for_read(struct partition *p, uint32_t db, struct partition_
     int err = partition_enter(p, db, park, g);
 
     return err == ERR_NOT_LEADER && partition_leads_standby(p) ? partition_enter_stale(p, db, park, g) : err;
+}
+
+int64_t partition_keys_readable_from(const struct partition *p)
+{
+    return ALOAD(&p->keys_readable_from);
+}
+
+void partition_set_keys_readable_from(struct partition *p, int64_t offset)
+{
+    ASTORE(&p->keys_readable_from, offset);
 }
 
 int64_t partition_consistent_from(const struct partition *p)

@@ -22,6 +22,10 @@ int partition_enter_set_stale(struct partitions *ps, const uint32_t *indexes, ui
 /* The offset up to which the log must be applied before the loaded fuzzy snapshot is consistent. */
 int64_t partition_consistent_from(const struct partition *p);
 
+/* Clients cannot read a follower's keys until the main log is applied up to this offset. */
+int64_t partition_keys_readable_from(const struct partition *p);
+void partition_set_keys_readable_from(struct partition *p, int64_t offset);
+
 /* The leader epoch of the last promotion that may have lost writes; 0: none. */
 int32_t partition_promotion_epoch(const struct partition *p);
 void partition_set_promotion_epoch(struct partition *p, int32_t epoch);

@@ -9,13 +9,12 @@
 #include "base/err.h"
 #include "base/slots.h"
 #include "cluster/search/service.h"
-#include "cluster/topology/cluster_link.h"
 #include "cluster/topology/slot_map.h"
 #include "partition/partition.h"
 #include "partition/slot_routing.h"
-#include "partition/standby.h"
 #include "protocols/kafka/front.h"
 #include "server/split/split.h"
+#include "server/standby_partitions.h"
 #include "server/tiering/tiering.h"
 #include "server/topic_move/topic_mover.h"
 
@@ -85,21 +84,6 @@ void server_warn_of_partitions_option(struct server *s)
     buf_fini(&where);
 }
 
-static void follow_link_role(struct server *s, const struct topology *next)
-{
-    bool standby = topo_is_standby(next);
-
-    if (!standby && !partitions_are_standby(s->partitions))
-        return;
-    for (uint32_t i = 0; i < partitions_count(s->partitions); i++) {
-        const struct topo_partition *record = topo_partition_at(next, i);
-        bool leads = record != NULL && record->leader == topology_node_id(s->topology);
-
-        partition_set_leads_standby(partitions_get(s->partitions, i), standby && leads);
-    }
-    partitions_set_standby(s->partitions, standby);
-}
-
 void server_follow_partitions(void *server, const struct topology *next)
 {
     struct server *s = server;
@@ -107,7 +91,7 @@ void server_follow_partitions(void *server, const struct topology *next)
     if (s->partitions == NULL || next->total_partitions == 0)
         return;
     partitions_grow(s->partitions, next->total_partitions);
-    follow_link_role(s, next);
+    server_follow_standby(s, next);
     if (partitions_ready(s->partitions))
         __atomic_store_n(&s->recovered, partitions_count(s->partitions), __ATOMIC_RELAXED);
     adopt_formed_count(s, next->formed_partitions);

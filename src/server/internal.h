@@ -4,6 +4,7 @@
 
 #include "protocols/http/http.h"
 #include "server/common/context.h"
+#include "server/standby_partitions.h"
 #include "server/common/spool.h"
 
 /* The state that the subfolders do not see. */
@@ -42,6 +43,7 @@ struct server_internal {
     const void *shared_root;
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
+    struct standby_placement standby_placement;
     uint32_t databases_checked; /* atomic: the number of databases at the last hidden_databases_warn */
     uint64_t memory_there; /* what the machine or the cgroup has */
     struct sentinel_listeners *sentinel; /* owned */

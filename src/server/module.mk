@@ -2,6 +2,7 @@ noinst_LIBRARIES += libserver.a
 libserver_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS) $(YAML_CFLAGS)
 libserver_a_SOURCES = \
 	%D%/added_partitions.c %D%/added_partitions.h \
+	%D%/standby_partitions.c %D%/standby_partitions.h \
 	%D%/admin.c %D%/admin_change.c %D%/admin_cluster.c %D%/admin_doctor.c %D%/admin_member.c \
 	%D%/admin_show.c %D%/audit_writer.c %D%/change.c %D%/topic_compaction_thread.c %D%/erase_messages.c %D%/erase_messages.h %D%/cluster.c %D%/cluster_options.c %D%/synced_partitions.c %D%/synced_partitions.h \
 	%D%/cluster_listing.c %D%/cluster_listing.h %D%/lost_manifest.c %D%/lost_manifest.h \
