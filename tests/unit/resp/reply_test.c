@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/memory_budget.h"
 #include "protocols/resp/reply.h"
 
 static void check(struct reply *r, const char *want)
@@ -92,4 +93,26 @@ Test(reply, every_error_has_words)
         cr_assert_null(strpbrk(text, "\r\n"));
         cr_assert_str_neq(text, "ERR unknown error");
     }
+}
+
+/* Deferred bytes fill the budget. A claim that fits takes no new sample, so resident memory has no effect. */
+Test(reply, a_short_reply_may_use_the_margin_of_its_write)
+{
+    const uint64_t mib = 1 << 20, limit = mib << 20;
+    struct buf b = {0};
+    struct reply r = {.out = &b, .proto = 2};
+
+    (void)buf_reserve(&b, REPLY_LONG);
+    budget_set(limit);
+    budget_request_begin();
+    budget_request_set_deferred(limit);
+    budget_meter(2 * mib); /* an earlier, long reply of the transaction */
+    cr_assert(budget_request_is_exhausted());
+    cr_assert(!reply_has_room(&r, 200), "the margin is used too");
+
+    budget_sample();
+    budget_request_set_deferred(limit - budget_used() - 3 * mib / 2); /* within the margin of 4 MiB */
+    cr_assert(reply_has_room(&r, 200));
+    budget_request_end();
+    buf_fini(&b);
 }
