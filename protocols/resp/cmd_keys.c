@@ -189,6 +189,12 @@ static int walk_partition(struct keys_job *j, uint64_t until_us, uint64_t visite
     return step == KV_WALK_END ? 0 : ERR_MORE;
 }
 
+/* After ERR_NOT_LEADER. A standby's leader gets that error too, while its replica cannot be read. */
+static bool is_listed_elsewhere(const struct resp_front *f, uint32_t index)
+{
+    return cluster_has_slots(f) && !(partitions_are_standby(f->o.partitions) && cluster_covers(f, index));
+}
+
 /* One slice. 0: all is gathered, or j->error set. ERR_MORE, ERR_PARKED: not yet. */
 static int walk_slice(struct keys_job *j)
 {
@@ -201,7 +207,7 @@ static int walk_slice(struct keys_job *j)
         err = cluster_on(f) && !cluster_covers(f, j->index)
                   ? ERR_NOT_LEADER
                   : walk_partition(j, began + SLICE_US, visited_max);
-        if (err == ERR_NOT_LEADER && cluster_has_slots(f)) {
+        if (err == ERR_NOT_LEADER && is_listed_elsewhere(f, j->index)) {
             forget_partition(j);
             err = 0;
         }

@@ -163,8 +163,10 @@ int partition_stale_refusal(struct partition *p, uint32_t db)
         partition_note_replica_read(p);
         if (partition_replica_is_loading(p) || partition_replica_is_too_stale(p))
             return ERR_NOT_LEADER;
-        if (db < KV_DATABASES && (applied < partition_keys_readable_from(p) || !placement_marker_is_current(p)))
-            return partitions_in_primary_mode(p->ps) ? ERR_AGAIN : ERR_NOT_LEADER;
+        if (db < KV_DATABASES &&
+            (applied < partition_keys_readable_from(p) || !placement_marker_is_current(p)))
+            return partitions_in_primary_mode(p->ps) || partition_leads_standby(p) ? ERR_AGAIN
+                                                                                   : ERR_NOT_LEADER;
         /* A standby's log may stay ahead of its high watermark until it is promoted. */
         if (applied < ALOAD(&p->replay_end) && (!partitions_are_standby(p->ps) || applied < log_hw(p->main)))
             return ERR_AGAIN;

@@ -25,6 +25,15 @@ def fill(region):
         redis.call("SET", key, key)
 
 
+def split(region):
+    region.members[0].ctl("config", "set", "cluster.total_partitions", 8)
+    eventually(lambda: region.members[0].ctl("partition", "splits")["phase"] == "done", 60)
+
+
+def is_refused(reply):
+    return isinstance(reply, RespError) and str(reply).startswith(REFUSALS)
+
+
 def read_keys(node, stop):
     while True:
         # A change of the mode closes the connections.
@@ -33,17 +42,23 @@ def read_keys(node, stop):
                 is_last = stop.is_set()
                 replies = r.pipeline([("GET", key) for key in KEYS])
                 for key, reply in zip(KEYS, replies, strict=True):
-                    is_refused = isinstance(reply, RespError) and str(reply).startswith(REFUSALS)
-                    assert reply == key or is_refused, (node.name, key, reply)
+                    assert reply == key or is_refused(reply), (node.name, key, reply)
                 if is_last:
                     return
 
 
+def list_keys(node, stop):
+    with contextlib.closing(node.resp()) as r:
+        while not stop.is_set():
+            for reply in r.pipeline([("KEYS", "?")] * 10):
+                assert is_refused(reply) or sorted(reply) == KEYS[:10], reply
+
+
 @contextlib.contextmanager
-def reading(region):
+def reading(region, read=read_keys):
     stop = threading.Event()
     with ThreadPoolExecutor() as pool:
-        readers = [pool.submit(read_keys, node, stop) for node in region.members]
+        readers = [pool.submit(read, node, stop) for node in region.members]
         try:
             yield
             region.catch_up()
@@ -70,8 +85,17 @@ def keys_exist_throughout_splits():
         fill(a)
         follow(a, b)
         with reading(b):
-            a.members[0].ctl("config", "set", "cluster.total_partitions", 8)
-            eventually(lambda: a.members[0].ctl("partition", "splits")["phase"] == "done", 60)
+            split(a)
+
+
+@test
+def a_list_of_keys_is_complete_or_refused():
+    with regions(1, 1) as (a, b):
+        fill(a)
+        b.link("create", a.address)
+        with reading(b, list_keys):
+            b.catch_up()
+            split(a)
 
 
 @test("slow")
