@@ -871,6 +871,11 @@ struct conn_socket conn_take_socket(struct conn *conn)
     return (struct conn_socket){fd, c->tls == NULL ? NULL : tls_detach(c)};
 }
 
+bool conn_abort_is_deferred(struct conn *conn)
+{
+    return conn_impl(conn)->lost != 0;
+}
+
 bool conn_closing(const struct conn *conn)
 {
     const struct conn_impl *c = conn_impl(conn);

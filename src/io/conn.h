@@ -169,6 +169,7 @@ void conn_abort(struct conn *c, int reason); /* at once; `closed` runs at the tu
  * the reason, unless the worker stops. */
 void conn_keep(struct conn *c);
 void conn_let_go(struct conn *c);
+bool conn_abort_is_deferred(struct conn *c); /* by conn_keep */
 bool conn_closing(const struct conn *c);
 
 /* The connection with this id on this worker, NULL when it is gone. */

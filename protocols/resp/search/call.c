@@ -74,9 +74,11 @@ static void done(struct search_scatter *scatter, const char *error)
 static void cancel_if_closed(struct worker *w, struct io_timer *t)
 {
     struct ft_call *c = CONTAINER_OF(t, struct ft_call, watch);
+    struct session *s = session_find(c->w, c->conn_id);
 
     (void)w;
-    c->scatter.task.is_cancelled = session_find(c->w, c->conn_id) == NULL;
+    /* An EXEC keeps its session, and blocks the node's other clients until it ends. */
+    c->scatter.task.is_cancelled = s == NULL || conn_abort_is_deferred(s->c);
 }
 
 void ft_call_start(struct exec *x, const struct ft_call_ops *ops, struct catalog_entry *entry_take,

@@ -1,6 +1,8 @@
 """Search at the server's limits: memory, names, cursors, killed clients and old topologies."""
 
 import site
+import socket
+import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -68,6 +70,24 @@ def a_query_ends_on_all_nodes_when_its_client_is_killed() -> None:
         await_count(nodes[0].resp(), 0, 1)
         nodes[0].resp().call("CLIENT", "KILL", "TYPE", "normal")
         eventually(is_idle)
+
+
+@test
+def a_connection_reset_ends_a_query_but_not_its_transaction() -> None:
+    with small_node() as node:
+        node.start()
+        r = node.resp()
+        r.call("FT.CREATE", 0, *SCHEMA)
+        r.call("HSET", "doc", "text", distinct_words(50_000))
+        await_count(r, 0, 1)
+        slow_query = ("FT.SEARCH", 0, "|".join(["%%%zzzzzz%%%"] * 50_000), "TIMEOUT", 0)
+        r.pipeline([("MULTI",), ("INCR", "steps"), slow_query, ("INCR", "steps")])
+        start = node.cpu_seconds()
+        r.send(r.encode("EXEC"))
+        eventually(lambda: node.cpu_seconds() > start + 0.2)
+        r.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        r.close()
+        assert node.resp().call("INCR", "steps") == 3
 
 
 @test(cases={"whole_renames": (False,), "whole_transactions": (True,)})
