@@ -576,7 +576,7 @@ static bool walk_slot(struct slot_walk *walk)
 
     if (err == ERR_NOT_LEADER)
         err = partition_enter_stale(p, x->s->db, &x->s->park, &g);
-    if (err == ERR_NOT_LEADER)
+    if (err == ERR_NOT_LEADER && !cluster_covers(x->w->front, partition_index(p)))
         return true;
     if (err != 0) {
         if (err == ERR_PARKED)

@@ -165,6 +165,12 @@ static bool allowed_while_frozen(const struct command *c)
     return (c->flags & CMD_LOADING) || c->id == COMMAND_SCRIPT_KILL || c->id == COMMAND_FUNCTION_KILL;
 }
 
+static bool may_read_keys(const struct command *c)
+{
+    return (c->flags & (CMD_READONLY | CMD_MAY_REPLICATE)) || c->id == COMMAND_CLUSTER_COUNTKEYSINSLOT ||
+           c->id == COMMAND_CLUSTER_GETKEYSINSLOT;
+}
+
 /* Until the first recovery point, existing keys would read as missing. */
 static bool refuse_on_standby(struct exec *x)
 {
@@ -174,7 +180,7 @@ static bool refuse_on_standby(struct exec *x)
         reply_err(&x->r, ERR_STANDBY);
         return true;
     }
-    if ((x->cmd->flags & CMD_LOADING) || !(x->cmd->flags & (CMD_READONLY | CMD_MAY_REPLICATE)))
+    if ((x->cmd->flags & CMD_LOADING) || !may_read_keys(x->cmd))
         return false;
     topo_cluster_link(topology_view(x->w->front->o.topology), &link);
     if (link.point_ms != 0 || link.role == LINK_SOURCE || link.role == LINK_DEMOTED)

@@ -10,6 +10,7 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 from backup_load import Redis
 from linked_clusters import follow, regions
+from local_cluster import slot_of
 from node import eventually
 from redis_mode import await_mode, change_mode
 from runner import run_tests, test
@@ -52,6 +53,8 @@ def list_keys(node, stop):
         while not stop.is_set():
             for reply in r.pipeline([("KEYS", "?")] * 10):
                 assert is_refused(reply) or sorted(reply) == KEYS[:10], reply
+            (reply,) = r.pipeline([("CLUSTER", "GETKEYSINSLOT", slot_of("1"), 10)])
+            assert is_refused(reply) or reply == [b"1"], reply
 
 
 @contextlib.contextmanager
