@@ -86,21 +86,19 @@ Test(budget, a_claim_outlasts_samples_until_its_request_ends)
     cr_assert(budget_claim(50 * MIB));
 }
 
+/* Deferred bytes fill the budget. A claim that fits takes no new sample, so resident memory has no effect. */
 Test(budget, a_small_write_of_an_admitted_request_may_use_the_margin)
 {
-    const uint64_t small = BUDGET_LARGE / 2;
-    bool refuses_new, admits;
+    const uint64_t small = BUDGET_LARGE / 2, limit = (uint64_t)MIB << 20;
 
-    budget_add_unmapped(100 * MIB); /* for the full margin of 4 MiB */
+    budget_set(limit);
     budget_request_begin();
     budget_meter(2 * MIB); /* a long reply */
-    mem_give_back();
     budget_sample();
-    budget_set(budget_used() + 5 * MIB / 2);
-    refuses_new = !budget_claim(small);
-    admits = budget_claim_admitted(small);
-    cr_assert(budget_must_claim(small) && refuses_new && admits);
-    budget_set(budget_used() - 5 * MIB);
+    budget_request_set_deferred(limit - budget_used() - 3 * MIB / 2); /* within the margin of 4 MiB */
+    cr_assert(budget_must_claim(small));
+    cr_assert(budget_claim_admitted(small));
+    budget_request_set_deferred(limit);
     cr_assert(!budget_claim_admitted(small));
 }
 
