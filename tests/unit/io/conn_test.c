@@ -167,7 +167,7 @@ Test(conn, paused_input_waits_and_comes_back_in_order)
     on_conn(resume, NULL);
     client_expect(fd, "2\n3\n4\n");
     client_say(fd, "se\n5\n");
-    usleep(10000);
+    wait_for(&server.lines, 6);
     on_conn(resume, NULL);
     client_expect(fd, "5\n");
     close(fd);
@@ -288,7 +288,7 @@ Test(conn, who_hangs_up_while_paused_is_noticed)
     server_start(1, 0);
     fd = client_connect();
     client_say(fd, "pause\n");
-    usleep(10000);
+    wait_for(&server.lines, 1);
     close(fd);
     wait_for(&server.closed, 1);
     cr_assert_eq(server.hangups, 1);
@@ -303,7 +303,7 @@ Test(conn, a_peer_that_resets_while_paused_with_unread_input_is_noticed_within_t
     server_start(1, 0);
     fd = client_connect();
     client_say(fd, "pause\n");
-    usleep(10000);
+    wait_for(&server.lines, 1);
     client_say(fd, "more\n");
     usleep(10000);
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
@@ -520,8 +520,7 @@ Test(conn, a_client_that_does_not_read_is_full_then_writable_again)
     server_start(1, 0);
     fd = client_connect();
     client_say(fd, "big 20000000\n");
-    wait_for(&server.opened, 1);
-    usleep(50000);
+    wait_for(&server.lines, 1);
     on_conn(check_full, &full);
     cr_assert(full);
     cr_assert_eq(client_read(fd, sink, 20000000), 20000000);
@@ -578,7 +577,8 @@ Test(conn, who_reads_gets_more_than_the_limit)
 static void long_ago(struct conn *c, void *arg)
 {
     (void)arg;
-    conn_impl(c)->blocked_us -= UNREAD_US;
+    if (c != NULL)
+        conn_impl(c)->blocked_us = c->worker->now_us - UNREAD_US;
 }
 
 /* tier: slow */
@@ -590,10 +590,13 @@ Test(conn, who_takes_nothing_of_much_for_ten_seconds_is_closed)
     server_start(1, 0);
     fd = client_connect();
     client_say(fd, "big 30000000\n");
-    wait_for(&server.opened, 1);
-    usleep(50000);
-    on_conn(long_ago, NULL);
-    wait_for(&server.closed, 1);
+    wait_for(&server.lines, 1);
+    /* The timeout starts with the first blocked write, and again whenever the socket has taken more. */
+    for (int i = 0; i < 1000 && server.closed == 0; i++) {
+        on_conn(long_ago, NULL);
+        usleep(10000);
+    }
+    cr_assert_eq(server.closed, 1);
     cr_assert_eq(server.last_reason, ERR_LIMIT);
     close(fd);
     server_stop();
@@ -702,9 +705,7 @@ Test(conn, a_socketpair_can_be_adopted)
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, pair), 0);
     workers_run_each(server.ws, adopt, &pair[0]);
     client_send(pair[1], "hello\n", 6);
-    for (int i = 0; i < 1000 && server.lines == 0; i++)
-        usleep(1000);
-    usleep(5000);
+    cr_assert_eq(poll(&(struct pollfd){.fd = pair[1], .events = POLLIN}, 1, 10000), 1);
     client_expect(pair[1], "hello\n");
     close(pair[1]);
     wait_for(&server.closed, 1);

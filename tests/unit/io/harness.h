@@ -18,9 +18,8 @@ struct server {
     struct listener *l;
     struct conn_ops ops;
     unsigned coalesce_us;
-    _Atomic int opened, closed, last_reason, hangups, ticks, writables;
+    _Atomic int opened, closed, last_reason, hangups, ticks, writables, lines;
     _Atomic uint64_t last_id;
-    _Atomic uint64_t lines;
 };
 
 extern struct server server;

@@ -388,7 +388,7 @@ static ssize_t oneway_input(struct conn *c, const uint8_t *data, size_t len)
         worker_note_reply(c->worker);
     else
         worker_note_oneway(c->worker, (unsigned)len);
-    server.lines += len;
+    server.lines += (int)len;
     return (ssize_t)len;
 }
 
@@ -396,7 +396,7 @@ static ssize_t oneway_input(struct conn *c, const uint8_t *data, size_t len)
 static uint64_t naps_after(int fd, char what)
 {
     struct worker_stats before, after;
-    uint64_t goal = server.lines + 3000;
+    int goal = server.lines + 3000;
 
     worker_get_stats(workers_get(server.ws, 0), &before);
     for (int i = 0; i < 3000; i++) {
