@@ -125,6 +125,7 @@ struct findings {
     struct mutex lock;
     struct map positions GUARDED_BY(lock);
     json_t *current[SUBJECTS] GUARDED_BY(lock); /* owned: summary -> kind and level; NULL: not evaluated */
+    json_t *unknown[SUBJECTS] GUARDED_BY(lock); /* owned: those that an incomplete evaluation did not see */
     uint64_t evaluated_us[SUBJECTS] GUARDED_BY(lock);
     bool had_majority[SUBJECTS] GUARDED_BY(lock);
     json_t *events GUARDED_BY(lock); /* owned */

@@ -66,6 +66,26 @@ static bool is_complete(const struct diagnosis *q)
            (q->findings[0].kind != FINDING_NO_MAJORITY && q->findings[0].kind != FINDING_NODE_UNREACHABLE);
 }
 
+/* A finding that an incomplete evaluation does not see is unknown, until it returns or a complete one ends it. */
+static void record_absent(struct findings *all, enum subject i, json_t *now, bool is_certain)
+    REQUIRES(all->lock)
+{
+    const char *summary;
+    json_t *entry;
+
+    if (all->unknown[i] == NULL)
+        all->unknown[i] = json_object();
+    if (!is_certain)
+        add_events(all, "unknown", all->current[i], now);
+    json_object_update(all->unknown[i], all->current[i]);
+    json_object_foreach (now, summary, entry)
+        json_object_del(all->unknown[i], summary);
+    if (is_certain) {
+        add_events(all, "ended", all->unknown[i], now);
+        json_object_clear(all->unknown[i]);
+    }
+}
+
 void findings_record(const struct diagnosis *q, uint64_t began_us)
 {
     struct findings *all = q->server->findings;
@@ -77,7 +97,7 @@ void findings_record(const struct diagnosis *q, uint64_t began_us)
         if (!(q->subjects >> i & 1) || began_us < all->evaluated_us[i])
             continue;
         now = summaries_of(q, i);
-        add_events(all, is_complete(q) || i == SUBJECT_NODES ? "ended" : "unknown", all->current[i], now);
+        record_absent(all, i, now, is_complete(q) || i == SUBJECT_NODES);
         add_events(all, "began", now, all->current[i]);
         json_decref(all->current[i]);
         all->current[i] = now;
@@ -179,8 +199,10 @@ void findings_free(struct server *s) NO_THREAD_SAFETY_ANALYSIS
     if (all == NULL)
         return;
     service_thread_fini(&all->thread);
-    for (enum subject i = 0; i < SUBJECTS; i++)
+    for (enum subject i = 0; i < SUBJECTS; i++) {
         json_decref(all->current[i]);
+        json_decref(all->unknown[i]);
+    }
     json_decref(all->events);
     map_fini(&all->positions);
     mutex_fini(&all->lock);

@@ -218,5 +218,26 @@ def other_findings_are_unknown_without_a_majority():
         assert [levels(node)[code] for code in ("partitions_offline", "queue_backlog", "disk_full")] == [-1] * 3
 
 
+@test("slow", "faults")
+def an_unknown_finding_ends_when_all_nodes_answer_again():
+    def changes():
+        admin(node, "why")
+        return [e.partition(":")[0] for e in events(node) if "CLIENT PAUSE" in e]
+
+    with formed(True) as cluster:
+        node, *others = cluster.members
+        c = node.resp()
+        assert c.call("CLIENT", "PAUSE", 600000, "WRITE") == b"OK"
+        assert changes() == ["began"]
+        for other in others:
+            other.kill()
+        eventually(lambda: "no_majority" in codes(node), 30, 0.2)
+        assert c.call("CLIENT", "UNPAUSE") == b"OK"
+        assert changes() == ["began", "unknown"]
+        cluster.start(2, 3)
+        eventually(lambda: len(changes()) > 2, 30, 0.2)
+        assert changes() == ["began", "unknown", "ended"]
+
+
 if __name__ == "__main__":
     run_tests()
