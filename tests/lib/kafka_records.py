@@ -5,7 +5,7 @@ import os
 import struct
 import time
 
-from wire import crc32c, unvarint, varint
+from wire import FetchError, crc32c, unvarint, varint
 
 QUICK, IDLE = "--log.cleaner_interval=20ms", "--log.cleaner_interval=1h"
 EAGER = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
@@ -59,7 +59,8 @@ def read(k, topic, offset=0):
     out = []
     while True:
         error, hw, data = k.fetch(topic, 0, offset)
-        assert error == 0, error
+        if error != 0:
+            raise FetchError(error)
         if offset >= hw:
             return out
         records, end = parse(data)

@@ -28,7 +28,7 @@ from kafka_records import (
 from kafka_txn import Brokers, Consumer, Producer, ask, fetch, transactional
 from node import Node, eventually
 from runner import report_skip, run_tests, test
-from wire import Kafka, Resp, batch
+from wire import FetchError, Kafka, Resp, batch
 
 
 @test
@@ -225,10 +225,12 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         leader.kill()
 
         def served():
-            next_leader = c.member(c.leaders("t")[0])
-            return [r[1:] for r in read(Kafka(next_leader.ports["kafka"]), "t")] == rest
+            index = c.leaders("t")[0]
+            if index < 0 or c.member(index) is leader:
+                return False
+            return [r[1:] for r in read(Kafka(c.member(index).ports["kafka"]), "t")] == rest
 
-        eventually(served, retry=KcatError)
+        eventually(served, retry=(KcatError, FetchError))  # metadata may name a leader that does not serve yet
 
 
 @test("slow", "faults")
