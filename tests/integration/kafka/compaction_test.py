@@ -30,6 +30,8 @@ from node import Node, eventually
 from runner import report_skip, run_tests, test
 from wire import FetchError, Kafka, Resp, batch
 
+NOT_LEADER = 6
+
 
 @test
 def the_last_record_of_each_key_stays():
@@ -225,12 +227,17 @@ def replicas_that_were_away_bring_no_deleted_key_back():
         leader.kill()
 
         def served():
-            index = c.leaders("t")[0]
-            if index < 0 or c.member(index) is leader:
+            node_id = c.leaders("t")[0]
+            if node_id < 0 or c.member(node_id) is leader:
                 return False
-            return [r[1:] for r in read(Kafka(c.member(index).ports["kafka"]), "t")] == rest
+            try:
+                return [r[1:] for r in read(Kafka(c.member(node_id).ports["kafka"]), "t")] == rest
+            except FetchError as error:  # metadata may name a leader that does not serve yet
+                if error.args != (NOT_LEADER,):
+                    raise
+                return False
 
-        eventually(served, retry=(KcatError, FetchError))  # metadata may name a leader that does not serve yet
+        eventually(served, retry=KcatError)
 
 
 @test("slow", "faults")
