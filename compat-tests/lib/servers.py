@@ -81,7 +81,8 @@ class Gomsgd(Node):
     """A Node that, like a Peer, is removed by stop(), which returns what was wrong instead of raising it."""
 
     def __init__(self, program, args=(), prefix=()):
-        super().__init__(*args, prefix=prefix, ports={name: free_port() for name in PROTOCOLS})
+        first = free_port(len(PROTOCOLS))  # separate calls could return a port twice
+        super().__init__(*args, prefix=prefix, ports={name: first + i for i, name in enumerate(PROTOCOLS)})
         self.program, self.dir = program, self.root
 
     def start(self, limit_s=60):
