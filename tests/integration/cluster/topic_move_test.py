@@ -20,7 +20,7 @@ from local_cluster import healthy, partitions
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
 from topic_admin import Admin
-from wire import Amqp, batch
+from wire import Amqp, FetchError, batch
 
 INVALID_FACTOR, INVALID_ASSIGNMENT, POLICY_VIOLATION, NONE_IN_PROGRESS = 38, 39, 44, 85
 
@@ -128,7 +128,8 @@ def check_stream_queue_follows_its_topic(a):
         client.publish("q", b"body")
         assert client.confirmed()[0]
         assert partitions(a.nodes[1])[a.nodes[1].gomsg("queues")[0]["partition"]]["leader"] == node
-    assert a.at(3).read_all("q", 0) == [(0, b"body"), (1, b"body")]
+    # The move's last switch follows the change of replicas, and a fetch during it gets NOT_LEADER_OR_FOLLOWER.
+    assert eventually(lambda: a.at(3).read_all("q", 0), retry=FetchError) == [(0, b"body"), (1, b"body")]
 
 
 def check_share_group_keeps_its_offset(a, c):
