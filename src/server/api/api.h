@@ -21,8 +21,8 @@ admin_handler admin_definitions_export, admin_definitions_import;
 admin_handler admin_queue_details, admin_topic_partitions, admin_topic_settings, admin_topic_records;
 /* Whether the topic's ACLs let the caller run the handler. True unless it is one of the last three. */
 bool admin_may_inspect_topic(struct server *s, const struct resp_admin_call *call, admin_handler *handler);
-/* Whether a read_committed consumer finds no record from the committed offset on. False if reading fails or
- * lasts too long. */
+/* Whether a read_committed consumer finds no record from the committed offset on. False if reading fails,
+ * needs the bucket or lasts too long. */
 bool api_partition_is_consumed(struct server *s, const struct groups_partition *p, uint64_t until_us);
 
 /* ---- RabbitMQ definitions from node.definitions; errors are appended to `why` ---- */

@@ -2,8 +2,9 @@
  * as a read_committed consumer would. Queries:
  *
  *   CONSOLE_SIZES           names (lslices); each node sums the partitions that it leads
- *   CONSOLE_MESSAGES        name (lslice), index (uvarint), offset (varint; -1: the latest)
- *   CONSOLE_MESSAGE_SEARCH  the same, and the text (lslice) */
+ *   CONSOLE_MESSAGES        name (lslice), index (uvarint), offset (varint; -1: the latest); with a further
+ *                           byte, an offset before the local log fails instead of reading the bucket
+ *   CONSOLE_MESSAGE_SEARCH  name, index and offset, and the text (lslice) */
 #include "base/clock.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "cluster/topology/topic_place.h"
@@ -135,7 +136,10 @@ json_t *console_report_messages(struct server *s, struct reader *query)
 
     if (err < 0)
         return err == ERR_NOT_LEADER ? NULL : failure(err);
-    answer = read_messages(stream, offset);
+    if (reader_left(query) != 0 && offset < log_start(stream_log(stream)))
+        answer = failure(ERR_OFFSET_RANGE);
+    else
+        answer = read_messages(stream, offset);
     stream_unref(stream);
     return answer;
 }

@@ -17,6 +17,7 @@ struct scan {
     int64_t count;
     struct slice cursor; /* each partition's next offset, separated by dots; -1 or absent: by from_ms */
     uint64_t until_us;
+    bool is_local; /* fails at an offset that is only in the bucket */
     struct groups_partition *parts; /* owned; at_time is the first offset that is not returned */
     uint32_t partitions;
     json_t *records, *missing; /* owned; missing: the partitions that were not read completely */
@@ -33,6 +34,8 @@ static json_t *query_page(const struct scan *scan, const struct groups_partition
     buf_put_lslice(&query, scan->topic);
     buf_put_uvarint(&query, p->index);
     buf_put_varint(&query, p->at_time);
+    if (scan->is_local)
+        buf_put_u8(&query, 1);
     return console_query_leader(
         scan->server, topo_topic_home_by_name(scan->server->topology, scan->topic, p->index), &query);
 }
@@ -56,9 +59,10 @@ static bool read_forward(const struct scan *scan, struct groups_partition *p, js
     return true;
 }
 
+/* A wait for the bucket would delay the leader's other reports, and make it look unreachable. */
 bool api_partition_is_consumed(struct server *s, const struct groups_partition *p, uint64_t until_us)
 {
-    struct scan scan = {.server = s, .topic = p->topic, .count = 1, .until_us = until_us};
+    struct scan scan = {.server = s, .topic = p->topic, .count = 1, .until_us = until_us, .is_local = true};
     struct groups_partition rest = {.index = p->index, .at_time = p->committed, .end = p->end};
     json_t *records = json_array();
     bool is_consumed = read_forward(&scan, &rest, records) && json_array_size(records) == 0;

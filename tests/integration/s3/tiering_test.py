@@ -9,9 +9,11 @@ from pathlib import Path
 site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
 import kafka_share
 from access_clients import Admin
+from admin_tools import admin
 from backups import back_up, ctl
 from buckets import moto
 from kafka_admin import delete_topic
+from kafka_groups import Consumer, commit
 from kafka_records import EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING, LATEST_TIERED, MAX_TIME, keyed
 from kafka_txn import Brokers, Producer, fetch
 from management import Api
@@ -213,6 +215,16 @@ def sinks_and_share_groups_read_remote_records():
         assert eventually(lambda: session.fetch(wait=200), 60) == [(0, 1, 1)]
         Admin(node)("keys sink t")
         eventually(lambda: node.resp().call("MGET", "a", "b") == [b"1", b"2"])
+
+
+@test("slow", "downloads")
+def a_stuck_group_is_found_without_reading_the_bucket():
+    with tiered(NOTHING_LOCAL, "--diag.stall_after=1s") as (_, node, t):
+        t.offload(*["x"] * 100)
+        downloaded, k = node.metric("gomsg_tier_downloaded_bytes_total"), node.kafka()
+        assert commit(k, "g", "m", Consumer(k, "m").epoch) == 0  # offset 7
+        eventually(lambda: "group g is stuck 93 records behind" in str(admin(node, "why", "lag")), every=0.1)
+        assert node.metric("gomsg_tier_downloaded_bytes_total") == downloaded
 
 
 @test("slow", "downloads")
