@@ -116,7 +116,7 @@ int64_t progress_stalled_ms(struct server *s, enum finding_kind kind, struct sli
                             int64_t position);
 /* Whether records wait for this reader for at least the stall limit. */
 bool progress_is_late(struct server *s, enum finding_kind kind, struct slice name, int64_t end, int64_t lag);
-void progress_forget_older(struct server *s, uint64_t than_us);
+void progress_forget_older(struct server *s, uint64_t than_us, uint64_t queues_than_us);
 
 /* ---- watch.c ---- */
 

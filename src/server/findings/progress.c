@@ -7,6 +7,7 @@ enum { POSITIONS_MAX = 32768 }; /* further ones never count as stalled, and alwa
 
 struct position {
     struct map_slot slot;
+    enum finding_kind kind;
     int64_t value;
     uint64_t since_us, seen_us, last_delay_us;
 };
@@ -38,7 +39,7 @@ int64_t progress_stalled_ms(struct server *s, enum finding_kind kind, struct sli
     p = position_of(all, kind, name, part);
     if (p != NULL) {
         since_us = p->seen_us != 0 && p->value == position ? p->since_us : now_us;
-        *p = (struct position){p->slot, position, since_us, now_us, 0};
+        *p = (struct position){p->slot, kind, position, since_us, now_us, 0};
     }
     mutex_unlock(&all->lock);
     return (int64_t)(now_us - since_us) / 1000;
@@ -57,7 +58,7 @@ bool progress_is_late(struct server *s, enum finding_kind kind, struct slice nam
     p = position_of(all, kind, name, 0);
     if (p != NULL) {
         if (p->seen_us == 0 || end - lag >= p->value || end < p->value)
-            *p = (struct position){p->slot, end, now_us, now_us, p->seen_us - p->since_us};
+            *p = (struct position){p->slot, kind, end, now_us, now_us, p->seen_us - p->since_us};
         p->seen_us = now_us;
         delay_us = MAX_OF(p->last_delay_us, now_us - p->since_us);
     }
@@ -65,14 +66,21 @@ bool progress_is_late(struct server *s, enum finding_kind kind, struct slice nam
     return delay_us / 1000 >= (uint64_t)stall_limit_ms(s);
 }
 
-static bool is_recent(const void *position, const void *than_us)
+struct cutoff {
+    uint64_t others_us, queues_us;
+};
+
+static bool is_recent(const void *position, const void *cutoff)
 {
-    return ((const struct position *)position)->seen_us >= *(const uint64_t *)than_us;
+    const struct position *p = position;
+    const struct cutoff *c = cutoff;
+
+    return p->seen_us >= (p->kind == FINDING_QUEUE_STUCK ? c->queues_us : c->others_us);
 }
 
-void progress_forget_older(struct server *s, uint64_t than_us)
+void progress_forget_older(struct server *s, uint64_t than_us, uint64_t queues_than_us)
 {
     mutex_lock(&s->findings->lock);
-    map_rebuild(&s->findings->positions, is_recent, &than_us);
+    map_rebuild(&s->findings->positions, is_recent, &(struct cutoff){than_us, queues_than_us});
     mutex_unlock(&s->findings->lock);
 }

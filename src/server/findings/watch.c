@@ -128,6 +128,7 @@ static void sample_cpu(struct findings *all, uint64_t now_us)
 static void evaluate(struct server *s, uint64_t now_us)
 {
     bool has_many_queues = topology_pin(s->topology)->queues.count > QUEUES_MAX;
+    uint64_t previous_us = s->findings->previous_us;
     struct diagnosis q = {.server = s,
                           .subjects = ALL_SUBJECTS & ~((uint32_t)has_many_queues << SUBJECT_QUEUES),
                           .is_periodic = true};
@@ -136,8 +137,8 @@ static void evaluate(struct server *s, uint64_t now_us)
     diagnosis_run(&q);
     diagnosis_fini(&q);
     /* The positions of unexamined queues must last from one request to the next. */
-    progress_forget_older(s, has_many_queues ? now_us - MIN_OF(now_us, (uint64_t)FORGET_US)
-                                             : s->findings->previous_us);
+    progress_forget_older(s, previous_us,
+                          has_many_queues ? now_us - MIN_OF(now_us, (uint64_t)FORGET_US) : previous_us);
     s->findings->previous_us = now_us;
 }
 

@@ -208,6 +208,33 @@ def a_stuck_consumer_among_many_queues_is_found_on_request():
         eventually(lambda: "queue jobs of virtual host / is stuck" in str(admin(node, "why", "queues")), every=4)
 
 
+@test("slow")
+def time_without_a_member_is_no_stall_beside_many_queues():
+    def await_level(code, level):  # the pause between evaluations is 200 times their CPU time
+        eventually(lambda: levels(node)[code] == level, 120, 0.2)
+
+    with Node(*SMALL, "--diag.stall_after=1s").start() as node:
+        fill(node, 0, 10001)
+        k = Kafka(node.ports["kafka"])
+        k.create_topic("t", 1)
+        k.produce("t", 0, batch([b"x"] * 100))
+        member = Consumer(k, "m")
+        assert commit(k, "g", "m", member.epoch) == 0
+        await_level("group_consumer_stuck", 1)
+        member.leave()
+        await_level("group_consumer_stuck", 0)
+        # A position outlives one evaluation. These changes of another finding show that two more have run.
+        r = node.resp()
+        r.call("CLIENT", "PAUSE", 600_000, "WRITE")
+        await_level("paused", 1)
+        r.call("CLIENT", "UNPAUSE")
+        await_level("paused", 0)
+        joined = time.monotonic()
+        assert Consumer(k, "next").indexes() == {0}
+        stalls = re.findall(r"at offset 7 for (\d+) s", str(admin(node, "why", "lag")))
+        assert all(int(seconds) <= time.monotonic() - joined for seconds in stalls), stalls
+
+
 @test("slow", "faults")
 def other_findings_are_unknown_without_a_majority():
     with formed(True, diag_stall_after="1s") as cluster:
