@@ -5,6 +5,8 @@
  *   3. established   bytes are copied until one side closes or the primary changes
  *
  * Nothing is read from the client before state 3, so a retry never repeats a command. */
+#include <sys/socket.h>
+
 #include "base/diag.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -80,11 +82,24 @@ static void relay_close(struct relay *r)
     relay_free(r);
 }
 
+/* Makes the close send a reset. The primary would take a plain close for a client that still awaits replies. */
+static void reset_on_close(struct conn *tunnel)
+{
+    struct linger at_once = {.l_onoff = 1, .l_linger = 0};
+
+    (void)setsockopt(conn_fd(tunnel), SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
+}
+
 static void side_closed(struct conn *c, int reason)
 {
+    struct relay *r = c->session;
+
     (void)reason;
-    if (c->session != NULL)
-        relay_close(c->session);
+    if (r == NULL)
+        return;
+    if (c == r->client && r->tunnel != NULL)
+        reset_on_close(r->tunnel);
+    relay_close(r);
 }
 
 static void refuse(struct forward *fw, struct conn *client, const char *error)

@@ -282,6 +282,24 @@ def connections_close_when_the_primary_changes():
         healthy(cluster)
 
 
+@test("slow")
+def a_connection_reset_reaches_the_primary_and_cancels_its_query():
+    with new_cluster() as cluster:
+        primary, relay, _ = start(cluster)
+        client, other = forwarded(relay), primary.resp()
+        other.call("FT.CREATE", 0, "PREFIX", 1, "doc", "SCHEMA", "text", "TEXT")
+        other.call("HSET", "doc", "text", " ".join(f"{i:x}" for i in range(50_000)))
+        eventually(lambda: other.call("FT.SEARCH", 0, "*", "LIMIT", 0, 0) == [1])
+        slow_query = ("FT.SEARCH", 0, "|".join(["%%%zzzzzz%%%"] * 50_000), "TIMEOUT", 0)
+        client.pipeline([("MULTI",), ("INCR", "steps"), slow_query, ("INCR", "steps")])
+        before = primary.cpu_seconds()
+        client.send(client.encode("EXEC"))
+        eventually(lambda: primary.cpu_seconds() > before + 0.5)
+        client.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        client.close()
+        assert other.call("INCR", "steps") == 3
+
+
 @test
 def a_standalone_node_serves_and_cluster_mode_refuses():
     with listen(Node("--cluster.total_partitions=2")).start() as node:
