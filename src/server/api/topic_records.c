@@ -17,7 +17,7 @@ struct scan {
     int64_t count;
     struct slice cursor; /* each partition's next offset, separated by dots; -1 or absent: by from_ms */
     uint64_t until_us;
-    bool is_local; /* fails at an offset that is only in the bucket */
+    bool is_local;                  /* fails at an offset that is only in the bucket */
     struct groups_partition *parts; /* owned; at_time is the first offset that is not returned */
     uint32_t partitions;
     json_t *records, *missing; /* owned; missing: the partitions that were not read completely */
