@@ -17,10 +17,7 @@ bool forward_serves_here(const struct forward *fw)
 
 static bool relay_is_up(const struct forward *fw, const struct conn *c, uint32_t node_id)
 {
-    const struct topo_node *n = topo_node_find(topology_view(fw->front->o.topology), node_id);
-
-    return n != NULL && n->state != TOPO_NODE_FENCED &&
-           (fw->workers[worker_index(c->worker)].stopped || bus_reaches(fw->bus, node_id));
+    return forward_node_is_up(&fw->workers[worker_index(c->worker)], node_id);
 }
 
 /* ---- limits: all tunnels together count as one listener ---- */
@@ -50,6 +47,12 @@ static struct forward *forward_of(const struct conn *c)
     return CONTAINER_OF(c->ops, struct forward, session_ops);
 }
 
+/* Unlike a blocking read, such a command ends by itself. It may be the FAILOVER that deposes this node. */
+static bool awaits_result(const struct session *s)
+{
+    return s->waiting && s->blocked == NULL;
+}
+
 static void session_tick(struct conn *c, uint64_t now_us)
 {
     struct forward *fw = forward_of(c);
@@ -58,8 +61,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     /* A relay that is cut off cannot close its tunnels, and a blocked pop would still take an element. */
     if (origin != NULL && !relay_is_up(fw, c, origin->node_id))
         conn_abort(c, ERR_CLOSED);
-    else if (!forward_serves_here(fw)) /* primary_check_deposed keeps administrative sessions */
-        conn_close_soon(c, ERR_NOT_LEADER);
+    else if (!forward_serves_here(fw) && !awaits_result(c->session))
+        conn_close_soon(c, ERR_NOT_LEADER); /* primary_check_deposed keeps administrative sessions */
     else
         fw->front->ops.tick(c, now_us);
 }

@@ -10,6 +10,13 @@ bool forward_is_primary(const struct forward *fw)
     return !cluster_on(f) || (forward_serves_here(fw) && cluster_leads(f, PRIMARY_PARTITION));
 }
 
+bool forward_node_is_up(const struct forward_worker *w, uint32_t node_id)
+{
+    const struct topo_node *n = topo_node_find(topology_view(w->forward->front->o.topology), node_id);
+
+    return n != NULL && n->state != TOPO_NODE_FENCED && (w->stopped || bus_reaches(w->forward->bus, node_id));
+}
+
 static double read_counter(void *arg)
 {
     return (double)atomic_load((_Atomic uint64_t *)arg);

@@ -14,8 +14,9 @@ struct forward_worker {
     struct worker *worker;   /* borrowed */
     struct list waiting;     /* relays without a tunnel, oldest first */
     struct list established; /* relays with one */
+    struct list finishing;   /* relays to a former primary, oldest first */
     struct io_timer timer;   /* runs while there are relays */
-    uint32_t target;         /* the node that all tunnels and dials lead to; 0: none */
+    uint32_t target;         /* the node that established relays and dials lead to; 0: none */
     uint64_t last_tunnel_us; /* when the latest tunnel was established */
     unsigned dials;
     bool stopped; /* the bus may be closed */
@@ -30,6 +31,10 @@ struct forward {
     unsigned next_worker; /* gets the next tunnel; used on the control worker */
     _Atomic uint64_t outgoing, incoming, refused, interrupted;
 };
+
+/* forward.c */
+/* The node at the other end of a tunnel is not fenced, and the bus reaches it. */
+bool forward_node_is_up(const struct forward_worker *w, uint32_t node_id);
 
 /* relay.c */
 void forward_relays_init(struct forward_worker *w);

@@ -3,6 +3,7 @@
  *   1. waiting       for a primary, or for its turn to dial
  *   2. dialing       a failure returns to 1
  *   3. established   bytes are copied until one side closes or the primary changes
+ *   4. finishing     only the former primary's remaining replies are copied, such as the OK of FAILOVER
  *
  * Nothing is read from the client before state 3, so a retry never repeats a command. */
 #include <sys/socket.h>
@@ -31,12 +32,14 @@ static const char cluster_mode_error[] =
     "-ERR This port forwards to the primary, but resp.mode is cluster. Connect to resp.listen.\r\n";
 
 struct relay {
-    struct list node;             /* in w->waiting or w->established */
+    struct list node;             /* in w->waiting, w->established or w->finishing */
     struct forward_worker *w;     /* borrowed */
     struct conn *client;          /* borrowed */
     struct conn *tunnel;          /* borrowed; NULL until established */
     struct bus_tunnel_dial *dial; /* owned; NULL unless dialing */
-    uint64_t since_us, retry_us;
+    uint64_t since_us;            /* the start of waiting or finishing */
+    uint64_t retry_us;
+    uint32_t former_primary; /* 0 unless finishing */
     unsigned attempts;
 };
 
@@ -122,10 +125,11 @@ static struct conn *other_side(const struct conn *c)
 
 static ssize_t side_input(struct conn *c, const uint8_t *data, size_t len)
 {
+    const struct relay *r = c->session;
     struct conn *to = other_side(c);
 
     worker_note_reply(c->worker);
-    if (conn_closing(to))
+    if (conn_closing(to) || (c == r->client && r->former_primary != 0))
         return (ssize_t)len;
     conn_write(to, data, len);
     if (conn_output_full(to))
@@ -221,17 +225,49 @@ static uint32_t find_target(const struct forward *fw)
     return node_id != topology_node_id(f->o.topology) && bus_reaches(fw->bus, node_id) ? node_id : 0;
 }
 
+/* The end of its input makes the former primary close the tunnel after its last reply. */
+static void start_finishing(struct relay *r)
+{
+    struct forward_worker *w = r->w;
+
+    CHECK(w->target != 0);
+    w->forward->interrupted++;
+    r->former_primary = w->target;
+    r->since_us = worker_now_us(w->worker);
+    conn_end_output(r->tunnel);
+    list_remove(&r->node);
+    list_push_back(&w->finishing, &r->node);
+}
+
+/* After a failure, the client must not wait for replies that will not come. */
+static bool may_get_replies(const struct relay *r)
+{
+    const struct forward_worker *w = r->w;
+
+    return !w->stopped && worker_now_us(w->worker) < r->since_us + WAIT_MAX_US &&
+           partitions_lease_ok(w->forward->front->o.partitions) && forward_node_is_up(w, r->former_primary);
+}
+
+static void advance_finishing(struct forward_worker *w)
+{
+    LIST_FOREACH_SAFE (n, &w->finishing) {
+        struct relay *r = LIST_ENTRY(n, struct relay, node);
+
+        if (may_get_replies(r))
+            break;
+        relay_close(r);
+    }
+}
+
 static void set_target(struct forward_worker *w, uint32_t target)
 {
     if (target == w->target)
         return;
-    w->target = target;
     LIST_FOREACH (n, &w->waiting)
         cancel_dial(LIST_ENTRY(n, struct relay, node));
-    LIST_FOREACH_SAFE (n, &w->established) {
-        w->forward->interrupted++;
-        relay_close(LIST_ENTRY(n, struct relay, node));
-    }
+    LIST_FOREACH_SAFE (n, &w->established)
+        start_finishing(LIST_ENTRY(n, struct relay, node));
+    w->target = target;
 }
 
 /* False while the mode may be out of date, or is about to change. */
@@ -284,13 +320,17 @@ static void advance_waiting(struct forward_worker *w)
 
 static void update(struct forward_worker *w)
 {
+    bool idle;
+
     set_target(w, w->stopped ? 0 : find_target(w->forward));
+    advance_finishing(w);
     advance_waiting(w);
-    if (list_empty(&w->waiting) && list_empty(&w->established))
+    idle = list_empty(&w->waiting) && list_empty(&w->finishing);
+    if (idle && list_empty(&w->established))
         io_timer_stop(w->worker, &w->timer);
     else if (!io_timer_active(&w->timer))
         io_periodic_start(w->worker, &w->timer, CHECK_INTERVAL_MS);
-    io_periodic_set_idle(w->worker, &w->timer, list_empty(&w->waiting));
+    io_periodic_set_idle(w->worker, &w->timer, idle);
 }
 
 static void timer_fired(struct worker *worker, struct io_timer *t)
@@ -340,6 +380,7 @@ void forward_relays_init(struct forward_worker *w)
 {
     list_init(&w->waiting);
     list_init(&w->established);
+    list_init(&w->finishing);
     io_timer_init(&w->timer, timer_fired);
 }
 

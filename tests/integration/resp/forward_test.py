@@ -3,6 +3,7 @@
 
 import contextlib
 import hmac
+import select
 import signal
 import site
 import socket
@@ -279,6 +280,38 @@ def connections_close_when_the_primary_changes():
                 client = forwarded(primary)
                 assert error_of(client, "PING").startswith("MASTERDOWN No primary") and client.at_end()
         assert blocked.at_end()
+        healthy(cluster)
+
+
+@test("slow")
+def a_relayed_failover_is_answered_before_the_connection_closes():
+    with new_cluster() as cluster:
+        start(cluster)
+        for command in [("SENTINEL", "FAILOVER", "mymaster"), ("FAILOVER",)] * 6:
+            healthy(cluster)
+            primary, *relays = roles(cluster.members)
+            relay = min(relays, key=node_id)
+            eventually(lambda r=relay, p=primary: r.resp().call("ROLE")[2] == p.ports["resp"])
+            client = forwarded(relay)
+            client.call("PING")
+            client.send(client.encode(*command))
+            # Each new connection makes the relay look up the primary.
+            while not select.select([client.sock], [], [], 0.001)[0]:
+                forwarded(relay).close()
+            assert client.reply() == b"OK" and client.at_end()
+            eventually(lambda p=primary: probe(p) == 503, retry=AssertionError)
+
+
+@test("slow", "faults")
+def a_former_primary_answers_a_running_command_before_it_closes():
+    with new_cluster() as cluster:
+        primary, *others = start(cluster)
+        client = forwarded(primary)
+        client.call("GOMSG", "cluster", "status")
+        with paused(*others):
+            client.send(client.encode("GOMSG", "vhost", "add", "needs-a-majority"))
+            assert str(client.reply()).startswith("ERR") and client.at_end()
+            assert probe(primary) == 503
         healthy(cluster)
 
 
