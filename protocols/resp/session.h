@@ -117,7 +117,8 @@ struct session {
     bool got_readonly; /* a write was answered with READONLY */
     bool waiting;         /* blocked, input paused */
     bool silent;          /* CLIENT REPLY holds back the answer of the command that waits */
-    bool kill_me;         /* CLIENT KILL named its own connection */
+    bool runs_admin_call; /* it waits for the admin threads */
+    bool kill_me;         /* close after the reply of the running command (session_end_killed) */
     bool full;            /* input paused until output drains */
     bool readonly;        /* READONLY: replicas may answer reads */
     bool maintenance, relaxed; /* CLIENT MAINT_NOTIFICATIONS; it was told SMIGRATING, and no end yet */

@@ -76,7 +76,9 @@ static void admin_done(struct resp_admin_call *call)
         else
             reply_errorf(&r, "%s %.*s", call->err == ERR_ACCESS ? "NOPERM" : "ERR",
                          (int)MIN_OF(call->answer.len, (size_t)400), (const char *)call->answer.data);
+        s->runs_admin_call = false;
         session_unblock(s);
+        session_end_killed(s);
     }
     if (call->file_bytes != 0)
         close(call->file);
@@ -125,6 +127,7 @@ static void submit(struct exec *x, const struct slice *argv, uint32_t argc, bool
         memcpy(p, user.data, a->call.user.len);
     }
     session_block(x->s);
+    x->s->runs_admin_call = true;
     x->outcome = EXEC_BLOCKED;
     o->admin(o->admin_arg, &a->call);
 }

@@ -47,10 +47,13 @@ static struct forward *forward_of(const struct conn *c)
     return CONTAINER_OF(c->ops, struct forward, session_ops);
 }
 
-/* Unlike a blocking read, such a command ends by itself. It may be the FAILOVER that deposes this node. */
-static bool awaits_result(const struct session *s)
+/* An administrative command still gets its reply: it may be the one that deposed this node. */
+static void close_deposed(struct session *s)
 {
-    return s->waiting && s->blocked == NULL;
+    if (s->runs_admin_call)
+        s->kill_me = true;
+    else
+        conn_close_soon(s->c, ERR_NOT_LEADER);
 }
 
 static void session_tick(struct conn *c, uint64_t now_us)
@@ -61,8 +64,8 @@ static void session_tick(struct conn *c, uint64_t now_us)
     /* A relay that is cut off cannot close its tunnels, and a blocked pop would still take an element. */
     if (origin != NULL && !relay_is_up(fw, c, origin->node_id))
         conn_abort(c, ERR_CLOSED);
-    else if (!forward_serves_here(fw) && !awaits_result(c->session))
-        conn_close_soon(c, ERR_NOT_LEADER); /* primary_check_deposed keeps administrative sessions */
+    else if (!forward_serves_here(fw)) /* primary_check_deposed keeps administrative sessions */
+        close_deposed(c->session);
     else
         fw->front->ops.tick(c, now_us);
 }

@@ -14,7 +14,7 @@ struct forward_worker {
     struct worker *worker;   /* borrowed */
     struct list waiting;     /* relays without a tunnel, oldest first */
     struct list established; /* relays with one */
-    struct list finishing;   /* relays to a former primary, oldest first */
+    struct list finishing;   /* relays to a former primary */
     struct io_timer timer;   /* runs while there are relays */
     uint32_t target;         /* the node that established relays and dials lead to; 0: none */
     uint64_t last_tunnel_us; /* when the latest tunnel was established */

@@ -253,9 +253,8 @@ static void advance_finishing(struct forward_worker *w)
     LIST_FOREACH_SAFE (n, &w->finishing) {
         struct relay *r = LIST_ENTRY(n, struct relay, node);
 
-        if (may_get_replies(r))
-            break;
-        relay_close(r);
+        if (!may_get_replies(r))
+            relay_close(r);
     }
 }
 
@@ -268,6 +267,7 @@ static void set_target(struct forward_worker *w, uint32_t target)
     LIST_FOREACH_SAFE (n, &w->established)
         start_finishing(LIST_ENTRY(n, struct relay, node));
     w->target = target;
+    advance_finishing(w);
 }
 
 /* False while the mode may be out of date, or is about to change. */
@@ -323,7 +323,6 @@ static void update(struct forward_worker *w)
     bool idle;
 
     set_target(w, w->stopped ? 0 : find_target(w->forward));
-    advance_finishing(w);
     advance_waiting(w);
     idle = list_empty(&w->waiting) && list_empty(&w->finishing);
     if (idle && list_empty(&w->established))
@@ -335,8 +334,11 @@ static void update(struct forward_worker *w)
 
 static void timer_fired(struct worker *worker, struct io_timer *t)
 {
+    struct forward_worker *w = CONTAINER_OF(t, struct forward_worker, timer);
+
     (void)worker;
-    update(CONTAINER_OF(t, struct forward_worker, timer));
+    advance_finishing(w);
+    update(w);
 }
 
 /* ---- life cycle ---- */
@@ -387,5 +389,6 @@ void forward_relays_init(struct forward_worker *w)
 void forward_relays_stop(struct forward_worker *w)
 {
     w->stopped = true;
+    advance_finishing(w);
     update(w);
 }

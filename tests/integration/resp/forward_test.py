@@ -295,22 +295,25 @@ def a_relayed_failover_is_answered_before_the_connection_closes():
             client = forwarded(relay)
             client.call("PING")
             client.send(client.encode(*command))
-            # Each new connection makes the relay look up the primary.
-            while not select.select([client.sock], [], [], 0.001)[0]:
+            for _ in range(200):  # each new connection makes the relay look up the primary
+                if select.select([client.sock], [], [], 0.001)[0]:
+                    break
                 forwarded(relay).close()
             assert client.reply() == b"OK" and client.at_end()
             eventually(lambda p=primary: probe(p) == 503, retry=AssertionError)
 
 
 @test("slow", "faults")
-def a_former_primary_answers_a_running_command_before_it_closes():
+def a_former_primary_answers_only_the_running_command_before_it_closes():
     with new_cluster() as cluster:
         primary, *others = start(cluster)
         client = forwarded(primary)
         client.call("GOMSG", "cluster", "status")
         with paused(*others):
-            client.send(client.encode("GOMSG", "vhost", "add", "needs-a-majority"))
-            assert str(client.reply()).startswith("ERR") and client.at_end()
+            client.send(client.encode("GOMSG", "vhost", "add", "needs-a-majority") + client.encode("PING"))
+            assert str(client.reply()).startswith("ERR")
+            with contextlib.suppress(EOFError, ConnectionResetError):
+                raise AssertionError(f"the next command ran: {client.reply()!r}")
             assert probe(primary) == 503
         healthy(cluster)
 
