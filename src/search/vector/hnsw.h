@@ -37,12 +37,12 @@ struct hnsw_node {
     uint32_t level;
 };
 
-enum hnsw_sweep_phase { HNSW_SWEEP_IDLE, HNSW_SWEEP_REPAIR, HNSW_SWEEP_RELEASE };
+enum hnsw_sweep_phase { HNSW_SWEEP_IDLE, HNSW_SWEEP_REPAIR, HNSW_SWEEP_DETACH, HNSW_SWEEP_RELEASE };
 
 struct hnsw_sweep {
     enum hnsw_sweep_phase phase;
     uint32_t number; /* of the current or last sweep */
-    uint32_t cursor; /* the next handle to repair */
+    uint32_t cursor; /* the next handle of the phase */
     uint32_t steps;  /* since the last insertion */
 };
 

@@ -1,9 +1,11 @@
 /* Removal from the graph. Nodes do not record their incoming links, so a sweep over all nodes finds the
  * links to tombstones. It starts when the tombstones reach a fixed share of the graph, which makes the cost
- * per removal constant. It has two phases:
+ * per removal constant. It has three phases:
  *
- * 1. Repair: each node replaces its links to tombstones.
- * 2. Release: the tombstones from before the sweep are now unreachable, and are freed. */
+ * 1. Repair: each active node replaces its links to tombstones. Tombstones keep their links, which may be
+ *    the only path to the nodes behind them.
+ * 2. Detach: the nodes that were removed during the sweep drop their links to the older tombstones.
+ * 3. Release: the tombstones from before the sweep are now unreachable, and are freed. */
 #include "search/vector/hnsw.h"
 
 #include "base/check.h"
@@ -59,12 +61,13 @@ static uint32_t count_tombstones(const struct vector_index *v, const struct hnsw
     return count;
 }
 
-static void drop_tombstones(const struct vector_index *v, struct hnsw_links *links)
+static void drop_links(const struct vector_index *v, struct hnsw_links *links,
+                       bool (*is_dropped)(const struct vector_index *v, uint32_t handle))
 {
     uint32_t kept = 0;
 
     for (uint32_t i = 0; i < links->count; i++)
-        if (!hnsw_is_tombstone(v, links->to[i]))
+        if (!is_dropped(v, links->to[i]))
             links->to[kept++] = links->to[i];
     links->count = kept;
 }
@@ -83,15 +86,19 @@ static bool can_repair_locally(const struct vector_index *v, const struct hnsw_l
     return is_mostly_active(v, links);
 }
 
+/* Adds the active nodes among `links` to w->nearest, and the tombstones to w->frontier. */
 static void add_candidates(const struct vector_index *v, struct hnsw_walk *w, const void *row,
                            const struct hnsw_links *links)
 {
     struct vector_hit hits[HNSW_LINKS_MAX];
     uint32_t count = hnsw_walk_expand(v, w, row, links, hits);
 
-    for (uint32_t i = 0; i < count; i++)
-        if (!hnsw_is_tombstone(v, hits[i].handle))
+    for (uint32_t i = 0; i < count; i++) {
+        if (hnsw_is_tombstone(v, hits[i].handle))
+            hnsw_walk_push(v, w, hits[i]);
+        else
             hit_heap_push(&w->nearest, hits[i]);
+    }
 }
 
 /* Leaves the candidates for new links in w->nearest. The upper levels are small and affect every search,
@@ -101,7 +108,7 @@ static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, u
 {
     const struct hnsw_links *links = hnsw_links(v, handle, level);
     const void *row = vector_store_row(&v->store, handle);
-    uint32_t ef = v->store.params.ef_construction;
+    uint32_t ef = v->store.params.ef_construction, enough = hnsw_links_max(&v->store.params, level);
 
     if (level == 0 && can_repair_locally(v, links))
         hnsw_walk_reset(v, w);
@@ -111,6 +118,9 @@ static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, u
     for (uint32_t i = 0; i < links->count; i++)
         if (hnsw_is_tombstone(v, links->to[i]))
             add_candidates(v, w, row, hnsw_links(v, links->to[i], level));
+    /* Where nodes have few links, the only path to the next active node may pass several tombstones. */
+    for (uint32_t i = 0; i < enough && w->nearest.count < enough && w->frontier.count > 0; i++)
+        add_candidates(v, w, row, hnsw_links(v, hnsw_walk_pop(v, w).handle, level));
 }
 
 static void repair_links(struct vector_index *v, struct hnsw_walk *w, uint32_t handle, uint32_t level)
@@ -121,37 +131,48 @@ static void repair_links(struct vector_index *v, struct hnsw_walk *w, uint32_t h
     if (lost == 0)
         return;
     find_candidates(v, w, handle, level);
-    drop_tombstones(v, links);
+    drop_links(v, links, hnsw_is_tombstone);
     /* The node replaces half of its lost links. Other repairs add about as many reverse links to it. */
     hnsw_select_neighbors(v, w, handle, level, MAX_OF(v->store.params.m, kept + (lost + 1) / 2));
     for (uint32_t i = kept; i < links->count; i++)
         hnsw_add_link(v, w, links->to[i], handle, level);
 }
 
-static void repair_node(struct vector_index *v, struct hnsw_walk *w, uint32_t handle)
+static bool is_released_by_this_sweep(const struct vector_index *v, uint32_t handle)
 {
-    uint32_t state = v->store.states[handle];
+    return v->store.states[handle] == VECTOR_TOMBSTONE_EVEN + v->sweep.number % 2;
+}
 
-    /* The tombstones of this sweep keep their links, which the repairs of their neighbors follow. */
-    if (state < VECTOR_LINKED || state == VECTOR_TOMBSTONE_EVEN + v->sweep.number % 2)
+static void sweep_node(struct vector_index *v, struct hnsw_walk *w, uint32_t handle)
+{
+    bool repairing = v->sweep.phase == HNSW_SWEEP_REPAIR, is_active = !hnsw_is_tombstone(v, handle);
+
+    if (v->store.states[handle] < VECTOR_LINKED || is_active != repairing ||
+        is_released_by_this_sweep(v, handle))
         return;
     for (int level = hnsw_node(v, handle)->level; level >= 0; level--) {
-        if (hnsw_is_tombstone(v, handle))
-            drop_tombstones(v, hnsw_links(v, handle, level));
-        else
+        if (repairing)
             repair_links(v, w, handle, level);
+        else
+            drop_links(v, hnsw_links(v, handle, level), is_released_by_this_sweep);
     }
 }
 
-static void repair_step(struct vector_index *v)
+/* The repair and detach phases each pass over all handles. */
+static void pass_step(struct vector_index *v)
 {
     uint32_t budget = STEP_WORK_PER_EF * v->store.params.ef_construction;
     struct hnsw_walk w = {0};
 
     for (uint32_t nodes = 0; v->sweep.cursor < v->store.limit && nodes + w.compared < budget; nodes++)
-        repair_node(v, &w, v->sweep.cursor++);
+        sweep_node(v, &w, v->sweep.cursor++);
     hnsw_walk_fini(&w);
-    if (v->sweep.cursor >= v->store.limit) {
+    if (v->sweep.cursor < v->store.limit)
+        return;
+    v->sweep.cursor = 0;
+    if (v->sweep.phase == HNSW_SWEEP_REPAIR) {
+        v->sweep.phase = HNSW_SWEEP_DETACH;
+    } else {
         v->sweep.phase = HNSW_SWEEP_RELEASE;
         v->epoch++;
     }
@@ -183,10 +204,9 @@ void hnsw_sweep_step(struct vector_index *v)
     if (v->sweep.phase == HNSW_SWEEP_IDLE) {
         v->sweep.phase = HNSW_SWEEP_REPAIR;
         v->sweep.number++;
-        v->sweep.cursor = 0;
     }
-    if (v->sweep.phase == HNSW_SWEEP_REPAIR)
-        repair_step(v);
-    else
+    if (v->sweep.phase == HNSW_SWEEP_RELEASE)
         release_step(v);
+    else
+        pass_step(v);
 }

@@ -59,7 +59,7 @@ static void maintain(uint32_t steps)
         steps--;
 }
 
-static void create(bool hnsw, enum vector_metric metric)
+static void create_empty(bool hnsw, enum vector_metric metric)
 {
     teardown();
     params =
@@ -68,6 +68,11 @@ static void create(bool hnsw, enum vector_metric metric)
     rand_seed(&rng, 12345);
     memset(present, 0, sizeof(present));
     memset(accepted, 0, sizeof(accepted));
+}
+
+static void create(bool hnsw, enum vector_metric metric)
+{
+    create_empty(hnsw, metric);
     for (int i = 0; i < COUNT; i++)
         handles[i] = add(point(i % CLUSTERS, 1));
     maintain(UINT32_MAX);
@@ -217,6 +222,55 @@ Test(vector_index, recall_survives_the_removal_of_nine_tenths)
         expect_recall(knn, 0, whole_clusters ? 2 : CLUSTERS, 0.95);
         cr_assert_eq(v->store.used, v->count);
     }
+}
+
+/* The blob is valid until the next call. */
+static struct slice point_on_line(double x)
+{
+    static uint8_t blob[DIM * sizeof(float)];
+
+    CHECK(vector_blob_set(&params, blob, 0, x));
+    return slice_of(blob, sizeof(blob));
+}
+
+/* On a line, each node has few links, so a single lost link changes results. */
+static void create_line(void)
+{
+    create_empty(true, VECTOR_L2);
+    for (int i = 0; i < COUNT; i++)
+        handles[i] = add(point_on_line(i));
+    maintain(UINT32_MAX);
+}
+
+static void expect_exact_results_on_line(void)
+{
+    cr_assert_eq(v->tombstone_count, 0);
+    for (int i = 0; i < COUNT; i++)
+        cr_assert_eq(search(point_on_line(i + 0.25), (struct vector_search){.k = 3}), 1, "near %d", i);
+}
+
+Test(vector_index, repair_passes_adjacent_tombstones)
+{
+    create_line();
+    for (int i = 0; i < COUNT; i++)
+        if (i % 10 < 3)
+            drop(handles[i]);
+    maintain(UINT32_MAX);
+    expect_exact_results_on_line();
+}
+
+Test(vector_index, repair_passes_vectors_removed_during_the_sweep)
+{
+    create_line();
+    for (int i = 0; i < COUNT; i += 8)
+        drop(handles[i]);
+    maintain(1);
+    cr_assert_eq(v->sweep.phase, HNSW_SWEEP_REPAIR);
+    for (int i = 0; i < COUNT; i++)
+        if (i % 8 > 0 && i % 32 < 25)
+            drop(handles[i]);
+    maintain(UINT32_MAX);
+    expect_exact_results_on_line();
 }
 
 Test(vector_index, emptied_index_frees_its_pages)
