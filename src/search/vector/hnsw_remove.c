@@ -101,6 +101,28 @@ static void add_candidates(const struct vector_index *v, struct hnsw_walk *w, co
     }
 }
 
+/* Adds the nearest nodes of each level above to the result of a traversal. They reach across a removed
+ * region that is too wide for the traversal, whose sides would otherwise be disconnected. */
+static void add_distant_candidates(const struct vector_index *v, struct hnsw_walk *w, const void *row,
+                                   uint32_t level)
+{
+    struct hnsw_walk upper = {0};
+    struct vector_hit start = hnsw_walk_descend(v, &upper, row, HNSW_LEVELS, 0);
+
+    visited_reset(&w->visited, v->store.limit);
+    for (uint32_t i = 0; i < w->nearest.count; i++)
+        visited_add(&w->visited, w->nearest.hits[i].handle);
+    for (uint32_t above = hnsw_node(v, start.handle)->level; above > level; above--) {
+        hnsw_walk_level(v, &upper, row, start, above, 2 * v->store.params.m);
+        for (uint32_t i = 0, count = hit_heap_sort(&upper.nearest); i < count; i++)
+            if (visited_add(&w->visited, upper.nearest.hits[i].handle))
+                hit_heap_push(&w->nearest, upper.nearest.hits[i]);
+        start = upper.nearest.hits[0];
+    }
+    w->compared += upper.compared;
+    hnsw_walk_fini(&upper);
+}
+
 /* Leaves the candidates for new links in w->nearest. The upper levels are small and affect every search,
  * so they always get a full traversal. */
 static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, uint32_t handle,
@@ -110,10 +132,12 @@ static void find_candidates(const struct vector_index *v, struct hnsw_walk *w, u
     const void *row = vector_store_row(&v->store, handle);
     uint32_t ef = v->store.params.ef_construction, enough = hnsw_links_max(&v->store.params, level);
 
-    if (level == 0 && can_repair_locally(v, links))
+    if (level == 0 && can_repair_locally(v, links)) {
         hnsw_walk_reset(v, w);
-    else
+    } else {
         hnsw_walk_level(v, w, row, hnsw_walk_descend(v, w, row, level, ef), level, ef);
+        add_distant_candidates(v, w, row, level);
+    }
     add_candidates(v, w, row, links);
     for (uint32_t i = 0; i < links->count; i++)
         if (hnsw_is_tombstone(v, links->to[i]))

@@ -246,7 +246,8 @@ static void expect_exact_results_on_line(void)
 {
     cr_assert_eq(v->tombstone_count, 0);
     for (int i = 0; i < COUNT; i++)
-        cr_assert_eq(search(point_on_line(i + 0.25), (struct vector_search){.k = 3}), 1, "near %d", i);
+        if (present[handles[i]])
+            cr_assert_eq(search(point_on_line(i + 0.25), (struct vector_search){.k = 3}), 1, "near %d", i);
 }
 
 Test(vector_index, repair_passes_adjacent_tombstones)
@@ -267,10 +268,21 @@ Test(vector_index, repair_passes_vectors_removed_during_the_sweep)
     maintain(1);
     cr_assert_eq(v->sweep.phase, HNSW_SWEEP_REPAIR);
     for (int i = 0; i < COUNT; i++)
-        if (i % 8 > 0 && i % 32 < 25)
+        if (i % 8 > 0 && i % 64 < 52)
             drop(handles[i]);
     maintain(UINT32_MAX);
     expect_exact_results_on_line();
+}
+
+Test(vector_index, repair_links_both_sides_of_a_removed_region)
+{
+    create_line();
+    for (int i = COUNT / 4; i < COUNT * 3 / 4; i++)
+        drop(handles[i]);
+    maintain(UINT32_MAX);
+    expect_exact_results_on_line();
+    cr_assert_eq(
+        search(point_on_line(COUNT / 2.0), (struct vector_search){.radius = pow(COUNT / 4.0 + 50, 2)}), 1);
 }
 
 Test(vector_index, emptied_index_frees_its_pages)
