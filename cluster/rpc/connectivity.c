@@ -263,14 +263,15 @@ bool connectivity_is_lost(struct connectivity *c, uint32_t node, enum connectivi
 {
     struct network_cut cut;
     uint32_t self;
-    bool lost;
+    bool lost, has_lease;
 
     if (c == NULL || !__atomic_load_n(&c->has_trouble, __ATOMIC_RELAXED))
         return false;
     self = topology_node_id(c->o.topology);
     cut = direction == CONNECTIVITY_OUT ? (struct network_cut){self, node} : (struct network_cut){node, self};
+    has_lease = c->o.has_lease(c->o.arg); /* it makes the node ready at once, before the next sample */
     mutex_lock(&c->lock);
-    lost = c->no_lease_ms >= NO_LEASE_MS || has_lasted(c, find(&c->own, cut), LOST_AFTER_MS);
+    lost = (!has_lease && c->no_lease_ms >= NO_LEASE_MS) || has_lasted(c, find(&c->own, cut), LOST_AFTER_MS);
     mutex_unlock(&c->lock);
     return lost;
 }

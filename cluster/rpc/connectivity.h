@@ -19,7 +19,7 @@ struct connectivity_options {
     struct worker *control; /* borrowed, as are the bus and the topology */
     struct bus *bus;
     struct topology_store *topology;
-    bool (*has_lease)(void *arg);
+    bool (*has_lease)(void *arg); /* called on any thread */
     uint32_t (*failure_timeout_ms)(void *arg);
     void *arg;
 };

@@ -156,6 +156,21 @@ def with_controller(cut, from_controller):
         heal(cluster, a, controller)
 
 
+@test("long", "faults")
+def a_node_accepts_publishes_as_soon_as_it_is_ready_again():
+    with formed(False) as cluster:
+        controller, gateway, other = roles(cluster)
+        queue = queue_led_by(cluster, controller, "queue")
+        connect(controller).declare(queue)
+        connect(gateway).declare(queue)
+        for node in controller, other:
+            block_connections(cluster, gateway, node)
+        assert outcome(lambda: publish(connect(gateway), queue)) == 541
+        cluster.net.heal()
+        eventually(lambda: is_ready(gateway), 60, retry=UNREACHABLE)
+        publish(connect(gateway), queue)
+
+
 @test("faults")
 def one_unreachable_node_leaves_the_others_ready():
     with fault_cluster(4, loopback=False) as cluster:
