@@ -31,8 +31,7 @@ def found(r, query="*", *options, index="i"):
 
 
 def nearest(r, x, k, within="*"):
-    """The exact result: HNSW is approximate unless EF_RUNTIME covers the index."""
-    return found(r, f"({within})=>[KNN {k} @v $v EF_RUNTIME 4000]", "PARAMS", 2, "v", vector(x))
+    return found(r, f"({within})=>[KNN {k} @v $v]", "PARAMS", 2, "v", vector(x))
 
 
 def pairs(reply):
