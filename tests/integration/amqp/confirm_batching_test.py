@@ -39,6 +39,8 @@ def a_burst_takes_one_round():
         c, taken = Publisher(node.start()), []
         while taken[-3:] != [1, 1, 1]:  # a stall of this client ends a burst early
             assert len(taken) < 100, taken
+            c.some(100)  # sets the usual length; a fast disk confirms each five before the next arrive
+            c.wait_for_all()
             before = rounds(node)
             for _ in range(20):
                 c.some(5)
