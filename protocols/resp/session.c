@@ -29,6 +29,7 @@
 #include "protocols/resp/client_tracking.h"
 #include "protocols/resp/transaction.h"
 #include "protocols/resp/wait.h"
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/primary/sentinel.h"
 
 static ssize_t session_input(struct conn *c, const uint8_t *data, size_t len);
@@ -87,6 +88,7 @@ static int session_open(struct conn *c)
     s->proto = 2;
     s->ctl = c->ops == &f->ctl_ops;
     s->sentinel_port = s->outlives_primary = c->ops == &f->sentinel_ops;
+    s->role_changes_at_open = primary_check_deposed(f);
     s->db = w->first_db;
     acl_begin(s);
     parameters_keepalive(conn_fd(c), __atomic_load_n(&f->keepalive_s, __ATOMIC_RELAXED));

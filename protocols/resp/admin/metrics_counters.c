@@ -1,12 +1,12 @@
 #include "protocols/resp/admin/metrics_counters.h"
 #include "protocols/resp/cluster.h"
 
+#include "protocols/resp/primary/primary.h"
 #include "protocols/resp/swapdb.h"
 
 void resp_front_stats(const struct resp_front *f, struct resp_stats *ret)
 {
-    *ret = (struct resp_stats){.is_replica = cluster_on(f) && primary_mode(f) &&
-                                             !__atomic_load_n(&f->was_primary, __ATOMIC_RELAXED)};
+    *ret = (struct resp_stats){.is_replica = cluster_on(f) && primary_mode(f) && !primary_at_last_check(f)};
     for (const struct resp_worker *w = f->workers; w < f->workers + f->workers_count; w++) {
         ret->blocked += __atomic_load_n(&w->blocked_now, __ATOMIC_RELAXED);
         ret->connections += __atomic_load_n(&w->connections_total, __ATOMIC_RELAXED);

@@ -202,13 +202,17 @@ void primary_refuse(struct exec *x, int err, bool may_wait)
 struct deposed {
     struct mail mail;
     struct resp_worker *w;
+    uint32_t role_changes; /* including this one */
 };
 
 static void disconnect(struct conn *c, void *arg)
 {
-    struct session *s = session_find(arg, c->id);
+    const struct deposed *d = arg;
+    struct session *s = session_find(d->w, c->id);
 
-    if (s != NULL && !s->ctl && !s->outlives_primary && !sentinel_is_client(s))
+    if (s == NULL || s->ctl || s->outlives_primary || sentinel_is_client(s))
+        return;
+    if (s->role_changes_at_open < d->role_changes)
         conn_close_soon(c, ERR_NOT_LEADER);
 }
 
@@ -218,26 +222,47 @@ static void deliver_deposed(struct worker *worker, struct mail *m)
 
     if (nested_loop_defers(d->w, m))
         return;
-    worker_each_conn(worker, disconnect, d->w);
+    worker_each_conn(worker, disconnect, d);
     mem_free(d);
 }
 
-void primary_check_deposed(struct resp_front *f)
+static void post_deposed(struct resp_front *f, uint32_t role_changes)
 {
-    bool is_primary =
-        is_replicated(f) && local_role(f) >= PARTITION_OPENING && partitions_lease_ok(f->o.partitions);
-
-    if (__atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED) == UNTIL_LEASE &&
-        partitions_lease_ok(f->o.partitions))
-        __atomic_store_n(&f->stale_address_until_us, clock_mono_us() + STALE_ADDRESS_US, __ATOMIC_RELAXED);
-    if (!__atomic_exchange_n(&f->was_primary, is_primary, __ATOMIC_ACQ_REL) || is_primary)
-        return;
     __atomic_store_n(&f->stale_address_until_us, UNTIL_LEASE, __ATOMIC_RELAXED);
     for (unsigned i = 0; i < f->workers_count; i++) {
         struct deposed *d = mem_zalloc(sizeof(*d));
 
         d->mail.deliver = deliver_deposed;
         d->w = &f->workers[i];
+        d->role_changes = role_changes;
         worker_post(d->w->worker, &d->mail);
+    }
+}
+
+static bool holds_role(const struct resp_front *f)
+{
+    return is_replicated(f) && local_role(f) >= PARTITION_OPENING && partitions_lease_ok(f->o.partitions);
+}
+
+bool primary_at_last_check(const struct resp_front *f)
+{
+    return __atomic_load_n(&f->role_changes, __ATOMIC_RELAXED) % 2 == 1;
+}
+
+uint32_t primary_check_deposed(struct resp_front *f)
+{
+    if (__atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED) == UNTIL_LEASE &&
+        partitions_lease_ok(f->o.partitions))
+        __atomic_store_n(&f->stale_address_until_us, clock_mono_us() + STALE_ADDRESS_US, __ATOMIC_RELAXED);
+    for (;;) { /* the count is read before the role, so that an outdated role is never recorded */
+        uint32_t changes = __atomic_load_n(&f->role_changes, __ATOMIC_ACQUIRE);
+        bool was_primary = changes % 2 == 1;
+
+        if (holds_role(f) == was_primary)
+            return changes;
+        if (__atomic_compare_exchange_n(&f->role_changes, &changes, changes + 1, false, __ATOMIC_ACQ_REL,
+                                        __ATOMIC_RELAXED) &&
+            was_primary)
+            post_deposed(f, changes + 1);
     }
 }

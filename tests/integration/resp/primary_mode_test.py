@@ -195,6 +195,23 @@ def a_deposed_primary_disconnects_its_clients():
         healthy(cluster)
 
 
+@test("slow")
+def a_handover_keeps_connections_opened_after_the_role_changed():
+    with primary_mode() as cluster:
+        for _ in range(12):
+            old, replicas = roles(cluster.members)
+            admin, watcher, idle = connect(old), connect(old), connect(old)
+            watcher.call("GOMSG", "cluster", "status")  # an administrative connection stays open
+            idle.call("PING")
+            admin.send(admin.encode("GOMSG", "cluster", "transfer-leader", 0, node_id(replicas[0])))
+            eventually(lambda w=watcher: w.call("ROLE")[0] == b"slave", every=0)
+            later = [connect(old) for _ in range(4)]
+            wait_for_close(idle)
+            admin.reply()
+            healthy(cluster)
+            assert all(client.call("ROLE")[0] == b"slave" for client in later)
+
+
 @contextlib.contextmanager
 def failing_first_select(node):
     """The address of a proxy that closes the first connection that sends SELECT."""
