@@ -269,7 +269,7 @@ bool connectivity_is_lost(struct connectivity *c, uint32_t node, enum connectivi
         return false;
     self = topology_node_id(c->o.topology);
     cut = direction == CONNECTIVITY_OUT ? (struct network_cut){self, node} : (struct network_cut){node, self};
-    has_lease = c->o.has_lease(c->o.arg); /* it makes the node ready at once, before the next sample */
+    has_lease = c->o.has_lease(c->o.arg); /* a new lease counts at once, as it does for readiness */
     mutex_lock(&c->lock);
     lost = (!has_lease && c->no_lease_ms >= NO_LEASE_MS) || has_lasted(c, find(&c->own, cut), LOST_AFTER_MS);
     mutex_unlock(&c->lock);
