@@ -88,7 +88,7 @@ static int session_open(struct conn *c)
     s->proto = 2;
     s->ctl = c->ops == &f->ctl_ops;
     s->sentinel_port = s->outlives_primary = c->ops == &f->sentinel_ops;
-    s->role_changes_at_open = primary_check_deposed(f);
+    s->role_version_at_open = primary_check_deposed(f);
     s->db = w->first_db;
     acl_begin(s);
     parameters_keepalive(conn_fd(c), __atomic_load_n(&f->keepalive_s, __ATOMIC_RELAXED));

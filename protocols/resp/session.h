@@ -105,7 +105,7 @@ struct session {
     uint64_t foreseen_hash;
     uint32_t slot_version;   /* partitions_slot_version from before its keys were looked up */
     uint32_t foreseen_index; /* its partition */
-    uint32_t role_changes_at_open; /* only a later loss of the primary role disconnects it */
+    uint32_t role_version_at_open; /* only a later loss of the primary role disconnects it */
     uint32_t db;
     uint8_t proto;
     bool restricted; /* acl_refuse is asked about each command */
@@ -223,7 +223,7 @@ struct resp_front {
     uint32_t min_replicas;             /* atomic; min-replicas-to-write */
     bool stopping;                     /* atomic; resp_front_stop */
     uint8_t databases[KV_DATABASES];   /* atomic; swapdb.h */
-    uint32_t role_changes;             /* atomic; odd while this node is the primary (primary_check_deposed) */
+    uint32_t role_version;             /* atomic; grows with each change of the primary role and encodes it (primary.c) */
     uint64_t stale_address_until_us;   /* atomic; earlier connections may expect this node to be the primary */
     uint32_t monitors;                 /* atomic; connections that said MONITOR */
     uint64_t pause_until_us;           /* atomic */

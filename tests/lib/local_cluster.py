@@ -409,4 +409,5 @@ def healthy(cluster):
 
 
 def healthy_member(member):
-    eventually(lambda: is_healthy(member))
+    may_be_deposed = "--resp.mode=primary" in member.args  # it then disconnects clients that have sent nothing yet
+    eventually(lambda: is_healthy(member), retry=(EOFError, ConnectionResetError) if may_be_deposed else ())

@@ -202,7 +202,7 @@ void primary_refuse(struct exec *x, int err, bool may_wait)
 struct deposed {
     struct mail mail;
     struct resp_worker *w;
-    uint32_t role_changes; /* including this one */
+    uint32_t role_version; /* after this change */
 };
 
 static void disconnect(struct conn *c, void *arg)
@@ -212,7 +212,7 @@ static void disconnect(struct conn *c, void *arg)
 
     if (s == NULL || s->ctl || s->outlives_primary || sentinel_is_client(s))
         return;
-    if (s->role_changes_at_open < d->role_changes)
+    if (s->role_version_at_open < d->role_version)
         conn_close_soon(c, ERR_NOT_LEADER);
 }
 
@@ -226,7 +226,7 @@ static void deliver_deposed(struct worker *worker, struct mail *m)
     mem_free(d);
 }
 
-static void post_deposed(struct resp_front *f, uint32_t role_changes)
+static void post_deposed(struct resp_front *f, uint32_t role_version)
 {
     __atomic_store_n(&f->stale_address_until_us, UNTIL_LEASE, __ATOMIC_RELAXED);
     for (unsigned i = 0; i < f->workers_count; i++) {
@@ -234,19 +234,24 @@ static void post_deposed(struct resp_front *f, uint32_t role_changes)
 
         d->mail.deliver = deliver_deposed;
         d->w = &f->workers[i];
-        d->role_changes = role_changes;
+        d->role_version = role_version;
         worker_post(d->w->worker, &d->mail);
     }
 }
 
-static bool holds_role(const struct resp_front *f)
+/* Each step down disconnects. Clients that reconnect without the lease may still expect a primary. */
+enum role_level { ROLE_REPLICA, ROLE_WITHOUT_LEASE, ROLE_PRIMARY, ROLE_LEVELS };
+
+static enum role_level role_level(const struct resp_front *f)
 {
-    return is_replicated(f) && local_role(f) >= PARTITION_OPENING && partitions_lease_ok(f->o.partitions);
+    if (!is_replicated(f) || local_role(f) < PARTITION_OPENING)
+        return ROLE_REPLICA;
+    return partitions_lease_ok(f->o.partitions) ? ROLE_PRIMARY : ROLE_WITHOUT_LEASE;
 }
 
 bool primary_at_last_check(const struct resp_front *f)
 {
-    return __atomic_load_n(&f->role_changes, __ATOMIC_RELAXED) % 2 == 1;
+    return __atomic_load_n(&f->role_version, __ATOMIC_RELAXED) % ROLE_LEVELS == ROLE_PRIMARY;
 }
 
 uint32_t primary_check_deposed(struct resp_front *f)
@@ -254,15 +259,17 @@ uint32_t primary_check_deposed(struct resp_front *f)
     if (__atomic_load_n(&f->stale_address_until_us, __ATOMIC_RELAXED) == UNTIL_LEASE &&
         partitions_lease_ok(f->o.partitions))
         __atomic_store_n(&f->stale_address_until_us, clock_mono_us() + STALE_ADDRESS_US, __ATOMIC_RELAXED);
-    for (;;) { /* the count is read before the role, so that an outdated role is never recorded */
-        uint32_t changes = __atomic_load_n(&f->role_changes, __ATOMIC_ACQUIRE);
-        bool was_primary = changes % 2 == 1;
+    for (;;) { /* the version is read before the role, so that an outdated role is never recorded */
+        uint32_t version = __atomic_load_n(&f->role_version, __ATOMIC_ACQUIRE);
+        enum role_level before = version % ROLE_LEVELS, now = role_level(f);
+        uint32_t next = version - before + ROLE_LEVELS + now;
 
-        if (holds_role(f) == was_primary)
-            return changes;
-        if (__atomic_compare_exchange_n(&f->role_changes, &changes, changes + 1, false, __ATOMIC_ACQ_REL,
-                                        __ATOMIC_RELAXED) &&
-            was_primary)
-            post_deposed(f, changes + 1);
+        if (now == before)
+            return version;
+        if (!__atomic_compare_exchange_n(&f->role_version, &version, next, false, __ATOMIC_ACQ_REL,
+                                         __ATOMIC_RELAXED))
+            continue;
+        if (now < before)
+            post_deposed(f, next);
     }
 }

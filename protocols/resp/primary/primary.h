@@ -34,8 +34,8 @@ bool primary_key_is_pending(const struct resp_front *f, struct slice key);
 bool primary_command_writes(const struct exec *x); /* for EXEC: any of its commands */
 /* cluster_refuse in this mode. */
 void primary_refuse(struct exec *x, int err, bool may_wait);
-/* If this node has stopped being the primary since the last call, disconnects the clients that connected
- * before. Returns how often the node has gained or lost the role. Any thread. */
+/* If this node has lost the primary role, or the lease as its holder, since the last call, disconnects the
+ * clients that connected before. Returns resp_front.role_version. Any thread. */
 uint32_t primary_check_deposed(struct resp_front *f);
 bool primary_at_last_check(const struct resp_front *f);
 

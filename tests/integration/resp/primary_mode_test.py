@@ -212,6 +212,30 @@ def a_handover_keeps_connections_opened_after_the_role_changed():
             assert all(client.call("ROLE")[0] == b"slave" for client in later)
 
 
+@test("slow", "faults")
+def a_client_that_reconnected_without_the_majority_is_disconnected_by_the_failover():
+    """It only reads, so no READONLY tells it that the node has become a replica."""
+    with primary_mode() as cluster:
+        old, replicas = roles(cluster.members)
+        idle = connect(old)
+        idle.call("PING")
+        try:
+            for replica in replicas:
+                replica.signal(signal.SIGSTOP)
+            wait_for_close(idle)
+            reader = connect(old)
+            assert codes(reader, ("GET", "a")) == ["MASTERDOWN"]
+            old.signal(signal.SIGSTOP)
+            for replica in replicas:
+                replica.signal(signal.SIGCONT)
+            roles(replicas)
+        finally:
+            for member in cluster.members:
+                member.signal(signal.SIGCONT)
+        healthy(cluster)
+        wait_for_close(reader)
+
+
 @contextlib.contextmanager
 def failing_first_select(node):
     """The address of a proxy that closes the first connection that sends SELECT."""
