@@ -121,7 +121,7 @@ bool pinned_log_find(struct pinned_log *kl, struct log_store *s, const char *dir
 /* Needs the stripe lock. */
 static struct pinned_file describe(const struct log *l, const struct segment *seg)
 {
-    struct pinned_file f = {.base = seg->base};
+    struct pinned_file f = {.base = seg->base, .is_changing = (seg->flags & SEG_GOING) != 0};
     int64_t max_ts;
 
     if (!(seg->flags & SEG_SEALED)) {
@@ -155,6 +155,11 @@ static int link_segment(struct log_pins *k, const struct log *l, struct pinned_f
     struct pinned_file linked = {0};
     int err;
 
+    if (f->is_changing) { /* the swap or truncation holds round_mutex until it ends */
+        mutex_lock(&l->store->round_mutex);
+        mutex_unlock(&l->store->round_mutex);
+        return ERR_AGAIN;
+    }
     segment_path(l, f->base, path, sizeof(path));
     err = log_pins_add(k, path, &linked);
     f->number = linked.number;
@@ -322,7 +327,7 @@ void log_check_files(struct log *l)
         struct stat st;
 
         segment_path(l, f->base, path, sizeof(path));
-        if (f->bytes != 0 &&
+        if (f->bytes != 0 && !f->is_changing &&
             (fstatat(l->store->dirfd, path, &st, 0) == 0 ? (uint64_t)st.st_size < f->bytes : errno == ENOENT))
             (void)mark_suspect(l, &now, f);
     }

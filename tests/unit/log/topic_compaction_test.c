@@ -1,11 +1,13 @@
 /* Compaction: when a pass is due, and what it leaves. Crashes are the storage simulator's. */
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "log/backup_pin.h"
 #include "log/topic_compaction.h"
 #include "log/private.h"
 #include "rig.h"
@@ -153,6 +155,38 @@ Test(clean, a_reader_keeps_the_segment_that_it_holds)
     buf_fini(&before);
     buf_fini(&after);
     expect("..a");
+}
+
+static void *clean_and_report(void *finished)
+{
+    cr_expect(clean());
+    __atomic_store_n((bool *)finished, true, __ATOMIC_RELEASE);
+    return NULL;
+}
+
+Test(clean, a_backup_during_a_swap_pins_the_file_that_it_lists)
+{
+    struct pinned_log pinned = {0};
+    struct log_pins *pins;
+
+    cr_assert_eq(log_pins_new(l->store, 1, &pins), 0);
+    cr_assert(pinned_log_find(&pinned, l->store, DIR, 1));
+    for (unsigned round = 0; round < 20; round++) {
+        bool finished = false;
+        pthread_t cleaner;
+
+        put("aab");
+        seal();
+        cr_assert_eq(pthread_create(&cleaner, NULL, clean_and_report, &finished), 0);
+        while (!__atomic_load_n(&finished, __ATOMIC_ACQUIRE))
+            (void)pinned_log_link(&pinned, pins);
+        pthread_join(cleaner, NULL);
+        cr_assert_eq(pinned_log_link(&pinned, pins), 0);
+        for (uint32_t i = 0; i < pinned.count; i++)
+            cr_assert_not(pinned_log_check(&pinned, pins, &pinned.segments[i], DIR, 1), "round %u", round);
+    }
+    pinned_log_fini(&pinned);
+    log_pins_free(pins);
 }
 
 Test(clean, a_tombstone_goes_at_its_horizon_also_behind_a_restart)
