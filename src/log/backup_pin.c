@@ -155,33 +155,61 @@ static int link_segment(struct log_pins *k, const struct log *l, struct pinned_f
     struct pinned_file linked = {0};
     int err;
 
-    if (f->is_changing) { /* the swap or truncation holds round_mutex until it ends */
-        mutex_lock(&l->store->round_mutex);
-        mutex_unlock(&l->store->round_mutex);
-        return ERR_AGAIN;
-    }
     segment_path(l, f->base, path, sizeof(path));
     err = log_pins_add(k, path, &linked);
     f->number = linked.number;
-    return err == ERR_NOT_FOUND ? ERR_AGAIN : err;
+    f->is_changing = err == ERR_NOT_FOUND;
+    return f->is_changing ? 0 : err;
 }
 
-/* Existing links are reused as long as the log was neither truncated nor compacted. */
+/* After a compaction swap, only the checksum shows that a segment still has the linked bytes. */
+static bool is_same_file(const struct pinned_file *old, const struct pinned_file *f, bool after_swap)
+{
+    return old->base == f->base && !old->is_changing &&
+           (!after_swap || (old->has_crc && f->has_crc && old->crc == f->crc && old->bytes == f->bytes));
+}
+
+/* Lists the log into `now`, and links the segments for which `was` has no valid link. Returns ERR_AGAIN if
+ * one is being replaced or removed; the others are linked nevertheless. */
 static int link_segments(struct log_pins *k, const struct pinned_log *was, struct pinned_log *now)
 {
-    uint32_t known = was->cuts == now->cuts && was->rewrites == now->rewrites ? was->count : 0, at = 0;
+    uint32_t known, at = 0;
+    bool is_complete = true;
     int err = 0;
 
+    list_segments(was->log, now);
+    known = was->cuts == now->cuts ? was->count : 0;
     for (uint32_t i = 0; i < now->count && err == 0; i++) {
         struct pinned_file *f = &now->segments[i];
 
         while (at < known && was->segments[at].base < f->base)
             at++;
-        if (at < known && was->segments[at].base == f->base)
+        if (at < known && is_same_file(&was->segments[at], f, was->rewrites != now->rewrites))
             f->number = was->segments[at].number;
-        else
+        else if (!f->is_changing)
             err = link_segment(k, now->log, f);
+        is_complete = is_complete && !f->is_changing;
     }
+    if (err == 0 && (!is_complete || log_was_cut_since(now->log, now->cuts) ||
+                     ALOAD(&now->log->rewrites) != now->rewrites))
+        return ERR_AGAIN;
+    return err;
+}
+
+/* Links what changed during the first attempt. The lock excludes swaps but also delays sync rounds, so it is
+ * not held while a whole log is linked, as it must be after a truncation. */
+static int link_changed_segments(struct log_pins *k, struct pinned_log *now)
+{
+    struct pinned_log first = *now;
+    struct log *l = first.log;
+    int err = ERR_AGAIN;
+
+    now->segments = NULL;
+    mutex_lock(&l->store->round_mutex);
+    if (!log_was_cut_since(l, first.cuts))
+        err = link_segments(k, &first, now);
+    mutex_unlock(&l->store->round_mutex);
+    mem_free(first.segments);
     return err;
 }
 
@@ -192,10 +220,9 @@ int pinned_log_link(struct pinned_log *kl, struct log_pins *k)
 
     if (err != 0)
         return err;
-    list_segments(kl->log, &now);
     err = link_segments(k, kl, &now);
-    if (err == 0 && (log_was_cut_since(kl->log, now.cuts) || ALOAD(&kl->log->rewrites) != now.rewrites))
-        err = ERR_AGAIN;
+    if (err == ERR_AGAIN)
+        err = link_changed_segments(k, &now);
     if (err != 0) {
         mem_free(now.segments);
         return err;

@@ -18,7 +18,7 @@ struct pinned_file {
     uint64_t bytes;     /* valid bytes; the file may be longer */
     uint32_t crc;       /* of those bytes, computed when the segment was sealed */
     bool has_crc;       /* `crc` is known */
-    bool is_changing;   /* listed during a swap or truncation: its name may lead to other bytes */
+    bool is_changing;   /* being replaced or removed: its name may lead to other bytes, or to none */
 };
 
 /* Zero-initialised: no log yet. */
@@ -44,8 +44,8 @@ int log_pins_read(const struct log_pins *k, uint64_t number, uint64_t pos, size_
 bool log_is_known(struct log_store *s, const char *dir);
 /* Finds the log in memory. Returns false if it was never opened or was deleted. */
 bool pinned_log_find(struct pinned_log *kl, struct log_store *s, const char *dir, uint64_t log_id);
-/* Links the log's current segments. Returns ERR_AGAIN if one was removed or replaced meanwhile, or the error
- * of a failed log. */
+/* Links the log's current segments. May wait for one compaction swap. Returns ERR_AGAIN if a segment is
+ * missing or the log was truncated meanwhile, or the error of a failed log. */
 int pinned_log_link(struct pinned_log *kl, struct log_pins *k);
 /* Advances `end` to the log's end without file I/O. Returns false if that needs another pinned_log_link. */
 bool pinned_log_extend(struct pinned_log *kl);

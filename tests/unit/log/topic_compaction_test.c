@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "log/backup_pin.h"
@@ -179,13 +180,50 @@ Test(clean, a_backup_during_a_swap_pins_the_file_that_it_lists)
         seal();
         cr_assert_eq(pthread_create(&cleaner, NULL, clean_and_report, &finished), 0);
         while (!__atomic_load_n(&finished, __ATOMIC_ACQUIRE))
-            (void)pinned_log_link(&pinned, pins);
+            cr_expect_eq(pinned_log_link(&pinned, pins), 0);
         pthread_join(cleaner, NULL);
         cr_assert_eq(pinned_log_link(&pinned, pins), 0);
         for (uint32_t i = 0; i < pinned.count; i++)
             cr_assert_not(pinned_log_check(&pinned, pins, &pinned.segments[i], DIR, 1), "round %u", round);
     }
     pinned_log_fini(&pinned);
+    log_pins_free(pins);
+}
+
+Test(clean, a_backup_needs_no_retry_during_a_pass_with_many_swaps)
+{
+    enum { SEGMENTS = 40, BACKUPS_MAX = 200 };
+    uint32_t rewrites = log_rewrites(l);
+    bool finished = false;
+    struct log_pins *pins;
+    pthread_t cleaner;
+
+    for (unsigned i = 0; i < SEGMENTS; i++) {
+        put("aab");
+        seal();
+    }
+    rules.segment_bytes = 1; /* one swap for each segment */
+    cr_assert_eq(log_pins_new(l->store, 1, &pins), 0);
+    cr_assert_eq(pthread_create(&cleaner, NULL, clean_and_report, &finished), 0);
+    for (unsigned n = 0; n < BACKUPS_MAX && !__atomic_load_n(&finished, __ATOMIC_ACQUIRE); n++) {
+        struct pinned_log pinned = {0};
+
+        cr_assert(pinned_log_find(&pinned, l->store, DIR, 1));
+        cr_expect_eq(pinned_log_link(&pinned, pins), 0);
+        for (uint32_t i = 0; i < pinned.count; i++) {
+            const struct pinned_file *f = &pinned.segments[i];
+            struct buf bytes = {0};
+
+            if (!f->has_crc)
+                continue;
+            cr_expect_eq(log_pins_read(pins, f->number, 0, f->bytes, &bytes), 0);
+            cr_expect_eq(crc32c(0, bytes.data, bytes.len), f->crc);
+            buf_fini(&bytes);
+        }
+        pinned_log_fini(&pinned);
+    }
+    pthread_join(cleaner, NULL);
+    cr_assert_geq(log_rewrites(l) - rewrites, SEGMENTS);
     log_pins_free(pins);
 }
 
