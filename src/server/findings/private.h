@@ -127,9 +127,9 @@ struct findings {
     json_t *current[SUBJECTS] GUARDED_BY(lock); /* owned: summary -> kind and level; NULL: not evaluated */
     json_t *unknown[SUBJECTS] GUARDED_BY(lock); /* owned: those that an incomplete evaluation did not see */
     uint64_t evaluated_us[SUBJECTS] GUARDED_BY(lock);
-    bool had_majority[SUBJECTS] GUARDED_BY(lock);
-    json_t *events GUARDED_BY(lock); /* owned */
-    _Atomic uint32_t cpu_percent;    /* of all its cores, in the last minute */
+    bool is_known[SUBJECTS] GUARDED_BY(lock); /* a finding that is not in `current` is absent */
+    json_t *events GUARDED_BY(lock);          /* owned */
+    _Atomic uint32_t cpu_percent;             /* of all its cores, in the last minute */
     _Atomic bool is_wanted;
     /* the thread's */
     uint64_t due_us, allowed_us, previous_us, sampled_us, sampled_cpu_us;

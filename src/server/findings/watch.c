@@ -92,17 +92,18 @@ void findings_record(const struct diagnosis *q, uint64_t began_us)
 
     mutex_lock(&all->lock);
     for (enum subject i = 0; i < SUBJECTS; i++) {
+        bool is_certain = is_complete(q) || i == SUBJECT_NODES;
         json_t *now;
 
         if (!(q->subjects >> i & 1) || began_us < all->evaluated_us[i])
             continue;
         now = summaries_of(q, i);
-        record_absent(all, i, now, is_complete(q) || i == SUBJECT_NODES);
+        record_absent(all, i, now, is_certain);
         add_events(all, "began", now, all->current[i]);
         json_decref(all->current[i]);
         all->current[i] = now;
         all->evaluated_us[i] = began_us;
-        all->had_majority[i] = q->has_majority;
+        all->is_known[i] = is_certain && q->has_majority;
     }
     mutex_unlock(&all->lock);
 }
@@ -225,7 +226,7 @@ static uint32_t known_subjects(struct findings *all)
 
     mutex_lock(&all->lock);
     for (enum subject i = 0; i < SUBJECTS; i++)
-        known |= (uint32_t)(has_result(all, i) && all->had_majority[i]) << i;
+        known |= (uint32_t)(has_result(all, i) && all->is_known[i]) << i;
     mutex_unlock(&all->lock);
     return known;
 }

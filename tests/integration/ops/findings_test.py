@@ -246,6 +246,22 @@ def other_findings_are_unknown_without_a_majority():
 
 
 @test("slow", "faults")
+def other_findings_are_unknown_while_a_node_is_unreachable():
+    def levels_once_unreachable_is(level):
+        codes(a)
+        now = levels(a)
+        assert now["node_unreachable"] == level, now
+        return now["no_majority"], now["disk_full"], now["certificate"]
+
+    with formed(False) as cluster:
+        a, b = (n for n in cluster.members if n is not cluster.controller())
+        cluster.net.block_connections(a.index, b.index, cluster.ports["cluster"])
+        assert eventually(lambda: levels_once_unreachable_is(1), 30, 0.2, retry=AssertionError) == (0, -1, -1)
+        cluster.net.heal()
+        assert eventually(lambda: levels_once_unreachable_is(0), 30, 0.2, retry=AssertionError) == (0, 0, 0)
+
+
+@test("slow", "faults")
 def an_unknown_finding_ends_when_all_nodes_answer_again():
     def changes():
         admin(node, "why")
