@@ -44,8 +44,8 @@ int log_pins_read(const struct log_pins *k, uint64_t number, uint64_t pos, size_
 bool log_is_known(struct log_store *s, const char *dir);
 /* Finds the log in memory. Returns false if it was never opened or was deleted. */
 bool pinned_log_find(struct pinned_log *kl, struct log_store *s, const char *dir, uint64_t log_id);
-/* Links the log's current segments. May wait for one compaction swap. Returns ERR_AGAIN if a segment is
- * missing or the log was truncated meanwhile, or the error of a failed log. */
+/* Links the log's current segments. If they change meanwhile, it waits for the store's round_mutex. Returns
+ * ERR_AGAIN if a segment is missing or the log was truncated, or the error of a failed log. */
 int pinned_log_link(struct pinned_log *kl, struct log_pins *k);
 /* Advances `end` to the log's end without file I/O. Returns false if that needs another pinned_log_link. */
 bool pinned_log_extend(struct pinned_log *kl);
