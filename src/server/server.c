@@ -568,6 +568,8 @@ static void apply_config(void *arg)
         log_store_set_scrub(logs, (uint64_t)CONFIG_GET(s->config, log_scrub_interval_ms), (uint64_t)CONFIG_GET(s->config, log_scrub_rate));
     }
     budget_set((uint64_t)CONFIG_GET(s->config, node_memory_limit));
+    if (__atomic_load_n(&s->state, __ATOMIC_ACQUIRE) == SERVER_READY)
+        budgets_apply_options(s);
     server_set_snapshot_sizes(s);
     amqp_front_set_limits(s->amqp, &amqp);
     if (s->amqp != NULL)

@@ -16,6 +16,9 @@ enum {
 };
 enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 
+/* Keeps a periodic update from overwriting a budget with an option's previous value. */
+static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
+
 const char *budgets_option(enum engine e, enum engine_resource r)
 {
     static const char *const names[ENGINES][ENGINE_RESOURCES] = {
@@ -110,24 +113,46 @@ static uint64_t hold_snapshot_workspace(const struct server *s, int64_t *availab
     return needed;
 }
 
+/* `automatic` has a new value for each engine; NULL keeps the previous ones. */
+static void set_budgets(struct server *s, enum engine_resource r, const uint64_t *automatic)
+{
+    struct server_budgets *b = &s->budgets;
+
+    mutex_lock(&apply_lock);
+    b->has_automatic[r] |= automatic != NULL;
+    for (enum engine e = 0; e < ENGINES; e++) {
+        uint64_t bytes = configured(s->config, e, r);
+
+        if (automatic != NULL)
+            b->automatic[e][r] = automatic[e];
+        engine_budget_set(e, r, b->has_automatic[r] ? MIN_OF(bytes, b->automatic[e][r]) : bytes);
+    }
+    mutex_unlock(&apply_lock);
+}
+
+void budgets_apply_options(struct server *s)
+{
+    for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
+        set_budgets(s, r, NULL);
+}
+
 static void update_resource(struct server *s, enum engine_resource r, unsigned percent)
 {
     struct reserve *reserve = &s->budgets.reserves[r];
     int64_t available = (int64_t)(r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r));
-    uint64_t used[ENGINES], held[ENGINES] = {0};
+    uint64_t used[ENGINES], held[ENGINES] = {0}, automatic[ENGINES];
 
     if (r == ENGINE_DISK)
         held[ENGINE_KEYS] = hold_snapshot_workspace(s, &available);
     for (enum engine e = 0; e < ENGINES; e++)
         used[e] = engine_usage(e, r) + held[e];
     reserve_update(reserve, used, available, percent);
-    for (enum engine e = 0; e < ENGINES; e++) {
-        uint64_t automatic = minus(reserve_threshold(reserve, e) + reserve->share, held[e]);
-
-        engine_budget_set(e, r,
-                          MIN_OF(percent == 0 ? ENGINE_UNLIMITED : automatic, configured(s->config, e, r)));
+    for (enum engine e = 0; e < ENGINES; e++)
+        automatic[e] =
+            percent == 0 ? ENGINE_UNLIMITED : minus(reserve_threshold(reserve, e) + reserve->share, held[e]);
+    set_budgets(s, r, automatic);
+    for (enum engine e = 0; e < ENGINES; e++)
         log_change(s, e, r);
-    }
 }
 
 /* When value sizes change, or another thread takes over a partition, evicted keys leave holes that new ones

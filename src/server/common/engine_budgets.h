@@ -14,12 +14,16 @@ struct server_budgets {
     uint64_t overheads[3]; /* recent samples of non-engine resident memory */
     unsigned updates;
     bool exhausted[ENGINES][ENGINE_RESOURCES]; /* as last logged */
+    /* Shared with budgets_apply_options under a lock. */
+    uint64_t automatic[ENGINES][ENGINE_RESOURCES]; /* the budgets before the options cap them */
+    bool has_automatic[ENGINE_RESOURCES];
 };
 
 /* Ten times a second, on the first worker, while the server is ready. */
 void budgets_update(struct server *s);
 
 /* The functions below run on any thread. */
+void budgets_apply_options(struct server *s); /* after an option has changed, while the server is ready */
 const char *budgets_option(enum engine e, enum engine_resource r);
 /* {"keys": {"memory": {"used_bytes", "budget_bytes", "exhausted"}, "disk": ...}, "queues": ...}. Owned. */
 json_t *budgets_json(struct server *s);

@@ -60,6 +60,19 @@ def a_burst_is_refused_at_maxmemory_in_any_database():
         assert redis.call("SET", "k", "v") == b"OK"
 
 
+@test
+def a_changed_budget_applies_to_the_next_write():
+    with Node() as node:
+        redis = Resp(node.start().ports["resp"])
+        set_pages(redis, range(10))
+        eventually(lambda: all(engine_metric(node, "used_bytes", "keys", r) > 1 for r in ("disk", "memory")))
+        for option, refusal in [("kv.disk_budget", "MISCONF"), ("kv.memory_budget", "OOM")] * 5:
+            configure([node], option, 1)
+            assert str(redis.pipeline([("SET", "k", "v")])[0]).startswith(refusal), option
+            configure([node], option, 0)
+            assert redis.call("SET", "k", "v") == b"OK"
+
+
 @test("slow", "faults")
 def a_clustered_cache_keeps_its_capacity_through_a_failover():
     with Cluster(3, "--kv.maxmemory=3MiB", LRU, "--cluster.total_partitions=9") as cluster:
