@@ -102,10 +102,18 @@ static uint64_t led_target(uint64_t target, const struct partitions_memory *m)
     return part;
 }
 
+/* Eviction runs concurrently with writes, so it starts below kv.memory_budget. */
+static uint64_t eviction_target(struct resp_front *f)
+{
+    uint64_t budget = OPTION_OF(f, kv_memory_budget), automatic = LOAD(f->memory_context.eviction_target);
+
+    return budget == 0 ? automatic : MIN_OF(automatic, budget - budget / 16);
+}
+
 void maxmemory_enforce(struct resp_front *f)
 {
     enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
-    uint64_t max = OPTION_OF(f, kv_maxmemory), target = LOAD(f->memory_context.eviction_target), limit;
+    uint64_t max = OPTION_OF(f, kv_maxmemory), target = eviction_target(f), limit;
     /* As in Redis, a policy without a configured limit evicts nothing. */
     bool evicts = policy != KV_NOEVICTION && (max != 0 || OPTION_OF(f, kv_memory_budget) != 0), full,
          evicting;

@@ -12,7 +12,7 @@ struct resp_front;
 struct maxmemory_context {
     uint32_t nodes;
     bool counts_replicas;
-    uint64_t eviction_target; /* for all keys of the node, replicas included; 0: none */
+    uint64_t eviction_target; /* of the automatic budget, for all keys including replicas; 0: none */
 };
 
 struct maxmemory_usage {

@@ -17,7 +17,7 @@ enum {
 enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 
 /* Keeps a periodic update from overwriting a budget with an option's previous value. */
-static struct mutex apply_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
+static struct mutex budgets_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
 
 const char *budgets_option(enum engine e, enum engine_resource r)
 {
@@ -118,7 +118,7 @@ static void set_budgets(struct server *s, enum engine_resource r, const uint64_t
 {
     struct server_budgets *b = &s->budgets;
 
-    mutex_lock(&apply_lock);
+    mutex_lock(&budgets_lock);
     b->has_automatic[r] |= automatic != NULL;
     for (enum engine e = 0; e < ENGINES; e++) {
         uint64_t bytes = configured(s->config, e, r);
@@ -127,13 +127,14 @@ static void set_budgets(struct server *s, enum engine_resource r, const uint64_t
             b->automatic[e][r] = automatic[e];
         engine_budget_set(e, r, b->has_automatic[r] ? MIN_OF(bytes, b->automatic[e][r]) : bytes);
     }
-    mutex_unlock(&apply_lock);
+    mutex_unlock(&budgets_lock);
 }
 
 void budgets_apply_options(struct server *s)
 {
     for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
         set_budgets(s, r, NULL);
+    maxmemory_enforce(s->resp);
 }
 
 static void update_resource(struct server *s, enum engine_resource r, unsigned percent)
@@ -177,16 +178,14 @@ static uint64_t reserve_lost_to_keys(const struct reserve *reserve, unsigned per
 static uint64_t eviction_target(const struct server *s, unsigned percent)
 {
     const struct reserve *reserve = &s->budgets.reserves[ENGINE_MEMORY];
-    uint64_t target = configured(s->config, ENGINE_KEYS, ENGINE_MEMORY), keys = reserve->used[ENGINE_KEYS],
-             lost;
+    uint64_t keys = reserve->used[ENGINE_KEYS], lost;
 
-    target -= target / 16;
     if (percent == 0)
-        return target;
+        return INT64_MAX;
     lost = reserve_lost_to_keys(reserve, percent);
     if (lost != 0) /* in steps, because it is unknown how many pages an eviction frees */
-        return MIN_OF(target, keys - MIN_OF(lost, keys / 16));
-    return MIN_OF(target, reserve_threshold(reserve, ENGINE_KEYS) + reserve->share / 4);
+        return keys - MIN_OF(lost, keys / 16);
+    return reserve_threshold(reserve, ENGINE_KEYS) + reserve->share / 4;
 }
 
 void budgets_update(struct server *s)
