@@ -9,6 +9,7 @@
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/config_parameters.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/primary/shared_parameters.h"
 
 /* ---- GET ---- */
@@ -184,14 +185,19 @@ static bool apply_all(struct exec *x)
     struct exec quiet = {.s = x->s, .w = x->w, .r = {.out = &unused, .proto = 2}};
     struct reader r;
     uint32_t at = 2;
+    bool several = x->argc > 4;
 
     for (uint32_t i = 2; i < x->argc; i += 2)
         note_value(x, x->argv[i], &before);
+    if (several)
+        maxmemory_begin_change(x->w->front);
     while (at < x->argc && set_one(x, x->argv[at], x->argv[at + 1], true))
         at += 2;
     r = reader_of(buf_slice(&before));
     for (uint32_t i = 2; at < x->argc && i < at; i += 2)
         (void)set_one(&quiet, x->argv[i], reader_lslice(&r), true);
+    if (several)
+        maxmemory_end_change(x->w->front);
     buf_fini(&before);
     buf_fini(&unused);
     return at == x->argc;

@@ -136,6 +136,7 @@ int resp_front_new(const struct resp_options *options, struct resp_front **ret)
     if (f->o.heeded == NULL)
         f->o.heeded = &f->own_heeded;
     mutex_init(&f->rare);
+    mutex_init(&f->maxmemory.mutex);
     databases_load(f);
     f->feed = feed_new(f);
     f->ping_follower_s = 10;
@@ -218,6 +219,7 @@ void resp_front_free(struct resp_front *f)
     saves_free(f->saves);
     latency_free(f->latency);
     mutex_fini(&f->rare);
+    mutex_fini(&f->maxmemory.mutex);
     slowlog_free(f->slowlog);
     acl_log_free(f->acl_log);
     scripts_free(f->scripts);

@@ -231,6 +231,7 @@ struct resp_front {
     bool over_memory;                  /* atomic; maxmemory_enforce */
     bool evicts;                       /* the same: a limit and a policy are set */
     struct maxmemory_context memory_context; /* atomics */
+    struct maxmemory_state maxmemory;
     uint32_t alias_generation;         /* atomic; redisson.c; 0: not yet known */
     uint64_t stagger_until_us;         /* atomic; redisson.c */
     bool debug_in_scripts;             /* atomic; DEBUG SET-DISABLE-DENY-SCRIPTS */

@@ -44,6 +44,7 @@
 #include "protocols/amqp/stats/client_list.h"
 #include "protocols/http/http.h"
 #include "protocols/kafka/front.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/forward/forward.h"
 #include "protocols/resp/primary/shared_parameters.h"
 #include "protocols/resp/resp.h"
@@ -736,10 +737,12 @@ static void reload(struct server *s, const char *file, int argc, char **argv)
     if (err == 0) {
         if (s->bus != NULL)
             bus_set_secrets(s->bus, next->cluster_secret, next->cluster_former_secret);
+        maxmemory_begin_change(s->resp);
         config_reload(s->config, next, &text);
         config_free(next);
         shared_parameters_note_configured(s->resp);
         shared_parameters_adopt(s->resp);
+        maxmemory_end_change(s->resp);
         (void)server_read_token_keys(s);
     }
     audit_verb(&(struct audit_actor){.protocol = "signal"}, "reload", slice_str(file == NULL ? "" : file), err < 0 ? ERR_INVALID : 0);

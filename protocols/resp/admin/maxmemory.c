@@ -16,6 +16,8 @@
 
 #define REMEASURE_US 1000
 
+enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
+
 #define LOAD(x) __atomic_load_n(&(x), __ATOMIC_RELAXED)
 #define STORE(x, v) __atomic_store_n(&(x), (v), __ATOMIC_RELAXED)
 #define OPTION_OF(f, name) ((f)->o.config == NULL ? 0 : (uint64_t)CONFIG_GET((f)->o.config, name))
@@ -23,8 +25,15 @@
 void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context *c)
 {
     STORE(f->memory_context.nodes, c->nodes);
-    STORE(f->memory_context.counts_replicas, c->counts_replicas);
+    STORE(f->memory_context.auto_counts_replicas, c->auto_counts_replicas);
     STORE(f->memory_context.eviction_target, c->eviction_target);
+}
+
+static bool counts_replicas(const struct resp_front *f)
+{
+    uint64_t scope = OPTION_OF(f, kv_maxmemory_scope);
+
+    return scope == SCOPE_AUTO ? LOAD(f->memory_context.auto_counts_replicas) : scope == SCOPE_NODE;
 }
 
 static uint64_t minus(uint64_t a, uint64_t b)
@@ -47,7 +56,7 @@ static uint64_t failover_allowance(const struct resp_front *f, const struct part
     uint64_t extra = minus(m->led, (all + nodes - 1) / nodes),
              each = OPTION_OF(f, kv_maxmemory) / MAX_OF(all / nodes, 1u);
 
-    return LOAD(f->memory_context.counts_replicas) ? 0 : extra * MIN_OF(each, (uint64_t)INT64_MAX / all);
+    return counts_replicas(f) ? 0 : extra * MIN_OF(each, (uint64_t)INT64_MAX / all);
 }
 
 /* The led keys' part of a limit that includes replicas. They always get their proportional share: if the
@@ -61,8 +70,7 @@ static struct maxmemory_usage usage_of(struct resp_front *f, const struct partit
 {
     struct maxmemory_usage u = {.dataset = m->led_bytes, .replicas = m->replica_bytes};
 
-    u.used = overhead(f) + u.dataset +
-             (LOAD(f->memory_context.counts_replicas) || primary_mode(f) ? u.replicas : 0);
+    u.used = overhead(f) + u.dataset + (counts_replicas(f) || primary_mode(f) ? u.replicas : 0);
     u.not_counted = MIN_OF(failover_allowance(f, m), minus(u.used, OPTION_OF(f, kv_maxmemory)));
     u.peak = MAX_OF(LOAD(f->memory_peak), u.used);
     STORE(f->memory_peak, u.peak);
@@ -84,8 +92,7 @@ static uint64_t led_limit(struct resp_front *f, const struct partitions_memory *
 
     if (max == 0)
         return UINT64_MAX;
-    return LOAD(f->memory_context.counts_replicas) ? led_part(for_keys, m)
-                                                   : for_keys + failover_allowance(f, m);
+    return counts_replicas(f) ? led_part(for_keys, m) : for_keys + failover_allowance(f, m);
 }
 
 /* The part of the eviction target available to led keys. */
@@ -110,7 +117,7 @@ static uint64_t eviction_target(struct resp_front *f)
     return budget == 0 ? automatic : MIN_OF(automatic, budget - budget / 16);
 }
 
-void maxmemory_enforce(struct resp_front *f)
+static void apply_limits(struct resp_front *f) REQUIRES(f->maxmemory.mutex)
 {
     enum kv_policy policy = (enum kv_policy)OPTION_OF(f, kv_maxmemory_policy);
     uint64_t max = OPTION_OF(f, kv_maxmemory), target = eviction_target(f), limit;
@@ -127,10 +134,41 @@ void maxmemory_enforce(struct resp_front *f)
         limit = MIN_OF(limit, led_target(minus(target, m.outbox_bytes), &m));
         full |= m.led_bytes >= limit && engine_budget_exhausted(ENGINE_KEYS, ENGINE_MEMORY);
     }
+    if (f->maxmemory.changes != 0) {
+        /* The previous limit says nothing about what another policy may evict. */
+        limit = policy == f->maxmemory.policy ? MAX_OF(limit, f->maxmemory.limit) : UINT64_MAX;
+        full &= m.led_bytes >= limit;
+    }
+    f->maxmemory.limit = limit;
+    f->maxmemory.policy = policy;
     STORE(f->evicts, evicts);
     partitions_limit_memory(f->o.partitions, limit);
     evicting = partitions_evict(f->o.partitions, policy, minus(m.led_bytes, limit));
     STORE(f->over_memory, (full && !evicting && (evicts || limit == 0)) || budget_is_short());
+}
+
+void maxmemory_enforce(struct resp_front *f)
+{
+    mutex_lock(&f->maxmemory.mutex);
+    apply_limits(f);
+    mutex_unlock(&f->maxmemory.mutex);
+}
+
+void maxmemory_begin_change(struct resp_front *f)
+{
+    mutex_lock(&f->maxmemory.mutex);
+    apply_limits(f);
+    f->maxmemory.changes++;
+    mutex_unlock(&f->maxmemory.mutex);
+}
+
+void maxmemory_end_change(struct resp_front *f)
+{
+    mutex_lock(&f->maxmemory.mutex);
+    CHECK(f->maxmemory.changes > 0);
+    f->maxmemory.changes--;
+    apply_limits(f);
+    mutex_unlock(&f->maxmemory.mutex);
 }
 
 bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes)

@@ -5,14 +5,24 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/mutex.h"
+
 struct resp_front;
 
 /* Inputs derived from the topology and the engine budgets. All zero for a standalone node without a
  * budget. */
 struct maxmemory_context {
     uint32_t nodes;
-    bool counts_replicas;
-    uint64_t eviction_target; /* of the automatic budget, for all keys including replicas; 0: none */
+    bool auto_counts_replicas; /* the meaning of kv.maxmemory_scope: auto */
+    uint64_t eviction_target;  /* of the automatic budget, for all keys including replicas; 0: none */
+};
+
+/* The mutex is held while a limit is computed and applied, so that no old one replaces a new one. */
+struct maxmemory_state {
+    struct mutex mutex;
+    uint64_t limit GUARDED_BY(mutex);   /* for led keys, as last applied */
+    unsigned policy GUARDED_BY(mutex);  /* enum kv_policy, as last applied */
+    unsigned changes GUARDED_BY(mutex); /* in progress */
 };
 
 struct maxmemory_usage {
@@ -27,6 +37,10 @@ void maxmemory_set_context(struct resp_front *f, const struct maxmemory_context 
 struct maxmemory_usage maxmemory_usage(struct resp_front *f);
 /* Applies the limits. Several times a second, and when an option changes. */
 void maxmemory_enforce(struct resp_front *f);
+/* Enclose a change of several options, whose intermediate states must not evict keys or reject writes.
+ * Meanwhile the limit can only rise. Changes may overlap; a lower limit applies when the last one ends. */
+void maxmemory_begin_change(struct resp_front *f);
+void maxmemory_end_change(struct resp_front *f);
 /* Whether `bytes` more fit in the keys' memory budget, or eviction can free them. */
 bool maxmemory_budget_allows(const struct resp_front *f, uint64_t bytes);
 

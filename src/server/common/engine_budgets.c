@@ -14,9 +14,8 @@ enum {
     RESERVE_PERCENT = 5,
     PURGE_MARGIN = 64 << 20, /* about what writers can add between two updates */
 };
-enum { SCOPE_AUTO, SCOPE_LEADER, SCOPE_NODE }; /* kv.maxmemory_scope */
 
-/* Keeps a periodic update from overwriting a budget with an option's previous value. */
+/* Guards struct server_budgets, so that a periodic update never restores an option's previous value. */
 static struct mutex budgets_lock = {.m = PTHREAD_MUTEX_INITIALIZER};
 
 const char *budgets_option(enum engine e, enum engine_resource r)
@@ -113,35 +112,17 @@ static uint64_t hold_snapshot_workspace(const struct server *s, int64_t *availab
     return needed;
 }
 
-/* `automatic` has a new value for each engine; NULL keeps the previous ones. */
-static void set_budgets(struct server *s, enum engine_resource r, const uint64_t *automatic)
+static void set_budgets(struct server *s, enum engine_resource r)
 {
-    struct server_budgets *b = &s->budgets;
-
-    mutex_lock(&budgets_lock);
-    b->has_automatic[r] |= automatic != NULL;
-    for (enum engine e = 0; e < ENGINES; e++) {
-        uint64_t bytes = configured(s->config, e, r);
-
-        if (automatic != NULL)
-            b->automatic[e][r] = automatic[e];
-        engine_budget_set(e, r, b->has_automatic[r] ? MIN_OF(bytes, b->automatic[e][r]) : bytes);
-    }
-    mutex_unlock(&budgets_lock);
-}
-
-void budgets_apply_options(struct server *s)
-{
-    for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
-        set_budgets(s, r, NULL);
-    maxmemory_enforce(s->resp);
+    for (enum engine e = 0; e < ENGINES; e++)
+        engine_budget_set(e, r, MIN_OF(configured(s->config, e, r), s->budgets.automatic[e][r]));
 }
 
 static void update_resource(struct server *s, enum engine_resource r, unsigned percent)
 {
     struct reserve *reserve = &s->budgets.reserves[r];
     int64_t available = (int64_t)(r == ENGINE_MEMORY ? steady_free_memory(s) : free_bytes(s, r));
-    uint64_t used[ENGINES], held[ENGINES] = {0}, automatic[ENGINES];
+    uint64_t used[ENGINES], held[ENGINES] = {0};
 
     if (r == ENGINE_DISK)
         held[ENGINE_KEYS] = hold_snapshot_workspace(s, &available);
@@ -149,9 +130,9 @@ static void update_resource(struct server *s, enum engine_resource r, unsigned p
         used[e] = engine_usage(e, r) + held[e];
     reserve_update(reserve, used, available, percent);
     for (enum engine e = 0; e < ENGINES; e++)
-        automatic[e] =
+        s->budgets.automatic[e][r] =
             percent == 0 ? ENGINE_UNLIMITED : minus(reserve_threshold(reserve, e) + reserve->share, held[e]);
-    set_budgets(s, r, automatic);
+    set_budgets(s, r);
     for (enum engine e = 0; e < ENGINES; e++)
         log_change(s, e, r);
 }
@@ -188,22 +169,43 @@ static uint64_t eviction_target(const struct server *s, unsigned percent)
     return reserve_threshold(reserve, ENGINE_KEYS) + reserve->share / 4;
 }
 
-void budgets_update(struct server *s)
+static void update(struct server *s)
 {
-    const struct topology *v = topology_view(s->topology);
+    struct server_budgets *b = &s->budgets;
+    const struct topology *v = topology_pin(s->topology);
     bool old_defaults = v->formed_level < BUDGETS_LEVEL;
-    int64_t option = CONFIG_GET(s->config, node_engine_reserve),
-            scope = CONFIG_GET(s->config, kv_maxmemory_scope);
-    unsigned percent = option >= 0 ? (unsigned)option : old_defaults ? 0 : RESERVE_PERCENT;
-    struct maxmemory_context keys = {
-        .nodes = (uint32_t)v->nodes.count,
-        .counts_replicas = scope == SCOPE_AUTO ? old_defaults : scope == SCOPE_NODE,
-    };
+    struct maxmemory_context keys = {.nodes = (uint32_t)v->nodes.count, .auto_counts_replicas = old_defaults};
+    unsigned percent;
 
+    topology_unpin(s->topology);
+    b->memory_limit = budget_limit();
+    b->reserve_option = CONFIG_GET(s->config, node_engine_reserve);
+    percent = b->reserve_option >= 0 ? (unsigned)b->reserve_option : old_defaults ? 0 : RESERVE_PERCENT;
     for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
         update_resource(s, r, percent);
     keys.eviction_target = eviction_target(s, percent);
     maxmemory_set_context(s->resp, &keys);
+}
+
+void budgets_update(struct server *s)
+{
+    mutex_lock(&budgets_lock);
+    update(s);
+    mutex_unlock(&budgets_lock);
+}
+
+/* Measures only if the automatic budgets have changed, because each update can evict a further step. */
+void budgets_apply_options(struct server *s)
+{
+    const struct server_budgets *b = &s->budgets;
+
+    mutex_lock(&budgets_lock);
+    if (b->memory_limit != budget_limit() || b->reserve_option != CONFIG_GET(s->config, node_engine_reserve))
+        update(s);
+    for (enum engine_resource r = 0; r < ENGINE_RESOURCES; r++)
+        set_budgets(s, r);
+    mutex_unlock(&budgets_lock);
+    maxmemory_enforce(s->resp);
 }
 
 /* ---- reports ---- */

@@ -8,15 +8,15 @@
 
 struct server;
 
-/* Owned by the first worker. */
+/* Private to engine_budgets.c. */
 struct server_budgets {
     struct reserve reserves[ENGINE_RESOURCES];
     uint64_t overheads[3]; /* recent samples of non-engine resident memory */
     unsigned updates;
-    bool exhausted[ENGINES][ENGINE_RESOURCES]; /* as last logged */
-    /* Shared with budgets_apply_options under a lock. */
+    bool exhausted[ENGINES][ENGINE_RESOURCES];     /* as last logged */
     uint64_t automatic[ENGINES][ENGINE_RESOURCES]; /* the budgets before the options cap them */
-    bool has_automatic[ENGINE_RESOURCES];
+    uint64_t memory_limit;                         /* at the last update; 0 before the first */
+    int64_t reserve_option;                        /* the same for node.engine_reserve */
 };
 
 /* Ten times a second, on the first worker, while the server is ready. */

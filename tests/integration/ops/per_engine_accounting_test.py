@@ -73,17 +73,6 @@ def a_changed_budget_applies_to_the_next_write():
             assert redis.call("SET", "k", "v") == b"OK"
 
 
-@test(cases={f"raising_{option}_ends_eviction": (option,) for option in ("memory_budget", "maxmemory")})
-def a_raised_limit_ends_eviction_at_once(option):
-    with Node(f"--kv.{option}=1MiB", LRU) as node:
-        redis = Resp(node.start().ports["resp"])
-        writes = [("SET", i, VALUE) for i in range(400)]
-        eventually(lambda: redis.pipeline(writes) and info(node, "evicted_keys") > 0)
-        redis.call("FLUSHALL")
-        configure([node], f"kv.{option}", 500 * MIB)
-        assert set(redis.pipeline(writes)) == {b"OK"} and redis.call("DBSIZE") == 400
-
-
 @test("slow", "faults")
 def a_clustered_cache_keeps_its_capacity_through_a_failover():
     with Cluster(3, "--kv.maxmemory=3MiB", LRU, "--cluster.total_partitions=9") as cluster:

@@ -1,0 +1,136 @@
+"""A change of the memory options evicts no key that the new values have room for."""
+
+import os
+import site
+from functools import partial
+from pathlib import Path
+
+site.addsitedir(str(Path(__file__).resolve().parents[2] / "lib"))
+from local_cluster import Cluster, healthy
+from node import Node, eventually
+from node_stats_readers import info
+from noisy_neighbour import MIB, configure, engine_metric, repeat_for
+from routed_clients import RoutedRedis
+from runner import run_tests, test
+from tls_nodes import reload
+from wire import Resp
+
+VALUE = os.urandom(10_000)
+KEYS = 400
+WRITES = [("SET", i, VALUE) for i in range(KEYS)]
+LRU = "--kv.maxmemory_policy=allkeys-lru"
+
+
+def write_kv_options(node, **options):
+    """The node reads the file from its next start or reload on."""
+    path = Path(node.root, "gomsg.yaml")
+    path.write_text("kv:\n" + "".join(f"  {name}: {value}\n" for name, value in options.items()))
+    if f"--config={path}" not in node.args:
+        node.args.append(f"--config={path}")
+
+
+def cluster_with_file(*args, **options):
+    cluster = Cluster(3, *args, start=False)
+    for node in cluster.members:
+        write_kv_options(node, **options)
+    return cluster
+
+
+def fill(redis):
+    for write in WRITES:
+        assert redis.call(*write) == b"OK"
+
+
+@test(cases={f"raising_{option}_ends_eviction": (option,) for option in ("memory_budget", "maxmemory")})
+def a_raised_limit_ends_eviction_at_once(option):
+    with Node(f"--kv.{option}=1MiB", LRU) as node:
+        redis = Resp(node.start().ports["resp"])
+        eventually(lambda: redis.pipeline(WRITES) and info(node, "evicted_keys") > 0)
+        redis.call("FLUSHALL")
+        configure([node], f"kv.{option}", 500 * MIB)
+        assert set(redis.pipeline(WRITES)) == {b"OK"} and redis.call("DBSIZE") == KEYS
+
+
+@test
+def automatic_budgets_follow_the_node_limit_at_once():
+    def is_automatic_budget_of(gib):
+        return 0.8 < engine_metric(node, "budget_bytes", "keys", "memory") / (gib << 30) < 0.9
+
+    with Node("--node.memory_limit=16GiB") as node:
+        node.start()
+        eventually(lambda: is_automatic_budget_of(16))
+        for gib in (64, 16) * 3:
+            configure([node], "node.memory_limit", gib << 30)
+            assert is_automatic_budget_of(gib)
+
+
+@test
+def config_set_applies_the_policy_and_the_limit_together():
+    with Node() as node:
+        redis = Resp(node.start().ports["resp"])
+        fill(redis)
+        for _ in range(20):
+            redis.call("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "noeviction")
+            redis.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "500mb")
+        assert redis.call("DBSIZE") == KEYS
+        redis.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1mb")
+        eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
+
+
+@test
+def a_raised_limit_does_not_wait_for_other_changes():
+    with Node("--node.threads=4") as node:
+        node.start()
+        redis, *others = (Resp(node.ports["resp"]) for _ in range(4))
+        fill(redis)
+        change = ("CONFIG", "SET", "maxmemory-policy", "noeviction", "timeout", 0)
+
+        def write_after_raising():
+            redis.call("CONFIG", "SET", "maxmemory", "1mb")
+            assert redis.pipeline([("CONFIG", "SET", "maxmemory", "500mb"), ("SET", "k", "v")]) == [b"OK"] * 2
+
+        repeat_for(0.5, write_after_raising, *(partial(other.pipeline, [change] * 50) for other in others))
+
+
+@test
+def a_reload_keeps_the_limit_that_the_primary_has_set():
+    with cluster_with_file("--resp.mode=primary", LRU, maxmemory="1MiB") as cluster:
+        cluster.form()
+        healthy(cluster)
+        primary = eventually(
+            lambda: next((n for n in cluster.members if Resp(n.ports["resp"]).call("ROLE")[0] == b"master"), None)
+        )
+        redis = Resp(primary.ports["resp"])
+        redis.call("CONFIG", "SET", "maxmemory", "500mb")
+        fill(redis)
+        for _ in range(10):
+            reload(primary)
+        assert redis.call("DBSIZE") == KEYS
+
+
+@test(
+    cases={
+        "a_reload_applies_the_policy_and_the_budget_together": (
+            {"maxmemory_policy": "noeviction", "memory_budget": "1MiB"},
+            {"maxmemory_policy": "allkeys-lru", "memory_budget": "500MiB"},
+        ),
+        "a_reload_applies_the_scope_and_the_limit_together": (
+            {"maxmemory_policy": "allkeys-lru", "maxmemory_scope": "node", "maxmemory": "500MiB"},
+            {"maxmemory_policy": "allkeys-lru", "maxmemory_scope": "leader", "maxmemory": "3MiB"},
+        ),
+    }
+)
+def a_reload_is_one_change(before, after):
+    with cluster_with_file(maxmemory_policy=before["maxmemory_policy"]) as cluster:
+        cluster.form()
+        healthy(cluster)
+        fill(RoutedRedis(cluster.members))
+        node = cluster.members[0]
+        for options in (before, after) * 5:
+            write_kv_options(node, **options)
+            reload(node)
+        assert sum(Resp(n.ports["resp"]).call("DBSIZE") for n in cluster.members) == KEYS
+
+
+if __name__ == "__main__":
+    run_tests()
