@@ -14,10 +14,11 @@
  *   be64 wall time of the command in ms | lslice value | lslice the primary's configured value */
 #define SETTING "cluster.redis_parameters"
 
-/* Sorted, as pairs must be. */
+/* Sorted, as pairs must be. None may map to a cluster-wide option, as proto-max-bulk-len does: those already
+ * survive a failover, and setting one waits for the thread that adopts these. */
 static const char *const names[] = {
-    "busy-reply-threshold",   "client-output-buffer-limit", "maxmemory", "min-replicas-to-write",
-    "notify-keyspace-events", "proto-max-bulk-len",         "timeout",
+    "busy-reply-threshold",  "client-output-buffer-limit", "maxmemory",
+    "min-replicas-to-write", "notify-keyspace-events",     "timeout",
 };
 
 struct parameter_state {

@@ -10,6 +10,7 @@ from busy_script import STARTED, start_script
 from local_cluster import Cluster, healthy, node_id
 from node import UNREACHABLE, eventually
 from runner import run_tests, test
+from tls_nodes import reload
 from wire import Resp
 
 
@@ -74,6 +75,28 @@ def a_replica_can_refuse_stale_reads():
             assert "MASTERDOWN" in str(reply) or "READONLY" in str(reply), reply
         r.call("CONFIG", "SET", "replica-serve-stale-data", "yes")
         assert r.call("GET", "k") == b"v"
+
+
+@test
+def parameters_set_on_the_primary_survive_a_reload_of_every_node():
+    values = {
+        "busy-reply-threshold": b"7000",
+        "client-output-buffer-limit": b"normal 0 0 0 slave 268435456 67108864 60 pubsub 2097152 1048576 30",
+        "proto-max-bulk-len": b"104857600",
+    }
+
+    def have_values(nodes):
+        return all(connect(n).call("CONFIG", "GET", name)[1] == value for n in nodes for name, value in values.items())
+
+    with primary_mode() as (_, nodes):
+        primary = connect(nodes[0])
+        for name, value in values.items():
+            assert primary.call("CONFIG", "SET", name, value) == b"OK"
+        eventually(lambda: have_values(nodes))
+        for node in nodes:
+            reload(node)
+        assert primary.call("CONFIG", "SET", "timeout", 900) == b"OK"  # waits for a Raft commit
+        assert have_values(nodes)
 
 
 @test("slow", "faults")
