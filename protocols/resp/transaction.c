@@ -15,6 +15,7 @@
 #include "protocols/resp/swapdb.h"
 #include "protocols/resp/gather.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/admin/pause.h"
 #include "protocols/resp/replication/propagate.h"
 #include "protocols/resp/scripting/script.h"
@@ -51,6 +52,7 @@ struct transaction {
     struct list watched;
     uint32_t watch_count; /* atomic: a large EXEC runs on another thread */
     uint32_t last_select; /* position of the last queued SELECT, from 1; 0: none */
+    bool configures;      /* a CONFIG SET is queued */
     uint32_t home; /* with CMD_OUTBOX (cmd_outbox.h) */
     int64_t now_ms;  /* the time of its keys, when it runs in pieces or beside the worker; 0: not yet */
     int64_t time_us; /* what TIME says while it runs; 0: nobody has asked */
@@ -195,6 +197,7 @@ static void queue_clear(struct session *s)
     tx->bytes = 0;
     tx->flags = 0;
     tx->last_select = 0;
+    tx->configures = false;
     tx->now_ms = tx->time_us = 0;
     if (tx->cap > 64) {
         mem_free(tx->queue);
@@ -411,6 +414,7 @@ void transaction_queue(struct exec *x)
     tx->bytes += bytes;
     if (x->cmd->id == COMMAND_SELECT)
         tx->last_select = tx->count;
+    tx->configures |= x->cmd->id == COMMAND_CONFIG_SET;
     tx->flags |= script_command_flags(x->w, x->cmd, x->argv) | (waits(x, x->cmd) ? CMD_WALKS : 0);
     *q = (struct queued){.cmd = x->cmd, .argc = x->argc};
     if (bytes >= OFFLOAD_BYTES)
@@ -796,10 +800,14 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
     tx->asked = true;
     inner->in_exec = true;
     ticks = clock_ticks();
+    if (tx->configures)
+        maxmemory_begin_change(x->w->front);
     for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++) {
         run_queued(inner, &tx->queue[tx->at], &ticks);
         CHECK(inner->outcome == EXEC_DONE);
     }
+    if (tx->configures)
+        maxmemory_end_change(x->w->front);
     inner->in_exec = false;
     if (tx->at == tx->count)
         let_time_go_on(inner);
@@ -1072,11 +1080,15 @@ void cmd_exec(struct exec *x)
 
         reply_array(&x->r, tx->count);
         s->in_multi = false;
+        if (GM_UNLIKELY(tx->configures)) /* as in Redis, nothing is evicted between two CONFIG SETs */
+            maxmemory_begin_change(x->w->front);
         for (uint32_t i = 0; i < tx->count; i++) {
             visit.draft = tx->queue[i].draft;
             run_queued(&inner, &tx->queue[i], &ticks);
             CHECK(inner.outcome == EXEC_DONE);
         }
+        if (GM_UNLIKELY(tx->configures))
+            maxmemory_end_change(x->w->front);
         let_time_go_on(x);
     }
     err = exec_leave(x);

@@ -61,6 +61,70 @@ static void each_shared(struct server *s, void (*fn)(struct server *s, const cha
     }
 }
 
+/* ---- pending changes ----
+ *
+ * A client's CONFIG SET applies locally before it commits. Until then the topology has an older value, which
+ * must not replace it: a restored eviction policy, for example, would delete keys. */
+
+/* An asynchronous proposal. */
+struct option_change {
+    struct topology_proposal p;
+    struct server *s;
+    char *name, *value;         /* owned; NULL unless already applied locally */
+    struct option_change *next; /* borrowed: in pending_options */
+    unsigned tries;
+};
+
+/* Returns the link to the option's latest pending change, or the end of the list. */
+static struct option_change **find_pending(struct server_internal *in, const char *name)
+    REQUIRES(in->pending_options_lock)
+{
+    struct option_change **at = &in->pending_options;
+
+    while (*at != NULL && strcmp((*at)->name, name) != 0)
+        at = &(*at)->next;
+    return at;
+}
+
+/* Proposes under the lock, so that concurrent changes commit in the order in which they were applied. */
+static void apply_and_propose(struct option_change *x)
+{
+    struct server_internal *in = x->s->internal;
+    struct option_change **at;
+
+    mutex_lock(&in->pending_options_lock);
+    at = find_pending(in, x->name);
+    x->next = *at == NULL ? NULL : (*at)->next;
+    *at = x;
+    (void)config_take(x->s->config, x->name, x->value);
+    topology_propose(x->s->topology, &x->p);
+    mutex_unlock(&in->pending_options_lock);
+}
+
+static void end_pending(struct option_change *x)
+{
+    struct server_internal *in = x->s->internal;
+    struct option_change **at;
+
+    mutex_lock(&in->pending_options_lock);
+    at = find_pending(in, x->name);
+    if (*at == x)
+        *at = x->next;
+    mutex_unlock(&in->pending_options_lock);
+}
+
+/* Returns whether the value was stored, and was not in effect before. */
+static bool take_unless_pending(struct server *s, const char *name, const char *value)
+{
+    struct server_internal *in = s->internal;
+    bool taken;
+
+    mutex_lock(&in->pending_options_lock);
+    taken = *find_pending(in, name) == NULL && config_take(s->config, name, value) == 0;
+    mutex_unlock(&in->pending_options_lock);
+    return taken;
+}
+
 /* ---- adopting cluster values, on the control worker ---- */
 
 static void adopt_value(struct server *s, const char *name)
@@ -68,7 +132,7 @@ static void adopt_value(struct server *s, const char *name)
     struct buf own = {0}, where = {0};
     char value[VALUE_MAX];
 
-    if (!cluster_value(topology_view(s->topology), name, value) || config_take(s->config, name, value) != 0)
+    if (!cluster_value(topology_view(s->topology), name, value) || !take_unless_pending(s, name, value))
         return;
     if (config_differs(s->config, name, &own, &where))
         diag_warn(
@@ -80,14 +144,6 @@ static void adopt_value(struct server *s, const char *name)
     buf_fini(&own);
     buf_fini(&where);
 }
-
-/* An asynchronous proposal. */
-struct option_change {
-    struct topology_proposal p;
-    struct server *s;
-    char *name, *value; /* owned; NULL unless already applied locally */
-    unsigned tries;
-};
 
 /* CLUSTER_SETTINGS writes both of its options, so the other one is guarded. */
 static void encode(struct server *s, const char *name, const char *value, struct buf *out)
@@ -118,9 +174,12 @@ static void done(struct topology_proposal *p)
         topology_propose(x->s->topology, p);
         return;
     }
-    if (p->err < 0 && x->name != NULL && p->err != ERR_CLOSED) {
-        diag_warn("an option was not changed on all nodes", "error=\"%s\"", topology_answer_text(p->err));
-        each_shared(x->s, adopt_value);
+    if (x->name != NULL)
+        end_pending(x);
+    if (x->name != NULL && p->err != ERR_CLOSED) {
+        if (p->err < 0)
+            diag_warn("an option was not changed on all nodes", "error=\"%s\"", topology_answer_text(p->err));
+        adopt_value(x->s, x->name); /* after a success too: another node may have changed it since */
     }
     mem_free(x->name);
     mem_free(x->value);
@@ -207,10 +266,9 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
         struct option_change *x = option_change_new(s);
 
         encode(s, name, value, &x->p.command);
-        (void)config_take(s->config, name, value);
         x->name = mem_strdup(name);
         x->value = mem_strdup(value);
-        topology_propose(s->topology, &x->p);
+        apply_and_propose(x);
         return 0;
     }
     for (unsigned i = 0; i < TOPO_GUARD_TRIES && err == ERR_MISMATCH; i++) {

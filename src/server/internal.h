@@ -43,6 +43,8 @@ struct server_internal {
     const void *shared_root;
     uint32_t shared_factor, shared_min_insync;
     uint64_t shared_settled_us;
+    struct mutex pending_options_lock; /* held while a cluster-wide option is stored */
+    struct option_change *pending_options GUARDED_BY(pending_options_lock); /* borrowed; one per option */
     struct standby_placement standby_placement;
     uint32_t databases_checked; /* atomic: the number of databases at the last hidden_databases_warn */
     uint64_t memory_there; /* what the machine or the cgroup has */

@@ -967,7 +967,8 @@ int server_run(struct config *config, const struct definitions *definitions, con
         .is_consumed = api_partition_is_consumed,
         .user_delete = admin_user_delete,
     };
-    struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER}};
+    struct server_internal internal = {.definitions = definitions, .config_file = file, .lock_fd = -1, .ending_lock = {PTHREAD_MUTEX_INITIALIZER},
+                                       .pending_options_lock = {PTHREAD_MUTEX_INITIALIZER}};
     struct server s = {.ops = &ops, .config = config, .internal = &internal, .started_us = clock_mono_us()};
     uint8_t seed[16];
     int signals, err;

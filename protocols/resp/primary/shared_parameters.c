@@ -25,6 +25,9 @@ struct parameter_state {
     char *configured; /* owned: by the configuration, as read at `configured_ms` */
     int64_t configured_ms;
     struct buf adopted; /* the pair's value */
+    /* lslices, oldest first: values that this node has applied and proposed, but not yet seen committed.
+     * Applying one again when it commits could undo a later CONFIG SET. */
+    struct buf proposed;
 };
 
 struct shared_parameters {
@@ -45,6 +48,7 @@ void shared_parameters_free(struct shared_parameters *shared) NO_THREAD_SAFETY_A
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         mem_free(shared->of[i].configured);
         buf_fini(&shared->of[i].adopted);
+        buf_fini(&shared->of[i].proposed);
     }
     mutex_fini(&shared->mutex);
     mem_free(shared);
@@ -68,6 +72,7 @@ void shared_parameters_note_configured(struct resp_front *f)
         mem_free(state->configured);
         state->configured = mem_strdup(text);
         buf_clear(&state->adopted);
+        buf_clear(&state->proposed);
     }
     mutex_unlock(&shared->mutex);
 }
@@ -81,12 +86,11 @@ static bool was_set(const struct exec *x, const struct parameter *p)
 }
 
 /* Writes nothing if the command has set no shared parameter. */
-static void put_command(struct exec *x, struct buf *out)
+static void put_command(struct exec *x, struct shared_parameters *shared, struct buf *out)
+    REQUIRES(shared->mutex)
 {
-    struct shared_parameters *shared = x->w->front->shared_parameters;
     struct buf pairs = {0}, value = {0};
 
-    mutex_lock(&shared->mutex);
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct parameter *p = parameter_find(slice_str(names[i]));
         char text[PARAMETER_TEXT_MAX];
@@ -99,9 +103,9 @@ static void put_command(struct exec *x, struct buf *out)
         buf_put_lslice(&value, slice_str(shared->of[i].configured));
         buf_put_lslice(&pairs, slice_str(p->name));
         buf_put_lslice(&pairs, buf_slice(&value));
+        buf_put_lslice(&shared->of[i].proposed, buf_slice(&value));
         buf_fini(&value);
     }
-    mutex_unlock(&shared->mutex);
     if (pairs.len != 0)
         topo_cmd_config_edit(out, SLICE_LIT(SETTING), buf_slice(&pairs), SLICE_NONE);
     buf_fini(&pairs);
@@ -114,16 +118,9 @@ static void stored(struct topology_proposal *p)
     topology_proposal_free(p);
 }
 
-bool shared_parameters_store(struct exec *x, bool may_block)
+/* Takes the command. */
+static void propose(struct exec *x, struct buf command, bool may_block)
 {
-    struct resp_front *f = x->w->front;
-    struct buf command = {0};
-
-    if (cluster_on(f) && primary_mode(f) && !primary_reports_replica(f) &&
-        !partitions_are_standby(f->o.partitions))
-        put_command(x, &command);
-    if (command.len == 0)
-        return may_block && replica_event_classes_await(x);
     if (may_block) {
         struct change *c = change_new(x);
         struct reply reply = change_reply(x, c);
@@ -136,9 +133,37 @@ bool shared_parameters_store(struct exec *x, bool may_block)
         struct topology_proposal *p = mem_alloc(sizeof(*p));
 
         *p = (struct topology_proposal){.command = command, .done = stored};
-        topology_propose(f->o.topology, p);
+        topology_propose(x->w->front->o.topology, p);
     }
-    return may_block;
+}
+
+bool shared_parameters_store(struct exec *x, bool may_block)
+{
+    struct resp_front *f = x->w->front;
+    struct shared_parameters *shared = f->shared_parameters;
+    struct buf command = {0};
+
+    if (cluster_on(f) && primary_mode(f) && !primary_reports_replica(f) &&
+        !partitions_are_standby(f->o.partitions)) {
+        mutex_lock(&shared->mutex); /* concurrent changes must commit in the order of `proposed` */
+        put_command(x, shared, &command);
+        if (command.len != 0)
+            propose(x, command, may_block);
+        mutex_unlock(&shared->mutex);
+    }
+    return may_block && (command.len != 0 || replica_event_classes_await(x));
+}
+
+/* Removes the entries of `proposed` up to `value`, or all if it is another node's. Returns whether it was found. */
+static bool forget_proposed(struct buf *proposed, struct slice value)
+{
+    struct reader r = reader_of(buf_slice(proposed));
+    bool found = false;
+
+    while (!found && reader_left(&r) != 0)
+        found = slice_eq(reader_lslice(&r), value);
+    buf_consume(proposed, proposed->len - reader_left(&r));
+    return found;
 }
 
 static void adopt(struct resp_front *f, const char *name, struct slice stored, struct parameter_state *state)
@@ -153,6 +178,8 @@ static void adopt(struct resp_front *f, const char *name, struct slice stored, s
         return;
     buf_clear(&state->adopted);
     buf_put_slice(&state->adopted, stored);
+    if (forget_proposed(&state->proposed, stored))
+        return;
     if (state->configured_ms > set_ms && !slice_eq(replaced, slice_str(state->configured)))
         return; /* the configuration has a newer value */
     wrong = parameter_set(&(struct exec){.w = &f->workers[0]}, parameter_find(slice_str(name)), value, true);

@@ -36,6 +36,12 @@ def cluster_with_file(*args, **options):
     return cluster
 
 
+def primary_of(cluster):
+    return eventually(
+        lambda: next((n for n in cluster.members if Resp(n.ports["resp"]).call("ROLE")[0] == b"master"), None)
+    )
+
+
 def fill(redis):
     for write in WRITES:
         assert redis.call(*write) == b"OK"
@@ -77,6 +83,68 @@ def config_set_applies_the_policy_and_the_limit_together():
         eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
 
 
+@test(
+    cases={
+        "a_transaction_applies_the_policy_and_the_limit_together": ("maxmemory",),
+        "a_transaction_applies_the_policy_and_the_budget_together": ("kv.memory_budget",),
+    }
+)
+def a_transaction_is_one_change(limit):
+    def transaction(*settings):
+        return redis.pipeline([("MULTI",), *(("CONFIG", "SET", *setting) for setting in settings), ("EXEC",)])[-1]
+
+    with Node("--node.threads=4") as node:
+        redis = Resp(node.start().ports["resp"])
+        fill(redis)
+        for _ in range(100):
+            redis.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", limit, 500 * MIB)
+            assert transaction((limit, MIB), ("maxmemory-policy", "noeviction")) == [b"OK"] * 2
+        assert redis.call("DBSIZE") == KEYS
+        redis.call("CONFIG", "SET", limit, 500 * MIB)
+        assert transaction((limit, MIB), ("maxmemory-policy", "allkeys-lru")) == [b"OK"] * 2
+        eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
+
+
+@test
+def a_confirmed_policy_outlasts_the_commit_of_an_earlier_change():
+    """CONFIG SET does not wait for Raft, so the earlier change commits after the later one was confirmed."""
+
+    def policy_of(node):
+        return Resp(node.ports["resp"]).call("CONFIG", "GET", "maxmemory-policy")[1]
+
+    with Cluster(3, "--resp.mode=cluster") as cluster:
+        healthy(cluster)
+        fill(RoutedRedis(cluster.members))
+        for node in cluster.members * 4:
+            redis = Resp(node.ports["resp"])
+            redis.call("CONFIG", "SET", "maxmemory", "500mb", "maxmemory-policy", "allkeys-lru")
+            redis.call("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "500kb")
+            assert {policy_of(node) for _ in range(100)} == {b"noeviction"}
+            redis.call("CONFIG", "SET", "maxmemory", "0", "maxmemory-policy", "allkeys-lfu")
+            eventually(lambda: all(policy_of(n) == b"allkeys-lfu" for n in cluster.members))
+        assert sum(Resp(n.ports["resp"]).call("DBSIZE") for n in cluster.members) == KEYS
+
+
+@test
+def a_confirmed_limit_outlasts_the_commit_of_an_earlier_one():
+    """In primary mode, the limit is shared too. Within a transaction, CONFIG SET does not wait for that."""
+
+    def limit_of(node):
+        return int(Resp(node.ports["resp"]).call("CONFIG", "GET", "maxmemory")[1])
+
+    with Cluster(3, "--resp.mode=primary", LRU) as cluster:
+        healthy(cluster)
+        primary = primary_of(cluster)
+        redis = Resp(primary.ports["resp"])
+        fill(redis)
+        for high in range(500 * MIB, 512 * MIB, MIB):
+            changes = [("CONFIG", "SET", "maxmemory", limit) for limit in (MIB, high) * 20]
+            redis.pipeline([("MULTI",), *changes, ("EXEC",)])
+            assert {limit_of(primary) for _ in range(100)} == {high}
+            eventually(lambda high=high: all(limit_of(n) == high for n in cluster.members))
+        assert redis.call("DBSIZE") == KEYS
+
+
 @test
 def a_raised_limit_does_not_wait_for_other_changes():
     with Node("--node.threads=4") as node:
@@ -97,9 +165,7 @@ def a_reload_keeps_the_limit_that_the_primary_has_set():
     with cluster_with_file("--resp.mode=primary", LRU, maxmemory="1MiB") as cluster:
         cluster.form()
         healthy(cluster)
-        primary = eventually(
-            lambda: next((n for n in cluster.members if Resp(n.ports["resp"]).call("ROLE")[0] == b"master"), None)
-        )
+        primary = primary_of(cluster)
         redis = Resp(primary.ports["resp"])
         redis.call("CONFIG", "SET", "maxmemory", "500mb")
         fill(redis)
