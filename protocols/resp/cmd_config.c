@@ -8,6 +8,7 @@
 #include "cluster/topology/acl/audit.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
+#include "protocols/resp/admin/config_commit.h"
 #include "protocols/resp/admin/config_parameters.h"
 #include "protocols/resp/admin/maxmemory.h"
 #include "protocols/resp/primary/shared_parameters.h"
@@ -98,7 +99,9 @@ static bool set_own(struct exec *x, struct slice name, struct slice value, bool 
     int err = ERR_NOT_FOUND;
 
     if (x->w->front->o.config != NULL && config_get(x->w->front->o.config, key, &now) == 0)
-        err = apply && !slice_eq(value, buf_slice(&now)) ? config_set(x->w->front->o.config, key, word, &errors) : 0;
+        err = apply && !slice_eq(value, buf_slice(&now))
+                  ? config_set_awaited(x->w->front->o.config, key, word, x->config_waiter, &errors)
+                  : 0;
     if (err == ERR_NOT_FOUND)
         reply_errorf(&x->r, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
                      (int)MIN_OF(name.len, (size_t)128), (const char *)name.data);
@@ -206,6 +209,7 @@ static bool apply_all(struct exec *x)
 void cmd_config_set(struct exec *x)
 {
     uint32_t new_password = 0;
+    bool blocked;
 
     if (x->argc % 2 != 0) {
         reply_errorf(&x->r, "ERR wrong number of arguments for '%s' command", x->cmd->fullname);
@@ -224,11 +228,18 @@ void cmd_config_set(struct exec *x)
     for (uint32_t i = 2; i < x->argc; i += 2)
         if (exec_arg_is(x, i, "requirepass") && !parameters_is_password(x, x->argv[i + 1]))
             new_password = i + 1;
-    if ((new_password != 0 && !acl_may_set_default_password(x)) || !apply_all(x))
+    if (new_password != 0 && !acl_may_set_default_password(x))
         return;
+    config_commit_begin(x);
+    if (!apply_all(x)) {
+        (void)config_commit_end(x, false);
+        return;
+    }
     for (uint32_t i = 2; i < x->argc && audit_is_on(); i += 2)
         tell_audit(x, x->argv[i], x->argv[i + 1]);
-    if (shared_parameters_store(x, new_password == 0 && !x->in_exec))
+    /* Shared parameters and the password are proposed after the options, so their reply waits for those too. */
+    blocked = shared_parameters_store(x, new_password == 0 && !x->in_exec);
+    if (config_commit_end(x, !blocked && new_password == 0) || blocked)
         return;
     if (new_password != 0)
         acl_set_default_password(x, x->argv[new_password]);

@@ -40,6 +40,7 @@ struct exec {
     const struct outbox_scope *outbox; /* of a CMD_OUTBOX within EXEC or a script (cmd_outbox.h) */
     struct slice shared; /* the reply that is added after the partition is left (exec_reply_value) */
     void *shared_ref;    /* counted: keeps `shared` valid; NULL: there is no such reply */
+    struct config_waiter *config_waiter; /* of a CONFIG SET that may block (admin/config_commit.h) */
 };
 
 /* Writes a whole result of kv_string_get as the command's whole reply, without a copy if possible. */

@@ -135,6 +135,8 @@ libresp_a_SOURCES = \
 	%D%/admin/monitor.h \
 	%D%/keyspace_events.c \
 	%D%/keyspace_events.h \
+	%D%/admin/config_commit.c \
+	%D%/admin/config_commit.h \
 	%D%/admin/config_parameters.c \
 	%D%/admin/config_parameters.def \
 	%D%/admin/config_parameters.h \

@@ -634,8 +634,23 @@ static void tell_change(const struct config *cfg)
         cfg->changed(cfg->changed_arg);
 }
 
+void config_waiter_add(struct config_waiter *w)
+{
+    w->proposed = true;
+    __atomic_add_fetch(&w->references, 1, __ATOMIC_RELAXED);
+}
+
+void config_waiter_release(struct config_waiter *w, int err)
+{
+    if (err != 0)
+        __atomic_store_n(&w->err, err, __ATOMIC_RELAXED);
+    if (__atomic_sub_fetch(&w->references, 1, __ATOMIC_ACQ_REL) == 0)
+        w->done(w);
+}
+
 /* Other options may set limits to this one. Shared options are numbers: nothing is owned twice. */
-static int share(struct config *cfg, const struct option *o, const union value *v, struct buf *errors)
+static int share(struct config *cfg, const struct option *o, const union value *v, struct config_waiter *waiter,
+                 struct buf *errors)
 {
     struct config would;
     struct buf text = {0};
@@ -649,13 +664,19 @@ static int share(struct config *cfg, const struct option *o, const union value *
     if (err == 0) {
         value_print(o, v, &text);
         buf_put_u8(&text, 0);
-        err = cfg->share(cfg->share_arg, o->full, (char *)text.data, errors);
+        err = cfg->share(cfg->share_arg, o->full, (char *)text.data, waiter, errors);
     }
     buf_fini(&text);
     return err;
 }
 
 int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors)
+{
+    return config_set_awaited(cfg, name, value, NULL, errors);
+}
+
+int config_set_awaited(struct config *cfg, const char *name, const char *value, struct config_waiter *waiter,
+                       struct buf *errors)
 {
     int index = option_find(name);
     struct buf why = {0};
@@ -677,7 +698,7 @@ int config_set(struct config *cfg, const char *name, const char *value, struct b
     }
     err = value_parse(&options[index], value, &v, &why);
     if (err == 0 && options[index].shared && cfg->share != NULL) {
-        err = share(cfg, &options[index], &v, errors);
+        err = share(cfg, &options[index], &v, waiter, errors);
     } else if (err == 0) {
         mutex_lock(&apply_lock);
         mutex_lock(&change_lock);
@@ -791,7 +812,7 @@ static void share_changed(struct config *cfg, const struct config *next, struct 
         value_print(o, &was, report);
         buf_put_str(report, " -> ");
         value_print(o, &is, report);
-        if (share(cfg, o, &is, &why) == 0)
+        if (share(cfg, o, &is, NULL, &why) == 0)
             buf_put_str(report, " (on all nodes)\n");
         else
             buf_printf(report, " (not applied: %.*s)\n", (int)why.len, why.len == 0 ? "" : (const char *)why.data);

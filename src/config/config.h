@@ -49,8 +49,20 @@ enum config_guest { CONFIG_GUEST_LOCAL, CONFIG_GUEST_OPEN };
 #define CONFIG_FIELD_ENUM(words) CONFIG_FIELD_ENUM_
 
 struct config_source;
-/* Proposes the value to the cluster. 0, or ERR_* with one line in `why`. */
-typedef int config_share_fn(void *arg, const char *name, const char *value, struct buf *why);
+
+/* Collects the results of the cluster-wide changes that a worker makes: it cannot wait for them. */
+struct config_waiter {
+    unsigned references;                   /* atomic: one for the owner, and one per unanswered proposal */
+    bool proposed;                         /* there was at least one proposal; only for the owner's thread */
+    int err;                               /* of a failed proposal; valid in `done` */
+    void (*done)(struct config_waiter *w); /* on the thread that releases the last reference */
+};
+void config_waiter_add(struct config_waiter *w); /* on the owner's thread, for each proposal */
+void config_waiter_release(struct config_waiter *w, int err);
+
+/* Proposes the value to the cluster. 0, or ERR_* with one line in `why`. `waiter` may be NULL. */
+typedef int config_share_fn(void *arg, const char *name, const char *value, struct config_waiter *waiter,
+                            struct buf *why);
 
 struct config {
 #define OPTION(section, name, type, def, min, max, when, help) CONFIG_FIELD_##type(section, name)
@@ -118,6 +130,9 @@ bool config_is_set(const struct config *cfg, const char *name);
 int config_get_source(const struct config *cfg, const char *name, struct buf *out);
 /* Any thread. ERR_NOT_FOUND, ERR_INVALID, ERR_READ_ONLY (needs a restart) with one line in errors. */
 int config_set(struct config *cfg, const char *name, const char *value, struct buf *errors);
+/* The same; a proposal that is still unanswered on return is added to `waiter`, unless that is NULL. */
+int config_set_awaited(struct config *cfg, const char *name, const char *value, struct config_waiter *waiter,
+                       struct buf *errors);
 /* SIGHUP: takes over what `next` has for reloadable options; one line a change in `report`, also for those
  * that wait for a restart. Any thread; `next` stays the caller's. */
 void config_reload(struct config *cfg, const struct config *next, struct buf *report);

@@ -70,8 +70,9 @@ static void each_shared(struct server *s, void (*fn)(struct server *s, const cha
 struct option_change {
     struct topology_proposal p;
     struct server *s;
-    char *name, *value;         /* owned; NULL unless already applied locally */
-    struct option_change *next; /* borrowed: in pending_options */
+    char *name, *value;           /* owned; NULL unless already applied locally */
+    struct option_change *next;   /* borrowed: in pending_options */
+    struct config_waiter *waiter; /* counted; may be NULL */
     unsigned tries;
 };
 
@@ -181,6 +182,8 @@ static void done(struct topology_proposal *p)
             diag_warn("an option was not changed on all nodes", "error=\"%s\"", topology_answer_text(p->err));
         adopt_value(x->s, x->name); /* after a success too: another node may have changed it since */
     }
+    if (x->waiter != NULL)
+        config_waiter_release(x->waiter, p->err);
     mem_free(x->name);
     mem_free(x->value);
     mem_free(x);
@@ -244,7 +247,8 @@ static bool needs_upgrade(struct server *s, const char *value)
     return level < ACK_SYNCED_LEVEL && strcmp(value, "synced") == 0;
 }
 
-int server_share_option(void *arg, const char *name, const char *value, struct buf *why)
+int server_share_option(void *arg, const char *name, const char *value, struct config_waiter *waiter,
+                        struct buf *why)
 {
     struct server *s = arg;
     int err = ERR_MISMATCH;
@@ -261,13 +265,16 @@ int server_share_option(void *arg, const char *name, const char *value, struct b
         buf_printf(why, "%s: synced is available once all nodes are upgraded\n", name);
         return ERR_LEVEL;
     }
-    /* A client's CONFIG SET on a worker does not wait, and its next CONFIG GET shows the value. */
+    /* A worker cannot wait. It applies the value at once, for the rest of the command or transaction. */
     if (worker_current() != NULL) {
         struct option_change *x = option_change_new(s);
 
         encode(s, name, value, &x->p.command);
         x->name = mem_strdup(name);
         x->value = mem_strdup(value);
+        x->waiter = waiter;
+        if (waiter != NULL)
+            config_waiter_add(waiter);
         apply_and_propose(x);
         return 0;
     }

@@ -99,7 +99,7 @@ enum http_access server_may_monitor(void *arg, const char *peer, bool from_loopb
 
 /* ---- cluster_options.c: options that all nodes have alike ----------------------------------------------------------------------- */
 void server_follow_shared(struct server *s); /* on the control worker, when the view is a new one, before others look at it */
-int server_share_option(void *arg, const char *name, const char *value, struct buf *why); /* a config_share_fn; any thread */
+config_share_fn server_share_option; /* any thread */
 
 /* sweep.c: moves to trash/ the logs of queues and topics that the topology does not know. After recovery, before anything can be declared. */
 void server_sweep_logs(struct log_store *logs, struct topology_store *topology);

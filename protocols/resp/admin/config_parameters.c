@@ -481,11 +481,12 @@ void parameters_keepalive(int fd, uint32_t seconds)
 static const char *set_option(struct exec *x, const char *name, const char *text)
 {
     struct buf errors = {0};
+    struct config *config = x->w->front->o.config;
     int err =
-        x->w->front->o.config == NULL ? ERR_INVALID : config_set(x->w->front->o.config, name, text, &errors);
+        config == NULL ? ERR_INVALID : config_set_awaited(config, name, text, x->config_waiter, &errors);
 
     buf_fini(&errors);
-    return err == 0 ? NULL : err == ERR_STANDBY ? err_text(err) : OUT_OF_RANGE;
+    return err == 0 ? NULL : err == ERR_INVALID ? OUT_OF_RANGE : topology_answer_text(err);
 }
 
 /* The password itself is not stored. GET returns its hash as in ACL LIST, and setting that hash is a

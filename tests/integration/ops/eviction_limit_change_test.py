@@ -13,7 +13,7 @@ from noisy_neighbour import MIB, configure, engine_metric, repeat_for
 from routed_clients import RoutedRedis
 from runner import run_tests, test
 from tls_nodes import reload
-from wire import Resp
+from wire import Resp, RespError
 
 VALUE = os.urandom(10_000)
 KEYS = 400
@@ -40,6 +40,10 @@ def primary_of(cluster):
     return eventually(
         lambda: next((n for n in cluster.members if Resp(n.ports["resp"]).call("ROLE")[0] == b"master"), None)
     )
+
+
+def policy_of(node):
+    return Resp(node.ports["resp"]).call("CONFIG", "GET", "maxmemory-policy")[1]
 
 
 def fill(redis):
@@ -107,22 +111,53 @@ def a_transaction_is_one_change(limit):
 
 @test
 def a_confirmed_policy_outlasts_the_commit_of_an_earlier_change():
-    """CONFIG SET does not wait for Raft, so the earlier change commits after the later one was confirmed."""
+    """Within a transaction, CONFIG SET does not wait, so the earlier change commits after the later OK."""
 
-    def policy_of(node):
-        return Resp(node.ports["resp"]).call("CONFIG", "GET", "maxmemory-policy")[1]
+    def configure_in_transaction(redis, *pairs):
+        assert redis.pipeline([("MULTI",), ("CONFIG", "SET", *pairs), ("EXEC",)])[-1] == [b"OK"]
 
     with Cluster(3, "--resp.mode=cluster") as cluster:
         healthy(cluster)
         fill(RoutedRedis(cluster.members))
         for node in cluster.members * 4:
             redis = Resp(node.ports["resp"])
-            redis.call("CONFIG", "SET", "maxmemory", "500mb", "maxmemory-policy", "allkeys-lru")
-            redis.call("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "500kb")
+            configure_in_transaction(redis, "maxmemory", "500mb", "maxmemory-policy", "allkeys-lru")
+            configure_in_transaction(redis, "maxmemory-policy", "noeviction", "maxmemory", "500kb")
             assert {policy_of(node) for _ in range(100)} == {b"noeviction"}
             redis.call("CONFIG", "SET", "maxmemory", "0", "maxmemory-policy", "allkeys-lfu")
             eventually(lambda: all(policy_of(n) == b"allkeys-lfu" for n in cluster.members))
         assert sum(Resp(n.ports["resp"]).call("DBSIZE") for n in cluster.members) == KEYS
+
+
+@test(
+    cases={
+        "every_node_has_a_confirmed_policy": ("cluster", "maxmemory-policy"),
+        "every_node_has_a_confirmed_policy_in_primary_mode": ("primary", "maxmemory-policy"),
+        "every_node_has_a_policy_confirmed_under_its_option_name": ("cluster", "kv.maxmemory_policy"),
+    }
+)
+def config_set_waits_for_all_nodes(mode, name):
+    with Cluster(3, f"--resp.mode={mode}") as cluster:
+        healthy(cluster)
+        clients = [Resp(node.ports["resp"]) for node in cluster.members]
+        for redis, policy in zip(clients * 10, (b"allkeys-lru", b"noeviction") * 15, strict=True):
+            assert redis.call("CONFIG", "SET", name, policy) == b"OK"
+            assert {other.call("CONFIG", "GET", "maxmemory-policy")[1] for other in clients} == {policy}
+
+
+@test("slow", "faults")
+def a_policy_is_not_confirmed_without_a_majority():
+    """The first attempt is made while the node still holds its lease, and the second after that."""
+    with Cluster(3, "--resp.mode=cluster", LRU) as cluster:
+        healthy(cluster)
+        survivor, *others = cluster.members
+        redis = Resp(survivor.ports["resp"])
+        for node in others:
+            node.kill()
+        first, second = redis.pipeline([("CONFIG", "SET", "maxmemory-policy", "noeviction")] * 2)
+        assert isinstance(first, RespError) and any(why in str(first) for why in ("no majority", "timed out")), first
+        assert isinstance(second, RespError) and "no majority" in str(second), second
+        assert policy_of(survivor) == b"allkeys-lru"
 
 
 @test

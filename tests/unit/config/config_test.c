@@ -333,10 +333,11 @@ struct shared {
     int err;
 };
 
-static int share(void *arg, const char *name, const char *value, struct buf *why)
+static int share(void *arg, const char *name, const char *value, struct config_waiter *waiter, struct buf *why)
 {
     struct shared *s = arg;
 
+    (void)waiter;
     snprintf(s->name, sizeof(s->name), "%s", name);
     snprintf(s->value, sizeof(s->value), "%s", value);
     if (s->err < 0)
