@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "config/config.h"
 #include "cluster/topology/acl/audit.h"
+#include "partition/standby.h"
 #include "protocols/resp/acl/acl.h"
 #include "protocols/resp/handlers.h"
 #include "protocols/resp/admin/config_commit.h"
@@ -91,6 +92,13 @@ static void cannot_set(struct exec *x, struct slice name, struct slice why)
                  (int)MIN_OF(why.len, (size_t)200), (const char *)why.data);
 }
 
+/* The local value of a cluster-wide option may be uncommitted, so an equal one is proposed again. A standby
+ * would refuse that. */
+static bool is_unchanged(const struct resp_front *f, const char *name, struct slice value, struct slice now)
+{
+    return slice_eq(value, now) && (!config_is_shared(f->o.config, name) || partitions_are_standby(f->o.partitions));
+}
+
 /* An option of ours by its own name. */
 static bool set_own(struct exec *x, struct slice name, struct slice value, bool apply)
 {
@@ -99,7 +107,7 @@ static bool set_own(struct exec *x, struct slice name, struct slice value, bool 
     int err = ERR_NOT_FOUND;
 
     if (x->w->front->o.config != NULL && config_get(x->w->front->o.config, key, &now) == 0)
-        err = apply && !slice_eq(value, buf_slice(&now))
+        err = apply && !is_unchanged(x->w->front, key, value, buf_slice(&now))
                   ? config_set_awaited(x->w->front->o.config, key, word, x->config_waiter, &errors)
                   : 0;
     if (err == ERR_NOT_FOUND)

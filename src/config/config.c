@@ -609,6 +609,13 @@ bool config_is_set(const struct config *cfg, const char *name)
     return set;
 }
 
+bool config_is_shared(const struct config *cfg, const char *name)
+{
+    int index = option_find(name);
+
+    return index >= 0 && options[index].shared && cfg->share != NULL;
+}
+
 bool config_changed_running(const struct config *cfg, unsigned index, union value *ret)
 {
     bool changed;

@@ -126,6 +126,8 @@ void config_option_at(unsigned index, struct config_option *ret);
 int config_get(const struct config *cfg, const char *name, struct buf *out);
 /* Whether somebody set it: it is not the default that a cluster merely stored at its founding. */
 bool config_is_set(const struct config *cfg, const char *name);
+/* Whether config_set proposes the option to the cluster; false for an unknown name. */
+bool config_is_shared(const struct config *cfg, const char *name);
 /* Where it came from: "default", "FILE:LINE", "environment VARIABLE", "derived", "command line", "runtime", "cluster". */
 int config_get_source(const struct config *cfg, const char *name, struct buf *out);
 /* Any thread. ERR_NOT_FOUND, ERR_INVALID, ERR_READ_ONLY (needs a restart) with one line in errors. */

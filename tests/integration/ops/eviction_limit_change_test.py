@@ -145,6 +145,18 @@ def config_set_waits_for_all_nodes(mode, name):
             assert {other.call("CONFIG", "GET", "maxmemory-policy")[1] for other in clients} == {policy}
 
 
+@test
+def an_uncommitted_value_is_confirmed_only_after_its_commit():
+    """The transaction has applied the value on this node before the second CONFIG SET names it again."""
+    with Cluster(3, "--resp.mode=cluster") as cluster:
+        healthy(cluster)
+        clients = [Resp(node.ports["resp"]) for node in cluster.members]
+        for redis, policy in zip(clients * 10, (b"allkeys-lru", b"noeviction") * 15, strict=True):
+            change = ("CONFIG", "SET", "kv.maxmemory_policy", policy)
+            assert redis.pipeline([("MULTI",), change, ("EXEC",), change])[-1] == b"OK"
+            assert {other.call("CONFIG", "GET", "maxmemory-policy")[1] for other in clients} == {policy}
+
+
 @test("slow", "faults")
 def a_policy_is_not_confirmed_without_a_majority():
     """The first attempt is made while the node still holds its lease, and the second after that."""
