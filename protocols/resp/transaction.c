@@ -230,6 +230,8 @@ static void end_pieces(struct session *s)
     if (!transaction_in_pieces(s))
         return;
     s->exec_reply = NULL;
+    if (s->tx->configures)
+        maxmemory_end_change(f);
     partitions_set_paused(f->o.partitions, PAUSED_LONG_TRANSACTION, false);
     conn_let_go(s->c);
     buf_fini(&s->tx->reply);
@@ -737,6 +739,8 @@ static bool begin_pieces(struct exec *x, struct transaction *tx)
     tx->gave_up = false;
     partitions_set_paused(x->w->front->o.partitions, PAUSED_LONG_TRANSACTION, true);
     x->s->exec_reply = &tx->reply;
+    if (tx->configures) /* until end_pieces */
+        maxmemory_begin_change(x->w->front);
     conn_keep(x->s->c); /* who breaks off finds all of it done */
     x->s->in_multi = false;
     g = gather_new();
@@ -800,14 +804,10 @@ static bool run_piece(struct exec *x, struct exec *inner, struct transaction *tx
     tx->asked = true;
     inner->in_exec = true;
     ticks = clock_ticks();
-    if (tx->configures)
-        maxmemory_begin_change(x->w->front);
     for (; tx->at < tx->count && !waits(x, tx->queue[tx->at].cmd); tx->at++) {
         run_queued(inner, &tx->queue[tx->at], &ticks);
         CHECK(inner->outcome == EXEC_DONE);
     }
-    if (tx->configures)
-        maxmemory_end_change(x->w->front);
     inner->in_exec = false;
     if (tx->at == tx->count)
         let_time_go_on(inner);

@@ -174,8 +174,8 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
     struct partition_guard g;
 
     maintenance_enter(p, waits, &g);
-    if (waits && ALOADX(&p->ps->evict_owed) <= 0) {
-        (void)partition_leave(&g); /* others have evicted enough meanwhile */
+    if (ALOADX(&p->ps->evict_owed) <= 0) {
+        (void)partition_leave(&g); /* meanwhile, others have evicted enough or the options have changed */
         return 0;
     }
     begun = clock_mono_us();

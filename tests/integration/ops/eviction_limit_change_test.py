@@ -110,6 +110,28 @@ def a_transaction_is_one_change(limit):
 
 
 @test
+def a_transaction_is_one_change_while_it_waits_for_other_threads():
+    """CLIENT LIST interrupts the transaction. An eviction that began then would wait for the partition that the
+    script holds, and run after the transaction. The random policy needs no lock before that."""
+    policy, limit = ("CONFIG", "SET", "maxmemory-policy"), ("CONFIG", "SET", "maxmemory")
+
+    def lower_limit_and_set(last_policy):
+        script = ("EVAL", "for i = 1, 100000 do end", 1, "k")
+        change = [("MULTI",), (*limit, "1mb"), ("CLIENT", "LIST"), script, (*policy, last_policy), ("EXEC",)]
+        replies = redis.pipeline([(*limit, "500mb"), (*policy, "allkeys-random"), *change])[-1]
+        assert replies[0] == replies[-1] == b"OK"
+
+    with Node("--node.threads=2", "--cluster.total_partitions=1") as node:
+        redis = Resp(node.start().ports["resp"])
+        fill(redis)
+        for _ in range(1000):
+            lower_limit_and_set("noeviction")
+        assert redis.call("DBSIZE") == KEYS
+        lower_limit_and_set("allkeys-random")
+        eventually(lambda: redis.call("DBSIZE") < KEYS / 2)
+
+
+@test
 def a_confirmed_policy_outlasts_the_commit_of_an_earlier_change():
     """Within a transaction, CONFIG SET does not wait, so the earlier change commits after the later OK."""
 
