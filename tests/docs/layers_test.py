@@ -58,8 +58,8 @@ PUBLIC = {
     "cluster/topology/policy": "parameter policy policy_keys",
     "protocols/resp/acl": "acl acl_rules",
     "protocols/resp/admin": (
-        "bgsave cmd_gomsg config_parameters latency maxmemory monitor pause metrics_counters topology_events "
-        "write_blockers"
+        "bgsave cmd_gomsg config_commit config_parameters latency maxmemory monitor pause metrics_counters "
+        "topology_events write_blockers"
     ),
     "protocols/resp/forward": "forward",
     "protocols/resp/modules": "modules",
