@@ -217,12 +217,13 @@ static void headers_come_back(const struct compat_target *t)
     rd_kafka_headers_t *h = NULL;
     const void *value;
     size_t len;
+    int64_t timestamp = ((int64_t)time(NULL) - 3600) * 1000 + 123; /* within the default retention */
 
     topic_name(topic, sizeof(topic), "headers");
     EXPECT_INT(rd_kafka_producev(rk, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_PARTITION(0),
                                  RD_KAFKA_V_VALUE("v", 1), RD_KAFKA_V_HEADER("a", "1", 1),
                                  RD_KAFKA_V_HEADER("b", "", 0), RD_KAFKA_V_HEADER("null", NULL, 0),
-                                 RD_KAFKA_V_TIMESTAMP(1700000000123), RD_KAFKA_V_END),
+                                 RD_KAFKA_V_TIMESTAMP(timestamp), RD_KAFKA_V_END),
                RD_KAFKA_RESP_ERR_NO_ERROR);
     EXPECT_INT(rd_kafka_flush(rk, 20000), RD_KAFKA_RESP_ERR_NO_ERROR);
     rd_kafka_destroy(rk);
@@ -232,7 +233,7 @@ static void headers_come_back(const struct compat_target *t)
     EXPECT(m != NULL);
     EXPECT_INT(m->err, 0);
     EXPECT_INT(m->key_len, 0);
-    EXPECT_INT(rd_kafka_message_timestamp(m, NULL), 1700000000123);
+    EXPECT_INT(rd_kafka_message_timestamp(m, NULL), timestamp);
     EXPECT_INT(rd_kafka_message_headers(m, &h), RD_KAFKA_RESP_ERR_NO_ERROR);
     EXPECT_INT(rd_kafka_header_cnt(h), 3);
     EXPECT_INT(rd_kafka_header_get_last(h, "a", &value, &len), RD_KAFKA_RESP_ERR_NO_ERROR);
