@@ -104,8 +104,11 @@ def deletes_make_room_when_every_disk_is_full():
         for i in range(taken):
             assert c.call("DEL", "k%d" % i) == 1, i
         eventually(lambda: healthy(cluster), 60, every=1, retry=UNREACHABLE)
+        # Snapshots free one partition at a time. The disk alarm ends while the keys still exceed their budget.
+        used = 'gomsg_engine_used_bytes{engine="keys",resource="disk"}'
+        eventually(lambda: all(0 < n.metric(used) < taken * len(VALUE) / 4 for n in cluster.living()), 60, every=0.2)
         for i in range(taken // 10):
-            eventually(lambda i=i: c.call("SET", "k%d" % i, VALUE))
+            assert c.call("SET", "k%d" % i, VALUE) == b"OK", i
 
 
 @test("faults")
