@@ -208,6 +208,7 @@ static void refuse_all(struct machine *m)
 {
     uint64_t until = in_ms(50, 5000);
 
+    m->may_be_fenced_until = sched_now_ns() + LEASE_NS;
     for (unsigned i = 1; i <= world.machines; i++) {
         cut(m->host, i, until);
         cut(i, m->host, until);
@@ -617,7 +618,6 @@ bool faults_are_active(void)
 }
 
 /* Planned changes lose nothing at any ack level, and a total power failure has its own limit. */
-#define LEASE_NS 1000000000ull
 static uint64_t leases_end_at; /* until then, a deposed leader may still acknowledge writes */
 
 static void inject(const struct fault *f, struct machine *m)

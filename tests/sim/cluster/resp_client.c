@@ -132,13 +132,20 @@ static bool is_failed_proposal(const char *error)
            starts(error, "ERR this node is shutting down");
 }
 
+/* A topology change does not wait for a fenced node (rule 17), which may not know yet that it is fenced. */
+static bool is_from_outdated_topology(const char *error, unsigned host, uint64_t sent_at)
+{
+    return sent_at < world.machine[host].may_be_fenced_until &&
+           (strstr(error, ": no such index") != NULL || starts(error, "Index already exists"));
+}
+
 static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *command,
                          size_t len, unsigned replies)
 {
     *ret = NULL;
     snprintf(why, 200, "nobody leads");
     for (unsigned i = 0; i < TRIES; i++) {
-        uint64_t until = sched_now_ns() + c->timeout_ns;
+        uint64_t sent_at = sched_now_ns(), until = sent_at + c->timeout_ns;
         bool known = c->leader[lane] != 0 && (i > 0 || sched_below(100) >= c->stale);
         unsigned host = known ? c->leader[lane] : 1 + (unsigned)sched_below(world.machines), to;
         struct link *l = c->link[host];
@@ -167,7 +174,8 @@ static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char w
             freeReplyObject(*ret);
             *ret = NULL;
             return UNSURE;
-        } else if (!refused((*ret)->str) && !starts((*ret)->str, "EXECABORT ")) {
+        } else if (!refused((*ret)->str) && !starts((*ret)->str, "EXECABORT ") &&
+                   !is_from_outdated_topology((*ret)->str, host, sent_at)) {
             world_fail("an answer that nobody should get: %s to %.60s", why, command);
         } else {
             i = TRIES;

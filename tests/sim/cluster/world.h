@@ -36,6 +36,8 @@ struct world_shared {
     struct world_place place[SCHED_PROCS_MAX];
 };
 
+#define LEASE_NS 1000000000ull /* cluster.lease */
+
 struct machine {
     unsigned host;           /* 1 and up */
     struct disk *disk, *old; /* owned; old: a copy from an earlier day, NULL: none */
@@ -46,7 +48,8 @@ struct machine {
     bool lists_all_seeds; /* no member will contact it, so it must find one itself */
     const char *seeds;    /* borrowed; NULL: those of the world */
     bool powered, paused;
-    int64_t skew_ns; /* of its wall clock */
+    int64_t skew_ns;              /* of its wall clock */
+    uint64_t may_be_fenced_until; /* its lease may be valid although the others have fenced it */
     char name[8];
 };
 
