@@ -1,5 +1,5 @@
-/* Delays the reply to CONFIG SET until every node has the cluster-wide options that it has changed. An earlier
- * OK could be undone by a failed proposal, or by an older change from another node that commits later. */
+/* Delays the reply to CONFIG SET until every unfenced node has the cluster-wide options that it has changed. An
+ * earlier OK could be undone by a failed proposal, or by an older change from another node that commits later. */
 #ifndef GM_RESP_ADMIN_CONFIG_COMMIT_H
 #define GM_RESP_ADMIN_CONFIG_COMMIT_H
 
