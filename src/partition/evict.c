@@ -172,12 +172,15 @@ static uint64_t evict_partition(struct partition *p, enum kv_policy policy, uint
     uint64_t begun, freed = 0, more;
     size_t room = log_store_may_grow(p->ps->o.store) ? SMALL_EFFECT_ROOM : EFFECT_ROOM;
     struct partition_guard g;
+    int64_t owed;
 
     maintenance_enter(p, waits, &g);
-    if (ALOADX(&p->ps->evict_owed) <= 0) {
+    owed = ALOADX(&p->ps->evict_owed);
+    if (owed <= 0 || ALOADX(&p->ps->evict_policy) != policy) {
         (void)partition_leave(&g); /* meanwhile, others have evicted enough or the options have changed */
         return 0;
     }
+    bytes = MIN_OF(bytes, (uint64_t)owed);
     begun = clock_mono_us();
     /* Deletions may use the reserve of a full disk. */
     if (candidates(p, policy) != 0 && partition_allows(p, KEYS_EVICTION) &&

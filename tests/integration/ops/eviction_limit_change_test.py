@@ -132,6 +132,21 @@ def a_transaction_is_one_change_while_it_waits_for_other_threads():
 
 
 @test
+def an_eviction_that_waited_for_a_transaction_obeys_its_new_policy():
+    """The eviction is due before the transaction, and waits for the partition that the script holds."""
+    script = ("EVAL", "for i = 1, 300000 do end", 1, "k")
+    with Node("--node.threads=2", "--cluster.total_partitions=1") as node:
+        redis = Resp(node.start().ports["resp"])
+        for policy in ("noeviction", "volatile-lru", "volatile-random", "volatile-ttl") * 3:
+            redis.call("CONFIG", "SET", "maxmemory", "500mb", "maxmemory-policy", "allkeys-random")
+            fill(redis)
+            change = [("MULTI",), script, ("CONFIG", "SET", "maxmemory-policy", policy), ("DBSIZE",), ("EXEC",)]
+            at_exec = redis.pipeline([("CONFIG", "SET", "maxmemory", "1mb"), *change])[-1][-1]
+            assert redis.call("CONFIG", "SET", "maxmemory-policy", policy) == b"OK"  # waits for the commit
+            assert redis.call("DBSIZE") == at_exec, policy
+
+
+@test
 def a_confirmed_policy_outlasts_the_commit_of_an_earlier_change():
     """Within a transaction, CONFIG SET does not wait, so the earlier change commits after the later OK."""
 
