@@ -31,8 +31,11 @@ static enum change_step next_command(struct change_source *source, struct buf *o
     if (!e->is_done)
         e->build(e, topology_view(e->change->w->front->o.topology), out);
     if (search_failed(&e->error)) {
+        bool is_current = partitions_lease_ok(e->change->w->front->o.partitions);
+
         buf_clear(&e->change->answer);
-        reply_error(&(struct reply){.out = &e->change->answer}, e->error.text);
+        reply_error(&(struct reply){.out = &e->change->answer},
+                    is_current ? e->error.text : FT_VIEW_OUTDATED);
     }
     return out->len != 0 ? CHANGE_PROPOSE : CHANGE_DONE;
 }

@@ -8,7 +8,7 @@ bool ft_view_is_current(struct exec *x)
 {
     if (partitions_lease_ok(x->w->front->o.partitions))
         return true;
-    reply_error(&x->r, "CLUSTERDOWN this node may not know all indexes yet");
+    reply_error(&x->r, FT_VIEW_OUTDATED);
     return false;
 }
 

@@ -8,6 +8,8 @@
 #include "protocols/resp/search/search.h"
 #include "search/result.h"
 
+#define FT_VIEW_OUTDATED "CLUSTERDOWN this node may not know all indexes yet"
+
 /* ---- lookup.c. Those that fail have written an error. ---- */
 
 const struct topology *ft_view(struct exec *x); /* NULL: the cluster cannot search */

@@ -62,6 +62,8 @@ def a_search_waits_for_a_failover_and_fails_without_a_majority():
         assert_has(client(last), range(200))
         second.kill()
         assert command_error(client(last), "FT.SEARCH", "i", "*").startswith("CLUSTERDOWN")
+        # For all that this node knows, the others have dropped the index.
+        assert command_error(client(last), "FT.CREATE", "i", "SCHEMA", "a", "TAG").startswith("CLUSTERDOWN")
         cluster.start(1, 2).wait_healthy(60)
         for node in cluster.members:
             node.wait_ready()
