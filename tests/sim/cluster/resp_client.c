@@ -136,7 +136,8 @@ static bool is_failed_proposal(const char *error)
 static bool is_from_outdated_topology(const char *error, unsigned host, uint64_t sent_at)
 {
     return sent_at < world.machine[host].may_be_fenced_until &&
-           (strstr(error, ": no such index") != NULL || starts(error, "Index already exists"));
+           ((starts(error, "temporary-") && strstr(error, ": no such index") != NULL) ||
+            starts(error, "Index already exists"));
 }
 
 static enum outcome call(struct resp *c, unsigned lane, redisReply **ret, char why[200], const char *command,
