@@ -65,21 +65,12 @@ int amqp_on_basic_ack(struct amqp_channel *ch, const struct amqp_basic_ack *m)
 
 int amqp_on_basic_nack(struct amqp_channel *ch, const struct amqp_basic_nack *m)
 {
-    enum queue_settle how = QUEUE_DISCARD;
-
-    if (m->requeue) /* an older leader knows one kind of return */
-        how = amqp_session_view(ch->session)->level >= AMQP_LETTERS_LEVEL ? QUEUE_RETURN : QUEUE_REQUEUE;
-    return settle(ch, how, m->delivery_tag, m->multiple);
-}
-
-static enum queue_settle requested_requeue(const struct amqp_channel *ch)
-{
-    return amqp_session_view(ch->session)->level >= REQUEUE_ORDER_LEVEL ? QUEUE_REJECT : QUEUE_REQUEUE;
+    return settle(ch, m->requeue ? QUEUE_RETURN : QUEUE_DISCARD, m->delivery_tag, m->multiple);
 }
 
 int amqp_on_basic_reject(struct amqp_channel *ch, const struct amqp_basic_reject *m)
 {
-    return settle(ch, m->requeue ? requested_requeue(ch) : QUEUE_DISCARD, m->delivery_tag, false);
+    return settle(ch, m->requeue ? QUEUE_REJECT : QUEUE_DISCARD, m->delivery_tag, false);
 }
 
 /* Requeues everything unsettled on the channel. A handler may run twice; the second time nothing is left to
@@ -88,7 +79,7 @@ static int recover(struct amqp_channel *ch, bool requeue)
 {
     if (!requeue)
         return amqp_fail(ch, AMQP_NOT_IMPLEMENTED, "requeue=false");
-    amqp_batch_settle_up_to(ch, requested_requeue(ch), UINT64_MAX);
+    amqp_batch_settle_up_to(ch, QUEUE_REJECT, UINT64_MAX);
     return amqp_batch_flush(ch->session) == ERR_PARKED ? AMQP_AGAIN : 0;
 }
 

@@ -432,18 +432,13 @@ static uint64_t put_claims(struct buf *out, const struct amqp_attachment *a)
     return n;
 }
 
-static bool knows_claims(const struct amqp_remote *q)
-{
-    return topology_view(q->aw->front->o.topology)->level >= FORWARD_CLAIMS_LEVEL;
-}
-
 static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32_t node, int32_t epoch)
 {
     struct amqp_worker *aw = q->aw;
     struct buf *text = &aw->scratch, claims = {0};
     uint64_t n = put_claims(&claims, a);
     /* It stays the single active consumer until its detachment gives all back, or the next one would begin behind that. */
-    bool keeps_place = a->left.len != 0 && !a->as_holder && knows_claims(q);
+    bool keeps_place = a->left.len != 0 && !a->as_holder;
     int flags;
 
     if (!is_owed(a))
@@ -452,8 +447,7 @@ static void send_attach(struct amqp_remote *q, struct amqp_attachment *a, uint32
     a->changed = false;
     a->as_holder = a->consumer == NULL;
     flags = (keeps_place ? FORWARD_PAUSED : a->consumer == NULL ? FORWARD_HOLD : 0) | (a->no_ack ? FORWARD_NO_ACK : 0) | (a->exclusive ? FORWARD_EXCLUSIVE : 0);
-    if (knows_claims(q))
-        flags |= (is_new(a) ? FORWARD_NEW : 0) | (a->lent && a->consumer != NULL ? FORWARD_PAUSED : 0);
+    flags |= (is_new(a) ? FORWARD_NEW : 0) | (a->lent && a->consumer != NULL ? FORWARD_PAUSED : 0);
     buf_clear(text);
     remote_put_head(q, text, epoch, (uint8_t)flags);
     buf_put_be64(text, a->id);
@@ -556,7 +550,7 @@ static void attach_answered(struct amqp_remote *q, struct amqp_attachment *a, in
 static void attach_accepted(struct amqp_remote *q, struct amqp_attachment *a, struct reader *answer)
 {
     uint64_t began_at = reader_left(answer) == 0 ? 0 : reader_be64(answer);
-    bool handed_over = reader_left(answer) != 0 && reader_u8(answer) != 0;
+    bool handed_over = began_at != 0 && reader_u8(answer) != 0;
     bool was_local = a->began_at == 0; /* this node was the leader */
     bool lost = began_at != 0 && began_at != a->began_at && !is_new(a) && !(was_local && handed_over);
 
@@ -952,7 +946,7 @@ void amqp_remote_source_end(struct amqp_channel *ch, uint16_t source)
 /* The channel's shared prefetch is used up by other queues: after a while what waits here is better off with other consumers. */
 static void keep_or_lend(struct amqp_attachment *a, uint64_t now_us)
 {
-    if (a->full_us == 0 || a->lent || list_empty(&a->held) || !knows_claims(a->remote))
+    if (a->full_us == 0 || a->lent || list_empty(&a->held))
         return;
     if (now_us - a->full_us < REMOTE_HOLD_US) {
         remote_needs_tick(a->remote->aw);

@@ -1,7 +1,6 @@
 #include "protocols/amqp/auto_delete_handoff.h"
 
 #include "base/clock.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/rpc/leader_call.h"
 #include "protocols/amqp/amqp.h"
@@ -44,7 +43,7 @@ static bool is_obsolete(const struct handoff *h, const struct topology *v)
 {
     const struct topo_partition *p = topo_partition_at(v, h->partition);
 
-    return v->level < HANDOFF_LEVEL || p == NULL || p->epoch > h->epoch + 1;
+    return p == NULL || p->epoch > h->epoch + 1;
 }
 
 /* The request uses the bus even if this node is the next leader. */

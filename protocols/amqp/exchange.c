@@ -63,7 +63,7 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
     const struct topo_exchange *x;
     struct amqp_value alternate;
     char text[AMQP_RS_MAX];
-    enum topo_exchange_type type, inner;
+    enum topo_exchange_type type;
     struct buf why = {0};
 
     if (m->passive)
@@ -73,13 +73,6 @@ static int declare(struct amqp_channel *ch, const struct amqp_exchange_declare *
         type = TOPO_FANOUT;
     else if (!topo_exchange_type_of(m->type, &type))
         return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "unknown exchange type '%.*s'", SLICE_FMT(m->type));
-    if (topo_exchange_type_since(type) > amqp_session_view(s)->level)
-        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "exchange type '%.*s' needs all nodes to be upgraded",
-                         SLICE_FMT(m->type));
-    if (type == TOPO_DELAYED && amqp_delayed_type(m->arguments, &inner) &&
-        topo_exchange_type_since(inner) > amqp_session_view(s)->level)
-        return amqp_fail(ch, AMQP_PRECONDITION_FAILED, "exchange type '%s' needs all nodes to be upgraded",
-                         topo_exchange_type_name(inner));
     if (m->exchange.len == 0)
         return default_exchange(ch);
     if (w != NULL && w->answered) {

@@ -118,12 +118,10 @@ static void propose_deletion(struct amqp_front *f, struct slice ids, struct amqp
 /* Frees `ids`. */
 static void delete_queues(struct amqp_front *f, struct buf *ids, struct amqp_session *waiting)
 {
-    for (struct reader r = reader_of(buf_slice(ids)); reader_left(&r) > 0;) {
-        bool batches = topology_view(f->o.topology)->level >= topo_command_since(TOPO_CMD_QUEUES_DELETE);
-        size_t bytes = (batches ? DELETIONS_PER_COMMAND : 1) * sizeof(uint64_t);
+    const size_t bytes = DELETIONS_PER_COMMAND * sizeof(uint64_t);
 
+    for (struct reader r = reader_of(buf_slice(ids)); reader_left(&r) > 0;)
         propose_deletion(f, reader_slice(&r, MIN_OF(bytes, reader_left(&r))), waiting);
-    }
     buf_fini(ids);
 }
 

@@ -15,7 +15,7 @@
  *     DELIVER    lslice routing key | lslice properties | lslice body
  *   answer     u8 status | then, for FORWARD_OK (the rest of statuses: an error's name as lslice, for FORWARD_REFUSED)
  *     PUBLISH    uvarint n, n x uvarint index of a message that was refused; FORWARD_EXPECTED: i32 number
- *     ATTACH     u64 queue_began_at | u8 handed over, unless the former is 0; older gateways ignore them
+ *     ATTACH     u64 queue_began_at | u8 handed over, unless the former is 0
  *     DETACH     u32 consumers that are left
  *     GET        u8 found | u32 ready | u64 offset and flags | u32 size | u8 redelivered | content
  *     CONTROL    u64 ready, or purged | u32 consumers; to FORWARD_PEEK: messages, to the end
@@ -27,19 +27,18 @@
 #define GM_AMQP_FORWARD_H
 
 #include "base/buf.h"
-#include "base/features.h"
 #include "queue/queue.h"
 
 enum forward_flag {
     FORWARD_HOME = 1,      /* an exclusive queue of the node that is asked (rule 18): there is no leader */
     FORWARD_COMMIT = 2,    /* PUBLISH: answer when it is committed */
     FORWARD_NO_ACK = 4,    /* ATTACH, GET */
-    FORWARD_NO_FSYNC = 4,  /* SETTLE: answer at ack level quorum; older leaders ignore it */
+    FORWARD_NO_FSYNC = 4,  /* SETTLE: answer at ack level quorum */
     FORWARD_EXCLUSIVE = 8, /* ATTACH: the only consumer */
     FORWARD_HOLD = 16,     /* ATTACH: only to hold deliveries (basic.get, a cancelled consumer) */
     FORWARD_REQUEUE = 32,  /* DETACH: what it holds is ready again */
-    FORWARD_NEW = 64,      /* ATTACH, from FORWARD_CLAIMS_LEVEL on: a consumer that was nowhere before */
-    FORWARD_PAUSED = 128,  /* ATTACH, from there on, too: a consumer that is sent nothing until it attaches anew */
+    FORWARD_NEW = 64,      /* ATTACH: a consumer that has never been attached */
+    FORWARD_PAUSED = 128,  /* ATTACH: a consumer that is sent nothing until it attaches again */
 };
 
 enum forward_status {
@@ -52,8 +51,8 @@ enum forward_status {
     FORWARD_REFUSED,      /* for a reason of the queue's own; nothing was done */
 };
 
-enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history, so from level 3 on */,
-                       FORWARD_CONTENT /* counts with queue_waiting_count, from QUEUE_CONTENT_LEVEL on */ };
+enum forward_control { FORWARD_COUNTS, FORWARD_TOUCH /* counts, as a declaration asks for */, FORWARD_PURGE, FORWARD_PEEK /* of a history */,
+                       FORWARD_CONTENT /* counts with queue_waiting_count */ };
 enum forward_gone { FORWARD_DELETED, FORWARD_ATTACH_ANEW };
 
 struct forward_head {
@@ -70,8 +69,8 @@ struct forward_message {
     bool persistent;
     uint8_t priority;
     int64_t expiration_ms; /* -1: none */
-    uint64_t filter;       /* as in amqp_target; such exchanges exist from level 3 on */
-    struct slice blind_keys; /* from there on, too */
+    uint64_t filter;       /* as in amqp_target */
+    struct slice blind_keys;
 };
 void forward_put_message(struct buf *out, const struct forward_message *m);
 void forward_get_message(struct reader *r, struct forward_message *ret); /* r->bad when malformed */

@@ -12,7 +12,7 @@
  *
  * The leader does not wait for a node that is fenced, has restarted or is silent for CLAIMS_US. Its clients'
  * messages are requeued, as when a gateway dies. Its consumers may return, so the queues get a grace period
- * (queue/auto_delete_grace_period.h). Below feature level 3 no node is queried.
+ * (queue/auto_delete_grace_period.h).
  *
  *   QUEUE_CLAIMS   u32 partition | i32 requester's epoch | uvarint n, n x u64 queue id. Empty reply */
 #include "protocols/amqp/keep_unacked_on_failover.h"
@@ -167,8 +167,7 @@ static void query_send(struct query *c)
     buf_put_uvarint(&b->request, c->queue_count);
     for (size_t i = 0; i < c->queue_count; i++)
         buf_put_be64(&b->request, c->queues[i].id);
-    if (v->level >= FORWARD_CLAIMS_LEVEL)
-        topo_each_node(v, add_node, b);
+    topo_each_node(v, add_node, b);
     if (!broadcast_send(b, f->o.data))
         all_reported(b);
 }

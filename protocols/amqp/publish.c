@@ -268,8 +268,7 @@ static void gather(struct amqp_channel *ch, struct amqp_publish *p, const struct
         struct buf rewritten = {0};
         struct amqp_value blind = {0};
 
-        if (amqp_session_view(s)->level >= AMQP_LETTERS_LEVEL)
-            amqp_table_find(properties->headers, "BCC", &blind);
+        amqp_table_find(properties->headers, "BCC", &blind);
         buf_put_slice(&rewritten, buf_slice(&s->aw->scratch));
         buf_put_slice(&rewritten, blind.bytes);
         p->properties = slice_of(rewritten.data, s->aw->scratch.len);

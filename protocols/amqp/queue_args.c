@@ -27,30 +27,29 @@ enum arg_type {
 static const struct {
     const char *name;
     enum arg_type type;
-    uint32_t level; /* the feature level that brings it */
 } known_args[] = {
-    {"x-expires", ARG_EXPIRES, 1},
-    {"x-message-ttl", ARG_TTL, 1},
-    {"x-max-length", ARG_NON_NEGATIVE, 1},
-    {"x-max-length-bytes", ARG_NON_NEGATIVE, 1},
-    {"x-max-priority", ARG_PRIORITY, 1},
-    {"x-single-active-consumer", ARG_BOOL, 1},
-    {"x-overflow", ARG_OVERFLOW, 1},
-    {"x-queue-type", ARG_TYPE, 1},
-    {"x-queue-mode", ARG_TEXT, 1},
-    {"x-queue-master-locator", ARG_TEXT, 1},
-    {"x-queue-leader-locator", ARG_TEXT, 1},
-    {"x-queue-version", ARG_NON_NEGATIVE, 1},
-    {"x-quorum-initial-group-size", ARG_NON_NEGATIVE, 1},
-    {"x-dead-letter-exchange", ARG_NAME, AMQP_LETTERS_LEVEL},
-    {"x-dead-letter-routing-key", ARG_NAME, AMQP_LETTERS_LEVEL},
-    {"x-dead-letter-strategy", ARG_STRATEGY, AMQP_LETTERS_LEVEL},
-    {"x-delivery-limit", ARG_INTEGER, AMQP_LETTERS_LEVEL},
-    {"x-delayed-retry-type", ARG_RETRY, AMQP_LETTERS_LEVEL},
-    {"x-delayed-retry-min", ARG_TTL, AMQP_LETTERS_LEVEL},
-    {"x-delayed-retry-max", ARG_TTL, AMQP_LETTERS_LEVEL},
-    {"x-ack-level", ARG_ACK_LEVEL, ACK_SYNCED_LEVEL},
-    {"x-requeue-order", ARG_REQUEUE_ORDER, REQUEUE_ORDER_LEVEL},
+    {"x-expires", ARG_EXPIRES},
+    {"x-message-ttl", ARG_TTL},
+    {"x-max-length", ARG_NON_NEGATIVE},
+    {"x-max-length-bytes", ARG_NON_NEGATIVE},
+    {"x-max-priority", ARG_PRIORITY},
+    {"x-single-active-consumer", ARG_BOOL},
+    {"x-overflow", ARG_OVERFLOW},
+    {"x-queue-type", ARG_TYPE},
+    {"x-queue-mode", ARG_TEXT},
+    {"x-queue-master-locator", ARG_TEXT},
+    {"x-queue-leader-locator", ARG_TEXT},
+    {"x-queue-version", ARG_NON_NEGATIVE},
+    {"x-quorum-initial-group-size", ARG_NON_NEGATIVE},
+    {"x-dead-letter-exchange", ARG_NAME},
+    {"x-dead-letter-routing-key", ARG_NAME},
+    {"x-dead-letter-strategy", ARG_STRATEGY},
+    {"x-delivery-limit", ARG_INTEGER},
+    {"x-delayed-retry-type", ARG_RETRY},
+    {"x-delayed-retry-min", ARG_TTL},
+    {"x-delayed-retry-max", ARG_TTL},
+    {"x-ack-level", ARG_ACK_LEVEL},
+    {"x-requeue-order", ARG_REQUEUE_ORDER},
 };
 
 static bool is_word(const struct amqp_value *v, const char *word)
@@ -168,8 +167,6 @@ bool amqp_queue_args_check(struct amqp_channel *ch, struct slice name, const str
         if (!amqp_table_find(m->arguments, known_args[i].name, &v))
             continue;
         check_value(known_args[i].type, &v, why, sizeof(why));
-        if (known_args[i].level > amqp_session_view(ch->session)->level)
-            snprintf(why, sizeof(why), "it needs all nodes to be upgraded");
         if (why[0] != '\0') {
             amqp_fail(ch, AMQP_PRECONDITION_FAILED, "invalid arg '%s' for %s: %s", known_args[i].name, text,
                       why);

@@ -4,7 +4,7 @@
  * queue and no log. At most once: a reply to a channel that has gone, or that does not read, is dropped.
  *
  * In a cluster the name ends in a dot and the node's id, in 8 more digits. Another node passes a reply on as a one-way
- * QUEUE_DELIVER (forward.h), which older nodes ignore, and takes the consumer for alive while its node is.
+ * QUEUE_DELIVER (forward.h), and assumes that the consumer exists while its node is up.
  *
  * The front knows of each reply consumer its worker and connection (amqp_ids, any thread); everything else is
  * the worker's. */

@@ -201,7 +201,7 @@ static void answer_repeat(struct ask *a, int64_t producer, int32_t number, uint6
     if (queue_refuses_when_full(a->q))
         first = (uint64_t)MAX_OF(taken, 0);
     else if (taken >= 0 && (uint64_t)taken < n)
-        first = 0; /* a leader of an earlier version refused some for want of space */
+        first = 0; /* some were refused, although the queue's current overflow setting refuses none */
     say(a, FORWARD_OK);
     buf_put_uvarint(&a->v->answer, n - MIN_OF(first, n));
     for (uint64_t i = first; i < n; i++)

@@ -1,6 +1,5 @@
 #include "protocols/amqp/backpressure/alarm.h"
 
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/bus/bus.h"
 #include "io/periodic.h"
@@ -60,9 +59,7 @@ static void broadcast(struct worker *w, struct io_timer *t)
 
     for (enum amqp_alarm alarm = 0; alarm < AMQP_ALARMS; alarm++)
         bits |= (uint8_t)(is_on_here(&f->workers[worker_index(w)], alarm, worker_now_us(w)) << alarm);
-    if (topology_view(f->o.topology)->level < STREAM_ALARM_LEVEL)
-        bits &= (uint8_t) ~(1u << AMQP_ALARM_STREAM_DISK);
-    if (bits != 0 && topology_view(f->o.topology)->level >= ALARM_LEVEL)
+    if (bits != 0)
         (void)bus_cast(f->o.bus, BUS_AMQP_ALARM, slice_of(&bits, 1));
 }
 

@@ -3,7 +3,6 @@
 #ifndef GM_AMQP_DEADLETTER_DEATH_HEADERS_H
 #define GM_AMQP_DEADLETTER_DEATH_HEADERS_H
 
-#include "base/features.h"
 #include "protocols/amqp/codec.h"
 #include "queue/dead_letters.h"
 

@@ -137,9 +137,6 @@ static bool check_redis(const struct topology *v, const struct topo_queue *q, st
                       amqp_value_type_name(&given));
     if (!is_for_redis(q->args))
         return true;
-    if (v->level < TOPO_REDIS_STREAM_LEVEL)
-        return refuse(why, REDIS " needs feature level %d, which some node does not have yet",
-                      TOPO_REDIS_STREAM_LEVEL);
     if (!slice_eq(topic, q->name))
         return refuse(why, "invalid arg '" REDIS "' for %s: it needs vhost '/' and a name that Kafka allows",
                       queue);
@@ -154,9 +151,6 @@ static bool check_topic(const struct topology *v, const struct topo_queue *q, st
 {
     const char *retention = first_given(q->args, retention_args);
 
-    if (v->level < TOPO_STREAM_LEVEL)
-        return refuse(why, "stream queues need feature level %d, which some node does not have yet",
-                      TOPO_STREAM_LEVEL);
     if (topic.len == 0)
         return refuse(why, "the name is too long for a stream: %s", queue);
     if (topo_topic_find(v, topic) == NULL)

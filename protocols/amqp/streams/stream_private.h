@@ -2,7 +2,7 @@
  *
  *   request   u64 queue id | u32 topic partition | then
  *     APPEND    u8 wait for the commit | record batches with producer id and sequence;
- *               with queue id 0 (level 6) the topic's uuid precedes the batches
+ *               with queue id 0 the topic's uuid precedes the batches
  *     READ      u64 offset | a filter (stream_message_convert.h); waits until there are records
  *     LOOK      u8 enum stream_from | u64 offset or time (an offset lookup)
  *   reply     u8 FORWARD_OK or FORWARD_REFUSED (forward.h) | then

@@ -214,8 +214,7 @@ static void fill_channel(struct row *row, const void *item, void *arg)
     ROW_NUMBER(row, "global_prefetch_count", ch.prefetch_global);
     ROW_NUMBER(row, "consumer_count", ch.consumers);
     ROW_NUMBER(row, "messages_unacknowledged", ch.unacked);
-    if (ch.unconfirmed_plus_one != 0) /* 0: the node runs an older release */
-        ROW_NUMBER(row, "messages_unconfirmed", ch.unconfirmed_plus_one - 1);
+    ROW_NUMBER(row, "messages_unconfirmed", ch.unconfirmed_plus_one - 1);
     ROW_NUMBER(row, "messages_uncommitted", ch.tx_publishes);
     ROW_NUMBER(row, "acks_uncommitted", ch.tx_settles);
     put_events(row, &ch);
@@ -254,10 +253,8 @@ static void fill_consumer(struct row *row, const void *item, void *arg)
         s.priority == 0 ? json_object() : json_pack("{s:I}", "x-priority", (json_int_t)s.priority));
     ROW_NUMBER(row, "prefetch_count", s.prefetch);
     ROW_NUMBER(row, "consumer_timeout", timeout_ms_of(client_list->view, &s));
-    if (s.unacked_plus_one != 0) { /* 0: the node runs an older release */
-        ROW_NUMBER(row, "messages_unacknowledged", s.unacked_plus_one - 1);
-        ROW_NUMBER(row, "idle_seconds", s.idle_ms / 1000);
-    }
+    ROW_NUMBER(row, "messages_unacknowledged", s.unacked_plus_one - 1);
+    ROW_NUMBER(row, "idle_seconds", s.idle_ms / 1000);
     /* Only the queue knows which of its single active consumers is active. */
     if (q != NULL && !(amqp_table_find(q->args, "x-single-active-consumer", &single) && single.i != 0)) {
         ROW(row, "active", json_true());
