@@ -261,7 +261,7 @@ static int check_value(const struct kafka_config_row *row, struct slice value, s
     return why->len == 0 ? 0 : ERR_INVALID;
 }
 
-int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size)
+int kafka_topic_config_check(struct slice name, struct slice value, char *why, size_t size)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
 
@@ -274,36 +274,15 @@ int kafka_topic_config_check(uint32_t level, struct slice name, struct slice val
         snprintf(why, size, "Null value not supported for topic configs: %s", row->name);
         return ERR_INVALID;
     }
-    return kafka_config_check(level, row, row->name, value, why, size);
+    return kafka_config_check(row, row->name, value, why, size);
 }
 
-/* Whether Kafka 3.9 accepts the value and Kafka 4 does not. Older builds would misapply it. */
-static bool is_legacy_value(const struct kafka_config_row *row, struct slice value)
-{
-    int64_t n;
-
-    return row->effect == KAFKA_LEGACY ||
-           (strcmp(row->name, "segment.bytes") == 0 && kafka_config_number(value, &n) && n < TOPO_SEGMENT_BYTES_MIN);
-}
-
-int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
+int kafka_config_check(const struct kafka_config_row *row, const char *name, struct slice value,
                        char *why, size_t size)
 {
     struct buf text = {0};
     int err = check_value(row, value, &text);
 
-    if (err == 0 && level < EFFECTIVE_SETTINGS_LEVEL && is_legacy_value(row, value)) {
-        buf_printf(&text, "it is available once all nodes are upgraded");
-        err = ERR_INVALID;
-    }
-    if (err == 0 && level < ACK_SYNCED_LEVEL && strcmp(row->name, "ack.level") == 0 && slice_eq(value, SLICE_LIT("synced"))) {
-        buf_printf(&text, "ack.level=synced is available once all nodes are upgraded");
-        err = ERR_INVALID;
-    }
-    if (err == 0 && level < LOG_CLEAN_LEVEL && strcmp(row->name, "cleanup.policy") == 0 && list_has(value, SLICE_LIT("compact"))) {
-        buf_printf(&text, "compaction needs feature level %d: upgrade all nodes", LOG_CLEAN_LEVEL);
-        err = ERR_INVALID;
-    }
     if (err != 0)
         snprintf(why, size, "Invalid value %.*s for configuration %s: %.*s", (int)MIN_OF(value.len, (size_t)60), (const char *)value.data, name, (int)text.len,
                  (const char *)text.data);

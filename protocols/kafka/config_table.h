@@ -29,10 +29,10 @@ const struct kafka_config_row *kafka_topic_config_find(struct slice name);
 enum kafka_config_source kafka_topic_config_default(const struct config *cfg,
                                                     const struct kafka_config_row *row,
                                                     char ret[KAFKA_CONFIG_TEXT]);
-/* 0, or ERR_INVALID with a phrase in why[size]. `level`: the cluster's feature level. */
-int kafka_topic_config_check(uint32_t level, struct slice name, struct slice value, char *why, size_t size);
+/* 0, or ERR_INVALID with a phrase in why[size]. */
+int kafka_topic_config_check(struct slice name, struct slice value, char *why, size_t size);
 /* The same for a row under that name, and a value that is not null. */
-int kafka_config_check(uint32_t level, const struct kafka_config_row *row, const char *name, struct slice value,
+int kafka_config_check(const struct kafka_config_row *row, const char *name, struct slice value,
                        char *why, size_t size);
 /* A whole number as Java reads it: it may have a plus and zeros in front. */
 bool kafka_config_number(struct slice value, int64_t *ret);

@@ -206,7 +206,7 @@ int kafka_handle_describe_configs(struct kafka_session *s, struct kafka_request 
 
 /* ---- changing ----------------------------------------------------------------------------------------- */
 
-static void apply_one(const struct config *cfg, uint32_t level, const struct topo_topic *t,
+static void apply_one(const struct config *cfg, const struct topo_topic *t,
                       struct kafka_admin_item *item, struct buf *pairs, struct slice name, int8_t op, struct slice value)
 {
     const struct kafka_config_row *row = kafka_topic_config_find(name);
@@ -240,7 +240,7 @@ static void apply_one(const struct config *cfg, uint32_t level, const struct top
         kafka_admin_fail(item, KAFKA_ERR_INVALID_REQUEST, "there is no such operation");
         return;
     }
-    if (kafka_topic_config_check(level, name, value, why, sizeof(why)) != 0)
+    if (kafka_topic_config_check(name, value, why, sizeof(why)) != 0)
         kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
     else
         kafka_config_pairs_put(pairs, name, value);
@@ -309,7 +309,7 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
         int8_t op = incremental ? kin_i8(&in, "ConfigOperation", KAFKA_OP_SET) : (int8_t)KAFKA_OP_SET;
 
         if (item->code == 0)
-            apply_one(s->front->options.config, v->level, t, item, &pairs, key, op, kafka_admin_read_value(&in));
+            apply_one(s->front->options.config, t, item, &pairs, key, op, kafka_admin_read_value(&in));
     }
     if (item->code == 0) {
         struct topo_topic next = {.partitions = t->partitions, .homes = t->homes, .configs = buf_slice(&pairs)};
@@ -325,7 +325,7 @@ static void alter_one(struct kafka_session *s, struct kafka_admin_item *item, st
     if (item->code == 0 && !validate_only) {
         if (incremental && changes_a_list(named))
             topo_cmd_guard(&item->proposal.command, v, TOPO_OF_TOPIC, name);
-        if (incremental && v->level >= TOPO_CONFIGS_EDIT_LEVEL)
+        if (incremental)
             kafka_put_edit(topo_cmd_topic_configs_edit, &item->proposal.command, name, named, buf_slice(&pairs));
         else
             topo_cmd_topic_configs(&item->proposal.command, name, buf_slice(&pairs));

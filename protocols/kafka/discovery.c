@@ -1,7 +1,6 @@
 /* How clients find their way: ApiVersions 0-4, FindCoordinator 0-6, DescribeCluster 0-2; Metadata is in metadata.c. Who serves what is
  * cluster.c's; on a node alone every answer names it. */
 #include "protocols/kafka/access.h"
-#include "protocols/kafka/coordinator/txn.h"
 
 #include "base/err.h"
 
@@ -21,21 +20,21 @@ static bool software_name_ok(struct slice s)
 }
 
 enum { METADATA_VERSION = 29 }; /* 4.2-IV1; tools derive the broker's release from it */
+enum { FEATURES_EPOCH = 12 };   /* clients keep the features with the highest epoch, so it must not decrease */
 
 /* KIP-584: the tagged fields in place of their count of 0, with which the reply has ended. By
  * transaction.version 2 a producer knows that it need not add its partitions itself (KIP-890). */
-static void put_features(struct kafka_reply *r, bool has_streams)
+static void put_features(struct kafka_reply *r)
 {
     static const struct {
         const char *name;
         uint16_t level;
     } features[] = {{"group.version", 1}, {"metadata.version", METADATA_VERSION}, {"share.version", 1}, {"transaction.version", 2},
                     {"streams.version", 1}};
-    size_t count = ARRAY_LEN(features) - (has_streams ? 0 : 1);
     struct buf *b = r->out.b, list = {0};
 
-    kafka_put_len(&list, (int64_t)count, true);
-    for (size_t i = 0; i < count; i++) {
+    kafka_put_len(&list, ARRAY_LEN(features), true);
+    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
         kafka_put_string(&list, slice_str(features[i].name), true);
         buf_put_be16(&list, features[i].level);
         buf_put_be16(&list, features[i].level);
@@ -46,7 +45,7 @@ static void put_features(struct kafka_reply *r, bool has_streams)
     buf_put_lslice(b, buf_slice(&list));
     buf_put_u8(b, 1); /* FinalizedFeaturesEpoch */
     buf_put_u8(b, 8);
-    buf_put_be64(b, has_streams ? STREAMS_GROUP_LEVEL : TXN_LEVEL);
+    buf_put_be64(b, FEATURES_EPOCH);
     buf_put_u8(b, 2); /* FinalizedFeatures */
     buf_put_lslice(b, buf_slice(&list));
     be32_put(b->data + r->at, (uint32_t)(b->len - r->at - 4));
@@ -76,36 +75,14 @@ int kafka_handle_api_versions(struct kafka_session *s, struct kafka_request *rq)
     kout_array_end(o);
     kout_i32(o, "ThrottleTimeMs", 0);
     kafka_reply_end(s, &r);
-    if (ok && rq->flexible && kafka_has_transactions(s))
-        put_features(&r, log_store_level(s->front->options.logs) >= STREAMS_GROUP_LEVEL);
+    if (ok && rq->flexible)
+        put_features(&r);
     return KAFKA_DONE;
 }
 
 /* ---- FindCoordinator ---------------------------------------------------------------------------------- */
 
 enum { COORDINATOR_GROUP, COORDINATOR_TRANSACTION };
-
-/* While a node of the cluster knows no transactions, the producer has to fail at once instead of asking until its timeout. librdkafka asks with versions up to 2 and gives up on a refused
- * authorization only; the Java client gives up on any error it does not know and shows our words. */
-static int16_t no_transactions_code(int version)
-{
-    return version <= 2 ? KAFKA_ERR_TRANSACTIONAL_ID_AUTHORIZATION_FAILED : KAFKA_ERR_UNSUPPORTED_VERSION;
-}
-
-static int16_t coordinator_code(const struct kafka_session *s, int version, int8_t type, const char **ret_why)
-{
-    *ret_why = NULL;
-    if (type == COORDINATOR_GROUP) /* also the empty id, under which old clients commit by default */
-        return 0;
-    if (type == COORDINATOR_TRANSACTION && kafka_has_transactions(s))
-        return 0;
-    if (type == COORDINATOR_TRANSACTION) {
-        *ret_why = "transactions need feature level 3";
-        return no_transactions_code(version);
-    }
-    *ret_why = "there is no coordinator of this type";
-    return KAFKA_ERR_INVALID_REQUEST;
-}
 
 struct coordinator {
     int32_t node; /* -1: see code */
@@ -114,13 +91,16 @@ struct coordinator {
     const char *why;
 };
 
-static void find_coordinator(struct kafka_session *s, int version, int8_t type, struct slice key, struct coordinator *ret)
+static void find_coordinator(struct kafka_session *s, int8_t type, struct slice key, struct coordinator *ret)
 {
     *ret = (struct coordinator){.node = -1, .at.port = 0};
-    if (key.data != NULL && (type == COORDINATOR_GROUP || type == COORDINATOR_TRANSACTION))
+    if (type != COORDINATOR_GROUP && type != COORDINATOR_TRANSACTION) {
+        ret->code = KAFKA_ERR_INVALID_REQUEST;
+        ret->why = "there is no coordinator of this type";
+        return;
+    }
+    if (key.data != NULL) /* an empty group id is valid: old clients commit under it by default */
         ret->code = kafka_refusal(s, type == COORDINATOR_GROUP ? RULE_GROUP : RULE_TRANSACTIONAL_ID, MAY_DESCRIBE, key);
-    if (ret->code == 0)
-        ret->code = coordinator_code(s, version, type, &ret->why);
     if (ret->code != 0)
         return;
     ret->node = kafka_leadership_of(s, kafka_group_partition(s, key)).leader;
@@ -170,7 +150,7 @@ int kafka_handle_find_coordinator(struct kafka_session *s, struct kafka_request 
     kin_init(&in, rq->api->request, rq->version, rq->body);
     key = kin_string(&in, "Key");
     type = kin_i8(&in, "KeyType", COORDINATOR_GROUP);
-    find_coordinator(s, rq->version, type, key, &c);
+    find_coordinator(s, type, key, &c);
     o = kafka_reply_begin(s, rq, &r);
     kout_i32(o, "ThrottleTimeMs", 0);
     kout_i16(o, "ErrorCode", c.code);
@@ -179,7 +159,7 @@ int kafka_handle_find_coordinator(struct kafka_session *s, struct kafka_request 
     kout_array(o, "Coordinators");
     for (n = kin_list(&in, "CoordinatorKeys"); n > 0; n--) {
         key = kin_elem_string(&in);
-        find_coordinator(s, rq->version, type, key, &c);
+        find_coordinator(s, type, key, &c);
         kout_item(o);
         kout_string(o, "Key", key);
         put_coordinator(o, &c);

@@ -1,13 +1,12 @@
 /* Named listeners (kafka.listeners). A client that connects through one is given each node's advertised
  * address for the listener of the same name, so clients inside and outside a container network can use one
- * cluster. Each node stores its listeners in the topology, from level 3 on, as lslices in the setting
+ * cluster. Each node stores its listeners in the topology as lslices in the setting
  * "kafka_listeners.<node>". */
 #include "protocols/kafka/listeners.h"
 
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 
@@ -78,7 +77,9 @@ void kafka_listeners_tick(struct kafka_front *f, struct worker *w)
     struct topology_proposal *p;
     char name[SETTING_SIZE];
 
-    if (node == 0 || v->level < LISTENERS_LEVEL || worker_now_us(w) < f->listeners_again_us ||
+    if (node == 0 || v->total_partitions == 0) /* this node has not received the topology yet */
+        return;
+    if (worker_now_us(w) < f->listeners_again_us ||
         slice_eq(topo_config(v, setting_of(node, name)), buf_slice(&f->listener_items)))
         return;
     f->listeners_again_us = worker_now_us(w) + TOPOLOGY_PROPOSE_MS * 1000ull;

@@ -36,13 +36,6 @@ static void create_topic(struct kafka_session *s, struct auto_create **all, stru
     buf_fini(&command);
 }
 
-/* An older node would serve the offsets topic without its access rules. */
-static bool may_create_internal(struct kafka_session *s, struct slice name)
-{
-    return (!slice_eq(name, OFFSETS_TOPIC) || kafka_view(s)->level >= OFFSETS_TOPIC_LEVEL) &&
-           kafka_allows(s, RULE_TOPIC, MAY_READ, name);
-}
-
 /* Auto-creates topics (KIP-4) if both the client and the server allow it (`any`). An internal topic is created
  * for any client that may read it. Returns true if the request will rerun. */
 static bool create_missing(struct kafka_session *s, const struct kafka_request *rq, bool any)
@@ -57,7 +50,7 @@ static bool create_missing(struct kafka_session *s, const struct kafka_request *
         struct slice name = kin_string(&in, "Name");
 
         if (kafka_topic_is_internal(name)) {
-            if (topo_topic_find(v, name) == NULL && may_create_internal(s, name))
+            if (topo_topic_find(v, name) == NULL && kafka_allows(s, RULE_TOPIC, MAY_READ, name))
                 create_topic(s, &all, name);
             continue;
         }

@@ -1,7 +1,6 @@
 /* ListOffsets 0-11, OffsetForLeaderEpoch 2-4, DeleteRecords 0-2: all of them may read the disk or move files,
  * so what is more than a look at a number runs on a background thread over a copy of the request; the reply
  * is encoded there and sent from the worker. */
-#include "base/features.h"
 #include "partition/standby.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/config_table.h"
@@ -149,7 +148,7 @@ static void job_done(struct bg_job *job)
 {
     struct offsets_job *j = CONTAINER_OF(job, struct offsets_job, job);
 
-    if (j->starts != NULL && j->async.session != NULL && log_store_level(j->front->options.logs) >= START_SEEN_LEVEL)
+    if (j->starts != NULL && j->async.session != NULL)
         ask_followers(j, j->async.session);
     else
         send_answer(j);

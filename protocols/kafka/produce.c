@@ -14,7 +14,6 @@
 #include "base/check.h"
 #include "base/diag.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/redis_stream_topic.h"
 #include "protocols/kafka/config_table.h"
@@ -281,8 +280,6 @@ static void authorize_import(struct kafka_session *s, struct produce_part *part)
     code = kafka_topic_refusal(s, MAY_ALTER, part->t, SLICE_NONE);
     if (code != 0)
         refuse(part, code, "preserving offsets requires the alter permission on the topic");
-    else if (log_store_level(s->front->options.logs) < IMPORT_OFFSETS_LEVEL)
-        refuse(part, KAFKA_ERR_UNSUPPORTED_VERSION, "preserving offsets requires that all nodes are upgraded");
     else if (topo_is_redis_stream(part->t))
         refuse(part, KAFKA_ERR_POLICY_VIOLATION, "a topic that backs a Redis stream cannot preserve offsets");
     else

@@ -1,4 +1,4 @@
-/* Enforces quotas for users and client ids (KIP-13, KIP-55, KIP-124), from level 3 on.
+/* Enforces quotas for users and client ids (KIP-13, KIP-55, KIP-124).
  *
  * Each quota is a topology setting and applies per node, as in Kafka. A client may burst one second ahead of
  * its rate. Beyond that, the response carries a throttle time, and the connection is muted for that long
@@ -8,7 +8,6 @@
 #ifndef GM_KAFKA_QUOTAS_H
 #define GM_KAFKA_QUOTAS_H
 
-#include "base/features.h"
 #include "protocols/kafka/session.h"
 
 #define QUOTA_NAME_MAX 1024

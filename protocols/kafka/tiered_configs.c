@@ -1,6 +1,5 @@
 #include "protocols/kafka/tiered_configs.h"
 
-#include "base/features.h"
 #include "cluster/topology/tiered_topics.h"
 #include "cluster/topology/topic_defaults.h"
 #include "protocols/kafka/session.h"
@@ -45,8 +44,6 @@ const char *kafka_tiering_refusal(const struct config *cfg, const struct topolog
         return NULL;
     if (!was_tiered && cfg->s3_bucket[0] == '\0')
         return "remote.storage.enable needs the option s3.bucket";
-    if (v->level < TIERED_TOPICS_LEVEL)
-        return "remote.storage.enable needs a newer version on all nodes of the cluster";
     if (topo_topic_is_compacted(&t))
         return "a compacted topic cannot have remote.storage.enable";
     return retention_refusal(cfg, &t);

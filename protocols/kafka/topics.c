@@ -58,7 +58,7 @@ static int node_count(const struct kafka_session *s)
     return MAX_OF(n, 1);
 }
 
-static void read_configs(uint32_t level, struct kin *in, struct kafka_admin_item *item, struct buf *pairs)
+static void read_configs(struct kin *in, struct kafka_admin_item *item, struct buf *pairs)
 {
     (void)kin_array(in, "Configs");
     while (kin_item(in)) {
@@ -67,7 +67,7 @@ static void read_configs(uint32_t level, struct kin *in, struct kafka_admin_item
 
         if (item->code != 0)
             continue;
-        if (kafka_topic_config_check(level, name, value, why, sizeof(why)) != 0)
+        if (kafka_topic_config_check(name, value, why, sizeof(why)) != 0)
             kafka_admin_fail(item, KAFKA_ERR_INVALID_CONFIG, "%s", why);
         else
             kafka_config_pairs_put(pairs, name, value);
@@ -158,7 +158,7 @@ static void create_finish(struct kafka_session *s, const struct kafka_request *r
         kout_i32(o, "NumPartitions", ok ? item->partitions : -1);
         kout_i16(o, "ReplicationFactor", ok ? item->factor : -1);
         if (ok) {
-            read_configs(kafka_view(s)->level, &in, &ignored, &pairs);
+            read_configs(&in, &ignored, &pairs);
             put_topic_configs(s, o, name, buf_slice(&pairs));
         } else {
             kout_array_null(o, "Configs");
@@ -227,7 +227,7 @@ int kafka_handle_create_topics(struct kafka_session *s, struct kafka_request *rq
 
         kafka_read_assignment(kafka_view(s), &in, true, &manual);
         check_new_topic(s, named_twice(names, a->count, name), item, name, partitions, factor, &manual);
-        read_configs(kafka_view(s)->level, &in, item, &pairs);
+        read_configs(&in, item, &pairs);
         if (item->code == 0) {
             struct topo_topic t = {.name = name, .replication_factor = factor, .configs = buf_slice(&pairs)};
 

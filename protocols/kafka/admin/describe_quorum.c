@@ -1,7 +1,6 @@
 /* DescribeQuorum 0-2: reports the topology's Raft group as KRaft's metadata partition. Only the controller
  * knows the other members' progress. Other nodes ask it; if that fails, they report -1, as Kafka does for
  * unknown values. */
-#include "base/features.h"
 #include "protocols/kafka/access.h"
 
 #include "base/clock.h"
@@ -148,7 +147,7 @@ int kafka_handle_describe_quorum(struct kafka_session *s, struct kafka_request *
     struct progress_query *q;
 
     if (code != 0 || controller == 0 || (int32_t)controller == kafka_node_id(s) ||
-        s->front->options.bus == NULL || kafka_view(s)->level < RAFT_PROGRESS_LEVEL) {
+        s->front->options.bus == NULL) {
         reply_from_local_view(s, rq, code);
         return KAFKA_DONE;
     }

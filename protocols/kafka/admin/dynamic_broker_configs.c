@@ -209,8 +209,6 @@ static const char *check_value(const struct edit *e, const struct kafka_config_r
         return "is the same on all nodes: set the cluster's default (--entity-default)";
     if (!kafka_config_number(value, &n))
         return NULL;
-    if (is_throttle(row) && e->view->level < EFFECTIVE_SETTINGS_LEVEL)
-        return "is available once all nodes are upgraded; use gomsgctl cluster moves --throttle";
     if (strcmp(row->name, "segment.bytes") == 0 && n < TOPO_SEGMENT_BYTES_MIN)
         return "must be at least 1048576";
     if (strcmp(row->name, "retention.ms") == 0 && n == 0)
@@ -238,7 +236,7 @@ static void set(struct edit *e, const struct kafka_config_row *row, struct slice
     const char *problem = check_value(e, row, value);
     char why[KAFKA_ADMIN_WHY];
 
-    if (kafka_config_check(e->view->level, row, row->synonym, value, why, sizeof(why)) != 0)
+    if (kafka_config_check(row, row->synonym, value, why, sizeof(why)) != 0)
         kafka_admin_fail(e->item, KAFKA_ERR_INVALID_REQUEST, "%s", why);
     else if (e->node == TOPO_ALL_NODES && !is_live_default(row) && !is_throttle(row))
         kafka_admin_fail(
@@ -281,7 +279,7 @@ static void apply(struct edit *e, struct slice name, int8_t op, struct slice val
 {
     const struct kafka_config_row *row = find_row(name);
 
-    if (op == KAFKA_OP_DELETE && (row == NULL || e->view->level < TOPO_DEFAULTS_LEVEL))
+    if (op == KAFKA_OP_DELETE && row == NULL)
         return; /* not set; tools delete throttles this way */
     if (row == NULL)
         refuse_name(e->item, name);
@@ -315,11 +313,6 @@ static void put_command(const struct edit *e)
     char text[TOPO_DEFAULTS_NAME];
     struct slice name = topo_defaults_name(e->node, text);
 
-    if (e->view->level < TOPO_DEFAULTS_LEVEL) {
-        kafka_admin_fail(e->item, KAFKA_ERR_UNSUPPORTED_VERSION,
-                         "this needs a newer version on all nodes of the cluster");
-        return;
-    }
     if (e->has_read)
         topo_cmd_guard(&e->item->proposal.command, e->view, TOPO_OF_SETTING, name);
     topo_cmd_config_edit(&e->item->proposal.command, name, buf_slice(&e->set), buf_slice(&e->unset));

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/features.h"
 #include "base/mem.h"
 #include "cluster/topology/commands.h"
 #include "protocols/kafka/config_table.h"
@@ -259,9 +258,6 @@ void kafka_group_configs_alter(const struct kafka_session *s, struct slice group
     char *name = setting_of(group);
     struct buf pairs = {0};
 
-    if (kafka_view(s)->level < GROUP_CONFIGS_LEVEL)
-        kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION,
-                         "this needs a newer version on all nodes of the cluster");
     if (incremental)
         buf_put_slice(&pairs, was);
     (void)kin_array(in, "Configs");
@@ -272,7 +268,7 @@ void kafka_group_configs_alter(const struct kafka_session *s, struct slice group
         if (item->code == 0)
             apply(item, &pairs, key, op, kafka_admin_read_value(in));
     }
-    if (item->code == 0 && incremental && kafka_view(s)->level >= TOPO_CONFIGS_EDIT_LEVEL)
+    if (item->code == 0 && incremental)
         kafka_put_edit(topo_cmd_config_edit, &item->proposal.command, slice_str(name), named,
                        buf_slice(&pairs));
     else if (item->code == 0 && pairs.len != 0)

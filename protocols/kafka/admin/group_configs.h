@@ -1,4 +1,4 @@
-/* Per-group configs of consumer (KIP-848), share (KIP-932) and Streams (KIP-1071) groups, from level 3 on. A group's
+/* Per-group configs of consumer (KIP-848), share (KIP-932) and Streams (KIP-1071) groups. A group's
  * configs are stored as pairs (config_table.h) in one topology setting, which can exist before the group and
  * outlives it. On the session's worker. */
 #ifndef GM_KAFKA_ADMIN_GROUP_CONFIGS_H

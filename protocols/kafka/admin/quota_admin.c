@@ -246,9 +246,6 @@ int kafka_handle_alter_client_quotas(struct kafka_session *s, struct kafka_reque
             why = read_changes(s, &in, &e, items);
         if (why != NULL)
             kafka_admin_fail(items, KAFKA_ERR_INVALID_REQUEST, "%s", why);
-        else if (kafka_view(s)->level < QUOTA_LEVEL)
-            kafka_admin_fail(items, KAFKA_ERR_UNSUPPORTED_VERSION,
-                             "this needs a newer version on all nodes of the cluster");
         for (unsigned kind = 0; kind < QUOTA_KINDS && items->code == 0 && !validate_only; kind++)
             if (items[kind].proposal.command.len != 0)
                 kafka_admin_propose(a, &items[kind]);

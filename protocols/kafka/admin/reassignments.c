@@ -119,20 +119,16 @@ static void reassign(struct kafka_session *s, struct kafka_admin *a, uint32_t pa
         target.replicas = target.origin;
     if (asked->count == 0 && !moving)
         (void)kafka_admin_refused(item, KAFKA_ERR_NO_REASSIGNMENT_IN_PROGRESS);
-    else if (!moving && topo_set_same_order(asked, &target.origin) &&
-             (requested || l.record == NULL || v->level < TOPO_REASSIGNMENT_LEVEL))
+    else if (!moving && topo_set_same_order(asked, &target.origin) && (requested || l.record == NULL))
         return; /* otherwise even the current replicas are stored, so that balancing leaves them */
     else if (l.record == NULL)
         (void)kafka_admin_refused(item, KAFKA_ERR_LEADER_NOT_AVAILABLE);
-    else if (v->level < TOPO_REASSIGNMENT_LEVEL)
-        kafka_admin_fail(item, KAFKA_ERR_UNSUPPORTED_VERSION,
-                         "this needs a newer version on all nodes of the cluster");
     if (item->code != 0 || l.record == NULL)
         return;
     if (l.record->use != TOPO_USE_GENERAL) /* after a deletion, another topic may have the partition */
         topo_cmd_guard(&item->proposal.command, v, TOPO_OF_TOPIC, topic);
-    if (l.record->use == TOPO_USE_GENERAL && v->level >= TOPIC_MOVE_LEVEL && !topo_is_standby(v) &&
-        asked->count != 0 && !topo_reassignment_is_met(&target, l.record))
+    if (l.record->use == TOPO_USE_GENERAL && !topo_is_standby(v) && asked->count != 0 &&
+        !topo_reassignment_is_met(&target, l.record))
         put_evacuation(&item->proposal.command, partition, asked);
     else
         topo_cmd_reassignment(&item->proposal.command, partition, &target);

@@ -2,7 +2,6 @@
  * ShareGroupDescribe 1 (KIP-932), on top of stream/group_consumer_heartbeat.h. A response with an epoch or an
  * assignment is sent only after the group's state is committed (rule 14, coordinators), because the next
  * coordinator must know every partition that a member was given. */
-#include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/memory_limits.h"
@@ -228,11 +227,6 @@ static int16_t check_heartbeat(struct kafka_session *s, struct heartbeat *q)
         code = kafka_refusal(s, RULE_TOPIC, MAY_DESCRIBE, reader_lslice(&r));
     if (code != 0)
         return code;
-    if (log_store_level(s->front->options.logs) < CONSUMER_PROTOCOL_LEVEL) {
-        snprintf(q->why, sizeof(q->why), "%s needs a newer version on all nodes of the cluster",
-                 q->h.sharing ? "a share group" : "the consumer protocol");
-        return KAFKA_ERR_UNSUPPORTED_VERSION;
-    }
     if (why != NULL) {
         snprintf(q->why, sizeof(q->why), "%s", why);
         return KAFKA_ERR_INVALID_REQUEST;

@@ -235,11 +235,10 @@ static bool put_partition(struct kafka_front *f, uint32_t index, struct selectio
     return left == 0;
 }
 
-void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out)
+void kafka_group_list(struct kafka_front *f, struct slice group, struct buf *out)
 {
-    for (uint32_t i = 0; i < f->partition_count; i++)
-        if (only.data == NULL || placement_of_group(only, f->partition_count) == i)
-            (void)put_partition(f, i, (struct selection){.only = only, .end_max = SIZE_MAX}, out);
+    (void)put_partition(f, placement_of_group(group, f->partition_count),
+                        (struct selection){.only = group, .end_max = SIZE_MAX}, out);
 }
 
 void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice first, struct buf *out)

@@ -22,12 +22,12 @@
 #include "protocols/kafka/front.h"
 #include "stream/stream.h"
 
-/* Lists all groups, or just `only` if its data is not NULL. */
-void kafka_group_list(struct kafka_front *f, struct slice only, struct buf *out);
+/* Lists one group. */
+void kafka_group_list(struct kafka_front *f, struct slice group, struct buf *out);
 #define GROUP_LIST_MORE UINT32_MAX
 /* Lists about 128 KiB of whole groups, in the order of partition and id, starting at those given. */
 void kafka_group_page(struct kafka_front *f, uint32_t partition, struct slice first, struct buf *out);
-/* As a time, this asks for the last stable offset. An older release answers -1. */
+/* As a time, this asks for the last stable offset. */
 enum { GROUP_TIME_LAST_STABLE = -2 };
 int kafka_group_ends(struct kafka_front *f, struct reader *question, struct buf *out); /* ERR_MALFORMED */
 /* Like stream_open. An opened partition stays in memory, and a report may name very many unused ones. So with

@@ -12,11 +12,8 @@
 #ifndef GM_KAFKA_COORDINATOR_OFFSETS_TOPIC_H
 #define GM_KAFKA_COORDINATOR_OFFSETS_TOPIC_H
 
-#include "base/features.h"
 #include "cluster/topology/offsets_topic_name.h"
 #include "protocols/kafka/session.h"
-
-enum { OFFSETS_TOPIC_LEVEL = STREAMS_GROUP_LEVEL };
 
 void kafka_offsets_topic_init(struct kafka_front *f);
 void kafka_offsets_topic_fini(struct kafka_front *f);

@@ -1,4 +1,4 @@
-/* Share groups (KIP-932), from level 3 on. The coordinator tracks members (group_heartbeat_describe.c). The leader of
+/* Share groups (KIP-932). The coordinator tracks members (group_heartbeat_describe.c). The leader of
  * each topic partition keeps the record state (stream/share_state.h) and serves share sessions
  * (share_session.h). RPCs connect the two:
  *
@@ -12,7 +12,6 @@
 #ifndef GM_KAFKA_COORDINATOR_SHARE_H
 #define GM_KAFKA_COORDINATOR_SHARE_H
 
-#include "base/features.h"
 #include "protocols/kafka/coordinator/internode_rpc_transport.h"
 #include "stream/share_state.h"
 

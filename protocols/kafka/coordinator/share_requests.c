@@ -36,8 +36,6 @@ int16_t kafka_share_refusal(struct kafka_session *s, uint32_t operation, struct 
 
     if (code != 0)
         return code;
-    if (log_store_level(s->front->options.logs) < SHARE_LEVEL)
-        return KAFKA_ERR_UNSUPPORTED_VERSION;
     if (group.len == 0 || group.len > SHARE_ID_MAX || memchr(group.data, 0, group.len) != NULL)
         return KAFKA_ERR_INVALID_GROUP_ID;
     return 0;

@@ -5,7 +5,6 @@
  * after the group's state is committed (rule 14, coordinators). */
 #include "base/check.h"
 #include "base/err.h"
-#include "base/features.h"
 #include "protocols/kafka/access.h"
 #include "protocols/kafka/admin/group_configs.h"
 #include "protocols/kafka/auto_create.h"
@@ -132,10 +131,6 @@ static int16_t check(struct heartbeat *q)
 
     if (code != 0)
         return code;
-    if (log_store_level(q->session->front->options.logs) < STREAMS_GROUP_LEVEL) {
-        q->why = "the streams protocol needs a newer version on all nodes of the cluster";
-        return KAFKA_ERR_UNSUPPORTED_VERSION;
-    }
     q->why = validate(q);
     return q->why == NULL ? 0 : KAFKA_ERR_INVALID_REQUEST;
 }
@@ -194,7 +189,7 @@ static void plan_creation(struct kafka_session *s, const struct streams_topic *t
     struct buf pairs = {0};
 
     while (item->code == 0 && streams_next_config(&r, &name, &value)) {
-        if (kafka_topic_config_check(kafka_view(s)->level, name, value, item->why, sizeof(item->why)) != 0)
+        if (kafka_topic_config_check(name, value, item->why, sizeof(item->why)) != 0)
             item->code = KAFKA_ERR_INVALID_CONFIG;
         else
             kafka_config_pairs_put(&pairs, name, value);

@@ -7,7 +7,6 @@
 
 /* ---- txn_requests.c ------------------------------------------------------------------------ */
 int16_t kafka_txn_code(enum txn_error err);
-bool kafka_has_transactions(const struct kafka_session *s); /* all nodes support them */
 /* 0, or why a request with this transactional id is not served. */
 int16_t kafka_txn_refusal(struct kafka_session *s, uint32_t operation, struct slice id);
 int kafka_txn_init(struct kafka_session *s,

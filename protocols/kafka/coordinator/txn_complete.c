@@ -21,8 +21,7 @@ static void log_lossy_election(const struct kafka_front *f, struct partition_gua
 {
     int32_t epoch = partition_lossy_epoch(g->p);
 
-    if (!g->stale && epoch != 0 && epoch == partition_epoch(g->p) &&
-        log_store_level(f->options.logs) >= TXN_LEVEL && !log_store_sync_always(f->options.logs))
+    if (!g->stale && epoch != 0 && epoch == partition_epoch(g->p) && !log_store_sync_always(f->options.logs))
         txn_begin_era(&g->kv, epoch);
     if (partition_promotion_epoch(g->p) != 0)
         txn_begin_era(&g->kv, partition_promotion_epoch(g->p));

@@ -24,11 +24,6 @@ int16_t kafka_txn_code(enum txn_error err)
     return codes[err];
 }
 
-bool kafka_has_transactions(const struct kafka_session *s)
-{
-    return log_store_level(s->front->options.logs) >= TXN_LEVEL;
-}
-
 int16_t kafka_txn_refusal(struct kafka_session *s, uint32_t operation, struct slice id)
 {
     int16_t code = kafka_refusal(s, RULE_TRANSACTIONAL_ID, operation, id);
@@ -37,7 +32,7 @@ int16_t kafka_txn_refusal(struct kafka_session *s, uint32_t operation, struct sl
         return code;
     if (id.len == 0 || id.len > INT16_MAX)
         return KAFKA_ERR_INVALID_REQUEST;
-    return kafka_has_transactions(s) ? 0 : KAFKA_ERR_UNSUPPORTED_VERSION;
+    return 0;
 }
 
 /* State of one request to the coordinator. */

@@ -88,7 +88,7 @@ void declared_acl_plan(const struct definitions *d, const struct server *s, cons
 
 /* ---- topics ---- */
 
-static bool read_configs(const json_t *item, uint32_t level, struct buf *pairs, struct buf *why)
+static bool read_configs(const json_t *item, struct buf *pairs, struct buf *why)
 {
     json_t *config = json_object_get(item, "config"), *value;
     const char *name;
@@ -99,7 +99,7 @@ static bool read_configs(const json_t *item, uint32_t level, struct buf *pairs, 
             continue;
         if (!json_is_string(value))
             return item_error(config, why, "%s must be a single value", name);
-        if (kafka_topic_config_check(level, slice_str(name), api_slice(value), reason, sizeof(reason)) != 0)
+        if (kafka_topic_config_check(slice_str(name), api_slice(value), reason, sizeof(reason)) != 0)
             return item_error(config, why, "%s", reason);
         kafka_config_pairs_put(pairs, slice_str(name), api_slice(value));
     }
@@ -117,7 +117,7 @@ static bool read_topic(const json_t *item, uint32_t level, int64_t default_parti
     *ret = (struct topo_topic){.name = item_text(item, "name"), .replication_factor = -1};
     if (!kafka_topic_name_ok(ret->name) || kafka_topic_is_reserved(ret->name))
         return item_error(item, why, "the topic name is invalid or reserved");
-    if (!read_configs(item, level, pairs, why))
+    if (!read_configs(item, pairs, why))
         return false;
     ret->configs = buf_slice(pairs);
     partitions = topo_is_redis_stream(ret) ? 1 : default_partitions;

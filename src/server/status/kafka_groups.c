@@ -7,8 +7,7 @@
 #include "protocols/kafka/coordinator/group_offsets_report.h"
 #include "server/status/status.h"
 
-/* An older release responds to QUERY_PAGE as to QUERY_ALL, which is a valid last page. */
-enum query { QUERY_ALL, QUERY_ONE, QUERY_ENDS, QUERY_PAGE };
+enum query { QUERY_ONE = 1, QUERY_ENDS, QUERY_PAGE };
 
 enum { ENDS_QUERY_BYTES = 256 << 10 };
 
@@ -24,7 +23,9 @@ int server_groups_report(struct server *s, struct reader *query, struct buf *out
         kafka_group_page(s->kafka, partition, reader_lslice(query), out);
         return 0;
     }
-    kafka_group_list(s->kafka, kind == QUERY_ONE ? reader_lslice(query) : SLICE_NONE, out);
+    if (kind != QUERY_ONE)
+        return ERR_UNSUPPORTED;
+    kafka_group_list(s->kafka, reader_lslice(query), out);
     return 0;
 }
 

@@ -69,7 +69,7 @@ static void close_front(struct worker *w, void *arg)
         listener_close(n->listener);
 }
 
-uint32_t node_farewell_ms, node_level;
+uint32_t node_farewell_ms;
 
 void node_start(struct node *n, const char *dir, uint16_t port)
 {
@@ -96,7 +96,6 @@ void node_start(struct node *n, const char *dir, uint16_t port)
     CHECK(topology_open(&to, why, sizeof(why), &n->topology) == 0);
     topology_cluster_id(n->topology, so.cluster_id);
     topology_cluster_id(n->topology, po.cluster_id);
-    so.level = node_level;
     CHECK(log_store_open(&so, n->workers, &n->logs) == 0);
     po.count = topology_pin(n->topology)->total_partitions;
     topology_unpin(n->topology);

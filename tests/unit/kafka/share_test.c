@@ -1,38 +1,7 @@
-/* Share groups in a cluster: beside a node of an earlier release, and while a commit waits. */
+/* Share groups in a cluster while a commit waits. */
 #include <criterion/criterion.h>
 
 #include "cluster_rig.h"
-
-static int16_t answer_code(int key, int version)
-{
-    kout_end(&o);
-    exchange(key, version);
-    return kin_i16(&c.in, "ErrorCode", 0);
-}
-
-Test(share, no_group_is_made_below_level_3)
-{
-    node_level = 2;
-    node_init(&n);
-    client_open(&c, &n);
-    client_begin(&c, &out, &o, KAFKA_API_SHARE_GROUP_HEARTBEAT, 1);
-    kout_str(&o, "GroupId", "g");
-    kout_str(&o, "MemberId", "a");
-    kout_i32(&o, "MemberEpoch", 0);
-    kout_str(&o, "RackId", NULL);
-    kout_list(&o, "SubscribedTopicNames");
-    kout_elem_string(&o, slice_str("t"));
-    kout_list_end(&o);
-    cr_assert_eq(answer_code(KAFKA_API_SHARE_GROUP_HEARTBEAT, 1), KAFKA_ERR_UNSUPPORTED_VERSION);
-    client_begin(&c, &out, &o, KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0);
-    kout_str(&o, "GroupId", "g");
-    kout_array(&o, "Topics");
-    kout_array_end(&o);
-    cr_assert_eq(answer_code(KAFKA_API_ALTER_SHARE_GROUP_OFFSETS, 0), KAFKA_ERR_UNSUPPORTED_VERSION);
-    client_close(&c);
-    node_fini(&n);
-    buf_fini(&out);
-}
 
 Test(share, offsets_move_only_when_the_bar_on_joining_is_committed, .init = cluster_begin,
      .fini = cluster_end)
